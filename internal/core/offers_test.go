@@ -191,6 +191,25 @@ func TestUpdatesThatNeedFreshTime(t *testing.T) {
 	}
 }
 
+// TestWaitingOfferIsExaminedOnce: an offer with a future time waits at the leader, and must not slow its steps.
+func TestWaitingOfferIsExaminedOnce(t *testing.T) {
+	t.Parallel()
+	c, examined := newClaim(t, "group f=1 rules=4"+quietly, "advance 10ms"), 0
+	for _, r := range c.machines {
+		r.Meant(func(payload []byte) bool {
+			if string(payload) == "waits" {
+				examined++
+			}
+			return false
+		})
+	}
+	c.inject(4, group.SetOf(1),
+		&wire.PreorderRequest{Seq: 1, Updates: []wire.Update{update("waits")}, NotBefore: c.wall() + int64(time.Hour)})
+	if c.expect(c.do("submit r2 a")+c.do("advance 10ms"), "r3: deliver 1: a(r2)"); examined != 1 {
+		t.Errorf("the offer was examined %d times, want once", examined)
+	}
+}
+
 // TestRoomForOffers: of three full proposals the third waits, until the first is ordered or f+1 have committed to it.
 func TestRoomForOffers(t *testing.T) {
 	t.Parallel()

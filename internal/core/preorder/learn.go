@@ -39,7 +39,7 @@ func (s *State) settleOn(e *wire.Envelope, out *effect.Output) (l *originLog, se
 			out.Evidence = append(out.Evidence, wire.Evidence{First: at.request, Second: e})
 		}
 		out.Emit(trace.Event{Kind: trace.Healed, Origin: e.Sender, Seq: seq})
-		at.request = nil
+		at.request, at.offer = nil, offerUnexamined
 	}
 	if at.request == nil {
 		at.request = e

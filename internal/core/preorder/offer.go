@@ -204,13 +204,29 @@ func (s *State) sendReleased(out *effect.Output) {
 	}
 }
 
+// offerCheck caches whether a request may be inlined. A leader asks in every step while the request waits, so an origin
+// could otherwise make each step read all updates of its offers.
+type offerCheck uint8
+
+const (
+	offerUnexamined offerCheck = iota
+	offerValid
+	offerInvalid
+)
+
 // Offer is the offer of a number that a leader may name; nil if none is here, or no correct origin would have made it.
 func (s *State) Offer(origin group.ID, seq uint64) *wire.Envelope {
 	at := s.lanes[origin.Index()].slots.At(seq)
 	if at == nil || !at.proven() || s.blacklist.Has(origin) {
 		return nil
 	}
-	if m := at.request.Msg.(*wire.PreorderRequest); !m.Offered() || !s.fit(m.Updates, m.NotBefore) {
+	if at.offer == offerUnexamined {
+		at.offer = offerInvalid
+		if m := at.request.Msg.(*wire.PreorderRequest); m.Offered() && s.fit(m.Updates, m.NotBefore) {
+			at.offer = offerValid
+		}
+	}
+	if at.offer == offerInvalid {
 		return nil
 	}
 	return at.request

@@ -179,7 +179,7 @@ func (s *State) OnRequest(now clock.Instant, env *wire.Envelope, out *effect.Out
 	default:
 		out.Evidence = append(out.Evidence, wire.Evidence{First: at.request, Second: env})
 		if at.bound && at.digest == env.Digest {
-			at.request = env
+			at.request, at.offer = env, offerUnexamined
 			out.Changed()
 			out.Emit(trace.Event{Kind: trace.Healed, Origin: env.Sender, Seq: m.Seq})
 			if m.Seq <= l.acked && !out.Past { // a holder gets no fragments, so its certificate may need this ack

@@ -116,6 +116,7 @@ type slot struct {
 	seen    clock.Instant  // when anything was first known of this number
 	asked   uint8          // how many replicas were asked for it
 	asks    uint8          // how often, as far as it matters
+	offer   offerCheck     // of request
 	askAt   clock.Instant  // when the next may be asked, if it is missing
 	resend  backoff        // of the request, if it is ours
 	reack   backoff        // of our ack
