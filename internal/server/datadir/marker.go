@@ -34,9 +34,13 @@ func (d *Dir) marker() (m marker, kind membership.Marker) {
 	case !exists:
 		return m, membership.NoMarker
 	case err != nil || m.Started.IsZero():
-		// A mismatch alone does not exclude a later format, which may compute its checksum differently.
+		// A later format may have other fields, and may compute its checksum differently.
 		text, _ := d.text(dirlock.MarkerFile)
-		if !errors.Is(err, errChecksum) || m.Format == 0 || writtenWith(text, "format", markerFormat) {
+		var header struct{ Format int }
+		_ = json.Unmarshal(text, &header) // an unreadable number stays 0
+		m.Format = header.Format
+		repairable := writtenWith(text, "format", markerFormat)
+		if m.Format == markerFormat && !errors.Is(err, errChecksum) || m.Format == 0 || repairable {
 			m = marker{} // it is not a later format, either
 		}
 		return m, membership.DamagedMarker
@@ -51,7 +55,7 @@ func (d *Dir) MarkerSituation(cfg config.Config) (membership.Situation, error) {
 	s := membership.Situation{Setup: membership.SetupOf(&cfg)}
 	m, kind := d.marker()
 	s.Marker, s.Marked, s.Copied = kind, max(m.Epoch, 1), d.Copied()
-	if !m.Started.IsZero() && m.Format != markerFormat { // its fields may mean something else
+	if (m.Format != 0 || !m.Started.IsZero()) && m.Format != markerFormat { // its fields may mean something else
 		return s, fmt.Errorf("%w, and %s has format %d, but this version of Prime supports only format %d. Start the "+
 			"replica with the version that wrote the file; if no other version has run here, correct the number. Do not "+
 			"delete the file", d.errUsed(), d.join(dirlock.MarkerFile), m.Format, markerFormat)

@@ -29,7 +29,8 @@ func TestDamagedFormatNumber(t *testing.T) {
 	const later = `"format":3,"started":"2030-01-01T00:00:00Z"}`
 	valid, err := addChecksum([]byte("{" + later))
 	must(t, err)
-	for _, text := range [][]byte{valid, []byte(`{"crc32c":"another method",` + later)} {
+	for _, text := range [][]byte{valid, []byte(`{"crc32c":"another method",` + later),
+		[]byte(`{"format":3,"begun":1}`), []byte(`{"started":1,"format":3}`)} {
 		m.use(disk.Clone())
 		must(t, vfs.WriteFile(path, text, 0o600))
 		if _, err := m.start(); !strings.Contains(fmt.Sprint(err), "has format 3,") || !bytes.Equal(m.Bytes(path), text) {
