@@ -204,7 +204,7 @@ func alter(v value) bool {
 		*f.p++
 	case rulesNumber:
 		*f.p--
-	case applicationVersion:
+	case optionalNumber:
 		*f.p++
 	case epoch:
 		*f.p++

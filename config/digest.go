@@ -53,6 +53,10 @@ func (c Cluster) Digest() [32]byte {
 	b = appendDigest(b, "survivors", c.Survivors)
 	b = appendDigest(b, "begun_by", c.BegunBy)
 	b = appendDigest(b, "rotated_from", c.RotatedFrom)
+	if c.FormerF != 0 {
+		str("former_f")
+		u64(c.FormerF)
+	}
 	if c.ApplicationVersion != 0 {
 		str("application_version")
 		u64(c.ApplicationVersion)

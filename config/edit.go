@@ -31,6 +31,7 @@ func (c Cluster) Edit(e Edits) (Cluster, error) {
 	before := c
 	c.Clients, c.Readers, c.Replicas = slices.Clone(c.Clients), slices.Clone(c.Readers), slices.Clone(c.Replicas)
 	c.Survivors, c.BegunBy, c.RotatedFrom = [32]byte{}, [32]byte{}, [32]byte{} // the next epoch begins in another way
+	c.FormerF = 0
 	var problems []*Problem
 	for _, text := range e.Settings {
 		problems = append(problems, c.change(text)...)
@@ -68,6 +69,7 @@ var fixedSettings = map[string]string{
 	"reset":     "make a new cluster of ephemeral replicas with prime init --reset",
 
 	"rotated_from": "omit it: key rotations set it",
+	"former_f":     "omit it: prime change sets it",
 }
 
 // change sets one setting, written as name=value.

@@ -48,9 +48,12 @@ var clusterSettings = []setting[Cluster]{
 	{"", "rotated_from", false,
 		"Digest of the configuration before the latest key rotations, from rules 8 on. Written automatically.",
 		func(c *Cluster) value { return checkpointDigest{&c.RotatedFrom} }},
+	{"", "former_f", false,
+		"The preceding epoch's f, if a change lowered it and added a replica, from rules 8 on. Written automatically.",
+		func(c *Cluster) value { return optionalNumber{&c.FormerF} }},
 	{"", "application_version", false,
 		"Behavior version that the application must follow, if it supports several.",
-		func(c *Cluster) value { return applicationVersion{&c.ApplicationVersion} }},
+		func(c *Cluster) value { return optionalNumber{&c.ApplicationVersion} }},
 	{"", "reset", false,
 		"Whether an ephemeral cluster that has lost its quorum may restart with empty state: \"forbidden\",\n" +
 			"\"operator\" (after operators approve) or \"automatic\".",

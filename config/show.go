@@ -22,7 +22,7 @@ func show[T any](v *T, settings []setting[T]) map[string]any {
 			all[s.path()] = *f.p
 		case rulesNumber:
 			all[s.path()] = max(*f.p, ReleaseRules)
-		case applicationVersion:
+		case optionalNumber:
 			all[s.path()] = *f.p
 		case epoch:
 			all[s.path()] = *f.p

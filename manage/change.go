@@ -143,6 +143,7 @@ func (c *Change) edit(p *plan) (err error) {
 // advance makes the edited configuration that of the next epoch.
 func (p *plan) advance() {
 	p.next.Epoch++
+	p.next.FormerF = reconfig.FormerF(p.running.Cluster, p.next)
 	p.next.BegunBy = reconfig.BegunBy(p.change())
 }
 

@@ -113,6 +113,7 @@ func (p *plan) refresh(operators *reconfig.Operators) {
 func (p *plan) differences() []config.Difference {
 	next := p.next
 	next.BegunBy, next.RotatedFrom = p.running.BegunBy, p.running.RotatedFrom // derived from the rest
+	next.FormerF = p.running.FormerF
 	return append(p.running.Differences(next), clusterdir.OperatorDifferences(p.running.Operators, p.then)...)
 }
 

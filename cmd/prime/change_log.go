@@ -64,6 +64,7 @@ func (c *changeLogCmd) Run(g *globals) error {
 		}
 		if all[i].Known = known; known {
 			was.BegunBy, was.RotatedFrom = d.Change.Next.BegunBy, d.Change.Next.RotatedFrom // derived from the rest
+			was.FormerF = d.Change.Next.FormerF
 			all[i].Changed = append(all[i].Changed, was.Differences(d.Change.Next)...)
 			all[i].Changed = append(all[i].Changed, clusterdir.OperatorDifferences(operators, &d.Change.Operators)...)
 		}

@@ -3,8 +3,10 @@ package reconfig
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"slices"
 	"strings"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/feature"
 )
 
@@ -32,6 +34,16 @@ func BegunBy(c Change) [32]byte {
 	}
 	c.Next.BegunBy = placeholder
 	return hashChange(c, string(c.Next.EncodeSigned()))
+}
+
+// FormerF returns the value of next.FormerF in a change by operators. A new replica knows only the next configuration.
+// If that has a lower f and is abandoned, the Byzantine members of the running epoch could otherwise mislead it.
+func FormerF(running, next config.Cluster) int {
+	isNew := func(r config.Replica) bool { return !isMember(running, r) }
+	if feature.ProvenMembers.In(running.Rules) && next.F < running.F && slices.ContainsFunc(next.Replicas, isNew) {
+		return running.F
+	}
+	return 0
 }
 
 // hashChange hashes a change, and the text of its next configuration with the placeholder.

@@ -62,7 +62,7 @@ func EqualExceptRotations(a, b config.Cluster) bool {
 // RotatedLike returns a with those values of b that key rotations change.
 func RotatedLike(a config.Cluster, b *config.Cluster) config.Cluster {
 	a.Epoch, a.BegunBy, a.RotatedFrom, a.Survivors = b.Epoch, b.BegunBy, b.RotatedFrom, b.Survivors
-	a.Replicas = withKeysOf(a.Replicas, b)
+	a.FormerF, a.Replicas = b.FormerF, withKeysOf(a.Replicas, b)
 	return a
 }
 

@@ -114,7 +114,7 @@ var Forever = time.Unix(0, 1<<63-1).UTC()
 func Renewed(running config.Cluster, replica int, session ed25519.PublicKey) (config.Cluster, error) {
 	next := running
 	next.Epoch, next.Survivors, next.RotatedFrom = running.Epoch+1, [32]byte{}, SeriesOf(&running)
-	next.Replicas = slices.Clone(running.Replicas)
+	next.FormerF, next.Replicas = 0, slices.Clone(running.Replicas)
 	i := slices.IndexFunc(next.Replicas, func(r config.Replica) bool { return r.ID == replica })
 	if i < 0 {
 		return next, fault("renewal.replica", "write the id of a replica", "r%d is not a replica of epoch %d",

@@ -46,6 +46,9 @@ func TranslateCluster(c config.Cluster, rules int) config.Cluster {
 	if !feature.RebasedChanges.In(rules) {
 		c.RotatedFrom = [32]byte{}
 	}
+	if !feature.ProvenMembers.In(rules) {
+		c.FormerF = 0
+	}
 	if !feature.PredecessorDigests.In(rules) {
 		c.BegunBy = [32]byte{}
 	}

@@ -13,6 +13,9 @@ import (
 
 // A new replica can be set up from a change file. If key rotations come before that change, the epoch of its
 // cluster.toml never begins: the rebased change begins a later one, in which its peers may all have other keys.
+//
+// If the change is abandoned, no epoch begins. Its f may then be too low to protect the replica, whose key a later
+// change can list again. So a replica whose configuration has former_f accepts nothing until the change is confirmed.
 
 // rereadAfter is how long a history may bring nothing new before it is read again. Its source is not authenticated, so
 // one false answer must not count forever.
@@ -23,15 +26,44 @@ type peerHistory struct {
 	peer  config.Replica // with the last keys that its identity key has certified
 	epoch uint32         // begun by the last document that was read
 	at    clock.Instant  // when that was
-	// change is the first change by operators if that admits the replica in a later epoch, and otherwise nil.
+	// change is the first change by operators if that admits the replica, and otherwise nil.
 	change *reconfig.Document
 	digest [32]byte // of change
 	ended  bool     // the first change by operators is another one
 }
 
-// admission returns the rebased change that has made the replica a member, or nil. It must have the replica's own
-// configuration except for rotations, and f+1 members of that configuration must show it, each at its signed address
-// and with a session key that its identity key has certified.
+// awaitsConfirmation reports whether the replica must not trust f+1 members of its configuration yet. The wait ends
+// when it stores the change that began its epoch, or follows the rebased one.
+func (m *Member) awaitsConfirmation() bool {
+	if m.cfg.Cluster.FormerF == 0 || !m.isNew() {
+		return false
+	}
+	m.out.State, m.out.Why = Joining, "too few peers confirm the reconfiguration that adds it"
+	if m.cfg.Cluster.Survivors != [32]byte{} {
+		anyKey := slices.Clone(m.others) // a completion is valid from any source
+		for i := range anyKey {
+			anyKey[i].Key = ""
+		}
+		return m.origin() == nil && m.fetchOrigin(anyKey, isCompleted) == nil
+	}
+	d := m.admission()
+	if d == nil || d.Change.Epoch > m.cfg.Cluster.Epoch {
+		m.out.Follow = d
+		return true
+	}
+	return m.cfg.Changes.Begin(d) != nil
+}
+
+// withF returns the replica's configuration with at least the given f, for counting confirmations.
+func (m *Member) withF(f int) *config.Cluster {
+	c := m.cfg.Cluster
+	c.F = max(c.F, f)
+	return &c
+}
+
+// admission returns the change that has made the replica a member, or nil. It must have the replica's own configuration
+// except for rotations, and more than max(f, former_f) members of that configuration must show it, each at its signed
+// address and with a session key that its identity key has certified.
 func (m *Member) admission() *reconfig.Document {
 	if !m.mayAwaitAdmission() {
 		m.histories = nil
@@ -41,7 +73,7 @@ func (m *Member) admission() *reconfig.Document {
 		m.histories = map[Peer]*peerHistory{}
 	}
 	var shown []*peerHistory
-	digest, ok := agree(m, &m.cfg.Cluster, func(p Peer) ([32]byte, bool) {
+	digest, ok := agree(m, m.withF(m.cfg.Cluster.FormerF), func(p Peer) ([32]byte, bool) {
 		h := m.readHistory(p)
 		if h.change == nil {
 			return h.digest, false
@@ -62,12 +94,18 @@ func (m *Member) admission() *reconfig.Document {
 	return shown[max(signed, 0)].change
 }
 
-// mayAwaitAdmission reports whether the replica has taken no part in an epoch that an ordinary change was to begin, and
-// has no record that it began.
+// isNew reports whether the replica has taken no part in its epoch, and has no record that it began. A cluster that
+// allows resets has its own rules for that.
+func (m *Member) isNew() bool {
+	s := &m.self
+	return (s.Stateless || s.Forgetful || s.Memory != nil) && s.Newest == 0 && m.cfg.Roll == nil &&
+		m.cfg.Changes != nil && len(m.cfg.Changes.After(0)) == 0
+}
+
+// mayAwaitAdmission reports whether the replica is new in an epoch that an ordinary change was to begin.
 func (m *Member) mayAwaitAdmission() bool {
-	c, s := &m.cfg.Cluster, &m.self
-	return (s.Stateless || s.Forgetful || s.Memory != nil) && s.Newest == 0 && feature.RebasedChanges.In(c.Rules) &&
-		c.BegunBy != [32]byte{} && c.RotatedFrom == [32]byte{} && m.cfg.Roll == nil && len(m.cfg.Changes.After(0)) == 0
+	c := &m.cfg.Cluster
+	return feature.RebasedChanges.In(c.Rules) && c.BegunBy != [32]byte{} && c.RotatedFrom == [32]byte{} && m.isNew()
 }
 
 // readHistory continues to read a peer's reconfigurations. It asks for one at a time, so a history of any length needs
@@ -93,7 +131,7 @@ func (m *Member) readHistory(p Peer) *peerHistory {
 		}
 		switch h.epoch, h.at, h.peer = d.Change.Epoch, m.now, d.RotatedKeys(h.peer); {
 		case !d.ByOperators() || h.change != nil:
-		case m.admitsLater(&d.Change):
+		case m.admitsLater(&d.Change), c.FormerF > 0 && d.Change.Next.Digest() == m.digest:
 			h.change, h.digest = d, a.digest
 		default:
 			h.ended = true

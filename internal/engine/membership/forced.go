@@ -137,7 +137,7 @@ func (m *Member) scheduleProbes() {
 func (m *Member) fetchCompletions() {
 	if m.self.Memory != nil && m.cfg.Cluster.Survivors != [32]byte{} && m.cfg.storedOrigin() == nil {
 		// A new member's check for lost state may need absent members, which in turn need its confirmation.
-		m.fetchOrigin((*reconfig.Document).Completed)
+		m.fetchOrigin(m.others, isCompleted)
 	}
 	m.incomplete = slices.DeleteFunc(m.incomplete, func(own *reconfig.Document) bool {
 		return slices.ContainsFunc(m.others, func(p Peer) bool {
@@ -171,9 +171,11 @@ func (m *Member) origin() *reconfig.Document {
 	if d := m.cfg.storedOrigin(); d != nil {
 		return d
 	}
-	shown := 0
-	return m.fetchOrigin(func(d *reconfig.Document) bool {
-		if shown++; succession.LacksCompletion(d) && shown <= max(m.group.F(), d.Change.Survivors.Form.F) {
+	shown := map[Peer]bool{}
+	hasShown := func(p Peer) bool { return shown[p] }
+	return m.fetchOrigin(m.others, func(by Peer, d *reconfig.Document) bool {
+		shown[by] = true
+		if succession.LacksCompletion(d) && !m.attested(m.withF(d.Change.Survivors.Form.F), hasShown) {
 			m.out.Why = "the operators have not completed the forced reconfiguration; submit it again"
 			return false
 		}
@@ -181,16 +183,18 @@ func (m *Member) origin() *reconfig.Document {
 	})
 }
 
+func isCompleted(_ Peer, d *reconfig.Document) bool { return d.Completed() }
+
 // fetchOrigin stores and returns the first valid document for this epoch that a peer shows and that suffices, or nil.
-func (m *Member) fetchOrigin(suffices func(*reconfig.Document) bool) *reconfig.Document {
+func (m *Member) fetchOrigin(from []Peer, suffices func(Peer, *reconfig.Document) bool) *reconfig.Document {
 	c := &m.cfg.Cluster
 	operators, err := m.cfg.Operators()
 	if err != nil {
 		return nil
 	}
-	for _, p := range m.others {
+	for _, p := range from {
 		d := m.ask(Question{Topic: AskNext, To: p, Epoch: c.Epoch - 1}).first(c.Epoch)
-		if d != nil && d.Began(*c, operators) && suffices(d) && m.cfg.Changes.Begin(d) == nil {
+		if d != nil && d.Began(*c, operators) && suffices(p, d) && m.cfg.Changes.Begin(d) == nil {
 			return d
 		}
 	}

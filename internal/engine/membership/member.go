@@ -219,6 +219,9 @@ func (m *Member) decide() {
 	if m.now >= m.lookAt {
 		m.look()
 	}
+	if m.awaitsConfirmation() {
+		return
+	}
 	if m.cfg.Changes != nil && (m.cfg.Roll == nil || feature.Rejoining.In(m.cfg.Cluster.Rules)) {
 		m.learn()
 		m.fetchCompletions()

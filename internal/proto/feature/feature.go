@@ -110,6 +110,7 @@ const (
 	// SharedKeys: many processes can use one client key, and one key cannot fill the session table.
 	SharedKeys Feature = 8
 	// ProvenMembers: offline verifiers count the signature of an added replica only with proof that it became a member.
+	// That replica needs such proof itself, by the preceding epoch's f.
 	ProvenMembers Feature = 8
 	// ChargedWork: only the first reconfiguration certificate of a request counts, client signatures in inlined requests
 	// count against the rates, and origins share the application's time (docs/adr/0097-charged-work.md).

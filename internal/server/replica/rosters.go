@@ -59,7 +59,10 @@ func (r *Replica) collectRosters(ctx context.Context, t *epochRuntime) {
 	for found := t.lifecycle.found; ; r.rosters.Restart() {
 		var running sync.WaitGroup
 		attempt, cancel := context.WithCancel(ctx)
-		running.Go(func() { r.rosters.Run(attempt, requests, &t.cfg.Cluster, t.cfg.Node.ID) })
+		// With former_f, f+1 members can all be Byzantine unless the epoch is known to have begun.
+		if c := &t.cfg.Cluster; c.FormerF == 0 || found == nil || len(r.changes.After(0)) > 0 {
+			running.Go(func() { r.rosters.Run(attempt, requests, c, t.cfg.Node.ID) })
+		}
 		select {
 		case <-found:
 			found = nil
@@ -145,5 +148,5 @@ func (r *Replica) warnIfNotAdmitted(t *epochRuntime) {
 	}
 	o.lacks.Begin(health.NotAdmitted, fmt.Sprintf("too few replicas confirm that epoch %d began with this replica's "+
 		"configuration: submit the change that adds it; if that change has expired or was abandoned, stop this replica, "+
-		"and join again with a new change", c.Epoch))
+		"and join again with new keys and a new change", c.Epoch))
 }

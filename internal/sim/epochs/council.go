@@ -261,6 +261,7 @@ func (y *dynasty) draft(r *reign) (*reign, error) {
 
 // signed is an epoch that may follow another one, by a change that the operators sign.
 func (y *dynasty) signed(r *reign, change reconfig.Change) (*reign, error) {
+	change.Next.FormerF = reconfig.FormerF(r.Cluster, change.Next)
 	d, err := reconfig.NewDocument(change)
 	var key *reconfig.SubmissionKey
 	if change.Survivors != nil {
