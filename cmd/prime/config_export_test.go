@@ -40,6 +40,24 @@ func TestInitAndExportSelectTheRules(t *testing.T) {
 	}
 }
 
+func TestJoinSelectsTheRules(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	var files []string
+	for _, id := range []string{"1", "2", "3", "4"} {
+		must(t, "keygen", "--dir", filepath.Join(root, id), "--id", id, "--host", "192.0.2."+id)
+		files = append(files, filepath.Join(root, id, "r"+id+".public.toml"))
+	}
+	for i, rules := range []int{1, 6, config.NewestRules} {
+		dir, flag := filepath.Join(root, fmt.Sprint(i+1)), fmt.Sprint("--rules=", rules)
+		must(t, append([]string{"join", "--dir", dir, flag}, files...)...)
+		c, err := config.LoadCluster(filepath.Join(dir, config.ClusterFile))
+		if got := max(c.Rules, config.ReleaseRules); err != nil || got != rules {
+			t.Errorf("join %s created rules %d: %v", flag, got, err)
+		}
+	}
+}
+
 func TestUnusableRulesAreRefused(t *testing.T) {
 	t.Parallel()
 	for _, args := range []string{"init --rules 0", "init --rules 99", "init --rules 3 --secure",
