@@ -91,6 +91,8 @@ func TestForwardRules(t *testing.T) {
 		"completed, unproven signer": {at(8).replace(4, "x4", "bob").force(true, members(0, "r1")), nil, "r1", false},
 		"completed, proven signer": {at(8).replace(4, "x4", "bob").force(true, members(0, "r1")),
 			rosters{2: "r1 r2"}, "r1", true},
+		"completed, unproven signer before a reset": {at(6).replace(4, "x4", "bob").reset().force(true, members(0, "r1")),
+			nil, "r1", false},
 		"f was higher": {at(8).change("alice", members(2, seven)).change("alice", members(1, four)),
 			nil, "r1 r2", false},
 		"roster after a gap": {at(8).renew(1, "s1", "alice").replace(2, "x2", "alice"),

@@ -1,6 +1,7 @@
 package reconfig_test
 
 import (
+	"crypto/ed25519"
 	"slices"
 	"testing"
 
@@ -50,5 +51,43 @@ func TestSkipIsAtomic(t *testing.T) {
 				t.Errorf("after a fault at %+v, the chain is wrong: %d documents, want %d", op, len(c.Served(0)), len(want))
 			}
 		})
+	}
+}
+
+func TestCanSkipTo(t *testing.T) {
+	t.Parallel()
+	trusted := reconfig.Operators{Quorum: 1, Keys: []ed25519.PublicKey{public("alice")}}
+	type change = reconfig.Change
+	unchanged := func(*config.Cluster, *change) {}
+	rotation := func(_ *config.Cluster, c *change) { c.Renewal = &reconfig.Renewal{Replica: 1} }
+	for name, x := range map[string]struct {
+		want   bool
+		signer string
+		edit   func(*config.Cluster, *change)
+	}{
+		"a signed change":    {true, "alice", unchanged},
+		"an unsigned change": {false, "", unchanged},
+		"another signer":     {false, "mallory", unchanged},
+		"a rotation":         {true, "", rotation},
+		"a signed rotation":  {false, "alice", rotation},
+		"another cluster":    {false, "alice", func(from *config.Cluster, _ *change) { from.ID[0]++ }},
+		"the next epoch":     {false, "alice", func(from *config.Cluster, _ *change) { from.Epoch++ }},
+		"earlier rules":      {false, "alice", func(_ *config.Cluster, c *change) { c.Next.Rules-- }},
+		"resets are allowed": {false, "alice", func(from *config.Cluster, c *change) {
+			from.Reset, c.Next.Reset = config.ResetAutomatic, config.ResetAutomatic
+		}},
+		"other operators": {false, "alice", func(_ *config.Cluster, c *change) {
+			c.Operators.Keys = []ed25519.PublicKey{public("mallory")}
+		}},
+	} {
+		from := cluster(t, 1, 0)
+		d := &reconfig.Document{Change: next(next(from).Next)}
+		d.Change.Operators = trusted
+		if x.edit(&from, &d.Change); x.signer != "" {
+			d.Sign(key(x.signer))
+		}
+		if got := d.CanSkipTo(&from, trusted); got != x.want {
+			t.Errorf("%s: CanSkipTo returned %v", name, got)
+		}
 	}
 }

@@ -90,3 +90,21 @@ func TestWaitForConfirmationEnds(t *testing.T) {
 		t.Errorf("the replica waited %v, want %v", waited, membership.AnswerTime)
 	}
 }
+
+func TestWitnessesMustShowTheSameChange(t *testing.T) {
+	t.Parallel()
+	running := cluster(t, 1, 0)
+	shown, other := renewal(t, running, 1, "r1 renewed"), change(t, running, "alice", nil)
+	for ofR2, want := range map[*reconfig.Document]bool{shown: true, other: false} {
+		s, begun := newSubject(t, running, nil), shows(changesBy{"r1 renewed": shown, "r2": ofR2})
+		s.answers = func(by string, r *membership.Request) *membership.Answer {
+			if r.Topic == membership.AskChain && r.To.ID == 1 {
+				return &membership.Answer{Changes: []*reconfig.Document{shown}}
+			}
+			return begun(by, r)
+		}
+		if got := s.looks(6, alone).Follow != nil; got != want {
+			t.Errorf("the replica follows: %v, want %v", got, want)
+		}
+	}
+}

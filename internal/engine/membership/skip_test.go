@@ -2,6 +2,7 @@ package membership_test
 
 import (
 	"crypto/ed25519"
+	"io/fs"
 	"slices"
 	"testing"
 
@@ -20,15 +21,29 @@ type absence struct {
 	ledgers   map[string]succession.Chain // by key, from epoch 2 to 99
 	ofR3      *reconfig.Document          // if not nil, r3 shows this instead
 	shown     func(*reconfig.Document) *reconfig.Document
+	onlyR1    bool               // the other peers do not answer requests for documents
+	stored    *reconfig.Document // if not nil, r4 has stored this change
+	readErr   error              // if not nil, r4 cannot read its operators
 }
 
 func (a *absence) skips(t *testing.T, anchor config.Cluster) bool {
 	last := renewalUnder(t, a.before, a.operators, 3, "r3 renewed")
 	proof := succession.Chain{succession.RosterAfter(last).Sign(key("r1"), key(a.signer))}
-	s, shown := newSubject(t, anchor, nil), a.shown(last)
+	shown := a.shown(last)
+	s := newSubject(t, anchor, func(c *membership.Config) {
+		if a.readErr != nil {
+			c.Operators = func() (reconfig.Operators, error) { return reconfig.Operators{}, a.readErr }
+		}
+	})
+	if a.stored != nil {
+		if err := s.changes.Begin(a.stored); err != nil {
+			t.Fatal(err)
+		}
+	}
 	s.answers = func(by string, r *membership.Request) *membership.Answer {
 		switch at, _ := a.before.Replica(r.To.ID); {
 		case at.ClientAddress != r.To.Clients:
+		case a.onlyR1 && at.ID != 1 && r.Topic == membership.AskChain:
 		case by == "" && at.ID == 3 && a.ofR3 != nil:
 			return &membership.Answer{Changes: []*reconfig.Document{a.ofR3}}
 		case by == "":
@@ -39,7 +54,8 @@ func (a *absence) skips(t *testing.T, anchor config.Cluster) bool {
 		}
 		return nil
 	}
-	return s.looks(4, a.self).Follow != nil
+	followed := s.looks(4, a.self).Follow
+	return followed != nil && followed != a.stored
 }
 
 func TestSkipsEpochs(t *testing.T) {
@@ -67,6 +83,10 @@ func TestSkipsEpochs(t *testing.T) {
 		"one valid signature":  {false, func(a *absence) { a.signer = "r5" }},
 		"one known address":    {false, func(a *absence) { a.before.Replicas[1].ClientAddress = "127.0.0.1:9" }},
 		"other operators":      {false, func(a *absence) { a.operators.Keys = []ed25519.PublicKey{public("mallory")} }},
+		"f lack the documents": {false, func(a *absence) { a.onlyR1 = true }},
+		"a stored change":      {false, func(a *absence) { a.stored = change(t, anchor, "alice", nil) }},
+		"no operators":         {true, func(a *absence) { a.operators, a.readErr = reconfig.Operators{}, fs.ErrNotExist }},
+		"unreadable operators": {false, func(a *absence) { a.operators, a.readErr = reconfig.Operators{}, fs.ErrPermission }},
 		"r4 was removed": {false, func(a *absence) {
 			a.before.Replicas[3].PublicKey = public("r5")
 		}},
