@@ -91,6 +91,11 @@ func (c *runningCluster) voters(ctx context.Context, next config.Cluster, named 
 			"a change needs the votes of %d replicas, but only %d can vote%s; restore the other replicas first",
 			now.Quorum(), len(voters), reasons)
 	}
+	if there < then.Quorum() && next.FormerF > 0 && there <= next.FormerF {
+		return nil, nil, unavailable("the next epoch would stall: %d remaining replicas must confirm a lower f to the new "+
+			"ones, but only %d would be available%s; restore the others, or add the new replicas in a separate change",
+			next.FormerF+1, there, reasons)
+	}
 	if there < then.Quorum() {
 		there += c.newcomers(ctx, next, then.Quorum()-there, later)
 	}

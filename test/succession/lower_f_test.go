@@ -1,6 +1,8 @@
 package succession
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/primebft/prime/config"
@@ -22,6 +24,9 @@ func TestNewReplicaJoinsWithLowerF(t *testing.T) {
 					d.servers[2].stop()
 					removed.stop()
 				}
+				if kind == "ordinary" {
+					d.wantStallRefused(change)
+				}
 				file, plan := d.sign(change)
 				if plan.Next.FormerF != 1 {
 					d.t.Fatalf("former_f is %d, want 1", plan.Next.FormerF)
@@ -40,5 +45,14 @@ func TestNewReplicaJoinsWithLowerF(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// wantStallRefused checks that a change is refused without r1, whose confirmation the new replica needs.
+func (d *deployment) wantStallRefused(change manage.Change) {
+	change.Absent, change.Out = []int{1}, d.newPath("refused")
+	_, err := d.manager.Reconfigure(d.context(), change, d.operator)
+	if !strings.Contains(fmt.Sprint(err), "2 remaining replicas must confirm") {
+		d.t.Errorf("with r1 absent: %v", err)
 	}
 }

@@ -51,6 +51,9 @@ func (d *Document) Check(running config.Cluster, operators Operators) error {
 	if err != nil {
 		return err
 	}
+	if c.Next.FormerF != 0 && c.Next.FormerF != FormerF(running, c.Next) {
+		return fault("next.former_f", "create the change again with prime change", "it does not match the running epoch")
+	}
 	if err := checkState(running, c.Next); err != nil {
 		return err
 	}

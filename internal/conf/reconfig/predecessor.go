@@ -40,7 +40,7 @@ func BegunBy(c Change) [32]byte {
 // If that has a lower f and is abandoned, the Byzantine members of the running epoch could otherwise mislead it.
 func FormerF(running, next config.Cluster) int {
 	isNew := func(r config.Replica) bool { return !isMember(running, r) }
-	if feature.ProvenMembers.In(running.Rules) && next.F < running.F && slices.ContainsFunc(next.Replicas, isNew) {
+	if feature.ProvenMembers.In(next.Rules) && next.F < running.F && slices.ContainsFunc(next.Replicas, isNew) {
 		return running.F
 	}
 	return 0

@@ -35,16 +35,17 @@ type peerHistory struct {
 // awaitsConfirmation reports whether the replica must not trust f+1 members of its configuration yet. The wait ends
 // when it stores the change that began its epoch, or follows the rebased one.
 func (m *Member) awaitsConfirmation() bool {
-	if m.cfg.Cluster.FormerF == 0 || !m.isNew() {
+	if m.cfg.Cluster.FormerF == 0 || m.self.Executed > 0 || !m.lacksRecordOfEpoch() {
 		return false
 	}
-	m.out.State, m.out.Why = Joining, "too few peers confirm the reconfiguration that adds it"
+	m.out.State = Confirming
+	m.out.Why = "too few peers confirm that its epoch began; submit the change, or give it the current cluster.toml"
 	if m.cfg.Cluster.Survivors != [32]byte{} {
 		anyKey := slices.Clone(m.others) // a completion is valid from any source
 		for i := range anyKey {
 			anyKey[i].Key = ""
 		}
-		return m.origin() == nil && m.fetchOrigin(anyKey, isCompleted) == nil
+		return m.fetchOrigin(anyKey, isCompleted) == nil
 	}
 	d := m.admission()
 	if d == nil || d.Change.Epoch > m.cfg.Cluster.Epoch {
@@ -94,18 +95,18 @@ func (m *Member) admission() *reconfig.Document {
 	return shown[max(signed, 0)].change
 }
 
-// isNew reports whether the replica has taken no part in its epoch, and has no record that it began. A cluster that
-// allows resets has its own rules for that.
-func (m *Member) isNew() bool {
-	s := &m.self
-	return (s.Stateless || s.Forgetful || s.Memory != nil) && s.Newest == 0 && m.cfg.Roll == nil &&
-		m.cfg.Changes != nil && len(m.cfg.Changes.After(0)) == 0
+// lacksRecordOfEpoch reports whether the replica has neither a checkpoint nor a document to show that its epoch began.
+// Operators cannot reconfigure a cluster that allows resets.
+func (m *Member) lacksRecordOfEpoch() bool {
+	return m.self.Newest == 0 && m.cfg.Roll == nil && m.cfg.Changes != nil && len(m.cfg.Changes.After(0)) == 0
 }
 
-// mayAwaitAdmission reports whether the replica is new in an epoch that an ordinary change was to begin.
+// mayAwaitAdmission reports whether the replica has taken no part in an epoch that an ordinary change was to begin, and
+// has no record that it began.
 func (m *Member) mayAwaitAdmission() bool {
-	c := &m.cfg.Cluster
-	return feature.RebasedChanges.In(c.Rules) && c.BegunBy != [32]byte{} && c.RotatedFrom == [32]byte{} && m.isNew()
+	c, s := &m.cfg.Cluster, &m.self
+	return (s.Stateless || s.Forgetful || s.Memory != nil) && feature.RebasedChanges.In(c.Rules) &&
+		c.BegunBy != [32]byte{} && c.RotatedFrom == [32]byte{} && m.lacksRecordOfEpoch()
 }
 
 // readHistory continues to read a peer's reconfigurations. It asks for one at a time, so a history of any length needs

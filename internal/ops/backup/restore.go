@@ -47,7 +47,7 @@ func (f *File) Change(made config.Cluster, operators reconfig.Operators, ownSett
 	for _, edit := range edits {
 		edit(&next)
 	}
-	next.Epoch, next.ApplicationVersion = f.Cluster.Epoch+1, f.Cluster.ApplicationVersion
+	next.Epoch, next.ApplicationVersion, next.FormerF = f.Cluster.Epoch+1, f.Cluster.ApplicationVersion, 0
 	d, err := reconfig.NewDocument(reconfig.Change{
 		Cluster: next.ID, Epoch: next.Epoch, Before: f.Cluster.Digest(), Next: next, Until: reconfig.Forever,
 		Operators: operators,

@@ -148,5 +148,5 @@ func (r *Replica) warnIfNotAdmitted(t *epochRuntime) {
 	}
 	o.lacks.Begin(health.NotAdmitted, fmt.Sprintf("too few replicas confirm that epoch %d began with this replica's "+
 		"configuration: submit the change that adds it; if that change has expired or was abandoned, stop this replica, "+
-		"and join again with new keys and a new change", c.Epoch))
+		"and join again with new keys and a new change; if it has taken effect, use the current cluster.toml", c.Epoch))
 }
