@@ -25,6 +25,7 @@ func TestSlowReplicaKeepsShortQueues(t *testing.T) {
 	run(t, cell{7, config.PresetLAN, config.AuthReplica, votesBound}, 1, func(c *cluster) {
 		var peerExecuted []uint64
 		var lagMillis, queuedKiB []int
+		began := time.Now()
 		for range samples {
 			c.offer(rate, interval)
 			peerExecuted = append(peerExecuted, c.replicas[1].Status().Executed)
@@ -32,6 +33,11 @@ func TestSlowReplicaKeepsShortQueues(t *testing.T) {
 			reached, _ := slices.BinarySearch(peerExecuted, slow.Executed+1) // samples of r2 that r1 has reached
 			lagMillis = append(lagMillis, (len(peerExecuted)-reached)*int(interval.Milliseconds()))
 			queuedKiB = append(queuedKiB, slow.Queues.IngressBytes>>10)
+		}
+		all := since(began)
+		succeeded := c.heavy.endedIn(all).rate(all)
+		if c.t.Logf("%.0f updates per second succeeded", succeeded); succeeded < 0.8*rate {
+			c.t.Errorf("want at least 80%% of %d updates per second", rate)
 		}
 		checkSamples(c.t, "r1's lag behind r2, in ms", lagMillis, 2000, 8000)
 		checkSamples(c.t, "r1's unverified messages, in KiB", queuedKiB, 3<<10, 12<<10)

@@ -37,6 +37,7 @@ type speed struct {
 	reference          sample // one call, with which the next of a different size is compared
 	perCall            time.Duration
 	cheapest           time.Duration // the least time per update of any call
+	recent             recentCalls
 }
 
 // note records a call.
@@ -67,6 +68,9 @@ func (s *speed) note(updates int, took time.Duration) {
 		}
 	case took > 2*s.reference.spent || took < s.reference.spent/2: // the application has changed
 		s.reference = call
+	}
+	if fixed, ok := s.recent.add(call); ok {
+		s.perCall, s.reference = fixed, call
 	}
 	s.perCall = min(s.perCall, took)
 	s.open = sample{s.open.calls + 1, s.open.updates + updates, s.open.spent + took}
@@ -164,11 +168,12 @@ func (d *Deliverer) FairShare(target time.Duration) int {
 	if load.PerUpdate*time.Duration(load.Waiting) <= target/2 || most <= max(2*equal, r.usage[d.o.Self]/0.75) {
 		return 0
 	}
-	// With more than an equal part each, correct replicas would together lengthen the backlog without end.
-	active := 0.0
+	// With more than an equal part each, correct replicas would together lengthen the backlog without end. An origin
+	// that uses less than this replica counts in proportion.
+	active := 1.0
 	for id := 1; id < len(r.usage); id++ {
-		if id == int(d.o.Self) || r.usage[id] > r.usage[0]/1000 {
-			active++
+		if used := r.usage[id]; id != int(d.o.Self) && used > r.usage[0]/1000 {
+			active += used / max(used, r.usage[d.o.Self])
 		}
 	}
 	return min(int(min(0.75*most/r.usage[0], 1/active)*float64(load.Waiting)), int(target/load.PerUpdate))

@@ -49,3 +49,31 @@ func TestFairShare(t *testing.T) {
 		}
 	}
 }
+
+// A few updates through r2 must not cost r1 a third of its share beside the flooding r4.
+func TestFairShareBesideALightOrigin(t *testing.T) {
+	t.Parallel()
+	r := &Records{backlog: backlog{state: Following, open: 400}, usage: usage{0: 128, 1: 32, 2: 1, 4: 95}}
+	r.speed.note(100, 200*time.Millisecond)
+	d := &Deliverer{o: Options{Group: group.MustNew(1, 0), Self: 1, Records: r}}
+	if got := d.FairShare(time.Second); got != 196 {
+		t.Errorf("the share is %d, want 196", got)
+	}
+}
+
+// The calls are from a replica whose CPU is saturated, and whose application needs 4 ms of it for each update.
+func TestFixedTimeUnderLoad(t *testing.T) {
+	t.Parallel()
+	for want, calls := range map[time.Duration][][2]int{ // updates and milliseconds
+		0:                      {{4, 17}, {77, 383}, {34, 206}, {88, 419}, {38, 240}, {109, 543}, {67, 328}},
+		300 * time.Millisecond: {{4, 17}, {52, 543}, {39, 480}, {49, 532}, {40, 474}, {56, 561}, {33, 451}},
+	} {
+		var s speed
+		for _, call := range calls {
+			s.note(call[0], time.Duration(call[1])*time.Millisecond)
+		}
+		if (s.perCall - want).Abs() > 20*time.Millisecond {
+			t.Errorf("a call takes %v besides its updates, want %v", s.perCall, want)
+		}
+	}
+}

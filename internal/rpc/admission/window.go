@@ -106,16 +106,27 @@ func (w *window) target() time.Duration {
 	return max(base, min(max(base/2+callsPerTarget*w.cluster.PerCall, w.raised), maxTarget))
 }
 
+// ownTarget is shorter than the target while this replica has far more than the average share of a busy application.
+// It then yields to replicas that want more, before they take it for a flooding origin.
+func (w *window) ownTarget() time.Duration {
+	target := w.target()
+	if w.cluster.Applying > target/2 && w.limit.updates > 3*w.halfShare {
+		return target - w.base/5
+	}
+	return target
+}
+
 // finish records a batch that has its results. If work k was in flight with it, and it took d, then this replica
 // finishes at least k/d per unit of time.
 func (w *window) finish(batch, inFlight load, admitted, now time.Time) {
 	took := max(now.Sub(admitted), time.Microsecond)
-	factor := min(float64(w.target())/float64(took), maxGrowth)
+	target := w.ownTarget()
+	factor := min(float64(target)/float64(took), maxGrowth)
 	switch {
 	case factor >= 1: // the window does not shrink, because little may have been submitted
 		// One quick batch among slow ones must not cause a burst.
-		factor = max(1, min(factor, float64(w.target())/float64(max(took, w.latencies[0]))))
-		if w.streak <= -2 {
+		factor = max(1, min(factor, float64(target)/float64(max(took, w.latencies[0]))))
+		if w.streak <= -2 && target == w.target() {
 			factor = max(factor, probeGrowth)
 		}
 		factor += 0.5 / math.Sqrt(float64(inFlight.updates)) // small windows catch up with large ones
@@ -161,9 +172,11 @@ func (w *window) adaptTarget(share float64) {
 	inOrdering := 2*w.cluster.Applying < least
 	b := &w.busy
 	throttled := b.cluster.fallen() && b.own.fallen() && b.cluster.recent*w.cluster.PerShare.Seconds() < saturated
+	// Only calls of very few updates can hide a fixed delay from PerCall.
+	unmeasured := b.cluster.recent*least.Seconds() <= leastShare/2
 	switch {
 	case w.streak > 0 && most < least*3/2 && inOrdering && throttled,
-		w.streak >= maxLateRounds && share <= leastShare:
+		w.streak >= maxLateRounds && share <= leastShare && (inOrdering || unmeasured):
 		w.raise(least, fixedFactor*least)
 	case w.streak >= maxLateRounds && inOrdering:
 		w.raise(least, least*3/2) // no more, because it may be another replica's queue

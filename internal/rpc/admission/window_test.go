@@ -189,3 +189,33 @@ func TestSteadyApplicationQueueKeepsTheTarget(t *testing.T) {
 		}
 	}
 }
+
+// Reserves and whole batches can keep a slow application slightly late. That is a queue, unless the calls are too small
+// to measure their fixed time.
+func TestSlightlyLateApplicationKeepsTheTarget(t *testing.T) {
+	const latency = 900 * ms
+	for share, want := range map[float64]time.Duration{leastShare: time.Second - tickAllowance, 2: fixedFactor * latency} {
+		w := window{base: time.Second, cluster: Cluster{Applying: latency}}
+		for range maxLateRounds {
+			w.endRound(latency, latency, share)
+		}
+		if got := w.target(); got != want {
+			t.Errorf("with %v updates in a round, the target is %v, want %v", share, got, want)
+		}
+	}
+}
+
+// Just below the target, only a window far above the average of 20 shrinks, and only if the application is busy.
+func TestLargestWindowYields(t *testing.T) {
+	for _, x := range []struct {
+		updates  int
+		applying time.Duration
+		shrinks  bool
+	}{{20, 700 * ms, false}, {50, 700 * ms, true}, {50, 0, false}} {
+		inFlight, admitted := modelLoad.times(float64(x.updates)), time.Unix(1, 0)
+		w := window{base: time.Second, limit: inFlight, halfShare: 10, cluster: Cluster{Applying: x.applying}}
+		if w.finish(modelLoad, inFlight, admitted, admitted.Add(800*ms)); w.limit.updates < x.updates != x.shrinks {
+			t.Errorf("%+v: the window becomes %d", x, w.limit.updates)
+		}
+	}
+}
