@@ -53,6 +53,7 @@ type Ranking struct {
 	standIn  bool          // the current replica replaces a disconnected home
 
 	usual, last time.Duration // latency: the moving average of rounds, and the last round
+	first       time.Duration // the moving average of each round's first request, which is the one that a trial uses
 	expected    time.Duration // see Expect
 	round       int
 	began, sum  time.Duration // start of this round, and its latencies
@@ -157,11 +158,12 @@ func (r *Ranking) Done(a Attempt, now time.Duration) {
 	}
 	switch r.last = r.sum / time.Duration(r.count); r.round {
 	case r.since:
-		r.usual = r.last
+		r.usual, r.first = r.last, took
 	case 1: // the very first request also waits for things to start
-		r.usual = min(r.usual, r.last)
+		r.usual, r.first = min(r.usual, r.last), min(r.first, took)
 	default:
 		r.usual += (r.last - r.usual) / 4
+		r.first += (took - r.first) / 4
 	}
 	r.round, r.began, r.sum, r.count = r.round+1, now, 0, 0
 }
@@ -176,7 +178,8 @@ func (r *Ranking) judge(i int, took, now time.Duration) {
 		// A leader briefly waits for the origin that it served last, which delays the first request through another
 		// one. Home therefore also gets the next request.
 		x.score, x.due, r.nextTrial = -1, -1, r.round
-	case home && 5*took < 4*r.usual, 2*took < r.usual:
+	case home && 5*took < 4*min(r.usual, r.first), 2*took < r.usual:
+		// The first request of a burst is faster than the average through any replica, so that alone is no win.
 		x.score, x.due = x.score+clearWin, -1
 	case home || took > 2*r.usual:
 		x.score = losingScore
