@@ -29,6 +29,7 @@ type pipeline struct {
 	ordering   []milestone // until own requests are executed
 	share      float64     // see admission.Cluster
 	writeBegan time.Time
+	writeEnded time.Time
 
 	writeTime atomic.Int64 // moving average of the writes to the write-ahead log, in nanoseconds
 	orderTime atomic.Int64 // the same of the time from sending a request to its execution
@@ -117,8 +118,14 @@ func (p *pipeline) tick() {
 		"the load, or relieve the bottleneck that prime status shows")
 }
 
+// observeWrite averages over time and not over writes, because most updates wait for the few long ones.
 func (p *pipeline) observeWrite() {
-	p.writeTime.Add((int64(time.Since(p.writeBegan)) - p.writeTime.Load()) / 8)
+	const memory = 2 * time.Second
+	now := time.Now()
+	elapsed := now.Sub(p.writeEnded).Seconds()
+	deviation := int64(now.Sub(p.writeBegan)) - p.writeTime.Load()
+	p.writeTime.Add(int64(float64(deviation) * elapsed / (elapsed + memory.Seconds())))
+	p.writeEnded = now
 }
 
 // The values of admission.Status.Bottleneck.
