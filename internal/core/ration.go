@@ -37,6 +37,9 @@ func (r *Replica) ration(now clock.Instant) {
 	r.order.Ration(now, r.share(r.load, 2*max(1, r.cfg.Group.F())))
 }
 
+// longestFixedTime limits the fixed time of a call that extends the horizon.
+const longestFixedTime = 2 * time.Second
+
 // share returns the limit of each origin: twice the application's speed without a backlog, its speed at a backlog of
 // one horizon, and then less with the backlog's fourth power, down to 1/divisor. It never reaches zero, so an
 // application that hangs does not stop the votes.
@@ -46,7 +49,8 @@ func (r *Replica) share(load clock.Load, divisor int) clock.Share {
 	}
 	const one = 64 // fixed-point unit
 	g, each := r.cfg.Group, min(load.PerUpdate, slowestUpdate)
-	horizon := max(r.cfg.Timing.Retransmit, leastHorizon) + 4*load.PerCall
+	// An origin can imitate a fixed time with one expensive update in each call, and must not raise its burst without end.
+	horizon := max(r.cfg.Timing.Retransmit, leastHorizon) + 4*min(load.PerCall, longestFixedTime)
 	backlog := min(load.PerUpdate*time.Duration(load.Waiting)/(horizon/one), one*one)
 	square := backlog * backlog / one
 	factor := min(max(square*square/one, one/2), time.Duration(divisor)*one)

@@ -168,8 +168,8 @@ func (d *Deliverer) FairShare(target time.Duration) int {
 	if load.PerUpdate*time.Duration(load.Waiting) <= target/2 || most <= max(2*equal, r.usage[d.o.Self]/0.75) {
 		return 0
 	}
-	// With more than an equal part each, correct replicas would together lengthen the backlog without end. An origin
-	// that uses less than this replica counts in proportion.
+	// With more than an equal part each, correct replicas would together keep lengthening the backlog. An origin that
+	// uses less than this replica counts in proportion, and so counts in full once it claims its own part.
 	active := 1.0
 	for id := 1; id < len(r.usage); id++ {
 		if used := r.usage[id]; id != int(d.o.Self) && used > r.usage[0]/1000 {

@@ -8,6 +8,8 @@ import (
 const (
 	// leastFixedTime is the shortest fixed time that is worth a regression.
 	leastFixedTime = 10 * time.Millisecond
+	// leastSpread is the smallest standard deviation of the sizes, relative to their mean, that supports a slope.
+	leastSpread = 0.1
 	// standardErrors is the margin for noise, about a one-sided confidence of 97 % with six calls.
 	standardErrors = 2.5
 )
@@ -34,7 +36,7 @@ func (r *recentCalls) add(call sample) (fixed time.Duration, ok bool) {
 		x, y := float64(c.updates)-meanSize, float64(c.spent)-meanTime
 		xx, xy, yy = xx+x*x, xy+x*y, yy+y*y
 	}
-	if xx < 0.5 { // all sizes are equal
+	if math.Sqrt(xx/n) < leastSpread*meanSize {
 		return 0, false
 	}
 	intercept := meanTime - xy/xx*meanSize
