@@ -39,7 +39,7 @@ func (m *Member) awaitsConfirmation() bool {
 		return false
 	}
 	m.out.State = Confirming
-	m.out.Why = "too few peers confirm that its epoch began; submit the change, or give it the current cluster.toml"
+	m.out.Why = "too few peers confirm that its epoch began; submit the change again, or use the current cluster.toml"
 	if m.cfg.Cluster.Survivors != [32]byte{} {
 		anyKey := slices.Clone(m.others) // a completion is valid from any source
 		for i := range anyKey {

@@ -56,3 +56,19 @@ func TestAdmissionByRebasedChange(t *testing.T) {
 		}
 	}
 }
+
+// A change from rules 7 to 8 also lowers f from 1 to 0, and adds a replica.
+func TestFormerFIsChecked(t *testing.T) {
+	t.Parallel()
+	running := cluster(t, 1, 0)
+	running.Rules = 7
+	for formerF, valid := range map[int]bool{1: true, 2: false} {
+		d := change(t, running, "alice", func(c *reconfig.Change) {
+			c.Next.Rules, c.Next.F, c.Next.K, c.Next.FormerF, c.Next.Replicas = 8, 0, 1, formerF, c.Next.Replicas[:3]
+			c.Next.Replicas[2].PublicKey = public("r5")
+		})
+		if err := d.Check(running, alice); (err == nil) != valid {
+			t.Errorf("with former_f = %d: %v", formerF, err)
+		}
+	}
+}

@@ -142,7 +142,8 @@ func (r *Replica) warnOfGap(epoch uint32) {
 func (r *Replica) warnIfNotAdmitted(t *epochRuntime) {
 	o, c := r.opening, &t.cfg.Cluster
 	waits := t.lifecycle.memory.Load() != nil || t.lifecycle.needsState.Load() && t.lifecycle.checkpoint.Load() == nil
-	if !waits || !o.dir.Joined() || r.rosters.Ledger.Count(c.Epoch, c.Epoch) > 0 || time.Since(o.began) < admissionTime {
+	needsAdmission := o.dir.Joined() || c.FormerF > 0
+	if !waits || !needsAdmission || r.rosters.Ledger.Count(c.Epoch, c.Epoch) > 0 || time.Since(o.began) < admissionTime {
 		o.lacks.End(health.NotAdmitted)
 		return
 	}
