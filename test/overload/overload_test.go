@@ -148,9 +148,12 @@ type fitting struct {
 	delayed float64 // at half the capacity, from 10 s after the application's calls began to take 300 ms longer
 }
 
-func (c *cluster) measureFitting(capacity float64) (f fitting) {
+// highTime is for how long highLoad is usually measured.
+const highTime = 6 * time.Second
+
+func (c *cluster) measureFitting(capacity float64, highFor time.Duration) (f fitting) {
 	c.offer(highLoad*capacity, 3*time.Second)
-	high := c.offer(highLoad*capacity, 6*time.Second)
+	high := c.offer(highLoad*capacity, highFor)
 	c.offerUntilEnded(capacity/2, high)
 	c.appDelay.Store(int64(300 * time.Millisecond))
 	c.offer(capacity/2, 10*time.Second)
@@ -161,7 +164,13 @@ func (c *cluster) measureFitting(capacity float64) (f fitting) {
 // TestLoadsThatFit checks that admission control does not throttle a load that release 5 served.
 func TestLoadsThatFit(t *testing.T) {
 	forCells(t, "at 90%\trelease 5\tat 50%, delayed\trelease 5", func(c *cluster, b baseline) string {
-		f := c.measureFitting(b.capacity)
+		highFor := highTime
+		if c.preset == config.PresetLAN && c.bottleneck == linkBound {
+			// View changes make a short measurement vary by as much as the margin. The longer one is compared with the
+			// offered load, which release 5 cannot exceed.
+			highFor, b.high = 4*highTime, highLoad*b.capacity
+		}
+		f := c.measureFitting(b.capacity, highFor)
 		if f.high < 0.95*b.high {
 			c.t.Errorf("%.1f updates per second succeeded, want 95%% of %.1f", f.high, b.high)
 		}
