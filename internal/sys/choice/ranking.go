@@ -53,12 +53,26 @@ type Ranking struct {
 	standIn  bool          // the current replica replaces a disconnected home
 
 	usual, last time.Duration // latency: the moving average of rounds, and the last round
-	first       time.Duration // the moving average of each round's first request, which is the one that a trial uses
 	expected    time.Duration // see Expect
 	round       int
 	began, sum  time.Duration // start of this round, and its latencies
 	count       int
 	nextTrial   int // the first round that may have one
+	sampler     sampler
+}
+
+// sampler selects the first, the middle and the last request of a round for trials, in turn. The first of a burst is
+// faster than the average through any replica, and a faulty one could serve only that request promptly.
+type sampler struct {
+	turn     int
+	begun    int // requests in this round
+	expected int // requests in the previous round
+}
+
+// next counts a request, and reports whether a trial may use it.
+func (s *sampler) next() bool {
+	s.begun++
+	return s.begun > s.turn%3*(s.expected-1)/2
 }
 
 // record is the memory of one replica.
@@ -121,9 +135,9 @@ func (r *Ranking) Current(now time.Duration, usable func(int) bool) Attempt {
 	return Attempt{Replica: r.current, Began: now}
 }
 
-// Trial returns an attempt with another replica if one is due, at most once per round.
+// Trial returns an attempt with another replica if one is due, at most once per round. It is called for each request.
 func (r *Ranking) Trial(now time.Duration, usable func(int) bool) (a Attempt, ok bool) {
-	if r.round < r.nextTrial {
+	if !r.sampler.next() || r.round < r.nextTrial {
 		return a, false
 	}
 	r.nextTrial = r.round + 1
@@ -135,6 +149,9 @@ func (r *Ranking) Trial(now time.Duration, usable func(int) bool) (a Attempt, ok
 	}
 	if ok { // until its outcome is known
 		r.postpone(&r.replicas[a.Replica], forgetAfter, now)
+	}
+	if ok && r.policy == PreferHome && a.Replica != 0 {
+		r.sampler.turn++
 	}
 	return a, ok
 }
@@ -158,13 +175,13 @@ func (r *Ranking) Done(a Attempt, now time.Duration) {
 	}
 	switch r.last = r.sum / time.Duration(r.count); r.round {
 	case r.since:
-		r.usual, r.first = r.last, took
+		r.usual = r.last
 	case 1: // the very first request also waits for things to start
-		r.usual, r.first = min(r.usual, r.last), min(r.first, took)
+		r.usual = min(r.usual, r.last)
 	default:
 		r.usual += (r.last - r.usual) / 4
-		r.first += (took - r.first) / 4
 	}
+	r.sampler.begun, r.sampler.expected = 0, r.count
 	r.round, r.began, r.sum, r.count = r.round+1, now, 0, 0
 }
 
@@ -178,8 +195,7 @@ func (r *Ranking) judge(i int, took, now time.Duration) {
 		// A leader briefly waits for the origin that it served last, which delays the first request through another
 		// one. Home therefore also gets the next request.
 		x.score, x.due, r.nextTrial = -1, -1, r.round
-	case home && 5*took < 4*min(r.usual, r.first), 2*took < r.usual:
-		// The first request of a burst is faster than the average through any replica, so that alone is no win.
+	case home && 5*took < 4*r.usual, 2*took < r.usual:
 		x.score, x.due = x.score+clearWin, -1
 	case home || took > 2*r.usual:
 		x.score = losingScore
