@@ -148,6 +148,6 @@ func (r *Replica) warnIfNotAdmitted(t *epochRuntime) {
 		return
 	}
 	o.lacks.Begin(health.NotAdmitted, fmt.Sprintf("too few replicas confirm that epoch %d began with this replica's "+
-		"configuration: submit the change that adds it; if that change has expired or was abandoned, stop this replica, "+
+		"configuration: submit the change that begins it; if that has expired or was abandoned, stop this replica, "+
 		"and join again with new keys and a new change; if it has taken effect, use the current cluster.toml", c.Epoch))
 }
