@@ -52,9 +52,20 @@ func TestRelease4ClientFollows(t *testing.T) {
 // TestReleasedClientsFollowNewestRules: clients of 1.4.0 and 1.5.0 write, query and get valid receipts through the
 // change to the newest rules and two rounds of key rotations. They then start from their saved files, and from exports.
 func TestReleasedClientsFollowNewestRules(t *testing.T) {
+	for name, size := range map[string][]string{"n=4": nil, "n=6": {"--k", "1"}, "n=7": {"--f", "2"}} {
+		t.Run(name, func(t *testing.T) {
+			if size != nil && !every() {
+				t.Skip(onlyEvery)
+			}
+			checkReleasedClients(t, size)
+		})
+	}
+}
+
+func checkReleasedClients(t *testing.T, size []string) {
 	releases := []*release{release4, release5}
 	programs := []string{release4.program(t, "querier"), release5.program(t, "querier")}
-	c := newCluster(t, today, "--auth", "client", "--readers", "any", "--rules", "6")
+	c := newCluster(t, today, append(size, "--auth", "client", "--readers", "any", "--rules", "6")...)
 	c.application("echo")
 	c.start(today, c.all...)
 	saved, anchor := []string{c.copyClusterFile(), c.copyClusterFile()}, c.copyTrustAnchor()
