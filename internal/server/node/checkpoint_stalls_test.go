@@ -49,7 +49,9 @@ func testCheckpointOnFullDisk(t *testing.T) {
 		})
 	}
 	stable(32)
-	if s := full.Status().Checkpoints; s.Made > 0 || s.Skipped < 2 || full.Err() != nil {
+	// The peers can make a checkpoint stable before this replica's own write has ended.
+	wait.Until(t, "two writes have failed", func() bool { return full.Status().Checkpoints.Skipped >= 2 })
+	if s := full.Status().Checkpoints; s.Made > 0 || full.Err() != nil {
 		t.Errorf("%+v, %v", s, full.Err())
 	}
 	if said := c.logs[3].String(); !strings.Contains(said, "free up disk space") {
@@ -57,9 +59,7 @@ func testCheckpointOnFullDisk(t *testing.T) {
 	}
 	noSpace.Store(false)
 	stable(full.Status().Checkpoints.Stable + 32)
-	if s := full.Status().Checkpoints; s.Made == 0 {
-		t.Errorf("%+v", s)
-	}
+	wait.Until(t, "a checkpoint is written", func() bool { return full.Status().Checkpoints.Made > 0 })
 	c.settle(1, 1, 2, 3, 4)
 }
 
