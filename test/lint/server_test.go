@@ -13,6 +13,9 @@ import (
 
 const maxFields, maxCallbacks = 40, 4
 
+// limited reports whether the limits apply to the package in a directory.
+func limited(dir string) bool { return within(dir, "internal/server") || within(dir, "internal/apply") }
+
 // typeIndex has the declared types of the project, by package name and type name.
 type typeIndex map[[2]string]ast.Expr
 
@@ -21,8 +24,8 @@ func indexTypes(sources []source) typeIndex {
 	for _, s := range sources {
 		ast.Inspect(s.file, func(n ast.Node) bool {
 			if spec, ok := n.(*ast.TypeSpec); ok && !s.test() {
-				// Package names are not unique. Those of the server take precedence.
-				if key := [2]string{s.file.Name.Name, spec.Name.Name}; index[key] == nil || within(s.dir, "internal/server") {
+				// Package names are not unique. Those with limits take precedence.
+				if key := [2]string{s.file.Name.Name, spec.Name.Name}; index[key] == nil || limited(s.dir) {
 					index[key] = spec.Type
 				}
 			}
@@ -109,7 +112,7 @@ func leaksOfNode(f *ast.FuncDecl, methods map[string]bool) (leaks []token.Pos) {
 // checkServerTypes returns the violations of the rules of TestServerTypes.
 func checkServerTypes(sources []source) (found []string) {
 	index, methods := indexTypes(sources), map[string]bool{}
-	sources = slices.DeleteFunc(sources, func(s source) bool { return s.test() || !within(s.dir, "internal/server") })
+	sources = slices.DeleteFunc(sources, func(s source) bool { return s.test() || !limited(s.dir) })
 	for _, s := range sources {
 		for _, d := range s.file.Decls {
 			if f, ok := d.(*ast.FuncDecl); ok && f.Recv != nil && isNode(s, f.Recv.List[0].Type) {
@@ -146,8 +149,8 @@ func checkServerTypes(sources []source) (found []string) {
 	return found
 }
 
-// TestServerTypes: apart from status reports, no type in internal/server has more than 40 fields or four callbacks, and
-// no part holds a pointer back to the whole node.
+// TestServerTypes: apart from status reports, no type in internal/server or internal/apply has more than 40 fields or
+// four callbacks, and no part holds a pointer back to the whole node.
 func TestServerTypes(t *testing.T) {
 	t.Parallel()
 	for _, violation := range checkServerTypes(tree(t)) {

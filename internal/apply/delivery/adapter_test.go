@@ -47,11 +47,11 @@ func TestResumer(t *testing.T) {
 		"ahead":                       {6, 0, nil, "[7]"},
 		"at the end of an epoch":      {4, 2, second, "[5 6 7]"},
 		"behind, in an earlier epoch": {3, 2, second, "[gap after 0.0]"},
-		"lost log":                    {6, 0, func(o *Options) { o.LostState, o.LostLog = true, true }, "[7]"},
+		"lost log":                    {6, 0, func(o *Options) { o.Doubts = LostLog }, "[7]"},
 		"discarded":                   {6, 2, second, "[gap after 0.0]"},
 		"replaced by later records":   {6, 0, func(o *Options) { o.Records.Enter(1, 2) }, "[gap after 0.0]"},
 		"reset":                       {6, 0, func(o *Options) { o.Epoch = 2 }, "[reset gap after 0.0]"},
-		"lost state":                  {6, 0, func(o *Options) { o.LostState = true }, "[gap after 0.0 gap after 0.0]"},
+		"lost state":                  {6, 0, func(o *Options) { o.Doubts = LostState }, "[gap after 0.0 gap after 0.0]"},
 	} {
 		a := &resuming{stored: c.stored}
 		r := &run{stepper: newStepper(a, c.edit)}
@@ -64,7 +64,7 @@ func TestResumer(t *testing.T) {
 
 func TestNoApplicationHasTheState(t *testing.T) {
 	t.Parallel()
-	s := newStepper(&resuming{stored: 1}, func(o *Options) { o.LostState = true })
+	s := newStepper(&resuming{stored: 1}, func(o *Options) { o.Doubts = LostState })
 	for o := uint64(1); o <= 3; o++ {
 		s.executed = append(s.executed, effect.Delivery{Ordinal: o, Updates: []wire.Update{{}},
 			Origins: []group.ID{group.ID(o)}, State: &effect.State{Ordinal: o}})
@@ -88,7 +88,7 @@ func TestEpochZeroDoesNotResetApplication(t *testing.T) {
 func TestLogDoesNotClearDatabaseWithoutPeers(t *testing.T) {
 	t.Parallel()
 	l := &ledger{state: []byte("the only copy")}
-	r := startRun(l, func(o *Options) { o.Connected = func() int { return 1 } }).step(1, 2)
+	r := startRun(l, isolated).step(1, 2)
 	if l.writes > 0 {
 		t.Fatalf("%d writes without a peer", l.writes)
 	}
@@ -135,9 +135,8 @@ func TestAges(t *testing.T) {
 func TestReadErrorInRestore(t *testing.T) {
 	t.Parallel()
 	for _, failures := range []int{1, mostReads} {
-		var broke error
 		a, opened := &saved{}, 0
-		r := &run{stepper: newStepper(a, func(o *Options) { o.Broke = func(err error) { broke = err } })}
+		r := &run{stepper: newStepper(a, nil)}
 		r.from(&Checkpoint{Due: &Due{State: &effect.State{Ordinal: 4}, Content: Snapshot},
 			Open: func() (io.ReadCloser, error) {
 				if opened++; opened <= failures {
@@ -145,8 +144,8 @@ func TestReadErrorInRestore(t *testing.T) {
 				}
 				return opener([]byte("state"))()
 			}})
-		if lasting := failures == mostReads; errors.Is(broke, errKilled) != lasting || (len(a.state) == 0) != lasting {
-			t.Errorf("%d failures: state %q, error %v", failures, a.state, broke)
+		if lasting := failures == mostReads; errors.Is(r.broke, errKilled) != lasting || (len(a.state) == 0) != lasting {
+			t.Errorf("%d failures: state %q, error %v", failures, a.state, r.broke)
 		}
 	}
 }

@@ -111,7 +111,7 @@ func (d *Deliverer) comeBack() Step {
 	if records.resume() {
 		return Advanced
 	}
-	switch b, t := records.app(), d.traits(); {
+	switch b, way := records.app(), d.way(); {
 	case b.next != nil: // the stream has installed a checkpoint since the poll
 		return Advanced
 	case b.state == Following || b.state == Failed:
@@ -119,9 +119,9 @@ func (d *Deliverer) comeBack() Step {
 	case b.state == Lacking:
 		d.o.Log.Warn("the application has no state, or f+1 other replicas contradicted its state; this replica refuses " +
 			"clients until the application has restored the newest checkpoint")
-	case t.replays:
+	case way == app.NoWay:
 		return Finished
-	case !t.restores:
+	case way == app.OwnWay:
 		records.rejoin() // fails only if the stream has installed a checkpoint meanwhile
 		return Advanced
 	}

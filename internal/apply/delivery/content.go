@@ -74,13 +74,12 @@ func SnapshotsSince(a app.Application) int {
 }
 
 // WayAt is the way of an application while the cluster has an application version.
-func WayAt(a app.Application, version int) app.Way { return NewAdapter(a).kind.traits(version).way }
+func WayAt(a app.Application, version int) app.Way { return NewAdapter(a).kind.way(version) }
 
 // Outlives reports whether an application that restarts can get its state without replaying every record, at an
 // application version. A separate process counts as able to: it may keep its state itself.
 func Outlives(a app.Application, version int) bool {
-	t := NewAdapter(a).kind.traits(version)
-	return t.external || !t.replays
+	return IsProcess(a) || WayAt(a, version) != app.NoWay
 }
 
 // CheckVersion returns an error if an application does not support a version. A separate process declares its versions
@@ -107,4 +106,4 @@ func CheckSnapshotsStay(a app.Application, from, to int) error {
 }
 
 // IsProcess reports whether an application is a separate process. Its way is known only once it has attached.
-func IsProcess(a app.Application) bool { return NewAdapter(a).kind.traits(0).external }
+func IsProcess(a app.Application) bool { _, ok := a.(socket); return ok }

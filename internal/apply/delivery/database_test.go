@@ -80,15 +80,12 @@ func upTo(last byte) (state []byte) {
 }
 
 // run is one process of a replica with a database.
-type run struct {
-	*stepper
-	crash error
-}
+type run struct{ *stepper }
 
 func startRun(db app.Database, edit func(*Options)) *run {
 	r := new(run)
 	r.stepper = newStepper(app.Durable(db), func(o *Options) {
-		o.Cluster, o.Crash = [32]byte{1}, func(err error) { r.crash = err }
+		o.Cluster = [32]byte{1}
 		if o.Records.Keep(1<<20, 1<<20); edit != nil {
 			edit(o)
 		}
@@ -210,8 +207,8 @@ func TestDatabaseIsRebuilt(t *testing.T) {
 	t.Parallel()
 	at4 := checkpointsUpTo12()[4]
 	for name, edit := range map[string]func(*Options){
-		"diverged":               func(o *Options) { o.Wrong = true },
-		"lost state":             func(o *Options) { o.LostState = true },
+		"diverged":               func(o *Options) { o.Doubts = Diverged },
+		"lost state":             func(o *Options) { o.Doubts = LostState },
 		"reset":                  func(o *Options) { o.Epoch = 2 },
 		"forced reconfiguration": func(o *Options) { o.Running = 2 },
 	} {
@@ -220,10 +217,10 @@ func TestDatabaseIsRebuilt(t *testing.T) {
 			t.Errorf("%s: %v, %v", name, l.state, r.crash)
 		}
 	}
-	for _, lost := range []bool{true, false} { // the state stays, also over a restart, until the stream replaces it
+	for _, doubts := range []Doubts{LostState, 0} { // the state stays, also over a restart, until the stream replaces it
 		l := ledgerUpTo(7)
-		startRun(l, func(o *Options) { o.LostState = true }).settle()
-		r := startRun(l, func(o *Options) { o.LostState = lost })
+		startRun(l, func(o *Options) { o.Doubts = LostState }).settle()
+		r := startRun(l, func(o *Options) { o.Doubts = doubts })
 		answer := put(r.Deliverer, 0, "state")
 		if r.settle(); !bytes.Equal(l.state, upTo(7)) || len(answer) > 0 {
 			t.Errorf("before the first record: %v, %d answers", l.state, len(answer))
@@ -279,14 +276,13 @@ func TestUnusedDatabaseAnswers(t *testing.T) {
 	t.Parallel()
 	l := &ledger{state: []byte("without a position")}
 	for range 2 {
-		connected := 1
-		r := startRun(l, func(o *Options) { o.Connected = func() int { return connected } })
+		r := startRun(l, isolated)
 		answer := put(r.Deliverer, 0, "state")
 		writes := l.writes
 		if r.settle(); l.writes != writes || len(answer) > 0 {
 			t.Fatal("the database was modified or read before any replica had answered")
 		}
-		connected++
+		r.connected++
 		r.settle()
 		wantAnswer(t, answer, `answered "" as of 0`)
 	}

@@ -13,7 +13,8 @@
 // Queries wait until the application has come to their ordinal (queries.go), and Deliver has them answered between
 // batches (querier.go).
 //
-// Replicas and followers call the application through an Adapter, which outlives epochs and hides its kind.
+// Replicas and followers call the application through an Adapter, which outlives epochs and hides its kind. A
+// Deliverer calls its replica through Owner and Checkpoints.
 //
 // A jump is the one word for a stream that goes on after a checkpoint, or for an application that does: what was before is not delivered.
 package delivery

@@ -24,25 +24,17 @@ func NewFollowerAdapter(application app.Application, cluster [32]byte, log *slog
 		return nil, errors.New("a follower cannot run an app.Resumer: it has no transfer points; implement app.Database")
 	}
 	a := newAdapter(application, restart)
-	return a, a.enter(&Options{Cluster: cluster, Log: log, Missed: func(uint64) {}})
+	return a, a.enter(&Options{Cluster: cluster, Log: log, Owner: NopOwner{}})
 }
 
 // Wants returns where a follower's stream begins, in a cluster that has an application version.
-func (a *Adapter) Wants(version int) follower.Wants {
-	switch t := a.kind.traits(version); {
-	case t.external || t.restores:
-		return follower.FromCheckpoint
-	case a.kind.traits(SnapshotsSince(a.app)).restores:
-		return follower.FromBeginningOrSnapshot
-	}
-	return follower.FromBeginning
-}
+func (a *Adapter) Wants(version int) follower.Wants { return a.kind.wants(version) }
 
 // Persistent reports whether the application commits its state with a position that the follower can verify.
-func (a *Adapter) Persistent() bool { return a.kind.traits(0).persists }
+func (a *Adapter) Persistent() bool { _, ok := a.kind.stored(); return ok }
 
 // Stored returns the position of a stored state that can still be resumed, or zero.
-func (a *Adapter) Stored() database.Point { return a.kind.stored() }
+func (a *Adapter) Stored() database.Point { p, _ := a.kind.stored(); return p }
 
 // Invalidate keeps the next start from resuming a stored state.
 func (a *Adapter) Invalidate() error { return Guarded(a.kind.invalidate) }
@@ -111,14 +103,13 @@ func (a *Adapter) Deliver(batch []app.Record, version int) (applied bool, err er
 // Snapshot captures a follower's state. The error is app.ErrNoSnapshot if checkpoints of that application version have
 // no snapshot. WriteTo returns within Grace after stop is closed.
 func (a *Adapter) Snapshot(version int, stop <-chan struct{}) (taken app.Snapshot, err error) {
-	t := a.kind.traits(version)
-	if a.stop = stop; t.restores {
+	if a.stop = stop; a.kind.way(version) == app.EnginesWay {
 		taken, _, err = a.kind.capture(&Due{State: &effect.State{}}, version)
 	}
 	if err == nil && taken == nil {
 		return nil, app.ErrNoSnapshot
 	}
-	if err != nil && t.fatal && !errors.Is(err, app.ErrNoSnapshot) {
+	if err != nil && a.kind.failureIsFatal() && !errors.Is(err, app.ErrNoSnapshot) {
 		a.fail(err)
 	}
 	return taken, err

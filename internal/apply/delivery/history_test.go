@@ -46,7 +46,7 @@ func TestRecordsOfEarlierEpochs(t *testing.T) {
 			given = append(given, r.Ordinal)
 			return r.Payload
 		})), Options{
-			Records: NewRecords(1, 1, 1<<20, 1<<20), Replies: reply.New(1 << 20), Asks: anybody,
+			Records: NewRecords(1, 1, 1<<20, 1<<20), Replies: reply.New(1 << 20), Owner: NopOwner{},
 			Checkpoints: from, History: newHistory(t), Later: true, Log: slog.New(slog.DiscardHandler),
 		})
 		if d.o.Records.Waiting() <= 1<<20 {
@@ -117,5 +117,3 @@ func newHistory(t *testing.T) *history.File {
 	t.Cleanup(func() { _ = f.Close() })
 	return f
 }
-
-func anybody([32]byte) bool { return true }

@@ -124,7 +124,7 @@ func (g *gauge) Query(payload []byte) ([]byte, bool) {
 func querying(a app.Application) *Deliverer {
 	d := New(NewAdapter(a), Options{
 		Self: 1, Epoch: 1, Running: 1, Version: 2, Records: NewRecords(1, 1, 1<<20, 1<<20),
-		Replies: reply.New(1 << 20), Progress: func() {}, Asks: anybody, Log: slog.New(slog.DiscardHandler),
+		Replies: reply.New(1 << 20), Owner: NopOwner{}, Log: slog.New(slog.DiscardHandler),
 	})
 	d.queries.patience = time.Hour
 	return d

@@ -16,19 +16,17 @@ func (noCheckpoints) After(uint64) (*Checkpoint, error) { return nil, fs.ErrNotE
 // TestReplayDoesNotWaitForAMissingHistory checks that the replay can end, and that the error is reported then.
 func TestReplayDoesNotWaitForAMissingHistory(t *testing.T) {
 	t.Parallel()
-	var reported error
-	replaying := true
 	s := newStepper(&gauge{}, func(o *Options) {
 		o.Later, o.Running, o.Checkpoints = true, 2, noCheckpoints{}
-		o.Replaying, o.Broke = func() bool { return replaying }, func(err error) { reported = err }
 	})
+	s.replaying = true
 	s.executed = append(s.executed, effect.Delivery{Ordinal: 3, Jump: &effect.State{Ordinal: 3}})
 	if s.settle(); s.o.Records.Waiting() != 0 {
 		t.Errorf("the replay waits for %d bytes of records that cannot arrive", s.o.Records.Waiting())
 	}
-	replaying = false
-	if s.settle(); !errors.Is(reported, fs.ErrNotExist) {
-		t.Errorf("reported %v, want the missing checkpoint", reported)
+	s.replaying = false
+	if s.settle(); !errors.Is(s.broke, fs.ErrNotExist) {
+		t.Errorf("reported %v, want the missing checkpoint", s.broke)
 	}
 }
 

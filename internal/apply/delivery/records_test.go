@@ -317,8 +317,8 @@ func TestApplicationChangesPayloads(t *testing.T) {
 	t.Parallel()
 	r := NewRecords(1, 1, 1<<20, 1<<20)
 	s := scribbler{make(chan string, 100)}
-	d := New(NewAdapter(s), Options{Self: 1, Epoch: 1, Records: r, Replies: reply.New(1 << 20), Progress: func() {},
-		Asks: func([32]byte) bool { return false }, Log: slog.New(slog.DiscardHandler)})
+	d := New(NewAdapter(s), Options{Self: 1, Epoch: 1, Records: r, Replies: reply.New(1 << 20), Owner: oneClient{},
+		Log: slog.New(slog.DiscardHandler)})
 	first := delivery(1, 60, 300)
 	first.Packs = []effect.Pack{{Updates: 60, Bytes: 60 * 344}}
 	want := string(first.Updates[59].Payload)

@@ -33,10 +33,41 @@ func (r *Records) nextForApp(stop <-chan struct{}, t *turn) bool {
 	}
 }
 
+// testOwner is the Owner of a stepper.
+type testOwner struct {
+	NopOwner
+	queue        *[]effect.Delivery
+	connected    int
+	replaying    bool
+	broke, crash error
+}
+
+func (o *testOwner) Connected() int            { return o.connected }
+func (o *testOwner) Replaying() bool           { return o.replaying }
+func (o *testOwner) FailStorage(err error)     { o.broke = err }
+func (o *testOwner) FailApplication(err error) { o.crash = err }
+
+func (o *testOwner) Take(spare []effect.Delivery) (all []effect.Delivery) {
+	all, *o.queue = *o.queue, spare[:0]
+	return all
+}
+
+// isolated is an option for a replica without connections.
+func isolated(o *Options) { o.Owner.(*testOwner).connected = 1 }
+
+// oneClient is an Owner that keeps the results of one client.
+type oneClient struct {
+	NopOwner
+	key [32]byte
+}
+
+func (o oneClient) Asks(client [32]byte) bool { return client == o.key }
+
 // stepper drives a Deliverer on one goroutine, and is its Checkpoints.
 type stepper struct {
 	*Deliverer
-	clock    ManualClock
+	clock ManualClock
+	testOwner
 	executed []effect.Delivery
 	made     map[uint64]*Checkpoint
 	newest   transfer.Target
@@ -46,15 +77,11 @@ type stepper struct {
 
 func newStepper(a app.Application, edit func(*Options)) *stepper {
 	s := &stepper{made: map[uint64]*Checkpoint{}}
+	s.testOwner = testOwner{queue: &s.executed, connected: 4}
 	o := Options{
-		Group: group.MustNew(1, 0), Request: func() {},
+		Group: group.MustNew(1, 0), Owner: &s.testOwner,
 		Self: 1, Epoch: 1, Running: 1, Records: NewRecords(1, 1, 1000, 1000), Replies: reply.New(1 << 20),
-		Checkpoints: s, Clock: &s.clock, Log: slog.New(slog.DiscardHandler), Asks: anybody,
-		Progress: func() {}, Missed: func(uint64) {}, Replaying: func() bool { return false },
-		Take: func(spare []effect.Delivery) (all []effect.Delivery) {
-			all, s.executed = s.executed, spare[:0]
-			return all
-		},
+		Checkpoints: s, Clock: &s.clock, Log: slog.New(slog.DiscardHandler),
 	}
 	if edit != nil {
 		edit(&o)

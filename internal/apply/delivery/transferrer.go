@@ -21,16 +21,14 @@ type transferrer struct {
 	state atomic.Int32 // a condition
 }
 
-func (t *transferrer) traits(int) traits {
-	own := transferTraits
-	own.fatal = t.resumer != nil // like a database, it recovers from a local fault by a restart
-	return own
-}
+// failureIsFatal is true for a Resumer: like a database, it recovers from a local fault by a restart.
+func (t *transferrer) failureIsFatal() bool { return t.resumer != nil }
 
+func (*transferrer) way(int) app.Way        { return app.OwnWay }
 func (t *transferrer) condition() condition { return condition(t.state.Load()) }
 
 func (t *transferrer) enter(previous *Options) error {
-	if previous == nil && t.o.LostState && t.resumer != nil {
+	if previous == nil && t.o.Doubts.any(LostState|LostLog) && t.resumer != nil {
 		return t.confirm() // now, because the next start does not know of the loss
 	}
 	if previous != nil && t.begun && t.condition() == unconfirmed { // the epoch's first checkpoint decides
@@ -54,7 +52,8 @@ func (t *transferrer) confirm() (err error) {
 		t.has = app.Position{}
 		t.target.Reset(t.o.Epoch)
 		t.state.Store(int32(current))
-	case t.o.LostState && !t.o.LostLog: // the state may be as compromised as the replica was
+	case t.o.Doubts.any(LostState):
+		// The state may be as compromised as the replica was. With LostLog it is kept, because no checkpoint has a copy.
 		t.has = app.Position{}
 		t.state.Store(int32(awaitingTransfer))
 		t.target.Gap(t.has, app.Position{Ordinal: 1, Index: 1})
@@ -67,7 +66,7 @@ func (t *transferrer) reportGap(after, next app.Position) {
 	t.has = after
 	t.state.Store(int32(awaitingTransfer)) // first, so that an update which Gap submits is refused
 	t.target.Gap(after, next)
-	t.o.Request()
+	t.o.Owner.RequestTransfer()
 }
 
 // pass skips a part of the stream that the stored state contains, up to a record of an epoch. If a later epoch
@@ -154,7 +153,7 @@ func (t *transferrer) transfer(point *app.Record, version int, delivered bool) e
 		t.o.Log.Warn("the application did not receive the state of its transfer point; waiting for another",
 			"at", at.String(), "why", err)
 		t.state.Store(int32(awaitingTransfer))
-		t.o.Request()
+		t.o.Owner.RequestTransfer()
 	case err != nil:
 		return fmt.Errorf("the application failed at the transfer point of r%d at %s: %w", point.Origin, at, err)
 	}

@@ -168,6 +168,7 @@ func computeDigests(t *testing.T, c config.Cluster, inputs [][]byte, slice int, 
 // digestLog runs the delivery to an application, writes its checkpoints, and logs the digests.
 type digestLog struct {
 	strings.Builder
+	delivery.NopOwner
 	delivery.Checkpoints // only Make and Miss are called
 	t                    *testing.T
 	cluster              config.Cluster
@@ -199,16 +200,17 @@ func newDigestLog(t *testing.T, c config.Cluster) *digestLog {
 	if c.K > 0 { // an application without snapshots
 		a, kept = app.Func(func(app.Record) []byte { return nil }), history.InMemory(1<<30)
 	}
-	fail := func(err error) { t.Error(err) }
 	l.deliverer = delivery.New(delivery.NewAdapter(a), delivery.Options{
 		Cluster: c.ID, Self: recordedReplica, Epoch: c.Epoch, Running: c.Epoch, Rules: c.Rules, History: kept,
 		Records: l.records, Replies: reply.New(1 << 20), Checkpoints: l, Log: slog.New(slog.DiscardHandler),
-		Take: func([]effect.Delivery) []effect.Delivery { return l.executed },
-		Asks: func([32]byte) bool { return false }, Progress: func() {}, Missed: func(uint64) {}, Request: func() {},
-		Replaying: func() bool { return false }, Broke: fail, Crash: fail,
+		Owner: l,
 	})
 	return l
 }
+
+func (l *digestLog) Take([]effect.Delivery) []effect.Delivery { return l.executed }
+func (l *digestLog) FailStorage(err error)                    { l.t.Error(err) }
+func (l *digestLog) FailApplication(err error)                { l.t.Error(err) }
 
 func (l *digestLog) deliver(d effect.Delivery) {
 	var reasons []effect.Why

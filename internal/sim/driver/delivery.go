@@ -47,15 +47,7 @@ func (r *Driver) Attach(a *Application) {
 		Self: r.ID, Epoch: kernel.FirstEpoch, Running: c.Epoch, Version: c.ApplicationVersion, Rules: c.Rules,
 		Later: c.Epoch > kernel.FirstEpoch, Records: a.Records, Replies: a.Replies, Checkpoints: r, Clock: &a.clock,
 		Cluster: c.ID, Group: group.MustNew(c.F, c.K), Log: slog.New(slog.DiscardHandler), History: a.History,
-		Take: func([]effect.Delivery) (all []effect.Delivery) {
-			all, a.executed = a.executed, nil
-			return all
-		},
-		Asks: func([32]byte) bool { return !a.NoReplies }, Progress: func() {}, Missed: func(uint64) {},
-		Request:   func() { r.later(Task{Kind: kernel.Requested}, func() { r.Give(core.Input{Transfer: true}) }) },
-		Replaying: func() bool { return r.replaying },
-		Broke:     func(err error) { r.env.Fail("the stream of %s cannot continue: %v", r.ID, err) },
-		Crash:     func(err error) { r.env.Fail("the application of %s has a defect: %v", r.ID, err) },
+		Owner: owner{r: r, a: a},
 	}
 	if a.Deliverer == nil {
 		a.Deliverer = delivery.New(delivery.NewAdapter(a.app), o)
@@ -64,6 +56,33 @@ func (r *Driver) Attach(a *Application) {
 	a.Deliverer.End()
 	a.Records.Enter(int(r.ID), c.Epoch)
 	a.Deliverer = delivery.New(a.Deliverer.Adapter(), o)
+}
+
+// owner implements delivery.Owner.
+type owner struct {
+	delivery.NopOwner
+	r *Driver
+	a *Application
+}
+
+func (o owner) Asks([32]byte) bool { return !o.a.NoReplies }
+func (o owner) Replaying() bool    { return o.r.replaying }
+
+func (o owner) Take([]effect.Delivery) (all []effect.Delivery) {
+	all, o.a.executed = o.a.executed, nil
+	return all
+}
+
+func (o owner) RequestTransfer() {
+	o.r.later(Task{Kind: kernel.Requested}, func() { o.r.Give(core.Input{Transfer: true}) })
+}
+
+func (o owner) FailStorage(err error) {
+	o.r.env.Fail("the stream of %s cannot continue: %v", o.r.ID, err)
+}
+
+func (o owner) FailApplication(err error) {
+	o.r.env.Fail("the application of %s has a defect: %v", o.r.ID, err)
 }
 
 // deliver records executed ordinals. Unless the application is slow, it takes them one at a time, so that the checkers
