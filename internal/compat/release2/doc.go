@@ -3,5 +3,7 @@
 // and never changes; the one thing that has been added writes down what it remembers, as sections of their first
 // version.
 //
+// Release 1 shares five of these packages (see package compat), so those do run in clusters with rules 1.
+//
 // No release after it needs such a copy: their logs say what was decided.
 package release2
