@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"encoding/binary"
+	"math"
 	"slices"
 	"time"
 
@@ -19,6 +20,8 @@ const (
 	// DefaultRate is how many bytes per second a replica is given at most, unless they say otherwise: several times what the
 	// paper measured, and a small part of a processor.
 	DefaultRate = 128 << 20
+	// leastBurst is how much unused time a replica may save up, unless its credit takes longer to send.
+	leastBurst = 20 * time.Millisecond
 	// forget is after how long without a word from a replica what it wanted is forgotten.
 	forget = 10 * time.Second
 	// pinnedFor is how long a checkpoint counts as being fetched since the last ask for it, and pinnedMost since the first.
@@ -36,8 +39,9 @@ type ServerOptions struct {
 // Server gives checkpoints to others. It is deterministic, given what its store has, and not safe for concurrent use.
 type Server struct {
 	o      ServerOptions
-	askers []asker // by id, from 0
-	turn   int     // who is looked at first
+	rate   clock.ByteRate // to each replica
+	askers []asker        // by id, from 0
+	turn   int            // who is looked at first
 }
 
 // asker is a replica that fetches a checkpoint from this one.
@@ -50,11 +54,10 @@ type asker struct {
 	heard    clock.Instant        // when it asked last
 	wants    []want
 	spares   []want
-	denied   bool   // it is to be told that the checkpoint is not held
-	sent     uint64 // bytes in this session
-	received uint64 // of those, acknowledged
-	tokens   int64  // bytes that its rate allows now; may be overdrawn by a frame
-	filled   clock.Instant
+	denied   bool         // it is to be told that the checkpoint is not held
+	sent     uint64       // bytes in this session
+	received uint64       // of those, acknowledged
+	budget   clock.Budget // of Server.rate; may be overdrawn by a frame
 }
 
 // want is an answer that is wanted.
@@ -71,11 +74,10 @@ func NewServer(o ServerOptions) *Server {
 	if o.Rate == 0 {
 		o.Rate = DefaultRate
 	}
-	return &Server{o: o, askers: make([]asker, o.N)}
+	rate := clock.ByteRate{PerSecond: int(min(max(0, o.Rate), math.MaxInt))}
+	rate.Burst = max(rate.Time(o.Credit), leastBurst)
+	return &Server{o: o, rate: rate, askers: make([]asker, o.N)}
 }
-
-// burst is how many bytes of its rate a replica may save up.
-func (s *Server) burst() int64 { return max(int64(s.o.Credit), s.o.Rate/50) }
 
 // deliver takes an ask of a replica, 1..N.
 func (s *Server) deliver(now clock.Instant, from group.ID, f *frame) {
@@ -84,10 +86,7 @@ func (s *Server) deliver(now clock.Instant, from group.ID, f *frame) {
 		if f.session < a.session && now.Sub(a.heard) < forget {
 			return // overtaken
 		}
-		*a = asker{session: f.session, tokens: a.tokens, filled: a.filled, ordinal: a.ordinal, since: a.since, heard: a.heard}
-		if a.filled == 0 {
-			a.tokens, a.filled = s.burst(), now
-		}
+		*a = asker{session: f.session, budget: a.budget, ordinal: a.ordinal, since: a.since, heard: a.heard}
 	}
 	idle := now.Sub(a.heard)
 	a.heard = now
@@ -137,10 +136,10 @@ func (s *Server) Next(now clock.Instant) (to group.ID, frame []byte) {
 	for range s.askers {
 		i := s.turn
 		s.turn = (s.turn + 1) % len(s.askers)
-		if a := &s.askers[i]; a.ready(s.o.Credit) && s.fill(now, a) {
+		if a := &s.askers[i]; a.ready(s.o.Credit) && a.budget.Left(now, s.rate) > 0 {
 			if frame = a.answer(); frame != nil {
 				a.sent += uint64(len(frame))
-				a.tokens -= int64(len(frame))
+				a.budget.Spend(now, s.rate, len(frame))
 				return group.ID(i + 1), frame
 			}
 		}
@@ -153,10 +152,7 @@ func (s *Server) Deadline() clock.Instant {
 	first := clock.Never
 	for i := range s.askers {
 		if a := &s.askers[i]; a.ready(s.o.Credit) {
-			if s.o.Rate < 0 || a.tokens > 0 {
-				return a.filled
-			}
-			first = min(first, a.filled.Add(time.Duration((1-a.tokens)*int64(time.Second)/s.o.Rate)+1))
+			first = min(first, max(a.heard, a.budget.Next(s.rate)))
 		}
 	}
 	return first
@@ -170,18 +166,6 @@ func (a *asker) ready(credit int) bool {
 	default:
 		return len(a.spares) > 0 && under == 0
 	}
-}
-
-// fill lets the time that has passed count for a replica's rate, and reports whether that allows a frame.
-func (s *Server) fill(now clock.Instant, a *asker) bool {
-	if s.o.Rate < 0 {
-		return true
-	}
-	if passed := min(now.Sub(a.filled), time.Minute); passed > 0 {
-		a.tokens = min(s.burst(), a.tokens+int64(float64(s.o.Rate)*passed.Seconds()))
-		a.filled = now
-	}
-	return a.tokens > 0
 }
 
 // answer makes the next frame for a replica; nil if there is none after all.
