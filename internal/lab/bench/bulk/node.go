@@ -19,6 +19,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/bench/stall"
+	"github.com/primebft/prime/internal/lab/bench/worker"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/state/merkle"
@@ -66,6 +67,9 @@ type answer struct {
 	Failed   string             `json:"failed,omitempty"`
 }
 
+// Failure implements worker.Answer.
+func (a answer) Failure() string { return a.Failed }
+
 // ordinal is that of the checkpoint.
 const ordinal = 1000
 
@@ -101,7 +105,7 @@ func Serve(dir string, in io.Reader, out io.Writer) error {
 	}
 	defer n.mesh.Close()
 	defer cancel() // before the mesh waits for its handlers
-	n.connect()
+	worker.AwaitPeers(n.mesh, n.n-1, ctx.Done())
 	if err := n.answers.Encode(answer{}); err != nil {
 		return err
 	}
@@ -148,37 +152,11 @@ func (n *node) open() error {
 		return err
 	}
 	n.self, n.n, n.f = group.ID(cfg.Node.ID), len(cfg.Cluster.Replicas), cfg.Cluster.F
-	o := mesh.Options{
-		Self: cfg.Node.ID, ClusterID: cfg.Cluster.ID, ConfigDigest: cfg.Cluster.Digest(), Epoch: cfg.Cluster.Epoch, Key: cfg.Key,
-		Listen: cfg.Cluster.Replicas[cfg.Node.ID-1].PeerAddress, Network: cfg.Node.Network,
-		MaxFrame: func(transport.Class) int { return transfer.MaxFrame(merkle.Size) },
-	}
-	for _, r := range cfg.Cluster.Replicas {
-		o.Peers = append(o.Peers, mesh.Peer{ID: r.ID, Address: r.PeerAddress, PublicKey: r.PublicKey})
-	}
-	if n.mesh, err = mesh.New(o); err != nil {
+	if n.mesh, err = worker.NewMesh(cfg, transfer.MaxFrame(merkle.Size)); err != nil {
 		return err
 	}
 	n.store, err = snapshot.Open(snapshot.Options{Dir: filepath.Join(n.dir, "checkpoints")})
 	return err
-}
-
-// connect waits until all peers are connected.
-func (n *node) connect() {
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		up := 0
-		for _, p := range n.mesh.Peers() {
-			if p.Connected {
-				up++
-			}
-		}
-		if up == n.n-1 {
-			return
-		}
-		<-tick.C
-	}
 }
 
 func (n *node) newAgent(store *snapshot.Store, o transfer.Options, rate int64, done func(transfer.Target, *snapshot.Checkpoint),

@@ -1,27 +1,18 @@
 package bulk
 
 import (
-	"bufio"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"os/exec"
-	"path/filepath"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/bench/stall"
-	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/bench/worker"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/state/transfer"
-	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // Strategy is one way to fetch.
@@ -58,70 +49,38 @@ type Options struct {
 	Detector   *stall.Detector // of standstills, which are not counted; nil: none are known
 }
 
-// member is one process, seen from the driver.
-type member struct {
-	id      int
-	command []string
-	cmd     *exec.Cmd
-	stdin   io.WriteCloser
-	orders  *json.Encoder
-	answers *bufio.Scanner
-	stderr  *strings.Builder
-}
-
 // bench is a measurement that is going on.
 type bench struct {
 	o       Options
 	ctx     context.Context
-	members []*member // by id, from 0; the first fetches
+	members worker.Cluster[order, answer] // the first fetches
 	digest  wire.Digest
 	report  *Report
 }
 
 // Run measures.
 func Run(ctx context.Context, o Options) (*Report, error) {
-	base, err := ports.Reserve(2 * o.Group.N())
+	members, err := worker.Start[order, answer](ctx, o.Dir, o.Group, config.AuthReplica, config.DefaultLimits(), o.Command)
 	if err != nil {
-		return nil, err
-	}
-	layout, err := config.Layout(o.Group, base, nil, "")
-	if err != nil {
-		return nil, err
-	}
-	if _, err = config.Create(o.Dir, config.Cluster{
-		Name: config.DefaultName, F: o.Group.F(), K: o.Group.K(), Auth: config.AuthReplica, AnyClient: true,
-		Limits: config.DefaultLimits(), Replicas: layout,
-	}, config.Local()); err != nil {
-		return nil, err
-	}
-	b := &bench{o: o, ctx: ctx, report: &Report{Replicas: o.Group.N(), F: o.Group.F(), Bytes: o.Bytes}}
-	defer b.close()
-	stop := context.AfterFunc(ctx, b.kill)
-	defer stop()
-	if err := b.run(); err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
+	b := &bench{o: o, ctx: ctx, members: members, report: &Report{Replicas: o.Group.N(), F: o.Group.F(), Bytes: o.Bytes}}
+	if err := b.run(); err != nil {
+		return nil, cmp.Or(context.Cause(ctx), fmt.Errorf("bulk: %w", members.Abort(err)))
+	}
+	members.Close()
 	b.report.compare()
 	return b.report, nil
 }
 
 // run does everything.
 func (b *bench) run() error {
-	for id := 1; id <= b.o.Group.N(); id++ {
-		m := &member{id: id, command: append(slices.Clone(b.o.Command), filepath.Join(b.o.Dir, "r"+strconv.Itoa(id)))}
-		b.members = append(b.members, m)
-		if err := m.start(); err != nil {
-			return err
-		}
-	}
-	for _, m := range b.members {
-		if _, err := m.take(); err != nil { // until all are connected
-			return err
-		}
+	if _, err := b.members.Collect(b.ctx); err != nil { // until all are connected
+		return err
 	}
 	b.o.Say("each of the others writes its checkpoint")
 	for _, m := range b.members[1:] {
-		a, err := m.do(order{Kind: prepareOrder, Bytes: b.o.Bytes, Rate: b.o.Rate})
+		a, err := m.Do(order{Kind: prepareOrder, Bytes: b.o.Bytes, Rate: b.o.Rate})
 		if err != nil {
 			return err
 		}
@@ -165,7 +124,7 @@ func (b *bench) measure(s Strategy, lie Lie) error {
 	if err != nil {
 		return err
 	}
-	a, err := b.members[0].do(order{Kind: fetchOrder, Strategy: s.Name, Variant: s.Variant, Digest: b.digest})
+	a, err := b.members[0].Do(order{Kind: fetchOrder, Strategy: s.Name, Variant: s.Variant, Digest: b.digest})
 	if err != nil {
 		return err
 	}
@@ -173,7 +132,7 @@ func (b *bench) measure(s Strategy, lie Lie) error {
 	if err != nil {
 		return err
 	}
-	if _, err := b.members[0].do(order{Kind: emptyOrder}); err != nil {
+	if _, err := b.members[0].Do(order{Kind: emptyOrder}); err != nil {
 		return err
 	}
 	if err := b.copy(); err != nil {
@@ -191,7 +150,7 @@ func (b *bench) lie(lie Lie) error {
 		if i < b.o.Group.F() {
 			o.Lie = lie
 		}
-		if _, err := m.do(o); err != nil {
+		if _, err := m.Do(o); err != nil {
 			return err
 		}
 	}
@@ -210,13 +169,13 @@ func (b *bench) copy() error {
 	if err != nil {
 		return err
 	}
-	if _, err := to.do(order{Kind: copyOrder, Bytes: blocks}); err != nil { // it is ready
+	if _, err := to.Do(order{Kind: copyOrder, Bytes: blocks}); err != nil { // it is ready
 		return err
 	}
-	if _, err := from.do(order{Kind: sendOrder, To: to.id}); err != nil {
+	if _, err := from.Do(order{Kind: sendOrder, To: to.ID}); err != nil {
 		return err
 	}
-	a, err := to.take()
+	a, err := to.Receive()
 	if err != nil {
 		return err
 	}
@@ -235,26 +194,21 @@ func (b *bench) killed(s Strategy) error {
 	b.o.Say(fmt.Sprintf("transfer, %s, killed in the middle", s))
 	m := b.members[0]
 	o := order{Kind: fetchOrder, Strategy: s.Name, Variant: s.Variant, Digest: b.digest, Half: true}
-	if err := m.orders.Encode(o); err != nil {
-		return err
-	}
-	half, err := m.take()
+	half, err := m.Do(o)
 	if err != nil {
 		return err
 	}
 	if !half.Half {
-		return errors.New("bulk: the transfer ended before it could be killed: use more bytes")
+		return errors.New("the transfer ended before it could be killed: use more bytes")
 	}
-	_ = m.cmd.Process.Kill()
-	_ = m.cmd.Wait()
-	if err := m.start(); err != nil {
+	if err := m.Restart(b.ctx); err != nil {
 		return err
 	}
-	if _, err := m.take(); err != nil {
+	if _, err := m.Receive(); err != nil {
 		return err
 	}
 	o.Half = false
-	a, err := m.do(o)
+	a, err := m.Do(o)
 	if err != nil {
 		return err
 	}
@@ -267,7 +221,7 @@ func (b *bench) killed(s Strategy) error {
 		r.Copied, r.Bytes = a.Progress.Copied, a.Progress.Bytes
 	}
 	b.report.Resumed = append(b.report.Resumed, r)
-	_, err = m.do(order{Kind: emptyOrder})
+	_, err = m.Do(order{Kind: emptyOrder})
 	return err
 }
 
@@ -277,7 +231,7 @@ func (b *bench) cpu(others bool) (sum int64, err error) {
 		if i == 0 && others {
 			continue
 		}
-		a, err := m.do(order{Kind: cpuOrder})
+		a, err := m.Do(order{Kind: cpuOrder})
 		if err != nil {
 			return 0, err
 		}
@@ -311,69 +265,4 @@ func (b *bench) leg(a answer, before int64) (Leg, error) {
 	durable, err := seconds(a.Durable)
 	b.report.PeakMiB = max(b.report.PeakMiB, a.PeakMiB)
 	return Leg{There: there, Durable: durable, CPU: float64(others+a.CPU-before) / 1e9}, err
-}
-
-func (m *member) start() error {
-	m.stderr = &strings.Builder{}
-	m.cmd = procs.Child(exec.Command(m.command[0], m.command[1:]...))
-	m.cmd.Stderr = m.stderr
-	stdin, err := m.cmd.StdinPipe()
-	if err != nil {
-		return err
-	}
-	stdout, err := m.cmd.StdoutPipe()
-	if err != nil {
-		return err
-	}
-	m.stdin, m.orders, m.answers = stdin, json.NewEncoder(stdin), bufio.NewScanner(stdout)
-	m.answers.Buffer(nil, 1<<20)
-	return m.cmd.Start()
-}
-
-// do gives an order and takes the next answer.
-func (m *member) do(o order) (answer, error) {
-	if err := m.orders.Encode(o); err != nil {
-		return answer{}, fmt.Errorf("bulk: process %d: %w", m.id, err)
-	}
-	return m.take()
-}
-
-func (m *member) take() (a answer, err error) {
-	if !m.answers.Scan() {
-		_ = m.cmd.Wait() // what it said last is more to the point
-		return a, fmt.Errorf("bulk: process %d ended: %w: %s", m.id, cmp.Or(m.answers.Err(), io.EOF), strings.TrimSpace(m.stderr.String()))
-	}
-	if err := json.Unmarshal(m.answers.Bytes(), &a); err != nil {
-		return a, fmt.Errorf("bulk: process %d: %w", m.id, err)
-	}
-	if a.Failed != "" {
-		return a, fmt.Errorf("bulk: process %d: %s", m.id, a.Failed)
-	}
-	return a, nil
-}
-
-// kill ends all processes at once.
-func (b *bench) kill() {
-	for _, m := range b.members {
-		if m.cmd != nil && m.cmd.Process != nil {
-			_ = m.cmd.Process.Kill()
-		}
-	}
-}
-
-// close ends all processes.
-func (b *bench) close() {
-	for _, m := range b.members {
-		if m.stdin != nil {
-			_ = m.stdin.Close()
-		}
-	}
-	for _, m := range b.members {
-		if m.cmd == nil || m.cmd.Process == nil {
-			continue
-		}
-		kill := time.AfterFunc(5*time.Second, func() { _ = m.cmd.Process.Kill() })
-		_ = m.cmd.Wait()
-		kill.Stop()
-	}
 }

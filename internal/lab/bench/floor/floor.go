@@ -1,122 +1,36 @@
 package floor
 
 import (
-	"bufio"
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"os/exec"
-	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/bench/stall"
-	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/bench/worker"
 	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // Floor is n running processes.
 type Floor struct {
-	members []*member
+	members worker.Cluster[order, answer]
 	clock   stall.Clock
 	leg     uint32
-}
-
-// member is one process, seen from the driver.
-type member struct {
-	id      int
-	cmd     *exec.Cmd
-	stdin   io.WriteCloser
-	orders  *json.Encoder
-	answers *bufio.Scanner
-	stderr  *strings.Builder
 }
 
 // Start makes a cluster in folder dir and starts a process for each member. command is the program and its arguments, to which
 // the folder of a member is appended; it calls Serve with its standard input and output.
 func Start(ctx context.Context, dir string, g group.Group, auth config.Auth, limits config.Limits, command ...string) (*Floor, error) {
-	base, err := ports.Reserve(2 * g.N())
+	members, err := worker.Start[order, answer](context.WithoutCancel(ctx), dir, g, auth, limits, command)
 	if err != nil {
 		return nil, err
 	}
-	members, err := config.Layout(g, base, nil, "")
-	if err != nil {
-		return nil, err
+	if _, err = members.Collect(ctx); err != nil { // until all are connected
+		return nil, fmt.Errorf("floor: %w", members.Abort(err))
 	}
-	if _, err = config.Create(dir, config.Cluster{
-		Name: config.DefaultName, F: g.F(), K: g.K(), Auth: auth, AnyClient: true, Limits: limits, Replicas: members,
-	}, config.Local()); err != nil {
-		return nil, err
-	}
-	f := &Floor{clock: stall.NewClock()}
-	for id := 1; id <= g.N(); id++ {
-		m := &member{id: id, stderr: &strings.Builder{}}
-		args := append(slices.Clone(command), filepath.Join(dir, "r"+strconv.Itoa(id)))
-		m.cmd = procs.Child(exec.Command(args[0], args[1:]...))
-		m.cmd.Stderr = m.stderr
-		if err := m.start(); err != nil {
-			f.Close()
-			return nil, fmt.Errorf("floor: process %d cannot be started: %w", id, err)
-		}
-		f.members = append(f.members, m)
-	}
-	if _, err = f.collect(ctx); err != nil { // until all are connected
-		return nil, fmt.Errorf("%w: %s", err, f.Close())
-	}
-	return f, nil
-}
-
-func (m *member) start() error {
-	stdin, err := m.cmd.StdinPipe()
-	if err != nil {
-		return err
-	}
-	stdout, err := m.cmd.StdoutPipe()
-	if err != nil {
-		return err
-	}
-	m.stdin, m.orders, m.answers = stdin, json.NewEncoder(stdin), bufio.NewScanner(stdout)
-	return m.cmd.Start()
-}
-
-// collect takes one answer of each process.
-func (f *Floor) collect(ctx context.Context) ([]answer, error) {
-	answers := make([]answer, len(f.members))
-	failures := make(chan error, len(f.members))
-	for i, m := range f.members {
-		go func() { failures <- m.take(&answers[i]) }()
-	}
-	for range f.members {
-		select {
-		case err := <-failures:
-			if err != nil {
-				return nil, err
-			}
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		}
-	}
-	return answers, nil
-}
-
-func (m *member) take(a *answer) error {
-	if !m.answers.Scan() {
-		return fmt.Errorf("floor: process %d ended: %w", m.id, cmp.Or(m.answers.Err(), io.EOF))
-	}
-	if err := json.Unmarshal(m.answers.Bytes(), a); err != nil {
-		return fmt.Errorf("floor: process %d: %w", m.id, err)
-	}
-	if a.Failed != "" {
-		return fmt.Errorf("floor: process %d: %s", m.id, a.Failed)
-	}
-	return nil
+	return &Floor{members: members, clock: stall.NewClock()}, nil
 }
 
 // Times before a measurement.
@@ -137,13 +51,15 @@ func (f *Floor) run(ctx context.Context, o order, duration time.Duration) ([]ans
 			o = order{Leg: f.leg, From: window.From, To: window.To}
 		}
 		for _, m := range f.members {
-			if err := m.orders.Encode(o); err != nil {
-				return nil, window, fmt.Errorf("floor: process %d: %w", m.id, err)
+			if err := m.Send(o); err != nil {
+				return nil, window, fmt.Errorf("floor: %w", err)
 			}
 		}
-		answers, err := f.collect(ctx)
-		if err != nil || again {
-			return answers, window, err
+		answers, err := f.members.Collect(ctx)
+		if err != nil {
+			return nil, window, fmt.Errorf("floor: %w", err)
+		} else if again {
+			return answers, window, nil
 		}
 	}
 	return nil, window, nil
@@ -198,16 +114,4 @@ func (f *Floor) Rounds(ctx context.Context, d time.Duration) (time.Duration, err
 }
 
 // Close ends all processes and returns what they have said on standard error.
-func (f *Floor) Close() string {
-	var said []string
-	for _, m := range f.members {
-		_ = m.stdin.Close()
-	}
-	for _, m := range f.members {
-		kill := time.AfterFunc(5*time.Second, func() { _ = m.cmd.Process.Kill() })
-		_ = m.cmd.Wait()
-		kill.Stop()
-		said = append(said, m.stderr.String())
-	}
-	return strings.TrimSpace(strings.Join(said, ""))
-}
+func (f *Floor) Close() string { return f.members.Close() }

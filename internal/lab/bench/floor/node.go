@@ -18,11 +18,11 @@ import (
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/lab/bench/stall"
+	"github.com/primebft/prime/internal/lab/bench/worker"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/transport"
@@ -54,6 +54,9 @@ type answer struct {
 	LapNS   int64   `json:"lap_ns,omitempty"`  // their median
 	Failed  string  `json:"failed,omitempty"`
 }
+
+// Failure implements worker.Answer.
+func (a answer) Failure() string { return a.Failed }
 
 // leg is one measurement in one process.
 type leg interface {
@@ -126,7 +129,7 @@ func Serve(dir string, in io.Reader, out io.Writer) error {
 		}
 	}()
 	answers := json.NewEncoder(out)
-	if !n.connect(orders) || !copying.connect() {
+	if !worker.AwaitPeers(n.mesh, n.group.N()-1, orders) || !copying.connect() {
 		return nil
 	}
 	if err := answers.Encode(answer{}); err != nil {
@@ -138,28 +141,6 @@ func Serve(dir string, in io.Reader, out io.Writer) error {
 		}
 	}
 	return nil
-}
-
-// connect waits until all peers are connected; false if the input ends before.
-func (n *node) connect(orders <-chan order) bool {
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		up := 0
-		for _, p := range n.mesh.Peers() {
-			if p.Connected {
-				up++
-			}
-		}
-		if up == n.group.N()-1 {
-			return true
-		}
-		select {
-		case <-tick.C:
-		case <-orders:
-			return false
-		}
-	}
 }
 
 // obey makes a leg ready, or runs the one that is.
@@ -220,15 +201,9 @@ func open(dir string) (*node, error) {
 		Cluster: cfg.Cluster.ID, Config: cfg.Cluster.Digest(), Group: g, Epoch: cfg.Cluster.Epoch,
 		Incarnations: make([]uint32, g.N()), AnyClient: true, ClientAuth: cfg.Cluster.Auth == config.AuthClient,
 	}
-	options := mesh.Options{
-		Self: cfg.Node.ID, ClusterID: cfg.Cluster.ID, ConfigDigest: cfg.Cluster.Digest(), Epoch: cfg.Cluster.Epoch, Key: cfg.Key,
-		Listen: cfg.Cluster.Replicas[cfg.Node.ID-1].PeerAddress, Network: cfg.Node.Network,
-		MaxFrame: func(transport.Class) int { return maxFrame },
-	}
 	for i, r := range cfg.Cluster.Replicas {
 		members.Replicas = append(members.Replicas, r.PublicKey)
 		members.Incarnations[i] = 1
-		options.Peers = append(options.Peers, mesh.Peer{ID: r.ID, Address: r.PeerAddress, PublicKey: r.PublicKey})
 	}
 	keyring, err := sign.NewKeyring(members)
 	if err != nil {
@@ -244,7 +219,7 @@ func open(dir string) (*node, error) {
 	n.limits = wire.Limits{N: g.N(), UpdateBytes: l.UpdateBytes, RequestBytes: l.RequestBytes, RequestUpdates: l.RequestUpdates,
 		AckParts: 1, Wants: 1, SignedUpdates: members.ClientAuth}
 	n.app.handed = make(chan []wire.Update, 256)
-	n.mesh, err = mesh.New(options)
+	n.mesh, err = worker.NewMesh(cfg, maxFrame)
 	return n, err
 }
 
