@@ -49,6 +49,12 @@ func TestFieldArithmeticAtExtremes(t *testing.T) {
 			check("Mul", z, (*big.Int).Mul)
 			fp.Add(&z, &x, &y)
 			check("Add", z, (*big.Int).Add)
+			z = y // double passes its result as an operand
+			fp.Sub(&z, &x, &z)
+			check("Sub", z, (*big.Int).Sub)
+			z = x
+			fp.Sqr(&z, &z)
+			check("Sqr", z, func(z, x, _ *big.Int) *big.Int { return z.Mul(x, x) })
 			plus, minus := x, y
 			fp.AddSub(&plus, &minus)
 			check("AddSub's sum", plus, (*big.Int).Add)
