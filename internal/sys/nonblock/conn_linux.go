@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
 	"syscall"
 	"unsafe"
 )
@@ -20,7 +21,9 @@ func Wrap(conn net.Conn) net.Conn {
 	switch conn.(type) {
 	case *net.TCPConn, *net.UnixConn:
 		if raw, err := conn.(syscall.Conn).SyscallConn(); err == nil {
-			return &stream{conn, raw}
+			s := &stream{Conn: conn, raw: raw}
+			s.in.attempt, s.out.attempt = s.in.read, s.out.write
+			return s
 		}
 	}
 	return conn
@@ -28,7 +31,8 @@ func Wrap(conn net.Conn) net.Conn {
 
 type stream struct {
 	net.Conn
-	raw syscall.RawConn
+	raw     syscall.RawConn
+	in, out transfer
 }
 
 // Read implements net.Conn.
@@ -36,11 +40,7 @@ func (s *stream) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return s.Conn.Read(p)
 	}
-	var r result
-	err := s.raw.Read(func(fd uintptr) (done bool) {
-		r.call(syscall.SYS_READ, fd, p)
-		return r.errno != syscall.EAGAIN
-	})
+	r, err := s.in.run(s.raw.Read, p)
 	if err = s.opError("read", err, r.errno); err == nil && r.bytes == 0 {
 		err = io.EOF
 	}
@@ -49,14 +49,38 @@ func (s *stream) Read(p []byte) (int, error) {
 
 // Write implements net.Conn.
 func (s *stream) Write(p []byte) (int, error) {
-	var r result
-	err := s.raw.Write(func(fd uintptr) (done bool) {
-		for r.errno = 0; r.errno == 0 && r.bytes < len(p); {
-			r.call(syscall.SYS_WRITE, fd, p[r.bytes:])
-		}
-		return r.errno != syscall.EAGAIN
-	})
+	r, err := s.out.run(s.raw.Write, p)
 	return r.bytes, s.opError("write", err, r.errno)
+}
+
+// transfer is the call in progress in one direction. A closure in its place would cost two allocations per call.
+type transfer struct {
+	attempt func(fd uintptr) (done bool) // read or write
+
+	mu  sync.Mutex // held during the call; package net serializes them too
+	buf []byte
+	result
+}
+
+func (t *transfer) run(poll func(attempt func(uintptr) bool) error, p []byte) (result, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.buf, t.result = p, result{}
+	err := poll(t.attempt)
+	t.buf = nil
+	return t.result, err
+}
+
+func (t *transfer) read(fd uintptr) (done bool) {
+	t.call(syscall.SYS_READ, fd, t.buf)
+	return t.errno != syscall.EAGAIN
+}
+
+func (t *transfer) write(fd uintptr) (done bool) {
+	for t.errno = 0; t.errno == 0 && t.bytes < len(t.buf); {
+		t.call(syscall.SYS_WRITE, fd, t.buf[t.bytes:])
+	}
+	return t.errno != syscall.EAGAIN
 }
 
 // result is the total of the bytes that some system calls have transferred, and the error of the last call.

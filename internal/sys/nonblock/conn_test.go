@@ -57,3 +57,24 @@ func TestErrors(t *testing.T) {
 		t.Errorf("reading after Close returns %v, want %v", err, want)
 	}
 }
+
+func TestCallsDoNotAllocate(t *testing.T) {
+	a, b, err := pair("unix")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close()
+	defer b.Close()
+	from, to, one := Wrap(a), Wrap(b), make([]byte, 1)
+	allocations := testing.AllocsPerRun(100, func() {
+		if _, err := from.Write(one); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := to.Read(one); err != nil {
+			t.Fatal(err)
+		}
+	})
+	if allocations != 0 {
+		t.Errorf("a write and a read allocate %v times", allocations)
+	}
+}
