@@ -19,16 +19,16 @@ type outboxes struct {
 	buffers sync.Pool // of *[]byte
 }
 
-func (p *outboxes) take() []byte {
+func (p *outboxes) take() *[]byte {
 	if b, ok := p.buffers.Get().(*[]byte); ok {
-		return *b
+		return b
 	}
-	return nil
+	return new([]byte)
 }
 
-func (p *outboxes) give(b []byte) {
-	if b = b[:0]; cap(b) > 0 && cap(b) <= keepBytes {
-		p.buffers.Put(&b)
+func (p *outboxes) give(b *[]byte) {
+	if *b = (*b)[:0]; cap(*b) <= keepBytes {
+		p.buffers.Put(b)
 	}
 }
 
@@ -40,12 +40,13 @@ type outbox struct {
 	limit  int
 	shared *outboxes
 	wake   chan struct{} // holds a token when there is something to do
+	moved  time.Time     // when the writer last moved its deadline
 
 	mu      sync.Mutex
-	buf     []byte
-	charged int  // bytes in buf, being written, or reserved
-	stopped bool // nothing more is sent, and nothing is charged
-	ending  bool // stop when buf is written
+	buf     *[]byte // nil if nothing is queued
+	charged int     // bytes in buf, being written, or reserved
+	stopped bool    // nothing more is sent, and nothing is charged
+	ending  bool    // stop when buf is written
 }
 
 func (o *outbox) init(s *session) {
@@ -58,7 +59,6 @@ func (o *outbox) append(fn func([]byte) []byte) { o.fulfil(0, fn) }
 // fulfil appends a frame for which so many bytes were reserved.
 func (o *outbox) fulfil(reserved int, fn func([]byte) []byte) {
 	if o.put(reserved, fn) {
-		o.signal()
 		o.s.g.relieve()
 	}
 }
@@ -73,13 +73,19 @@ func (o *outbox) put(reserved int, fn func([]byte) []byte) bool {
 	if o.ending {
 		return false
 	}
+	o.queue(fn)
+	return o.within()
+}
+
+// queue appends a frame and charges for it. The first frame wakes the writer. The caller holds o.mu.
+func (o *outbox) queue(fn func([]byte) []byte) {
 	if o.buf == nil {
 		o.buf = o.shared.take()
+		o.signal()
 	}
-	before := len(o.buf)
-	o.buf = fn(o.buf)
-	o.charge(len(o.buf) - before)
-	return o.within()
+	before := len(*o.buf)
+	*o.buf = fn(*o.buf)
+	o.charge(len(*o.buf) - before)
 }
 
 // reserve charges the outbox for a frame that is still being signed, and reports whether the frame is wanted.
@@ -164,12 +170,9 @@ func (o *outbox) finish(deadline time.Time, fn func([]byte) []byte) {
 	if o.stopped || o.ending {
 		return
 	}
-	before := len(o.buf)
-	o.buf = fn(o.buf)
-	o.charge(len(o.buf) - before)
+	o.queue(fn)
 	o.ending = true
 	_ = o.s.raw.SetDeadline(deadline) // fails if the connection is gone: so be it
-	o.signal()
 }
 
 // moveDeadline sets a deadline unless the session is ending: then its last one stands.
@@ -227,14 +230,14 @@ func (o *outbox) write() {
 			if stopped {
 				return
 			}
-			if len(batch) == 0 {
+			if batch == nil {
 				if ending {
 					_ = o.s.conn.CloseWrite() // best effort: tells the client that this was all
 					return
 				}
 				break
 			}
-			err := o.send(batch)
+			err := o.send(*batch)
 			o.shared.give(batch)
 			if err != nil {
 				return
@@ -244,8 +247,12 @@ func (o *outbox) write() {
 }
 
 // send writes one batch and settles its charge.
-func (o *outbox) send(batch []byte) error {
-	err := o.moveDeadline(o.s.raw.SetWriteDeadline, time.Now().Add(o.s.g.cfg.WriteTimeout))
+func (o *outbox) send(batch []byte) (err error) {
+	// Moving a deadline changes a timer of the runtime, so writes in quick succession share one.
+	if timeout := o.s.g.cfg.WriteTimeout; time.Since(o.moved) > timeout/16 {
+		o.moved = time.Now()
+		err = o.moveDeadline(o.s.raw.SetWriteDeadline, o.moved.Add(timeout))
+	}
 	if err == nil {
 		_, err = o.s.conn.Write(batch)
 	}
