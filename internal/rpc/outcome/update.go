@@ -40,23 +40,44 @@ type Group struct {
 // statements of replicas.
 type Update struct {
 	Identity
-	Owned bool // no other update can have its number
 	// Earlier is the position that the client had before it lost its connections, as it does when an epoch ends. It
 	// replaces a zero Born for the refusals of later epochs.
 	Earlier Position
+	Owned   bool // no other update can have its number
 
 	state    State
 	why      clientwire.Why // of Rejected
-	unsure   group.Set      // replicas that have not refused the last copy that they were sent
 	stray    bool           // a copy exists that no refusal can account for
+	unsure   group.Set      // replicas that have not refused the last copy that they were sent
 	voted    group.Set      // replicas whose reply was counted
 	named    group.Set      // replicas whose statement names the payload
 	excluded group.Set      // replicas whose statement excludes the update
 	taken    group.Set      // replicas that say that the number was executed
 	bounded  group.Set      // replicas whose refusal has an ordinal; others may know a lower one
-	votes    []vote
-	agreed   group.Set // the replicas that made it Answered
+	first    vote           // the result of the first counted reply
+	agreed   group.Set      // the replicas that made it Answered
+	dissent  *dissent       // nil until it is needed
+}
+
+// dissent holds the statements that an update without faults or overload never gets.
+type dissent struct {
+	votes    []vote // results other than the first
 	refusals [clientwire.Unavailable + 1]group.Set
+}
+
+func (u *Update) ensureDissent() *dissent {
+	if u.dissent == nil {
+		u.dissent = new(dissent)
+	}
+	return u.dissent
+}
+
+// refusers returns the replicas that have refused the update for a reason.
+func (u *Update) refusers(why clientwire.Why) group.Set {
+	if u.dissent == nil {
+		return 0
+	}
+	return u.dissent.refusals[why]
 }
 
 // vote is one result. Only its digest is kept, so Byzantine replicas cannot make the client hold large results.
@@ -99,17 +120,27 @@ func (u *Update) Reply(g Group, from group.ID, r *clientwire.Reply, content wire
 	if u.voted = u.voted.With(from); r.Payload == u.Payload {
 		u.named = u.named.With(from)
 	}
-	i := slices.IndexFunc(u.votes, func(v vote) bool { return v.content == content })
-	if i < 0 {
-		i, u.votes = len(u.votes), append(u.votes, vote{content: content})
-	}
-	by := u.votes[i].by.With(from)
-	u.votes[i].by = by
+	by := u.count(from, content)
 	if named := by.Intersect(u.named); named.Len() > g.F {
 		u.state, u.agreed = Answered, named
 	} else if by.Len() > g.F && max(g.Old, u.voted.Minus(u.named).Len()) > g.F {
 		u.state, u.agreed = Answered, by
 	}
+}
+
+// count adds a vote for a result, and returns all replicas that have voted for it.
+func (u *Update) count(from group.ID, content wire.Digest) group.Set {
+	v := &u.first
+	if v.by != 0 && v.content != content {
+		d := u.ensureDissent()
+		i := slices.IndexFunc(d.votes, func(v vote) bool { return v.content == content })
+		if i < 0 {
+			i, d.votes = len(d.votes), append(d.votes, vote{})
+		}
+		v = &d.votes[i]
+	}
+	*v = vote{content, v.by.With(from)}
+	return v.by
 }
 
 // Refuse counts the refusal of a replica that runs the given epoch, and reports whether it is new.
@@ -119,10 +150,10 @@ func (u *Update) Refuse(g Group, from group.ID, epoch uint32, f clientwire.Refus
 		id.Born = cmp.Or(id.Born, u.Earlier)
 	}
 	excludes := Use{f.Payload, cmp.Or(f.Since, epoch), f.Before}.Excludes(id) && !u.excluded.Has(from)
-	if u.state.Final() || u.refusals[f.Why].Has(from) && !excludes {
+	if u.state.Final() || u.refusers(f.Why).Has(from) && !excludes {
 		return false
 	}
-	if u.refusals[f.Why] = u.refusals[f.Why].With(from); excludes {
+	if u.ensureDissent().refusals[f.Why] = u.refusers(f.Why).With(from); excludes {
 		u.excluded = u.excluded.With(from)
 	}
 	if f.Before != 0 {
@@ -138,7 +169,7 @@ func (u *Update) Refuse(g Group, from group.ID, epoch uint32, f clientwire.Refus
 	case clientwire.Overloaded, clientwire.Closing:
 		u.unsure = u.unsure.Without(from)
 	case clientwire.Oversized, clientwire.BadSignature, clientwire.NotClient, clientwire.Unavailable:
-		if u.refusals[f.Why].Len() > g.F {
+		if u.refusers(f.Why).Len() > g.F {
 			u.state, u.why = Rejected, f.Why
 		}
 	}
@@ -148,12 +179,12 @@ func (u *Update) Refuse(g Group, from group.ID, epoch uint32, f clientwire.Refus
 
 // decide makes the transitions that follow from all statements together.
 func (u *Update) decide(g Group) {
-	expired := u.refusals[clientwire.Expired].Union(u.excluded)
+	expired := u.refusers(clientwire.Expired).Union(u.excluded)
 	switch {
 	case u.state.Final():
 	case u.excluded.Len() > g.F:
 		u.state = Excluded
-	case u.refusals[clientwire.ResultLost].Minus(u.excluded).Len() > g.F:
+	case u.refusers(clientwire.ResultLost).Minus(u.excluded).Len() > g.F:
 		u.state = Lost
 	case u.most()+g.N-u.voted.Len() <= g.F: // whatever the others will say
 		u.state = Disputed
@@ -192,7 +223,11 @@ func (u *Update) Exhaust(g Group, reachable group.Set) bool {
 }
 
 // Retry forgets which replicas were busy.
-func (u *Update) Retry() { u.refusals[clientwire.Overloaded], u.refusals[clientwire.Closing] = 0, 0 }
+func (u *Update) Retry() {
+	if d := u.dissent; d != nil {
+		d.refusals[clientwire.Overloaded], d.refusals[clientwire.Closing] = 0, 0
+	}
+}
 
 // Reconfigure forgets all statements, because other replicas may have their IDs now.
 func (u *Update) Reconfigure() {
@@ -229,20 +264,22 @@ func (u *Update) Voted() group.Set { return u.voted }
 func (u *Update) Spent() group.Set { return u.voted.Union(u.withoutResult()).Union(u.excluded) }
 
 // Overloaded returns the replicas that have refused the update for overload since the last Retry.
-func (u *Update) Overloaded() group.Set { return u.refusals[clientwire.Overloaded] }
+func (u *Update) Overloaded() group.Set { return u.refusers(clientwire.Overloaded) }
 
 // Busy returns the replicas that are Overloaded or stopping.
-func (u *Update) Busy() group.Set { return u.Overloaded().Union(u.refusals[clientwire.Closing]) }
+func (u *Update) Busy() group.Set { return u.Overloaded().Union(u.refusers(clientwire.Closing)) }
 
 // withoutResult returns the replicas that say that they have executed the update, and have not sent a result.
 func (u *Update) withoutResult() group.Set {
-	return u.refusals[clientwire.Duplicate].Union(u.refusals[clientwire.ResultLost]).Minus(u.voted).Minus(u.excluded)
+	return u.refusers(clientwire.Duplicate).Union(u.refusers(clientwire.ResultLost)).Minus(u.voted).Minus(u.excluded)
 }
 
 // most returns the number of votes for the most frequent result.
 func (u *Update) most() (count int) {
-	for _, v := range u.votes {
-		count = max(count, v.by.Len())
+	if u.dissent != nil {
+		for _, v := range u.dissent.votes {
+			count = max(count, v.by.Len())
+		}
 	}
-	return count
+	return max(count, u.first.by.Len())
 }

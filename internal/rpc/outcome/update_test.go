@@ -58,3 +58,18 @@ func TestStates(t *testing.T) {
 		}
 	}
 }
+
+func TestEqualRepliesDoNotAllocate(t *testing.T) {
+	allocations := testing.AllocsPerRun(10, func() {
+		var u Update
+		for from := group.ID(1); from <= 2; from++ {
+			u.Reply(Group{N: 4, F: 1}, from, &clientwire.Reply{}, wire.Digest{1})
+		}
+		if u.State() != Answered {
+			t.Errorf("state %d after two equal replies", u.State())
+		}
+	})
+	if allocations != 0 {
+		t.Errorf("%v allocations", allocations)
+	}
+}
