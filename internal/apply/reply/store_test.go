@@ -194,15 +194,21 @@ func BenchmarkPut(b *testing.B) {
 	}
 }
 
-// A budget that exactly fills the ring, as the default does with empty results, must not double it.
+// A full store reuses its memory, and finds its replies while their positions wrap around.
 func TestFullStoreDoesNotGrow(t *testing.T) {
 	t.Parallel()
-	const capacity = 128
+	const capacity = 2 * chunkSize
 	s := New(capacity * overhead)
-	for seq := range uint64(3 * capacity) {
-		s.Put([]Reply{{Key: Key{Seq: seq}}})
+	s.ring.first, s.ring.next = 1<<32-2*capacity, 1<<32-2*capacity
+	for seq := range uint64(5 * capacity) {
+		s.Put([]Reply{result(1, seq, 0)})
+		for _, held := range []uint64{seq - min(seq, capacity-1), seq} {
+			if r, ok := s.Get(key(1, held)); !ok || r.Ordinal != held {
+				t.Fatalf("after reply %d, reply %d is %v, %v", seq, held, r, ok)
+			}
+		}
 	}
-	if held, _ := s.Len(); held != capacity || len(s.ring) != capacity {
-		t.Errorf("%d replies in a ring of %d, want %d for both", held, len(s.ring), capacity)
+	if held, _ := s.Len(); held != capacity || len(s.ring.chunks) != 2 || len(s.index.blocks) != capacity/blockSize+1 {
+		t.Errorf("%d replies in %d chunks and %d blocks", held, len(s.ring.chunks), len(s.index.blocks))
 	}
 }
