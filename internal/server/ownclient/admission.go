@@ -16,18 +16,20 @@ var errTooLate = fmt.Errorf("%w: the update has waited for admission until its d
 // enqueue submits an update as soon as it is admitted, and never blocks. Later errors end the call, except for a
 // stopping node: Move or End deals with all open calls then.
 func (c *Client) enqueue(n Node, w *waiter, u wire.Update) (err error) {
-	batch, queue := wire.Batch{u}, n.Admission()
+	queue := n.Admission()
 	submit := func(batch wire.Batch) admission.Verdict {
 		err = n.SubmitBatch(batch)
 		return verdictOf(err)
 	}
-	if queue.TrySubmit(batch, submit) != admission.Later || err != nil {
+	if queue.TrySubmit(wire.Batch{u}, submit) != admission.Later || err != nil {
 		return err
 	}
-	if err := n.CheckBatch(batch); err != nil {
+	k := &caller{client: c, node: n, waiter: w, batch: [1]wire.Update{u}}
+	e := &k.entry
+	*e = admission.Entry{Batch: k.batch[:], Caller: k, Source: w.source, Deadline: w.deadline, Local: true}
+	if err := n.CheckBatch(e.Batch); err != nil {
 		return err
 	}
-	e := &admission.Entry{Batch: batch, Caller: caller{c, n, w}, Source: w.source, Deadline: w.deadline, Local: true}
 	if w.internal && queue.Expedite(e, c.window.Load()) || !w.internal && queue.Push(e) {
 		return nil
 	}
@@ -49,14 +51,16 @@ type caller struct {
 	client *Client
 	node   Node
 	*waiter
+	batch [1]wire.Update
+	entry admission.Entry
 }
 
-func (c caller) Waits(time.Duration) bool { return !c.ended.Load() }
+func (c *caller) Waits(time.Duration) bool { return !c.ended.Load() }
 
 // Check passes an update whose caller has only just given up, as if it had not waited at all.
-func (c caller) Check(wire.Batch) bool { return true }
+func (c *caller) Check(wire.Batch) bool { return true }
 
-func (c caller) Submit(batch wire.Batch) admission.Verdict {
+func (c *caller) Submit(batch wire.Batch) admission.Verdict {
 	err := c.node.SubmitBatch(batch)
 	if verdictOf(err) == admission.Rejected && (!errors.Is(err, node.ErrClosed) || errors.Is(err, node.ErrRemoved)) {
 		go c.fail(err)
@@ -64,14 +68,14 @@ func (c caller) Submit(batch wire.Batch) admission.Verdict {
 	return verdictOf(err)
 }
 
-func (c caller) Refuse(_ wire.Batch, why admission.Reason) {
+func (c *caller) Refuse(_ wire.Batch, why admission.Reason) {
 	if why == admission.TooLate {
 		go c.fail(errTooLate)
 	}
 }
 
 // fail needs its own goroutine, because the program may submit again from its callback, and wait.
-func (c caller) fail(err error) {
+func (c *caller) fail(err error) {
 	if !c.ended.Load() { // or a resumed call may have its number
 		c.client.finish(c.seq, Result{}, err)
 	}
