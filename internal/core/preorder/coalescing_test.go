@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"pgregory.net/rapid"
+
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
@@ -58,6 +60,15 @@ func TestCoalescing(t *testing.T) {
 			{at: 10_100 * us, submitted: 130, sent: []int{100}, due: 10_600 * us},
 			{at: 10_600 * us, sent: []int{30}},
 		}},
+		"a busy origin gathers": {500 * time.Microsecond, []event{
+			{at: 10_000 * us, submitted: 330, sent: []int{100, 100, 100}, due: 10_500 * us},
+			{at: 10_500 * us, sent: []int{30}},
+			{at: 11_500 * us, submitted: 1, due: 13_500 * us},
+			{at: 13_400 * us, submitted: 1, due: 13_500 * us},
+			{at: 13_500 * us, sent: []int{2}},
+			{at: 20_000 * us, executed: 100},
+			{at: 30_000 * us, submitted: 1, sent: []int{1}},
+		}},
 		"nothing is held up": {0, []event{
 			{at: 10_000 * us, executed: 3},
 			{at: 10_100 * us, submitted: 1, sent: []int{1}},
@@ -87,4 +98,42 @@ func TestCoalescing(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Fewer updates than Awaited change neither the output nor the deadline, and no request exceeds a limit.
+func TestAwaited(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		number := func(name string, least, most int) int { return rapid.IntRange(least, most).Draw(t, name) }
+		s := New(Config{Self: 1, Group: group.MustNew(1, 0), Incarnations: slices.Repeat([]uint32{1}, 4),
+			UpdateBytes: 1000, RequestBytes: 1 << 16, RequestUpdates: number("updates", 1, 100), InFlight: 64,
+			EagerBytes: number("bytes", 1000, 1<<16), Ahead: 200, PendingBytes: 1 << 20, Request: time.Millisecond,
+			Certificate: func(payload []byte) bool { return len(payload) == 1000 }})
+		s.flow.limit = number("window", 1<<10, 1<<20)
+		const now = clock.Instant(time.Second)
+		s.Executed(now, make(wire.Vector, 4), number("executed", 0, 100))
+		for range 30 {
+			updates, bytes := s.Awaited()
+			due := s.Deadline()
+			for range number("submitted", 1, 20) {
+				u := wire.Update{Client: wire.ClientID{1}, Seq: 1, Payload: make([]byte, number("payload", 0, 1000))}
+				u.Sig[0] = byte(number("signed", 0, 1))
+				s.Submit(wire.Batch{u})
+				if updates, bytes = updates-1, bytes-len(u.Payload)-UpdateCost; s.isCertificate(u) {
+					updates = 0
+				}
+			}
+			var out effect.Output
+			if s.Advance(now, &out); updates > 0 && bytes > 0 && (len(out.Sends) > 0 || s.Deadline() < due) {
+				t.Fatalf("%d requests leave while %d updates and %d bytes are awaited", len(out.Sends), updates, bytes)
+			}
+			for _, send := range out.Sends {
+				sent := wire.Batch(send.Msg.(*wire.PreorderRequest).Updates)
+				certificates := len(sent) - len(slices.DeleteFunc(slices.Clone(sent), s.isCertificate))
+				if len(sent) > s.cfg.RequestUpdates || sent.PayloadBytes() > s.payloadLimit() || certificates > 1 {
+					t.Fatalf("a request has %d updates, %d bytes, %d certificates", len(sent), sent.PayloadBytes(), certificates)
+				}
+			}
+		}
+	})
 }

@@ -23,7 +23,7 @@ func (s *State) RequestSent(i Introduced) (*wire.PreorderRequest, bool) {
 	}
 	m.Updates = append(m.Updates, s.pending[:i.Updates]...)
 	s.pendingBytes, s.pendingChecks = s.pendingBytes-cost(m.Updates), s.pendingChecks-m.Checks()
-	s.pending = s.pending[i.Updates:]
+	s.pending, s.ordinary = s.pending[i.Updates:], 0
 	s.sent = i.Seq
 	return m, true
 }

@@ -38,3 +38,22 @@ func TestMailbox(t *testing.T) {
 		t.Error("no token after put")
 	}
 }
+
+func TestDefer(t *testing.T) {
+	t.Parallel()
+	for name, reach := range map[string]func(m *Mailbox[int]){
+		"items":             func(m *Mailbox[int]) { m.Offer(0, 1, 1000) },
+		"weight":            func(m *Mailbox[int]) { m.OfferAll(nil, 80, 1000) },
+		"a lower threshold": func(m *Mailbox[int]) { m.Defer(2, 100) },
+		"Put":               func(m *Mailbox[int]) { m.Put(0) },
+	} {
+		m := New[int]()
+		m.Defer(3, 100)
+		if m.OfferAll([]int{1, 2}, 20, 1000); len(m.Ready()) != 0 {
+			t.Errorf("%s: the receiver is woken below both thresholds", name)
+		}
+		if reach(m); len(m.Ready()) != 1 {
+			t.Errorf("%s: the receiver is not woken", name)
+		}
+	}
+}
