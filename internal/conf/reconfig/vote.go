@@ -110,7 +110,8 @@ func (d Decision) Payload() []byte {
 
 // parseDecision is the inverse of Payload.
 func parseDecision(b []byte) (d Decision, ok bool) {
-	if len(b) < headSize || !bytes.HasPrefix(b, []byte(domainDecision)) {
+	// The length excludes most updates without a read of their payload, which is rarely in the CPU's cache.
+	if len(b) < headSize || (len(b)-headSize)%voteSize != 0 || !bytes.HasPrefix(b, []byte(domainDecision)) {
 		return d, false
 	}
 	if count := int(b[headSize-1]); len(b) != decisionSize(count) {
