@@ -182,3 +182,18 @@ func namesFour(t *testing.T, room int, offers Offers) {
 		t.Error("the room does not come back when the proposal is ordered")
 	}
 }
+
+// A leader waits for an origin that it has just served, unless that origin's offers would not fit.
+func TestFullProposalDoesNotWait(t *testing.T) {
+	t.Parallel()
+	for fit, want := range map[int]bool{2: false, 3: true} {
+		room := fit * len(offer(2, 1, 1).Raw)
+		s := New(1, Config{Self: 1, Group: four, OrdinalWindow: 4, Ahead: 8, InFlight: 1, NamedBytes: room,
+			OwnNamedBytes: room})
+		s.naming.company.expect(four.Others(1), 1<<41)
+		s.choose(1<<40, rowsAt(vector(), 5, 5, 5), endless{})
+		if waits := s.batchedAt() == 1<<41; waits != want || len(s.naming.offers) != 2 {
+			t.Errorf("with %d of %d offers, the leader waits: %v", len(s.naming.offers), fit, waits)
+		}
+	}
+}

@@ -36,6 +36,9 @@ func (r OriginRates) InlinedCost(m *PreorderRequest) time.Duration {
 	return max(r.Cost(m), atRate(verificationCharge*m.Checks(), r.Updates))
 }
 
+// ByteCost returns the time that so many bytes take.
+func (r OriginRates) ByteCost(bytes int) time.Duration { return atRate(bytes, r.Bytes) }
+
 func atRate(amount, rate int) time.Duration {
 	if rate == 0 {
 		return 0
