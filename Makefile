@@ -388,9 +388,9 @@ nightly-sim: year abandoned outcomes overload overload-variants ## Part of night
 
 # The table of docs/reference/performance.md, about a quarter of an hour on an idle machine.
 bench-table: build ## Measure the table in docs/reference/performance.md
-	bin/prime bench --table
+	bin/prime bench --table --through port
 
-# The same updates on Prime and on other engines, in a quarter of an hour; PEERS has flags of the comparison. It prints
+# The same updates on Prime and on other engines, in half an hour; PEERS has flags of the comparison. It prints
 # the tables of docs/reference/performance.md and draws bin/peers.svg.
 peers: build ## Compare performance with other replication engines
 	cd test/peers && CGO_ENABLED=0 $(GO) run -trimpath . --prime ../../bin/prime --plot ../../bin/peers.svg $(PEERS)

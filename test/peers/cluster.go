@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
-	"time"
 
 	"github.com/primebft/prime/internal/lab/procs"
 	"github.com/primebft/prime/internal/sys/ports"
@@ -185,6 +184,3 @@ func freeAddresses(count int) (list []string, err error) {
 	}
 	return list, err
 }
-
-// warmUp is before each measurement.
-const warmUp = 2 * time.Second

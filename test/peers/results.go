@@ -87,6 +87,16 @@ func (r *results) of(name string, attacked bool) (list []run) {
 	return list
 }
 
+// best returns the engine's part with the highest median throughput under a load, and its runs, if there are any.
+func (r *results) best(durable bool, w workload, engine string) (best part, runs []run) {
+	for _, p := range w.parts(durable, engine) {
+		if other := r.of(p.name, false); runs == nil || middle(other, perS) > middle(runs, perS) {
+			best, runs = p, other
+		}
+	}
+	return best, runs
+}
+
 // middle is the median of one figure over some runs; of two in the middle, their mean.
 func middle(runs []run, figure func(run) float64) float64 {
 	if len(runs) == 0 {
