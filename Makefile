@@ -122,6 +122,7 @@ IN_MEMORY = $(if $(shell df -Pk /dev/shm 2>/dev/null | awk 'NR == 2 && $$4 > 200
 test-virtual: ## Run the clusters in virtual time, and a short fault sweep
 	$(GO) $(FRESH) $(IN_MEMORY) -skip $(call marked-pattern,real-time) $(VIRTUAL)
 	$(GO) $(FRESH) -short ./test/sweep
+	$(GO) $(FRESH) -run '^TestClusterPrices$$/-100$$' ./internal/sim/experiment
 
 test-race: ## Run selected cluster tests under the race detector; needs a C compiler
 	CGO_ENABLED=1 $(GO) $(FRESH) -race -p 1 $(call marked,test-race)
@@ -354,8 +355,17 @@ overload-variants: ## Overload one replica, offer ten times the capacity, and le
 	CGO_ENABLED=0 $(GO) test -C test/overload -vet=off -cpu 1 -v -run '^TestFloodingOrigins$$' -matrix
 
 overload-baseline: ## Measure release 5 for make overload; needs the git history (CELLS=n4-wan)
-	GO='$(GO)' test/overload/testdata/release5.sh -v -cpu 1 -timeout 0 -run '^TestBaseline$$/($(CELLS))' \
+	GO='$(GO)' test/overload/testdata/release5.sh test/overload -v -cpu 1 -timeout 0 -run '^TestBaseline$$/($(CELLS))' \
 		-record '$(CURDIR)/test/overload/testdata/release5.txt'
+
+.PHONY: prices prices-baseline
+PRICES = -v -run '^TestClusterPrices$$/($(LOADS))$$' -rewrite
+prices: ## Record the work per update of whole replicas and clients as the new limits (LOADS=secure-100)
+	$(GO) test -C internal/sim/experiment -vet=off -timeout 0 $(PRICES)
+
+prices-baseline: ## Measure release 5 for make prices; needs the git history (LOADS=secure-100)
+	GO='$(GO)' test/overload/testdata/release5.sh internal/sim/experiment -timeout 0 $(PRICES) \
+		-prices '$(CURDIR)/internal/sim/testdata/prices-release5.txt'
 
 # Everything must build for the systems that we promise, without cgo.
 cross: ## Check that prime and prime-etcd build for every supported platform

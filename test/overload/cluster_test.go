@@ -13,15 +13,12 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/lab/machine"
 	"github.com/primebft/prime/internal/lab/testcluster"
-	"github.com/primebft/prime/internal/server/node"
-	"github.com/primebft/prime/internal/sim/experiment"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
-	"github.com/primebft/prime/transport"
 )
 
 var timeline = flag.Duration("timeline", 0, "print the replicas' warnings, and their queues at this interval")
@@ -32,7 +29,7 @@ type cluster struct {
 	t        *testing.T
 	files    *testcluster.Cluster
 	replicas []*prime.Replica
-	counts   orderCounts
+	counts   machine.Counts
 	appDelay atomic.Int64 // see application.delay
 
 	heavy, light callers
@@ -53,7 +50,7 @@ func run(t *testing.T, of cell, slow int, test func(*cluster)) {
 			if slow != 0 && slow != cfg.Node.ID {
 				r = c.resources(2)
 			}
-			network.Host(hostOf(cfg.Node.ID)).SetUplink(r.uplinkBits)
+			network.Host(machine.Host(cfg.Node.ID)).SetUplink(r.uplinkBits)
 			return c.open(cfg, r)
 		})
 		c.heavy.payload, c.light.payload = make([]byte, c.resources(1).payloadBytes), []byte("light")
@@ -69,33 +66,20 @@ func run(t *testing.T, of cell, slow int, test func(*cluster)) {
 	})
 }
 
-func hostOf(id int) string { return fmt.Sprint("127.0.1.", id) }
-
 func (c cell) configure(shared *config.Cluster, local *config.Node) {
 	shared.Auth, shared.Limits = c.auth, c.preset.Limits(c.n)
-	for i := range shared.Replicas {
-		r := &shared.Replicas[i]
-		r.PeerAddress, r.ClientAddress = hostOf(r.ID)+":7100", hostOf(r.ID)+":7101"
-	}
 	*local, _ = c.preset.NodeFor(c.n)
-	local.Crypto.Workers = 1 // the model has one core
+	machine.Configure(shared, local)
 }
 
 func (c *cluster) open(cfg config.Config, r resources) (*prime.Replica, error) {
-	p := &cpu{costs: experiment.DefaultCosts(), factor: r.cpuFactor}
-	peers, clients := c.files.Listeners(cfg.Node.ID)
+	m := machine.New(machine.Speed{CPUFactor: r.cpuFactor, Sync: syncTime, DiskBytes: r.diskBytes}, &c.counts)
 	var log *slog.Logger
 	if *timeline > 0 {
 		log = slog.New(slog.NewTextHandler(c.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 	}
-	return prime.Open(cfg, application{r, p, &c.appDelay}, prime.WithLogger(log), prime.WithoutControlSocket(),
-		withScheme(scheme{cpu: p, replicas: cfg.Cluster.Replicas}), prime.WithDisk(disk{bytesPerSecond: r.diskBytes}),
-		prime.WithListeners(peers, chargedPort{clients.(deadlineListener), p}),
-		prime.WithWrappedTransport(func(t transport.Transport) (transport.Transport, error) {
-			return &chargedLinks{Transport: t, cpu: p}, nil
-		}),
-		//lint:ignore SA1019 the option exists for the tests of this module
-		prime.WithMachine(func(_ node.WrapContext, m core.Machine) core.Machine { return observedCore{m, p, &c.counts} }))
+	options := append(m.Options(c.files, cfg.Node.ID), prime.WithLogger(log))
+	return prime.Open(cfg, application{r, m, &c.appDelay}, options...)
 }
 
 func (c *cluster) dial(home int) *client.Client {
@@ -129,7 +113,7 @@ func (c *cluster) printTimeline() {
 		heavy, light := c.heavy.endedIn(last), c.light.endedIn(last)
 		line := fmt.Sprintf("%s %.0f/s, %d failed, median %v, light %v, view %d, %d duplicates; "+
 			"ordinal, KiB to submit/verify/send, application's backlog:", last.to.Format("04:05"), heavy.rate(last),
-			len(heavy.errors()), heavy.median(), light.median(), c.view(), c.counts.dropped.Load()/int64(c.n))
+			len(heavy.errors()), heavy.median(), light.median(), c.view(), c.counts.Dropped.Load()/int64(c.n))
 		for _, r := range c.replicas {
 			s, unsent := r.Status(), 0
 			for _, p := range s.Peers {

@@ -43,6 +43,7 @@ type Network struct {
 	streams   map[*stream]bool
 	udp       map[netip.AddrPort][]*packetConn
 	ports     uint16 // counts ephemeral ports
+	sent      int64
 }
 
 var _ vnet.Network = (*Network)(nil)
@@ -160,6 +161,13 @@ func (n *Network) OpenSockets() int {
 		count += len(shared)
 	}
 	return count
+}
+
+// BytesSent counts the bytes written to all sockets, without the headers of TCP, UDP and IP.
+func (n *Network) BytesSent() int64 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.sent
 }
 
 // SetName makes a host name resolve to an IP address.

@@ -1,7 +1,10 @@
 #!/bin/sh
-# Runs today's overload check on the source of release 5. The arguments are those of `go test`.
+# Runs today's overload check or test of prices on the source of release 5.
+# The arguments are the package's directory, and then those of `go test`.
 # release5.patch adds only the hook of the CPU model.
 set -eu
+package=$1
+shift
 commit=c437ab510f83e8c4d1d5f69c5eb0ab74777a60a9
 cd "$(dirname "$0")/../../.."
 if ! git cat-file -e $commit; then
@@ -11,11 +14,11 @@ fi
 copy=$(mktemp -d)
 trap 'rm -rf "$copy"' EXIT
 git archive $commit | tar -x -C "$copy"
-check=$(printf 'test/overload/%s_test.go ' baseline cell cluster cpu load machine overload)
-tar -cf - $check test/overload/testdata \
-	internal/lab/testcluster internal/lab/wait internal/sim/memnet internal/sim/vtime \
+check=$(printf 'test/overload/%s_test.go ' baseline cell cluster load machine overload)
+tar -cf - $check test/overload/testdata internal/sim/experiment/price_*_test.go internal/sim/testdata/prices-*.txt \
+	internal/lab/machine internal/lab/testcluster internal/lab/wait internal/sim/memnet internal/sim/vtime \
 	internal/sim/experiment/work.go internal/crypto/sign/simulated.go | tar -x -C "$copy"
 cd "$copy"
 git init -q
 git apply test/overload/testdata/release5.patch
-"${GO:-go}" test -C test/overload -trimpath -vet=off "$@"
+"${GO:-go}" test -C "$package" -trimpath -vet=off "$@"

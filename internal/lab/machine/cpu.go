@@ -1,4 +1,4 @@
-package overload_test
+package machine
 
 import (
 	"crypto/ed25519"
@@ -25,6 +25,7 @@ import (
 type cpu struct {
 	costs  experiment.Costs
 	factor time.Duration
+	counts *Counts
 
 	mu     sync.Mutex
 	idleAt time.Time
@@ -64,12 +65,14 @@ type scheme struct {
 }
 
 func (s scheme) Sign(key ed25519.PrivateKey, message []byte) wire.Signature {
+	s.counts.Signatures.Add(1)
 	s.charge(s.costs.Sign)
 	s.AwaitCPU()
 	return kernel.Checksum{}.Sign(key, message)
 }
 
 func (s scheme) Verify(key ed25519.PublicKey, _ []byte, _ *wire.Signature) bool {
+	s.counts.Verifications.Add(1)
 	if slices.ContainsFunc(s.replicas, func(r config.Replica) bool { return string(r.PublicKey) == string(key) }) {
 		s.charge(s.costs.VerifyReplica)
 	} else {
@@ -135,6 +138,7 @@ type chargedConn struct {
 
 func (c chargedConn) Read(b []byte) (int, error) {
 	n, err := c.Stream.Read(b)
+	c.counts.FromClients.Add(int64(n))
 	c.charge(c.costs.OfFrame(n))
 	if err == nil && n < len(b) { // a reader with more data would keep the CPU
 		c.AwaitCPU()
@@ -144,5 +148,6 @@ func (c chargedConn) Read(b []byte) (int, error) {
 
 func (c chargedConn) Write(b []byte) (int, error) {
 	c.charge(c.costs.OfFrame(len(b)))
+	c.counts.ToClients.Add(int64(len(b)))
 	return c.Stream.Write(b)
 }
