@@ -106,12 +106,13 @@ func TestAwaited(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		number := func(name string, least, most int) int { return rapid.IntRange(least, most).Draw(t, name) }
 		s := New(Config{Self: 1, Group: group.MustNew(1, 0), Incarnations: slices.Repeat([]uint32{1}, 4),
-			UpdateBytes: 1000, RequestBytes: 1 << 16, RequestUpdates: number("updates", 1, 100), InFlight: 64,
+			UpdateBytes: 1000, RequestBytes: 1 << 16, RequestUpdates: number("updates", 1, 400), InFlight: 64,
 			EagerBytes: number("bytes", 1000, 1<<16), Ahead: 200, PendingBytes: 1 << 20, Request: time.Millisecond,
 			Certificate: func(payload []byte) bool { return len(payload) == 1000 }})
 		s.flow.limit = number("window", 1<<10, 1<<20)
 		const now = clock.Instant(time.Second)
 		s.Executed(now, make(wire.Vector, 4), number("executed", 0, 100))
+		s.coalescing.inFlight = number("in flight", 0, 2*busyUpdates)
 		for range 30 {
 			updates, bytes := s.Awaited()
 			due := s.Deadline()

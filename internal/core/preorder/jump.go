@@ -9,6 +9,7 @@ import (
 // is here beyond it stays, and no mark goes back: this replica acknowledged, summarised and introduced what it did, and its next
 // request has a new number.
 func (s *State) Jump(vector wire.Vector, out *effect.Output) {
+	s.coalescing.inFlight = 0 // the skipped requests are executed without being counted
 	for i := range vector {
 		l, to := &s.lanes[i], vector[i].Seq
 		if to <= l.executed {
