@@ -141,7 +141,7 @@ func (c *Client) claimBlock(life context.Context, losses int) *Pending {
 	if failure != nil {
 		c.resolve(p, failure)
 	}
-	<-p.done
+	p.done.wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer c.wake()

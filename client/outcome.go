@@ -180,6 +180,6 @@ func (c *Client) end(p *Pending, r Result, err error) {
 	if p.detach != nil {
 		p.detach()
 	}
-	close(p.done)
+	p.done.release()
 	c.wake()
 }

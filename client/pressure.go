@@ -71,7 +71,7 @@ func (c *Client) batchLimit() int {
 // order, so a lasting overload would otherwise send only updates whose callers are about to give up.
 func (c *Client) tooLate(p *Pending) bool {
 	s, now := &c.pressure, time.Now()
-	if c.throttled() && now.After(p.lastTry) {
+	if c.throttled() && now.After(p.lastTry()) {
 		return true
 	}
 	left := p.deadline.Sub(now)

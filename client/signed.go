@@ -46,15 +46,18 @@ func (p *Pending) keep(from group.ID, proof *clientwire.Proof) {
 	for _, sibling := range proof.Path {
 		s.Path = append(s.Path, sibling)
 	}
-	p.signatures = append(p.signatures, s)
+	if p.receipt == nil {
+		p.receipt = new(Signed)
+	}
+	p.receipt.Signatures = append(p.receipt.Signatures, s)
 }
 
 // signed returns the signatures of f+1 replicas that agree on an update's result.
 func (c *Client) signed(p *Pending) *Signed {
-	cfg := c.config()
+	cfg, s := c.config(), p.receipt
 	agreed, named := p.update.Agreed()
-	all := slices.DeleteFunc(p.signatures, func(s Signature) bool { return !agreed.Has(group.ID(s.Replica)) })
-	s := &Signed{Cluster: cfg.Cluster, Client: c.id, Signatures: all[:c.enough()], Configuration: cfg.source}
+	all := slices.DeleteFunc(s.Signatures, func(s Signature) bool { return !agreed.Has(group.ID(s.Replica)) })
+	*s = Signed{Cluster: cfg.Cluster, Client: c.id, Signatures: all[:c.enough()], Configuration: cfg.source}
 	if named {
 		s.Update = p.update.Payload
 	}

@@ -130,7 +130,7 @@ func (c *Client) shed(ctx context.Context, p *Pending) error {
 	p.err = ErrOverloaded
 	time.AfterFunc(c.config().Retry/shedShare, func() {
 		<-c.shedding
-		close(p.done)
+		p.done.release()
 	})
 	return nil
 }
