@@ -2,8 +2,10 @@ package epochs
 
 import (
 	"crypto/ed25519"
+	"encoding/binary"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
@@ -72,34 +74,43 @@ func (t *term) report() *membership.Report {
 	return r
 }
 
-// votes is a correct replica's vote for a change, or why it does not vote. by is who wants it, if
-// the change is a renewal.
-func (t *term) votes(d *reconfig.Document, by *site) (v reconfig.Vote, err error) {
-	s, y, c := t.site, t.world, t.member.Config()
-	if d.Change.Renewal != nil {
-		if d, err = t.wanted(d, by); err == nil {
-			err = s.renewals.Check(y.now, c, d)
-		}
+// votes asks a correct replica for its vote. For a key rotation, by is the machine that responds to the challenge.
+func (t *term) votes(d *reconfig.Document, by *site) (reconfig.Vote, error) {
+	v := membership.Voter{Config: t.member.Config(), Digest: t.reign.Cluster.Digest(), Key: t.site.keyIn(t.reign),
+		Process: t}
+	if d.Change.Renewal == nil {
+		return v.Vote(d)
 	}
-	if err == nil {
-		err = c.CheckChange(d)
-	}
-	if err == nil {
-		err = c.CheckReady(t.connected(), string(t.state))
-	}
-	if err != nil {
-		return v, err
-	}
+	challenge := [32]byte{8: byte(t.site.number)}
+	binary.LittleEndian.PutUint64(challenge[:], uint64(t.world.now))
+	proof := ed25519.Sign(by.keys[0], reconfig.LiveStatement(d, challenge))
+	t.world.spy.proof, t.world.spy.wanted = proof, d
+	return v.Renew(d.Encode(), challenge, proof)
+}
+
+// These methods implement membership.Process. A simulated machine supports every configuration, and never waits.
+
+func (*term) CheckTransport() error                 { return nil }
+func (*term) CheckSupport(*reconfig.Document) error { return nil }
+func (*term) CheckVersion(*reconfig.Document) error { return nil }
+
+func (t *term) CheckPause(d *reconfig.Document) error {
+	return t.site.renewals.Check(t.world.now, t.member.Config(), d)
+}
+
+func (t *term) AwaitReady(time.Duration) error {
+	return t.member.Config().CheckReady(t.connected(), string(t.state))
+}
+
+func (t *term) Store(d *reconfig.Document, _ time.Duration) error {
+	s, y := t.site, t.world
 	next, err := y.reignOf(d)
 	if err != nil {
 		y.fail("%s votes for a reconfiguration that no replica can apply: %v", t, err)
-		return v, err
+	} else if !slices.Contains(s.wants, next) && !y.writes(s, func() { s.wants = append(s.wants, next) }) {
+		return errFallen
 	}
-	if !slices.Contains(s.wants, next) && !y.writes(s, func() { s.wants = append(s.wants, next) }) {
-		return v, errFallen
-	}
-	next.backers = next.backers.With(s.number)
-	return reconfig.NewVote(s.keyIn(t.reign), t.reign.Cluster, int(t.ID), d), nil
+	return err
 }
 
 // decides submits what is a decision, and nothing else.

@@ -29,7 +29,6 @@ type reign struct {
 
 	votes   []reconfig.Vote // for it, of the epoch before
 	voters  group.Set       // who cast them, by site
-	backers group.Set       // … and are correct
 	change  [32]byte        // its document's digest
 	payload []byte          // of its decision; nil: there is none
 	ended   host.Ending     // how correct replicas say that it ends

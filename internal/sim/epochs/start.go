@@ -1,13 +1,11 @@
 package epochs
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
@@ -244,17 +242,4 @@ func (t *term) refill() {
 	if e := t.Host.Ending(); e.Decided != 0 && e.Cut == 0 {
 		t.fill()
 	}
-}
-
-// wanted is the renewal that a replica wants, as a voter reads it. by is who asks, and signs that it wants that now.
-func (t *term) wanted(d *reconfig.Document, by *site) (*reconfig.Document, error) {
-	var challenge [32]byte
-	binary.LittleEndian.PutUint64(challenge[:], uint64(t.world.now))
-	challenge[8] = byte(t.site.number)
-	proof, err := by.certify(reconfig.LiveStatement(d, challenge))
-	if err != nil {
-		return nil, err
-	}
-	t.world.spy.proof, t.world.spy.wanted = proof, d
-	return reconfig.ParseRenewal(d.Encode(), t.reign.Cluster, challenge, proof)
 }
