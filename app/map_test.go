@@ -2,6 +2,7 @@ package app_test
 
 import (
 	"bytes"
+	"io"
 	"maps"
 	"strings"
 	"testing"
@@ -26,5 +27,38 @@ func TestWithMap(t *testing.T) {
 	}
 	if app.WithMap(other, nil).Restore(strings.NewReader(want[:len(want)-1])) == nil {
 		t.Error("a truncated snapshot is restored")
+	}
+}
+
+// atEnd is an empty reader that calls a function.
+type atEnd func()
+
+func (f atEnd) Read([]byte) (int, error) {
+	f()
+	return 0, io.EOF
+}
+
+func TestMapIsRestoredAtomically(t *testing.T) {
+	t.Parallel()
+	m := app.NewMap(nil, nil)
+	want := func(key, value string) {
+		m.Read(func(state map[string]string) {
+			if !maps.Equal(state, map[string]string{key: value}) {
+				t.Errorf("the state is %q, want only %s=%s", state, key, value)
+			}
+		})
+	}
+	if err := m.Restore(strings.NewReader("\x01a\x01x")); err != nil {
+		t.Fatal(err)
+	}
+	if m.Restore(strings.NewReader("\x01b\x01y\x01")) == nil {
+		t.Error("a truncated snapshot is restored")
+	}
+	if err := m.Restore(io.MultiReader(strings.NewReader("\x01c\x01z"), atEnd(func() { want("a", "x") }))); err != nil {
+		t.Fatal(err)
+	}
+	want("c", "z")
+	if _, ok := m.Query(nil); ok {
+		t.Error("a map without a query function answers")
 	}
 }
