@@ -93,7 +93,7 @@ func (s *Server) serve(client pb.Watch_WatchServer, stalled *time.Timer) (err er
 	if err := st.recheck(); err != nil {
 		return err
 	}
-	requests := make(chan *pb.WatchRequest)
+	requests := make(chan request)
 	go func() {
 		if err := s.receive(ctx, client, requests); !errors.Is(err, io.EOF) { // who has said all may still listen
 			end(err)
@@ -105,6 +105,7 @@ func (s *Server) serve(client pb.Watch_WatchServer, stalled *time.Timer) (err er
 	always := make(chan struct{})
 	close(always)
 	for err == nil {
+		st.startBarrier(ctx)
 		var behind <-chan struct{}
 		if st.behind.Len() > 0 && !st.isReplaced() {
 			behind = always
@@ -116,6 +117,10 @@ func (s *Server) serve(client pb.Watch_WatchServer, stalled *time.Timer) (err er
 			_, err = st.drain()
 		case r := <-requests:
 			err = st.handle(r)
+		case err = <-st.barrier:
+			if st.barrier = nil; err == nil {
+				st.release(false)
+			}
 		case <-notify.C:
 			err = st.notifyQuiet()
 		case <-st.rightsChanged:
@@ -127,28 +132,4 @@ func (s *Server) serve(client pb.Watch_WatchServer, stalled *time.Timer) (err er
 		}
 	}
 	return err
-}
-
-// receive does what a request may have to wait for, so that the stream's other watches go on meanwhile.
-func (s *Server) receive(ctx context.Context, client pb.Watch_WatchServer, requests chan<- *pb.WatchRequest) error {
-	for {
-		r, err := client.Recv()
-		if err != nil {
-			return err
-		}
-		if create := r.GetCreateRequest(); create != nil {
-			// The client may have learned of later revisions or rights from another frontend.
-			if err := s.o.Barrier(ctx); err != nil {
-				return err
-			}
-			if len(create.Key) == 0 {
-				create.Key = []byte{0}
-			}
-		}
-		select {
-		case requests <- r:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
 }

@@ -51,6 +51,9 @@ type stream struct {
 	rightsChanged <-chan struct{} // closed if rights have changed since the last recheck
 	authenticated bool            // the stream's credentials have been valid
 
+	held    map[*watch]bool // watches that await a barrier; true if the one in flight began after their request
+	barrier <-chan error    // the result of that barrier; nil if none is in flight
+
 	byID   map[int64]*watch
 	nextID int64
 	weight int
@@ -59,7 +62,7 @@ type stream struct {
 func newStream(s *Server, client pb.Watch_WatchServer, stalled *time.Timer) *stream {
 	streamsGauge.Inc()
 	return &stream{s: s, client: client, stalled: stalled, Source: s.o.Store(), byID: map[int64]*watch{},
-		queue: &queue{ready: make(chan struct{}, 1)}}
+		held: map[*watch]bool{}, queue: &queue{ready: make(chan struct{}, 1)}}
 }
 
 func (st *stream) close() {
@@ -118,7 +121,7 @@ func (st *stream) move() error {
 	}
 	st.Source, st.queue = st.s.o.Store(), &queue{ready: make(chan struct{}, 1)}
 	for _, w := range st.byID {
-		if !w.over {
+		if _, held := st.held[w]; !w.over && !held {
 			st.resume(w)
 		}
 	}
@@ -145,12 +148,16 @@ func (st *stream) remove(w *watch) {
 	w.over = true
 	st.detach(w)
 	delete(st.byID, w.id)
+	delete(st.held, w)
 	st.weight -= w.weight()
 	st.s.weight.Add(-int64(w.weight()))
 	watchesGauge.Dec()
 }
 
-func (st *stream) handle(r *pb.WatchRequest) error {
+func (st *stream) handle(r request) error {
+	if r.fresh {
+		st.release(true)
+	}
 	if st.isReplaced() {
 		if err := st.move(); err != nil {
 			return err
@@ -173,6 +180,8 @@ func (st *stream) handle(r *pb.WatchRequest) error {
 		}
 		if refusal != nil {
 			answer.WatchId, answer.Canceled, answer.CancelReason = noWatch, true, refusal.Error()
+		} else if !r.fresh {
+			st.hold(st.byID[answer.WatchId])
 		}
 		return st.send(answer)
 	case r.GetCancelRequest() != nil:

@@ -1,0 +1,76 @@
+package watch
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+// A watch that is created before its barrier reports nothing until a barrier that began later has passed.
+func TestHeldWatchSeesARevocation(t *testing.T) {
+	w := newWorld(t)
+	w.put("secret")
+	w.kv.Put([]byte("j"), []byte("public"), 0)
+	var revoked atomic.Bool
+	pass, changed := make(chan error, 1), make(chan struct{}, 1)
+	defer close(pass)
+	w.o.Barrier = func(context.Context) error { return <-pass }
+	w.o.RightsChanged = func() <-chan struct{} { return changed }
+	w.o.Recheck = func(_ context.Context, ranges []Range) (map[int]error, error) {
+		refusals := map[int]error{}
+		for i, r := range ranges {
+			if string(r.Key) == "k" && revoked.Load() {
+				refusals[i] = errors.New("denied")
+			}
+		}
+		return refusals, nil
+	}
+	c := w.connect()
+	pass <- nil
+	c.create(&pb.WatchCreateRequest{Key: []byte("first")})
+	c.create(&pb.WatchCreateRequest{Key: []byte("j"), StartRevision: 1})
+	id := c.create(&pb.WatchCreateRequest{StartRevision: 1}).WatchId
+	w.replace(w.kv) // a new store releases no watch
+	pass <- nil
+	if got := c.changes(1); got != ">public" {
+		t.Fatal(got)
+	}
+	w.kv.Put([]byte("j"), []byte("later"), 0)
+	if got := c.changes(1); got != ">later" {
+		t.Fatal(got)
+	}
+	revoked.Store(true)
+	changed <- struct{}{}
+	pass <- nil
+	if r := c.next(); r.WatchId != id || r.CancelReason != "denied" {
+		t.Error(r)
+	}
+}
+
+func TestStaleRightsRefuseNoWatch(t *testing.T) {
+	w := newWorld(t)
+	var barriers atomic.Int32
+	w.o.Barrier = func(context.Context) error { barriers.Add(1); return nil }
+	w.o.Permit = func(_ context.Context, key, _ []byte) error {
+		if string(key) == "k" && barriers.Load() < 2 {
+			return errors.New("denied")
+		}
+		return nil
+	}
+	w.o.Recheck = func(ctx context.Context, ranges []Range) (map[int]error, error) {
+		for i, r := range ranges {
+			if err := w.o.Permit(ctx, r.Key, r.End); err != nil {
+				return map[int]error{i: err}, nil
+			}
+		}
+		return nil, nil
+	}
+	c := w.connect()
+	c.create(&pb.WatchCreateRequest{Key: []byte("first")})
+	if r := c.create(&pb.WatchCreateRequest{StartRevision: 1}); r.Canceled {
+		t.Error(r)
+	}
+}
