@@ -25,6 +25,7 @@ type standing struct {
 	behind  atomic.Pointer[sample] // the first with the current applied ordinal at which a probe waited for the store
 	passed  atomic.Bool            // a barrier has, since the last probe
 	stalled atomic.Bool            // the last probe's barrier has not, nor any since
+	lagging atomic.Bool            // the last barrier got the answers of a quorum, and then timed out waiting for the store
 
 	mu      sync.Mutex
 	streams map[context.Context]context.CancelCauseFunc // that are to end without a leader
@@ -119,7 +120,11 @@ func (s *Server) probeQuorum() {
 		}
 		switch err := s.probeOnce(); {
 		case err != nil && s.life.Err() == nil:
-			if !st.stalled.Load() {
+			switch {
+			case st.stalled.Load():
+			case errors.Is(err, reader.ErrBehind):
+				s.o.Log.Warn("streams that require a leader are ended: "+checkCopy, "error", err)
+			default:
 				s.o.Log.Warn("no quorum: streams that require a leader are ended", "error", err)
 			}
 			st.stall()
@@ -138,7 +143,7 @@ func (s *Server) probeOnce() error {
 			limit = s.limits.reconnect
 		}
 		ctx, cancel := context.WithTimeout(s.life, limit)
-		err := s.store.Barrier(ctx)
+		err := s.storeBarrier(ctx)
 		if cancel(); errors.Is(err, reader.ErrBehind) && s.standing.applying(before, s.limits.apply) {
 			return nil
 		}
@@ -163,11 +168,20 @@ func (st *standing) applying(before *sample, limit time.Duration) bool {
 	return now.at.Sub(first.at) < limit
 }
 
+// storeBarrier takes a barrier, and records for the log whether the local store has delayed it.
+func (s *Server) storeBarrier(ctx context.Context) error {
+	err := s.store.Barrier(ctx)
+	if !errors.Is(err, context.Canceled) {
+		s.standing.lagging.Store(errors.Is(err, reader.ErrBehind))
+	}
+	return err
+}
+
 // barrier returns when the store has all that any client was told before.
 func (s *Server) barrier(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, s.limits.request)
 	defer cancel()
-	if err := s.store.Barrier(limited); err != nil {
+	if err := s.storeBarrier(limited); err != nil {
 		return whoseTimeout(ctx, limited, err)
 	}
 	if st := &s.standing; !st.passed.Load() || st.stalled.Load() {

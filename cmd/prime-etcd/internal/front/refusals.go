@@ -64,6 +64,8 @@ const (
 	corrupt = "a client has activated the CORRUPT alarm; compare `etcdctl endpoint hashkv --cluster`, then run " +
 		"`etcdctl alarm disarm`"
 	checkQuorum = "check with `prime status` that a quorum of replicas is running and reachable from this frontend"
+	checkCopy   = "the replicas respond, but this frontend's copy is behind; check this machine's disk and CPU, and " +
+		"with `prime status` that the cluster executes updates"
 )
 
 // remedies maps the text of each etcd error that is a refusal to what an operator can do. Other etcd errors, such as a
@@ -71,7 +73,7 @@ const (
 var remedies = map[string]string{
 	rpctypes.ErrNoSpace.Error():          freeSpace,
 	rpctypes.ErrCorrupt.Error():          corrupt,
-	rpctypes.ErrTimeout.Error():          checkQuorum + ", and is not overloaded",
+	rpctypes.ErrTimeout.Error():          checkQuorum + ", and is not overloaded; also check this machine's disk",
 	rpctypes.ErrNoLeader.Error():         checkQuorum,
 	rpctypes.ErrTooManyRequests.Error():  "reduce the number of concurrent calls, or add frontends",
 	rpctypes.ErrRequestTooLarge.Error():  "send less, or run `prime-etcd limits --max-request-bytes`",
@@ -90,6 +92,8 @@ func (s *Server) logRefusal(ctx context.Context, method string, err error) {
 	st := status.Convert(err)
 	kind, message := st.Message(), "refused a request"
 	switch remedy := remedies[kind]; {
+	case strings.HasPrefix(remedy, checkQuorum) && s.standing.lagging.Load():
+		message += ": " + checkCopy
 	case remedy != "":
 		message += ": " + remedy
 	case strings.HasPrefix(kind, "prime-etcd"), st.Code() == codes.ResourceExhausted, st.Code() == codes.Internal:

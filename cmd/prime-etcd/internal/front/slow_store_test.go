@@ -2,10 +2,12 @@ package front
 
 import (
 	"context"
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/pkg/v3/traceutil"
 	"go.etcd.io/etcd/server/v3/lease"
@@ -19,7 +21,9 @@ import (
 func TestSlowStoreHasALeader(t *testing.T) {
 	t.Parallel()
 	stores, ctx := verifiedtest.Start(t, 2), patient(t)
-	slow := serve(t, Options{Store: stores[0]}, func(l *limits) { l.quorum = 200 * time.Millisecond })
+	log := new(syncBuffer)
+	slow := serve(t, Options{Store: stores[0], Log: slog.New(slog.NewTextHandler(log, nil))},
+		func(l *limits) { l.quorum = 200 * time.Millisecond })
 	view, release := stores[0].View(), make(chan struct{})
 	defer close(release)
 	view.Lessor().SetRangeDeleter(func() lease.TxnDelete {
@@ -31,6 +35,9 @@ func TestSlowStoreHasALeader(t *testing.T) {
 	must(other.Put(ctx, "k", "", clientv3.WithLease(id)))
 	must(other.Revoke(ctx, id))
 	wait.For(t, slow.probeOnce)
+	if slow.logRefusal(ctx, "", rpctypes.ErrGRPCTimeout); log.count("refused a request: "+checkCopy) != 1 {
+		t.Error("the log does not attribute a timeout to the frontend's own copy")
+	}
 	short, cancel := context.WithTimeout(ctx, slow.limits.quorum)
 	defer cancel()
 	is(t, stores[0].Barrier(short), context.DeadlineExceeded)
