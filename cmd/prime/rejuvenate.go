@@ -15,7 +15,6 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/ops/rejuvenate"
-	"github.com/primebft/prime/internal/ops/survey"
 )
 
 // rejuvenateCmd is prime rejuvenate.
@@ -139,7 +138,7 @@ func (c *rejuvenateCmd) look(g *globals, w *fleet) error {
 	if err != nil {
 		return err
 	}
-	w.memory, w.patience = memory, survey.Timeout // it asks only once
+	w.memory = memory
 	if err := w.remember(); err != nil {
 		return err
 	}

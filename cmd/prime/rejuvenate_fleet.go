@@ -30,14 +30,9 @@ type fleet struct {
 	known     config.Cluster
 	operators *reconfig.Operators // who could sign changes then; nil: not known
 	memory    *rejuvenate.Memory
-	patience  time.Duration // for a replica to answer
-	proof     config.Proof  // of the running cluster at the last check
+	timeout   rejuvenate.Timeout // for a replica to answer
+	proof     config.Proof       // of the running cluster at the last check
 }
-
-// answerSoon is the initial timeout of a status request. A replica blocks requests while it changes epochs, so a
-// retry is faster than a long wait. The timeout grows after each failed check, up to survey.Timeout, because the
-// replica may be slow.
-const answerSoon = 500 * time.Millisecond
 
 // find reads the operator's copy of the configuration.
 func (w *fleet) find(dir string) (err error) {
@@ -70,16 +65,11 @@ func (w *fleet) remember() error {
 
 // Look implements rejuvenate.World.
 func (w *fleet) Look(ctx context.Context) (rejuvenate.Cluster, error) {
-	w.patience = max(w.patience, answerSoon)
-	now, err := w.look(ctx)
-	if w.patience = min(2*w.patience, survey.Timeout); err == nil && now.Trouble() == "" {
-		w.patience = answerSoon
-	}
-	return now, err
+	return w.timeout.Look(func(limit time.Duration) (rejuvenate.Cluster, error) { return w.look(ctx, limit) })
 }
 
-func (w *fleet) look(ctx context.Context) (rejuvenate.Cluster, error) {
-	running, err := survey.FindWithin(ctx, w.known, w.operators, w.patience)
+func (w *fleet) look(ctx context.Context, limit time.Duration) (rejuvenate.Cluster, error) {
+	running, err := survey.FindWithin(ctx, w.known, w.operators, limit)
 	if err != nil {
 		return rejuvenate.Cluster{}, unanswered(running, err)
 	}
