@@ -169,6 +169,15 @@ func TestUnit(t *testing.T) {
 	}
 }
 
+// Go resolves the zone of an IPv6 address through netlink.
+func TestUnitsAllowNetlink(t *testing.T) {
+	for _, unit := range append([]string{classicUnit}, units...) {
+		if !regexp.MustCompile(`(?m)^RestrictAddressFamilies=.* AF_NETLINK`).MatchString(read(t, "files/"+unit)) {
+			t.Errorf("%s does not allow AF_NETLINK", unit)
+		}
+	}
+}
+
 // TestSameBytes: another clone in another folder, with a tag, gives the same files.
 func TestSameBytes(t *testing.T) {
 	sums := made(t, "SHA256SUMS")
