@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/throttle"
 )
 
@@ -101,4 +102,16 @@ func (m *Mesh) resolve(n *peerName) {
 		}
 	}
 	m.gate.configure(all, m.o.Network.HandshakeRate)
+}
+
+// checkListener warns if peers cannot reach the socket that the mesh has opened for Options.Listen.
+func (m *Mesh) checkListener(bound net.Addr) {
+	var peers []string
+	for _, id := range m.names() {
+		peers = append(peers, m.peers[id].Address)
+	}
+	if err := address.CheckListener(m.ctx, m.o.Listen, bound, peers); err != nil && m.ctx.Err() == nil {
+		m.warn(0, "listening on a loopback address; correct /etc/hosts, or specify IP addresses to listen on",
+			slog.String("cause", err.Error()))
+	}
 }

@@ -50,6 +50,7 @@ func (o *opening) moveListeners(cfg config.Config) {
 		o.Log.Info("listening on a new address", "for", m.whom, "new", m.to, "former", m.socket.address)
 		m.finish()
 	}
+	o.checkListeners(cfg)
 }
 
 // moves are the sockets that are not where a configuration has them.

@@ -6,6 +6,9 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/memnet"
+	"github.com/primebft/prime/internal/sys/health"
+	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/transport/transporttest"
 )
 
@@ -58,6 +61,37 @@ func TestMoves(t *testing.T) {
 			wantListens(t, o.peers, []string{was.PeerAddress})
 			wantListens(t, o.clients, []string{was.ClientAddress})
 		})
+	}
+}
+
+func TestOwnHostNameBindsLoopback(t *testing.T) {
+	network := memnet.New()
+	defer vnet.Use(network)()
+	network.SetName("own", "127.0.1.1")
+	network.SetName("other", "192.0.2.2")
+	o := newOpening(Options{Log: slog.New(slog.DiscardHandler)})
+	defer o.close()
+	for i, epoch := range []struct {
+		peers, clients, other string
+		warns                 bool
+	}{
+		{"own:1", "own:2", "other:1", true},
+		{"own:1", "own:2", "own:3", false},
+		{"own:1", "own:2", "192.0.2.2:1", true},
+		{"192.0.2.1:1", "192.0.2.1:2", "other:1", false},
+		{"192.0.2.1:1", "own:4", "other:1", true},
+		{"127.0.0.1:1", "127.0.0.1:2", "other:1", false}, // behind a proxy
+	} {
+		cfg := config.Config{Node: config.Node{ID: 1}, Cluster: config.Cluster{Replicas: []config.Replica{
+			{ID: 1, PeerAddress: epoch.peers, ClientAddress: epoch.clients}, {ID: 2, PeerAddress: epoch.other}}}}
+		if i > 0 {
+			o.moveListeners(cfg)
+		} else if err := o.listen(cfg); err != nil {
+			t.Fatal(err)
+		}
+		if all := o.lacks.All(); epoch.warns != (len(all) == 1 && all[0].Name == health.Loopback) {
+			t.Errorf("%+v: warnings %v", epoch, all)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,6 +11,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/health"
 )
@@ -52,6 +54,25 @@ func (o *opening) note(name, text string) {
 		return
 	}
 	o.lacks.Begin(name, text)
+}
+
+// checkListeners warns if other machines cannot reach a port, because of how this machine resolves its own name.
+func (o *opening) checkListeners(cfg config.Config) {
+	var peers []string
+	for _, r := range cfg.Cluster.Replicas {
+		peers = append(peers, r.PeerAddress)
+	}
+	for _, l := range []*sharedListener{o.peers, o.clients} {
+		if l == nil {
+			continue
+		}
+		if err := address.CheckListener(context.Background(), l.address, l.Addr(), peers); err != nil {
+			o.lacks.Begin(health.Loopback, err.Error()+"; correct /etc/hosts, or set listen_peers and listen_clients in "+
+				"node.toml, and restart the replica")
+			return
+		}
+	}
+	o.lacks.End(health.Loopback)
 }
 
 // errorText is the text of an error; empty if there is none.

@@ -10,6 +10,7 @@ const (
 	Memory      = "memory-disk"  // a durable replica is on a disk that forgets
 	Device      = "device"       // a device with the replica's key does not answer
 	Path        = "path"         // small packets get through to a peer, and large ones do not
+	Loopback    = "loopback"     // the host name of the replica has bound a port to a loopback address
 	Journal     = "journal"      // the log is not on the disk that it was given
 	History     = "history"      // the records of an application without snapshots approach their limit
 	Settings    = "settings"     // node.toml has unsafe values, which the replica has replaced
