@@ -197,7 +197,7 @@ func TestMissing(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.Close()
-	stranger := filepath.Join(dir, "notes.txt")
+	stranger := filepath.Join(dir, "00000000000000000001.log.gz")
 	if err := os.WriteFile(stranger, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -381,5 +381,24 @@ func TestSpare(t *testing.T) {
 	}
 	if x := open("next", spare).Extent(); x.First != 1 || x.Next != 4 {
 		t.Errorf("it has records %d to %d, want 1 to 3", x.First, x.Next-1)
+	}
+}
+
+func TestForeignFilesAreIgnored(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for i, name := range []string{".DS_Store", ".nfs0001", "._00000000000000000001.log", "notes.txt", "1.log"} {
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, []byte("foreign"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		l, err := file.Open(dir, file.Options{SegmentBytes: 500})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = os.Stat(path)
+		if err := errors.Join(err, storagetest.Fill(l, uint64(i+1), uint64(i+2), 1), l.Close()); err != nil {
+			t.Fatal(err)
+		}
 	}
 }

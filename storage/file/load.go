@@ -25,11 +25,12 @@ func (l *Log) load() (end []byte, err error) {
 			}
 			continue
 		}
-		first, ok := segmentOf(name)
-		if !ok {
-			return nil, fmt.Errorf("log: unexpected file %s: move it out of the directory", filepath.Join(l.dir, name))
+		if first, ok := segmentOf(name); ok {
+			found = append(found, segment{path: filepath.Join(l.dir, name), first: first})
+		} else if resemblesSegment(name) {
+			return nil, fmt.Errorf("log: unexpected file %s: if it is a renamed or compressed segment, restore it; "+
+				"otherwise move it out of the directory", filepath.Join(l.dir, name))
 		}
-		found = append(found, segment{path: filepath.Join(l.dir, name), first: first})
 	}
 	for i := range found {
 		if i == 0 {
@@ -54,6 +55,12 @@ func segmentOf(name string) (first uint64, ok bool) {
 	stem, ok := strings.CutSuffix(name, ".log")
 	first, err := strconv.ParseUint(stem, 10, 64)
 	return first, ok && err == nil && len(stem) == 20 && first > 0
+}
+
+// resemblesSegment reports whether a name begins with a segment's number. Such a file may hold committed records, for
+// example after logrotate has renamed it. All other foreign files are ignored.
+func resemblesSegment(name string) bool {
+	return len(name)-len(strings.TrimLeft(name, "0123456789")) >= 20
 }
 
 // whole refuses a log that ends before its mark.

@@ -286,8 +286,11 @@ func TestRefusals(t *testing.T) {
 	if _, err := d.Create("checkpoints/notes.txt"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(Options{Dir: "checkpoints", Disk: d}); err == nil {
-		t.Error("a folder with something else in it is fine")
+	if _, err := Open(Options{Dir: "checkpoints", Disk: d}); err != nil {
+		t.Errorf("with a foreign file: %v", err)
+	}
+	if names, _ := d.List("checkpoints"); len(names) != 1 {
+		t.Errorf("the directory has %q, want the foreign file", names)
 	}
 }
 

@@ -164,7 +164,7 @@ func (s *Store) find(name string, names []string) error {
 		return s.find(whole, names)
 	case endComplete, endPartial:
 	default:
-		return fmt.Errorf("snapshot: %s is not a checkpoint; move it out of the directory", path)
+		return nil // a foreign file, such as .DS_Store
 	}
 	f, err := large(s.disk.Open(path))
 	if err != nil {

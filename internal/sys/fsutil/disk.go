@@ -19,11 +19,14 @@ func DiskOf(dir string) (Disk, error) {
 	return Disk{Free: c.Free, Forgets: c.Volatile}, err
 }
 
-// Mounted reports whether a folder is on another disk than the one around it.
+// Mounted reports whether a directory is on another device than its parent, or is a bind mount.
 func Mounted(dir string) (bool, error) {
 	inside, err := vfs.Stat(dir)
 	if err != nil {
 		return false, err
+	}
+	if vfs.DifferentMounts(dir, filepath.Dir(dir)) {
+		return true, nil
 	}
 	around, err := vfs.Stat(filepath.Dir(dir))
 	return err == nil && inside.Sys().(*syscall.Stat_t).Dev != around.Sys().(*syscall.Stat_t).Dev, err

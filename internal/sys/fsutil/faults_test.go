@@ -60,3 +60,12 @@ func TestStandInUnderErrors(t *testing.T) {
 			}
 		})
 }
+
+func TestFailedReplaceLeavesNoFile(t *testing.T) {
+	m := memfs.New("/m")
+	defer vfs.Mount("/m", m)()
+	m.SetHook(func(op memfs.Op) error { return map[vfs.Kind]error{vfs.KindRename: syscall.EIO}[op.Kind] })
+	if err := Replace("/m/f", []byte("1")); !errors.Is(err, syscall.EIO) || len(m.Files()) != 0 {
+		t.Error(err, m.Files())
+	}
+}

@@ -1,9 +1,12 @@
 package fsutil_test
 
 import (
+	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -60,5 +63,33 @@ func TestMounted(t *testing.T) {
 	}
 	if files, err := os.ReadDir(dir); err != nil || len(files) != 1 {
 		t.Errorf("left behind: %v, %v", files, err)
+	}
+}
+
+// TestBindMountIsRecognized runs itself again in its own user and mount namespaces.
+func TestBindMountIsRecognized(t *testing.T) {
+	t.Parallel()
+	const variable = "PRIME_TEST_MOUNT_POINT"
+	dir := os.Getenv(variable)
+	if dir == "" {
+		cmd := exec.Command(os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
+		cmd.Env = append(os.Environ(), variable+"="+t.TempDir())
+		cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWUSER | unix.CLONE_NEWNS,
+			UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}}
+		if out, err := cmd.CombinedOutput(); errors.As(err, new(*exec.ExitError)) {
+			t.Fatalf("%s", out)
+		} else if err != nil || strings.Contains(string(out), "--- SKIP") {
+			t.Skipf("cannot mount in a user namespace: %v\n%s", err, out)
+		}
+		return
+	}
+	if mounted, err := fsutil.Mounted(dir); mounted || err != nil {
+		t.Fatalf("a plain directory: %t, %v", mounted, err)
+	}
+	if err := unix.Mount(dir, dir, "", unix.MS_BIND, ""); err != nil {
+		t.Skip(err)
+	}
+	if mounted, err := fsutil.Mounted(dir); !mounted || err != nil {
+		t.Errorf("a bind mount: %t, %v", mounted, err)
 	}
 }

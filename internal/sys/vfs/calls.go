@@ -72,6 +72,12 @@ func SameFile(a, b fs.FileInfo) bool {
 	return okX && okY && x.Dev == y.Dev && x.Ino == y.Ino
 }
 
+// DifferentMounts reports whether two directories are known to be in different mounts, even of one file system.
+func DifferentMounts(a, b string) bool {
+	_, system := beneath(For(a)).(OS)
+	return system && differentMounts(a, b)
+}
+
 // TryLock takes an exclusive lock, which ends when the file is closed or the process ends. It returns
 // syscall.EWOULDBLOCK if the lock is held.
 func TryLock(f File) error { return Control(f, KindLock, tryLock) }

@@ -42,3 +42,7 @@ func born(f *os.File) (int64, error) {
 		}
 	}
 }
+
+// differentMounts asks the kernel to rename ".", which always fails. Linux compares the mounts first, and returns EBUSY
+// if they are equal. Unlike statx and mountinfo, this needs neither Linux 5.8 nor /proc.
+func differentMounts(a, b string) bool { return unix.Rename(a+"/.", b+"/.") == unix.EXDEV }

@@ -18,3 +18,5 @@ func (OS) Space(dir string) (Capacity, error) {
 }
 
 func born(*os.File) (int64, error) { return 0, nil }
+
+func differentMounts(_, _ string) bool { return false }
