@@ -74,28 +74,33 @@ func TestCoalescing(t *testing.T) {
 			{at: 10_100 * us, submitted: 1, sent: []int{1}},
 		}},
 	} {
-		s := New(Config{Self: 1, Group: group.MustNew(1, 0), Incarnations: slices.Repeat([]uint32{1}, 4), UpdateBytes: 100,
-			RequestBytes: 1000, RequestUpdates: 100, EagerBytes: 1000, InFlight: 64, Ahead: 200, PendingBytes: 1 << 20,
-			Request: time.Hour})
-		s.Resume(0, c.interval, 0, 0, 0, 0, 0) // after which the intervals of this start count
-		for _, e := range c.events {
-			var out effect.Output
-			if e.executed > 0 {
-				s.Executed(e.at, make(wire.Vector, 4), e.executed)
-			}
-			for range e.submitted {
-				s.Submit(wire.Batch{{Seq: 1}})
-			}
-			s.Advance(e.at, &out)
-			var sent []int
-			for _, send := range out.Sends {
-				sent = append(sent, len(send.Msg.(*wire.PreorderRequest).Updates))
-			}
-			due := s.Deadline() % clock.Never // 0: nothing is
-			if !slices.Equal(sent, e.sent) || due != e.due {
-				t.Errorf("%s: at %v requests of %d updates are sent, and the next is due at %v; want %d and %v", name,
-					time.Duration(e.at), sent, time.Duration(due), e.sent, time.Duration(e.due))
-			}
+		checkEvents(t, name, c.interval, c.events)
+	}
+}
+
+func checkEvents(t *testing.T, name string, interval time.Duration, events []event) {
+	t.Helper()
+	s := New(Config{Self: 1, Group: group.MustNew(1, 0), Incarnations: slices.Repeat([]uint32{1}, 4), UpdateBytes: 100,
+		RequestBytes: 1000, RequestUpdates: 100, EagerBytes: 1000, InFlight: 64, Ahead: 200, PendingBytes: 1 << 20,
+		Request: time.Hour})
+	s.Resume(0, interval, 0, 0, 0, 0, 0) // after which the intervals of this start count
+	for _, e := range events {
+		var out effect.Output
+		if e.executed > 0 {
+			s.Executed(e.at, make(wire.Vector, 4), e.executed)
+		}
+		for range e.submitted {
+			s.Submit(wire.Batch{{Seq: 1}})
+		}
+		s.Advance(e.at, &out)
+		var sent []int
+		for _, send := range out.Sends {
+			sent = append(sent, len(send.Msg.(*wire.PreorderRequest).Updates))
+		}
+		due := s.Deadline() % clock.Never // 0: nothing is
+		if !slices.Equal(sent, e.sent) || due != e.due {
+			t.Errorf("%s: at %v requests of %d updates are sent, and the next is due at %v; want %d and %v", name,
+				time.Duration(e.at), sent, time.Duration(due), e.sent, time.Duration(e.due))
 		}
 	}
 }
