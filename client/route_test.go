@@ -101,3 +101,24 @@ func TestEachSilentReplicaCostsOneRetry(t *testing.T) {
 		}
 	})
 }
+
+// TestUpdatesLeaveOnlyADeadReplicaAtOnce stalls the cluster for 120 ms. A replica that answers a Ping is only slow, and
+// copies of all its updates would double the load.
+func TestUpdatesLeaveOnlyADeadReplicaAtOnce(t *testing.T) {
+	t.Parallel()
+	for answers, want := range map[bool]int{false: 100, true: copyBurst} {
+		synctest.Test(t, func(t *testing.T) {
+			c := unconnected(t, 1000)
+			c.config().adaptive = true
+			succeed(c, submitAll(t, c, 1)[0])
+			updates := submitAll(t, c, 100)
+			if elapse(c, 120*time.Millisecond); answers {
+				c.links[0].probe.heard()
+			}
+			succeed(c, updates[0])
+			if elapse(c, 10*time.Millisecond); extraCopies(updates) != want {
+				t.Errorf("answers %v: %d copies, want %d", answers, extraCopies(updates), want)
+			}
+		})
+	}
+}

@@ -1,6 +1,7 @@
 package choice
 
 import (
+	"math/rand/v2"
 	"testing"
 	"time"
 )
@@ -39,6 +40,41 @@ func TestTrialsOfBursts(t *testing.T) {
 		}
 		if stays != x.stays {
 			t.Errorf("%s: staying at home is %v, want %v", name, stays, x.stays)
+		}
+	}
+}
+
+// roundsAtHome returns for how many rounds, at most 2,000, a client with 100 outstanding requests stays at home. A round
+// takes the cluster 4 to 16 ms, and home adds a delay. A home that reacts to a trial releases its requests at once.
+func roundsAtHome(seed uint64, delay time.Duration, reacts bool) (rounds int) {
+	r, now, random := NewRanking(4, PreferHome), time.Second, rand.New(rand.NewPCG(seed, 1))
+	for ; rounds < 2000 && r.Current(now, anyReplica).Replica == 0; rounds++ {
+		cluster := 4*ms + time.Duration(random.Int64N(int64(12*ms)))
+		a, home, copied := r.Current(now, anyReplica), cluster+delay, r.Usual()/4+cluster
+		for range 100 {
+			if trial, ok := r.Trial(now, anyReplica); ok {
+				if r.Done(trial, now+min(home, copied)); reacts {
+					home = min(home, copied+cluster)
+				}
+			}
+		}
+		now += home
+		for range 100 {
+			r.Done(a, now)
+		}
+	}
+	return rounds
+}
+
+func TestBusyCallerLeavesOnlyASlowHome(t *testing.T) {
+	for seed := range uint64(20) {
+		if rounds := roundsAtHome(seed, 0, false); rounds < 2000 {
+			t.Errorf("seed %d: left a healthy home after %d rounds", seed, rounds)
+		}
+		for _, reacts := range []bool{false, true} {
+			if rounds := roundsAtHome(seed, 20*ms, reacts); rounds > 100 {
+				t.Errorf("seed %d, reacts %v: stayed at a slow home for %d rounds", seed, reacts, rounds)
+			}
 		}
 	}
 }
