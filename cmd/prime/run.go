@@ -21,7 +21,8 @@ type runCmd struct{ running.Flags }
 // Help is shown below the flags.
 func (*runCmd) Help() string {
 	return `Runs until SIGINT or SIGTERM. It then stops accepting updates, waits for the accepted ones (at most
-timing.drain in node.toml), and exits with 0. A second signal ends it immediately.
+timing.drain in node.toml), hands over if it is the leader, and exits with 0.
+A second signal ends it immediately.
 
 It prints the line "ready" on standard error when it has replayed its write-ahead log and is connected to a quorum
 of replicas, counting itself. app.kind in node.toml selects the application; an external application connects to

@@ -72,6 +72,7 @@ func TestKillAndRestartOne(t *testing.T) {
 		}
 		once(t, text, fmt.Sprintf("r%d is back", victim))
 	}
+	c.restartLeader(total)
 }
 
 // TestKillAndRestartAll: all replicas are killed at once under load, several times, and started again: ordering continues, what

@@ -1,10 +1,12 @@
 package e2e
 
 import (
+	"encoding/json"
 	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/primebft/prime/internal/lab/proctest"
@@ -121,4 +123,31 @@ func (c *cluster) killLeader(before status, streams []*stream, left []int) (afte
 		c.t.Errorf("before %+v, after %+v", before, after)
 	}
 	return after
+}
+
+// restartLeader checks that a leader resigns at SIGTERM, and rejoins in a later view.
+func (c *cluster) restartLeader(delivered uint64) {
+	t := c.t
+	t.Helper()
+	var before status
+	wait.Until(t, "the leader is connected to all peers", func() bool {
+		type peer struct{ Connected bool }
+		var peers []peer
+		before = c.status(c.status(1).Leader)
+		return json.Unmarshal(before.Peers, &peers) == nil && !slices.Contains(peers, peer{false}) &&
+			before.Leader == before.Replica && before.Installed
+	})
+	leader, s := c.run[before.Leader], c.stream(leaderOf(before.View+2))
+	logged := len(leader.Output())
+	s.send(50)
+	leader.Signal(syscall.SIGTERM)
+	if code := leader.WaitExit(); code != 0 || !strings.Contains(leader.Output()[logged:], "the leader has resigned") {
+		t.Errorf("want a resignation and exit 0, got exit %d\n%s", code, leader.Output())
+	}
+	s.send(50)
+	s.end()
+	c.start(before.Leader)
+	if after := c.agree(delivered+100, 1, 2, 3, 4); after.View <= before.View {
+		t.Errorf("before %+v, after %+v", before, after)
+	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/trace"
 )
@@ -52,6 +53,10 @@ func (v *viewLog) note(e *trace.Event) {
 	}
 	switch e.Kind {
 	case trace.Suspected:
+		if e.Reason == core.ReasonResigned {
+			log.Info("the leader has resigned; voting to replace it", "view", e.View, "leader", e.Peer.String())
+			break
+		}
 		log.Warn("the leader is too slow or proven faulty; voting to replace it", "view", e.View, "leader", e.Peer.String())
 	case trace.Preinstalled:
 		log.Info("a quorum voted to replace the leader; view change started", "view", e.View,

@@ -32,6 +32,7 @@ const (
 	Fetched                           // a transfer of a state to node has ended, one way or the other
 	Requested                         // the application of node asks for a transfer point
 	Applied                           // the slow application of node takes what waits for it
+	Resign                            // node votes against itself if it leads
 )
 
 // Event is one thing that will happen. Two events at one instant happen in the order in which they were scheduled.

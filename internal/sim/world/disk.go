@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/wal"
@@ -127,7 +128,28 @@ func (w *world) newDisk(id group.ID) *disk {
 		w.queue.Push(kernel.Event{At: f.at, Kind: kernel.Tumble, Node: id, Arg: i})
 		w.queue.Push(kernel.Event{At: f.back, Kind: kernel.Rise, Node: id, Arg: i})
 	}
+	if w.options.resigned != nil {
+		w.planResignations(id)
+	}
 	return d
+}
+
+// planResignations lets a leader resign shortly before each stop. A stop that is not clean interrupts the handover, for
+// example between the sync of the vote and its sending.
+func (w *world) planResignations(id group.ID) {
+	rng := rand.New(rand.NewPCG(w.options.Seed, 900+uint64(id)))
+	for _, f := range w.plan.disks[id.Index()].falls {
+		before := kernel.Span(rng, 1, kernel.Choose(rng, time.Millisecond, 20*time.Millisecond, 200*time.Millisecond))
+		w.queue.Push(kernel.Event{At: max(1, f.at.Add(-before)), Kind: kernel.Resign, Node: id})
+	}
+}
+
+func (w *world) resign(n *node) {
+	if r, ok := n.core().(*core.Replica); ok && w.storm && r.Resign() {
+		w.note(w.now, "resigns", n.ID, 0, nil)
+		w.options.resigned()
+		n.Give(core.Tick)
+	}
 }
 
 // firstOpen begins the log of a node, again and again if the power fails meanwhile.

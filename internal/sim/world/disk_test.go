@@ -31,6 +31,23 @@ func TestDisks(t *testing.T) {
 	}
 }
 
+// TestResignations lets leaders resign before they stop or crash. Other runs do not, so that seeds keep their meaning.
+func TestResignations(t *testing.T) {
+	if testing.Short() || simtest.UnderRace {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	count := 0
+	for seed := uint64(1); seed <= 14; seed++ {
+		if r := Run(Options{Seed: seed, Disks: true, resigned: func() { count++ }}); r.Violation != nil {
+			t.Errorf("seed %d (%s) at %v: %s", seed, r.World, r.Violation.At, r.Violation.What)
+		}
+	}
+	if t.Logf("%d resignations", count); count < 3 {
+		t.Error("too few leaders have resigned")
+	}
+}
+
 // chained is an application whose results depend on everything that it was given.
 type chained struct{ chain app.Chain }
 
