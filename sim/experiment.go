@@ -100,7 +100,7 @@ type Costs struct {
 	VerifyReplica time.Duration `json:"verify_replica_ns"`
 }
 
-// DefaultCosts returns rounded costs that [Calibrate] measured. docs/internals/benchmarks.md lists them.
+// DefaultCosts returns rounded costs that [Calibrate] measured.
 func DefaultCosts() Costs { return Costs(experiment.DefaultCosts()) }
 
 // Calibrate measures the costs on this machine. It measures Frame as a write to a loopback connection and the read at
