@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the generated tables of docs/internals/combinations.md")
+var rewrite = flag.Bool("rewrite", false, "write the generated tables of docs/reference/combinations.md")
 
 // pair is two values of different dimensions.
 type pair [2]value
@@ -79,10 +79,10 @@ func TestEveryPairIsCovered(t *testing.T) {
 	}
 }
 
-// TestManualHasTheMatrix: the tables of docs/internals/combinations.md are those that TestMatrix asserts.
+// TestManualHasTheMatrix: the tables of docs/reference/combinations.md are those that TestMatrix asserts.
 func TestManualHasTheMatrix(t *testing.T) {
 	const begin, end = "<!-- generated: go test ./test/matrix -run TestManual -rewrite -->\n", "<!-- end -->\n"
-	file := filepath.Join(root, "docs/internals/combinations.md")
+	file := filepath.Join(root, "docs/reference/combinations.md")
 	text, err := os.ReadFile(file)
 	must(t, err)
 	before, rest, _ := strings.Cut(string(text), begin)

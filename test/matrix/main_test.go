@@ -1,6 +1,6 @@
 // Package matrix tests which settings of a replica work together. Real processes cover every pair of storage mode,
 // transport, kind of application and client port, through a restart, a reconfiguration and a key rotation.
-// docs/internals/combinations.md is generated from the same table.
+// docs/reference/combinations.md is generated from the same table.
 package matrix
 
 import (
