@@ -60,6 +60,27 @@ func TestWhenUpdatesWaitForABatch(t *testing.T) {
 	})
 }
 
+// The first caller that returns after many results waits for the others. One that comes later does not.
+func TestReturningCallersShareABatch(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		for _, x := range []struct {
+			results     int
+			after, wait time.Duration
+		}{{busyUpdates, 0, maxGather}, {busyUpdates, maxGather, 0}, {busyUpdates - 1, 0, 0}} {
+			c, l := batchingClient(1)
+			for pending := x.results; pending > 0; pending-- {
+				c.callers.observe(pending)
+			}
+			<-time.After(x.after)
+			l.submit(c.open[0])
+			if _, wait := l.gathering.take(nil); wait != x.wait {
+				t.Errorf("%v after %d results, an update waits %v, want %v", x.after, x.results, wait, x.wait)
+			}
+		}
+	})
+}
+
 func TestWhichUpdatesGoAlone(t *testing.T) {
 	t.Parallel()
 	idle, _ := batchingClient(1)

@@ -173,6 +173,7 @@ func (c *Client) end(p *Pending, r Result, err error) {
 	}
 	c.throttleEnd(p)
 	c.learn(p, err)
+	c.callers.observe(len(c.open))
 	delete(c.open, p.seq)
 	c.queue.remove(p)
 	c.bytes -= p.size
