@@ -101,11 +101,8 @@ type Transferrer interface {
 //
 // If LastRecord reports a position at the start, Reset is not called, and delivery continues after that position. Gap
 // is called if those records are unavailable. Its first argument is zero if the stored state must not be used again:
-// the replica has lost its own state, or starts for the first time in the cluster's first epoch, or a forced
-// reconfiguration may have discarded the position. Report zeros from LastRecord then, but keep the data until a
-// transfer has replaced it.
-//
-// A position does not identify its cluster. Store the cluster's ID with the state, and check it before prime.Open.
+// the replica has lost its own state, or a forced reconfiguration may have discarded the position. Report zeros from
+// LastRecord then, but keep the data until a transfer has replaced it.
 type Resumer interface {
 	Transferrer
 	// LastRecord makes the state durable, and returns the epoch and position of the last record that it contains, or

@@ -62,17 +62,6 @@ func TestResumer(t *testing.T) {
 	}
 }
 
-// TestResumerAtTheFirstStart: a stored state is rejected before the start is recorded, but Reset waits for the peers.
-func TestResumerAtTheFirstStart(t *testing.T) {
-	t.Parallel()
-	for stored, want := range map[uint64]string{0: "[]", 6: "[gap after 0.0]"} {
-		a := &resuming{stored: stored}
-		if newStepper(a, func(o *Options) { o.Doubts = FirstStart }); fmt.Sprint(a.calls) != want {
-			t.Errorf("stored ordinal %d: calls %s, want %s", stored, a.calls, want)
-		}
-	}
-}
-
 func TestNoApplicationHasTheState(t *testing.T) {
 	t.Parallel()
 	s := newStepper(&resuming{stored: 1}, func(o *Options) { o.Doubts = LostState })

@@ -15,7 +15,6 @@ type transferrer struct {
 	target  app.Transferrer
 	resumer app.Resumer // may be nil
 
-	asked bool // for the stored position
 	begun bool
 	has   app.Position // last record whose effect its state has; ahead of the stream while that is unconfirmed
 	epoch uint32       // of that record, as LastRecord reported it at the start; 0 if unknown
@@ -32,48 +31,29 @@ func (t *transferrer) enter(previous *Options) error {
 	if previous == nil && t.o.Doubts.any(LostState|LostLog) && t.resumer != nil {
 		return t.confirm() // now, because the next start does not know of the loss
 	}
-	if previous == nil && t.o.Doubts.any(FirstStart) { // now, because the next start is not the first
-		if err := t.readPosition(); err != nil || t.has.Ordinal == 0 {
-			return err
-		}
-		t.o.Log.Warn("the application has a stored state although this replica has never run; it may be from another "+
-			"cluster, and is not used", "stored", t.has.String())
-		return t.confirm()
-	}
 	if previous != nil && t.begun && t.condition() == unconfirmed { // the epoch's first checkpoint decides
 		t.o.Records.abandon()
 	}
 	return nil
 }
 
-// readPosition asks a Resumer for the position of its stored state, once.
-func (t *transferrer) readPosition() (err error) {
-	if t.asked || t.resumer == nil {
-		return nil
-	}
-	t.asked = true
-	if t.epoch, t.has, err = t.resumer.LastRecord(); err != nil {
-		return fmt.Errorf("the application cannot report its last record: %w", err)
-	}
-	return nil
-}
-
 // confirm resumes the stored state, or resets the application. It precedes every other call of the application.
-func (t *transferrer) confirm() error {
+func (t *transferrer) confirm() (err error) {
 	if t.begun {
 		return nil
 	}
-	t.begun = true
-	if err := t.readPosition(); err != nil {
-		return err
+	if t.begun = true; t.resumer != nil {
+		if t.epoch, t.has, err = t.resumer.LastRecord(); err != nil {
+			return fmt.Errorf("the application cannot report its last record: %w", err)
+		}
 	}
 	switch {
 	case t.has.Ordinal == 0 || t.epoch != 0 && t.epoch < t.o.Epoch:
 		t.has = app.Position{}
 		t.target.Reset(t.o.Epoch)
 		t.state.Store(int32(current))
-	case t.o.Doubts.any(LostState | FirstStart):
-		// The state may be compromised or foreign. With LostLog it is kept, because no checkpoint has a copy.
+	case t.o.Doubts.any(LostState):
+		// The state may be as compromised as the replica was. With LostLog it is kept, because no checkpoint has a copy.
 		t.has = app.Position{}
 		t.state.Store(int32(awaitingTransfer))
 		t.target.Gap(t.has, app.Position{Ordinal: 1, Index: 1})
