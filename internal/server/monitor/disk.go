@@ -15,8 +15,9 @@ type Disk struct {
 
 	mu      sync.Mutex // never held across I/O
 	ticks   int
-	pending map[*operation]struct{} // at most two for each goroutine
-	oldest  atomic.Pointer[Work]    // as of the last tick
+	begun   uint64               // numbers the operations
+	pending map[uint64]operation // at most two for each goroutine
+	oldest  atomic.Pointer[Work] // as of the last tick
 }
 
 // operation is a file operation, or a whole log write if Op is zero.
@@ -27,7 +28,7 @@ type operation struct {
 
 // NewDisk returns an empty tracker.
 func NewDisk() *Disk {
-	d := &Disk{unwatch: func() {}, pending: map[*operation]struct{}{}}
+	d := &Disk{unwatch: func() {}, pending: map[uint64]operation{}}
 	d.oldest.Store(new(Work))
 	return d
 }
@@ -46,12 +47,13 @@ func (d *Disk) begin(op vfs.Op) (done func()) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	o := &operation{op, d.ticks + 1}
-	d.pending[o] = struct{}{}
+	d.begun++
+	number := d.begun
+	d.pending[number] = operation{op, d.ticks + 1}
 	return func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		delete(d.pending, o)
+		delete(d.pending, number)
 	}
 }
 
@@ -61,7 +63,7 @@ func (d *Disk) Tick() {
 	defer d.mu.Unlock()
 	d.ticks++
 	var w Work
-	for o := range d.pending {
+	for _, o := range d.pending {
 		if age := float64(d.ticks - o.tick); o.Kind == "" {
 			w.LogS = max(w.LogS, age)
 		} else if age > w.FileS {
