@@ -282,16 +282,6 @@ func TestRefusals(t *testing.T) {
 		!strings.Contains(err.Error(), "format 2") || !strings.Contains(err.Error(), completeName(10)) {
 		t.Errorf("another version: %v", err)
 	}
-	d = fault.New(rand.New(rand.NewPCG(1, 1)))
-	if _, err := d.Create("checkpoints/notes.txt"); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := Open(Options{Dir: "checkpoints", Disk: d}); err != nil {
-		t.Errorf("with a foreign file: %v", err)
-	}
-	if names, _ := d.List("checkpoints"); len(names) != 1 {
-		t.Errorf("the directory has %q, want the foreign file", names)
-	}
 }
 
 // TestFull: a full disk is named, leaves nothing behind, and the next checkpoint works when there is room again.

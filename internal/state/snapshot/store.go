@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -76,8 +77,11 @@ const (
 	endReplaced = ".old"     // after the name of a checkpoint: the one before, until the new one's name is durable
 )
 
+// ownName matches every name that the store of any release generates, except spareNames.
+var ownName = regexp.MustCompile(`^(\d{20}(\.ckpt(\.old)?|\.writing|-[0-9a-f]{16}\.(part|have))|names\.writing)$`)
+
 // Open opens the checkpoints in a folder. Files of other replicas or versions are refused, damaged ones removed, and so
-// is what was being written when the replica fell.
+// is what was being written when the replica crashed. Files with foreign names are ignored.
 func Open(o Options) (*Store, error) {
 	if o.Disk == nil {
 		o.Disk = file.System{}
@@ -145,6 +149,9 @@ func (s *Store) find(name string, names []string) error {
 	if slices.Contains(spareNames[:], name) {
 		return s.findSpare(path)
 	}
+	if !ownName.MatchString(name) {
+		return nil
+	}
 	switch filepath.Ext(name) {
 	case endWriting:
 		return s.remove(path)
@@ -162,9 +169,6 @@ func (s *Store) find(name string, names []string) error {
 			return fmt.Errorf("snapshot: %w", err)
 		}
 		return s.find(whole, names)
-	case endComplete, endPartial:
-	default:
-		return nil // a foreign file, such as .DS_Store
 	}
 	f, err := large(s.disk.Open(path))
 	if err != nil {
