@@ -18,7 +18,7 @@ type request struct {
 
 // receive does what a request may have to wait for, so that the stream's other watches go on meanwhile.
 func (s *Server) receive(ctx context.Context, client pb.Watch_WatchServer, requests chan<- request) error {
-	for first, holding := true, false; ; {
+	for first := true; ; {
 		r, err := client.Recv()
 		if err != nil {
 			return err
@@ -29,9 +29,7 @@ func (s *Server) receive(ctx context.Context, client pb.Watch_WatchServer, reque
 				create.Key = []byte{0}
 			}
 			fresh = first || !s.canHold(ctx, create)
-			first, holding = false, !fresh
-		} else if r.GetProgressRequest() != nil { // its response speaks for all watches, so none may be held
-			fresh, holding = holding, false
+			first = false
 		}
 		if fresh {
 			if err := s.o.Barrier(ctx); err != nil {
@@ -84,4 +82,14 @@ func (st *stream) release(all bool) {
 			st.resume(w)
 		}
 	}
+}
+
+// answerProgress answers one deferred progress request. The response covers all watches, so all must be current.
+func (st *stream) answerProgress() error {
+	at, err := st.drain()
+	if err != nil || st.behind.Len() > 0 {
+		return err
+	}
+	st.deferred--
+	return st.sendProgress(at)
 }

@@ -74,3 +74,47 @@ func TestStaleRightsRefuseNoWatch(t *testing.T) {
 		t.Error(r)
 	}
 }
+
+func TestProgressRequestWaitsForHeldWatches(t *testing.T) {
+	w := newWorld(t)
+	w.put("a")
+	pass := make(chan error, 1)
+	defer close(pass)
+	w.o.Barrier = func(context.Context) error { return <-pass }
+	c := w.connect()
+	pass <- nil
+	first := c.create(&pb.WatchCreateRequest{Key: []byte("first")}).WatchId
+	c.create(&pb.WatchCreateRequest{StartRevision: 1})
+	go func() {
+		c.requests <- &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{
+			ProgressRequest: &pb.WatchProgressRequest{}}}
+		c.requests <- &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{
+			CancelRequest: &pb.WatchCancelRequest{WatchId: first}}}
+	}()
+	if r := c.next(); !r.Canceled { // so the stream has handled the progress request
+		t.Fatal(r)
+	}
+	pass <- nil
+	if r := c.next(); len(r.Events) != 1 {
+		t.Fatal(r)
+	}
+	if r := c.next(); r.WatchId != noWatch || r.Header.Revision != 2 {
+		t.Error(r)
+	}
+}
+
+func TestProgressRequestTakesNoBarrier(t *testing.T) {
+	w := newWorld(t)
+	var barriers atomic.Int32
+	w.o.Barrier = func(context.Context) error { barriers.Add(1); return nil }
+	c := w.connect()
+	c.create(&pb.WatchCreateRequest{Key: []byte("first")})
+	c.create(&pb.WatchCreateRequest{StartRevision: 2})
+	for _, value := range []string{"a", "b"} {
+		w.put(value)
+		c.changes(1)
+	}
+	if r := c.progress(); r.Header.Revision != 3 || barriers.Load() != 2 {
+		t.Errorf("%v after %d barriers, want 2", r, barriers.Load())
+	}
+}

@@ -106,13 +106,17 @@ func (s *Server) serve(client pb.Watch_WatchServer, stalled *time.Timer) (err er
 	close(always)
 	for err == nil {
 		st.startBarrier(ctx)
-		var behind <-chan struct{}
+		var behind, progress <-chan struct{}
 		if st.behind.Len() > 0 && !st.isReplaced() {
 			behind = always
+		} else if st.deferred > 0 && len(st.held) == 0 && !st.isReplaced() {
+			progress = always
 		}
 		select {
 		case <-behind:
 			err = st.catchUp()
+		case <-progress:
+			err = st.answerProgress()
 		case <-st.queue.ready:
 			_, err = st.drain()
 		case r := <-requests:

@@ -51,8 +51,9 @@ type stream struct {
 	rightsChanged <-chan struct{} // closed if rights have changed since the last recheck
 	authenticated bool            // the stream's credentials have been valid
 
-	held    map[*watch]bool // watches that await a barrier; true if the one in flight began after their request
-	barrier <-chan error    // the result of that barrier; nil if none is in flight
+	held     map[*watch]bool // watches that await a barrier; true if the one in flight began after their request
+	barrier  <-chan error    // the result of that barrier; nil if none is in flight
+	deferred int             // unanswered progress requests that arrived while watches were held
 
 	byID   map[int64]*watch
 	nextID int64
@@ -189,10 +190,19 @@ func (st *stream) handle(r request) error {
 			st.remove(w)
 			return st.send(&pb.WatchResponse{Header: st.s.o.Header(st.KV.Rev()), WatchId: w.id, Canceled: true})
 		}
-	case r.GetProgressRequest() != nil && at.begun && st.behind.Len() == 0: // as in etcd, only if all are current
-		return st.send(&pb.WatchResponse{Header: st.s.o.Header(at.revision), WatchId: noWatch})
+	case r.GetProgressRequest() != nil && len(st.held) > 0:
+		st.deferred++
+	case r.GetProgressRequest() != nil && st.behind.Len() == 0: // as in etcd, only if all are current
+		return st.sendProgress(at)
 	}
 	return nil
+}
+
+func (st *stream) sendProgress(at position) error {
+	if !at.begun {
+		return nil
+	}
+	return st.send(&pb.WatchResponse{Header: st.s.o.Header(at.revision), WatchId: noWatch})
 }
 
 func (st *stream) create(r *pb.WatchCreateRequest, now int64) (id int64, err error) {
