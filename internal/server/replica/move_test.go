@@ -1,8 +1,10 @@
 package replica
 
 import (
+	"context"
 	"log/slog"
 	"net"
+	"net/netip"
 	"testing"
 
 	"github.com/primebft/prime/config"
@@ -64,8 +66,37 @@ func TestMoves(t *testing.T) {
 	}
 }
 
-func TestOwnHostNameBindsLoopback(t *testing.T) {
+type countedLookups struct {
+	*memnet.Network
+	lookups int
+}
+
+func (n *countedLookups) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
+	n.lookups++
+	return n.Network.LookupNetIP(ctx, network, host)
+}
+
+func TestDeliberateLoopbackListener(t *testing.T) {
 	network := memnet.New()
+	defer vnet.Use(network)()
+	network.SetName("own", "127.0.1.1")
+	for _, c := range []struct {
+		peers, clients string
+		warnings       int
+	}{{"own:1", "own:2", 0}, {"own:1", "", 1}, {"", "own:2", 1}} {
+		o := newOpening(Options{Log: slog.New(slog.DiscardHandler)})
+		err := o.listen(config.Config{Node: config.Node{ID: 1, ListenPeers: c.peers, ListenClients: c.clients},
+			Cluster: config.Cluster{Replicas: []config.Replica{
+				{ID: 1, PeerAddress: "own:1", ClientAddress: "own:2"}, {ID: 2, PeerAddress: "192.0.2.2:1"}}}})
+		if all := o.lacks.All(); err != nil || len(all) != c.warnings {
+			t.Errorf("%+v: warnings %v, error %v", c, all, err)
+		}
+		o.close()
+	}
+}
+
+func TestOwnHostNameBindsLoopback(t *testing.T) {
+	network := &countedLookups{Network: memnet.New()}
 	defer vnet.Use(network)()
 	network.SetName("own", "127.0.1.1")
 	network.SetName("other", "192.0.2.2")
@@ -77,6 +108,7 @@ func TestOwnHostNameBindsLoopback(t *testing.T) {
 	}{
 		{"own:1", "own:2", "other:1", true},
 		{"own:1", "own:2", "own:3", false},
+		{"own:1", "own:2", "unknown:1", false},
 		{"own:1", "own:2", "192.0.2.2:1", true},
 		{"192.0.2.1:1", "192.0.2.1:2", "other:1", false},
 		{"192.0.2.1:1", "own:4", "other:1", true},
@@ -88,6 +120,10 @@ func TestOwnHostNameBindsLoopback(t *testing.T) {
 			o.moveListeners(cfg)
 		} else if err := o.listen(cfg); err != nil {
 			t.Fatal(err)
+		}
+		network.lookups = 0
+		if o.moveListeners(cfg); network.lookups != 0 {
+			t.Errorf("%+v: %d lookups for unchanged addresses", epoch, network.lookups)
 		}
 		if all := o.lacks.All(); epoch.warns != (len(all) == 1 && all[0].Name == health.Loopback) {
 			t.Errorf("%+v: warnings %v", epoch, all)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -57,15 +58,28 @@ func (o *opening) note(name, text string) {
 }
 
 // checkListeners warns if other machines cannot reach a port, because of how this machine resolves its own name.
+// An address in node.toml is deliberate. Lookups can delay an epoch change, so only new addresses repeat the check.
 func (o *opening) checkListeners(cfg config.Config) {
 	var peers []string
 	for _, r := range cfg.Cluster.Replicas {
 		peers = append(peers, r.PeerAddress)
 	}
-	for _, l := range []*sharedListener{o.peers, o.clients} {
-		if l == nil {
-			continue
-		}
+	var listeners []*sharedListener
+	if o.peers != nil && cfg.Node.ListenPeers == "" {
+		listeners = append(listeners, o.peers)
+	}
+	if o.clients != nil && cfg.Node.ListenClients == "" {
+		listeners = append(listeners, o.clients)
+	}
+	addresses := slices.Clone(peers)
+	for _, l := range listeners {
+		addresses = append(addresses, l.address)
+	}
+	if slices.Equal(addresses, o.checked) {
+		return
+	}
+	o.checked = addresses
+	for _, l := range listeners {
 		if err := address.CheckListener(context.Background(), l.address, l.Addr(), peers); err != nil {
 			o.lacks.Begin(health.Loopback, err.Error()+"; correct /etc/hosts, or set listen_peers and listen_clients in "+
 				"node.toml, and restart the replica")
