@@ -2,6 +2,7 @@ package choice
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 )
@@ -44,16 +45,31 @@ func TestTrialsOfBursts(t *testing.T) {
 	}
 }
 
+// homeModel describes a home replica, and the cluster around it.
+type homeModel struct {
+	delay  time.Duration // that the home adds
+	from   int           // the first round with that delay
+	reacts bool          // it releases its requests when it sees a trial
+	hides  bool          // it adds no delay while a trial has points
+	pause  time.Duration // of the whole cluster, in every 100th round
+}
+
 // roundsAtHome returns for how many rounds, at most 2,000, a client with 100 outstanding requests stays at home. A round
-// takes the cluster 4 to 16 ms, and home adds a delay. A home that reacts to a trial releases its requests at once.
-func roundsAtHome(seed uint64, delay time.Duration, reacts bool) (rounds int) {
+// takes the cluster 4 to 16 ms.
+func roundsAtHome(seed uint64, m homeModel) (rounds int) {
 	r, now, random := NewRanking(4, PreferHome), time.Second, rand.New(rand.NewPCG(seed, 1))
 	for ; rounds < 2000 && r.Current(now, anyReplica).Replica == 0; rounds++ {
 		cluster := 4*ms + time.Duration(random.Int64N(int64(12*ms)))
-		a, home, copied := r.Current(now, anyReplica), cluster+delay, r.Usual()/4+cluster
+		if rounds%100 == 99 {
+			cluster += m.pause
+		}
+		a, home, copied := r.Current(now, anyReplica), cluster+m.delay, r.Usual()/4+cluster
+		if rounds < m.from || m.hides && slices.ContainsFunc(r.replicas, func(x record) bool { return x.score > 0 }) {
+			home = cluster
+		}
 		for range 100 {
 			if trial, ok := r.Trial(now, anyReplica); ok {
-				if r.Done(trial, now+min(home, copied)); reacts {
+				if r.Done(trial, now+min(home, copied)); m.reacts {
 					home = min(home, copied+cluster)
 				}
 			}
@@ -68,12 +84,37 @@ func roundsAtHome(seed uint64, delay time.Duration, reacts bool) (rounds int) {
 
 func TestBusyCallerLeavesOnlyASlowHome(t *testing.T) {
 	for seed := range uint64(20) {
-		if rounds := roundsAtHome(seed, 0, false); rounds < 2000 {
-			t.Errorf("seed %d: left a healthy home after %d rounds", seed, rounds)
+		for _, m := range []homeModel{{}, {pause: 30 * ms}} {
+			if rounds := roundsAtHome(seed, m); rounds < 2000 {
+				t.Errorf("seed %d, %+v: left a healthy home after %d rounds", seed, m, rounds)
+			}
 		}
-		for _, reacts := range []bool{false, true} {
-			if rounds := roundsAtHome(seed, 20*ms, reacts); rounds > 100 {
-				t.Errorf("seed %d, reacts %v: stayed at a slow home for %d rounds", seed, reacts, rounds)
+		for _, m := range []homeModel{{delay: 20 * ms}, {delay: 20 * ms, reacts: true}, {delay: 30 * ms, hides: true},
+			{delay: 30 * ms, hides: true, from: 200}} {
+			limit := 100
+			if m.hides {
+				limit += sustainedRounds // the average must rise first
+			}
+			if rounds := roundsAtHome(seed, m) - m.from; rounds > limit {
+				t.Errorf("seed %d, %+v: stayed at a slow home for %d rounds", seed, m, rounds)
+			}
+		}
+	}
+}
+
+func TestBusyAboveEightRequests(t *testing.T) {
+	for _, before := range []int{1, 100} {
+		for requests, want := range map[int]int{8: clearWin, 9: 1} {
+			r, now := NewRanking(4, PreferHome), time.Second
+			for _, count := range append([]int{before}, slices.Repeat([]int{requests}, 40)...) {
+				a := r.Current(now, anyReplica)
+				now += 10 * ms
+				for range count {
+					r.Done(a, now)
+				}
+			}
+			if r.Done(Attempt{1, true, now}, now+7*ms); r.replicas[1].score != want {
+				t.Errorf("%d requests after %d: a win scores %d, want %d", requests, before, r.replicas[1].score, want)
 			}
 		}
 	}
