@@ -122,3 +122,29 @@ func TestUpdatesLeaveOnlyADeadReplicaAtOnce(t *testing.T) {
 		})
 	}
 }
+
+// TestProbeWaitsForAWorkingReplica: the replica sends nothing, but updates that only it holds are executed for a while.
+func TestProbeWaitsForAWorkingReplica(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, 1000)
+		c.config().adaptive = true
+		succeed(c, submitAll(t, c, 1)[0])
+		updates := submitAll(t, c, 100)
+		elapse(c, 120*time.Millisecond)
+		succeed(c, updates[0])
+		if c.review(<-time.After(time.Millisecond)); extraCopies(updates) != copyBurst {
+			t.Fatalf("%d copies before the replica's own reply could arrive", extraCopies(updates))
+		}
+		for _, p := range updates[95:] {
+			succeed(c, p)
+			elapse(c, 20*time.Millisecond)
+		}
+		if extraCopies(updates) != copyBurst {
+			t.Fatalf("%d copies while the replica works", extraCopies(updates))
+		}
+		if elapse(c, 10*time.Millisecond); extraCopies(updates) != 95 {
+			t.Errorf("%d copies after it has stopped, want 95", extraCopies(updates))
+		}
+	})
+}

@@ -46,7 +46,7 @@ func (l *lane) countExecuted(seq uint64) {
 func laneCost(count, payloads int) int { return payloads + count*admission.UpdateCost }
 
 func (q *lanes) init(cfg *Config) {
-	q.most, q.least, q.share = cfg.ClientBytes, 2*laneCost(1, cfg.UpdateBytes), cfg.AllClientBytes
+	q.most, q.least, q.share = cfg.ClientBytes, admission.MinLane(cfg.UpdateBytes), cfg.AllClientBytes
 	q.byClient, q.patience = map[wire.ClientID]*lane{}, cfg.Patience
 }
 
