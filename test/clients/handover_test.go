@@ -168,6 +168,34 @@ func TestClientsLeaveALeaderWithoutPower(t *testing.T) {
 	}
 }
 
+// TestCloseWithoutDrainRefusesUpdates repeats, because a select between the lock and an expired deadline is random.
+func TestCloseWithoutDrainRefusesUpdates(t *testing.T) {
+	for range 6 {
+		runLAN(t, "leader", func(t *testing.T, c *lan) {
+			var closing sync.WaitGroup
+			defer closing.Wait()
+			closing.Go(func() { c.stop(1) })
+			<-time.After(ms / 10)
+			if state := c.replicas[0].Status().State; state != "draining" {
+				t.Errorf("the replica is %s during the handover", state)
+			}
+			if _, err := c.replicas[0].Conn().Submit(t.Context(), []byte("update")); err == nil {
+				t.Error("it has accepted an update")
+			}
+		}, func(_ *config.Cluster, n *config.Node) { n.Timing.Drain = 0 })
+	}
+}
+
+func TestCloseDoesNotWaitForADeadPeer(t *testing.T) {
+	runLAN(t, "r4", func(t *testing.T, c *lan) {
+		c.network.Host(hostOf(4)).PowerOff()
+		<-time.After(30 * time.Second) // the transport gives up the connection
+		if took := c.stop(1); took > 100*ms {
+			t.Errorf("Close took %v", took)
+		}
+	})
+}
+
 // restartAll starts the stopped cluster, checks that every replica works, and returns the view.
 func (c *lan) restartAll() uint64 {
 	c.replicas = testcluster.Start(c.Cluster, openOrigins)

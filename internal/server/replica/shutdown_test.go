@@ -124,3 +124,16 @@ func TestCloseNowFromDeliver(t *testing.T) {
 		r.CloseNow()
 	})
 }
+
+func TestOnlyVotingPeersAllowAHandover(t *testing.T) {
+	for want, states := range map[bool]string{
+		true:  "running application-behind application-failed application-transferring",
+		false: "draining closed restoring starting joining crashed renewing resetting leaving disconnected",
+	} {
+		for state := range strings.FieldsSeq(states) {
+			if keepsVoting(state) != want {
+				t.Errorf("%s: want %v", state, want)
+			}
+		}
+	}
+}
