@@ -24,7 +24,7 @@ func unconnected(t *testing.T, window int) *Client {
 	c.router = newRouter(cfg)
 	for id := range 4 {
 		l, _ := newLink(c, Replica{ID: id + 1})
-		l.up, l.connection.updateBytes = true, 64<<10
+		l.up = true
 		c.links = append(c.links, l)
 	}
 	return c

@@ -214,12 +214,10 @@ type connection struct {
 	number  uint64      // from 1
 	queries bool        // the replica knows them
 	group   group.Group // as it says; zero if that is none
-
-	updateBytes int // its largest payload
 }
 
 // next is the connection after this one, on which this protocol was chosen and this Welcome came.
 func (c connection) next(protocol string, w *clientwire.Welcome) connection {
 	g, _ := group.New(int(w.Sizes[0]), int(w.Sizes[1]))
-	return connection{c.number + 1, clientwire.HasQueries(protocol), g, int(w.UpdateBytes)}
+	return connection{c.number + 1, clientwire.HasQueries(protocol), g}
 }

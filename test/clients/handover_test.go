@@ -3,6 +3,7 @@ package clients
 import (
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -91,9 +92,10 @@ func (c *lan) stop(id int) (took time.Duration) {
 type load struct {
 	updates int
 	waits   bool
+	bytes   int // of an update
 }
 
-var loads = map[string]load{"constant rate": {1, false}, "one at a time": {1, true}, "bursts": {100, true}}
+var loads = map[string]load{"constant rate": {1, false, 6}, "one at a time": {1, true, 6}, "bursts": {100, true, 6}}
 
 // longestWaits returns the highest latency around an event, for one client at each replica.
 func (c *lan) longestWaits(l load, event func()) []time.Duration {
@@ -105,7 +107,7 @@ func (c *lan) longestWaits(l load, event func()) []time.Duration {
 		conn := c.dial(i + 1)
 		submit := func() {
 			began := time.Now()
-			if _, err := conn.Submit(c.t.Context(), []byte("update")); err != nil {
+			if _, err := conn.Submit(c.t.Context(), make([]byte, l.bytes)); err != nil {
 				c.t.Error(err)
 			}
 			mu.Lock()
@@ -151,11 +153,13 @@ func TestStoppedLeaderHandsOver(t *testing.T) {
 	for name, l := range loads {
 		runLAN(t, name, check(l))
 	}
-	runLAN(t, "no drain", check(load{1, false}),
+	runLAN(t, "no drain", check(load{1, false, 6}),
 		func(_ *config.Cluster, n *config.Node) { n.Timing.Drain = 0 })
 }
 
 func TestClientsLeaveALeaderWithoutPower(t *testing.T) {
+	loads := maps.Clone(loads)
+	loads["large bursts"] = load{40, true, 4 << 10}
 	for name, l := range loads {
 		runLAN(t, name, func(t *testing.T, c *lan) {
 			waits := c.longestWaits(l, c.network.Host(hostOf(1)).PowerOff)

@@ -11,9 +11,6 @@ import (
 // UpdateCost is what an update is charged besides its payload, in bytes.
 const UpdateCost = 256
 
-// MinLane is the cost of waiting updates that a gateway reads from any client, given the largest payload.
-func MinLane(updateBytes int) int { return 2 * (updateBytes + UpdateCost) }
-
 // prepaid is the most that an entry waits for of its own cost. The next entry of its lane waits for the rest.
 // Otherwise a large update could be refused again and again before its turn.
 const prepaid = 2 * UpdateCost

@@ -46,7 +46,7 @@ func (l *lane) countExecuted(seq uint64) {
 func laneCost(count, payloads int) int { return payloads + count*admission.UpdateCost }
 
 func (q *lanes) init(cfg *Config) {
-	q.most, q.least, q.share = cfg.ClientBytes, admission.MinLane(cfg.UpdateBytes), cfg.AllClientBytes
+	q.most, q.least, q.share = cfg.ClientBytes, 2*laneCost(1, cfg.UpdateBytes), cfg.AllClientBytes
 	q.byClient, q.patience = map[wire.ClientID]*lane{}, cfg.Patience
 }
 
@@ -80,10 +80,16 @@ func (q *lanes) prune(l *lane) {
 
 // reserve waits for space for a batch of this laneCost. It returns 0, or why the batch is refused. A client that
 // retries is refused if its lane has been full for long: it would take the wait in its connection for censorship.
-func (l *lane) reserve(cost int, retries bool) clientwire.Why {
+// beforeWait is called without the lock if the lane is full.
+func (l *lane) reserve(cost int, retries bool, beforeWait func()) clientwire.Why {
 	q := l.q
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if l.bytes+cost > q.bound() {
+		q.mu.Unlock()
+		beforeWait()
+		q.mu.Lock()
+	}
 	for !q.closed && l.bytes+cost > q.bound() {
 		if l.full.IsZero() {
 			l.full = time.Now()

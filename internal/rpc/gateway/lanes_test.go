@@ -31,10 +31,11 @@ func TestSharesShrink(t *testing.T) {
 func TestFullLaneDelaysAndThenRefuses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := testLanes().join(wire.ClientID{})
-		l.reserve(1<<20, true)
+		nop := func() {}
+		l.reserve(1<<20, true, nop)
 		time.AfterFunc(time.Second, func() { l.release(1, true) })
 		time.AfterFunc(2*time.Second, func() { l.release(1, true) })
-		got := [...]clientwire.Why{l.reserve(1, true), l.reserve(1, true), l.reserve(1, false)}
+		got := [...]clientwire.Why{l.reserve(1, true, nop), l.reserve(1, true, nop), l.reserve(1, false, nop)}
 		if got != [...]clientwire.Why{0, clientwire.Overloaded, 0} {
 			t.Errorf("refusals: %v", got)
 		}
