@@ -19,3 +19,18 @@ func TestHasFrame(t *testing.T) {
 		}
 	}
 }
+
+// A client asks once for the Pong that ends a backlog, and can then take the replica for dead again.
+func TestBacklogEndsWithTheNextPong(t *testing.T) {
+	t.Parallel()
+	_, l := batchingClient(0)
+	l.probe.unanswered.Store(true)
+	l.setBacklogged(true)
+	l.setBacklogged(true)
+	if ping := clientwire.AppendPing(nil, clientwire.KindPing, 1); !bytes.Equal(l.buf, ping) || l.probe.armed() {
+		t.Errorf("during a backlog, the client sends %x, and the probe is armed: %v", l.buf, l.probe.armed())
+	}
+	if l.setBacklogged(false); !l.probe.armed() {
+		t.Error("the probe is not armed after the backlog")
+	}
+}

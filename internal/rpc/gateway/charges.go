@@ -58,5 +58,16 @@ func (s *session) charge(cost int) {
 // awaitQuota waits for the party's debt before the session's first update, and before the next one after a charge. It
 // returns false if the session is ended meanwhile.
 func (s *session) awaitQuota() bool {
-	return s.settled.Swap(true) || s.g.work.Wait(s.ended.Done(), s.party, 0)
+	if s.settled.Swap(true) || s.g.work.Wait(noWait, s.party, 0) {
+		return true
+	}
+	s.reportBacklog()
+	return s.g.work.Wait(s.ended.Done(), s.party, 0)
 }
+
+// noWait is a closed channel.
+var noWait = func() <-chan struct{} {
+	c := make(chan struct{})
+	close(c)
+	return c
+}()
