@@ -26,3 +26,6 @@ type UpdateKey struct {
 	Client wire.ClientID
 	Seq    uint64
 }
+
+// KeyOf returns the name of an update.
+func KeyOf(u *wire.Update) UpdateKey { return UpdateKey{u.Client, u.Seq} }

@@ -21,7 +21,7 @@ func (s *site) answers(asks *term, r *membership.Request) (a membership.Answer, 
 	if t == nil {
 		return a, false
 	}
-	if s.liar() || slices.Contains(s.stolen, r.To.Key) { // who has the key answers in its place
+	if s.Byzantine() || slices.Contains(s.stolen, r.To.Key) { // who has the key answers in its place
 		return s.lies(asks, r)
 	}
 	own := s.keyIn(t.reign).Public().(ed25519.PublicKey)
@@ -81,8 +81,8 @@ func (t *term) votes(d *reconfig.Document, by *site) (reconfig.Vote, error) {
 	if d.Change.Renewal == nil {
 		return v.Vote(d)
 	}
-	challenge := [32]byte{8: byte(t.site.number)}
-	binary.LittleEndian.PutUint64(challenge[:], uint64(t.world.now))
+	challenge := [32]byte{8: byte(t.site.Number)}
+	binary.LittleEndian.PutUint64(challenge[:], uint64(t.world.Now))
 	proof := ed25519.Sign(by.keys[0], reconfig.LiveStatement(d, challenge))
 	t.world.spy.proof, t.world.spy.wanted = proof, d
 	return v.Renew(d.Encode(), challenge, proof)
@@ -95,7 +95,7 @@ func (*term) CheckSupport(*reconfig.Document) error { return nil }
 func (*term) CheckVersion(*reconfig.Document) error { return nil }
 
 func (t *term) CheckPause(d *reconfig.Document) error {
-	return t.site.renewals.Check(t.world.now, t.member.Config(), d)
+	return t.site.renewals.Check(t.world.Now, t.member.Config(), d)
 }
 
 func (t *term) AwaitReady(time.Duration) error {
@@ -106,7 +106,7 @@ func (t *term) Store(d *reconfig.Document, _ time.Duration) error {
 	s, y := t.site, t.world
 	next, err := y.reignOf(d)
 	if err != nil {
-		y.fail("%s votes for a reconfiguration that no replica can apply: %v", t, err)
+		y.Fatalf("%s votes for a reconfiguration that no replica can apply: %v", t, err)
 	} else if !slices.Contains(s.wants, next) && !y.writes(s, func() { s.wants = append(s.wants, next) }) {
 		return errFallen
 	}

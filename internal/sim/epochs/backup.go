@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/sim/cluster"
 	"github.com/primebft/prime/internal/sim/driver"
 	"github.com/primebft/prime/internal/sim/kernel"
 )
@@ -30,24 +31,24 @@ type backup struct {
 // drawBackups begins to copy folders, and to put copies back, if this is a dynasty in which that happens. What else is
 // drawn does not depend on it.
 func (y *dynasty) drawBackups() {
-	if y.options.Seed%4 == 2 && y.anew == nil && !y.plan.bare {
-		y.copies(rand.New(rand.NewPCG(y.options.Seed, 25)))
+	if y.Seed%4 == 2 && y.anew == nil && !y.plan.bare {
+		y.copies(cluster.Stream(y.Seed, 25))
 	}
 }
 
 // copies has a machine copied, or put back from an earlier copy, again and again until the storm is over.
 func (y *dynasty) copies(rng *rand.Rand) {
-	if !y.storm() {
+	if !y.FaultPhase() {
 		return
 	}
-	y.after(kernel.Span(rng, 0, y.plan.trouble/4), func() { y.copies(rng) })
+	y.After(kernel.Span(rng, 0, y.plan.trouble/4), func() { y.copies(rng) })
 	s := y.newest.sites[rng.IntN(len(y.newest.sites))]
 	switch t := s.term; {
-	case s.liar() || s.ephemeral():
+	case s.Byzantine() || s.ephemeral():
 	case s.copy != nil && s.copy.running == s.running && rng.IntN(2) == 0:
 		y.putBack(s, kernel.Span(rng, 0, 200*time.Millisecond))
-	case t != nil && !t.waits && s.running == y.newest:
-		s.copy = &backup{log: s.disk.Copy(journalOf(s.running)), states: slices.Clone(s.states),
+	case t != nil && !t.Passive && s.running == y.newest:
+		s.copy = &backup{log: s.Disk.Copy(journalOf(s.running)), states: slices.Clone(s.Checkpoints),
 			running: s.running, begun: append([]*reign(nil), s.begun...), wants: append([]*reign(nil), s.wants...),
 			ending: s.ending, marked: s.marked, newest: s.newest, keys: len(s.keys)}
 	}
@@ -62,38 +63,37 @@ func (y *dynasty) putBack(s *site, long time.Duration) {
 	if !y.mayLose(s) || b.keys != len(s.keys) {
 		return
 	}
-	y.note("%s is restored from an older copy of its disk", s)
+	y.Logf("%s is restored from an older copy of its disk", s)
 	y.report.Restored++
-	y.end(s)
+	s.Stop()
 	y.wipe(s)
-	s.disk.Replace(journalOf(b.running), b.log)
-	s.states, s.running, s.begun, s.wants = slices.Clone(b.states), b.running, b.begun, b.wants
+	s.Disk.Replace(journalOf(b.running), b.log)
+	s.Checkpoints, s.running, s.begun, s.wants = slices.Clone(b.states), b.running, b.begun, b.wants
 	s.admitted = true
 	s.ending, s.marked, s.newest, s.copied = b.ending, b.marked, b.newest, !y.options.Amnesia
-	y.after(long, func() { y.start(s) })
+	y.After(long, func() { y.start(s) })
 }
 
 // mislays lets a machine start without the disk that has its log, and has people start it again when that is there.
 func (y *dynasty) mislays(s *site, long time.Duration) {
-	if t := s.term; t == nil || t.waits || s.ephemeral() || !y.mayLose(s) {
+	if t := s.term; t == nil || t.Passive || s.ephemeral() || !y.mayLose(s) {
 		return
 	}
-	y.note("%s starts without its log disk, which appears after %v", s, long)
+	y.Logf("%s starts without its log disk, which appears after %v", s, long)
 	y.report.Mislaid++
 	log := journalOf(s.running)
-	y.end(s)
-	s.disk.PowerOff()
-	s.disk.Restart()
-	s.late = s.disk.Copy(log)
-	s.disk.Replace(log, nil)
+	s.Stop()
+	s.Reboot(true)
+	s.late = s.Disk.Copy(log)
+	s.Disk.Replace(log, nil)
 	y.start(s)
-	disk := s.disk
-	y.after(long, func() {
-		if s.disk != disk {
+	disk := s.Disk
+	y.After(long, func() {
+		if s.Disk != disk {
 			return // it has another one
 		}
-		y.end(s)
-		s.disk.Replace(log, s.late)
+		s.Stop()
+		s.Disk.Replace(log, s.late)
 		s.late = nil
 		y.start(s)
 	})

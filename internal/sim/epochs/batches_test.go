@@ -31,24 +31,24 @@ func nameOf(u *wire.Update) string { return fmt.Sprint(u.Client, u.Seq, " ", str
 
 func (c *batchClients) batch(client wire.ClientID, first uint64, count int) (b wire.Batch) {
 	for i := range count {
-		b = append(b, wire.Update{Client: client, Seq: first + uint64(i), Payload: kernel.Payload(c.y.rng, 40)})
+		b = append(b, wire.Update{Client: client, Seq: first + uint64(i), Payload: kernel.Payload(c.y.Rand, 40)})
 		c.signed[nameOf(&b[i])] = true
 	}
 	return b
 }
 
 func (c *batchClients) submit() {
-	y, rng := c.y, c.y.rng
-	if !y.storm() && y.content() {
+	y, rng := c.y, c.y.Rand
+	if !y.FaultPhase() && y.content() {
 		return
 	}
-	y.after(kernel.Span(rng, 0, 200*time.Millisecond), c.submit)
+	y.After(kernel.Span(rng, 0, 200*time.Millisecond), c.submit)
 	home := kernel.Choose(rng, y.newest.sites...)
 	for range 1 + rng.IntN(4) { // together they can exceed a request
 		b := c.batch(correctClient, c.last+1, 2+rng.IntN(6))
 		c.last += uint64(len(b))
 		for _, u := range b { // the run does not end before they are executed
-			y.clients.all[0].open = append(y.clients.all[0].open, &asked{u, y.now})
+			y.clients.all[0].open = append(y.clients.all[0].open, &asked{u, y.Now})
 		}
 		home.submit(b...)
 		c.retry(b)
@@ -62,9 +62,9 @@ func (c *batchClients) submit() {
 // retry submits a part of a batch again, and repeats that until all members are executed.
 func (c *batchClients) retry(b wire.Batch) {
 	y := c.y
-	y.after(kernel.Span(y.rng, 0, 150*time.Millisecond), func() {
-		from := y.rng.IntN(len(b))
-		kernel.Choose(y.rng, y.newest.sites...).submit(kernel.Choose(y.rng, b, b[from:], b[:from+1])...)
+	y.After(kernel.Span(y.Rand, 0, 150*time.Millisecond), func() {
+		from := y.Rand.IntN(len(b))
+		kernel.Choose(y.Rand, y.newest.sites...).submit(kernel.Choose(y.Rand, b, b[from:], b[:from+1])...)
 		if slices.ContainsFunc(y.clients.all[0].open, func(a *asked) bool {
 			return a.update.Client == correctClient && a.update.Seq-b[0].Seq < uint64(len(b))
 		}) {
@@ -78,7 +78,7 @@ func (c *batchClients) executed(u *wire.Update) {
 		return
 	}
 	if !c.signed[nameOf(u)] {
-		c.y.fail("update %d is executed with a payload that its client did not sign", u.Seq)
+		c.y.Fatalf("update %d is executed with a payload that its client did not sign", u.Seq)
 	}
 	if !u.Signed() {
 		c.members++
@@ -98,9 +98,9 @@ func TestSignedBatches(t *testing.T) {
 		p.changes, p.storm, p.pause = 1, clock.Instant(400*time.Millisecond), 100*time.Millisecond
 		p.attacks = []string{"alter-batches", []string{"agree", "hide", "equivocate", "replay"}[seed%4]}
 		y := newDynasty(&Options{Seed: seed}, p)
-		c := &batchClients{y: y, last: uint64(y.calendar()) / 1000, signed: map[string]bool{}}
+		c := &batchClients{y: y, last: uint64(y.Calendar()) / 1000, signed: map[string]bool{}}
 		p.executed = c.executed
-		y.after(0, c.submit)
+		y.After(0, c.submit)
 		y.run()
 		r := y.result()
 		if r.Violation != nil {

@@ -40,18 +40,18 @@ func (c *court) works() bool {
 	if c.held == nil || c.heldIn != nil && c.heldIn != y.newest {
 		c.held, c.heldIn = map[check.UpdateKey]*pledge{}, y.newest
 		for _, s := range y.newest.sites {
-			if !s.liar() && !s.gone {
-				u := wire.Update{Client: kernel.ClientID(2000 + int(s.number)), Seq: uint64(y.calendar()) / 1000,
+			if !s.Byzantine() && !s.gone {
+				u := wire.Update{Client: kernel.ClientID(2000 + int(s.Number)), Seq: uint64(y.Calendar()) / 1000,
 					Payload: []byte("works")}
-				c.held[check.UpdateKey{Client: u.Client, Seq: u.Seq}] = &pledge{s, y.now}
+				c.held[check.UpdateKey{Client: u.Client, Seq: u.Seq}] = &pledge{s, y.Now}
 				y.report.Accepted++
 				s.submit(u)
 			}
 		}
 	}
 	for key, p := range c.held {
-		if took := y.now.Sub(p.at); took > c.allows() {
-			y.fail("%s has accepted update %d but not executed it for %v; the bound is %v", p.by, key.Seq, took,
+		if took := y.Now.Sub(p.at); took > c.allows() {
+			y.Fatalf("%s has accepted update %d but not executed it for %v; the bound is %v", p.by, key.Seq, took,
 				c.allows())
 			break
 		}
@@ -62,7 +62,7 @@ func (c *court) works() bool {
 // redeem notes what a replica has executed that it had accepted.
 func (c *court) redeem(t *term, e *effect.Delivery) {
 	for i := 0; i < len(e.Updates) && len(c.held) > 0; i++ {
-		key := check.UpdateKey{Client: e.Updates[i].Client, Seq: e.Updates[i].Seq}
+		key := check.KeyOf(&e.Updates[i])
 		if p := c.held[key]; p != nil && p.by == t.site {
 			c.meets(t, key, p)
 		}
@@ -72,12 +72,12 @@ func (c *court) redeem(t *term, e *effect.Delivery) {
 // meets demands that an update has been executed within the bound.
 func (c *court) meets(t *term, key check.UpdateKey, p *pledge) {
 	delete(c.held, key)
-	r, took, bound := &c.y.report, c.y.now.Sub(p.at), c.allows()
+	r, took, bound := &c.y.report, c.y.Now.Sub(p.at), c.allows()
 	if c.redeemed != nil {
 		c.redeemed(key, took)
 	}
 	if took > bound {
-		c.y.fail("%s executes an update after %v; the bound is %v", t, took, bound)
+		c.y.Fatalf("%s executes an update after %v; the bound is %v", t, took, bound)
 	}
 	if r.Held++; r.Bound == 0 || float64(took)/float64(bound) > float64(r.Took)/float64(r.Bound) {
 		r.Took, r.Bound = took, bound

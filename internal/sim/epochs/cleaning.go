@@ -2,13 +2,13 @@ package epochs
 
 import (
 	"crypto/ed25519"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sim/cluster"
 	"github.com/primebft/prime/internal/sim/kernel"
 )
 
@@ -26,7 +26,7 @@ func (p *epochsPlan) drawCleaning(o *Options) {
 	if o.Resets {
 		return
 	}
-	rng := rand.New(rand.NewPCG(o.Seed, 24))
+	rng := cluster.Stream(o.Seed, 24)
 	if c := &p.first; o.Long || rng.IntN(5) == 0 {
 		fk := kernel.Choose(rng, [2]int{1, 0}, [2]int{1, 1})
 		c.F, c.K, c.Rules, p.liars = fk[0], fk[1], config.NewestRules, fk[0]
@@ -64,9 +64,9 @@ func (y *dynasty) ails(s *site) {
 	s.ailment = ailment{leads: r.sites[r.leader().Index()] == s}
 	for _, other := range r.sites {
 		switch t := other.term; {
-		case other.liar():
+		case other.Byzantine():
 			liars++
-		case t == nil || t.reign != r || t.waits:
+		case t == nil || t.reign != r || t.Passive:
 			away++
 		}
 		s.ailment.together = s.ailment.together || other != s && (other.isIll() || other.cleaned)
@@ -76,21 +76,21 @@ func (y *dynasty) ails(s *site) {
 
 // leader is who leads an epoch, as its most advanced correct replica sees it.
 func (r *reign) leader() group.ID {
-	return r.Group.Leader(r.view)
+	return r.Group.Leader(r.View)
 }
 
 // stormy has machines need new keys again and again, until the storm is over.
 func (y *dynasty) stormy() {
-	if !y.storm() {
+	if !y.FaultPhase() {
 		return
 	}
-	y.after(kernel.Span(y.rng, 0, 2*y.plan.cleans), y.stormy)
-	y.takeAway(y.newest.sites[y.rng.IntN(len(y.newest.sites))])
+	y.After(kernel.Span(y.Rand, 0, 2*y.plan.cleans), y.stormy)
+	y.takeAway(y.newest.sites[y.Rand.IntN(len(y.newest.sites))])
 }
 
 // takeAway has a machine cleaned, whoever it obeys.
 func (y *dynasty) takeAway(s *site) {
-	if s.liar() {
+	if s.Byzantine() {
 		y.clean(s)
 	} else {
 		y.loses(s, 100*time.Millisecond)
@@ -103,7 +103,7 @@ func (y *dynasty) clean(s *site) {
 	if s.cleaned || s.gone || y.newest.id(s) == 0 || !feature.KeyRotation.In(y.newest.Cluster.Rules) {
 		return
 	}
-	y.note("%s, which is compromised, is rejuvenated", s)
+	y.Logf("%s, which is compromised, is rejuvenated", s)
 	s.cleaned, s.keys = true, append(s.keys, s.seeded(len(s.keys)))
 	y.ails(s)
 	y.insist(s)
@@ -116,38 +116,38 @@ func (y *dynasty) insist(s *site) {
 	}
 	if s.cleaned {
 		y.wantKey(s, y.newest)
-		y.after(y.plan.look, func() { y.insist(s) })
+		y.After(y.plan.look, func() { y.insist(s) })
 	}
 }
 
 // freed lets the owner of a machine have it again, in the first epoch in which it has its new key.
 func (y *dynasty) freed(s *site, r *reign) {
 	y.report.Cleaned++
-	y.end(s)
+	s.Stop()
 	y.wipe(s)
 	for _, key := range s.keys[:len(s.keys)-1] {
 		s.stolen = append(s.stolen, string(key.Public().(ed25519.PublicKey)))
 	}
-	s.cleaned, s.attacks, s.honest, s.running = false, nil, r.Cluster.Epoch, r
-	y.after(kernel.Span(y.rng, 0, 300*time.Millisecond), func() { y.start(s) })
+	s.cleaned, s.Attacks, s.CorrectFrom, s.running = false, nil, r.Cluster.Epoch, r
+	y.After(kernel.Span(y.Rand, 0, 300*time.Millisecond), func() { y.start(s) })
 }
 
 // intrude lets an intruder have a machine, with its key and the state that it knows. Whoever is on his way with an old
 // configuration believes f+1 members of that, so he has to arrive first: see docs/security/threat-model.md.
 func (y *dynasty) intrude(s *site) {
 	away := func(other *site) bool {
-		return other.isIll() || !other.liar() && !other.gone && other.running != y.newest
+		return other.isIll() || !other.Byzantine() && !other.gone && other.running != y.newest
 	}
-	if slices.ContainsFunc(y.sites, away) || s.liar() || s.term == nil || s.newest == nil ||
-		!s.states.Has(s.newest.Ordinal) {
+	if slices.ContainsFunc(y.sites, away) || s.Byzantine() || s.term == nil || s.newest == nil ||
+		!s.Checkpoints.Has(s.newest.Ordinal) {
 		return
 	}
-	from := s.states.Find(s.newest.Ordinal)
-	y.end(s)
-	s.attacks = y.lies()
-	y.note("%s is compromised: %s", s, s.attacks)
+	from := s.Checkpoints.Find(s.newest.Ordinal)
+	s.Stop()
+	s.Attacks = y.lies()
+	y.Logf("%s is compromised: %s", s, s.Attacks)
 	if err := y.open(s, from, true); err != nil {
-		y.fail("%s cannot start its attack: %v", s, err)
+		y.Fatalf("%s cannot start its attack: %v", s, err)
 	}
 }
 
@@ -159,20 +159,20 @@ func (y *dynasty) turn() bool {
 	if t.left == 0 {
 		return false
 	}
-	y.court.moved = y.now
+	y.court.moved = y.Now
 	s, liar := r.sites[t.left%len(r.sites)], r.liar()
 	switch spare := r.Group.K() > 0; {
 	case r.Group.F() == 0:
 	case liar != nil && !spare:
 		s = liar
 	case liar == nil && spare:
-		y.intrude(r.sites[y.rng.IntN(len(r.sites))])
-	case liar == nil && y.rng.IntN(2) == 0:
+		y.intrude(r.sites[y.Rand.IntN(len(r.sites))])
+	case liar == nil && y.Rand.IntN(2) == 0:
 		y.intrude(s)
 	}
 	t.left--
 	t.taken = false
-	y.after(kernel.Span(y.rng, 50*time.Millisecond, 200*time.Millisecond), func() {
+	y.After(kernel.Span(y.Rand, 50*time.Millisecond, 200*time.Millisecond), func() {
 		y.takeAway(s)
 		t.taken = true
 	})
@@ -182,7 +182,7 @@ func (y *dynasty) turn() bool {
 // liar is one of an epoch; nil if nobody lies.
 func (r *reign) liar() *site {
 	for _, s := range r.sites {
-		if s.liar() {
+		if s.Byzantine() {
 			return s
 		}
 	}

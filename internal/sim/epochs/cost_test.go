@@ -32,7 +32,7 @@ type order struct {
 
 func (l *load) submit() {
 	// A period that divides the replicas' own would meet their commits always, or never, by chance of phase.
-	l.y.after(10300*time.Microsecond, l.submit)
+	l.y.After(10300*time.Microsecond, l.submit)
 	sites := l.y.newest.sites
 	l.last++
 	u := wire.Update{Client: kernel.ClientID(int(l.last % 20)), Seq: uint64(kernel.Calendar)/1000 + l.last/20,
@@ -40,9 +40,9 @@ func (l *load) submit() {
 	o := &order{update: u, to: sites[int(l.last)%len(sites)]}
 	key := check.UpdateKey{Client: u.Client, Seq: u.Seq}
 	l.open[key] = o
-	l.y.court.held[key] = &pledge{o.to, l.y.now}
+	l.y.court.held[key] = &pledge{o.to, l.y.Now}
 	for key, o := range l.open {
-		if by := l.y.court.held[key].by; (by.term == nil || by.isIll()) && l.y.court.executed[key] != 0 {
+		if by := l.y.court.held[key].by; (by.term == nil || by.isIll()) && l.y.newest.History.Executed(key) {
 			l.y.court.meets(sites[0].term, key, l.y.court.held[key]) // the next replica knows the result
 			continue
 		}
@@ -50,7 +50,7 @@ func (l *load) submit() {
 			next := (slices.Index(sites, o.to) + 1) % len(sites)
 			o.to, l.y.court.held[key].by = sites[next], sites[next]
 		}
-		if t := o.to.term; t != o.term && !t.waits {
+		if t := o.to.term; t != o.term && !t.Passive {
 			o.term = t
 			o.to.submit(o.update)
 		}
@@ -76,14 +76,14 @@ func cost(t *testing.T, long time.Duration, victim group.ID) (p99, most time.Dur
 		delete(l.open, key)
 		l.took = append(l.took, took)
 	}
-	y.after(0, l.submit)
+	y.After(0, l.submit)
 	if victim != 0 {
-		y.at(clock.Instant(long/3), func() { y.loses(y.newest.sites[victim.Index()], time.Second) })
+		y.At(clock.Instant(long/3), func() { y.loses(y.newest.sites[victim.Index()], time.Second) })
 	}
-	y.at(clock.Instant(long), func() { y.over = true })
+	y.At(clock.Instant(long), func() { y.over = true })
 	first := y.newest
 	y.run()
-	if v := y.report.Violation; v != nil {
+	if v := y.Violation; v != nil {
 		t.Fatalf("at %v: %s", v.At, v.What)
 	}
 	if victim != 0 && (y.report.Renewed != 1 || y.absent() != "") {
@@ -93,7 +93,7 @@ func cost(t *testing.T, long time.Duration, victim group.ID) (p99, most time.Dur
 		if r == first && victim == 0 {
 			continue
 		}
-		views += int(r.view - uint64(r.Cluster.Epoch))
+		views += int(r.View - uint64(r.Cluster.Epoch))
 	}
 	slices.Sort(l.took)
 	return l.took[len(l.took)*99/100], l.took[len(l.took)-1], views

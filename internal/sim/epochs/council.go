@@ -36,15 +36,15 @@ func (y *dynasty) propose() {
 	}
 	next, err := y.draft(r)
 	if err != nil {
-		y.fail("cannot create a reconfiguration: %v", err)
+		y.Fatalf("cannot create a reconfiguration: %v", err)
 		return
 	}
-	y.note("operators propose epoch %d with n=%d, rules %d, valid until %v", next.Cluster.Epoch, next.Group.N(),
+	y.Logf("operators propose epoch %d with n=%d, rules %d, valid until %v", next.Cluster.Epoch, next.Group.N(),
 		next.Cluster.Rules,
 		time.Duration(next.document.Change.Until.UnixNano()-kernel.Calendar))
 	for _, s := range next.sites {
 		if r.id(s) == 0 {
-			y.after(kernel.Span(y.rng, 0, 300*time.Millisecond), func() { y.join(s, next) })
+			y.After(kernel.Span(y.Rand, 0, 300*time.Millisecond), func() { y.join(s, next) })
 		}
 	}
 	y.decide(next)
@@ -52,13 +52,13 @@ func (y *dynasty) propose() {
 
 // join starts a new member.
 func (y *dynasty) join(s *site, r *reign) {
-	if s.running != nil || s.liar() {
+	if s.running != nil || s.Byzantine() {
 		return
 	}
 	s.running = r
 	y.report.Joined++
 	if err := y.open(s, nil, true); err != nil {
-		y.fail("%s cannot join epoch %d: %v", s, r.Cluster.Epoch, err)
+		y.Fatalf("%s cannot join epoch %d: %v", s, r.Cluster.Epoch, err)
 	}
 }
 
@@ -68,21 +68,21 @@ func (y *dynasty) decide(next *reign) {
 	if r.next != nil {
 		return
 	}
-	if y.calendar() > next.document.Change.Until.UnixNano() {
-		y.after(kernel.Span(y.rng, 0, 200*time.Millisecond), func() {
+	if y.Calendar() > next.document.Change.Until.UnixNano() {
+		y.After(kernel.Span(y.Rand, 0, 200*time.Millisecond), func() {
 			if r == y.newest {
 				y.propose()
 			}
 		})
 		return
 	}
-	y.after(kernel.Span(y.rng, 50*time.Millisecond, 300*time.Millisecond), func() { y.decide(next) })
+	y.After(kernel.Span(y.Rand, 50*time.Millisecond, 300*time.Millisecond), func() { y.decide(next) })
 	ready := 0
 	for _, s := range r.sites {
 		y.vote(s, next)
 	}
 	for _, s := range next.sites {
-		if next.voters.Has(s.number) || r.id(s) == 0 && s.term != nil {
+		if next.voters.Has(s.Number) || r.id(s) == 0 && s.term != nil {
 			ready++
 		}
 	}
@@ -91,7 +91,7 @@ func (y *dynasty) decide(next *reign) {
 	}
 	decision, err := reconfig.NewDecision(r.Cluster, next.document, next.votes)
 	if err != nil {
-		y.fail("no reconfiguration certificate despite the votes of %s: %v", next.voters, err)
+		y.Fatalf("no reconfiguration certificate despite the votes of %s: %v", next.voters, err)
 		return
 	}
 	next.payload = decision.Payload()
@@ -103,13 +103,13 @@ func (y *dynasty) decide(next *reign) {
 // vote lets a replica vote for a change, if it can be asked.
 func (y *dynasty) vote(s *site, next *reign) {
 	t := s.term
-	if t == nil || t.reign != next.before || next.voters.Has(s.number) || y.storm() && y.rng.IntN(3) == 0 {
+	if t == nil || t.reign != next.before || next.voters.Has(s.Number) || y.FaultPhase() && y.Rand.IntN(3) == 0 {
 		return
 	}
 	var vote reconfig.Vote
-	if s.liar() {
+	if s.Byzantine() {
 		vote = reconfig.NewVote(s.keyIn(t.reign), t.reign.Cluster, int(t.ID), next.document)
-		if y.rng.IntN(3) == 0 {
+		if y.Rand.IntN(3) == 0 {
 			vote = y.misvote(s, next)
 		}
 	} else {
@@ -124,7 +124,7 @@ func (y *dynasty) vote(s *site, next *reign) {
 	}
 	next.votes = append(next.votes, vote)
 	if vote.Check(t.reign.Cluster, next.document) == nil {
-		next.voters = next.voters.With(s.number)
+		next.voters = next.voters.With(s.Number)
 	}
 }
 
@@ -132,10 +132,10 @@ func (y *dynasty) vote(s *site, next *reign) {
 func (y *dynasty) misvote(s *site, next *reign) reconfig.Vote {
 	r := next.before
 	id := int(r.id(s))
-	switch y.rng.IntN(3) {
+	switch y.Rand.IntN(3) {
 	case 0:
 		if votes := r.votes; len(votes) > 0 {
-			return votes[y.rng.IntN(len(votes))]
+			return votes[y.Rand.IntN(len(votes))]
 		}
 	case 1:
 		return reconfig.NewVote(s.seeded(1000), r.Cluster, id, next.document)
@@ -146,7 +146,7 @@ func (y *dynasty) misvote(s *site, next *reign) reconfig.Vote {
 // someone is a correct machine whose replica is in an epoch; nil if there is none.
 func (y *dynasty) someone(r *reign) *site {
 	for range 10 {
-		if s := r.sites[y.rng.IntN(len(r.sites))]; s.term != nil && s.term.reign == r && !s.liar() && !s.term.waits {
+		if s := r.sites[y.Rand.IntN(len(r.sites))]; s.term != nil && s.term.reign == r && !s.Byzantine() && !s.term.Passive {
 			return s
 		}
 	}
@@ -156,7 +156,7 @@ func (y *dynasty) someone(r *reign) *site {
 // forge submits what looks like a decision and is none: one with too few votes, one that came too late, or an earlier
 // one.
 func (y *dynasty) forge() {
-	next := y.reigns[y.rng.IntN(len(y.reigns))]
+	next := y.reigns[y.Rand.IntN(len(y.reigns))]
 	s := y.someone(y.newest)
 	if s == nil || next.document == nil {
 		return
@@ -168,13 +168,13 @@ func (y *dynasty) forge() {
 		})
 		slices.SortFunc(votes, func(a, b reconfig.Vote) int { return a.Replica - b.Replica })
 		votes = votes[:min(len(votes), next.before.Group.Quorum()-1)]
-		if len(votes) > 0 && y.rng.IntN(2) == 0 {
+		if len(votes) > 0 && y.Rand.IntN(2) == 0 {
 			votes = append(votes, votes[len(votes)-1])
 		}
 		payload = reconfig.Decision{Epoch: next.Cluster.Epoch, Change: next.document.Digest(),
 			Until: next.document.Change.Until, Votes: votes}.Payload()
 	}
-	y.council.forged = max(y.council.forged+1, uint64(y.calendar())/1000)
+	y.council.forged = max(y.council.forged+1, uint64(y.Calendar())/1000)
 	u := wire.Update{Client: kernel.ClientID(1000), Seq: y.council.forged, Payload: payload}
 	s.submit(u)
 }
@@ -185,20 +185,20 @@ func (y *dynasty) began(r *reign) {
 		return
 	}
 	if r.before.next != nil {
-		y.fail("epoch %d begins twice", r.Cluster.Epoch)
+		y.Fatalf("epoch %d begins twice", r.Cluster.Epoch)
 		return
 	}
 	switch survivors := r.document.Change.Survivors != nil; {
 	case survivors && !r.called:
-		y.fail("epoch %d begins by a forced reconfiguration that the operators have withdrawn", r.Cluster.Epoch)
+		y.Fatalf("epoch %d begins by a forced reconfiguration that the operators have withdrawn", r.Cluster.Epoch)
 	case !survivors && r.payload == nil:
-		y.fail("epoch %d begins by a reconfiguration that was never decided", r.Cluster.Epoch)
+		y.Fatalf("epoch %d begins by a reconfiguration that was never decided", r.Cluster.Epoch)
 	}
 	r.before.next, y.newest = r, r
 	y.renewed(r)
 	y.report.Epochs++
-	y.court.moved = y.now
-	y.note("epoch %d begins after ordinal %d", r.Cluster.Epoch, r.before.ended.Cut)
+	y.court.moved = y.Now
+	y.Logf("epoch %d begins after ordinal %d", r.Cluster.Epoch, r.before.ended.Cut)
 	for _, s := range r.before.sites {
 		if r.id(s) == 0 {
 			y.report.Removed++
@@ -206,13 +206,13 @@ func (y *dynasty) began(r *reign) {
 	}
 	for _, s := range r.sites {
 		switch {
-		case !s.liar():
-			y.after(kernel.Span(y.rng, 0, 300*time.Millisecond), func() { y.join(s, r) })
-		case y.rng.IntN(4) > 0:
-			y.after(kernel.Span(y.rng, 0, 300*time.Millisecond), func() { y.follow(s, r) })
+		case !s.Byzantine():
+			y.After(kernel.Span(y.Rand, 0, 300*time.Millisecond), func() { y.join(s, r) })
+		case y.Rand.IntN(4) > 0:
+			y.After(kernel.Span(y.Rand, 0, 300*time.Millisecond), func() { y.follow(s, r) })
 		}
 	}
-	y.after(kernel.Span(y.rng, 0, 500*time.Millisecond), y.propose)
+	y.After(kernel.Span(y.Rand, 0, 500*time.Millisecond), y.propose)
 }
 
 // follow lets a liar go on in an epoch, with the state that correct replicas have.
@@ -221,11 +221,11 @@ func (y *dynasty) follow(s *site, r *reign) {
 		return
 	}
 	for _, other := range r.before.sites {
-		if c := other.states.Find(r.before.ended.Cut); c != nil && !other.liar() {
-			y.end(s)
+		if c := other.Checkpoints.Find(r.before.ended.Cut); c != nil && !other.Byzantine() {
+			s.Stop()
 			s.running = r
 			if err := y.open(s, c, true); err != nil {
-				y.fail("%s cannot start its attack in epoch %d: %v", s, r.Cluster.Epoch, err)
+				y.Fatalf("%s cannot start its attack in epoch %d: %v", s, r.Cluster.Epoch, err)
 			}
 			return
 		}
@@ -236,24 +236,24 @@ func (y *dynasty) follow(s *site, r *reign) {
 func (y *dynasty) draft(r *reign) (*reign, error) {
 	c := r.Cluster
 	c.Epoch, c.Survivors = c.Epoch+1, [32]byte{}
-	if y.rng.IntN(3) == 0 {
+	if y.Rand.IntN(3) == 0 {
 		c.Rules = max(c.Rules, 2+int(c.Epoch)%4)
 	}
 	if y.mixture != nil && y.mixture.IntN(3) == 0 {
 		c.Rules = config.NewestRules
 	}
-	if y.rng.IntN(2) == 0 {
-		drawWindows(y.rng, &c.Limits)
+	if y.Rand.IntN(2) == 0 {
+		drawWindows(y.Rand, &c.Limits)
 	}
-	if c.Rules > config.ReleaseRules && y.rng.IntN(3) == 0 {
-		c.Limits.Sessions = kernel.Choose(y.rng, 512, 1024, 2000)
+	if c.Rules > config.ReleaseRules && y.Rand.IntN(3) == 0 {
+		c.Limits.Sessions = kernel.Choose(y.Rand, 512, 1024, 2000)
 	}
 	lost := slices.ContainsFunc(r.sites, func(s *site) bool { return s.isIll() })
-	if y.rng.IntN(3) > 0 && !lost {
+	if y.Rand.IntN(3) > 0 && !lost {
 		y.members(r, &c)
 	}
 	change := reconfig.Change{Cluster: c.ID, Epoch: c.Epoch, Before: r.Cluster.Digest(), Next: c,
-		Until: time.Unix(0, y.calendar()+int64(kernel.Choose(y.rng, 200*time.Millisecond, 2*time.Second,
+		Until: time.Unix(0, y.Calendar()+int64(kernel.Choose(y.Rand, 200*time.Millisecond, 2*time.Second,
 			10*time.Second))).UTC(),
 		Operators: y.council.operators()}
 	return y.signed(r, change)
@@ -271,9 +271,9 @@ func (y *dynasty) signed(r *reign, change reconfig.Change) (*reign, error) {
 		return nil, err
 	}
 	d.Sign(y.council.key)
-	next, err := y.newReign(d.Change.Next, d)
+	next, err := y.newReign(d.Change.Next, d, r)
 	if err == nil {
-		next.before, next.key = r, key
+		next.key = key
 	}
 	return next, err
 }
@@ -282,23 +282,23 @@ func (y *dynasty) signed(r *reign, change reconfig.Change) (*reign, error) {
 // it tolerates.
 func (y *dynasty) members(r *reign, c *config.Cluster) {
 	same := [2]int{r.Group.F(), r.Group.K()}
-	fk := kernel.Choose(y.rng, same, same, same, [2]int{1, 0}, [2]int{1, 1}, [2]int{0, 1})
+	fk := kernel.Choose(y.Rand, same, same, same, [2]int{1, 0}, [2]int{1, 1}, [2]int{0, 1})
 	if y.plan.off != 0 || y.plan.rounds > 0 {
 		fk = same // a clock that is wrong is one of those that the cluster can do without; and so are intruders
 	}
 	g := group.MustNew(fk[0], fk[1])
 	var stay []*site
 	lie := 0
-	for _, i := range y.rng.Perm(len(r.sites)) {
-		if s := r.sites[i]; !s.liar() || lie < g.F() {
+	for _, i := range y.Rand.Perm(len(r.sites)) {
+		if s := r.sites[i]; !s.Byzantine() || lie < g.F() {
 			stay = append(stay, s)
-			if s.liar() {
+			if s.Byzantine() {
 				lie++
 			}
 		}
 	}
 	stay = stay[:min(len(stay), g.N())]
-	least, fresh := r.Group.OneCorrect()+r.Group.K()+g.F(), y.rng.IntN(2)
+	least, fresh := r.Group.OneCorrect()+r.Group.K()+g.F(), y.Rand.IntN(2)
 	if len(stay)-fresh >= least {
 		stay = stay[:len(stay)-fresh]
 	}
@@ -307,18 +307,18 @@ func (y *dynasty) members(r *reign, c *config.Cluster) {
 	}
 	lie = 0
 	for _, s := range stay {
-		if s.liar() {
+		if s.Byzantine() {
 			lie++
 		}
 	}
 	for len(stay) < g.N() {
-		lies := lie < g.F() && y.plan.liars > 0 && y.rng.IntN(3) == 0
+		lies := lie < g.F() && y.plan.liars > 0 && y.Rand.IntN(3) == 0
 		if lies {
 			lie++
 		}
 		stay = append(stay, y.build(lies))
 	}
-	y.rng.Shuffle(len(stay), func(i, j int) { stay[i], stay[j] = stay[j], stay[i] })
+	y.Rand.Shuffle(len(stay), func(i, j int) { stay[i], stay[j] = stay[j], stay[i] })
 	c.F, c.K, c.Replicas = g.F(), g.K(), nil
 	for i, s := range stay {
 		member := s.replica(i + 1)

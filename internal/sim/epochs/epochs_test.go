@@ -82,7 +82,7 @@ func calmCluster(byzantine, rounds int) *dynasty {
 	p.liars, p.rounds, p.changes = byzantine, rounds, 0
 	p.storm, p.bare = 0, true
 	y := newDynasty(&Options{Seed: 1}, p)
-	y.after(0, y.submit)
+	y.After(0, y.submit)
 	return y
 }
 
@@ -92,9 +92,9 @@ func TestRenewedInTurn(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
 	y := calmCluster(1, 3)
-	y.after(time.Second, func() {
+	y.After(time.Second, func() {
 		victim := y.newest.sites[y.newest.leader().Index()]
-		if victim.liar() {
+		if victim.Byzantine() {
 			victim = y.sites[1]
 		}
 		y.takeAway(victim)
@@ -118,12 +118,12 @@ func TestEpochEndsBetweenInspections(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
 	y := calmCluster(0, 0)
-	y.after(time.Second, func() {
+	y.After(time.Second, func() {
 		victim := y.newest.sites[y.newest.leader().Index()+1]
 		y.takeAway(victim)
-		y.court.held, y.court.heldIn = map[check.UpdateKey]*pledge{{Seq: 1}: {victim, y.now}}, y.newest
+		y.court.held, y.court.heldIn = map[check.UpdateKey]*pledge{{Seq: 1}: {victim, y.Now}}, y.newest
 	})
-	y.after(10*time.Second, y.quieten)
+	y.After(10*time.Second, y.quieten)
 	y.run()
 	if r := y.result(); r.Violation != nil || r.Epochs != 1 {
 		t.Errorf("%d epochs have ended: %+v", r.Epochs, r.Violation)

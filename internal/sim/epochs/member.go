@@ -35,28 +35,28 @@ func (t *term) newMember() (err error) {
 			return err
 		}
 	}
-	t.member, err = membership.New(t.world.now, cfg)
+	t.member, err = membership.New(t.world.Now, cfg)
 	return err
 }
 
 // self is what a replica knows of itself.
 func (t *term) self() membership.Self {
 	self := membership.Self{Connected: t.connected(), Ending: t.Host.Ending(), Over: t.over,
-		Linked: t.linked(), Progress: t.progress()}
+		Linked: t.Peers(), Progress: t.progress()}
 	if t.over {
 		self.Grace = t.leaveGrace()
 	}
 	if c := t.newest(); c != nil {
 		self.Newest = c.Ordinal
 	}
-	self.HasLast = self.Ending.Cut != 0 && t.site.states.Has(self.Ending.Cut)
+	self.HasLast = self.Ending.Cut != 0 && t.site.Checkpoints.Has(self.Ending.Cut)
 	switch {
 	case t.silent || t.forgot:
 		self.Forgetful = true
 	case t.check != membership.NoCheck:
 		m := t.memory()
 		self.Memory = &m
-	case t.waits:
+	case t.Passive:
 		self.Stateless = true
 	}
 	return self
@@ -71,7 +71,7 @@ func (t *term) newest() *driver.Checkpoint {
 	if c == nil || t.reign.first() != t.reign && c.Ordinal < before.ended.Cut {
 		return nil
 	}
-	if here := t.site.states.Find(c.Ordinal); here == nil || here.Digest != c.Digest {
+	if here := t.site.Checkpoints.Find(c.Ordinal); here == nil || here.Digest != c.Digest {
 		return nil
 	}
 	return c
@@ -83,7 +83,7 @@ func (t *term) live() {
 	if t.Ended || t.member == nil {
 		return
 	}
-	out := *t.member.Step(y.now, t.self())
+	out := *t.member.Step(y.Now, t.self())
 	if t.Ended {
 		return // the machine has fallen while it wrote something
 	}
@@ -98,12 +98,12 @@ func (t *term) live() {
 		y.anew.ends(t)
 	case t.check != membership.NoCheck && !t.forgot && out.Memory != host.Undecided:
 		if out.Memory == host.Forgotten {
-			y.note("%s: %s has evidence that %s has lost state", t.site, out.By, t)
+			y.Logf("%s: %s has evidence that %s has lost state", t.site, out.By, t)
 		}
 		t.concludes(out.Memory)
 	case out.Fetch.Ordinal > 0:
-		if c := t.find(out.Fetch.Ordinal, out.Fetch.Digest); c != nil {
-			y.note("%s: %s resumes with the state of ordinal %d", t.site, t, c.Ordinal)
+		if c, _ := t.FindCheckpoint(out.Fetch.Ordinal, out.Fetch.Digest); c != nil {
+			y.Logf("%s: %s resumes with the state of ordinal %d", t.site, t, c.Ordinal)
 			t.take(c)
 		}
 	case out.Announce != nil:
@@ -117,9 +117,9 @@ func (t *term) sleep(until clock.Instant) {
 	if t.Ended || until == clock.Never {
 		return
 	}
-	at := max(until, t.world.now+1)
+	at := max(until, t.world.Now+1)
 	t.wakes = at
-	t.world.at(at, func() {
+	t.world.At(at, func() {
 		if t.wakes == at {
 			t.wakes = clock.Never
 			t.live()
@@ -128,18 +128,18 @@ func (t *term) sleep(until clock.Instant) {
 }
 
 // lives is live as soon as what happens now is over.
-func (t *term) lives() { t.world.after(0, t.live) }
+func (t *term) lives() { t.world.After(0, t.live) }
 
 // follow leaves the epoch by a change.
 func (t *term) follow(d *reconfig.Document) {
 	y := t.world
 	next, err := y.reignOf(d)
 	if err != nil {
-		y.fail("%s follows a reconfiguration that no replica can apply: %v", t, err)
+		y.Fatalf("%s follows a reconfiguration that no replica can apply: %v", t, err)
 		return
 	}
 	if t.state != membership.Leaving {
-		y.note("%s: %s learns that epoch %d has begun", t.site, t, next.Cluster.Epoch)
+		y.Logf("%s: %s learns that epoch %d has begun", t.site, t, next.Cluster.Epoch)
 		y.report.Followed++
 	}
 	t.site.noteCompletion(next, d)
@@ -151,20 +151,17 @@ func (y *dynasty) reignOf(d *reconfig.Document) (*reign, error) {
 	if r := y.reignWith(d.Digest()); r != nil {
 		return r, nil
 	}
-	next, err := y.newReign(d.Change.Next, d)
-	if err != nil {
-		return nil, err
-	}
+	var before *reign
 	for _, r := range y.reigns { // others that never began may have had the same configuration
 		begun := r.before == nil || r.before.next == r
-		if r != next && r.Cluster.Digest() == d.Change.Before && (begun || next.before == nil) {
-			next.before = r
+		if r.Cluster.Digest() == d.Change.Before && (begun || before == nil) {
+			before = r
 		}
 	}
-	if next.before == nil {
+	if before == nil {
 		return nil, errors.New("it follows no epoch")
 	}
-	return next, nil
+	return y.newReign(d.Change.Next, d, before)
 }
 
 // reignWith is the epoch that the change with a digest begins; nil if nobody has wanted it.
@@ -179,17 +176,11 @@ func (y *dynasty) reignWith(change [32]byte) *reign {
 
 // announce makes the change that gives the replica the key that its folder promises.
 func (t *term) announce(operators reconfig.Operators) {
-	s, r := t.site, t.reign
-	session := s.keys[s.promise.key]
-	d, err := reconfig.NewRenewal(r.Cluster, operators, int(t.ID), session.Public().(ed25519.PublicKey), s.certify)
-	if err != nil {
-		t.world.fail("%s cannot rotate its key: %v", s, err)
-		return
+	s := t.site
+	if d := s.newRotation(t.reign, operators, s.keys[s.promise.key]); d != nil {
+		t.member.Announced(d, nil)
+		t.lives()
 	}
-	d.Introduce(r.Cluster, session)
-	t.world.note("%s requests a new key after epoch %d", s, r.Cluster.Epoch)
-	t.member.Announced(d, nil)
-	t.lives()
 }
 
 // errFallen is that a machine has lost power while it wrote.
@@ -226,7 +217,7 @@ func (s *site) Keep(d *reconfig.Document) error {
 		return errFallen
 	}
 	if t := s.term; t != nil {
-		s.world.after(0, func() { t.Step(t.Host.Learned) })
+		s.world.After(0, func() { t.Step(t.Host.Learned) })
 	}
 	return nil
 }
@@ -259,7 +250,7 @@ func (s *site) Bridge(unconfirmed []*reconfig.Document) {
 	for _, d := range unconfirmed {
 		r, err := s.world.reignOf(d)
 		if err != nil {
-			s.world.fail("%s keeps an invalid reconfiguration: %v", s, err)
+			s.world.Fatalf("%s keeps an invalid reconfiguration: %v", s, err)
 			return
 		}
 		s.noteCompletion(r, d)
@@ -269,7 +260,7 @@ func (s *site) Bridge(unconfirmed []*reconfig.Document) {
 
 // Skip implements membership.Changes. Simulated replicas show no ledgers, so nothing can confirm a skip.
 func (s *site) Skip(_ *config.Cluster, to *reconfig.Document, _ uint64) {
-	s.world.fail("%s skips to epoch %d without confirmation", s, to.Change.Epoch)
+	s.world.Fatalf("%s skips to epoch %d without confirmation", s, to.Change.Epoch)
 }
 
 // extend stores a confirmed change, after the unconfirmed ones that lead to it.
@@ -307,34 +298,34 @@ func (y *dynasty) ask(t *term, r membership.Request) {
 	from := t.site
 	back := func(a membership.Answer) {
 		if !t.Ended {
-			t.member.Answered(y.now, r.Question, a)
+			t.member.Answered(y.Now, r.Question, a)
 			t.live()
 		}
 	}
-	silence := func() { y.after(r.Patience, func() { back(membership.Answer{Err: errors.New("no answer")}) }) }
+	silence := func() { y.After(r.Patience, func() { back(membership.Answer{Err: errors.New("no answer")}) }) }
 	s := y.hostOf(&r.To)
 	if s == nil || !y.answersTo(from, s) {
 		silence()
 		return
 	}
-	way := func() time.Duration { return kernel.Span(y.rng, y.plan.net.LatencyMin, 3*y.plan.net.LatencyMax) }
-	y.after(way(), func() {
+	way := func() time.Duration { return kernel.Span(y.Rand, y.plan.net.LatencyMin, 3*y.plan.net.LatencyMax) }
+	y.After(way(), func() {
 		a, ok := s.answers(t, &r)
 		if !ok || !y.answersTo(from, s) {
 			silence()
 			return
 		}
-		y.after(way(), func() { back(a) })
+		y.After(way(), func() { back(a) })
 	})
 }
 
 // answersTo reports whether questions can go from one machine to another, and answers back. Routers may let them in at
 // fewer ports than messages.
 func (y *dynasty) answersTo(from, to *site) bool {
-	if !y.reaches(from, to) {
+	if !y.Network.Reaches(from.Machine, to.Machine) {
 		return false
 	}
-	return !y.storm() || !slices.ContainsFunc(y.deaf, func(c kernel.Cut) bool {
-		return c.From <= y.now && y.now < c.Until && c.Side.Has(from.number) != c.Side.Has(to.number)
+	return !y.FaultPhase() || !slices.ContainsFunc(y.deaf, func(c kernel.Cut) bool {
+		return c.From <= y.Now && y.Now < c.Until && c.Side.Has(from.Number) != c.Side.Has(to.Number)
 	})
 }

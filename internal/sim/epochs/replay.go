@@ -21,10 +21,10 @@ type replayer struct {
 
 // replay submits one kept document to all correct replicas, again and again during the fault phase.
 func (y *dynasty) replay() {
-	if !y.storm() {
+	if !y.FaultPhase() {
 		return
 	}
-	y.after(kernel.Span(y.replayer.rng, 0, 400*time.Millisecond), y.replay)
+	y.After(kernel.Span(y.replayer.rng, 0, 400*time.Millisecond), y.replay)
 	kept := y.reigns[y.replayer.rng.IntN(len(y.reigns))]
 	switch {
 	case kept.document == nil || y.newest.liar() == nil:
@@ -40,7 +40,7 @@ func (y *dynasty) replay() {
 // correctTerms returns the correct replicas that are running, in any epoch.
 func (y *dynasty) correctTerms() (all []*term) {
 	for _, s := range y.sites {
-		if s.term != nil && !s.liar() {
+		if s.term != nil && !s.Byzantine() {
 			all = append(all, s.term)
 		}
 	}
@@ -56,7 +56,7 @@ func (y *dynasty) replayForced(kept *reign) {
 				break
 			}
 			if t.accept(kept, &challenge, response) == nil {
-				y.fail("%s accepts a forced reconfiguration from a Byzantine replica", t)
+				y.Fatalf("%s accepts a forced reconfiguration from a Byzantine replica", t)
 				return
 			}
 		}
@@ -84,7 +84,7 @@ func (y *dynasty) interruptSubmission(next *reign, byzantine *site) {
 		relayed, undelivered := next.respond(byzantine, challenge), next.respond(t.site, challenge)
 		y.replayer.responses = append(y.replayer.responses, relayed, undelivered)
 		if t.accept(next, &challenge, relayed) == nil {
-			y.fail("%s accepts the response to a challenge that a Byzantine replica has relayed", t)
+			y.Fatalf("%s accepts the response to a challenge that a Byzantine replica has relayed", t)
 			return
 		}
 	}
@@ -100,7 +100,7 @@ func (y *dynasty) never(after *reign) *reign {
 	if len(signed) == 0 {
 		return nil
 	}
-	return signed[int(y.now/clock.Instant(500*time.Millisecond))%len(signed)]
+	return signed[int(y.Now/clock.Instant(500*time.Millisecond))%len(signed)]
 }
 
 // falseChain returns the changes that Byzantine replicas show after an epoch: the true ones, often only up to a change
@@ -110,7 +110,7 @@ func (y *dynasty) falseChain(after uint32) (all []*reconfig.Document) {
 		if r.Cluster.Epoch < after {
 			continue
 		}
-		if other := y.never(r); other != nil && y.rng.IntN(4) > 0 {
+		if other := y.never(r); other != nil && y.Rand.IntN(4) > 0 {
 			return append(all, y.withFalseCompletion(other.document))
 		}
 		if r.next != nil {

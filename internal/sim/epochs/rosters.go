@@ -12,7 +12,7 @@ import (
 
 // signRoster notes the signature of a correct member of the preceding epoch. Byzantine replicas withhold theirs.
 func (s *site) signRoster(next *reign) {
-	if r := next.before; r != nil && r.id(s) != 0 && !s.liar() && s.speaks(r) {
+	if r := next.before; r != nil && r.id(s) != 0 && !s.Byzantine() && s.speaks(r) {
 		next.signers = append(next.signers, s.keyIn(r))
 	}
 }
@@ -46,7 +46,7 @@ func (s *site) forgeRosters(q *membership.Request) membership.Answer {
 	if abandoned := y.never(last); abandoned != nil {
 		keys := slices.Clone(abandoned.signers)
 		for _, other := range last.sites {
-			if other.liar() {
+			if other.Byzantine() {
 				keys = append(keys, other.keyIn(last), other.keyIn(last))
 			}
 		}

@@ -4,9 +4,7 @@ import (
 	"crypto/ed25519"
 	"encoding/binary"
 	"fmt"
-	"math/rand/v2"
 	"slices"
-	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
@@ -15,14 +13,14 @@ import (
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/cluster"
 	"github.com/primebft/prime/internal/sim/driver"
 	"github.com/primebft/prime/internal/sim/kernel"
-	"github.com/primebft/prime/storage/fault"
 )
 
 // reign is one epoch, or one that operators wanted and the cluster did not decide.
 type reign struct {
-	*driver.Setup
+	*cluster.Epoch
 	document *reconfig.Document // that begins it; nil: it is the first
 	before   *reign
 	sites    []*site // by group.ID.Index
@@ -33,7 +31,6 @@ type reign struct {
 	payload []byte          // of its decision; nil: there is none
 	ended   host.Ending     // how correct replicas say that it ends
 	next    *reign          // the epoch that follows
-	view    uint64          // the highest that a correct replica has installed
 	called  bool            // operators have had survivors begin it
 
 	key *reconfig.SubmissionKey // of a forced reconfiguration; only operators use it
@@ -42,18 +39,20 @@ type reign struct {
 }
 
 // newReign is the epoch of a configuration.
-func (y *dynasty) newReign(c config.Cluster, d *reconfig.Document) (*reign, error) {
+func (y *dynasty) newReign(c config.Cluster, d *reconfig.Document, before *reign) (*reign, error) {
 	common, err := driver.NewSetup(c, host.Scale{}, kernel.Checksum{}, nil)
 	if err != nil {
 		return nil, err
 	}
-	r := &reign{Setup: common, document: d, view: uint64(c.Epoch)}
+	r := &reign{document: d, before: before,
+		Epoch: &cluster.Epoch{Setup: common, History: new(cluster.History), View: uint64(c.Epoch)}}
+	r.History = r.first().History
 	for _, member := range c.Replicas {
 		s := y.owner(member.PublicKey)
 		if s == nil {
 			return nil, fmt.Errorf("no machine has the key of r%d", member.ID)
 		}
-		r.sites = append(r.sites, s)
+		r.sites, r.Members = append(r.sites, s), append(r.Members, s.Machine)
 	}
 	if d != nil {
 		if r.change = d.Digest(); d.Change.Survivors != nil {
@@ -82,9 +81,8 @@ func (r *reign) id(s *site) group.ID {
 
 // site is a machine with one key, which may be a replica's in several epochs.
 type site struct {
+	*cluster.Machine
 	world     *dynasty
-	number    group.ID             // its place in the network
-	node      config.Node          // its node.toml
 	keys      []ed25519.PrivateKey // that it has had; the first is its permanent one
 	promise   *promise             // what its folder says of a new key that it needs; nil: it needs none
 	blank     bool                 // its folder was made from copies of its keys, and nothing has begun there
@@ -97,21 +95,14 @@ type site struct {
 	stranger  bool                 // its folder does not say who the operators are
 	copy      *backup              // the newest copy of its folder; nil: there is none
 	ailment   ailment              // when it lost its disk, or was cleaned
-	attacks   []string             // of a liar
 	cleaned   bool                 // … whose owner has it again as soon as it has a new key
 	stolen    []string             // session keys that an intruder has, who had the machine before that
-	honest    uint32               // first epoch in which it does not lie, if it was cleaned
-	off       time.Duration        // its clock is wrong by this
 	term      *term                // nil: it does not run
 	gone      bool                 // operators have removed it, and it knows
-	app       driver.HashApp
-	process   *driver.Application // app behind the delivery logic, in the current process
-	numbers   uint64              // last one of its own updates
+	numbers   uint64               // last one of its own updates
 	under     []wire.Update
 	// On its disk are logs, one for each epoch, checkpoints, and what the fields below say. Each of these is written
 	// whole or not at all.
-	disk     *fault.Disk
-	states   driver.CheckpointStore
 	running  *reign              // whose configuration is in its folder
 	begun    []*reign            // that it knows to have followed each other
 	wants    []*reign            // that it has voted for
@@ -130,12 +121,11 @@ type site struct {
 
 // build makes a machine.
 func (y *dynasty) build(lies bool) *site {
-	s := &site{world: y, number: group.FromIndex(len(y.sites)), node: y.drawNode(),
+	s := &site{world: y, Machine: y.AddMachine(y.drawNode(), y.plan.commit, y.plan.snapshot, 500),
 		pledges: map[*reign]reconfig.Pledge{}, completions: map[*reign]*reconfig.Document{}}
 	s.keys = []ed25519.PrivateKey{s.seeded(0)}
-	s.disk = fault.New(rand.New(rand.NewPCG(y.options.Seed, 500+uint64(s.number))))
 	if lies {
-		s.attacks = y.lies()
+		s.Attacks = y.lies()
 	}
 	y.sites = append(y.sites, s)
 	return s
@@ -146,23 +136,15 @@ func (y *dynasty) lies() []string {
 	if y.plan.attacks != nil {
 		return y.plan.attacks
 	}
-	attacks := driver.DrawAttacks(y.rng, false)
-	if y.rng.IntN(2) == 0 {
-		attacks = append(attacks, kernel.Choose(y.rng, "wrong-checkpoints", "two-checkpoints", "no-checkpoints"))
+	attacks := driver.DrawAttacks(y.Rand, false)
+	if y.Rand.IntN(2) == 0 {
+		attacks = append(attacks, kernel.Choose(y.Rand, "wrong-checkpoints", "two-checkpoints", "no-checkpoints"))
 	}
 	return attacks
 }
 
-// lied reports whether the machine's replica lied in an epoch.
-func (s *site) lied(r *reign) bool { return s.liar() || r.Cluster.Epoch < s.honest }
-
-// String names the machine.
-func (s *site) String() string { return fmt.Sprintf("machine %d", s.number) }
-
-func (s *site) liar() bool { return len(s.attacks) > 0 }
-
 // address is the machine's in the network of its cluster.
-func (s *site) address() string { return fmt.Sprintf("10.0.0.%d", s.number) }
+func (s *site) address() string { return fmt.Sprintf("10.0.0.%d", s.Number) }
 
 // replica is how the first configuration with the machine's lists it.
 func (s *site) replica(id int) config.Replica {
@@ -183,16 +165,9 @@ func (y *dynasty) owner(key ed25519.PublicKey) *site {
 
 // Find implements host.Changes.
 func (s *site) Find(change [32]byte) *reconfig.Document {
-	if r := s.knows(change); r != nil {
-		return r.document
-	}
-	return nil
-}
-
-func (s *site) knows(change [32]byte) *reign {
 	for _, r := range slices.Concat(s.wants, s.begun) {
 		if r.change == change {
-			return r
+			return r.document
 		}
 	}
 	return nil
@@ -209,8 +184,8 @@ func (s *site) after(epoch uint32) *reign {
 }
 
 // number is the next one of the machine's own updates.
-func (s *site) next(y *dynasty) uint64 {
-	s.numbers = max(s.numbers+1, uint64(s.calendar(y))/1000)
+func (s *site) next() uint64 {
+	s.numbers = max(s.numbers+1, uint64(s.Calendar())/1000)
 	return s.numbers
 }
 
@@ -219,7 +194,7 @@ func (s *site) client() (id wire.ClientID) {
 	if s.world.mixture != nil {
 		return s.permanent()
 	}
-	binary.LittleEndian.PutUint64(id[:], uint64(s.number))
+	binary.LittleEndian.PutUint64(id[:], uint64(s.Number))
 	copy(id[8:], "the session of a replica")
 	return id
 }
@@ -230,20 +205,11 @@ func (s *site) standing() string {
 	switch {
 	case s.gone:
 		return fmt.Sprintf("%s has been removed", s)
-	case s.running == nil:
-		return fmt.Sprintf("%s has never run", s)
 	case t == nil:
-		return fmt.Sprintf("%s is not running; epoch %d", s, s.running.Cluster.Epoch)
 	case t.silent || t.forgot:
 		return fmt.Sprintf("%s: %s has lost the record of its signed messages: %s", s, t, t.why)
 	case t.check != membership.NoCheck:
 		return fmt.Sprintf("%s: %s may have lost state: %s", s, t, t.why)
-	case s.liar():
-		return fmt.Sprintf("%s is Byzantine: %s", t, s.attacks)
 	}
-	c := t.Host.Core().Status()
-	return fmt.Sprintf("%s: %s; waits for a state %v; view %d, installed %v; ordinal %d executed, %d ordered, "+
-		"%d proposed; stable %d, lacks a state %v; ends %+v; "+
-		"connected to %d of a quorum of %d", s, t, t.waits, c.View, c.Installed,
-		c.Executed, c.Ordered, c.Proposed, c.Stable, t.Lacks != nil, t.Host.Ending(), t.connected(), t.reign.Group.Quorum())
+	return s.Status()
 }

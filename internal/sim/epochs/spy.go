@@ -37,7 +37,7 @@ const mostHeard = 64
 
 // hears lets the spy keep a message. It keeps the last ones of each kind.
 func (p *spy) hears(t *term, env *wire.Envelope) {
-	if env.Proof.Count == 0 || t.site.liar() {
+	if env.Proof.Count == 0 || t.site.Byzantine() {
 		return // over a link, from which nobody can take it elsewhere
 	}
 	same := 0
@@ -64,7 +64,7 @@ func (p *spy) hears(t *term, env *wire.Envelope) {
 func (p *spy) haunt(y *dynasty, r *reign, s *site) {
 	for _, o := range p.heard {
 		if o.by.reign != r && r.Accepts(o.env.Sender, o.env) {
-			y.fail("an old message of %s is accepted in epoch %d", o.by, r.Cluster.Epoch)
+			y.Fatalf("an old message of %s is accepted in epoch %d", o.by, r.Cluster.Epoch)
 		}
 	}
 	for _, key := range s.keys {
@@ -88,21 +88,21 @@ func (p *spy) speak(y *dynasty, r *reign, s *site, key ed25519.PrivateKey) {
 	m.Replicas[id.Index()] = key.Public().(ed25519.PublicKey)
 	keyring, err := sign.NewKeyring(m)
 	if err != nil {
-		y.fail("cannot create the intruder's keyring: %v", err)
+		y.Fatalf("cannot create the intruder's keyring: %v", err)
 		return
 	}
 	signer, err := sign.NewSigner(keyring, kernel.Checksum{}, id, key)
 	if err != nil {
-		y.fail("an intruder cannot sign: %v", err)
+		y.Fatalf("an intruder cannot sign: %v", err)
 		return
 	}
 	env := wire.NewEnvelope(keyring.Header(id), signer.Complete(&wire.NewLeader{View: 2}))
 	signer.Sign([]*wire.Envelope{env})
 	if r.Accepts(id, env) {
-		y.fail("a signature of %s of epoch %d with a former key is accepted", id, r.Cluster.Epoch)
+		y.Fatalf("a signature of %s of epoch %d with a former key is accepted", id, r.Cluster.Epoch)
 	}
 	if reconfig.NewVote(key, r.Cluster, int(id), r.document).Check(r.Cluster, r.document) == nil {
-		y.fail("%s of epoch %d votes with a former key", id, r.Cluster.Epoch)
+		y.Fatalf("%s of epoch %d votes with a former key", id, r.Cluster.Epoch)
 	}
 }
 
@@ -111,19 +111,19 @@ func (p *spy) speak(y *dynasty, r *reign, s *site, key ed25519.PrivateKey) {
 func (p *spy) announce(y *dynasty, r *reign, s *site) {
 	operators := y.council.operators()
 	if r.document.Check(r.Cluster, operators) == nil {
-		y.fail("the reconfiguration that began epoch %d can be proposed again in that epoch", r.Cluster.Epoch)
+		y.Fatalf("the reconfiguration that began epoch %d can be proposed again in that epoch", r.Cluster.Epoch)
 	}
 	if d := p.wanted; d != nil && r.before != nil {
 		_, err := reconfig.ParseRenewal(d.Encode(), r.before.Cluster, [32]byte{1}, p.proof)
 		if err == nil {
-			y.fail("a key rotation is accepted with a signature that the identity key made for another party")
+			y.Fatalf("a key rotation is accepted with a signature that the identity key made for another party")
 		}
 	}
 	id := int(r.id(s))
 	wants := func(session ed25519.PublicKey, certify func([]byte) ([]byte, error)) {
 		d, err := reconfig.NewRenewal(r.Cluster, operators, id, session, certify)
 		if err == nil && d.Check(r.Cluster, operators) == nil {
-			y.fail("%s of epoch %d can get a key that its identity key has not certified", group.ID(id),
+			y.Fatalf("%s of epoch %d can get a key that its identity key has not certified", group.ID(id),
 				r.Cluster.Epoch)
 		}
 	}
@@ -138,9 +138,9 @@ func (p *spy) announce(y *dynasty, r *reign, s *site) {
 	p.before[s] = former{s.keyIn(r).Public().(ed25519.PublicKey), r.document.Change.Renewal.Certificate}
 	ballot, err := reconfig.NewBallot(r.Cluster)
 	if err != nil {
-		y.fail("cannot create a ballot: %v", err)
+		y.Fatalf("cannot create a ballot: %v", err)
 	} else if _, ok := ballot.Decides(r.payload, 0); ok {
-		y.fail("the reconfiguration certificate that began epoch %d also ends it", r.Cluster.Epoch)
+		y.Fatalf("the reconfiguration certificate that began epoch %d also ends it", r.Cluster.Epoch)
 	}
 }
 
@@ -152,7 +152,7 @@ func (p *spy) mix(y *dynasty, r *reign) {
 		}
 		for _, vote := range other.votes {
 			if vote.Check(r.before.Cluster, r.document) == nil {
-				y.fail("a vote for another change counts for the one that begins epoch %d", r.Cluster.Epoch)
+				y.Fatalf("a vote for another change counts for the one that begins epoch %d", r.Cluster.Epoch)
 			}
 		}
 	}
@@ -168,7 +168,7 @@ func (p *spy) grasp(y *dynasty, r *reign) {
 	id, stolen := int(r.id(s)), s.seeded(1000).Public().(ed25519.PublicKey)
 	next, err := reconfig.Renewed(r.Cluster, id, stolen)
 	if err != nil {
-		y.fail("cannot create the intruder's configuration: %v", err)
+		y.Fatalf("cannot create the intruder's configuration: %v", err)
 		return
 	}
 	next.Replicas[id%len(next.Replicas)].PublicKey = s.seeded(1001).Public().(ed25519.PublicKey)
@@ -178,14 +178,14 @@ func (p *spy) grasp(y *dynasty, r *reign) {
 		Before: r.Cluster.Digest(), Next: next, Until: reconfig.Forever, Operators: operators,
 		Renewal: &reconfig.Renewal{Replica: id, Certificate: certificate}})
 	if err == nil && d.Check(r.Cluster, operators) == nil {
-		y.fail("%s of epoch %d can change the key of another replica", group.ID(id), r.Cluster.Epoch)
+		y.Fatalf("%s of epoch %d can change the key of another replica", group.ID(id), r.Cluster.Epoch)
 	}
 	// Or it wants somebody else's key, to be taken for them.
 	public := s.seeded(1002).Public().(ed25519.PublicKey)
 	if d, err = reconfig.NewRenewal(r.Cluster, operators, id, public, s.certify); err == nil {
 		d.Introduce(r.Cluster, s.keyIn(r))
 		if d.CheckVote(r.Cluster, operators) == nil {
-			y.fail("%s of epoch %d can get votes for a key that it does not have", group.ID(id), r.Cluster.Epoch)
+			y.Fatalf("%s of epoch %d can get votes for a key that it does not have", group.ID(id), r.Cluster.Epoch)
 		}
 	}
 }

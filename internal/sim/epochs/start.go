@@ -30,7 +30,7 @@ func (s *site) recordLoss(l membership.Loss) {
 // situation describes a machine to membership.Start.
 func (s *site) situation() membership.Situation {
 	r := s.running
-	now := membership.Situation{Setup: membership.SetupOf(&config.Config{Cluster: r.Cluster, Node: s.node}),
+	now := membership.Situation{Setup: membership.SetupOf(&config.Config{Cluster: r.Cluster, Node: s.Node}),
 		Directory: membership.Directory{Marked: s.marked, Copied: s.copied, New: !s.blank && !s.admitted}}
 	now.HasKey, now.Durable = s.speaks(r), now.Durable && !now.Resets
 	now.Pledged = r.document != nil && s.pledged == r.change
@@ -74,7 +74,7 @@ func (y *dynasty) open(s *site, from *driver.Checkpoint, started bool) error {
 		return err
 	}
 	s.term = t
-	if s.liar() {
+	if s.Byzantine() {
 		return y.corrupt(t, from)
 	}
 	if err := t.newMember(); err != nil {
@@ -84,7 +84,7 @@ func (y *dynasty) open(s *site, from *driver.Checkpoint, started bool) error {
 		s.handoff = membership.Handoff{}
 	}
 	if err = t.start(membership.LogUntried); errors.Is(err, host.ErrNoLog) {
-		y.note("%s: %s does not find its log", s, t)
+		y.Logf("%s: %s does not find its log", s, t)
 		return t.start(membership.LogMissing)
 	}
 	return err
@@ -130,7 +130,7 @@ func (t *term) beginCheck() {
 		t.relive()
 		return
 	}
-	t.waits = true
+	t.Passive = true
 	t.lives()
 }
 
@@ -150,7 +150,7 @@ func (t *term) uncertain() bool { return t.check == membership.FullCheck || t.fo
 
 // mute starts a replica that takes part in nothing.
 func (t *term) mute() error {
-	t.waits, t.silent = true, true
+	t.Passive, t.silent = true, true
 	t.Settings.Began, t.Settings.Ending = 0, host.Ending{}
 	t.lives()
 	return t.Start()
@@ -162,12 +162,8 @@ func (t *term) replay(begun bool) error {
 	if t.recollect(); s.ephemeral() || t.world.anew != nil {
 		return t.Start()
 	}
-	o := file.Options{SegmentBytes: 256 << 10, Disk: s.disk, MaxBytes: 64 << 20, Salt: t.reign.Cluster.Epoch}
-	replay, err := t.Open(journalOf(t.reign), o, host.Log{MaxBytes: o.MaxBytes}, begun)
-	if err == nil && replay {
-		return t.Replay()
-	}
-	return err
+	o := file.Options{SegmentBytes: 256 << 10, Disk: s.Disk, MaxBytes: 64 << 20, Salt: t.reign.Cluster.Epoch}
+	return t.Recover(journalOf(t.reign), o, begun)
 }
 
 // recollect adds to a replica's settings what its machine knows of the beginning and the end of the epoch.
@@ -185,7 +181,7 @@ func (t *term) recollect() {
 // relive lets a replica take part, after what it has replayed, if anything.
 func (t *term) relive() {
 	y, s := t.world, t.site
-	t.check, t.waits = membership.NoCheck, false
+	t.check, t.Passive = membership.NoCheck, false
 	admit := func() {
 		t.writeMarker()
 		s.blank, s.admitted = false, true
@@ -193,13 +189,10 @@ func (t *term) relive() {
 	if (!t.plan.MarkEarly || !s.admitted) && !y.writes(s, admit) {
 		return
 	}
-	if t.Last != clock.Never {
-		t.Apply(t.Resumption(t.Settings.Timing))
-	}
-	if !t.Ended {
+	if t.Resume(); !t.Ended {
 		t.begin()
 		t.lives()
-		y.after(y.plan.look, t.refill)
+		y.After(y.plan.look, t.refill)
 	}
 }
 
@@ -217,7 +210,7 @@ func (t *term) memory() host.Memory {
 func (t *term) concludes(v host.Verdict) {
 	if v == host.Forgotten {
 		if t.check == membership.BoundedCheck { // every simulated copy is recognizable as one
-			t.world.fail("%s has an intact directory, and concludes that it was rolled back", t)
+			t.world.Fatalf("%s has an intact directory, and concludes that it was rolled back", t)
 		}
 		t.site.recordLoss(membership.Loss{Epoch: t.reign.Cluster.Epoch})
 		t.forgot = true
@@ -225,7 +218,7 @@ func (t *term) concludes(v host.Verdict) {
 		return
 	}
 	if s := t.site; s.copied && s.admitted && t.reign.Group.K() == 0 {
-		s.forgetful = t.reign // it is one of the f there: see host.Memory
+		s.Forgetful = t.Epoch // it is one of the f there: see host.Memory
 	}
 	if status := t.Host.Core().Status(); t.check == membership.FullCheck {
 		t.since = &host.Certainty{Sure: v == host.Complete, View: status.View, Executed: status.Executed, Heard: status.Heard}
@@ -238,7 +231,7 @@ func (t *term) refill() {
 	if t.Ended {
 		return
 	}
-	t.world.after(t.world.plan.look, t.refill)
+	t.world.After(t.world.plan.look, t.refill)
 	if e := t.Host.Ending(); e.Decided != 0 && e.Cut == 0 {
 		t.fill()
 	}

@@ -59,14 +59,14 @@ func (rs *readers) executed(t *term, e *effect.Delivery) {
 			rs.base[t.site] = e.Ordinal
 		}
 	}
-	s := rs.streams[t.site.app.Chain]
+	s := rs.streams[t.site.App.Chain]
 	if s == nil {
 		records := make([]app.Record, max(1, len(e.Updates)))
 		for i, u := range e.Updates {
 			records[i] = app.Record{Origin: 1, Client: u.Client, Seq: u.Seq, Payload: u.Payload}
 		}
-		s = rs.streams[t.site.app.Previous.Chain].then(records)
-		rs.streams[t.site.app.Chain] = s
+		s = rs.streams[t.site.App.Previous.Chain].then(records)
+		rs.streams[t.site.App.Chain] = s
 	}
 	if in := t.reign.Cluster.Epoch; in > rs.toldIn.Cluster.Epoch || t.reign == rs.toldIn && s.ordinal > rs.told.ordinal {
 		if t.reign != rs.toldIn {
@@ -75,7 +75,7 @@ func (rs *readers) executed(t *term, e *effect.Delivery) {
 		rs.told, rs.toldIn = s, t.reign
 		if r := rs.all[rs.rng.IntN(len(rs.all))]; !rs.finished && len(r.reads) < 100 { // when others are farthest behind
 			r.read()
-			rs.y.after(0, r.step)
+			rs.y.After(0, r.step)
 		}
 	}
 	rs.parked[t] = slices.DeleteFunc(rs.parked[t], func(answer func() bool) bool { return answer() })
@@ -86,7 +86,7 @@ func (rs *readers) executed(t *term, e *effect.Delivery) {
 func (rs *readers) ended(in, later *reign) {
 	marks := 0
 	for _, s := range in.sites {
-		if s.lied(in) {
+		if s.ByzantineIn(in.Epoch) {
 			marks++
 		} else if t := s.term; t != nil && t.reign == in {
 			if _, ok := t.mark(); ok {
@@ -95,14 +95,14 @@ func (rs *readers) ended(in, later *reign) {
 		}
 	}
 	if marks >= in.Group.Quorum() {
-		rs.y.fail("%d replicas report read indexes of epoch %d while epoch %d is executing", marks, in.Cluster.Epoch,
+		rs.y.Fatalf("%d replicas report read indexes of epoch %d while epoch %d is executing", marks, in.Cluster.Epoch,
 			later.Cluster.Epoch)
 	}
 }
 
 // mark is what a correct replica answers to a barrier.
 func (t *term) mark() (mark uint64, ok bool) {
-	if t.waits || t.silent || t.uncertain() {
+	if t.Passive || t.silent || t.uncertain() {
 		return 0, false
 	}
 	return t.Host.Mark()
@@ -114,7 +114,7 @@ func (r *reader) apply(batch []app.Record) {
 		size := min(len(batch), max(1, int(batch[0].Total)))
 		next := r.rs.streams[r.has.then(slices.Clone(batch[:size])).chain]
 		if next == nil || batch[0].Ordinal != next.ordinal {
-			r.rs.y.fail("%s applies an ordinal %d after ordinal %d that no correct replica has executed", r.name,
+			r.rs.y.Fatalf("%s applies an ordinal %d after ordinal %d that no correct replica has executed", r.name,
 				batch[0].Ordinal, r.has.ordinal)
 			return
 		}
@@ -127,11 +127,11 @@ func (r *reader) restore(c follower.Checkpoint) {
 	y, state := r.rs.y, r.rs.streams[c.Digest]
 	switch {
 	case state == nil || state.ordinal != c.Ordinal:
-		y.fail("%s resumes with a state of ordinal %d that no correct replica had", r.name, c.Ordinal)
+		y.Fatalf("%s resumes with a state of ordinal %d that no correct replica had", r.name, c.Ordinal)
 	case state.ordinal < r.has.ordinal:
-		y.fail("%s goes back from ordinal %d to %d", r.name, r.has.ordinal, state.ordinal)
+		y.Fatalf("%s goes back from ordinal %d to %d", r.name, r.has.ordinal, state.ordinal)
 	case state.ordinal > 0:
-		y.note("%s resumes from the checkpoint of ordinal %d", r.name, c.Ordinal)
+		y.Logf("%s resumes from the checkpoint of ordinal %d", r.name, c.Ordinal)
 		y.report.Jumps++
 		r.has = state
 	}
@@ -160,7 +160,7 @@ const (
 )
 
 func (r *reader) connect(id group.ID, s *site) *readerLink {
-	if s.lied(r.reign) {
+	if s.ByzantineIn(r.reign.Epoch) {
 		return &readerLink{reader: r, id: id, lie: lie(r.rs.rng.IntN(int(lies)))}
 	}
 	return &readerLink{reader: r, id: id, term: s.term}
@@ -173,10 +173,10 @@ func (l *readerLink) travel(arrive func()) {
 	switch {
 	case l.term == nil:
 		way /= 10
-	case rs.y.storm() && rs.rng.IntN(10) == 0:
+	case rs.y.FaultPhase() && rs.rng.IntN(10) == 0:
 		way = kernel.Span(rs.rng, 0, 300*time.Millisecond)
 	}
-	rs.y.after(way+time.Microsecond, func() {
+	rs.y.After(way+time.Microsecond, func() {
 		if l.id.Index() < len(r.links) && r.links[l.id.Index()] == l {
 			arrive()
 		}
@@ -196,7 +196,7 @@ func (l *readerLink) ask(q follower.Question) {
 		}
 		if known {
 			l.travel(func() {
-				l.reader.state.Hear(rs.y.now, l.id, &a)
+				l.reader.state.Hear(rs.y.Now, l.id, &a)
 				l.reader.step()
 			})
 		}
@@ -215,7 +215,7 @@ func (l *readerLink) tells(q *follower.Question, a *follower.Answer) bool {
 	mark, marks := t.mark()
 	stable := rs.streams[[32]byte{}]
 	if c := t.newest(); c != nil {
-		stable = rs.streams[driver.ChainOf(t.site.states.Find(c.Ordinal))]
+		stable = rs.streams[driver.ChainOf(t.site.Checkpoints.Find(c.Ordinal))]
 	}
 	switch q.Topic {
 	case follower.Marks:
@@ -225,8 +225,8 @@ func (l *readerLink) tells(q *follower.Question, a *follower.Answer) bool {
 		a.Checkpoint = stable.checkpoint()
 		return marks
 	}
-	head := rs.streams[t.site.app.Chain]
-	if t.waits || t.silent || q.Ordinal > head.ordinal {
+	head := rs.streams[t.site.App.Chain]
+	if t.Passive || t.silent || q.Ordinal > head.ordinal {
 		return false
 	}
 	if q.Ordinal > rs.base[t.site] && q.Ordinal+rs.keeps > stable.ordinal {

@@ -32,16 +32,16 @@ func (y *dynasty) call(next *reign, reached []*site, rng *rand.Rand) {
 			err = t.accept(next, &challenge, next.respond(s, challenge))
 		}
 		if err != nil && !errors.Is(err, errFallen) {
-			y.fail("%s does not continue: %v", t, err)
+			y.Fatalf("%s does not continue: %v", t, err)
 		}
 	}
 	for _, s := range next.sites {
 		if next.before.id(s) == 0 {
-			y.after(kernel.Span(rng, 0, 300*time.Millisecond), func() { y.join(s, next) })
+			y.After(kernel.Span(rng, 0, 300*time.Millisecond), func() { y.join(s, next) })
 		}
 	}
 	if missing || !next.complete(reached) {
-		y.after(kernel.Span(rng, 0, 200*time.Millisecond), func() { y.call(next, reached, rng) })
+		y.After(kernel.Span(rng, 0, 200*time.Millisecond), func() { y.call(next, reached, rng) })
 	}
 }
 

@@ -14,15 +14,15 @@ func TestCompletionReplacesWitnesses(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
 	y := calmCluster(0, 0)
-	y.after(time.Second, func() { y.sites[0].own(y, []byte("update")) })
-	y.after(2*time.Second, func() {
+	y.After(time.Second, func() { y.sites[0].own(y, []byte("update")) })
+	y.After(2*time.Second, func() {
 		for _, s := range y.sites[2:] {
-			y.end(s)
+			s.Stop()
 			s.gone = true
 		}
 		y.sealed(y.sites[:2])
 	})
-	y.after(3*time.Second, func() {
+	y.After(3*time.Second, func() {
 		from, newest, ready := y.sealed(y.sites[:2])
 		if !ready {
 			t.Fatal("the survivors have no checkpoint")
@@ -32,9 +32,9 @@ func TestCompletionReplacesWitnesses(t *testing.T) {
 			t.Fatal(err)
 		}
 		next.called = true
-		y.call(next, y.sites[:1], y.rng)
+		y.call(next, y.sites[:1], y.Rand)
 	})
-	y.after(5*time.Second, y.quieten)
+	y.After(5*time.Second, y.quieten)
 	y.run()
 	if r := y.result(); r.Violation != nil || r.Epochs != 1 || r.Followed != 1 {
 		t.Errorf("%d epochs have ended, and %d replicas followed, want 1 and 1: %+v", r.Epochs, r.Followed, r.Violation)
@@ -48,17 +48,17 @@ func TestSurvivorWithEmptyLog(t *testing.T) {
 	t.Parallel()
 	var trace strings.Builder
 	y := calmCluster(0, 0)
-	y.options.Trace = &trace
-	y.after(0, func() { y.away(y.sites[2], 2100*time.Millisecond) })
-	y.after(time.Second, func() { y.sites[0].own(y, []byte("update")) })
-	y.after(2*time.Second, func() {
+	y.Trace = &trace
+	y.After(0, func() { y.away(y.sites[2], 2100*time.Millisecond) })
+	y.After(time.Second, func() { y.sites[0].own(y, []byte("update")) })
+	y.After(2*time.Second, func() {
 		for _, s := range y.sites[3:] {
-			y.end(s)
+			s.Stop()
 			s.gone = true
 		}
-		y.rescue(y.newest, slices.Clone(y.sites[:3]), y.rng)
+		y.rescue(y.newest, slices.Clone(y.sites[:3]), y.Rand)
 	})
-	y.after(6*time.Second, y.quieten)
+	y.After(6*time.Second, y.quieten)
 	y.run()
 	if r := y.result(); r.Violation != nil || r.Epochs != 1 {
 		t.Fatalf("%d epochs have ended, want 1: %+v", r.Epochs, r.Violation)
@@ -75,15 +75,15 @@ func TestAbandonedChangeWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	y := calmCluster(1, 0)
 	for i := range 20 { // enough for a checkpoint
-		y.after(time.Duration(i)*100*time.Millisecond, func() { y.sites[1].own(y, []byte("update")) })
+		y.After(time.Duration(i)*100*time.Millisecond, func() { y.sites[1].own(y, []byte("update")) })
 	}
-	y.after(3*time.Second, func() {
+	y.After(3*time.Second, func() {
 		y.withdraws()
 		for _, s := range y.sites[3:] {
 			y.away(s, 30*time.Second)
 		}
 	})
-	y.after(40*time.Second, y.quieten)
+	y.After(40*time.Second, y.quieten)
 	y.run()
 	if r := y.result(); r.Violation != nil || r.Epochs != 0 || len(y.reigns) != 3 {
 		t.Errorf("%d of %d signed epochs have begun, want 0 of 2: %+v", r.Epochs, len(y.reigns)-1, r.Violation)

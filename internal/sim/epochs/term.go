@@ -1,27 +1,24 @@
 package epochs
 
 import (
-	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
-	"github.com/primebft/prime/internal/engine/wal"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/cluster"
 	"github.com/primebft/prime/internal/sim/driver"
-	"github.com/primebft/prime/internal/sim/kernel"
 )
 
 // term is a replica in one epoch, from a start to its end: its part in reconfigurations, and its driver's scenario.
 type term struct {
-	*driver.Driver
+	*cluster.Replica
+	cluster.NoHooks
 	world  *dynasty
 	site   *site
 	reign  *reign
-	cut    bool // what had not arrived when it ended is lost
-	waits  bool // for the state with which its epoch began: it is given nothing else
 	silent bool // it was started to take part in nothing, because it needs a new key
 	plan   membership.Plan
 	check  membership.Check // for lost state, while it lasts
@@ -35,31 +32,18 @@ type term struct {
 	over   bool               // the epoch is, and a quorum has the last checkpoint
 }
 
-// String names the replica and its epoch.
-func (t *term) String() string { return fmt.Sprintf("%s of epoch %d", t.ID, t.reign.Cluster.Epoch) }
-
-// calendar is what all calendars say that are right.
-func (y *dynasty) calendar() int64 { return kernel.Calendar + int64(y.now) }
-
-// calendar is what that of a machine says.
-func (s *site) calendar(y *dynasty) int64 { return y.calendar() + int64(s.off) }
-
 // newTerm creates a replica, without a host, for the epoch in a machine's data directory. started is true if the
 // process starts, and false if only the next epoch begins.
 func (y *dynasty) newTerm(s *site, started bool) (t *term, err error) {
 	r := s.running
 	t = &term{world: y, site: s, reign: r}
-	settings := driver.LocalSettings(r.id(s), s.node, r.Cluster)
-	settings.Seed[0], settings.Seed[1] = byte(s.number), byte(r.Cluster.Epoch)
-	if t.Driver, err = driver.New(t, r.Setup, s.keyIn(r), settings, &s.states); err != nil {
+	if started {
+		s.StartProcess(s.Node.Queues)
+	}
+	if t.Replica, err = s.NewReplica(r.Epoch, s.keyIn(r), t); err != nil {
 		return nil, err
 	}
-	if started {
-		s.app = driver.HashApp{}
-		s.process = driver.NewApplication(&s.app, s.node.Queues)
-	}
-	t.Offset = y.now
-	t.Attach(s.process)
+	t.Settings.Seed[0], t.Settings.Seed[1], t.Offset = byte(s.Number), byte(r.Cluster.Epoch), y.Now
 	return t, nil
 }
 
@@ -75,8 +59,8 @@ func (t *term) begin() {
 		t.Install(c)
 		return
 	}
-	t.waits = true
-	t.world.note("%s: %s waits for a state transfer", s, t)
+	t.Passive = true
+	t.world.Logf("%s: %s waits for a state transfer", s, t)
 }
 
 // inherited is the checkpoint with which the epoch begins; nil if this machine does not have it.
@@ -84,20 +68,18 @@ func (t *term) inherited() *driver.Checkpoint {
 	s := t.site
 	d := t.reign.Forced
 	if d == nil {
-		return s.states.Find(s.ending.Before(t.reign.Cluster.Epoch))
+		return s.Checkpoints.Find(s.ending.Before(t.reign.Cluster.Epoch))
 	}
 	from := d.Change.Survivors
-	s.states.Remove(func(c *driver.Checkpoint) bool { return c.Ordinal > from.Ordinal })
-	return s.states.Match(from.Ordinal, from.Digest)
+	s.Checkpoints.Remove(func(c *driver.Checkpoint) bool { return c.Ordinal > from.Ordinal })
+	return s.Checkpoints.Match(from.Ordinal, from.Digest)
 }
 
 // corrupt starts a Byzantine replica, which has no stored state and installs a checkpoint of its peers.
 func (y *dynasty) corrupt(t *term, from *driver.Checkpoint) error {
-	if err := t.Start(); err != nil {
+	if err := t.Attack(600); err != nil {
 		return err
 	}
-	t.Corrupt(driver.Adversary{Attacks: t.site.attacks, Pause: 100 * time.Millisecond,
-		Rand: rand.New(rand.NewPCG(y.options.Seed, 600+uint64(t.site.number)))})
 	if from != nil {
 		t.Install(from)
 	}
@@ -105,59 +87,55 @@ func (y *dynasty) corrupt(t *term, from *driver.Checkpoint) error {
 	return nil
 }
 
-func (t *term) Now() clock.Instant { return t.world.now }
+// connected is the number of replicas of its epoch that the replica reaches, itself included.
+func (t *term) connected() int { return t.Peers().Len() + 1 }
 
-func (t *term) Calendar() int64 { return t.site.calendar(t.world) }
-
-func (t *term) Fail(format string, args ...any) {
-	t.world.fail("epoch %d: %s", t.reign.Cluster.Epoch, fmt.Sprintf(format, args...))
-}
-
-func (t *term) Step(input func(now clock.Instant)) {
-	if !t.Ended && !t.waits {
-		t.Apply(input)
-		t.Arm()
+// settled notes a checkpoint that a quorum has, if there is one.
+func (t *term) settled(stable *effect.Stable) {
+	if s := t.site; stable != nil && (s.newest == nil || stable.Ordinal > s.newest.Ordinal) {
+		s.newest = &driver.Checkpoint{Ordinal: stable.Ordinal, Digest: stable.Digest}
 	}
 }
 
-func (t *term) Schedule(work driver.Task, done func()) {
-	y := t.world
-	y.at(work.End(y.now, y.rng, y.plan.commit, y.plan.snapshot), done)
+// take puts a checkpoint of others on the disk, and goes on with it.
+func (t *term) take(c *driver.Checkpoint) {
+	t.world.Transfers++
+	if t.Passive {
+		t.site.newest, t.Passive = c, false
+	}
+	t.Install(c)
 }
 
-func (t *term) Committed(_ *host.Write, _ error, input func(now clock.Instant)) { t.Step(input) }
+func (t *term) Crash(d time.Duration) { t.world.away(t.site, d) }
 
-func (t *term) Completes(*driver.Checkpoint) bool {
-	return !t.world.storm() || t.site.liar() || t.world.rng.IntN(8) > 0
-}
+func (t *term) OnStop() { t.site.term = nil }
 
-func (t *term) Observe(out *host.Output) bool {
-	if !t.site.liar() && !t.obeys(out) {
+func (t *term) OnReplay(out *effect.Output) { t.settled(out.Stable) }
+
+func (t *term) OnOutput(out *host.Output) bool {
+	if !t.site.Byzantine() && !t.obeys(out) {
 		return false
 	}
 	t.settled(out.Stable)
 	return true
 }
 
-func (t *term) Replayed(_ *wal.Entry, out *effect.Output) error {
-	t.settled(out.Stable)
-	return nil
+func (t *term) OnSend(env *wire.Envelope) {
+	t.world.spy.hears(t, env)
+	if r := t.reign; r.Wire.Batches && env.Kind == wire.KindPreorderRequest && !t.site.ByzantineIn(r.Epoch) &&
+		!r.Accepts(t.ID, env) {
+		t.world.Fatalf("%s sends a request that its peers refuse", t)
+	}
 }
 
-func (t *term) Delivered(e *effect.Delivery) {
-	s, y := t.site, t.world
-	if e.Quiet || s.liar() {
-		return
+func (t *term) OnExecute(d *effect.Delivery, first bool) {
+	y := t.world
+	if y.anew != nil && first {
+		y.anew.executes(t, d)
+	} else if y.anew == nil {
+		y.court.executes(t, d, first)
 	}
-	switch err := s.app.Follows(e); {
-	case err != nil:
-		y.fail("%s %v", t, err)
-	case e.Jump != nil:
-		y.court.jumped(t)
-	default:
-		y.court.executes(t, e)
-	}
-	if y.report.Violation == nil {
-		y.readers.executed(t, e)
+	if y.Violation == nil {
+		y.readers.executed(t, d)
 	}
 }

@@ -32,9 +32,9 @@ func (t *trial) result(before []core.Status) Measurement {
 	m.BytesPerUpdate = float64(all) / max(1, done)
 	m.Messages = float64(t.tally.messages) / max(1, done)
 	for i, s := range t.servers {
-		m.Signatures += float64(s.keys.signed) / max(1, done)
-		m.Verifications += float64(s.keys.verified) / max(1, done)
-		m.ClientVerifications += float64(s.keys.clients) / max(1, done)
+		m.Signatures += float64(s.meter.Signed) / max(1, done)
+		m.Verifications += float64(s.meter.Verified) / max(1, done)
+		m.ClientVerifications += float64(s.meter.Clients) / max(1, done)
 		m.DroppedBytes += t.tally.lost[i]
 		m.RepairBytes[i] = float64(t.tally.repair[i]) / max(1, done)
 		m.RepairMean += m.RepairBytes[i] / float64(n)

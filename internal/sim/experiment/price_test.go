@@ -63,7 +63,7 @@ func TestPricesFindWaste(t *testing.T) {
 		"allocations": func(s *server) { s.machine = oneByOne{s.machine} },
 		"verifications": func(s *server) {
 			k := s.trial.setup
-			s.verifier = sign.NewVerifier(k.Keyring, counting{k.Scheme, s.trial.replicas, &s.keys}, 0)
+			s.verifier = sign.NewVerifier(k.Keyring, s.meter, 0)
 			s.judge = sign.NewJudge(s.verifier, s.trial.group.N())
 		},
 	} {

@@ -55,8 +55,8 @@ func TestTrickledVotesDuringAbstention(t *testing.T) {
 	p, crash := r.plan, clock.Instant(time.Second)
 	p.small, p.large = 200*time.Millisecond, time.Hour
 	p.outage.replica, p.outage.from, p.outage.until = 3, crash, crash.Add(20*time.Millisecond)
-	r.judge = newJudge(r)
-	r.at(1, func() {
+	r.checker = newChecker(r)
+	r.At(1, func() {
 		r.replicas[3].Host.Wrap(func(m core.Machine) core.Machine {
 			return &slowVoter{Machine: m, from: crash, next: crash.Add(time.Second), interval: time.Second,
 				held: map[uint64][]effect.Send{}}

@@ -73,18 +73,18 @@ func TestBlacklistedLeaderEquivocates(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			r := prepare(t, c.seed, c.length, c.strategy)
 			leader := r.replicas[1]
-			r.at(1, func() {
+			r.At(1, func() {
 				leader.Host.Wrap(func(m core.Machine) core.Machine {
 					return &equivocator{Machine: m, self: leader, victim: 3, from: clock.Instant(c.from)}
 				})
 			})
 			r.simulate(t.Context())
-			t.Logf("view changes: %d; %s", r.report.Views, r.judge.worst)
+			t.Logf("view changes: %d; %s", r.report.Views, r.checker.worst)
 			if r.report.Closest > 1 {
 				t.Error("the bound is exceeded")
 			}
 			for id := range r.plan.correct().All() {
-				if !r.replicas[id.Index()].core().Status().Blacklist.Has(leader.id) {
+				if !r.replicas[id.Index()].core().Status().Blacklist.Has(leader.ID) {
 					t.Errorf("%s has not blacklisted the leader", id)
 				}
 			}

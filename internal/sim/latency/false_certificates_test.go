@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/attack/shape"
+	"github.com/primebft/prime/internal/sim/cluster"
 )
 
 // A Byzantine origin fills its requests with payloads that look like reconfiguration certificates, at less than half of
@@ -33,25 +34,25 @@ func TestFalseCertificatesStayWithinTheBound(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.plan.slow = 3
-			d := reconfig.Decision{Epoch: r.setup.Cluster.Epoch + 1, Until: reconfig.Forever,
+			d := reconfig.Decision{Epoch: r.epoch.Cluster.Epoch + 1, Until: reconfig.Forever,
 				Votes: []reconfig.Vote{{Replica: 1}, {Replica: 2}, {Replica: 3}}}
 			d.Votes[0].Signature[63] = 0xff // fails at once in real time, which keeps the test short
 			payload := d.Payload()
 			if name == "ordinary payloads" {
 				payload[0]++
 			}
-			count := min(r.setup.Wire.RequestUpdates, r.setup.Wire.RequestBytes/len(payload))
+			count := min(r.epoch.Wire.RequestUpdates, r.epoch.Wire.RequestBytes/len(payload))
 			updates := slices.Repeat([]wire.Update{{Client: wire.ClientID{0xff}, Seq: 1, Payload: payload}}, count)
 
 			verified := 0
-			r.at(0, func() {
+			r.At(0, func() {
 				bad, slow := r.replicas[3], r.replicas[2]
-				seat := shape.Seat{Core: bad.core(), Config: r.setup.Shared.CoreConfig(bad.Settings),
-					Correct: r.plan.correct(), Rand: stream(3, replicaStream)}
+				seat := shape.Seat{Core: bad.core(), Config: r.epoch.Shared.CoreConfig(bad.Settings),
+					Correct: r.plan.correct(), Rand: cluster.Stream(3, replicaStream)}
 				seat.Sign = func(m wire.Message) *wire.Envelope {
 					if request, ok := m.(*wire.PreorderRequest); ok {
 						request.Updates = slices.Clone(updates)
-						if _, err := r.setup.Wire.Decode(bad.Sign([]effect.Send{{Msg: m}})[0].Raw); err != nil {
+						if _, err := r.epoch.Wire.Decode(bad.Sign([]effect.Send{{Msg: m}})[0].Raw); err != nil {
 							request.Updates = updates[:1] // the simulator would not notice that
 						}
 					}
@@ -62,7 +63,7 @@ func TestFalseCertificatesStayWithinTheBound(t *testing.T) {
 					u.Verdict = wire.Unverified // simulated replicas share their messages, and real ones do not
 					n := slow.Setup.Shared.Ballot().Examine(u)
 					verified += n
-					slow.charge(time.Duration(n) * r.costs.Verify)
+					slow.CPU.Charge(time.Duration(n) * slow.CPU.Costs.Verify)
 					return n
 				})
 			})

@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/attack/shape"
+	"github.com/primebft/prime/internal/sim/cluster"
 	"github.com/primebft/prime/internal/sim/simtest"
 	"github.com/primebft/prime/transport/emulate/wan"
 )
@@ -73,7 +74,7 @@ func TestFoundStrategies(t *testing.T) {
 	}
 }
 
-// TestJudgeDetects cuts off a replica that the judge takes for stable.
+// TestJudgeDetects cuts off a replica that the checker takes for stable.
 func TestJudgeDetects(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -90,9 +91,9 @@ func TestJudgeDetects(t *testing.T) {
 		if c.cut == 0 {
 			c.cut, from = r.plan.outage.replica, r.plan.outage.from
 		}
-		r.at(from, func() {
-			for _, s := range r.replicas {
-				if err := s.port.Set(int(c.cut), wan.Link{Down: true}); err != nil {
+		r.At(from, func() {
+			for _, port := range r.Network.(*cluster.LinkNetwork).Ports {
+				if err := port.Set(int(c.cut), wan.Link{Down: true}); err != nil {
 					t.Error(err)
 				}
 			}
@@ -108,7 +109,7 @@ func TestViewChangeTerm(t *testing.T) {
 	t.Parallel()
 	r := prepare(t, 2, 8*time.Second, "drop,from=2s")
 	r.simulate(t.Context())
-	j, report := r.judge, r.report
+	j, report := r.checker, r.report
 	if report.Violation != "" || report.Views != 1 || report.Judged != report.Accepted || report.UnderAttack == 0 ||
 		2*report.UnderAttack > report.Judged || report.Longest <= report.InView {
 		t.Fatalf("%+v", report)
@@ -126,8 +127,8 @@ func TestPlans(t *testing.T) {
 	seen := map[string]bool{}
 	for seed := range uint64(192) {
 		r := prepare(t, seed+1, 0, "none")
-		if seen[r.plan.String()] = true; r.judge.recovered >= clock.Instant(r.plan.length) {
-			t.Errorf("seed %d: recovery ends at %v of %v", seed+1, rounded(r.judge.recovered), r.plan.length)
+		if seen[r.plan.String()] = true; r.checker.recovered >= clock.Instant(r.plan.length) {
+			t.Errorf("seed %d: recovery ends at %v of %v", seed+1, rounded(r.checker.recovered), r.plan.length)
 		}
 	}
 	if len(seen) != 144 {

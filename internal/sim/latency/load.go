@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/cluster"
 	"github.com/primebft/prime/internal/sim/kernel"
 )
 
@@ -35,9 +36,9 @@ func (p *plan) setLoad(l capacity.Load, updateBytes int) {
 
 // startLoad schedules the clients. They do not wait for results, so a stall does not reduce the number of its samples.
 func (r *run) startLoad() {
-	p, rng := r.plan, stream(r.options.Seed, loadStream)
+	p, rng := r.plan, cluster.Stream(r.Seed, loadStream)
 	correct, end := slices.Collect(p.correct().All()), clock.Instant(p.length)
-	payload := make([]byte, r.setup.Wire.UpdateBytes)
+	payload := make([]byte, r.epoch.Wire.UpdateBytes)
 	r.repeat(0, end, func() time.Duration {
 		r.replicas[kernel.Choose(rng, correct...).Index()].submit(1, payload[:p.payload])
 		return kernel.Span(rng, 0, 2*p.small)
@@ -53,7 +54,7 @@ func (r *run) startLoad() {
 	o, bursts := p.outage, p.node.Queues.HistoryBytes*5/4/(p.burst*len(payload))
 	running := slices.Collect(p.correct().Without(o.replica).All())
 	r.repeat(o.from, o.until, func() time.Duration {
-		if s := r.replicas[kernel.Choose(rng, running...).Index()]; r.judge.outstanding(s.id) < 8*p.burst {
+		if s := r.replicas[kernel.Choose(rng, running...).Index()]; r.checker.outstanding(s.ID) < 8*p.burst {
 			s.submit(p.burst, payload)
 		}
 		return max(o.until.Sub(o.from)/time.Duration(bursts), 2*p.small)
@@ -63,7 +64,7 @@ func (r *run) startLoad() {
 // repeat calls do at the intervals that it returns.
 func (r *run) repeat(from, until clock.Instant, do func() time.Duration) {
 	if from < until {
-		r.at(from, func() { r.repeat(from.Add(do()), until, do) })
+		r.At(from, func() { r.repeat(from.Add(do()), until, do) })
 	}
 }
 
@@ -74,12 +75,12 @@ func (s *replica) submit(count int, payload []byte) {
 	}
 	updates := make([]wire.Update, count)
 	for i := range updates {
-		updates[i] = wire.Update{Client: kernel.ClientID(s.id.Index()), Seq: s.run.judge.accept(s.id), Payload: payload}
+		updates[i] = wire.Update{Client: kernel.ClientID(s.ID.Index()), Seq: s.run.checker.accept(s.ID), Payload: payload}
 		s.run.signUpdate(&updates[i])
 	}
 	if s.run.plan.secure { // the client port verifies the signatures
-		s.charge(time.Duration(count) * s.run.costs.Verify)
+		s.CPU.Charge(time.Duration(count) * s.CPU.Costs.Verify)
 	}
-	s.charge(time.Duration(count) * s.run.costs.OfFrame(len(payload)))
+	s.CPU.Charge(time.Duration(count) * s.CPU.Costs.OfFrame(len(payload)))
 	s.Give(core.Input{Submit: updates})
 }

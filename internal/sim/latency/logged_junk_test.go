@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/attack/shape"
 )
@@ -20,19 +19,19 @@ func TestDroppedMessagesDoNotOutrunTheRatesOnDisk(t *testing.T) {
 	}
 	var junk *wire.Envelope
 	sent := 0
-	r.repeat(1, r.now.Add(length), func() time.Duration {
+	r.repeat(1, r.Now.Add(length), func() time.Duration {
 		bad := r.replicas[3]
 		if junk == nil {
-			u := wire.Update{Client: wire.ClientID{0xff}, Seq: 1, Payload: make([]byte, r.setup.Wire.UpdateBytes)}
+			u := wire.Update{Client: wire.ClientID{0xff}, Seq: 1, Payload: make([]byte, r.epoch.Wire.UpdateBytes)}
 			junk = bad.Sign([]effect.Send{{Msg: &wire.PreorderRequest{Seq: 1 << 30, Updates: []wire.Update{u}}}})[0]
 		}
-		bad.offer(group.ID(2), true, len(junk.Raw), packet{env: junk, class: wire.Bounded})
+		r.Network.Send(bad.Replica, r.Machines[1], wire.Bounded, junk)
 		sent += len(junk.Raw)
 		return 6 * time.Millisecond // most of the adversary's link
 	})
 	r.simulate(t.Context())
 	extra := r.replicas[1].Log.Extent().Bytes - r.replicas[2].Log.Extent().Bytes
-	rate := int64(r.setup.Cluster.Rates().Origin) * int64(length/time.Second)
+	rate := int64(r.epoch.Cluster.Rates().Origin) * int64(length/time.Second)
 	t.Logf("r4 sent %d KiB, and r2 logged %d KiB more than r3; the rate allows %d KiB", sent>>10, extra>>10, rate>>10)
 	if extra > 3*rate {
 		t.Errorf("a Byzantine replica makes its peer write %d times limits.origin_rate to the log", extra/rate)

@@ -3,7 +3,6 @@ package latency
 import (
 	"cmp"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/attack/shape"
+	"github.com/primebft/prime/internal/sim/cluster"
 	"github.com/primebft/prime/internal/sim/kernel"
 	"github.com/primebft/prime/transport/emulate/wan"
 )
@@ -85,13 +85,11 @@ const (
 	replicaStream // plus the replica's number
 )
 
-func stream(seed uint64, which int) *rand.Rand { return rand.New(rand.NewPCG(seed, uint64(which))) }
-
 // newPlan counts through the adversary's roles, the presets and the sizes in every 12 seeds. The first 48 seeds combine
 // these with each outage at a light load. The next 48 combine them with each published load, and the 48 after those add
 // an outage to that. A length of 0 selects the default.
 func newPlan(seed uint64, length time.Duration) *plan {
-	i, rng := seed-1, stream(seed, planStream)
+	i, rng := seed-1, cluster.Stream(seed, planStream)
 	p := &plan{site: [...]func() site{wanSite, lanSite}[i/2%2](),
 		group: [...]group.Group{group.MustNew(1, 0), group.MustNew(1, 1), group.MustNew(2, 0)}[i/4%3]}
 	for j := range p.group.F() {
@@ -148,7 +146,7 @@ func (p *plan) String() string {
 }
 
 func (p *plan) space(seed uint64, limits wire.Limits) *shape.Space {
-	return &shape.Space{Rand: stream(seed, strategyStream), Correct: p.correct(), Wire: limits, Leader: p.leads(),
+	return &shape.Space{Rand: cluster.Stream(seed, strategyStream), Correct: p.correct(), Wire: limits, Leader: p.leads(),
 		Unit: p.node.Timing.Propose, Length: p.length}
 }
 

@@ -67,8 +67,8 @@ func expectBound(t *testing.T, r *run) {
 	if report.Violation != "" {
 		t.Error(report.Violation)
 	}
-	load := capacity.UnderAttack(r.setup.Cluster, capacity.Uplink(p.links.Uplink.Bits/8))
-	got := float64(report.Judged*p.charge(p.payload))/p.length.Seconds() + float64(p.burstRate(r.setup.Wire.UpdateBytes))
+	load := capacity.UnderAttack(r.epoch.Cluster, capacity.Uplink(p.links.Uplink.Bits/8))
+	got := float64(report.Judged*p.charge(p.payload))/p.length.Seconds() + float64(p.burstRate(r.epoch.Wire.UpdateBytes))
 	if want := float64(load.Bytes * p.correct().Len()); got < 0.95*want {
 		t.Errorf("%.0f bytes per second were judged, want %.0f", got, want)
 	}
@@ -80,7 +80,7 @@ func TestFittedRatesKeepTheBound(t *testing.T) {
 	for seed := uint64(49); seed <= 60; seed += 2 {
 		usual, fitted := prepare(t, seed, 0, "none"), prepare(t, seed+12, 0, "none")
 		fitted.plan.commit = usual.plan.commit
-		if got := newLimits(fitted.plan, fitted.setup).inView; 10*got > 11*usual.report.Bound {
+		if got := newLimits(fitted.plan, fitted.epoch.Setup).inView; 10*got > 11*usual.report.Bound {
 			t.Errorf("%s: the bound grows from %v to %v", fitted.plan, usual.report.Bound, got)
 		}
 	}

@@ -5,16 +5,13 @@ import (
 	"crypto/ed25519"
 	"fmt"
 	"io"
-	"math/rand/v2"
-	"runtime/debug"
 	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/host"
-	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/sim/attack/shape"
+	"github.com/primebft/prime/internal/sim/cluster"
 	"github.com/primebft/prime/internal/sim/driver"
-	"github.com/primebft/prime/internal/sim/experiment"
 	"github.com/primebft/prime/internal/sim/kernel"
 )
 
@@ -82,16 +79,13 @@ func (w *Waits) Raise(v Waits) {
 
 // run is a simulation in progress.
 type run struct {
+	cluster.Cluster
 	options  Options
 	plan     *plan
-	setup    *driver.Setup
+	epoch    cluster.Epoch
 	keys     []ed25519.PrivateKey
-	costs    experiment.Costs
 	replicas []*replica // by group.ID.Index
-	queue    kernel.EventQueue
-	now      clock.Instant
-	tasks    *rand.Rand // draws the durations of commits and checkpoints
-	judge    *judge
+	checker  *checker
 	report   Report
 	over     bool
 }
@@ -109,97 +103,48 @@ func Run(ctx context.Context, o Options) (Report, error) {
 func newRun(o Options) (*run, error) { return newPlan(o.Seed, o.Length).newRun(o) }
 
 func (p *plan) newRun(o Options) (r *run, err error) {
-	cluster, keys := p.newCluster()
-	r = &run{options: o, plan: p, keys: keys, costs: experiment.DefaultCosts(), tasks: stream(o.Seed, taskStream)}
-	shared, err := host.NewShared(cluster)
+	c, keys := p.newCluster()
+	r = &run{options: o, plan: p, keys: keys,
+		Cluster: cluster.Cluster{Seed: o.Seed, Rand: cluster.Stream(o.Seed, taskStream), Trace: o.Trace, Timeout: o.Timeout}}
+	shared, err := host.NewShared(c)
 	if err != nil {
 		return nil, err
 	}
 	unscaled := host.Scale{CheckpointTime: shared.Limits().CheckpointTime}
-	if r.setup, err = driver.NewSetup(cluster, unscaled, kernel.Checksum{}, nil); err != nil {
+	if r.epoch.Setup, err = driver.NewSetup(c, unscaled, kernel.Checksum{}, nil); err != nil {
 		return nil, err
 	}
 	if o.Strategy == nil {
-		r.options.Strategy = p.drawStrategy(p.space(o.Seed, r.setup.Wire))
+		r.options.Strategy = p.drawStrategy(p.space(o.Seed, r.epoch.Wire))
 	}
-	r.judge = newJudge(r)
-	r.report = Report{Cluster: p.String(), Preset: p.node.Preset, Replicas: p.group.N(), Bound: r.judge.inView}
+	r.checker = newChecker(r)
+	r.report = Report{Cluster: p.String(), Preset: p.node.Preset, Replicas: p.group.N(), Bound: r.checker.inView}
 	for id := range p.group.All().All() {
-		s, err := newReplica(r, id)
-		if err != nil {
-			return nil, err
+		if m := r.AddMachine(p.node, p.commit, p.snapshot, replicaStream); p.byzantine.Has(id) {
+			m.Attacks = []string{} // it follows the strategy instead
 		}
-		r.replicas = append(r.replicas, s)
+		r.replicas = append(r.replicas, &replica{run: r})
 	}
-	return r, nil
+	r.epoch.Members, r.epoch.History = r.Machines, new(cluster.History)
+	r.Network, err = cluster.NewLinkNetwork(&r.Cluster, p.links, p.stateBytes)
+	return r, err
 }
 
 // simulate runs until every update is executed or overdue.
 func (r *run) simulate(ctx context.Context) {
-	defer func() {
-		if cause := recover(); cause != nil {
-			r.abort("panic: %v\n%s", cause, debug.Stack())
-		}
-		r.judge.conclude()
-	}()
-	r.note("%s; commits %v, checkpoints %v, slow CPU at replica %d; %+v; strategy: %s", r.plan, r.plan.commit,
-		r.plan.snapshot, r.plan.slow, r.judge.limits, r.options.Strategy)
-	for _, s := range r.replicas {
-		s.start()
+	r.Logf("%s; commits %v, checkpoints %v, slow CPU at replica %d; %+v; strategy: %s", r.plan, r.plan.commit,
+		r.plan.snapshot, r.plan.slow, r.checker.limits, r.options.Strategy)
+	for _, m := range r.Machines {
+		r.start(m)
 	}
 	if o := r.plan.outage; o.kind != noOutage {
-		r.at(o.from, r.replicas[o.replica.Index()].stop)
-		r.at(o.until, r.replicas[o.replica.Index()].start)
+		r.At(o.from, r.replicas[o.replica.Index()].beginOutage)
+		r.At(o.until, func() { r.start(r.Machines[o.replica.Index()]) })
 	}
 	r.startLoad()
-	r.judge.watch()
-	for began := time.Now(); !r.over && ctx.Err() == nil; {
-		for i := 0; i < 4096 && !r.over; i++ {
-			r.step()
-		}
-		if limit := r.options.Timeout; limit > 0 && time.Since(began) > limit {
-			r.abort("the simulation has not ended after %v of real time", limit)
-		}
-	}
-}
-
-// step handles the next event. The links have one for each packet, so these bypass the queue.
-func (r *run) step() {
-	var sender *replica
-	r.now = r.queue.Heap[0].At
-	for _, s := range r.replicas {
-		if s.portAt < r.now {
-			sender, r.now = s, s.portAt
-		}
-	}
-	if sender != nil {
-		sender.port.Advance(r.now)
-		sender.portAt = sender.port.Next()
-		return
-	}
-	e, _ := r.queue.Pop()
-	e.Do()
-}
-
-func (r *run) at(t clock.Instant, do func()) { r.queue.Push(kernel.Event{At: t, Do: do}) }
-
-func (r *run) note(format string, args ...any) {
-	if w := r.options.Trace; w != nil {
-		fmt.Fprintf(w, "%10.4f %s\n", time.Duration(r.now).Seconds(), fmt.Sprintf(format, args...))
-	}
-}
-
-// fail records a violation, unless there is one already. The run continues, to show the effect on updates.
-func (r *run) fail(format string, args ...any) {
-	if r.note(format, args...); r.report.Violation == "" {
-		r.report.Violation = fmt.Sprintf("at %v, %s", rounded(r.now), fmt.Sprintf(format, args...))
-	}
-}
-
-// abort records a violation and ends the run.
-func (r *run) abort(format string, args ...any) {
-	r.fail(format, args...)
-	r.over = true
+	r.checker.watch()
+	r.Run(func() bool { return r.over || ctx.Err() != nil })
+	r.checker.conclude()
 }
 
 func rounded[T ~int64](t T) time.Duration { return time.Duration(t).Round(time.Millisecond) }

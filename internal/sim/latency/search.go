@@ -55,7 +55,7 @@ func Search(ctx context.Context, o Options, steps int, progress func(Finding)) (
 		return Finding{}, err
 	}
 	s := &search{finding: Finding{Report: model.report, Worst: o}, progress: progress}
-	space := model.plan.space(o.Seed, model.setup.Wire)
+	space := model.plan.space(o.Seed, model.epoch.Wire)
 	var best []candidate
 	pick := func() shape.Strategy { return best[space.Rand.IntN(1+space.Rand.IntN(len(best)))].strategy }
 	for step := 0; step < steps && s.worst.Closest <= 1; step++ {
@@ -109,7 +109,7 @@ func (s *search) try(ctx context.Context, strategy shape.Strategy) (candidate, e
 	s.finding.Add(r.report.Counts)
 	s.finding.Raise(r.report.Waits)
 	s.progress(s.finding)
-	return candidate{r.report, strategy, r.report.Closest + r.judge.mean.sum/max(1, r.judge.mean.count)}, nil
+	return candidate{r.report, strategy, r.report.Closest + r.checker.mean.sum/max(1, r.checker.mean.count)}, nil
 }
 
 func (s *search) adopt(c candidate) {

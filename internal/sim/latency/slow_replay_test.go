@@ -31,32 +31,32 @@ func TestDroppedOffersDoNotSlowTheReplay(t *testing.T) {
 			t.Fatal(err)
 		}
 		// The simulator's keys need not be points of the curve, and a verification would then end early.
-		cluster, keys := driver.NewCluster(r.plan.group, config.NewestRules, r.setup.Cluster.Limits, true)
-		if r.setup, err = driver.NewSetup(cluster, r.setup.Scale, kernel.Checksum{}, nil); err != nil {
+		c, keys := driver.NewCluster(r.plan.group, config.NewestRules, r.epoch.Cluster.Limits, true)
+		if r.epoch.Setup, err = driver.NewSetup(c, r.epoch.Scale, kernel.Checksum{}, nil); err != nil {
 			t.Fatal(err)
 		}
 		r.keys = keys
 		o := &r.plan.outage
-		o.from, o.until = r.now.Add(2*time.Second), r.now.Add(3*time.Second)
-		r.judge = newJudge(r)
-		payload := reconfig.Decision{Epoch: cluster.Epoch + 1, Until: reconfig.Forever, Votes: []reconfig.Vote{
+		o.from, o.until = r.Now.Add(2*time.Second), r.Now.Add(3*time.Second)
+		r.checker = newChecker(r)
+		payload := reconfig.Decision{Epoch: c.Epoch + 1, Until: reconfig.Forever, Votes: []reconfig.Vote{
 			{Replica: 1, Signature: [64]byte(ed25519.Sign(keys[3], nil))}, {Replica: 2}, {Replica: 3}}}.Payload()
 		if !certificates {
 			payload[0]++
 		}
-		r.at(1, func() {
+		r.At(1, func() {
 			bad := r.replicas[3]
 			junk := bad.Sign([]effect.Send{{Msg: &wire.PreorderRequest{Seq: 1 << 30, NotBefore: 1,
 				Updates: slices.Repeat([]wire.Update{{Client: wire.ClientID{0xff}, Seq: 1, Payload: payload}}, 200)}}})[0]
-			if _, err := r.setup.Wire.Decode(junk.Raw); err != nil {
+			if _, err := r.epoch.Wire.Decode(junk.Raw); err != nil {
 				return
 			}
 			for range total / len(junk.Raw) {
-				bad.offer(o.replica, true, len(junk.Raw), packet{env: junk, class: wire.Bounded})
+				r.Network.Send(bad.Replica, r.Machines[o.replica.Index()], wire.Bounded, junk)
 			}
 		})
-		r.at(o.until-1, func() { took = cpu() })
-		r.at(o.until+1, func() { took = cpu() - took })
+		r.At(o.until-1, func() { took = cpu() })
+		r.At(o.until+1, func() { took = cpu() - took })
 		if r.simulate(t.Context()); r.report.Violation != "" {
 			t.Error(r.report.Violation)
 		}

@@ -17,13 +17,14 @@ import (
 )
 
 // These tests run durable replicas with the limits of a new cluster and the preset lan. They measure plain virtual
-// time, without the allowances of the judge. By default, the history and the distance of checkpoints are small.
+// time, without the allowances of the checker. By default, the history and the distance of checkpoints are small.
 
 var fullHistory = flag.Bool("full-history", false, "exhaust the history of a new cluster, which takes about a minute")
 
-// plain is a life without random troubles. Its last replica is Byzantine, and does not lead.
+// plain is a simulation without random faults. Its last replica is Byzantine, and does not lead.
 type plain struct {
-	*life
+	*simulation
+	t       *testing.T
 	faulty  *scripted
 	seq     uint64
 	waiting []plainUpdate
@@ -60,61 +61,63 @@ func (c *scripted) Step(now clock.Instant, in core.Input, out *effect.Output) {
 func newPlain(t *testing.T, k int, small bool) *plain {
 	t.Helper()
 	o := &Options{Seed: 1, Delivered: true}
-	p := drawLife(o)
+	p := drawPlan(o)
 	p.group, p.commit, p.snapshot = group.MustNew(1, k), time.Millisecond, 10*time.Millisecond
-	p.trouble, p.pause = 1000*time.Hour, 1000*time.Hour
+	p.faultInterval, p.pause = 1000*time.Hour, 1000*time.Hour
 	if small {
 		p.cluster.History, p.cluster.CheckpointOrdinals = 128, 70
 	}
-	p.liars[group.ID(p.group.N())] = []string{}
-	l, err := newLife(o, p)
+	p.attacks[group.ID(p.group.N())] = []string{}
+	s, err := newSimulation(o, p)
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.judge.measureAt = clock.Never
-	x := &plain{life: l, faulty: &scripted{}, seq: l.calendar()}
-	l.lives[p.group.N()-1].Host.Wrap(func(m core.Machine) core.Machine { x.faulty.Machine = m; return x.faulty })
+	s.measureAt = clock.Never
+	x := &plain{simulation: s, t: t, faulty: &scripted{}, seq: s.calendar()}
+	s.replicas[p.group.N()-1].Replica.Host.Wrap(func(m core.Machine) core.Machine { x.faulty.Machine = m; return x.faulty })
 	return x
 }
 
 // say makes the Byzantine replica send a message to all.
 func (x *plain) say(m wire.Message) {
 	x.faulty.extra = append(x.faulty.extra, effect.Send{To: x.plan.group.All(), Class: wire.Bounded, Msg: m})
-	x.lives[len(x.lives)-1].Give(core.Tick)
+	x.replicas[len(x.replicas)-1].Replica.Give(core.Tick)
 }
 
 // load submits an update at r2 in each interval.
 func (x *plain) load(long, interval time.Duration) {
-	d := x.lives[1]
-	for end := x.now.Add(long); x.now < end; {
+	r := x.replicas[1]
+	for end := x.Now.Add(long); x.Now < end; {
 		x.seq++
 		u := []wire.Update{{Client: kernel.ClientID(100), Seq: x.seq, Payload: []byte("update")}}
-		x.judge.accept(d, &u[0])
-		x.waiting = append(x.waiting, plainUpdate{check.UpdateKey{Client: u[0].Client, Seq: x.seq}, x.now})
-		d.bring(func(now clock.Instant) { d.Host.Step(now, core.Input{Submit: u}) })
-		next := x.now.Add(interval)
-		for x.queue.Heap[0].At <= next {
-			e, _ := x.queue.Pop()
-			x.now = e.At
+		x.waiting = append(x.waiting, plainUpdate{check.UpdateKey{Client: u[0].Client, Seq: x.seq}, x.Now})
+		r.submit(u...)
+		over := false
+		x.After(interval, func() { x.After(0, func() { over = true }) })
+		x.Run(func() bool {
 			if len(x.waiting) > 0 {
-				x.worst = max(x.worst, x.now.Sub(x.waiting[0].since))
+				x.worst = max(x.worst, x.Now.Sub(x.waiting[0].since))
 			}
-			e.Do()
-			for len(x.waiting) > 0 && d.pending[x.waiting[0].key] == nil {
+			for len(x.waiting) > 0 && r.pending[x.waiting[0].key] == nil {
 				x.waiting = x.waiting[1:]
 			}
+			return over
+		})
+		if x.Violation != nil {
+			x.t.Fatal(x.Violation.What)
 		}
-		x.now = next
 	}
 }
 
-func (x *plain) status(id group.ID) core.Status { return x.lives[id.Index()].Host.Core().Status() }
+func (x *plain) status(id group.ID) core.Status {
+	return x.replicas[id.Index()].Replica.Host.Core().Status()
+}
 
 func (x *plain) String() string {
 	s := x.status(2)
 	return fmt.Sprintf("at %v: longest wait %v; r2 has executed %d, discarded %d, made %d checkpoints, stable %d; "+
-		"r3 has executed %d; view %d", time.Duration(x.now), x.worst.Round(time.Millisecond), s.Executed, s.Collected,
-		x.lives[1].made, s.Stable, x.status(3).Executed, s.View)
+		"r3 has executed %d; view %d", time.Duration(x.Now), x.worst.Round(time.Millisecond), s.Executed, s.Collected,
+		x.replicas[1].Stats.Checkpoints, s.Stable, x.status(3).Executed, s.View)
 }
 
 // fullRequest has 256 KiB of copies of one update, so the application sees at most one of them.
@@ -134,12 +137,12 @@ func unhelpful(s *effect.Send, m wire.Message) bool {
 func (x *plain) outage() {
 	x.faulty.drops = unhelpful
 	x.load(time.Second, 10*time.Millisecond)
-	x.lives[2].ShutDown()
-	x.stop(x.lives[2])
-	for x.status(2).Executed < uint64(x.plan.limits.CheckpointOrdinals)*82/10 {
+	x.replicas[2].Replica.ShutDown()
+	x.replicas[2].Stop()
+	for x.status(2).Executed < uint64(x.settings.Limits.CheckpointOrdinals)*82/10 {
 		x.load(10*time.Millisecond, time.Millisecond)
 	}
-	for seq, stored := uint64(1), &x.lives[1].stored; seq <= 2500; seq++ {
+	for seq, stored := uint64(1), &x.replicas[1].Checkpoints; seq <= 2500; seq++ {
 		if n := len(*stored); n > 0 && x.status(2).Collected > (*stored)[n-1].Ordinal+10 {
 			break
 		}
@@ -148,7 +151,7 @@ func (x *plain) outage() {
 		}
 		x.load(5*time.Millisecond, 5*time.Millisecond)
 	}
-	x.start(x.lives[2], false)
+	x.replicas[2].restart(false)
 	x.worst = 0
 }
 
@@ -158,19 +161,19 @@ func (x *plain) trickle(interval time.Duration) {
 	x.faulty.drops = func(s *effect.Send, m wire.Message) bool {
 		if m.Kind() == wire.KindCommit && s.Msg != nil {
 			held = append(held, m)
-			s.To = group.SetOf(group.ID(len(x.lives)))
+			s.To = group.SetOf(group.ID(len(x.replicas)))
 			return false
 		}
 		return m.Kind() == wire.KindCommit || unhelpful(s, m)
 	}
 	var release func()
 	release = func() {
-		if x.after(interval, release); len(held) > 0 {
+		if x.After(interval, release); len(held) > 0 {
 			x.say(held[0])
 			held = held[1:]
 		}
 	}
-	x.after(interval, release)
+	x.After(interval, release)
 }
 
 // The Byzantine replica withholds its checkpoint votes during an outage, and then decides when ordinals complete.
@@ -217,35 +220,35 @@ func (f failingCheckpoints) Step(now clock.Instant, in core.Input, out *effect.O
 // outageWithoutCheckpoints stops r3 until it is beyond the history. The checkpoints of r1 and r2 fail meanwhile.
 func (x *plain) outageWithoutCheckpoints() {
 	x.load(time.Second, 10*time.Millisecond)
-	x.lives[2].ShutDown()
-	x.stop(x.lives[2])
+	x.replicas[2].Replica.ShutDown()
+	x.replicas[2].Stop()
 	fails := true
-	for _, d := range x.lives[:2] {
-		d.Host.Wrap(func(m core.Machine) core.Machine { return failingCheckpoints{m, &fails} })
+	for _, r := range x.replicas[:2] {
+		r.Replica.Host.Wrap(func(m core.Machine) core.Machine { return failingCheckpoints{m, &fails} })
 	}
 	for x.status(2).Collected < 200 {
 		x.load(10*time.Millisecond, time.Millisecond)
 	}
 	fails = false
-	x.start(x.lives[2], false)
+	x.replicas[2].restart(false)
 }
 
 // A replica that installs an unscheduled checkpoint keeps the schedule of its peers. No replica is Byzantine here.
 func TestCheckpointsAreStableAfterOneAtRest(t *testing.T) {
 	x := newPlain(t, 0, true)
 	x.outageWithoutCheckpoints()
-	x.stop(x.lives[3])
+	x.replicas[3].Stop()
 	x.load(5*time.Second, 100*time.Millisecond)
 	stable := x.status(2).Stable
 	x.load(time.Second, 5*time.Millisecond)
 	if t.Log(x); x.status(2).Stable == stable {
 		t.Errorf("no checkpoint after ordinal %d becomes stable, although three correct replicas run", stable)
-		for _, d := range x.lives[:3] {
+		for _, r := range x.replicas[:3] {
 			var made []uint64
-			for _, c := range d.stored {
+			for _, c := range r.Checkpoints {
 				made = append(made, c.Ordinal)
 			}
-			t.Logf("%s has the checkpoints %v", d.ID, made)
+			t.Logf("%s has the checkpoints %v", r.Number, made)
 		}
 	}
 }

@@ -1,5 +1,6 @@
-// Package soak implements sim.Live: a cluster that runs for hours of virtual time, long enough to reach each of its
-// limits many times. It checks what users and operators would see, not individual messages.
+// Package soak implements sim.Live, a mode of package cluster. A run has small limits, and lasts until it has reached
+// each of them a thousand times. It checks what users and operators would see: accepted updates are executed in time,
+// logs stay small, leaders are not replaced without cause, and every replica can restart.
 //
-// The main types are life (one run) and dweller (one replica and its machine).
+// The schedule of faults is in faults.go, the workload in clients.go, and the checks in checker.go and recovery.go.
 package soak

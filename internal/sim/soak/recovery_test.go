@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sim/cluster"
 )
 
 // TestOnlyRecoveryStopsTheClock checks how much of a period counts while some replicas never receive a checkpoint.
@@ -20,30 +21,29 @@ func TestOnlyRecoveryStopsTheClock(t *testing.T) {
 		{"no injected fault explains the lag", 2, false, false},
 	} {
 		o := &Options{Seed: 1}
-		p := drawLife(o)
-		p.group, p.liars, p.commit, p.snapshot = group.MustNew(1, 0), nil, time.Millisecond, time.Millisecond
-		l, err := newLife(o, p)
+		p := drawPlan(o)
+		p.group, p.attacks, p.commit, p.snapshot = group.MustNew(1, 0), nil, time.Millisecond, time.Millisecond
+		s, err := newSimulation(o, p)
 		if err != nil {
 			t.Fatal(err)
 		}
-		j := &l.judge
-		j.ordinals = make([][32]byte, p.limits.History+1)
-		for _, d := range l.lives[c.behind:] {
-			d.state.Ordinal = uint64(len(j.ordinals))
+		s.epoch.History.Entries = make([]cluster.Entry, s.settings.Limits.History+1)
+		for _, r := range s.replicas[c.behind:] {
+			r.App.Ordinal = uint64(len(s.epoch.History.Entries))
 		}
 		if c.fault {
-			j.changed()
+			s.changed()
 		}
 		for range 20 {
-			l.now = l.now.Add(time.Second)
-			j.serve(time.Second)
+			s.Now = s.Now.Add(time.Second)
+			s.serve(time.Second)
 		}
 		want := 20 * time.Second
 		if c.excused {
-			want -= l.recovery().Truncate(time.Second)
+			want -= s.recovery().Truncate(time.Second)
 		}
-		if j.served != want {
-			t.Errorf("%s: %v count, want %v", c.name, j.served, want)
+		if s.served != want {
+			t.Errorf("%s: %v count, want %v", c.name, s.served, want)
 		}
 	}
 }

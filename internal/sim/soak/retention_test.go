@@ -45,9 +45,9 @@ func TestRecordsDoNotRetainProposals(t *testing.T) {
 	const budget = 4 << 20 // queues.watch_bytes is 64 MiB by default
 	before := liveHeap()
 	x := newPlain(t, 0, true)
-	records := x.lives[1].App.Records
+	records := x.replicas[1].Replica.App.Records
 	records.Keep(budget, budget)
-	x.lives[1].Host.Wrap(func(m core.Machine) core.Machine { return decoding{m, x.setup.Wire} })
+	x.replicas[1].Replica.Host.Wrap(func(m core.Machine) core.Machine { return decoding{m, x.epoch.Wire} })
 	x.faulty.drops = func(_ *effect.Send, m wire.Message) bool { return m.Kind() == wire.KindPreorderAck }
 	x.load(2*time.Second, 100*time.Millisecond)
 	for i, first := uint64(0), x.calendar(); i < 300; i++ {

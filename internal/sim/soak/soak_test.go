@@ -10,7 +10,7 @@ import (
 	"github.com/primebft/prime/internal/sim/simtest"
 )
 
-// TestLives lives five lives, each through a thousand turns of every limit, with the troubles that years bring.
+// TestLives runs five seeds, each until it has reached every limit a thousand times.
 func TestLives(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
@@ -35,7 +35,7 @@ func TestLives(t *testing.T) {
 	}
 }
 
-// TestOneSeedOneLife lives a life twice, and expects the same.
+// TestOneSeedOneLife runs a seed twice, and expects the same.
 func TestOneSeedOneLife(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
@@ -45,37 +45,37 @@ func TestOneSeedOneLife(t *testing.T) {
 	}
 }
 
-// quietLife is a life that has not begun, of three correct replicas.
-func quietLife(t *testing.T) *life {
+// unstarted is a simulation that has not begun, of three correct replicas.
+func unstarted(t *testing.T) *simulation {
 	t.Helper()
 	o := &Options{Seed: 1}
-	l, err := newLife(o, drawLife(o))
+	s, err := newSimulation(o, drawPlan(o))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return l
+	return s
 }
 
-// TestPanicEndsLife: a replica that panics ends its life as a violation, which is reported as any other.
+// TestPanicEndsLife: a replica that panics ends its simulation as a violation, which is reported as any other.
 func TestPanicEndsLife(t *testing.T) {
 	t.Parallel()
-	l := quietLife(t)
-	l.after(0, func() { panic("a bug") })
-	l.run()
-	if v := l.report().Violation; v == nil || !strings.Contains(v.What, "a bug") {
+	s := unstarted(t)
+	s.After(0, func() { panic("a bug") })
+	s.run()
+	if v := s.result().Violation; v == nil || !strings.Contains(v.What, "a bug") {
 		t.Errorf("%+v", v)
 	}
 }
 
-// TestLifeCountsTheLast: a life has gone through a limit as often as the replica that did it least, even if that never
+// TestLifeCountsTheLast: a simulation has gone through a limit as often as the replica that did it least, even if that never
 // did.
 func TestLifeCountsTheLast(t *testing.T) {
 	t.Parallel()
-	l := quietLife(t)
-	for _, d := range l.lives[1:] {
-		d.made, d.shortened = Turns, Turns
+	s := unstarted(t)
+	for _, r := range s.replicas[1:] {
+		r.Stats.Checkpoints, r.Stats.Truncations = Turns, Turns
 	}
-	if r := l.report(); r.Checkpoints != 0 || r.Shortened != 0 {
+	if r := s.result(); r.Checkpoints != 0 || r.Shortened != 0 {
 		t.Errorf("%d checkpoints, %d times shortened", r.Checkpoints, r.Shortened)
 	}
 }
@@ -85,27 +85,27 @@ func TestLifeCountsTheLast(t *testing.T) {
 func TestBoundAfterSlowCommits(t *testing.T) {
 	t.Parallel()
 	o := &Options{Seed: 1, Long: 31 * time.Second}
-	p := drawLife(o)
-	p.commit, p.trouble = time.Millisecond, time.Hour
-	l, err := newLife(o, p)
+	p := drawPlan(o)
+	p.commit, p.faultInterval = time.Millisecond, time.Hour
+	s, err := newSimulation(o, p)
 	if err != nil {
 		t.Fatal(err)
 	}
 	setCommit := func(commit time.Duration) {
-		for _, d := range l.lives {
-			d.commit = commit
+		for _, r := range s.replicas {
+			r.Commit = commit
 		}
-		l.judge.changed()
+		s.changed()
 	}
-	limit := func() time.Duration { return l.lives[0].Host.Core().Status().Judgement.Limit }
-	normal := l.allows()
+	limit := func() time.Duration { return s.replicas[0].Replica.Host.Core().Status().Judgement.Limit }
+	normal := s.bound()
 	setCommit(500 * time.Millisecond)
-	l.after(8*time.Second, func() { setCommit(p.commit) })
+	s.After(8*time.Second, func() { setCommit(p.commit) })
 	var raisedLimit, raisedBound time.Duration
-	l.after(12*time.Second, func() { raisedLimit, raisedBound = limit(), l.allows() })
-	l.run()
-	if l.failed != nil {
-		t.Fatal(l.failed.What)
+	s.After(12*time.Second, func() { raisedLimit, raisedBound = limit(), s.bound() })
+	s.run()
+	if s.Violation != nil {
+		t.Fatal(s.Violation.What)
 	}
 	if raisedLimit <= limit() {
 		t.Errorf("the leader's limit is %v after the slow commits and %v later, want it to fall", raisedLimit, limit())
@@ -114,7 +114,7 @@ func TestBoundAfterSlowCommits(t *testing.T) {
 	if raisedBound < leaders*raisedLimit {
 		t.Errorf("the bound is %v, but %d leaders may take %v each", raisedBound, leaders, raisedLimit)
 	}
-	if got := l.allows(); got != normal {
+	if got := s.bound(); got != normal {
 		t.Errorf("the bound is %v at the end, want %v", got, normal)
 	}
 }

@@ -49,6 +49,6 @@ func (p *plan) newCluster() (config.Cluster, []ed25519.PrivateKey) {
 // signUpdate adds the client's signature if the cluster needs one.
 func (r *run) signUpdate(u *wire.Update) {
 	if r.plan.secure {
-		sign.SignUpdate(r.setup.Scheme, slices.Concat(u.Client[:], u.Client[:]), r.setup.Cluster.ID, u)
+		sign.SignUpdate(r.epoch.Scheme, slices.Concat(u.Client[:], u.Client[:]), r.epoch.Cluster.ID, u)
 	}
 }

@@ -1,0 +1,30 @@
+// Package cluster is the simulated cluster of the modes soak, epochs and latency. It runs in one goroutine and in
+// virtual time, and a seed determines the whole run.
+//
+//   - [Cluster] has the clock, the event queue and the first violation.
+//   - [Machine] has a disk and a wall clock, and outlives its processes.
+//   - [Replica] is the production replica on a machine, from its start until it stops or its [Epoch] ends.
+//   - [Network] is either a [PacketNetwork], with random delays and faults, or a [LinkNetwork], with bandwidth limits.
+//   - [History] checks that all correct replicas execute the same updates, each at most once.
+//
+// A mode creates machines, starts replicas on them, schedules its workload and faults with [Cluster.After], and calls
+// [Cluster.Run]. It adds its own checks by implementing [Mode]. Package soak is the shortest example.
+//
+// # Adding a check to all modes
+//
+// Add a function to the list invariants in check.go. It is called with every output of every correct replica, and
+// an error is a violation. Checks that compare the executed updates of several replicas belong in history.go.
+//
+// # Adding a fault to all modes
+//
+// Add a function to the list outages in fault.go. Every mode's schedule calls [Machine.Outage], which draws from that
+// list. The function gets a running, correct machine and a duration, and must undo the fault after that time:
+//
+//	func slowDisk(m *Machine, d time.Duration) {
+//		m.Commit *= 100
+//		m.Cluster.After(d, func() { m.Commit /= 100 })
+//	}
+//
+// The latency checks of all modes treat the machine as down for that time, and the safety checks stay in force. A new
+// fault changes the meaning of seeds, so run `make seeds` afterwards.
+package cluster
