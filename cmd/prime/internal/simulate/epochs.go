@@ -1,11 +1,9 @@
 package simulate
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"slices"
-	"sync"
+	"io"
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
@@ -21,37 +19,37 @@ type epochsFlag struct {
 
 // epochsSum is what prime sim --epochs --json ends with.
 type epochsSum struct {
-	Clusters   int         `json:"clusters"`
-	Violations []violation `json:"violations"`
-	VirtualS   float64     `json:"virtual_s"`  // time of the clusters, together
-	Epochs     int         `json:"epochs"`     // that ended
-	Ordinals   uint64      `json:"ordinals"`   //
-	Updates    int         `json:"updates"`    // of clients, each executed once
-	Starts     int         `json:"starts"`     // of replicas that had run before
-	Followed   int         `json:"followed"`   // changes that replicas missed and heard of from others
-	States     int         `json:"states"`     // that replicas got from others
-	Joined     int         `json:"joined"`     // replicas that became members
-	Removed    int         `json:"removed"`    // and that ceased to be
-	Lost       int         `json:"lost"`       // disks of replicas
-	Restored   int         `json:"restored"`   // disks that were put back from older copies
-	Ephemeral  int         `json:"ephemeral"`  // reconfigurations that ephemeral replicas followed
-	Renewed    int         `json:"renewed"`    // replicas that got a new key
-	Cleaned    int         `json:"cleaned"`    // … because they were compromised
-	Leaders    int         `json:"leaders"`    // … and led the cluster
-	Together   int         `json:"together"`   // … while another one needed a new key, too
-	Strained   int         `json:"strained"`   // … while f replicas lied, and k were away
-	Held       int         `json:"held"`       // updates that were held to the bound after storms and renewals
-	Reads      int         `json:"reads"`      // at followers, each judged
-	Jumps      int         `json:"jumps"`      // of followers to checkpoints
-	Anew       int         `json:"anew"`       // times that followers began anew
-	ClosestMS  float64     `json:"closest_ms"` // that the one took which came closest to it
-	BoundMS    float64     `json:"bound_ms"`   // the bound of that one
-	SlowestMS  float64     `json:"slowest_ms"` // from the end of a storm until every member was where it should be
+	Clusters   int        `json:"clusters"`
+	Violations violations `json:"violations"`
+	VirtualS   float64    `json:"virtual_s"`  // time of the clusters, together
+	Epochs     int        `json:"epochs"`     // that ended
+	Ordinals   uint64     `json:"ordinals"`   //
+	Updates    int        `json:"updates"`    // of clients, each executed once
+	Starts     int        `json:"starts"`     // of replicas that had run before
+	Followed   int        `json:"followed"`   // changes that replicas missed and heard of from others
+	States     int        `json:"states"`     // that replicas got from others
+	Joined     int        `json:"joined"`     // replicas that became members
+	Removed    int        `json:"removed"`    // and that ceased to be
+	Lost       int        `json:"lost"`       // disks of replicas
+	Restored   int        `json:"restored"`   // disks that were put back from older copies
+	Ephemeral  int        `json:"ephemeral"`  // reconfigurations that ephemeral replicas followed
+	Renewed    int        `json:"renewed"`    // replicas that got a new key
+	Cleaned    int        `json:"cleaned"`    // … because they were compromised
+	Leaders    int        `json:"leaders"`    // … and led the cluster
+	Together   int        `json:"together"`   // … while another one needed a new key, too
+	Strained   int        `json:"strained"`   // … while f replicas lied, and k were away
+	Held       int        `json:"held"`       // updates that were held to the bound after storms and renewals
+	Reads      int        `json:"reads"`      // at followers, each judged
+	Jumps      int        `json:"jumps"`      // of followers to checkpoints
+	Anew       int        `json:"anew"`       // times that followers began anew
+	ClosestMS  float64    `json:"closest_ms"` // that the one took which came closest to it
+	BoundMS    float64    `json:"bound_ms"`   // the bound of that one
+	SlowestMS  float64    `json:"slowest_ms"` // from the end of a storm until every member was where it should be
 	judgedShare
 }
 
 // add takes one more cluster into account.
-func (s *epochsSum) add(r *sim.EpochsReport, o sim.EpochsOptions) {
+func (s *epochsSum) add(r *sim.EpochsReport) {
 	s.Clusters++
 	s.count(r.Held, r.Accepted)
 	s.VirtualS += r.Lasted.Seconds()
@@ -67,9 +65,6 @@ func (s *epochsSum) add(r *sim.EpochsReport, o sim.EpochsOptions) {
 		s.ClosestMS, s.BoundMS = took, bound
 	}
 	s.SlowestMS = max(s.SlowestMS, figures.Milliseconds(r.Slowest))
-	if r.Violation != nil {
-		s.Violations = append(s.Violations, violation{Seed: r.Seed, What: r.Violation.What, Replay: o.Replay()})
-	}
 }
 
 // changeClusters changes the clusters of some seeds.
@@ -78,55 +73,39 @@ func (c *Command) changeClusters(on *commandline.Invocation, first, last uint64)
 		return commandline.UsageError(errors.New("--epochs and --resets choose their own rules, disks, attacks and links; " +
 			"omit --rules, --disks, --attack, --wan and --real-signatures; --life cannot be combined with --resets"))
 	}
-	var mu sync.Mutex
-	sum := epochsSum{Violations: []violation{}}
-	c.eachSeed(on.Context, first, last, func(seed uint64) {
+	sum := epochsSum{Violations: violations{}}
+	c.eachSeed(on.Context, first, last, func(seed uint64) func() {
 		o := sim.EpochsOptions{Seed: seed, Timeout: c.SeedTimeout, Resets: c.Resets, Long: c.Life, Mixed: c.Mixed}
-		if c.Trace {
-			o.Trace = on.Err
-		}
+		o.Trace = c.trace(on)
 		r := sim.Epochs(o)
-		mu.Lock()
-		defer mu.Unlock()
-		sum.add(&r, o)
-		if v := r.Violation; v != nil {
-			fmt.Fprintf(on.Err, "cluster %d, %s, at %v: %s\n  replay: %s\n", seed, r.Cluster, v.At, v.What, o.Replay())
+		return func() {
+			sum.add(&r)
+			sum.Violations.add(on.Err, "cluster", r.Cluster, r.Violation, o.Replay())
 		}
 	})
-	slices.SortFunc(sum.Violations, func(a, b violation) int { return cmp.Compare(a.Seed, b.Seed) })
-	if c.JSON {
-		if err := on.PrintJSON(sum); err != nil {
-			return err
-		}
+	return c.conclude(on, &sum, func(w io.Writer) { sum.print(w, c.Resets) }, sum.Violations, sum.Clusters, "clusters")
+}
+
+func (s *epochsSum) print(w io.Writer, resets bool) {
+	fmt.Fprintf(w, "%d clusters, %v in total, %d violations\n", s.Clusters,
+		time.Duration(s.VirtualS*1e9).Round(time.Second), len(s.Violations))
+	fmt.Fprintf(w, "%d epochs ended; %d ordinals with %d updates; %d replicas joined, %d were removed\n",
+		s.Epochs, s.Ordinals, s.Updates, s.Joined, s.Removed)
+	if resets {
+		fmt.Fprintf(w, "%d epochs began with a key rotation, and %d with a reset\n", s.Renewed, s.Epochs-s.Renewed)
 	} else {
-		fmt.Fprintf(on.Out, "%d clusters, %v in total, %d violations\n", sum.Clusters,
-			time.Duration(sum.VirtualS*1e9).Round(time.Second), len(sum.Violations))
-		fmt.Fprintf(on.Out, "%d epochs ended; %d ordinals with %d updates; %d replicas joined, %d were removed\n",
-			sum.Epochs,
-			sum.Ordinals, sum.Updates, sum.Joined, sum.Removed)
-		if s := &sum; c.Resets {
-			fmt.Fprintf(on.Out, "%d epochs began with a key rotation, and %d with a reset\n", s.Renewed, s.Epochs-s.Renewed)
-		} else {
-			fmt.Fprintf(on.Out, "%d disks were lost, %d others restored from older copies; %d replicas got new keys: "+
-				"%d after a compromise, %d as leader, %d concurrently, %d while f others were Byzantine and k were down\n",
-				s.Lost, s.Restored, s.Renewed, s.Cleaned, s.Leaders, s.Together, s.Strained)
-			fmt.Fprintf(on.Out, "%d updates after faults and key rotations checked against the latency bound; "+
-				"the closest took %.1f of %.1f ms\n", s.Held, s.ClosestMS, s.BoundMS)
-		}
-		fmt.Fprintln(on.Out, sum.line())
-		if sum.Ephemeral > 0 {
-			fmt.Fprintf(on.Out, "ephemeral replicas followed %d reconfigurations\n", sum.Ephemeral)
-		}
-		fmt.Fprintf(on.Out, "%d reads at followers, which installed %d checkpoints and started over %d times\n",
-			sum.Reads, sum.Jumps, sum.Anew)
-		fmt.Fprintf(on.Out, "%d starts; %d changes followed, %d states transferred; all members had joined after %.0f ms\n",
-			sum.Starts, sum.Followed, sum.States, sum.SlowestMS)
+		fmt.Fprintf(w, "%d disks were lost, %d others restored from older copies; %d replicas got new keys: "+
+			"%d after a compromise, %d as leader, %d concurrently, %d while f others were Byzantine and k were down\n",
+			s.Lost, s.Restored, s.Renewed, s.Cleaned, s.Leaders, s.Together, s.Strained)
+		fmt.Fprintf(w, "%d updates after faults and key rotations checked against the latency bound; "+
+			"the closest took %.1f of %.1f ms\n", s.Held, s.ClosestMS, s.BoundMS)
 	}
-	switch {
-	case on.Context.Err() != nil:
-		return fmt.Errorf("interrupted after %d clusters", sum.Clusters)
-	case len(sum.Violations) > 0:
-		return fmt.Errorf("%d of %d clusters violated an invariant", len(sum.Violations), sum.Clusters)
+	fmt.Fprintln(w, s.line())
+	if s.Ephemeral > 0 {
+		fmt.Fprintf(w, "ephemeral replicas followed %d reconfigurations\n", s.Ephemeral)
 	}
-	return nil
+	fmt.Fprintf(w, "%d reads at followers, which installed %d checkpoints and started over %d times\n",
+		s.Reads, s.Jumps, s.Anew)
+	fmt.Fprintf(w, "%d starts; %d changes followed, %d states transferred; all members had joined after %.0f ms\n",
+		s.Starts, s.Followed, s.States, s.SlowestMS)
 }

@@ -26,8 +26,8 @@ type latencyFlags struct {
 
 // latencySum is the output of prime sim --bound --json.
 type latencySum struct {
-	Runs       int         `json:"runs"`
-	Violations []violation `json:"violations"`
+	Runs       int        `json:"runs"`
+	Violations violations `json:"violations"`
 	latency.Counts
 	JudgedShare    float64       `json:"judged_share"`           // of the accepted updates
 	ByzantineShare float64       `json:"byzantine_leader_share"` // of the judged updates
@@ -75,12 +75,10 @@ func (c *Command) checkLatency(on *commandline.Invocation) error {
 	if err := cmp.Or(err, seedsErr); err != nil {
 		return commandline.UsageError(err)
 	}
-	if c.Trace {
-		options.Trace = on.Err
-	}
-	var mu sync.Mutex
-	sum, began := latencySum{Violations: []violation{}, Seeds: []latencySeed{}}, time.Now()
-	c.eachSeed(on.Context, first, last, func(seed uint64) {
+	options.Trace = c.trace(on)
+	var mu sync.Mutex // for on.Err
+	sum, began := latencySum{Violations: violations{}, Seeds: []latencySeed{}}, time.Now()
+	c.eachSeed(on.Context, first, last, func(seed uint64) func() {
 		o, shown := options, time.Now()
 		o.Seed = seed
 		f, failure := c.latencyOf(on.Context, o, began, func(f latency.Finding) {
@@ -91,26 +89,16 @@ func (c *Command) checkLatency(on *commandline.Invocation) error {
 				fmt.Fprintf(on.Err, "seed %d: %d attacks tried, %.0f %% of the bound\n", seed, f.Runs, 100*f.Closest)
 			}
 		})
-		mu.Lock()
-		defer mu.Unlock()
-		if err = cmp.Or(err, failure); f.Runs > 0 {
-			sum.add(on.Err, &f)
+		return func() {
+			mu.Lock()
+			defer mu.Unlock()
+			if err = cmp.Or(err, failure); f.Runs > 0 {
+				sum.add(on.Err, &f)
+			}
 		}
 	})
-	slices.SortFunc(sum.Violations, func(a, b violation) int { return cmp.Compare(a.Seed, b.Seed) })
 	slices.SortFunc(sum.Seeds, func(a, b latencySeed) int { return cmp.Compare(a.Seed, b.Seed) })
-	if c.JSON {
-		err = cmp.Or(err, on.PrintJSON(sum))
-	} else {
-		sum.print(on.Out)
-	}
-	switch {
-	case on.Context.Err() != nil:
-		return fmt.Errorf("interrupted after %d simulations", sum.Runs)
-	case len(sum.Violations) > 0:
-		return fmt.Errorf("%d of %d seeds violated an invariant", len(sum.Violations), len(sum.Seeds))
-	}
-	return err
+	return cmp.Or(c.conclude(on, &sum, sum.print, sum.Violations, len(sum.Seeds), "seeds"), err)
 }
 
 // latencyOf runs or searches one seed. --for also ends a search that is in progress.

@@ -1,12 +1,9 @@
 package simulate
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
@@ -23,24 +20,24 @@ type lifeFlags struct {
 
 // lifeSum is what prime sim --life --json ends with.
 type lifeSum struct {
-	Lives      int         `json:"lives"`
-	Violations []violation `json:"violations"`
-	VirtualS   float64     `json:"virtual_s"`   // time of the lives, together
-	Ordinals   uint64      `json:"ordinals"`    //
-	Updates    int         `json:"updates"`     // held to their bound
-	Starts     int         `json:"starts"`      // of replicas that had run before
-	Images     int         `json:"images"`      // of these, from an image of the core
-	Views      uint64      `json:"views"`       // leaders that were replaced
-	Allowed    uint64      `json:"allowed"`     // of these, what the troubles explain at most
-	Turns      int         `json:"turns"`       // that the limit with the fewest had, in the life with the fewest
-	LogBytes   int64       `json:"log_bytes"`   // of the largest log
-	Slowest    float64     `json:"slowest_ms"`  // update, by what it was allowed,
-	SlowestMay float64     `json:"slowest_may"` // which is this
+	Lives      int        `json:"lives"`
+	Violations violations `json:"violations"`
+	VirtualS   float64    `json:"virtual_s"`   // time of the lives, together
+	Ordinals   uint64     `json:"ordinals"`    //
+	Updates    int        `json:"updates"`     // held to their bound
+	Starts     int        `json:"starts"`      // of replicas that had run before
+	Images     int        `json:"images"`      // of these, from an image of the core
+	Views      uint64     `json:"views"`       // leaders that were replaced
+	Allowed    uint64     `json:"allowed"`     // of these, what the troubles explain at most
+	Turns      int        `json:"turns"`       // that the limit with the fewest had, in the life with the fewest
+	LogBytes   int64      `json:"log_bytes"`   // of the largest log
+	Slowest    float64    `json:"slowest_ms"`  // update, by what it was allowed,
+	SlowestMay float64    `json:"slowest_may"` // which is this
 	judgedShare
 }
 
 // add takes one more life into account.
-func (s *lifeSum) add(r *sim.LifeReport, o sim.LifeOptions) {
+func (s *lifeSum) add(r *sim.LifeReport) {
 	s.Lives++
 	s.count(r.Judged, r.Accepted)
 	s.VirtualS += r.Lasted.Seconds()
@@ -54,9 +51,6 @@ func (s *lifeSum) add(r *sim.LifeReport, o sim.LifeOptions) {
 	if s.SlowestMay == 0 || took*s.SlowestMay > s.Slowest*may {
 		s.Slowest, s.SlowestMay = took, may
 	}
-	if r.Violation != nil {
-		s.Violations = append(s.Violations, violation{Seed: r.Seed, What: r.Violation.What, Replay: o.Replay()})
-	}
 }
 
 // live lives the lives of some seeds.
@@ -68,36 +62,17 @@ func (c *Command) live(on *commandline.Invocation, first, last uint64) error {
 	if c.Long < 0 {
 		return commandline.UsageError(errors.New("--long: must be a positive duration, such as 1h"))
 	}
-	var mu sync.Mutex
-	sum := lifeSum{Violations: []violation{}}
-	c.eachSeed(on.Context, first, last, func(seed uint64) {
+	sum := lifeSum{Violations: violations{}}
+	c.eachSeed(on.Context, first, last, func(seed uint64) func() {
 		o := sim.LifeOptions{Seed: seed, Rules: c.Rules, Long: c.Long, Delivered: c.Delivered, Timeout: c.SeedTimeout}
-		if c.Trace {
-			o.Trace = on.Err
-		}
+		o.Trace = c.trace(on)
 		r := sim.Live(o)
-		mu.Lock()
-		defer mu.Unlock()
-		sum.add(&r, o)
-		if v := r.Violation; v != nil {
-			fmt.Fprintf(on.Err, "soak %d, %s, at %v: %s\n  replay: %s\n", seed, r.Cluster, v.At, v.What, o.Replay())
+		return func() {
+			sum.add(&r)
+			sum.Violations.add(on.Err, "soak", r.Cluster, r.Violation, o.Replay())
 		}
 	})
-	slices.SortFunc(sum.Violations, func(a, b violation) int { return cmp.Compare(a.Seed, b.Seed) })
-	if c.JSON {
-		if err := on.PrintJSON(sum); err != nil {
-			return err
-		}
-	} else {
-		sum.print(on.Out)
-	}
-	switch {
-	case on.Context.Err() != nil:
-		return fmt.Errorf("interrupted after %d soak simulations", sum.Lives)
-	case len(sum.Violations) > 0:
-		return fmt.Errorf("%d of %d soak simulations violated an invariant", len(sum.Violations), sum.Lives)
-	}
-	return nil
+	return c.conclude(on, &sum, sum.print, sum.Violations, sum.Lives, "soak simulations")
 }
 
 func (s *lifeSum) print(w io.Writer) {

@@ -30,7 +30,7 @@ func TestSlowestOfLives(t *testing.T) {
 		{Slowest: 30 * time.Millisecond, Bound: 100 * time.Millisecond},
 		{},
 	} {
-		sum.add(&r, sim.LifeOptions{})
+		sum.add(&r)
 	}
 	if sum.Slowest != 8 || sum.SlowestMay != 20 {
 		t.Errorf("%v of %v ms, want 8 of 20", sum.Slowest, sum.SlowestMay)

@@ -15,8 +15,8 @@ func TestEveryModeReportsTheJudgedShare(t *testing.T) {
 	var epochs epochsSum
 	for _, accepted := range []int{10, 30} {
 		plain.Bound.add(&sim.Report{Held: 6, Judged: 5, Accepted: accepted})
-		life.add(&sim.LifeReport{Updates: 6, Judged: 5, Accepted: accepted}, sim.LifeOptions{})
-		epochs.add(&sim.EpochsReport{Held: 5, Accepted: accepted}, sim.EpochsOptions{})
+		life.add(&sim.LifeReport{Updates: 6, Judged: 5, Accepted: accepted})
+		epochs.add(&sim.EpochsReport{Held: 5, Accepted: accepted})
 	}
 	for _, sum := range []any{plain, life, epochs} {
 		text, err := json.Marshal(sum)
