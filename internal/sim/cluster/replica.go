@@ -38,7 +38,8 @@ func (m *Machine) NewReplica(e *Epoch, key ed25519.PrivateKey, mode Mode) (r *Re
 		r.CPU = cpu.New(&rounds{Replica: r}, e.Setup, &m.Node, cpu.DefaultCosts(), m.Cores)
 		setup.Scheme, setup.Verifier = r.CPU.Meter, r.CPU.Verifier
 	}
-	if r.Driver, err = driver.New(r, &setup, key, driver.LocalSettings(id, m.Node, e.Cluster), &m.Checkpoints); err != nil {
+	settings := driver.LocalSettings(id, m.Node, e.Cluster)
+	if r.Driver, err = driver.New(r, &setup, key, settings, &m.Checkpoints); err != nil {
 		return nil, err
 	}
 	m.Replica = r

@@ -13,115 +13,113 @@ import (
 	"github.com/primebft/prime/internal/engine/membership"
 )
 
-// What replicas of a dynasty answer when others ask them.
-
-// answers is what a machine answers; false if nobody there has the key that whoever asks wants to see.
-func (s *site) answers(asks *term, r *membership.Request) (a membership.Answer, ok bool) {
-	t := s.term
-	if t == nil {
+// answer handles a membership request. It returns false if the machine is down or lacks the expected key.
+func (m *machine) answer(asks *replica, q *membership.Request) (a membership.Answer, ok bool) {
+	r := m.replica
+	if r == nil {
 		return a, false
 	}
-	if s.Byzantine() || slices.Contains(s.stolen, r.To.Key) { // who has the key answers in its place
-		return s.lies(asks, r)
+	if m.Byzantine() || slices.Contains(m.stolen, q.To.Key) { // the adversary has the key
+		return m.answerFalsely(asks, q)
 	}
-	own := s.keyIn(t.reign).Public().(ed25519.PublicKey)
-	if r.To.Key != "" && (r.To.Key != string(own) || !s.speaks(t.reign)) {
+	own := m.keyIn(r.epoch).Public().(ed25519.PublicKey)
+	if q.To.Key != "" && (q.To.Key != string(own) || !m.hasKey(r.epoch)) {
 		return a, false
 	}
-	switch r.Topic {
+	switch q.Topic {
 	case membership.AskReport:
-		a.Report = t.report()
+		a.Report = r.report()
 	case membership.AskNext, membership.AskChain:
-		a.Changes = s.served(r.Epoch)
-		if r.Topic == membership.AskNext {
+		a.Changes = m.served(q.Epoch)
+		if q.Topic == membership.AskNext {
 			a.Changes = a.Changes[:min(1, len(a.Changes))]
 		}
 	case membership.AskRosters:
-		a = s.showRosters(r, s.begun)
+		a = m.showRosters(q, m.dir.begun)
 	case membership.AskFind:
-		if d := s.Find(r.Change); d != nil {
+		if d := m.Find(q.Change); d != nil {
 			a.Changes = []*reconfig.Document{d}
 		}
 	case membership.AskVote:
-		a.Vote, a.Err = t.votes(r.Renewal, asks.site)
+		a.Vote, a.Err = r.vote(q.Renewal, asks.machine)
 	case membership.AskDecision:
-		a.Err = t.decides(r.Decision)
+		a.Err = r.decide(q.Decision)
 	case membership.AskReset:
-		t.world.anew.heard = append(t.world.anew.heard, r.Notice)
-		a.Notice, a.Err = t.member.Hear(r.Epoch, r.Notice)
-		t.lives()
+		r.sim.resets.heard = append(r.sim.resets.heard, q.Notice)
+		a.Notice, a.Err = r.member.Hear(q.Epoch, q.Notice)
+		r.wakeMember()
 	}
-	return a, !t.Ended || a.Err == nil
+	return a, !r.Ended || a.Err == nil
 }
 
-// report is where a correct replica says that it is: see package replica, State.
-func (t *term) report() *membership.Report {
-	s, status := t.site, t.Host.Core().Status()
-	r := &membership.Report{Replica: int(t.ID), Epoch: t.reign.Cluster.Epoch, Config: t.reign.Cluster.Digest(),
-		Rules: config.NewestRules, Executed: status.Executed, Proposed: status.Proposed, Doing: string(t.state)}
-	if operators, err := s.operators(); err == nil {
-		r.Operators = &operators
+// report corresponds to State in package replica.
+func (r *replica) report() *membership.Report {
+	m, status := r.machine, r.Host.Core().Status()
+	report := &membership.Report{Replica: int(r.ID), Epoch: r.epoch.Cluster.Epoch, Config: r.epoch.Cluster.Digest(),
+		Rules: config.NewestRules, Executed: status.Executed, Proposed: status.Proposed, Doing: string(r.status.state)}
+	if operators, err := m.operators(); err == nil {
+		report.Operators = &operators
 	}
-	membership.SetEnding(r, t.Host.Ending())
-	membership.SetPledge(r, s.pledges[t.reign])
-	if c := t.newest(); c != nil {
-		r.Newest, r.Digest = c.Ordinal, membership.Digest(c.Digest)
+	membership.SetEnding(report, r.Host.Ending())
+	membership.SetPledge(report, m.pledges[r.epoch])
+	if c := r.newest(); c != nil {
+		report.Newest, report.Digest = c.Ordinal, membership.Digest(c.Digest)
 	}
-	if !t.silent {
-		witness := host.Testify(t.ID, &status, t.Host.Position(&status), t.uncertain(), t.since)
-		membership.Testify(r, witness, t.uncertain())
+	if !r.startup.silent {
+		witness := host.Testify(r.ID, &status, r.Host.Position(&status), r.uncertain(), r.startup.since)
+		membership.Testify(report, witness, r.uncertain())
 	}
-	return r
+	return report
 }
 
-// votes asks a correct replica for its vote. For a key rotation, by is the machine that responds to the challenge.
-func (t *term) votes(d *reconfig.Document, by *site) (reconfig.Vote, error) {
-	v := membership.Voter{Config: t.member.Config(), Digest: t.reign.Cluster.Digest(), Key: t.site.keyIn(t.reign),
-		Process: t}
+// vote asks a correct replica for its vote. For a key rotation, by is the machine that responds to the challenge.
+func (r *replica) vote(d *reconfig.Document, by *machine) (reconfig.Vote, error) {
+	v := membership.Voter{Config: r.member.Config(), Digest: r.epoch.Cluster.Digest(), Key: r.machine.keyIn(r.epoch),
+		Process: r}
 	if d.Change.Renewal == nil {
 		return v.Vote(d)
 	}
-	challenge := [32]byte{8: byte(t.site.Number)}
-	binary.LittleEndian.PutUint64(challenge[:], uint64(t.world.Now))
+	challenge := [32]byte{8: byte(r.machine.Number)}
+	binary.LittleEndian.PutUint64(challenge[:], uint64(r.sim.Now))
 	proof := ed25519.Sign(by.keys[0], reconfig.LiveStatement(d, challenge))
-	t.world.spy.proof, t.world.spy.wanted = proof, d
+	r.sim.eavesdropper.proof, r.sim.eavesdropper.wanted = proof, d
 	return v.Renew(d.Encode(), challenge, proof)
 }
 
 // These methods implement membership.Process. A simulated machine supports every configuration, and never waits.
 
-func (*term) CheckTransport() error                 { return nil }
-func (*term) CheckSupport(*reconfig.Document) error { return nil }
-func (*term) CheckVersion(*reconfig.Document) error { return nil }
+func (*replica) CheckTransport() error                 { return nil }
+func (*replica) CheckSupport(*reconfig.Document) error { return nil }
+func (*replica) CheckVersion(*reconfig.Document) error { return nil }
 
-func (t *term) CheckPause(d *reconfig.Document) error {
-	return t.site.renewals.Check(t.world.Now, t.member.Config(), d)
+func (r *replica) CheckPause(d *reconfig.Document) error {
+	return r.machine.renewals.Check(r.sim.Now, r.member.Config(), d)
 }
 
-func (t *term) AwaitReady(time.Duration) error {
-	return t.member.Config().CheckReady(t.connected(), string(t.state))
+func (r *replica) AwaitReady(time.Duration) error {
+	return r.member.Config().CheckReady(r.connected(), string(r.status.state))
 }
 
-func (t *term) Store(d *reconfig.Document, _ time.Duration) error {
-	s, y := t.site, t.world
-	next, err := y.reignOf(d)
+func (r *replica) Store(d *reconfig.Document, _ time.Duration) error {
+	m, s := r.machine, r.sim
+	next, err := s.epochOf(d)
 	if err != nil {
-		y.Fatalf("%s votes for a reconfiguration that no replica can apply: %v", t, err)
-	} else if !slices.Contains(s.wants, next) && !y.writes(s, func() { s.wants = append(s.wants, next) }) {
-		return errFallen
+		s.Fatalf("%s votes for a reconfiguration that no replica can apply: %v", r, err)
+	} else if !slices.Contains(m.dir.voted, next) && !s.write(m, func() { m.dir.voted = append(m.dir.voted, next) }) {
+		return errPowerLoss
 	}
 	return err
 }
 
-// decides submits what is a decision, and nothing else.
-func (t *term) decides(payload []byte) error {
-	change, ok := t.reign.Shared.Ballot().Decides(payload, 0)
+// decide submits a payload if it is a valid certificate.
+func (r *replica) decide(payload []byte) error {
+	change, ok := r.epoch.Shared.Ballot().Decides(payload, 0)
 	if !ok {
 		return errors.New("not a valid reconfiguration certificate for this epoch")
 	}
-	if next := t.world.reignWith(change); next != nil && next.payload == nil {
-		next.payload = payload
+	if next := r.sim.epochWith(change); next != nil && next.certificate == nil {
+		next.certificate = payload
 	}
-	t.site.own(t.world, payload)
+	r.machine.submitOwn(r.sim, payload)
 	return nil
 }

@@ -19,7 +19,7 @@ var batchSeeds = flag.Uint64("batch-seeds", 40, "number of seeds in TestSignedBa
 // batchClients are two clients that sign batches. The correct one retries parts of its batches at other replicas. The
 // Byzantine one signs overlapping batches with different payloads, some of them too large or too far ahead.
 type batchClients struct {
-	y       *dynasty
+	sim     *simulation
 	last    uint64
 	signed  map[string]bool
 	members int // executed updates that had no signature of their own
@@ -31,41 +31,41 @@ func nameOf(u *wire.Update) string { return fmt.Sprint(u.Client, u.Seq, " ", str
 
 func (c *batchClients) batch(client wire.ClientID, first uint64, count int) (b wire.Batch) {
 	for i := range count {
-		b = append(b, wire.Update{Client: client, Seq: first + uint64(i), Payload: kernel.Payload(c.y.Rand, 40)})
+		b = append(b, wire.Update{Client: client, Seq: first + uint64(i), Payload: kernel.Payload(c.sim.Rand, 40)})
 		c.signed[nameOf(&b[i])] = true
 	}
 	return b
 }
 
 func (c *batchClients) submit() {
-	y, rng := c.y, c.y.Rand
-	if !y.FaultPhase() && y.content() {
+	s, rng := c.sim, c.sim.Rand
+	if !s.FaultPhase() && s.changesDone() {
 		return
 	}
-	y.After(kernel.Span(rng, 0, 200*time.Millisecond), c.submit)
-	home := kernel.Choose(rng, y.newest.sites...)
+	s.After(kernel.Span(rng, 0, 200*time.Millisecond), c.submit)
+	home := kernel.Choose(rng, s.newest.machines...)
 	for range 1 + rng.IntN(4) { // together they can exceed a request
 		b := c.batch(correctClient, c.last+1, 2+rng.IntN(6))
 		c.last += uint64(len(b))
 		for _, u := range b { // the run does not end before they are executed
-			y.clients.all[0].open = append(y.clients.all[0].open, &asked{u, y.Now})
+			s.clients.all[0].open = append(s.clients.all[0].open, &request{u, s.Now})
 		}
 		home.submit(b...)
 		c.retry(b)
 	}
 	first := kernel.Choose(rng, c.last, c.last, c.last, 1<<62) - rng.Uint64N(8)
 	for range 3 {
-		kernel.Choose(rng, y.newest.sites...).submit(c.batch(byzantineClient, first+rng.Uint64N(3), 1+rng.IntN(10))...)
+		kernel.Choose(rng, s.newest.machines...).submit(c.batch(byzantineClient, first+rng.Uint64N(3), 1+rng.IntN(10))...)
 	}
 }
 
 // retry submits a part of a batch again, and repeats that until all members are executed.
 func (c *batchClients) retry(b wire.Batch) {
-	y := c.y
-	y.After(kernel.Span(y.Rand, 0, 150*time.Millisecond), func() {
-		from := y.Rand.IntN(len(b))
-		kernel.Choose(y.Rand, y.newest.sites...).submit(kernel.Choose(y.Rand, b, b[from:], b[:from+1])...)
-		if slices.ContainsFunc(y.clients.all[0].open, func(a *asked) bool {
+	s := c.sim
+	s.within(150*time.Millisecond, func() {
+		from := s.Rand.IntN(len(b))
+		kernel.Choose(s.Rand, s.newest.machines...).submit(kernel.Choose(s.Rand, b, b[from:], b[:from+1])...)
+		if slices.ContainsFunc(s.clients.all[0].open, func(a *request) bool {
 			return a.update.Client == correctClient && a.update.Seq-b[0].Seq < uint64(len(b))
 		}) {
 			c.retry(b)
@@ -78,7 +78,7 @@ func (c *batchClients) executed(u *wire.Update) {
 		return
 	}
 	if !c.signed[nameOf(u)] {
-		c.y.Fatalf("update %d is executed with a payload that its client did not sign", u.Seq)
+		c.sim.Fatalf("update %d is executed with a payload that its client did not sign", u.Seq)
 	}
 	if !u.Signed() {
 		c.members++
@@ -93,22 +93,22 @@ func TestSignedBatches(t *testing.T) {
 	t.Parallel()
 	members, epochs, starts := 0, 0, 0
 	for seed := uint64(1); seed <= *batchSeeds; seed++ {
-		p := drawEpochs(seed)
-		p.first.Auth, p.first.Rules, p.first.F, p.first.K, p.liars = config.AuthClient, config.NewestRules, 1, 0, 1
-		p.changes, p.storm, p.pause = 1, clock.Instant(400*time.Millisecond), 100*time.Millisecond
+		p := drawPlan(seed)
+		p.first.Auth, p.first.Rules, p.first.F, p.first.K, p.byzantine = config.AuthClient, config.NewestRules, 1, 0, 1
+		p.changes, p.stableAt, p.pause = 1, clock.Instant(400*time.Millisecond), 100*time.Millisecond
 		p.attacks = []string{"alter-batches", []string{"agree", "hide", "equivocate", "replay"}[seed%4]}
-		y := newDynasty(&Options{Seed: seed}, p)
-		c := &batchClients{y: y, last: uint64(y.Calendar()) / 1000, signed: map[string]bool{}}
+		s := newSimulation(&Options{Seed: seed}, p)
+		c := &batchClients{sim: s, last: uint64(s.Calendar()) / 1000, signed: map[string]bool{}}
 		p.executed = c.executed
-		y.After(0, c.submit)
-		y.run()
-		r := y.result()
-		if r.Violation != nil {
-			t.Errorf("seed %d, %s at %v: %s", seed, r.Cluster, r.Violation.At, r.Violation.What)
-		} else if r.Epochs == 0 || r.Held == 0 {
-			t.Errorf("too little happens: %+v", r)
+		s.After(0, c.submit)
+		s.run()
+		report := s.result()
+		if report.Violation != nil {
+			t.Errorf("seed %d, %s at %v: %s", seed, report.Cluster, report.Violation.At, report.Violation.What)
+		} else if report.Epochs == 0 || report.Held == 0 {
+			t.Errorf("too little happens: %+v", report)
 		}
-		members, epochs, starts = members+c.members, epochs+r.Epochs, starts+r.Starts
+		members, epochs, starts = members+c.members, epochs+report.Epochs, starts+report.Starts
 	}
 	t.Logf("%d updates executed under another's signature, %d epoch changes, %d starts", members, epochs, starts)
 	if members < 10*int(*batchSeeds) {

@@ -9,27 +9,25 @@ import (
 	"github.com/primebft/prime/internal/sim/kernel"
 )
 
-// askers are the clients of a dynasty. Each has a few updates under way, and brings them to one replica after the other
-// until one is executed.
-type askers struct {
-	all  [3]asker
+// clients each have a few updates in flight, and retry them at other replicas until they are executed.
+type clients struct {
+	all  [3]client
 	turn int
 	done []wire.Update // the last that were executed
 }
 
-// asker is one client.
-type asker struct {
+type client struct {
 	last uint64
-	open []*asked
+	open []*request
 }
 
-// asked is an update under way.
-type asked struct {
+// request is an update in flight.
+type request struct {
 	update wire.Update
-	at     clock.Instant // when it was submitted last
+	at     clock.Instant // of its last submission
 }
 
-func (a *askers) find(key check.UpdateKey) (client *asker, at int) {
+func (a *clients) find(key check.UpdateKey) (client *client, at int) {
 	for i := range a.all {
 		for k, u := range a.all[i].open {
 			if u.update.Client == key.Client && u.update.Seq == key.Seq {
@@ -40,55 +38,55 @@ func (a *askers) find(key check.UpdateKey) (client *asker, at int) {
 	return nil, 0
 }
 
-func (a *askers) awaits(key check.UpdateKey) bool {
+func (a *clients) awaits(key check.UpdateKey) bool {
 	c, _ := a.find(key)
 	return c != nil
 }
 
-func (a *askers) waiting() (count int) {
+func (a *clients) waiting() (count int) {
 	for i := range a.all {
 		count += len(a.all[i].open)
 	}
 	return count
 }
 
-func (a *askers) executed(key check.UpdateKey) {
+func (a *clients) executed(key check.UpdateKey) {
 	if c, at := a.find(key); c != nil {
 		a.done = append(a.done[max(0, len(a.done)-15):], c.open[at].update)
 		c.open = append(c.open[:at:at], c.open[at+1:]...)
 	}
 }
 
-// submit lets a client submit an update, or one that it submitted before again.
-func (y *dynasty) submit() {
-	y.After(kernel.Span(y.Rand, 0, 2*y.plan.pause), y.submit)
-	a := &y.clients
+// submit lets a client submit a new update, or retry an earlier one.
+func (s *simulation) submit() {
+	s.within(2*s.plan.pause, s.submit)
+	a := &s.clients
 	a.turn++
 	i := a.turn % len(a.all)
 	c := &a.all[i]
-	s := y.sites[y.Rand.IntN(len(y.sites))]
-	if s.term == nil || s.Byzantine() {
+	m := s.machines[s.Rand.IntN(len(s.machines))]
+	if m.replica == nil || m.Byzantine() {
 		return
 	}
-	if n := len(a.done); n > 0 && y.Rand.IntN(4) == 0 { // its client has not heard the result
-		s.submit(a.done[y.Rand.IntN(n)])
+	if n := len(a.done); n > 0 && s.Rand.IntN(4) == 0 { // its client has not heard the result
+		m.submit(a.done[s.Rand.IntN(n)])
 		return
 	}
-	if len(c.open) < 3 && (y.FaultPhase() || !y.content() || y.turns.taken) {
+	if len(c.open) < 3 && (s.FaultPhase() || !s.changesDone() || s.turns.taken) {
 		if c.last++; c.last == 1 {
-			c.last = uint64(y.Calendar()) / 1000 // as those of real clients
+			c.last = uint64(s.Calendar()) / 1000 // as those of real clients
 		}
-		c.open = append(c.open, &asked{wire.Update{Client: kernel.ClientID(i), Seq: c.last,
-			Payload: kernel.Payload(y.Rand, 100)}, y.Now})
-		y.report.Updates++
-		y.report.Accepted++
-		s.submit(c.open[len(c.open)-1].update)
+		c.open = append(c.open, &request{wire.Update{Client: kernel.ClientID(i), Seq: c.last,
+			Payload: kernel.Payload(s.Rand, 100)}, s.Now})
+		s.report.Updates++
+		s.report.Accepted++
+		m.submit(c.open[len(c.open)-1].update)
 		return
 	}
 	for _, u := range c.open {
-		if y.Now.Sub(u.at) > 300*time.Millisecond {
-			u.at = y.Now
-			s.submit(u.update)
+		if s.Now.Sub(u.at) > 300*time.Millisecond {
+			u.at = s.Now
+			m.submit(u.update)
 			return
 		}
 	}

@@ -15,85 +15,85 @@ import (
 )
 
 // load is clients that submit updates at a steady rate, each to a replica of its own. If that ends its epoch,
-// it hands them in again in the next one; if it stops, its clients go to the next replica.
+// it submits them again in the next one; if it stops, its clients go to the next replica.
 type load struct {
-	y    *dynasty
+	sim  *simulation
 	last uint64
 	open map[check.UpdateKey]*order
 	took []time.Duration
 }
 
-// order is an update under way.
+// order is an update in flight.
 type order struct {
-	update wire.Update
-	to     *site
-	term   *term // that has it; nil: none
+	update  wire.Update
+	to      *machine
+	replica *replica // that has it; nil: none
 }
 
 func (l *load) submit() {
 	// A period that divides the replicas' own would meet their commits always, or never, by chance of phase.
-	l.y.After(10300*time.Microsecond, l.submit)
-	sites := l.y.newest.sites
+	l.sim.After(10300*time.Microsecond, l.submit)
+	sites := l.sim.newest.machines
 	l.last++
 	u := wire.Update{Client: kernel.ClientID(int(l.last % 20)), Seq: uint64(kernel.Calendar)/1000 + l.last/20,
 		Payload: make([]byte, 100)}
 	o := &order{update: u, to: sites[int(l.last)%len(sites)]}
 	key := check.UpdateKey{Client: u.Client, Seq: u.Seq}
 	l.open[key] = o
-	l.y.court.held[key] = &pledge{o.to, l.y.Now}
+	l.sim.checker.probes[key] = &probe{o.to, l.sim.Now}
 	for key, o := range l.open {
-		if by := l.y.court.held[key].by; (by.term == nil || by.isIll()) && l.y.newest.History.Executed(key) {
-			l.y.court.meets(sites[0].term, key, l.y.court.held[key]) // the next replica knows the result
+		if by := l.sim.checker.probes[key].by; (by.replica == nil || by.mayNeedKey()) && l.sim.newest.History.Executed(key) {
+			l.sim.checker.finishProbe(sites[0].replica, key, l.sim.checker.probes[key]) // the next replica knows the result
 			continue
 		}
-		for l.y.court.held[key].by.term == nil || l.y.court.held[key].by.isIll() {
+		for l.sim.checker.probes[key].by.replica == nil || l.sim.checker.probes[key].by.mayNeedKey() {
 			next := (slices.Index(sites, o.to) + 1) % len(sites)
-			o.to, l.y.court.held[key].by = sites[next], sites[next]
+			o.to, l.sim.checker.probes[key].by = sites[next], sites[next]
 		}
-		if t := o.to.term; t != o.term && !t.Passive {
-			o.term = t
+		if r := o.to.replica; r != o.replica && !r.Passive {
+			o.replica = r
 			o.to.submit(o.update)
 		}
 	}
 }
 
 // cost is what a cluster of six is like under load for so long, in which one replica is renewed.
-func cost(t *testing.T, long time.Duration, victim group.ID) (p99, most time.Duration, views int) {
+func cost(t *testing.T, duration time.Duration, victim group.ID) (p99, most time.Duration, views int) {
 	t.Helper()
-	p := drawEpochs(1)
+	p := drawPlan(1)
 	p.net = kernel.NetPlan{LatencyMin: 100 * time.Microsecond, LatencyMax: time.Millisecond, TimelyMax: time.Millisecond,
 		FIFO: true}
 	p.commit, p.snapshot, p.look = time.Millisecond, 20*time.Millisecond, 20*time.Millisecond
-	p.storm, p.changes, p.liars, p.bare = 0, 0, 0, true
+	p.stableAt, p.changes, p.byzantine, p.scripted = 0, 0, 0, true
 	d := config.DefaultLimits()
 	p.first.F, p.first.K, p.first.Rules = 1, 1, config.NewestRules
 	c := &p.first.Limits
 	c.OrdinalWindow, c.History, c.CheckpointOrdinals = d.OrdinalWindow, d.History, 1000
-	y := newDynasty(&Options{Seed: 1}, p)
-	l := &load{y: y, open: map[check.UpdateKey]*order{}}
-	y.court.held = map[check.UpdateKey]*pledge{}
-	y.court.redeemed = func(key check.UpdateKey, took time.Duration) {
+	s := newSimulation(&Options{Seed: 1}, p)
+	l := &load{sim: s, open: map[check.UpdateKey]*order{}}
+	s.checker.probes = map[check.UpdateKey]*probe{}
+	s.checker.onProbe = func(key check.UpdateKey, took time.Duration) {
 		delete(l.open, key)
 		l.took = append(l.took, took)
 	}
-	y.After(0, l.submit)
+	s.After(0, l.submit)
 	if victim != 0 {
-		y.At(clock.Instant(long/3), func() { y.loses(y.newest.sites[victim.Index()], time.Second) })
+		s.At(clock.Instant(duration/3), func() { s.loseDisk(s.newest.machines[victim.Index()], time.Second) })
 	}
-	y.At(clock.Instant(long), func() { y.over = true })
-	first := y.newest
-	y.run()
-	if v := y.Violation; v != nil {
+	s.At(clock.Instant(duration), func() { s.over = true })
+	first := s.newest
+	s.run()
+	if v := s.Violation; v != nil {
 		t.Fatalf("at %v: %s", v.At, v.What)
 	}
-	if victim != 0 && (y.report.Renewed != 1 || y.absent() != "") {
-		t.Fatalf("%d replicas have new keys; %s", y.report.Renewed, y.absent())
+	if victim != 0 && (s.report.Renewed != 1 || s.absent() != "") {
+		t.Fatalf("%d replicas have new keys; %s", s.report.Renewed, s.absent())
 	}
-	for _, r := range []*reign{first, y.newest} {
-		if r == first && victim == 0 {
+	for _, e := range []*epoch{first, s.newest} {
+		if e == first && victim == 0 {
 			continue
 		}
-		views += int(r.View - uint64(r.Cluster.Epoch))
+		views += int(e.View - uint64(e.Cluster.Epoch))
 	}
 	slices.Sort(l.took)
 	return l.took[len(l.took)*99/100], l.took[len(l.took)-1], views

@@ -10,119 +10,116 @@ import (
 	"github.com/primebft/prime/internal/sim/driver"
 )
 
-// How a replica of a dynasty comes from one epoch to the next, and what may go wrong between any two steps of that.
-
-// obeys does what concerns the end of the epoch, before anything else happens; false if the machine falls.
-func (t *term) obeys(out *host.Output) bool {
-	y, s := t.world, t.site
-	y.court.seen(t, out)
-	if e := out.Ending; e != nil {
-		if !y.writes(s, func() { s.ending = host.Ended{Epoch: t.reign.Cluster.Epoch, Ending: *e} }) {
+// handleEnding handles the part of an output that concerns the end of the epoch. It returns false after a crash.
+func (r *replica) handleEnding(out *host.Output) bool {
+	s, m := r.sim, r.machine
+	s.checker.checkRefusals(r, out)
+	if ending := out.Ending; ending != nil {
+		if !s.write(m, func() { m.dir.ending = host.Ended{Epoch: r.epoch.Cluster.Epoch, Ending: *ending} }) {
 			return false
 		}
-		y.court.ends(t, *e)
+		s.checker.checkEnding(r, *ending)
 	}
 	if out.Fill {
-		y.After(0, t.fill)
+		s.After(0, r.fill)
 	}
 	if out.Over {
-		t.over = true
+		r.status.over = true
 	}
 	if out.Ending != nil || out.Over {
-		t.lives()
+		r.wakeMember()
 	}
 	return true
 }
 
-// leave goes on in the next epoch. What the replica has sent may not arrive any more.
-func (t *term) leave(next *reign) {
-	y, s := t.world, t.site
-	s.handoff = t.plan.Handoff(t.uncertain(), t.over && t.Settings.Ending == host.Ending{})
-	s.Stop()
-	t.Severed = y.Rand.IntN(2) == 0
-	if s.after(next.before.Cluster.Epoch) == nil && !y.writes(s, func() { s.extend(next) }) {
+// leave continues in the next epoch. Messages in flight may be lost.
+func (r *replica) leave(next *epoch) {
+	s, m := r.sim, r.machine
+	m.handoff = r.startup.plan.Handoff(r.uncertain(), r.status.over && r.Settings.Ending == host.Ending{})
+	m.Stop()
+	r.Severed = s.Rand.IntN(2) == 0
+	if m.after(next.before.Cluster.Epoch) == nil && !s.write(m, func() { m.extend(next) }) {
 		return
 	}
-	if !y.writes(s, func() { s.running = next }) {
+	if !s.write(m, func() { m.running = next }) {
 		return
 	}
-	if s.ephemeral() {
-		y.report.Ephemeral++
+	if m.ephemeral() {
+		s.report.Ephemeral++
 	}
-	y.began(next)
-	y.enter(s, next.first() != t.reign.first()) // a reset restarts the process
+	s.began(next)
+	s.enter(m, next.first() != r.epoch.first()) // a reset restarts the process
 }
 
-// enter starts the replica of a machine in the epoch that it has come to, if it is a member. started: the process
-// begins.
-func (y *dynasty) enter(s *site, started bool) {
-	r := s.running
-	if r.id(s) == 0 {
-		y.Logf("%s has been removed", s)
-		s.gone = true
+// enter starts a machine's replica in its epoch, if it is a member. started says that the process starts too.
+func (s *simulation) enter(m *machine, started bool) {
+	e := m.running
+	if e.id(m) == 0 {
+		s.Logf("%s has been removed", m)
+		m.gone = true
 		return
 	}
-	if err := y.open(s, nil, started); err != nil {
-		y.Fatalf("%s cannot start in epoch %d: %v", s, r.Cluster.Epoch, err)
+	if err := s.open(m, nil, started); err != nil {
+		s.Fatalf("%s cannot start in epoch %d: %v", m, e.Cluster.Epoch, err)
 		return
 	}
-	for _, u := range s.under { // its session hands in again what was under way
-		s.submit(u)
+	for _, u := range m.inFlight { // its session retries them
+		m.submit(u)
 	}
 }
 
 // fill submits an update that does nothing.
-func (t *term) fill() {
-	if t.Ended || t.Passive {
+func (r *replica) fill() {
+	if r.Ended || r.Passive {
 		return
 	}
-	s := t.site
-	s.own(t.world, []byte(host.Filler))
+	m := r.machine
+	m.submitOwn(r.sim, []byte(host.Filler))
 }
 
-// own submits an update in the name of the machine.
-func (s *site) own(y *dynasty, payload []byte) {
-	u := wire.Update{Client: s.client(), Seq: s.next(), Payload: payload}
-	if s.under = append(s.under, u); len(s.under) > 8 {
-		s.under = s.under[1:]
+// submitOwn submits an update in the name of the machine.
+func (m *machine) submitOwn(s *simulation, payload []byte) {
+	u := wire.Update{Client: m.client(), Seq: m.nextSeq(), Payload: payload}
+	if m.inFlight = append(m.inFlight, u); len(m.inFlight) > 8 {
+		m.inFlight = m.inFlight[1:]
 	}
-	s.submit(u)
+	m.submit(u)
 }
 
 // submit gives an update, or the members of a batch, to the machine's replica.
-func (s *site) submit(batch ...wire.Update) {
-	t := s.term
-	if t == nil {
+func (m *machine) submit(batch ...wire.Update) {
+	r := m.replica
+	if r == nil {
 		return
 	}
 	for i := range batch {
-		t.world.anew.submitted(&batch[i])
+		r.sim.resets.submitted(&batch[i])
 	}
-	if r := t.reign; r.Wire.SignedUpdates {
+	if e := r.epoch; e.Wire.SignedUpdates {
 		batch = slices.Clone(batch)
 		key := slices.Repeat(batch[0].Client[:], 2) // kernel.Checksum uses only the public half
-		sign.SignBatch(r.Scheme, key, r.Cluster.ID, batch)
+		sign.SignBatch(e.Scheme, key, e.Cluster.ID, batch)
 	}
-	t.Give(core.Input{Submit: batch})
+	r.Give(core.Input{Submit: batch})
 }
 
-// start starts the replica of a machine again, in the newest epoch that its folder knows of.
-func (y *dynasty) start(s *site) {
-	if s.term != nil || s.gone {
+// restart starts a process in the newest epoch that its data directory knows.
+func (s *simulation) restart(m *machine) {
+	if m.replica != nil || m.gone {
 		return
 	}
-	if y.anew != nil {
-		y.anew.start(s)
+	if s.resets != nil {
+		s.resets.start(m)
 		return
 	}
-	y.report.Starts++
-	s.Reboot(y.Rand.IntN(2) == 0)
-	s.App, s.under = driver.HashApp{}, nil
-	if last := len(s.begun) - 1; last >= 0 && s.begun[last].Cluster.Epoch > s.running.Cluster.Epoch {
-		s.running = s.begun[last]
+	s.report.Starts++
+	m.Reboot(s.Rand.IntN(2) == 0)
+	m.App, m.inFlight = driver.HashApp{}, nil
+	if last := len(m.dir.begun) - 1; last >= 0 && m.dir.begun[last].Cluster.Epoch > m.running.Cluster.Epoch {
+		m.running = m.dir.begun[last]
 	}
-	if slices.Contains(s.begun, s.running) {
-		y.began(s.running)
+	if slices.Contains(m.dir.begun, m.running) {
+		s.began(m.running)
 	}
-	y.enter(s, true)
+	s.enter(m, true)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/primebft/prime/internal/sim/simtest"
 )
 
-// TestEpochs changes ten clusters, several times each, in the middle of storms.
+// TestEpochs reconfigures ten clusters several times each, during faults.
 func TestEpochs(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
@@ -18,72 +18,72 @@ func TestEpochs(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			o := Options{Seed: seed}
-			r := Run(o)
-			if r.Violation != nil {
-				t.Fatalf("%s at %v: %s\n%s", r.Cluster, r.Violation.At, r.Violation.What, o.Replay())
+			report := Run(o)
+			if report.Violation != nil {
+				t.Fatalf("%s at %v: %s\n%s", report.Cluster, report.Violation.At, report.Violation.What, o.Replay())
 			}
-			if r.Epochs < 2 || r.Updates == 0 {
-				t.Errorf("too little happens: %+v", r)
+			if report.Epochs < 2 || report.Updates == 0 {
+				t.Errorf("too little happens: %+v", report)
 			}
 		})
 	}
 }
 
-// TestOneSeedOneDynasty changes a cluster twice, and expects the same.
-func TestOneSeedOneDynasty(t *testing.T) {
+// TestDeterminism runs a seed twice.
+func TestDeterminism(t *testing.T) {
 	t.Parallel()
 	if a, b := Run(Options{Seed: 3}), Run(Options{Seed: 3}); a != b {
 		t.Errorf("%+v, then %+v", a, b)
 	}
 }
 
-// TestAmnesia: the judges of dynasties see it when replicas that have lost their disk go on as if they were new.
+// TestAmnesia checks that a violation is found if replicas that have lost their disks continue as if they were new.
 func TestAmnesia(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
 	for seed := uint64(1); seed <= 400; seed++ {
-		if r := Run(Options{Seed: seed, Amnesia: true}); r.Violation != nil {
-			t.Logf("seed %d: %s", seed, r.Violation.What)
+		if report := Run(Options{Seed: seed, Amnesia: true}); report.Violation != nil {
+			t.Logf("seed %d: %s", seed, report.Violation.What)
 			return
 		}
 	}
 	t.Error("nobody notices")
 }
 
-// TestResets: clusters whose replicas remember nothing begin anew in the middle of storms, and after them.
+// TestResets resets ephemeral clusters during and after the fault phase.
 func TestResets(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
 	resets, rotations := 0, 0
 	for seed := uint64(1); seed <= 20; seed++ {
 		o := Options{Seed: seed, Resets: true}
-		r := Run(o)
-		if r.Violation != nil {
-			t.Fatalf("%s at %v: %s\n%s", r.Cluster, r.Violation.At, r.Violation.What, o.Replay())
+		report := Run(o)
+		if report.Violation != nil {
+			t.Fatalf("%s at %v: %s\n%s", report.Cluster, report.Violation.At, report.Violation.What, o.Replay())
 		}
-		resets, rotations = resets+r.Epochs-r.Renewed, rotations+r.Renewed
+		resets, rotations = resets+report.Epochs-report.Renewed, rotations+report.Renewed
 	}
 	if resets < 20 || rotations < 5 {
 		t.Errorf("only %d resets and %d key rotations", resets, rotations)
 	}
 	for seed := uint64(1); seed <= 400; seed++ {
-		if r := Run(Options{Seed: seed, Resets: true, Amnesia: true}); r.Violation != nil {
-			t.Logf("seed %d: %s", seed, r.Violation.What)
+		if report := Run(Options{Seed: seed, Resets: true, Amnesia: true}); report.Violation != nil {
+			t.Logf("seed %d: %s", seed, report.Violation.What)
 			return
 		}
 	}
 	t.Error("nobody notices replicas that go on although they have forgotten what they signed")
 }
 
-// calmCluster returns six replicas to which nothing happens unless the test causes it.
-func calmCluster(byzantine, rounds int) *dynasty {
-	p := drawEpochs(1)
+// stableCluster returns six replicas to which nothing happens unless the test causes it.
+func stableCluster(byzantine, rounds int) *simulation {
+	p := drawPlan(1)
 	p.first.F, p.first.K, p.first.Rules = 1, 1, config.NewestRules
-	p.liars, p.rounds, p.changes = byzantine, rounds, 0
-	p.storm, p.bare = 0, true
-	y := newDynasty(&Options{Seed: 1}, p)
-	y.After(0, y.submit)
-	return y
+	p.byzantine, p.rounds, p.changes = byzantine, rounds, 0
+	p.stableAt, p.scripted = 0, true
+	s := newSimulation(&Options{Seed: 1}, p)
+	s.After(0, s.submit)
+	return s
 }
 
 // TestRenewedInTurn rotates the keys of a correct and a compromised replica at once, one of which leads. Then it
@@ -91,24 +91,25 @@ func calmCluster(byzantine, rounds int) *dynasty {
 func TestRenewedInTurn(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
-	y := calmCluster(1, 3)
-	y.After(time.Second, func() {
-		victim := y.newest.sites[y.newest.leader().Index()]
+	s := stableCluster(1, 3)
+	s.After(time.Second, func() {
+		victim := s.newest.machines[s.newest.leader().Index()]
 		if victim.Byzantine() {
-			victim = y.sites[1]
+			victim = s.machines[1]
 		}
-		y.takeAway(victim)
-		victim.bare = true // so that it needs a new key even if the other rotation comes first
-		y.takeAway(y.newest.liar())
-		y.quieten()
+		s.rejuvenate(victim)
+		victim.dir.identityOnly = true // so that it needs a new key even if the other rotation comes first
+		s.rejuvenate(s.newest.attacker())
+		s.stabilize()
 	})
-	y.run()
-	r := y.result()
-	if r.Violation != nil {
-		t.Fatalf("%s at %v: %s", r.Cluster, r.Violation.At, r.Violation.What)
+	s.run()
+	report := s.result()
+	if report.Violation != nil {
+		t.Fatalf("%s at %v: %s", report.Cluster, report.Violation.At, report.Violation.What)
 	}
-	if r.Renewed < 12 || min(r.Cleaned, r.Leaders, r.Together, r.Strained) == 0 || r.Held < 4*r.Renewed {
-		t.Errorf("too little happens: %+v", r)
+	if report.Renewed < 12 || min(report.Cleaned, report.Leaders, report.Together, report.Strained) == 0 ||
+		report.Held < 4*report.Renewed {
+		t.Errorf("too little happens: %+v", report)
 	}
 }
 
@@ -117,15 +118,15 @@ func TestRenewedInTurn(t *testing.T) {
 func TestEpochEndsBetweenInspections(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
-	y := calmCluster(0, 0)
-	y.After(time.Second, func() {
-		victim := y.newest.sites[y.newest.leader().Index()+1]
-		y.takeAway(victim)
-		y.court.held, y.court.heldIn = map[check.UpdateKey]*pledge{{Seq: 1}: {victim, y.Now}}, y.newest
+	s := stableCluster(0, 0)
+	s.After(time.Second, func() {
+		victim := s.newest.machines[s.newest.leader().Index()+1]
+		s.rejuvenate(victim)
+		s.checker.probes, s.checker.probedIn = map[check.UpdateKey]*probe{{Seq: 1}: {victim, s.Now}}, s.newest
 	})
-	y.After(10*time.Second, y.quieten)
-	y.run()
-	if r := y.result(); r.Violation != nil || r.Epochs != 1 {
-		t.Errorf("%d epochs have ended: %+v", r.Epochs, r.Violation)
+	s.After(10*time.Second, s.stabilize)
+	s.run()
+	if report := s.result(); report.Violation != nil || report.Epochs != 1 {
+		t.Errorf("%d epochs have ended: %+v", report.Epochs, report.Violation)
 	}
 }

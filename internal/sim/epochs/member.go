@@ -18,314 +18,312 @@ import (
 	"github.com/primebft/prime/internal/sim/kernel"
 )
 
-// How a replica of a dynasty lives from epoch to epoch: package membership decides, as it does for a real one. Here are
-// its links, its folder and its keys.
+// Package membership decides when a replica changes epochs. This file supplies its links, data directory and keys.
 
 // newMember makes the Member of a correct replica.
-func (t *term) newMember() (err error) {
-	s, r := t.site, t.reign
-	cfg := membership.Config{Cluster: r.Cluster, Self: int(t.ID), Key: s.keyIn(r).Public().(ed25519.PublicKey),
-		IsMember:  func(c *config.Cluster) bool { return slices.ContainsFunc(c.Replicas, s.owns) },
-		Operators: s.operators, Changes: s, LookAround: t.world.plan.look}
-	if slices.Contains(s.begun, r) && r.before.id(s) != 0 {
-		cfg.Former = &r.before.Cluster
+func (r *replica) newMember() (err error) {
+	m, e := r.machine, r.epoch
+	cfg := membership.Config{Cluster: e.Cluster, Self: int(r.ID), Key: m.keyIn(e).Public().(ed25519.PublicKey),
+		IsMember:  func(c *config.Cluster) bool { return slices.ContainsFunc(c.Replicas, m.owns) },
+		Operators: m.operators, Changes: m, LookAround: r.sim.plan.look}
+	if slices.Contains(m.dir.begun, e) && e.before.id(m) != 0 {
+		cfg.Former = &e.before.Cluster
 	}
-	if o := t.world.anew; o != nil {
-		if err := o.configure(t, &cfg); err != nil {
+	if rs := r.sim.resets; rs != nil {
+		if err := rs.configure(r, &cfg); err != nil {
 			return err
 		}
 	}
-	t.member, err = membership.New(t.world.Now, cfg)
+	r.member, err = membership.New(r.sim.Now, cfg)
 	return err
 }
 
-// self is what a replica knows of itself.
-func (t *term) self() membership.Self {
-	self := membership.Self{Connected: t.connected(), Ending: t.Host.Ending(), Over: t.over,
-		Linked: t.Peers(), Progress: t.progress()}
-	if t.over {
-		self.Grace = t.leaveGrace()
+// self returns the input of the replica's Member.
+func (r *replica) self() membership.Self {
+	self := membership.Self{Connected: r.connected(), Ending: r.Host.Ending(), Over: r.status.over,
+		Linked: r.Peers(), Progress: r.progress()}
+	if r.status.over {
+		self.Grace = r.leaveGrace()
 	}
-	if c := t.newest(); c != nil {
+	if c := r.newest(); c != nil {
 		self.Newest = c.Ordinal
 	}
-	self.HasLast = self.Ending.Cut != 0 && t.site.Checkpoints.Has(self.Ending.Cut)
+	self.HasLast = self.Ending.Cut != 0 && r.machine.Checkpoints.Has(self.Ending.Cut)
 	switch {
-	case t.silent || t.forgot:
+	case r.startup.silent || r.startup.forgot:
 		self.Forgetful = true
-	case t.check != membership.NoCheck:
-		m := t.memory()
-		self.Memory = &m
-	case t.Passive:
+	case r.startup.check != membership.NoCheck:
+		memory := r.memory()
+		self.Memory = &memory
+	case r.Passive:
 		self.Stateless = true
 	}
 	return self
 }
 
 // newest is the newest checkpoint of the epoch that a quorum has and this machine, too; nil: there is none.
-func (t *term) newest() *driver.Checkpoint {
-	if t.check != membership.NoCheck && t.emptyLog() {
+func (r *replica) newest() *driver.Checkpoint {
+	if r.startup.check != membership.NoCheck && r.emptyLog() {
 		return nil // a node learns of checkpoints only from its own log, and once it has begun its epoch
 	}
-	c, before := t.site.newest, t.reign.before
-	if c == nil || t.reign.first() != t.reign && c.Ordinal < before.ended.Cut {
+	c, before := r.machine.dir.newest, r.epoch.before
+	if c == nil || r.epoch.first() != r.epoch && c.Ordinal < before.ended.Cut {
 		return nil
 	}
-	if here := t.site.Checkpoints.Find(c.Ordinal); here == nil || here.Digest != c.Digest {
+	if here := r.machine.Checkpoints.Find(c.Ordinal); here == nil || here.Digest != c.Digest {
 		return nil
 	}
 	return c
 }
 
-// live has the replica's Member decide, and does what it says.
-func (t *term) live() {
-	y := t.world
-	if t.Ended || t.member == nil {
+// stepMember steps the replica's Member, and carries out its output.
+func (r *replica) stepMember() {
+	s := r.sim
+	if r.Ended || r.member == nil {
 		return
 	}
-	out := *t.member.Step(y.Now, t.self())
-	if t.Ended {
-		return // the machine has fallen while it wrote something
+	out := *r.member.Step(s.Now, r.self())
+	if r.Ended {
+		return // the machine has crashed during a write
 	}
-	t.state, t.why = out.State, out.Why
+	r.status.state, r.status.why = out.State, out.Why
 	for i := range out.Ask {
-		y.ask(t, out.Ask[i])
+		s.ask(r, out.Ask[i])
 	}
 	switch {
 	case out.Follow != nil:
-		t.follow(out.Follow)
+		r.follow(out.Follow)
 	case out.Reset:
-		y.anew.ends(t)
-	case t.check != membership.NoCheck && !t.forgot && out.Memory != host.Undecided:
+		s.resets.restartForReset(r)
+	case r.startup.check != membership.NoCheck && !r.startup.forgot && out.Memory != host.Undecided:
 		if out.Memory == host.Forgotten {
-			y.Logf("%s: %s has evidence that %s has lost state", t.site, out.By, t)
+			s.Logf("%s: %s has evidence that %s has lost state", r.machine, out.By, r)
 		}
-		t.concludes(out.Memory)
+		r.finishCheck(out.Memory)
 	case out.Fetch.Ordinal > 0:
-		if c, _ := t.FindCheckpoint(out.Fetch.Ordinal, out.Fetch.Digest); c != nil {
-			y.Logf("%s: %s resumes with the state of ordinal %d", t.site, t, c.Ordinal)
-			t.take(c)
+		if c, _ := r.FindCheckpoint(out.Fetch.Ordinal, out.Fetch.Digest); c != nil {
+			s.Logf("%s: %s resumes with the state of ordinal %d", r.machine, r, c.Ordinal)
+			r.installFetched(c)
 		}
 	case out.Announce != nil:
-		t.announce(*out.Announce)
+		r.announce(*out.Announce)
 	}
-	t.sleep(out.Wake)
+	r.armMember(out.Wake)
 }
 
-// sleep has the Member woken when it wants to be.
-func (t *term) sleep(until clock.Instant) {
-	if t.Ended || until == clock.Never {
+// armMember schedules the Member's timer.
+func (r *replica) armMember(until clock.Instant) {
+	if r.Ended || until == clock.Never {
 		return
 	}
-	at := max(until, t.world.Now+1)
-	t.wakes = at
-	t.world.At(at, func() {
-		if t.wakes == at {
-			t.wakes = clock.Never
-			t.live()
+	at := max(until, r.sim.Now+1)
+	r.status.wakeAt = at
+	r.sim.At(at, func() {
+		if r.status.wakeAt == at {
+			r.status.wakeAt = clock.Never
+			r.stepMember()
 		}
 	})
 }
 
-// lives is live as soon as what happens now is over.
-func (t *term) lives() { t.world.After(0, t.live) }
+// wakeMember calls stepMember after the current event.
+func (r *replica) wakeMember() { r.sim.After(0, r.stepMember) }
 
 // follow leaves the epoch by a change.
-func (t *term) follow(d *reconfig.Document) {
-	y := t.world
-	next, err := y.reignOf(d)
+func (r *replica) follow(d *reconfig.Document) {
+	s := r.sim
+	next, err := s.epochOf(d)
 	if err != nil {
-		y.Fatalf("%s follows a reconfiguration that no replica can apply: %v", t, err)
+		s.Fatalf("%s follows a reconfiguration that no replica can apply: %v", r, err)
 		return
 	}
-	if t.state != membership.Leaving {
-		y.Logf("%s: %s learns that epoch %d has begun", t.site, t, next.Cluster.Epoch)
-		y.report.Followed++
+	if r.status.state != membership.Leaving {
+		s.Logf("%s: %s learns that epoch %d has begun", r.machine, r, next.Cluster.Epoch)
+		s.report.Followed++
 	}
-	t.site.noteCompletion(next, d)
-	t.leaveOrRestart(next)
+	r.machine.noteCompletion(next, d)
+	r.leaveOrRestart(next)
 }
 
-// reignOf is the epoch that a change begins.
-func (y *dynasty) reignOf(d *reconfig.Document) (*reign, error) {
-	if r := y.reignWith(d.Digest()); r != nil {
-		return r, nil
+// epochOf is the epoch that a change begins.
+func (s *simulation) epochOf(d *reconfig.Document) (*epoch, error) {
+	if e := s.epochWith(d.Digest()); e != nil {
+		return e, nil
 	}
-	var before *reign
-	for _, r := range y.reigns { // others that never began may have had the same configuration
-		begun := r.before == nil || r.before.next == r
-		if r.Cluster.Digest() == d.Change.Before && (begun || before == nil) {
-			before = r
+	var before *epoch
+	for _, e := range s.epochs { // others that never began may have had the same configuration
+		begun := e.before == nil || e.before.next == e
+		if e.Cluster.Digest() == d.Change.Before && (begun || before == nil) {
+			before = e
 		}
 	}
 	if before == nil {
 		return nil, errors.New("it follows no epoch")
 	}
-	return y.newReign(d.Change.Next, d, before)
+	return s.newEpoch(d.Change.Next, d, before)
 }
 
-// reignWith is the epoch that the change with a digest begins; nil if nobody has wanted it.
-func (y *dynasty) reignWith(change [32]byte) *reign {
-	for _, r := range y.reigns {
-		if r.document != nil && r.change == change {
-			return r
+// epochWith returns the epoch of the change with a digest; nil if that was never proposed.
+func (s *simulation) epochWith(change [32]byte) *epoch {
+	for _, e := range s.epochs {
+		if e.document != nil && e.change == change {
+			return e
 		}
 	}
 	return nil
 }
 
-// announce makes the change that gives the replica the key that its folder promises.
-func (t *term) announce(operators reconfig.Operators) {
-	s := t.site
-	if d := s.newRotation(t.reign, operators, s.keys[s.promise.key]); d != nil {
-		t.member.Announced(d, nil)
-		t.lives()
+// announce creates the key rotation for the directory's loss record.
+func (r *replica) announce(operators reconfig.Operators) {
+	m := r.machine
+	if d := m.newRotation(r.epoch, operators, m.keys[m.dir.loss.key]); d != nil {
+		r.member.Announced(d, nil)
+		r.wakeMember()
 	}
 }
 
-// errFallen is that a machine has lost power while it wrote.
-var errFallen = errors.New("the machine has lost power")
+// errPowerLoss means that a machine crashed during a write.
+var errPowerLoss = errors.New("the machine has lost power")
 
 // owns reports whether a member has a key of the machine.
-func (s *site) owns(member config.Replica) bool { return s.world.owner(member.PublicKey) == s }
+func (m *machine) owns(member config.Replica) bool { return m.sim.owner(member.PublicKey) == m }
 
-// operators are who may sign changes, as the folder says. One that was made from copies of keys does not.
-func (s *site) operators() (reconfig.Operators, error) {
-	if s.stranger {
+// operators returns the operators' keys in the data directory.
+func (m *machine) operators() (reconfig.Operators, error) {
+	if m.dir.noOperators {
 		return reconfig.Operators{}, fs.ErrNotExist
 	}
-	return s.world.council.operators(), nil
+	return m.sim.operators.public(), nil
 }
 
 // After implements membership.Changes.
-func (s *site) After(epoch uint32) (all []*reconfig.Document) {
-	for _, r := range s.begun {
-		if r.Cluster.Epoch > epoch {
-			all = append(all, cmp.Or(s.completions[r], r.document))
+func (m *machine) After(epoch uint32) (all []*reconfig.Document) {
+	for _, e := range m.dir.begun {
+		if e.Cluster.Epoch > epoch {
+			all = append(all, cmp.Or(m.completions[e], e.document))
 		}
 	}
 	return all
 }
 
 // Keep implements membership.Changes.
-func (s *site) Keep(d *reconfig.Document) error {
-	next, err := s.world.reignOf(d)
+func (m *machine) Keep(d *reconfig.Document) error {
+	next, err := m.sim.epochOf(d)
 	if err != nil {
 		return err
 	}
-	if !s.world.writes(s, func() { s.wants = append(s.wants, next) }) {
-		return errFallen
+	if !m.sim.write(m, func() { m.dir.voted = append(m.dir.voted, next) }) {
+		return errPowerLoss
 	}
-	if t := s.term; t != nil {
-		s.world.After(0, func() { t.Step(t.Host.Learned) })
+	if r := m.replica; r != nil {
+		m.sim.After(0, func() { r.Step(r.Host.Learned) })
 	}
 	return nil
 }
 
 // Begin implements membership.Changes.
-func (s *site) Begin(d *reconfig.Document) error {
-	next, err := s.world.reignOf(d)
+func (m *machine) Begin(d *reconfig.Document) error {
+	next, err := m.sim.epochOf(d)
 	if err != nil {
 		return err
 	}
-	if slices.Contains(s.begun, next) {
-		if d.Completed() && s.completions[next] == nil && !s.world.writes(s, func() { s.noteCompletion(next, d) }) {
-			return errFallen
+	if slices.Contains(m.dir.begun, next) {
+		if d.Completed() && m.completions[next] == nil && !m.sim.write(m, func() { m.noteCompletion(next, d) }) {
+			return errPowerLoss
 		}
 		return nil
 	}
-	if last := len(s.begun) - 1; last >= 0 && s.begun[last].Cluster.Epoch >= next.Cluster.Epoch {
+	if last := len(m.dir.begun) - 1; last >= 0 && m.dir.begun[last].Cluster.Epoch >= next.Cluster.Epoch {
 		return errors.New("another change has begun the epoch")
 	}
-	s.noteCompletion(next, d)
-	if !s.world.writes(s, func() { s.extend(next) }) {
-		return errFallen
+	m.noteCompletion(next, d)
+	if !m.sim.write(m, func() { m.extend(next) }) {
+		return errPowerLoss
 	}
 	return nil
 }
 
 // Bridge implements membership.Changes.
-func (s *site) Bridge(unconfirmed []*reconfig.Document) {
-	s.bridge = nil
+func (m *machine) Bridge(unconfirmed []*reconfig.Document) {
+	m.bridge = nil
 	for _, d := range unconfirmed {
-		r, err := s.world.reignOf(d)
+		e, err := m.sim.epochOf(d)
 		if err != nil {
-			s.world.Fatalf("%s keeps an invalid reconfiguration: %v", s, err)
+			m.sim.Fatalf("%s keeps an invalid reconfiguration: %v", m, err)
 			return
 		}
-		s.noteCompletion(r, d)
-		s.bridge = append(s.bridge, r)
+		m.noteCompletion(e, d)
+		m.bridge = append(m.bridge, e)
 	}
 }
 
 // Skip implements membership.Changes. Simulated replicas show no ledgers, so nothing can confirm a skip.
-func (s *site) Skip(_ *config.Cluster, to *reconfig.Document, _ uint64) {
-	s.world.Fatalf("%s skips to epoch %d without confirmation", s, to.Change.Epoch)
+func (m *machine) Skip(_ *config.Cluster, to *reconfig.Document, _ uint64) {
+	m.sim.Fatalf("%s skips to epoch %d without confirmation", m, to.Change.Epoch)
 }
 
 // extend stores a confirmed change, after the unconfirmed ones that lead to it.
-func (s *site) extend(next *reign) {
-	if n := len(s.bridge); n > 0 && s.bridge[n-1].Cluster.Epoch+1 == next.Cluster.Epoch {
-		s.begun, s.unserved = append(s.begun, s.bridge...), append(s.unserved, s.bridge...)
+func (m *machine) extend(next *epoch) {
+	if n := len(m.bridge); n > 0 && m.bridge[n-1].Cluster.Epoch+1 == next.Cluster.Epoch {
+		m.dir.begun, m.unserved = append(m.dir.begun, m.bridge...), append(m.unserved, m.bridge...)
 	}
-	s.begun, s.bridge = append(s.begun, next), nil
-	s.signRoster(next)
-	if o := s.world.anew; o != nil {
-		o.began(next)
+	m.dir.begun, m.bridge = append(m.dir.begun, next), nil
+	m.signRoster(next)
+	if rs := m.sim.resets; rs != nil {
+		rs.began(next)
 	}
-	s.unserved = slices.DeleteFunc(s.unserved, func(r *reign) bool { return r == next })
+	m.unserved = slices.DeleteFunc(m.unserved, func(e *epoch) bool { return e == next })
 }
 
 // served is After without the unconfirmed changes.
-func (s *site) served(epoch uint32) []*reconfig.Document {
-	return slices.DeleteFunc(s.After(epoch), func(d *reconfig.Document) bool {
-		return slices.ContainsFunc(s.unserved, func(r *reign) bool { return r.document == d || s.completions[r] == d })
+func (m *machine) served(after uint32) []*reconfig.Document {
+	return slices.DeleteFunc(m.After(after), func(d *reconfig.Document) bool {
+		return slices.ContainsFunc(m.unserved, func(e *epoch) bool { return e.document == d || m.completions[e] == d })
 	})
 }
 
 // hostOf is the machine at the address of a replica.
-func (y *dynasty) hostOf(p *membership.Peer) *site {
-	for _, s := range y.sites {
-		if strings.HasPrefix(p.Links, s.address()+":") {
-			return s
+func (s *simulation) hostOf(p *membership.Peer) *machine {
+	for _, m := range s.machines {
+		if strings.HasPrefix(p.Links, m.address()+":") {
+			return m
 		}
 	}
 	return nil
 }
 
-// ask brings a question to another machine, and its answer back.
-func (y *dynasty) ask(t *term, r membership.Request) {
-	from := t.site
+// ask sends a membership request to another machine, and returns the answer to the replica.
+func (s *simulation) ask(r *replica, q membership.Request) {
+	from := r.machine
 	back := func(a membership.Answer) {
-		if !t.Ended {
-			t.member.Answered(y.Now, r.Question, a)
-			t.live()
+		if !r.Ended {
+			r.member.Answered(s.Now, q.Question, a)
+			r.stepMember()
 		}
 	}
-	silence := func() { y.After(r.Patience, func() { back(membership.Answer{Err: errors.New("no answer")}) }) }
-	s := y.hostOf(&r.To)
-	if s == nil || !y.answersTo(from, s) {
+	silence := func() { s.After(q.Patience, func() { back(membership.Answer{Err: errors.New("no answer")}) }) }
+	m := s.hostOf(&q.To)
+	if m == nil || !s.canAsk(from, m) {
 		silence()
 		return
 	}
-	way := func() time.Duration { return kernel.Span(y.Rand, y.plan.net.LatencyMin, 3*y.plan.net.LatencyMax) }
-	y.After(way(), func() {
-		a, ok := s.answers(t, &r)
-		if !ok || !y.answersTo(from, s) {
+	way := func() time.Duration { return kernel.Span(s.Rand, s.plan.net.LatencyMin, 3*s.plan.net.LatencyMax) }
+	s.After(way(), func() {
+		a, ok := m.answer(r, &q)
+		if !ok || !s.canAsk(from, m) {
 			silence()
 			return
 		}
-		y.After(way(), func() { back(a) })
+		s.After(way(), func() { back(a) })
 	})
 }
 
-// answersTo reports whether questions can go from one machine to another, and answers back. Routers may let them in at
-// fewer ports than messages.
-func (y *dynasty) answersTo(from, to *site) bool {
-	if !y.Network.Reaches(from.Machine, to.Machine) {
+// canAsk reports whether membership requests pass between two machines. A firewall may block only these.
+func (s *simulation) canAsk(from, to *machine) bool {
+	if !s.Network.Reaches(from.Machine, to.Machine) {
 		return false
 	}
-	return !y.FaultPhase() || !slices.ContainsFunc(y.deaf, func(c kernel.Cut) bool {
-		return c.From <= y.Now && y.Now < c.Until && c.Side.Has(from.Number) != c.Side.Has(to.Number)
+	return !s.FaultPhase() || !slices.ContainsFunc(s.requestCuts, func(c kernel.Cut) bool {
+		return c.From <= s.Now && s.Now < c.Until && c.Side.Has(from.Number) != c.Side.Has(to.Number)
 	})
 }

@@ -7,56 +7,51 @@ import (
 
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/proto/clock"
-	"github.com/primebft/prime/internal/sim/kernel"
 )
 
 // Byzantine replicas keep every signed document, whether it was decided, refused, abandoned or has expired, and every
 // response to a challenge. They show these to replicas that ask, and submit them to replicas that do not.
 
-// replayer is what the Byzantine replicas have kept, besides dynasty.reigns.
+// replayer holds the responses that Byzantine replicas have kept. They also know all of simulation.epochs.
 type replayer struct {
 	rng       *rand.Rand
 	responses [][]byte
 }
 
-// replay submits one kept document to all correct replicas, again and again during the fault phase.
-func (y *dynasty) replay() {
-	if !y.FaultPhase() {
-		return
-	}
-	y.After(kernel.Span(y.replayer.rng, 0, 400*time.Millisecond), y.replay)
-	kept := y.reigns[y.replayer.rng.IntN(len(y.reigns))]
+// replay submits one kept document to all correct replicas.
+func (s *simulation) replay() {
+	kept := s.epochs[s.replayer.rng.IntN(len(s.epochs))]
 	switch {
-	case kept.document == nil || y.newest.liar() == nil:
+	case kept.document == nil || s.newest.attacker() == nil:
 	case kept.Forced != nil:
-		y.replayForced(kept)
+		s.replayForced(kept)
 	case kept.document.ByOperators():
-		y.collectVotes(kept)
-	case kept.payload != nil:
-		y.brings(kept.before, kept.payload)
+		s.collectVotes(kept)
+	case kept.certificate != nil:
+		s.submitKept(kept.before, kept.certificate)
 	}
 }
 
-// correctTerms returns the correct replicas that are running, in any epoch.
-func (y *dynasty) correctTerms() (all []*term) {
-	for _, s := range y.sites {
-		if s.term != nil && !s.Byzantine() {
-			all = append(all, s.term)
+// correctReplicas returns the correct replicas that are running, in any epoch.
+func (s *simulation) correctReplicas() (all []*replica) {
+	for _, m := range s.machines {
+		if m.replica != nil && !m.Byzantine() {
+			all = append(all, m.replica)
 		}
 	}
 	return all
 }
 
 // replayForced submits a forced reconfiguration without a response, and with each kept one.
-func (y *dynasty) replayForced(kept *reign) {
-	for _, t := range y.correctTerms() {
-		for _, response := range append([][]byte{nil}, y.replayer.responses...) {
-			challenge, err := t.offer(kept)
+func (s *simulation) replayForced(kept *epoch) {
+	for _, r := range s.correctReplicas() {
+		for _, response := range append([][]byte{nil}, s.replayer.responses...) {
+			challenge, err := r.offer(kept)
 			if err != nil {
 				break
 			}
-			if t.accept(kept, &challenge, response) == nil {
-				y.Fatalf("%s accepts a forced reconfiguration from a Byzantine replica", t)
+			if r.accept(kept, &challenge, response) == nil {
+				s.Fatalf("%s accepts a forced reconfiguration from a Byzantine replica", r)
 				return
 			}
 		}
@@ -64,66 +59,66 @@ func (y *dynasty) replayForced(kept *reign) {
 }
 
 // collectVotes asks for votes for an operators' change, and submits the certificate if there are enough.
-func (y *dynasty) collectVotes(kept *reign) {
-	for _, s := range kept.before.sites {
-		y.vote(s, kept)
+func (s *simulation) collectVotes(kept *epoch) {
+	for _, m := range kept.before.machines {
+		s.vote(m, kept)
 	}
 	if decision, err := reconfig.NewDecision(kept.before.Cluster, kept.document, kept.votes); err == nil {
-		y.brings(kept.before, decision.Payload())
+		s.submitKept(kept.before, decision.Payload())
 	}
 }
 
 // interruptSubmission starts to submit a forced reconfiguration that no correct replica gets to accept. A Byzantine
 // replica presents each correct one's challenge as its own, and later learns the responses that were never delivered.
-func (y *dynasty) interruptSubmission(next *reign, byzantine *site) {
-	for _, t := range y.correctTerms() {
-		challenge, err := t.offer(next)
+func (s *simulation) interruptSubmission(next *epoch, byzantine *machine) {
+	for _, r := range s.correctReplicas() {
+		challenge, err := r.offer(next)
 		if err != nil {
 			continue
 		}
-		relayed, undelivered := next.respond(byzantine, challenge), next.respond(t.site, challenge)
-		y.replayer.responses = append(y.replayer.responses, relayed, undelivered)
-		if t.accept(next, &challenge, relayed) == nil {
-			y.Fatalf("%s accepts the response to a challenge that a Byzantine replica has relayed", t)
+		relayed, undelivered := next.respond(byzantine, challenge), next.respond(r.machine, challenge)
+		s.replayer.responses = append(s.replayer.responses, relayed, undelivered)
+		if r.accept(next, &challenge, relayed) == nil {
+			s.Fatalf("%s accepts the response to a challenge that a Byzantine replica has relayed", r)
 			return
 		}
 	}
-	y.replayForced(next)
+	s.replayForced(next)
 }
 
-// never returns an epoch that was signed to follow another one and has not begun, or nil. All Byzantine replicas show
-// the same one at a time.
-func (y *dynasty) never(after *reign) *reign {
-	signed := slices.DeleteFunc(slices.Clone(y.reigns), func(r *reign) bool {
-		return r.before != after || r == after.next
+// abandoned returns an epoch that was signed to follow another one and has not begun, or nil. All Byzantine replicas
+// show the same one at a time.
+func (s *simulation) abandoned(after *epoch) *epoch {
+	signed := slices.DeleteFunc(slices.Clone(s.epochs), func(e *epoch) bool {
+		return e.before != after || e == after.next
 	})
 	if len(signed) == 0 {
 		return nil
 	}
-	return signed[int(y.Now/clock.Instant(500*time.Millisecond))%len(signed)]
+	return signed[int(s.Now/clock.Instant(500*time.Millisecond))%len(signed)]
 }
 
 // falseChain returns the changes that Byzantine replicas show after an epoch: the true ones, often only up to a change
 // that has not begun its epoch.
-func (y *dynasty) falseChain(after uint32) (all []*reconfig.Document) {
-	for r := y.reigns[0]; r != nil; r = r.next {
-		if r.Cluster.Epoch < after {
+func (s *simulation) falseChain(after uint32) (all []*reconfig.Document) {
+	for e := s.epochs[0]; e != nil; e = e.next {
+		if e.Cluster.Epoch < after {
 			continue
 		}
-		if other := y.never(r); other != nil && y.Rand.IntN(4) > 0 {
-			return append(all, y.withFalseCompletion(other.document))
+		if other := s.abandoned(e); other != nil && s.Rand.IntN(4) > 0 {
+			return append(all, s.withFalseCompletion(other.document))
 		}
-		if r.next != nil {
-			all = append(all, r.next.document) // without its completion
+		if e.next != nil {
+			all = append(all, e.next.document) // without its completion
 		}
 	}
 	return all
 }
 
 // withFalseCompletion presents the last kept response as a completion.
-func (y *dynasty) withFalseCompletion(d *reconfig.Document) *reconfig.Document {
-	if n := len(y.replayer.responses); n > 0 && d.NeedsKey() {
-		return d.WithCompletion(y.replayer.responses[n-1])
+func (s *simulation) withFalseCompletion(d *reconfig.Document) *reconfig.Document {
+	if n := len(s.replayer.responses); n > 0 && d.NeedsKey() {
+		return d.WithCompletion(s.replayer.responses[n-1])
 	}
 	return d
 }

@@ -11,41 +11,41 @@ import (
 // reaches all replicas at once, including the Byzantine ones. Package memberloop tests the collection.
 
 // signRoster notes the signature of a correct member of the preceding epoch. Byzantine replicas withhold theirs.
-func (s *site) signRoster(next *reign) {
-	if r := next.before; r != nil && r.id(s) != 0 && !s.Byzantine() && s.speaks(r) {
-		next.signers = append(next.signers, s.keyIn(r))
+func (m *machine) signRoster(next *epoch) {
+	if e := next.before; e != nil && e.id(m) != 0 && !m.Byzantine() && m.hasKey(e) {
+		next.signers = append(next.signers, m.keyIn(e))
 	}
 }
 
 // showRosters answers AskRosters with the rosters of some epochs.
-func (s *site) showRosters(q *membership.Request, epochs []*reign) membership.Answer {
+func (m *machine) showRosters(q *membership.Request, epochs []*epoch) membership.Answer {
 	trusted, err := succession.ParseRoster([]byte(q.Trusted))
-	for _, r := range epochs {
-		if r.before != nil && r.Cluster.Epoch > trusted.Epoch {
-			s.ledger.Enter(succession.RosterOf(&r.before.Cluster), succession.RosterAfter(r.document), r.signers...)
+	for _, e := range epochs {
+		if e.before != nil && e.Cluster.Epoch > trusted.Epoch {
+			m.ledger.Enter(succession.RosterOf(&e.before.Cluster), succession.RosterAfter(e.document), e.signers...)
 		}
 	}
-	return membership.Answer{Rosters: s.ledger.Shortest(trusted, q.Epoch), Err: err}
+	return membership.Answer{Rosters: m.ledger.Shortest(trusted, q.Epoch), Err: err}
 }
 
 // forgeRosters ends the true chain with the roster of a change that has not begun its epoch, which all Byzantine
 // replicas sign twice.
-func (s *site) forgeRosters(q *membership.Request) membership.Answer {
-	y := s.world
-	var begun []*reign
-	for r := y.reigns[0]; r != nil && r.Cluster.Epoch < q.Epoch; r = r.next {
-		begun = append(begun, r)
+func (m *machine) forgeRosters(q *membership.Request) membership.Answer {
+	s := m.sim
+	var begun []*epoch
+	for e := s.epochs[0]; e != nil && e.Cluster.Epoch < q.Epoch; e = e.next {
+		begun = append(begun, e)
 	}
 	shorter := *q
 	shorter.Epoch--
-	a := s.showRosters(&shorter, begun)
+	a := m.showRosters(&shorter, begun)
 	if len(begun) == 0 {
 		return a
 	}
 	last := begun[len(begun)-1]
-	if abandoned := y.never(last); abandoned != nil {
+	if abandoned := s.abandoned(last); abandoned != nil {
 		keys := slices.Clone(abandoned.signers)
-		for _, other := range last.sites {
+		for _, other := range last.machines {
 			if other.Byzantine() {
 				keys = append(keys, other.keyIn(last), other.keyIn(last))
 			}

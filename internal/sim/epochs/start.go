@@ -15,224 +15,232 @@ import (
 
 // A simulated replica starts an epoch by the plan of membership.Start, as a real one does.
 
-// promise is a directory's record of a loss, with the new key.
-type promise struct {
+// lossRecord is a directory's record of a loss, with the new key.
+type lossRecord struct {
 	membership.Loss
-	key int // in site.keys
+	key int // in machine.keys
 }
 
 // recordLoss records a loss, and creates the new key.
-func (s *site) recordLoss(l membership.Loss) {
-	s.promise = &promise{l, len(s.keys)}
-	s.keys = append(s.keys, s.seeded(len(s.keys)))
+func (m *machine) recordLoss(l membership.Loss) {
+	m.dir.loss = &lossRecord{l, len(m.keys)}
+	m.keys = append(m.keys, m.deriveKey(len(m.keys)))
 }
 
 // situation describes a machine to membership.Start.
-func (s *site) situation() membership.Situation {
-	r := s.running
-	now := membership.Situation{Setup: membership.SetupOf(&config.Config{Cluster: r.Cluster, Node: s.Node}),
-		Directory: membership.Directory{Marked: s.marked, Copied: s.copied, New: !s.blank && !s.admitted}}
-	now.HasKey, now.Durable = s.speaks(r), now.Durable && !now.Resets
-	now.Pledged = r.document != nil && s.pledged == r.change
+func (m *machine) situation() membership.Situation {
+	e := m.running
+	now := membership.Situation{Setup: membership.SetupOf(&config.Config{Cluster: e.Cluster, Node: m.Node}),
+		Directory: membership.Directory{Marked: m.dir.marked, Copied: m.dir.copied, New: !m.dir.blank && !m.dir.admitted}}
+	now.HasKey, now.Durable = m.hasKey(e), now.Durable && !now.Resets
+	now.Pledged = e.document != nil && m.pledged == e.change
 	switch {
-	case s.marked == 0:
+	case m.dir.marked == 0:
 	case now.Durable:
 		now.Marker = membership.DurableMarker
 	default:
 		now.Marker = membership.EphemeralMarker
 	}
-	if s.isRenewed(r) {
+	if m.isRenewed(e) {
 		now.Rotation = membership.RotationGranted
-	} else if s.promise != nil {
-		now.Rotation, now.Loss = membership.RotationPending, s.promise.Loss
+	} else if m.dir.loss != nil {
+		now.Rotation, now.Loss = membership.RotationPending, m.dir.loss.Loss
 	}
 	return now
 }
 
-// isIll reports whether a machine's replica needs a new key, or may need one.
-func (s *site) isIll() bool { return s.promise != nil || s.blank || s.copied || s.late != nil }
-
-// speaks reports whether the folder has the key with which the replica signs in an epoch.
-func (s *site) speaks(r *reign) bool { return !s.bare || s.isRenewed(r) }
-
-// isRenewed reports whether an epoch has the key that the folder promises.
-func (s *site) isRenewed(r *reign) bool {
-	return s.promise != nil && s.keyIn(r).Equal(s.keys[s.promise.key])
+// mayNeedKey reports whether a machine's replica needs a new key, or may need one.
+func (m *machine) mayNeedKey() bool {
+	return m.dir.loss != nil || m.dir.blank || m.dir.copied || m.dir.unmounted != nil
 }
 
-// open starts the replica of a machine in the epoch that its folder says. from is the state of a liar; started: the
-// process begins, and not the next epoch alone.
-func (y *dynasty) open(s *site, from *driver.Checkpoint, started bool) error {
-	if y.anew != nil {
-		y.anew.open(s, started)
+// hasKey reports whether the data directory has the session key of an epoch.
+func (m *machine) hasKey(e *epoch) bool { return !m.dir.identityOnly || m.isRenewed(e) }
+
+// isRenewed reports whether an epoch has the key of the directory's loss record.
+func (m *machine) isRenewed(e *epoch) bool {
+	return m.dir.loss != nil && m.keyIn(e).Equal(m.keys[m.dir.loss.key])
+}
+
+// open starts a machine's replica in the epoch of its data directory. from is the state of a Byzantine replica. started
+// says that the process starts too.
+func (s *simulation) open(m *machine, from *driver.Checkpoint, started bool) error {
+	if s.resets != nil {
+		s.resets.open(m, started)
 	}
-	if slices.Contains(s.begun, s.running) {
-		s.stranger = false // the change that began the epoch names them
+	if slices.Contains(m.dir.begun, m.running) {
+		m.dir.noOperators = false // the change that began the epoch names them
 	}
-	t, err := y.newTerm(s, started)
+	r, err := s.newReplica(m, started)
 	if err != nil {
 		return err
 	}
-	s.term = t
-	if s.Byzantine() {
-		return y.corrupt(t, from)
+	m.replica = r
+	if m.Byzantine() {
+		return s.corrupt(r, from)
 	}
-	if err := t.newMember(); err != nil {
+	if err := r.newMember(); err != nil {
 		return err
 	}
 	if started {
-		s.handoff = membership.Handoff{}
+		m.handoff = membership.Handoff{}
 	}
-	if err = t.start(membership.LogUntried); errors.Is(err, host.ErrNoLog) {
-		y.Logf("%s: %s does not find its log", s, t)
-		return t.start(membership.LogMissing)
+	if err = r.start(membership.LogUntried); errors.Is(err, host.ErrNoLog) {
+		s.Logf("%s: %s does not find its log", m, r)
+		return r.start(membership.LogMissing)
 	}
 	return err
 }
 
 // start makes the plan of a replica and carries it out.
-func (t *term) start(log membership.Log) error {
-	s, now := t.site, t.site.situation()
-	now.Previous, now.Log = s.handoff, log
-	t.plan = membership.Start(now)
-	p := &t.plan
+func (r *replica) start(log membership.Log) error {
+	m, now := r.machine, r.machine.situation()
+	now.Previous, now.Log = m.handoff, log
+	r.startup.plan = membership.Start(now)
+	p := &r.startup.plan
 	if p.Refusal != membership.NotRefused || p.Survey != membership.NoSurvey {
 		return fmt.Errorf("%+v leads to %+v", now, *p)
 	}
 	if p.Record != membership.NoCause {
-		s.recordLoss(p.Loss)
+		m.recordLoss(p.Loss)
 	}
 	if p.Settle {
-		s.copied = false
+		m.dir.copied = false
 	}
 	if p.FinishRotation {
-		s.promise, s.bare, s.blank, s.admitted = nil, false, false, false
+		m.dir.loss, m.dir.identityOnly, m.dir.blank, m.dir.admitted = nil, false, false, false
 	}
 	if p.Role != membership.Signs {
-		return t.mute()
+		return r.mute()
 	}
-	if err := t.replay(now.Begun()); err != nil {
+	if err := r.replay(now.Begun()); err != nil {
 		return err
 	}
-	if p.MarkEarly && !t.world.writes(s, t.writeMarker) {
+	if p.MarkEarly && !r.sim.write(m, r.writeMarker) {
 		return nil
 	}
 	if p.Withdraw {
-		s.promise = nil
+		m.dir.loss = nil
 	}
-	t.beginCheck()
+	r.beginCheck()
 	return nil
 }
 
 // beginCheck lets the replica ask its peers, or take part at once if its plan needs no check.
-func (t *term) beginCheck() {
-	if t.check = t.plan.CheckFor(t.emptyLog()); t.check == membership.NoCheck || t.world.options.Amnesia {
-		t.relive()
+func (r *replica) beginCheck() {
+	r.startup.check = r.startup.plan.CheckFor(r.emptyLog())
+	if r.startup.check == membership.NoCheck || r.sim.options.Amnesia {
+		r.activate()
 		return
 	}
-	t.Passive = true
-	t.lives()
+	r.Passive = true
+	r.wakeMember()
 }
 
 // emptyLog reports whether the replica has no log, or one without any step.
-func (t *term) emptyLog() bool {
-	if t.Last == clock.Never {
+func (r *replica) emptyLog() bool {
+	if r.Last == clock.Never {
 		return true
 	}
-	e := t.Log.Extent()
-	return t.Settings.Log.Start.Ordinal == 0 && e.Next-e.First <= 1
+	e := r.Log.Extent()
+	return r.Settings.Log.Start.Ordinal == 0 && e.Next-e.First <= 1
 }
 
-func (t *term) writeMarker() { t.site.marked, t.site.copied = t.reign.Cluster.Epoch, false }
+func (r *replica) writeMarker() {
+	r.machine.dir.marked, r.machine.dir.copied = r.epoch.Cluster.Epoch, false
+}
 
 // uncertain reports whether the replica suspects state loss, or has detected it.
-func (t *term) uncertain() bool { return t.check == membership.FullCheck || t.forgot }
+func (r *replica) uncertain() bool {
+	return r.startup.check == membership.FullCheck || r.startup.forgot
+}
 
 // mute starts a replica that takes part in nothing.
-func (t *term) mute() error {
-	t.Passive, t.silent = true, true
-	t.Settings.Began, t.Settings.Ending = 0, host.Ending{}
-	t.lives()
-	return t.Start()
+func (r *replica) mute() error {
+	r.Passive, r.startup.silent = true, true
+	r.Settings.Began, r.Settings.Ending = 0, host.Ending{}
+	r.wakeMember()
+	return r.Start()
 }
 
 // replay creates the host of a replica, from its log if it has one. begun says that the log must exist.
-func (t *term) replay(begun bool) error {
-	s := t.site
-	if t.recollect(); s.ephemeral() || t.world.anew != nil {
-		return t.Start()
+func (r *replica) replay(begun bool) error {
+	m := r.machine
+	if r.loadEnding(); m.ephemeral() || r.sim.resets != nil {
+		return r.Start()
 	}
-	o := file.Options{SegmentBytes: 256 << 10, Disk: s.Disk, MaxBytes: 64 << 20, Salt: t.reign.Cluster.Epoch}
-	return t.Recover(journalOf(t.reign), o, begun)
+	o := file.Options{SegmentBytes: 256 << 10, Disk: m.Disk, MaxBytes: 64 << 20, Salt: r.epoch.Cluster.Epoch}
+	return r.Recover(walDir(r.epoch), o, begun)
 }
 
-// recollect adds to a replica's settings what its machine knows of the beginning and the end of the epoch.
-func (t *term) recollect() {
-	s, l := t.site, &t.Settings
-	l.Changes, l.Began = s, s.ending.Before(t.reign.Cluster.Epoch)
-	if d := t.reign.Forced; d != nil {
+// loadEnding adds the stored beginning and end of the epoch to the replica's settings.
+func (r *replica) loadEnding() {
+	m, l := r.machine, &r.Settings
+	l.Changes, l.Began = m, m.dir.ending.Before(r.epoch.Cluster.Epoch)
+	if d := r.epoch.Forced; d != nil {
 		l.Began = d.Change.Survivors.Ordinal
 	}
-	if s.ending.Epoch == t.reign.Cluster.Epoch {
-		l.Ending = s.ending.Ending
+	if m.dir.ending.Epoch == r.epoch.Cluster.Epoch {
+		l.Ending = m.dir.ending.Ending
 	}
 }
 
-// relive lets a replica take part, after what it has replayed, if anything.
-func (t *term) relive() {
-	y, s := t.world, t.site
-	t.check, t.Passive = membership.NoCheck, false
+// activate lets a replica take part, after its replay and its check for lost state.
+func (r *replica) activate() {
+	s, m := r.sim, r.machine
+	r.startup.check, r.Passive = membership.NoCheck, false
 	admit := func() {
-		t.writeMarker()
-		s.blank, s.admitted = false, true
+		r.writeMarker()
+		m.dir.blank, m.dir.admitted = false, true
 	}
-	if (!t.plan.MarkEarly || !s.admitted) && !y.writes(s, admit) {
+	if (!r.startup.plan.MarkEarly || !m.dir.admitted) && !s.write(m, admit) {
 		return
 	}
-	if t.Resume(); !t.Ended {
-		t.begin()
-		t.lives()
-		y.After(y.plan.look, t.refill)
+	if r.Resume(); !r.Ended {
+		r.begin()
+		r.wakeMember()
+		s.After(s.plan.look, r.refill)
 	}
 }
 
-// memory is what a replica remembers that asks whether it has forgotten something.
-func (t *term) memory() host.Memory {
-	status := t.Host.Core().Status()
-	m := host.Memory{Self: t.ID, Group: t.reign.Group, At: t.Host.Position(&status)}
-	if t.Last != clock.Never {
-		m.Said = status.Heard[t.ID.Index()]
+// memory returns the input of the check for lost state.
+func (r *replica) memory() host.Memory {
+	status := r.Host.Core().Status()
+	memory := host.Memory{Self: r.ID, Group: r.epoch.Group, At: r.Host.Position(&status)}
+	if r.Last != clock.Never {
+		memory.Said = status.Heard[r.ID.Index()]
 	}
-	return t.plan.Memory(t.check, m)
+	return r.startup.plan.Memory(r.startup.check, memory)
 }
 
-// concludes does what a replica has to that has found out whether it has forgotten something.
-func (t *term) concludes(v host.Verdict) {
+// finishCheck acts on the result of the check for lost state.
+func (r *replica) finishCheck(v host.Verdict) {
 	if v == host.Forgotten {
-		if t.check == membership.BoundedCheck { // every simulated copy is recognizable as one
-			t.world.Fatalf("%s has an intact directory, and concludes that it was rolled back", t)
+		if r.startup.check == membership.BoundedCheck { // every simulated copy is recognizable as one
+			r.sim.Fatalf("%s has an intact directory, and concludes that it was rolled back", r)
 		}
-		t.site.recordLoss(membership.Loss{Epoch: t.reign.Cluster.Epoch})
-		t.forgot = true
-		t.lives()
+		r.machine.recordLoss(membership.Loss{Epoch: r.epoch.Cluster.Epoch})
+		r.startup.forgot = true
+		r.wakeMember()
 		return
 	}
-	if s := t.site; s.copied && s.admitted && t.reign.Group.K() == 0 {
-		s.Forgetful = t.Epoch // it is one of the f there: see host.Memory
+	if m := r.machine; m.dir.copied && m.dir.admitted && r.epoch.Group.K() == 0 {
+		m.Forgetful = r.Epoch // it is one of the f there: see host.Memory
 	}
-	if status := t.Host.Core().Status(); t.check == membership.FullCheck {
-		t.since = &host.Certainty{Sure: v == host.Complete, View: status.View, Executed: status.Executed, Heard: status.Heard}
+	if status := r.Host.Core().Status(); r.startup.check == membership.FullCheck {
+		r.startup.since = &host.Certainty{Sure: v == host.Complete, View: status.View, Executed: status.Executed,
+			Heard: status.Heard}
 	}
-	t.relive()
+	r.activate()
 }
 
 // refill submits another filler until the last checkpoint is due: one may have been lost.
-func (t *term) refill() {
-	if t.Ended {
+func (r *replica) refill() {
+	if r.Ended {
 		return
 	}
-	t.world.After(t.world.plan.look, t.refill)
-	if e := t.Host.Ending(); e.Decided != 0 && e.Cut == 0 {
-		t.fill()
+	r.sim.After(r.sim.plan.look, r.refill)
+	if ending := r.Host.Ending(); ending.Decided != 0 && ending.Cut == 0 {
+		r.fill()
 	}
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/primebft/prime/internal/sim/kernel"
 )
 
-// What replicas of a dynasty tell followers: correct ones what they hold, liars what does most harm.
+// This file has the answers that followers get from correct and Byzantine replicas.
 
-// streamed is a stream up to an ordinal. Where survivors have given something up, there are several.
-type streamed struct {
-	before  *streamed
+// prefix is the stream up to an ordinal. After a rollback, an ordinal can have several.
+type prefix struct {
+	before  *prefix
 	ordinal uint64
 	chain   [32]byte // as the applications of replicas have it
 	records []app.Record
@@ -24,198 +24,198 @@ type streamed struct {
 }
 
 // at is the stream up to an earlier ordinal; nil if it does not have that.
-func (s *streamed) at(ordinal uint64) *streamed {
-	if ordinal > s.ordinal {
+func (p *prefix) at(ordinal uint64) *prefix {
+	if ordinal > p.ordinal {
 		return nil
 	}
-	for s.ordinal > ordinal {
-		s = s.before
+	for p.ordinal > ordinal {
+		p = p.before
 	}
-	return s
+	return p
 }
 
 // then is the stream with one more ordinal.
-func (s *streamed) then(records []app.Record) *streamed {
-	next := &streamed{before: s, ordinal: s.ordinal + 1, records: records}
-	chain := app.Chain{Sum: s.digest.Sum}
+func (p *prefix) then(records []app.Record) *prefix {
+	next := &prefix{before: p, ordinal: p.ordinal + 1, records: records}
+	chain := app.Chain{Sum: p.digest.Sum}
 	for i := range records {
 		r := &records[i]
 		r.Ordinal, r.Index, r.Total = next.ordinal, uint32(i+1), uint32(len(records))
 		chain.Add(*r)
 	}
-	next.chain = driver.AppState{Chain: s.chain}.Then(records...).Chain
+	next.chain = driver.AppState{Chain: p.chain}.Then(records...).Chain
 	next.digest = follower.Digest{Sum: chain.Sum, Bytes: follower.Size(records)}
 	return next
 }
 
-// executed notes what a correct replica has delivered.
-func (rs *readers) executed(t *term, e *effect.Delivery) {
-	if rs == nil {
+// executed records a delivery of a correct replica.
+func (fs *followers) executed(r *replica, d *effect.Delivery) {
+	if fs == nil {
 		return
 	}
-	if e.Jump != nil || e.Ordinal == 1 {
-		rs.base[t.site] = 0
-		if e.Jump != nil {
-			rs.base[t.site] = e.Ordinal
+	if d.Jump != nil || d.Ordinal == 1 {
+		fs.base[r.machine] = 0
+		if d.Jump != nil {
+			fs.base[r.machine] = d.Ordinal
 		}
 	}
-	s := rs.streams[t.site.App.Chain]
-	if s == nil {
-		records := make([]app.Record, max(1, len(e.Updates)))
-		for i, u := range e.Updates {
+	p := fs.streams[r.machine.App.Chain]
+	if p == nil {
+		records := make([]app.Record, max(1, len(d.Updates)))
+		for i, u := range d.Updates {
 			records[i] = app.Record{Origin: 1, Client: u.Client, Seq: u.Seq, Payload: u.Payload}
 		}
-		s = rs.streams[t.site.App.Previous.Chain].then(records)
-		rs.streams[t.site.App.Chain] = s
+		p = fs.streams[r.machine.App.Previous.Chain].then(records)
+		fs.streams[r.machine.App.Chain] = p
 	}
-	if in := t.reign.Cluster.Epoch; in > rs.toldIn.Cluster.Epoch || t.reign == rs.toldIn && s.ordinal > rs.told.ordinal {
-		if t.reign != rs.toldIn {
-			rs.ended(rs.toldIn, t.reign)
+	if in := r.epoch.Cluster.Epoch; in > fs.ackedIn.Cluster.Epoch || r.epoch == fs.ackedIn &&
+		p.ordinal > fs.acked.ordinal {
+		if r.epoch != fs.ackedIn {
+			fs.checkEnded(fs.ackedIn, r.epoch)
 		}
-		rs.told, rs.toldIn = s, t.reign
-		if r := rs.all[rs.rng.IntN(len(rs.all))]; !rs.finished && len(r.reads) < 100 { // when others are farthest behind
-			r.read()
-			rs.y.After(0, r.step)
+		fs.acked, fs.ackedIn = p, r.epoch
+		if f := fs.all[fs.rng.IntN(len(fs.all))]; !fs.finished && len(f.reads) < 100 { // when others are farthest behind
+			f.read()
+			fs.sim.After(0, f.step)
 		}
 	}
-	rs.parked[t] = slices.DeleteFunc(rs.parked[t], func(answer func() bool) bool { return answer() })
+	fs.parked[r] = slices.DeleteFunc(fs.parked[r], func(answer func() bool) bool { return answer() })
 }
 
-// ended checks that no barrier can get a quorum of marks in an epoch, now that a later one executes. A replica that is
-// down, or was lost, gives none.
-func (rs *readers) ended(in, later *reign) {
+// checkEnded checks that no barrier can get a quorum of read indexes in an epoch while a later one executes.
+func (fs *followers) checkEnded(in, later *epoch) {
 	marks := 0
-	for _, s := range in.sites {
-		if s.ByzantineIn(in.Epoch) {
+	for _, m := range in.machines {
+		if m.ByzantineIn(in.Epoch) {
 			marks++
-		} else if t := s.term; t != nil && t.reign == in {
-			if _, ok := t.mark(); ok {
+		} else if r := m.replica; r != nil && r.epoch == in {
+			if _, ok := r.readIndex(); ok {
 				marks++
 			}
 		}
 	}
 	if marks >= in.Group.Quorum() {
-		rs.y.Fatalf("%d replicas report read indexes of epoch %d while epoch %d is executing", marks, in.Cluster.Epoch,
+		fs.sim.Fatalf("%d replicas report read indexes of epoch %d while epoch %d is executing", marks, in.Cluster.Epoch,
 			later.Cluster.Epoch)
 	}
 }
 
-// mark is what a correct replica answers to a barrier.
-func (t *term) mark() (mark uint64, ok bool) {
-	if t.Passive || t.silent || t.uncertain() {
+// readIndex returns a correct replica's answer to a barrier.
+func (r *replica) readIndex() (mark uint64, ok bool) {
+	if r.Passive || r.startup.silent || r.uncertain() {
 		return 0, false
 	}
-	return t.Host.Mark()
+	return r.Host.Mark()
 }
 
 // apply gives the follower's application a batch.
-func (r *reader) apply(batch []app.Record) {
+func (f *followerNode) apply(batch []app.Record) {
 	for len(batch) > 0 {
 		size := min(len(batch), max(1, int(batch[0].Total)))
-		next := r.rs.streams[r.has.then(slices.Clone(batch[:size])).chain]
+		next := f.all.streams[f.applied.then(slices.Clone(batch[:size])).chain]
 		if next == nil || batch[0].Ordinal != next.ordinal {
-			r.rs.y.Fatalf("%s applies an ordinal %d after ordinal %d that no correct replica has executed", r.name,
-				batch[0].Ordinal, r.has.ordinal)
+			f.all.sim.Fatalf("%s applies an ordinal %d after ordinal %d that no correct replica has executed", f.name,
+				batch[0].Ordinal, f.applied.ordinal)
 			return
 		}
-		r.has, batch = next, batch[size:]
+		f.applied, batch = next, batch[size:]
 	}
 }
 
-// restore gives it the state of a checkpoint. In a dynasty the digest of one is the application's state.
-func (r *reader) restore(c follower.Checkpoint) {
-	y, state := r.rs.y, r.rs.streams[c.Digest]
+// restore installs a checkpoint. In this mode, its digest is the application's state.
+func (f *followerNode) restore(c follower.Checkpoint) {
+	s, state := f.all.sim, f.all.streams[c.Digest]
 	switch {
 	case state == nil || state.ordinal != c.Ordinal:
-		y.Fatalf("%s resumes with a state of ordinal %d that no correct replica had", r.name, c.Ordinal)
-	case state.ordinal < r.has.ordinal:
-		y.Fatalf("%s goes back from ordinal %d to %d", r.name, r.has.ordinal, state.ordinal)
+		s.Fatalf("%s resumes with a state of ordinal %d that no correct replica had", f.name, c.Ordinal)
+	case state.ordinal < f.applied.ordinal:
+		s.Fatalf("%s goes back from ordinal %d to %d", f.name, f.applied.ordinal, state.ordinal)
 	case state.ordinal > 0:
-		y.Logf("%s resumes from the checkpoint of ordinal %d", r.name, c.Ordinal)
-		y.report.Jumps++
-		r.has = state
+		s.Logf("%s resumes from the checkpoint of ordinal %d", f.name, c.Ordinal)
+		s.report.Jumps++
+		f.applied = state
 	}
 }
 
-// readerLink is a connection of a follower.
-type readerLink struct {
-	reader *reader
-	id     group.ID
-	term   *term // nil: the replica lies
-	lie    lie
+// followerLink is a connection of a follower.
+type followerLink struct {
+	node      *followerNode
+	id        group.ID
+	replica   *replica // nil if it is Byzantine
+	deception deception
 }
 
-// lie is what a liar tells one follower.
-type lie uint8
+// deception is the behaviour of a Byzantine replica towards one follower.
+type deception uint8
 
 const (
-	lowMarks     lie = iota // and the truth otherwise
-	highMarks               // likewise
-	forgedStream            // with low marks; records, digests and checkpoints fit each other
+	lowMarks     deception = iota // and the truth otherwise
+	highMarks                     // likewise
+	forgedStream                  // with low marks; records, digests and checkpoints fit each other
 	endlessOrdinal
 	forgetsAll
 	staleCheckpoint // and it has forgotten all records
 	saysNothing
-	lies
+	deceptions
 )
 
-func (r *reader) connect(id group.ID, s *site) *readerLink {
-	if s.ByzantineIn(r.reign.Epoch) {
-		return &readerLink{reader: r, id: id, lie: lie(r.rs.rng.IntN(int(lies)))}
+func (f *followerNode) connect(id group.ID, m *machine) *followerLink {
+	if m.ByzantineIn(f.epoch.Epoch) {
+		return &followerLink{node: f, id: id, deception: deception(f.all.rng.IntN(int(deceptions)))}
 	}
-	return &readerLink{reader: r, id: id, term: s.term}
+	return &followerLink{node: f, id: id, replica: m.replica}
 }
 
-// travel has something happen at the other end, unless the connection ends before.
-func (l *readerLink) travel(arrive func()) {
-	r, rs := l.reader, l.reader.rs
-	way := kernel.Span(rs.rng, 0, rs.way)
+// transmit calls arrive at the other end, unless the connection ends first.
+func (l *followerLink) transmit(arrive func()) {
+	f, fs := l.node, l.node.all
+	way := kernel.Span(fs.rng, 0, fs.delay)
 	switch {
-	case l.term == nil:
+	case l.replica == nil:
 		way /= 10
-	case rs.y.FaultPhase() && rs.rng.IntN(10) == 0:
-		way = kernel.Span(rs.rng, 0, 300*time.Millisecond)
+	case fs.sim.FaultPhase() && fs.rng.IntN(10) == 0:
+		way = kernel.Span(fs.rng, 0, 300*time.Millisecond)
 	}
-	rs.y.After(way+time.Microsecond, func() {
-		if l.id.Index() < len(r.links) && r.links[l.id.Index()] == l {
+	fs.sim.After(way+time.Microsecond, func() {
+		if l.id.Index() < len(f.links) && f.links[l.id.Index()] == l {
 			arrive()
 		}
 	})
 }
 
 // ask brings a question to the replica. One that has to wait for the stream is parked there.
-func (l *readerLink) ask(q follower.Question) {
-	rs := l.reader.rs
+func (l *followerLink) ask(q follower.Question) {
+	fs := l.node.all
 	answer := func() (done bool) {
 		a := follower.Answer{Topic: q.Topic, Number: q.Number}
 		known := false
-		if l.term == nil {
-			known = l.lies(&q, &a)
-		} else if !l.term.Ended {
-			known = l.tells(&q, &a)
+		if l.replica == nil {
+			known = l.answerFalsely(&q, &a)
+		} else if !l.replica.Ended {
+			known = l.answer(&q, &a)
 		}
 		if known {
-			l.travel(func() {
-				l.reader.state.Hear(rs.y.Now, l.id, &a)
-				l.reader.step()
+			l.transmit(func() {
+				l.node.state.Hear(fs.sim.Now, l.id, &a)
+				l.node.step()
 			})
 		}
-		return known || l.term == nil || q.Topic == follower.Marks || q.Topic == follower.Checkpoints
+		return known || l.replica == nil || q.Topic == follower.Marks || q.Topic == follower.Checkpoints
 	}
-	l.travel(func() {
+	l.transmit(func() {
 		if !answer() {
-			rs.parked[l.term] = append(rs.parked[l.term], answer)
+			fs.parked[l.replica] = append(fs.parked[l.replica], answer)
 		}
 	})
 }
 
-// tells is the answer of a correct replica; false if it has none now.
-func (l *readerLink) tells(q *follower.Question, a *follower.Answer) bool {
-	t, rs := l.term, l.reader.rs
-	mark, marks := t.mark()
-	stable := rs.streams[[32]byte{}]
-	if c := t.newest(); c != nil {
-		stable = rs.streams[driver.ChainOf(t.site.Checkpoints.Find(c.Ordinal))]
+// answer returns a correct replica's answer, or false if it has none yet.
+func (l *followerLink) answer(q *follower.Question, a *follower.Answer) bool {
+	r, fs := l.replica, l.node.all
+	mark, marks := r.readIndex()
+	stable := fs.streams[[32]byte{}]
+	if c := r.newest(); c != nil {
+		stable = fs.streams[driver.ChainOf(r.machine.Checkpoints.Find(c.Ordinal))]
 	}
 	switch q.Topic {
 	case follower.Marks:
@@ -225,35 +225,35 @@ func (l *readerLink) tells(q *follower.Question, a *follower.Answer) bool {
 		a.Checkpoint = stable.checkpoint()
 		return marks
 	}
-	head := rs.streams[t.site.App.Chain]
-	if t.Passive || t.silent || q.Ordinal > head.ordinal {
+	head := fs.streams[r.machine.App.Chain]
+	if r.Passive || r.startup.silent || q.Ordinal > head.ordinal {
 		return false
 	}
-	if q.Ordinal > rs.base[t.site] && q.Ordinal+rs.keeps > stable.ordinal {
-		rs.fill(head, q, a)
+	if q.Ordinal > fs.base[r.machine] && q.Ordinal+fs.keeps > stable.ordinal {
+		fs.fill(head, q, a)
 	}
 	return true
 }
 
-func (s *streamed) checkpoint() follower.Checkpoint {
-	return follower.Checkpoint{Ordinal: s.ordinal, Digest: s.chain, Sum: s.digest.Sum}
+func (p *prefix) checkpoint() follower.Checkpoint {
+	return follower.Checkpoint{Ordinal: p.ordinal, Digest: p.chain, Sum: p.digest.Sum}
 }
 
 // fill answers a question with a few ordinals of a stream, or with a part of one.
-func (rs *readers) fill(head *streamed, q *follower.Question, a *follower.Answer) {
-	last := head.at(min(head.ordinal, q.Ordinal+uint64(rs.rng.IntN(8))))
-	for s := last; s.ordinal >= q.Ordinal; s = s.before {
-		a.Digests, a.Records = slices.Insert(a.Digests, 0, s.digest), slices.Concat(s.records, a.Records)
+func (fs *followers) fill(head *prefix, q *follower.Question, a *follower.Answer) {
+	last := head.at(min(head.ordinal, q.Ordinal+uint64(fs.rng.IntN(8))))
+	for p := last; p.ordinal >= q.Ordinal; p = p.before {
+		a.Digests, a.Records = slices.Insert(a.Digests, 0, p.digest), slices.Concat(p.records, a.Records)
 	}
-	if a.Records = q.Batch(a.Records); len(a.Records) > 0 && rs.rng.IntN(4) == 0 {
-		a.Records = a.Records[:1+rs.rng.IntN(len(a.Records))]
+	if a.Records = q.Batch(a.Records); len(a.Records) > 0 && fs.rng.IntN(4) == 0 {
+		a.Records = a.Records[:1+fs.rng.IntN(len(a.Records))]
 	}
 }
 
-// lies is the answer of a liar, who knows all that correct replicas have executed; false if it gives none.
-func (l *readerLink) lies(q *follower.Question, a *follower.Answer) bool {
-	rs, head := l.reader.rs, l.reader.rs.told
-	if l.lie == forgedStream {
+// answerFalsely returns the answer of a Byzantine replica, which knows the whole history; false for none.
+func (l *followerLink) answerFalsely(q *follower.Question, a *follower.Answer) bool {
+	fs, head := l.node.all, l.node.all.acked
+	if l.deception == forgedStream {
 		base := head.at(min(head.ordinal, max(q.Ordinal, 1)-1))
 		if q.Topic == follower.Checkpoints {
 			base = head
@@ -261,23 +261,23 @@ func (l *readerLink) lies(q *follower.Question, a *follower.Answer) bool {
 		head = base.then([]app.Record{{Origin: 1, Client: [32]byte{1}, Seq: 1, Payload: []byte("forged")}})
 	}
 	switch {
-	case l.lie == saysNothing:
+	case l.deception == saysNothing:
 		return false
 	case q.Topic == follower.Marks:
-		if l.lie == highMarks {
+		if l.deception == highMarks {
 			a.Mark = 1 << 60
 		}
 	case q.Topic == follower.Checkpoints:
-		if a.Checkpoint = head.checkpoint(); l.lie == staleCheckpoint {
-			a.Checkpoint = head.at(uint64(rs.rng.IntN(int(head.ordinal) + 1))).checkpoint()
+		if a.Checkpoint = head.checkpoint(); l.deception == staleCheckpoint {
+			a.Checkpoint = head.at(uint64(fs.rng.IntN(int(head.ordinal) + 1))).checkpoint()
 		}
-	case l.lie == forgetsAll || l.lie == staleCheckpoint:
-	case l.lie == endlessOrdinal && q.Topic == follower.Records:
+	case l.deception == forgetsAll || l.deception == staleCheckpoint:
+	case l.deception == endlessOrdinal && q.Topic == follower.Records:
 		a.Records = []app.Record{{Ordinal: q.Ordinal, Index: q.Index, Total: 1 << 30}}
 	case q.Ordinal > head.ordinal:
 		return false
 	default:
-		rs.fill(head, q, a)
+		fs.fill(head, q, a)
 	}
 	return true
 }

@@ -15,41 +15,41 @@ import (
 
 // How operators submit a forced reconfiguration. Packages membership and reconfig decide whether a replica accepts it.
 
-// call gives the change to the survivors that the operators reach until each has accepted it, and then completes it.
-func (y *dynasty) call(next *reign, reached []*site, rng *rand.Rand) {
+// submitForced offers the change to the reachable survivors until each has accepted it, and then completes it.
+func (s *simulation) submitForced(next *epoch, reached []*machine, rng *rand.Rand) {
 	missing := false
-	for _, s := range reached {
-		t := s.term
-		if s.gone || slices.Contains(s.begun, next) || t != nil && t.mustFollow(next, reached) {
+	for _, m := range reached {
+		r := m.replica
+		if m.gone || slices.Contains(m.dir.begun, next) || r != nil && r.mustFollow(next, reached) {
 			continue
 		}
 		missing = true
-		if t == nil || t.reign != next.before || rng.IntN(3) == 0 {
+		if r == nil || r.epoch != next.before || rng.IntN(3) == 0 {
 			continue
 		}
-		challenge, err := t.offer(next)
+		challenge, err := r.offer(next)
 		if err == nil {
-			err = t.accept(next, &challenge, next.respond(s, challenge))
+			err = r.accept(next, &challenge, next.respond(m, challenge))
 		}
-		if err != nil && !errors.Is(err, errFallen) {
-			y.Fatalf("%s does not continue: %v", t, err)
+		if err != nil && !errors.Is(err, errPowerLoss) {
+			s.Fatalf("%s does not continue: %v", r, err)
 		}
 	}
-	for _, s := range next.sites {
-		if next.before.id(s) == 0 {
-			y.After(kernel.Span(rng, 0, 300*time.Millisecond), func() { y.join(s, next) })
+	for _, m := range next.machines {
+		if next.before.id(m) == 0 {
+			s.After(kernel.Span(rng, 0, 300*time.Millisecond), func() { s.join(m, next) })
 		}
 	}
 	if missing || !next.complete(reached) {
-		y.After(kernel.Span(rng, 0, 200*time.Millisecond), func() { y.call(next, reached, rng) })
+		s.After(kernel.Span(rng, 0, 200*time.Millisecond), func() { s.submitForced(next, reached, rng) })
 	}
 }
 
 // complete gives the completion to the survivors that have accepted the change, and reports whether all have stored it.
-func (r *reign) complete(reached []*site) bool {
-	d := r.document.WithCompletion(r.key.Complete())
-	for _, s := range reached {
-		if !s.gone && slices.Contains(s.begun, r) && (s.term == nil || s.Begin(d) != nil) {
+func (e *epoch) complete(reached []*machine) bool {
+	d := e.document.WithCompletion(e.key.Complete())
+	for _, m := range reached {
+		if !m.gone && slices.Contains(m.dir.begun, e) && (m.replica == nil || m.Begin(d) != nil) {
 			return false
 		}
 	}
@@ -58,49 +58,49 @@ func (r *reign) complete(reached []*site) bool {
 
 // mustFollow reports whether a survivor has executed an ordinal that was in flight when the operators signed, after
 // another survivor accepted their change. It has to refuse the change, and the operators complete that without it.
-func (t *term) mustFollow(next *reign, left []*site) bool {
-	return t.progress().Executed > next.document.Change.Survivors.Newest &&
-		slices.ContainsFunc(left, func(s *site) bool { return slices.Contains(s.begun, next) })
+func (r *replica) mustFollow(next *epoch, left []*machine) bool {
+	return r.progress().Executed > next.document.Change.Survivors.Newest &&
+		slices.ContainsFunc(left, func(m *machine) bool { return slices.Contains(m.dir.begun, next) })
 }
 
 // respond is the operators' response to a challenge that they have received from a machine.
-func (r *reign) respond(from *site, c reconfig.Challenge) []byte {
-	return r.key.Respond(from.keyIn(r.before).Public().(ed25519.PublicKey), c.Nonce)
+func (e *epoch) respond(from *machine, c reconfig.Challenge) []byte {
+	return e.key.Respond(from.keyIn(e.before).Public().(ed25519.PublicKey), c.Nonce)
 }
 
 // progress is never that of a replay, which takes no simulated time.
-func (t *term) progress() membership.Progress {
-	executed, _, _ := t.Host.Core().Progress()
+func (r *replica) progress() membership.Progress {
+	executed, _, _ := r.Host.Core().Progress()
 	return membership.Progress{Executed: executed}
 }
 
 // offer returns the replica's challenge on a new connection, if it would accept a forced reconfiguration.
-func (t *term) offer(next *reign) (c reconfig.Challenge, err error) {
-	if t.Ended {
-		return c, errFallen
+func (r *replica) offer(next *epoch) (c reconfig.Challenge, err error) {
+	if r.Ended {
+		return c, errPowerLoss
 	}
-	c.Issued = time.Unix(0, t.Calendar())
-	binary.LittleEndian.PutUint64(c.Nonce[:], t.world.replayer.rng.Uint64())
-	return c, t.member.Config().CheckOffer(next.document, t.progress(), c.Issued)
+	c.Issued = time.Unix(0, r.Calendar())
+	binary.LittleEndian.PutUint64(c.Nonce[:], r.sim.replayer.rng.Uint64())
+	return c, r.member.Config().CheckOffer(next.document, r.progress(), c.Issued)
 }
 
 // accept has a replica begin the next epoch by a forced reconfiguration: see package replica, Accept.
-func (t *term) accept(next *reign, c *reconfig.Challenge, response []byte) error {
-	now := time.Unix(0, t.Calendar())
-	if err := t.member.Config().CheckAcceptance(next.document, c.Redeem(response, now), t.progress(), now); err != nil {
+func (r *replica) accept(next *epoch, c *reconfig.Challenge, response []byte) error {
+	now := time.Unix(0, r.Calendar())
+	if err := r.member.Config().CheckAcceptance(next.document, c.Redeem(response, now), r.progress(), now); err != nil {
 		return err
 	}
-	if err := t.site.Begin(next.document); err != nil {
+	if err := r.machine.Begin(next.document); err != nil {
 		return err
 	}
-	t.leaveOrRestart(next)
+	r.leaveOrRestart(next)
 	return nil
 }
 
 // noteCompletion keeps the completion, or its absence, of a change that the machine is storing.
-func (s *site) noteCompletion(r *reign, d *reconfig.Document) {
-	s.completions[r] = nil
+func (m *machine) noteCompletion(e *epoch, d *reconfig.Document) {
+	m.completions[e] = nil
 	if d.Completed() {
-		s.completions[r] = r.document.WithCompletion(d.Completion())
+		m.completions[e] = e.document.WithCompletion(d.Completion())
 	}
 }

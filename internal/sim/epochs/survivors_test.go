@@ -13,31 +13,31 @@ import (
 func TestCompletionReplacesWitnesses(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
-	y := calmCluster(0, 0)
-	y.After(time.Second, func() { y.sites[0].own(y, []byte("update")) })
-	y.After(2*time.Second, func() {
-		for _, s := range y.sites[2:] {
-			s.Stop()
-			s.gone = true
+	s := stableCluster(0, 0)
+	s.After(time.Second, func() { s.machines[0].submitOwn(s, []byte("update")) })
+	s.After(2*time.Second, func() {
+		for _, m := range s.machines[2:] {
+			m.destroy()
 		}
-		y.sealed(y.sites[:2])
+		s.seal(s.machines[:2])
 	})
-	y.After(3*time.Second, func() {
-		from, newest, ready := y.sealed(y.sites[:2])
+	s.After(3*time.Second, func() {
+		from, newest, ready := s.seal(s.machines[:2])
 		if !ready {
 			t.Fatal("the survivors have no checkpoint")
 		}
-		next, err := y.emergency(y.newest, y.sites[:2], 1, from, newest)
+		next, err := s.forcedEpoch(s.newest, s.machines[:2], 1, from, newest)
 		if err != nil {
 			t.Fatal(err)
 		}
-		next.called = true
-		y.call(next, y.sites[:1], y.Rand)
+		next.submitted = true
+		s.submitForced(next, s.machines[:1], s.Rand)
 	})
-	y.After(5*time.Second, y.quieten)
-	y.run()
-	if r := y.result(); r.Violation != nil || r.Epochs != 1 || r.Followed != 1 {
-		t.Errorf("%d epochs have ended, and %d replicas followed, want 1 and 1: %+v", r.Epochs, r.Followed, r.Violation)
+	s.After(5*time.Second, s.stabilize)
+	s.run()
+	if report := s.result(); report.Violation != nil || report.Epochs != 1 || report.Followed != 1 {
+		t.Errorf("%d epochs have ended, and %d replicas followed, want 1 and 1: %+v", report.Epochs, report.Followed,
+			report.Violation)
 	}
 }
 
@@ -47,21 +47,20 @@ func TestSurvivorWithEmptyLog(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
 	var trace strings.Builder
-	y := calmCluster(0, 0)
-	y.Trace = &trace
-	y.After(0, func() { y.away(y.sites[2], 2100*time.Millisecond) })
-	y.After(time.Second, func() { y.sites[0].own(y, []byte("update")) })
-	y.After(2*time.Second, func() {
-		for _, s := range y.sites[3:] {
-			s.Stop()
-			s.gone = true
+	s := stableCluster(0, 0)
+	s.Trace = &trace
+	s.After(0, func() { s.crash(s.machines[2], 2100*time.Millisecond) })
+	s.After(time.Second, func() { s.machines[0].submitOwn(s, []byte("update")) })
+	s.After(2*time.Second, func() {
+		for _, m := range s.machines[3:] {
+			m.destroy()
 		}
-		y.rescue(y.newest, slices.Clone(y.sites[:3]), y.Rand)
+		s.rescue(s.newest, slices.Clone(s.machines[:3]), s.Rand)
 	})
-	y.After(6*time.Second, y.quieten)
-	y.run()
-	if r := y.result(); r.Violation != nil || r.Epochs != 1 {
-		t.Fatalf("%d epochs have ended, want 1: %+v", r.Epochs, r.Violation)
+	s.After(6*time.Second, s.stabilize)
+	s.run()
+	if report := s.result(); report.Violation != nil || report.Epochs != 1 {
+		t.Fatalf("%d epochs have ended, want 1: %+v", report.Epochs, report.Violation)
 	}
 	if !strings.Contains(trace.String(), "cannot finish its start") {
 		t.Errorf("the operators did not remove the survivor:\n%s", &trace)
@@ -73,19 +72,19 @@ func TestSurvivorWithEmptyLog(t *testing.T) {
 func TestAbandonedChangeWithoutQuorum(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
-	y := calmCluster(1, 0)
+	s := stableCluster(1, 0)
 	for i := range 20 { // enough for a checkpoint
-		y.After(time.Duration(i)*100*time.Millisecond, func() { y.sites[1].own(y, []byte("update")) })
+		s.After(time.Duration(i)*100*time.Millisecond, func() { s.machines[1].submitOwn(s, []byte("update")) })
 	}
-	y.After(3*time.Second, func() {
-		y.withdraws()
-		for _, s := range y.sites[3:] {
-			y.away(s, 30*time.Second)
+	s.After(3*time.Second, func() {
+		s.abandonForced()
+		for _, m := range s.machines[3:] {
+			s.crash(m, 30*time.Second)
 		}
 	})
-	y.After(40*time.Second, y.quieten)
-	y.run()
-	if r := y.result(); r.Violation != nil || r.Epochs != 0 || len(y.reigns) != 3 {
-		t.Errorf("%d of %d signed epochs have begun, want 0 of 2: %+v", r.Epochs, len(y.reigns)-1, r.Violation)
+	s.After(40*time.Second, s.stabilize)
+	s.run()
+	if report := s.result(); report.Violation != nil || report.Epochs != 0 || len(s.epochs) != 3 {
+		t.Errorf("%d of %d signed epochs have begun, want 0 of 2: %+v", report.Epochs, len(s.epochs)-1, report.Violation)
 	}
 }

@@ -74,7 +74,10 @@ func newPlain(t *testing.T, k int, small bool) *plain {
 	}
 	s.measureAt = clock.Never
 	x := &plain{simulation: s, t: t, faulty: &scripted{}, seq: s.calendar()}
-	s.replicas[p.group.N()-1].Replica.Host.Wrap(func(m core.Machine) core.Machine { x.faulty.Machine = m; return x.faulty })
+	s.replicas[p.group.N()-1].Replica.Host.Wrap(func(m core.Machine) core.Machine {
+		x.faulty.Machine = m
+		return x.faulty
+	})
 	return x
 }
 

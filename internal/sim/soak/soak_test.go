@@ -67,8 +67,8 @@ func TestPanicEndsLife(t *testing.T) {
 	}
 }
 
-// TestLifeCountsTheLast: a simulation has gone through a limit as often as the replica that did it least, even if that never
-// did.
+// TestLifeCountsTheLast: a simulation has gone through a limit as often as the replica that did it least, even if that
+// never did.
 func TestLifeCountsTheLast(t *testing.T) {
 	t.Parallel()
 	s := unstarted(t)

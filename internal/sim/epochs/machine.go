@@ -1,0 +1,230 @@
+package epochs
+
+import (
+	"crypto/ed25519"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/cluster"
+	"github.com/primebft/prime/internal/sim/driver"
+	"github.com/primebft/prime/internal/sim/kernel"
+)
+
+// epoch is a configuration that has begun, or that was only proposed.
+type epoch struct {
+	*cluster.Epoch
+	document *reconfig.Document // the change that begins it; nil for the first
+	before   *epoch
+	machines []*machine // by group.ID.Index
+
+	votes       []reconfig.Vote // for that change
+	voters      group.Set       // by machine number
+	change      [32]byte        // its document's digest
+	certificate []byte          // nil if the change has none
+	ended       host.Ending     // as correct replicas report it
+	next        *epoch          // the epoch that follows
+	submitted   bool            // the operators have submitted its forced reconfiguration
+
+	key *reconfig.SubmissionKey // of a forced reconfiguration; only operators use it
+
+	signers []ed25519.PrivateKey // the correct replicas that have signed its roster
+}
+
+func (s *simulation) newEpoch(c config.Cluster, d *reconfig.Document, before *epoch) (*epoch, error) {
+	common, err := driver.NewSetup(c, host.Scale{}, kernel.Checksum{}, nil)
+	if err != nil {
+		return nil, err
+	}
+	e := &epoch{document: d, before: before,
+		Epoch: &cluster.Epoch{Setup: common, History: new(cluster.History), View: uint64(c.Epoch)}}
+	e.History = e.first().History
+	for _, member := range c.Replicas {
+		m := s.owner(member.PublicKey)
+		if m == nil {
+			return nil, fmt.Errorf("no machine has the key of r%d", member.ID)
+		}
+		e.machines, e.Members = append(e.machines, m), append(e.Members, m.Machine)
+	}
+	if d != nil {
+		if e.change = d.Digest(); d.Change.Survivors != nil {
+			e.Forced = d
+		}
+	}
+	s.epochs = append(s.epochs, e)
+	return e, nil
+}
+
+// first returns the epoch in which the stream of r began: the cluster's first, or that of the last reset.
+func (e *epoch) first() *epoch {
+	for e.before != nil && e.document.Change.Reset == nil {
+		e = e.before
+	}
+	return e
+}
+
+// id returns a machine's replica ID; 0 if it is no member.
+func (e *epoch) id(m *machine) group.ID {
+	if i := slices.Index(e.machines, m); i >= 0 {
+		return group.FromIndex(i)
+	}
+	return 0
+}
+
+// count returns how many members meet a condition.
+func (e *epoch) count(is func(*machine) bool) (n int) {
+	for _, m := range e.machines {
+		if is(m) {
+			n++
+		}
+	}
+	return n
+}
+
+// machine has one identity key, and may be a member of several epochs.
+type machine struct {
+	*cluster.Machine
+	sim     *simulation
+	replica *replica // nil while the machine is down
+	running *epoch   // the configuration in its data directory
+	dir     dataDir
+	backup  *backup // the newest; may be nil
+	gone    bool    // it was removed or destroyed
+
+	keys          []ed25519.PrivateKey // the identity key, and then all session keys so far
+	stolen        []string             // former session keys that the adversary has
+	reclaimed     bool                 // it is Byzantine only until it has its new key
+	circumstances circumstances        // when it last needed a new key
+
+	handoff  membership.Handoff // from the previous epoch of its process
+	seq      uint64             // of its last own update
+	inFlight []wire.Update      // its own updates, which it submits again in the next epoch
+	renewals membership.Renewals
+	bridge   []*epoch // see Bridge
+	unserved []*epoch // of dir.begun, those whose changes are unconfirmed
+	pledges  map[*epoch]reconfig.Pledge
+	pledged  [32]byte // the change of its last pledge before the current process
+
+	completions map[*epoch]*reconfig.Document // of dir.begun, the changes that it has stored with their completions
+	ledger      succession.Ledger             // a cache of showRosters
+}
+
+// dataDir is a data directory without its WALs and checkpoints. Each field is written atomically.
+type dataDir struct {
+	begun        []*epoch // the epochs that are known to have begun
+	voted        []*epoch // the epochs that the replica has voted for
+	ending       host.Ended
+	marked       uint32             // the epoch in which the replica has begun a WAL
+	newest       *driver.Checkpoint // the newest stable one
+	loss         *lossRecord        // nil unless the replica needs a new key
+	admitted     bool               // the replica has passed a check with its key, so the directory is no longer new
+	blank        bool               // it was created from copies of the keys, and no epoch has begun in it
+	identityOnly bool               // it was created from the identity key alone
+	copied       bool               // it was restored from a backup
+	noOperators  bool               // it lacks the operators' keys
+	unmounted    map[string][]byte  // the WAL, while its disk is not mounted
+}
+
+// activeIn reports whether the machine has a correct replica that takes part in an epoch.
+func (m *machine) activeIn(e *epoch) bool {
+	return m.Up() && !m.Byzantine() && m.replica.epoch == e && !m.replica.Passive
+}
+
+func (s *simulation) addMachine(attacks bool) *machine {
+	m := &machine{sim: s, Machine: s.AddMachine(s.drawNode(), s.plan.commit, s.plan.snapshot, 500),
+		pledges: map[*epoch]reconfig.Pledge{}, completions: map[*epoch]*reconfig.Document{}}
+	m.keys = []ed25519.PrivateKey{m.deriveKey(0)}
+	if attacks {
+		m.Attacks = s.drawAttacks()
+	}
+	s.machines = append(s.machines, m)
+	return m
+}
+
+func (s *simulation) drawAttacks() []string {
+	if s.plan.attacks != nil {
+		return s.plan.attacks
+	}
+	attacks := driver.DrawAttacks(s.Rand, false)
+	if s.Rand.IntN(2) == 0 {
+		attacks = append(attacks, kernel.Choose(s.Rand, "wrong-checkpoints", "two-checkpoints", "no-checkpoints"))
+	}
+	return attacks
+}
+
+func (m *machine) address() string { return fmt.Sprintf("10.0.0.%d", m.Number) }
+
+// asMember returns the machine's entry in the first configuration that lists it.
+func (m *machine) asMember(id int) config.Replica {
+	member := config.Addresses(id, config.BasePort, config.Host{ID: id, Host: m.address()})
+	member.PublicKey = m.keys[0].Public().(ed25519.PublicKey)
+	return member
+}
+
+// owner is the machine that has a key.
+func (s *simulation) owner(key ed25519.PublicKey) *machine {
+	for _, m := range s.machines {
+		if slices.ContainsFunc(m.keys, func(own ed25519.PrivateKey) bool { return key.Equal(own.Public()) }) {
+			return m
+		}
+	}
+	return nil
+}
+
+// Find implements host.Changes.
+func (m *machine) Find(change [32]byte) *reconfig.Document {
+	for _, e := range slices.Concat(m.dir.voted, m.dir.begun) {
+		if e.change == change {
+			return e.document
+		}
+	}
+	return nil
+}
+
+// after is the epoch that followed another, as far as the machine knows; nil if it knows none.
+func (m *machine) after(epoch uint32) *epoch {
+	for _, e := range m.dir.begun {
+		if e.Cluster.Epoch == epoch+1 {
+			return e
+		}
+	}
+	return nil
+}
+
+// nextSeq returns the sequence number of the machine's next own update.
+func (m *machine) nextSeq() uint64 {
+	m.seq = max(m.seq+1, uint64(m.Calendar())/1000)
+	return m.seq
+}
+
+// client returns the client of the machine's own updates.
+func (m *machine) client() (id wire.ClientID) {
+	if m.sim.mixture != nil {
+		return m.identity()
+	}
+	binary.LittleEndian.PutUint64(id[:], uint64(m.Number))
+	copy(id[8:], "the session of a replica")
+	return id
+}
+
+// describe is Status with the state of the check for lost state.
+func (m *machine) describe() string {
+	r := m.replica
+	switch {
+	case m.gone:
+		return fmt.Sprintf("%s has been removed", m)
+	case r == nil:
+	case r.startup.silent || r.startup.forgot:
+		return fmt.Sprintf("%s: %s has lost the record of its signed messages: %s", m, r, r.status.why)
+	case r.startup.check != membership.NoCheck:
+		return fmt.Sprintf("%s: %s may have lost state: %s", m, r, r.status.why)
+	}
+	return m.Status()
+}
