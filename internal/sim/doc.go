@@ -1,17 +1,18 @@
 // Package sim is the root of the deterministic simulator, whose public API is github.com/primebft/prime/sim. No
 // production code imports the packages below it.
 //
-// Four kinds of simulation do not import each other:
+// Five kinds of simulation do not import each other:
 //
 //   - world: runs of some seconds, in which every signed message is checked (sim.Run)
 //   - epochs: reconfiguration, rejuvenation, disaster recovery and followers (sim.Epochs)
 //   - soak: runs of hours, checked by what users and operators would see (sim.Live)
 //   - experiment: throughput and latency under a model of links and CPU time (sim.Experiment)
-//
-// A fifth, latency, checks the published bound under that model, with the default limits (prime sim --bound).
+//   - latency: the published bound under that model, with the default limits (prime sim --bound)
 //
 // They are built from these packages:
 //
+//   - cluster: the machines, networks, faults and history checker of epochs, soak and latency; start here
+//   - cpu: the model of CPU time
 //   - kernel: the event queue, the network, clocks, and stand-ins for signatures
 //   - driver: one simulated replica, which is the production host with a simulated disk and application
 //   - check: the checks that several kinds of simulation share

@@ -14,7 +14,10 @@ import (
 const maxFields, maxCallbacks = 40, 4
 
 // limited reports whether the limits apply to the package in a directory.
-func limited(dir string) bool { return within(dir, "internal/server") || within(dir, "internal/apply") }
+func limited(dir string) bool {
+	return within(dir, "internal/server", "internal/apply", "internal/sim/cluster", "internal/sim/cpu",
+		"internal/sim/driver", "internal/sim/soak", "internal/sim/epochs", "internal/sim/latency")
+}
 
 // typeIndex has the declared types of the project, by package name and type name.
 type typeIndex map[[2]string]ast.Expr
@@ -149,7 +152,7 @@ func checkServerTypes(sources []source) (found []string) {
 	return found
 }
 
-// TestServerTypes: apart from status reports, no type in internal/server or internal/apply has more than 40 fields or
+// TestServerTypes: apart from status reports, no type in the limited packages has more than 40 fields or
 // four callbacks, and no part holds a pointer back to the whole node.
 func TestServerTypes(t *testing.T) {
 	t.Parallel()

@@ -2,6 +2,6 @@
 // write-ahead log on a simulated disk, and delivers updates through the production delivery logic. It does for the
 // simulator what package node does for a real replica.
 //
-// Each kind of simulation implements [Scenario], which decides when work completes, how messages travel and what is
+// Packages cluster and world implement [Scenario], which decides when work completes, how messages travel and what is
 // checked.
 package driver
