@@ -177,7 +177,7 @@ func (p *Processor) beginRound() {
 	for kind := 0; listening && p.waiting > 0 && kind < len(p.lanes); kind++ {
 		for i := range p.lanes[kind] {
 			if l := &p.lanes[kind][i]; len(l.queue) > 0 {
-				p.verify(l, quanta[kind]*p.Costs.VerifyReplica)
+				p.verify(l, quanta[kind]*max(p.Costs.VerifyReplica, time.Microsecond))
 			}
 		}
 	}

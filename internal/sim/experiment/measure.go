@@ -32,13 +32,13 @@ func (t *trial) result(before []core.Status) Measurement {
 	m.BytesPerUpdate = float64(all) / max(1, done)
 	m.Messages = float64(t.tally.messages) / max(1, done)
 	for i, s := range t.servers {
-		m.Signatures += float64(s.meter.Signed) / max(1, done)
-		m.Verifications += float64(s.meter.Verified) / max(1, done)
-		m.ClientVerifications += float64(s.meter.Clients) / max(1, done)
+		m.Signatures += float64(s.cpu.Meter.Signed) / max(1, done)
+		m.Verifications += float64(s.cpu.Meter.Verified) / max(1, done)
+		m.ClientVerifications += float64(s.cpu.Meter.Clients) / max(1, done)
 		m.DroppedBytes += t.tally.lost[i]
 		m.RepairBytes[i] = float64(t.tally.repair[i]) / max(1, done)
 		m.RepairMean += m.RepairBytes[i] / float64(n)
-		m.Processor[i] = s.busyTime.Seconds() / seconds / float64(s.cores)
+		m.Processor[i] = s.busyTime.Seconds() / seconds
 		if bits := t.plan.WAN.Uplink.Bits; bits > 0 {
 			sent := float64(t.tally.offered[i]) - float64(t.tally.lost[i]) - float64(t.waiting(i)-t.tally.queued[i])
 			m.Uplink[i] = sent * 8 / seconds / float64(bits)

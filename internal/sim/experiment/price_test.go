@@ -63,8 +63,8 @@ func TestPricesFindWaste(t *testing.T) {
 		"allocations": func(s *server) { s.machine = oneByOne{s.machine} },
 		"verifications": func(s *server) {
 			k := s.trial.setup
-			s.verifier = sign.NewVerifier(k.Keyring, s.meter, 0)
-			s.judge = sign.NewJudge(s.verifier, s.trial.group.N())
+			s.cpu.Verifier = sign.NewVerifier(k.Keyring, s.cpu.Meter, 0)
+			s.cpu.Filter = sign.NewJudge(s.cpu.Verifier, s.trial.group.N())
 		},
 	} {
 		found := strings.Join(compare(outstanding, before, count(t, outstanding, waste)), "\n")

@@ -232,7 +232,7 @@ func TestEmptyProposalsOutrunAReplica(t *testing.T) {
 	e := LANExperiment(4, 0)
 	e.Cores = 2
 	w := newWatched(t, config.NewestRules, e, 1, 10*time.Millisecond)
-	w.servers[3].cores = 1
+	w.servers[3].cpu.Cores = 1
 	r := w.race()
 	w.run(t, time.Second)
 	r.depth = 60

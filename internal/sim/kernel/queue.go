@@ -22,7 +22,7 @@ const (
 	Freeze                            // a replica stands still, number arg of those that the quiet phase has
 	Depart                            // env comes to the link from from to node; its class is arg
 	Transit                           // something happens at the links of from
-	Finish                            // in an experiment: a processor of node has done job number arg
+	Finish                            // in an experiment: the CPU of node ends a phase
 	Opened                            // in an experiment: a datagram, number arg, reaches node from from
 	Complete                          // a job that the core of node handed out has been done
 	Synced                            // a commit of node's disk ends
