@@ -15,7 +15,7 @@ const maxFields, maxCallbacks = 40, 4
 
 // limited reports whether the limits apply to the package in a directory.
 func limited(dir string) bool {
-	return within(dir, "internal/server", "internal/apply", "internal/sim/cluster", "internal/sim/cpu",
+	return within(dir, "client", "internal/server", "internal/apply", "internal/sim/cluster", "internal/sim/cpu",
 		"internal/sim/driver", "internal/sim/soak", "internal/sim/epochs", "internal/sim/latency")
 }
 
