@@ -66,9 +66,9 @@ func TestMounted(t *testing.T) {
 	}
 }
 
-// TestBindMountIsRecognized runs itself again in its own user and mount namespaces.
+// TestBindMountIsRecognized runs itself again in its own user and mount namespaces. It is not parallel, because
+// the child would hold the file locks of other tests between fork and exec.
 func TestBindMountIsRecognized(t *testing.T) {
-	t.Parallel()
 	const variable = "PRIME_TEST_MOUNT_POINT"
 	dir := os.Getenv(variable)
 	if dir == "" {
