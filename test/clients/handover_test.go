@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -193,7 +194,9 @@ func TestCloseWithoutDrainRefusesUpdates(t *testing.T) {
 func TestCloseDoesNotWaitForADeadPeer(t *testing.T) {
 	runLAN(t, "r4", func(t *testing.T, c *lan) {
 		c.network.Host(hostOf(4)).PowerOff()
-		<-time.After(30 * time.Second) // the transport gives up the connection
+		began := time.Now()
+		wait.Until(t, "r1 has lost its connection to r4", func() bool { return c.replicas[0].Status().Connected == 3 })
+		t.Log("r4 is disconnected after", time.Since(began))
 		if took := c.stop(1); took > 100*ms {
 			t.Errorf("Close took %v", took)
 		}

@@ -38,7 +38,7 @@ type cluster struct {
 
 // start starts a cluster, as the manual says for replicas at several sites, and waits until it executes
 // updates.
-func (n *internet) start(t *testing.T, l links) *cluster {
+func (n *internet) start(t *testing.T, l links, edits ...func(*cluster)) *cluster {
 	t.Helper()
 	c := &cluster{t: t, dir: t.TempDir()}
 	t.Cleanup(c.stop)
@@ -49,9 +49,12 @@ func (n *internet) start(t *testing.T, l links) *cluster {
 	c.write("hosts", addresses.String())
 	c.prime("init", "--dir", c.file("c"), "--preset", "wan", "--hosts", c.file("hosts"))
 	if l == overTLS {
-		c.setNetwork("datagrams = \"off\"\n")
+		c.set("[network]", "datagrams = \"off\"\n")
 	} else if l != direct {
 		c.addOverlay(n, l)
+	}
+	for _, edit := range edits {
+		edit(c)
 	}
 	for i, h := range n.hosts {
 		c.run(h, "run", "--dir", c.replica(i+1))
@@ -92,11 +95,11 @@ func (c *cluster) addOverlay(n *internet, l links) {
 	if l == overlay {
 		uses += "direct = false\n"
 	}
-	c.setNetwork(uses)
+	c.set("[network]", uses)
 }
 
-// setNetwork adds lines to the network settings of every replica.
-func (c *cluster) setNetwork(lines string) {
+// set adds lines to a section of every replica's settings.
+func (c *cluster) set(section, lines string) {
 	c.t.Helper()
 	for i := range machines {
 		settings := filepath.Join("c", fmt.Sprintf("r%d", i+1), "node.toml")
@@ -104,7 +107,7 @@ func (c *cluster) setNetwork(lines string) {
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		c.write(settings, strings.Replace(string(text), "[network]\n", "[network]\n"+lines, 1))
+		c.write(settings, strings.Replace(string(text), section+"\n", section+"\n"+lines, 1))
 	}
 }
 

@@ -13,7 +13,8 @@ func TestDirectLinksAreCut(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	n := connect(t)
-	c := n.start(t, direct)
+	// A slow start of r1 must not make r2 the leader, whose proposals r3 would pass on.
+	c := n.start(t, direct, func(c *cluster) { c.set("[suspect]", "floor = \"10s\"\n") })
 	n.ab.become(t, conduct{link: wan.Link{Down: true}})
 	cut := c.send(2)
 	for range 5 {
