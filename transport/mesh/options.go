@@ -30,6 +30,8 @@ const bunching = 500 * time.Millisecond
 
 // ContractFor is a contract that a source keeps if it sends no more than the given flows, with a factor of two for repetitions.
 // Without a shortest interval between frames there is no limit.
+//
+// Deprecated: Replicas do not use this estimate. Set the fields of a Contract directly.
 func ContractFor(flows ...Flow) Contract {
 	var rate, burst float64
 	for _, f := range flows {
