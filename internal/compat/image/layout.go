@@ -41,13 +41,24 @@ type planner struct {
 	plans map[reflect.Type]*plan
 	text  strings.Builder // what the fingerprint is of
 	path  []string        // of fields, to name what is refused
+
+	release1 bool // tagged fields are planned as release 1 had them
 }
 
 // Of is the layout of T, of a program that behaves as this number says. It is an error if T reaches a type that is not supported.
 // The fingerprint of a layout has the names of types. moved is for types that have moved since images of them were
 // written: pairs of a part of their names now, and what it was then.
 func Of[T any](behaviour uint32, moved ...string) (*Layout[T], error) {
-	p := &planner{plans: map[reflect.Type]*plan{}}
+	return newLayout[T](&planner{}, behaviour, moved)
+}
+
+// OfRelease1 is like Of, but omits the fields that are tagged as additions of release 2.
+func OfRelease1[T any](behaviour uint32, moved ...string) (*Layout[T], error) {
+	return newLayout[T](&planner{release1: true}, behaviour, moved)
+}
+
+func newLayout[T any](p *planner, behaviour uint32, moved []string) (*Layout[T], error) {
+	p.plans = map[reflect.Type]*plan{}
 	fmt.Fprintf(&p.text, "prime-image-v1 %d %s %d\n", behaviour, runtime.GOARCH, wire.Version)
 	root, err := p.plan(reflect.TypeFor[T]())
 	if err != nil {
@@ -60,19 +71,7 @@ func Of[T any](behaviour uint32, moved ...string) (*Layout[T], error) {
 // Fingerprint tells layouts apart: an image begins with that of its own.
 func (l *Layout[T]) Fingerprint() [32]byte { return l.fingerprint }
 
-// tag of a field says with "-" that it is left out.
-const tag = "image"
-
 var envelope = reflect.TypeFor[wire.Envelope]()
-
-// releasedSize is the size of a type in the fingerprints of released images. An update has since gained a last field,
-// which images leave out.
-func releasedSize(t reflect.Type) uintptr {
-	if t == reflect.TypeFor[wire.Update]() {
-		return unsafe.Offsetof(wire.Update{}.Verdict)
-	}
-	return t.Size()
-}
 
 // plan is the plan of a type.
 func (p *planner) plan(t reflect.Type) (*plan, error) {
@@ -81,7 +80,7 @@ func (p *planner) plan(t reflect.Type) (*plan, error) {
 	}
 	c := &plan{typ: t, size: t.Size()}
 	p.plans[t] = c
-	fmt.Fprintf(&p.text, "%s %s %d\n", t, t.Kind(), releasedSize(t))
+	fmt.Fprintf(&p.text, "%s %s %d\n", t, t.Kind(), p.releasedSize(t))
 	var err error
 	switch t.Kind() {
 	case reflect.Bool:
@@ -150,16 +149,16 @@ func (p *planner) structure(c *plan) error {
 	var fields []field
 	var packed uintptr
 	flat := true
-	for i := range c.typ.NumField() {
-		f := c.typ.Field(i)
-		if f.Tag.Get(tag) == "-" {
+	released, _ := p.releasedStruct(c.typ)
+	for _, f := range released {
+		if f.Tag.Get(tag) == tagDerived {
 			continue // what it holds follows from the other fields: whoever reads the image finds nothing, and makes it
 		}
 		part, err := p.within(f.Name, f.Type)
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(&p.text, "%s.%s %s %d\n", c.typ, f.Name, f.Type, f.Offset)
+		fmt.Fprintf(&p.text, "%s.%s %s %d\n", c.typ, f.Name, f.Type, f.releasedOffset)
 		fields = append(fields, field{part, f.Offset})
 		c.least += part.least
 		packed += part.size
@@ -175,7 +174,11 @@ func (p *planner) structure(c *plan) error {
 			fields[i].put(w, unsafe.Add(p, fields[i].offset))
 		}
 	}
+	flags := p.release1Flags(c.typ)
 	c.get = func(r *reader, p unsafe.Pointer) {
+		for _, offset := range flags {
+			*(*bool)(unsafe.Add(p, offset)) = true
+		}
 		for i := range fields {
 			fields[i].get(r, unsafe.Add(p, fields[i].offset))
 		}

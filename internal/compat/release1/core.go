@@ -41,7 +41,8 @@ func (c *Core) Step(now clock.Instant, in core.Input, out *effect.Output) {
 
 // exact reports whether release 1 was right when it said of a message of this kind that it was known: nothing changed
 // then. Of others it said so although they change how and when it answers its peers, and by that when it wants to be
-// stepped next, from which it tells whether it stood still.
+// stepped next, from which it tells whether it stood still. The shared package checkpoint sets Known as release 2 did,
+// so its kinds must not be added here.
 func exact(k wire.Kind) bool {
 	switch k {
 	case wire.KindPreorderRequest, wire.KindPrePrepare, wire.KindPrepare, wire.KindCommit, wire.KindReport:

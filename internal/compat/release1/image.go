@@ -26,6 +26,6 @@ type Unsaid struct {
 
 // Layout is how release 1 writes images. Types have moved since; release 1 knows them by their old names.
 func Layout() (*image.Layout[Kept], error) {
-	return image.Of[Kept](Behaviour, "prime/internal/compat/release1/core", "prime/internal/core",
+	return image.OfRelease1[Kept](Behaviour, "prime/internal/compat/release1/core", "prime/internal/core",
 		"prime/internal/compat/release2/core", "prime/internal/core", "release1.", "record.")
 }

@@ -44,6 +44,9 @@ func TestReplayIsTheCore(t *testing.T) {
 				views := uint64(0)
 				for _, r := range c.all {
 					views = max(views, r.Status().View)
+					if err := imageIsComplete(c, r); err != nil {
+						t.Errorf("the image of %s gives another core: %v", r.id, err)
+					}
 					again, err := replayed(c, r)
 					if err != nil {
 						t.Errorf("%s cannot start again: %v", r.id, err)
@@ -150,4 +153,18 @@ func replayed(c *cluster, r *replica) (rules.Core, error) {
 		return nil
 	})
 	return again, err
+}
+
+// imageIsComplete checks that a core equals the core that is read from its image. The images of release 1 omit some
+// fields, so this fails if its core has changed one of them.
+func imageIsComplete(c *cluster, r *replica) error {
+	taken, err := c.rules.Take(&rules.Kept{Core: r.Core}, wire.Header{})
+	if err != nil {
+		return err
+	}
+	kept, err := c.rules.Read(taken.Append(nil), c.limits, r.cfg)
+	if err != nil {
+		return err
+	}
+	return c.rules.Same(r.Core, kept.Core)
 }

@@ -6,7 +6,7 @@ import (
 
 	frozen "github.com/primebft/prime/internal/compat/release1/core"
 	oldcatchup "github.com/primebft/prime/internal/compat/release1/core/catchup"
-	oldpreorder "github.com/primebft/prime/internal/compat/release1/core/preorder"
+	oldpreorder "github.com/primebft/prime/internal/compat/release2/core/preorder"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/catchup"
 	"github.com/primebft/prime/internal/core/preorder"

@@ -1,7 +1,7 @@
 package core
 
 import (
-	"github.com/primebft/prime/internal/compat/release1/core/preorder"
+	"github.com/primebft/prime/internal/compat/release2/core/preorder"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/trace"

@@ -3,7 +3,7 @@ package core
 import (
 	"slices"
 
-	"github.com/primebft/prime/internal/compat/release1/core/order"
+	"github.com/primebft/prime/internal/compat/release2/core/order"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
@@ -99,7 +99,7 @@ func (r *Replica) deliver(o *ordinal, out *effect.Output) {
 	} else {
 		r.order.MarkExecuted()
 	}
-	r.preorder.Executed(o.eligible)
+	r.preorder.Executed(r.now, o.eligible, 0)
 	if r.recon != nil {
 		r.recon.Executed(o.eligible)
 	}

@@ -51,8 +51,8 @@ func (r *Replica) notice(now clock.Instant, out *effect.Output) {
 func (r *Replica) resume(now clock.Instant, m *Resumed) {
 	t := m.Timing
 	r.cfg.Timing, r.cfg.Wall = t, m.Wall
-	r.preorder.Resume(m.Wall, t.Request, t.Ack, t.Summary, t.Fetch)
-	r.order.Resume(t.Matrix, t.Propose)
+	r.preorder.Resume(m.Wall, t.Request, t.Ack, t.Summary, 0, t.Fetch)
+	r.order.Resume(t.Matrix, t.Propose, 0)
 	if r.recon != nil {
 		r.recon.Resume(t.Recon)
 	}
@@ -216,5 +216,7 @@ func (r *Replica) submit(updates []wire.Update, out *effect.Output) {
 		}
 		fresh = append(fresh, u)
 	}
-	r.preorder.Submit(fresh, out)
+	for i := range fresh {
+		r.preorder.Submit(&fresh[i], out)
+	}
 }

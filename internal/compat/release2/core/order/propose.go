@@ -69,7 +69,7 @@ func (s *State) OnPrePrepare(now clock.Instant, env *wire.Envelope, out *effect.
 			return false
 		}
 	}
-	if env.Sender == s.cfg.Self && m.View < s.view {
+	if !s.cfg.Release1 && env.Sender == s.cfg.Self && m.View < s.view {
 		return s.late(now, env, out)
 	}
 	at := s.admit(now, env, m.View, m.Ordinal, out)

@@ -22,7 +22,11 @@ type Config struct {
 	Ahead         int         // ordinals that are taken ahead of execution
 	Matrix        time.Duration
 	Propose       time.Duration
-	Patience      time.Duration // of a leader whose last proposal is not ordered yet
+	Patience      time.Duration `image:"added"` // of a leader whose last proposal is not ordered yet
+
+	// Release1 selects the behaviour of release 1: a leader does not wait for its last proposal, a late proposal
+	// is dropped, and a certificate marks an ordered slot as seen.
+	Release1 bool `image:"isRelease1"`
 }
 
 // State is the state of ordering at one replica.
@@ -50,7 +54,7 @@ type State struct {
 
 	next     uint64         // ordinal of the next proposal, when leading
 	proposed wire.Vector    // what the last proposal makes eligible
-	propose  clock.Answered // when the last proposal is ordered
+	propose  clock.Answered `image:"extended"` // when the last proposal is ordered
 	shown    wire.Vector    // what the leader has been shown to be eligible, by our matrices or evidently
 	showAt   clock.Instant  // when the leader is shown more, if it has not proposed it; Never: nothing is to show
 }
@@ -105,6 +109,9 @@ func (s *State) Resume(matrix, propose, patience time.Duration) {
 }
 
 func (c *Config) proposals() clock.Answered {
+	if c.Release1 {
+		return clock.Answered{Pacer: clock.Pacer{Interval: c.Propose}}
+	}
 	return clock.Answered{Pacer: clock.Pacer{Interval: c.Propose}, Patience: c.Patience, Most: 1}
 }
 
@@ -367,7 +374,11 @@ func (s *State) sendProposal(now clock.Instant, rows wire.Rows, out *effect.Outp
 	}
 	s.proposed = raise(m.Base, s.eligible)
 	s.next++
-	s.propose.Done(now)
+	if s.cfg.Release1 {
+		s.propose.Pacer.Done(now)
+	} else {
+		s.propose.Done(now)
+	}
 	out.Sends = append(out.Sends, effect.Send{To: s.cfg.Group.All(), Class: wire.Timely, Msg: m})
 	out.Emit(trace.Event{Kind: trace.Proposed, View: m.View, Ordinal: m.Ordinal})
 }

@@ -83,6 +83,9 @@ func (s *State) OnCertificate(now clock.Instant, env *wire.Envelope, out *effect
 			return false
 		}
 	}
+	if s.cfg.Release1 && s.reach(now, env, m.Ordinal, out) == nil { // also marks an ordered slot as seen
+		return false
+	}
 	if at := s.slots.At(m.Ordinal); at != nil && at.ordered {
 		out.Known = true
 		return false

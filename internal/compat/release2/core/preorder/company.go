@@ -55,7 +55,7 @@ func (c *company) until(pending int) clock.Instant {
 
 // introduceAt is when the pending updates are introduced, unless they fill a request before.
 func (s *State) introduceAt() clock.Instant {
-	if s.request.Interval == 0 { // nothing is held up
+	if s.cfg.Release1 || s.request.Interval == 0 { // nothing is held up
 		return s.request.Next()
 	}
 	return max(s.request.Next(), s.company.until(len(s.pending)))

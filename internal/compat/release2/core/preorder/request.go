@@ -71,7 +71,9 @@ const mostSpare = 4096
 // the pacer or a full request allows.
 func (s *State) introduce(now clock.Instant, out *effect.Output) {
 	for s.roomToIntroduce() {
-		s.company.gather(now)
+		if !s.cfg.Release1 {
+			s.company.gather(now)
+		}
 		crowded := s.crowded()
 		count, bytes := s.cut(crowded)
 		full := count == s.cfg.RequestUpdates || count < len(s.pending)
@@ -81,7 +83,7 @@ func (s *State) introduce(now clock.Instant, out *effect.Output) {
 		m := &wire.PreorderRequest{Seq: s.sent + 1, Updates: append([]wire.Update(nil), s.pending[:count]...)}
 		left := copy(s.pending, s.pending[count:])
 		clear(s.pending[left:])
-		if s.pending = s.pending[:left]; left == 0 && cap(s.pending) > mostSpare {
+		if s.pending = s.pending[:left]; left == 0 && (s.cfg.Release1 || cap(s.pending) > mostSpare) {
 			s.pending = nil
 		}
 		s.pendingBytes -= bytes

@@ -35,9 +35,13 @@ type Config struct {
 	Request        time.Duration
 	Ack            time.Duration
 	Summary        time.Duration
-	Propose        time.Duration // between two proposals of a leader
+	Propose        time.Duration `image:"added"` // between two proposals of a leader
 	Fetch          time.Duration
 	Wall           int64 // Unix nanoseconds at Instant 0
+
+	// Release1 selects the behaviour of release 1: an update does not wait for others, a summary does not wait for
+	// a proposal, and an empty queue is nil, which images distinguish.
+	Release1 bool `image:"isRelease1"`
 }
 
 // State is the state of preordering at one replica.
@@ -51,15 +55,15 @@ type State struct {
 
 	pending      []wire.Update // of own clients, not yet introduced
 	pendingBytes int
-	sent         uint64 // own requests introduced
-	company      company
+	sent         uint64  // own requests introduced
+	company      company `image:"added"`
 
 	summarized wire.Vector // vector of the last summary we sent
 	number     uint64      // its number
 	lastTime   int64       // its time
 
 	request, ack clock.Pacer
-	summary      clock.Answered // by a proposal with it
+	summary      clock.Answered `image:"extended"` // by a proposal with it
 	fetchAt      clock.Instant  // when to look for missing requests; Never if nothing is missing
 	blacklist    group.Set
 }
@@ -115,18 +119,22 @@ func New(cfg Config) *State {
 	return &State{
 		cfg: cfg, lanes: make([]lane, n), peers: make([]peer, n), rows: make(wire.Rows, n), summarized: make(wire.Vector, n),
 		request: clock.Pacer{Interval: cfg.Request}, ack: clock.Pacer{Interval: cfg.Ack},
-		summary: summaries(cfg.Summary, cfg.Propose), fetchAt: clock.Never,
+		summary: cfg.summaries(cfg.Summary, cfg.Propose), fetchAt: clock.Never,
 	}
 }
 
 // Resume goes on with other intervals, and a calendar that knows how long this replica was away.
 func (s *State) Resume(wall int64, request, ack, summary, propose, fetch time.Duration) {
 	s.cfg.Wall, s.cfg.Fetch = wall, fetch
-	s.request, s.ack, s.summary = clock.Pacer{Interval: request}, clock.Pacer{Interval: ack}, summaries(summary, propose)
+	s.request, s.ack = clock.Pacer{Interval: request}, clock.Pacer{Interval: ack}
+	s.summary = s.cfg.summaries(summary, propose)
 }
 
 // summaries is the pace of summaries: two wait for a proposal with them, or as many as there are between two proposals.
-func summaries(interval, propose time.Duration) clock.Answered {
+func (c *Config) summaries(interval, propose time.Duration) clock.Answered {
+	if c.Release1 {
+		return clock.Answered{Pacer: clock.Pacer{Interval: interval}}
+	}
 	most := 2
 	if interval > 0 {
 		most = max(most, int(propose/interval))

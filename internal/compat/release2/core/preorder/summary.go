@@ -21,7 +21,11 @@ func (s *State) sendSummary(now clock.Instant, out *effect.Output) {
 	s.summarized = vector
 	s.number++
 	s.lastTime = max(s.lastTime, s.cfg.Wall+int64(now))
-	s.summary.Done(now)
+	if s.cfg.Release1 {
+		s.summary.Pacer.Done(now)
+	} else {
+		s.summary.Done(now)
+	}
 	m := &wire.Summary{Number: s.number, Time: s.lastTime, Vector: vector}
 	out.Sends = append(out.Sends, effect.Send{To: s.cfg.Group.All(), Class: wire.Bounded, Msg: m})
 }

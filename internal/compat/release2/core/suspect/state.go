@@ -21,8 +21,11 @@ type Config struct {
 	Check    time.Duration // how often a waiting challenge is looked at
 	Window   time.Duration // how long a turnaround counts at least; it counts twice as long at most
 	MaxStall time.Duration // own standstill that may be taken out of the measurements in a Window
-	Pace     time.Duration // longest pause that a correct leader usually makes between proposals
-	Overdue  time.Duration // how long a leader may owe something for longer than usual in a Window; 0: for ever
+	Pace     time.Duration `image:"added"` // longest pause that a correct leader usually makes between proposals
+	Overdue  time.Duration `image:"added"` // how long a leader may be slower than usual in a Window; 0: for ever
+
+	// Release1 selects the behaviour of release 1: the second limit (usual.go) does not exist.
+	Release1 bool `image:"isRelease1"`
 }
 
 // unknown is a duration that nobody has measured yet.
@@ -47,11 +50,11 @@ type State struct {
 	stalled  time.Duration // taken out in the current window
 	total    time.Duration // taken out in all
 
-	ordering ordering
-	usual    time.Duration // what a leader may usually take
-	overdue  time.Duration // how long it has owed something for longer, in the current window
-	excess   time.Duration // what of that is beyond Overdue
-	owed     clock.Instant // until when it is counted
+	ordering ordering      `image:"added"`
+	usual    time.Duration `image:"added"` // what a leader may usually take
+	overdue  time.Duration `image:"added"` // how long it has owed something for longer, in the current window
+	excess   time.Duration `image:"added"` // what of that is beyond Overdue
+	owed     clock.Instant `image:"added"` // until when it is counted
 
 	reported []time.Duration // newest TAT-MEASURE of each replica
 	numbers  []uint64        // their numbers
@@ -97,7 +100,10 @@ func (s *State) Start(now clock.Instant, view uint64, normal bool) {
 		cfg: s.cfg, view: view, normal: normal, proof: clock.Never, unanswered: clock.Never, total: s.total, stalled: s.stalled,
 		windowAt: now.Add(s.cfg.Window), reported: make([]time.Duration, n), numbers: make([]uint64, n), number: s.number, answers: s.answers, trips: slices.Repeat([]time.Duration{unknown}, n),
 		bounds: slices.Repeat([]time.Duration{unknown}, n), sentBound: unknown, pingAt: now, checkAt: now.Add(s.cfg.Check),
-		pinged: s.pinged, answered: s.pinged, usual: unknown, owed: now,
+		pinged: s.pinged, answered: s.pinged,
+	}
+	if !s.cfg.Release1 {
+		s.usual, s.owed = unknown, now
 	}
 	s.trips[s.cfg.Self.Index()] = 0
 	if s.answers == nil {
@@ -116,7 +122,9 @@ func (s *State) Resume(now clock.Instant, cfg Config) {
 		s.proof = now
 	}
 	s.pinged += forgotten
-	s.ordering.ordinal, s.owed = 0, now
+	if !s.cfg.Release1 {
+		s.ordering.ordinal, s.owed = 0, now
+	}
 	s.answered, s.unanswered, s.pings = s.pinged, clock.Never, [len(s.pings)]ping{}
 	s.pingAt, s.checkAt = now, now.Add(s.cfg.Check)
 }
@@ -204,7 +212,9 @@ func (s *State) Stalled(d time.Duration) time.Duration {
 		s.pings[k].at = s.pings[k].at.Add(d)
 	}
 	s.proof, s.unanswered = s.proof.Add(d), s.unanswered.Add(d)
-	s.ordering.since, s.owed = s.ordering.since.Add(d), s.owed.Add(d)
+	if !s.cfg.Release1 {
+		s.ordering.since, s.owed = s.ordering.since.Add(d), s.owed.Add(d)
+	}
 	return d
 }
 

@@ -47,6 +47,9 @@ func (s *State) Usual() (limit, overdue time.Duration) { return s.usual, s.overd
 
 // learnUsual computes what a leader may usually take.
 func (s *State) learnUsual() {
+	if s.cfg.Release1 {
+		return
+	}
 	trip := s.rank(s.bounds, true)
 	if s.usual = unknown; s.cfg.Overdue > 0 && s.ordering.mean > 0 && trip != unknown {
 		s.usual = scale(max(trip, s.ordering.mean+4*s.ordering.deviation), s.cfg.KLat) + s.cfg.Pace
@@ -55,6 +58,9 @@ func (s *State) learnUsual() {
 
 // owe counts for how long the leader owes something for longer than is usual.
 func (s *State) owe(now clock.Instant) {
+	if s.cfg.Release1 {
+		return
+	}
 	if s.normal && len(s.challenges) > 0 && s.usual != unknown {
 		s.overdue += max(0, now.Sub(max(s.owed, s.challenges[0].since.Add(s.usual))))
 	}

@@ -1,0 +1,72 @@
+package image
+
+import (
+	"reflect"
+	"unsafe"
+
+	"github.com/primebft/prime/internal/proto/wire"
+)
+
+// tag is the key of the struct tags that this package reads.
+const tag = "image"
+
+// The values of the tag. All but the first describe types that releases 1 and 2 share (ADR 102). Release 1's core must
+// keep the data that its images omit at zero; Same compares that data, too.
+const (
+	tagDerived    = "-"          // not stored, but counted in the fingerprint's sizes and offsets
+	tagAdded      = "added"      // release 1 did not have the field
+	tagExtended   = "extended"   // in release 1, the field had the type of this struct's first field
+	tagIsRelease1 = "isRelease1" // a boolean that neither release had; reading an image of release 1 sets it
+)
+
+// releasedField is a field with the type that it had in a release. Its Offset is that in today's memory.
+type releasedField struct {
+	reflect.StructField
+	releasedOffset uintptr
+}
+
+// releasedStruct returns the fields and the size that a struct had in the planner's release.
+func (p *planner) releasedStruct(t reflect.Type) (fields []releasedField, size uintptr) {
+	align := 1
+	for i := range t.NumField() {
+		f := t.Field(i)
+		switch value := f.Tag.Get(tag); {
+		case value == tagIsRelease1, value == tagAdded && p.release1:
+			continue
+		case value == tagExtended && p.release1:
+			f.Type = f.Type.Field(0).Type
+		}
+		offset := roundUp(size, f.Type.FieldAlign())
+		fields = append(fields, releasedField{f, offset})
+		size, align = offset+p.releasedSize(f.Type), max(align, f.Type.FieldAlign())
+	}
+	return fields, roundUp(size, align)
+}
+
+// releasedSize returns the size that a type had in the planner's release.
+func (p *planner) releasedSize(t reflect.Type) uintptr {
+	switch {
+	case t == reflect.TypeFor[wire.Update](): // it has since gained a last field, which images omit
+		return unsafe.Offsetof(wire.Update{}.Verdict)
+	case t.Kind() == reflect.Array:
+		return uintptr(t.Len()) * p.releasedSize(t.Elem())
+	case t.Kind() == reflect.Struct:
+		_, size := p.releasedStruct(t)
+		return size
+	}
+	return t.Size()
+}
+
+func roundUp(n uintptr, align int) uintptr {
+	return (n + uintptr(align) - 1) &^ (uintptr(align) - 1)
+}
+
+// release1Flags returns the offsets of the booleans that Read sets in a struct.
+func (p *planner) release1Flags(t reflect.Type) (offsets []uintptr) {
+	for i := range t.NumField() {
+		if f := t.Field(i); p.release1 && f.Tag.Get(tag) == tagIsRelease1 {
+			offsets = append(offsets, f.Offset)
+		}
+	}
+	return offsets
+}
