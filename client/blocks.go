@@ -122,7 +122,7 @@ func (c *Client) claimBlock(life context.Context, losses int) *Pending {
 	var nonce claim.Nonce
 	_, _ = cryptorand.Read(nonce[:]) // it never fails
 	b, payload := &c.blocks, claim.Payload(nonce)
-	p := &Pending{claims: true, expires: time.Now().Add(claimTimeout)}
+	p := &Pending{claims: true, urgent: true, expires: time.Now().Add(claimTimeout)} // urgent updates may wait for it
 	c.prepare(life, p, payload)
 	c.mu.Lock()
 	now, _ := c.reportedTimes()
@@ -130,7 +130,7 @@ func (c *Client) claimBlock(life context.Context, losses int) *Pending {
 		c.mu.Unlock()
 		return nil
 	}
-	p.seq, p.urgent, b.accepted = b.choose(cmp.Or(b.accepted, now), losses), b.left() == 0, 0
+	p.seq, b.accepted = b.choose(cmp.Or(b.accepted, now), losses), 0
 	for c.open[p.seq] != nil {
 		p.seq += claim.Block
 	}
