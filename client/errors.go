@@ -33,7 +33,7 @@ var (
 	ErrResultsDiffer = outcome.ErrResultsDiffer
 	// ErrBadSignature means that the replicas rejected the update's signature, because the client and the cluster
 	// disagree on the auth setting. It is also returned for a payload that looks like a reconfiguration certificate but
-	// lacks the votes. It is the Cause of an [OutcomeUnknownError].
+	// lacks the votes. Except from Resume, it is the Cause of an [OutcomeUnknownError].
 	ErrBadSignature = errors.New("client: signature refused")
 	// ErrNotAdmitted means that the client's key is not admitted, was removed, or may only read. For an update in
 	// flight, it is the Cause of an [OutcomeUnknownError].

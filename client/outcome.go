@@ -127,7 +127,9 @@ func (c *Client) failure(p *Pending) error {
 	case outcome.Disputed:
 		cause = ErrResultsDiffer
 	case outcome.Rejected:
-		cause = rejections[p.update.Why()]
+		// A loop that resumes while the outcome is unknown must end if the payload can never be accepted. The other
+		// causes stay wrapped, because programs take them alone for "not executed".
+		cause, certain = rejections[p.update.Why()], p.again && p.update.Why() == clientwire.BadSignature
 	}
 	if certain {
 		return cause

@@ -93,3 +93,53 @@ func TestPositionNeedsOneEpoch(t *testing.T) {
 		t.Errorf("position %+v", c.reports.position)
 	}
 }
+
+// All replicas are restored from copies at ordinal 3. The client notices the lost connections together, or in turn.
+func TestUpdateAfterRestoreFromCopies(t *testing.T) {
+	t.Parallel()
+	at := func(ordinal uint64) report {
+		return report{epoch: 1, Progress: clientwire.Progress{Ordinal: ordinal, Writes: true}}
+	}
+	for _, lostTogether := range []int{0, 4} {
+		c := unconnected(t, 8)
+		for _, l := range c.links {
+			c.reported(l, at(52))
+		}
+		answer := func(p *Pending, l *link) {
+			var r clientwire.Reply
+			r.Seq, r.Epoch, r.Ordinal, r.Payload = p.seq, 1, 4, p.update.Payload
+			c.reply(l, &r, [32]byte{})
+		}
+		pending, _ := c.SubmitAsync(t.Context(), nil)
+		for _, l := range c.links[:lostTogether] {
+			c.linkDown(l)
+		}
+		for i, l := range c.links[:3] {
+			c.linkDown(l)
+			c.reported(l, at(3))
+			if answer(pending, l); i == 0 && pending.update.Born.Ordinal != 52 {
+				t.Errorf("one replica has lowered the position to %+v", pending.update.Born)
+			} else if i == 1 && c.reports.position.Ordinal != 3 {
+				t.Errorf("new updates get the position %+v", c.reports.position)
+			}
+		}
+		if pending.result.Ordinal != 4 {
+			t.Errorf("%d lost together: state %d, error %v", lostTogether, pending.update.State(), pending.err)
+		}
+	}
+}
+
+func TestResumeOfARefusedPayloadEnds(t *testing.T) {
+	t.Parallel()
+	c := unconnected(t, 8)
+	p, err := c.Resume(t.Context(), 7, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, l := range c.links {
+		c.refused(l, clientwire.Refused{Seq: p.seq, Why: clientwire.BadSignature})
+	}
+	if !errors.Is(p.err, ErrBadSignature) || errors.Is(p.err, ErrOutcomeUnknown) {
+		t.Errorf("got %v, want only ErrBadSignature", p.err)
+	}
+}

@@ -237,6 +237,14 @@ func (u *Update) Reconfigure() {
 	}
 }
 
+// Rewind declares that the cluster may have returned to a position. If that is before the update was sent, the
+// exclusions so far may rest on reused ordinals, so they no longer count.
+func (u *Update) Rewind(to Position) {
+	if !u.state.Final() && to.Compare(cmp.Or(u.Born, u.Earlier)) < 0 {
+		u.Born, u.Earlier, u.excluded = u.Born.Min(to), u.Earlier.Min(to), 0
+	}
+}
+
 // Agreed returns the replicas whose replies made the update Answered, and whether all of these name its payload.
 func (u *Update) Agreed() (replicas group.Set, named bool) {
 	return u.agreed, u.agreed.Minus(u.named) == 0
