@@ -201,7 +201,7 @@ func (l *Link) Deadline(now clock.Instant) clock.Instant {
 		at = min(at, s.copies[s.copyAt].at)
 	}
 	if len(l.out.lost) > 0 && !l.out.busy {
-		at = min(at, l.shared.repair.Positive(now))
+		at = min(at, max(now, l.shared.nextRepair()))
 	}
 	return at
 }
@@ -222,7 +222,7 @@ func (l *Link) Loaded(now clock.Instant) bool {
 		return true
 	case s.probeAt <= now:
 		return true
-	case len(s.lost) > 0 && !s.busy && l.shared.repair.Level(now) > 0:
+	case len(s.lost) > 0 && !s.busy && now >= l.shared.nextRepair():
 		return true
 	}
 	return s.copyAt < len(s.copies) && s.copies[s.copyAt].at <= now

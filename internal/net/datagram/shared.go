@@ -14,30 +14,33 @@ const repairShare = 4
 // Shared is what all classes of one link to a peer have in common: how much may be repaired, and whether the link loses
 // anything at all. A peer that asks for everything again spends its own link's budget and nobody else's.
 type Shared struct {
-	repair   fairqueue.Bucket
-	lossy    clock.Instant // until when it counts as a link that loses packets
-	adaptive bool          // nobody said what the link carries
+	repair   clock.Budget
+	rate     clock.ByteRate // of repair
+	lossy    clock.Instant  // until when it counts as a link that loses packets
+	adaptive bool           // nobody said what the link carries
 	joining  joining
 }
 
 // NewShared returns the state of a link with a rate in bits/s; 0 if none is configured.
 func NewShared(rateBits int64) *Shared {
 	s := &Shared{adaptive: rateBits <= 0}
-	rate := float64(rateBits)
 	if s.adaptive {
-		rate = unknownRate
+		rateBits = unknownRate
 	}
-	perSecond := rate / 8 / repairShare
-	s.repair = fairqueue.NewBucket(perSecond, max(4*Payload, perSecond*0.05))
+	perSecond := int(rateBits / 8 / repairShare)
+	s.rate = fairqueue.Contract{Rate: perSecond, Burst: max(4*Payload, perSecond/20)}.ByteRate()
 	return s
 }
 
+// nextRepair returns the instant from which the budget allows a retransmission.
+func (s *Shared) nextRepair() clock.Instant { return s.repair.Next(s.rate) }
+
 // spend takes n bytes of the budget if it is not used up.
 func (s *Shared) spend(now clock.Instant, n int) bool {
-	if s.repair.Level(now) <= 0 {
+	if now < s.nextRepair() {
 		return false
 	}
-	s.repair.Take(n)
+	s.repair.Spend(now, s.rate, n)
 	return true
 }
 

@@ -16,5 +16,5 @@
 // has room of its own at each node; when that is full nothing more is taken, back to the source, and nobody
 // else is held up.
 //
-// Turns and Bucket are what both are made of, and what transports use for their links.
+// Transports also use Turns and Contract for their links.
 package fairqueue

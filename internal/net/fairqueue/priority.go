@@ -1,6 +1,10 @@
 package fairqueue
 
-import "github.com/primebft/prime/internal/proto/clock"
+import (
+	"time"
+
+	"github.com/primebft/prime/internal/proto/clock"
+)
 
 // Links is a set of the outgoing links of a node, which are numbered from 0 to 63.
 type Links uint64
@@ -33,6 +37,23 @@ type Contract struct {
 	Rate    int // bytes per second
 	Burst   int // bytes at once
 	Largest int // bytes of one message
+}
+
+// ByteRate returns the rate of a budget for this contract. It is never the rate without a limit.
+func (c Contract) ByteRate() clock.ByteRate {
+	const longest = 1 << 60 // keeps sums of instants from overflowing
+	rate := max(1, c.Rate)
+	return clock.ByteRate{PerSecond: rate, Burst: time.Duration(min(float64(c.Burst)*1e9/float64(rate), longest))}
+}
+
+// Admit charges bytes to a source's budget if it has that many left.
+func (c Contract) Admit(b *clock.Budget, now clock.Instant, bytes int) bool {
+	rate := c.ByteRate()
+	if bytes > c.Burst || now < b.Next(rate).Add(rate.Time(bytes)) {
+		return false
+	}
+	b.Spend(now, rate, bytes)
+	return true
 }
 
 // PriorityOptions are what the engine is made with.
@@ -89,7 +110,7 @@ type backlog struct {
 	levels   [Priorities]chain
 	bytes    int // express included
 	waits    int // messages in levels
-	contract Bucket
+	contract clock.Budget
 }
 
 // NewPriority returns an engine without messages.
@@ -99,11 +120,8 @@ func NewPriority(o PriorityOptions) *Priority {
 	for i := range p.waiting {
 		p.waiting[i] = map[ID]*item{}
 	}
-	for i, c := range o.Express {
+	for i := range o.Express {
 		p.outlets[i] = outlet{sources: make([]backlog, o.Sources), turns: NewTurns(o.Sources)}
-		for j := range p.outlets[i].sources {
-			p.outlets[i].sources[j].contract = NewBucket(float64(c.Rate), float64(c.Burst))
-		}
 	}
 	return p
 }
@@ -159,8 +177,7 @@ func (p *Priority) queue(now clock.Instant, s *slot) {
 	b := &o.sources[m.Source]
 	cost := len(m.Bytes) + Cost
 	b.bytes += cost
-	if m.Priority == Priorities-1 && len(m.Bytes) <= contract.Largest && b.contract.Level(now) >= float64(cost) {
-		b.contract.Take(cost)
+	if m.Priority == Priorities-1 && len(m.Bytes) <= contract.Largest && contract.Admit(&b.contract, now, cost) {
 		o.express.push(s)
 		return
 	}

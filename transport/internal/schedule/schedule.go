@@ -52,17 +52,31 @@ const burstSeconds = 0.002
 
 // Scheduler holds what waits for one peer. It is not safe for concurrent use.
 type Scheduler struct {
-	queues  [wire.Classes]queue
-	ready   [wire.Classes]bool // the writer of the class waits for frames
-	held    [wire.Classes]bool // it has something to send beside what is queued here
-	timely  []fairqueue.Bucket // by source; nil: no contract
-	demoted []uint64           // by source
-	paced   bool
-	supply  Supply
-	link    fairqueue.Bucket
-	floor   [wire.Classes]fairqueue.Bucket // RECON and BULK only
-	share   [wire.Classes]fairqueue.Bucket // RECON and BULK only
+	queues   [wire.Classes]queue
+	ready    [wire.Classes]bool // the writer of the class waits for frames
+	held     [wire.Classes]bool // it has something to send beside what is queued here
+	contract fairqueue.Contract
+	timely   []clock.Budget // by source; nil: no contract
+	demoted  []uint64       // by source
+	paced    bool
+	supply   Supply
+	link     allowance
+	floor    [wire.Classes]allowance // RECON and BULK only
+	share    [wire.Classes]allowance // RECON and BULK only
 }
+
+// allowance is a budget with its rate.
+type allowance struct {
+	budget clock.Budget
+	rate   clock.ByteRate
+}
+
+func newAllowance(perSecond, burst float64) allowance {
+	return allowance{rate: fairqueue.Contract{Rate: int(perSecond), Burst: int(burst)}.ByteRate()}
+}
+
+func (a *allowance) next() clock.Instant                { return a.budget.Next(a.rate) }
+func (a *allowance) spend(now clock.Instant, bytes int) { a.budget.Spend(now, a.rate, bytes) }
 
 // New returns an empty scheduler.
 func New(o Options) *Scheduler {
@@ -71,22 +85,20 @@ func New(o Options) *Scheduler {
 		s.queues[i] = newQueue(o.Sources+1, o.BudgetBytes)
 	}
 	if o.Timely.BytesPerSecond > 0 {
-		s.timely = make([]fairqueue.Bucket, o.Sources+1)
-		for i := range s.timely {
-			s.timely[i] = fairqueue.NewBucket(float64(o.Timely.BytesPerSecond), float64(o.Timely.Burst))
-		}
+		s.contract = fairqueue.Contract{Rate: o.Timely.BytesPerSecond, Burst: o.Timely.Burst}
+		s.timely = make([]clock.Budget, o.Sources+1)
 	}
 	if s.paced {
 		rate := float64(o.RateBits) / 8
 		burst := max(minBurst, rate*burstSeconds)
-		s.link = fairqueue.NewBucket(rate, burst)
+		s.link = newAllowance(rate, burst)
 		for _, c := range [...]transport.Class{transport.Recon, transport.Bulk} {
 			share, floor := min(1, max(floorShare, o.ReconShare)), floorShare
 			if c == transport.Recon {
 				floor = share
 			}
-			s.floor[index(c)] = fairqueue.NewBucket(rate*floor, minBurst)
-			s.share[index(c)] = fairqueue.NewBucket(rate*share, burst)
+			s.floor[index(c)] = newAllowance(rate*floor, minBurst)
+			s.share[index(c)] = newAllowance(rate*share, burst)
 		}
 	}
 	return s
@@ -114,14 +126,10 @@ func (s *Scheduler) Push(now clock.Instant, f transport.Frame) Verdict {
 		f.Source = 0
 	}
 	v := Verdict{Class: f.Class}
-	if f.Class == transport.Timely && s.timely != nil {
-		b, cost := &s.timely[f.Source], len(f.Bytes)+FrameCost
-		if b.Level(now) >= float64(cost) {
-			b.Take(cost)
-		} else {
-			v.Class, v.Demoted = transport.Bounded, true
-			s.demoted[f.Source]++
-		}
+	if f.Class == transport.Timely && s.timely != nil &&
+		!s.contract.Admit(&s.timely[f.Source], now, len(f.Bytes)+FrameCost) {
+		v.Class, v.Demoted = transport.Bounded, true
+		s.demoted[f.Source]++
 	}
 	v.Dropped, v.Queued = s.queues[index(v.Class)].push(now, f.Source, f.Yields, f.Bytes)
 	return v
@@ -153,7 +161,7 @@ func (s *Scheduler) Take(now clock.Instant, c transport.Class, limit int, dst []
 		}
 		n += len(frame) + FrameCost
 		if s.paced {
-			s.charge(c, len(frame)+FrameCost)
+			s.charge(now, c, len(frame)+FrameCost)
 		}
 		dst = append(dst, frame)
 	}
@@ -216,8 +224,7 @@ func (s *Scheduler) Waits(c transport.Class, yielding bool) bool {
 func (s *Scheduler) Spend(now clock.Instant, c transport.Class, n int) {
 	s.ready[index(c)], s.held[index(c)] = false, false
 	if s.paced {
-		s.link.Level(now)
-		s.charge(c, n)
+		s.charge(now, c, n)
 	}
 }
 
@@ -232,8 +239,8 @@ func (s *Scheduler) Busy(c transport.Class) bool {
 
 // allowed is when a class may send: now, later, or Never if it has to wait for another class to send first.
 func (s *Scheduler) allowed(now clock.Instant, c transport.Class) clock.Instant {
-	if s.link.Level(now) <= 0 {
-		return s.link.Positive(now)
+	if at := s.link.next(); now < at {
+		return at
 	}
 	switch first := s.First(now); {
 	case first == c:
@@ -241,7 +248,7 @@ func (s *Scheduler) allowed(now clock.Instant, c transport.Class) clock.Instant 
 	case first != 0:
 		return clock.Never
 	}
-	return s.share[index(c)].Positive(now)
+	return max(now, s.share[index(c)].next())
 }
 
 // First is the class of a link with a rate that should send now, of those whose writers are ready; 0 if none may. It changes
@@ -249,12 +256,12 @@ func (s *Scheduler) allowed(now clock.Instant, c transport.Class) clock.Instant 
 // must therefore let the first class's writer call again.
 func (s *Scheduler) First(now clock.Instant) transport.Class {
 	for c := transport.Recon; c <= transport.Bulk; c++ {
-		if i := index(c); s.waits(c) && s.floor[i].Level(now) > 0 {
+		if i := index(c); s.waits(c) && now >= s.floor[i].next() {
 			return c
 		}
 	}
 	for c := transport.Timely; c <= transport.Bulk; c++ {
-		if s.waits(c) && (!repair(c) || s.share[index(c)].Level(now) > 0) {
+		if s.waits(c) && (!repair(c) || now >= s.share[index(c)].next()) {
 			return c
 		}
 	}
@@ -266,11 +273,11 @@ func (s *Scheduler) waits(c transport.Class) bool {
 	return s.ready[index(c)] && (s.held[index(c)] || s.pending(c))
 }
 
-func (s *Scheduler) charge(c transport.Class, n int) {
-	s.link.Take(n)
+func (s *Scheduler) charge(now clock.Instant, c transport.Class, n int) {
+	s.link.spend(now, n)
 	if repair(c) {
-		s.floor[index(c)].Take(n)
-		s.share[index(c)].Take(n)
+		s.floor[index(c)].spend(now, n)
+		s.share[index(c)].spend(now, n)
 	}
 }
 
