@@ -27,9 +27,9 @@ func WitnessesUnder(anchor *config.Cluster, operators reconfig.Operators, chain 
 }
 
 // LacksCompletion reports whether d is a forced reconfiguration without a completion, although its survivors would
-// store one.
+// store one. They run the next configuration. The checkpoint's form can be that of any earlier epoch, or of a backup.
 func LacksCompletion(d *reconfig.Document) bool {
-	return d.NeedsKey() && !d.Completed() && d.Change.Survivors.Form.Rules >= completionRules
+	return d.NeedsKey() && !d.Completed() && d.Change.Next.Rules >= completionRules
 }
 
 // MayDiscard reports whether a replica that has executed an ordinal may follow a confirmed chain. Witnesses prove only

@@ -7,17 +7,22 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/group"
 )
 
 // forcedPair returns a forced reconfiguration after ordinal 7 that replaces r3 by r5, without and with its completion.
-func forcedPair(t *testing.T, running config.Cluster, signer string) (accepted, completed *reconfig.Document) {
+func forcedPair(t *testing.T, running config.Cluster, signer string,
+	edits ...func(*reconfig.Change)) (accepted, completed *reconfig.Document) {
 	t.Helper()
 	d, submission, err := reconfig.NewForced(change(t, running, "", func(c *reconfig.Change) {
 		c.Next.Replicas[2].PublicKey = public("r5")
 		c.Survivors = &reconfig.Survivors{Ordinal: 7, Digest: [32]byte{7}, Newest: 7, Form: reconfig.FormOf(running)}
+		for _, edit := range edits {
+			edit(c)
+		}
 	}).Change, [32]byte{1})
 	if err != nil {
 		t.Fatal(err)
@@ -142,5 +147,59 @@ func TestFetchesEarlierCompletion(t *testing.T) {
 	s.answers = shows(changesBy{"r2": completed})
 	if s.looks(1, membership.Self{Connected: 4}); !s.changes.Served(1)[0].Completed() {
 		t.Error("it has not fetched the completion")
+	}
+}
+
+// The running epoch began with a checkpoint of rules 7, and the survivor has executed nothing since.
+func TestCompletionDependsOnNextRules(t *testing.T) {
+	t.Parallel()
+	for name, x := range map[string]struct {
+		running, next  int
+		keyless, waits bool
+	}{
+		"an old checkpoint":      {8, 8, false, true},
+		"raised rules":           {7, 8, false, true},
+		"survivors of release 5": {7, 7, false, false},
+		"a file of release 5":    {7, 7, true, false},
+	} {
+		running, beyond := cluster(t, 1, 0), alone
+		running.Epoch, running.Rules, running.Survivors, beyond.Executed = 2, x.running, [32]byte{7}, 1000
+		d, _ := forcedPair(t, running, "alice", func(c *reconfig.Change) { c.Survivors.Form.Rules, c.Next.Rules = 7, x.next })
+		if x.keyless {
+			d = change(t, running, "alice", func(c *reconfig.Change) { *c = d.Change })
+		}
+		absent, added := newSubject(t, running, nil), newSubject(t, d.Change.Next, nil)
+		absent.answers, added.answers = presentedBy(d, "r1", "r2"), shows(changesBy{"r1": d})
+		follows := absent.looks(6, beyond).Follow != nil
+		joins := added.settle(membership.Self{Connected: 4, Stateless: true}).Fetch.Ordinal == 7
+		var ledger succession.Ledger
+		ledger.Record([]*reconfig.Document{d}, []*config.Cluster{&running}, key("r1"))
+		roster, _ := ledger.At(3)
+		if signs := roster.SignedBy(public("r1")); follows == x.waits || joins == x.waits || signs == x.waits {
+			t.Errorf("%s: follows %v, joins %v, signs %v; want %v", name, follows, joins, signs, !x.waits)
+		}
+	}
+}
+
+// A change lowers f from 2 to 1, with a checkpoint from a time of f = 1. The replica has an earlier document, so it
+// does not wait for admission.
+func TestOriginUsesFormerF(t *testing.T) {
+	t.Parallel()
+	_, earlier := forcedPair(t, cluster(t, 1, 0), "alice", func(c *reconfig.Change) {
+		c.Next.F, c.Next.Replicas = 2, cluster(t, 2, 0).Replicas
+	})
+	d, _ := forcedPair(t, earlier.Change.Next, "alice", func(c *reconfig.Change) {
+		c.Next.F, c.Next.FormerF, c.Next.Replicas, c.Survivors.Form.F = 1, 2, c.Next.Replicas[:4], 1
+		c.Next.Replicas[2].PublicKey = public("r8")
+	})
+	for _, shown := range []changesBy{{"r1": d, "r2": d}, {"r1": d, "r2": d, "r8": d}} {
+		s := newSubject(t, d.Change.Next, nil)
+		if err := s.changes.Begin(earlier); err != nil {
+			t.Fatal(err)
+		}
+		s.answers = shows(shown)
+		if out := s.settle(membership.Self{Connected: 4, Stateless: true}); (out.Fetch.Ordinal == 7) != (len(shown) > 2) {
+			t.Errorf("with %d peers, it fetches ordinal %d", len(shown), out.Fetch.Ordinal)
+		}
 	}
 }
