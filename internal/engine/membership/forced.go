@@ -1,8 +1,10 @@
 package membership
 
 import (
+	"bytes"
 	"slices"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/proto/clock"
@@ -10,16 +12,22 @@ import (
 )
 
 // The replicas that missed a forced reconfiguration can be a quorum of their epoch, and then notice nothing wrong. So a
-// replica probes each peer that is not in its epoch for a completed forced change: at its start, and then periodically.
+// replica probes each peer that is not in its epoch for a forced change: at its start, and then periodically.
 
 // probeLooks is the number of looks between two probes of a peer. Each lets a faulty peer send one large document.
 const probeLooks = 5
+
+// warnPeriods is the number of disputed periods after which a replica with a quorum sets Output.Unwitnessed.
+const warnPeriods = 2
 
 // probing is the state of the probes.
 type probing struct {
 	looks     int
 	probed    map[Question]bool // answered or failed in this period
-	overruled bool              // in this turn, a survivor shows a completed change that has ended the epoch
+	overruled bool              // in this turn, a probe shows that a forced change has ended the epoch
+
+	disputed        bool // in this period, a peer has shown a valid forced change, or only later documents
+	disputedPeriods int  // consecutive periods in which that was so
 
 	incomplete []*reconfig.Document // stored forced changes whose completions are being requested
 }
@@ -53,27 +61,67 @@ func (m *Member) mayHaveLeft(p Peer) bool {
 	return m.refusal(Question{Topic: AskReport, To: p}) != nil
 }
 
-// missedForced returns the change to follow if a completed forced reconfiguration has ended the epoch, or nil.
-func (m *Member) missedForced() *reconfig.Document {
+// missedForced returns the change to follow if a final forced reconfiguration has ended the epoch, or nil.
+func (m *Member) missedForced() (d *reconfig.Document) {
 	m.overruled = false
 	if m.cfg.Roll != nil { // a cluster that allows resets cannot be forced
 		return nil
 	}
 	for _, p := range m.others {
-		if !m.mayHaveLeft(p) {
-			continue
+		if m.mayHaveLeft(p) {
+			m.probe(m.successorProbe(p), func(a *Answer) bool { return m.examineSuccessor(p, a) })
 		}
-		a := m.probe(m.successorProbe(p), func(a *Answer) bool {
-			d := a.first(m.cfg.Cluster.Epoch + 1)
-			return d != nil && d.Completed() && m.follows(a) &&
-				slices.ContainsFunc(PeersOf(&d.Change.Next), func(kept Peer) bool { return kept.Key == p.Key })
-		})
-		m.overruled = m.overruled || a != nil
 	}
-	if !m.overruled {
+	if m.overruled {
+		d = m.trace()
+	}
+	if d == nil && m.disputedPeriods >= warnPeriods && m.lonely == 0 && !m.self.Replaying {
+		m.out.Unwitnessed = true
+	}
+	return d
+}
+
+// examineSuccessor evaluates a peer's answer to successorProbe, and reports whether it is still needed. Only a forced
+// change that operators have signed for this epoch makes the replica request the peer's whole chain.
+func (m *Member) examineSuccessor(p Peer, a *Answer) bool {
+	epoch := m.cfg.Cluster.Epoch
+	d := a.first(epoch + 1)
+	if d == nil || !isForced(d) || !m.follows(a) {
+		m.disputed = m.disputed || len(a.Changes) > 0 && a.Changes[0].Change.Epoch > epoch+1
+		return false
+	}
+	m.disputed = true
+	if m.completedWith(p, d) {
+		m.overruled = true
+		return true
+	}
+	q := m.successorProbe(p)
+	q.Topic = AskChain
+	chain := m.probe(q, func(a *Answer) bool { return finalizer(a.Changes) != nil && m.follows(a) })
+	if chain != nil && (m.completedWith(p, finalizer(chain.Changes)) || m.established(q.To, chain)) {
+		m.overruled = true
+	}
+	return !m.probed[q]
+}
+
+// finalizer returns the first completed or ordinary change in a chain that starts with a forced one, or nil. No change
+// before it can replace the operators, so in a valid chain the replica's own have signed it.
+func finalizer(chain []*reconfig.Document) *reconfig.Document {
+	i := slices.IndexFunc(chain, func(d *reconfig.Document) bool {
+		return d.Completed() || d.ByOperators() && !isForced(d)
+	})
+	if i < 0 || !isForced(chain[0]) {
 		return nil
 	}
-	return m.trace()
+	return chain[i]
+}
+
+// completedWith reports whether d is a completed change that keeps a peer, which may have rotated its key before.
+func (m *Member) completedWith(p Peer, d *reconfig.Document) bool {
+	was, _ := m.cfg.Cluster.Replica(p.ID)
+	return d.Completed() && slices.ContainsFunc(d.Change.Next.Replicas, func(r config.Replica) bool {
+		return r.PublicKey.Equal(was.PublicKey) || bytes.Equal(r.Permanent(), was.Permanent())
+	})
 }
 
 // awaitsProbes reports whether a bounded check must continue, because the epoch may have ended by force. Silent peers
@@ -124,6 +172,10 @@ func (m *Member) endedByForce(d *reconfig.Document) bool {
 func (m *Member) scheduleProbes() {
 	if m.looks++; m.looks%probeLooks == 0 {
 		clear(m.probed)
+		if m.disputedPeriods++; !m.disputed {
+			m.disputedPeriods = 0
+		}
+		m.disputed = false
 	}
 	m.incomplete = nil
 	if period := m.looks / probeLooks; period&(period-1) == 0 && m.cfg.Changes != nil {

@@ -2,6 +2,7 @@ package membership_test
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -76,18 +77,81 @@ func TestFollowsCompletion(t *testing.T) {
 	}
 }
 
-// A Byzantine peer without a link gets to send one document in 15 seconds.
+// A Byzantine peer without a link gets to send one document in 15 seconds, and one chain if it has an abandoned change.
 func TestProbesArePaced(t *testing.T) {
 	t.Parallel()
-	running, requests := cluster(t, 1, 0), 0
+	running := cluster(t, 1, 0)
 	accepted, _ := forcedPair(t, running, "alice")
-	s := newSubject(t, running, nil)
-	s.answers = func(by string, r *membership.Request) *membership.Answer {
-		requests++
-		return presentedBy(accepted)(by, r)
+	_, forged := forcedPair(t, running, "mallory")
+	_, later := forcedPair(t, accepted.Change.Next, "alice")
+	for d, chains := range map[*reconfig.Document]int{accepted: 5, forged: 0, later: 0} {
+		s, requests := newSubject(t, running, nil), map[bool]int{}
+		s.answers = func(by string, r *membership.Request) *membership.Answer {
+			requests[r.Topic == membership.AskChain]++
+			return presentedBy(d)(by, r)
+		}
+		s.looks(minute, membership.Self{Connected: 3, Linked: group.SetOf(2, 3)})
+		if requests[false] != 5 || requests[true] != chains {
+			t.Errorf("%d probes and %d chains in a minute, want 5 and %d", requests[false], requests[true], chains)
+		}
 	}
-	if s.looks(minute, membership.Self{Connected: 3, Linked: group.SetOf(2, 3)}); requests != 5 {
-		t.Errorf("%d requests in a minute, want one at first and four more", requests)
+}
+
+// r4 has a quorum in epoch 1, and finds a chain at the address of r1.
+func TestProbeReadsChain(t *testing.T) {
+	t.Parallel()
+	type chain = []*reconfig.Document
+	running := cluster(t, 1, 0)
+	first, _ := forcedPair(t, running, "alice")
+	next := first.Change.Next
+	incomplete, second := forcedPair(t, next, "alice")
+	_, forged := forcedPair(t, next, "mallory")
+	ordinary := change(t, next, "alice", func(c *reconfig.Change) { c.Next.Survivors = [32]byte{} })
+	rotation := renewal(t, next, 1, "r1 renewed")
+	_, third := forcedPair(t, rotation.Change.Next, "alice")
+	_, replacing := forcedPair(t, running, "alice", func(c *reconfig.Change) {
+		c.Next.Replicas[0].PublicKey = public("r6")
+	})
+	keyless := change(t, running, "alice", func(c *reconfig.Change) { *c = first.Change })
+	for name, x := range map[string]struct {
+		shown           chain
+		keys            []string // that confirm it
+		follows, starts bool
+	}{
+		"a later completion":       {chain{first, second}, []string{"r1", "r5"}, true, false},
+		"only the survivor runs":   {chain{first, rotation, third}, []string{"r1 renewed"}, false, false},
+		"a forged completion":      {chain{first, forged}, []string{"r1", "r2"}, false, true},
+		"no completion":            {chain{first, incomplete}, []string{"r1", "r2"}, false, true},
+		"only a rotation":          {chain{first, rotation}, []string{"r1 renewed", "r2"}, false, true},
+		"an ordinary change":       {chain{first, ordinary}, []string{"r1", "r2"}, true, false},
+		"one witness":              {chain{first, ordinary}, []string{"r1", "r5"}, false, true},
+		"only new members":         {chain{replacing}, []string{"r5", "r6"}, true, false},
+		"only a removed member":    {chain{replacing}, []string{"r1"}, false, true},
+		"release 5":                {chain{keyless}, []string{"r1", "r2"}, false, true},
+		"release 5, then a change": {chain{keyless, ordinary}, []string{"r1", "r2"}, true, false},
+		"a gap":                    {chain{second}, []string{"r1", "r5"}, false, true},
+	} {
+		s, starting := newSubject(t, running, nil), newSubject(t, running, nil)
+		s.answers = func(by string, r *membership.Request) *membership.Answer {
+			i := slices.IndexFunc(x.shown, func(d *reconfig.Document) bool { return d.Change.Epoch > r.Epoch })
+			switch {
+			case i < 0 || (by != "" || r.To.ID != 1) && !slices.Contains(x.keys, by):
+			case r.Topic == membership.AskNext:
+				return &membership.Answer{Changes: x.shown[i : i+1]}
+			case r.Topic == membership.AskChain:
+				return &membership.Answer{Changes: x.shown[i:]}
+			}
+			return nil
+		}
+		out := s.looks(minute/2, membership.Self{Connected: 3, Linked: group.SetOf(2, 3)})
+		if (out.Follow == x.shown[len(x.shown)-1]) != x.follows || out.Unwitnessed == x.follows {
+			t.Errorf("%s: follows %v, warns %v", name, out.Follow != nil, out.Unwitnessed)
+		}
+		starting.answers = s.answers
+		out = starting.looks(3, membership.Self{Connected: 3, Memory: &host.Memory{Self: 4, Intact: true}})
+		if (out.Memory != host.Undecided) != x.starts {
+			t.Errorf("%s: verdict %v at the start", name, out.Memory)
+		}
 	}
 }
 

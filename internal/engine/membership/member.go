@@ -111,7 +111,7 @@ type Output struct {
 	// RemovedBy is the change that removes the replica, once a correct member has entered its epoch. The replica signs
 	// that roster now, because a Byzantine member can keep it from ever following the change.
 	RemovedBy *reconfig.Document
-	// Unwitnessed says that a peer keeps showing an operators' change that too few witnesses confirm. Only an operator
+	// Unwitnessed says that a peer keeps showing a change that the replica cannot confirm. Only an operator
 	// can tell whether the replica has missed that change, or the peer is faulty.
 	Unwitnessed bool
 	// Outdated says that more than f peers show only later changes than the next one. They have dropped that, or joined
