@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/group"
@@ -66,6 +67,21 @@ func (d *Document) Check(running config.Cluster, operators Operators) error {
 // CheckSigned demands the signatures of enough operators, and no others.
 func (d *Document) CheckSigned(operators Operators) error {
 	return d.signatures.Check("signatures", d.signed().statement(), operators)
+}
+
+// SignerSet returns the sorted, concatenated keys that have signed d, or "" if no operators would accept its
+// signatures. CheckSigned accepts either all or none of the copies of a change that have the same set.
+func (d *Document) SignerSet() string {
+	var keys []string
+	for _, s := range d.signatures {
+		keys = append(keys, string(s.operator))
+	}
+	slices.Sort(keys)
+	keys = slices.Compact(keys)
+	if len(keys) < len(d.signatures) || len(keys) > maxOperators || !d.signatures.Fit(d.signed().statement()) {
+		return ""
+	}
+	return strings.Join(keys, "")
 }
 
 // checkAbsent demands that enough replicas vote.

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
@@ -73,26 +74,57 @@ func (m *Member) admission() *reconfig.Document {
 	if m.histories == nil {
 		m.histories = map[Peer]*peerHistory{}
 	}
-	var shown []*peerHistory
-	digest, ok := agree(m, m.withF(m.cfg.Cluster.FormerF), func(p Peer) ([32]byte, bool) {
+	shown := map[Peer]*Answer{}
+	shows := func(p Peer) ([32]byte, bool) {
 		h := m.readHistory(p)
 		if h.change == nil {
 			return h.digest, false
 		}
-		shown = append(shown, h)
 		epoch := h.change.Change.Epoch
 		a := m.ask(Question{Topic: AskNext, To: peerOf(&h.peer), Epoch: epoch - 1})
+		shown[p] = a
 		return h.digest, a.first(epoch) != nil && a.digest == h.digest
-	})
+	}
+	digest, ok := agree(m, m.withF(m.cfg.Cluster.FormerF), shows)
 	if !ok {
 		return nil
 	}
-	// The digest does not cover signatures. They can be checked only if the signers are still operators.
-	shown = slices.DeleteFunc(shown, func(h *peerHistory) bool { return h.digest != digest })
-	signed := slices.IndexFunc(shown, func(h *peerHistory) bool {
-		return h.change.CheckSigned(h.change.Change.Operators) == nil
+	var copies []*Answer
+	for _, p := range m.others {
+		if its, ok := shows(p); ok && its == digest {
+			copies = append(copies, shown[p])
+		}
+	}
+	return m.bestCopy(copies)
+}
+
+// bestCopy chooses among the copies of a confirmed change, one of which is from a correct peer; nil means wait. The
+// digest does not cover signatures, and a new replica does not know which operators had to sign.
+func (m *Member) bestCopy(copies []*Answer) *reconfig.Document {
+	peers := map[string]int{} // by set of signers
+	for _, a := range copies {
+		if set := a.signerSet(); set != "" {
+			peers[set]++
+		}
+	}
+	best := slices.MaxFunc(copies, func(a, b *Answer) int {
+		x, y := a.signerSet(), b.signerSet()
+		return cmp.Or(peers[x]-peers[y], len(x)-len(y))
 	})
-	return shown[max(signed, 0)].change
+	if len(peers) <= 1 || peers[best.signerSet()] > max(m.cfg.Cluster.F, m.cfg.Cluster.FormerF) {
+		return best.Changes[0]
+	}
+	// Correct peers can have different signatures too, so the wait for more copies must end.
+	if m.chooseAt = cmp.Or(m.chooseAt, m.now.Add(AnswerTime)); m.now < m.chooseAt {
+		m.out.Wake = min(m.out.Wake, m.chooseAt)
+		return nil
+	}
+	for _, a := range slices.Insert(copies, 0, best) {
+		if d := a.Changes[0]; d.CheckSigned(d.Change.Operators) == nil { // most changes keep the operators
+			return d
+		}
+	}
+	return best.Changes[0]
 }
 
 // lacksRecordOfEpoch reports whether the replica has neither a checkpoint nor a document to show that its epoch began.

@@ -1,6 +1,7 @@
 package membership_test
 
 import (
+	"crypto/ed25519"
 	"slices"
 	"testing"
 
@@ -69,6 +70,61 @@ func TestFormerFIsChecked(t *testing.T) {
 		})
 		if err := d.Check(running, alice); (err == nil) != valid {
 			t.Errorf("with former_f = %d: %v", formerF, err)
+		}
+	}
+}
+
+// alice and bob sign a change that adds a replica and replaces the operators. The Byzantine r1 alters the signatures.
+func TestAdmissionKeepsSignatures(t *testing.T) {
+	t.Parallel()
+	base := cluster(t, 1, 0)
+	rotation := renewal(t, base, 3, "r3 renewed")
+	for name, x := range map[string]struct {
+		operator     string   // after the change
+		ofR1         []string // signers
+		waits, third bool     // third: r3 answers later
+	}{
+		"all removed":             {"carol", nil, false, false},
+		"one removed":             {"alice", []string{"alice"}, true, true},
+		"one added":               {"carol", []string{"alice", "bob", "mallory"}, true, true},
+		"one removed, r3 is down": {"alice", []string{"bob"}, true, false},
+	} {
+		operators := reconfig.Operators{Quorum: 1, Keys: []ed25519.PublicKey{public(x.operator)}}
+		signedBy := func(signers ...string) (file, rebased *reconfig.Document) {
+			file = change(t, base, "", func(c *reconfig.Change) {
+				c.Next.Replicas[3].PublicKey, c.Operators = public("r5"), operators
+				c.AllowRebase(&base)
+			})
+			for _, signer := range signers {
+				file.Sign(key(signer))
+			}
+			rebased, err := file.Rebase(&rotation.Change.Next)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return file, rebased
+		}
+		file, genuine := signedBy("alice", "bob")
+		_, altered := signedBy(x.ofR1...)
+		copies := map[int]*reconfig.Document{1: altered, 2: genuine}
+		s := newSubject(t, file.Change.Next, func(c *membership.Config) {
+			c.Operators = func() (reconfig.Operators, error) { return operators, nil }
+		})
+		s.answers = func(_ string, r *membership.Request) *membership.Answer {
+			if r.Topic != membership.AskNext || copies[r.To.ID] == nil || r.Epoch > 2 {
+				return nil
+			}
+			return &membership.Answer{Changes: []*reconfig.Document{rotation, copies[r.To.ID]}[r.Epoch-1 : r.Epoch]}
+		}
+		joining := membership.Self{Connected: 1, Stateless: true}
+		if d := s.settle(joining).Follow; d == altered || (d == nil) != x.waits {
+			t.Errorf("%s: follows a copy: %v, the altered one: %v", name, d != nil, d == altered)
+		}
+		if x.third {
+			copies[3] = genuine
+		}
+		if s.looks(2, joining).Follow != genuine {
+			t.Errorf("%s: does not follow the genuine copy", name)
 		}
 	}
 }

@@ -139,6 +139,7 @@ type Member struct {
 	out  Output
 
 	histories map[Peer]*peerHistory        // see admission
+	chooseAt  clock.Instant                // see bestCopy; 0 until copies differ
 	lineages  map[Peer]*succession.Lineage // see lineage
 
 	loneliness

@@ -76,6 +76,7 @@ type Answer struct {
 	digests map[[32]byte]bool // of all changes, if a replica has proved its key for AskChain; Changes is dropped then
 	next    *config.Cluster   // to which the changes lead; nil: they lead nowhere, or nobody has looked yet
 	hashed  [][32]byte        // see digestOf
+	signers *string           // see signerSet
 	gap     bool              // the first change is of a later epoch than the next one
 	judged  bool              // somebody has
 
@@ -102,4 +103,13 @@ func (a *Answer) digestOf(i int) [32]byte {
 		a.hashed = append(a.hashed, a.Changes[len(a.hashed)].Digest())
 	}
 	return a.hashed[i]
+}
+
+// signerSet returns the SignerSet of the first change, whose signatures are verified only once.
+func (a *Answer) signerSet() string {
+	if a.signers == nil {
+		set := a.Changes[0].SignerSet()
+		a.signers = &set
+	}
+	return *a.signers
 }
