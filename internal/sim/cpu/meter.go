@@ -13,7 +13,7 @@ import (
 // one signature for a batch, and no verification of a cached one.
 type Meter struct {
 	sign.Scheme
-	Replicas map[wire.ClientID]bool // by public key; other keys are clients'; nil: all keys count as replicas'
+	replicas map[wire.ClientID]bool // by public key; other keys are clients'
 	Counts
 	taken Counts
 }
@@ -29,7 +29,7 @@ func (m *Meter) Sign(key ed25519.PrivateKey, message []byte) wire.Signature {
 
 // Verify implements sign.Scheme.
 func (m *Meter) Verify(key ed25519.PublicKey, message []byte, sig *wire.Signature) bool {
-	if m.Replicas == nil || m.Replicas[wire.ClientID(key)] {
+	if m.replicas[wire.ClientID(key)] {
 		m.Verified++
 	} else {
 		m.Clients++

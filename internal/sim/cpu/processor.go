@@ -63,11 +63,17 @@ const (
 // requests. sign.Pool also favours the leader and lets catch-up messages bypass a backlog, which this model omits.
 var quanta = [wire.Classes + 1]time.Duration{16, 48, 4, 4, 16}
 
+// slice is how many client signatures of one message are verified before other lanes get their turn.
+const slice = 16
+
 // lane is the unverified messages of one peer and class, as in sign.Pool.
 type lane struct {
 	queue  []Message
 	bytes  int
 	credit time.Duration
+
+	checked *wire.Envelope // the first message, unless it was refused
+	unpaid  time.Duration  // the number of its client signatures that are not charged yet
 }
 
 // Message is a message from a peer.
@@ -92,6 +98,10 @@ func New(process Process, s *driver.Setup, node *config.Node, costs Costs, cores
 	p := &Processor{Costs: costs, Cores: cores, Meter: &Meter{Scheme: s.Scheme}, process: process,
 		laneBytes: node.Queues.IngressBytes + node.Network.BudgetBytes}
 	p.Costs.VerifyReplica = cmp.Or(costs.VerifyReplica, costs.Verify)
+	p.Meter.replicas = make(map[wire.ClientID]bool)
+	for id := range s.Group.All().All() {
+		p.Meter.replicas[wire.ClientID(s.Keyring.PublicKey(id))] = true
+	}
 	p.Verifier = s.Shared.Verifier(s.Keyring, p.Meter, node.Crypto.Cache)
 	p.Filter = sign.NewJudge(p.Verifier, s.Group.N())
 	for i := range p.lanes {
@@ -184,24 +194,42 @@ func (p *Processor) beginRound() {
 	p.work()
 }
 
-// verify passes the share of a lane through the filters of package sign.
+// verify spends the share of a lane. As in sign.Pool, the signatures of clients are verified in slices, and each takes
+// as much of the share as a replica's, although it takes more time.
 func (p *Processor) verify(l *lane, quantum time.Duration) {
-	for l.credit = min(0, l.credit) + quantum; l.credit > 0 && len(l.queue) > 0; p.waiting-- {
+	for l.credit = min(0, l.credit) + quantum; l.credit > 0 && len(l.queue) > 0; {
 		m := l.queue[0]
-		if l.queue[0].Env, l.bytes = nil, l.bytes-len(m.Env.Raw); len(l.queue) == 1 {
+		if l.unpaid == 0 {
+			p.check(l, m)
+		}
+		n := min(l.unpaid, slice)
+		l.credit -= n * p.Costs.VerifyReplica
+		p.Charge(n * p.Costs.Verify)
+		if l.unpaid -= n; l.unpaid > 0 {
+			continue
+		}
+		if p.waiting--; l.checked != nil {
+			p.verified = append(p.verified, Message{Env: l.checked, From: m.From})
+		}
+		if l.queue[0].Env, l.checked, l.bytes = nil, nil, l.bytes-len(m.Env.Raw); len(l.queue) == 1 {
 			l.queue = l.queue[:0]
 		} else {
 			l.queue = l.queue[1:]
 		}
-		if checked, why := p.Filter.Check(m.From, m.Env); why == 0 {
-			p.verified = append(p.verified, Message{Env: checked, From: m.From})
-		} else if why != sign.Superseded {
-			p.process.Refused(m.From, m.Env, why)
-		}
-		cost := p.Costs.OfFrame(len(m.Env.Raw)) + p.Meter.Take(&p.Costs) + p.Costs.Step
-		l.credit -= cost
-		p.Charge(cost)
 	}
+}
+
+// check passes a message through the filters of package sign, and charges for all but the signatures of clients.
+func (p *Processor) check(l *lane, m Message) {
+	before := p.Meter.Clients
+	checked, why := p.Filter.Check(m.From, m.Env)
+	if why != 0 && why != sign.Superseded {
+		p.process.Refused(m.From, m.Env, why)
+	}
+	l.checked, l.unpaid = checked, time.Duration(p.Meter.Clients-before)
+	cost := p.Costs.OfFrame(len(m.Env.Raw)) + p.Meter.Take(&p.Costs) + p.Costs.Step - l.unpaid*p.Costs.Verify
+	l.credit -= cost
+	p.Charge(cost)
 }
 
 func (p *Processor) work() { p.process.Busy(p.TakeDebt() / time.Duration(p.Cores)) }

@@ -75,6 +75,20 @@ func TestFoundStrategies(t *testing.T) {
 	}
 }
 
+// TestSignatureFloodOnOneCore exceeds the bound if a request is verified in one piece.
+func TestSignatureFloodOnOneCore(t *testing.T) {
+	simtest.NotUnderRace(t)
+	t.Parallel()
+	r := prepare(t, 87, 2*time.Second, "request,time=12ms,count=128,size=1024,updates=1024")
+	expectBound(t, r)
+	for id := range r.plan.correct().All() {
+		p := r.replicas[id.Index()].CPU
+		if busy := time.Duration(p.Meter.Clients) * p.Costs.Verify; p.Cores != 1 || busy < r.plan.length/2 {
+			t.Errorf("%s has %d cores and verified client signatures for %v", id, p.Cores, busy)
+		}
+	}
+}
+
 // TestJudgeDetects cuts off a replica that the checker takes for stable.
 func TestJudgeDetects(t *testing.T) {
 	t.Parallel()

@@ -21,7 +21,7 @@ type plan struct {
 	site
 	group     group.Group
 	byzantine group.Set
-	slow      group.ID      // the replica whose CPU has half the speed; 0: none
+	slow      group.ID      // the replica with one core, not two; 0: none at a light load, otherwise all
 	commit    time.Duration // longest WAL commit
 	snapshot  time.Duration // longest time to write a checkpoint
 	outage    outage
