@@ -81,9 +81,15 @@ func (s *State) introduce(now clock.Instant, out *effect.Output) {
 			return
 		}
 		m := &wire.PreorderRequest{Seq: s.sent + 1, Updates: append([]wire.Update(nil), s.pending[:count]...)}
-		left := copy(s.pending, s.pending[count:])
-		clear(s.pending[left:])
-		if s.pending = s.pending[:left]; left == 0 && (s.cfg.Release1 || cap(s.pending) > mostSpare) {
+		if s.cfg.Release1 { // it still runs clusters, where copying a long queue for each request would be slow
+			clear(s.pending[:count])
+			s.pending = s.pending[count:]
+		} else {
+			left := copy(s.pending, s.pending[count:])
+			clear(s.pending[left:])
+			s.pending = s.pending[:left]
+		}
+		if len(s.pending) == 0 && (s.cfg.Release1 || cap(s.pending) > mostSpare) {
 			s.pending = nil
 		}
 		s.pendingBytes -= bytes
