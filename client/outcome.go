@@ -15,7 +15,7 @@ import (
 
 // group describes the replicas for the state machine. The caller holds c.mu.
 func (c *Client) group() outcome.Group {
-	return outcome.Group{N: len(c.links), F: c.config().F, Old: c.reports.old}
+	return outcome.Group{N: len(c.links), F: c.config().F, Old: c.reports.old, Reconnected: c.reports.reconnected}
 }
 
 // wants reports whether a reply of this replica would count.
@@ -91,6 +91,9 @@ func (c *Client) backOff(p *Pending) {
 // conclude acts on a new state, and reports whether the update needs no further replica to introduce it. The caller
 // holds c.mu.
 func (c *Client) conclude(p *Pending) bool {
+	if p.update.SuggestsRollback() { // later updates must not inherit a position that the cluster has lost
+		c.reports.position = outcome.Position{}
+	}
 	switch state := p.update.State(); {
 	case state < outcome.Settling:
 		return false

@@ -12,26 +12,21 @@ import (
 // report is the last Progress of one replica. It is guarded by Client.mu.
 type report struct {
 	clientwire.Progress
-	epoch   uint32    // of its connection
-	at      time.Time // when it arrived; zero if the replica was never connected
-	old     bool      // the replica does not know clientwire.OutcomeALPN, and Progress is zero
-	current bool      // its connection is still up
-
-	// resumed is the position at which the replica reconnected, if the client knew a later one; otherwise zero.
-	resumed outcome.Position
-}
-
-func (r *report) position() outcome.Position {
-	return outcome.Position{Epoch: r.epoch, Ordinal: r.Ordinal}
+	epoch       uint32    // of its connection
+	at          time.Time // when it arrived; zero if the replica was never connected
+	old         bool      // the replica does not know clientwire.OutcomeALPN, and Progress is zero
+	current     bool      // its connection is still up
+	reconnected bool      // its connection is not the first
 }
 
 // reports is what f+1 replicas report, so that a correct one is among them. It is guarded by Client.mu.
 type reports struct {
-	position outcome.Position // it has been executed
-	last     outcome.Position // the last position that was not zero
-	readOnly bool
-	old      int       // number of old replicas
-	stale    group.Set // replicas that have advised new blocks
+	position    outcome.Position // it has been executed
+	last        outcome.Position // the last position that was not zero
+	readOnly    bool
+	old         int       // number of old replicas
+	reconnected group.Set // see outcome.Group
+	stale       group.Set // replicas that have advised new blocks
 }
 
 func (r *reports) reach(at outcome.Position) {
@@ -45,13 +40,8 @@ func (c *Client) reported(l *link, r report) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	first := !l.report.current
-	reconnected := first && !l.report.at.IsZero()
-	r.Stale = r.Stale || reconnected // it may have missed that advice
-	if r.position().Compare(c.reports.last) < 0 {
-		if r.resumed = l.report.resumed; reconnected {
-			r.resumed = r.position()
-		}
-	}
+	r.reconnected = l.report.reconnected || first && !l.report.at.IsZero()
+	r.Stale = r.Stale || first && r.reconnected // it may have missed that advice
 	r.at, r.current = time.Now(), true
 	if l.report = r; l.gone {
 		return
@@ -68,45 +58,26 @@ func (c *Client) reported(l *link, r report) {
 		c.reports.stale = 0
 		c.blocks.drop()
 	}
-	c.checkRollback()
 	c.summarize()
-}
-
-// checkRollback lowers all positions if f+1 replicas have reconnected below them. Replicas that were all restored from
-// copies reuse ordinals without a new epoch. The result of a new update would then look like that of an earlier one,
-// and Submit would have it executed again. The caller holds c.mu.
-func (c *Client) checkRollback() {
-	lowest, behind := c.reports.last, 0
-	for _, l := range c.links {
-		if at := l.report.resumed; at != (outcome.Position{}) {
-			lowest, behind = lowest.Min(at), behind+1
-		}
-	}
-	if behind < c.enough() {
-		return
-	}
-	c.reports.position, c.reports.last = outcome.Position{}, lowest
-	for _, l := range c.links { // a connection that is not yet known to be dead must not raise the position again
-		l.report.resumed, l.report.Ordinal = outcome.Position{}, min(l.report.Ordinal, lowest.Ordinal)
-	}
-	for _, p := range c.open {
-		p.update.Rewind(lowest)
-	}
 }
 
 // summarize derives c.reports and the kind of numbering from the links. The caller holds c.mu.
 func (c *Client) summarize() {
 	var positions []outcome.Position
 	var old, claims, readOnly int
+	c.reports.reconnected = 0
 	for _, l := range c.links {
 		r := &l.report
+		if r.reconnected {
+			c.reports.reconnected = c.reports.reconnected.With(l.id)
+		}
 		if r.old {
 			old++
 		}
 		if !r.current {
 			continue
 		}
-		positions = append(positions, r.position())
+		positions = append(positions, outcome.Position{Epoch: r.epoch, Ordinal: r.Ordinal})
 		if r.Claims {
 			claims++
 		}

@@ -100,31 +100,27 @@ func TestUpdateAfterRestoreFromCopies(t *testing.T) {
 	at := func(ordinal uint64) report {
 		return report{epoch: 1, Progress: clientwire.Progress{Ordinal: ordinal, Writes: true}}
 	}
-	for _, lostTogether := range []int{0, 4} {
-		c := unconnected(t, 8)
-		for _, l := range c.links {
-			c.reported(l, at(52))
-		}
-		answer := func(p *Pending, l *link) {
-			var r clientwire.Reply
-			r.Seq, r.Epoch, r.Ordinal, r.Payload = p.seq, 1, 4, p.update.Payload
-			c.reply(l, &r, [32]byte{})
-		}
-		pending, _ := c.SubmitAsync(t.Context(), nil)
-		for _, l := range c.links[:lostTogether] {
-			c.linkDown(l)
-		}
-		for i, l := range c.links[:3] {
-			c.linkDown(l)
-			c.reported(l, at(3))
-			if answer(pending, l); i == 0 && pending.update.Born.Ordinal != 52 {
-				t.Errorf("one replica has lowered the position to %+v", pending.update.Born)
-			} else if i == 1 && c.reports.position.Ordinal != 3 {
-				t.Errorf("new updates get the position %+v", c.reports.position)
+	for lostTogether := range 5 {
+		for _, later := range []uint64{3, 60} { // the ordinal at which the client reaches the second replica
+			c := unconnected(t, 8)
+			c.clock = time.Now
+			for _, l := range c.links {
+				c.reported(l, at(52))
 			}
-		}
-		if pending.result.Ordinal != 4 {
-			t.Errorf("%d lost together: state %d, error %v", lostTogether, pending.update.State(), pending.err)
+			p, _ := c.SubmitAsync(t.Context(), nil)
+			for _, l := range c.links[:lostTogether] {
+				c.linkDown(l)
+			}
+			for i, ordinal := range []uint64{3, later, later, later} {
+				var r clientwire.Reply
+				r.Seq, r.Epoch, r.Ordinal, r.Payload = p.seq, 1, 4, p.update.Payload
+				c.linkDown(c.links[i])
+				c.reported(c.links[i], at(ordinal))
+				c.reply(c.links[i], &r, [32]byte{})
+			}
+			if c.review(p.expires); !errors.Is(p.err, ErrOutcomeUnknown) || c.reports.position.Ordinal > later {
+				t.Errorf("%d lost together, ordinal %d: %v; position %+v", lostTogether, later, p.err, c.reports.position)
+			}
 		}
 	}
 }

@@ -59,14 +59,6 @@ func (p Position) Compare(q Position) int {
 	return cmp.Or(cmp.Compare(p.Epoch, q.Epoch), cmp.Compare(p.Ordinal, q.Ordinal))
 }
 
-// Min returns the earlier of two positions.
-func (p Position) Min(q Position) Position {
-	if q.Compare(p) < 0 {
-		return q
-	}
-	return p
-}
-
 // Identity tells an update apart from others with the same key and number.
 type Identity struct {
 	Payload wire.Digest // SHA-256

@@ -34,6 +34,10 @@ func (s State) Final() bool { return s >= Answered }
 type Group struct {
 	N, F int
 	Old  int // how many have chosen a protocol whose replies do not name the update
+
+	// Reconnected is the replicas to which the client has lost a connection. If all replicas were restored from copies,
+	// they reuse ordinals without a new epoch.
+	Reconnected group.Set
 }
 
 // Update is the state machine of one update under one number. Its inputs are the copies that the client sends, and the
@@ -52,6 +56,7 @@ type Update struct {
 	voted    group.Set      // replicas whose reply was counted
 	named    group.Set      // replicas whose statement names the payload
 	excluded group.Set      // replicas whose statement excludes the update
+	doubted  group.Set      // those of excluded that may have executed this very update, at a reused ordinal
 	taken    group.Set      // replicas that say that the number was executed
 	bounded  group.Set      // replicas whose refusal has an ordinal; others may know a lower one
 	first    vote           // the result of the first counted reply
@@ -114,7 +119,7 @@ func (u *Update) Reply(g Group, from group.ID, r *clientwire.Reply, content wire
 	defer u.decide(g)
 	u.taken = u.taken.With(from)
 	if (Use{r.Payload, r.Epoch, r.Ordinal + 1}).Excludes(u.Identity) {
-		u.excluded = u.excluded.With(from)
+		u.exclude(g, from, cmp.Or(r.Payload, u.Payload)) // an older replica names no payload
 		return
 	}
 	if u.voted = u.voted.With(from); r.Payload == u.Payload {
@@ -126,6 +131,18 @@ func (u *Update) Reply(g Group, from group.ID, r *clientwire.Reply, content wire
 	} else if by.Len() > g.F && max(g.Old, u.voted.Minus(u.named).Len()) > g.F {
 		u.state, u.agreed = Answered, by
 	}
+}
+
+// exclude counts a statement that excludes the update, and that names the executed payload or none.
+func (u *Update) exclude(g Group, from group.ID, executed wire.Digest) {
+	if u.excluded = u.excluded.With(from); executed == u.Payload && g.Reconnected.Has(from) {
+		u.doubted = u.doubted.With(from)
+	}
+}
+
+// SuggestsRollback reports whether the update has no result, and may have been executed before its position.
+func (u *Update) SuggestsRollback() bool {
+	return u.state >= Settling && u.state != Answered && u.doubted != 0
 }
 
 // count adds a vote for a result, and returns all replicas that have voted for it.
@@ -154,7 +171,7 @@ func (u *Update) Refuse(g Group, from group.ID, epoch uint32, f clientwire.Refus
 		return false
 	}
 	if u.ensureDissent().refusals[f.Why] = u.refusers(f.Why).With(from); excludes {
-		u.excluded = u.excluded.With(from)
+		u.exclude(g, from, f.Payload)
 	}
 	if f.Before != 0 {
 		u.bounded = u.bounded.With(from)
@@ -182,7 +199,7 @@ func (u *Update) decide(g Group) {
 	expired := u.refusers(clientwire.Expired).Union(u.excluded)
 	switch {
 	case u.state.Final():
-	case u.excluded.Len() > g.F:
+	case u.excluded.Minus(u.doubted).Len() > g.F:
 		u.state = Excluded
 	case u.refusers(clientwire.ResultLost).Minus(u.excluded).Len() > g.F:
 		u.state = Lost
@@ -234,14 +251,6 @@ func (u *Update) Reconfigure() {
 	if !u.state.Final() {
 		*u = Update{Identity: u.Identity, Owned: u.Owned, Earlier: u.Earlier, state: min(u.state, InFlight),
 			stray: u.stray || u.unsure != 0}
-	}
-}
-
-// Rewind declares that the cluster may have returned to a position. If that is before the update was sent, the
-// exclusions so far may rest on reused ordinals, so they no longer count.
-func (u *Update) Rewind(to Position) {
-	if !u.state.Final() && to.Compare(cmp.Or(u.Born, u.Earlier)) < 0 {
-		u.Born, u.Earlier, u.excluded = u.Born.Min(to), u.Earlier.Min(to), 0
 	}
 }
 
