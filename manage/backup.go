@@ -256,7 +256,7 @@ func (p *backupProgress) report(text string) {
 // CheckBackup detects damage, but not a backup that an attacker took from another cluster.
 func CheckBackup(ctx context.Context, file, trust string) (*Backup, error) {
 	return run(ctx, Cluster{}, func(*call) (*Backup, error) {
-		f, _, err := openBackup(ctx, file, trust)
+		f, _, err := openBackup(ctx, file, anchors{current: trust})
 		if err != nil {
 			return nil, err
 		}
@@ -266,7 +266,7 @@ func CheckBackup(ctx context.Context, file, trust string) (*Backup, error) {
 }
 
 // openBackup opens a backup and checks all of it. It also returns the trusted configuration, which is zero without one.
-func openBackup(ctx context.Context, file, trust string) (f *backup.File, trusted config.Cluster, err error) {
+func openBackup(ctx context.Context, file string, trust anchors) (f *backup.File, trusted config.Cluster, err error) {
 	f, err = backup.Open(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = errkind.Invalid(fmt.Errorf("%s does not exist; specify a file created by prime backup", file), err)
@@ -274,11 +274,8 @@ func openBackup(ctx context.Context, file, trust string) (f *backup.File, truste
 	if err != nil {
 		return nil, trusted, markBadBackup(err)
 	}
-	if trust != "" {
-		var operators *reconfig.Operators
-		if trusted, operators, err = load(clusterdir.File(trust)); err == nil {
-			err = f.Trust(trusted, operators)
-		}
+	if trust.current != "" {
+		trusted, err = trust.verify(f)
 	}
 	if err == nil {
 		err = markBadBackup(f.Check(ctx))

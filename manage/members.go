@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"path/filepath"
+	"maps"
 	"slices"
 	"strings"
 
@@ -12,7 +12,6 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/sys/errkind"
-	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // runningCluster is a running cluster that is to be changed.
@@ -157,12 +156,8 @@ func (p *plan) returning() error {
 	if len(fresh) == 0 {
 		return nil
 	}
-	files, _ := vfs.Match(filepath.Dir(p.file), "*.epoch-*") // the replicas are asked, too
 	var before []config.Cluster
-	for _, file := range files {
-		if !strings.HasPrefix(filepath.Base(file), filepath.Base(p.file)+".epoch-") {
-			continue
-		}
+	for _, file := range slices.Sorted(maps.Values(archived(p.file))) { // the replicas are asked, too
 		if was, err := config.LoadCluster(file); err == nil && was.ID == p.running.ID {
 			before = append(before, was)
 		}

@@ -32,6 +32,9 @@ type RestoreOptions struct {
 	Signed string
 	// OwnSettings keeps the new cluster's clients, readers and limits instead of the backup's. It requires keys.
 	OwnSettings bool
+	// TrustEarlier is an older cluster.toml, or its directory, for a backup whose signing keys were retired before the
+	// epoch of Trust. It only verifies the backup: the clients and readers still come from Trust, which is required.
+	TrustEarlier string
 }
 
 // Restored is the result of a restore.
@@ -86,6 +89,8 @@ func (c *restorer) check(keys []crypto.Signer) (err error) {
 			"--signed with a file that the operators have signed"))
 	case c.file == "" && (signs || c.Trust != ""):
 		return errkind.Invalid(errors.New("specify a file created by prime backup"))
+	case c.TrustEarlier != "" && c.Trust == "":
+		return errkind.Invalid(errors.New("--trust-earlier: requires --trust with the newest configuration"))
 	case c.OwnSettings && !signs:
 		return errkind.Invalid(errors.New(
 			"--own-settings: requires --operator-key; the signed file already determines the settings"))
@@ -106,7 +111,8 @@ func (c *restorer) restore() (*Restored, error) {
 	}
 	var from *backup.File
 	if c.file != "" {
-		if from, c.trusted, err = openBackup(c.ctx, c.file, c.Trust); err != nil {
+		trust := anchors{current: c.Trust, earlier: c.TrustEarlier, restoring: true}
+		if from, c.trusted, err = openBackup(c.ctx, c.file, trust); err != nil {
 			return nil, err
 		}
 		defer from.Close()

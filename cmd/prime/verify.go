@@ -227,9 +227,9 @@ func (c *verifyCmd) print(g *globals, v *verified, cluster string) error {
 	case v.Holds:
 		return nil
 	case v.Reason == whyNot[receipt.ErrChain]:
-		return fmt.Errorf(
-			"%s is not valid: %s; use --changes to add the reconfigurations from a later receipt or a replica directory", c.File,
-			v.Error)
+		return fmt.Errorf("%s is not valid: %s; use --changes to add the reconfigurations from a later receipt or a "+
+			"replica directory; for an old receipt, set --dir to a cluster.toml.epoch-N or another copy from before it, "+
+			"unless retired keys may have been stolen", c.File, v.Error)
 	}
 	return fmt.Errorf("%s is not valid: %s", c.File, v.Error)
 }

@@ -57,8 +57,7 @@ func (f *File) Trust(trusted config.Cluster, operators *reconfig.Operators) erro
 	}
 	if err := f.follows(&trusted, operators, f.changes); err != nil {
 		return fmt.Errorf("%w: fewer than %d of its signing keys are in that configuration, and %s; it may be "+
-			"forged, or replicas have rotated their keys: in that case trust the %s with which it was taken, or that of "+
-			"epoch %d", ErrUntrusted, trusted.F+1, err.Error(), config.ClusterFile, f.Cluster.Epoch)
+			"forged, or replicas have rotated their keys", ErrUntrusted, trusted.F+1, err.Error())
 	}
 	return nil
 }
