@@ -24,7 +24,7 @@ func (c Cluster) Sign(ctx context.Context, file string, keys ...crypto.Signer) (
 		if err != nil {
 			return nil, err
 		}
-		p, err := call.open(file)
+		p, err := call.open(file, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -67,8 +67,15 @@ func saveSignatures(file string, d *reconfig.Document) error {
 // prime change submit, and needs no key. It succeeds if the change has been committed, so it can be repeated.
 // From rules 8 on, key rotations before or during the call do not invalidate the file.
 func (c Cluster) Submit(ctx context.Context, file string) (*Result, error) {
+	return c.SubmitWithout(ctx, file)
+}
+
+// SubmitWithout is like Submit, but needs no votes from the replicas with the given IDs, in addition to those that the
+// file lists as absent. It is prime change submit --absent. A quorum must still vote, and remain in the next epoch. For
+// a forced reconfiguration, which has no vote, the list must be empty.
+func (c Cluster) SubmitWithout(ctx context.Context, file string, absent ...int) (*Result, error) {
 	return run(ctx, c, func(call *call) (*Result, error) {
-		p, err := call.open(file)
+		p, err := call.open(file, absent)
 		if err != nil {
 			return nil, err
 		}
@@ -92,16 +99,21 @@ func (c Cluster) Submit(ctx context.Context, file string) (*Result, error) {
 }
 
 // open reads a signed change and reports its differences from the running configuration.
-func (c *call) open(file string) (*plan, error) {
+func (c *call) open(file string, absent []int) (*plan, error) {
 	d, key, err := clusterdir.ReadChangeWithKey(file)
 	if err != nil {
 		return nil, err
 	}
 	d = d.Original() // an operator must see the text that the signature covers, and not a result that the file claims
+	if len(absent) > 0 && d.Change.Survivors != nil {
+		return nil, errkind.Invalid(errors.New("--absent: the file of a forced reconfiguration needs no votes; omit it"))
+	}
+	absent = slices.Concat(d.Change.Absent, absent)
+	slices.Sort(absent)
 	if key != nil {
 		mergePublicCopy(file, d)
 	}
-	p := &plan{call: c, document: d, next: d.Change.Next, then: &d.Change.Operators, absent: d.Change.Absent,
+	p := &plan{call: c, document: d, next: d.Change.Next, then: &d.Change.Operators, absent: slices.Compact(absent),
 		reset: d.Change.Reset != nil, key: key}
 	if s := d.Change.Survivors; s != nil {
 		if p.survivors = (&Survivors{Ordinal: s.Ordinal}); s.Newest > s.Ordinal {

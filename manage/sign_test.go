@@ -92,3 +92,23 @@ func testConcurrentAuthorizationsOfARestore(t *testing.T) {
 		t.Errorf("%+v, %v", r, err)
 	}
 }
+
+// A replica that fails after the operators have signed does not block the file.
+func TestSubmitWithout(t *testing.T) { vtime.Test(t, testSubmitWithout) }
+
+func testSubmitWithout(t *testing.T) {
+	key := newKey()
+	l, replicas := running(t, 1, 1, key)
+	ctx, c, change := t.Context(), manage.Cluster{Dir: l.Dir}, setting("limits.sessions=20000")
+	change.Out = filepath.Join(t.TempDir(), "change.json")
+	ends(t, manage.OutcomeWritten, 2)(c.Reconfigure(ctx, change, key))
+	replicas[3].CloseNow()
+	fails(t, manage.ErrUnavailable)(c.Submit(ctx, change.Out))
+	fails(t, manage.ErrUnavailable)(c.SubmitWithout(ctx, change.Out, 3, 4))
+	fails(t, manage.ErrInvalid)(c.SubmitWithout(ctx, change.Out, 4, 5))
+	r := ends(t, manage.OutcomeRunning, 2)(c.SubmitWithout(ctx, change.Out, 4, 4))
+	if !strings.Contains(r.Text, "without the votes of: r4\n") {
+		t.Error(r.Text)
+	}
+	wantState(t, start(t, l, 4), "b", "ab")
+}

@@ -37,6 +37,7 @@ func (c *changeSignCmd) Run(g *globals) error {
 // changeSubmitCmd is prime change submit.
 type changeSubmitCmd struct {
 	changeFlags
+	Absent  []string      `placeholder:"rN" help:"Also proceed without the vote of this replica."`
 	Timeout time.Duration `default:"10m" help:"How long to wait for the next epoch to start."`
 	File    string        `arg:"" help:"Change file with enough operator signatures."`
 }
@@ -54,10 +55,14 @@ func (c *changeSubmitCmd) Run(g *globals) error {
 	if c.Timeout <= 0 {
 		return usageError(errors.New("--timeout: must be a positive duration, such as 30m"))
 	}
+	absent, err := replicaIDs("--absent", c.Absent)
+	if err != nil {
+		return err
+	}
 	if err := c.mayAsk(g); err != nil {
 		return err
 	}
-	r, err := c.cluster(g, c.Timeout).Submit(g.ctx, c.File)
+	r, err := c.cluster(g, c.Timeout).SubmitWithout(g.ctx, c.File, absent...)
 	if err != nil {
 		return err
 	}
