@@ -10,8 +10,8 @@ import (
 )
 
 // Fetch asks the replicas of c for the reconfigurations that led to c, and returns those on which f+1 agree, oldest
-// first. They are the same for all receipts of that epoch. For the first epoch, it returns nil without contacting a
-// replica.
+// first. They are the same for all receipts of that epoch. For epoch 1, it returns nil without contacting a replica.
+// The history of a restored cluster begins with the restore.
 //
 // It returns when it has all changes, when all replicas have responded or failed, about two seconds after a quorum has
 // responded, or when ctx ends. Replicas drop their oldest changes, and lack those from before they joined. If early

@@ -5,6 +5,7 @@ import (
 	"net"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/proto/group"
@@ -30,6 +31,13 @@ func TestFetch(t *testing.T) {
 	h := newHistory().replace(2, "n2", "alice").replace(2, "r2", "alice")
 	truth, lie := h.changes, newHistory().replace(2, "x2", "alice").replace(2, "r2", "alice").changes
 	unsigned := []*reconfig.Document{must(reconfig.NewDocument(truth[0].Change)), truth[1]}
+	forced := func(backup *reconfig.Backup) []*reconfig.Document {
+		c := truth[1].Change
+		c.Survivors = &reconfig.Survivors{Ordinal: 1, Newest: 1, Digest: [32]byte{1}, Form: reconfig.FormOf(c.Next),
+			Backup: backup}
+		return []*reconfig.Document{must(reconfig.NewDocument(c))}
+	}
+	restore := forced(&reconfig.Backup{Cluster: [32]byte{9}, Time: time.Unix(1, 0)})
 	for name, c := range map[string]struct {
 		tell    [4][]*reconfig.Document
 		changes int
@@ -37,6 +45,8 @@ func TestFetch(t *testing.T) {
 	}{
 		"other changes":       {[4][]*reconfig.Document{lie, truth, truth, nil}, 2, true},
 		"signatures left out": {[4][]*reconfig.Document{unsigned, truth, nil, nil}, 3, true},
+		"false restore":       {[4][]*reconfig.Document{restore, truth[1:], truth[1:], nil}, 1, false},
+		"forced change":       {[4][]*reconfig.Document{forced(nil), forced(nil), nil, nil}, 1, false},
 		"joined later":        {[4][]*reconfig.Document{lie, truth[1:], truth[1:], nil}, 1, false},
 	} {
 		ports := gatewaytest.New(t, group.MustNew(1, 0), func(id group.ID, cfg *gateway.Config) {

@@ -64,7 +64,7 @@ func (h *historyCache) get(ctx context.Context, c *config.Cluster) ([]Change, er
 	if !current || err != nil {
 		last.expires = time.Now().Add(reuseTime)
 	}
-	if len(changes) > 0 && (err == nil || current && ctx.Err() == nil) {
+	if err == nil && c.Epoch > 1 || len(changes) > 0 && current && ctx.Err() == nil {
 		h.last.Store(last)
 	}
 	return slices.Clone(changes), err
