@@ -17,12 +17,13 @@ var (
 	errNotFound   = errors.New("no such path; use /v1/updates, /v1/tickets, /v1/queries, /readyz or /metrics")
 	errMethod     = errors.New("wrong method")
 	errBusy       = errors.New("the proxy has too many requests in progress; retry later")
-	errNoQuorum   = errors.New("the proxy is not connected to a quorum of replicas; see its log")
+	errNoQuorum   = errors.New("the proxy is not connected to a quorum of replicas, or its key was revoked; see its log")
 	errNoReceipt  = errors.New("the update was executed, but its receipt is not available; retry with the ticket")
 
 	errReceiptsOff = errors.New("this proxy does not collect receipts; start it with --receipts")
 	errWrongTicket = errors.New("the ticket is malformed, or belongs to another payload, client key or cluster; " +
-		"send a ticket from /v1/tickets with the same payload")
+		"send the ticket with its own payload; if the cluster was restored or the key replaced since, the update may " +
+		"have been executed, so query the state before you take a new ticket")
 )
 
 // resumable is an error after which the caller can repeat its update with a ticket.
