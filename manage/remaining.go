@@ -14,13 +14,16 @@ import (
 	"github.com/primebft/prime/internal/sys/shell"
 )
 
-// left is what people still have to do or to know when the next epoch runs, if what they know is their copy of
-// cluster.toml as it was when the command began. file is the copy now.
+// left is what people still have to do or to know when the next epoch runs. If it ran already, the steps are
+// those since their copy of cluster.toml as it was when the command began. file is the copy now.
 func (p *plan) left(file string) []string {
-	next := p.next
+	before, next := p.known, p.next
+	if p.running.Epoch < next.Epoch {
+		before = p.running.Cluster
+	}
 	todo := []string{}
 	for _, m := range survey.All(p.ctx, next) {
-		was := placeOf(m.Replica, p.known)
+		was := placeOf(m.Replica, before)
 		there := m.Err == nil && m.State.Epoch >= next.Epoch
 		if was > 0 && was != m.ID {
 			todo = append(todo, fmt.Sprintf("r%d is now r%d", was, m.ID))
@@ -41,7 +44,7 @@ func (p *plan) left(file string) []string {
 				"--running there, which prints the start command", m.ID, file, reconfig.OperatorsFile))
 		}
 	}
-	for _, r := range p.known.Replicas {
+	for _, r := range before.Replicas {
 		if placeOf(r, next) == 0 {
 			todo = append(todo, p.stopRemoved(r)...)
 		}

@@ -3,6 +3,7 @@ package succession
 import (
 	"bytes"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -95,4 +96,17 @@ func (c cluster) forceWithSpares(survivors int) {
 		c.startSpare(spare.ID, d)
 	}
 	vtime.Elapse(15 * time.Second)
+}
+
+// A change from old files does not repeat the remaining steps of earlier changes.
+func TestNoStepsOfEarlierChanges(t *testing.T) {
+	run(t, func(t *testing.T, c cluster) {
+		old := manage.Cluster{Dir: c.saveAnchor()}
+		c.Replace(1)
+		_, key := c.Operator()
+		r, err := old.Reconfigure(t.Context(), settingChange("limits.sessions=20000"), key)
+		if c.must(err); strings.Contains(fmt.Sprint(r.Left), "stop it") {
+			t.Error(r.Left)
+		}
+	})
 }
