@@ -29,6 +29,14 @@ func testReceiptsAfterRestore(t *testing.T) {
 	testcluster.Start(fresh, open)
 	ended, cancel := context.WithCancel(ctx)
 	cancel()
+	verify := func(r *receipt.Receipt, err error) {
+		if t.Helper(); err == nil {
+			_, err = r.Verify(trust)
+		}
+		if err != nil {
+			t.Error(err)
+		}
+	}
 	check := func(cfg client.Config) {
 		cfg.Receipts = true
 		conn := must(client.Dial(ctx, cfg))
@@ -36,8 +44,8 @@ func testReceiptsAfterRestore(t *testing.T) {
 		result := must(conn.Submit(ctx, []byte("b")))
 		start := time.Now()
 		for _, ctx := range []context.Context{ctx, ended} { // only the cache can answer the second
-			must(must(receipt.Get(ctx, result)).Verify(trust))
-			must(must(receipt.GetCompact(ctx, result)).Verify(trust))
+			verify(receipt.Get(ctx, result))
+			verify(receipt.GetCompact(ctx, result))
 		}
 		if took := time.Since(start); took > time.Second {
 			t.Errorf("the receipts took %s of virtual time", took)
