@@ -23,6 +23,7 @@ import (
 type conn struct {
 	server *Server
 	sock   net.Conn
+	raw    net.Conn // sock without its wrapper, which skips empty writes
 	frames *frame.Reader
 
 	mu      sync.Mutex
@@ -35,9 +36,9 @@ type conn struct {
 	ended   bool   // the writer writes what there is and ends; nothing is added any more
 }
 
-func newConn(s *Server, sock net.Conn) *conn {
-	sock = nonblock.Wrap(sock)
-	c := &conn{server: s, sock: sock, frames: frame.NewReader(bufio.NewReaderSize(sock, 32<<10), maxRequest)}
+func newConn(s *Server, raw net.Conn) *conn {
+	sock := nonblock.Wrap(raw)
+	c := &conn{server: s, sock: sock, raw: raw, frames: frame.NewReader(bufio.NewReaderSize(sock, 32<<10), maxRequest)}
 	c.changed.L = &c.mu
 	return c
 }
@@ -64,7 +65,10 @@ func (c *conn) serve(ctx context.Context) {
 		defer close(written)
 		c.write()
 	}()
+	reading := make(chan struct{})
+	c.server.wg.Go(func() { c.detectHangup(reading, cancel) })
 	watch, err := c.requests(ctx)
+	close(reading)
 	ifStopped := stopped()
 	if watch != nil {
 		ifStopped = WatchStopped(c.server.replica.Info().Replica)
@@ -72,6 +76,33 @@ func (c *conn) serve(ctx context.Context) {
 	}
 	c.settle(err, ifStopped)
 	<-written
+}
+
+// detectHangup ends the conversation if the client leaves before stop is closed. The reader cannot see that while it
+// waits for the replica, and unread requests may precede the end of the stream. An empty write sends nothing, but fails
+// on a Unix socket whose peer has closed.
+func (c *conn) detectHangup(stop <-chan struct{}, cancel func()) {
+	ticker := time.NewTicker(hangupPoll)
+	defer ticker.Stop()
+	for gone := false; !gone; {
+		select {
+		case <-stop:
+			return
+		case <-ticker.C:
+		}
+		c.mu.Lock()
+		waits := c.waiting > 0
+		c.mu.Unlock()
+		if waits {
+			_, err := c.raw.Write(nil)
+			gone = err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
+		}
+	}
+	c.mu.Lock()
+	c.ended = true
+	c.changed.Broadcast()
+	c.mu.Unlock()
+	cancel()
 }
 
 // greet exchanges the first frames.

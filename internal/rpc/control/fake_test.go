@@ -55,6 +55,12 @@ func (f *fake) Submit(ctx context.Context, u Update, done func(Result, error)) {
 	case string(payload) == "overload":
 		done(Result{}, &Failure{Code: Overloaded, Text: "queue is full"})
 		return
+	case string(payload) == "block":
+		f.mu.Unlock()
+		<-ctx.Done()
+		f.mu.Lock()
+		done(Result{}, ctx.Err())
+		return
 	case string(payload) == "odd":
 		done(Result{}, errors.New("an error of its own"))
 		return

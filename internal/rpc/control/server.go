@@ -44,9 +44,10 @@ const MaxClients = 64
 
 // Limits in time of what is done to clients that do nothing.
 const (
-	helloTimeout  = 5 * time.Second // from connecting to Hello
-	numberTimeout = 5 * time.Second // to take the number of an update
-	flushTimeout  = time.Second     // for the last answers when the replica stops
+	helloTimeout  = 5 * time.Second        // from connecting to Hello
+	numberTimeout = 5 * time.Second        // to take the number of an update
+	flushTimeout  = time.Second            // for the last answers when the replica stops
+	hangupPoll    = 250 * time.Millisecond // between two tests whether a client has left
 )
 
 // Server serves the control socket of one replica.
