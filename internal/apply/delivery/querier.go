@@ -2,11 +2,25 @@ package delivery
 
 import "time"
 
-// What queries get between two batches: one at least, and then the records have their turn.
+// Between two batches, queries get a turn of a quarter of the last batch's time, within these limits. A turn answers at
+// least one query, and at most turnQueries for each turnTime of its length.
 const (
 	turnQueries = 256
 	turnTime    = time.Millisecond
+	maxTurnTime = 250 * time.Millisecond
 )
+
+// QueryOverload returns for how long queries have been expiring behind other queries; 0 if they do not. Any goroutine
+// may call it.
+func (d *Deliverer) QueryOverload() time.Duration {
+	qs := d.queries
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	if qs.clock.Now()-qs.lastMiss >= queryCalm {
+		return 0
+	}
+	return qs.lastMiss - qs.firstMiss
+}
 
 // Query has the application answer a query once it has come to its ordinal, which is not before the epoch that runs. It
 // does not wait, and any goroutine may call it.
@@ -33,7 +47,8 @@ func (r *Records) settled() (ordinal uint64, ok bool) {
 // answer gives queries their turn, and reports whether it has answered any. An error is that of an application that has
 // failed.
 func (d *Deliverer) answer() (answered bool, err error) {
-	if !d.queries.any() {
+	length := min(max(d.queries.lastBatch/4, turnTime), maxTurnTime)
+	if d.queries.lastBatch = 0; !d.queries.any() {
 		return false, nil
 	}
 	asOf, ok := d.o.Records.settled()
@@ -43,7 +58,7 @@ func (d *Deliverer) answer() (answered bool, err error) {
 	d.beginCall("Query")
 	defer d.call.Store(nil)
 	began := d.o.Clock.Now()
-	for i := range turnQueries {
+	for i := range turnQueries * int(length/turnTime) {
 		q := d.queries.next(asOf)
 		if q == nil {
 			return i > 0, nil
@@ -54,7 +69,7 @@ func (d *Deliverer) answer() (answered bool, err error) {
 			d.o.Log.Error("the application panicked in a query, which is left unanswered; this is logged once per epoch",
 				"error", defect.What, "stack", string(defect.Stack))
 		}
-		if q.Then(a); err != nil || d.o.Clock.Now()-began >= turnTime {
+		if q.Then(a); err != nil || d.o.Clock.Now()-began >= length {
 			return true, err
 		}
 	}

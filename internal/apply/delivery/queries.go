@@ -15,6 +15,9 @@ const (
 	allQueryBytes = 64 << 20    // of all
 )
 
+// queryCalm is the time without a missed query that ends an overload.
+const queryCalm = 3 * time.Second
+
 // Outcome is what became of a query.
 type Outcome int
 
@@ -50,11 +53,17 @@ type queries struct {
 	patience time.Duration
 	wake     chan struct{} // a token when there may be one to answer
 
+	lastBatch time.Duration // of the application since the last turn; only DeliverStep uses it
+
 	mu     sync.Mutex
 	lines  map[[32]byte]*line
 	turns  []*line // the same; the first is next
 	bytes  int
 	closed bool
+
+	// A query is missed if it expires although another was answered in its place.
+	taken, asOf         uint64        // how many queries next has returned, and the ordinal for the last
+	firstMiss, lastMiss time.Duration // of the latest overload
 }
 
 // line is the queries of one key, by the ordinal that they wait for, and then by age. None is empty.
@@ -66,6 +75,7 @@ type line struct {
 type waiting struct {
 	Query
 	timer Timer
+	taken uint64 // queries.taken at its arrival
 }
 
 func newQueries(clock Clock) *queries {
@@ -87,7 +97,7 @@ func (qs *queries) add(q Query) {
 		l = &line{}
 		qs.lines[q.Key], qs.turns = l, append(qs.turns, l)
 	}
-	w := &waiting{Query: q}
+	w := &waiting{Query: q, taken: qs.taken}
 	w.timer = qs.clock.AfterFunc(qs.patience, func() { qs.expire(w) })
 	at := sort.Search(len(l.waiting), func(i int) bool { return l.waiting[i].From > q.From })
 	l.waiting = slices.Insert(l.waiting, at, w)
@@ -133,13 +143,25 @@ func (qs *queries) expire(w *waiting) {
 	at := -1
 	if l := qs.lines[w.Key]; l != nil {
 		if at = slices.Index(l.waiting, w); at >= 0 {
-			qs.take(l, at)
+			qs.noteExpired(qs.take(l, at))
 		}
 	}
 	qs.mu.Unlock()
 	if at >= 0 {
 		w.Then(Answer{Outcome: NotYet})
 	}
+}
+
+// noteExpired records a query if it was missed. The caller holds the lock.
+func (qs *queries) noteExpired(w *waiting) {
+	if w.From > qs.asOf || w.taken == qs.taken {
+		return
+	}
+	now := qs.clock.Now()
+	if qs.lastMiss == 0 || now-qs.lastMiss >= queryCalm {
+		qs.firstMiss = now
+	}
+	qs.lastMiss = now
 }
 
 // next takes a query that can be answered as of an ordinal, of the key whose turn it is; nil if there is none.
@@ -151,6 +173,7 @@ func (qs *queries) next(asOf uint64) *waiting {
 		return nil
 	}
 	l := qs.turns[at]
+	qs.taken, qs.asOf = qs.taken+1, asOf
 	qs.turns = append(slices.Delete(qs.turns, at, at+1), l)
 	return qs.take(l, 0)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/primebft/prime/app"
@@ -91,10 +92,12 @@ func TestQueriesTakeTurns(t *testing.T) {
 type gauge struct {
 	last    uint64
 	version string
-	asked   func() // at each query; may be nil
+	asked   func()        // at each query; may be nil
+	takes   time.Duration // for each batch, in virtual time
 }
 
 func (g *gauge) Deliver(batch []app.Record) [][]byte {
+	<-time.After(g.takes)
 	g.last = batch[len(batch)-1].Ordinal
 	return make([][]byte, len(batch))
 }
@@ -235,5 +238,43 @@ func TestQueriesOnlyOfWhoFollows(t *testing.T) {
 			wantAnswer(t, put(d, 0, "last"), `not yet "" as of 0`)
 		}
 		d.queries.close()
+	}
+}
+
+func TestQueriesGetAShareOfTheTime(t *testing.T) {
+	for batch, want := range map[time.Duration]int{0: 1, 400 * time.Millisecond: 50, time.Minute: 125} {
+		synctest.Test(t, func(t *testing.T) {
+			asked := 0
+			d := querying(&gauge{takes: batch, asked: func() { asked++; <-time.After(2 * time.Millisecond) }})
+			defer d.End()
+			for range 200 {
+				put(d, 1, "last")
+			}
+			d.o.Records.append(delivery(1, 1, 1))
+			for step, total := range []int{0, want, want + 1} {
+				if d.DeliverStep(); asked != total {
+					t.Errorf("batch of %v: %d queries after step %d, want %d", batch, asked, step, total)
+				}
+			}
+		})
+	}
+}
+
+// One of two queries expires in every second. That is no overload if it waits for its ordinal.
+func TestQueryOverload(t *testing.T) {
+	for from, want := range []time.Duration{5 * time.Second, 0} {
+		r := newRoom(t)
+		r.patience = time.Second
+		d, clock := &Deliverer{queries: r.queries}, r.clock.(*ManualClock)
+		for range 6 {
+			r.ask(1, 0, nil)
+			r.ask(1, uint64(from), nil)
+			r.next(0)
+			clock.Advance(clock.Now() + time.Second)
+		}
+		got := d.QueryOverload()
+		if clock.Advance(clock.Now() + queryCalm); got != want || d.QueryOverload() != 0 {
+			t.Errorf("ordinal %d: %v and then %v, want %v and then 0", from, got, d.QueryOverload(), want)
+		}
 	}
 }
