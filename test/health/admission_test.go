@@ -74,3 +74,33 @@ func TestHungApplicationUnderLoad(t *testing.T) {
 		want(t, c.Replica(4), "unhealthy", 0)
 	})
 }
+
+// An import waits for long, but its replica stays ready. Close then leaves the peers only a window of it.
+func TestCloseDuringAnImport(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c, ctx := patientCluster(t)
+		importRows(ctx, t, c.Replica(4), 1000, "20ms")
+		<-time.After(7 * time.Second)
+		want(t, c.Replica(4), "ok", 1)
+		if err := c.Replica(4).Close(); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Close: %v, want a missed deadline", err)
+		}
+		c.Kill(4)
+		brief, cancel := context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		submitAtEach(brief, t, c.Replica(1).Conn())
+	})
+}
+
+// The import needs 4.5 s of the 5 s of timing.drain.
+func TestCloseCompletesAnImportThatFits(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c, ctx := patientCluster(t)
+		wait := importRows(ctx, t, c.Replica(4), 900, "5ms")
+		if err := c.Replica(4).Close(); err != nil {
+			t.Error(err)
+		}
+		c.Kill(4)
+		wait()
+	})
+}

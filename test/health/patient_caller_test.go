@@ -83,7 +83,7 @@ func TestSlowApplicationDelaysExcessLoad(t *testing.T) {
 		conn := c.Client().Conn()
 		importRows(ctx, t, c.Replica(1), 1, "200ms")()
 		wait := importRows(ctx, t, c.Replica(1), 100, "200ms")
-		<-time.After(15 * time.Second)
+		<-time.After(12 * time.Second) // the first window of 64 updates is still being executed
 		if h := c.Replica(1).Status().Health; h.Condition != "busy" {
 			t.Errorf("%+v, want busy", h)
 		}

@@ -27,7 +27,7 @@ func (q *Queue) Run(stop <-chan struct{}) {
 		case <-q.wake:
 		case <-timer.C:
 		case <-stop:
-			q.Close(func(*Entry) bool { return false })
+			q.Close()
 			return
 		}
 		q.turn.Lock()
@@ -181,6 +181,7 @@ func (q *Queue) submitAll(round []*Entry) bool {
 	} else {
 		q.tick = time.Time{}
 	}
+	q.reportDrained()
 	return !q.empty()
 }
 
@@ -192,17 +193,4 @@ func (q *Queue) Withdraw(chosen func(*Entry) bool) {
 	removed := q.remove(chosen)
 	q.mu.Unlock()
 	refuse(removed, Closing)
-}
-
-// Close submits the chosen entries regardless of the window, and refuses all others, now and later.
-func (q *Queue) Close(chosen func(*Entry) bool) {
-	q.turn.Lock()
-	q.mu.Lock()
-	q.closed = true
-	round := q.remove(chosen)
-	q.mu.Unlock()
-	checkAll(round)
-	q.submitAll(round)
-	q.turn.Unlock()
-	q.Withdraw(func(*Entry) bool { return true })
 }

@@ -116,8 +116,8 @@ func TestInternalUpdateIgnoresTheWindow(t *testing.T) {
 		}
 		r.Expedite(r.entry(0, 5, 1), 4)
 		r.want(1, 5)
-		r.Close(func(e *Entry) bool { return e.Batch[0].Seq < 4 })
-		if r.want(2, 3); !slices.Equal(r.refused, []uint64{4}) || r.Push(r.entry(0, 6, 1)) {
+		r.Close()
+		if r.want(); !slices.Equal(r.refused, []uint64{2, 3, 4}) || r.Push(r.entry(0, 6, 1)) {
 			r.t.Errorf("a closed queue has refused only %v", r.refused)
 		}
 	})
@@ -263,4 +263,32 @@ func TestLargeUpdateDoesNotRepriceEarlierOnes(t *testing.T) {
 		}
 	}
 	t.Errorf("the update waits for more than %d others", maxDebt)
+}
+
+// Each entry fills the window. Only cheap ones leave together, and only after two results.
+func TestDrainKeepsTheWindowForCostlyUpdates(t *testing.T) {
+	for cost, last := range map[time.Duration][]uint64{ms: {2, 3, 4}, time.Second: {2}} {
+		withFullWindow(t, func(r *rig) {
+			for seq := range uint64(5) {
+				e := r.entry(0, seq+1, firstWindow.bytes)
+				e.Local = seq < 4
+				r.Push(e)
+			}
+			done := r.Drain()
+			if r.want(); !slices.Equal(r.refused, []uint64{5}) || r.Push(r.entry(0, 6, 1)) {
+				r.t.Errorf("a draining queue has refused %v", r.refused)
+			}
+			for i, next := range [][]uint64{{1}, last} {
+				<-time.After(1100 * ms)
+				r.Finish(uint64(i+1), Cluster{PerUpdate: cost})
+				r.want(next...)
+			}
+			if cost == ms {
+				<-done
+			}
+			if refused := r.Close(); refused != (cost > ms) {
+				r.t.Errorf("updates of %v were left: %v", cost, refused)
+			}
+		})
+	}
 }

@@ -60,20 +60,26 @@ func (q *Queue) Status() Status {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now, w, m := time.Now(), &q.window, &q.meter
+	w.age(now)
 	s := Status{WaitS: q.longestWait(now).Seconds(), InFlight: q.inFlight.plus(q.reserved).updates,
 		Window: w.limit.updates, WindowBytes: w.limit.bytes, TargetS: w.target().Seconds(),
 		LatencyS: w.latencies[0].Seconds(), Admitted: q.accepted, WaitedS: m.waited, Refused: m.refused}
 	if now.Sub(m.last) < calmAfter {
 		s.OverloadedS = m.last.Sub(m.first).Seconds()
 	}
+	s.Waiting = q.waiting()
+	return s
+}
+
+func (q *Queue) waiting() (updates int) {
 	count := func(entries []*Entry) {
 		for _, e := range entries {
-			s.Waiting += e.load.updates
+			updates += e.load.updates
 		}
 	}
 	count(q.ready)
 	for _, l := range q.fair.turns {
 		count(l.entries)
 	}
-	return s
+	return updates
 }

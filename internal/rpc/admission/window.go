@@ -12,6 +12,7 @@ type load struct{ updates, bytes int }
 func (a load) plus(b load) load   { return load{a.updates + b.updates, a.bytes + b.bytes} }
 func (a load) minus(b load) load  { return load{a.updates - b.updates, a.bytes - b.bytes} }
 func (a load) max(b load) load    { return load{max(a.updates, b.updates), max(a.bytes, b.bytes)} }
+func (a load) min(b load) load    { return load{min(a.updates, b.updates), min(a.bytes, b.bytes)} }
 func (a load) below(b load) bool  { return a.updates < b.updates && a.bytes < b.bytes }
 func (a load) within(b load) bool { return a.updates <= b.updates && a.bytes <= b.bytes }
 
@@ -46,6 +47,8 @@ const (
 	fixedFactor = 3
 	// maxTarget is a third of the default timeout of clients.
 	maxTarget = 10 * time.Second
+	// agePeriod is the least time for which an unused window is kept. It is kept for at most twice as long.
+	agePeriod = 30 * time.Second
 )
 
 // Target returns the time within which admitted updates should have their results, for a value of timing.retransmit.
@@ -54,10 +57,11 @@ func Target(retransmit time.Duration) time.Duration { return 550*time.Millisecon
 
 // Cluster is what a replica observes of the work of all origins.
 type Cluster struct {
-	Share    float64       // updates that have been executed so far, divided by the number of replicas
-	PerCall  time.Duration // the time that a call of the application takes regardless of its records
-	PerShare time.Duration // the application's other time, for one update of each replica
-	Applying time.Duration // the recent time from the execution of an ordinal to its results
+	Share     float64       // updates that have been executed so far, divided by the number of replicas
+	PerCall   time.Duration // the time that a call of the application takes regardless of its records
+	PerShare  time.Duration // the application's other time, for one update of each replica
+	PerUpdate time.Duration // the same for one update
+	Applying  time.Duration // the recent time from the execution of an ordinal to its results
 }
 
 // window decides how much work may be in flight. It is deterministic, and not safe for concurrent use.
@@ -72,6 +76,8 @@ type window struct {
 	cluster   Cluster
 	fixed     time.Duration // the last delay that was found to be fixed
 	raised    time.Duration // the target for it
+	period    time.Time     // the start of the current agePeriod
+	used      load          // the most that was in flight with a batch that finished in it
 
 	// A round ends when a batch that was admitted in it finishes.
 	began     time.Time
@@ -116,9 +122,25 @@ func (w *window) ownTarget() time.Duration {
 	return target
 }
 
+// age gives up the part of the window that a whole period has not confirmed. Later updates may cost much more.
+func (w *window) age(now time.Time) {
+	switch elapsed := now.Sub(w.period); {
+	case elapsed < agePeriod:
+		return
+	case elapsed < 2*agePeriod:
+		w.period = w.period.Add(agePeriod)
+	default:
+		w.period, w.used = now, load{}
+	}
+	most := w.used.times(maxGrowth + 1).max(firstWindow) // at least what finish derives from that work
+	w.limit, w.halfShare, w.used = w.limit.min(most), min(w.halfShare, most.updates), load{}
+}
+
 // finish records a batch that has its results. If work k was in flight with it, and it took d, then this replica
 // finishes at least k/d per unit of time.
 func (w *window) finish(batch, inFlight load, admitted, now time.Time) {
+	w.age(now)
+	w.used = w.used.max(inFlight)
 	took := max(now.Sub(admitted), time.Microsecond)
 	target := w.ownTarget()
 	factor := min(float64(target)/float64(took), maxGrowth)
@@ -140,6 +162,9 @@ func (w *window) finish(batch, inFlight load, admitted, now time.Time) {
 	}
 	// The replica whose results come a little later than the others' would otherwise yield its whole share to them.
 	w.limit.updates = max(w.limit.updates, w.halfShare)
+	if each := w.cluster.PerUpdate; each > 0 { // a few costly updates are in time, but a window of them would not be
+		w.limit.updates = min(w.limit.updates, max(firstWindow.updates, int(min(2*target/each, math.MaxInt32))))
+	}
 	w.sum, w.count, w.busy.inFlight = w.sum+took, w.count+1, w.busy.inFlight.max(inFlight)
 	if w.finished += batch.cost(); !admitted.Before(w.began) {
 		w.endRound(w.sum/time.Duration(w.count), now.Sub(w.began), w.cluster.Share-w.share)

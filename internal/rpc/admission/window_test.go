@@ -219,3 +219,29 @@ func TestLargestWindowYields(t *testing.T) {
 		}
 	}
 }
+
+func TestWindowAfterACheapBurst(t *testing.T) {
+	burst, grown := load{1024, 1 << 20}, load{4113, 4<<20 + 20<<10}
+	for name, x := range map[string]struct {
+		pause, cost time.Duration
+		next, want  load
+	}{
+		"repeated bursts": {29 * time.Second, 0, burst, grown},
+		"short pauses":    {time.Second, 0, modelLoad, grown},
+		"light load":      {20 * time.Second, 0, modelLoad, firstWindow},
+		"idle":            {time.Minute, 0, burst, firstWindow},
+		"costlier":        {0, 10 * ms, modelLoad, load{200, grown.bytes}},
+		"much costlier":   {0, 100 * ms, modelLoad, load{firstWindow.updates, grown.bytes}},
+	} {
+		w, now := window{base: time.Second, limit: firstWindow}, time.Unix(1, 0)
+		w.finish(modelLoad, burst, now, now)
+		w.cluster.PerUpdate = x.cost
+		for range 5 {
+			w.finish(modelLoad, x.next, now, now.Add(x.cost))
+			now = now.Add(x.cost + x.pause)
+		}
+		if w.age(now); w.limit != x.want {
+			t.Errorf("%s: the window is %v, want %v", name, w.limit, x.want)
+		}
+	}
+}

@@ -88,6 +88,10 @@ func testSlowApplication(t *testing.T) {
 		t.Errorf("the application got %d ordinals, up to %d; it misses those from %d on", len(seen), seen[len(seen)-1],
 			s.Application.MissedFrom)
 	}
+	// A stopping leader counts on peers that report a state of their application.
+	if err := n.Drain(t.Context()); err != nil || n.State() != StateDraining {
+		t.Errorf("after Drain: state %q, error %v", n.State(), err)
+	}
 }
 
 // TestDefectiveApplication: an application that breaks its contract ends its replica, which says why, and nobody waits for it.

@@ -43,9 +43,6 @@ func Assess(s *Status) monitor.Health {
 			h.Add(monitor.Unavailable, "%s", t.Text)
 		}
 	}
-	if a := &s.Admission; a.WaitS >= overloadedAfter && a.Bottleneck == bottleneckApplication {
-		h.Add(monitor.Busy, "an update has waited %.0f s for the application; reduce the load", a.WaitS)
-	}
 	h.MayFail = mayFail(s, h.Condition)
 	return h
 }

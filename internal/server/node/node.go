@@ -15,7 +15,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -32,7 +31,6 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/trace"
-	"github.com/primebft/prime/internal/rpc/admission"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/server/egress"
@@ -198,22 +196,6 @@ func (n *Node) disconnect() error {
 		n.pool.Close()
 	}
 	return n.net.Close()
-}
-
-// Drain refuses new updates, and waits until the application has returned the results of the accepted ones.
-func (n *Node) Drain(ctx context.Context) error {
-	n.state.raiseIntent(draining)
-	n.Admission().Close(func(e *admission.Entry) bool { return e.Local })
-	n.intake.queue.Close()
-	drained := make(chan struct{})
-	n.loop.call(ctx, func(l *loop) { l.addDrain(drained) })
-	select {
-	case <-drained:
-	case <-n.Stopping():
-	case <-ctx.Done():
-		return fmt.Errorf("accepted updates were not executed in time: %w", ctx.Err())
-	}
-	return nil
 }
 
 // Stop tells all goroutines to end, and does not wait. The peers may still execute accepted updates.

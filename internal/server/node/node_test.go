@@ -343,3 +343,16 @@ func testStatusJSON(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestIdleNodeNeedsNoTimeToDrain(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) { n.Timing.Drain = 0 })
+		c.openAll()
+		c.runAll(1, 1)
+		for _, n := range c.nodes {
+			if err := n.Close(); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}

@@ -31,8 +31,9 @@ type pipeline struct {
 	writeBegan time.Time
 	writeEnded time.Time
 
-	writeTime atomic.Int64 // moving average of the writes to the write-ahead log, in nanoseconds
-	orderTime atomic.Int64 // the same of the time from sending a request to its execution
+	finished  atomic.Uint64 // updates that have passed all stages
+	writeTime atomic.Int64  // moving average of the writes to the write-ahead log, in nanoseconds
+	orderTime atomic.Int64  // the same of the time from sending a request to its execution
 
 	mu        sync.Mutex
 	applying  []milestone   // until the application has finished ordinals
@@ -98,9 +99,10 @@ func (p *pipeline) observeApplication() {
 	}
 	if m, ok := pass(&p.applying, a.Ordinal); ok {
 		p.applyTime += (time.Since(oldest) - p.applyTime) / 4
+		p.finished.Store(uint64(m.count))
 		load := p.deliver.Load()
 		p.queue.Finish(uint64(m.count), admission.Cluster{Share: m.share, PerCall: load.PerCall,
-			PerShare: load.PerUpdate * time.Duration(p.replicas), Applying: p.applyTime})
+			PerShare: load.PerUpdate * time.Duration(p.replicas), PerUpdate: load.PerUpdate, Applying: p.applyTime})
 	}
 }
 
@@ -110,12 +112,16 @@ func (p *pipeline) reportSlack() {
 
 // tick is called once a second. An overload is only a warning: it affects all replicas, which must stay ready.
 func (p *pipeline) tick() {
-	if p.observeApplication(); p.queue.Status().OverloadedS < overloadedAfter {
+	switch p.observeApplication(); {
+	case p.queue.Status().OverloadedS >= overloadedAfter:
+		p.warnings.Begin(health.Overloaded, "more updates arrive than finish in time, so they wait for admission; "+
+			"reduce the load, or relieve the bottleneck that prime status shows")
+	case p.deliver.QueryOverload().Seconds() >= overloadedAfter:
+		p.warnings.Begin(health.Overloaded, "more queries arrive than the application answers in time; reduce the "+
+			"load, or send queries to followers")
+	default:
 		p.warnings.End(health.Overloaded)
-		return
 	}
-	p.warnings.Begin(health.Overloaded, "more updates arrive than finish in time, so they wait for admission; reduce "+
-		"the load, or relieve the bottleneck that prime status shows")
 }
 
 // observeWrite averages over time and not over writes, because most updates wait for the few long ones.

@@ -49,14 +49,14 @@ func (n *Node) State() string {
 		return StateLeaving + ": the next epoch begins"
 	case stopping || p == stopped:
 		return StateClosed
+	case wanted == draining: // before the application's states, in which a stopping leader counts on this replica
+		return StateDraining
 	case a.State == delivery.Failed:
 		return StateApplicationFailed + ": " + firstLine(a.Why)
 	case a.State == delivery.Behind:
 		return fmt.Sprintf("%s: missed from ordinal %d", StateApplicationBehind, a.MissedFrom)
 	case a.State == delivery.Waiting, a.State == delivery.Lacking:
 		return StateApplicationWaits
-	case wanted == draining:
-		return StateDraining
 	case m.state == membership.Rekeying, m.state == membership.Resetting, m.state == membership.Leaving,
 		m.state == membership.Confirming && p == asking, m.state == membership.CutOff && p == running:
 		return string(m.state) + ": " + m.why

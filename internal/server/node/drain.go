@@ -1,0 +1,47 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// settleTime lets the pipeline count a result that its caller has only just received.
+const settleTime = 10 * time.Millisecond
+
+// Drain refuses new updates, and waits until the application has returned the results of the accepted ones. Updates
+// that still wait for admission when ctx ends are dropped.
+func (n *Node) Drain(ctx context.Context) error {
+	n.state.raiseIntent(draining)
+	admitted := n.Admission().Drain()
+	if ctx.Err() != nil && !n.allFinished() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), settleTime)
+		defer cancel()
+	}
+	inTime := n.awaitDrain(ctx, admitted)
+	dropped := n.Admission().Close()
+	if n.intake.queue.Close(); inTime {
+		drained := make(chan struct{})
+		n.loop.call(ctx, func(l *loop) { l.addDrain(drained) })
+		inTime = n.awaitDrain(ctx, drained)
+	}
+	if inTime || !dropped && n.allFinished() {
+		return nil
+	}
+	return fmt.Errorf("accepted updates were not executed in time: %w", ctx.Err())
+}
+
+// awaitDrain waits until a stage of Drain is done or the node stops; false if ctx ends first.
+func (n *Node) awaitDrain(ctx context.Context, done <-chan struct{}) bool {
+	select {
+	case <-done:
+	case <-n.Stopping():
+	case <-ctx.Done():
+		return false
+	}
+	return true
+}
+
+// allFinished reports whether every submitted update has its result. It does not wait for the loop.
+func (n *Node) allFinished() bool { return n.pipeline.finished.Load() >= n.intake.submitted.Load() }
