@@ -88,7 +88,12 @@ func testSlowApplication(t *testing.T) {
 		t.Errorf("the application got %d ordinals, up to %d; it misses those from %d on", len(seen), seen[len(seen)-1],
 			s.Application.MissedFrom)
 	}
-	// A stopping leader counts on peers that report a state of their application.
+	wantDraining(t, n)
+}
+
+// wantDraining drains a node. A stopping leader would count on it if it still reported a state of its application.
+func wantDraining(t *testing.T, n *Node) {
+	t.Helper()
 	if err := n.Drain(t.Context()); err != nil || n.State() != StateDraining {
 		t.Errorf("after Drain: state %q, error %v", n.State(), err)
 	}
