@@ -3,6 +3,8 @@ package operator
 import (
 	"bytes"
 	"crypto/tls"
+	"crypto/x509"
+	"math/big"
 	"slices"
 	"sync"
 	"time"
@@ -144,12 +146,22 @@ func (c *conversation) key() (key [32]byte) {
 	return key
 }
 
+// usesGoLibrary reports whether the peer's certificate has the constant fields that every release of the Go library
+// writes. Other implementations need no translation, and may check the signatures that a translation lacks.
+func (c *conversation) usesGoLibrary() bool {
+	conn, ok := c.conn.(interface{ ConnectionState() tls.ConnectionState })
+	return ok && slices.ContainsFunc(conn.ConnectionState().PeerCertificates, func(cert *x509.Certificate) bool {
+		return cert.Subject.CommonName == "prime" && cert.SerialNumber.Cmp(big.NewInt(1)) == 0 &&
+			cert.NotBefore.Unix() == 0 && cert.NotAfter.Equal(time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC))
+	})
+}
+
 // supportedRules returns the newest protocol version that the answer to a chain request may have.
 func (c *conversation) supportedRules(q *question) int {
 	s, key := c.server, c.key()
 	isReplica := func(r config.Replica) bool { return bytes.Equal(r.PublicKey, key[:]) }
 	switch {
-	case q.Original, c.askedToRead, slices.ContainsFunc(s.cluster.Replicas, isReplica):
+	case q.Original, c.askedToRead, !c.usesGoLibrary(), slices.ContainsFunc(s.cluster.Replicas, isReplica):
 	case s.cluster.Rules < batchRules: // followers of release 4 still work, and look like its clients
 	case s.programs.current.has(key, q.After):
 		return batchRules
