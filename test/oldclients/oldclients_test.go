@@ -5,13 +5,17 @@ package oldclients
 import (
 	"context"
 	"crypto/ed25519"
+	"crypto/rand"
 	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -42,8 +46,9 @@ func echo(r app.Record) []byte { return r.Payload }
 // fixture is a cluster, and one key that all programs use to connect to r1.
 type fixture struct {
 	*primetest.Cluster[app.Func]
-	t   *testing.T
-	key ed25519.PrivateKey
+	t    *testing.T
+	key  ed25519.PrivateKey
+	cert *x509.Certificate // template of the key's certificate; nil is that of the Go library
 }
 
 // run runs a test with a cluster of rules 6.
@@ -51,7 +56,7 @@ func run(t *testing.T, test func(*fixture)) {
 	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
 		c := primetest.New(t, func(int, string) (app.Func, error) { return echo, nil },
 			primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Rules = 6 }))
-		test(&fixture{c, t, client.NewKey()})
+		test(&fixture{Cluster: c, t: t, key: client.NewKey()})
 	})
 }
 
@@ -68,6 +73,10 @@ func (f *fixture) dial(protocols ...string) *tls.Conn {
 	r := f.Config().Replicas[0]
 	cert, err := clientwire.Certificate(f.key)
 	f.check(err)
+	if f.cert != nil {
+		cert.Certificate[0], err = x509.CreateCertificate(rand.Reader, f.cert, f.cert, f.key.Public(), f.key)
+		f.check(err)
+	}
 	raw, err := address.Dial(f.t.Context(), r.ClientAddress)
 	f.check(err)
 	f.t.Cleanup(func() { raw.Close() })
@@ -147,6 +156,26 @@ func TestOldClientsGetTranslations(t *testing.T) {
 	})
 }
 
+// TestOtherImplementationsGetOriginals: a client that follows the specification of release 5 gets the signed document,
+// whichever protocol names it offers.
+func TestOtherImplementationsGetOriginals(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.change("rules=8")
+		original := string(f.ask(chain(1)))
+		for _, name := range []string{"client", "prime"} {
+			f.cert = &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotBefore: time.Now(),
+				NotAfter: time.Now().AddDate(10, 0, 0)}
+			for _, protocols := range [][]string{nil, release2, release4, release5} {
+				f.key = client.NewKey()
+				f.connect(protocols)
+				if got := string(f.ask(chain(1))); got != original || got == "" {
+					f.t.Errorf("CN=%s with %q did not get the original", name, protocols)
+				}
+			}
+		}
+	})
+}
+
 func TestTranslationsEndWithTheOldClient(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.change("rules=7")
@@ -193,9 +222,13 @@ func TestKeySharedWithOldClient(t *testing.T) {
 	})
 }
 
-// TestSavedTranslationIsRepaired: current programs start from a translation of the running epoch or an earlier one.
-func TestSavedTranslationIsRepaired(t *testing.T) {
+// TestStartFromTranslation: current programs start from a translation of the running epoch or an earlier one. A
+// follower saves the original, and a client keeps the file readable for the old client.
+func TestStartFromTranslation(t *testing.T) {
 	run(t, func(f *fixture) {
+		exported := reconfig.TranslateCluster(f.Config(), 5)
+		f.change("limits.sessions=20000")
+		f.startFrom(exported)
 		for rules, protocols := range map[int][]string{5: release4, 7: release5} {
 			f.key = client.NewKey()
 			f.change("rules=8", "limits.sessions=20001")
@@ -215,24 +248,35 @@ func (f *fixture) startFrom(translated config.Cluster) {
 	if f.check(err); running.Digest() != f.Config().Digest() {
 		f.t.Errorf("a tool found epoch %d of %s", running.Epoch, running.Name)
 	}
+	var entered atomic.Bool
+	onChange := func(c config.Cluster) { entered.Store(c.Digest() == running.Digest()) }
 	for name, open := range map[string]func(file string) (io.Closer, error){
 		"client": func(file string) (io.Closer, error) {
 			cfg := client.FromCluster(translated, f.key)
-			cfg.ClusterFile = file
+			cfg.ClusterFile, cfg.OnChange = file, onChange
 			return client.Dial(ctx, cfg)
 		},
 		"follower": func(file string) (io.Closer, error) {
-			return follow.Open(ctx, follow.Config{Cluster: translated, Key: f.key, ClusterFile: file}, app.Func(echo))
+			cfg := follow.Config{Cluster: translated, Key: f.key, ClusterFile: file, OnChange: onChange}
+			return follow.Open(ctx, cfg, app.Func(echo))
 		},
 	} {
 		file := filepath.Join(f.t.TempDir(), config.ClusterFile)
 		f.check(os.WriteFile(file, translated.Encode(), 0o600))
+		entered.Store(false)
 		program, err := open(file)
 		f.check(err)
 		defer program.Close()
-		wait.Until(f.t, "the "+name+" to save the original", func() bool {
-			saved, err := config.LoadCluster(file)
-			return err == nil && saved.Digest() == f.Config().Digest()
-		})
+		wait.Until(f.t, "the "+name+" to find the original", entered.Load)
+		want := running.Cluster
+		if name == "client" {
+			if want = translated; want.Epoch < running.Epoch {
+				want = reconfig.TranslateCluster(running.Cluster, translated.Rules)
+			}
+		}
+		if saved, err := config.LoadCluster(file); err != nil || saved.Digest() != want.Digest() {
+			f.t.Errorf("the %s saved epoch %d with rules %d, want epoch %d with rules %d: %v", name, saved.Epoch,
+				saved.Rules, want.Epoch, want.Rules, err)
+		}
 	}
 }

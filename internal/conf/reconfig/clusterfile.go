@@ -22,16 +22,20 @@ var managers = []string{config.NodeFile, OperatorsFile, "topology.toml"}
 
 var errManaged = errors.New("load a copy in another directory to have it kept current")
 
-// KeepCurrent saves a configuration that a client or follower has accepted in the file from which it was loaded, unless
-// file is empty. A failure is only logged, because the process can continue.
+// KeepCurrent saves a configuration that a follower has accepted in the file from which it was loaded, unless file is
+// empty. A failure is only logged, because the process can continue. It replaces a translation, because a follower
+// needs the original's digest to detect after a restart that its epoch was discarded.
 func KeepCurrent(file string, next config.Cluster, log *slog.Logger) {
-	(&Configuration{Cluster: next}).KeepCurrent(file, log)
+	if file != "" {
+		warnUnsaved(file, next.Epoch, saveCluster(file, next, next.Encode(), false, lockWait), log)
+	}
 }
 
-// KeepCurrent is the function of that name for a configuration that may be from a later version.
+// KeepCurrent is the function of that name for a client, whose configuration may be from a later version. A file with
+// a translation keeps its protocol version, because an older client uses it too.
 func (c *Configuration) KeepCurrent(file string, log *slog.Logger) {
 	if file != "" {
-		warnUnsaved(file, c.Cluster.Epoch, saveCluster(file, c.Cluster, c.Encode(), lockWait), log)
+		warnUnsaved(file, c.Cluster.Epoch, saveCluster(file, c.Cluster, c.Encode(), true, lockWait), log)
 	}
 }
 
@@ -77,8 +81,8 @@ func saveTarget(file string) (string, error) {
 }
 
 // saveCluster atomically replaces a file that has an earlier epoch of the same cluster or a translation of next, or
-// creates a missing one.
-func saveCluster(file string, next config.Cluster, text []byte, wait time.Duration) error {
+// creates a missing one. With keepTranslated, it replaces a translation only with that of a later epoch.
+func saveCluster(file string, next config.Cluster, text []byte, keepTranslated bool, wait time.Duration) error {
 	file, err := saveTarget(file)
 	if err != nil {
 		return err
@@ -103,6 +107,13 @@ func saveCluster(file string, next config.Cluster, text []byte, wait time.Durati
 		}
 		if err != nil || LastOriginal(&saved) >= next.Epoch {
 			return err
+		}
+		if keepTranslated && saved.Name == translatedName && saved.Rules <= newestTranslation { // also in epoch 1
+			text = TranslateCluster(next, max(saved.Rules, config.ReleaseRules)).Encode()
+			// A setting of a later version may have no translation.
+			if _, err := config.ParseCluster(file, text); err != nil || saved.Epoch == next.Epoch {
+				return err
+			}
 		}
 		if past, err = readSpans(file); err != nil {
 			return err
