@@ -150,6 +150,12 @@ func (p *plan) show() {
 	if p.next.Rates() != p.running.Rates() || resized && p.next.Limits.OriginRate != 0 {
 		p.say("%s", clusterdir.Throughput(p.next))
 	}
+	if p.next.Rules > max(p.running.Rules, config.ReleaseRules) {
+		p.say("rules = %d cannot be undone. Binaries whose release lacks this protocol version can no longer run a "+
+			"replica, follower or frontend, take backups, fetch or verify receipts, or load the new %s; their clients "+
+			"can still submit updates. Upgrade or rebuild them first (docs/operate/upgrade.md, \"Old binaries\").",
+			p.next.Rules, config.ClusterFile)
+	}
 }
 
 // public returns a Plan that shares no memory with the change.

@@ -31,6 +31,16 @@ func TestChangeOfRulesPrintsTheThroughput(t *testing.T) {
 	}
 }
 
+func TestChangeOfRulesWarnsOfOldBinaries(t *testing.T) {
+	t.Parallel()
+	c := serveChangeable(t, group.MustNew(1, 0))
+	for setting, want := range map[string]bool{"rules=8": true, "limits.sessions=20000": false} {
+		if r := c.change("--dry-run", setting); r.code != 0 || strings.Contains(r.err, "cannot be undone") != want {
+			t.Errorf("%s: exit %d\n%s", setting, r.code, r.err)
+		}
+	}
+}
+
 // The preset of prime join may differ between machines, so it does not select the cluster's limits.
 func TestJoinSelectsTheRates(t *testing.T) {
 	t.Parallel()
