@@ -31,7 +31,7 @@ func (c *replicas) embed(ownTransport bool) {
 }
 
 // roll restarts replicas with the current version, one at a time, while a client submits updates.
-func (c *replicas) roll(client *submitter, ids ...int) {
+func (c *replicas) roll(client interface{ more(count int) }, ids ...int) {
 	c.t.Helper()
 	for _, id := range ids {
 		c.stop(id)

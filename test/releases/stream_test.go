@@ -45,6 +45,16 @@ func (p *submitter) more(count int) {
 	p.WaitLines(fmt.Sprint(count, " acknowledged updates"), func(lines []string) bool { return len(lines) >= count })
 }
 
+// submitters are clients that run at the same time.
+type submitters []*submitter
+
+// more waits until each client has had so many more updates acknowledged.
+func (all submitters) more(count int) {
+	for _, p := range all {
+		p.more(count)
+	}
+}
+
 // end lets a client end, and returns what was acknowledged.
 func (p *submitter) end() []update {
 	p.t.Helper()
