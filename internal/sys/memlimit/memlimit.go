@@ -3,6 +3,7 @@
 package memlimit
 
 import (
+	"bytes"
 	"io/fs"
 	"path"
 	"slices"
@@ -27,7 +28,7 @@ func Cgroup(root fs.FS) (limit uint64) {
 		case hierarchy == "0" && controllers == "": // version 2
 			limit = lower(limit, groupLimit(root, "sys/fs/cgroup", group, "memory.max", "memory.high"))
 		case slices.Contains(strings.Split(controllers, ","), "memory"):
-			limit = lower(limit, groupLimit(root, "sys/fs/cgroup/memory", group, "memory.limit_in_bytes"))
+			limit = lower(limit, groupLimit(root, "sys/fs/cgroup/memory", group, "memory.limit_in_bytes", "memory.stat"))
 		}
 	}
 	return limit
@@ -39,6 +40,10 @@ func groupLimit(root fs.FS, mount, group string, files ...string) (limit uint64)
 	for ; ; group = path.Dir(group) {
 		for _, file := range files {
 			text, _ := fs.ReadFile(root, path.Join(mount, group, file))
+			if file == "memory.stat" { // its limit includes the ancestors that a container cannot see
+				_, text, _ = bytes.Cut(text, []byte("hierarchical_memory_limit "))
+				text, _, _ = bytes.Cut(text, []byte("\n"))
+			}
 			// Without a limit, version 2 has "max", and version 1 almost 2^63.
 			if value, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 62); err == nil {
 				limit = lower(limit, value)
@@ -51,7 +56,7 @@ func groupLimit(root fs.FS, mount, group string, files ...string) (limit uint64)
 }
 
 // sum adds up the named lines of the form "Name: 123 kB".
-func sum(root fs.FS, file string, names ...string) (bytes uint64) {
+func sum(root fs.FS, file string, names ...string) (total uint64) {
 	text, _ := fs.ReadFile(root, file)
 	for line := range strings.Lines(string(text)) {
 		if f := strings.Fields(line); len(f) == 3 && slices.Contains(names, f[0]) && f[2] == "kB" {
@@ -59,10 +64,10 @@ func sum(root fs.FS, file string, names ...string) (bytes uint64) {
 			if err != nil {
 				return 0
 			}
-			bytes += kib << 10
+			total += kib << 10
 		}
 	}
-	return bytes
+	return total
 }
 
 // lower returns the lower of two limits, where 0 is no limit.

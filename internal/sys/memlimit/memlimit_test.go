@@ -30,6 +30,8 @@ func TestMemoryLimit(t *testing.T) {
 		"old container": {map[string]string{"proc/meminfo": meminfo,
 			"proc/self/cgroup":                           "5:cpu,memory:/docker/c0ffee\n0::/\n",
 			"sys/fs/cgroup/memory/memory.limit_in_bytes": "16384\n"}, 16384},
+		"old, hidden ancestor": {map[string]string{"proc/self/cgroup": "5:memory:/task/c0ffee\n",
+			"sys/fs/cgroup/memory/memory.stat": "rss 1\nhierarchical_memory_limit 8192\ntotal_rss 2\n"}, 8192},
 		"old service": {map[string]string{"proc/meminfo": meminfo, "proc/self/cgroup": "5:memory:/system.slice\n",
 			"sys/fs/cgroup/memory/memory.limit_in_bytes":              "9223372036854771712\n",
 			"sys/fs/cgroup/memory/system.slice/memory.limit_in_bytes": "12288\n"}, 12288},
