@@ -13,6 +13,7 @@ const { buffer } = require("node:stream/consumers");
 const { setTimeout: sleep } = require("node:timers/promises");
 
 const TEMPORARY = [429, 503, 504];
+const agent = new http.Agent({ keepAlive: true, maxSockets: 256 }); // a burst waits here, within the proxy's limits
 
 /** A failed request. executed is "yes", "no" or "unknown"; after "unknown", submit again with ticket. */
 class PrimeError extends Error {
@@ -57,6 +58,10 @@ class Client {
    * @param {string} method @param {string} path @param {string | Buffer} payload
    */
   async #repeat(method, path, payload, ticket = "") {
+    if (typeof payload !== "string" && !(payload instanceof Uint8Array)) {
+      throw new TypeError("the payload must be a string or a Buffer");
+    }
+    if (/[^\w-]/.test(ticket)) throw new TypeError(`malformed ticket: ${JSON.stringify(ticket)}`);
     const deadline = performance.now() + this.timeoutMs;
     for (;;) {
       let error;
@@ -90,7 +95,7 @@ class Client {
 async function exchange(options, payload) {
   const signal = AbortSignal.timeout(40_000); // a working proxy responds within 30 seconds
   const response = await new Promise((resolve, reject) => {
-    http.request({ ...options, signal }, resolve).on("error", reject).end(payload);
+    http.request({ ...options, agent, signal }, resolve).on("error", reject).end(payload);
   });
   return { status: response.statusCode, body: await buffer(response) };
 }

@@ -9,6 +9,7 @@ sends each line of its standard input, and prints the result or the error.
 import http.client
 import json
 import os
+import re
 import socket
 import sys
 import time
@@ -45,6 +46,10 @@ class Client:
 
     def _repeat(self, method: str, path: str, payload: bytes, ticket: str = "") -> bytes:
         """Tries the proxies in turn, until one gives a final response or the timeout has passed."""
+        if not isinstance(payload, (bytes, bytearray, memoryview)):
+            raise TypeError("the payload must be bytes; encode a str first")
+        if not re.fullmatch(r"[\w-]*", ticket, re.ASCII):
+            raise ValueError(f"malformed ticket: {ticket!r}")
         deadline = time.monotonic() + self.timeout
         while True:
             for address in self.sockets:

@@ -17,7 +17,9 @@ var (
 	errNotFound   = errors.New("no such path; use /v1/updates, /v1/tickets, /v1/queries, /readyz or /metrics")
 	errMethod     = errors.New("wrong method")
 	errBusy       = errors.New("the proxy has too many requests in progress; retry later")
-	errNoQuorum   = errors.New("the proxy is not connected to a quorum of replicas, or its key was revoked; see its log")
+	errNoQuorum   = errors.New("the proxy is not connected to a quorum of replicas; see its log")
+	errRevoked    = errors.New("the cluster no longer admits the proxy's key; ask an operator to add it")
+	errStalled    = errors.New("the cluster returns no results")
 	errNoReceipt  = errors.New("the update was executed, but its receipt is not available; retry with the ticket")
 
 	errReceiptsOff = errors.New("this proxy does not collect receipts; start it with --receipts")
@@ -61,6 +63,7 @@ var errorKinds = []errorKind{
 	{errWrongTicket, http.StatusUnprocessableEntity, "wrong-ticket"},
 	{errBusy, http.StatusTooManyRequests, "busy"},
 	{errNoQuorum, http.StatusServiceUnavailable, "unavailable"},
+	{errStalled, http.StatusServiceUnavailable, "unavailable"},
 	{errNoReceipt, http.StatusServiceUnavailable, "no-receipt"},
 	{errReceiptsOff, http.StatusNotImplemented, "unsupported"},
 	{errors.ErrUnsupported, http.StatusNotImplemented, "unsupported"},
@@ -89,21 +92,24 @@ type errorBody struct {
 
 // describe returns the response to a failed request.
 func describe(op operation, err error) (status int, body errorBody) {
-	status = http.StatusServiceUnavailable
-	body = errorBody{Code: "unavailable", Executed: executionAfter(op, err), Message: err.Error()}
-	if errors.Is(err, context.DeadlineExceeded) {
+	kind := kindOf(err)
+	body = errorBody{Code: kind.code, Executed: executionAfter(op, err), Message: err.Error()}
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errStalled) {
 		body.Message += "; prime status --dir DIR shows whether the replicas and their applications run"
 	}
 	if r, ok := errors.AsType[*resumable](err); ok {
 		body.Ticket = r.ticket
 	}
+	return kind.status, body
+}
+
+func kindOf(err error) errorKind {
 	for _, kind := range errorKinds {
 		if errors.Is(err, kind.cause) {
-			status, body.Code = kind.status, kind.code
-			break
+			return kind
 		}
 	}
-	return status, body
+	return errorKind{err, http.StatusServiceUnavailable, "unavailable"}
 }
 
 // executionAfter says what became of the update of a failed request.

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
@@ -30,12 +31,16 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// counter counts the updates "add", answers the query "get", and echoes other payloads.
+// counter counts the updates "add", answers the query "get", and echoes other payloads. One that is a
+// duration takes that long.
 type counter struct{ count int }
 
 func (c *counter) Deliver(batch []app.Record) (results [][]byte) {
 	for _, r := range batch {
 		result := string(r.Payload)
+		if cost, err := time.ParseDuration(result); err == nil {
+			vtime.Elapse(cost)
+		}
 		if result == "add" {
 			c.count++
 		}

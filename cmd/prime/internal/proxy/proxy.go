@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"strconv"
 	"sync/atomic"
+	"time"
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
@@ -27,11 +28,12 @@ type Proxy struct {
 	token   string
 	tickets ticketKey
 	metrics *metrics
-	open    connections
+	open    *connections
 
 	client   atomic.Pointer[client.Client]
 	current  atomic.Pointer[epochSettings]
 	load     load
+	progress progress
 	resuming keylock.Locks[uint64] // by sequence number
 }
 
@@ -48,10 +50,10 @@ func New(cfg client.Config, token string) (*Proxy, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Proxy{config: cfg, token: token, tickets: tickets}
+	p := &Proxy{config: cfg, token: token, tickets: tickets, open: newConnections(token != "")}
 	p.current.Store(&epochSettings{cfg.F, cfg.UpdateBytes})
 	p.config.OnChange = func(next config.Cluster) { p.current.Store(&epochSettings{next.F, next.Limits.UpdateBytes}) }
-	p.open.list.Limit = maxConnections
+	p.progress.waiting = map[*time.Time]struct{}{}
 	p.metrics = newMetrics(p)
 	return p, nil
 }

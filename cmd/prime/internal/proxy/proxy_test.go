@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/rpc/outcome"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vnet"
@@ -166,6 +169,8 @@ func TestRefusalsExecuteNothing(t *testing.T) {
 			c.fails("400 bad-request no", update+"?"+query, "add")
 		}
 		c.fails("400 bad-request no", update, "add", "Content-Encoding", "gzip")
+		c.fails("400 bad-request no", update, host.CheckpointRequest)
+		c.fails("400 bad-request no", "POST /v1/tickets", host.Filler)
 		c.fails("501 unsupported no", update+"?receipt=true", "add")
 		c.fails("422 not-a-query no", "POST /v1/queries", "add")
 		c.fails("413 too-large no", update, strings.Repeat("x", f.config.UpdateBytes+1))
@@ -224,12 +229,16 @@ func TestLimits(t *testing.T) {
 	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
 		c := f.start()
 		c.wantRaw(c.announce(maxBody+1), 413, 0)
-		for size, count := range map[int]int{1: maxRequests, maxBody: maxBodies / maxBody} {
+		for size, count := range map[int]int{0: maxRequests, maxBody / 2: 2 * maxBodies / maxBody} {
 			var last net.Conn
 			for range count {
-				last = c.announce(size)
+				last = c.announce(size + 1)
+				fmt.Fprint(last, strings.Repeat("x", size))
 			}
-			c.wantRaw(c.announce(1), 429, 0)
+			vtime.Elapse(100 * time.Millisecond)
+			refused := c.announce(2)
+			fmt.Fprint(refused, "x")
+			c.wantRaw(refused, 429, 0)
 			c.fails("429 busy no", "POST /v1/updates", "add")
 			c.ok("GET /metrics", "")
 			c.wantRaw(last, 400, readTimeout)
@@ -245,5 +254,57 @@ func TestLimits(t *testing.T) {
 			t.Errorf("the oldest connection without a token stayed open for %v", time.Since(begun))
 		}
 		c.wantRaw(authenticated, 400, readTimeout)
+	})
+}
+
+func TestUnfinishedBodiesLeaveRoom(t *testing.T) {
+	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
+		c := f.start()
+		for range maxBodies / maxBody {
+			c.announce(maxBody)
+			fmt.Fprintf(c.dial(), "POST /v1/updates HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer %s\r\n"+
+				"Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\n", testToken)
+		}
+		c.want("1", "POST /v1/updates", "add")
+	})
+}
+
+func TestIdleConnectionsAreClosedFirst(t *testing.T) {
+	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
+		c := f.start()
+		const request = "HEAD /readyz HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer " + testToken + "\r\n\r\n"
+		active := c.announce(1)
+		for range maxConnections - 1 {
+			conn := c.dial()
+			fmt.Fprint(conn, request)
+			c.wantRaw(conn, 200, 0)
+		}
+		newcomers := []net.Conn{c.dial(), c.dial(), c.dial()}
+		synctest.Wait()
+		for _, conn := range newcomers {
+			fmt.Fprint(conn, request)
+			c.wantRaw(conn, 200, 0)
+		}
+		fmt.Fprint(active, "x")
+		c.wantRaw(active, 200, 0)
+	})
+}
+
+// TestHalfClose: net/http cancels a request's context when the caller closes its sending side.
+func TestHalfClose(t *testing.T) {
+	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
+		c := f.start()
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		for _, want := range []int{200, 503} {
+			w, begun := httptest.NewRecorder(), time.Now()
+			r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/v1/updates", strings.NewReader("add"))
+			r.Header.Set("Authorization", "Bearer "+testToken)
+			if c.proxy.ServeHTTP(w, r); w.Code != want || time.Since(begun) > halfCloseGrace {
+				t.Errorf("status %d after %v, want %d", w.Code, time.Since(begun), want)
+			}
+			f.Kill(3)
+			f.Kill(4)
+		}
 	})
 }

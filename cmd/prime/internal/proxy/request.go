@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/subtle"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/internal/engine/host"
 )
 
 // Limits of requests.
@@ -23,6 +25,7 @@ const (
 	maxBodies      = 16 << 20 // bytes in the requests in progress
 	defaultTimeout = 30 * time.Second
 	maxTimeout     = time.Minute
+	halfCloseGrace = 5 * time.Second // a caller that has only stopped sending looks like one that has gone
 )
 
 // Content types of responses. A browser renders none of them as a page.
@@ -85,6 +88,9 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			body.Executed = executedUnknown
 		}
 		text, _ := json.Marshal(body) // it has only strings
+		if status == http.StatusTooManyRequests {
+			w.Header().Set("Retry-After", "1")
+		}
 		if r.ContentLength != 0 {
 			w.Header().Set("Connection", "close") // otherwise net/http waits for the rest of the body before it responds
 		}
@@ -104,15 +110,15 @@ func (p *Proxy) serve(w http.ResponseWriter, r *http.Request, to route) error {
 		return errToken
 	case to.operation == opOther:
 		return errNotFound
-	case r.Method != to.method:
-		w.Header().Set("Allow", to.method)
+	case r.Method != to.method && (r.Method != http.MethodHead || to.method != http.MethodGet):
+		w.Header().Set("Allow", strings.Replace(to.method, "GET", "GET, HEAD", 1))
 		return fmt.Errorf("%w; use %s", errMethod, to.method)
 	case to.operation == opMetrics:
 		p.metrics.handler.ServeHTTP(w, r)
 		return nil
 	case to.operation == opReady:
-		if _, quorum := p.connections(); !quorum {
-			return errNoQuorum
+		if err := p.checkReady(); err != nil {
+			return err
 		}
 		respond(w, http.StatusOK, typeText, []byte("ready\n"))
 		return nil
@@ -125,7 +131,7 @@ func (p *Proxy) authenticate(r *http.Request) bool {
 	ok := p.token == "" ||
 		strings.EqualFold(scheme, "Bearer") && subtle.ConstantTimeCompare([]byte(token), []byte(p.token)) == 1
 	if ok {
-		markAuthenticated(r.Context())
+		p.open.beginRequest(r.Context())
 	}
 	return ok
 }
@@ -134,46 +140,67 @@ func (p *Proxy) authenticate(r *http.Request) bool {
 func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, to route) error {
 	timeout, wantsReceipt, err := parseParameters(r.URL.RawQuery, to.operation)
 	c := call{client: p.client.Load(), ticket: strings.TrimPrefix(r.URL.Path, ticketPrefix), receipt: wantsReceipt}
-	size := r.ContentLength
-	if size < 0 {
-		size = maxBody // until the body has been read
-	}
 	switch {
 	case err != nil:
 		return err
 	case r.Header.Get("Content-Encoding") != "":
 		return fmt.Errorf("%w: send the payload without a Content-Encoding", errBadRequest)
-	case size > maxBody:
+	case r.ContentLength > maxBody:
 		return errLargeBody
 	case wantsReceipt && !p.config.Receipts:
 		return errReceiptsOff
 	case c.client == nil:
 		return errNoQuorum
-	case !p.load.add(1, size):
-		w.Header().Set("Retry-After", "1")
+	case !p.load.add(1, 0):
 		return errBusy
 	}
-	c.payload, err = readBody(r)
-	held := int64(len(c.payload))
-	p.load.add(0, held-size)
-	defer p.load.add(-1, -held)
-	if err != nil {
+	body := &chargedReader{from: io.LimitReader(r.Body, maxBody+1), load: &p.load}
+	defer func() { p.load.add(-1, -body.charged) }()
+	if c.payload, err = readBody(body); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), timeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), timeout)
 	defer cancel()
-	return to.handle(p, ctx, w, c)
+	stop := context.AfterFunc(r.Context(), func() {
+		select {
+		case <-ctx.Done():
+		case <-time.After(halfCloseGrace):
+			cancel()
+		}
+	})
+	defer stop()
+	return p.progress.track(func() error { return to.handle(p, ctx, w, c) })
+}
+
+// chargedReader adds bytes to the load as they arrive, so that an unfinished body holds no more than it has sent.
+type chargedReader struct {
+	from    io.Reader
+	load    *load
+	charged int64
+}
+
+func (r *chargedReader) Read(b []byte) (int, error) {
+	n, err := r.from.Read(b)
+	if !r.load.add(0, int64(n)) {
+		return 0, errBusy
+	}
+	r.charged += int64(n)
+	return n, err
 }
 
 var errLargeBody = fmt.Errorf("%w: the body exceeds %d bytes", client.ErrOversized, maxBody)
 
-func readBody(r *http.Request) ([]byte, error) {
-	body, err := io.ReadAll(io.LimitReader(r.Body, maxBody+1))
+func readBody(r io.Reader) ([]byte, error) {
+	body, err := io.ReadAll(r)
 	switch {
+	case errors.Is(err, errBusy):
+		return nil, err
 	case err != nil:
 		return nil, fmt.Errorf("%w: send the whole body within %v: %v", errBadRequest, readTimeout, err)
 	case len(body) > maxBody:
 		return nil, errLargeBody
+	case string(body) == host.CheckpointRequest, string(body) == host.Filler: // they do not reach the application
+		return nil, fmt.Errorf("%w: the replicas reserve this payload for themselves; send another", errBadRequest)
 	}
 	return body, nil
 }
