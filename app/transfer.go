@@ -103,6 +103,9 @@ type Transferrer interface {
 // is called if those records are unavailable. Its first argument is zero if the stored state must not be used again:
 // the replica has lost its own state, or a forced reconfiguration may have discarded the position. Report zeros from
 // LastRecord then, but keep the data until a transfer has replaced it.
+//
+// A position does not identify its cluster. A durable replica of a new cluster stops if its embedded application has a
+// position before its first record. To detect other mix-ups, store the cluster's ID, and check it before prime.Open.
 type Resumer interface {
 	Transferrer
 	// LastRecord makes the state durable, and returns the epoch and position of the last record that it contains, or

@@ -47,8 +47,12 @@ func (t *transferrer) confirm() (err error) {
 			return fmt.Errorf("the application cannot report its last record: %w", err)
 		}
 	}
+	empty := t.has.Ordinal == 0 || t.epoch != 0 && t.epoch < t.o.Epoch
+	if err := t.checkFirstUse(empty || t.o.Doubts.any(LostState)); err != nil {
+		return err
+	}
 	switch {
-	case t.has.Ordinal == 0 || t.epoch != 0 && t.epoch < t.o.Epoch:
+	case empty:
 		t.has = app.Position{}
 		t.target.Reset(t.o.Epoch)
 		t.state.Store(int32(current))
@@ -59,6 +63,24 @@ func (t *transferrer) confirm() (err error) {
 		t.target.Gap(t.has, app.Position{Ordinal: 1, Index: 1})
 	}
 	return nil
+}
+
+// checkFirstUse refuses a stored state that this replica cannot have delivered, unless it is not resumed anyway.
+func (t *transferrer) checkFirstUse(unused bool) error {
+	first := t.o.FirstUse
+	if first == nil {
+		return nil
+	}
+	if !unused {
+		return fmt.Errorf("the application's state may belong to another cluster: it has records up to %s, but r%d has "+
+			"never delivered any; move the application's files aside and restart, or remove %s if you copied them from "+
+			"a replica of this cluster", t.has, t.o.Self, first.Path())
+	}
+	err := first.Remove()
+	if err != nil {
+		t.o.Owner.FailStorage(err)
+	}
+	return err
 }
 
 // reportGap stops delivery until the application's own transfer point. after is zero if its state is unusable.

@@ -37,6 +37,39 @@ func (d *Dir) SetUsage(u Usage) error {
 	return err
 }
 
+// FirstUse returns the record that the application has not been seen empty yet, or nil. founding says that the replica
+// is in the first epoch of the stream, and knows of no loss. Its first start then creates the record, before Mark.
+func (d *Dir) FirstUse(founding bool) (delivery.FirstUse, error) {
+	usage, err := d.Usage()
+	switch {
+	case err != nil:
+	case usage.Way != "": // a release that ignores the record may have delivered since
+		err = d.remove(firstUseFile)
+	case founding && !d.Used() && !d.Joined():
+		err = d.Write(firstUseFile, nil)
+	}
+	if err != nil || !d.has(firstUseFile) {
+		return nil, err
+	}
+	d.checksFirstUse.Store(true)
+	return firstUse{d}, nil
+}
+
+// withdrawFirstUse removes the record if an open replica learns that it has run before, in another directory.
+// A loss that prime recover declares is no such evidence.
+func (d *Dir) withdrawFirstUse() error {
+	if !d.checksFirstUse.Load() {
+		return nil
+	}
+	return d.remove(firstUseFile)
+}
+
+// firstUse implements delivery.FirstUse.
+type firstUse struct{ dir *Dir }
+
+func (f firstUse) Path() string  { return f.dir.join(firstUseFile) }
+func (f firstUse) Remove() error { return f.dir.remove(firstUseFile) }
+
 // OpenTrust returns the record of the application states that peers have contradicted.
 func (d *Dir) OpenTrust() (*delivery.Trust, error) {
 	if _, err := d.decode(delivery.TrustFile, new(struct{})); err != nil {

@@ -49,6 +49,8 @@ type Dir struct {
 	pledged  pledge            // by an earlier run
 	saving   iolock.Mutex      // held by SaveConfig
 
+	checksFirstUse atomic.Bool // FirstUse has returned the record
+
 	mu      sync.Mutex        // never held across I/O
 	files   map[string][]byte // the entries of the directory; state files have their content
 	born    map[string]int64  // the birth times of the state files; 0 if unknown

@@ -21,6 +21,7 @@ const (
 	ApplicationFile = "application.json"
 	GivenUpFile     = "given-up.json"
 	MovedFile       = "moved"
+	firstUseFile    = "application.unchecked"
 	formerFile      = "cluster.former.toml"
 )
 
@@ -83,6 +84,7 @@ var Files = []File{
 		Repair: ByOperator, Remedy: "remove it once the other replicas run a later epoch"},
 	{Names: []string{ApplicationFile}, Content: "how the application transfers state", state: true, Repair: ByReplica,
 		Remedy: "the replica rebuilds it when it starts"},
+	{Names: []string{firstUseFile}, Content: "that a new replica has not yet seen its `app.Resumer` empty"},
 	{Names: []string{delivery.TrustFile}, Content: "the application states that diverged", state: true,
 		Repair: ByOperator, Remedy: delivery.TrustRemedy},
 	{Names: []string{delivery.DownFile}, Content: "why a replica whose application diverged twice does not start"},

@@ -97,6 +97,9 @@ func (d *Dir) NewKey(cfg config.Config) (ed25519.PrivateKey, error) {
 
 // RecordLoss records that the replica needs a new key, unless a valid record covers the loss already.
 func (d *Dir) RecordLoss(cfg config.Config, extent membership.Loss, why string) error {
+	if err := d.withdrawFirstUse(); err != nil {
+		return err
+	}
 	l, _ := d.Loss() // a damaged record is replaced
 	if l != nil && l.extent().Covers(extent) && d.rotation(cfg, l) == membership.RotationPending {
 		return d.dropEnding(extent)
