@@ -14,6 +14,8 @@
 //
 // Add a function to the list invariants in check.go. It is called with every output of every correct replica, and
 // an error is a violation. Checks that compare the executed updates of several replicas belong in history.go.
+// checkEvidence is an example; the output's type is in internal/engine/host. Seeds run in parallel, so keep a check's
+// state in a new field of [Replica] (for one process), [Machine] (across restarts) or [Epoch] (for all replicas).
 //
 // # Adding a fault to all modes
 //
@@ -26,5 +28,12 @@
 //	}
 //
 // The latency checks of all modes treat the machine as down for that time, and the safety checks stay in force. A new
-// fault changes the meaning of seeds, so run `make seeds` afterwards.
+// fault changes the meaning of seeds, so run `make seeds` afterwards. These commands log "has an outage":
+//
+//	prime sim --life --seeds 1 --long 5m --trace     # soak
+//	prime sim --epochs --seeds 1 --trace             # epochs
+//	prime sim --bound --seeds 26 --long 20s --trace  # latency
+//
+// Latency injects one outage, and only in the seeds with a power loss: 25 to 36, and some of 97 to 144. Whichever fault
+// is drawn, its report says "power loss", and the updates that the replica had accepted may be lost.
 package cluster

@@ -41,7 +41,7 @@ func NewLinkNetwork(c *Cluster, profile wan.Profile, stateBytes int) (*LinkNetwo
 
 // Send implements Network.
 func (n *LinkNetwork) Send(from *Replica, to *Machine, class wire.Class, env *wire.Envelope) {
-	n.offer(from.Machine, to, class, env.Kind.Yields(), len(env.Raw), func() { to.Replica.receive(from.ID, class, env) })
+	n.offer(from.Machine, to, class, env.Kind.Yields(), len(env.Raw), func() { to.Replica.receive(from, class, env) })
 }
 
 // Reaches implements Network.

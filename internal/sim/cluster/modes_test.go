@@ -45,6 +45,24 @@ func TestCheckReachesAllModes(t *testing.T) {
 	}
 }
 
+// TestSeveredReplicasAreNotHeard: no mode makes progress if all messages of correct replicas are lost.
+func TestSeveredReplicasAreNotHeard(t *testing.T) {
+	simtest.NotUnderRace(t)
+	replace(t, cluster.Invariants, func(r *cluster.Replica, out *host.Output) error {
+		if r.Severed = true; len(out.Deliver) > 0 {
+			return errors.New("hears its peers")
+		} else if time.Duration(r.Now()) > 2*time.Second {
+			return errors.New("hears nothing")
+		}
+		return nil
+	})
+	for name, run := range modes {
+		if got := run(1); got == "<nil>" || strings.Contains(got, "hears its peers") {
+			t.Errorf("%s: got %s", name, got)
+		}
+	}
+}
+
 // TestFaultReachesAllModes injects faults that do not stop the process. The modes must allow for them unchanged.
 func TestFaultReachesAllModes(t *testing.T) {
 	simtest.NotUnderRace(t)

@@ -42,7 +42,7 @@ func (n *PacketNetwork) Send(from *Replica, to *Machine, class wire.Class, env *
 	}
 	for _, at := range n.Paths.Arrivals(nil, c.Now, from.Machine.Number, to.Number, class, c.FaultPhase()) {
 		if n.Connections {
-			c.At(at, func() { receiver.receive(from.ID, class, env) })
+			c.At(at, func() { receiver.receive(from, class, env) })
 		} else {
 			c.At(at, func() { n.arrive(from, to, class, env) })
 		}
@@ -55,7 +55,7 @@ func (n *PacketNetwork) arrive(from *Replica, to *Machine, class wire.Class, env
 	case !to.Up() || r.Passive || from.Severed:
 	case r.Epoch == from.Epoch:
 		if from.sentValid(env) {
-			r.receive(from.ID, class, env)
+			r.receive(from, class, env)
 		}
 	case n.HoldEarly && r.Epoch.Cluster.Epoch+1 == from.Epoch.Cluster.Epoch && !from.Ended:
 		to.Cluster.After(time.Millisecond, func() { n.arrive(from, to, class, env) })

@@ -24,7 +24,7 @@ type Replica struct {
 	Epoch   *Epoch
 	CPU     *cpu.Processor // nil if Machine.Cores is 0
 	Passive bool           // it drops all inputs, because it may not take part in its epoch yet
-	Severed bool           // its messages in a PacketNetwork are lost
+	Severed bool           // its messages to peers are lost, including those in transit
 
 	mode  Mode
 	inbox []func(now clock.Instant) // see Offer
@@ -181,11 +181,13 @@ func (r *Replica) transmit(s *effect.Send, env *wire.Envelope) {
 }
 
 // receive takes a message from the network.
-func (r *Replica) receive(from group.ID, class wire.Class, env *wire.Envelope) {
-	if r.CPU == nil {
-		r.Offer(func(now clock.Instant) { r.Hear(now, env, from) })
-	} else if !r.Ended {
-		r.CPU.Receive(r.Now(), from, class, env)
+func (r *Replica) receive(from *Replica, class wire.Class, env *wire.Envelope) {
+	switch {
+	case from.Severed:
+	case r.CPU == nil:
+		r.Offer(func(now clock.Instant) { r.Hear(now, env, from.ID) })
+	case !r.Ended:
+		r.CPU.Receive(r.Now(), from.ID, class, env)
 	}
 }
 
