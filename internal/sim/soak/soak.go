@@ -158,7 +158,7 @@ func newSimulation(o *Options, p *plan) (*simulation, error) {
 		return nil, err
 	}
 	cfg := setup.Shared.CoreConfig(driver.LocalSettings(1, p.node, c))
-	s := &simulation{plan: p, keys: keys, clients: newClients(p.group.N(), cfg.Limits.Sessions),
+	s := &simulation{plan: p, keys: keys, clients: newClients(p.group.N(), cfg.Limits.Sessions, setup.Rules.Number),
 		Cluster:  cluster.Cluster{Seed: o.Seed, Rand: cluster.Stream(o.Seed, 12), Trace: o.Trace, Timeout: o.Timeout},
 		settings: bound.Settings{Group: p.group, Rules: setup.Rules.Number, Limits: cfg.Limits, Timing: cfg.Timing}}
 	s.Network = &cluster.PacketNetwork{Paths: kernel.NewNetwork(&p.net, p.group.N(), cluster.Stream(o.Seed, 13)),

@@ -45,6 +45,18 @@ func TestOneSeedOneLife(t *testing.T) {
 	}
 }
 
+// TestOneSessionTable: under rules 1, one-time clients evict each other, but no regular client.
+func TestOneSessionTable(t *testing.T) {
+	simtest.NotUnderRace(t)
+	t.Parallel()
+	for _, seed := range []uint64{2, 4} {
+		o := Options{Seed: seed, Rules: 1, Long: 90 * time.Second}
+		if r := Run(o); r.Violation != nil || r.Sessions == 0 {
+			t.Errorf("%s: %v; the table was replaced %d times", o.Replay(), r.Violation, r.Sessions)
+		}
+	}
+}
+
 // unstarted is a simulation that has not begun, of three correct replicas.
 func unstarted(t *testing.T) *simulation {
 	t.Helper()
