@@ -59,6 +59,28 @@ func TestLightClientBesideASaturatedApplication(t *testing.T) {
 	runFour(t, config.PresetLAN, applicationBound, 100, func(c *cluster) { c.checkLightClient(333) })
 }
 
+// 48 keys exhaust the reserve. An equal share is 2.3 updates per second, and the light client submits one.
+func TestLightClientAmongManyKeys(t *testing.T) {
+	runFour(t, config.PresetWAN, applicationBound, 100, func(c *cluster) {
+		for i := len(c.heavy.clients); i < 48; i++ {
+			c.heavy.clients = append(c.heavy.clients, c.dial(i%c.n+1))
+		}
+		from := time.Now()
+		for range 60 {
+			c.begin(&c.light, 1)
+			c.offer(333, time.Second)
+		}
+		for c.light.outstanding() > 0 {
+			c.offer(333, time.Second)
+		}
+		all := c.light.begunIn(since(from))
+		c.t.Logf("the light client's median is %v", all.median())
+		if errs := all.errors(); len(errs) > 0 {
+			c.t.Errorf("%d of the light client's %d calls failed, the first with: %v", len(errs), len(all), errs[0])
+		}
+	})
+}
+
 // An import of 12.5 MiB waits only for limits.origin_rate.
 func TestGreedyClientDoesNotDelayOthersUnderPacing(t *testing.T) {
 	runFour(t, config.PresetWAN, applicationBound, 64<<10, func(c *cluster) {
