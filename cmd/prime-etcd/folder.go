@@ -99,8 +99,8 @@ func (f *folder) explain(err error) error {
 	if !errors.Is(err, follow.ErrNotReader) {
 		return cmp.Or(foreignFile(err, f.cfg.DataDir), err)
 	}
-	return fmt.Errorf("the cluster does not allow the key in %s; an operator can add it with %s", f.dir,
-		admitCommand(publicText(f.cfg.Key)))
+	return fmt.Errorf("the cluster does not allow the key in %s; unless it was revoked, an operator can add it with %s",
+		f.dir, admitCommand(publicText(f.cfg.Key)))
 }
 
 // catchUp waits until the copy has everything that any client was told before, and says meanwhile how far it is.
