@@ -57,12 +57,13 @@ func (c *Client) noteResult(p *Pending) {
 
 func (s *pressure) resultRate() float64 { return s.rate * math.Exp(-time.Since(s.sampled).Seconds()) }
 
-// batchLimit returns how many updates may share a signature. A replica admits a batch whole, so under overload it must
-// not be more than a moment's work. The limit outlasts the refusals, because the throttle ends those before the overload.
+// batchLimit returns how many updates may share a signature. A replica admits a batch whole, so batches start small,
+// and grow to what the cluster has lately executed for this client in a second. Under overload they must not be more
+// than a moment's work. That limit outlasts the refusals, because the throttle ends those before the overload.
 func (c *Client) batchLimit() int {
-	const least, perSecond = 4, 16
+	const initial, least, perSecond = 32, 4, 16
 	if until := c.pressure.until; until.IsZero() || !c.throttled() && time.Since(until) > c.config().Timeout {
-		return math.MaxInt
+		return max(initial, int(c.pressure.resultRate()))
 	}
 	return max(least, int(c.pressure.resultRate()/perSecond))
 }

@@ -83,14 +83,17 @@ func TestOverloadLimitsBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := unconnected(t, 8)
 		c.noteOverloaded(1)
-		free := c.batchLimit()
+		initial := c.batchLimit()
 		c.noteOverloaded(2)
 		slow := c.batchLimit()
 		for range 1600 {
 			c.noteResult(&Pending{began: time.Now()})
 		}
-		if fast := c.batchLimit(); free < 1000 || slow != 4 || fast != 100 {
-			t.Errorf("the limits are %d, %d and %d", free, slow, fast)
+		if fast := c.batchLimit(); initial != 32 || slow != 4 || fast != 100 {
+			t.Errorf("the limits are %d, %d and %d", initial, slow, fast)
+		}
+		if c.pressure.until = (time.Time{}); c.batchLimit() != 1600 {
+			t.Errorf("without an overload, the limit after 1600 results is %d", c.batchLimit())
 		}
 	})
 }
