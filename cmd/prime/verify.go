@@ -229,7 +229,8 @@ func (c *verifyCmd) print(g *globals, v *verified, cluster string) error {
 	case v.Reason == whyNot[receipt.ErrChain]:
 		return fmt.Errorf("%s is not valid: %s; use --changes to add the reconfigurations from a later receipt or a "+
 			"replica directory; for an old receipt, set --dir to a cluster.toml.epoch-N or another copy from before it, "+
-			"unless retired keys may have been stolen", c.File, v.Error)
+			"unless retired keys may have been stolen; after a forced change or a decrease of f by 1.5.0 or earlier, "+
+			"trust a copy from after that change", c.File, v.Error)
 	}
 	return fmt.Errorf("%s is not valid: %s", c.File, v.Error)
 }
