@@ -16,7 +16,7 @@ type report struct {
 	at          time.Time // when it arrived; zero if the replica was never connected
 	old         bool      // the replica does not know clientwire.OutcomeALPN, and Progress is zero
 	current     bool      // its connection is still up
-	reconnected bool      // its connection is not the first
+	reconnected bool      // its connection replaces one, also that of an earlier link
 }
 
 // reports is what f+1 replicas report, so that a correct one is among them. It is guarded by Client.mu.
@@ -40,8 +40,9 @@ func (c *Client) reported(l *link, r report) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	first := !l.report.current
-	r.reconnected = l.report.reconnected || first && !l.report.at.IsZero()
-	r.Stale = r.Stale || first && r.reconnected // it may have missed that advice
+	again := first && !l.report.at.IsZero()
+	r.reconnected = l.report.reconnected || again
+	r.Stale = r.Stale || again // it may have missed that advice
 	r.at, r.current = time.Now(), true
 	if l.report = r; l.gone {
 		return

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"testing"
@@ -137,5 +138,46 @@ func TestResumeOfARefusedPayloadEnds(t *testing.T) {
 	}
 	if !errors.Is(p.err, ErrBadSignature) || errors.Is(p.err, ErrOutcomeUnknown) {
 		t.Errorf("got %v, want only ErrBadSignature", p.err)
+	}
+}
+
+// Restored copies execute the update at ordinal 4. The epoch ends before the call does.
+func TestEpochChangeAfterRestoreFromCopies(t *testing.T) {
+	t.Parallel()
+	c := unconnected(t, 8)
+	c.clock = time.Now
+	connect := func(epoch uint32, ordinal uint64) {
+		for _, l := range c.links {
+			c.reported(l, report{epoch: epoch, Progress: clientwire.Progress{Ordinal: ordinal, Writes: true}})
+		}
+	}
+	drop := func() {
+		for i, l := range c.links {
+			c.config().Replicas[i], l.up = l.replica, false
+			c.linkDown(l)
+		}
+	}
+	connect(1, 52)
+	p, _ := c.SubmitAsync(t.Context(), nil)
+	answer := func() {
+		for _, l := range c.links {
+			var r clientwire.Reply
+			r.Seq, r.Epoch, r.Ordinal, r.Payload = p.seq, 1, 4, p.update.Payload
+			c.reply(l, &r, [32]byte{})
+		}
+	}
+	drop()
+	connect(1, 3)
+	drop()
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	c.life = ended // the new links must not dial
+	c.link()
+	c.running.Wait()
+	c.life = t.Context()
+	c.reconsider(c.config(), c.config())
+	connect(2, 6)
+	if answer(); p.update.State() != outcome.Expired {
+		t.Errorf("state %d, want an unknown outcome", p.update.State())
 	}
 }
