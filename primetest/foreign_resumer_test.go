@@ -122,6 +122,13 @@ func TestResumerOfThisClusterIsNotRefused(t *testing.T) {
 			c.LoseDisk(4)
 			c.check(config.MarkNew(c.Dir(4)))
 		},
+		"a new directory has missed an epoch": func(c *resumers) {
+			file := filepath.Join(c.Dir(4), config.ClusterFile)
+			first, err := vfs.ReadFile(file)
+			c.Reconfigure(config.Edits{Settings: []string{"limits.update_bytes=60000"}})
+			c.LoseDisk(4)
+			c.check(errors.Join(err, vfs.WriteFile(file, first, 0o600), config.MarkNew(c.Dir(4))))
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runResumers(t, keptCounter{}, func(c *resumers) {

@@ -48,21 +48,21 @@ func (t *transferrer) confirm() (err error) {
 		}
 	}
 	empty := t.has.Ordinal == 0 || t.epoch != 0 && t.epoch < t.o.Epoch
-	if err := t.checkFirstUse(empty || t.o.Doubts.any(LostState)); err != nil {
-		return err
-	}
+	// Peers report a lost directory only if the replica has signed in their epoch. After the first epoch, an unexpected
+	// state may therefore be this replica's own, and the peers have one that can replace it.
+	lost := t.o.Doubts.any(LostState) || t.o.FirstUse != nil && t.o.Running > t.o.Epoch
 	switch {
 	case empty:
 		t.has = app.Position{}
 		t.target.Reset(t.o.Epoch)
 		t.state.Store(int32(current))
-	case t.o.Doubts.any(LostState):
+	case lost:
 		// The state may be as compromised as the replica was. With LostLog it is kept, because no checkpoint has a copy.
 		t.has = app.Position{}
 		t.state.Store(int32(awaitingTransfer))
 		t.target.Gap(t.has, app.Position{Ordinal: 1, Index: 1})
 	}
-	return nil
+	return t.checkFirstUse(empty || lost) // last, so that a crash cannot leave an unchecked state without the record
 }
 
 // checkFirstUse refuses a stored state that this replica cannot have delivered, unless it is not resumed anyway.
