@@ -91,11 +91,12 @@ func testSlowApplication(t *testing.T) {
 	wantDraining(t, n)
 }
 
-// wantDraining drains a node. A stopping leader would count on it if it still reported a state of its application.
+// wantDraining drains a node. Its status keeps the state of its application, but a stopping leader must see the drain.
 func wantDraining(t *testing.T, n *Node) {
 	t.Helper()
-	if err := n.Drain(t.Context()); err != nil || n.State() != StateDraining {
-		t.Errorf("after Drain: state %q, error %v", n.State(), err)
+	before := n.State()
+	if err := n.Drain(t.Context()); err != nil || n.State() != before || n.StateForPeers() != StateDraining {
+		t.Errorf("after Drain: state %q, for peers %q, error %v", n.State(), n.StateForPeers(), err)
 	}
 }
 

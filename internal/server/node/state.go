@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/engine/host"
@@ -49,14 +50,14 @@ func (n *Node) State() string {
 		return StateLeaving + ": the next epoch begins"
 	case stopping || p == stopped:
 		return StateClosed
-	case wanted == draining: // before the application's states, in which a stopping leader counts on this replica
-		return StateDraining
 	case a.State == delivery.Failed:
 		return StateApplicationFailed + ": " + firstLine(a.Why)
 	case a.State == delivery.Behind:
 		return fmt.Sprintf("%s: missed from ordinal %d", StateApplicationBehind, a.MissedFrom)
 	case a.State == delivery.Waiting, a.State == delivery.Lacking:
 		return StateApplicationWaits
+	case wanted == draining:
+		return StateDraining
 	case m.state == membership.Rekeying, m.state == membership.Resetting, m.state == membership.Leaving,
 		m.state == membership.Confirming && p == asking, m.state == membership.CutOff && p == running:
 		return string(m.state) + ": " + m.why
@@ -68,6 +69,19 @@ func (n *Node) State() string {
 		return StateJoining
 	}
 	return StateRunning
+}
+
+// StateForPeers is the word of State without the details, which are private. A drain takes precedence over the
+// application's states, in which a stopping leader would count on this replica.
+func (n *Node) StateForPeers() string {
+	word, _, _ := strings.Cut(n.State(), ":")
+	switch word {
+	case StateApplicationFailed, StateApplicationBehind, StateApplicationWaits:
+		if intent(n.state.intent.Load()) == draining {
+			return StateDraining
+		}
+	}
+	return word
 }
 
 // Restoring reports whether the replica is replaying its log, checking for lost state, or fetching its first state.
