@@ -98,6 +98,35 @@ func checkReleasedClients(t *testing.T, size []string) {
 	}
 }
 
+// TestEarlyExportSurvivesOldClients: an old client replaces an export with an original, and a current client then saves
+// the newest rules in that file.
+func TestEarlyExportSurvivesOldClients(t *testing.T) {
+	for _, r := range []*release{release4, release5} {
+		t.Run(r.name, func(t *testing.T) {
+			querier := r.program(t, "querier")
+			c := newCluster(t, today, "--auth", "client", "--readers", "any", "--rules", "6")
+			c.application("echo")
+			c.start(today, c.all...)
+			file := c.export(c.folder(1), r)
+			save := func(program string, epoch uint32) {
+				c.waitForEpoch(epoch)
+				p := spawn(t, program, file, newClientKey(t))
+				wait.Until(t, "the client to save the epoch", func() bool {
+					saved, err := config.LoadCluster(file)
+					return err == nil && saved.Epoch == epoch
+				})
+				_ = p.Stdin.Close()
+				p.WaitExit()
+			}
+			c.changeSettings("limits.sessions=20000")
+			save(querier, 2)
+			c.renew()
+			save(today.program(t, "querier"), 3)
+			c.useQuerier(spawn(t, querier, file, newClientKey(t)))
+		})
+	}
+}
+
 // TestExportsLoad: a client of every release works from the export of a cluster that has the later settings.
 func TestExportsLoad(t *testing.T) {
 	c := newCluster(t, today, "--auth", "client", "--readers", "any", "--no-replicas-submit")

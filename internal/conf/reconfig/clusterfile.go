@@ -31,7 +31,7 @@ func KeepCurrent(file string, next config.Cluster, log *slog.Logger) {
 	}
 }
 
-// KeepCurrent is the function of that name for a client, whose configuration may be from a later version. A file with
+// KeepCurrent is the function of that name for a client, whose configuration may be from a later version. An export or
 // a translation keeps its protocol version, because an older client uses it too.
 func (c *Configuration) KeepCurrent(file string, log *slog.Logger) {
 	if file != "" {
@@ -81,8 +81,8 @@ func saveTarget(file string) (string, error) {
 }
 
 // saveCluster atomically replaces a file that has an earlier epoch of the same cluster or a translation of next, or
-// creates a missing one. With keepTranslated, it replaces a translation only with that of a later epoch.
-func saveCluster(file string, next config.Cluster, text []byte, keepTranslated bool, wait time.Duration) error {
+// creates a missing one. With keepShared, an export or a translation stays readable for older clients.
+func saveCluster(file string, next config.Cluster, text []byte, keepShared bool, wait time.Duration) error {
 	file, err := saveTarget(file)
 	if err != nil {
 		return err
@@ -108,15 +108,15 @@ func saveCluster(file string, next config.Cluster, text []byte, keepTranslated b
 		if err != nil || LastOriginal(&saved) >= next.Epoch {
 			return err
 		}
-		if keepTranslated && saved.Name == translatedName && saved.Rules <= newestTranslation { // also in epoch 1
-			text = TranslateCluster(next, max(saved.Rules, config.ReleaseRules)).Encode()
-			// A setting of a later version may have no translation.
-			if _, err := config.ParseCluster(file, text); err != nil || saved.Epoch == next.Epoch {
+		var exported int
+		if past, exported, err = readSpans(file); err != nil {
+			return err
+		}
+		if rules := sharedRules(&saved, exported); keepShared && rules > 0 {
+			if text, err = encodeShared(file, next, rules); err != nil || saved.Epoch == next.Epoch {
 				return err
 			}
-		}
-		if past, err = readSpans(file); err != nil {
-			return err
+			text = appendExportMark(text, exported)
 		}
 		if saved.Epoch < next.Epoch {
 			past = past.with(&saved, &next)
