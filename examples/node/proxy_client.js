@@ -93,11 +93,19 @@ class Client {
  * @returns {Promise<{status: number, body: Buffer}>}
  */
 async function exchange(options, payload) {
-  const signal = AbortSignal.timeout(40_000); // a working proxy responds within 30 seconds
-  const response = await new Promise((resolve, reject) => {
-    http.request({ ...options, agent, signal }, resolve).on("error", reject).end(payload);
+  const request = http.request({ ...options, agent });
+  let timer;
+  request.on("socket", () => { // from now on, a working proxy responds within 30 seconds
+    timer = setTimeout(() => request.destroy(new Error("no response within 40 seconds")), 40_000);
   });
-  return { status: response.statusCode, body: await buffer(response) };
+  try {
+    const response = await new Promise((resolve, reject) => {
+      request.on("response", resolve).on("error", reject).end(payload);
+    });
+    return { status: response.statusCode, body: await buffer(response) };
+  } finally {
+    clearTimeout(timer);
+  }
 }
 
 async function main() {
