@@ -108,3 +108,14 @@ func (c *connections) beginRequest(ctx context.Context) {
 		e.idleAt = 0
 	}
 }
+
+// hungUp reports whether the caller of a request has certainly gone. An empty write sends nothing, but fails on a Unix
+// socket whose peer has closed.
+func hungUp(ctx context.Context) bool {
+	e, ok := ctx.Value(entryKey{}).(*connection)
+	if !ok || e.socket.LocalAddr().Network() != "unix" {
+		return false
+	}
+	_, err := e.socket.Write(nil)
+	return err != nil
+}

@@ -53,7 +53,8 @@ func New(cfg client.Config, token string) (*Proxy, error) {
 	p := &Proxy{config: cfg, token: token, tickets: tickets, open: newConnections(token != "")}
 	p.current.Store(&epochSettings{cfg.F, cfg.UpdateBytes})
 	p.config.OnChange = func(next config.Cluster) { p.current.Store(&epochSettings{next.F, next.Limits.UpdateBytes}) }
-	p.progress.waiting = map[*time.Time]struct{}{}
+	p.progress.updates.waiting = map[*time.Time]struct{}{}
+	p.progress.queries.waiting = map[*time.Time]struct{}{}
 	p.metrics = newMetrics(p)
 	return p, nil
 }
@@ -99,38 +100,39 @@ type call struct {
 	receipt bool   // the caller wants a receipt instead of the bare result
 }
 
-func (p *Proxy) issueTicket(ctx context.Context, w http.ResponseWriter, c call) error {
+func (p *Proxy) issueTicket(ctx context.Context, c call) (response, error) {
 	if limit := p.current.Load().updateBytes; len(c.payload) > limit {
-		return fmt.Errorf("%w: %d bytes; the cluster's limit is %d", client.ErrOversized, len(c.payload), limit)
+		return response{}, fmt.Errorf("%w: %d bytes; the cluster's limit is %d",
+			client.ErrOversized, len(c.payload), limit)
 	}
 	number, err := c.client.Reserve(ctx)
-	if err == nil {
-		respond(w, http.StatusOK, typeText, []byte(p.tickets.issue(number, c.payload)))
+	if err != nil {
+		return response{}, err
 	}
-	return err
+	return response{contentType: typeText, body: []byte(p.tickets.issue(number, c.payload))}, nil
 }
 
-func (p *Proxy) submit(ctx context.Context, w http.ResponseWriter, c call) error {
+func (p *Proxy) submit(ctx context.Context, c call) (response, error) {
 	result, err := c.client.Submit(ctx, c.payload)
 	if unknown, ok := errors.AsType[*client.OutcomeUnknownError](err); ok {
-		return &resumable{err, p.tickets.issue(unknown.Seq, c.payload)}
+		return response{}, &resumable{err, p.tickets.issue(unknown.Seq, c.payload)}
 	}
 	if err != nil {
-		return err
+		return response{}, err
 	}
-	return p.respondWithResult(ctx, w, c, result)
+	return p.resultResponse(ctx, c, result)
 }
 
-func (p *Proxy) submitWithTicket(ctx context.Context, w http.ResponseWriter, c call) error {
+func (p *Proxy) submitWithTicket(ctx context.Context, c call) (response, error) {
 	number, ok := p.tickets.check(c.ticket, c.payload)
 	if !ok {
-		return errWrongTicket
+		return response{}, errWrongTicket
 	}
 	result, err := p.resume(ctx, c, number)
 	if err != nil {
-		return err
+		return response{}, err
 	}
-	return p.respondWithResult(ctx, w, c, result)
+	return p.resultResponse(ctx, c, result)
 }
 
 // resume waits for earlier requests with the same ticket, because a client has one pending update for each number.
@@ -147,33 +149,47 @@ func (p *Proxy) resume(ctx context.Context, c call, number uint64) (client.Resul
 	return pending.Result()
 }
 
-func (p *Proxy) respondWithResult(ctx context.Context, w http.ResponseWriter, c call, result client.Result) error {
-	contentType, body := typeBytes, result.Value
+func (p *Proxy) resultResponse(ctx context.Context, c call, result client.Result) (response, error) {
+	out := response{contentType: typeBytes, body: result.Value, at: &position{result.Epoch, result.Ordinal}}
 	if c.receipt {
 		r, err := receipt.GetCompact(ctx, result)
 		if r == nil {
-			return &resumable{errors.Join(errNoReceipt, err), p.tickets.issue(result.Seq, c.payload)}
+			return out, &resumable{errors.Join(errNoReceipt, err), p.tickets.issue(result.Seq, c.payload)}
 		}
-		if err != nil {
-			w.Header().Set("Prime-Receipt", "partial")
-		}
-		contentType, body = typeJSON, r.Encode()
+		out.contentType, out.body, out.partial = typeJSON, r.Encode(), err != nil
 	}
-	setPosition(w, result.Epoch, result.Ordinal)
-	respond(w, http.StatusOK, contentType, body)
-	return nil
+	return out, nil
 }
 
-func (p *Proxy) query(ctx context.Context, w http.ResponseWriter, c call) error {
+func (p *Proxy) query(ctx context.Context, c call) (response, error) {
 	answer, err := c.client.Query(ctx, c.payload)
-	if err == nil {
-		setPosition(w, answer.Epoch, answer.Ordinal)
-		respond(w, http.StatusOK, typeBytes, answer.Value)
+	if err != nil {
+		return response{}, err
 	}
-	return err
+	return response{contentType: typeBytes, body: answer.Value, at: &position{answer.Epoch, answer.Ordinal}}, nil
 }
 
-func setPosition(w http.ResponseWriter, epoch uint32, ordinal uint64) {
-	w.Header().Set("Prime-Epoch", strconv.FormatUint(uint64(epoch), 10))
-	w.Header().Set("Prime-Ordinal", strconv.FormatUint(ordinal, 10))
+// position is a place in the ordered stream.
+type position struct {
+	epoch   uint32
+	ordinal uint64
+}
+
+// response is the result of a call.
+type response struct {
+	contentType string
+	body        []byte
+	at          *position // nil for a ticket
+	partial     bool      // the receipt lacks early reconfigurations
+}
+
+func (r response) write(w http.ResponseWriter) {
+	if r.at != nil {
+		w.Header().Set("Prime-Epoch", strconv.FormatUint(uint64(r.at.epoch), 10))
+		w.Header().Set("Prime-Ordinal", strconv.FormatUint(r.at.ordinal, 10))
+	}
+	if r.partial {
+		w.Header().Set("Prime-Receipt", "partial")
+	}
+	respond(w, http.StatusOK, r.contentType, r.body)
 }

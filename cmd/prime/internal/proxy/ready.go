@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,9 +66,9 @@ func (p *Proxy) probeWhenSilent(ctx context.Context) {
 		_, err := p.client.Load().Reserve(probe)
 		cancel()
 		if err == nil {
-			p.progress.noteResult()
+			p.progress.each((*backlog).noteResult)
 		} else if !errors.Is(err, context.DeadlineExceeded) { // this key or protocol version cannot claim numbers
-			p.progress.forgetOldFailures()
+			p.progress.each((*backlog).forgetOldFailures)
 		}
 	}
 }
@@ -75,7 +76,13 @@ func (p *Proxy) probeWhenSilent(ctx context.Context) {
 // progress tracks whether the cluster answers. Refusals for overload do not count, because stalled replicas send them
 // too. An overloaded cluster still answers some requests, or the probe.
 type progress struct {
-	mu          sync.Mutex
+	mu               sync.Mutex
+	updates, queries backlog  // separate, because replicas that cannot order may still answer queries
+	newest           position // of all results
+}
+
+// backlog holds the unanswered requests of one kind.
+type backlog struct {
 	waiting     map[*time.Time]struct{} // when each request in progress began
 	lastResult  time.Time
 	failedSince time.Time // when the oldest request began that has failed since lastResult; zero if none has
@@ -83,57 +90,80 @@ type progress struct {
 }
 
 // track runs a request for the cluster. It adds errStalled to an error that would wrongly blame the load.
-func (g *progress) track(request func() error) error {
-	begun := time.Now()
+func (g *progress) track(op operation, request func() (response, error)) (response, error) {
+	begun, b := time.Now(), &g.updates
+	if op == opQuery {
+		b = &g.queries
+	}
 	g.mu.Lock()
-	g.waiting[&begun] = struct{}{}
+	b.waiting[&begun] = struct{}{}
 	g.mu.Unlock()
-	err := request()
+	out, err := request()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	delete(b.waiting, &begun)
 	answered := outcome.Of(err, false) == outcome.Executed || errors.Is(err, errNoReceipt) ||
 		errors.Is(err, client.ErrNoQuery) || errors.Is(err, client.ErrAnswerTooLarge)
 	if answered {
-		g.noteResult()
+		// A query or a repeated ticket needs no ordering, so only its position can show that ordering works.
+		if g.advance(out.at) || op == opUpdate || op == opTicket {
+			g.updates.noteResult()
+			g.queries.noteResult()
+		} else if op == opQuery {
+			g.queries.noteResult()
+		}
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	delete(g.waiting, &begun)
 	if answered || kindOf(err).status < http.StatusServiceUnavailable {
-		return err
+		return out, err
 	}
-	if g.lastFailure = time.Now(); g.failedSince.IsZero() || begun.Before(g.failedSince) {
-		g.failedSince = begun
+	if b.lastFailure = time.Now(); b.failedSince.IsZero() || begun.Before(b.failedSince) {
+		b.failedSince = begun
 	}
 	neverSent := errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, client.ErrOutcomeUnknown)
-	if neverSent && errors.Is(err, client.ErrOverloaded) && !g.lastResult.After(begun) {
-		return fmt.Errorf("%w: %w", errStalled, err)
+	if neverSent && errors.Is(err, client.ErrOverloaded) && !b.lastResult.After(begun) {
+		return out, fmt.Errorf("%w: %w", errStalled, err)
 	}
-	return err
+	return out, err
 }
 
-func (g *progress) noteResult() {
+// advance reports whether a position is later than all earlier ones, and records it. The caller holds g.mu.
+func (g *progress) advance(at *position) bool {
+	if at == nil || cmp.Or(cmp.Compare(at.epoch, g.newest.epoch), cmp.Compare(at.ordinal, g.newest.ordinal)) <= 0 {
+		return false
+	}
+	g.newest = *at
+	return true
+}
+
+// each calls a function for both backlogs, under the lock.
+func (g *progress) each(do func(*backlog)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.lastResult, g.failedSince = time.Now(), time.Time{}
+	do(&g.updates)
+	do(&g.queries)
 }
 
-func (g *progress) forgetOldFailures() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if time.Since(g.lastFailure) >= probeAfter {
-		g.failedSince = time.Time{}
-	}
-}
-
-// silence returns for how long requests have waited or failed without any result.
+// silence returns for how long updates or queries have waited or failed without any result.
 func (g *progress) silence() (longest time.Duration) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	now := time.Now()
-	if !g.failedSince.IsZero() {
-		longest = now.Sub(g.failedSince)
+	g.each(func(b *backlog) { longest = max(longest, b.silence()) })
+	return longest
+}
+
+func (b *backlog) noteResult() { b.lastResult, b.failedSince = time.Now(), time.Time{} }
+
+func (b *backlog) forgetOldFailures() {
+	if time.Since(b.lastFailure) >= probeAfter {
+		b.failedSince = time.Time{}
 	}
-	for begun := range g.waiting {
+}
+
+func (b *backlog) silence() (longest time.Duration) {
+	now := time.Now()
+	if !b.failedSince.IsZero() {
+		longest = now.Sub(b.failedSince)
+	}
+	for begun := range b.waiting {
 		longest = max(longest, now.Sub(*begun))
 	}
-	return min(longest, now.Sub(g.lastResult))
+	return min(longest, now.Sub(b.lastResult))
 }

@@ -3,6 +3,8 @@ package proxy
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -69,4 +71,57 @@ func TestRevokedProxyNamesItsKey(t *testing.T) {
 			t.Error(e.Message)
 		}
 	})
+}
+
+// blockedWriter is a caller that reads its response only when the function has returned.
+type blockedWriter struct {
+	http.ResponseWriter
+	meanwhile func()
+}
+
+func (w blockedWriter) Write(b []byte) (int, error) {
+	w.meanwhile()
+	return w.ResponseWriter.Write(b)
+}
+
+func TestUnreadResponseLeavesProxyReady(t *testing.T) {
+	run(t, 7, func(t *testing.T, f *fixture) { // without probes
+		c := f.start()
+		for _, path := range []string{"/v1/updates", "/v1/queries"} {
+			w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, path, strings.NewReader("get"))
+			r.Header.Set("Authorization", "Bearer "+testToken)
+			c.proxy.ServeHTTP(blockedWriter{w, func() {
+				vtime.Elapse(stalledAfter)
+				c.ok("GET /readyz", "")
+			}}, r)
+			if w.Body.String() != "0" {
+				t.Errorf("%s returned %q", path, w.Body)
+			}
+		}
+	})
+}
+
+// Replicas that cannot order still answer queries and repeated tickets.
+func TestOldResultsDoNotHideStall(t *testing.T) {
+	for _, kind := range []string{"query", "ticket"} {
+		t.Run(kind, func(t *testing.T) {
+			run(t, config.NewestRules, func(t *testing.T, f *fixture) {
+				c, request := f.start(), "POST /v1/queries"
+				if kind == "ticket" {
+					request = "PUT " + ticketPrefix + c.ok("POST /v1/tickets", "get")
+				}
+				c.ok(request, "get")
+				vtime.Elapse(time.Second)
+				f.Isolate(1, 2)
+				for range stalledAfter / time.Second {
+					c.send("POST /v1/updates?timeout=1", "add")
+					c.want("0", request, "get")
+				}
+				c.fails("503 unavailable no", "GET /readyz", "")
+				f.Heal()
+				vtime.Elapse(stalledAfter)
+				c.ok("GET /readyz", "")
+			})
+		})
+	}
 }

@@ -25,7 +25,7 @@ const (
 	maxBodies      = 16 << 20 // bytes in the requests in progress
 	defaultTimeout = 30 * time.Second
 	maxTimeout     = time.Minute
-	halfCloseGrace = 5 * time.Second // a caller that has only stopped sending looks like one that has gone
+	halfCloseGrace = 5 * time.Second // on TCP, a caller that has only stopped sending looks like one that has gone
 )
 
 // Content types of responses. A browser renders none of them as a page.
@@ -52,7 +52,7 @@ const (
 type route struct {
 	operation operation
 	method    string
-	handle    func(*Proxy, context.Context, http.ResponseWriter, call) error // nil if the proxy answers by itself
+	handle    func(*Proxy, context.Context, call) (response, error) // nil if the proxy answers by itself
 }
 
 const ticketPrefix = "/v1/updates/"
@@ -162,6 +162,9 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, to route) error 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), timeout)
 	defer cancel()
 	stop := context.AfterFunc(r.Context(), func() {
+		if hungUp(ctx) {
+			cancel()
+		}
 		select {
 		case <-ctx.Done():
 		case <-time.After(halfCloseGrace):
@@ -169,7 +172,11 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, to route) error 
 		}
 	})
 	defer stop()
-	return p.progress.track(func() error { return to.handle(p, ctx, w, c) })
+	out, err := p.progress.track(to.operation, func() (response, error) { return to.handle(p, ctx, c) })
+	if err == nil {
+		out.write(w) // not tracked, because it waits for the caller
+	}
+	return err
 }
 
 // chargedReader adds bytes to the load as they arrive, so that an unfinished body holds no more than it has sent.
