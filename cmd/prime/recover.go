@@ -21,12 +21,18 @@ type recoverCmd struct {
 	JSON bool `name:"json" help:"Print the result as JSON."`
 }
 
+const recoverInTurn = `Recover one replica at a time, or the cluster can lose its quorum permanently.
+Before you recover the next one, wait until prime status shows all replicas as "running".`
+
 // Help is shown below the flags.
 func (*recoverCmd) Help() string {
 	return `Use this when you do not trust a replica's state or session key: the replica was compromised and has been
 reinstalled, it was proven faulty, or its status asks for recovery. At its next start, the replica discards its
 state, rotates its session key and fetches the state from the other replicas, which keep running. A replica that has
 lost its write-ahead log does this automatically.
+
+` + recoverInTurn + `
+A replica that has rotated its key in the last ten minutes stays "renewing" until they have passed.
 
 Example:
   prime recover --dir /var/lib/prime/r2 --why "cleaned after an intrusion"
@@ -67,6 +73,7 @@ func (c *recoverCmd) Run(g *globals) error {
 	fmt.Fprintf(g.out, "r%d will rotate its session key and fetch the state from the other replicas at its "+
 		"next start: %s\n", cfg.Node.ID,
 		clusterdir.RunCommand(c.Dir))
+	fmt.Fprintln(g.out, recoverInTurn)
 	if cfg.Cluster.Proof == config.ProofBLS {
 		fmt.Fprintf(g.out, "its key share does not change, so an attacker who has read it can still use it; "+
 			"if you rejuvenate replicas, switch the cluster to signature lists with %s\n",

@@ -56,3 +56,15 @@ func TestRecoverOnlyReplica(t *testing.T) {
 		t.Error("a key rotation is pending")
 	}
 }
+
+// Overlapping recoveries can destroy the quorum.
+func TestRecoverSaysToWait(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "c")
+	must(t, "init", "--dir", dir)
+	for _, text := range []string{new(recoverCmd).Help(), must(t, "recover", "--dir", filepath.Join(dir, "r1"))} {
+		if !strings.Contains(text, "one replica at a time") {
+			t.Errorf("no warning in %q", text)
+		}
+	}
+}
