@@ -114,6 +114,9 @@ func Open(o Options) (*Service, error) {
 	if all := s.store.List(); len(all) > 0 {
 		s.stats.Last, s.stats.Bytes = all[len(all)-1].Ordinal, all[len(all)-1].TotalBytes
 	}
+	if now := time.Now(); o.Began > 0 && s.stats.Last <= o.Began {
+		s.pace.written(now, now) // the core ignores requests just after the checkpoint that ended the previous epoch
+	}
 	s.keeper.Learn(o.Trust.Right())
 	s.keepRecords(s.keeper.Stable().Ordinal)
 	s.agent = s.newAgent()
