@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strconv"
@@ -29,6 +30,11 @@ func (a anchors) verify(f *backup.File) (config.Cluster, error) {
 	}
 	refusal := f.Trust(current, operators)
 	if current.ID != f.Cluster.ID {
+		if a.restoring && errors.Is(refusal, backup.ErrUntrusted) {
+			refusal = fmt.Errorf("%w; pass the %s of the backup's cluster to --trust; if a cluster restored from it "+
+				"has revoked keys since, also add --own-settings and list the permitted keys in the new cluster",
+				refusal, config.ClusterFile)
+		}
 		return current, refusal
 	}
 	// Otherwise the backup's own lists of keys would apply, and retired keys could choose them.

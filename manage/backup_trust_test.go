@@ -49,7 +49,11 @@ func testRestoreWithRetiredKeys(t *testing.T) {
 	fails(t, manage.ErrUntrusted)(manage.CheckBackup(ctx, file, old.Dir))
 	fails(t, manage.ErrUntrusted)(restore(current, otherKeys))
 	fails(t, manage.ErrUntrusted)(restore(otherKeys, current+".epoch-1")) // the backup claims the current epoch
-	fails(t, manage.ErrUntrusted)(restore(save(t.TempDir(), [32]byte{1}, now.Epoch), earlier))
+	restored, err := restore(save(t.TempDir(), [32]byte{1}, now.Epoch), earlier)
+	fails(t, manage.ErrUntrusted)(restored, err)
+	if err == nil || !strings.Contains(err.Error(), "--own-settings") {
+		t.Errorf("with the configuration of another cluster: %v", err)
+	}
 	fails(t, manage.ErrInvalid)(restore(earlier, current))
 	fails(t, manage.ErrInvalid)(restore("", earlier))
 	for _, anchor := range []string{earlier, current + ".epoch-1"} {
