@@ -82,7 +82,8 @@ func (q *Queue) sweep() []*Entry {
 	}
 	q.swept = now
 	if q.Floor != nil {
-		q.floor = load{q.Floor(q.window.base - tickAllowance), firstWindow.bytes}
+		q.window.age(now)
+		q.floor = load{q.window.justified(q.Floor(q.window.base - tickAllowance)), firstWindow.bytes}
 	}
 	q.fair.forget(now.Add(-remembered))
 	q.meter.observe(q.longestWait(now), now)

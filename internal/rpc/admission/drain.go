@@ -1,17 +1,5 @@
 package admission
 
-import "time"
-
-// drainSamples is how many results must arrive during a drain before Cluster.PerUpdate describes the waiting updates.
-// That estimate ignores a single slow call.
-const drainSamples = 2
-
-// drain is the state of Queue.Drain.
-type drain struct {
-	done    chan struct{} // nil unless entries wait
-	samples int
-}
-
 // Drain refuses new entries, and waiting ones that are not Local. The channel is closed when the rest has left the
 // queue, unless Close is called first. The window still applies, because the peers must execute all that is admitted.
 func (q *Queue) Drain() <-chan struct{} {
@@ -21,31 +9,19 @@ func (q *Queue) Drain() <-chan struct{} {
 	defer q.turn.Unlock()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.drain.done == nil {
-		q.drain.done = make(chan struct{})
+	if q.drained == nil {
+		q.drained = make(chan struct{})
 	}
-	done := q.drain.done
+	done := q.drained
 	q.reportDrained()
 	return done
 }
 
 // reportDrained ends a drain if no entry waits. The caller holds turn and mu.
 func (q *Queue) reportDrained() {
-	if q.drain.done != nil && q.empty() {
-		close(q.drain.done)
-		q.drain = drain{}
-	}
-}
-
-// hastenDrain exempts all entries from the window once they are little work for the application. With slow rounds, the
-// window could not grow in time. The load on links and disks ends with this replica. The caller holds mu.
-func (q *Queue) hastenDrain() {
-	if q.drain.samples++; q.drain.samples < drainSamples {
-		return
-	}
-	work := time.Duration(q.waiting()+q.inFlight.updates) * q.window.cluster.PerUpdate
-	if work <= min(2*q.window.target(), maxTarget/2) {
-		q.promote(func(*Entry) bool { return true })
+	if q.drained != nil && q.empty() {
+		close(q.drained)
+		q.drained = nil
 	}
 }
 

@@ -266,8 +266,8 @@ func TestLargeUpdateDoesNotRepriceEarlierOnes(t *testing.T) {
 }
 
 // Each entry fills the window. Only cheap ones leave together, and only after two results.
-func TestDrainKeepsTheWindowForCostlyUpdates(t *testing.T) {
-	for cost, last := range map[time.Duration][]uint64{ms: {2, 3, 4}, time.Second: {2}} {
+func TestDrainKeepsTheWindow(t *testing.T) {
+	for _, results := range []uint64{3, 4} {
 		withFullWindow(t, func(r *rig) {
 			for seq := range uint64(5) {
 				e := r.entry(0, seq+1, firstWindow.bytes)
@@ -278,16 +278,40 @@ func TestDrainKeepsTheWindowForCostlyUpdates(t *testing.T) {
 			if r.want(); !slices.Equal(r.refused, []uint64{5}) || r.Push(r.entry(0, 6, 1)) {
 				r.t.Errorf("a draining queue has refused %v", r.refused)
 			}
-			for i, next := range [][]uint64{{1}, last} {
+			for i := range results {
 				<-time.After(1100 * ms)
-				r.Finish(uint64(i+1), Cluster{PerUpdate: cost})
-				r.want(next...)
+				r.Finish(i+1, Cluster{PerUpdate: time.Microsecond}) // another origin's updates are cheap
+				r.want(i + 1)
 			}
-			if cost == ms {
+			if results == 4 {
 				<-done
 			}
-			if refused := r.Close(); refused != (cost > ms) {
-				r.t.Errorf("updates of %v were left: %v", cost, refused)
+			if refused := r.Close(); refused != (results < 4) {
+				r.t.Errorf("updates were left after %d results: %v", results, refused)
+			}
+		})
+	}
+}
+
+// This replica's updates take 100 ms each, so ten finish within the target.
+func TestCheapUpdatesOfOthersDoNotOpenTheWindow(t *testing.T) {
+	for _, x := range []struct{ share, floor int }{{5000, 0}, {0, 5000}} {
+		synctest.Test(t, func(t *testing.T) {
+			r := &rig{Queue: New(time.Second), t: t, verdict: func() Verdict { return Accepted }}
+			r.Floor = func(time.Duration) int { return x.floor }
+			go r.Run(t.Context().Done())
+			for round := range 8 {
+				for range 200 {
+					r.Push(r.entry(0, 0, 1))
+				}
+				<-time.After(sweepInterval)
+				synctest.Wait()
+				s := r.Status()
+				if round > 2 && s.InFlight != maxGrowth*10 {
+					t.Errorf("%+v: %d updates are in flight in round %d", x, s.InFlight, round)
+				}
+				<-time.After(time.Duration(s.InFlight)*100*ms - sweepInterval)
+				r.Finish(s.Admitted, Cluster{Share: float64((round + 1) * x.share), Applying: 3 * time.Second})
 			}
 		})
 	}

@@ -86,6 +86,7 @@ type window struct {
 	finished  int64                       // the cost of its batches
 	share     float64                     // cluster.Share at its start
 	latencies [steadyRounds]time.Duration // the means of the last rounds, the newest first
+	proven    [steadyRounds]int           // the most own updates that finished per base, in this round and the last
 	streak    int                         // consecutive rounds that were late if positive, or in time if negative
 	busy      busyPeriod
 }
@@ -134,6 +135,15 @@ func (w *window) age(now time.Time) {
 	}
 	most := w.used.times(maxGrowth + 1).max(firstWindow) // at least what finish derives from that work
 	w.limit, w.halfShare, w.used = w.limit.min(most), min(w.halfShare, most.updates), load{}
+	for i := range w.proven {
+		w.proven[i] = min(w.proven[i], most.updates/maxGrowth)
+	}
+}
+
+// justified limits a number of updates that derives from the work of all origins. Their updates may be much cheaper
+// than this replica's, and a Byzantine origin chooses how many there are.
+func (w *window) justified(updates int) int {
+	return min(updates, maxGrowth*max(slices.Max(w.proven[:]), leastWindow.updates))
 }
 
 // finish records a batch that has its results. If work k was in flight with it, and it took d, then this replica
@@ -142,6 +152,7 @@ func (w *window) finish(batch, inFlight load, admitted, now time.Time) {
 	w.age(now)
 	w.used = w.used.max(inFlight)
 	took := max(now.Sub(admitted), time.Microsecond)
+	w.proven[0] = max(w.proven[0], inFlight.times(float64(w.base)/float64(max(w.base, took, w.latencies[0]))).updates)
 	target := w.ownTarget()
 	factor := min(float64(target)/float64(took), maxGrowth)
 	switch {
@@ -161,7 +172,7 @@ func (w *window) finish(batch, inFlight load, admitted, now time.Time) {
 		w.limit = inFlight.times(factor).max(leastWindow)
 	}
 	// The replica whose results come a little later than the others' would otherwise yield its whole share to them.
-	w.limit.updates = max(w.limit.updates, w.halfShare)
+	w.limit.updates = max(w.limit.updates, w.justified(w.halfShare))
 	if each := w.cluster.PerUpdate; each > 0 { // a few costly updates are in time, but a window of them would not be
 		w.limit.updates = min(w.limit.updates, max(firstWindow.updates, int(min(2*target/each, math.MaxInt32))))
 	}
@@ -174,6 +185,8 @@ func (w *window) finish(batch, inFlight load, admitted, now time.Time) {
 
 // endRound records a round of some length, in which the average replica has finished share updates.
 func (w *window) endRound(latency, length time.Duration, share float64) {
+	copy(w.proven[1:], w.proven[:])
+	w.proven[0] = 0
 	copy(w.latencies[1:], w.latencies[:])
 	if w.latencies[0] = latency; latency > w.target() {
 		w.streak = max(w.streak, 0) + 1
