@@ -10,7 +10,7 @@ const (
 	maxTurnTime = 250 * time.Millisecond
 )
 
-// QueryOverload returns for how long queries have been expiring behind other queries; 0 if they do not. Any goroutine
+// QueryOverload returns for how long queries have been giving way to other queries; 0 if they do not. Any goroutine
 // may call it.
 func (d *Deliverer) QueryOverload() time.Duration {
 	qs := d.queries
@@ -31,8 +31,18 @@ func (d *Deliverer) Query(q Query) {
 	case !standing.Answers(): // the client needs this replica's mark all the more
 		q.Then(Answer{Outcome: NotYet})
 	default:
+		if q.Patient {
+			q.approaches = d.o.Records.approaches
+		}
 		d.queries.add(q)
 	}
+}
+
+// approaches reports whether an ordinal is in the backlog of an application that follows the stream.
+func (r *Records) approaches(ordinal uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.backlog.state == Following && r.backlog.taken < ordinal && ordinal <= r.last
 }
 
 // settled is the ordinal as of which the application's state is; false if it does not follow the stream, or has to go
@@ -54,6 +64,9 @@ func (d *Deliverer) answer() (answered bool, err error) {
 	asOf, ok := d.o.Records.settled()
 	if !ok || d.adapter.kind.condition() != current {
 		return false, nil
+	}
+	if length > turnTime && d.BusyFor() > queryPatience { // beside saturated peers, a replica never makes up for a turn
+		length = turnTime
 	}
 	d.beginCall("Query")
 	defer d.call.Store(nil)

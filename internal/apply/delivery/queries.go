@@ -15,8 +15,9 @@ const (
 	allQueryBytes = 64 << 20    // of all
 )
 
-// queryCalm is the time without a missed query that ends an overload.
-const queryCalm = 3 * time.Second
+// queryCalm is the time without a missed query that ends an overload. At a lagging replica, local queries are missed in
+// waves, because each retry first waits for the backlog twice.
+const queryCalm = 5 * time.Second
 
 // Outcome is what became of a query.
 type Outcome int
@@ -43,6 +44,11 @@ type Query struct {
 	From    uint64   // the application has to have dealt with this ordinal
 	Payload []byte
 	Then    func(Answer) // is called once, by any goroutine, and must not wait
+	// Patient keeps the query while the application works through a backlog towards From. A new query would need a
+	// later ordinal, and so never be answered while that backlog exceeds queryPatience.
+	Patient bool
+
+	approaches func(ordinal uint64) bool // see Records.approaches; nil unless Patient
 }
 
 func (q *Query) cost() int { return len(q.Payload) + queryCost }
@@ -61,7 +67,7 @@ type queries struct {
 	bytes  int
 	closed bool
 
-	// A query is missed if it expires although another was answered in its place.
+	// A query is missed if it is Crowded, or expires although another was answered in its place.
 	taken, asOf         uint64        // how many queries next has returned, and the ordinal for the last
 	firstMiss, lastMiss time.Duration // of the latest overload
 }
@@ -110,6 +116,9 @@ func (qs *queries) add(q Query) {
 		longest := slices.MaxFunc(qs.turns, func(a, b *line) int { return a.bytes - b.bytes })
 		gone = append(gone, qs.take(longest, len(longest.waiting)-1))
 	}
+	if len(gone) > 0 {
+		qs.noteMiss()
+	}
 	qs.mu.Unlock()
 	qs.signal()
 	for _, w := range gone {
@@ -139,24 +148,28 @@ func (qs *queries) take(l *line, at int) *waiting {
 
 // expire ends a query that has waited too long, unless somebody has taken it.
 func (qs *queries) expire(w *waiting) {
+	stays := w.approaches != nil && w.approaches(w.From)
 	qs.mu.Lock()
 	at := -1
 	if l := qs.lines[w.Key]; l != nil {
-		if at = slices.Index(l.waiting, w); at >= 0 {
-			qs.noteExpired(qs.take(l, at))
+		switch at = slices.Index(l.waiting, w); {
+		case at < 0:
+		case stays:
+			w.timer = qs.clock.AfterFunc(qs.patience, func() { qs.expire(w) })
+		default:
+			if qs.take(l, at); w.From <= qs.asOf && w.taken != qs.taken {
+				qs.noteMiss()
+			}
 		}
 	}
 	qs.mu.Unlock()
-	if at >= 0 {
+	if at >= 0 && !stays {
 		w.Then(Answer{Outcome: NotYet})
 	}
 }
 
-// noteExpired records a query if it was missed. The caller holds the lock.
-func (qs *queries) noteExpired(w *waiting) {
-	if w.From > qs.asOf || w.taken == qs.taken {
-		return
-	}
+// noteMiss records a missed query. The caller holds the lock.
+func (qs *queries) noteMiss() {
 	now := qs.clock.Now()
 	if qs.lastMiss == 0 || now-qs.lastMiss >= queryCalm {
 		qs.firstMiss = now

@@ -278,3 +278,51 @@ func TestQueryOverload(t *testing.T) {
 		}
 	}
 }
+
+func TestCrowdedQueriesAreAnOverload(t *testing.T) {
+	r := newRoom(t)
+	d, clock, large := &Deliverer{queries: r.queries}, r.clock.(*ManualClock), make([]byte, keyQueryBytes/2)
+	for range 7 {
+		clock.Advance(clock.Now() + time.Second)
+		r.ask(1, 0, large)
+	}
+	if got := d.QueryOverload(); got != 5*time.Second {
+		t.Errorf("the overload has lasted %v, want 5s", got)
+	}
+}
+
+func TestLaggingApplicationGivesShortTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		asked := 0
+		d := querying(&gauge{takes: 2 * time.Second, asked: func() { asked++; <-time.After(turnTime) }})
+		defer d.End()
+		for range 10 {
+			put(d, 1, "last")
+		}
+		d.o.Records.append(delivery(1, 1, 1))
+		d.DeliverStep()
+		d.o.Records.append(delivery(2, 1, 1))
+		if d.DeliverStep(); asked != 1 {
+			t.Errorf("%d queries were answered, want 1", asked)
+		}
+	})
+}
+
+func TestPatientQueryOutlastsABacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := querying(&gauge{takes: 2500 * time.Millisecond})
+		defer d.End()
+		d.queries.patience = queryPatience
+		d.o.Records.append(delivery(1, 1, 1))
+		outcomes := make(chan Outcome, 2)
+		for from := range uint64(2) { // ordinal 2 is never executed
+			d.Query(Query{From: from + 1, Payload: []byte("last"), Patient: true,
+				Then: func(a Answer) { outcomes <- a.Outcome }})
+		}
+		d.DeliverStep()
+		d.DeliverStep()
+		if len(outcomes) != 2 || <-outcomes != NotYet || <-outcomes != Answered {
+			t.Error("want an answer only for the executed ordinal")
+		}
+	})
+}

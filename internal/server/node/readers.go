@@ -14,7 +14,8 @@ func (n *Node) Mark() (mark uint64, ok bool) {
 
 // Query has the application answer a query once it has reached atLeast and the current read index. It calls then once,
 // within about a second, on any goroutine; then must not block. Without a read index it does not ask the application,
-// whose state may be stale.
+// whose state may be stale. The zero key is the replica's own program, which has no other replica to ask: its queries
+// also wait for the application's backlog.
 func (n *Node) Query(key [32]byte, atLeast uint64, payload []byte,
 	then func(mark uint64, marked bool, a delivery.Answer)) {
 	mark, ok := n.Mark()
@@ -24,6 +25,7 @@ func (n *Node) Query(key [32]byte, atLeast uint64, payload []byte,
 	}
 	n.deliver.Query(delivery.Query{
 		Key: key, From: max(mark, atLeast), Payload: payload, Then: func(a delivery.Answer) { then(mark, true, a) },
+		Patient: key == [32]byte{},
 	})
 }
 
