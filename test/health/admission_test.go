@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/primetest"
 )
@@ -101,6 +102,26 @@ func TestCloseCompletesAnImportThatFits(t *testing.T) {
 			t.Error(err)
 		}
 		c.Kill(4)
+		wait()
+	})
+}
+
+func TestDrainContinuesInTheNextEpoch(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c, ctx := patientCluster(t)
+		r := c.Replica(4)
+		first, wait := r.Status().Epoch, importRows(ctx, t, r, 600, "5ms")
+		var closing sync.WaitGroup
+		defer closing.Wait()
+		closing.Go(func() {
+			<-time.After(400 * time.Millisecond)
+			before := r.Status().Epoch
+			if err := r.Close(); err != nil || before != first || r.Status().Epoch == first {
+				t.Errorf("Close, from epoch %d to %d: %v", before, r.Status().Epoch, err)
+			}
+			c.Kill(4)
+		})
+		c.Reconfigure(config.Edits{Settings: []string{"limits.sessions=20002"}})
 		wait()
 	})
 }

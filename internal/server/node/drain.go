@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -10,7 +11,7 @@ import (
 const settleTime = 10 * time.Millisecond
 
 // Drain refuses new updates, and waits until the application has returned the results of the accepted ones. Updates
-// that still wait for admission when ctx ends are dropped.
+// that still wait for admission when ctx ends or the node stops are dropped.
 func (n *Node) Drain(ctx context.Context) error {
 	n.state.raiseIntent(draining)
 	admitted := n.Admission().Drain()
@@ -20,16 +21,21 @@ func (n *Node) Drain(ctx context.Context) error {
 		defer cancel()
 	}
 	inTime := n.awaitDrain(ctx, admitted)
-	dropped := n.Admission().Close()
+	dropped := false
+	select {
+	case <-admitted:
+	default:
+		dropped = n.Admission().Close() || n.state.stopping() // a stopping node closes the queue itself
+	}
 	if n.intake.queue.Close(); inTime {
 		drained := make(chan struct{})
 		n.loop.call(ctx, func(l *loop) { l.addDrain(drained) })
 		inTime = n.awaitDrain(ctx, drained)
 	}
-	if inTime || !dropped && n.allFinished() {
+	if !dropped && (inTime || n.allFinished()) {
 		return nil
 	}
-	return fmt.Errorf("accepted updates were not executed in time: %w", ctx.Err())
+	return fmt.Errorf("accepted updates were not executed in time: %w", cmp.Or(ctx.Err(), ErrClosed))
 }
 
 // awaitDrain waits until a stage of Drain is done or the node stops; false if ctx ends first.

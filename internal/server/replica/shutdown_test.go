@@ -137,3 +137,19 @@ func TestOnlyVotingPeersAllowAHandover(t *testing.T) {
 		}
 	}
 }
+
+func TestInterruptedCloseReportsDroppedUpdates(t *testing.T) {
+	withSingleReplica(t, func(t *testing.T, _ *memfs.FS, open func(app.Func) (*Replica, error)) {
+		r, err := open(func(app.Record) []byte { <-time.After(10 * time.Millisecond); return nil })
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range 200 {
+			r.Own().Submit(t.Context(), ownclient.Request{}, func(ownclient.Result, error) {})
+		}
+		time.AfterFunc(time.Millisecond, r.stop)
+		if err := r.Close(); !errors.Is(err, node.ErrClosed) {
+			t.Errorf("Close: %v, want ErrClosed", err)
+		}
+	})
+}
