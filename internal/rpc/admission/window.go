@@ -136,7 +136,7 @@ func (w *window) age(now time.Time) {
 	most := w.used.times(maxGrowth + 1).max(firstWindow) // at least what finish derives from that work
 	w.limit, w.halfShare, w.used = w.limit.min(most), min(w.halfShare, most.updates), load{}
 	for i := range w.proven {
-		w.proven[i] = min(w.proven[i], most.updates/maxGrowth)
+		w.proven[i] = min(w.proven[i], most.updates)
 	}
 }
 
@@ -152,7 +152,9 @@ func (w *window) finish(batch, inFlight load, admitted, now time.Time) {
 	w.age(now)
 	w.used = w.used.max(inFlight)
 	took := max(now.Sub(admitted), time.Microsecond)
-	w.proven[0] = max(w.proven[0], inFlight.times(float64(w.base)/float64(max(w.base, took, w.latencies[0]))).updates)
+	// A few quick updates show a rate too. Without it, a lightly loaded replica would lose its share to a sudden flood.
+	rate := inFlight.times(float64(w.base) / float64(max(took, w.latencies[0])))
+	w.proven[0] = max(w.proven[0], rate.min(inFlight.max(firstWindow)).updates)
 	target := w.ownTarget()
 	factor := min(float64(target)/float64(took), maxGrowth)
 	switch {

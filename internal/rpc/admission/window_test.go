@@ -245,3 +245,14 @@ func TestWindowAfterACheapBurst(t *testing.T) {
 		}
 	}
 }
+
+func TestQuickUpdatesJustifyAShareForFiveRounds(t *testing.T) {
+	w, now := window{base: time.Second}, time.Unix(1, 0)
+	took := ms
+	for round, want := range []int{256, 256, 256, 256, 8} {
+		if w.finish(modelLoad, modelLoad, now, now.Add(took)); w.justified(1000) != want {
+			t.Errorf("round %d justifies %d updates, want %d", round, w.justified(1000), want)
+		}
+		now, took = now.Add(took), time.Second
+	}
+}
