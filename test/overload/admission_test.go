@@ -74,7 +74,9 @@ func TestLightClientAmongManyKeys(t *testing.T) {
 			c.offer(333, time.Second)
 		}
 		all := c.light.begunIn(since(from))
-		c.t.Logf("the light client's median is %v", all.median())
+		if most := 2 * c.lightLimit(); all.median() > most { // it waits for its turn, and then for its result
+			c.t.Errorf("the light client's median is %v, want at most %v", all.median(), most)
+		}
 		if errs := all.errors(); len(errs) > 0 {
 			c.t.Errorf("%d of the light client's %d calls failed, the first with: %v", len(errs), len(all), errs[0])
 		}

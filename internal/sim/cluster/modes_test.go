@@ -57,7 +57,7 @@ func TestSeveredReplicasAreNotHeard(t *testing.T) {
 		return nil
 	})
 	for name, run := range modes {
-		if got := run(1); got == "<nil>" || strings.Contains(got, "hears its peers") {
+		if got := run(1); !strings.Contains(got, "hears nothing") {
 			t.Errorf("%s: got %s", name, got)
 		}
 	}
