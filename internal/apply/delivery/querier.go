@@ -10,6 +10,9 @@ const (
 	maxTurnTime = 250 * time.Millisecond
 )
 
+// laggingDivisor shortens the turns of an application that is behind.
+const laggingDivisor = 5
+
 // QueryOverload returns for how long queries have been giving way to other queries; 0 if they do not. Any goroutine
 // may call it.
 func (d *Deliverer) QueryOverload() time.Duration {
@@ -66,7 +69,7 @@ func (d *Deliverer) answer() (answered bool, err error) {
 		return false, nil
 	}
 	if length > turnTime && d.BusyFor() > queryPatience { // beside saturated peers, a replica never makes up for a turn
-		length = turnTime
+		length = max(length/laggingDivisor, turnTime)
 	}
 	d.beginCall("Query")
 	defer d.call.Store(nil)

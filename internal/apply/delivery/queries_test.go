@@ -296,14 +296,14 @@ func TestLaggingApplicationGivesShortTurns(t *testing.T) {
 		asked := 0
 		d := querying(&gauge{takes: 2 * time.Second, asked: func() { asked++; <-time.After(turnTime) }})
 		defer d.End()
-		for range 10 {
+		for range 300 {
 			put(d, 1, "last")
 		}
 		d.o.Records.append(delivery(1, 1, 1))
 		d.DeliverStep()
 		d.o.Records.append(delivery(2, 1, 1))
-		if d.DeliverStep(); asked != 1 {
-			t.Errorf("%d queries were answered, want 1", asked)
+		if d.DeliverStep(); asked != 50 {
+			t.Errorf("%d queries were answered, want 50", asked)
 		}
 	})
 }
