@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -258,4 +259,18 @@ func TestStoppingAllReplicas(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestInterruptedCloseReportsUnfinishedUpdates(t *testing.T) {
+	run(t, "without a quorum", func(t *testing.T, c *cluster) {
+		r := c.Replica(4)
+		c.Kill(2)
+		c.Kill(3)
+		defer c.Kill(4)
+		r.SubmitAsync(t.Context(), nil, func(prime.Result, error) {})
+		time.AfterFunc(time.Second, func() { _ = r.CloseNow() })
+		if err := r.Close(); !errors.Is(err, prime.ErrClosed) {
+			t.Errorf("Close returns %v", err)
+		}
+	})
 }

@@ -265,7 +265,7 @@ func TestLargeUpdateDoesNotRepriceEarlierOnes(t *testing.T) {
 	t.Errorf("the update waits for more than %d others", maxDebt)
 }
 
-// Each entry fills the window. Only cheap ones leave together, and only after two results.
+// Each entry fills the window.
 func TestDrainKeepsTheWindow(t *testing.T) {
 	for _, results := range []uint64{3, 4} {
 		withFullWindow(t, func(r *rig) {

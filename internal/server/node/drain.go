@@ -13,6 +13,7 @@ const settleTime = 10 * time.Millisecond
 // Drain refuses new updates, and waits until the application has returned the results of the accepted ones. Updates
 // that still wait for admission when ctx ends or the node stops are dropped.
 func (n *Node) Drain(ctx context.Context) error {
+	stoppedBefore := n.state.stopping() // Err reports that, and there is nothing to wait for
 	n.state.raiseIntent(draining)
 	admitted := n.Admission().Drain()
 	if ctx.Err() != nil && !n.allFinished() {
@@ -32,21 +33,21 @@ func (n *Node) Drain(ctx context.Context) error {
 		n.loop.call(ctx, func(l *loop) { l.addDrain(drained) })
 		inTime = n.awaitDrain(ctx, drained)
 	}
-	if !dropped && (inTime || n.allFinished()) {
+	if !dropped && (inTime || stoppedBefore || n.allFinished()) {
 		return nil
 	}
 	return fmt.Errorf("accepted updates were not executed in time: %w", cmp.Or(ctx.Err(), ErrClosed))
 }
 
-// awaitDrain waits until a stage of Drain is done or the node stops; false if ctx ends first.
+// awaitDrain waits until a stage of Drain is done; false if ctx ends or the node stops first.
 func (n *Node) awaitDrain(ctx context.Context, done <-chan struct{}) bool {
 	select {
 	case <-done:
+		return true
 	case <-n.Stopping():
 	case <-ctx.Done():
-		return false
 	}
-	return true
+	return false
 }
 
 // allFinished reports whether every submitted update has its result. It does not wait for the loop.
