@@ -18,6 +18,7 @@ func (*configExportCmd) Help() string {
 	return `Prints DIR/cluster.toml without the settings that an older client refuses. Use --rules 7 for a client built
 with 1.5.0, 6 for 1.4.0, 5 for 2.0.0, and 2 or 1 for releases 2 and 1. Later clients need no export.
 If they share the file, they keep it readable for the older client, so export it before you raise the rules.
+Followers, and clients of 1.5.0 or earlier, do not keep it readable for another release.
 
 Export from a replica's directory, which has the current keys. Give the result only to clients: it does not suit
 replicas, followers or overlay nodes, and is no trust anchor for receipts and backups.
