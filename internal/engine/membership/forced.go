@@ -20,13 +20,17 @@ const probeLooks = 5
 // warnPeriods is the number of disputed periods after which a replica with a quorum sets Output.Unwitnessed.
 const warnPeriods = 2
 
+// examineTime is how long a start can wait for a chain, and then for its witnesses.
+const examineTime = 2 * AnswerTime
+
 // probing is the state of the probes.
 type probing struct {
 	looks     int
 	probed    map[Question]bool // answered or failed in this period
 	overruled bool              // in this turn, a probe shows that a forced change has ended the epoch
+	examining bool              // in this turn, answers are pending about a change that no peer can have invented
 
-	disputed        bool // in this period, a peer has shown a valid forced change, or only later documents
+	disputed        bool // in this period, a peer has shown a forced change, or only later documents
 	disputedPeriods int  // consecutive periods in which that was so
 
 	incomplete []*reconfig.Document // stored forced changes whose completions are being requested
@@ -63,7 +67,7 @@ func (m *Member) mayHaveLeft(p Peer) bool {
 
 // missedForced returns the change to follow if a final forced reconfiguration has ended the epoch, or nil.
 func (m *Member) missedForced() (d *reconfig.Document) {
-	m.overruled = false
+	m.overruled, m.examining = false, false
 	if m.cfg.Roll != nil { // a cluster that allows resets cannot be forced
 		return nil
 	}
@@ -81,36 +85,63 @@ func (m *Member) missedForced() (d *reconfig.Document) {
 	return d
 }
 
-// examineSuccessor evaluates a peer's answer to successorProbe, and reports whether it is still needed. Only a forced
-// change that operators have signed for this epoch makes the replica request the peer's whole chain.
+// examineSuccessor evaluates a peer's answer to successorProbe, and reports whether it is still needed.
 func (m *Member) examineSuccessor(p Peer, a *Answer) bool {
 	epoch := m.cfg.Cluster.Epoch
 	d := a.first(epoch + 1)
-	if d == nil || !isForced(d) || !m.follows(a) {
+	if d == nil {
 		m.disputed = m.disputed || len(a.Changes) > 0 && a.Changes[0].Change.Epoch > epoch+1
 		return false
 	}
-	m.disputed = true
+	m.disputed = m.disputed || isForced(d) // even an invalid one, because operators.toml may be wrong
+	if !isForced(d) && !m.mayHideForced(p) || !m.follows(a) {
+		return false
+	}
 	if m.completedWith(p, d) {
 		m.overruled = true
 		return true
 	}
 	q := m.successorProbe(p)
 	q.Topic = AskChain
-	chain := m.probe(q, func(a *Answer) bool { return finalizer(a.Changes) != nil && m.follows(a) })
-	if chain != nil && (m.completedWith(p, finalizer(chain.Changes)) || m.established(q.To, chain)) {
+	chain := m.probe(q, func(a *Answer) bool { return m.finalizer(a.Changes) != nil && m.follows(a) })
+	switch {
+	case m.probed[q]:
+		return false
+	case chain == nil: // any peer can sign a rotation of its own key
+		m.examining = m.examining || isForced(d) || a.digest == m.self.Ending.Change
+	case m.completedWith(p, m.finalizer(chain.Changes)) || m.established(q.To, chain):
 		m.overruled = true
+	case m.awaits(AskNext) || m.awaits(AskRosters):
+		m.examining = true
 	}
-	return !m.probed[q]
+	return true
 }
 
-// finalizer returns the first completed or ordinary change in a chain that starts with a forced one, or nil. No change
-// before it can replace the operators, so in a valid chain the replica's own have signed it.
-func finalizer(chain []*reconfig.Document) *reconfig.Document {
+// mayHideForced reports whether to look for a forced change behind a peer's next one. A starting replica could help to
+// finish its epoch, and would enter the next without a check. A superseded one repeats the check there.
+func (m *Member) mayHideForced(p Peer) bool {
+	if !m.self.looksIntact() || m.superseded() {
+		return false
+	}
+	r := m.report(p)
+	return r == nil || r.Epoch > m.cfg.Cluster.Epoch+1
+}
+
+// finalizer returns the first completed or ordinary change from a chain's first forced one on, or nil. The replica's
+// own operators must have signed it, because others may come from an abandoned change.
+func (m *Member) finalizer(chain []*reconfig.Document) *reconfig.Document {
+	forced := slices.IndexFunc(chain, isForced)
+	if forced < 0 {
+		return nil
+	}
+	chain = chain[forced:]
 	i := slices.IndexFunc(chain, func(d *reconfig.Document) bool {
 		return d.Completed() || d.ByOperators() && !isForced(d)
 	})
-	if i < 0 || !isForced(chain[0]) {
+	if i < 0 || chain[i].Change.Epoch <= m.cfg.Cluster.Epoch {
+		return nil
+	}
+	if operators, err := m.cfg.Operators(); err != nil || chain[i].CheckSigned(operators) != nil {
 		return nil
 	}
 	return chain[i]
@@ -119,19 +150,22 @@ func finalizer(chain []*reconfig.Document) *reconfig.Document {
 // completedWith reports whether d is a completed change that keeps a peer, which may have rotated its key before.
 func (m *Member) completedWith(p Peer, d *reconfig.Document) bool {
 	was, _ := m.cfg.Cluster.Replica(p.ID)
-	return d.Completed() && slices.ContainsFunc(d.Change.Next.Replicas, func(r config.Replica) bool {
+	return d != nil && d.Completed() && slices.ContainsFunc(d.Change.Next.Replicas, func(r config.Replica) bool {
 		return r.PublicKey.Equal(was.PublicKey) || bytes.Equal(r.Permanent(), was.Permanent())
 	})
 }
 
 // awaitsProbes reports whether a bounded check must continue, because the epoch may have ended by force. Silent peers
-// delay it for a third of a look, and not at all if a correct peer is running already.
+// delay it for a third of a look, and an examination for examineTime. Neither does if a correct peer is running.
 func (m *Member) awaitsProbes(began clock.Instant) bool {
 	if m.overruled {
 		m.out.Why = "a forced reconfiguration has ended its epoch, and too few replicas of the next one confirm it yet"
 		return true
 	}
 	until := began.Add(m.cfg.LookAround / 3)
+	if m.examining {
+		until = began.Add(examineTime)
+	}
 	if m.cfg.Changes == nil || m.cfg.Roll != nil || m.now >= until {
 		return false
 	}

@@ -267,3 +267,101 @@ func TestOriginUsesFormerF(t *testing.T) {
 		}
 	}
 }
+
+// startAgainst runs the bounded check of r4 for up to a minute, and returns its last output. r2 and r3 report that they
+// are in the given state. r1 serves a chain, which r5 and r6 confirm. Both the chain and the confirmations are delayed.
+func (s *subject) startAgainst(chain []*reconfig.Document, delay time.Duration, peers membership.State,
+	ending host.Ending) (out membership.Output) {
+	self := membership.Self{Connected: 3, Ending: ending, Memory: &host.Memory{Self: 4, Intact: true}}
+	const tick = 100 * time.Millisecond
+	due := map[time.Duration][]func(){}
+	for ; s.now.Sub(0) < time.Minute; s.now = s.now.Add(tick) {
+		for _, deliver := range due[s.now.Sub(0)] {
+			deliver()
+		}
+		if out = *s.Step(s.now, self); out.Follow != nil || out.Memory != host.Undecided {
+			break
+		}
+		for _, r := range out.Ask {
+			a, takes, by := membership.Answer{}, tick, names[r.To.Key]
+			i := slices.IndexFunc(chain, func(d *reconfig.Document) bool { return d.Change.Epoch > r.Epoch })
+			switch {
+			case r.Topic == membership.AskReport && by == "r1":
+				a.Report = &membership.Report{Epoch: chain[len(chain)-1].Change.Epoch}
+			case r.Topic == membership.AskReport:
+				a.Report = &membership.Report{Epoch: 1, Config: s.Config().Cluster.Digest(), Doing: string(peers)}
+				a.Report.Heard = slices.Grow(a.Report.Heard, 4)[:4]
+			case i < 0 || r.To.ID != 1 && by != "r5":
+				a.Err = errSilent
+			case r.Topic == membership.AskChain:
+				a.Changes, takes = chain[i:], delay
+			case r.Topic == membership.AskNext:
+				if a.Changes = chain[i : i+1]; by != "" {
+					takes = delay
+				}
+			}
+			at := s.now.Sub(0) + takes
+			due[at] = append(due[at], func() { s.Answered(s.now, r.Question, a) })
+		}
+	}
+	return out
+}
+
+func TestStartExaminesChain(t *testing.T) {
+	t.Parallel()
+	type chain = []*reconfig.Document
+	running := cluster(t, 1, 0)
+	thenForced := func(d *reconfig.Document, signer string) chain {
+		_, completed := forcedPair(t, d.Change.Next, signer, func(c *reconfig.Change) { c.Operators = d.Change.Operators })
+		return chain{d, completed}
+	}
+	forced, _ := forcedPair(t, running, "alice")
+	_, replacing := forcedPair(t, running, "alice", func(c *reconfig.Change) {
+		c.Next.Replicas[0].PublicKey = public("r6")
+	})
+	ordinary, rotation := change(t, running, "alice", nil), renewal(t, running, 1, "r1 renewed")
+	invented := chain{rotation, renewal(t, rotation.Change.Next, 1, "r8")}
+	handover := change(t, running, "alice", func(c *reconfig.Change) {
+		c.Operators.Keys = append(c.Operators.Keys[:0:0], public("mallory"))
+	})
+	const fast, slow, never = 100 * time.Millisecond, 2 * time.Second, time.Hour
+	for name, x := range map[string]struct {
+		shown  chain
+		delay  time.Duration
+		peers  membership.State
+		ending host.Ending
+		starts time.Duration // 0: it follows the chain instead
+	}{
+		"slow chain":        {shown: thenForced(forced, "alice"), delay: slow},
+		"slow witnesses":    {shown: chain{replacing}, delay: slow},
+		"behind a change":   {shown: thenForced(ordinary, "alice"), delay: fast},
+		"behind a rotation": {shown: thenForced(rotation, "alice"), delay: fast},
+		"slow, behind a decision": {shown: thenForced(ordinary, "alice"), delay: slow,
+			ending: host.Ending{Decided: 5, Change: ordinary.Digest()}},
+		"other operators":     {shown: thenForced(handover, "mallory"), delay: fast, starts: 3 * fast},
+		"one epoch ahead":     {shown: chain{ordinary}, delay: never, starts: 2 * fast},
+		"invented rotations":  {shown: invented, delay: never, starts: time.Second},
+		"abandoned":           {shown: chain{forced}, delay: slow, starts: slow + 2*fast},
+		"withheld":            {shown: chain{forced}, delay: never, starts: 10 * time.Second},
+		"withheld, peers run": {shown: chain{forced}, delay: never, peers: membership.Running, starts: fast},
+	} {
+		s := newSubject(t, running, nil)
+		out := s.startAgainst(x.shown, x.delay, x.peers, x.ending)
+		if follows := out.Follow == x.shown[len(x.shown)-1]; follows != (x.starts == 0) ||
+			!follows && s.now.Sub(0) != x.starts {
+			t.Errorf("%s: after %v, follows %v with verdict %v", name, s.now.Sub(0), follows, out.Memory)
+		}
+	}
+}
+
+func TestWarnsOfUnverifiedForcedChange(t *testing.T) {
+	t.Parallel()
+	running := cluster(t, 1, 0)
+	_, d := forcedPair(t, running, "bob")
+	s := newSubject(t, running, nil)
+	s.answers = presentedBy(d, "r1", "r5")
+	out := s.looks(minute/2, membership.Self{Connected: 3, Linked: group.SetOf(2, 3)})
+	if out.Follow != nil || !out.Unwitnessed {
+		t.Errorf("follows %v, warns %v", out.Follow != nil, out.Unwitnessed)
+	}
+}
