@@ -3,7 +3,6 @@ package reconfig
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"slices"
 	"strings"
 
 	"github.com/primebft/prime/config"
@@ -36,11 +35,11 @@ func BegunBy(c Change) [32]byte {
 	return hashChange(c, string(c.Next.EncodeSigned()))
 }
 
-// FormerF returns the value of next.FormerF in a change by operators. A new replica knows only the next configuration.
-// If that has a lower f and is abandoned, the Byzantine members of the running epoch could otherwise mislead it.
+// FormerF returns the value of next.FormerF in a change by operators. A replica that is set up from the change, even an
+// established member, knows only the next configuration. If that has a lower f and is abandoned, the Byzantine members
+// of the running epoch could otherwise mislead it.
 func FormerF(running, next config.Cluster) int {
-	isNew := func(r config.Replica) bool { return !isMember(running, r) }
-	if feature.ProvenMembers.In(next.Rules) && next.F < running.F && slices.ContainsFunc(next.Replicas, isNew) {
+	if feature.ProvenMembers.In(next.Rules) && next.F < running.F {
 		return running.F
 	}
 	return 0

@@ -85,7 +85,9 @@ func (m *Member) admission() *reconfig.Document {
 		shown[p] = a
 		return h.digest, a.first(epoch) != nil && a.digest == h.digest
 	}
-	digest, ok := agree(m, m.withF(m.cfg.Cluster.FormerF), shows)
+	// A change that adds no replica can leave only former_f peers. All of them must then suffice to recover a lost disk.
+	formerF := min(m.cfg.Cluster.FormerF, len(m.others)-1)
+	digest, ok := agree(m, m.withF(formerF), shows)
 	if !ok {
 		return nil
 	}

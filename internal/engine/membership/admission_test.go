@@ -128,3 +128,29 @@ func TestAdmissionKeepsSignatures(t *testing.T) {
 		}
 	}
 }
+
+// A change lowers f to 0 and keeps only r1, r2 and r3. Then r3 is set up again from that configuration.
+func TestLowerFWithoutNewReplica(t *testing.T) {
+	t.Parallel()
+	for f := 1; f <= 2; f++ {
+		running := cluster(t, f, 0)
+		shrink := func(c *reconfig.Change) {
+			c.Next.F, c.Next.K, c.Next.Replicas = 0, 1, running.Replicas[:3]
+			c.Next.FormerF = reconfig.FormerF(running, c.Next)
+		}
+		_, forced := forcedPair(t, running, "alice", shrink)
+		for i, d := range []*reconfig.Document{change(t, running, "alice", shrink), forced} {
+			if err := d.Check(running, alice); err != nil {
+				t.Fatal(err)
+			}
+			if (f == 1 || d == forced) && misleadsNewReplica(t, running, d) {
+				t.Errorf("f = %d, change %d: it trusts the abandoned change", f, i)
+			}
+			s := newSubject(t, d.Change.Next, nil)
+			s.answers = shows(changesBy{"": d, "r1": d, "r2": d})
+			if out := s.settle(membership.Self{Connected: 3, Stateless: true}); out.State != membership.Joining {
+				t.Errorf("f = %d, change %d: it is %s after the change took effect", f, i, out.State)
+			}
+		}
+	}
+}

@@ -261,7 +261,7 @@ func (m *Member) origin() *reconfig.Document {
 	hasShown := func(p Peer) bool { return shown[p] }
 	return m.fetchOrigin(m.others, func(by Peer, d *reconfig.Document) bool {
 		shown[by] = true
-		// The form can be older than the ending epoch, but a change that adds no replica has no former_f.
+		// The form can be older than the ending epoch, but a change by an older release has no former_f.
 		f := max(m.cfg.Cluster.FormerF, d.Change.Survivors.Form.F)
 		if succession.LacksCompletion(d) && !m.attested(m.withF(f), hasShown) {
 			m.out.Why = "the operators have not completed the forced reconfiguration; submit it again"
