@@ -2,10 +2,12 @@ package membership_test
 
 import (
 	"crypto/ed25519"
+	"io/fs"
 	"slices"
 	"testing"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
 )
 
@@ -150,6 +152,32 @@ func TestLowerFWithoutNewReplica(t *testing.T) {
 			s.answers = shows(changesBy{"": d, "r1": d, "r2": d})
 			if out := s.settle(membership.Self{Connected: 3, Stateless: true}); out.State != membership.Joining {
 				t.Errorf("f = %d, change %d: it is %s after the change took effect", f, i, out.State)
+			}
+		}
+	}
+}
+
+func TestKeepsSignaturesWithoutOperators(t *testing.T) {
+	t.Parallel()
+	running := cluster(t, 1, 0)
+	good := change(t, running, "alice", nil)
+	missing := func(c *membership.Config) {
+		c.Operators = func() (reconfig.Operators, error) { return reconfig.Operators{}, fs.ErrNotExist }
+	}
+	for _, faulty := range []string{"r1", "r2"} {
+		for _, signer := range []string{"", "mallory"} {
+			copies := changesBy{"r1": good, "r2": good, "r3": good}
+			copies[faulty] = change(t, running, signer, nil)
+			s, behind := newSubject(t, running, missing), newSubject(t, running, missing)
+			s.answers = func(by string, _ *membership.Request) *membership.Answer {
+				return &membership.Answer{Changes: []*reconfig.Document{copies[by]}}
+			}
+			s.settle(membership.Self{Connected: 4, Ending: host.Ending{Decided: 5, Change: good.Digest()}})
+			if d := s.changes.Find(good.Digest()); d == nil || d.CheckSigned(alice) != nil {
+				t.Errorf("%s, signer %q: it does not store the genuine copy", faulty, signer)
+			}
+			if behind.answers = shows(copies); behind.looks(1, alone).Follow != good {
+				t.Errorf("%s, signer %q: it does not follow the genuine copy", faulty, signer)
 			}
 		}
 	}

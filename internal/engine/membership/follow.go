@@ -59,17 +59,26 @@ func (m *Member) learn() {
 	if e.Decided == 0 || m.cfg.Changes.Find(e.Change) != nil {
 		return
 	}
-	shown := 0
+	if d := m.decidedCopy(e.Change); d != nil {
+		_ = m.cfg.Changes.Keep(d) // the next step tries again
+	}
+}
+
+// decidedCopy returns a peer's copy of a decided change, or nil. A Byzantine peer may have altered the signatures.
+func (m *Member) decidedCopy(change [32]byte) *reconfig.Document {
+	var copies []*Answer
 	for _, p := range m.others {
-		a := m.find(p, e.Change)
-		if a == nil {
-			continue
-		}
-		// Its signatures may be missing. If a correct replica's do not count, either, this one knows other operators.
-		if shown++; (m.follows(a) || shown > m.group.F()) && m.cfg.Changes.Keep(a.Changes[0]) == nil {
-			return
+		if a := m.find(p, change); a != nil {
+			if m.follows(a) {
+				return a.Changes[0]
+			}
+			copies = append(copies, a)
 		}
 	}
+	if len(copies) < m.group.OneCorrect() {
+		return nil
+	}
+	return m.bestCopy(copies) // a correct peer's copy fails too, so this replica knows other operators
 }
 
 // find is the answer of another replica that has a change; nil if it has not said so.
@@ -101,7 +110,7 @@ func (m *Member) leftBehind() *reconfig.Document {
 // stranded: those count, too, that are still there, because this replica cannot go with them to the end.
 func (m *Member) epochEnd(stranded bool) *reconfig.Document {
 	shown := map[[32]byte][]*Answer{}
-	change, ok := agree(m, &m.cfg.Cluster, func(p Peer) ([32]byte, bool) {
+	says := func(p Peer) ([32]byte, bool) {
 		a := m.ask(Question{Topic: AskNext, To: p, Epoch: m.cfg.Cluster.Epoch})
 		if a.first(m.cfg.Cluster.Epoch+1) != nil {
 			shown[a.digest] = append(shown[a.digest], a)
@@ -118,13 +127,23 @@ func (m *Member) epochEnd(stranded bool) *reconfig.Document {
 			shown[r.Over] = append(shown[r.Over], a)
 		}
 		return r.Over, true
-	})
-	if ok {
-		for _, a := range shown[change] { // a liar may have left out signatures, which the digest does not have
-			if m.believes(a) && m.mayRollBack(a.Changes[0]) {
-				return a.Changes[0]
-			}
+	}
+	change, ok := agree(m, &m.cfg.Cluster, says)
+	if !ok {
+		return nil
+	}
+	for _, a := range shown[change] { // a liar may have left out signatures, which the digest does not have
+		if !m.believes(a) || !m.mayRollBack(a.Changes[0]) {
+			continue
 		}
+		if m.follows(a) {
+			return a.Changes[0]
+		}
+		clear(shown) // without operators, it can only compare the copies of all peers
+		for _, p := range m.others {
+			says(p)
+		}
+		return m.bestCopy(slices.DeleteFunc(shown[change], func(a *Answer) bool { return !m.mayRollBack(a.Changes[0]) }))
 	}
 	return nil
 }
