@@ -108,7 +108,7 @@ func (m *Member) examineSuccessor(p Peer, a *Answer) bool {
 	case m.probed[q]:
 		return false
 	case chain == nil: // any peer can sign a rotation of its own key
-		m.examining = m.examining || isForced(d) || a.digest == m.self.Ending.Change
+		m.examining = m.examining || d.ByOperators() || a.digest == m.self.Ending.Change
 	case m.completedWith(p, m.finalizer(chain.Changes)) || m.established(q.To, chain):
 		m.overruled = true
 	case m.awaits(AskNext) || m.awaits(AskRosters):
@@ -118,9 +118,9 @@ func (m *Member) examineSuccessor(p Peer, a *Answer) bool {
 }
 
 // mayHideForced reports whether to look for a forced change behind a peer's next one. A starting replica could help to
-// finish its epoch, and would enter the next without a check. A superseded one repeats the check there.
+// finish its epoch, and would enter the next without a check.
 func (m *Member) mayHideForced(p Peer) bool {
-	if !m.self.looksIntact() || m.superseded() {
+	if !m.self.looksIntact() {
 		return false
 	}
 	r := m.report(p)

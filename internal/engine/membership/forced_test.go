@@ -334,10 +334,10 @@ func TestStartExaminesChain(t *testing.T) {
 	}{
 		"slow chain":        {shown: thenForced(forced, "alice"), delay: slow},
 		"slow witnesses":    {shown: chain{replacing}, delay: slow},
-		"behind a change":   {shown: thenForced(ordinary, "alice"), delay: fast},
+		"behind a change":   {shown: thenForced(ordinary, "alice"), delay: slow},
 		"behind a rotation": {shown: thenForced(rotation, "alice"), delay: fast},
-		"slow, behind a decision": {shown: thenForced(ordinary, "alice"), delay: slow,
-			ending: host.Ending{Decided: 5, Change: ordinary.Digest()}},
+		"slow, behind a decision": {shown: thenForced(rotation, "alice"), delay: slow,
+			ending: host.Ending{Decided: 5, Change: rotation.Digest()}},
 		"other operators":     {shown: thenForced(handover, "mallory"), delay: fast, starts: 3 * fast},
 		"one epoch ahead":     {shown: chain{ordinary}, delay: never, starts: 2 * fast},
 		"invented rotations":  {shown: invented, delay: never, starts: time.Second},
@@ -363,5 +363,32 @@ func TestWarnsOfUnverifiedForcedChange(t *testing.T) {
 	out := s.looks(minute/2, membership.Self{Connected: 3, Linked: group.SetOf(2, 3)})
 	if out.Follow != nil || !out.Unwitnessed {
 		t.Errorf("follows %v, warns %v", out.Follow != nil, out.Unwitnessed)
+	}
+}
+
+// A Byzantine r2 claims the next epoch without showing its document, so f+1 peers seem to be ahead.
+func TestFalseEpochDoesNotHideForcedChange(t *testing.T) {
+	t.Parallel()
+	running := cluster(t, 1, 0)
+	first := change(t, running, "alice", nil)
+	_, second := forcedPair(t, first.Change.Next, "alice")
+	s := newSubject(t, running, nil)
+	s.answers = func(by string, r *membership.Request) *membership.Answer {
+		chain := []*reconfig.Document{first, second}[min(max(r.Epoch, 1)-1, 2):]
+		switch {
+		case r.Topic == membership.AskReport:
+			report := &membership.Report{Epoch: map[string]uint32{"r1": 3, "r2": 2, "r3": 1}[by], Doing: "starting"}
+			report.Heard = slices.Grow(report.Heard, 4)[:4]
+			return &membership.Answer{Report: report}
+		case len(chain) == 0 || r.To.ID != 1 && by != "r5":
+			return nil
+		case r.Topic == membership.AskNext:
+			chain = chain[:1]
+		}
+		return &membership.Answer{Changes: chain}
+	}
+	out := s.settle(membership.Self{Connected: 3, Memory: &host.Memory{Self: 4, Intact: true}})
+	if out.Follow != second {
+		t.Errorf("the replica does not follow the forced change; verdict %v", out.Memory)
 	}
 }
