@@ -70,7 +70,7 @@ type Cluster struct {
 	// RotatedFrom is the Digest of the configuration since which only key rotations and resets have begun epochs. It lets
 	// a signed change survive rotations. It is zero before rules 8, in a new cluster, and after a change by operators.
 	RotatedFrom [32]byte
-	// FormerF is the preceding epoch's F, if the change that began this epoch lowered F and added a replica. That replica
+	// FormerF is the preceding epoch's F, if the change that began this epoch lowered F. A replica without state
 	// waits until FormerF+1 members confirm the change. It is zero otherwise, and before rules 8.
 	FormerF int
 }
