@@ -13,7 +13,8 @@ const { buffer } = require("node:stream/consumers");
 const { setTimeout: sleep } = require("node:timers/promises");
 
 const TEMPORARY = [429, 503, 504];
-const agent = new http.Agent({ keepAlive: true, maxSockets: 256 }); // a burst waits here, within the proxy's limits
+const agent = new http.Agent({ keepAlive: true });
+const pools = new Map(); // clients with the same sockets share one queue, which keeps a burst within the proxy's limits
 
 /** A failed request. executed is "yes", "no" or "unknown"; after "unknown", submit again with ticket. */
 class PrimeError extends Error {
@@ -30,7 +31,8 @@ class PrimeError extends Error {
 class Client {
   /** @param {string[]} sockets */
   constructor(sockets, timeoutMs = 300_000) {
-    this.sockets = sockets;
+    this.pool = pools.get(String(sockets)) ?? { sockets: [...sockets], permits: 256, queue: [] };
+    pools.set(String(sockets), this.pool);
     this.timeoutMs = timeoutMs;
   }
 
@@ -63,23 +65,31 @@ class Client {
     }
     if (/[^\w-]/.test(ticket)) throw new TypeError(`malformed ticket: ${JSON.stringify(ticket)}`);
     const deadline = performance.now() + this.timeoutMs;
+    const { pool } = this;
+    const noResponse = { error: "no-response", executed: ticket ? "unknown" : "no" };
+    let error;
     for (;;) {
-      let error;
-      for (const socketPath of this.sockets) {
-        let response;
-        try {
-          response = await exchange({ socketPath, method, path }, payload);
-        } catch (cause) {
-          const executed = ticket ? "unknown" : "no";
-          error = new PrimeError({ error: "no-response", executed, message: String(cause) }, ticket);
-          continue;
+      try {
+        if (--pool.permits < 0) {
+          await new Promise((resolve) => pool.queue.push(resolve));
+          if (performance.now() > deadline) {
+            throw error ?? new PrimeError({ ...noResponse, message: "timed out in the client's queue" }, ticket);
+          }
         }
-        if (response.status === 200) {
-          this.sockets = [socketPath, ...this.sockets.filter((other) => other !== socketPath)];
-          return response.body;
+        for (const socketPath of pool.sockets) {
+          const response = await exchange({ socketPath, method, path }, payload).catch((cause) => {
+            error = new PrimeError({ ...noResponse, message: String(cause) }, ticket);
+          });
+          if (response) {
+            if (response.status === 200) return response.body;
+            error = new PrimeError(JSON.parse(String(response.body)), ticket);
+            if (!TEMPORARY.includes(response.status)) throw error;
+          }
+          pool.sockets = [...pool.sockets.filter((other) => other !== socketPath), socketPath]; // try it last
         }
-        error = new PrimeError(JSON.parse(String(response.body)), ticket);
-        if (!TEMPORARY.includes(response.status)) throw error;
+      } finally {
+        pool.permits++;
+        pool.queue.shift()?.();
       }
       if (performance.now() > deadline) throw error;
       await sleep(200);
@@ -94,10 +104,8 @@ class Client {
  */
 async function exchange(options, payload) {
   const request = http.request({ ...options, agent });
-  let timer;
-  request.on("socket", () => { // from now on, a working proxy responds within 30 seconds
-    timer = setTimeout(() => request.destroy(new Error("no response within 40 seconds")), 40_000);
-  });
+  // A working proxy responds within 30 seconds.
+  const timer = setTimeout(() => request.destroy(new Error("no response within 40 seconds")), 40_000);
   try {
     const response = await new Promise((resolve, reject) => {
       request.on("response", resolve).on("error", reject).end(payload);

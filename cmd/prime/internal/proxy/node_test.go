@@ -6,33 +6,63 @@ import (
 	"testing"
 )
 
-// nodeBurst sends more queries than the client has sockets, and replaces its timers. The mock proxy answers the first
-// 256 after 30 seconds, and the next after 30 more. The last is never answered.
-const nodeBurst = `
-const { Client } = require(process.argv[1]);
+// nodePrelude replaces the client's clock. Only the mock proxies advance it, after a certain number of requests.
+const nodePrelude = `
+const { Client } = require(process.argv[1]), assert = require("node:assert");
 let now = 0, timers = [], held = [];
+performance.now = () => now;
 AbortSignal.timeout = (ms) => { const c = new AbortController(); setTimeout(() => c.abort(), ms); return c.signal; };
 globalThis.setTimeout = (run, ms) => timers.push({ run, at: now + ms });
 globalThis.clearTimeout = (id) => id && delete timers[id - 1];
-const advance = () => { now += 30000; timers.forEach((t) => t.at <= now && t.run()); };
-require("node:http").createServer((_, response) => {
-  if (held.push(response) < 256) return;
-  advance();
-  held.length === 258 ? advance() : held.forEach((r) => r.end());
-}).listen("s", async () => {
-  const client = new Client(["s"], 0);
-  await Promise.all(Array.from({ length: 257 }, () => client.query("get")));
-  await require("node:assert").rejects(client.query("get"), { code: "no-response" });
-  process.exit(0);
-});`
+const advance = (ms) => { now += ms; timers.forEach((t) => t.at <= now && t.run()); };
+const serve = (path, handle) => require("node:http").createServer((_, response) => handle(response)).listen(path);
+const burst = (length, call) => Promise.all(Array.from({ length }, call));
+const freeze = (response) => {
+  assert(held.push(response) <= 256, "a queued request went to the frozen proxy");
+  if (held.length === 256) advance(40000);
+};
+`
 
-func TestNodeClientTimeoutExcludesQueueing(t *testing.T) {
+// The proxy answers the first 256 queries after 30 seconds, and the next after 30 more. The last is never answered.
+func TestNodeClientResponseTimeoutExcludesQueueing(t *testing.T) {
+	runNode(t, `
+serve("s", (response) => {
+  if (held.push(response) < 256) return;
+  advance(30000);
+  held.length === 258 ? advance(30000) : held.forEach((r) => r.end());
+});
+const client = new Client(["s"], 35000);
+await burst(257, () => client.query("get"));
+await assert.rejects(client.query("get"), { code: "no-response" });`)
+}
+
+func TestNodeClientQueueLeavesFrozenProxy(t *testing.T) {
+	runNode(t, `
+serve("frozen", freeze);
+serve("working", (response) => response.end("ok"));
+await burst(300, async () => assert.equal(await new Client(["frozen", "working"], 60000).submit("add"), "ok"));
+assert.equal(now, 40000);`)
+}
+
+func TestNodeClientDeadlineIncludesQueueing(t *testing.T) {
+	runNode(t, `
+serve("frozen", freeze);
+const client = new Client(["frozen"], 10000);
+await burst(600, (_, i) => i % 2
+  ? assert.rejects(client.query("get"), { code: "no-response", executed: "no" })
+  : assert.rejects(client.submit("add", "t"), { code: "no-response", executed: "unknown", ticket: "t" }));
+assert.equal(now, 40000);`)
+}
+
+func runNode(t *testing.T, script string) {
+	t.Helper()
 	if _, err := exec.LookPath("node"); err != nil || testing.Short() {
 		t.Skip("needs Node.js: make test-all runs it")
 	}
 	example, err := filepath.Abs("../../../../examples/node/proxy_client.js")
 	check(t, err)
-	node := exec.CommandContext(t.Context(), "node", "-e", nodeBurst, example)
+	script = nodePrelude + "(async () => {" + script + "process.exit(0); })();"
+	node := exec.CommandContext(t.Context(), "node", "-e", script, example)
 	node.Dir = t.TempDir()
 	if out, err := node.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
