@@ -90,7 +90,7 @@ func (c *runningCluster) voters(ctx context.Context, next config.Cluster, named 
 			"a change needs the votes of %d replicas, but only %d can vote%s; restore the other replicas first",
 			now.Quorum(), len(voters), reasons)
 	}
-	if there < then.Quorum() && next.FormerF > 0 && there <= next.FormerF {
+	if there < then.Quorum() && next.FormerF > 0 && there <= next.FormerF && len(c.fresh(next)) > 0 {
 		return nil, nil, unavailable("the next epoch would stall: %d remaining replicas must confirm a lower f to the new "+
 			"ones, but only %d would be available%s; restore the others, or add the new replicas in a separate change",
 			next.FormerF+1, there, reasons)
