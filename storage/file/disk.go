@@ -172,6 +172,14 @@ func (f *systemFile) Begin(offset, size int64) {
 	})
 }
 
+// Evict drops a range from the page cache, except for pages that are not on the disk yet.
+func (f *systemFile) Evict(offset, size int64) {
+	_ = vfs.Control(f.File, vfs.KindWrite, func(raw vfs.File) error { // only a hint
+		evict(raw, offset, size)
+		return nil
+	})
+}
+
 // reserveStep is how many zeros are synced at once, so that the syncs of others wait for few of them. Direct writes
 // are synced too: they stay in the device's cache, which any other file's sync would have to flush.
 const reserveStep = 1 << 20

@@ -51,6 +51,12 @@ func writeOut(file vfs.File, offset, size int64) {
 	_ = unix.SyncFileRange(int(f.Fd()), offset, size, unix.SYNC_FILE_RANGE_WRITE)
 }
 
+func evict(file vfs.File, offset, size int64) {
+	if f, ok := file.(*os.File); ok {
+		_ = unix.Fadvise(int(f.Fd()), offset, size, unix.FADV_DONTNEED)
+	}
+}
+
 // setDirect has a file written past the memory of the system, or no more, and reports whether it is.
 func setDirect(file vfs.File, direct bool) bool {
 	f, ok := file.(*os.File)

@@ -31,8 +31,19 @@ type diskFile struct {
 
 func (d diskFile) cut(length int64) error { return d.o.Disk.Cut(d.o.Path, length) }
 
-// WriteAt starts the writeback, so that a sync does not hold up the write-ahead log on the same disk.
+// cachedBytes is how much of the end of the file stays in the page cache, which leaves time for the writeback.
+const cachedBytes = 2 << 20
+
+// evictor is a file that can drop a written range from the page cache.
+type evictor interface{ Evict(offset, size int64) }
+
+// WriteAt starts the writeback, so that a sync does not hold up the write-ahead log on the same disk. A history is
+// rarely read, so its older pages are released: the kernel reuses them instead of filling the memory with them.
 func (d diskFile) WriteAt(b []byte, offset int64) (int, error) {
+	if e, ok := d.LargeFile.(evictor); ok && offset > cachedBytes {
+		from := max(0, offset-3*cachedBytes) // again, because pages that were still being written have stayed
+		e.Evict(from, offset-cachedBytes-from)
+	}
 	defer d.Begin(offset, int64(len(b)))
 	return d.LargeFile.WriteAt(b, offset)
 }
