@@ -107,6 +107,22 @@ func (r *Replica) next(now clock.Instant, out *effect.Output) *ordinal {
 	return o
 }
 
+// Recycle returns the memory of an earlier Delivery.Updates, which the caller has cleared and no longer uses.
+func (r *Replica) Recycle(updates []wire.Update) {
+	if cap(updates) > cap(r.spare) {
+		r.spare = updates[:0]
+	}
+}
+
+// allocateUpdates returns an empty slice with room for count updates.
+func (r *Replica) allocateUpdates(count int) (updates []wire.Update) {
+	if count == 0 || count > cap(r.spare) {
+		return make([]wire.Update, 0, count)
+	}
+	updates, r.spare = r.spare, nil
+	return updates
+}
+
 // deliver executes the next ordinal: its requests in order, and their updates as packed. Updates that took effect
 // before are left out; if nothing is left it is a no-op.
 func (r *Replica) deliver(o *ordinal, out *effect.Output) {
@@ -122,7 +138,7 @@ func (r *Replica) deliver(o *ordinal, out *effect.Output) {
 			own += some
 		}
 	}
-	d.Updates, d.Origins = make([]wire.Update, 0, updates), make([]group.ID, 0, updates)
+	d.Updates, d.Origins = r.allocateUpdates(updates), make([]group.ID, 0, updates)
 	var shared inlined
 	for k, request := range o.requests {
 		bytes += len(request.Content) + 768

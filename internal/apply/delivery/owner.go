@@ -8,7 +8,8 @@ import (
 
 // Owner is the replica that runs a Deliverer. Any goroutine may call its methods, and only Uses may block.
 type Owner interface {
-	// Take returns the ordinals that the core has executed since the last call. It may reuse the memory of spare.
+	// Take returns the ordinals that the core has executed since the last call. It may reuse the memory of spare,
+	// including that of its Updates.
 	Take(spare []effect.Delivery) []effect.Delivery
 	// Ready has a token when Take may return something.
 	Ready() <-chan struct{}

@@ -35,6 +35,7 @@ func (o *deliveryOwner) FailApplication(cause error)         { o.state.failAppli
 func (o *deliveryOwner) FailStorage(cause error)             { o.state.failStorage(cause) }
 
 func (o *deliveryOwner) Take(spare []effect.Delivery) []effect.Delivery {
+	o.pipeline.recycler.collect(spare)
 	all, _ := o.executed.Take(spare)
 	return all
 }

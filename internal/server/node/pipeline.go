@@ -22,6 +22,7 @@ type pipeline struct {
 	deliver  *delivery.Deliverer
 	warnings *health.List
 	replicas int
+	recycler recycler
 
 	// Only the loop uses these.
 	taken      int64       // updates that the core has been given
