@@ -71,6 +71,7 @@ var growths = map[string]func(Sizes) int{
 	"order.turns.origins":               perReplica,
 	"order.turns.rations":               perReplica,
 	"preorder.finalAcks":                func(Sizes) int { return 0 }, // emptied in every step
+	"spare":                             func(Sizes) int { return 0 }, // only capacity, which the node limits
 	"preorder.flow.flights":             func(s Sizes) int { return s.InFlight },
 	"preorder.offers.open":              func(s Sizes) int { return s.InFlight },
 	"preorder.offers.withheld":          func(s Sizes) int { return s.InFlight },
