@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/internal/sim/vtime"
 )
@@ -32,6 +33,7 @@ func testAskedBeforeItAnswers(t *testing.T) {
 	for range beyond {
 		<-gone
 	}
+	vtime.Elapse(time.Millisecond) // the goroutines of the closed connections end
 	answered := make(chan struct{}, mostAsking+beyond+1)
 	a.Begin(func(net.Conn) { answered <- struct{}{} })
 	for range mostAsking {
