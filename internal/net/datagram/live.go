@@ -9,14 +9,15 @@ import (
 // Times of probing.
 const (
 	probeUrgent = 50 * time.Millisecond  // between probes of a link that is in doubt
+	probeAgain  = 100 * time.Millisecond // between probes after the second without an answer
 	probeBusy   = 200 * time.Millisecond // between probes of an idle TIMELY link
 	probeIdle   = time.Second            // and of another
 	probeRest   = 5 * time.Second        // and of one that rests
 	probeRare   = 2 * time.Second        // between probes of a link that does not answer
 	deadAfter   = time.Second            // of silence, and eight round trips, and deadProbes probes without an answer
-	deadProbes  = 5
-	deafAfter   = 10 // repetitions of the last segment that nothing came of
-	comeBack    = 3  // answers in a row after which a link that was silent is used again
+	deadProbes  = 9                      // at 20 % loss in both directions, so many fail in a row once in 10,000 times
+	deafAfter   = 10                     // repetitions of the last segment that nothing came of
+	comeBack    = 3                      // answers in a row after which a link that was silent is used again
 )
 
 // live is what is known of whether datagrams get through, both ways.
@@ -32,7 +33,7 @@ type live struct {
 	at       clock.Instant // of the next probe
 	pause    time.Duration // before the next, while not up
 	probe    uint64        // number of the last probe
-	sent     [8]clock.Instant
+	sent     [16]clock.Instant
 	owed     uint64 // the probe of the peer that is to be answered
 	owing    bool
 	news     bool // up has changed
@@ -90,6 +91,8 @@ func (l *Link) ask(now clock.Instant) uint64 {
 	v.missed++
 	v.sent[v.probe%uint64(len(v.sent))] = now
 	switch {
+	case v.up && v.missed > 1:
+		v.at = now.Add(probeAgain)
 	case v.up:
 		v.at = now.Add(min(v.interval, probeBusy))
 	case v.answers > 0:
