@@ -132,7 +132,7 @@ func (m *Member) epochEnd(stranded bool) *reconfig.Document {
 	if !ok {
 		return nil
 	}
-	for _, a := range shown[change] { // a liar may have left out signatures, which the digest does not have
+	for _, a := range shown[change] { // a Byzantine peer may have removed signatures, which the digest does not cover
 		if !m.believes(a) || !m.mayRollBack(a.Changes[0]) {
 			continue
 		}

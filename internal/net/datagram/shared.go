@@ -17,7 +17,7 @@ type Shared struct {
 	repair   clock.Budget
 	rate     clock.ByteRate // of repair
 	lossy    clock.Instant  // until when it counts as a link that loses packets
-	adaptive bool           // nobody said what the link carries
+	adaptive bool           // the link has no configured rate
 	joining  joining
 }
 
