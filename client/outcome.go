@@ -15,7 +15,7 @@ import (
 
 // group describes the replicas for the state machine. The caller holds c.mu.
 func (c *Client) group() outcome.Group {
-	return outcome.Group{N: len(c.links), F: c.config().F, Old: c.reports.old, Reconnected: c.reports.reconnected}
+	return outcome.Group{N: len(c.links), F: c.config().F, Old: c.reports.old}
 }
 
 // wants reports whether a reply of this replica would count.
@@ -42,7 +42,7 @@ func (c *Client) reply(from *link, r *clientwire.Reply, digest [32]byte) {
 	if cfg.Receipts {
 		p.keep(from.id, &r.Proof)
 	}
-	if p.update.Reply(c.group(), from.id, r, digest); p.update.State() != outcome.Answered {
+	if p.update.Reply(c.group(), from.source(p), r, digest); p.update.State() != outcome.Answered {
 		c.conclude(p)
 		return
 	}
@@ -60,7 +60,7 @@ func (c *Client) refused(by *link, f clientwire.Refused) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p := c.open[f.Seq]
-	if p == nil || by.gone || !p.update.Refuse(c.group(), by.id, by.report.epoch, f) {
+	if p == nil || by.gone || !p.update.Refuse(c.group(), by.source(p), f) {
 		return
 	}
 	if f.Why == clientwire.Overloaded || f.Why == clientwire.Closing {
@@ -93,6 +93,7 @@ func (c *Client) backOff(p *Pending) {
 func (c *Client) conclude(p *Pending) bool {
 	if p.update.SuggestsRollback() { // later updates must not inherit a position that the cluster has lost
 		c.reports.position = outcome.Position{}
+		c.summarize()
 	}
 	switch state := p.update.State(); {
 	case state < outcome.Settling:

@@ -12,11 +12,11 @@ import (
 // report is the last Progress of one replica. It is guarded by Client.mu.
 type report struct {
 	clientwire.Progress
-	epoch       uint32    // of its connection
-	at          time.Time // when it arrived; zero if the replica was never connected
-	old         bool      // the replica does not know clientwire.OutcomeALPN, and Progress is zero
-	current     bool      // its connection is still up
-	reconnected bool      // its connection replaces one, also that of an earlier link
+	epoch      uint32    // of its connection
+	at         time.Time // when it arrived; zero if the replica was never connected
+	old        bool      // the replica does not know clientwire.OutcomeALPN, and Progress is zero
+	current    bool      // its connection is still up
+	connection uint64    // identifies that connection among all of this client, from 1
 }
 
 // reports is what f+1 replicas report, so that a correct one is among them. It is guarded by Client.mu.
@@ -25,8 +25,28 @@ type reports struct {
 	last        outcome.Position // the last position that was not zero
 	readOnly    bool
 	old         int       // number of old replicas
-	reconnected group.Set // see outcome.Group
 	stale       group.Set // replicas that have advised new blocks
+	connections uint64    // how many have reported
+	baseline    baseline  // nil if it is out of date
+}
+
+// baseline is the last reported ordinal of each connection at one moment. It is immutable, and updates share it.
+type baseline map[uint64]uint64
+
+// currentBaseline returns the baseline for a new update. The caller holds c.mu.
+func (c *Client) currentBaseline() baseline {
+	if c.reports.baseline == nil {
+		c.reports.baseline = baseline{}
+		for _, l := range c.links {
+			c.reports.baseline[l.report.connection] = l.report.Ordinal
+		}
+	}
+	return c.reports.baseline
+}
+
+// source describes a link's present connection for an update's state machine. The caller holds c.mu.
+func (l *link) source(p *Pending) outcome.Source {
+	return outcome.Source{Replica: l.id, Epoch: l.report.epoch, Passed: p.baseline[l.report.connection]}
 }
 
 func (r *reports) reach(at outcome.Position) {
@@ -41,7 +61,10 @@ func (c *Client) reported(l *link, r report) {
 	defer c.mu.Unlock()
 	first := !l.report.current
 	again := first && !l.report.at.IsZero()
-	r.reconnected = l.report.reconnected || again
+	if r.connection = l.report.connection; first {
+		c.reports.connections++
+		r.connection = c.reports.connections
+	}
 	r.Stale = r.Stale || again // it may have missed that advice
 	r.at, r.current = time.Now(), true
 	if l.report = r; l.gone {
@@ -66,12 +89,9 @@ func (c *Client) reported(l *link, r report) {
 func (c *Client) summarize() {
 	var positions []outcome.Position
 	var old, claims, readOnly int
-	c.reports.reconnected = 0
+	c.reports.baseline = nil
 	for _, l := range c.links {
 		r := &l.report
-		if r.reconnected {
-			c.reports.reconnected = c.reports.reconnected.With(l.id)
-		}
 		if r.old {
 			old++
 		}

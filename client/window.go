@@ -103,6 +103,7 @@ func (c *Client) enter(ctx context.Context, p *Pending) error {
 func (c *Client) add(p *Pending) {
 	p.update.Born, p.update.Owned = c.reports.position, p.again || c.numbering == byBlocks
 	p.update.Earlier = c.reports.last
+	p.baseline = c.currentBaseline()
 	if p.again {
 		p.update.Resume()
 	}

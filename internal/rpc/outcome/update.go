@@ -34,10 +34,13 @@ func (s State) Final() bool { return s >= Answered }
 type Group struct {
 	N, F int
 	Old  int // how many have chosen a protocol whose replies do not name the update
+}
 
-	// Reconnected is the replicas to which the client has lost a connection. If all replicas were restored from copies,
-	// they reuse ordinals without a new epoch.
-	Reconnected group.Set
+// Source describes the connection on which a statement arrived.
+type Source struct {
+	Replica group.ID
+	Epoch   uint32
+	Passed  uint64 // the last ordinal reported on it before the update had a number; 0 if none was
 }
 
 // Update is the state machine of one update under one number. Its inputs are the copies that the client sends, and the
@@ -112,14 +115,15 @@ func (u *Update) Wants(from group.ID) bool {
 
 // Reply counts a replica's first reply, whose content has the given digest. If the state becomes Answered, r has the
 // result. Replies that do not name the payload count only if a correct replica sends such replies.
-func (u *Update) Reply(g Group, from group.ID, r *clientwire.Reply, content wire.Digest) {
+func (u *Update) Reply(g Group, source Source, r *clientwire.Reply, content wire.Digest) {
+	from := source.Replica
 	if !u.Wants(from) {
 		return
 	}
 	defer u.decide(g)
 	u.taken = u.taken.With(from)
 	if (Use{r.Payload, r.Epoch, r.Ordinal + 1}).Excludes(u.Identity) {
-		u.exclude(g, from, cmp.Or(r.Payload, u.Payload)) // an older replica names no payload
+		u.exclude(source, r.Payload, r.Ordinal)
 		return
 	}
 	if u.voted = u.voted.With(from); r.Payload == u.Payload {
@@ -133,10 +137,13 @@ func (u *Update) Reply(g Group, from group.ID, r *clientwire.Reply, content wire
 	}
 }
 
-// exclude counts a statement that excludes the update, and that names the executed payload or none.
-func (u *Update) exclude(g Group, from group.ID, executed wire.Digest) {
-	if u.excluded = u.excluded.With(from); executed == u.Payload && g.Reconnected.Has(from) {
-		u.doubted = u.doubted.With(from)
+// exclude counts a statement that excludes the update: by the executed payload, or by the last ordinal that can have
+// used the number. Replicas that are all restored from copies reuse ordinals without knowing it, so that ordinal is
+// proof only if the same connection had passed it before the update existed.
+func (u *Update) exclude(source Source, executed wire.Digest, last uint64) {
+	u.excluded = u.excluded.With(source.Replica)
+	if last > source.Passed && !(Use{Payload: executed}).Excludes(u.Identity) {
+		u.doubted = u.doubted.With(source.Replica)
 	}
 }
 
@@ -160,9 +167,9 @@ func (u *Update) count(from group.ID, content wire.Digest) group.Set {
 	return v.by
 }
 
-// Refuse counts the refusal of a replica that runs the given epoch, and reports whether it is new.
-func (u *Update) Refuse(g Group, from group.ID, epoch uint32, f clientwire.Refused) bool {
-	id := u.Identity
+// Refuse counts a replica's refusal, and reports whether it is new.
+func (u *Update) Refuse(g Group, source Source, f clientwire.Refused) bool {
+	from, epoch, id := source.Replica, source.Epoch, u.Identity
 	if epoch > u.Earlier.Epoch {
 		id.Born = cmp.Or(id.Born, u.Earlier)
 	}
@@ -171,7 +178,7 @@ func (u *Update) Refuse(g Group, from group.ID, epoch uint32, f clientwire.Refus
 		return false
 	}
 	if u.ensureDissent().refusals[f.Why] = u.refusers(f.Why).With(from); excludes {
-		u.exclude(g, from, f.Payload)
+		u.exclude(source, f.Payload, f.Before-1)
 	}
 	if f.Before != 0 {
 		u.bounded = u.bounded.With(from)

@@ -14,12 +14,13 @@ func TestStates(t *testing.T) {
 	type statement func(*Update, Group, group.ID)
 	reply := func(payload wire.Digest, epoch uint32, ordinal uint64) statement {
 		return func(u *Update, g Group, from group.ID) {
-			u.Reply(g, from, &clientwire.Reply{Epoch: epoch, Ordinal: ordinal, Payload: payload}, wire.Digest{byte(ordinal)})
+			r := clientwire.Reply{Epoch: epoch, Ordinal: ordinal, Payload: payload}
+			u.Reply(g, Source{from, epoch, 10}, &r, wire.Digest{byte(ordinal)})
 		}
 	}
 	refuse := func(why clientwire.Why, epoch uint32, before uint64) statement {
 		return func(u *Update, g Group, from group.ID) {
-			u.Refuse(g, from, epoch, clientwire.Refused{Why: why, Before: before})
+			u.Refuse(g, Source{from, epoch, 10}, clientwire.Refused{Why: why, Before: before})
 		}
 	}
 	twice := func(s statement) []statement { return []statement{s, s} }
@@ -63,7 +64,7 @@ func TestEqualRepliesDoNotAllocate(t *testing.T) {
 	allocations := testing.AllocsPerRun(10, func() {
 		var u Update
 		for from := group.ID(1); from <= 2; from++ {
-			u.Reply(Group{N: 4, F: 1}, from, &clientwire.Reply{}, wire.Digest{1})
+			u.Reply(Group{N: 4, F: 1}, Source{Replica: from}, &clientwire.Reply{}, wire.Digest{1})
 		}
 		if u.State() != Answered {
 			t.Errorf("state %d after two equal replies", u.State())
