@@ -17,9 +17,9 @@ type request struct {
 }
 
 // receive does what a request may have to wait for, so that the stream's other watches go on meanwhile.
-func (s *Server) receive(ctx context.Context, client pb.Watch_WatchServer, requests chan<- request) error {
+func (s *Server) receive(ctx context.Context, st *stream, requests chan<- request) error {
 	for first := true; ; {
-		r, err := client.Recv()
+		r, err := st.client.Recv()
 		if err != nil {
 			return err
 		}
@@ -28,7 +28,8 @@ func (s *Server) receive(ctx context.Context, client pb.Watch_WatchServer, reque
 			if len(create.Key) == 0 {
 				create.Key = []byte{0}
 			}
-			fresh = first || !s.canHold(ctx, create)
+			// A deferred progress request waits until no watch is held, so further held watches could starve it.
+			fresh = first || st.deferred.Load() > 0 || !s.canHold(ctx, create)
 			first = false
 		}
 		if fresh {
@@ -90,6 +91,6 @@ func (st *stream) answerProgress() error {
 	if err != nil || st.behind.Len() > 0 {
 		return err
 	}
-	st.deferred--
+	st.deferred.Add(-1)
 	return st.sendProgress(at)
 }

@@ -118,3 +118,40 @@ func TestProgressRequestTakesNoBarrier(t *testing.T) {
 		t.Errorf("%v after %d barriers, want 2", r, barriers.Load())
 	}
 }
+
+// The client creates another watch while a progress request waits for a barrier.
+func TestNewWatchesDoNotStarveAProgressRequest(t *testing.T) {
+	w := newWorld(t)
+	w.put("a")
+	barriers := make(chan chan struct{}, 3)
+	w.o.Barrier = func(ctx context.Context) error {
+		pass := make(chan struct{})
+		barriers <- pass
+		select {
+		case <-pass:
+		case <-ctx.Done():
+		}
+		return ctx.Err()
+	}
+	c := w.connect()
+	go func() { close(<-barriers) }()
+	first := c.create(&pb.WatchCreateRequest{Key: []byte("first")}).WatchId
+	c.create(&pb.WatchCreateRequest{Key: []byte("quiet"), StartRevision: 1})
+	go func() {
+		c.requests <- &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{
+			ProgressRequest: &pb.WatchProgressRequest{}}}
+		c.requests <- &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{
+			CancelRequest: &pb.WatchCancelRequest{WatchId: first}}}
+	}()
+	c.next() // the cancellation, so the progress request is deferred
+	held := <-barriers
+	c.requests <- &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
+		CreateRequest: &pb.WatchCreateRequest{Key: []byte("quiet"), StartRevision: 1}}}
+	go func() {
+		<-barriers // that of the new watch, which never passes
+		close(held)
+	}()
+	if r := c.next(); r.WatchId != noWatch || r.Header.Revision != 2 {
+		t.Errorf("got %v, want the progress response", r)
+	}
+}

@@ -95,7 +95,7 @@ func (s *Server) serve(client pb.Watch_WatchServer, stalled *time.Timer) (err er
 	}
 	requests := make(chan request)
 	go func() {
-		if err := s.receive(ctx, client, requests); !errors.Is(err, io.EOF) { // who has said all may still listen
+		if err := s.receive(ctx, st, requests); !errors.Is(err, io.EOF) { // who has said all may still listen
 			end(err)
 		}
 	}()
@@ -109,7 +109,7 @@ func (s *Server) serve(client pb.Watch_WatchServer, stalled *time.Timer) (err er
 		var behind, progress <-chan struct{}
 		if st.behind.Len() > 0 && !st.isReplaced() {
 			behind = always
-		} else if st.deferred > 0 && len(st.held) == 0 && !st.isReplaced() {
+		} else if st.deferred.Load() > 0 && len(st.held) == 0 && !st.isReplaced() {
 			progress = always
 		}
 		select {

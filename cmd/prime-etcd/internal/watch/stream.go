@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -53,7 +54,7 @@ type stream struct {
 
 	held     map[*watch]bool // watches that await a barrier; true if the one in flight began after their request
 	barrier  <-chan error    // the result of that barrier; nil if none is in flight
-	deferred int             // unanswered progress requests that arrived while watches were held
+	deferred atomic.Int64    // unanswered progress requests that arrived while watches were held
 
 	byID   map[int64]*watch
 	nextID int64
@@ -191,7 +192,7 @@ func (st *stream) handle(r request) error {
 			return st.send(&pb.WatchResponse{Header: st.s.o.Header(st.KV.Rev()), WatchId: w.id, Canceled: true})
 		}
 	case r.GetProgressRequest() != nil && len(st.held) > 0:
-		st.deferred++
+		st.deferred.Add(1)
 	case r.GetProgressRequest() != nil && st.behind.Len() == 0: // as in etcd, only if all are current
 		return st.sendProgress(at)
 	}
