@@ -18,6 +18,7 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/outcome"
 	"github.com/primebft/prime/internal/sys/keylock"
 	"github.com/primebft/prime/receipt"
 )
@@ -150,7 +151,8 @@ func (p *Proxy) resume(ctx context.Context, c call, number uint64) (client.Resul
 }
 
 func (p *Proxy) resultResponse(ctx context.Context, c call, result client.Result) (response, error) {
-	out := response{contentType: typeBytes, body: result.Value, at: &position{result.Epoch, result.Ordinal}}
+	at := outcome.Position{Epoch: result.Epoch, Ordinal: result.Ordinal}
+	out := response{contentType: typeBytes, body: result.Value, at: &at}
 	if c.receipt {
 		r, err := receipt.GetCompact(ctx, result)
 		if r == nil {
@@ -166,27 +168,22 @@ func (p *Proxy) query(ctx context.Context, c call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	return response{contentType: typeBytes, body: answer.Value, at: &position{answer.Epoch, answer.Ordinal}}, nil
-}
-
-// position is a place in the ordered stream.
-type position struct {
-	epoch   uint32
-	ordinal uint64
+	at := outcome.Position{Epoch: answer.Epoch, Ordinal: answer.Ordinal}
+	return response{contentType: typeBytes, body: answer.Value, at: &at}, nil
 }
 
 // response is the result of a call.
 type response struct {
 	contentType string
 	body        []byte
-	at          *position // nil for a ticket
-	partial     bool      // the receipt lacks early reconfigurations
+	at          *outcome.Position // nil for a ticket
+	partial     bool              // the receipt lacks early reconfigurations
 }
 
 func (r response) write(w http.ResponseWriter) {
 	if r.at != nil {
-		w.Header().Set("Prime-Epoch", strconv.FormatUint(uint64(r.at.epoch), 10))
-		w.Header().Set("Prime-Ordinal", strconv.FormatUint(r.at.ordinal, 10))
+		w.Header().Set("Prime-Epoch", strconv.FormatUint(uint64(r.at.Epoch), 10))
+		w.Header().Set("Prime-Ordinal", strconv.FormatUint(r.at.Ordinal, 10))
 	}
 	if r.partial {
 		w.Header().Set("Prime-Receipt", "partial")

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,8 +76,8 @@ func (p *Proxy) probeWhenSilent(ctx context.Context) {
 // too. An overloaded cluster still answers some requests, or the probe.
 type progress struct {
 	mu               sync.Mutex
-	updates, queries backlog  // separate, because replicas that cannot order may still answer queries
-	newest           position // of all results
+	updates, queries backlog          // separate, because replicas that cannot order may still answer queries
+	newest           outcome.Position // of all results
 }
 
 // backlog holds the unanswered requests of one kind.
@@ -127,8 +126,8 @@ func (g *progress) track(op operation, request func() (response, error)) (respon
 }
 
 // advance reports whether a position is later than all earlier ones, and records it. The caller holds g.mu.
-func (g *progress) advance(at *position) bool {
-	if at == nil || cmp.Or(cmp.Compare(at.epoch, g.newest.epoch), cmp.Compare(at.ordinal, g.newest.ordinal)) <= 0 {
+func (g *progress) advance(at *outcome.Position) bool {
+	if at == nil || at.Compare(g.newest) <= 0 {
 		return false
 	}
 	g.newest = *at
