@@ -58,6 +58,8 @@ type Report struct {
 	Health string `json:"health,omitempty"`
 	// Collecting says that it has not yet exchanged signed rosters with its peers. Release 5 does not send it.
 	Collecting bool `json:"collecting,omitempty"`
+	// Draining says that it is about to stop, whatever Doing says. Release 5 does not send it.
+	Draining bool `json:"draining,omitempty"`
 }
 
 // Digest is a digest that JSON has in hexadecimal digits.

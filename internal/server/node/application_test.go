@@ -95,8 +95,8 @@ func testSlowApplication(t *testing.T) {
 func wantDraining(t *testing.T, n *Node) {
 	t.Helper()
 	before := n.State()
-	if err := n.Drain(t.Context()); err != nil || n.State() != before || n.StateForPeers() != StateDraining {
-		t.Errorf("after Drain: state %q, for peers %q, error %v", n.State(), n.StateForPeers(), err)
+	if err := n.Drain(t.Context()); err != nil || n.State() != before || !n.Draining() {
+		t.Errorf("after Drain: state %q, draining %v, error %v", n.State(), n.Draining(), err)
 	}
 }
 

@@ -2,7 +2,6 @@ package node
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/engine/host"
@@ -71,18 +70,8 @@ func (n *Node) State() string {
 	return StateRunning
 }
 
-// StateForPeers is the word of State without the details, which are private. A drain takes precedence over the
-// application's states, in which a stopping leader would count on this replica.
-func (n *Node) StateForPeers() string {
-	word, _, _ := strings.Cut(n.State(), ":")
-	switch word {
-	case StateApplicationFailed, StateApplicationBehind, StateApplicationWaits:
-		if intent(n.state.intent.Load()) == draining {
-			return StateDraining
-		}
-	}
-	return word
-}
+// Draining reports whether Drain has been called, which a more serious State can hide.
+func (n *Node) Draining() bool { return intent(n.state.intent.Load()) == draining }
 
 // Restoring reports whether the replica is replaying its log, checking for lost state, or fetching its first state.
 func (n *Node) Restoring() bool { return n.state.restoring() }
