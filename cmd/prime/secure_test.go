@@ -9,8 +9,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/bench"
 )
 
@@ -162,5 +164,21 @@ func TestDemoAndBenchSecure(t *testing.T) {
 		if report := decode[bench.Report](t, r.out); !report.Secure || !report.Agreed || report.Failed != 0 {
 			t.Errorf("%s: %+v", name, report)
 		}
+	}
+}
+
+func TestSubmitRefusesAnInvalidCertificate(t *testing.T) {
+	t.Parallel()
+	c := serveForReceipts(t)
+	cluster, err := config.LoadCluster(c.path(config.ClusterFile))
+	if err != nil {
+		t.Fatal(err)
+	}
+	payload := reconfig.Decision{Epoch: cluster.Epoch + 1, Until: time.Unix(0, 0)}.Payload()
+	var out, errs bytes.Buffer
+	code := run([]string{"submit", "--dir", c.dir, "--key", c.path("client.key"), "--json", "--number", "0", "-"},
+		bytes.NewReader(append(payload, '\n')), &out, &errs)
+	if code != exitFailed || decode[undecided](t, out.String()).Outcome != "refused" || c.ports.Executed() != 0 {
+		t.Errorf("exit %d: %s%s", code, &out, &errs)
 	}
 }

@@ -9,13 +9,19 @@ import (
 	"syscall"
 
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/control"
 )
 
 // runAsClient submits at the replicas' client ports. Each update waits for the previous one, to keep them in order.
 func (c *submitCmd) runAsClient(g *globals) error {
 	cfg, cluster, err := c.outsider()
+	if err != nil {
+		return err
+	}
+	ballot, err := reconfig.NewBallot(cluster)
 	if err != nil {
 		return err
 	}
@@ -32,7 +38,7 @@ func (c *submitCmd) runAsClient(g *globals) error {
 	}
 	defer cl.Close()
 	if c.Text != "-" {
-		return c.submitAsClient(g, cl)
+		return c.submitAsClient(g, cl, ballot)
 	}
 	defer notifyBrokenPipe()()
 	lines, stop := make(chan *submission), make(chan struct{})
@@ -54,7 +60,7 @@ func (c *submitCmd) runAsClient(g *globals) error {
 			}
 			one := *c
 			one.Text, one.line = string(s.payload), s.line
-			if err := one.submitAsClient(g, cl); err != nil {
+			if err := one.submitAsClient(g, cl, ballot); err != nil {
 				return err
 			}
 		}
@@ -94,7 +100,12 @@ func (c *submitCmd) connect(ctx context.Context, cfg client.Config) (*client.Cli
 }
 
 // submitAsClient submits one update, writes its receipt if one is wanted, and prints its result.
-func (c *submitCmd) submitAsClient(g *globals, cl *client.Client) error {
+func (c *submitCmd) submitAsClient(g *globals, cl *client.Client, ballot *reconfig.Ballot) error {
+	// The replicas' refusal would not be final, because this is an ordinary payload in the next epoch.
+	if c.repeated() == 0 && ballot.False(&wire.Update{Payload: []byte(c.Text)}) {
+		return c.failedOutside(g, 0, errors.New("not submitted: the update is an invalid reconfiguration certificate; "+
+			"reconfigure the cluster with prime change"))
+	}
 	result, err := c.submitOutside(g.ctx, cl)
 	out := bufio.NewWriter(g.out)
 	if c.Receipt == "" && c.repeated() != 0 && errors.Is(err, client.ErrResultLost) {
