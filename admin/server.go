@@ -28,7 +28,7 @@ type Server struct {
 
 // Serve begins to answer at a listener, which it closes in the end.
 func Serve(l net.Listener, r Replica, log *slog.Logger) *Server {
-	callers := &listener{Listener: l, callers: preauth.List{Limit: mostConns}}
+	callers := &listener{Listener: l, callers: preauth.List{Limit: mostConns, Share: mostConns / 2}}
 	source := newSource(r)
 	source.callers = &callers.callers
 	s := &Server{served: make(chan struct{}), listener: callers, http: http.Server{

@@ -137,6 +137,11 @@ func (c *asker) ask(header string) int {
 		c.t.Error(err)
 		return 0
 	}
+	return c.read()
+}
+
+// read returns the status of the next response.
+func (c *asker) read() int {
 	answer, err := http.ReadResponse(c.in, nil)
 	if err != nil {
 		c.t.Error(err)
@@ -185,4 +190,33 @@ func (l *single) Addr() net.Addr { return &net.TCPAddr{} }
 func (l *single) Close() error {
 	l.once.Do(func() { close(l.closed) })
 	return nil
+}
+
+// The second request is pipelined.
+func TestActiveRequestIsNotEvicted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ours, theirs := net.Pipe()
+		s := Serve(&single{conn: theirs, closed: make(chan struct{})}, stub(inOrder), slog.New(slog.DiscardHandler))
+		defer s.Close()
+		c := &asker{t, ours, bufio.NewReader(ours)}
+		fill := func() {
+			for range mostConns {
+				idle, _ := net.Pipe()
+				s.listener.callers.Add(idle)
+			}
+		}
+		_, _ = io.WriteString(ours, strings.Repeat("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n", 2))
+		for i := range 2 {
+			synctest.Wait() // the response waits for its reader
+			fill()
+			if code := c.read(); code != http.StatusOK {
+				t.Errorf("request %d: status %d", i+1, code)
+			}
+		}
+		synctest.Wait()
+		fill()
+		if _, err := ours.Write([]byte("G")); err == nil {
+			t.Error("the idle connection was not evicted")
+		}
+	})
 }

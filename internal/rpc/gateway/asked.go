@@ -36,11 +36,17 @@ type Stranger struct {
 	Known func()
 	// Gone is closed when Asked has closed the connection.
 	Gone <-chan struct{}
+
+	place *preauth.Conn
 }
+
+// SetActive says whether a request is being answered. Idle connections are evicted first.
+func (s *Stranger) SetActive(active bool) { s.place.Spoke.Store(active) }
 
 // NewAsked makes one that lets those who ask wait until Begin.
 func NewAsked(log *slog.Logger) *Asked {
-	return &Asked{log: throttle.New(log), conns: preauth.List{Limit: mostAsking}, begun: make(chan struct{})}
+	return &Asked{log: throttle.New(log), conns: preauth.List{Limit: mostAsking, Share: mostAsking / 2},
+		begun: make(chan struct{})}
 }
 
 // Begin has answer serve the connections, each until it returns. It is called once.
@@ -60,8 +66,7 @@ func (a *Asked) Take(conn *tls.Conn) {
 	a.serving.Go(func() { a.serve(conn.NetConn(), conn, &a.conns) })
 }
 
-// serve has the questions on a connection answered. If there are too many, the oldest of the address that has most is
-// closed.
+// serve has the questions on a connection answered. If there are too many, conns evicts one.
 func (a *Asked) serve(raw net.Conn, conn *tls.Conn, conns *preauth.List) {
 	defer raw.Close()
 	h, evicted := conns.Add(raw)
@@ -72,7 +77,7 @@ func (a *Asked) serve(raw net.Conn, conn *tls.Conn, conns *preauth.List) {
 	}
 	select {
 	case <-a.begun:
-		a.answer(&Stranger{conn, func() { conns.Remove(h) }, h.Gone})
+		a.answer(&Stranger{conn, func() { conns.Remove(h) }, h.Gone, h})
 	case <-h.Gone:
 	}
 }

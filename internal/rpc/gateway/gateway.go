@@ -218,6 +218,7 @@ func Start(ln net.Listener, cfg Config, backend Backend) (*Gateway, error) {
 	g.tls.NextProtos = append([]string{clientwire.OutcomeALPN}, g.tls.NextProtos...)
 	g.waiting.Limit, g.asked = cfg.Handshakes, NewAsked(cfg.Log)
 	g.asked.clients.Limit = max(cfg.Conns, mostAsking)
+	g.asked.clients.Share = g.asked.clients.Limit / 2
 	if cfg.Operator != nil {
 		g.asked.Begin(cfg.Operator)
 		g.tls.NextProtos = append(g.tls.NextProtos, clientwire.OperatorALPN)

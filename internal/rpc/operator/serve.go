@@ -126,6 +126,10 @@ func (c *conversation) answer() {
 		c.next <- err
 		return
 	}
+	if conn, ok := c.conn.(interface{ SetActive(bool) }); ok { // see gateway.Stranger
+		conn.SetActive(true)
+		defer conn.SetActive(false)
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), decideTime)
 	defer cancel()
 	go func() {

@@ -17,6 +17,9 @@ import (
 // nothing pushes out its own, and one that begins to speak is nearly always left to end.
 type List struct {
 	Limit int
+	// Share keeps an address from locking out the others with connections that have spoken. While at most so many have
+	// not, the address with the most connections of either kind loses one: if possible, one that has not spoken.
+	Share int
 
 	mu      sync.Mutex
 	closed  bool
@@ -61,12 +64,17 @@ func (p *List) Add(conn net.Conn) (h *Conn, evicted bool) {
 
 // victim is the connection that gives way.
 func (p *List) victim() int {
-	silent := slices.ContainsFunc(p.conns, func(h *Conn) bool { return !h.Spoke.Load() })
+	silent := 0
+	for _, h := range p.conns {
+		if !h.Spoke.Load() {
+			silent++
+		}
+	}
 	count := map[netip.Prefix]int{}
 	first := map[netip.Prefix]int{}
 	victim, most := 0, 0
 	for i, h := range p.conns {
-		if silent && h.Spoke.Load() {
+		if silent > p.Share && h.Spoke.Load() {
 			continue
 		}
 		if count[h.from]++; count[h.from] == 1 {
@@ -74,6 +82,11 @@ func (p *List) victim() int {
 		}
 		if n := count[h.from]; n > most || (n == most && first[h.from] < victim) {
 			victim, most = first[h.from], n
+		}
+	}
+	for i, h := range p.conns {
+		if h.from == p.conns[victim].from && !h.Spoke.Load() {
+			return i
 		}
 	}
 	return victim

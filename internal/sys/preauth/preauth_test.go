@@ -1,8 +1,10 @@
 package preauth
 
 import (
+	"fmt"
 	"net"
 	"testing"
+	"unicode"
 )
 
 type fakeConn struct {
@@ -54,5 +56,19 @@ func TestWhoGivesWay(t *testing.T) {
 	p.Close()
 	if _, evicted := p.Add(&fakeConn{from: "10.0.0.9:1"}); evicted || p.Len() != 4 {
 		t.Errorf("added after close")
+	}
+}
+
+func TestShareProtectsOtherAddresses(t *testing.T) {
+	// Each letter is a connection from that address, in upper case if it has spoken.
+	for conns, want := range map[string]int{"AAAAAb": 0, "bAAAAa": 5, "bcdAAA": 3, "AAbcde": 2} {
+		p := List{Limit: 6, Share: 3}
+		for _, c := range conns {
+			h, _ := p.Add(&fakeConn{from: fmt.Sprintf("10.0.0.%d:1", unicode.ToLower(c))})
+			h.Spoke.Store(unicode.IsUpper(c))
+		}
+		if got := p.victim(); got != want {
+			t.Errorf("%s: connection %d is evicted, want %d", conns, got, want)
+		}
 	}
 }
