@@ -60,7 +60,7 @@ func (r *Records) settled() (ordinal uint64, ok bool) {
 // answer gives queries their turn, and reports whether it has answered any. An error is that of an application that has
 // failed.
 func (d *Deliverer) answer() (answered bool, err error) {
-	length := min(max(d.queries.lastBatch/4, turnTime), maxTurnTime)
+	length := d.queries.lastBatch / 4
 	if d.queries.lastBatch = 0; !d.queries.any() {
 		return false, nil
 	}
@@ -69,8 +69,9 @@ func (d *Deliverer) answer() (answered bool, err error) {
 		return false, nil
 	}
 	if length > turnTime && d.BusyFor() > queryPatience { // beside saturated peers, a replica never makes up for a turn
-		length = max(length/laggingDivisor, turnTime)
+		length /= laggingDivisor
 	}
+	length = min(max(length, turnTime), maxTurnTime)
 	d.beginCall("Query")
 	defer d.call.Store(nil)
 	began := d.o.Clock.Now()

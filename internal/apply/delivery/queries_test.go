@@ -302,8 +302,8 @@ func TestLaggingApplicationGivesShortTurns(t *testing.T) {
 		d.o.Records.append(delivery(1, 1, 1))
 		d.DeliverStep()
 		d.o.Records.append(delivery(2, 1, 1))
-		if d.DeliverStep(); asked != 50 {
-			t.Errorf("%d queries were answered, want 50", asked)
+		if d.DeliverStep(); asked != 100 { // a twentieth of the batch
+			t.Errorf("%d queries were answered, want 100", asked)
 		}
 	})
 }
