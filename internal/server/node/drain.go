@@ -13,10 +13,9 @@ const settleTime = 10 * time.Millisecond
 // Drain refuses new updates, and waits until the application has returned the results of the accepted ones. Updates
 // that still wait for admission when ctx ends or the node stops are dropped.
 func (n *Node) Drain(ctx context.Context) error {
-	stoppedBefore := n.state.stopping() // Err reports that, and there is nothing to wait for
 	n.state.raiseIntent(draining)
 	admitted := n.Admission().Drain()
-	if ctx.Err() != nil && !n.allFinished() {
+	if ctx.Err() != nil && !n.AllFinished() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), settleTime)
 		defer cancel()
@@ -33,9 +32,14 @@ func (n *Node) Drain(ctx context.Context) error {
 		n.loop.call(ctx, func(l *loop) { l.addDrain(drained) })
 		inTime = n.awaitDrain(ctx, drained)
 	}
-	if !dropped && (inTime || stoppedBefore || n.allFinished()) {
+	if !dropped && (inTime || n.AllFinished()) {
 		return nil
 	}
+	return Unfinished(ctx)
+}
+
+// Unfinished returns the error of a drain that ctx or a stop has ended too early.
+func Unfinished(ctx context.Context) error {
 	return fmt.Errorf("accepted updates were not executed in time: %w", cmp.Or(ctx.Err(), ErrClosed))
 }
 
@@ -50,5 +54,5 @@ func (n *Node) awaitDrain(ctx context.Context, done <-chan struct{}) bool {
 	return false
 }
 
-// allFinished reports whether every submitted update has its result. It does not wait for the loop.
-func (n *Node) allFinished() bool { return n.pipeline.finished.Load() >= n.intake.submitted.Load() }
+// AllFinished reports whether every submitted update has its result. It does not wait for the loop.
+func (n *Node) AllFinished() bool { return n.pipeline.finished.Load() >= n.intake.submitted.Load() }

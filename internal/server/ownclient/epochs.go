@@ -65,8 +65,11 @@ func (c *Client) post(payload string) {
 func (c *Client) queue(w *waiter) error {
 	c.resubmitting.RLock()
 	defer c.resubmitting.RUnlock()
+	if c.draining.Load() {
+		return node.ErrClosed
+	}
 	err := c.hand(w)
-	w.queued = err == nil
+	w.queued.Store(err == nil)
 	return err
 }
 
@@ -86,7 +89,7 @@ func (c *Client) Move(n Node, scheme sign.Scheme, cfg config.Config) {
 		if r, known := n.Replies().Get(reply.Key{Client: c.id, Seq: seq}); known {
 			outcomes = append(outcomes, func() { c.resolve(r) })
 		} else if err := c.hand(open[seq]); err != nil {
-			outcomes = append(outcomes, func() { c.finish(seq, Result{}, unknown(seq, err)) })
+			outcomes = append(outcomes, func() { c.abandon(seq, err) })
 		}
 	}
 	c.resubmitting.Unlock()
@@ -106,7 +109,7 @@ func (c *Client) switchNode(n Node, scheme sign.Scheme, cfg config.Config) map[u
 	c.moving = false
 	open := map[uint64]*waiter{}
 	for seq, w := range c.waiting {
-		if w.queued {
+		if w.queued.Load() {
 			w.again = true // the ended epoch may have executed it
 			open[seq] = w
 		}

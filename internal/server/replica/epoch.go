@@ -40,6 +40,7 @@ type epochRuntime struct {
 
 	lifecycle  *lifecycle
 	comparison atomic.Pointer[comparison] // with the peers; nil until runEpoch
+	left       atomic.Bool                // leaveEpoch has returned the unfinished updates to their clients
 	aborted    chan error                 // see abort
 	workers    sync.WaitGroup             // may write to the data directory; they end after runEpoch
 }

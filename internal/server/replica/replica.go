@@ -56,7 +56,7 @@ type Replica struct {
 	programs operator.Programs
 
 	epoch     atomic.Pointer[epochRuntime] // never nil after Open; during a change, the epoch that has ended
-	epochLock chan struct{}                // full during an epoch change, and for good once Close has drained the last epoch
+	epochLock chan struct{}                // full during an epoch change, and from Close's handover or a stop onwards
 	forced    chan *reconfig.Document      // a forced reconfiguration that the replica has accepted
 	retiring  sync.WaitGroup               // closes the remains of ended epochs, and saves their rosters
 

@@ -167,6 +167,7 @@ func (r *Replica) leaveEpoch(t *epochRuntime) error {
 	if t.gateway != nil {
 		_ = t.gateway.Move() // a broken listener fails the next epoch's lease
 	}
+	t.left.Store(true)
 	t.node.Leave()
 	select {
 	case <-t.node.AppDone():
