@@ -3,14 +3,20 @@ package health_test
 import (
 	"context"
 	"errors"
+	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sys/health"
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -123,5 +129,104 @@ func TestDrainContinuesInTheNextEpoch(t *testing.T) {
 		})
 		c.Reconfigure(config.Edits{Settings: []string{"limits.sessions=20002"}})
 		wait()
+	})
+}
+
+func TestCloseBetweenEpochs(t *testing.T) {
+	for name, test := range map[string]struct {
+		updates   int
+		interrupt bool
+		want      error
+	}{"completed": {3, false, nil}, "interrupted": {3, true, prime.ErrClosed}, "interrupted and idle": {0, true, nil}} {
+		t.Run(name, func(t *testing.T) {
+			virtual(t, func(t *testing.T) {
+				c, ctx := patientCluster(t)
+				between := pauseBetweenEpochs(t, c, 4)
+				r := c.Replica(4)
+				var calls sync.WaitGroup
+				defer calls.Wait()
+				calls.Go(func() {
+					defer c.Kill(4)
+					<-between
+					for range test.updates {
+						r.SubmitAsync(ctx, nil, func(_ prime.Result, err error) {
+							if !errors.Is(err, test.want) {
+								t.Errorf("accepted update: %v, want %v", err, test.want)
+							}
+						})
+					}
+					time.AfterFunc(time.Millisecond, func() {
+						r.SubmitAsync(ctx, nil, func(_ prime.Result, err error) {
+							if !errors.Is(err, prime.ErrClosed) || errors.Is(err, prime.ErrOutcomeUnknown) {
+								t.Errorf("update during Close: %v, want a refusal", err)
+							}
+						})
+						if test.interrupt {
+							_ = r.CloseNow()
+						}
+					})
+					if err := r.Close(); !errors.Is(err, test.want) {
+						t.Errorf("Close: %v, want %v", err, test.want)
+					}
+				})
+				c.Reconfigure(config.Edits{Settings: []string{"limits.sessions=20002"}})
+			})
+		})
+	}
+}
+
+// pauseBetweenEpochs restarts a replica on a disk that delays the opening of its next write-ahead log by a second. The
+// channel is closed when that delay begins.
+func pauseBetweenEpochs(t *testing.T, c *primetest.Cluster[app.Func], id int) <-chan struct{} {
+	between := make(chan struct{})
+	var armed atomic.Bool
+	c.Kill(id)
+	t.Cleanup(vfs.Intercept(c.Dir(id), func(op vfs.Op) (func(), error) {
+		if op.Kind == vfs.KindMkdir && strings.HasPrefix(op.Path, filepath.Join(c.Dir(id), datadir.LogDir)) &&
+			armed.Swap(false) {
+			close(between)
+			<-time.After(time.Second)
+		}
+		return func() {}, nil
+	}))
+	c.Restart(id)
+	c.WaitConverged()
+	armed.Store(true)
+	return between
+}
+
+// Cheap updates open the window. Other callers then wait for one window of costly updates, and not for the import.
+func TestCostlyBurstAfterACheapOne(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		const cheap, cost, reserve = 100, 100 * time.Millisecond, 8
+		c, ctx := patientCluster(t)
+		origin, other := c.Replica(4), c.Replica(1)
+		importRows(ctx, t, origin, cheap, "0s")()
+		<-time.After(time.Second)
+		window := origin.Status().Admission.Window
+		if window > 5*cheap {
+			t.Fatalf("%d updates have opened a window of %d", cheap, window)
+		}
+		bounded, cancel := context.WithTimeout(ctx, time.Duration(window+reserve)*cost+time.Second)
+		defer cancel()
+		importRows(ctx, t, origin, 1000, cost.String())
+		<-time.After(time.Second)
+		wait := importRows(bounded, t, other, 1, "0s")
+		for range 3 {
+			<-time.After(5 * time.Second)
+			for _, id := range c.IDs() {
+				if r := c.Replica(id); passes(r, "readyz") || !passes(r, "healthz") {
+					t.Errorf("r%d: %+v, want live and not ready", id, r.Status().Health)
+				}
+			}
+		}
+		wait()
+		<-time.After(2 * time.Second)
+		brief, cancel := context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		submitAtEach(brief, t, other.Conn())
+		if s := origin.Status(); s.Admission.Waiting == 0 || !passes(origin, "readyz") || !passes(other, "readyz") {
+			t.Errorf("%+v, %+v; want ready replicas while the import continues", s.Health, s.Admission)
+		}
 	})
 }
