@@ -82,7 +82,9 @@ func (p *plan) submitSurvivors(lost func(survey.Member) bool) (*Result, error) {
 	if err := p.checkCompeting(p.next.Epoch, lost); err != nil {
 		return nil, err
 	}
-	responding := slices.DeleteFunc(slices.Clone(p.running.Members), func(m survey.Member) bool { return m.Err != nil })
+	responding := slices.DeleteFunc(slices.Clone(p.running.Members), func(m survey.Member) bool {
+		return m.Err != nil || p.waitsToJoin(m)
+	})
 	if err := cmp.Or(p.refusals(p.kept(responding), p.offer), p.checkStalled()); err != nil {
 		return p.pending(beingDecided, fmt.Errorf("%w; this command has not moved any replica to the next epoch", err))
 	}
@@ -107,6 +109,12 @@ func (p *plan) submitSurvivors(lost func(survey.Member) bool) (*Result, error) {
 	}
 	p.updateNames()
 	return p.result(OutcomeRunning, p.begun(), p.left(file)...)
+}
+
+// waitsToJoin reports whether a member was set up again from the next configuration, and lacks the change. It is no
+// survivor: it cannot accept the change, and fetches the completion from its peers.
+func (p *plan) waitsToJoin(m survey.Member) bool {
+	return m.State.Config == p.next.Digest() && m.State.Executed == 0 && p.shownBy(m, p.next.Epoch) == nil
 }
 
 // kept returns the members that the change neither removes nor replaces.

@@ -22,6 +22,11 @@ import (
 // one false answer must not count forever.
 const rereadAfter = 5 * time.Minute
 
+// lacksCompletion is the status of a replica that cannot join without the completion of a forced reconfiguration.
+const lacksCompletion = "no peer shows that the forced reconfiguration was completed; submit it again, or, if its " +
+	"key is lost, make another change and set this replica up again; " +
+	`see "Finish an interrupted change" in docs/operate/disaster-recovery.md`
+
 // peerHistory is how far a new replica has read the reconfigurations of one peer.
 type peerHistory struct {
 	peer  config.Replica // with the last keys that its identity key has certified
@@ -42,6 +47,8 @@ func (m *Member) awaitsConfirmation() bool {
 	m.out.State = Confirming
 	m.out.Why = "too few peers confirm that its epoch began; submit the change again, or use the current cluster.toml"
 	if m.cfg.Cluster.Survivors != [32]byte{} {
+		// No number of peers replaces the completion: operators can abandon a change that all of them have accepted.
+		m.out.Why = lacksCompletion
 		anyKey := slices.Clone(m.others) // a completion is valid from any source
 		for i := range anyKey {
 			anyKey[i].Key = ""
