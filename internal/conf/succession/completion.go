@@ -32,6 +32,9 @@ func LacksCompletion(d *reconfig.Document) bool {
 	return d.NeedsKey() && !d.Completed() && d.Change.Next.Rules >= completionRules
 }
 
+// SignsOnlyFinal reports whether the members of an epoch sign no roster of a change that can still be abandoned.
+func SignsOnlyFinal(c *config.Cluster) bool { return c.Rules >= completionRules }
+
 // MayDiscard reports whether a replica that has executed an ordinal may follow a confirmed chain. Witnesses prove only
 // that one correct survivor has accepted a forced reconfiguration, and the others may have continued. So ordinals that
 // the operators did not know of are discarded only if they completed that change, or based another on it.

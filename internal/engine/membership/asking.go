@@ -44,6 +44,7 @@ type inquiry struct {
 	again   clock.Instant // when questions are asked again
 	wait    time.Duration // after that
 	longest time.Duration
+	maxAge  time.Duration // of an answer that still counts
 }
 
 // ask is what a replica has said lately; nil: nothing, or not yet. Then it is asked.
@@ -60,7 +61,7 @@ func (i *inquiry) ask(q Question) *Answer {
 		a.wanted = i.turn
 		i.wanted = append(i.wanted, q)
 	}
-	if i.now.Sub(a.at) > AnswerTime {
+	if i.now.Sub(a.at) > i.maxAge {
 		a.answer = nil // it may be large
 	}
 	return a.answer

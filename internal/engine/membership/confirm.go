@@ -34,11 +34,25 @@ func (m *Member) witnessed(d *reconfig.Document) bool {
 }
 
 func (m *Member) witnessesOf(chain ...*reconfig.Document) *succession.Witnesses {
-	operators, err := m.cfg.Operators()
-	if err != nil {
-		return succession.WitnessesOf(&m.cfg.Cluster, chain...)
+	for _, d := range slices.Backward(chain) {
+		if operators, ok := m.completedBy(d, chain[0]); ok {
+			return succession.WitnessesUnder(&m.cfg.Cluster, operators, chain...)
+		}
 	}
-	return succession.WitnessesUnder(&m.cfg.Cluster, operators, chain...)
+	return succession.WitnessesOf(&m.cfg.Cluster, chain...)
+}
+
+// completedBy returns the trusted operators that have signed d, if it is completed. Those are the replica's own, and
+// those of the first change in the chain if the replica has seen that decided. Others may be of an abandoned change.
+func (m *Member) completedBy(d, first *reconfig.Document) (_ reconfig.Operators, ok bool) {
+	if !d.Completed() {
+		return reconfig.Operators{}, false
+	}
+	if own, err := m.cfg.Operators(); err == nil && d.CheckSigned(own) == nil {
+		return own, true
+	}
+	next := first.Change.Operators
+	return next, first.Digest() == m.self.Ending.Change && d.CheckSigned(next) == nil
 }
 
 func (m *Member) confirmedBy(witnesses *succession.Witnesses, last *reconfig.Document) bool {

@@ -27,7 +27,7 @@ const examineTime = 2 * AnswerTime
 type probing struct {
 	looks     int
 	probed    map[Question]bool // answered or failed in this period
-	overruled bool              // in this turn, a probe shows that a forced change has ended the epoch
+	overruled bool              // in this turn or this start, a probe has proved that the epoch must not resume
 	examining bool              // in this turn, answers are pending about a change that no peer can have invented
 
 	disputed        bool // in this period, a peer has shown a forced change, or only later documents
@@ -67,7 +67,7 @@ func (m *Member) mayHaveLeft(p Peer) bool {
 
 // missedForced returns the change to follow if a final forced reconfiguration has ended the epoch, or nil.
 func (m *Member) missedForced() (d *reconfig.Document) {
-	m.overruled, m.examining = false, false
+	m.overruled, m.examining = m.overruled && m.self.looksIntact(), false
 	if m.cfg.Roll != nil { // a cluster that allows resets cannot be forced
 		return nil
 	}
@@ -91,13 +91,16 @@ func (m *Member) examineSuccessor(p Peer, a *Answer) bool {
 	d := a.first(epoch + 1)
 	if d == nil {
 		m.disputed = m.disputed || len(a.Changes) > 0 && a.Changes[0].Change.Epoch > epoch+1
-		return false
+		return len(a.Changes) > 0 && m.examineRosters(p)
 	}
 	m.disputed = m.disputed || isForced(d) // even an invalid one, because operators.toml may be wrong
-	if !isForced(d) && !m.mayHideForced(p) || !m.follows(a) {
+	if !isForced(d) && !m.mayHideForced(p) {
 		return false
 	}
-	if m.completedWith(p, d) {
+	if !m.follows(a) {
+		return m.examineRosters(p)
+	}
+	if m.completedWith(p, a.Changes[:1]) {
 		m.overruled = true
 		return true
 	}
@@ -109,12 +112,54 @@ func (m *Member) examineSuccessor(p Peer, a *Answer) bool {
 		return false
 	case chain == nil: // any peer can sign a rotation of its own key
 		m.examining = m.examining || d.ByOperators() || a.digest == m.self.Ending.Change
-	case m.completedWith(p, m.finalizer(chain.Changes)) || m.established(q.To, chain):
+	case m.completedWith(p, chain.Changes) || m.established(q.To, chain):
 		m.overruled = true
 	case m.awaits(AskNext) || m.awaits(AskRosters):
 		m.examining = true
 	}
 	return true
+}
+
+// examineRosters is examineSuccessor for a start that cannot verify the peer's documents. Signed rosters can omit a
+// forced epoch, so any epoch beyond the next one counts. Before rules 8, they can be of an abandoned change.
+func (m *Member) examineRosters(p Peer) bool {
+	c := &m.cfg.Cluster
+	if !m.self.looksIntact() || m.overruled || !succession.SignsOnlyFinal(c) {
+		return false
+	}
+	p.Key = ""
+	q := m.newestRoster(p)
+	proof := m.probe(q, func(a *Answer) bool {
+		if a.last.Epoch == 0 {
+			a.last, _ = succession.MembersOf(c).Follow(a.Rosters) // zero if they are invalid
+		}
+		return a.last.Epoch > c.Epoch+1 || a.last.Kind == succession.Forced
+	})
+	if proof == nil {
+		return !m.probed[q]
+	}
+	m.overruled = m.peersEntered(p, proof.last)
+	m.examining = m.examining || m.awaits(AskNext) || m.awaits(AskLedger)
+	return true
+}
+
+// peersEntered reports whether f+1 peers show a signed roster under their keys in it. The signatures alone do not
+// suffice: a Byzantine replica could replay them after all replicas were restored from earlier copies.
+func (m *Member) peersEntered(source Peer, last succession.Roster) bool {
+	d := m.ask(Question{Topic: AskNext, To: source, Epoch: last.Epoch - 1}).first(last.Epoch)
+	if d == nil || !last.Equal(succession.RosterAfter(d)) {
+		return false
+	}
+	return m.attested(&m.cfg.Cluster, func(p Peer) bool {
+		peer, _ := m.cfg.Cluster.Replica(p.ID)
+		for _, r := range d.Change.Next.Replicas {
+			if bytes.Equal(r.Permanent(), peer.Permanent()) {
+				r.PeerAddress, r.ClientAddress = peer.PeerAddress, peer.ClientAddress
+				return slices.ContainsFunc(m.ledgerOf(r, last.Epoch), func(s succession.Signed) bool { return s.Equal(last) })
+			}
+		}
+		return false
+	})
 }
 
 // mayHideForced reports whether to look for a forced change behind a peer's next one. A starting replica could help to
@@ -127,8 +172,7 @@ func (m *Member) mayHideForced(p Peer) bool {
 	return r == nil || r.Epoch > m.cfg.Cluster.Epoch+1
 }
 
-// finalizer returns the first completed or ordinary change from a chain's first forced one on, or nil. The replica's
-// own operators must have signed it, because others may come from an abandoned change.
+// finalizer returns the first completed or ordinary change from a chain's first forced one on, or nil.
 func (m *Member) finalizer(chain []*reconfig.Document) *reconfig.Document {
 	forced := slices.IndexFunc(chain, isForced)
 	if forced < 0 {
@@ -141,16 +185,19 @@ func (m *Member) finalizer(chain []*reconfig.Document) *reconfig.Document {
 	if i < 0 || chain[i].Change.Epoch <= m.cfg.Cluster.Epoch {
 		return nil
 	}
-	if operators, err := m.cfg.Operators(); err != nil || chain[i].CheckSigned(operators) != nil {
-		return nil
-	}
 	return chain[i]
 }
 
-// completedWith reports whether d is a completed change that keeps a peer, which may have rotated its key before.
-func (m *Member) completedWith(p Peer, d *reconfig.Document) bool {
+// completedWith reports whether trusted operators have completed the finalizer of a valid chain, and it keeps a peer,
+// which may have rotated its key before.
+func (m *Member) completedWith(p Peer, chain []*reconfig.Document) bool {
+	d := m.finalizer(chain)
+	if d == nil {
+		return false
+	}
+	_, trusted := m.completedBy(d, chain[0])
 	was, _ := m.cfg.Cluster.Replica(p.ID)
-	return d != nil && d.Completed() && slices.ContainsFunc(d.Change.Next.Replicas, func(r config.Replica) bool {
+	return trusted && slices.ContainsFunc(d.Change.Next.Replicas, func(r config.Replica) bool {
 		return r.PublicKey.Equal(was.PublicKey) || bytes.Equal(r.Permanent(), was.Permanent())
 	})
 }
@@ -159,7 +206,8 @@ func (m *Member) completedWith(p Peer, d *reconfig.Document) bool {
 // delay it for a third of a look, and an examination for examineTime. Neither does if a correct peer is running.
 func (m *Member) awaitsProbes(began clock.Instant) bool {
 	if m.overruled {
-		m.out.Why = "a forced reconfiguration has ended its epoch, and too few replicas of the next one confirm it yet"
+		m.out.Why = "its epoch has ended, and it cannot confirm a later one yet; start that epoch's replicas, or see " +
+			`"Start absent replicas" in docs/operate/disaster-recovery.md`
 		return true
 	}
 	until := began.Add(m.cfg.LookAround / 3)
@@ -172,7 +220,7 @@ func (m *Member) awaitsProbes(began clock.Instant) bool {
 	running, unknown := 0, false
 	for _, p := range m.others {
 		switch r := m.report(p); {
-		case r == nil || r.Epoch > m.cfg.Cluster.Epoch:
+		case r == nil || r.Epoch > m.cfg.Cluster.Epoch && !m.inDecidedEpoch(r):
 			unknown = unknown || !m.probed[m.successorProbe(p)]
 		case r.Doing == string(Running):
 			running++
@@ -183,6 +231,15 @@ func (m *Member) awaitsProbes(began clock.Instant) bool {
 	}
 	m.out.Wake = min(m.out.Wake, until)
 	return true
+}
+
+// inDecidedEpoch reports whether a peer has entered the next epoch by the change that the replica has seen decided.
+func (m *Member) inDecidedEpoch(r *Report) bool {
+	if m.self.Ending.Decided == 0 {
+		return false
+	}
+	d := m.cfg.Changes.Find(m.self.Ending.Change)
+	return d != nil && r.Config == d.Change.Next.Digest()
 }
 
 func isForced(d *reconfig.Document) bool { return d.Change.Survivors != nil }
@@ -264,7 +321,7 @@ func (m *Member) origin() *reconfig.Document {
 		// The form can be older than the ending epoch, but a change by an older release has no former_f.
 		f := max(m.cfg.Cluster.FormerF, d.Change.Survivors.Form.F)
 		if succession.LacksCompletion(d) && !m.attested(m.withF(f), hasShown) {
-			m.out.Why = "the operators have not completed the forced reconfiguration; submit it again"
+			m.out.Why = lacksCompletion
 			return false
 		}
 		return true

@@ -132,17 +132,7 @@ func TestProbeReadsChain(t *testing.T) {
 		"a gap":                    {chain{second}, []string{"r1", "r5"}, false, true},
 	} {
 		s, starting := newSubject(t, running, nil), newSubject(t, running, nil)
-		s.answers = func(by string, r *membership.Request) *membership.Answer {
-			i := slices.IndexFunc(x.shown, func(d *reconfig.Document) bool { return d.Change.Epoch > r.Epoch })
-			switch {
-			case i < 0 || (by != "" || r.To.ID != 1) && !slices.Contains(x.keys, by):
-			case r.Topic == membership.AskNext:
-				return &membership.Answer{Changes: x.shown[i : i+1]}
-			case r.Topic == membership.AskChain:
-				return &membership.Answer{Changes: x.shown[i:]}
-			}
-			return nil
-		}
+		s.answers = servedBy(x.shown, x.keys...)
 		out := s.looks(minute/2, membership.Self{Connected: 3, Linked: group.SetOf(2, 3)})
 		if (out.Follow == x.shown[len(x.shown)-1]) != x.follows || out.Unwitnessed == x.follows {
 			t.Errorf("%s: follows %v, warns %v", name, out.Follow != nil, out.Unwitnessed)
@@ -338,7 +328,8 @@ func TestStartExaminesChain(t *testing.T) {
 		"behind a rotation": {shown: thenForced(rotation, "alice"), delay: fast},
 		"slow, behind a decision": {shown: thenForced(rotation, "alice"), delay: slow,
 			ending: host.Ending{Decided: 5, Change: rotation.Digest()}},
-		"other operators":     {shown: thenForced(handover, "mallory"), delay: fast, starts: 3 * fast},
+		"slowest answers":     {shown: thenForced(ordinary, "alice"), delay: 4800 * time.Millisecond},
+		"other operators":     {shown: thenForced(handover, "mallory"), delay: fast, starts: time.Second},
 		"one epoch ahead":     {shown: chain{ordinary}, delay: never, starts: 2 * fast},
 		"invented rotations":  {shown: invented, delay: never, starts: time.Second},
 		"abandoned":           {shown: chain{forced}, delay: slow, starts: slow + 2*fast},

@@ -199,6 +199,9 @@ func (m *Member) Step(now clock.Instant, self Self) *Output {
 		m.out.State, m.out.Why = CutOff, fmt.Sprintf("it is connected to %d replicas, itself included, and a quorum is %d",
 			self.Connected, m.group.Quorum())
 	}
+	if m.maxAge = AnswerTime; self.looksIntact() {
+		m.maxAge = examineTime // a document must not expire while its chain and witnesses are awaited
+	}
 	m.decide()
 	if m.out.State != was {
 		m.hurry()

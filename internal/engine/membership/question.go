@@ -85,7 +85,7 @@ type Answer struct {
 	skip      *succession.Skip      // to which the rosters lead; see skipOffered
 
 	named     []bool             // by change; see inLineage
-	last      succession.Roster  // of the last change
+	last      succession.Roster  // of the last change, or the last of the verified Rosters
 	operators reconfig.Operators // the replica's own
 }
 

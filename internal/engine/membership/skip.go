@@ -55,7 +55,7 @@ func (m *Member) skip() *reconfig.Document {
 // skipOffered returns the newest epoch that a peer proves by signed rosters, if this replica is a member of it; or nil.
 func (m *Member) skipOffered(source Peer) *succession.Skip {
 	anchor := &m.cfg.Cluster
-	proof := m.ask(Question{Topic: AskRosters, To: source, Trusted: string(succession.MembersOf(anchor).Encode())})
+	proof := m.ask(m.newestRoster(source))
 	if proof == nil || len(proof.Rosters) == 0 {
 		return nil
 	}
@@ -69,6 +69,11 @@ func (m *Member) skipOffered(source Peer) *succession.Skip {
 		}
 	}
 	return proof.skip
+}
+
+// newestRoster asks for signed rosters that lead from the replica's epoch to that of a peer.
+func (m *Member) newestRoster(source Peer) Question {
+	return Question{Topic: AskRosters, To: source, Trusted: string(succession.MembersOf(&m.cfg.Cluster).Encode())}
 }
 
 func (m *Member) isSelf(r config.Replica) bool {
