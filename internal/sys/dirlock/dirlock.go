@@ -128,7 +128,7 @@ func (f *Folder) WriteStamped(name string, content func(made int64) ([]byte, err
 // Release gives the folder back. The lock file stays: removing it would let two processes lock two files of
 // one name.
 func (f *Folder) Release() error {
-	return f.lock.Close()
+	return vfs.CloseLocked(f.lock)
 }
 
 // writePID leaves this process's id for whoever finds the folder locked.

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -102,5 +103,22 @@ func TestNoFolder(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "nowhere")
 	if _, err := Lock(dir); err == nil || !strings.Contains(err.Error(), dir) {
 		t.Errorf("%v, want an error that names %s", err, dir)
+	}
+}
+
+// TestReleaseDuringFork: a child process that still has a copy of the descriptor does not keep the directory locked.
+func TestReleaseDuringFork(t *testing.T) {
+	dir := t.TempDir()
+	f, err := Lock(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	inherited, err := syscall.Dup(int(f.lock.(*os.File).Fd()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Close(inherited)
+	if err := errors.Join(f.Release(), Aside(dir, func() error { return nil })); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -24,7 +24,7 @@ func fillEmpty(dir string, mode fs.FileMode, fill func(tmp string) error) error 
 	if err != nil {
 		return err
 	}
-	defer d.Close()
+	defer vfs.CloseLocked(d)
 	if errors.Is(vfs.TryLock(d), syscall.EWOULDBLOCK) {
 		return errTaken // another process is filling it
 	}

@@ -94,6 +94,22 @@ func tryLock(f File) error {
 	}
 }
 
+// CloseLocked releases the lock of TryLock, and closes the file. Closing alone is not enough while another goroutine
+// starts a process, because the child shares the lock until it calls exec.
+func CloseLocked(f File) error {
+	unlock(f)
+	return f.Close()
+}
+
+func unlock(f File) {
+	switch f := f.(type) {
+	case *hookedFile:
+		unlock(f.File)
+	case *os.File:
+		_ = syscall.Flock(int(f.Fd()), syscall.LOCK_UN) // if this fails, the lock ends with its last descriptor
+	}
+}
+
 // Born returns a file's birth time in nanoseconds since 1970, or 0 if the system does not report birth times. Writing
 // and renaming do not change it, and a copy cannot preserve it.
 func Born(f File) (at int64, err error) {
