@@ -45,15 +45,13 @@ type FS struct {
 	ops     int
 	kills   int
 	down    bool
-	free    uint64
 }
 
 var _ vfs.FS = (*FS)(nil)
 
 // New returns a file system with one empty, durable directory. Mount it there with vfs.Mount.
 func New(dir string) *FS {
-	m := &FS{SegmentBytes: 64 << 10, root: newInode(fs.ModeDir|0o755, serial.Add(1)), open: map[*file]bool{},
-		free: 1 << 40}
+	m := &FS{SegmentBytes: 64 << 10, root: newInode(fs.ModeDir|0o755, serial.Add(1)), open: map[*file]bool{}}
 	m.makeDurable(dir)
 	return m
 }
@@ -81,13 +79,6 @@ func (m *FS) SetDevice(dir string) {
 // SegmentSize is called by vfs.SegmentBytes.
 func (m *FS) SegmentSize() int64 { return m.SegmentBytes }
 
-// SetFree sets the free space that Space reports. It makes no operation fail.
-func (m *FS) SetFree(bytes uint64) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.free = bytes
-}
-
 // SetHook sets the function that runs before every operation, on the caller's goroutine; nil removes it. The hook may
 // block, call any method of the FS, or return an error with which the operation fails. A write that fails in this way
 // applies its first half.
@@ -95,13 +86,6 @@ func (m *FS) SetHook(hook func(Op) error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.hook = hook
-}
-
-// Ops returns the number of operations so far.
-func (m *FS) Ops() int {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.ops
 }
 
 // admit numbers an operation and runs the hook. The caller holds mu, which is released meanwhile.
@@ -199,7 +183,7 @@ func (m *FS) Clone() *FS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	copies := cloner{}
-	c := &FS{SegmentBytes: m.SegmentBytes, root: copies.of(m.root), open: map[*file]bool{}, free: m.free}
+	c := &FS{SegmentBytes: m.SegmentBytes, root: copies.of(m.root), open: map[*file]bool{}}
 	for _, edits := range m.pending {
 		var copied change
 		for _, e := range edits {

@@ -269,7 +269,7 @@ func (m *FS) Chmod(path string, mode fs.FileMode) error {
 // Space implements vfs.FS.
 func (m *FS) Space(dir string) (c vfs.Capacity, err error) {
 	err = m.existing(Op{Kind: vfs.KindSpace, Path: dir}, true, func(place) error {
-		c.Free = m.free
+		c.Free = 1 << 40
 		return nil
 	})
 	return c, err

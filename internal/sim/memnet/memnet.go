@@ -140,18 +140,6 @@ func (h *Host) Restart() {
 	}
 }
 
-// ResetConnections breaks every TCP connection, and drops the data in flight.
-func (n *Network) ResetConnections() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for s := range n.streams {
-		if s.local.Network() == "tcp" {
-			s.inbox, s.unread = nil, 0
-			s.fail(syscall.ECONNRESET, 0)
-		}
-	}
-}
-
 // OpenSockets counts listeners, UDP sockets and both ends of connections.
 func (n *Network) OpenSockets() int {
 	n.mu.Lock()
