@@ -15,6 +15,7 @@ const { setTimeout: sleep } = require("node:timers/promises");
 const TEMPORARY = [429, 503, 504];
 const agent = new http.Agent({ keepAlive: true });
 const pools = new Map(); // clients with the same sockets share one queue, which keeps a burst within the proxy's limits
+const silent = new Map(); // for each socket whose last request got no response: whether a probe is in progress
 
 /** A failed request. executed is "yes", "no" or "unknown"; after "unknown", submit again with ticket. */
 class PrimeError extends Error {
@@ -67,20 +68,23 @@ class Client {
     const deadline = performance.now() + this.timeoutMs;
     const { pool } = this;
     const noResponse = { error: "no-response", executed: ticket ? "unknown" : "no" };
-    let error;
+    let error = new PrimeError({ ...noResponse, message: "timed out while waiting for a proxy" }, ticket);
     for (;;) {
       try {
         if (--pool.permits < 0) {
           await new Promise((resolve) => pool.queue.push(resolve));
-          if (performance.now() > deadline) {
-            throw error ?? new PrimeError({ ...noResponse, message: "timed out in the client's queue" }, ticket);
-          }
+          if (performance.now() > deadline) throw error;
         }
         for (const socketPath of pool.sockets) {
+          if (silent.get(socketPath)) continue; // a frozen proxy must not take all permits again
+          const isProbe = silent.has(socketPath);
+          if (isProbe) silent.set(socketPath, true);
           const response = await exchange({ socketPath, method, path }, payload).catch((cause) => {
+            if (isProbe || !silent.has(socketPath)) silent.set(socketPath, false);
             error = new PrimeError({ ...noResponse, message: String(cause) }, ticket);
           });
           if (response) {
+            silent.delete(socketPath);
             if (response.status === 200) return response.body;
             error = new PrimeError(JSON.parse(String(response.body)), ticket);
             if (!TEMPORARY.includes(response.status)) throw error;

@@ -44,6 +44,24 @@ await burst(300, async () => assert.equal(await new Client(["frozen", "working"]
 assert.equal(now, 40000);`)
 }
 
+// The working proxy refuses one query of the second burst. One query then waits at the frozen proxy, which answers it
+// after all the others have finished.
+func TestNodeClientProbesFrozenProxyWithOneRequest(t *testing.T) {
+	runNode(t, `
+let served = 0, finished = 0, probes = 0, thaw;
+const thawed = new Promise((resolve) => thaw = resolve);
+serve("frozen", (response) => {
+  if (now === 0) return freeze(response);
+  assert.equal(++probes, 1);
+  thawed.then(() => response.end());
+});
+serve("working", (response) => ++served === 257 ? response.writeHead(429).end("{}") : response.end());
+const client = new Client(["frozen", "working"]);
+await burst(256, () => client.query("get"));
+await burst(600, () => client.query("get").then(() => ++finished === 599 && thaw()));
+assert.equal(probes, 1);`)
+}
+
 func TestNodeClientDeadlineIncludesQueueing(t *testing.T) {
 	runNode(t, `
 serve("frozen", freeze);
