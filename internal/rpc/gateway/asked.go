@@ -72,7 +72,7 @@ func (a *Asked) serve(raw net.Conn, conn *tls.Conn, conns *preauth.List) {
 	h, evicted := conns.Add(raw)
 	defer conns.Remove(h)
 	if evicted {
-		a.log.Warn("too many connections for status and reconfiguration requests; closing the oldest",
+		a.log.Warn("too many connections for status and reconfiguration requests; closing one",
 			slog.Int("limit", conns.Limit))
 	}
 	select {

@@ -18,7 +18,7 @@ import (
 type List struct {
 	Limit int
 	// Share keeps an address from locking out the others with connections that have spoken. While at most so many have
-	// not, the address with the most connections of either kind loses one: if possible, one that has not spoken.
+	// not, the address with the most connections of either kind loses its oldest.
 	Share int
 
 	mu      sync.Mutex
@@ -82,11 +82,6 @@ func (p *List) victim() int {
 		}
 		if n := count[h.from]; n > most || (n == most && first[h.from] < victim) {
 			victim, most = first[h.from], n
-		}
-	}
-	for i, h := range p.conns {
-		if h.from == p.conns[victim].from && !h.Spoke.Load() {
-			return i
 		}
 	}
 	return victim

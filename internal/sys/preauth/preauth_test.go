@@ -61,7 +61,7 @@ func TestWhoGivesWay(t *testing.T) {
 
 func TestShareProtectsOtherAddresses(t *testing.T) {
 	// Each letter is a connection from that address, in upper case if it has spoken.
-	for conns, want := range map[string]int{"AAAAAb": 0, "bAAAAa": 5, "bcdAAA": 3, "AAbcde": 2} {
+	for conns, want := range map[string]int{"AAAAAb": 0, "bAAAAa": 1, "AAAAAa": 0, "bcdAAA": 3, "AAbcde": 2} {
 		p := List{Limit: 6, Share: 3}
 		for _, c := range conns {
 			h, _ := p.Add(&fakeConn{from: fmt.Sprintf("10.0.0.%d:1", unicode.ToLower(c))})
