@@ -29,6 +29,7 @@ type loneliness struct {
 	lookAt clock.Instant // when it looks next
 	ended  int           // looks since its epoch had its last ordinal
 	lonely int           // looks in a row at which it was connected to too few others
+	stuck  int           // looks in a row at which that was so, or it had proof that its epoch has ended
 
 	settleAt clock.Instant // when it stops waiting for a fully confirmed chain; 0 before it has seen any chain
 
@@ -42,6 +43,9 @@ func (m *Member) look() {
 	m.scheduleProbes()
 	if m.lonely++; m.self.Connected >= m.group.Quorum() {
 		m.lonely = 0
+	}
+	if m.stuck++; m.lonely == 0 && !m.overruled {
+		m.stuck = 0
 	}
 	if m.self.Ending.Cut != 0 {
 		m.ended++
@@ -213,7 +217,7 @@ func (m *Member) trace() *reconfig.Document {
 			return d
 		}
 		m.out.Unwitnessed = m.unwitnessed && m.unwitnessedLooks >= witnessLooks
-		m.out.Outdated = gaps > m.group.F() && m.lonely > witnessLooks
+		m.out.Outdated = gaps > m.group.F() && m.stuck > witnessLooks
 		return nil
 	}
 	if m.settleAt == 0 { // a faulty peer can always cause another question, by showing another chain

@@ -168,3 +168,37 @@ func TestPeersInDecidedEpochEndTheWait(t *testing.T) {
 		}
 	}
 }
+
+// r1 and r2 have dropped the forced change, and the other four are connected. The Byzantine r3 shows an undecided
+// rotation of its own key, which looks like the start of a chain.
+func TestOverruledStartSkipsDespiteAFalseChain(t *testing.T) {
+	running := cluster(t, 1, 1)
+	_, forced := forcedPair(t, running, "alice", func(c *reconfig.Change) { c.Next.Replicas[2].PublicKey = public("r3") })
+	last, undecided := renewal(t, forced.Change.Next, 1, "r1 renewed"), renewal(t, running, 3, "r3 renewed")
+	var rosters succession.Chain
+	for _, d := range []*reconfig.Document{forced, last} {
+		rosters = append(rosters, succession.RosterAfter(d).Sign(key("r1"), key("r2")))
+	}
+	s, self := newSubject(t, running, nil), restarted(6)
+	self.Connected = 4
+	s.answers = func(by string, r *membership.Request) *membership.Answer {
+		documents := r.Topic == membership.AskNext || r.Topic == membership.AskChain
+		switch {
+		case r.To.ID == 3 && r.Topic == membership.AskChain:
+			return &membership.Answer{Changes: []*reconfig.Document{undecided}}
+		case r.To.ID > 2 && documents:
+			return &membership.Answer{}
+		case r.To.ID > 2 || by == "r1":
+		case documents:
+			return &membership.Answer{Changes: []*reconfig.Document{last}}
+		case r.Topic == membership.AskRosters:
+			return &membership.Answer{Rosters: rosters[1:]}
+		case r.Topic == membership.AskLedger:
+			return &membership.Answer{Rosters: rosters}
+		}
+		return nil
+	}
+	if out := s.looks(2*minute, self); out.Follow == nil || out.Follow.Digest() != last.Digest() {
+		t.Errorf("the replica does not skip to the current epoch: %s", out.Why)
+	}
+}

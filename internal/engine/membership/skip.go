@@ -34,7 +34,7 @@ func (m *Member) skip() *reconfig.Document {
 			}
 		}
 	}
-	if lacking <= m.group.F() || mayTrace && m.lonely < traceLooks || m.self.Replaying ||
+	if lacking <= m.group.F() || mayTrace && m.stuck < traceLooks || m.self.Replaying ||
 		len(m.cfg.Changes.After(epoch)) > 0 {
 		return nil
 	}
