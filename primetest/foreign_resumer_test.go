@@ -4,15 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/app/remote"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/primetest"
@@ -161,50 +158,4 @@ func TestResumerAheadOfTheClusterIsNotHealthy(t *testing.T) {
 			return strings.Contains(fmt.Sprint(c.Replica(4).Status().Health), "the application is restoring")
 		})
 	})
-}
-
-// behindSocket serves an application as a separate process would, until its replica stops.
-func behindSocket(t *testing.T, a gatedCounter, dir string) (app.Application, error) {
-	s := appsocket.New(appsocket.Info{Replica: a.id, Epoch: 1, Replays: true}, slog.New(slog.DiscardHandler))
-	t.Cleanup(s.Interrupt)
-	err := s.Listen(dir, "")
-	go func() { _ = remote.Serve(t.Context(), filepath.Join(dir, appsocket.SocketName), a, remote.Options{}) }()
-	return s, err
-}
-
-func TestForeignResumerGetsATransfer(t *testing.T) {
-	for name, x := range map[string]struct{ added, process bool }{
-		"added": {true, false}, "process": {false, true}, "added process": {true, true},
-	} {
-		vtime.Run(t, name, func(t *testing.T) {
-			opened, copies, foreign := make(chan struct{}), make(chan keptCounter, 8), !x.added
-			close(opened)
-			c := primetest.New(t, func(id int, dir string) (app.Application, error) {
-				a := gatedCounter{new(keptCounter), id, opened, copies}
-				if id == 4 && foreign {
-					*a.keptCounter = keptCounter{count: 1000, epoch: 2, has: app.Position{Ordinal: 20, Index: 1}}
-				}
-				if x.process {
-					return behindSocket(t, a, dir)
-				}
-				return a, nil
-			})
-			if x.added {
-				foreign = true
-				c.Replace(4)
-			}
-			for range 30 {
-				if _, err := c.Replica(1).Submit(t.Context(), nil); err != nil {
-					t.Fatal(err)
-				}
-			}
-			c.WaitConverged()
-			if r, err := c.Replica(4).Submit(t.Context(), nil); err != nil || string(r.Result) != "31" {
-				t.Errorf("r4 counts %q, want 31; error %v", r.Result, err)
-			}
-			if _, err := vfs.Stat(filepath.Join(c.Dir(4), "application.unchecked")); !errors.Is(err, fs.ErrNotExist) {
-				t.Errorf("the record remains: %v", err)
-			}
-		})
-	}
 }

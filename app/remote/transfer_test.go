@@ -330,27 +330,6 @@ func TestOwnWayRestart(t *testing.T) {
 	again.told(t, "reset 1", "gap 0.0 2.1", "point 2.2 r2", "2.3")
 }
 
-// A new replica begins at checkpoint 20.1, and its process already has a state.
-func TestFirstState(t *testing.T) {
-	t.Parallel()
-	for _, ordinal := range []uint64{10, 20, 30} {
-		s, socket := startReplaying(t)
-		checked, kept := false, ordinal == 20
-		s.CheckFirstState(true, func() error { checked = true; return nil })
-		n := &nomad{}
-		serve(t, socket, n, Options{After: app.Position{Ordinal: ordinal, Index: 1}})
-		if err := s.Jump(app.Position{Ordinal: 20, Index: 1}, nil); err != nil || s.Lost() == kept || checked != kept {
-			t.Fatalf("state at %d: lost %v, checked %v, error %v", ordinal, s.Lost(), checked, err)
-		}
-		if s.Deliver(points(21, 2, 0)); !kept {
-			n.told(t, "gap 0.0 21.1", "point 21.1 r2", "21.2")
-		}
-		if !checked {
-			t.Errorf("state at %d: the check has not ended", ordinal)
-		}
-	}
-}
-
 // TestReplace: a process whose state other replicas have contradicted gets the snapshot of theirs, although it has
 // later records.
 func TestReplace(t *testing.T) {

@@ -15,11 +15,10 @@ type transferrer struct {
 	target  app.Transferrer
 	resumer app.Resumer // may be nil
 
-	begun     bool
-	unchecked bool         // the origin of its stored state is unknown; see checkStart
-	has       app.Position // last record whose effect its state has; ahead of the stream while that is unconfirmed
-	epoch     uint32       // of that record, as LastRecord reported it at the start; 0 if unknown
-	state     atomic.Int32 // a condition
+	begun bool
+	has   app.Position // last record whose effect its state has; ahead of the stream while that is unconfirmed
+	epoch uint32       // of that record, as LastRecord reported it at the start; 0 if unknown
+	state atomic.Int32 // a condition
 }
 
 // failureIsFatal is true for a Resumer: like a database, it recovers from a local fault by a restart.
@@ -49,7 +48,9 @@ func (t *transferrer) confirm() (err error) {
 		}
 	}
 	empty := t.has.Ordinal == 0 || t.epoch != 0 && t.epoch < t.o.Epoch
-	lost := t.o.Doubts.any(LostState)
+	// Peers report a lost directory only if the replica has signed in their epoch. After the first epoch, an unexpected
+	// state may therefore be this replica's own, and the peers have one that can replace it.
+	lost := t.o.Doubts.any(LostState) || t.o.FirstUse != nil && t.o.Running > t.o.Epoch
 	switch {
 	case empty:
 		t.has = app.Position{}
@@ -60,34 +61,17 @@ func (t *transferrer) confirm() (err error) {
 		t.has = app.Position{}
 		t.state.Store(int32(awaitingTransfer))
 		t.target.Gap(t.has, app.Position{Ordinal: 1, Index: 1})
-	case t.o.FirstUse != nil && t.o.Running > t.o.Epoch:
-		// The state may be a peer's copy, or this replica's own: peers report a lost directory only if the replica has
-		// signed in their epoch. It is therefore not refused.
-		t.unchecked = true
-		return nil
 	}
 	return t.checkFirstUse(empty || lost) // last, so that a crash cannot leave an unchecked state without the record
 }
 
-// checkStart has an unchecked state replaced, unless it is exactly at the position after which delivery begins. Such
-// copies may be all that exists after a restore or a forced reconfiguration.
-func (t *transferrer) checkStart(at app.Position) error {
-	if err := t.confirm(); err != nil || !t.unchecked {
-		return err
-	}
-	if t.unchecked = false; t.has != at {
-		t.reportGap(app.Position{}, app.Position{Ordinal: at.Ordinal + 1, Index: 1})
-	}
-	return t.checkFirstUse(true)
-}
-
-// checkFirstUse refuses a stored state that this replica cannot have delivered, unless it is harmless.
-func (t *transferrer) checkFirstUse(harmless bool) error {
+// checkFirstUse refuses a stored state that this replica cannot have delivered, unless it is not resumed anyway.
+func (t *transferrer) checkFirstUse(unused bool) error {
 	first := t.o.FirstUse
 	if first == nil {
 		return nil
 	}
-	if !harmless {
+	if !unused {
 		return fmt.Errorf("the application's state may belong to another cluster: it has records up to %s, but r%d has "+
 			"never delivered any; move the application's files aside and restart, or remove %s if you copied them from "+
 			"a replica of this cluster", t.has, t.o.Self, first.Path())
@@ -119,7 +103,7 @@ func (t *transferrer) pass(epoch uint32, at app.Position) {
 }
 
 func (t *transferrer) install(c *jump) error {
-	if err := t.checkStart(c.at); err != nil {
+	if err := t.confirm(); err != nil {
 		return err
 	}
 	switch t.skipTo(c.at); {
@@ -150,7 +134,7 @@ func (t *transferrer) capture(*Due, int) (app.Snapshot, Content, error) {
 
 // apply delivers the records in pieces that end with transfer points.
 func (t *transferrer) apply(batch []app.Record, version int) (results [][]byte, err error) {
-	for err = t.checkStart(app.Position{}); err == nil && len(batch) > 0; {
+	for err = t.confirm(); err == nil && len(batch) > 0; {
 		piece, got := batch[:1], [][]byte{unknown}
 		switch t.condition() {
 		case unconfirmed:

@@ -29,7 +29,6 @@ type owner struct {
 
 	// Under the server's lock.
 	sent     uint64    // what the server's count will be when all that was sent is acknowledged
-	claimed  Position  // its position, while that is withheld; see CheckFirstState
 	newest   int       // version of itself that it knows
 	acts     int       // version of which it was told, plus 1; 0: none since it has its state
 	reset    bool      // it is to be told the epoch
@@ -135,9 +134,6 @@ func (o *owner) send() error {
 // lock.
 func (o *owner) next(buf []byte) ([]byte, *jump, error) {
 	s := o.server
-	if err := o.checkFirstState(); err != nil {
-		return buf, nil, err
-	}
 	if o.reset {
 		buf, o.reset = Reset{s.info.Epoch}.Append(buf), false
 	}

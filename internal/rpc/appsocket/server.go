@@ -1,7 +1,6 @@
 package appsocket
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -72,7 +71,6 @@ type Server struct {
 	version  int           // of the application, for the next records
 
 	admits func(way app.Way, since int) error // checks a process that attaches; nil: all pass
-	first  firstState
 }
 
 // New makes the application of one replica.
@@ -289,9 +287,7 @@ func (s *Server) attach(o *owner, a Attach) error {
 	}
 	before, was := s.skip, s.lost
 	s.skip, o.reset = Position{}, fresh
-	if s.doubts(&a) {
-		s.withhold(o, a.After)
-	} else if a.Resume {
+	if a.Resume {
 		if err := s.resume(o, &a); err != nil {
 			s.skip, s.lost = before, was
 			return err
@@ -301,8 +297,8 @@ func (s *Server) attach(o *owner, a Attach) error {
 	}
 	s.way, s.newest, o.newest = a.Way, int(a.Newest), int(a.Newest)
 	s.declared = &declared
-	o.start, o.sent, o.queries = cmp.Or(o.claimed, s.has), s.count, a.Queries
-	w := Welcome{Version: Version, Replica: s.info.Replica, Cluster: s.info.Cluster, Epoch: s.info.Epoch, After: o.start}
+	o.start, o.sent, o.queries = s.has, s.count, a.Queries
+	w := Welcome{Version: Version, Replica: s.info.Replica, Cluster: s.info.Cluster, Epoch: s.info.Epoch, After: s.has}
 	if err := o.write(w.Append(nil)); err != nil {
 		return err
 	}
@@ -386,8 +382,7 @@ func (s *Server) skipKnown() {
 // current reports whether the attached process has exactly the state after the last acknowledged record. The caller
 // holds the lock.
 func (s *Server) current() bool {
-	return s.owner != nil && s.has == s.last && !s.lost && !s.bare && s.point == nil && s.jump == nil &&
-		s.owner.claimed == Position{}
+	return s.owner != nil && s.has == s.last && !s.lost && !s.bare && s.point == nil && s.jump == nil
 }
 
 // rest is the records in hand that have not been acknowledged. The caller holds the lock.

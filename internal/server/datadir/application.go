@@ -37,15 +37,15 @@ func (d *Dir) SetUsage(u Usage) error {
 	return err
 }
 
-// FirstUse returns the record that the application has not been seen empty yet, or nil. With create, the first start
-// in the directory writes the record, before Mark.
-func (d *Dir) FirstUse(create bool) (delivery.FirstUse, error) {
+// FirstUse returns the record that the application has not been seen empty yet, or nil. founding says that the replica
+// is in the first epoch of the stream, and knows of no loss. Its first start then creates the record, before Mark.
+func (d *Dir) FirstUse(founding bool) (delivery.FirstUse, error) {
 	usage, err := d.Usage()
 	switch {
 	case err != nil:
 	case usage.Way != "": // a release that ignores the record may have delivered since
 		err = d.remove(firstUseFile)
-	case create && !d.Used():
+	case founding && !d.Used() && !d.Joined():
 		err = d.Write(firstUseFile, nil)
 	}
 	if err != nil || !d.has(firstUseFile) {
