@@ -105,7 +105,8 @@ type Transferrer interface {
 // LastRecord then, but keep the data until a transfer has replaced it.
 //
 // A position does not identify its cluster. A durable replica of a new cluster stops if its embedded application has a
-// position before its first record. To detect other mix-ups, store the cluster's ID, and check it before prime.Open.
+// position before its first record; if it first starts after a reconfiguration, a transfer replaces the state.
+// To detect other mix-ups, store the cluster's ID, and check it before prime.Open.
 type Resumer interface {
 	Transferrer
 	// LastRecord makes the state durable, and returns the epoch and position of the last record that it contains, or
