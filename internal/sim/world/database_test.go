@@ -1,6 +1,7 @@
 package world
 
 import (
+	"bytes"
 	"testing"
 
 	"github.com/primebft/prime/app"
@@ -11,18 +12,26 @@ import (
 type storedChain struct {
 	chained
 	position []byte
-	resumed  *int // counts starts at which the database continued
+	captured []byte // the position at the last snapshot, taken or restored
+	resumed  *int   // counts starts at which the database continued from beyond that
 	starting bool
 }
 
 func (s *storedChain) Position() ([]byte, error) { return s.position, nil }
 
 func (s *storedChain) Apply(batch []app.Record, position []byte) ([][]byte, error) {
-	if s.starting && len(batch) > 0 {
+	if len(batch) == 0 {
+		s.captured = position
+	} else if s.starting && !bytes.Equal(s.position, s.captured) {
 		*s.resumed++
 	}
 	s.position, s.starting = position, false
 	return s.Deliver(batch), nil
+}
+
+func (s *storedChain) Snapshot() (app.Snapshot, error) {
+	s.captured = s.position
+	return s.chained.Snapshot()
 }
 
 func (s *storedChain) Clear() error {
@@ -31,7 +40,7 @@ func (s *storedChain) Clear() error {
 }
 
 // TestDatabases runs simulations in which durable replicas crash and their applications keep their state. A record that
-// is applied twice or lost changes all later results.
+// is applied twice or lost changes all later results. It continues until several restarts have had records to skip.
 func TestDatabases(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
@@ -39,7 +48,10 @@ func TestDatabases(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
 	resumed := 0
-	for seed := uint64(1); seed <= 2; seed++ {
+	for seed := uint64(1); resumed < 3; seed++ {
+		if seed > 30 {
+			t.Fatalf("only %d databases have resumed beyond their checkpoints", resumed)
+		}
 		databases := map[int]*storedChain{}
 		r := Run(Options{Seed: seed, Disks: true, App: func(id int) app.Application {
 			if databases[id] == nil {
@@ -51,8 +63,5 @@ func TestDatabases(t *testing.T) {
 		if r.Violation != nil {
 			t.Errorf("seed %d (%s) at %v: %s", seed, r.World, r.Violation.At, r.Violation.What)
 		}
-	}
-	if t.Logf("databases resumed %d times", resumed); resumed == 0 {
-		t.Error("no database has resumed")
 	}
 }
