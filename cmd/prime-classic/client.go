@@ -9,13 +9,14 @@ import (
 	"io"
 	"io/fs"
 	"net/netip"
+	"sync"
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
 )
 
-// maxOutstanding is below the daemon's queue length, so the client can send all its updates before it reads.
+// maxOutstanding is below the daemon's queue length, so the responses alone cannot fill that queue.
 const maxOutstanding = 4096
 
 type clientCmd struct {
@@ -62,7 +63,7 @@ func (c *clientCmd) Run(on *commandline.Invocation) error {
 	in, out, err := c.connect(ctx, on.Err)
 	if err == nil {
 		t, printed := totals{start: time.Now()}, time.Now()
-		err = c.exchange(in, out, key, func(latency time.Duration) {
+		err = c.exchange(ctx, cancel, in, out, key, func(latency time.Duration) {
 			watchdog.Reset(c.Timeout)
 			t.count, t.sum, t.longest = t.count+1, t.sum+latency, max(t.longest, latency)
 			if time.Since(printed) >= time.Second {
@@ -101,29 +102,50 @@ func (c *clientCmd) connect(ctx context.Context, messages io.Writer) (io.Reader,
 	}
 }
 
-func (c *clientCmd) exchange(in io.Reader, out io.Writer, key *rsa.PrivateKey, answered func(time.Duration)) error {
+// window holds the updates in flight.
+type window struct {
+	slots chan struct{}
+	sent  sync.Map // time.Time by update number
+}
+
+// send writes updates whenever the window has room.
+func (c *clientCmd) send(ctx context.Context, out io.Writer, key *rsa.PrivateKey, w *window) error {
 	// Sequence numbers start at the microsecond, so that a second run within the same second is not dropped as old.
 	now := time.Now()
 	number := uint64(now.Unix())<<32 | uint64(now.Nanosecond()/1000)
-	sender := uint32(ipc.ClientOffset + c.ID)
-	pending := map[uint64]time.Time{}
+	for sent := uint(0); c.Count == 0 || sent < c.Count; sent++ {
+		select {
+		case w.slots <- struct{}{}:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		number++
+		w.sent.Store(number, time.Now())
+		e := ipc.Event{Sender: c.sender(), Incarnation: uint32(number >> 32), Seq: uint32(number)}
+		update, err := c.layout().EncodeUpdate(e, key)
+		if err != nil {
+			return err
+		}
+		if _, err := out.Write(update); err != nil {
+			return fmt.Errorf("server %d has stopped; restart it, and then the client", c.Server)
+		}
+	}
+	return nil
+}
+
+func (c *clientCmd) sender() uint32 { return uint32(ipc.ClientOffset + c.ID) }
+
+// exchange reads responses while it sends updates, because a busy daemon blocks writes. cancel must close in.
+func (c *clientCmd) exchange(ctx context.Context, cancel context.CancelCauseFunc, in io.Reader, out io.Writer,
+	key *rsa.PrivateKey, answered func(time.Duration)) error {
+	w := &window{slots: make(chan struct{}, c.Outstanding)}
+	go func() {
+		if err := c.send(ctx, out, key, w); err != nil {
+			cancel(err)
+		}
+	}()
 	buffer := make([]byte, ipc.MaxDatagram)
-	for sent := uint(0); ; {
-		for ; len(pending) < c.Outstanding && (c.Count == 0 || sent < c.Count); sent++ {
-			number++
-			pending[number] = time.Now()
-			e := ipc.Event{Sender: sender, Incarnation: uint32(number >> 32), Seq: uint32(number)}
-			update, err := c.layout().EncodeUpdate(e, key)
-			if err != nil {
-				return err
-			}
-			if _, err := out.Write(update); err != nil {
-				return fmt.Errorf("server %d has stopped; restart it, and then the client", c.Server)
-			}
-		}
-		if len(pending) == 0 {
-			return nil
-		}
+	for count := uint(0); c.Count == 0 || count < c.Count; {
 		n, err := in.Read(buffer)
 		if errors.Is(err, ipc.ErrOtherUser) {
 			continue
@@ -134,12 +156,16 @@ func (c *clientCmd) exchange(in io.Reader, out io.Writer, key *rsa.PrivateKey, a
 		if err != nil {
 			return err
 		}
-		got := d.Number()
-		if since, ok := pending[got]; ok && d.Sender == sender {
-			delete(pending, got)
-			answered(time.Since(since))
+		if d.Sender != c.sender() {
+			continue
+		}
+		if since, ok := w.sent.LoadAndDelete(d.Number()); ok {
+			answered(time.Since(since.(time.Time)))
+			count++
+			<-w.slots
 		}
 	}
+	return nil
 }
 
 // totals summarizes the answered updates.

@@ -1,0 +1,43 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/rsa"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
+)
+
+// The daemon takes no update until the client has read the previous response.
+func TestClientReadsBeforeItsWindowIsFull(t *testing.T) {
+	key, err := rsa.GenerateKey(rand.Reader, 1024)
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		c := &clientCmd{ID: 1, Count: 10, Outstanding: 4, ipcFlags: ipcFlags{Protocol: "4.1"}}
+		client, daemon := net.Pipe()
+		defer client.Close()
+		_ = client.SetDeadline(time.Now().Add(time.Minute))
+		go func() {
+			for buffer := make([]byte, ipc.MaxDatagram); ; {
+				n, _ := daemon.Read(buffer)
+				e, err := c.layout().ParseUpdate(buffer[:n], ipc.Keys{c.sender(): &key.PublicKey})
+				if err != nil {
+					return
+				}
+				_, _ = daemon.Write(c.layout().EncodeDelivery(ipc.Delivery{Event: e}))
+			}
+		}()
+		ctx, cancel := context.WithCancelCause(t.Context())
+		defer cancel(nil)
+		count := uint(0)
+		if err := c.exchange(ctx, cancel, client, client, key, func(time.Duration) { count++ }); count != c.Count {
+			t.Errorf("%d updates were answered: %v", count, err)
+		}
+	})
+}
