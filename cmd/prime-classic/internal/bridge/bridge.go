@@ -64,6 +64,7 @@ type Bridge struct {
 	refresh  refresh
 	turn     int64 // the last one in which this replica probed
 
+	recoveries   [ipc.MaxServers + 1]recovery
 	disconnected time.Time // when the previous run of the application ended
 }
 
@@ -99,7 +100,7 @@ func (b *Bridge) Deliver(batch []app.Record) [][]byte {
 	}
 	results := make([][]byte, len(batch))
 	for i, r := range batch {
-		b.applyVersion()
+		b.applyVersion(r.Time)
 		if o := b.out; b.forwarding() && o.full() {
 			b.mu.Unlock()
 			room := o.awaitRoom()
@@ -109,6 +110,9 @@ func (b *Bridge) Deliver(batch []app.Record) [][]byte {
 		b.state.advance(r)
 		switch n, isNote := parseNote(r.Payload); {
 		case isNote && b.state.apply(n, r.Origin, r.Time, b.Group.F()):
+			if n.Kind == hello && b.history != nil {
+				b.history.adoptKeys(&b.state, n.Value, b.Group.Quorum())
+			}
 			b.noted(n, r.Origin, r.Time)
 		case !isNote && r.Update():
 			results[i] = b.deliverUpdate(r)
@@ -126,6 +130,7 @@ func (b *Bridge) Deliver(batch []app.Record) [][]byte {
 func (b *Bridge) systemReset(r app.Record, starting bool) {
 	if b.history != nil {
 		b.history.reset(r.Time)
+		b.state.clearNewest()
 		clear(b.floors)
 	}
 	if b.replay.Load() != 0 {
@@ -149,7 +154,7 @@ func (b *Bridge) noted(n note, origin int, now int64) {
 	case own && n.Kind == hello && n.Nonce == b.replay.Load():
 		b.connect()
 		if b.history != nil {
-			b.expireUpdates(time.Now().Add(time.Duration(b.history.resetTime-now)), true)
+			b.expireUpdates(time.Now().Add(time.Duration(b.history.ResetTime-now)), true)
 		}
 		b.replay.Store(0)
 	case own && n.Kind == confirm && b.debts[n.Value].nonce == n.Nonce:
@@ -158,6 +163,7 @@ func (b *Bridge) noted(n note, origin int, now int64) {
 	if !b.forwarding() {
 		return
 	}
+	b.recoveries[origin].observe(n.Kind)
 	switch {
 	case current && n.Kind == probe:
 		b.refresh.probe.nonce = n.Nonce

@@ -19,8 +19,8 @@ var (
 	errBeforeReset = errors.New("it was received before the last system reset")
 	errShort       = errors.New("its content is shorter than 300 bytes; pad it, or raise application_version")
 	errServerKey   = errors.New("a server's key may sign only transfer requests; use a client's key")
-	errOldNumber   = errors.New("its sender had reached that number before the last system reset; " +
-		"if the client's clock was set back, replace its key")
+	errOldNumber   = errors.New("its sender had reached that number before the last system reset or version switch; " +
+		"restart the client, and if its clock was set back, replace its key")
 )
 
 // NewestVersion implements app.Versioned.
@@ -34,11 +34,12 @@ func (b *Bridge) Version(version int, _ uint64) error {
 	return nil
 }
 
-func (b *Bridge) applyVersion() {
+func (b *Bridge) applyVersion(now int64) {
 	if b.version < classic.ResetFilter {
 		b.history = nil
 	} else if b.history == nil {
-		b.history = &history{began: b.state.Resets}
+		b.history = newHistory(&b.state, b.Group.F(), now)
+		b.state.clearNewest()
 		clear(b.floors)
 	}
 }
@@ -103,13 +104,17 @@ func (b *Bridge) checkSender(sender uint32, number uint64) error {
 	return nil
 }
 
-// floor returns the highest number that a sender is proven to have signed before the last system reset.
+// floor returns the highest number that a sender is proven to have signed before the last system reset, or before
+// the history began.
 func (b *Bridge) floor(sender uint32) uint64 {
 	floor, known := b.floors[sender]
 	if !known {
+		floor = b.history.Inherited[sender]
 		for origin := 1; origin <= b.Group.N(); origin++ {
-			if e, err := b.Layout.ParseUpdate(b.history.earlier[origin][sender], b.Keys); err == nil {
-				floor = max(floor, e.Number())
+			for _, datagram := range b.history.earlier[origin][sender] {
+				if e, err := b.Layout.ParseUpdate(datagram, b.Keys); err == nil {
+					floor = max(floor, e.Number())
+				}
 			}
 		}
 		b.floors[sender] = floor

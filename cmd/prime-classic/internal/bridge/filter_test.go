@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"slices"
 	"testing"
 	"time"
 
@@ -116,11 +117,91 @@ func TestFiltersBeginAtTheirVersion(t *testing.T) {
 	})
 }
 
+func TestUpdatesOfVersion0AreNotReplayed(t *testing.T) {
+	for _, resetFirst := range []bool{false, true} {
+		t.Run(fmt.Sprint("resetFirst=", resetFirst), func(t *testing.T) {
+			simulateVersion(t, 1, 0, 0, func(w *world) {
+				w.step(2, 1, 2)
+				forged := command(1000)
+				forged[0]++
+				if w.order(4, forged); resetFirst {
+					w.resetSystem()
+				}
+				w.locked(func() { w.version = classic.Secure })
+				if pass(minRound); !resetFirst {
+					w.resetSystem()
+				}
+				w.installCheckpoint(1, 2)
+				pass(minRound)
+				w.delivers(0, "old commands", func() { w.order(4, command(1), command(2)) })
+				w.step(1, w.all...)
+			})
+		})
+	}
+}
+
+// orderWithOldKey orders an update of a client whose clock was far ahead, and whose key has since been replaced.
+func (w *world) orderWithOldKey() {
+	old := signed(ipc.Event{Sender: client, Incarnation: 1 << 31, Seq: 1})
+	old[0]++
+	for _, id := range w.all {
+		w.order(id, old)
+	}
+}
+
+func TestUpdatesOfANewKeyAreNotReplayed(t *testing.T) {
+	simulate(t, 1, 0, func(w *world) {
+		w.orderWithOldKey()
+		w.step(2, w.all...)
+		w.resetSystem()
+		w.installCheckpoint(1, 2)
+		pass(minRound)
+		w.delivers(0, "replay", func() { w.order(4, command(2)) })
+		w.step(1, w.all...)
+	})
+}
+
+func TestNewKeyIsNotRateLimited(t *testing.T) {
+	announce := func(w *world, fingerprint uint64, ids ...int) {
+		for _, id := range ids {
+			w.order(id, note{hello, nonce(), fingerprint}.encode())
+		}
+	}
+	for name, c := range map[string]struct {
+		version, want int
+		event         func(*world)
+	}{
+		"reset":     {classic.Secure, 2, (*world).resetSystem},
+		"keys":      {classic.Secure, 2, func(w *world) { announce(w, 7, 4, 3, 2) }},
+		"keys last": {classic.Secure, 2, func(w *world) { announce(w, 7, w.all...) }},
+		"switch":    {0, 2, func(w *world) { w.locked(func() { w.version = classic.Secure }) }},
+		"version 0": {0, 0, func(w *world) {
+			announce(w, 7, w.all...)
+			w.resetSystem()
+		}},
+		"faulty origin": {classic.Secure, 0, func(w *world) {
+			for _, fingerprint := range []uint64{7, 0, w.daemons[1].fingerprint} {
+				announce(w, fingerprint, 4)
+			}
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulateVersion(t, 1, 0, c.version, func(w *world) {
+				w.orderWithOldKey()
+				c.event(w)
+				exhaust := slices.Repeat([][]byte{make([]byte, len(command(1)))}, ownBurst)
+				w.delivers(c.want, "beyond the budget", func() { w.order(4, append(exhaust, command(2), command(3))...) })
+			})
+		})
+	}
+}
+
 func FuzzHistory(f *testing.F) {
-	h := &history{began: 1}
+	h := &history{header: header{Began: 1}}
 	h.add(1, command(1))
 	h.reset(2)
 	h.add(ipc.MaxServers, command(2))
+	h.add(ipc.MaxServers, command(1))
 	f.Add(h.appendTo(nil))
 	f.Add(stamp(1, command(3)))
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -3,6 +3,8 @@ package bridge
 import (
 	"bytes"
 	"encoding/binary"
+	"slices"
+	"time"
 
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
 )
@@ -16,29 +18,84 @@ func stamp(resets uint64, datagram []byte) []byte {
 	return append(binary.LittleEndian.AppendUint64([]byte(stampMark), resets), datagram...)
 }
 
-// highest holds the update with the highest number, by origin and sender. Its signature has not been checked.
-type highest [ipc.MaxServers + 1][ipc.MaxSender + 1][]byte
+// evidence holds two updates by origin and sender, whose signatures have not been checked.
+type evidence [ipc.MaxServers + 1][ipc.MaxSender + 1][slots][]byte
+
+const (
+	highest = iota // the update with the highest number
+	lower          // the latest one with a lower number, which counts if the key of the highest has been replaced
+	slots
+)
 
 // history is the replicated state that separates updates by system resets. Application version 0 has none.
 type history struct {
-	began     uint64 // state.Resets when the history began, which is implied for updates without a stamp
-	resetTime int64  // ordered time of the last system reset
-	current   highest
-	earlier   highest // from before the last system reset
+	header
+	current evidence
+	earlier evidence // from before the last system reset
+}
+
+// header is the part of a history that has a fixed size.
+type header struct {
+	Began     uint64                     // state.Resets when the history began, which is implied for updates without a stamp
+	ResetTime int64                      // ordered time of the last system reset
+	Inherited [ipc.MaxSender + 1]uint64  // by sender, a number that it had reached when the history began
+	Keys      [ipc.MaxServers + 1]uint64 // by origin, the fingerprint to which member.Newest belongs
+}
+
+// newHistory continues from version 0, which keeps no signatures. A number therefore counts only if f+1 origins have
+// reached it. A new key cannot revoke it, so incarnations in the future are left out.
+func newHistory(s *state, f int, now int64) *history {
+	h := &history{header: header{Began: s.Resets}}
+	for id := range s.Members {
+		h.Keys[id] = s.Members[id].Fingerprint
+	}
+	for sender := range h.Inherited {
+		var numbers [len(s.Members)]uint64
+		for id := range s.Members {
+			if number := s.Members[id].Newest[sender]; int64(number>>32) <= now/int64(time.Second) {
+				numbers[id] = number
+			}
+		}
+		slices.Sort(numbers[:])
+		h.Inherited[sender] = numbers[len(numbers)-1-f]
+	}
+	return h
+}
+
+// adoptKeys clears member.Newest of the origins that have changed to a fingerprint. It requires a quorum with that
+// fingerprint, or a faulty origin could lift its limit on old updates at will.
+func (h *history) adoptKeys(s *state, fingerprint uint64, quorum int) {
+	var ids []int
+	for id := range s.Members {
+		if s.Members[id].Fingerprint == fingerprint {
+			ids = append(ids, id)
+		}
+	}
+	if fingerprint == 0 || len(ids) < quorum { // unused IDs have fingerprint 0
+		return
+	}
+	for _, id := range ids {
+		if h.Keys[id] != fingerprint {
+			h.Keys[id] = fingerprint
+			clear(s.Members[id].Newest[:])
+		}
+	}
 }
 
 func (h *history) unstamp(payload []byte) (resets uint64, datagram []byte) {
 	if rest, ok := bytes.CutPrefix(payload, []byte(stampMark)); ok && len(rest) >= 8 {
 		return binary.LittleEndian.Uint64(rest), rest[8:]
 	}
-	return h.began, payload
+	return h.Began, payload
 }
 
 func (h *history) add(origin int, datagram []byte) {
 	if sender, number, ok := ipc.PeekUpdate(datagram); ok {
 		kept := &h.current[origin][sender]
-		if _, old, ok := ipc.PeekUpdate(*kept); !ok || number > old {
-			*kept = append((*kept)[:0], datagram...)
+		if _, old, ok := ipc.PeekUpdate(kept[highest]); !ok || number > old {
+			kept[highest] = append(kept[highest][:0], datagram...)
+		} else if number < old {
+			kept[lower] = append(kept[lower][:0], datagram...)
 		}
 	}
 }
@@ -46,31 +103,33 @@ func (h *history) add(origin int, datagram []byte) {
 // reset replaces the earlier updates. A correct origin introduces a lower number only if the sender has a new key.
 func (h *history) reset(now int64) {
 	for origin := range h.current {
-		for sender, datagram := range &h.current[origin] {
-			if datagram != nil {
-				h.earlier[origin][sender] = datagram
+		for sender, kept := range &h.current[origin] {
+			if kept[highest] != nil {
+				h.earlier[origin][sender] = kept
 			}
 		}
 	}
-	h.current, h.resetTime = highest{}, now
+	h.current, h.ResetTime = evidence{}, now
 }
 
 const (
-	historyHeader  = 16
-	entryHeader    = 5 // table, origin, sender and two bytes of length
-	maxHistorySize = historyHeader + 2*ipc.MaxServers*(ipc.MaxSender+1)*(entryHeader+ipc.MaxDatagram)
+	historyHeader  = 8 * (2 + ipc.MaxSender + 1 + ipc.MaxServers + 1)
+	entryHeader    = 5 // table and slot, origin, sender and two bytes of length
+	maxHistorySize = historyHeader + 2*slots*ipc.MaxServers*(ipc.MaxSender+1)*(entryHeader+ipc.MaxDatagram)
 )
 
-func (h *history) tables() []*highest { return []*highest{&h.current, &h.earlier} }
+func (h *history) tables() []*evidence { return []*evidence{&h.current, &h.earlier} }
 
 func (h *history) appendTo(b []byte) []byte {
-	b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, h.began), uint64(h.resetTime))
+	b, _ = binary.Append(b, binary.LittleEndian, &h.header) // cannot fail for a fixed size
 	for i, table := range h.tables() {
 		for origin := range table {
-			for sender, datagram := range &table[origin] {
-				if datagram != nil {
-					b = append(b, byte(i), byte(origin), byte(sender))
-					b = append(binary.LittleEndian.AppendUint16(b, uint16(len(datagram))), datagram...)
+			for sender, kept := range &table[origin] {
+				for slot, datagram := range kept {
+					if datagram != nil {
+						b = append(b, byte(i*slots+slot), byte(origin), byte(sender))
+						b = append(binary.LittleEndian.AppendUint16(b, uint16(len(datagram))), datagram...)
+					}
 				}
 			}
 		}
@@ -83,13 +142,16 @@ func parseHistory(data []byte) (h *history, ok bool) {
 	if len(data) < historyHeader || len(data) > maxHistorySize {
 		return nil, len(data) == 0
 	}
-	h = &history{began: binary.LittleEndian.Uint64(data), resetTime: int64(binary.LittleEndian.Uint64(data[8:]))}
+	h = new(history)
+	if _, err := binary.Decode(data, binary.LittleEndian, &h.header); err != nil {
+		return nil, false
+	}
 	for b := data[historyHeader:]; len(b) >= entryHeader; {
 		end := entryHeader + int(binary.LittleEndian.Uint16(b[3:]))
-		if b[0] > 1 || b[1] > ipc.MaxServers || b[2] > ipc.MaxSender || end > len(b) {
+		if b[0] >= 2*slots || b[1] > ipc.MaxServers || b[2] > ipc.MaxSender || end > len(b) {
 			return nil, false
 		}
-		h.tables()[b[0]][b[1]][b[2]], b = bytes.Clone(b[entryHeader:end]), b[end:]
+		h.tables()[b[0]/slots][b[1]][b[2]][b[0]%slots], b = bytes.Clone(b[entryHeader:end]), b[end:]
 	}
 	return h, bytes.Equal(h.appendTo(nil), data)
 }

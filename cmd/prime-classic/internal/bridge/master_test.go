@@ -62,9 +62,10 @@ type master struct {
 	lastEvent         time.Time     // zero before the first
 	stopped           chan struct{} // while not nil, the master does not read
 	resets, transfers int
-	updates           int  // including duplicates
-	active            bool // its main thread has received something
-	unread            bool // a datagram waits while it is stopped
+	updates           int           // including duplicates
+	active            bool          // its main thread has received something
+	unread            int           // datagrams that wait while it is stopped
+	delay             time.Duration // for each event
 }
 
 // site holds the masters, and the sockets of their daemons.
@@ -275,7 +276,15 @@ type pipe struct {
 
 func (p *pipe) Write(b []byte) (int, error) {
 	var stopped chan struct{}
-	if p.locked(func() { stopped, p.m.unread = p.m.stopped, true }); stopped != nil {
+	var delay time.Duration
+	p.locked(func() { stopped, delay, p.m.unread = p.m.stopped, p.m.delay, 1 })
+	if delay > 0 {
+		select {
+		case <-time.After(delay):
+		case <-p.closed:
+		}
+	}
+	if stopped != nil {
 		select {
 		case <-stopped:
 		case <-p.closed:
@@ -283,7 +292,7 @@ func (p *pipe) Write(b []byte) (int, error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.m.unread = false
+	p.m.unread = 0
 	d, err := ipc.V4.ParseDelivery(b)
 	if err != nil || p.masters[p.m.id] != p.m {
 		return 0, net.ErrClosed
@@ -302,7 +311,7 @@ func (p *pipe) Ended() (ended bool) {
 	return ended
 }
 
-func (p *pipe) Unread() (unread bool) {
+func (p *pipe) Unread() (unread int) {
 	p.locked(func() { unread = p.m.unread })
 	return unread
 }

@@ -43,6 +43,7 @@ type outlet struct {
 	taken   chan struct{} // signals room in the queue
 	read    atomic.Uint64 // number of the last tracked item that the application has read
 	written atomic.Uint64 // number of the last item in the socket
+	reading atomic.Bool   // run has noticed a read since the last call of hung
 
 	activity ipc.Activity
 	master   atomic.Bool   // the application has the socket of Spire's master
@@ -55,8 +56,10 @@ type outlet struct {
 	transferAt uint64 // number of the barrier before the application's last transfer; 0 after a system reset
 	asked      bool   // the application has requested a transfer
 	holding    bool   // the newest event is held back, so that a refresh can omit it
+	postponed  bool   // a refresh with 2f+k confirmations was skipped, and is due in the next turn
 	held       *item
-	checked    uint64    // written at the last call of hung
+	retries    int       // consecutive transfers that timed out with too few confirmations
+	unread     int       // conn.Unread at the last call of hung
 	readAt     time.Time // when hung last saw progress
 }
 
@@ -111,9 +114,11 @@ func (o *outlet) transferred() bool {
 
 // hung reports whether events have stayed unread for hangTime. It must be called periodically.
 func (o *outlet) hung() bool {
-	if written := o.written.Load(); written != o.checked || !o.conn.Unread() {
-		o.checked, o.readAt = written, time.Now()
+	unread := o.conn.Unread()
+	if o.reading.Swap(false) || unread == 0 || unread < o.unread {
+		o.readAt = time.Now()
 	}
+	o.unread = unread
 	return time.Since(o.readAt) >= hangTime
 }
 
@@ -137,6 +142,7 @@ func (o *outlet) run() {
 	defer o.close()
 	o.master.Store(o.activity.Clear())
 	cleared := uint64(1) // the first item is a reset, which a master always passes on
+	unread := 0          // before the previous write
 	observe := func() {
 		if o.active.Load() < cleared && o.activity.Seen() {
 			o.active.Store(cleared)
@@ -167,6 +173,10 @@ func (o *outlet) run() {
 			return
 		}
 		if !i.barrier || o.master.Load() {
+			previous := unread
+			if unread = o.conn.Unread(); unread <= previous { // without a read, that write would have raised it
+				o.reading.Store(true)
+			}
 			if _, err := o.conn.Write(i.datagram); err != nil {
 				return
 			}
@@ -183,7 +193,7 @@ func (o *outlet) run() {
 
 // drain waits until the application has read everything, and then pauses. It reports false if the outlet was closed.
 func (o *outlet) drain(pause time.Duration) bool {
-	for wait := time.Millisecond; o.conn.Unread() && sleep(o.ctx, wait); {
+	for wait := time.Millisecond; o.conn.Unread() > 0 && sleep(o.ctx, wait); {
 		wait = min(2*wait, tick)
 	}
 	return sleep(o.ctx, pause)

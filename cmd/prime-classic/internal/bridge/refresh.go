@@ -1,6 +1,9 @@
 package bridge
 
-import "time"
+import (
+	"log/slog"
+	"time"
+)
 
 // A master that has missed signature shares answers no client until its next state transfer. No daemon can see that,
 // so all masters get a transfer in turn. A lost transfer leaves an application without state, so its bridge first
@@ -38,6 +41,31 @@ type refresh struct {
 	deadline time.Time
 }
 
+// recovery describes the requests that a peer has made since its last confirmation, which showed that it had the state.
+type recovery struct {
+	requests int
+	last     time.Time
+}
+
+func (r *recovery) observe(k kind) {
+	if k == confirm {
+		*r = recovery{}
+	} else if k != hello {
+		*r = recovery{r.requests + 1, time.Now()}
+	}
+}
+
+// recoveringPeer returns a peer that may be waiting for a transfer, or 0. A peer that no longer retries has stopped.
+func (b *Bridge) recoveringPeer() int {
+	for id, r := range b.recoveries {
+		confirmed := b.refresh.probe.confirmed&(1<<id) != 0 // its request is then later than the probe
+		if id != b.Self && !confirmed && r.requests > 0 && time.Since(r.last) < 2*backoff(r.requests) {
+			return id
+		}
+	}
+	return 0
+}
+
 // takeTurn requests a probe once in each of this replica's turns. Overlapping turns are safe; see Bridge.owe.
 func (b *Bridge) takeTurn() {
 	b.expireRefresh()
@@ -51,7 +79,7 @@ func (b *Bridge) takeTurn() {
 	spaced := func(turns int64) bool { return turn%((turns+n-1)/n*n+1) == 0 }
 	needed := b.Group.Quorum()
 	switch {
-	case !b.hasState(), b.out.observed() && spaced(degradedSpacing),
+	case !b.hasState(), b.out.observed() && (b.out.postponed || spaced(degradedSpacing)),
 		b.out.usesTransfers() && spaced(unobservedSpacing):
 		needed-- // with this replica, they are a quorum
 	case !b.out.observed():
@@ -65,6 +93,10 @@ func (b *Bridge) takeTurn() {
 func (b *Bridge) expireRefresh() {
 	if b.refresh.needed == 0 || time.Now().Before(b.refresh.deadline) {
 		return
+	}
+	if id := b.recoveringPeer(); id != 0 && b.refresh.needed < b.Group.Quorum() {
+		b.limited.Warn("skipped a refresh: a peer's application waits for its state; "+
+			"repair the applications' network, or stop that peer", slog.Int("peer", id))
 	}
 	if b.request.Kind == probe || b.out != nil && b.out.holding {
 		b.request = note{}
@@ -85,6 +117,10 @@ func (b *Bridge) confirmed(n note, origin int, now int64) {
 	r := &b.refresh
 	if r.probe.add(n, origin); r.needed == 0 || r.probe.count < r.needed || b.out.holding {
 		return
+	}
+	if r.probe.count < b.Group.Quorum() && b.hasState() && b.recoveringPeer() != 0 {
+		b.out.postponed = true
+		return // this transfer could fail too, and f+k crashes would then leave fewer than f+1 states
 	}
 	if budget := b.state.Members[b.Self].Requests; !budget.take(now, requestBurst, requestInterval) {
 		b.endRefresh() // the request would be refused, and the application would wait meanwhile

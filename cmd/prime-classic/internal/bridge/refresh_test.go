@@ -53,8 +53,8 @@ func TestStateSurvivesAnOutageOfTheMastersNetwork(t *testing.T) {
 			simulate(t, 1, k, func(w *world) {
 				w.setOffline(w.all...)
 				w.submit(w.all...)
-				if pass(8 * time.Minute); len(w.unavailable()) != 2+k {
-					w.t.Errorf("unavailable: %v; want f+k+1", w.unavailable())
+				if pass(8 * time.Minute); len(w.unavailable()) != 1+k {
+					w.t.Errorf("unavailable: %v; want f+k", w.unavailable())
 				}
 				w.setOffline()
 				pass(2 * minRound)
@@ -230,5 +230,61 @@ func TestDeadAndFrozenApplicationsAreUnavailable(t *testing.T) {
 		close(stopped)
 		w.restartMaster(5)
 		w.answering(w.all...)
+	})
+}
+
+func TestStateSurvivesAnOutageAndCrashes(t *testing.T) {
+	for _, size := range [][2]int{{1, 0}, {1, 1}, {2, 0}} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			simulate(t, size[0], size[1], func(w *world) {
+				w.setOffline(w.all...)
+				pass(5 * time.Minute)
+				ready := slices.DeleteFunc(slices.Clone(w.all), func(id int) bool { return w.warning(id, troubleState) != "" })
+				for _, id := range ready[:size[0]+size[1]] {
+					w.restartMaster(id)
+				}
+				w.setOffline()
+				pass(minRound)
+				w.answering(w.all...)
+			})
+		})
+	}
+}
+
+// The slow masters stay 14 s behind. If r3 is not slow, it confirms at once but sends no state.
+func TestRestartUnderBacklog(t *testing.T) {
+	for _, slow := range [][]int{{1, 2, 3}, {1}} {
+		t.Run(fmt.Sprint(slow), func(t *testing.T) {
+			simulate(t, 1, 0, func(w *world) {
+				for _, id := range slow {
+					w.locked(func() { w.masters[id].delay = 20 * time.Millisecond })
+				}
+				for second := range 70 {
+					w.order(1, make([][]byte, max(0, 700-len(w.daemons[1].out.queue)))...)
+					if second == 30 {
+						if !slices.Contains(slow, 3) {
+							w.setOffline(3)
+						}
+						w.restartMaster(4)
+					}
+					pass(time.Second)
+				}
+				if m := w.master(4); m.applied != 1 || m.resets != 2 {
+					w.t.Errorf("%d updates after %d resets, want 1 after 2", m.applied, m.resets)
+				}
+			})
+		})
+	}
+}
+
+func TestRefreshResumesWhenTheWaitingPeerStops(t *testing.T) {
+	simulate(t, 1, 0, func(w *world) {
+		w.setOffline(4)
+		w.restartMaster(4)
+		w.locked(func() { w.masters[1].mute, w.masters[2].mute, w.masters[3].mute = true, true, true })
+		pass((degradedSpacing + 1) * minRound)
+		_ = w.daemons[4].Close()
+		pass(2*backoff(maxDoublings) + minRound)
+		w.answering(1, 2, 3)
 	})
 }

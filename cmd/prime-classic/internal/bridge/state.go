@@ -152,6 +152,13 @@ func (s *state) admit(r app.Record, servers int) bool {
 	return m.Own.take(r.Time, ownBurst, ownInterval)
 }
 
+// clearNewest lets senders continue at lower numbers, as they may with a new key. Version 0 never calls it.
+func (s *state) clearNewest() {
+	for id := range s.Members {
+		clear(s.Members[id].Newest[:])
+	}
+}
+
 // resetIfLost starts a new order if a quorum of applications has no state, and reports whether it did.
 func (s *state) resetIfLost(quorum int) bool {
 	waiting := 0

@@ -1,14 +1,17 @@
 package bridge
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
 )
 
 const (
-	// transferTime is how long an observed application may wait for its state before it asks again.
+	// transferTime is how long an observed application may wait for a state that its peers have sent.
 	transferTime = requestInterval
+	// maxDoublings limits the wait for peers that are behind to 320 s, which is a full queue at 26 events per second.
+	maxDoublings = 5
 	// refreshGrace is how long the transfer of a refresh may take before the application counts as unavailable.
 	refreshGrace = 2 * time.Second
 )
@@ -18,8 +21,12 @@ type transfer struct {
 	tally
 	since   time.Time // when it was ordered
 	reached time.Time // when the application had read up to it
+	sent    time.Time // when 2f+1 peers, and so f+1 correct ones, had confirmed it
 	routine bool      // the application had the state until then
 }
+
+// backoff returns the timeout of a transfer that too few peers have confirmed.
+func backoff(retries int) time.Duration { return transferTime << min(retries, maxDoublings) }
 
 // debt is a confirmation that is due when the application has read an item.
 type debt struct {
@@ -55,7 +62,7 @@ func (b *Bridge) beginTransfer(n note) {
 		return // the application has asked by itself, and has no gap
 	}
 	b.transfer = transfer{tally: tally{nonce: n.Nonce}, since: time.Now(), routine: o.holding}
-	o.held = nil
+	o.held, o.postponed = nil, false
 	for id, d := range b.debts {
 		if d.item > o.pushed { // for the omitted event
 			b.debts[id] = debt{}
@@ -68,17 +75,28 @@ func (b *Bridge) beginTransfer(n note) {
 
 // retryTransfer repeats a transfer whose states have not arrived.
 func (b *Bridge) retryTransfer() {
-	if !b.forwarding() || b.out.read.Load() < b.out.transferAt || b.out.transferred() {
+	o, t := b.out, &b.transfer
+	if !b.forwarding() || o.read.Load() < o.transferAt {
 		return
 	}
-	if b.transfer.reached.IsZero() {
-		b.transfer.reached = time.Now()
-	}
-	if time.Since(b.transfer.reached) < transferTime {
+	if o.transferred() {
+		o.retries = 0
 		return
+	}
+	if t.reached.IsZero() {
+		t.reached = time.Now()
+	}
+	if t.sent.IsZero() && t.count > 2*b.Group.F() {
+		t.sent, o.retries = time.Now(), 0
+	}
+	if time.Since(cmp.Or(t.sent, t.reached)) < backoff(o.retries) {
+		return
+	}
+	if t.sent.IsZero() {
+		o.retries++ // the peers may not have reached the signal yet
 	}
 	b.limited.Warn("the application has not received its state; requesting it again")
-	if b.transfer.count >= b.Group.OneCorrect() {
+	if t.count >= b.Group.OneCorrect() {
 		b.discard(ask) // the state exists, so a failure of the applications' network must not cause a system reset
 	} else {
 		b.discard(need)

@@ -23,8 +23,8 @@ func ApplicationPath(dir string, id int) string {
 type Sender interface {
 	// Write sends a datagram, and blocks while the receiver's queue is full.
 	Write(datagram []byte) (int, error)
-	// Unread reports whether the receiver's queue still holds a datagram of this sender.
-	Unread() bool
+	// Unread returns the memory, in bytes, that this sender's datagrams occupy in the receiver's queue.
+	Unread() int
 	// Replaced reports whether another socket of a trusted user has taken the path.
 	Replaced() bool
 	// Ended reports whether the receiver has closed its socket.

@@ -59,12 +59,12 @@ func Dial(path string) (Sender, error) {
 	return nil, errors.Join(fmt.Errorf("connect to %s: %w", path, err), file.Close())
 }
 
-func (s *sender) Unread() bool {
+func (s *sender) Unread() int {
 	queued := 0
 	if raw, err := s.SyscallConn(); err == nil { // after an error, the next Write fails too
 		_ = raw.Control(func(fd uintptr) { queued, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) })
 	}
-	return queued > 0
+	return queued
 }
 
 func (s *sender) Replaced() bool {

@@ -29,10 +29,10 @@ func TestSockets(t *testing.T) {
 		t.Errorf("got %v, %v", info, err)
 	}
 	for _, size := range []int{1, 0, 2 * MaxDatagram} {
-		if _, err := out.Write(make([]byte, size)); err != nil || !out.Unread() {
+		if _, err := out.Write(make([]byte, size)); err != nil || out.Unread() == 0 {
 			t.Errorf("%d bytes are not queued: %v", size, err)
 		}
-		if n, err := in.Read(make([]byte, MaxDatagram)); err != nil || n != min(size, MaxDatagram) || out.Unread() {
+		if n, err := in.Read(make([]byte, MaxDatagram)); err != nil || n != min(size, MaxDatagram) || out.Unread() != 0 {
 			t.Errorf("read %d of %d bytes: %v", n, size, err)
 		}
 	}
