@@ -14,14 +14,28 @@ import (
 
 // Clients whose unused numbers have expired submit updates at all stages of an epoch change.
 func TestExpiredNumberAcrossEpochChange(t *testing.T) {
+	testExpiredNumber(t, "idle", false)
+	testExpiredNumber(t, "aged", true)
+}
+
+// Aged replicas have restarted from a checkpoint, and cannot rule out an earlier execution on a new connection.
+func testExpiredNumber(t *testing.T, name string, aged bool) {
 	const clients, sessions = 7, 16
-	runBoth(t, "idle", func(t *testing.T, c *cluster) {
+	runBoth(t, name, func(t *testing.T, c *cluster) {
 		change := func() {
 			c.Reconfigure(config.Edits{Settings: []string{fmt.Sprint("limits.update_bytes=", 4096+c.Config().Epoch)}})
 		}
-		key, check, began := client.NewKey(), c.count(), time.Now()
+		key, began := client.NewKey(), time.Now()
 		change()
 		step := time.Since(began) / clients
+		if aged {
+			c.Checkpoint()
+			for _, id := range c.IDs() {
+				c.Restart(id)
+				c.WaitConverged()
+			}
+		}
+		first := c.Replica(3).Status().Ordinal + 1
 		var idle []*client.Client
 		for range clients {
 			cfg := client.FromCluster(c.Config(), key)
@@ -42,19 +56,27 @@ func TestExpiredNumberAcrossEpochChange(t *testing.T) {
 			c.must(err)
 		}
 		var all sync.WaitGroup
+		var errs [clients - 1]error
 		for i, conn := range idle[1:] {
 			all.Go(func() {
 				vtime.Elapse(time.Duration(i+2) * step)
-				if _, err := conn.Submit(t.Context(), []byte{byte(i)}); err != nil {
-					t.Errorf("after %d steps of %v: %v", i+2, step, err)
-				}
+				_, errs[i] = conn.Submit(t.Context(), []byte{byte(i)})
 			})
 		}
 		_, err := idle[0].Submit(t.Context(), nil, client.Noted(func(uint64) error { change(); return nil }))
-		if !errors.Is(err, client.ErrSessionExpired) || errors.Is(err, client.ErrOutcomeUnknown) {
+		if !errors.Is(err, client.ErrSessionExpired) || !aged && errors.Is(err, client.ErrOutcomeUnknown) {
 			t.Errorf("numbered before the change and sent after it: %v", err)
 		}
 		all.Wait()
-		check(gaps + clients - 1)
+		count := c.executionsFrom(first)
+		if count[""] != gaps {
+			t.Errorf("%d empty updates were executed, want %d", count[""], gaps)
+		}
+		for i, err := range errs {
+			n, unknown := count[string([]byte{byte(i)})], aged && errors.Is(err, client.ErrOutcomeUnknown)
+			if n > 1 || !unknown && (err != nil || n == 0) {
+				t.Errorf("after %d steps of %v: %d executions, error %v", i+2, step, n, err)
+			}
+		}
 	}, configure(func(c *config.Cluster) { c.Limits.Sessions = sessions }))
 }

@@ -40,11 +40,13 @@ func (c *cluster) dialAt(key ed25519.PrivateKey, now time.Time) *client.Client {
 }
 
 // executions returns how often each payload is in the stream, after a pause.
-func (c *cluster) executions() map[string]int {
+func (c *cluster) executions() map[string]int { return c.executionsFrom(1) }
+
+func (c *cluster) executionsFrom(ordinal uint64) map[string]int {
 	ctx, cancel := context.WithTimeout(c.t.Context(), 3*time.Second)
 	defer cancel()
 	count := map[string]int{}
-	for r := range c.Replica(3).Watch(ctx, 1) {
+	for r := range c.Replica(3).Watch(ctx, ordinal) {
 		if r.Update() {
 			count[string(r.Payload)]++
 		}
