@@ -143,3 +143,20 @@ func TestAwaited(t *testing.T) {
 		}
 	})
 }
+
+// Both certificates are far within the other limits of a request.
+func TestRequestHasOneCertificate(t *testing.T) {
+	s := New(Config{Self: 1, Group: group.MustNew(1, 0), Incarnations: slices.Repeat([]uint32{1}, 4),
+		UpdateBytes: 1000, RequestBytes: 1 << 16, RequestUpdates: 400, InFlight: 64, EagerBytes: 1 << 16, Ahead: 200,
+		PendingBytes: 1 << 20, Request: time.Millisecond, Certificate: func(p []byte) bool { return len(p) == 1 }})
+	for i, payload := range []string{"c", "update", "c"} {
+		s.Submit(wire.Batch{{Client: wire.ClientID{1}, Seq: uint64(i + 1), Payload: []byte(payload)}})
+	}
+	var out effect.Output
+	if s.Advance(clock.Instant(time.Second), &out); len(out.Sends) == 0 {
+		t.Fatal("no request leaves")
+	}
+	if got := len(out.Sends[0].Msg.(*wire.PreorderRequest).Updates); got != 2 {
+		t.Errorf("the first request has %d updates, want 2", got)
+	}
+}
