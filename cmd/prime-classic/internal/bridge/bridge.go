@@ -64,6 +64,8 @@ type Bridge struct {
 	refresh  refresh
 	turn     int64 // the last one in which this replica probed
 
+	partition    partition
+	refused      map[uint32]time.Time // by sender with a key, when its latest update was refused for its number
 	recoveries   [ipc.MaxServers + 1]recovery
 	disconnected time.Time // when the previous run of the application ended
 }
@@ -72,7 +74,7 @@ type Bridge struct {
 func New(c Config) *Bridge {
 	b := &Bridge{Config: c, metrics: newMetrics(), fingerprint: c.Keys.Fingerprint(c.Layout), started: time.Now(),
 		limited: throttle.New(c.Log), troubles: health.New(c.Log), state: state{Version: stateVersion},
-		floors: map[uint32]uint64{}}
+		floors: map[uint32]uint64{}, refused: map[uint32]time.Time{}}
 	b.ctx, b.stop = context.WithCancel(context.Background())
 	b.replay.Store(nonce())
 	b.report()
@@ -100,7 +102,7 @@ func (b *Bridge) Deliver(batch []app.Record) [][]byte {
 	}
 	results := make([][]byte, len(batch))
 	for i, r := range batch {
-		b.applyVersion(r.Time)
+		b.applyVersion()
 		if o := b.out; b.forwarding() && o.full() {
 			b.mu.Unlock()
 			room := o.awaitRoom()

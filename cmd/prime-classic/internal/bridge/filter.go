@@ -34,11 +34,11 @@ func (b *Bridge) Version(version int, _ uint64) error {
 	return nil
 }
 
-func (b *Bridge) applyVersion(now int64) {
+func (b *Bridge) applyVersion() {
 	if b.version < classic.ResetFilter {
 		b.history = nil
 	} else if b.history == nil {
-		b.history = newHistory(&b.state, b.Group.F(), now)
+		b.history = newHistory(&b.state, b.Group.F())
 		b.state.clearNewest()
 		clear(b.floors)
 	}
@@ -98,18 +98,16 @@ func (b *Bridge) checkSender(sender uint32, number uint64) error {
 	switch {
 	case b.version >= classic.Secure && int(sender) <= b.Group.N():
 		return fmt.Errorf("sender %d: %w", sender, errServerKey)
-	case b.history != nil && number <= b.floor(sender):
+	case b.history != nil && (number <= b.floor(sender) || b.history.inherited(sender, number)):
 		return fmt.Errorf("sender %d: %w", sender, errOldNumber)
 	}
 	return nil
 }
 
-// floor returns the highest number that a sender is proven to have signed before the last system reset, or before
-// the history began.
+// floor returns the highest number that a sender is proven to have signed before the last system reset.
 func (b *Bridge) floor(sender uint32) uint64 {
 	floor, known := b.floors[sender]
 	if !known {
-		floor = b.history.Inherited[sender]
 		for origin := 1; origin <= b.Group.N(); origin++ {
 			for _, datagram := range b.history.earlier[origin][sender] {
 				if e, err := b.Layout.ParseUpdate(datagram, b.Keys); err == nil {
@@ -137,11 +135,15 @@ func (b *Bridge) expireUpdates(reset time.Time, starting bool) {
 func (b *Bridge) payload(u *update) []byte {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	delete(b.refused, u.sender)
 	switch err := b.checkSender(u.sender, u.number); {
 	case errors.Is(err, errServerKey):
 		b.drop(droppedSignature, err)
 	case err != nil:
 		b.drop(droppedOld, err)
+		if u.received.After(b.cutoff) {
+			b.refused[u.sender] = time.Now()
+		}
 	case b.refusesShort(u.datagram):
 		b.drop(droppedMalformed, errShort)
 	case b.history == nil:

@@ -140,6 +140,42 @@ func TestUpdatesOfVersion0AreNotReplayed(t *testing.T) {
 	}
 }
 
+// The virtual clock is the agreed timestamp, which stays a year ahead of the corrected clocks.
+func TestSwitchAdmitsAClientWhoseClockWasSetBack(t *testing.T) {
+	simulateVersion(t, 1, 0, 0, func(w *world) {
+		ahead := uint32(time.Now().Unix())
+		for _, id := range w.all {
+			w.order(id, signed(ipc.Event{Sender: client, Incarnation: ahead, Seq: 1}))
+		}
+		w.resetSystem()
+		send := func() {
+			w.seq++
+			w.inputs[1] <- signed(ipc.Event{Sender: client, Incarnation: ahead - 365*86400, Seq: w.seq})
+		}
+		w.delivers(1, "version 0", send)
+		w.locked(func() { w.version = classic.Secure })
+		pass(minRound)
+		w.delivers(1, "after the switch", send)
+		w.resetSystem()
+		w.delivers(1, "after a reset", send)
+	})
+}
+
+func TestRefusedClientIsReported(t *testing.T) {
+	simulate(t, 1, 0, func(w *world) {
+		w.order(2, command(2))
+		w.resetSystem()
+		w.delivers(0, "a faulty origin's replay", func() { w.order(4, command(2)) })
+		for _, want := range []int{0, 1, 0} { // before update 2, after it, and after update 3
+			if all := w.daemons[1].Troubles(); len(all) != want || want == 1 && all[0].Name != troubleClient {
+				w.t.Errorf("after update %d: %v; want %d warnings", w.seq, all, want)
+			}
+			w.submit(1)
+			pass(time.Second)
+		}
+	})
+}
+
 // orderWithOldKey orders an update of a client whose clock was far ahead, and whose key has since been replaced.
 func (w *world) orderWithOldKey() {
 	old := signed(ipc.Event{Sender: client, Incarnation: 1 << 31, Seq: 1})

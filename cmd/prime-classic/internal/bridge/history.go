@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"slices"
-	"time"
 
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
 )
@@ -43,8 +42,8 @@ type header struct {
 }
 
 // newHistory continues from version 0, which keeps no signatures. A number therefore counts only if f+1 origins have
-// reached it. A new key cannot revoke it, so incarnations in the future are left out.
-func newHistory(s *state, f int, now int64) *history {
+// reached it.
+func newHistory(s *state, f int) *history {
 	h := &history{header: header{Began: s.Resets}}
 	for id := range s.Members {
 		h.Keys[id] = s.Members[id].Fingerprint
@@ -52,14 +51,19 @@ func newHistory(s *state, f int, now int64) *history {
 	for sender := range h.Inherited {
 		var numbers [len(s.Members)]uint64
 		for id := range s.Members {
-			if number := s.Members[id].Newest[sender]; int64(number>>32) <= now/int64(time.Second) {
-				numbers[id] = number
-			}
+			numbers[id] = s.Members[id].Newest[sender]
 		}
 		slices.Sort(numbers[:])
 		h.Inherited[sender] = numbers[len(numbers)-1-f]
 	}
 	return h
+}
+
+// inherited reports whether a sender had used a number before the history began. A new key cannot revoke that, and
+// lower incarnations can be new after a clock was set back. So only one incarnation counts, which a restart ends.
+func (h *history) inherited(sender uint32, number uint64) bool {
+	last := h.Inherited[sender]
+	return number>>32 == last>>32 && number <= last
 }
 
 // adoptKeys clears member.Newest of the origins that have changed to a fingerprint. It requires a quorum with that

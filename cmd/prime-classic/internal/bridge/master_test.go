@@ -81,6 +81,8 @@ type site struct {
 	others  bool // the applications are not Spire's: they lack its socket, and never ask for a transfer
 	noatime bool // activity is invisible
 	seq     uint32
+
+	latency [ipc.MaxServers + 1]time.Duration // of states, by receiver
 }
 
 func newSite(t *testing.T, f, k int) *site {
@@ -196,13 +198,24 @@ func (s *site) process(m *master, d ipc.Delivery) {
 		m.at = d.Position
 		m.active = m.active || transfer && int(d.Sender) != m.id
 		if to := s.masters[int(d.Sender)]; transfer && to != nil && to != m && s.online(m.id) && s.online(to.id) {
-			to.copies[copyOf{m.at, m.plant}]++
-			s.install(to)
+			s.sendState(to, copyOf{m.at, m.plant})
 		} else if d.Sender == client && d.Seq > m.seq {
 			m.plant = plant{d.Seq, m.applied + 1}
 			m.active = true
 			s.loseShares()
 		}
+	}
+}
+
+func (s *site) sendState(to *master, c copyOf) {
+	arrive := func() {
+		to.copies[c]++
+		s.install(to)
+	}
+	if latency := s.latency[to.id]; latency > 0 {
+		time.AfterFunc(latency, func() { s.locked(arrive) })
+	} else {
+		arrive()
 	}
 }
 

@@ -56,9 +56,9 @@ type outlet struct {
 	transferAt uint64 // number of the barrier before the application's last transfer; 0 after a system reset
 	asked      bool   // the application has requested a transfer
 	holding    bool   // the newest event is held back, so that a refresh can omit it
-	postponed  bool   // a refresh with 2f+k confirmations was skipped, and is due in the next turn
+	blocker    int    // if not 0, the peer whose recovery has postponed a degraded refresh to the next turn
 	held       *item
-	retries    int       // consecutive transfers that timed out with too few confirmations
+	doublings  int       // of the timeout of a transfer
 	unread     int       // conn.Unread at the last call of hung
 	readAt     time.Time // when hung last saw progress
 }

@@ -1,9 +1,6 @@
 package bridge
 
-import (
-	"log/slog"
-	"time"
-)
+import "time"
 
 // A master that has missed signature shares answers no client until its next state transfer. No daemon can see that,
 // so all masters get a transfer in turn. A lost transfer leaves an application without state, so its bridge first
@@ -16,9 +13,13 @@ const (
 	// refreshTime is how long the confirmations of a probe may be used.
 	refreshTime = 10 * time.Second
 
-	// The minimum number of turns between refreshes that carry a risk.
-	degradedSpacing   = 12 // only 2f+k others have confirmed
-	unobservedSpacing = 48 // the application's state may not arrive, and the bridge would not notice
+	// degradedSpacing is the minimum number of turns between refreshes that are slow, or have only 2f+k confirmations.
+	degradedSpacing = 12
+
+	// partitionTime is how long a replica must lack a quorum for that to count as a partition.
+	partitionTime = time.Second
+	// partitionPause, times the replica's ID, lets the applications' own network recover after a partition.
+	partitionPause = 15 * time.Second
 )
 
 // tally counts the confirmations of one of this replica's requests.
@@ -59,30 +60,63 @@ func (r *recovery) observe(k kind) {
 func (b *Bridge) recoveringPeer() int {
 	for id, r := range b.recoveries {
 		confirmed := b.refresh.probe.confirmed&(1<<id) != 0 // its request is then later than the probe
-		if id != b.Self && !confirmed && r.requests > 0 && time.Since(r.last) < 2*backoff(r.requests) {
+		if id != b.Self && !confirmed && r.requests > 0 && time.Since(r.last) < 2*backoff(slowDoublings+r.requests-1) {
 			return id
 		}
 	}
 	return 0
 }
 
+// partition schedules the only refresh of an unobserved application. Its transfer can fail unnoticed, so periodic
+// refreshes would discard every copy of the state while the applications' network is down.
+type partition struct {
+	since     time.Time // zero while a quorum is connected
+	refreshAt time.Time // zero if no refresh is needed
+}
+
+func (p *partition) due() bool { return !p.refreshAt.IsZero() && time.Now().After(p.refreshAt) }
+
+// watchLinks detects partitions. connected counts this replica too.
+func (b *Bridge) watchLinks(connected int) {
+	switch p := &b.partition; {
+	case connected >= b.Group.Quorum() || !b.forwarding():
+		p.since = time.Time{}
+	case p.since.IsZero():
+		p.since = time.Now()
+	case time.Since(p.since) >= partitionTime:
+		p.refreshAt = time.Now().Add(time.Duration(b.Self) * partitionPause)
+	}
+}
+
+func (b *Bridge) round() time.Duration { return max(minRound, time.Duration(b.Group.N())*minTurn) }
+
+// degradedStep is degradedSpacing, rounded up to 1 modulo n so that it reaches every replica.
+func (b *Bridge) degradedStep() int64 {
+	n := int64(b.Group.N())
+	return (degradedSpacing+n-1)/n*n + 1
+}
+
+// refreshOverdue reports whether an observed application has missed even its degraded refresh, for any reason.
+func (b *Bridge) refreshOverdue() bool {
+	return b.Group.N() > 1 && b.hasState() && b.out.observed() && !b.transfer.done.IsZero() &&
+		time.Since(b.transfer.done) > time.Duration(b.degradedStep()+2)*b.round()
+}
+
 // takeTurn requests a probe once in each of this replica's turns. Overlapping turns are safe; see Bridge.owe.
 func (b *Bridge) takeTurn() {
 	b.expireRefresh()
 	n := int64(b.Group.N())
-	turn := time.Now().UnixNano() / max(int64(minTurn), int64(minRound)/n)
+	turn := time.Now().UnixNano() / (int64(b.round()) / n)
 	if n == 1 || turn%n != int64(b.Self-1) || turn == b.turn || !b.forwarding() || !b.out.transferred() ||
 		b.request.Kind != 0 {
 		return
 	}
-	// A step of 1 modulo n reaches every replica.
-	spaced := func(turns int64) bool { return turn%((turns+n-1)/n*n+1) == 0 }
 	needed := b.Group.Quorum()
 	switch {
-	case !b.hasState(), b.out.observed() && (b.out.postponed || spaced(degradedSpacing)),
-		b.out.usesTransfers() && spaced(unobservedSpacing):
+	case !b.hasState(), b.out.observed() && (b.out.blocker != 0 || turn%b.degradedStep() == 0):
 		needed-- // with this replica, they are a quorum
-	case !b.out.observed():
+	case b.out.usesTransfers() && b.partition.due():
+	case !b.out.observed(), b.out.doublings > 0: // a slow transfer interrupts the application's service
 		return
 	}
 	b.turn, b.refresh = turn, refresh{needed: needed, deadline: time.Now().Add(refreshTime)}
@@ -93,10 +127,6 @@ func (b *Bridge) takeTurn() {
 func (b *Bridge) expireRefresh() {
 	if b.refresh.needed == 0 || time.Now().Before(b.refresh.deadline) {
 		return
-	}
-	if id := b.recoveringPeer(); id != 0 && b.refresh.needed < b.Group.Quorum() {
-		b.limited.Warn("skipped a refresh: a peer's application waits for its state; "+
-			"repair the applications' network, or stop that peer", slog.Int("peer", id))
 	}
 	if b.request.Kind == probe || b.out != nil && b.out.holding {
 		b.request = note{}
@@ -118,13 +148,16 @@ func (b *Bridge) confirmed(n note, origin int, now int64) {
 	if r.probe.add(n, origin); r.needed == 0 || r.probe.count < r.needed || b.out.holding {
 		return
 	}
-	if r.probe.count < b.Group.Quorum() && b.hasState() && b.recoveringPeer() != 0 {
-		b.out.postponed = true
+	if peer := b.recoveringPeer(); r.probe.count < b.Group.Quorum() && b.hasState() && peer != 0 {
+		b.out.blocker = peer
 		return // this transfer could fail too, and f+k crashes would then leave fewer than f+1 states
 	}
 	if budget := b.state.Members[b.Self].Requests; !budget.take(now, requestBurst, requestInterval) {
 		b.endRefresh() // the request would be refused, and the application would wait meanwhile
 		return
+	}
+	if b.partition.due() {
+		b.partition = partition{}
 	}
 	b.Log.Debug("refreshing the application's state")
 	request := ask // unlike a need, it cannot contribute to a system reset

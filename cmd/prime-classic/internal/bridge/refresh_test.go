@@ -57,7 +57,7 @@ func TestStateSurvivesAnOutageOfTheMastersNetwork(t *testing.T) {
 					w.t.Errorf("unavailable: %v; want f+k", w.unavailable())
 				}
 				w.setOffline()
-				pass(2 * minRound)
+				pass(backoff(maxDoublings)) // a lost transfer looks like a slow one
 				w.answering(w.all...)
 			})
 		})
@@ -83,7 +83,7 @@ func TestFaultyReplicaCannotTurnAnOutageIntoAReset(t *testing.T) {
 			})
 		}
 		w.setOffline()
-		pass(minRound)
+		pass(backoff(maxDoublings))
 		w.answering(1, 2, 3, 4, 5)
 	})
 }
@@ -185,22 +185,132 @@ func TestLostTransfersCountTowardsAReset(t *testing.T) {
 	})
 }
 
+// hideActivity restarts the masters on file systems without access times.
+func (w *world) hideActivity() {
+	w.locked(func() { w.noatime = true })
+	for _, id := range w.all {
+		w.restartMaster(id)
+		pass(5 * time.Second)
+	}
+}
+
 func TestUnobservedMasterRecovers(t *testing.T) {
 	simulate(t, 1, 0, func(w *world) {
-		w.locked(func() { w.noatime = true })
-		for _, id := range w.all {
-			if id == 4 {
-				w.setOffline(4)
-			}
-			w.restartMaster(id)
-			pass(time.Second)
-		}
-		if w.setOffline(); !w.master(4).waiting || w.warning(4, troubleAtime) == "" {
+		w.hideActivity()
+		w.setOffline(4)
+		w.restartMaster(4)
+		pass(5 * time.Second)
+		if w.setOffline(); !w.master(4).waiting || !strings.Contains(w.warning(4, troubleAtime), "restart the master") {
 			w.t.Fatalf("waiting: %v; warnings: %v", w.master(4).waiting, w.daemons[4].Troubles())
 		}
-		pass(25 * time.Minute)
+		w.restartMaster(4)
+		w.answering(w.all...)
+
+		w.locked(func() { w.cut = 4 })
+		w.answering(1, 2, 3)
+		w.locked(func() { w.cut = 0 })
+		pass(4*partitionPause + minRound)
+		w.answering(w.all...)
+		if pass(2 * minRound); w.master(4).resets != 2 {
+			w.t.Errorf("%d resets, want one for the start and one for the partition", w.master(4).resets)
+		}
+	})
+}
+
+func TestUnobservedMastersKeepTheStateInAnOutage(t *testing.T) {
+	simulate(t, 1, 0, func(w *world) {
+		w.hideActivity()
+		w.setOffline(w.all...)
+		pass(19 * time.Minute)
+		w.setOffline()
 		w.answering(w.all...)
 	})
+}
+
+func TestSlowTransfer(t *testing.T) {
+	simulate(t, 1, 0, func(w *world) {
+		w.locked(func() { w.latency[4] = 12 * time.Second })
+		w.restartMaster(4)
+		pass(minRound)
+		w.answering(w.all...)
+		w.locked(func() { w.masters[4].mute = true })
+		waited := 0
+		for range 400 { // one degraded refresh
+			if pass(time.Second); w.master(4).waiting {
+				waited++
+			}
+		}
+		if m := w.master(4); m.mute || m.resets != 2 || waited != 12 {
+			w.t.Errorf("mute: %v; waited %d s, with %d resets; want 12 s and 2", m.mute, waited, m.resets)
+		}
+	})
+}
+
+// overdue checks that master 1 is ready, and has a warning with the given text until a repair.
+func (w *world) overdue(text string, repair func()) {
+	w.t.Helper()
+	if all := w.daemons[1].Troubles(); len(all) != 1 || !strings.Contains(w.warning(1, troubleRefresh), text) {
+		w.t.Errorf("warnings: %v; want one with %q", all, text)
+	}
+	repair()
+	if pass(2 * minRound); len(w.daemons[1].Troubles()) > 0 {
+		w.t.Errorf("after the repair: %v", w.daemons[1].Troubles())
+	}
+}
+
+// r4 makes a request before each turn. With hide, it orders a meaningless confirmation before the probe expires.
+func TestBlockedRefreshIsReported(t *testing.T) {
+	for _, hide := range []bool{false, true} {
+		t.Run(fmt.Sprint("hide=", hide), func(t *testing.T) {
+			simulate(t, 1, 0, func(w *world) {
+				pass(minRound - time.Duration(time.Now().UnixNano())%minRound - time.Second)
+				_ = w.daemons[4].Close()
+				for turn := range 64 {
+					if turn%4 != 3 {
+						w.order(4, note{probe, nonce(), 1}.encode())
+					}
+					if pass(2500 * time.Millisecond); hide {
+						w.order(4, note{confirm, nonce(), 0}.encode())
+					}
+					pass(5 * time.Second)
+				}
+				w.overdue("r4", func() { w.restartDaemon(4, io.Discard) })
+			})
+		})
+	}
+}
+
+func TestBacklogIsReported(t *testing.T) {
+	simulate(t, 1, 0, func(w *world) {
+		for _, id := range w.all {
+			w.locked(func() { w.masters[id].delay = 20 * time.Millisecond })
+		}
+		for range 500 {
+			w.order(1, make([][]byte, max(0, 700-len(w.daemons[1].out.queue)))...)
+			pass(time.Second)
+		}
+		w.overdue("reduce the load", func() {})
+	})
+}
+
+func TestIdleMastersHaveNoWarnings(t *testing.T) {
+	for _, running := range []int{4, 3} {
+		t.Run(fmt.Sprint(running), func(t *testing.T) {
+			simulate(t, 1, 0, func(w *world) {
+				for _, id := range w.all[running:] {
+					_ = w.daemons[id].Close()
+				}
+				for range 800 {
+					pass(time.Second)
+					for _, id := range w.all[:running] {
+						if all := w.daemons[id].Troubles(); len(all) > 0 {
+							w.t.Fatalf("r%d: %v", id, all)
+						}
+					}
+				}
+			})
+		})
+	}
 }
 
 func TestOtherApplicationsAreNotRefreshed(t *testing.T) {

@@ -3,6 +3,8 @@ package bridge
 import (
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,10 +25,15 @@ const (
 
 // Names of health warnings.
 const (
-	troubleState = health.ClassicState
-	troubleAtime = "classic-atime"
-	troubleKeys  = "classic-keys"
+	troubleState   = health.ClassicState
+	troubleAtime   = "classic-atime"
+	troubleKeys    = "classic-keys"
+	troubleRefresh = "classic-refresh"
+	troubleClient  = "classic-client"
 )
+
+// refusalTime is how long troubleClient lasts if the client sends nothing more.
+const refusalTime = time.Hour
 
 type metrics struct {
 	dropped           *prometheus.CounterVec
@@ -88,12 +95,15 @@ func (b *Bridge) report() {
 		b.ready.Set(1)
 	}
 	if o := b.out; o != nil && o.usesTransfers() && o.read.Load() > 1 && !o.observed() {
-		b.troubles.Begin(troubleAtime, "the daemon cannot see whether the master receives its state, which a long "+
-			"failure of Spines can therefore destroy; keep the master's sm_ipc_main socket in the directory of --sockets, "+
+		b.troubles.Begin(troubleAtime, "the daemon cannot see whether the master receives its state, and gives it no "+
+			"periodic transfers; restart the master if it answers no client, as after a failure of Spines; "+
+			"keep the master's sm_ipc_main socket in the directory of --sockets, "+
 			"mount that without noatime, and run both as the same user")
 	} else {
 		b.troubles.End(troubleAtime)
 	}
+	b.reportRefresh()
+	b.reportClients()
 
 	var others []string
 	for id, m := range b.state.Members {
@@ -107,4 +117,27 @@ func (b *Bridge) report() {
 	}
 	b.troubles.Begin(troubleKeys, "the public RSA keys or --protocol differ at "+strings.Join(others, ", ")+
 		", so the applications can diverge; make them equal, and restart the corrected daemons")
+}
+
+func (b *Bridge) reportRefresh() {
+	if !b.refreshOverdue() {
+		b.troubles.End(troubleRefresh)
+		return
+	}
+	remedy := "repair unavailable masters, reduce the load if the masters are behind, and check the clocks"
+	if id := b.out.blocker; id != 0 {
+		remedy = fmt.Sprintf("it was postponed because r%d requested the state; check the masters' network first, "+
+			"and stop that daemon only if the network works; also %s", id, remedy)
+	}
+	b.troubles.Begin(troubleRefresh, "the master's periodic transfer is overdue, so it may answer no client; "+remedy)
+}
+
+func (b *Bridge) reportClients() {
+	maps.DeleteFunc(b.refused, func(_ uint32, at time.Time) bool { return time.Since(at) > refusalTime })
+	if len(b.refused) == 0 {
+		b.troubles.End(troubleClient)
+		return
+	}
+	b.troubles.Begin(troubleClient, fmt.Sprintf("updates of senders %v are dropped as old; correct each client's clock "+
+		"and restart it, and if its clock was far ahead, replace its key", slices.Sorted(maps.Keys(b.refused))))
 }

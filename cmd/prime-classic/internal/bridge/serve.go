@@ -24,6 +24,7 @@ const (
 
 // Replica is the part of *prime.Replica that a bridge uses.
 type Replica interface {
+	Status() prime.Status
 	Submit(ctx context.Context, payload []byte) (prime.Result, error)
 	SubmitAsync(ctx context.Context, payload []byte, done func(prime.Result, error))
 }
@@ -45,12 +46,14 @@ func (b *Bridge) Serve(r Replica, in io.ReadCloser) {
 	b.workers.Go(func() {
 		defer in.Close()
 		for sleep(b.ctx, 2*tick) {
+			connected := r.Status().Connected
 			b.mu.Lock()
 			if b.out != nil && b.out.conn.Ended() {
 				b.out.close()
 			}
 			b.connect()
 			b.retryTransfer()
+			b.watchLinks(connected)
 			b.takeTurn()
 			b.report()
 			b.mu.Unlock()

@@ -1,17 +1,18 @@
 package bridge
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
 )
 
 const (
-	// transferTime is how long an observed application may wait for a state that its peers have sent.
+	// transferTime is how long an observed application first waits for its state.
 	transferTime = requestInterval
 	// maxDoublings limits the wait for peers that are behind to 320 s, which is a full queue at 26 events per second.
 	maxDoublings = 5
+	// slowDoublings gives a transfer 40 s at once if the previous one took longer than refreshGrace.
+	slowDoublings = 2
 	// refreshGrace is how long the transfer of a refresh may take before the application counts as unavailable.
 	refreshGrace = 2 * time.Second
 )
@@ -21,12 +22,12 @@ type transfer struct {
 	tally
 	since   time.Time // when it was ordered
 	reached time.Time // when the application had read up to it
-	sent    time.Time // when 2f+1 peers, and so f+1 correct ones, had confirmed it
+	done    time.Time // when the state had arrived, or a system reset had replaced it
 	routine bool      // the application had the state until then
 }
 
-// backoff returns the timeout of a transfer that too few peers have confirmed.
-func backoff(retries int) time.Duration { return transferTime << min(retries, maxDoublings) }
+// backoff returns the timeout of a transfer.
+func backoff(doublings int) time.Duration { return transferTime << min(doublings, maxDoublings) }
 
 // debt is a confirmation that is due when the application has read an item.
 type debt struct {
@@ -62,7 +63,7 @@ func (b *Bridge) beginTransfer(n note) {
 		return // the application has asked by itself, and has no gap
 	}
 	b.transfer = transfer{tally: tally{nonce: n.Nonce}, since: time.Now(), routine: o.holding}
-	o.held, o.postponed = nil, false
+	o.held, o.blocker = nil, 0
 	for id, d := range b.debts {
 		if d.item > o.pushed { // for the omitted event
 			b.debts[id] = debt{}
@@ -76,25 +77,22 @@ func (b *Bridge) beginTransfer(n note) {
 // retryTransfer repeats a transfer whose states have not arrived.
 func (b *Bridge) retryTransfer() {
 	o, t := b.out, &b.transfer
-	if !b.forwarding() || o.read.Load() < o.transferAt {
-		return
-	}
-	if o.transferred() {
-		o.retries = 0
+	if !b.forwarding() || o.read.Load() < o.transferAt || !t.done.IsZero() {
 		return
 	}
 	if t.reached.IsZero() {
 		t.reached = time.Now()
 	}
-	if t.sent.IsZero() && t.count > 2*b.Group.F() {
-		t.sent, o.retries = time.Now(), 0
-	}
-	if time.Since(cmp.Or(t.sent, t.reached)) < backoff(o.retries) {
+	if o.transferred() {
+		if t.done, o.doublings = time.Now(), 0; time.Since(t.reached) > refreshGrace {
+			o.doublings = slowDoublings
+		}
 		return
 	}
-	if t.sent.IsZero() {
-		o.retries++ // the peers may not have reached the signal yet
+	if time.Since(t.reached) < backoff(o.doublings) {
+		return
 	}
+	o.doublings++ // the peers or their network may only be slow
 	b.limited.Warn("the application has not received its state; requesting it again")
 	if t.count >= b.Group.OneCorrect() {
 		b.discard(ask) // the state exists, so a failure of the applications' network must not cause a system reset

@@ -144,6 +144,13 @@ func (d *daemon) deliver(batch []app.Record) {
 	}
 }
 
+func (d *daemon) Status() prime.Status {
+	if d.isolated() {
+		return prime.Status{Connected: 1}
+	}
+	return prime.Status{Connected: d.Group.N()}
+}
+
 func (d *daemon) Submit(ctx context.Context, payload []byte) (prime.Result, error) {
 	if d.isolated() {
 		return prime.Result{}, prime.ErrOverloaded
