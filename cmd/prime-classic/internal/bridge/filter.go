@@ -141,7 +141,8 @@ func (b *Bridge) payload(u *update) []byte {
 		b.drop(droppedSignature, err)
 	case err != nil:
 		b.drop(droppedOld, err)
-		if u.received.After(b.cutoff) {
+		duplicate := u.number == b.floor(u.sender) || u.number == b.history.Inherited[u.sender]
+		if u.received.After(b.cutoff) && !duplicate {
 			b.refused[u.sender] = time.Now()
 		}
 	case b.refusesShort(u.datagram):

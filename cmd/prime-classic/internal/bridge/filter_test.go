@@ -163,15 +163,49 @@ func TestSwitchAdmitsAClientWhoseClockWasSetBack(t *testing.T) {
 
 func TestRefusedClientIsReported(t *testing.T) {
 	simulate(t, 1, 0, func(w *world) {
-		w.order(2, command(2))
+		w.order(2, command(3))
 		w.resetSystem()
 		w.delivers(0, "a faulty origin's replay", func() { w.order(4, command(2)) })
-		for _, want := range []int{0, 1, 0} { // before update 2, after it, and after update 3
+		for _, want := range []int{0, 1, 0, 0} { // at first, and after updates 2 (old), 3 (a duplicate) and 4 (new)
 			if all := w.daemons[1].Troubles(); len(all) != want || want == 1 && all[0].Name != troubleClient {
 				w.t.Errorf("after update %d: %v; want %d warnings", w.seq, all, want)
 			}
 			w.submit(1)
 			pass(time.Second)
+		}
+	})
+}
+
+func TestLowerIncarnationIsReported(t *testing.T) {
+	simulate(t, 1, 0, func(w *world) {
+		send := func(incarnation, seq uint32, delivered int, warns bool) {
+			w.t.Helper()
+			w.delivers(delivered, "update", func() {
+				w.inputs[1] <- signed(ipc.Event{Sender: client, Incarnation: incarnation, Seq: seq})
+			})
+			if text := w.warning(1, troubleClient); (text != "") != warns {
+				w.t.Errorf("warning: %q; want one: %v", text, warns)
+			}
+		}
+		send(2000, 9, 1, false)
+		w.resetSystem()
+		send(2000, 9, 0, false)
+		send(2000, 8, 0, false)
+		send(1000, 9, 0, true)
+		send(2001, 1, 1, false)
+	})
+}
+
+func TestDuplicateAfterTheSwitchIsNotReported(t *testing.T) {
+	simulateVersion(t, 1, 0, 0, func(w *world) {
+		w.submit(1, 2, 3)
+		pass(time.Second)
+		w.locked(func() { w.version = classic.Secure })
+		w.order(1, nil)
+		pass(time.Second)
+		w.delivers(0, "a duplicate", func() { w.inputs[4] <- command(w.seq) })
+		if text := w.warning(4, troubleClient); text != "" {
+			w.t.Error(text)
 		}
 	})
 }

@@ -59,6 +59,8 @@ type outlet struct {
 	blocker    int    // if not 0, the peer whose recovery has postponed a degraded refresh to the next turn
 	held       *item
 	doublings  int       // of the timeout of a transfer
+	fast       bool      // the last completed transfer took at most refreshGrace
+	firstTry   time.Time // transfer.reached of the first attempt since then
 	unread     int       // conn.Unread at the last call of hung
 	readAt     time.Time // when hung last saw progress
 }

@@ -60,7 +60,9 @@ func (r *recovery) observe(k kind) {
 func (b *Bridge) recoveringPeer() int {
 	for id, r := range b.recoveries {
 		confirmed := b.refresh.probe.confirmed&(1<<id) != 0 // its request is then later than the probe
-		if id != b.Self && !confirmed && r.requests > 0 && time.Since(r.last) < 2*backoff(slowDoublings+r.requests-1) {
+		// After a slow transfer, even a peer's first attempt can have the longest timeout.
+		silence := max(backoff(maxDoublings)+backoff(slowDoublings), 2*backoff(slowDoublings+r.requests-1))
+		if id != b.Self && !confirmed && r.requests > 0 && time.Since(r.last) < silence {
 			return id
 		}
 	}

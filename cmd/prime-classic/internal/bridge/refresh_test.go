@@ -57,7 +57,7 @@ func TestStateSurvivesAnOutageOfTheMastersNetwork(t *testing.T) {
 					w.t.Errorf("unavailable: %v; want f+k", w.unavailable())
 				}
 				w.setOffline()
-				pass(backoff(maxDoublings)) // a lost transfer looks like a slow one
+				pass(2 * minRound)
 				w.answering(w.all...)
 			})
 		})
@@ -83,7 +83,7 @@ func TestFaultyReplicaCannotTurnAnOutageIntoAReset(t *testing.T) {
 			})
 		}
 		w.setOffline()
-		pass(backoff(maxDoublings))
+		pass(minRound)
 		w.answering(1, 2, 3, 4, 5)
 	})
 }

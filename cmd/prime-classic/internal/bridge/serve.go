@@ -94,6 +94,11 @@ func (b *Bridge) receive(in io.Reader, updates chan<- *update) {
 			b.drop(droppedMalformed, fmt.Errorf("sender %d used the reserved content type %d", e.Sender, e.Signal()))
 		case number <= newest[e.Sender]:
 			b.drop(droppedOld, fmt.Errorf("sender %d has already sent a higher incarnation or sequence number", e.Sender))
+			if number>>32 < newest[e.Sender]>>32 { // duplicates within an incarnation are normal
+				b.mu.Lock()
+				b.refused[e.Sender] = time.Now()
+				b.mu.Unlock()
+			}
 		default:
 			newest[e.Sender] = number
 			b.mu.Lock()

@@ -11,8 +11,11 @@ const (
 	transferTime = requestInterval
 	// maxDoublings limits the wait for peers that are behind to 320 s, which is a full queue at 26 events per second.
 	maxDoublings = 5
-	// slowDoublings gives a transfer 40 s at once if the previous one took longer than refreshGrace.
+	// slowDoublings gives a transfer at least 40 s if the previous one took longer than refreshGrace.
 	slowDoublings = 2
+	// outageDivisor limits the wait for a lost transfer to a fraction of the outage. The wait must still grow, because
+	// the network may have become slow.
+	outageDivisor = 16
 	// refreshGrace is how long the transfer of a refresh may take before the application counts as unavailable.
 	refreshGrace = 2 * time.Second
 )
@@ -22,6 +25,7 @@ type transfer struct {
 	tally
 	since   time.Time // when it was ordered
 	reached time.Time // when the application had read up to it
+	sent    time.Time // when 2f+1 peers had also confirmed it, so that f+1 correct ones had sent the state
 	done    time.Time // when the state had arrived, or a system reset had replaced it
 	routine bool      // the application had the state until then
 }
@@ -87,9 +91,21 @@ func (b *Bridge) retryTransfer() {
 		if t.done, o.doublings = time.Now(), 0; time.Since(t.reached) > refreshGrace {
 			o.doublings = slowDoublings
 		}
+		for o.doublings > 0 && o.doublings < maxDoublings && backoff(o.doublings) < time.Since(t.reached)+transferTime {
+			o.doublings++
+		}
+		o.fast, o.firstTry = o.doublings == 0 && o.transferAt != 0, time.Time{}
 		return
 	}
-	if time.Since(t.reached) < backoff(o.doublings) {
+	if o.firstTry.IsZero() {
+		o.firstTry = t.reached
+	}
+	if t.sent.IsZero() && t.count > 2*b.Group.F() {
+		t.sent = time.Now()
+	}
+	lost := o.fast && o.doublings >= 2 && !t.sent.IsZero() &&
+		time.Since(t.sent) > max(transferTime, time.Since(o.firstTry)/outageDivisor)
+	if !lost && time.Since(t.reached) < backoff(o.doublings) {
 		return
 	}
 	o.doublings++ // the peers or their network may only be slow
