@@ -113,8 +113,8 @@ type Resumer interface {
 	// zeros if there is none. No-ops and transfer points count. Store both values atomically with the state, and
 	// transfer them with it. An epoch of 0 disables the detection of resets and forced reconfigurations.
 	//
-	// It is the first call, and is repeated before the replica can discard delivered records, and after a failed
-	// transfer. Report zeros if that has damaged the state. An error stops the replica.
+	// It is the first call, and is repeated before the replica can discard delivered records. An error stops the
+	// replica.
 	LastRecord() (epoch uint32, at Position, err error)
 }
 

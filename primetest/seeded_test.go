@@ -28,12 +28,9 @@ type seedState struct {
 // seedCluster runs Resumers whose states outlive their replicas, embedded or behind the application socket.
 type seedCluster struct {
 	*Cluster[app.Application]
-	states      [5]atomic.Value // of seedState
-	stops       [5]func()
-	requests    [5]chan struct{}
-	copies      sync.Map // the states that were sent, by position and sender
-	dropCopies  atomic.Bool
-	destructive atomic.Bool // a failed transfer destroys the state
+	states [5]atomic.Value // of seedState
+	stops  [5]func()
+	copies sync.Map // the states that were sent, by position and sender
 }
 
 func (c *seedCluster) setState(id int, s seedState) { c.states[id].Store(s) }
@@ -46,14 +43,6 @@ func (c *seedCluster) state(id int) seedState {
 func (c *seedCluster) stop(id int) {
 	if c.Kill(id); c.stops[id] != nil {
 		c.stops[id]()
-	}
-}
-
-func (c *seedCluster) requestTransfer(id int) {
-	if c.requests[id] != nil {
-		c.requests[id] <- struct{}{}
-	} else {
-		c.Replica(id).RequestTransfer()
 	}
 }
 
@@ -90,16 +79,13 @@ func (a seedApp) TransferPoint(at app.Position, requester int) error {
 	}
 	vtime.Elapse(time.Second)
 	equal := map[any]int{}
-	for id := 1; id <= 4 && !a.c.dropCopies.Load(); id++ {
+	for id := 1; id <= 4; id++ {
 		if s, ok := a.c.copies.Load(fmt.Sprint(at, id)); ok {
 			if equal[s]++; equal[s] == 2 {
 				a.c.setState(a.id, s.(seedState))
 				return nil
 			}
 		}
-	}
-	if a.c.destructive.Load() {
-		a.Reset(0)
 	}
 	return errors.New("fewer than f+1 copies")
 }
@@ -115,34 +101,32 @@ func newSeedCluster(t *testing.T, process bool) *seedCluster {
 		s := appsocket.New(info, slog.New(slog.DiscardHandler))
 		ctx, cancel := context.WithCancel(t.Context())
 		var serving sync.WaitGroup
-		c.requests[id], c.stops[id] = make(chan struct{}), func() { cancel(); s.Interrupt(); serving.Wait() }
+		c.stops[id] = func() { cancel(); s.Interrupt(); serving.Wait() }
 		t.Cleanup(c.stops[id])
-		options, err := remote.Options{Transfer: c.requests[id]}, s.Listen(dir, "")
-		serving.Go(func() { _ = remote.Serve(ctx, filepath.Join(dir, appsocket.SocketName), a, options) })
+		err := s.Listen(dir, "")
+		serving.Go(func() { _ = remote.Serve(ctx, filepath.Join(dir, appsocket.SocketName), a, remote.Options{}) })
 		return s, err
 	})
 	return c
-}
-
-func runSeeded(t *testing.T, test func(*testing.T, *seedCluster, string), modes ...string) {
-	if testing.Short() {
-		t.Skip("runs six clusters")
-	}
-	for _, process := range []bool{false, true} {
-		for _, mode := range modes {
-			t.Run(fmt.Sprint(mode, "/process=", process), func(t *testing.T) {
-				vtime.Test(t, func(t *testing.T) { test(t, newSeedCluster(t, process), mode) })
-			})
-		}
-	}
 }
 
 // r1 is the only survivor. r2 to r4 are new.
 //
 //	exact:  all get r1's files as of the forced change.
 //	ahead:  r2 and r3 start empty, and r4 gets r1's files 5 s later.
-//	reseed: all start with an old copy; r4 is then restarted with r1's files, as the manual advises.
-func TestSeededReplicas(t *testing.T) { runSeeded(t, testSeededReplicas, "exact", "ahead", "reseed") }
+//	reseed: all start with an old copy; they are then stopped and given r1's files, as the manual advises.
+func TestSeededReplicas(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs six clusters")
+	}
+	for _, process := range []bool{false, true} {
+		for _, mode := range []string{"exact", "ahead", "reseed"} {
+			t.Run(fmt.Sprint(mode, "/process=", process), func(t *testing.T) {
+				vtime.Test(t, func(t *testing.T) { testSeededReplicas(t, newSeedCluster(t, process), mode) })
+			})
+		}
+	}
+}
 
 func testSeededReplicas(t *testing.T, c *seedCluster, mode string) {
 	var old seedState
@@ -176,9 +160,15 @@ func testSeededReplicas(t *testing.T, c *seedCluster, mode string) {
 	}
 	if mode == "reseed" {
 		vtime.Elapse(5 * time.Second)
-		c.stop(4)
-		c.setState(4, c.state(1))
-		c.Restart(4)
+		for id := 2; id <= 4; id++ {
+			c.stop(id)
+		}
+		for id := 2; id <= 4; id++ {
+			c.setState(id, c.state(1))
+		}
+		for id := 2; id <= 4; id++ {
+			c.Restart(id)
+		}
 	}
 	vtime.Elapse(45 * time.Second)
 	if got, err := c.Client().Submit(t.Context(), nil); err != nil || string(got.Value) != "4" {
@@ -189,41 +179,5 @@ func testSeededReplicas(t *testing.T, c *seedCluster, mode string) {
 		if got := c.state(id).count; got != 4 {
 			t.Errorf("r%d has counted %d updates, want 4", id, got)
 		}
-	}
-}
-
-// r4 requests a transfer for a corrupt state, and restarts. The transfer fails, which stops delivery only if the new
-// run has also requested it or the state is destroyed. A later attempt always repairs the state.
-func TestTransferRequestAcrossRestart(t *testing.T) {
-	runSeeded(t, testTransferRequestAcrossRestart, "inherited", "requested", "destroyed")
-}
-
-func testTransferRequestAcrossRestart(t *testing.T, c *seedCluster, mode string) {
-	_, err := c.Replica(1).Submit(t.Context(), nil)
-	c.check(err, "submit")
-	for range 2 { // the second request waits for ten seconds
-		c.requestTransfer(4)
-		vtime.Elapse(2 * time.Second)
-	}
-	c.stop(4)
-	corrupt := c.state(4)
-	corrupt.count = 99
-	c.setState(4, corrupt)
-	c.dropCopies.Store(true)
-	c.destructive.Store(mode == "destroyed")
-	if c.Restart(4); mode == "requested" {
-		c.requestTransfer(4)
-	}
-	vtime.Elapse(15 * time.Second)
-	want := "application-transferring"
-	if mode == "inherited" {
-		want = "running"
-	}
-	if got := fmt.Sprint(c.Replica(4).Status().State); got != want {
-		t.Errorf("after the failed transfer, r4 is %s, want %s", got, want)
-	}
-	c.dropCopies.Store(false)
-	if vtime.Elapse(15 * time.Second); c.state(4).count != 1 {
-		t.Errorf("r4 has counted %d updates, want 1", c.state(4).count)
 	}
 }

@@ -18,7 +18,6 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
-	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime/app"
@@ -61,8 +60,8 @@ type Options struct {
 	Epoch uint32
 	// Transfer asks for a transfer point whenever it has a value, if the application is an app.Transferrer; see there. May be nil.
 	Transfer <-chan struct{}
-	// Log gets a line when the application is attached or cut off, blocks during a snapshot, keeps its state after a
-	// failed transfer, or has its database cleared; nil for none.
+	// Log gets a line when the application is attached or cut off, blocks during a snapshot, or has its database cleared;
+	// nil for none.
 	Log *slog.Logger
 }
 
@@ -135,7 +134,6 @@ type session struct {
 	mute     bool               // … or of queries: the next Attach says nothing of them
 	panicked bool               // at a query, and that was logged
 	blank    bool               // it has part of a snapshot, or failed to get its state, and so has no state at all
-	suspect  atomic.Bool        // it has requested a transfer or had a gap since Serve began
 	forgot   bool               // it was asked for a result that it has not kept
 	kept     []kept             // results that may have to be sent again: those of the last frame
 	frames   uint64             // frames of records dealt with
@@ -255,11 +253,7 @@ func (s *session) ask(w *wire, ended <-chan struct{}) {
 		for {
 			select {
 			case _, ok := <-s.options.Transfer:
-				if !ok {
-					return
-				}
-				s.suspect.Store(true)
-				if w.write(appsocket.AppendEmpty(nil, appsocket.KindTransfer)) != nil {
+				if !ok || w.write(appsocket.AppendEmpty(nil, appsocket.KindTransfer)) != nil {
 					return
 				}
 			case <-ended:

@@ -82,7 +82,6 @@ func (s *session) own(w *wire, a app.Transferrer, kind byte, body []byte) error 
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrRefused, err)
 		}
-		s.suspect.Store(true)
 		a.Gap(g.After, g.Next)
 		return nil
 	case appsocket.KindTransferPoint:
@@ -103,7 +102,7 @@ func (s *session) point(w *wire, a app.Transferrer, p appsocket.Point) error {
 	case err != nil && p.Requester != w.replica:
 		return fmt.Errorf("%w: transfer point of r%d at %s: %w", ErrState, p.Requester, p.At, err)
 	case err != nil:
-		return s.retryTransfer(w, p.At, err)
+		v.Mark, v.Text, s.blank = appsocket.Failed, err.Error(), true
 	case p.Requester == w.replica:
 		s.last, s.blank = p.At, false
 		if _, _, err := s.lastRecord(); err != nil {
@@ -111,26 +110,6 @@ func (s *session) point(w *wire, a app.Transferrer, p appsocket.Point) error {
 		}
 	}
 	return w.write(v.Append(nil, appsocket.KindTaken))
-}
-
-// retryTransfer answers the application's own transfer point after a failure. The request may be older than this
-// process and its state, which peers may need. A Resumer that still has that state therefore reports success. It
-// repeats the request, because the cause may have been corruption.
-func (s *session) retryTransfer(w *wire, at Position, cause error) (err error) {
-	var stored Position
-	if _, resumer := s.app.(app.Resumer); resumer && s.last == at && !s.blank && !s.suspect.Load() {
-		if _, stored, err = s.lastRecord(); err != nil {
-			return err
-		}
-	}
-	v := appsocket.Verdict{At: at}
-	if stored != at {
-		v.Mark, v.Text, s.blank = appsocket.Failed, cause.Error(), true
-		return w.write(v.Append(nil, appsocket.KindTaken))
-	}
-	s.options.Log.Warn("a state transfer failed; the application continues with its own state until the next attempt",
-		"at", at.String(), "why", cause)
-	return w.write(v.Append(appsocket.AppendEmpty(nil, appsocket.KindTransfer), appsocket.KindTaken))
 }
 
 // restore gives the application a snapshot.

@@ -172,37 +172,12 @@ func (t *transferrer) transfer(point *app.Record, version int, delivered bool) e
 		t.has = at
 		t.state.Store(int32(current))
 	case own:
-		return t.retryTransfer(at, err)
+		t.o.Log.Warn("the application did not receive the state of its transfer point; waiting for another",
+			"at", at.String(), "why", err)
+		t.state.Store(int32(awaitingTransfer))
+		t.o.Owner.RequestTransfer()
 	case err != nil:
 		return fmt.Errorf("the application failed at the transfer point of r%d at %s: %w", point.Origin, at, err)
 	}
 	return nil
-}
-
-// retryTransfer requests another transfer point after a failed one. A request survives a restart in the WAL, but an
-// operator may have replaced the state since, and peers may need it. Such a request therefore does not stop delivery
-// to a Resumer that still has its state. It is repeated nevertheless, because its cause may have been corruption.
-func (t *transferrer) retryTransfer(at app.Position, cause error) (err error) {
-	var stored app.Position
-	if t.resumer != nil && t.condition() == current && !t.requested.Load() {
-		if _, stored, err = t.resumer.LastRecord(); err != nil {
-			return fmt.Errorf("the application cannot report its last record: %w", err)
-		}
-	}
-	if stored == at {
-		t.o.Log.Warn("a state transfer failed; the application continues with its own state until the next attempt",
-			"at", at.String(), "why", cause)
-	} else {
-		t.o.Log.Warn("the application did not receive the state of its transfer point; waiting for another",
-			"at", at.String(), "why", cause)
-		t.state.Store(int32(awaitingTransfer))
-	}
-	t.o.Owner.RequestTransfer()
-	return nil
-}
-
-// RequestTransfer requests a transfer point on behalf of the application. Any goroutine may call it.
-func (d *Deliverer) RequestTransfer() {
-	d.adapter.requested.Store(true)
-	d.o.Owner.RequestTransfer()
 }
