@@ -43,6 +43,33 @@ func (s *Service) Initial() (*effect.State, wire.Digest, error) {
 	return c.Due.State, t.Digest, nil
 }
 
+// RecallInitial marks the first checkpoint of a later epoch as stable again after a restart. The WAL does not say so
+// until a quorum of this epoch has voted, and the members that lack the state cannot vote before f+1 peers report it.
+// RecallInitial waits for the disk.
+func (s *Service) RecallInitial() error {
+	if s.o.Began > 0 {
+		s.Known(s.At(s.o.Began))
+		return nil
+	}
+	for _, m := range s.store.List() { // the replica has fetched its first state
+		c, err := s.store.Get(m.Ordinal)
+		if err != nil {
+			continue // it has been removed meanwhile
+		}
+		head, err := c.Head()
+		if errors.Is(err, snapshot.ErrDamaged) {
+			continue
+		} else if err != nil {
+			return fmt.Errorf("cannot read checkpoint %d: %w", m.Ordinal, err)
+		}
+		if due, _, err := parseHead(head, 0); err == nil && due.State.Begins == s.o.Config.Cluster.Epoch {
+			s.Known(s.At(m.Ordinal))
+			break
+		}
+	}
+	return nil
+}
+
 // After implements delivery.Checkpoints. It waits for the disk, and for peers if it has to replace a history.
 func (s *Service) After(ordinal uint64) (*delivery.Checkpoint, error) {
 	c, err := s.load(ordinal)

@@ -113,6 +113,9 @@ func (l *loop) replayLog() (next phase, err error) {
 		}
 		if e == nil { // the snapshot of protocol state with which the log begins
 			stats.ImageMS = 1e3 * time.Since(begun).Seconds()
+			if out.Stable == nil && l.cfg.Cluster.Epoch > l.start.firstEpoch {
+				return l.checkpoints.RecallInitial()
+			}
 			return nil
 		}
 		if stats.Inputs++; stats.Inputs%64 != 0 {
