@@ -48,7 +48,9 @@ func (s *Service) Initial() (*effect.State, wire.Digest, error) {
 // RecallInitial waits for the disk.
 func (s *Service) RecallInitial() error {
 	if s.o.Began > 0 {
-		s.Known(s.At(s.o.Began))
+		if first, d := s.At(s.o.Began), s.forced(); d == nil || first.Digest == d.Change.Survivors.Digest {
+			s.Known(first)
+		}
 		return nil
 	}
 	for _, m := range s.store.List() { // the replica has fetched its first state
