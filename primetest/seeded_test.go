@@ -28,9 +28,10 @@ type seedState struct {
 // seedCluster runs Resumers whose states outlive their replicas, embedded or behind the application socket.
 type seedCluster struct {
 	*Cluster[app.Application]
-	states [5]atomic.Value // of seedState
-	stops  [5]func()
-	copies sync.Map // the states that were sent, by position and sender
+	states       [5]atomic.Value // of seedState
+	stops        [5]func()
+	copies       sync.Map    // the states that were sent, by position and sender
+	keepsCurrent atomic.Bool // an application with a current state needs no copies
 }
 
 func (c *seedCluster) setState(id int, s seedState) { c.states[id].Store(s) }
@@ -77,6 +78,9 @@ func (a seedApp) TransferPoint(at app.Position, requester int) error {
 		a.c.copies.Store(fmt.Sprint(at, a.id), a.c.state(a.id))
 		return nil
 	}
+	if a.c.keepsCurrent.Load() && a.c.state(a.id).has == at {
+		return nil
+	}
 	vtime.Elapse(time.Second)
 	equal := map[any]int{}
 	for id := 1; id <= 4; id++ {
@@ -115,12 +119,13 @@ func newSeedCluster(t *testing.T, process bool) *seedCluster {
 //	exact:  all get r1's files as of the forced change.
 //	ahead:  r2 and r3 start empty, and r4 gets r1's files 5 s later.
 //	reseed: all start with an old copy; they are then stopped and given r1's files, as the manual advises.
+//	one:    likewise, but only r4 gets them, and replays its transfer points since the copy was made.
 func TestSeededReplicas(t *testing.T) {
 	if testing.Short() {
-		t.Skip("runs six clusters")
+		t.Skip("runs eight clusters")
 	}
 	for _, process := range []bool{false, true} {
-		for _, mode := range []string{"exact", "ahead", "reseed"} {
+		for _, mode := range []string{"exact", "ahead", "reseed", "one"} {
 			t.Run(fmt.Sprint(mode, "/process=", process), func(t *testing.T) {
 				vtime.Test(t, func(t *testing.T) { testSeededReplicas(t, newSeedCluster(t, process), mode) })
 			})
@@ -149,7 +154,7 @@ func testSeededReplicas(t *testing.T, c *seedCluster, mode string) {
 	members := c.listed(r.Next)
 	c.config = r.Next
 	c.members.Store(&members)
-	seed := map[string]seedState{"exact": c.state(1), "reseed": old}[mode]
+	seed := map[string]seedState{"exact": c.state(1), "reseed": old, "one": old}[mode]
 	for id := 2; id <= 4; id++ {
 		if id == 4 && mode == "ahead" {
 			vtime.Elapse(5 * time.Second)
@@ -169,6 +174,14 @@ func testSeededReplicas(t *testing.T, c *seedCluster, mode string) {
 		for id := 2; id <= 4; id++ {
 			c.Restart(id)
 		}
+	}
+	if mode == "one" {
+		c.keepsCurrent.Store(true)
+		copied := c.state(1)
+		vtime.Elapse(25 * time.Second)
+		c.stop(4)
+		c.setState(4, copied)
+		c.Restart(4)
 	}
 	vtime.Elapse(45 * time.Second)
 	if got, err := c.Client().Submit(t.Context(), nil); err != nil || string(got.Value) != "4" {
