@@ -55,6 +55,7 @@ type cluster struct {
 	node        config.Node
 	epoch       uint32 // that the operation leads to
 	client      *client.Client
+	ownsNumbers bool // client has claimed all of its numbers
 	clientKey   ed25519.PrivateKey
 	followerKey ed25519.PrivateKey
 	connecting  chan struct{} // held while a goroutine reads or creates client

@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/internal/lab/outcomecheck"
+	"github.com/primebft/prime/internal/proto/feature"
 )
 
 func (c *cluster) context() (context.Context, context.CancelFunc) {
@@ -52,6 +53,7 @@ func (c *cluster) connect() {
 	if c.client == nil {
 		cfg := client.FromCluster(c.config, c.clientKey)
 		cfg.Home, cfg.Log = 1, c.log.With("on", "client")
+		c.ownsNumbers = feature.SharedKeys.In(c.config.Rules)
 		c.retry("connecting the client", func(ctx context.Context) (err error) {
 			c.client, err = client.Dial(ctx, cfg)
 			return err
@@ -67,6 +69,10 @@ func (c *cluster) submit(options ...client.Option) {
 		switch {
 		case u.Verdict == outcomecheck.Never && errors.Is(u.Err, client.ErrOverloaded):
 			return u.Err
+		case !c.ownsNumbers && errors.Is(u.Err, client.ErrResultLost):
+			// The client cannot know that no other process has used its number (docs/spec/outcomes.md). None has, so the
+			// checker must find this update in the stream.
+			u.Verdict = outcomecheck.Executed
 		case u.Verdict != outcomecheck.Executed:
 			c.fatalf("an update of the client failed: %v; %v", u.Err, c.converged())
 		}
