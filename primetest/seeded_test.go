@@ -127,7 +127,9 @@ func TestSeededReplicas(t *testing.T) {
 	for _, process := range []bool{false, true} {
 		for _, mode := range []string{"exact", "ahead", "reseed", "one"} {
 			t.Run(fmt.Sprint(mode, "/process=", process), func(t *testing.T) {
-				vtime.Test(t, func(t *testing.T) { testSeededReplicas(t, newSeedCluster(t, process), mode) })
+				vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
+					testSeededReplicas(t, newSeedCluster(t, process), mode)
+				})
 			})
 		}
 	}
