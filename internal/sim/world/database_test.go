@@ -1,7 +1,6 @@
 package world
 
 import (
-	"bytes"
 	"testing"
 
 	"github.com/primebft/prime/app"
@@ -12,8 +11,8 @@ import (
 type storedChain struct {
 	chained
 	position []byte
-	captured []byte // the position at the last snapshot, taken or restored
-	resumed  *int   // counts starts at which the database continued from beyond that
+	ahead    int  // records since the last snapshot, taken or restored
+	resumed  *int // counts starts at which the database had several of those
 	starting bool
 }
 
@@ -21,16 +20,16 @@ func (s *storedChain) Position() ([]byte, error) { return s.position, nil }
 
 func (s *storedChain) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 	if len(batch) == 0 {
-		s.captured = position
-	} else if s.starting && !bytes.Equal(s.position, s.captured) {
+		s.ahead = 0
+	} else if s.starting && s.ahead > 1 {
 		*s.resumed++
 	}
-	s.position, s.starting = position, false
+	s.position, s.starting, s.ahead = position, false, s.ahead+len(batch)
 	return s.Deliver(batch), nil
 }
 
 func (s *storedChain) Snapshot() (app.Snapshot, error) {
-	s.captured = s.position
+	s.ahead = 0
 	return s.chained.Snapshot()
 }
 
