@@ -143,7 +143,7 @@ func (t *turn) detach() {
 
 // poll fills t, whose memory it reuses, with the application's next turn. Idle: there is none yet, and change is closed
 // when there may be one. Finished: the application does not follow the stream, or the stream is closed.
-func (r *Records) poll(t *turn) (_ Step, change <-chan struct{}) {
+func (r *Records) poll(t *turn, recordLimit func(first *app.Record) int) (_ Step, change <-chan struct{}) {
 	clear(t.batch)
 	clear(t.shared)
 	*t = turn{batch: t.batch[:0], shared: t.shared[:0], dropped: t.dropped[:0], claims: t.claims[:0], memory: t.memory}
@@ -173,7 +173,7 @@ func (r *Records) poll(t *turn) (_ Step, change <-chan struct{}) {
 		to = min(to, due.State.Ordinal) // the snapshot must be taken before any later ordinal
 	}
 	if from := b.taken + 1; from <= to && (b.state == Following || b.state == Behind) {
-		r.give(t, from, to)
+		r.give(t, from, to, recordLimit)
 		return Advanced, nil
 	}
 	if due := b.quiet; due != nil && b.state == Following {
@@ -221,9 +221,10 @@ func (r *Records) forget() {
 }
 
 // give fills t with as many ordinals as go into one batch. The caller holds the lock.
-func (r *Records) give(t *turn, from, to uint64) {
+func (r *Records) give(t *turn, from, to uint64, recordLimit func(first *app.Record) int) {
 	b := &r.backlog
-	span := r.span(from, to)
+	first := &r.entries[r.head+int(from-r.oldest())].records[0]
+	span := r.span(from, to, recordLimit(first))
 	b.given, b.out, b.open, b.queued = from+uint64(len(span))-1, 0, 0, span[0].queued
 	for i := range span {
 		b.out, b.open = b.out+span[i].bytes, b.open+uint64(len(span[i].records))

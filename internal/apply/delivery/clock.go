@@ -9,6 +9,8 @@ import (
 type Clock interface {
 	// Now is the time since an arbitrary origin. It never decreases.
 	Now() time.Duration
+	// UnixNano is the time of day, for comparison with app.Record.Time. Only the size of batches depends on it.
+	UnixNano() int64
 	// AfterFunc calls f after d, unless the timer is stopped first. It never calls f itself.
 	AfterFunc(d time.Duration, f func()) Timer
 }
@@ -20,6 +22,7 @@ type Timer interface{ Stop() bool }
 type systemClock struct{ origin time.Time }
 
 func (c systemClock) Now() time.Duration                      { return time.Since(c.origin) }
+func (systemClock) UnixNano() int64                           { return time.Now().UnixNano() }
 func (systemClock) AfterFunc(d time.Duration, f func()) Timer { return time.AfterFunc(d, f) }
 
 // ManualClock is a Clock that moves only in Advance, for simulations and tests. The zero value is at time 0. It is not
@@ -37,6 +40,9 @@ type manualTimer struct {
 
 // Now implements Clock.
 func (c *ManualClock) Now() time.Duration { return c.now }
+
+// UnixNano implements Clock.
+func (c *ManualClock) UnixNano() int64 { return int64(c.now) }
 
 // AfterFunc implements Clock.
 func (c *ManualClock) AfterFunc(d time.Duration, f func()) Timer {

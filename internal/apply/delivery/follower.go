@@ -24,7 +24,7 @@ func NewFollowerAdapter(application app.Application, cluster [32]byte, log *slog
 		return nil, errors.New("a follower cannot run an app.Resumer: it has no transfer points; implement app.Database")
 	}
 	a := newAdapter(application, restart)
-	return a, a.enter(&Options{Cluster: cluster, Log: log, Owner: NopOwner{}})
+	return a, a.enter(&Options{Cluster: cluster, Log: log, Owner: NopOwner{}, Clock: a.clock})
 }
 
 // Wants returns where a follower's stream begins, in a cluster that has an application version.
@@ -44,6 +44,7 @@ func (a *Adapter) Invalidate() error { return Guarded(a.kind.invalidate) }
 func (a *Adapter) Install(has Position, c follower.Checkpoint, epoch uint32, version int,
 	open func() (io.ReadCloser, error)) error {
 	a.o.Running, a.o.Version, a.version = epoch, version, noVersion
+	defer a.beginReplay()
 	to := &jump{at: app.Position{Ordinal: c.Ordinal, Index: c.Records}, open: open, sum: c.Sum, time: database.UnknownTime}
 	release, err := to.identify()
 	if release(); err != nil {
@@ -91,8 +92,15 @@ func (a *Adapter) followerError(err error) error {
 // Deliver executes a follower's batch, and lends its payloads. applied is false if the application has restarted.
 func (a *Adapter) Deliver(batch []app.Record, version int) (applied bool, err error) {
 	err = Guarded(func() error {
-		_, err := a.deliver(batch, version)
-		return err
+		for part := range a.batches(batch) {
+			if a.interrupted.Load() {
+				return ErrClosed
+			}
+			if _, err := a.deliver(part, version); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 	if err := a.followerError(err); err != nil {
 		return false, fmt.Errorf("at ordinal %d: %w", batch[0].Ordinal, err)

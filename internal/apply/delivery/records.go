@@ -260,7 +260,7 @@ func (r *Records) next(ctx context.Context, from uint64) ([][]app.Record, error)
 	if err := r.await(ctx, from); err != nil {
 		return nil, err
 	}
-	span := r.span(from, r.last)
+	span := r.span(from, r.last, batchRecords)
 	ordinals := make([][]app.Record, len(span))
 	for i := range span {
 		ordinals[i] = span[i].records
@@ -294,7 +294,7 @@ func (r *Records) await(ctx context.Context, from uint64) error {
 }
 
 // span is the range of entries, as many as go into one batch, that holds ordinals from, from+1, … up to to at most.
-func (r *Records) span(from, to uint64) []entry {
+func (r *Records) span(from, to uint64, records int) []entry {
 	first := r.head + int(from-r.oldest())
 	all := r.entries[first : first+int(to-from)+1]
 	count, bytes := 0, 0
@@ -304,7 +304,7 @@ func (r *Records) span(from, to uint64) []entry {
 		}
 		count += len(all[i].records)
 		bytes += all[i].bytes
-		if i > 0 && (count > batchRecords || bytes > batchBytes) {
+		if i > 0 && (count > records || bytes > batchBytes) {
 			return all[:i]
 		}
 		if all[i].due != nil {

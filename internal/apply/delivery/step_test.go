@@ -21,7 +21,7 @@ import (
 // nextForApp waits for the application's next turn; false if there is none or stop is closed.
 func (r *Records) nextForApp(stop <-chan struct{}, t *turn) bool {
 	for {
-		step, change := r.poll(t)
+		step, change := r.poll(t, func(*app.Record) int { return batchRecords })
 		if step != Idle {
 			return step == Advanced
 		}

@@ -37,6 +37,14 @@ func NewApplication(a app.Application, q config.Queues) *Application {
 	return &Application{app: a, queues: q, Replies: reply.New(q.ReplyBytes)}
 }
 
+// calendarClock takes the time of day from the replica's machine.
+type calendarClock struct {
+	delivery.Clock
+	r *Driver
+}
+
+func (c calendarClock) UnixNano() int64 { return c.r.env.Calendar() }
+
 // Attach connects the replica to a new application, or to the one that its process ran in the previous epoch.
 func (r *Driver) Attach(a *Application) {
 	c := &r.Setup.Cluster
@@ -45,9 +53,9 @@ func (r *Driver) Attach(a *Application) {
 	}
 	o := delivery.Options{
 		Self: r.ID, Epoch: kernel.FirstEpoch, Running: c.Epoch, Version: c.ApplicationVersion, Rules: c.Rules,
-		Later: c.Epoch > kernel.FirstEpoch, Records: a.Records, Replies: a.Replies, Checkpoints: r, Clock: &a.clock,
+		Later: c.Epoch > kernel.FirstEpoch, Records: a.Records, Replies: a.Replies, Checkpoints: r,
 		Cluster: c.ID, Group: group.MustNew(c.F, c.K), Log: slog.New(slog.DiscardHandler), History: a.History,
-		Owner: owner{r: r, a: a},
+		Owner: owner{r: r, a: a}, Clock: calendarClock{&a.clock, r},
 	}
 	if a.Deliverer == nil {
 		a.Deliverer = delivery.New(delivery.NewAdapter(a.app), o)

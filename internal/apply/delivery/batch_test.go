@@ -1,0 +1,125 @@
+package delivery
+
+import (
+	"bytes"
+	"runtime"
+	"slices"
+	"testing"
+	"time"
+	"weak"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/reply"
+)
+
+// batchCounter records the sizes of its batches, and returns the same result for each record.
+type batchCounter struct {
+	result []byte
+	sizes  []int
+}
+
+func (b *batchCounter) Deliver(batch []app.Record) [][]byte {
+	b.sizes = append(b.sizes, len(batch))
+	return slices.Repeat([][]byte{b.result}, len(batch))
+}
+
+func TestBatchSizes(t *testing.T) {
+	t.Parallel()
+	const started, now = time.Hour, 2 * time.Hour
+	for name, c := range map[string]struct {
+		ordered        time.Duration
+		result         int
+		ordinals, want []int // in records
+	}{
+		"replay":        {started, 0, []int{64, 64, 100, 29, 300, 1}, []int{128, 100, 29, 300, 1}},
+		"clock behind":  {now + time.Minute, 0, []int{100, 100}, []int{100, 100}},
+		"live":          {now, 0, []int{1000, 24, 100, 100}, []int{1024, 200}},
+		"large results": {now, reply.MaxResult + 1, []int{1000, 100, 100}, []int{1000, 100, 100}},
+	} {
+		var clock ManualClock
+		clock.Advance(started)
+		inReplica := &batchCounter{result: make([]byte, c.result)}
+		s := newStepper(inReplica, func(o *Options) { o.Clock, o.Records = &clock, NewRecords(1, 1, 1<<30, 1<<30) })
+		s.o.OwnClient[1] = 1 // none of the updates
+		inFollower := &batchCounter{result: inReplica.result}
+		f := followerOf(t, inFollower)
+		f.o.Clock = &clock
+		f.beginReplay()
+		clock.Advance(now)
+		var all []app.Record
+		for i, updates := range c.ordinals {
+			d := delivery(uint64(i+1), updates, 1)
+			d.Time = int64(c.ordered)
+			s.executed, all = append(s.executed, *d), append(all, s.o.Records.newEntry(d).records...)
+		}
+		s.settle()
+		_, err := f.Deliver(all, 0)
+		if err != nil || !slices.Equal(inReplica.sizes, c.want) || !slices.Equal(inFollower.sizes, c.want) {
+			t.Errorf("%s: replica %v, follower %v, error %v; want %v", name, inReplica.sizes, inFollower.sizes, err, c.want)
+		}
+	}
+}
+
+func TestHistoryIsReplayedInSmallBatches(t *testing.T) {
+	t.Parallel()
+	all, history := records(t)
+	a := &batchCounter{}
+	err := newStepper(a, nil).jump(&jump{at: all[len(all)-1].Position(), open: opener(history.Bytes()), content: History})
+	if err != nil || slices.Max(a.sizes) != 128 {
+		t.Errorf("batches %v, error %v", a.sizes, err)
+	}
+}
+
+func TestBacklogAfterACheckpointIsAReplay(t *testing.T) {
+	t.Parallel()
+	a := &batchCounter{}
+	s := newStepper(a, func(o *Options) { o.Records = NewRecords(1, 1, 1<<30, 1<<30) })
+	s.execute(1, 200)
+	s.clock.Advance(time.Hour)
+	err := s.jump(&jump{})
+	s.settle()
+	if err != nil || !slices.Equal(a.sizes, []int{128, 72}) {
+		t.Errorf("batches %v, error %v", a.sizes, err)
+	}
+}
+
+// publish stores results under the numbers from 0.
+func (s *stepper) publish(client [32]byte, results ...[]byte) {
+	var batch []app.Record
+	for i := range results {
+		batch = append(batch, app.Record{Origin: 1, Client: client, Seq: uint64(i)})
+	}
+	s.replies = s.reply(s.replies[:0], batch, results, nil)
+}
+
+func TestOversizedResult(t *testing.T) {
+	t.Parallel()
+	own, other := [32]byte{1}, [32]byte{2}
+	s := newStepper(&batchCounter{}, func(o *Options) { o.OwnClient = own })
+	stored := func(client [32]byte, seq uint64) []byte {
+		r, _ := s.o.Replies.Get(reply.Key{Client: client, Seq: seq})
+		return r.Result
+	}
+	large := bytes.Repeat([]byte("x"), 2*reply.MaxResult)
+	s.publish(other, []byte("small"), large)
+	if string(stored(other, 0)) != "small" || !reply.IsTooLarge(stored(other, 1)) {
+		t.Error("a result that no client can get has evicted another")
+	}
+	s.publish(own, large)
+	if !bytes.Equal(stored(own, 0), large) {
+		t.Error("the replica's own client does not get the whole result")
+	}
+}
+
+func TestEvictedResultIsFreed(t *testing.T) {
+	t.Parallel()
+	s, client := newStepper(&batchCounter{}, nil), [32]byte{1}
+	var first weak.Pointer[byte]
+	s.o.Replies.Wait(reply.Key{Client: client}, func(r reply.Reply) { first = weak.Make(&r.Result[0]) })
+	s.publish(client, slices.Repeat([][]byte{make([]byte, 64<<10)}, 20)...) // the store holds the last 15
+	runtime.GC()
+	if first == (weak.Pointer[byte]{}) || first.Value() != nil {
+		t.Error("the stored results of a batch keep its evicted results in memory")
+	}
+	runtime.KeepAlive(s)
+}
