@@ -19,7 +19,7 @@ var (
 	ErrOverloaded = errkind.Overloaded.New("overloaded")
 	// ErrOversized means that the payload exceeds limits.update_bytes, which is 64 KiB in a new cluster.
 	ErrOversized = errkind.Oversized.New("payload is too large")
-	// ErrResultLost means that the update was executed, but its result is no longer available.
+	// ErrResultLost means that the update was executed, but its result is too large or no longer available.
 	ErrResultLost = errkind.ResultLost.New("update executed, but its result is not available")
 	// ErrSessionExpired means that the replicas refuse the update's sequence number. The update is never executed,
 	// unless the error is from Resume or also matches [ErrOutcomeUnknown]. The next Submit gets a valid number.

@@ -22,6 +22,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/database"
+	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/sys/unixsock"
@@ -297,6 +298,7 @@ func (s *session) deliver(w *wire, body []byte) error {
 	}
 	s.records = records
 	s.results = s.results[:0]
+	defer func() { clear(s.results) }() // or it would retain the application's memory
 	fresh := records
 	for len(fresh) > 0 && !s.last.Less(appsocket.PositionOf(&fresh[0])) {
 		at := appsocket.PositionOf(&fresh[0])
@@ -313,19 +315,13 @@ func (s *session) deliver(w *wire, body []byte) error {
 		if at := appsocket.PositionOf(&fresh[0]); !s.next(at) && !s.anywhere {
 			return fmt.Errorf("%w: %s came after %s", ErrGone, at, s.last)
 		}
-		s.anywhere = false
+		s.anywhere, s.kept = false, nil // s.results has those that are still needed
 		results, err := s.apply(w, fresh)
 		if err != nil {
 			return err
 		}
 		if len(results) != len(fresh) {
 			return fmt.Errorf("%w: %d results for %d records; there must be one for each", ErrResults, len(results), len(fresh))
-		}
-		for i := range results {
-			if len(results[i]) > appsocket.MaxResult {
-				return fmt.Errorf("%w: the result of %s has %d bytes, at most %d are allowed", ErrResults,
-					appsocket.PositionOf(&fresh[i]), len(results[i]), appsocket.MaxResult)
-			}
 		}
 		s.results = append(s.results, results...)
 		s.last = appsocket.PositionOf(&fresh[len(fresh)-1])
@@ -355,18 +351,23 @@ func (s *session) recall(at appsocket.Position) ([]byte, bool) {
 	return nil, false
 }
 
-// keep copies the results of a frame, in case they do not arrive.
+// keep copies the results of a frame, in case they do not arrive. A result that is too large is replaced with the
+// shortest one that the replica discards.
 func (s *session) keep(records []app.Record) {
 	size := 0
 	for _, r := range s.results {
-		size += len(r)
+		if len(r) <= appsocket.MaxResult {
+			size += len(r)
+		}
 	}
 	arena := make([]byte, 0, size) // new, because recalled results are in the old one
 	keep := make([]kept, len(records))
 	for i, r := range s.results {
-		from := len(arena)
-		arena = append(arena, r...)
-		keep[i] = kept{appsocket.PositionOf(&records[i]), arena[from:len(arena):len(arena)]}
+		keep[i] = kept{appsocket.PositionOf(&records[i]), reply.TooLarge()}
+		if from := len(arena); len(r) <= appsocket.MaxResult {
+			arena = append(arena, r...)
+			keep[i].result = arena[from:len(arena):len(arena)]
+		}
 	}
 	s.kept = keep
 }

@@ -304,8 +304,8 @@ func (w wrong) Deliver(batch []app.Record) [][]byte { return w(batch) }
 func TestWrongResults(t *testing.T) {
 	t.Parallel()
 	for name, w := range map[string]wrong{
-		"too few":   func(b []app.Record) [][]byte { return make([][]byte, len(b)-1) },
-		"too large": func(b []app.Record) [][]byte { return [][]byte{make([]byte, appsocket.MaxResult+1), nil} },
+		"too few":  func(b []app.Record) [][]byte { return make([][]byte, len(b)-1) },
+		"too many": func(b []app.Record) [][]byte { return make([][]byte, len(b)+1) },
 	} {
 		s, socket := start(t)
 		go s.Deliver(batch(1, 2))

@@ -15,7 +15,8 @@ const { setTimeout: sleep } = require("node:timers/promises");
 
 const [ATTACH, RESULTS, DATA, RESTORED, ANSWER] = [1, 2, 3, 4, 7];
 const [RECORDS, REFUSED, SNAPSHOT, MORE, ENOUGH, RESTORE, RESTORE_DATA, QUERY] = [66, 67, 68, 69, 70, 71, 72, 77];
-const CHUNK = 1 << 20; // bytes of a snapshot in one frame
+const CHUNK = 1 << 20; // bytes of a snapshot, or of results, that are sent at once
+const TOO_LARGE = (1 << 20) + 1; // bytes of a result or answer that the replica discards; more need not be sent
 const LONGEST = 500; // bytes of a payload; the parser's own limits differ between machines
 const EMPTY = Buffer.alloc(0);
 
@@ -98,17 +99,25 @@ async function* frames(socket) {
   throw new Error("the replica has closed the connection");
 }
 
-/** Applies a Records frame, and returns the body of its Results. @param {Accounts} state @param {Buffer} body */
-function deliver(state, body) {
-  const parts = [body.subarray(8, 20), body.subarray(0, 4)]; // the first position, and the count
+/**
+ * Applies a Records frame and yields Results frames, so that large results do not pile up in memory.
+ * @param {Accounts} state @param {Buffer} body
+ */
+function* deliver(state, body) {
   for (let record = body.subarray(4); record.length > 0; ) {
-    const client = record.subarray(21, 53); // zero unless the record is an update
-    const end = 73 + record.readUInt32LE(69);
-    const result = client.some((byte) => byte !== 0) ? state.apply(record.subarray(73, end)) : EMPTY;
-    parts.push(uint32(result.length), result);
-    record = record.subarray(end);
+    const first = record.subarray(4, 16); // its position
+    const parts = [];
+    for (let size = 0; record.length > 0 && size < CHUNK; ) {
+      const client = record.subarray(21, 53); // zero unless the record is an update
+      const end = 73 + record.readUInt32LE(69);
+      const isUpdate = client.some((byte) => byte !== 0);
+      const result = isUpdate ? state.apply(record.subarray(73, end)).subarray(0, TOO_LARGE) : EMPTY;
+      parts.push(uint32(result.length), result);
+      size += result.length;
+      record = record.subarray(end);
+    }
+    yield Buffer.concat([first, uint32(parts.length / 2), ...parts]);
   }
-  return Buffer.concat(parts);
 }
 
 /** Serves the replica until the connection ends. @param {string} path @param {Accounts} state */
@@ -117,7 +126,7 @@ async function serve(path, state) {
   /** @param {number} kind @param {Buffer[]} parts */
   const send = (kind, ...parts) => {
     const frame = Buffer.concat([Buffer.of(kind), ...parts]);
-    socket.write(Buffer.concat([uint32(frame.length), frame]));
+    return new Promise((written) => socket.write(Buffer.concat([uint32(frame.length), frame]), written));
   };
   const anyCluster = Buffer.alloc(32 + 4);
   const emptyState = Buffer.concat([Buffer.of(1), Buffer.alloc(12)]);
@@ -129,10 +138,10 @@ async function serve(path, state) {
   const received = [];
   for await (const { kind, body } of frames(socket)) {
     if (kind === RECORDS) {
-      send(RESULTS, deliver(state, body));
+      for (const results of deliver(state, body)) await send(RESULTS, results);
     } else if (kind === QUERY) {
       const answer = state.query(body);
-      send(ANSWER, Buffer.of(answer === null ? 1 : 0), answer ?? EMPTY);
+      send(ANSWER, Buffer.of(answer === null ? 1 : 0), (answer ?? EMPTY).subarray(0, TOO_LARGE));
     } else if (kind === SNAPSHOT) {
       unsent = state.snapshot();
     } else if (kind === MORE) {

@@ -25,7 +25,8 @@ WELCOME, RECORDS, REFUSED, SNAPSHOT, MORE, ENOUGH, RESTORE, RESTORE_DATA = range
 ANSWER, QUERY = 7, 77
 POSITION = struct.Struct("<QI")         # ordinal, index
 RECORD = struct.Struct("<IQIIB32sQqI")  # epoch, position, total, origin, client, number, time, length of the payload
-PIECE = 1 << 20                         # bytes of a snapshot that are sent at once
+PIECE = 1 << 20                         # bytes of a snapshot, or of results, that are sent at once
+TOO_LARGE = (1 << 20) + 1               # bytes of a result or answer that the replica discards; more need not be sent
 LONGEST = 500                           # bytes of an update: Python fails at numbers and nesting that are far larger
 NEW = b"\1" + POSITION.pack(0, 0)       # the application has no record yet
 SNAPSHOTS = b"\1"                       # the replicas keep and transfer its state
@@ -106,18 +107,22 @@ class Replica:
 
 
 def deliver(accounts, body):
-    """Applies a frame of records and returns the frame of their results."""
+    """Applies a frame of records and yields frames of results, so that large results do not pile up in memory."""
     count, at, first, results = struct.unpack_from("<I", body)[0], 4, None, []
-    for _ in range(count):
+    size = 0
+    for left in reversed(range(count)):
         _, ordinal, index, _, origin, client, _, _, length = RECORD.unpack_from(body, at)
         at += RECORD.size
         payload = body[at:at + length]
         at += length
         first = first or POSITION.pack(ordinal, index)
         is_update = origin != 0 and client != bytes(32)
-        result = accounts.apply(payload) if is_update else b""
+        result = accounts.apply(payload)[:TOO_LARGE] if is_update else b""
         results.append(struct.pack("<I", len(result)) + result)
-    return first + struct.pack("<I", count) + b"".join(results)
+        size += len(result)
+        if size >= PIECE or left == 0:
+            yield first + struct.pack("<I", len(results)) + b"".join(results)
+            first, results, size = None, [], 0
 
 
 def serve(path):
@@ -130,10 +135,11 @@ def serve(path):
     while True:
         kind, body = replica.receive()
         if kind == RECORDS:
-            replica.send(RESULTS, deliver(accounts, body))
+            for results in deliver(accounts, body):
+                replica.send(RESULTS, results)
         elif kind == QUERY:
             answer = accounts.query(body)
-            replica.send(ANSWER, b"\1" if answer is None else b"\0" + answer)
+            replica.send(ANSWER, b"\1" if answer is None else b"\0" + answer[:TOO_LARGE])
         elif kind == SNAPSHOT:
             snapshot = accounts.snapshot()
         elif kind == MORE:

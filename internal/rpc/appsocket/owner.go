@@ -2,7 +2,7 @@ package appsocket
 
 import (
 	"bufio"
-	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -19,7 +19,8 @@ import (
 type owner struct {
 	server *Server
 	sock   vnet.Stream
-	frames *frame.Reader
+	in     *bufio.Reader
+	frames *frame.Reader // reads from in
 	wg     sync.WaitGroup
 	start  Position // records are sent from the one after this
 
@@ -41,7 +42,8 @@ type owner struct {
 }
 
 func newOwner(s *Server, sock vnet.Stream) *owner {
-	return &owner{server: s, sock: sock, frames: frame.NewReader(bufio.NewReaderSize(sock, 64<<10), MaxFrame),
+	in := bufio.NewReaderSize(sock, 64<<10)
+	return &owner{server: s, sock: sock, in: in, frames: frame.NewReader(in, MaxFrame),
 		left: make(chan struct{}), verdicts: make(chan Verdict, 1)}
 }
 
@@ -168,9 +170,8 @@ func (o *owner) next(buf []byte) ([]byte, *jump, error) {
 
 // receive takes what the process says until it leaves or breaks a rule.
 func (o *owner) receive() error {
-	var results [][]byte
 	for {
-		kind, body, err := o.frames.Next()
+		err := o.receiveFrame()
 		switch {
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 			return errors.New("it closed the connection")
@@ -179,48 +180,69 @@ func (o *owner) receive() error {
 		case err != nil:
 			return err
 		}
-		if results, err = o.handle(kind, body, results); err != nil {
-			return &Refused{Code: Protocol, Text: err.Error()}
-		}
 	}
 }
 
-// handle is one frame of the process. results is spare memory.
-func (o *owner) handle(kind byte, body []byte, results [][]byte) ([][]byte, error) {
-	switch kind {
-	case KindResults:
-		r, err := ParseResults(body, results)
-		if err != nil {
-			return results, err
+// receiveFrame reads and handles one frame.
+func (o *owner) receiveFrame() error {
+	head, err := o.in.Peek(4)
+	if err != nil {
+		return err
+	}
+	length := binary.LittleEndian.Uint32(head)
+	if length == 0 {
+		return frame.ErrNoKind
+	}
+	head, err = o.in.Peek(5)
+	if err != nil {
+		return err
+	}
+	if kind := head[4]; kind == KindResults || kind == KindAnswer {
+		_, _ = o.in.Discard(len(head)) // they are buffered
+		body := bodyReader{o.in, length - 1}
+		if kind == KindResults {
+			return o.accept(body)
 		}
-		return r.Results, o.accept(r)
+		return o.answered(body)
+	}
+	kind, body, err := o.frames.Next()
+	if err != nil {
+		return err
+	}
+	if err := o.handle(kind, body); err != nil {
+		return violation("%v", err)
+	}
+	return nil
+}
+
+// handle handles a frame that was read as a whole.
+func (o *owner) handle(kind byte, body []byte) error {
+	switch kind {
 	case KindData:
 		p, err := ParsePiece(body)
 		if err != nil {
-			return results, err
+			return err
 		}
-		return results, o.piece(p)
+		return o.piece(p)
 	case KindRestored:
 		v, err := ParseVerdict(body)
 		if err != nil {
-			return results, err
+			return err
 		}
-		return results, o.restored(v)
+		return o.restored(v)
 	case KindTaken:
 		v, err := ParseVerdict(body)
 		if err != nil {
-			return results, err
+			return err
 		}
-		return results, o.taken(v)
+		return o.taken(v)
 	case KindTransfer:
 		if len(body) > 0 {
-			return results, errors.New("a request for a transfer point has a body")
+			return errors.New("a request for a transfer point has a body")
 		}
-		return results, o.asks()
-	case KindAnswer:
-		return results, o.answered(body)
+		return o.asks()
 	}
-	return results, fmt.Errorf("unexpected frame of kind %d", kind)
+	return fmt.Errorf("unexpected frame of kind %d", kind)
 }
 
 // asks asks for a transfer point.
@@ -244,27 +266,6 @@ func (o *owner) restored(v Verdict) error {
 	}
 	o.restores = false
 	o.verdicts <- v // has room: there is one for each snapshot
-	return nil
-}
-
-// accept acknowledges the records of one frame of results, or fewer.
-func (o *owner) accept(r Results) error {
-	s := o.server
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	waiting := min(int(o.sent-min(o.sent, s.count)), len(s.rest()))
-	if len(r.Results) > waiting {
-		return fmt.Errorf("%d results for %d pending records", len(r.Results), waiting)
-	}
-	if want := PositionOf(&s.rest()[0]); r.First != want {
-		return fmt.Errorf("results start at %s, expected %s", r.First, want)
-	}
-	for _, result := range r.Results {
-		record := &s.rest()[0]
-		s.acknowledge(bytes.Clone(result))
-		s.passed(record)
-	}
-	s.wake()
 	return nil
 }
 

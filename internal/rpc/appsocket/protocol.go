@@ -19,6 +19,7 @@ import (
 	"fmt"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/proto/frame"
 )
 
@@ -58,12 +59,12 @@ const (
 
 // Limits of the conversation.
 const (
-	MaxResult   = 1 << 20  // bytes of one result
-	MaxPiece    = 1 << 20  // bytes of one piece of a snapshot
-	MaxFrame    = 16 << 20 // kind and body of any frame
-	recordsSize = 1 << 20  // about the length of a frame of records
-	maxRecords  = 4096     // records in a frame
-	maxText     = 1024     // bytes of a refusal's text
+	MaxResult   = reply.MaxResult // bytes of one result; the replica discards a longer one
+	MaxPiece    = 1 << 20         // bytes of one piece of a snapshot
+	MaxFrame    = 16 << 20        // kind and body of any frame except Results and Answer
+	recordsSize = 1 << 20         // about the length of a frame of records
+	maxRecords  = 4096            // records in a frame
+	maxText     = 1024            // bytes of a refusal's text
 )
 
 // Position names a record: the Index-th of Ordinal.
@@ -231,24 +232,6 @@ func (r *Results) Append(b []byte) []byte {
 		b = append(b, result...)
 	}
 	return frame.End(b, start)
-}
-
-// ParseResults is total. The results belong to body; into is reused for them.
-func ParseResults(body []byte, into [][]byte) (Results, error) {
-	c := frame.Read(body)
-	r := Results{First: takePosition(&c), Results: into[:0]}
-	n := c.U32()
-	if n == 0 || n > maxRecords || uint64(n)*4 > uint64(c.Len()) {
-		return Results{}, fmt.Errorf("a frame must have 1 to %d results, each preceded by its length", maxRecords)
-	}
-	for range n {
-		size := c.U32()
-		if size > MaxResult {
-			return Results{}, fmt.Errorf("a result has %d bytes, at most %d are allowed", size, MaxResult)
-		}
-		r.Results = append(r.Results, c.Bytes(int(size)))
-	}
-	return r, c.Done()
 }
 
 // Append appends the frame of r.

@@ -25,7 +25,7 @@ func TestFramesComeBack(t *testing.T) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	r := Results{First: Position{Ordinal: 3, Index: 2}, Results: [][]byte{{1, 2}, {}, {3}}}
-	if got, err := ParseResults(r.Append(nil)[5:], nil); err != nil || !reflect.DeepEqual(got, r) {
+	if got, err := parseResults(r.Append(nil)[5:]); err != nil || !reflect.DeepEqual(got, r) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	f := &Refused{Code: Gone, At: Position{Ordinal: 8, Index: 1}, Text: "gone"}
@@ -89,12 +89,11 @@ func TestBadResults(t *testing.T) {
 	t.Parallel()
 	good := (&Results{First: Position{Ordinal: 1, Index: 1}, Results: [][]byte{[]byte("result")}}).Append(nil)[5:]
 	none := (&Results{First: Position{Ordinal: 1, Index: 1}}).Append(nil)[5:]
-	large := (&Results{First: Position{Ordinal: 1, Index: 1}, Results: [][]byte{make([]byte, MaxResult+1)}}).Append(nil)[5:]
 	many := append(bytes.Clone(none[:12]), 0xff, 0xff, 0xff, 0xff)
 	for name, body := range map[string][]byte{
-		"empty": nil, "cut": good[:len(good)-1], "trailing": append(bytes.Clone(good), 0), "none": none, "large": large, "many": many,
+		"empty": nil, "cut": good[:len(good)-1], "trailing": append(bytes.Clone(good), 0), "none": none, "many": many,
 	} {
-		if r, err := ParseResults(body, nil); err == nil {
+		if r, err := parseResults(body); err == nil {
 			t.Errorf("%s: %+v", name, r)
 		}
 	}
@@ -143,7 +142,7 @@ func again(kind byte, body []byte) (frame []byte, err error) {
 		}
 		return w.Append(nil), err
 	case KindResults:
-		r, err := ParseResults(body, nil)
+		r, err := parseResults(body)
 		return r.Append(nil), err
 	case KindRecords:
 		records, err := ParseRecords(body, nil)
@@ -173,7 +172,7 @@ func again(kind byte, body []byte) (frame []byte, err error) {
 		r, err := ParseReset(body)
 		return r.Append(nil), err
 	case KindAnswer:
-		a, err := ParseAnswer(body)
+		a, err := parseAnswer(body)
 		return a.Append(nil), err
 	}
 	return nil, nil
@@ -199,7 +198,7 @@ func FuzzFrames(f *testing.F) {
 	f.Add(byte(KindAnswer), Answer{Result: []byte{1}}.Append(nil)[5:])
 	f.Fuzz(func(t *testing.T, kind byte, body []byte) {
 		got, err := again(kind, body)
-		if err != nil || got == nil {
+		if err != nil || got == nil || len(body) > MaxResult && (kind == KindResults || kind == KindAnswer) {
 			return
 		}
 		if kind == KindAttach && len(body) == len(unversioned) {

@@ -1,9 +1,6 @@
 package appsocket
 
 import (
-	"bytes"
-	"errors"
-
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/proto/frame"
 )
@@ -27,17 +24,6 @@ func (a Answer) Append(b []byte) []byte {
 		return frame.End(append(b, 1), start)
 	}
 	return frame.End(append(append(b, 0), a.Result...), start)
-}
-
-// ParseAnswer is total. The result belongs to body.
-func ParseAnswer(body []byte) (Answer, error) {
-	c := frame.Read(body)
-	first := c.U8()
-	if first > 1 || first == 1 && c.Len() > 0 {
-		return Answer{}, errors.New("an answer to a query must be 0 and the result, or 1 alone")
-	}
-	a := Answer{NoQuery: first == 1, Result: c.Rest()}
-	return a, c.Done()
 }
 
 // question is the one query that a process has to answer. It is under the server's lock.
@@ -91,18 +77,17 @@ func (o *owner) ask(buf []byte) ([]byte, error) {
 }
 
 // answered is what the process says to a query.
-func (o *owner) answered(body []byte) error {
-	a, err := ParseAnswer(body)
+func (o *owner) answered(body bodyReader) error {
+	a, err := body.answer()
 	if err != nil {
 		return err
 	}
-	a.Result = bytes.Clone(a.Result)
 	s := o.server
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	q := o.question
 	if q == nil || !q.sent || q.answer != nil {
-		return errors.New("an answer to a query that was not sent")
+		return violation("an answer to a query that was not sent")
 	}
 	q.answer = &a
 	s.wake()

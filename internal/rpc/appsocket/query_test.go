@@ -107,7 +107,7 @@ func TestQueryVectors(t *testing.T) {
 		t.Error("an Attach that ends with 0 was accepted")
 	}
 	for _, body := range []string{"", "\x02", "\x01x"} {
-		if got, err := ParseAnswer([]byte(body)); err == nil {
+		if got, err := parseAnswer([]byte(body)); err == nil {
 			t.Errorf("%q: %+v", body, got)
 		}
 	}

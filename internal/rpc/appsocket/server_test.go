@@ -300,7 +300,7 @@ func TestBadApplications(t *testing.T) {
 		"no results":        {true, result(Position{Ordinal: 1, Index: 1}, 0), "must have 1"},
 		"wrong position":    {true, result(Position{Ordinal: 1, Index: 2}, 1), "1.1"},
 		"other frame":       {true, (&Attach{Version: Version}).Append(nil), "unexpected frame of kind"},
-		"oversized frame":   {true, []byte{0, 0, 0, 0x7f, KindResults}, "too long"},
+		"oversized frame":   {true, []byte{0, 0, 0, 0x7f, KindData}, "too long"},
 		"frame of no bytes": {true, make([]byte, 4), "without a kind"},
 	} {
 		p := connect(t, dir)
