@@ -64,7 +64,7 @@ func (c *submitCmd) judge(client *control.Client, s *submission, err error) erro
 		}
 	}
 	switch {
-	case isFailure && f.Code == control.Lost:
+	case isFailure && f.Code == control.Lost && c.repeated() != 0:
 		return errExecuted
 	case isFailure && f.Code == control.Expired: // that is all that anybody will ever know
 		return err
@@ -110,7 +110,7 @@ func (c *submitCmd) again(number updateNumber, payload []byte, flags ...string) 
 
 // undecided is an update without a result as scripts see it.
 type undecided struct {
-	// Outcome is unknown: submit it again under its number; refused: it was not executed; executed: before; or expired:
+	// Outcome is unknown: submit it again under its number; refused: it was not executed; executed: it was; or expired:
 	// only the ordered stream can tell whether it was.
 	Outcome string `json:"outcome"`
 	Seq     uint64 `json:"seq"`    // its number; 0 if it has none
@@ -141,6 +141,8 @@ func (c *submitCmd) printFailure(out *bufio.Writer, s *submission, replica int, 
 		u.Outcome = "unknown"
 	case c.repeated() != 0 && errors.As(err, &f) && f.Code == control.Expired:
 		u.Outcome = "expired"
+	case errors.As(err, &f) && f.Code == control.Lost:
+		u.Outcome = "executed"
 	}
 	return json.NewEncoder(out).Encode(u)
 }

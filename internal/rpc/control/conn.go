@@ -194,8 +194,9 @@ func (c *conn) submit(ctx context.Context, number uint64, u Update) {
 	c.server.replica.Submit(ctx, u, func(r Result, err error) {
 		a := answer{kind: kindResult, number: number, result: r}
 		if err == nil && len(r.Result) > maxResult {
-			err = fmt.Errorf("executed as %d.%d, but its result has %d bytes: more than the control socket carries (%d)",
-				r.Ordinal, r.Index, len(r.Result), maxResult)
+			err = &Failure{Code: Lost, Text: fmt.Sprintf(
+				"executed as %d.%d, but its result has %d bytes: more than the control socket carries (%d)",
+				r.Ordinal, r.Index, len(r.Result), maxResult)}
 		}
 		if err != nil {
 			a = answer{kind: kindFailure, number: number, failure: *asFailure(err)}

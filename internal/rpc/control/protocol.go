@@ -99,7 +99,7 @@ const (
 	Gone                   // the ordinal is no longer held; Oldest is
 	Busy                   // too many clients
 	Protocol               // the other side broke the rules of the conversation
-	Lost                   // the update was executed before, and its result is no longer held
+	Lost                   // the update was executed, but its result is too large or no longer held
 )
 
 // Failure is an error that crosses the socket.
