@@ -32,8 +32,8 @@ type Ledger struct {
 func (l *Ledger) Execute(r app.Record) []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	e := entry{Ordinal: r.Ordinal, Index: r.Index}
-	if len(r.Payload) >= 8 {
+	e := entry{Update: sized(len(r.Payload), len(r.Payload)), Ordinal: r.Ordinal, Index: r.Index}
+	if len(r.Payload) >= 8 { // a shorter payload cannot hold its number
 		e.Update = binary.BigEndian.Uint64(r.Payload)
 	}
 	if !bytes.Equal(r.Payload, payload(e.Update)) {
@@ -43,20 +43,24 @@ func (l *Ledger) Execute(r app.Record) []byte {
 		l.process.Fatalf("%v", err)
 	}
 	l.entries = append(l.entries, e)
-	l.process.machine.cluster.outcomes.Execute(r, e.result())
-	return e.result()
+	result := e.result()
+	l.process.machine.cluster.outcomes.Execute(r, result)
+	return result
 }
 
 // Deliver implements app.Application.
-func (l *Ledger) Deliver(batch []app.Record) [][]byte { return app.Func(l.Execute).Deliver(batch) }
+func (l *Ledger) Deliver(batch []app.Record) [][]byte {
+	l.process.checkBatch(batch)
+	return app.Func(l.Execute).Deliver(batch)
+}
 
 // Bytes returns the state in the form that Restore reads.
 func (l *Ledger) Bytes() []byte { return l.encode(l.get()) }
 
 func (l *Ledger) encode(entries []entry) []byte {
-	b := binary.BigEndian.AppendUint32(make([]byte, 0, 4+len(entries)*(20+l.padding)), uint32(len(entries)))
+	b := binary.BigEndian.AppendUint32(make([]byte, 0, 4+len(entries)*(entryBytes+l.padding)), uint32(len(entries)))
 	for _, e := range entries {
-		b = append(append(b, e.result()...), bytes.Repeat([]byte{byte(e.Update)}, l.padding)...)
+		b = append(append(b, e.encode()...), bytes.Repeat([]byte{byte(e.Update)}, l.padding)...)
 	}
 	return b
 }
@@ -102,21 +106,28 @@ func (l *Ledger) set(entries []entry) {
 const (
 	repeatedUpdate  = 1 << 40
 	oversizedUpdate = 1 << 41 // exceeds firstUpdateBytes
+	sizedUpdate     = 1 << 63 // and all above; see sized
 )
 
-// payload returns the content of an update. Every third one spans several sectors, so that its writes can be torn.
+// payload returns the content of an update.
 func payload(update uint64) []byte {
-	b := binary.BigEndian.AppendUint64(nil, update)
-	if update == oversizedUpdate {
-		return bytes.Repeat(b, firstUpdateBytes/len(b)+1)
-	}
-	if update%3 == 0 {
-		return bytes.Repeat(b, 600)
-	}
-	return b
+	size, _ := sizesOf(update)
+	return repeatTo(size, binary.BigEndian.AppendUint64(nil, update))
 }
 
 func (e entry) result() []byte {
+	_, size := sizesOf(e.Update)
+	return repeatTo(size, e.encode())
+}
+
+func repeatTo(size int, pattern []byte) []byte {
+	return bytes.Repeat(pattern, size/len(pattern)+1)[:size]
+}
+
+// entryBytes is the size of an encoded entry.
+const entryBytes = 20
+
+func (e entry) encode() []byte {
 	b := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, e.Update), e.Ordinal)
 	return binary.BigEndian.AppendUint32(b, e.Index)
 }

@@ -35,8 +35,8 @@ type operation struct {
 	padding       int  // see Ledger
 	rules         int  // 0: those of a new cluster
 	replays       bool // one replica is Byzantine, and replays updates
-	// size is the number of replicas, if it is not four. Such an operation runs only if Options.Operation names it.
-	size int
+	size          int  // the number of replicas, if it is not four
+	onRequest     bool // it runs only if Options.Operation names it
 }
 
 func (o *operation) group() group.Group {
@@ -66,8 +66,9 @@ var operations = []*operation{
 	{name: "lost-disk", run: lostDisk, targets: m4AndLeader[:1], down: "m3", losesState: true},
 	{name: "old-copy", run: oldCopy, targets: m4AndLeader[:1], down: "m3", losesState: true},
 	{name: "callers", run: provokeOutcomes, targets: m4AndLeader, down: "m3", replays: true},
-	{name: "callers-6", run: provokeOutcomes, targets: m4AndLeader, down: "m3", replays: true, size: 6},
-	{name: "callers-7", run: provokeOutcomes, targets: m4AndLeader, down: "m3", replays: true, size: 7},
+	{name: "callers-6", run: provokeOutcomes, targets: m4AndLeader, down: "m3", replays: true, size: 6, onRequest: true},
+	{name: "callers-7", run: provokeOutcomes, targets: m4AndLeader, down: "m3", replays: true, size: 7, onRequest: true},
+	{name: "sizes", run: varySizes, targets: m4AndLeader[:1], down: "m3", onRequest: true},
 }
 
 func findOperation(name string) *operation {

@@ -67,7 +67,7 @@ func newPlanner(o Options, f filter) *planner {
 		counts: map[[5]string]*int{}}
 	var lists [][]scenario
 	for i, op := range operations {
-		if list := p.basesOf(op, o.Applications, i+int(o.Seed%8)); len(list) > 0 && (op.size == 0 || o.Operation != "") {
+		if list := p.basesOf(op, o.Applications, i+int(o.Seed%8)); len(list) > 0 && (!op.onRequest || o.Operation != "") {
 			lists = append(lists, list)
 		}
 	}

@@ -169,7 +169,7 @@ func (r *report) empty() (cells []string) {
 			for _, fault := range faults {
 				for _, scope := range scopes {
 					name := cell(op.name, a.Name, fault, scope)
-					if op.supports(a) && op.size == 0 && (fault != damage || scope != scopeAll) && r.Cells[name] == 0 {
+					if op.supports(a) && !op.onRequest && (fault != damage || scope != scopeAll) && r.Cells[name] == 0 {
 						cells = append(cells, name)
 					}
 				}

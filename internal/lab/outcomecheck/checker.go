@@ -70,11 +70,12 @@ func (c *Checker) Execute(r app.Record, result []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e := &execution{position{r.Epoch, r.Ordinal, r.Index}, identity{r.Client, r.Seq, string(r.Payload)},
-		bytes.Clone(result), len(c.updates)}
+		result, len(c.updates)}
 	if first := c.positions[e.position]; first == nil {
+		e.result = bytes.Clone(result)
 		c.positions[e.position], c.executions = e, append(c.executions, e)
 	} else if first.identity != e.identity || !bytes.Equal(first.result, result) {
-		c.violate("applications differ: %v with the result %x, and %v with %x", first, first.result, e, result)
+		c.violate("applications differ: %v with the result %.64x, and %v with %.64x", first, first.result, e, result)
 	}
 }
 
@@ -98,7 +99,9 @@ func (c *Checker) report(u *Update, m method, r api.Result, err error) {
 	if unknown, ok := errors.AsType[*api.OutcomeUnknownError](err); ok {
 		seq = unknown.Seq
 	}
-	u.Err, u.history = err, u.history+fmt.Sprintf("; %s: %+v, error %v", m, r, err)
+	shown := r
+	shown.Value = r.Value[:min(len(r.Value), 64)]
+	u.Err, u.history = err, u.history+fmt.Sprintf("; %s: %+v, error %v", m, shown, err)
 	switch e := c.positions[position{r.Epoch, r.Ordinal, r.Index}]; {
 	case verdict == "":
 		c.violate("the manual does not list the error: %v", u)
@@ -112,7 +115,7 @@ func (c *Checker) report(u *Update, m method, r api.Result, err error) {
 	case e == nil:
 		c.violate("an update was acknowledged, but not executed: %v", u)
 	case !u.explains(e) || e.seq != seq || !bytes.Equal(e.result, r.Value):
-		c.violate("a caller has the result of another update: %v; the stream has %v, with %x", u, e, e.result)
+		c.violate("a caller has the result of another update: %v; the stream has %v, with %.64x", u, e, e.result)
 	}
 	if u.seq == 0 {
 		u.seq = seq

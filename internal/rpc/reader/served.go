@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/iolock"
 	"github.com/primebft/prime/internal/sys/quota"
 )
 
@@ -26,7 +27,7 @@ type served struct {
 	life   context.Context
 	end    context.CancelFunc
 
-	writing sync.Mutex
+	writing iolock.Mutex
 	workers sync.WaitGroup
 	open    [2]open         // for digests, and for records
 	agent   *transfer.Agent // nil until a checkpoint is asked for
