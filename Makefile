@@ -270,7 +270,7 @@ etcd-large: ## Measure time and memory of prime-etcd with a large state (STATE=1
 	PRIME_ETCD_LARGE=$(STATE) $(ETCDLONG) TestLargeState
 
 # Both build earlier releases from the repository's history.
-etcd-upgrade: ## Check histories during rolling upgrades of prime-etcd from releases 3 to 5
+etcd-upgrade: ## Check histories during rolling upgrades of prime-etcd from releases 3 to 6
 	PRIME_ETCD_UPGRADE=1 $(ETCDLONG) TestUpgradeFromRelease
 
 KEYS ?= 1000000

@@ -20,7 +20,7 @@ spec:
       initContainers:
         - name: proxy
           restartPolicy: Always # a sidecar starts before the caller and stops after it (Kubernetes 1.29 or later)
-          image: prime:1.6.0
+          image: prime:1.7.0
           command: [/usr/bin/prime]
           args: [proxy, --dir=/settings, --key=/settings/client.key, --socket=/run/prime/proxy.sock]
           resources:

@@ -8,16 +8,29 @@ import (
 	"github.com/primebft/prime/internal/lab/wait"
 )
 
-// TestUpgradeFromRelease5: a rolling upgrade, a reconfiguration and the downgrade of a replica, all under load, lose no
-// acknowledged update. Checkpoints are frequent, so that replicas of both releases compare theirs.
-func TestUpgradeFromRelease5(t *testing.T) {
+// TestProgramsOfRelease5 runs the checks of the latest release's scripts and programs for release 5.
+func TestProgramsOfRelease5(t *testing.T) {
+	for name, test := range map[string]func(*testing.T, *release){
+		"flags": testFlags, "exit codes": testExitCodes, "JSON": testJSON, "clients": testClients,
+		"socket applications": testSocketApplications, "embedded replicas": testEmbeddedReplicas,
+	} {
+		t.Run(name, func(t *testing.T) { test(t, release5) })
+	}
+}
+
+func TestUpgradeFromRelease5(t *testing.T) { upgradeAndDowngrade(t, release5) }
+func TestUpgradeFromRelease6(t *testing.T) { upgradeAndDowngrade(t, release6) }
+
+// upgradeAndDowngrade checks that a rolling upgrade, a reconfiguration and the downgrade of a replica, all under load,
+// lose no acknowledged update. Checkpoints are frequent, so that replicas of both releases compare theirs.
+func upgradeAndDowngrade(t *testing.T, old *release) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, release5)
+	c := newCluster(t, old)
 	c.set("checkpoint_ordinals", "64") // the smallest valid value
-	c.start(release5, c.all...)
-	client := c.client(release5, 4, 100)
+	c.start(old, c.all...)
+	client := c.client(old, 4, 100)
 	client.more(50)
 	c.roll(client, c.all...)
 	c.changeSettings("limits.sessions=20000")
@@ -25,12 +38,12 @@ func TestUpgradeFromRelease5(t *testing.T) {
 	client.more(20)
 	c.check(client.updates())
 
-	// The cluster still has the protocol version of release 5, so a downgrade is possible.
+	// The cluster still has the protocol version of the old release, so a downgrade is possible.
 	c.stop(2)
-	c.start(release5, 2)
+	c.start(old, 2)
 	c.reach(2, c.status(1).Ordinal)
 	if epoch := c.status(2).Epoch; epoch != 2 {
-		t.Fatalf("release 5 resumed in epoch %d, want 2", epoch)
+		t.Fatalf("%s resumed in epoch %d, want 2", old.name, epoch)
 	}
 	client.more(20)
 	c.roll(client, 2)
