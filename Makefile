@@ -16,7 +16,7 @@ LDFLAGS := -X github.com/primebft/prime/internal/sys/build.revision=$(REVISION) 
 .PHONY: attacks database help tags explore latency vet test-all test-race sizes bench-table peers hosts
 .PHONY: etcd etcd-test etcd-histories etcd-speed etcd-scale etcd-large etcd-move etcd-kubernetes etcd-equal etcd-suites
 .PHONY: classic etcd-upgrade etcd-compaction lockservice sweep leaks
-.PHONY: etcd-relist oldest-go test-virtual test-programs race-packages real-time
+.PHONY: etcd-relist oldest-go test-slow test-virtual test-programs race-packages real-time
 .PHONY: nightly-tests nightly-models nightly-sim
 
 .DEFAULT_GOAL := build
@@ -101,8 +101,11 @@ marked-packages = $(sort $(dir $(marked-files)))
 marked = -run $(marked-pattern) $(marked-packages)
 
 # In the gate, property tests have a fixed seed. In all other targets they draw one, and print it if they fail.
-test test-virtual test-race test-programs oldest-go: export RAPID_SEED := 1
-test test-virtual test-programs gates real-time: export CGO_ENABLED := 0
+test test-slow test-virtual test-race test-programs oldest-go: export RAPID_SEED := 1
+test test-slow test-virtual test-programs gates real-time: export CGO_ENABLED := 0
+
+# The compiler, the linker and the quick tests are short-lived, so they collect garbage less often.
+test: export GOGC := 400
 
 # Long tests, and tests that need a tool, skip themselves under -short. Many tests wait for timers, so four packages
 # run at a time; the real cluster runs alone. Go caches the results, but does not notice changes outside a test's
@@ -115,6 +118,12 @@ test: ## Run the quick tests of Prime and prime-etcd, and one real cluster; need
 	$(GO) $(QUICK) ./test/e2e
 
 FRESH := test -count=1 -vet=off -timeout 30m
+
+SLOW = $(FRESH) -p 4 -run $(call marked-pattern,test-slow)
+SLOW_PACKAGES = $(call marked-packages,test-slow)
+test-slow: ## Run the gate's tests that are too slow for make test, except those of test-virtual
+	$(GO) $(SLOW) $(filter-out ./cmd/prime-etcd/%,$(SLOW_PACKAGES))
+	$(GO) -C cmd/prime-etcd $(SLOW) $(patsubst ./cmd/prime-etcd/%,./%,$(filter ./cmd/prime-etcd/%,$(SLOW_PACKAGES)))
 
 # Tests in virtual time run one after another, and would spend half of their time on syncs. If /dev/shm has 2 GB free,
 # their files go there.
@@ -133,7 +142,7 @@ test-programs: ## Check stored data, the API, and one real cluster of each progr
 		$(GO) -C $$dir $(FRESH) -run $(call marked-pattern,test-programs) . || status=1; \
 	done; exit $$status
 
-test-all: vet test-virtual test-race race-packages tokens gates real-time
+test-all: vet test-slow test-virtual test-race race-packages tokens gates real-time
 test-all: etcd-test lockservice ## Run the long tests and the race detector; needs a C compiler
 
 vet: ## Check formatting and run go vet

@@ -131,7 +131,12 @@ func TestExperimentIsExact(t *testing.T) {
 
 // TestExperimentOnSlowProcessors: with signatures as slow as the paper's, one processor is the limit; two do more.
 // Flow control leaves the processor idle between some batches, and a batch takes about a second, so the run is long.
+//
+//make:test-slow
 func TestExperimentOnSlowProcessors(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	e := under(0, 4, 300)
 	e.ClientAuth, e.WarmUp, e.Measure = true, 2*time.Second, 12*time.Second

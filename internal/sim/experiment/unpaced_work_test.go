@@ -180,7 +180,12 @@ func (w *watched) race() *racer {
 
 // The leader is correct, and no link between correct replicas is busy. Without pacing, one ordinal makes 32 MiB
 // eligible that one correct replica has never heard of. The same requests in ascending order are harmless.
+//
+//make:test-slow
 func TestStockpiledRequests(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	const ms = time.Millisecond
 	for _, c := range []struct {
@@ -227,7 +232,12 @@ func TestEmptyProposalsStarveRequests(t *testing.T) {
 }
 
 // r4 has half the processors of the others. The leader races for two seconds, and then withholds its COMMITs.
+//
+//make:test-slow
 func TestEmptyProposalsOutrunAReplica(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	e := LANExperiment(4, 0)
 	e.Cores = 2
