@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/state/merkle"
+	"github.com/primebft/prime/internal/sys/stall"
 )
 
 // Limits of a connection.
@@ -21,7 +22,7 @@ const (
 	maxAnswer   = merkle.MaxSize + 128<<10 // bytes of a replica's
 	keepAlive   = 5 * time.Second          // a reader asks something so often, and is answered
 	silence     = 4 * keepAlive            // after which either side gives a connection up
-	writeTime   = 10 * time.Second         // for one frame
+	writeTime   = 10 * time.Second         // for stall.Piece bytes
 )
 
 // appendFrame appends what body appends, with its length before it.
@@ -37,8 +38,11 @@ func blocksFrame(frame []byte) func([]byte) []byte {
 	return func(b []byte) []byte { return append(append(b, byte(follower.Blocks)), frame...) }
 }
 
-// readFrame reads a frame of 1 to limit bytes into memory of its own.
-func readFrame(in *bufio.Reader, limit int) ([]byte, error) {
+// readFrame reads a frame of 1 to limit bytes into memory of its own. The deadline may be nil.
+func readFrame(in *bufio.Reader, limit int, deadline *stall.Deadline) ([]byte, error) {
+	if err := deadline.Extend(); err != nil {
+		return nil, err
+	}
 	var head [4]byte
 	if _, err := io.ReadFull(in, head[:]); err != nil {
 		return nil, err
@@ -48,6 +52,5 @@ func readFrame(in *bufio.Reader, limit int) ([]byte, error) {
 		return nil, follower.ErrMalformed
 	}
 	body := make([]byte, size)
-	_, err := io.ReadFull(in, body)
-	return body, err
+	return body, deadline.ReadBody(in, body)
 }

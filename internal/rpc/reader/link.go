@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/stall"
 )
 
 // Pauses before a replica is tried again: doubled each time between these two.
@@ -111,11 +112,9 @@ func (l *link) write(ctx context.Context, conn net.Conn) {
 
 // read hands on what the replica says. One that breaks a rule is disconnected like one that is gone.
 func (l *link) read(ctx context.Context, conn net.Conn, in *bufio.Reader) error {
+	deadline := &stall.Deadline{Set: conn.SetReadDeadline, Timeout: silence}
 	for {
-		if err := conn.SetReadDeadline(time.Now().Add(silence)); err != nil {
-			return err
-		}
-		body, err := readFrame(in, maxAnswer)
+		body, err := readFrame(in, maxAnswer, deadline)
 		if err != nil {
 			return err
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/iolock"
 	"github.com/primebft/prime/internal/sys/quota"
+	"github.com/primebft/prime/internal/sys/stall"
 )
 
 // served is one connection of a reader, at a replica. It holds one answer for each topic at most, and no queue: a
@@ -49,7 +50,7 @@ func (c *served) serve(in *bufio.Reader) {
 	defer c.workers.Wait()
 	defer c.end()
 	for c.conn.SetReadDeadline(time.Now().Add(silence)) == nil {
-		body, err := readFrame(in, maxQuestion)
+		body, err := readFrame(in, maxQuestion, nil)
 		if err != nil || !c.server.questions.Wait(c.life.Done(), c.party, 1+len(body)/questionBytes) {
 			return
 		}
@@ -168,11 +169,8 @@ func (c *served) writeCharged(frame []byte) {
 func (c *served) write(frame []byte) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
-	err := c.conn.SetWriteDeadline(time.Now().Add(writeTime))
-	if err == nil {
-		_, err = c.conn.Write(frame)
-	}
-	if err != nil {
+	deadline := stall.Deadline{Set: c.conn.SetWriteDeadline, Timeout: writeTime}
+	if deadline.Write(c.conn, frame) != nil {
 		c.end()
 	}
 }

@@ -68,7 +68,7 @@ func answers(conn net.Conn) bool {
 	if conn == nil || ask(conn, follower.Question{Topic: follower.Marks, Number: 7}) != nil {
 		return false
 	}
-	body, _ := readFrame(bufio.NewReader(conn), maxAnswer)
+	body, _ := readFrame(bufio.NewReader(conn), maxAnswer, nil)
 	a, err := follower.ParseAnswer(body)
 	return err == nil && a.Number == 7
 }

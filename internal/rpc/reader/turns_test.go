@@ -62,7 +62,7 @@ func answerTime(t *testing.T, conn net.Conn, question []byte) time.Duration {
 	if _, err := conn.Write(question); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := readFrame(bufio.NewReader(conn), maxAnswer); err != nil {
+	if _, err := readFrame(bufio.NewReader(conn), maxAnswer, nil); err != nil {
 		t.Fatal(err)
 	}
 	return time.Since(began)
@@ -158,7 +158,7 @@ func FuzzReader(f *testing.F) {
 				_, _ = conn.Write(rest)
 			}()
 			for in := bufio.NewReader(conn); ; {
-				body, err := readFrame(in, maxAnswer)
+				body, err := readFrame(in, maxAnswer, nil)
 				if err == io.EOF {
 					<-time.After(time.Second) // for the writer
 					return
