@@ -20,7 +20,7 @@ import (
 
 // Tests of full queues run on memnet.New, where a write blocks until the peer reads.
 
-// TestSlowReader: who does not read what it asked for is cut off when its queue is full; others get theirs.
+// A client that reads nothing is disconnected after the write timeout. Other clients get their results.
 func TestSlowReader(t *testing.T) {
 	for _, signed := range []bool{false, true} {
 		t.Run(fmt.Sprintf("signed=%v", signed), func(t *testing.T) {
@@ -35,13 +35,15 @@ func testSlowReader(t *testing.T, signed bool) {
 	slow.submit(1, "x")
 	slow.reply()
 	result := make([]byte, 500<<10)
-	put := 0
-	wait.Until(t, "the slow reader is cut off", func() bool {
-		put++
-		key := reply.Key{Client: slow.id, Seq: uint64(put + 1)}
-		c.Replicas[0].Replies().Put([]reply.Reply{{Key: key, Result: result}})
-		return c.Replicas[0].Stats().Slow == 1
-	})
+	for seq := range uint64(20) {
+		c.Replicas[0].Replies().Put([]reply.Reply{{Key: reply.Key{Client: slow.id, Seq: seq + 2}, Result: result}})
+	}
+	for want, pause := range []time.Duration{9 * time.Second, 2 * time.Second} {
+		<-time.After(pause)
+		if got := c.Replicas[0].Stats().Slow; got != uint64(want) {
+			t.Fatalf("%d clients were disconnected, want %d", got, want)
+		}
+	}
 	wait.Until(t, "its session has ended", func() bool { return c.Replicas[0].Stats().Connections == 1 })
 	good.submit(1, "x")
 	if r := good.reply(); string(r.Result) != "ok:x" {
@@ -62,13 +64,13 @@ func testSlowestGivesWay(t *testing.T) {
 		slow[i].submit(1, "x")
 		slow[i].reply()
 	}
-	result := make([]byte, 500<<10)
+	result := make([]byte, 1<<10) // larger ones would wait in the result cache
 	put := 0
 	wait.Until(t, "one is cut off", func() bool {
 		put++
 		for i := range slow {
 			if i == 0 || put%4 == 0 { // the first gets most
-				c.Replicas[0].Replies().Put([]reply.Reply{{Key: reply.Key{Client: slow[i].id, Seq: uint64(put + 1)}, Result: result}})
+				putResults(c, slow[i], uint64(500*put), 500, result)
 			}
 		}
 		return c.Replicas[0].Stats().Slow == 1

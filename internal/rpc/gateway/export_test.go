@@ -10,3 +10,6 @@ const ForgeryCost = forgeryCost
 
 // Work is the quota of clients.
 func (g *Gateway) Work() *quota.Limiter { return g.work }
+
+// UnsentBytes is the charge of all outboxes.
+func (g *Gateway) UnsentBytes() int64 { return g.outboxes.charged.Load() }

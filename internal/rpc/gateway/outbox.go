@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/stall"
 )
 
 // keepBytes is how large a buffer is kept for the next who needs one.
@@ -16,7 +18,8 @@ const keepBytes = 1 << 20
 type outboxes struct {
 	limit   int64
 	charged atomic.Int64
-	buffers sync.Pool // of *[]byte
+	writers atomic.Int64 // open connections
+	buffers sync.Pool    // of *[]byte
 }
 
 func (p *outboxes) take() *[]byte {
@@ -32,25 +35,55 @@ func (p *outboxes) give(b *[]byte) {
 	}
 }
 
-// outbox is what one connection has still to be sent. Whoever has something for the client appends it and goes on; a writer
-// sends what has gathered while it sent the last. A client that lets more gather than it may is cut off; so is the one that
-// has let most gather, when all of them together have too much.
+// hasSpace reports whether a connection that holds some bytes of results may take size more. Backlogs share half of the
+// buffer, and each leaves as much of that free as it holds. A further quarter is for connections without a backlog, and
+// the rest for small frames.
+func (p *outboxes) hasSpace(holds, size int) bool {
+	after := p.charged.Load() + int64(size)
+	if holds == 0 {
+		return after <= p.limit/4*3
+	}
+	return after+int64(holds) <= p.limit/2
+}
+
+// mayEncode reports whether a connection may hold size bytes of encoded data. It can always have its equal share.
+func (p *outboxes) mayEncode(size int) bool {
+	return int64(size)*p.writers.Load() <= p.limit || p.hasSpace(0, size)
+}
+
+type outboxState uint8
+
+const (
+	outboxOpen    outboxState = iota
+	outboxEnding              // nothing is added; the writer sends what is queued, and then the last frame
+	outboxStopped             // nothing is sent, and nothing is charged
+)
+
+// outbox holds the data that one connection has yet to send. Adding to it never blocks. One writer alternates between
+// all encoded frames and a round of the result queue. The connection is closed only if a write stalls, or if it has the
+// largest outbox when the shared buffer is full.
 type outbox struct {
-	s      *session
-	limit  int
-	shared *outboxes
-	wake   chan struct{} // holds a token when there is something to do
-	moved  time.Time     // when the writer last moved its deadline
+	s        *session
+	limit    int // bytes of encoded frames at which the connection is no longer read
+	shared   *outboxes
+	wake     chan struct{}  // holds a token when there is something to do
+	deadline stall.Deadline // used only by the writer
 
 	mu      sync.Mutex
-	buf     *[]byte // nil if nothing is queued
-	charged int     // bytes in buf, being written, or reserved
-	stopped bool    // nothing more is sent, and nothing is charged
-	ending  bool    // stop when buf is written
+	changed sync.Cond // frames were written, or the state has changed
+	state   outboxState
+	buf     *[]byte // encoded frames; nil if there are none
+	results resultQueue
+	last    []byte // the last frame, in the state outboxEnding
+	charged int    // bytes that are queued, being written, or reserved
 }
 
 func (o *outbox) init(s *session) {
 	o.s, o.limit, o.shared, o.wake = s, s.g.cfg.QueueBytes, &s.g.outboxes, make(chan struct{}, 1)
+	o.changed.L = &o.mu
+	o.deadline.Timeout = s.g.cfg.WriteTimeout
+	set := s.raw.SetWriteDeadline
+	o.deadline.Set = func(to time.Time) error { return o.moveDeadline(set, to) }
 }
 
 // append adds what fn appends. Refusals and pongs count like replies: a client can ask for them as fast as it likes.
@@ -66,15 +99,15 @@ func (o *outbox) fulfil(reserved int, fn func([]byte) []byte) {
 func (o *outbox) put(reserved int, fn func([]byte) []byte) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.stopped {
+	if o.state == outboxStopped {
 		return false
 	}
 	o.charge(-reserved)
-	if o.ending {
+	if o.state == outboxEnding {
 		return false
 	}
 	o.queue(fn)
-	return o.within()
+	return true
 }
 
 // queue appends a frame and charges for it. The first frame wakes the writer. The caller holds o.mu.
@@ -92,11 +125,11 @@ func (o *outbox) queue(fn func([]byte) []byte) {
 func (o *outbox) reserve(size int) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.stopped || o.ending {
+	if o.state != outboxOpen {
 		return false
 	}
 	o.charge(size)
-	return o.within()
+	return true
 }
 
 func (o *outbox) charge(n int) {
@@ -104,21 +137,38 @@ func (o *outbox) charge(n int) {
 	o.shared.charged.Add(int64(n))
 }
 
-// within cuts the client off if it has let too much gather.
-func (o *outbox) within() bool {
-	if o.charged <= o.limit {
-		return true
+// frameBytes is the charge for everything but the result queue. The caller holds o.mu.
+func (o *outbox) frameBytes() int { return o.charged - o.results.bytes }
+
+// awaitSpace holds the reader back while the client leaves too many frames unread.
+func (o *outbox) awaitSpace() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.frameBytes() < o.limit {
+		return
 	}
-	o.s.g.stats.slow.Add(1)
-	o.abort()
-	return false
+	o.mu.Unlock()
+	o.s.reportBacklog()
+	o.mu.Lock()
+	for o.state == outboxOpen && o.frameBytes() >= o.limit {
+		o.changed.Wait()
+	}
+}
+
+// takesAnswer reports whether there is space for the result of a query.
+func (o *outbox) takesAnswer(size int) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	after := o.frameBytes() + size
+	return after <= o.limit/2 && o.shared.mayEncode(after)
 }
 
 // abort drops what is queued and closes the connection, below TLS, which does not block. The caller holds o.mu.
 func (o *outbox) abort() {
 	o.charge(-o.charged)
-	o.stopped, o.buf = true, nil
+	o.state, o.buf, o.results = outboxStopped, nil, resultQueue{}
 	o.s.raw.Close()
+	o.changed.Broadcast()
 	o.signal()
 }
 
@@ -129,7 +179,8 @@ func (o *outbox) signal() {
 	}
 }
 
-// relieve cuts off the client that has let most gather while all of them have too much. It is called with nothing locked.
+// relieve enforces the shared limit. The largest outbox releases its retained results, or is closed if it has none. The
+// caller must hold no lock.
 func (g *Gateway) relieve() {
 	for g.outboxes.charged.Load() > g.outboxes.limit {
 		var worst *outbox
@@ -141,6 +192,9 @@ func (g *Gateway) relieve() {
 		}
 		if worst == nil {
 			return
+		}
+		if worst.releaseResults() {
+			continue
 		}
 		g.log.Warn("the buffer for unread replies is full; disconnecting the slowest client",
 			slog.Any("client", worst.s.client), slog.Int("bytes", most))
@@ -157,7 +211,7 @@ func (o *outbox) size() int {
 func (o *outbox) cut() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.stopped {
+	if o.state != outboxStopped {
 		o.s.g.stats.slow.Add(1)
 		o.abort()
 	}
@@ -167,11 +221,12 @@ func (o *outbox) cut() {
 func (o *outbox) finish(deadline time.Time, fn func([]byte) []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.stopped || o.ending {
+	if o.state != outboxOpen {
 		return
 	}
-	o.queue(fn)
-	o.ending = true
+	o.state, o.last = outboxEnding, fn(nil)
+	o.changed.Broadcast()
+	o.signal()
 	_ = o.s.raw.SetDeadline(deadline) // fails if the connection is gone: so be it
 }
 
@@ -179,7 +234,7 @@ func (o *outbox) finish(deadline time.Time, fn func([]byte) []byte) {
 func (o *outbox) moveDeadline(set func(time.Time) error, to time.Time) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.ending {
+	if o.state == outboxEnding {
 		return nil
 	}
 	return set(to)
@@ -189,14 +244,14 @@ func (o *outbox) moveDeadline(set func(time.Time) error, to time.Time) error {
 func (o *outbox) drained() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.ending && !o.stopped
+	return o.state == outboxEnding
 }
 
 // stop ends the session without a goodbye, unless it is saying one.
 func (o *outbox) stop() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.ending && !o.stopped {
+	if o.state == outboxOpen {
 		o.abort()
 	}
 }
@@ -206,14 +261,14 @@ func (o *outbox) forgo() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.charge(-o.charged)
-	o.stopped, o.buf = true, nil
+	o.state, o.buf = outboxStopped, nil
 }
 
 // settle gives back what is still charged when the session is over.
 func (o *outbox) settle() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.stopped {
+	if o.state != outboxStopped {
 		o.abort()
 	}
 }
@@ -221,52 +276,57 @@ func (o *outbox) settle() {
 // write is the writer. When the session ends with a goodbye it leaves the connection open, so that what the client still
 // sends is taken in and does not reset the connection before the client has read everything.
 func (o *outbox) write() {
-	for range o.wake {
-		for {
-			o.mu.Lock()
-			batch, stopped, ending := o.buf, o.stopped, o.ending
-			o.buf = nil
-			o.mu.Unlock()
-			if stopped {
-				return
+	o.shared.writers.Add(1)
+	defer o.shared.writers.Add(-1)
+	for {
+		o.mu.Lock()
+		frames, state, results := o.buf, o.state, len(o.results.entries) > 0
+		o.buf = nil
+		o.mu.Unlock()
+		if frames != nil {
+			o.sendFrames(frames)
+		}
+		switch {
+		case state == outboxStopped:
+			return
+		case results && o.sendResults():
+		case state == outboxEnding:
+			o.send(o.last)
+			_ = o.s.conn.CloseWrite() // best effort: tells the client that this was all
+			return
+		case results:
+			select {
+			case <-o.wake:
+			case <-time.After(spacePoll):
 			}
-			if batch == nil {
-				if ending {
-					_ = o.s.conn.CloseWrite() // best effort: tells the client that this was all
-					return
-				}
-				break
-			}
-			err := o.send(*batch)
-			o.shared.give(batch)
-			if err != nil {
-				return
-			}
+		default:
+			<-o.wake
 		}
 	}
 }
 
-// send writes one batch and settles its charge.
-func (o *outbox) send(batch []byte) (err error) {
-	// Moving a deadline changes a timer of the runtime, so writes in quick succession share one.
-	if timeout := o.s.g.cfg.WriteTimeout; time.Since(o.moved) > timeout/16 {
-		o.moved = time.Now()
-		err = o.moveDeadline(o.s.raw.SetWriteDeadline, o.moved.Add(timeout))
+// sendFrames writes encoded frames, and releases their charge and buffer.
+func (o *outbox) sendFrames(frames *[]byte) {
+	defer o.shared.give(frames)
+	o.send(*frames)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.state != outboxStopped {
+		o.charge(-len(*frames))
+		o.changed.Broadcast()
 	}
+}
+
+// send writes to the connection, and stops the outbox if that fails.
+func (o *outbox) send(b []byte) {
+	err := o.deadline.Write(o.s.conn, b)
 	if err == nil {
-		_, err = o.s.conn.Write(batch)
+		return
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.stopped {
-		return errStopped
+	if o.state == outboxOpen && errors.Is(err, os.ErrDeadlineExceeded) {
+		o.s.g.stats.slow.Add(1)
 	}
-	o.charge(-len(batch))
-	if err != nil {
-		if errors.Is(err, os.ErrDeadlineExceeded) && !o.ending {
-			o.s.g.stats.slow.Add(1)
-		}
-		o.abort() // ends the reader
-	}
-	return err
+	o.abort() // ends the reader
 }

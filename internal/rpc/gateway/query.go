@@ -56,15 +56,14 @@ func (s *session) query(size int) error {
 	return nil
 }
 
-// answer queues an answer for the client, and does not block. Small queries can have large results, which come faster
-// than anybody reads: those are left out that would fill more than half of what may gather, so that the client is not
-// cut off for them, and replies have room.
+// answer queues an answer for the client, and does not block. A result for which the outbox has no space is replaced by
+// Busy, and the client asks again.
 func (s *session) answer(number uint64, a clientwire.Answer) {
 	a.Number, a.Epoch = number, s.g.cfg.Epoch
 	switch size := len(a.Result); {
 	case size > clientwire.MaxResult:
 		a.Status, a.Result = clientwire.AnswerTooBig, nil
-	case size > 0 && s.out.size()+size > s.out.limit/2:
+	case size > 0 && !s.out.takesAnswer(size):
 		a.Status, a.AsOf, a.Result = clientwire.Busy, 0, nil
 	}
 	s.out.append(func(b []byte) []byte { return clientwire.AppendAnswer(b, &a) })

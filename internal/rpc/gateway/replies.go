@@ -6,6 +6,7 @@ import (
 
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
@@ -73,19 +74,21 @@ func (s *session) tell(r reply.Reply) {
 // deliver queues a reply or refusal for the client. It is called by the replica's deliverer and does not block.
 func (s *session) deliver(r reply.Reply) {
 	switch {
+	case r.Refused != 0 && r.Payload == (wire.Digest{}) && s.out.hasResult(r.Seq):
+		// The cache has evicted the result, but the outbox answers this retry. A refusal would overtake that answer.
 	case r.Refused != 0:
 		s.deny(clientwire.Refused{Seq: r.Seq, Why: s.reason(r.Refused), Before: r.Before, Payload: r.Payload})
 	case r.Claim && !s.outcomes: // the client would take it for the result of its own update
 		s.refuse(r.Seq, clientwire.Expired)
 	case len(r.Result) > clientwire.MaxResult:
-		s.deny(clientwire.Refused{Seq: r.Seq, Why: clientwire.ResultLost, Before: r.Ordinal + 1, Payload: r.Payload})
+		s.deny(resultLost(&r))
+	case len(r.Result) > smallResult && s.out.queueResult(r):
+		s.g.relieve()
 	case s.signed:
-		s.g.stats.replies.Add(1)
 		if size := clientwire.ReplySize(len(r.Result), true); s.out.reserve(size) {
 			s.g.signer.add(s, r, size)
 		}
 	default:
-		s.g.stats.replies.Add(1)
 		p := answer(&r)
 		s.out.append(func(b []byte) []byte { return s.appendReply(b, &p) })
 	}
@@ -115,6 +118,7 @@ func answer(r *reply.Reply) clientwire.Reply {
 }
 
 func (s *session) appendReply(b []byte, p *clientwire.Reply) []byte {
+	s.g.stats.replies.Add(1)
 	if s.outcomes {
 		return clientwire.AppendResult(b, p)
 	}
@@ -130,11 +134,13 @@ func (s *session) deny(f clientwire.Refused) {
 		return
 	}
 	s.g.stats.turned.Add(1)
+	s.out.append(func(b []byte) []byte { return s.appendRefusal(b, f) })
+}
+
+func (s *session) appendRefusal(b []byte, f clientwire.Refused) []byte {
 	f.Since = s.g.cfg.Since
-	s.out.append(func(b []byte) []byte {
-		if s.outcomes {
-			return clientwire.AppendDenied(b, f)
-		}
-		return clientwire.AppendRefused(b, f)
-	})
+	if s.outcomes {
+		return clientwire.AppendDenied(b, f)
+	}
+	return clientwire.AppendRefused(b, f)
 }

@@ -79,14 +79,30 @@ func (g *Gateway) signReplies() {
 				size += rest[n].size
 				n++
 			}
-			g.signBatch(&b, rest[:n])
+			g.sendSigned(&b, rest[:n])
 			rest = rest[n:]
 		}
 		clear(all)
 	}
 }
 
-func (g *Gateway) signBatch(b *batch, replies []unsigned) {
+// sendSigned signs replies, and passes them to their outboxes.
+func (g *Gateway) sendSigned(b *batch, replies []unsigned) {
+	signed := g.signBatch(b, replies)
+	for i := range replies {
+		u := &replies[i]
+		u.to.out.fulfil(u.size, func(buf []byte) []byte {
+			if !signed {
+				return buf
+			}
+			p := b.reply(i, &u.r)
+			return u.to.appendReply(buf, &p)
+		})
+	}
+}
+
+// signBatch makes one signature for all replies, and reports whether it could.
+func (g *Gateway) signBatch(b *batch, replies []unsigned) bool {
 	b.arena, b.ends, b.contents, b.payloads = b.arena[:0], b.ends[:0], b.contents[:0], b.payloads[:0]
 	for i := range replies {
 		p := answer(&replies[i].r)
@@ -104,17 +120,17 @@ func (g *Gateway) signBatch(b *batch, replies []unsigned) {
 	sig, err := g.cfg.Key.Sign(rand.Reader, b.statement, crypto.Hash(0))
 	if err != nil || len(sig) != len(b.proof.Sig) {
 		g.log.Warn("cannot sign replies", cause(err))
-		for i := range replies {
-			replies[i].to.out.fulfil(replies[i].size, func(buf []byte) []byte { return buf })
-		}
-		return
+		return false
 	}
 	g.stats.signatures.Add(1)
 	copy(b.proof.Sig[:], sig)
-	for i := range replies {
-		b.tree.Prove(2*i, &b.proof)
-		p := answer(&replies[i].r)
-		p.Signed, p.Proof = true, b.proof
-		replies[i].to.out.fulfil(replies[i].size, func(buf []byte) []byte { return replies[i].to.appendReply(buf, &p) })
-	}
+	return true
+}
+
+// reply returns member i of a signed batch. Its proof is valid until the next call.
+func (b *batch) reply(i int, r *reply.Reply) clientwire.Reply {
+	b.tree.Prove(2*i, &b.proof)
+	p := answer(r)
+	p.Signed, p.Proof = true, b.proof
+	return p
 }

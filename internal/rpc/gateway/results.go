@@ -1,0 +1,216 @@
+package gateway
+
+import (
+	"bytes"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+)
+
+const (
+	// smallResult is the largest result that is always encoded at once.
+	smallResult = 1 << 10
+	// roundBytes is how much a connection encodes ahead of its link, unless one result is larger.
+	roundBytes = 64 << 10
+	// entryBytes is the charge for a queued result besides its bytes.
+	entryBytes = 256
+	// minEntries is the least limit of a result queue. A client waits for at most one window of results.
+	minEntries = 4096
+	// staleAfter is the Go client's default timeout. The caller of an older result has probably given up.
+	staleAfter = 30 * time.Second
+	// spacePoll is how often a writer checks whether the shared buffer has space again.
+	spacePoll = 20 * time.Millisecond
+)
+
+// resultQueue holds the results that an application has produced faster than a connection carries them. A result is
+//
+//   - retained, with its bytes, if the shared buffer had space when it arrived;
+//   - otherwise a reference, whose bytes are read from the result cache at its turn, and are lost if evicted by then;
+//   - finally part of the round that the writer is sending.
+//
+// All other frames overtake the queue. It is guarded by outbox.mu.
+type resultQueue struct {
+	entries []queuedResult  // the oldest first
+	numbers map[uint64]bool // of the entries and the current round
+	bytes   int             // the part of outbox.charged that is for these
+	rounds  int             // how many were taken
+}
+
+// queuedResult is a reply whose Result is nil if it is a reference.
+type queuedResult struct {
+	reply.Reply
+	size  int // of the result
+	since time.Time
+}
+
+func (e *queuedResult) cost() int { return entryBytes + len(e.Result) }
+
+func (o *outbox) chargeResults(n int) {
+	o.results.bytes += n
+	o.charge(n)
+}
+
+// hasResult reports whether the result for a number is queued or being written.
+func (o *outbox) hasResult(seq uint64) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.results.numbers[seq]
+}
+
+// queueResult queues a result once, however often the client retries. It returns false if the connection is keeping up,
+// so that the caller should encode the result itself.
+func (o *outbox) queueResult(r reply.Reply) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	q, e := &o.results, queuedResult{Reply: r, size: len(r.Result)}
+	switch {
+	case o.state != outboxOpen || q.numbers[r.Seq]:
+		return true
+	case o.frameBytes()+e.size <= roundBytes:
+		return false
+	case q.numbers == nil:
+		q.numbers = map[uint64]bool{}
+	case len(q.entries) >= max(minEntries, 2*o.s.g.cfg.Window): // a client that still waits will retry
+		oldest := q.remove(0)
+		delete(q.numbers, oldest.Seq)
+		o.chargeResults(-oldest.cost())
+	}
+	e.Result, e.since = nil, time.Now()
+	if o.shared.hasSpace(q.bytes, e.size) {
+		e.Result = bytes.Clone(r.Result) // the original may be part of a larger allocation
+	}
+	q.entries, q.numbers[r.Seq] = append(q.entries, e), true
+	o.chargeResults(e.cost())
+	o.signal()
+	return true
+}
+
+// remove removes the first or the last entry.
+func (q *resultQueue) remove(i int) queuedResult {
+	e := q.entries[i]
+	q.entries[i] = queuedResult{}
+	switch {
+	case len(q.entries) == 1:
+		q.entries = nil
+	case i == 0:
+		q.entries = q.entries[1:]
+	default:
+		q.entries = q.entries[:i]
+	}
+	return e
+}
+
+// next returns the index of the entry to send. While the oldest is stale, every second round takes the newest, so that
+// new calls do not wait behind all the results that no caller wants any more.
+func (q *resultQueue) next() int {
+	if q.rounds%2 == 0 && time.Since(q.entries[0].since) > staleAfter {
+		return len(q.entries) - 1
+	}
+	return 0
+}
+
+// mayLoad reports whether a reference may take its bytes now. It waits for space only for a limited time, because other
+// connections may hold the buffer by reading slowly on purpose.
+func (o *outbox) mayLoad(e *queuedResult) bool {
+	return o.shared.mayEncode(e.size) || time.Since(e.since) >= 2*o.s.g.cfg.WriteTimeout
+}
+
+// releaseResults turns the retained results into references, and reports whether there were any.
+func (o *outbox) releaseResults() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	before := o.results.bytes
+	for i := range o.results.entries {
+		e := &o.results.entries[i]
+		o.chargeResults(-len(e.Result))
+		e.Result = nil
+	}
+	return o.results.bytes < before
+}
+
+// takeRound removes the next results from the queue, and returns them with their charge.
+func (o *outbox) takeRound() (round []queuedResult, cost int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.results.rounds++
+	for q := &o.results; len(q.entries) > 0 && cost < roundBytes; {
+		i := q.next()
+		if e := &q.entries[i]; e.Result == nil {
+			stored, known := o.s.g.replies.Get(e.Key)
+			if known && !o.mayLoad(e) {
+				break
+			}
+			e.Result = stored.Result
+			o.chargeResults(len(e.Result))
+		}
+		cost += q.entries[i].cost()
+		round = append(round, q.remove(i))
+	}
+	return round, cost
+}
+
+// sendResults writes one round of results, and reports whether there was one.
+func (o *outbox) sendResults() bool {
+	round, cost := o.takeRound()
+	if len(round) == 0 {
+		return false
+	}
+	o.s.g.relieve()
+	buf := o.shared.take()
+	defer o.shared.give(buf)
+	*buf = o.s.appendRound(slices.Grow(*buf, cost), round)
+	// A client that has the whole result may ask for it again, so the numbers are released before the last write.
+	last := max(0, len(*buf)-smallResult)
+	o.send((*buf)[:last])
+	o.mu.Lock()
+	for i := range round {
+		delete(o.results.numbers, round[i].Seq)
+	}
+	if len(o.results.numbers) == 0 {
+		o.results.numbers = nil
+	}
+	o.mu.Unlock()
+	o.send((*buf)[last:])
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.state != outboxStopped {
+		o.chargeResults(-cost)
+	}
+	return true
+}
+
+// appendRound encodes the results of a round, and releases their bytes.
+func (s *session) appendRound(b []byte, round []queuedResult) []byte {
+	var toSign []unsigned
+	for i := range round {
+		switch r := &round[i].Reply; {
+		case r.Result == nil:
+			s.g.stats.turned.Add(1)
+			s.g.log.Warn("a result was evicted before it could be sent; let the client request fewer large results "+
+				"at once, or raise queues.reply_bytes", slog.Any("client", s.client))
+			b = s.appendRefusal(b, resultLost(r))
+		case s.signed:
+			toSign = append(toSign, unsigned{r: *r})
+		default:
+			p := answer(r)
+			b = s.appendReply(b, &p)
+		}
+		round[i].Result = nil
+	}
+	var signed batch
+	if len(toSign) > 0 && s.g.signBatch(&signed, toSign) {
+		for i := range toSign {
+			p := signed.reply(i, &toSign[i].r)
+			b = s.appendReply(b, &p)
+		}
+	}
+	return b
+}
+
+// resultLost is the refusal for an executed update whose result cannot be sent.
+func resultLost(r *reply.Reply) clientwire.Refused {
+	return clientwire.Refused{Seq: r.Seq, Why: clientwire.ResultLost, Before: r.Ordinal + 1, Payload: r.Payload}
+}
