@@ -41,7 +41,7 @@ type submitCmd struct {
 // Help is shown below the flags.
 func (*submitCmd) Help() string {
 	return `Submits through the replica's built-in client, waits for the results, and prints ordinal.index for each
-update in input order. Exits with 0 only if every update has a result. After a failure, no further updates are sent.
+update in input order. Exits with 0 only if every update was executed. After a failure, no further updates are sent.
 
 If the replica is killed or the result does not arrive in time, the update may still be executed. The error message
 then contains the update's number. Resubmitting with that number executes the update at most once. A script passes
@@ -125,7 +125,7 @@ func (c *submitCmd) Run(g *globals) error {
 			err = c.judge(client, s, err)
 		}
 		if errors.Is(err, errExecuted) {
-			err = c.printExecuted(g, out)
+			err = c.printExecuted(g, out, updateNumber{s.number.Load(), client.Info().Replica})
 		}
 		if err == nil {
 			continue

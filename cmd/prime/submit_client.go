@@ -109,7 +109,7 @@ func (c *submitCmd) submitAsClient(g *globals, cl *client.Client, ballot *reconf
 	result, err := c.submitOutside(g.ctx, cl)
 	out := bufio.NewWriter(g.out)
 	if c.Receipt == "" && c.repeated() != 0 && errors.Is(err, client.ErrResultLost) {
-		return errors.Join(c.printExecuted(g, out), out.Flush())
+		return errors.Join(c.printExecuted(g, out, *c.Number), out.Flush())
 	}
 	if err != nil {
 		return c.failedOutside(g, result.Seq, err)

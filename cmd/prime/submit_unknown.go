@@ -38,8 +38,9 @@ type unknownOutcome struct{ error }
 func (unknownOutcome) ExitCode() int   { return exitUnknown }
 func (u unknownOutcome) Unwrap() error { return u.error }
 
-// errExecuted is what is left to say of an update that was executed long ago.
-var errExecuted = errors.New("already executed; its position and result are no longer available")
+// errExecuted is what is left to say of an update that was executed long ago, or whose result is too large.
+var errExecuted = errors.New("already executed; its position and result are no longer available, " +
+	"or the result is too large")
 
 // repeated is the number of an update that was submitted before; 0 if this one is new.
 func (c *submitCmd) repeated() uint64 {
@@ -64,7 +65,7 @@ func (c *submitCmd) judge(client *control.Client, s *submission, err error) erro
 		}
 	}
 	switch {
-	case isFailure && f.Code == control.Lost && c.repeated() != 0:
+	case isFailure && f.Code == control.Lost:
 		return errExecuted
 	case isFailure && f.Code == control.Expired: // that is all that anybody will ever know
 		return err
@@ -119,12 +120,15 @@ type undecided struct {
 	Error   string `json:"error,omitempty"`
 }
 
-// printExecuted tells of an update whose result cannot be shown.
-func (c *submitCmd) printExecuted(g *globals, out *bufio.Writer) error {
-	if c.JSON {
-		return json.NewEncoder(out).Encode(undecided{Outcome: "executed", Seq: c.repeated(), Number: c.Number.String()})
+// printExecuted tells of an update whose result cannot be shown. number is used if the update is new.
+func (c *submitCmd) printExecuted(g *globals, out *bufio.Writer, number updateNumber) error {
+	if c.repeated() != 0 {
+		number = *c.Number
 	}
-	_, err := fmt.Fprintf(g.err, "prime: update %d was %v\n", c.repeated(), errExecuted)
+	if c.JSON {
+		return json.NewEncoder(out).Encode(undecided{Outcome: "executed", Seq: number.seq, Number: number.String()})
+	}
+	_, err := fmt.Fprintf(g.err, "prime: update %d was %v\n", number.seq, errExecuted)
 	return err
 }
 
@@ -141,8 +145,6 @@ func (c *submitCmd) printFailure(out *bufio.Writer, s *submission, replica int, 
 		u.Outcome = "unknown"
 	case c.repeated() != 0 && errors.As(err, &f) && f.Code == control.Expired:
 		u.Outcome = "expired"
-	case errors.As(err, &f) && f.Code == control.Lost:
-		u.Outcome = "executed"
 	}
 	return json.NewEncoder(out).Encode(u)
 }

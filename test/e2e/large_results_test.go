@@ -97,8 +97,8 @@ func checkLargeResults(t *testing.T, l language, script string) {
 			t.Fatalf("an answer of %d bytes: %v", size, err)
 		}
 	}
-	r := prime(t, nil, "submit", "--dir", s.folder(1), "--json", "--number", "0", "1048577")
-	if r.code != 1 || !strings.Contains(r.out, `"outcome":"executed"`) || !strings.Contains(r.err, "exceeds 1 MiB") {
+	r := prime(t, nil, "submit", "--dir", s.folder(1), "--json", "1048577")
+	if r.code != 0 || !strings.Contains(r.out, `"outcome":"executed"`) || strings.Contains(r.out, `"seq":0`) {
 		t.Fatalf("prime submit: exit %d, %.100q, %s", r.code, r.out, r.err)
 	}
 	application.Kill()

@@ -26,15 +26,6 @@ var (
 	ErrSessionExpired = errkind.SessionExpired.New("session expired")
 )
 
-// errResultTooLarge is ErrResultLost for a result that the application socket has discarded.
-type errResultTooLarge struct{}
-
-func (errResultTooLarge) Unwrap() error { return ErrResultLost }
-
-func (errResultTooLarge) Error() string {
-	return "executed, but its result exceeds 1 MiB; make the application return less"
-}
-
 // OutcomeUnknown is ErrOutcomeUnknown with the number of the update, and why nobody knows. It has the fields of
 // prime.OutcomeUnknownError.
 type OutcomeUnknown struct {
