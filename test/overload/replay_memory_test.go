@@ -22,7 +22,7 @@ type listingApp struct {
 }
 
 func (a *listingApp) Deliver(batch []app.Record) [][]byte {
-	time.Sleep(time.Duration(len(batch)) * 100 * time.Microsecond)
+	<-time.After(time.Duration(len(batch)) * 100 * time.Microsecond) // its work, in virtual time
 	results, size := make([][]byte, len(batch)), 0
 	for i := range batch {
 		if string(batch[i].Payload) == "list" {

@@ -16,14 +16,20 @@ const (
 	largeResults = 16 << 10
 	// clockSkew is how far the time of a live record may be in the future. The age of a later one is unknown.
 	clockSkew = time.Second
+	// longPause is the time between two batches after which the backlog is treated as a replay. The application may have
+	// been down or blocked, or its host cut off.
+	longPause = 3 * time.Second
 )
 
 // beginReplay selects small batches for all records that have been ordered so far.
 func (a *Adapter) beginReplay() { a.replayUntil = a.o.Clock.UnixNano() }
 
+// paused reports whether the last batch began a long time ago.
+func (a *Adapter) paused() bool { return a.o.Clock.Now()-a.batchBegan > longPause }
+
 // recordLimit returns the most records of a batch that begins with the given one. A single ordinal may have more.
 func (a *Adapter) recordLimit(first *app.Record) int {
-	if first.Time <= a.replayUntil || first.Time > a.o.Clock.UnixNano()+int64(clockSkew) {
+	if first.Time <= a.replayUntil || first.Time > a.o.Clock.UnixNano()+int64(clockSkew) || a.paused() {
 		return replayRecords
 	}
 	return batchRecords

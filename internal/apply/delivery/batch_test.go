@@ -25,7 +25,7 @@ func (b *batchCounter) Deliver(batch []app.Record) [][]byte {
 
 func TestBatchSizes(t *testing.T) {
 	t.Parallel()
-	const started, now = time.Hour, 2 * time.Hour
+	const started, now = time.Second, 2 * time.Second
 	for name, c := range map[string]struct {
 		ordered        time.Duration
 		result         int
@@ -75,11 +75,31 @@ func TestBacklogAfterACheckpointIsAReplay(t *testing.T) {
 	a := &batchCounter{}
 	s := newStepper(a, func(o *Options) { o.Records = NewRecords(1, 1, 1<<30, 1<<30) })
 	s.execute(1, 200)
-	s.clock.Advance(time.Hour)
+	s.clock.Advance(time.Second)
 	err := s.jump(&jump{})
 	s.settle()
 	if err != nil || !slices.Equal(a.sizes, []int{128, 72}) {
 		t.Errorf("batches %v, error %v", a.sizes, err)
+	}
+}
+
+func TestBacklogAfterAPauseIsAReplay(t *testing.T) {
+	t.Parallel()
+	a := &batchCounter{}
+	s := newStepper(a, func(o *Options) { o.Records = NewRecords(1, 1, 1<<30, 1<<30) })
+	s.execute(1, 200)
+	s.settle()
+	s.clock.Advance(time.Minute)
+	s.execute(201, 500)
+	s.settle()
+	for ordinal := range uint64(2) {
+		live := delivery(501+ordinal, 100, 1)
+		live.Time = s.clock.UnixNano() + 1
+		s.executed = append(s.executed, *live)
+	}
+	s.settle()
+	if want := []int{200, 128, 128, 44, 200}; !slices.Equal(a.sizes, want) {
+		t.Errorf("batches %v, want %v", a.sizes, want)
 	}
 }
 
