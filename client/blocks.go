@@ -16,11 +16,15 @@ import (
 const (
 	// recent is the age, in microseconds, up to which a block cannot expire soon: half the session table's grace period.
 	recent = uint64(5 * time.Second / time.Microsecond)
-	// A claim picks one of firstSpread blocks after the present. Each loss widens the choice, up to maxSpread blocks,
+	// A claim picks the block after the present. Collisions widen the choice, from firstSpread up to maxSpread blocks,
 	// which end within the grace period. Beyond it the session table has less room.
 	firstSpread, maxSpread = 4, 2048
+	// maxSkew is how far the local clock may be from the replicas' time, in microseconds, to count as the present.
+	maxSkew = uint64(time.Second / time.Microsecond)
+	// reportWait is how long a claim waits for further reports if the first ones contradict the local clock.
+	reportWait = 250 * time.Millisecond
 	// After quickLosses, a client pauses before its next claim, for a time that grows up to maxClaimPause.
-	quickLosses, maxClaimPause = 3, 200 * time.Millisecond
+	quickLosses, maxClaimPause = 4, 200 * time.Millisecond
 	// claimTimeout ends a claim, so that the next one is near the present again.
 	claimTimeout = 30 * time.Second
 	// maxWatched is how many topics the client assumes that a replica remembers for it. A replica has room for twice that.
@@ -81,28 +85,75 @@ func (b *blocks) enter(epoch uint32) {
 // choose returns the first number of the block to claim, after so many losses in a row. It prefers the block after the
 // current one, which needs no new run in the session table, and then rising numbers.
 func (b *blocks) choose(now uint64, losses int) uint64 {
-	if losses == 0 && b.newest < now+recent {
-		if len(b.next) > 0 {
+	first, last := claim.First(now)+claim.Block, claim.First(now)+maxSpread*claim.Block
+	if b.newest < now+recent {
+		if losses == 0 && len(b.next) > 0 {
 			return b.newest + claim.Block
 		}
-		now = max(now, b.newest)
+		first = max(first, b.newest+claim.Block)
 	}
-	spread := min(uint64(firstSpread)<<(4*min(losses, quickLosses)), maxSpread)
-	return claim.First(now) + (1+rand.N(spread))*claim.Block
+	if losses == 0 {
+		return first
+	}
+	spread := min(uint64(firstSpread)<<(4*(min(losses, quickLosses)-1)), 1+(last-first)/claim.Block)
+	return first + rand.N(spread)*claim.Block
+}
+
+// present returns the time after which to claim a block; 0 with too few reports. It prefers the local clock, because
+// the replicas' time depends on which of them have reported, and can thus fall between two dials. reliable is false if
+// Byzantine replicas may have chosen the result. The caller holds c.mu.
+func (c *Client) present() (now uint64, reliable bool) {
+	now, _ = c.reportedTimes()
+	local := uint64(max(0, c.clock().UnixMicro()))
+	if now != 0 && max(now, local)-min(now, local) <= maxSkew {
+		return local, true
+	}
+	reported := 0
+	for _, l := range c.links {
+		if l.report.Time != 0 {
+			reported++
+		}
+	}
+	return now, reported >= min(2*c.config().F+1, len(c.links))
+}
+
+// awaitPresent waits briefly for a reliable result of present. The caller holds c.mu, which is released meanwhile.
+func (c *Client) awaitPresent(life context.Context) (now uint64) {
+	ctx, cancel := context.WithTimeout(life, reportWait)
+	defer cancel()
+	_ = c.await(ctx, func() bool {
+		_, reliable := c.present()
+		return reliable
+	})
+	now, _ = c.present()
+	return now
+}
+
+// usableAt returns when the present reaches a block. Its numbers are not used earlier, so that the key's next dial
+// claims a higher block. Only a shared key or a wrong clock puts a block far ahead, and numbers then have no order.
+func usableAt(first, now uint64) time.Time {
+	if first <= now || first > now+(firstSpread+1)*claim.Block {
+		return time.Now()
+	}
+	return time.Now().Add(time.Duration(first-now) * time.Microsecond)
 }
 
 // claimBlocks claims a block whenever one is wanted.
 func (c *Client) claimBlocks(life context.Context) {
-	for losses := 0; ; {
+	for losses, collisions := 0, 0; ; {
 		select {
 		case <-c.blocks.wanted:
 		case <-life.Done():
 			return
 		}
-		p := c.claimBlock(life, losses)
+		p := c.claimBlock(life, max(collisions, min(losses, 1))) // only other processes justify a block far ahead
 		if p == nil || p.err == nil {
-			losses = 0
+			losses, collisions = 0, 0
 			continue
+		}
+		taken := p.update.Taken(c.config().F)
+		if taken || p.update.Why() == clientwire.Unavailable { // or another number of the block is used
+			collisions++
 		}
 		if losses++; losses <= quickLosses {
 			continue
@@ -111,7 +162,7 @@ func (c *Client) claimBlocks(life context.Context) {
 		case <-time.After(min(time.Duration(losses)*10*time.Millisecond, maxClaimPause)):
 		case <-life.Done():
 		}
-		if !p.update.Taken(c.config().F) { // the replicas' clocks may be far from the numbers that they accept
+		if !taken { // the replicas' clocks may be far from the numbers that they accept
 			_ = c.awaitNumbers(life)
 		}
 	}
@@ -125,7 +176,7 @@ func (c *Client) claimBlock(life context.Context, losses int) *Pending {
 	p := &Pending{claims: true, urgent: true, expires: time.Now().Add(claimTimeout)} // urgent updates may wait for it
 	c.prepare(life, p, payload)
 	c.mu.Lock()
-	now, _ := c.reportedTimes()
+	now := c.awaitPresent(life)
 	if c.refusal(life) != nil || !b.low() || now == 0 { // a report wakes the waiting calls, which ask again
 		c.mu.Unlock()
 		return nil
@@ -134,7 +185,7 @@ func (c *Client) claimBlock(life context.Context, losses int) *Pending {
 	for c.open[p.seq] != nil {
 		p.seq += claim.Block
 	}
-	epoch := b.epoch
+	epoch, usable := b.epoch, usableAt(p.seq, now)
 	c.add(p)
 	c.mu.Unlock()
 	failure := c.hand(p, payload)
@@ -142,6 +193,7 @@ func (c *Client) claimBlock(life context.Context, losses int) *Pending {
 		c.resolve(p, failure)
 	}
 	p.done.wait()
+	time.Sleep(time.Until(usable))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer c.wake()
