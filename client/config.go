@@ -46,11 +46,14 @@ type Config struct {
 	// cluster. Several processes may share it. If it cannot be written, the client logs a warning and continues. The
 	// cluster.toml in a replica's or an operator's directory is never written. Empty means that nothing is saved.
 	ClusterFile string
-	// OnChange, if not nil, is called with the new configuration after a reconfiguration, when ClusterFile has been
-	// written. It is also called, with the same epoch, when the original replaces a configuration that an older client
-	// has saved. Epochs may be skipped. Settings of a later version are missing from the argument, but not from
-	// ClusterFile. It must not call Close.
+	// OnChange, if not nil, is called with each new configuration, in order, when ClusterFile has that epoch or a later
+	// one. The client fetches the epochs that it has missed in the background. It omits those that the replicas no
+	// longer provide, or that are still missing 2 s after Close was called. The epoch stays the same when the original
+	// replaces a configuration that an older client has saved. Settings of a later version are missing from the
+	// argument, but not from ClusterFile. Only Close waits for OnChange, which therefore must not call it.
 	OnChange func(config.Cluster)
+	// SkipEpochs is for an OnChange that needs only the newest configuration. Missed epochs are then not fetched.
+	SkipEpochs bool
 
 	Log *slog.Logger // receives connection events; nil disables logging
 

@@ -15,9 +15,6 @@ import (
 // A client notices a later epoch on its connections, and finds it with a succession.Search. Until then it continues
 // with the configuration that it has, as far as that fits (docs/spec/client-protocol.md).
 
-// saveTimeout is how long Close waits for a later configuration to be saved.
-const saveTimeout = 2 * time.Second
-
 // following is the state of the client's search, under Client.mu.
 type following struct {
 	unsaved  *succession.Found // entered, but not yet saved and passed to OnChange
@@ -108,9 +105,7 @@ func (c *Client) save(ctx context.Context) error {
 			return err
 		}
 		found.KeepCurrent(cfg.ClusterFile, cfg.Log)
-		if cfg.OnChange != nil {
-			cfg.OnChange(found.Cluster)
-		}
+		c.notifier.Add(found.Cluster)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -123,7 +118,7 @@ func (c *Client) finishSaving() {
 	if cfg := c.config(); cfg.Epoch == 0 || cfg.ClusterFile == "" && cfg.OnChange == nil {
 		return
 	}
-	limit := time.After(saveTimeout)
+	limit := time.After(succession.CloseTimeout)
 	for state := c.followState(); c.behind(); {
 		select {
 		case <-state.finished:

@@ -61,7 +61,7 @@ func (c *Client) Reserve(ctx context.Context) (uint64, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.dropOldBlocks() // Resume cannot replace an expired number, as Submit does
-	switch err := c.await(ctx, c.hasNumber); {
+	switch err := c.await(ctx, func() bool { return c.hasNumber() && c.backlog.count == 0 }); {
 	case errors.Is(err, context.DeadlineExceeded) && !c.hasNumber():
 		return 0, fmt.Errorf("%w: %w", err, errNoNumbers)
 	case err != nil:

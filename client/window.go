@@ -21,9 +21,9 @@ func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
 		ctx, cancel = context.WithDeadline(ctx, p.expires)
 		defer cancel()
 	}
-	admitted := func() bool { return (p.again || c.windowOpen() && c.hasNumber()) && !c.delayed(p) }
-	// An urgent update must not queue behind those that the throttle delays.
-	if (p.seq == 0 || p.again) && !admitted() && !p.urgent && c.takeTurn(ctx, p) {
+	admitted := func() bool { return (p.again || c.windowOpen() && c.canNumber(p)) && !c.delayed(p) }
+	// An urgent update must not queue behind those that the throttle delays, nor the backlog behind later calls.
+	if (p.seq == 0 || p.again) && !admitted() && !p.urgent && !p.postponed() && c.takeTurn(ctx, p) {
 		_ = c.await(ctx, admitted) // the next call returns the same error
 		c.passTurn()               // a call that waits only for buffer space must not hold up smaller updates
 	}
@@ -128,7 +128,7 @@ func (c *Client) fits(p *Pending) bool {
 	if p.seq != 0 {
 		return len(c.open) < 2*c.config().Window && !c.delayed(p)
 	}
-	return c.windowOpen() && c.hasNumber() && !c.delayed(p)
+	return c.windowOpen() && c.canNumber(p) && !c.delayed(p)
 }
 
 // delayed reports whether p has to wait for the throttle.

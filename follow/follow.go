@@ -68,11 +68,14 @@ type Config struct {
 
 	// OnJump, if not nil, is called by the goroutine that calls Deliver when the stream skips to a checkpoint.
 	OnJump func(ordinal uint64)
-	// OnChange, if not nil, is called with each new configuration, when ClusterFile has been written. The epoch stays
-	// the same when the original replaces a configuration that an older client has saved. Epochs may be skipped.
-	// It must not call Close.
+	// OnChange, if not nil, is called with each new configuration, like the function of that name in [client.Config].
+	// The follower waits for the call before it enters the epoch, unless missed epochs must be reported first. OnChange
+	// must not call Close, or wait for the follower.
 	OnChange func(config.Cluster)
-	Log      *slog.Logger // nil disables logging
+	// SkipEpochs is for an OnChange that needs only the newest configuration. Missed epochs are then not fetched.
+	SkipEpochs bool
+
+	Log *slog.Logger // nil disables logging
 }
 
 // Load reads a cluster.toml, and a file with the reader's private key, such as one from [client.CreateKey]. The
@@ -120,7 +123,7 @@ func Start(cfg Config, a app.Application) (*Follower, error) {
 	running, err := reader.Follow(reader.FollowerOptions{App: a, Dir: cfg.Dir, Stateless: cfg.Stateless,
 		DataDir: cfg.DataDir, Strict: cfg.Strict, OnJump: cfg.OnJump,
 		Options: reader.Options{Cluster: cfg.Cluster, Key: cfg.Key, OnChange: cfg.OnChange, Log: cfg.Log,
-			ClusterFile: cfg.ClusterFile}})
+			ClusterFile: cfg.ClusterFile, SkipEpochs: cfg.SkipEpochs}})
 	if err != nil {
 		return nil, fmt.Errorf("follow: %w", err)
 	}
@@ -212,6 +215,7 @@ func (f *Follower) Done() <-chan struct{} { return f.running.Done() }
 func (f *Follower) Err() error { return f.running.Err() }
 
 // Close stops the follower, waits for the application's last call to return, and removes the temporary checkpoints.
+// It also waits up to 2 s to fetch the epochs that Config.OnChange has not received.
 func (f *Follower) Close() (err error) {
 	f.closed.Do(func() {
 		err = f.running.Close()

@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/follower"
@@ -135,8 +136,9 @@ func (s *Session) advance(ctx context.Context) error {
 func (s *Session) change(next config.Cluster, kept uint64, since []succession.Past) {
 	g, _ := next.Group() // it was checked when it was read
 	reconfig.KeepCurrent(s.o.ClusterFile, next, s.o.Log)
-	if s.o.OnChange != nil {
-		s.o.OnChange(next)
+	immediate := s.notifier.Add(next)
+	if immediate { // a program may need the configuration before the epoch's records
+		s.notifier.Wait()
 	}
 	s.epoch.end() // only this goroutine changes s.epoch
 	s.epoch.left.Wait()
@@ -149,6 +151,9 @@ func (s *Session) change(next config.Cluster, kept uint64, since []succession.Pa
 			err = fmt.Errorf("%w, or may have: too few replicas remember all epochs from %d to %d; start a new follower",
 				ErrGivenUp, s.epoch.number, next.Epoch)
 		}
+		s.mu.Unlock() // a program may restart from the last configuration that OnChange has received
+		s.notifier.Close(time.Now().Add(succession.CloseTimeout))
+		s.mu.Lock()
 		s.end(err)
 		return
 	}

@@ -51,6 +51,7 @@ type Options struct {
 	Log      *slog.Logger         // nil: none
 
 	ClusterFile string // receives each later configuration; may be empty
+	SkipEpochs  bool   // OnChange gets only the epochs that the reader enters
 
 	cache bool // the checkpoints in Store may be removed to make space for another one
 }
@@ -73,7 +74,8 @@ type Session struct {
 	news    chan struct{}   // has a token when there may be records or a checkpoint for the owner
 	moved   chan struct{}   // has a token when a connection has failed
 
-	received atomic.Uint64 // see Status.Received
+	received atomic.Uint64        // see Status.Received
+	notifier *succession.Notifier // calls OnChange
 
 	mu       sync.Mutex
 	state    *follower.State
@@ -119,6 +121,8 @@ func newSession(o Options, news chan struct{}) (*Session, error) {
 		return nil, err
 	}
 	s.life, s.end = context.WithCancelCause(context.Background())
+	search := succession.Search{Dialer: operator.Dialer{Key: o.Key}, Anchor: o.Cluster}
+	s.notifier = succession.NewNotifier(search, o.OnChange, o.SkipEpochs, o.Log)
 	s.timer = time.AfterFunc(time.Hour, s.Step)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -134,6 +138,7 @@ func (s *Session) Close() {
 	s.end(ErrClosed)
 	s.running.Wait()
 	s.timer.Stop()
+	s.notifier.Close(time.Now().Add(succession.CloseTimeout))
 }
 
 // Done is closed when the session has ended; Err says why.

@@ -53,6 +53,7 @@ func New(cfg client.Config, token string) (*Proxy, error) {
 	}
 	p := &Proxy{config: cfg, token: token, tickets: tickets, open: newConnections(token != "")}
 	p.current.Store(&epochSettings{cfg.F, cfg.UpdateBytes})
+	p.config.SkipEpochs = true
 	p.config.OnChange = func(next config.Cluster) { p.current.Store(&epochSettings{next.F, next.Limits.UpdateBytes}) }
 	p.progress.updates.waiting = map[*time.Time]struct{}{}
 	p.progress.queries.waiting = map[*time.Time]struct{}{}
