@@ -35,6 +35,7 @@ type update struct {
 	sender   uint32
 	number   uint64
 	received time.Time
+	pause    time.Duration // before the next attempt
 }
 
 // Serve starts to submit notes, and the datagrams that it reads from in. Close closes in.
@@ -112,7 +113,7 @@ func (b *Bridge) receive(in io.Reader, updates chan<- *update) {
 				_ = own.Wait(b.ctx) // fails only when the bridge stops
 			}
 			select {
-			case updates <- &update{datagram, e.Sender, number, received}:
+			case updates <- &update{datagram, e.Sender, number, received, 0}:
 			case <-b.ctx.Done():
 			}
 			if time.Since(now) > tick {
@@ -137,9 +138,17 @@ func (b *Bridge) asked() {
 // submitUpdates retries refused updates before it takes new ones, because C clients never retry.
 func (b *Bridge) submitUpdates(r Replica, updates <-chan *update) {
 	outcomes := make(chan *update, maxInFlight) // the update if it was refused, otherwise nil
+	// The first update after a system reset is held until the earlier ones are ordered. If it overtook them, they would
+	// count against the limit on old updates.
+	var held *update
+	var resets uint64
 	for inFlight := 0; ; {
+		if held != nil && inFlight == 1 {
+			outcomes <- held
+			held = nil
+		}
 		next := updates
-		if inFlight == maxInFlight || len(outcomes) > 0 {
+		if inFlight == maxInFlight || len(outcomes) > 0 || held != nil {
 			next = nil
 		}
 		var u *update
@@ -148,12 +157,16 @@ func (b *Bridge) submitUpdates(r Replica, updates <-chan *update) {
 			return
 		case u = <-next:
 			inFlight++
+			if count := b.resetCount(); count != resets {
+				held, resets = u, count
+				continue
+			}
 		case u = <-outcomes:
 			if u == nil {
 				inFlight--
 				continue
 			}
-			sleep(b.ctx, tick/10)
+			sleep(b.ctx, u.pause)
 		}
 		for b.replay.Load() != 0 && b.ctx.Err() == nil { // the update would be ordered, but not delivered here
 			sleep(b.ctx, tick/10)
@@ -164,8 +177,9 @@ func (b *Bridge) submitUpdates(r Replica, updates <-chan *update) {
 			continue
 		}
 		r.SubmitAsync(b.ctx, payload, func(result prime.Result, err error) {
+			u.pause = tick / 10
 			if len(result.Result) > 0 { // a system reset came first; payload decides whether the update precedes it
-				err = errBeforeReset
+				err, u.pause = errBeforeReset, 0 // the pauses of maxInFlight updates would exceed startGrace
 			}
 			if err == nil || b.ctx.Err() != nil || errors.Is(err, prime.ErrOutcomeUnknown) ||
 				errors.Is(err, prime.ErrResultLost) || errors.Is(err, prime.ErrFalseDecision) {
@@ -176,6 +190,12 @@ func (b *Bridge) submitUpdates(r Replica, updates <-chan *update) {
 			outcomes <- u
 		})
 	}
+}
+
+func (b *Bridge) resetCount() uint64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.state.Resets
 }
 
 // submitNotes submits each note until Deliver has seen it accepted. Duplicates have no effect.
