@@ -139,5 +139,5 @@ func (b *Bridge) reportClients() {
 		return
 	}
 	b.troubles.Begin(troubleClient, fmt.Sprintf("updates of senders %v are dropped as old; correct each client's clock "+
-		"and restart it, and if its clock was far ahead, replace its key", slices.Sorted(maps.Keys(b.refused))))
+		"and restart it, and if its clock was far ahead, %s", slices.Sorted(maps.Keys(b.refused)), replaceKey))
 }
