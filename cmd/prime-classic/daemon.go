@@ -24,6 +24,8 @@ type daemonCmd struct {
 	ID       int    `short:"i" default:"1" help:"Server ID, as in address.config."`
 	GlobalID *int   `short:"g" placeholder:"ID" help:"Number in the names of the sockets. Default: the server ID."`
 	Admin    string `placeholder:"HOST:PORT" help:"Address for metrics and health checks, or \"off\"."`
+
+	NoRefresh bool `help:"Turn off the periodic state transfers to Spire's master. Set it on all servers."`
 	ipcFlags
 	attackFlags
 }
@@ -33,6 +35,11 @@ func (*daemonCmd) Help() string {
 	return `Reads address.config and keys/public_*.key, and stores its data in cluster/rID. It receives updates at
 /tmp/prime_replicaID, and delivers events to /tmp/prime_clientID. Run the application as the same user.
 Socket paths and attack settings come from def.h or ../src/def.h, if present.
+
+By default, Spire's masters get a state transfer in turn, so that they answer again after a failure of Spines.
+After a command that masters do not answer, as for a tripped switch in the JHU scenario, a transfer stops the service.
+--no-refresh keeps only the transfers for recovery, as after a restart or a partition of the daemons.
+You must then restart the masters, one at a time, after a failure of Spines.
 
 Example:
   ./prime -i 1`
@@ -129,8 +136,9 @@ func (c *daemonCmd) open(cfg config.Config, log *slog.Logger) (running.Applicati
 		return running.Application{}, err
 	}
 	b := bridge.New(bridge.Config{Self: c.ID, Group: g, Layout: c.layout(), Keys: keys, Log: log,
-		Activity: func() ipc.Activity { return ipc.WatchActivity(c.masterPath) },
-		Dial:     func() (ipc.Sender, error) { return ipc.Dial(c.applicationPath) }})
+		NoRefresh: c.NoRefresh,
+		Activity:  func() ipc.Activity { return ipc.WatchActivity(c.masterPath) },
+		Dial:      func() (ipc.Sender, error) { return ipc.Dial(c.applicationPath) }})
 	serve := func(r *prime.Replica) error {
 		in, err := ipc.Listen(c.daemonPath)
 		if err == nil {

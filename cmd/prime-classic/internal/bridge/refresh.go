@@ -69,8 +69,8 @@ func (b *Bridge) recoveringPeer() int {
 	return 0
 }
 
-// partition schedules the only refresh of an unobserved application. Its transfer can fail unnoticed, so periodic
-// refreshes would discard every copy of the state while the applications' network is down.
+// partition schedules the refresh of an application that gets no periodic ones, because of NoRefresh or because it is
+// unobserved. Unobserved transfers could discard every copy of the state while the applications' network is down.
 type partition struct {
 	since     time.Time // zero while a quorum is connected
 	refreshAt time.Time // zero if no refresh is needed
@@ -100,7 +100,7 @@ func (b *Bridge) degradedStep() int64 {
 
 // refreshOverdue reports whether an observed application has missed even its degraded refresh, for any reason.
 func (b *Bridge) refreshOverdue() bool {
-	return b.Group.N() > 1 && b.hasState() && b.out.observed() && !b.transfer.done.IsZero() &&
+	return !b.NoRefresh && b.Group.N() > 1 && b.hasState() && b.out.observed() && !b.transfer.done.IsZero() &&
 		time.Since(b.transfer.done) > time.Duration(b.degradedStep()+2)*b.round()
 }
 
@@ -150,6 +150,10 @@ func (b *Bridge) confirmed(n note, origin int, now int64) {
 	if r.probe.add(n, origin); r.needed == 0 || r.probe.count < r.needed || b.out.holding {
 		return
 	}
+	if b.NoRefresh && !b.partition.due() && !b.waiting() {
+		b.endRefresh()
+		return
+	}
 	if peer := b.recoveringPeer(); r.probe.count < b.Group.Quorum() && b.hasState() && peer != 0 {
 		b.out.blocker = peer
 		return // this transfer could fail too, and f+k crashes would then leave fewer than f+1 states
@@ -157,9 +161,6 @@ func (b *Bridge) confirmed(n note, origin int, now int64) {
 	if budget := b.state.Members[b.Self].Requests; !budget.take(now, requestBurst, requestInterval) {
 		b.endRefresh() // the request would be refused, and the application would wait meanwhile
 		return
-	}
-	if b.partition.due() {
-		b.partition = partition{}
 	}
 	b.Log.Debug("refreshing the application's state")
 	request := ask // unlike a need, it cannot contribute to a system reset

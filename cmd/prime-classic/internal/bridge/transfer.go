@@ -68,6 +68,9 @@ func (b *Bridge) beginTransfer(n note) {
 	}
 	b.transfer = transfer{tally: tally{nonce: n.Nonce}, since: time.Now(), routine: o.holding}
 	o.held, o.blocker = nil, 0
+	if b.partition.due() { // not earlier, because a request can expire before it is ordered
+		b.partition = partition{}
+	}
 	for id, d := range b.debts {
 		if d.item > o.pushed { // for the omitted event
 			b.debts[id] = debt{}
