@@ -30,8 +30,12 @@ func install(t *testing.T, addresses string) {
 	bin := filepath.Join(t.TempDir(), "bin")
 	write(t, filepath.Join(bin, addressFile), addresses)
 	t.Chdir(bin)
+	writePublicKeys(t, keysDir)
+}
+
+func writePublicKeys(t *testing.T, dir string) {
 	for _, owner := range ipc.Owners()[1:] {
-		write(t, owner.PublicFile(keysDir), strings.Repeat("F", 256)+"\n03\n\n")
+		write(t, owner.PublicFile(dir), strings.Repeat("F", 256)+"\n03\n\n")
 	}
 }
 

@@ -41,7 +41,9 @@ func TestRestartsKeepTheState(t *testing.T) {
 	}
 }
 
+//make:test-slow
 func TestResetWhenAQuorumHasNoState(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		before := w.master(4).resets
 		w.locked(func() { w.masters = map[int]*master{4: w.masters[4]} })
@@ -66,7 +68,10 @@ func TestResetWhenAQuorumHasNoState(t *testing.T) {
 }
 
 // TestMastersStartLate: a reset before the masters run would leave too few for a transfer, and for another reset.
+//
+//make:test-slow
 func TestMastersStartLate(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		_ = w.daemons[4].Close()
 		w.locked(func() { w.masters = map[int]*master{1: w.masters[1]} })
@@ -81,7 +86,9 @@ func TestMastersStartLate(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestPartition(t *testing.T) {
+	skipIfShort(t)
 	for _, checkpoint := range []bool{false, true} {
 		t.Run(fmt.Sprint("checkpoint=", checkpoint), func(t *testing.T) {
 			simulate(t, 1, 0, func(w *world) {
@@ -105,7 +112,9 @@ func TestPartition(t *testing.T) {
 	}
 }
 
+//make:test-slow
 func TestByzantineNotesAreLimited(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		_ = w.daemons[4].Close()
 		before, start := w.master(1), time.Now()
@@ -130,7 +139,9 @@ func TestByzantineNotesAreLimited(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestByzantineUpdatesAreLimited(t *testing.T) {
+	skipIfShort(t)
 	simulateVersion(t, 1, 0, classic.ResetFilter, func(w *world) {
 		before := w.master(1)
 		forged := signed(ipc.Event{Sender: client, Incarnation: 9, Seq: 99})
@@ -149,7 +160,9 @@ func TestByzantineUpdatesAreLimited(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestRefusedRequestIsRetried(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		for range requestBurst + 1 {
 			w.restartMaster(2)
@@ -163,7 +176,9 @@ func TestRefusedRequestIsRetried(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestStoppedApplicationBlocksNothing(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		for lost, events := range []int{queueLength / 2, 2 * queueLength} {
 			resets, stopped := w.master(4).resets, make(chan struct{})

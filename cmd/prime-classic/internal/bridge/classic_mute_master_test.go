@@ -7,7 +7,10 @@ import (
 
 // The masters exchange signature shares through Spines, and the daemons do not use it. A master whose Spines daemon
 // restarts misses shares while its replica stays connected, and then answers no client until its next transfer.
+//
+//make:test-slow
 func TestMasterAnswersAgainAfterItsOwnNetworkFailed(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 1, func(w *world) {
 		w.locked(func() { w.masters[6].mute = true })
 		for range 30 {
@@ -21,7 +24,10 @@ func TestMasterAnswersAgainAfterItsOwnNetworkFailed(t *testing.T) {
 }
 
 // r6 is faulty. Within its rate limit, it answers each probe of r5 with a probe of its own.
+//
+//make:test-slow
 func TestOneReplicaCannotPreventTheRefresh(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 1, func(w *world) {
 		_ = w.daemons[6].Close()
 		w.locked(func() { w.cut = 5 })

@@ -41,7 +41,9 @@ func (w *world) installCheckpoint(to, from int) {
 	w.daemons[to].next.Store(w.daemons[from].next.Load())
 }
 
+//make:test-slow
 func TestWaitingUpdatesDoNotSurviveAReset(t *testing.T) {
+	skipIfShort(t)
 	for _, path := range []string{"catch-up", "checkpoint", "restart"} {
 		t.Run(path, func(t *testing.T) {
 			simulate(t, 1, 0, func(w *world) {
@@ -62,7 +64,9 @@ func TestWaitingUpdatesDoNotSurviveAReset(t *testing.T) {
 	}
 }
 
+//make:test-slow
 func TestOrderedUpdatesDoNotSurviveAReset(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		w.step(2, 2)
 		forged := command(1000)
@@ -92,7 +96,9 @@ func TestFirstUpdateSurvivesTheResetThatItsApplicationCauses(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestFiltersBeginAtTheirVersion(t *testing.T) {
+	skipIfShort(t)
 	simulateVersion(t, 1, 0, 0, func(w *world) {
 		w.resetSystem()
 		w.delivers(1, "old update in version 0", func() { w.order(4, command(1), stamp(2, command(2))) })
@@ -117,7 +123,9 @@ func TestFiltersBeginAtTheirVersion(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestUpdatesOfVersion0AreNotReplayed(t *testing.T) {
+	skipIfShort(t)
 	for _, resetFirst := range []bool{false, true} {
 		t.Run(fmt.Sprint("resetFirst=", resetFirst), func(t *testing.T) {
 			simulateVersion(t, 1, 0, 0, func(w *world) {
@@ -141,7 +149,10 @@ func TestUpdatesOfVersion0AreNotReplayed(t *testing.T) {
 }
 
 // The virtual clock is the agreed timestamp, which stays a year ahead of the corrected clocks.
+//
+//make:test-slow
 func TestSwitchAdmitsAClientWhoseClockWasSetBack(t *testing.T) {
+	skipIfShort(t)
 	simulateVersion(t, 1, 0, 0, func(w *world) {
 		ahead := uint32(time.Now().Unix())
 		for _, id := range w.all {
@@ -161,7 +172,9 @@ func TestSwitchAdmitsAClientWhoseClockWasSetBack(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestRefusedClientIsReported(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		w.order(2, command(3))
 		w.resetSystem()
@@ -176,7 +189,9 @@ func TestRefusedClientIsReported(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestLowerIncarnationIsReported(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		send := func(incarnation, seq uint32, delivered int, warns bool) {
 			w.t.Helper()
@@ -196,7 +211,9 @@ func TestLowerIncarnationIsReported(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestDuplicateAfterTheSwitchIsNotReported(t *testing.T) {
+	skipIfShort(t)
 	simulateVersion(t, 1, 0, 0, func(w *world) {
 		w.submit(1, 2, 3)
 		pass(time.Second)
@@ -219,7 +236,9 @@ func (w *world) orderWithOldKey() {
 	}
 }
 
+//make:test-slow
 func TestUpdatesOfANewKeyAreNotReplayed(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		w.orderWithOldKey()
 		w.step(2, w.all...)
@@ -231,7 +250,9 @@ func TestUpdatesOfANewKeyAreNotReplayed(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestNewKeyIsNotRateLimited(t *testing.T) {
+	skipIfShort(t)
 	announce := func(w *world, fingerprint uint64, ids ...int) {
 		for _, id := range ids {
 			w.order(id, note{hello, nonce(), fingerprint}.encode())

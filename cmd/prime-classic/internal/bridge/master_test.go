@@ -83,6 +83,8 @@ type site struct {
 	seq     uint32
 
 	latency [ipc.MaxServers + 1]time.Duration // of states, by receiver
+
+	noRefresh bool // of the daemons that start from now on
 }
 
 func newSite(t *testing.T, f, k int) *site {
@@ -119,7 +121,8 @@ func (s *site) newBridge(id int, log io.Writer) *Bridge {
 		keys[sender+1] = &key().PublicKey
 	}
 	return New(Config{Self: id, Group: s.g, Layout: ipc.V4, Keys: keys, Log: slog.New(slog.NewTextHandler(log, nil)),
-		Activity: func() ipc.Activity { return activity{s, id} },
+		NoRefresh: s.noRefresh,
+		Activity:  func() ipc.Activity { return activity{s, id} },
 		Dial: func() (ipc.Sender, error) {
 			s.mu.Lock()
 			defer s.mu.Unlock()

@@ -34,7 +34,9 @@ func (w *world) unavailable() (ids []int) {
 	return slices.DeleteFunc(slices.Clone(w.all), func(id int) bool { return w.warning(id, troubleState) == "" })
 }
 
+//make:test-slow
 func TestMastersNetworkFailsInTurn(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 1, func(w *world) {
 		for _, id := range w.all {
 			w.setOffline(id)
@@ -47,7 +49,9 @@ func TestMastersNetworkFailsInTurn(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestStateSurvivesAnOutageOfTheMastersNetwork(t *testing.T) {
+	skipIfShort(t)
 	for k := range 2 {
 		t.Run(fmt.Sprint("k=", k), func(t *testing.T) {
 			simulate(t, 1, k, func(w *world) {
@@ -65,7 +69,10 @@ func TestStateSurvivesAnOutageOfTheMastersNetwork(t *testing.T) {
 }
 
 // r6 confirms every probe, and claims that it has no state.
+//
+//make:test-slow
 func TestFaultyReplicaCannotTurnAnOutageIntoAReset(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 1, func(w *world) {
 		_ = w.daemons[6].Close()
 		w.setOffline(w.all...)
@@ -88,7 +95,9 @@ func TestFaultyReplicaCannotTurnAnOutageIntoAReset(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestRefreshWithOnlyAQuorum(t *testing.T) {
+	skipIfShort(t)
 	for _, size := range [][2]int{{1, 0}, {1, 1}, {2, 0}} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			simulate(t, size[0], size[1], func(w *world) {
@@ -122,7 +131,9 @@ func TestRefreshKeepsTheState(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestRefreshDisturbsNothing(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		before := w.master(1)
 		for end := time.Now().Add(minRound); time.Now().Before(end); pass(73*time.Millisecond + 1) {
@@ -155,7 +166,9 @@ func TestMasterStartsBeforeItsNetwork(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestMasterBuffersNothingDuringATransfer(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		stopped := make(chan struct{})
 		w.locked(func() { w.masters[2].stopped, w.masters[3].stopped = stopped, stopped })
@@ -172,7 +185,9 @@ func TestMasterBuffersNothingDuringATransfer(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestLostTransfersCountTowardsAReset(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		w.setOffline(w.all...)
 		for id := 1; id <= 3; id++ {
@@ -194,7 +209,9 @@ func (w *world) hideActivity() {
 	}
 }
 
+//make:test-slow
 func TestUnobservedMasterRecovers(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		w.hideActivity()
 		w.setOffline(4)
@@ -217,7 +234,9 @@ func TestUnobservedMasterRecovers(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestUnobservedMastersKeepTheStateInAnOutage(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		w.hideActivity()
 		w.setOffline(w.all...)
@@ -227,7 +246,9 @@ func TestUnobservedMastersKeepTheStateInAnOutage(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestSlowTransfer(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		w.locked(func() { w.latency[4] = 12 * time.Second })
 		w.restartMaster(4)
@@ -259,7 +280,10 @@ func (w *world) overdue(text string, repair func()) {
 }
 
 // r4 makes a request before each turn. With hide, it orders a meaningless confirmation before the probe expires.
+//
+//make:test-slow
 func TestBlockedRefreshIsReported(t *testing.T) {
+	skipIfShort(t)
 	for _, hide := range []bool{false, true} {
 		t.Run(fmt.Sprint("hide=", hide), func(t *testing.T) {
 			simulate(t, 1, 0, func(w *world) {
@@ -280,7 +304,9 @@ func TestBlockedRefreshIsReported(t *testing.T) {
 	}
 }
 
+//make:test-slow
 func TestBacklogIsReported(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		for _, id := range w.all {
 			w.locked(func() { w.masters[id].delay = 20 * time.Millisecond })
@@ -293,7 +319,9 @@ func TestBacklogIsReported(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestIdleMastersHaveNoWarnings(t *testing.T) {
+	skipIfShort(t)
 	for _, running := range []int{4, 3} {
 		t.Run(fmt.Sprint(running), func(t *testing.T) {
 			simulate(t, 1, 0, func(w *world) {
@@ -313,7 +341,9 @@ func TestIdleMastersHaveNoWarnings(t *testing.T) {
 	}
 }
 
+//make:test-slow
 func TestOtherApplicationsAreNotRefreshed(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		w.locked(func() { w.others = true })
 		for _, id := range w.all {
@@ -343,7 +373,9 @@ func TestDeadAndFrozenApplicationsAreUnavailable(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestStateSurvivesAnOutageAndCrashes(t *testing.T) {
+	skipIfShort(t)
 	for _, size := range [][2]int{{1, 0}, {1, 1}, {2, 0}} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			simulate(t, size[0], size[1], func(w *world) {
@@ -362,7 +394,10 @@ func TestStateSurvivesAnOutageAndCrashes(t *testing.T) {
 }
 
 // The slow masters stay 14 s behind. If r3 is not slow, it confirms at once but sends no state.
+//
+//make:test-slow
 func TestRestartUnderBacklog(t *testing.T) {
+	skipIfShort(t)
 	for _, slow := range [][]int{{1, 2, 3}, {1}} {
 		t.Run(fmt.Sprint(slow), func(t *testing.T) {
 			simulate(t, 1, 0, func(w *world) {
@@ -387,7 +422,9 @@ func TestRestartUnderBacklog(t *testing.T) {
 	}
 }
 
+//make:test-slow
 func TestRefreshResumesWhenTheWaitingPeerStops(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		w.setOffline(4)
 		w.restartMaster(4)

@@ -26,7 +26,9 @@ func shortCommand(t *testing.T, seq uint32, size int) []byte {
 	return b
 }
 
+//make:test-slow
 func TestShortUpdates(t *testing.T) {
+	skipIfShort(t)
 	for version, want := range map[int]int{0: 0, classic.ResetFilter: 1} {
 		t.Run(fmt.Sprint("version ", version), func(t *testing.T) {
 			simulateVersion(t, 1, 0, version, func(w *world) {

@@ -7,13 +7,12 @@ import (
 	"time"
 )
 
+//make:test-slow
 func TestMastersAnswerSoonAfterAnOutage(t *testing.T) {
+	skipIfShort(t)
 	for k := range 2 {
 		for _, seconds := range []time.Duration{90, 170, 335, 480} {
 			t.Run(fmt.Sprintf("k=%d,%ds", k, seconds), func(t *testing.T) {
-				if testing.Short() && (k > 0 || seconds != 170) {
-					t.Skip("long simulation")
-				}
 				simulate(t, 1, k, func(w *world) {
 					w.setOffline(w.all...)
 					w.submit(w.all...)
@@ -64,7 +63,10 @@ func TestTimeoutAdaptsToASlowLink(t *testing.T) {
 }
 
 // r4 is silent for 320 s after its first request, and must not count as stopped.
+//
+//make:test-slow
 func TestOutageDuringASlowTransferCostsOneState(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, 1, 0, func(w *world) {
 		w.locked(func() { w.latency[4] = 200 * time.Second })
 		w.restartMaster(4)

@@ -39,10 +39,19 @@ func simulate(t *testing.T, f, k int, test func(*world)) {
 }
 
 func simulateVersion(t *testing.T, f, k, version int, test func(*world)) {
+	simulateWith(t, f, k, func(w *world) { w.version = version }, test)
+}
+
+func simulateNoRefresh(t *testing.T, f, k int, test func(*world)) {
+	simulateWith(t, f, k, func(w *world) { w.version, w.noRefresh = classic.Secure, true }, test)
+}
+
+func simulateWith(t *testing.T, f, k int, configure, test func(*world)) {
 	t.Parallel()
 	key()
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{site: newSite(t, f, k), version: version, daemons: map[int]*daemon{}}
+		w := &world{site: newSite(t, f, k), daemons: map[int]*daemon{}}
+		configure(w)
 		for id := 1; id <= w.g.N(); id++ {
 			w.all = append(w.all, id)
 			w.restartDaemon(id, io.Discard)
@@ -51,6 +60,13 @@ func simulateVersion(t *testing.T, f, k, version int, test func(*world)) {
 		w.step(1, w.all...)
 		test(w)
 	})
+}
+
+func skipIfShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 }
 
 // pass advances the virtual clock.
