@@ -81,7 +81,7 @@ func (r *Reliable) oweAck(f *flow, link int, owed bool) {
 // says it again.
 func (r *Reliable) News(now clock.Instant, a Ack, from int) bool {
 	f := r.flow(a.Pair, a.Session)
-	if f == nil || a.UpTo <= f.acked || a.Source == r.o.Self && a.UpTo > f.last {
+	if f == nil || a.UpTo <= f.acked || a.UpTo > maxAcked || a.Source == r.o.Self && a.UpTo > f.last {
 		return false
 	}
 	soon := f.ack != nil && now.Sub(f.ackAt) < ackLeast

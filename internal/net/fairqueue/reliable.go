@@ -9,6 +9,10 @@ import (
 // Window is how many segments of a pair may be on their way.
 const Window = 128
 
+// maxAcked is the highest segment number that can be acknowledged. Only the source knows which numbers are in use, so
+// other nodes need this limit to keep the end of the window from overflowing.
+const maxAcked = 1<<63 - 1
+
 // Times of the reliable engine.
 const (
 	resendAfter = time.Second           // without progress at a neighbour, before what it lacks is sent again
