@@ -57,7 +57,6 @@ type sender struct {
 	stood   time.Duration // how long it had none, before that
 	probeAt clock.Instant // when the last segment is sent again unasked
 	backoff int
-	moved   clock.Instant // when something was acknowledged last, or sent after all was
 	round   round
 	given   uint64 // the last large message that was given up
 }
@@ -116,10 +115,6 @@ func (s *sender) push(now clock.Instant, message []byte) {
 // cut makes a new segment of what waits; there must be something.
 func (l *Link) cut(now clock.Instant) *segment {
 	s := &l.out
-	l.doubt(now)
-	if s.flying == 0 {
-		s.moved = now
-	}
 	s.grow()
 	g := s.at(s.next)
 	*g = segment{secret: l.secret(s.next), chunks: g.chunks[:0], born: s.queue[s.head].born}
@@ -209,6 +204,7 @@ func (l *Link) empty(g *segment) {
 // pick chooses what goes next: what was lost, then second copies, then what is new. Nil if nothing may go now.
 func (l *Link) pick(now clock.Instant) (number uint64, g *segment) {
 	s := &l.out
+	l.doubt(now)
 	if s.probeAt <= now {
 		if n, g := l.probe(now); g != nil {
 			return n, g
@@ -250,6 +246,7 @@ func (l *Link) wire(g *segment) int { return Overhead + segmentHeader + g.size }
 // fresh gives up what is too old to be worth repairing.
 func (l *Link) fresh(now clock.Instant, g *segment) *segment {
 	if !g.gone && l.out.clock(now).Sub(g.born) > l.life {
+		l.expired(now, g)
 		l.giveUp(g)
 	}
 	return g
@@ -355,6 +352,7 @@ func (l *Link) hear(now clock.Instant, a *ack) error {
 		}
 		g.acked, g.lost = true, false
 		l.arrived = max(l.arrived, g.first)
+		l.width.passed(g)
 		s.flying--
 		progress = true
 		if g.times == 1 {
@@ -384,7 +382,7 @@ func (l *Link) hear(now clock.Instant, a *ack) error {
 	}
 	l.adapt()
 	if progress {
-		s.backoff, s.moved = 0, now
+		s.backoff = 0
 		l.heard(now)
 		l.armProbe(now)
 	}

@@ -15,7 +15,7 @@ const (
 	widthTries = 3           // for each size
 	widthPause = time.Second // between two tries; or twice the round trip, if that is longer
 	widthAgain = time.Minute // after none of them has got through, or large ones no longer do
-	widthDoubt = time.Second // without a new acknowledgement, after which large ones are no longer sent; or eight round trips
+	widthDoubt = time.Second // age of an unacknowledged segment that ends the use of large ones; or eight round trips
 )
 
 // width is how large datagrams may be. A link begins with the size that passes everywhere, and tries larger ones with probes of their
@@ -28,6 +28,9 @@ type width struct {
 	size   int    // of the last try's body
 	probed uint64 // its number
 	fixed  bool   // no other size is tried
+
+	blocked   int           // smallest segment that has expired at the least size; 0 once one as large has arrived
+	blockedAt clock.Instant // when the first of those expired
 }
 
 // widthNumbers is where the numbers of tries begin among those of secrets.
@@ -38,7 +41,7 @@ func (w *width) reset(at clock.Instant) {
 	if w.fixed {
 		at = clock.Never
 	}
-	w.body, w.at, w.tries = bodyLeast, at, 0
+	w.body, w.at, w.tries, w.blocked = bodyLeast, at, 0, 0
 }
 
 // widen appends the next try: a probe, and zeros.
@@ -68,10 +71,36 @@ func (l *Link) widened(nonce uint64) bool {
 	return true
 }
 
-// doubt goes back to the least size if nothing that was sent has been acknowledged for long.
+// doubt returns to the least size if the oldest segment has long been unacknowledged, although the peer has room.
+// Acknowledgements of other segments prove nothing, because those may be smaller.
 func (l *Link) doubt(now clock.Instant) {
-	if l.width.body > bodyLeast && l.out.flying > 0 && !l.out.busy && now.Sub(l.out.moved) > max(widthDoubt, 8*l.rtt.smooth) {
+	waited := min(l.Age(now), now.Sub(l.out.freed))
+	if l.width.body > bodyLeast && !l.out.busy && waited > max(widthDoubt, 8*l.rtt.smooth) {
 		l.width.reset(now.Add(widthAgain))
+	}
+}
+
+// expired handles a segment that was not acknowledged within its life, which can be shorter than the wait in doubt.
+// At the least size, the link goes down after two successive lives in which only smaller segments arrived.
+func (l *Link) expired(now clock.Instant, g *segment) {
+	switch w := &l.width; {
+	case w.body > bodyLeast:
+		w.reset(now.Add(widthAgain))
+	case !l.live.up || segmentHeader+g.size > bodyLeast: // its loss says nothing new
+	case l.arrived <= g.first: // no later packet has arrived either: the cause is a long queue or an outage
+	case w.blocked == 0 || now.Sub(w.blockedAt) > widthAgain:
+		w.blocked, w.blockedAt = g.size, now
+	case g.first < w.blockedAt:
+		w.blocked = min(w.blocked, g.size)
+	default:
+		l.down()
+	}
+}
+
+// passed records that a segment has been acknowledged.
+func (w *width) passed(g *segment) {
+	if g.size >= w.blocked {
+		w.blocked = 0
 	}
 }
 
