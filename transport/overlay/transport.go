@@ -62,7 +62,9 @@ func (o *Options) check() error {
 	}
 	for c := transport.Timely; c <= transport.Bulk; c++ {
 		if n := o.MaxFrame(c); n < 1 || n > MaxFrame {
-			return fmt.Errorf("overlay: MaxFrame(%s) is %d bytes: the overlay carries 1..%d", c, n, MaxFrame)
+			return fmt.Errorf("overlay: MaxFrame(%s) is %d bytes: the overlay carries 1..%d; lower the cluster's "+
+				"limits.request_bytes and limits.update_bytes (256KiB fits, with limits.request_updates up to 1024), "+
+				"or remove network.overlay from node.toml", c, n, MaxFrame)
 		}
 	}
 	return nil
