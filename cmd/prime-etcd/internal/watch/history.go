@@ -14,9 +14,9 @@ import (
 // A watch that is behind reads history in steps, without any lock that writes need. A step ends with the revision in
 // which it reaches one of these limits.
 const (
-	stepSpan      = 50_000 // revisions looked at
-	stepRevisions = 1000   // revisions reported, as in etcd
-	stepBytes     = 64 << 20
+	stepSpan      = 50_000   // revisions looked at
+	stepRevisions = 1000     // revisions reported, as in etcd
+	stepBytes     = 64 << 20 // of events, with their previous values
 )
 
 // recentKeys is the number of keys whose last put a watch remembers while it reads history.
@@ -78,7 +78,7 @@ func (st *stream) step(w *watch, to int64) error {
 		return st.reportCompacted(w, first)
 	}
 	visited := 0
-	events, next := w.read(history, first, min(to, w.next+stepSpan), &visited)
+	events, next := st.read(w, history, first, min(to, w.next+stepSpan), &visited)
 	st.s.visited.Add(int64(visited))
 	if err := st.recheckIfChanged(); err != nil || w.over {
 		return err
@@ -92,7 +92,8 @@ func (st *stream) step(w *watch, to int64) error {
 
 // read returns the next events of whole revisions up to one, and the first revision that it has not looked at. The
 // store is compacted at first.
-func (w *watch) read(history *segments.State, first, to int64, visited *int) (events []*mvccpb.Event, next int64) {
+func (st *stream) read(w *watch, history *segments.State, first, to int64,
+	visited *int) (events []*mvccpb.Event, next int64) {
 	var revisions, size int
 	var at int64
 	filter := w.Filter
@@ -117,8 +118,12 @@ func (w *watch) read(history *segments.State, first, to int64, visited *int) (ev
 		event := eventOf(e.Owned())
 		if before.Main > 0 && before.Main < e.Main && e.Main > first {
 			if old, ok := history.At(before); ok {
-				event.PrevKv, size = eventOf(old).Kv, size+old.Size()
+				event.PrevKv = eventOf(old).Kv
 			}
+		}
+		if w.previous {
+			event = st.withPrevious(event)
+			size += len(event.PrevKv.GetKey()) + len(event.PrevKv.GetValue())
 		}
 		events, size = append(events, event), size+e.Size()
 	}

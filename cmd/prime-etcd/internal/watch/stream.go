@@ -94,7 +94,11 @@ func (st *stream) drain() (position, error) {
 			continue
 		}
 		if w.next = n.revision; n.commit != nil {
-			sent, err := st.report(w, n.commit.selected(&w.Filter), n.revision)
+			events := n.commit.selected(&w.Filter)
+			for j := 0; w.previous && j < len(events); j++ {
+				events[j] = st.withPrevious(events[j])
+			}
+			sent, err := st.report(w, events, n.revision)
 			if err != nil {
 				return at, err
 			}
@@ -274,9 +278,6 @@ func (st *stream) notifyQuiet() error {
 // report sends the events of a watch, if there are any. It does not send them if the store has been replaced: previous
 // values may be missing, and the new store reports the events again.
 func (st *stream) report(w *watch, events []*mvccpb.Event, revision int64) (sent bool, err error) {
-	if w.previous && !st.isReplaced() {
-		events = st.withPrevious(events)
-	}
 	if replaced := st.isReplaced(); replaced || len(events) == 0 {
 		return !replaced, nil
 	}
@@ -297,18 +298,16 @@ func (st *stream) reportCompacted(w *watch, first int64) error {
 	return st.send(&pb.WatchResponse{Header: st.s.o.Header(0), WatchId: w.id, CompactRevision: first, Canceled: true})
 }
 
-// withPrevious replaces events by copies with the previous values: all watches of a key share the originals.
-func (st *stream) withPrevious(events []*mvccpb.Event) []*mvccpb.Event {
-	for i, e := range events {
-		if e.PrevKv != nil || e.Type == mvccpb.Event_PUT && e.Kv.CreateRevision == e.Kv.ModRevision {
-			continue
-		}
-		before, err := st.KV.Range(context.Background(), e.Kv.Key, nil, mvcc.RangeOptions{Rev: e.Kv.ModRevision - 1})
-		if err == nil && len(before.KVs) > 0 { // otherwise it is compacted
-			events[i] = &mvccpb.Event{Type: e.Type, Kv: e.Kv, PrevKv: before.KVs[0]}
-		}
+// withPrevious returns an event with its previous value. It does not modify e, which all watches of a key share.
+func (st *stream) withPrevious(e *mvccpb.Event) *mvccpb.Event {
+	if e.PrevKv != nil || e.Type == mvccpb.Event_PUT && e.Kv.CreateRevision == e.Kv.ModRevision || st.isReplaced() {
+		return e
 	}
-	return events
+	before, err := st.KV.Range(context.Background(), e.Kv.Key, nil, mvcc.RangeOptions{Rev: e.Kv.ModRevision - 1})
+	if err != nil || len(before.KVs) == 0 { // it is compacted
+		return e
+	}
+	return &mvccpb.Event{Type: e.Type, Kv: e.Kv, PrevKv: before.KVs[0]}
 }
 
 func (st *stream) sendInFragments(last *pb.WatchResponse) error {
