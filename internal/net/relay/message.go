@@ -21,7 +21,7 @@ const (
 	kindStatuses = 3 // how far the neighbour is with segments
 	kindAck      = 4 // how far a destination is with them
 	kindPresence = 5 // what a node says of itself
-	kindAged     = 6 // how old a message is, in milliseconds, and the message
+	kindAged     = 6 // how long a message waited at the neighbour, in milliseconds, and the message
 	kindLinks    = 7 // what a node says of its links (topology.LinkState)
 )
 

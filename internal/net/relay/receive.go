@@ -141,7 +141,7 @@ func (r *Relay) hearMessage(now clock.Instant, from int, b []byte) error {
 	}
 	seen.Add(x.number)
 	r.deliver(x)
-	r.forward(now, x, age, from)
+	r.forward(now, x, from)
 	return nil
 }
 

@@ -56,7 +56,7 @@ func (r *Relay) Send(now clock.Instant, m Message) (wait group.Set) {
 	x.number = r.number
 	x.raw = r.sign(x)
 	r.nodes[r.o.Self].seen.Add(x.number)
-	r.leaves[m.From] = r.forward(now, x, 0, -1)
+	r.leaves[m.From] = r.forward(now, x, -1)
 	return 0
 }
 
@@ -118,8 +118,9 @@ func (r *Relay) segment(now clock.Instant, id int, m *message) bool {
 	return true
 }
 
-// forward sends a message on, age after it was sent, and returns the links by which it leaves.
-func (r *Relay) forward(now clock.Instant, x *message, age time.Duration, from int) (links fairqueue.Links) {
+// forward sends a message on, and returns the links by which it leaves. Its life starts again at each node: the age is
+// not signed, and later copies are dropped, so a faulty neighbour could otherwise make it expire on a correct path.
+func (r *Relay) forward(now clock.Instant, x *message, from int) (links fairqueue.Links) {
 	links = r.outgoing(x)
 	if from >= 0 {
 		links &^= fairqueue.Link(from)
@@ -129,7 +130,7 @@ func (r *Relay) forward(now clock.Instant, x *message, age time.Duration, from i
 	}
 	r.priority.Put(now, fairqueue.Message{
 		Source: r.account(x.node, x.from), ID: fairqueue.ID{Epoch: x.epoch, Number: x.number}, Priority: x.priority,
-		Until: now.Add(x.life - age), Bytes: x.raw,
+		Until: now.Add(x.life), Bytes: x.raw,
 	}, links)
 	r.rouse(links)
 	return links
