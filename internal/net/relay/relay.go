@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"bytes"
 	"crypto/ed25519"
 	"fmt"
 	"slices"
@@ -317,14 +316,16 @@ func (r *Relay) Measure(now clock.Instant, neighbour int, trip time.Duration, pa
 	r.state.Measure(now, neighbour, trip/2, h.loss)
 }
 
-// tell gives links what a node says of its own.
+// tell gives links what a node says of its own. It replaces a queued status of that node, whose id is the first byte.
 func (r *Relay) tell(links fairqueue.Links, text []byte) {
 	if text == nil {
 		return
 	}
 	for i := range r.links {
 		if l := &r.links[i]; links.Has(i) && l.up {
-			if !slices.ContainsFunc(l.say, func(b []byte) bool { return bytes.Equal(b, text) }) {
+			if at := slices.IndexFunc(l.say, func(b []byte) bool { return b[0] == text[0] }); at >= 0 {
+				l.say[at] = text
+			} else {
 				l.say = append(l.say, text)
 			}
 		}
