@@ -313,6 +313,9 @@ func (n *Node) refresh(now clock.Instant) {
 
 // deliver gives a message to replicas. The caller holds mu.
 func (n *Node) deliver(d *relay.Delivery) {
+	if len(d.Bytes) > MaxPacket {
+		return // its source is faulty, and a replica would close its connection to this node
+	}
 	frame := appendPacket(make([]byte, 0, len(d.Bytes)+tellHeader), d)
 	for id := range d.To.All() {
 		if c := n.clients[id]; c != nil {
