@@ -75,8 +75,11 @@ func limiter(perSecond float64, peers int) *rate.Limiter {
 func (g *gate) configure(peersAt map[netip.Addr]int, perSecond float64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for addr := range g.origins {
+	for addr, o := range g.origins {
 		if peersAt[addr] == 0 {
+			for len(o.waiting) > 0 { // they count in all, and admit could no longer evict them
+				g.evict(&o.room)
+			}
 			delete(g.origins, addr)
 		}
 	}
@@ -86,13 +89,13 @@ func (g *gate) configure(peersAt map[netip.Addr]int, perSecond float64) {
 	}
 	g.known.Store(&known)
 	for addr, n := range peersAt {
-		if o := g.origins[addr]; o != nil && o.peers == n {
-			continue
+		if g.origins[addr] == nil {
+			g.origins[addr] = &origin{}
 		}
-		g.origins[addr] = &origin{
-			peers:  n,
-			room:   room{limiter: limiter(perSecond, n), places: 2*n*perPeer + 16},
-			asking: room{limiter: limiter(perSecond, n), places: n * perAsker},
+		if o := g.origins[addr]; o.peers != n {
+			o.peers = n
+			o.limiter, o.places = limiter(perSecond, n), 2*n*perPeer+16
+			o.asking.limiter, o.asking.places = limiter(perSecond, n), n*perAsker
 		}
 	}
 }
