@@ -184,7 +184,9 @@ func (l *lane) lost(n *link, err error) {
 func (l *lane) drop(why error) {
 	l.link, l.why = nil, why
 	clear(l.stream)
-	l.stream, l.flowing = l.stream[:0], 0
+	l.stream = l.stream[:0]
+	l.setFlowing(0)
+	l.rouse() // frames may have waited for space in the stream
 }
 
 // reason says why the lane has no link. The caller holds peer.mu.

@@ -242,6 +242,7 @@ func (p *peer) state() transport.Peer {
 	p.describe(now, &s)
 	s.QueueAge = p.queueAges(now)
 	for _, l := range p.lanes {
+		s.Queued += l.flowing
 		if l.class != transport.Bulk && !l.connected(now) {
 			s.Connected = false
 			if reason := l.reason(); len(why) == 0 || !strings.HasSuffix(why[len(why)-1], reason) {
@@ -261,7 +262,8 @@ func (p *peer) state() transport.Peer {
 	return s
 }
 
-// queueAges includes the time that datagrams are in flight beyond a TIMELY round trip. The caller holds mu.
+// queueAges includes the time that frames wait for TLS, or that datagrams are in flight beyond a TIMELY round trip.
+// The caller holds mu.
 func (p *peer) queueAges(now clock.Instant) [wire.Classes]time.Duration {
 	ages, roundTrip := p.queue.Ages(now), time.Duration(0)
 	if s := p.lane(transport.Timely).active(now); s != nil {
@@ -269,6 +271,9 @@ func (p *peer) queueAges(now clock.Instant) [wire.Classes]time.Duration {
 	}
 	for i, l := range p.lanes {
 		var inFlight time.Duration
+		if len(l.stream) > 0 {
+			inFlight = now.Sub(l.stream[0].since)
+		}
 		for s := range l.all {
 			if s.works(now) {
 				inFlight = max(inFlight, s.link.Age(now)-roundTrip)

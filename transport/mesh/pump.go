@@ -7,6 +7,7 @@ import (
 	"github.com/primebft/prime/internal/net/datagram"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/transport"
+	"github.com/primebft/prime/transport/internal/schedule"
 	"github.com/primebft/prime/transport/internal/seal"
 )
 
@@ -21,6 +22,7 @@ const (
 type piece struct {
 	bytes []byte
 	of    int
+	since clock.Instant // when it entered the stream
 }
 
 // pump takes what waits for a lane from the scheduler, at the rate of the link, and sends it: in datagrams while these work, else
@@ -199,6 +201,9 @@ func (l *lane) takes(now clock.Instant, active *session) (any, yielding bool) {
 		return false, false
 	case active == nil:
 		return l.streams(), l.streams()
+	case l.flowing >= l.peer.mesh.o.Network.BudgetBytes/2:
+		// TLS is slow. Requests and repairs stay in the fair queue; votes and proposals must not wait for them.
+		return l.class != transport.Recon && active.link.Hungry(), false
 	case active.tail == nil || !active.tail.works(now):
 		return active.link.Hungry(), active.link.Hungry()
 	}
@@ -216,6 +221,9 @@ func (w *pump) feed(now clock.Instant, active *session) {
 		frame, yields := p.queue.Pop(l.class, yielding)
 		switch {
 		case frame == nil:
+			return
+		case active != nil && !datagram.Fits(len(frame)) && l.overflows(len(frame)):
+			p.account(transport.Frame{}, schedule.Verdict{Class: l.class, Dropped: 1})
 			return
 		case active == nil || !datagram.Fits(len(frame)):
 			l.parting, l.partingAt, l.yielding = frame, 0, yields
@@ -244,7 +252,7 @@ func (w *pump) part(now clock.Instant) {
 		if from == 0 {
 			of = len(l.parting)
 		}
-		l.flow(piece{l.parting[from:to], of})
+		l.flow(piece{l.parting[from:to], of, now})
 	}
 	if l.partingAt = to; to == len(l.parting) {
 		if p.mesh.path != nil {
@@ -309,7 +317,7 @@ func (w *pump) send() {
 		leave := func() {
 			l.peer.mu.Lock()
 			defer l.peer.mu.Unlock()
-			l.flow(piece{frame.bytes, len(frame.bytes)})
+			l.flow(piece{frame.bytes, len(frame.bytes), m.clock.Now()})
 		}
 		m.path.Carry(transport.Parcel{To: l.peer.ID, Class: l.class, Yields: frame.yields, Size: len(frame.bytes) + lengthSize,
 			Stream: true, Leave: leave})
@@ -347,6 +355,19 @@ func (l *lane) loaded(now clock.Instant) *session {
 // streams reports whether the stream takes another frame: what waits in the scheduler is where it is fair. The caller holds mu.
 func (l *lane) streams() bool { return l.link != nil && l.flowing < writeSize }
 
+// overflows reports whether another frame would take the stream beyond the budget. Requests can fill half of it
+// plus one frame, and even a small budget must admit another frame then. The caller holds mu.
+func (l *lane) overflows(size int) bool {
+	budget := l.peer.mesh.o.Network.BudgetBytes
+	return l.flowing+size > max(budget, budget/2+2*l.peer.limits[l.class-1])
+}
+
+// setFlowing records the size of the stream, and charges it to the class's budget. The caller holds mu.
+func (l *lane) setFlowing(bytes int) {
+	l.flowing = bytes
+	l.peer.queue.Reserve(l.class, bytes)
+}
+
 // flow puts a piece into the stream. The caller holds mu.
 func (l *lane) flow(x piece) {
 	if l.link == nil {
@@ -356,7 +377,7 @@ func (l *lane) flow(x piece) {
 		return
 	}
 	l.stream = append(l.stream, x)
-	l.flowing += len(x.bytes)
+	l.setFlowing(l.flowing + len(x.bytes))
 	select {
 	case l.drain <- struct{}{}:
 	default:
@@ -372,9 +393,13 @@ func (l *lane) drainTo(link *link, block, between bool, dst []piece) (_ []piece,
 			l.peer.mu.Unlock()
 			return dst, false
 		}
-		dst = append(dst, l.stream...)
-		clear(l.stream)
-		l.stream, l.flowing = l.stream[:0], 0
+		n, size := 0, 0 // one write, up to the end of a frame: the budget does not cover what the writer holds
+		for ; n < len(l.stream) && (size < writeSize || l.stream[n].of == 0); n++ {
+			size += len(l.stream[n].bytes)
+		}
+		dst = append(dst, l.stream[:n]...)
+		l.stream = slices.Delete(l.stream, 0, n)
+		l.setFlowing(l.flowing - size)
 		if len(dst) > 0 && l.waiting {
 			l.waiting = false
 			l.rouse()

@@ -72,7 +72,7 @@ func (w *writer) take(block bool) (alive bool) {
 	}
 	w.frames, alive = w.lane.peer.take(w.lane, w.link, block, w.frames[:0])
 	for i, f := range w.frames {
-		w.pieces = append(w.pieces, piece{f, len(f)})
+		w.pieces = append(w.pieces, piece{bytes: f, of: len(f)})
 		w.frames[i] = nil
 	}
 	return alive

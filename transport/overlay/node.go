@@ -28,6 +28,9 @@ const MaxPacket = 1 << 20
 // reconShare is the part of a link that messages are certain of which must not be lost, and get at most.
 const reconShare = 0.5
 
+// linkBytes limits the frames of one class that are too large for datagrams and wait for TLS to a neighbour.
+const linkBytes = 16 << 20
+
 // NodeOptions are what a node is made with.
 type NodeOptions struct {
 	Self     int // as the topology has it
@@ -136,7 +139,8 @@ func (n *Node) linkOptions() mesh.Options {
 	t, self := n.o.Topology, n.o.Topology.Node(n.o.Self)
 	o := mesh.Options{
 		Self: n.o.Self, ClusterID: t.Network, Listen: n.o.Listen, Listener: n.o.Listener, Key: n.o.Key,
-		Network:  config.Network{ReconShare: reconShare, Datagrams: config.DatagramsAuto, DSCP: true},
+		Network: config.Network{ReconShare: reconShare, Datagrams: config.DatagramsAuto, DSCP: true,
+			BudgetBytes: linkBytes},
 		MaxFrame: func(transport.Class) int { return MaxPacket + frameMore },
 		Logger:   n.o.Logger, Supply: n,
 	}

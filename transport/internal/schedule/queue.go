@@ -32,15 +32,16 @@ func (s *source) empty() bool { return s.chains[0].head == none && s.chains[1].h
 
 // queue is the frames of one class that wait for one peer. Sources take turns.
 type queue struct {
-	budget  int // most bytes charged
-	bytes   int // charged now
-	frames  int
-	urgent  int // of those, how many do not yield
-	last    int // the source of the frame that popUrgent took last
-	slots   []slot
-	free    int32
-	sources []source
-	turns   fairqueue.Turns
+	budget   int // most bytes charged
+	bytes    int // charged now
+	reserved int // of the budget, for frames that wait elsewhere
+	frames   int
+	urgent   int // of those, how many do not yield
+	last     int // the source of the frame that popUrgent took last
+	slots    []slot
+	free     int32
+	sources  []source
+	turns    fairqueue.Turns
 }
 
 func newQueue(sources, budget int) queue {
@@ -58,7 +59,7 @@ func (q *queue) push(now clock.Instant, src int, yields bool, bytes []byte) (dro
 	if cost > q.budget {
 		return 1, false
 	}
-	for q.bytes+cost > q.budget {
+	for q.frames > 0 && q.bytes+cost > q.budget-q.reserved {
 		q.drop(q.largest(src))
 		dropped++
 	}

@@ -135,6 +135,13 @@ func (s *Scheduler) Push(now clock.Instant, f transport.Frame) Verdict {
 	return v
 }
 
+// Reserve sets how many bytes of a class have been taken but still wait, and so count against its budget. The queue
+// keeps a quarter of the budget, and at least one frame, for frames that can overtake them.
+func (s *Scheduler) Reserve(c transport.Class, bytes int) {
+	q := &s.queues[index(c)]
+	q.reserved = min(bytes, q.budget-q.budget/4)
+}
+
 // Expire drops the frames of a class that were queued before a time, and returns how many.
 func (s *Scheduler) Expire(c transport.Class, before clock.Instant) (dropped int) {
 	return s.queues[index(c)].expire(before)
