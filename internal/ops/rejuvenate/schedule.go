@@ -1,6 +1,7 @@
 package rejuvenate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -98,8 +99,9 @@ func (s *Schedule) Run(ctx context.Context) error {
 	}
 }
 
-// Next is the replica whose turn it is: one that cannot be counted on, or else the one that was cleaned longest
-// ago; but no leader while there are others. false: each was cleaned once, and nobody wants more.
+// Next returns the replica whose turn it is: an unhealthy one, one whose turn has failed, or else the one that was
+// cleaned longest ago. Leaders are spared only in a tie, because a replica can become the next leader by rotating its
+// key. ok is false if the plan is complete.
 func (s *Schedule) Next(c Cluster) (next Replica, ok bool) {
 	waiting := c.sick() // nobody else may be away beside these
 	if len(waiting) == 0 {
@@ -108,12 +110,18 @@ func (s *Schedule) Next(c Cluster) (next Replica, ok bool) {
 	if len(waiting) == 0 {
 		return next, false
 	}
+	if i := slices.IndexFunc(waiting, s.failed); i >= 0 {
+		return waiting[i], true
+	}
 	return slices.MinFunc(waiting, func(a, b Replica) int {
-		if a.spared != b.spared {
-			return rank(a.spared) - rank(b.spared)
-		}
-		return s.Memory.When(a).Compare(s.Memory.When(b))
+		return cmp.Or(s.Memory.When(a).Compare(s.Memory.When(b)), rank(a.spared)-rank(b.spared))
 	}), true
+}
+
+// failed reports whether the last turn was that of r, and must be repeated.
+func (s *Schedule) failed(r Replica) bool {
+	under := s.Memory.Under
+	return under != nil && !under.Ended && under.Permanent == r.permanent()
 }
 
 func rank(spared bool) int {
@@ -125,7 +133,7 @@ func rank(spared bool) int {
 
 // cleaned reports whether a replica was cleaned in the cycle, after which the schedule ends.
 func (s *Schedule) cleaned(r Replica) bool {
-	return s.Once && !s.Memory.Cycle.IsZero() && !s.Memory.When(r).Before(s.Memory.Cycle)
+	return s.Once && !s.Memory.Cycle.IsZero() && !s.Memory.When(r).Before(s.Memory.Cycle) && !s.failed(r)
 }
 
 // over reports whether nothing is left to be done.
@@ -240,7 +248,8 @@ func (s *Schedule) ended(well bool) error {
 	return s.Memory.save()
 }
 
-// resume looks after the replica whose cleaning the schedule had begun when it was ended itself.
+// resume continues the turn that an earlier run began. Only the command's success counts as a cleaning, because an
+// intruder can rotate the replica's key, too.
 func (s *Schedule) resume(ctx context.Context) error {
 	under := s.Memory.Under
 	c, err := s.settled(ctx)
@@ -249,12 +258,18 @@ func (s *Schedule) resume(ctx context.Context) error {
 	}
 	r, ok := c.find(under.Permanent)
 	switch {
-	case ok && (under.Ended || r.session() != under.Session):
+	case !ok: // operators have replaced it
+		s.Memory.Under = nil
+	case under.Ended:
 		return s.returns(ctx)
-	case ok && r.Problem != "" && c.bearable():
+	case r.Problem != "" && c.bearable():
 		return s.clean(ctx, r)
+	case r.session() != under.Session: // it would otherwise be down until its peers accept another rotation
+		if err := s.rest(ctx, time.Now().Add(s.Pause), under.Replica); err != nil {
+			return err
+		}
 	}
-	s.Memory.Under, s.Memory.Last = nil, time.Time{} // it is still its turn, or operators have replaced it
+	s.Memory.Last = time.Time{}
 	return s.Memory.save()
 }
 

@@ -1,0 +1,24 @@
+package rejuvenate
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/internal/engine/membership"
+)
+
+func TestFailedTurnIsRepeatedFirst(t *testing.T) {
+	inWorld(t, 1, 1, func(w *world) {
+		w.fails[3] = errors.New("exit status 255")
+		if err := w.run(Plan{Once: true}, time.Hour); !errors.Is(err, w.fails[3]) {
+			w.t.Fatal(err)
+		}
+		rotatesItself(w, 3) // which makes it the next leader
+		clear(w.fails)
+		_ = w.run(Plan{Every: 24 * time.Hour}, time.Hour)
+		if len(w.order) != 2 || w.order[1] != 3 || w.at[1] != membership.RenewalPause {
+			w.t.Errorf("turns %v at %v, want r3 again when it can rotate its key", w.order, w.at)
+		}
+	})
+}
