@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/crypto/identity"
 	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sys/shell"
 )
 
@@ -56,8 +57,17 @@ func (c *recoverCmd) Run(g *globals) error {
 	if err != nil {
 		return err
 	}
+	keys, err := config.ReadKeys(c.Dir)
+	if err != nil {
+		return err
+	}
 	if err := prime.Forget(cfg, c.Why); err != nil {
 		return err
+	}
+	self, _ := cfg.Cluster.Replica(cfg.Node.ID)
+	if next, pending := keys[config.NextKeyFile]; pending && !next.Of(self) && device == nil {
+		g.log.Warn("cancelled a pending move of the identity key; to move the key, repeat the command with --device",
+			"kept_as", datadir.UnusedKeyPrefix+"N")
 	}
 	if device != nil {
 		if err := identity.Await(c.Dir, *device, cfg.Node.ID); err != nil {

@@ -101,11 +101,7 @@ func Make(ctx context.Context, at string) (config.Device, error) {
 
 // Await has the next renewal of a replica move its permanent key to a device.
 func Await(dir string, d config.Device, id int) error {
-	path := filepath.Join(dir, config.NextKeyFile)
-	if err := vfs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // of a renewal that never came
-		return err
-	}
-	return config.WriteDevice(path, d, fmt.Sprintf("replica r%d", id))
+	return config.WriteDevice(filepath.Join(dir, config.NextKeyFile), d, fmt.Sprintf("replica r%d", id))
 }
 
 // Next is the permanent key to which the next renewal moves a replica, its public half and how it signs; nil:

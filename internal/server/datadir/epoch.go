@@ -110,7 +110,7 @@ func (d *Dir) findSelf(cfg *config.Config) error {
 	if keys := d.Keys(); keys.FindSelf(cfg) || loss != nil && keys.FindPermanent(cfg) {
 		return nil
 	}
-	return fmt.Errorf("%w; epoch %d has other members", ErrRemoved, cfg.Cluster.Epoch)
+	return d.errRemoved(&cfg.Cluster)
 }
 
 // SaveConfig writes the files of the configuration that Adopt has returned, or waits for a call that does.

@@ -60,6 +60,7 @@ var Files = []File{
 		Repair: ByOperator, Remedy: restore},
 	{Names: []string{config.NextKeyFile}, Content: "the identity key that the next key rotation installs", Backup: true,
 		Repair: ByOperator, Remedy: restore},
+	{Names: []string{UnusedKeyPrefix + "N"}, Content: "an uncertified identity key that `prime recover` has set aside"},
 	{Names: []string{"session-N.key"}, Content: "the session key, after a key rotation", Repair: ByReplica,
 		Remedy: newKey},
 	{Names: []string{LogDir, LogDir + "-N"}, Content: "the WAL of the first epoch, or of epoch N", Repair: ByReplica,

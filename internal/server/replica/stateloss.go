@@ -34,7 +34,7 @@ func Forget(cfg config.Config, why string) error {
 		err = dir.DropRosters()
 	}
 	if err == nil {
-		err = dir.RecordLoss(cfg, membership.Loss{}, why)
+		err = dir.Forget(cfg, why)
 	}
 	return errors.Join(err, dir.Close())
 }
