@@ -46,5 +46,6 @@ func fetch(ctx context.Context, c *config.Cluster, compact bool) (changes []Chan
 		err = fmt.Errorf("the changes up to epoch %d are missing: fewer than %d replicas report them, or there are too many",
 			e.ChangesFrom, g.OneCorrect())
 	}
+	listRollbacks(&e.Evidence, c.Epoch)
 	return changesOf(e.Evidence, false), e.RostersFrom < c.Epoch && (err == nil || compact || len(e.Changes) > 0), err
 }

@@ -206,6 +206,7 @@ func (t *fullText) read() (*Receipt, error) {
 	if err := e.ReadAnnotations(t.Configuration); err != nil {
 		return nil, fmt.Errorf("configuration: %w", err)
 	}
+	listRollbacks(&e, r.Epoch)
 	r.Changes = changesOf(e, false)
 	return r, nil
 }

@@ -149,8 +149,8 @@ func TestRollbackNeedsProof(t *testing.T) {
 		rosters succession.Chain
 		want    error
 	}{
-		"only signed":          {forced, nil, nil},
-		"roster of f":          {forced, succession.Chain{forced.roster(2, "r1")}, nil},
+		"only signed":          {forced, nil, receipt.ErrChain},
+		"roster of f":          {forced, succession.Chain{forced.roster(2, "r1")}, receipt.ErrChain},
 		"another change began": {forced, succession.Chain{ordinary.roster(2, "r1", "r2")}, nil},
 		"reset by f":           {historyAt(8).force(false, members(0, "r1")).reset(), nil, nil},
 		"another cluster's":    {foreign.force(true, members(0, "r1")), nil, nil},

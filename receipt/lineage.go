@@ -162,17 +162,22 @@ func (l *lineage) began(d *reconfig.Document, at *config.Cluster, operators *rec
 	case c.Reset != nil || operators == nil:
 		return succession.Permits(before, operators, d)
 	}
-	signers, trusted := d.Signers(), 0
-	for _, key := range operators.Keys {
-		if slices.ContainsFunc(signers, func(signer ed25519.PublicKey) bool { return signer.Equal(key) }) {
-			trusted++
-		}
-	}
+	trusted := countSigners(operators.Keys, d.Signers())
 	if trusted < operators.Quorum {
 		return fmt.Errorf("%d of the trusted operators have signed it, %d required: if the operators were different then, "+
 			"trust a replica's data directory, or the files of epoch %d", trusted, operators.Quorum, before.Epoch)
 	}
 	return nil
+}
+
+// countSigners returns how many of the keys are among the signers.
+func countSigners(keys, signers []ed25519.PublicKey) (count int) {
+	for _, key := range keys {
+		if slices.ContainsFunc(signers, func(signer ed25519.PublicKey) bool { return signer.Equal(key) }) {
+			count++
+		}
+	}
+	return count
 }
 
 // lacks says why a configuration is not among those that are believed.

@@ -125,6 +125,7 @@ func readChanges(dir string, known *config.Cluster) ([]Change, error) {
 		return nil, err
 	}
 	e.Rosters = store.Range(1, math.MaxUint32)
+	listRollbacks(&e, math.MaxUint32)
 	return changesOf(e, true), nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // Errors of Verify. Test for them with errors.Is.
@@ -23,7 +24,8 @@ var (
 	// ErrSignatures means that fewer than f+1 replicas have signed the receipt's content.
 	ErrSignatures = errors.New("its signatures do not prove it")
 	// ErrChain means that no chain of reconfigurations links the Trust to the signing keys. The receipt may be forged,
-	// or may verify with more changes or another Trust.
+	// or may verify with more changes or another Trust. It is also the error if the changes show a rollback of the
+	// update, but do not prove it.
 	ErrChain = errors.New("its signing keys cannot be traced to the trusted configuration")
 	// ErrUndone means that the update was executed, but a reset or a forced reconfiguration has since rolled it back.
 	ErrUndone = errors.New("the update was executed, but the cluster has since rolled it back")
@@ -78,11 +80,11 @@ func (r *Receipt) Verify(t Trust) (Verdict, error) {
 	if v.Signers == nil {
 		return Verdict{}, s.explain(l)
 	}
-	switch c, doubt := firstUndoing(l.begun, r), firstUndoing(l.doubtful, r); {
-	case c == nil && doubt != nil:
-		return Verdict{}, fmt.Errorf("%w: a forced reconfiguration to epoch %d would have rolled the update back, but is "+
-			"not proven to have taken effect; trust a replica's data directory", ErrChain, doubt.Epoch)
+	switch c := firstUndoing(l.begun, r); {
 	case c == nil:
+		if doubt := l.unprovenRollback(&t, r); doubt != nil {
+			return Verdict{}, errUnproven(doubt)
+		}
 		return v, nil
 	case c.Kind == succession.Reset:
 		v.Undone, err = c.Epoch, fmt.Errorf("%w: the cluster was reset to an empty state in epoch %d", ErrUndone, c.Epoch)
@@ -91,6 +93,15 @@ func (r *Receipt) Verify(t Trust) (Verdict, error) {
 			ErrUndone, c.Epoch, c.Rollback)
 	}
 	return v, err
+}
+
+func errUnproven(rollback *succession.Roster) error {
+	kind := "forced reconfiguration"
+	if rollback.Kind == succession.Reset {
+		kind = "reset"
+	}
+	return errkind.Mark(fmt.Errorf("a %s to epoch %d would have rolled the update back, but is %w; trust the data "+
+		"directory of a running replica, and add no other changes", kind, rollback.Epoch, succession.ErrUnproven), ErrChain)
 }
 
 // CheckPayload returns nil if the receipt answers an update with this payload, and otherwise [ErrPayload]. That proves

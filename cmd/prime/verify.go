@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/receipt"
 )
@@ -116,7 +117,7 @@ func (c *verifyCmd) Run(g *globals) error {
 	if verdict.Signers != nil {
 		v.Signed = newSignedView(r, verdict)
 	}
-	return c.print(g, &v, trust.Cluster.Name)
+	return c.print(g, &v, trust.Cluster.Name, err)
 }
 
 // readPayload returns the update that --payload names.
@@ -199,7 +200,7 @@ var basisText = map[receipt.Basis]string{
 }
 
 // print says the verdict, and ends the command by it.
-func (c *verifyCmd) print(g *globals, v *verified, cluster string) error {
+func (c *verifyCmd) print(g *globals, v *verified, cluster string, refusal error) error {
 	if c.JSON {
 		if err := g.printJSON(v); err != nil || v.Holds {
 			return err
@@ -226,7 +227,7 @@ func (c *verifyCmd) print(g *globals, v *verified, cluster string) error {
 	switch {
 	case v.Holds:
 		return nil
-	case v.Reason == whyNot[receipt.ErrChain]:
+	case errors.Is(refusal, receipt.ErrChain) && !errors.Is(refusal, succession.ErrUnproven):
 		return fmt.Errorf("%s is not valid: %s; use --changes to add the reconfigurations from a later receipt or a "+
 			"replica directory; for an old receipt, set --dir to a cluster.toml.epoch-N or another copy from before it, "+
 			"unless retired keys may have been stolen; after a forced change or a decrease of f by 1.5.0 or earlier, "+

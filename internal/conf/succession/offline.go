@@ -66,6 +66,9 @@ func (r Roster) Undoes(epoch uint32, ordinal uint64) bool {
 
 func (r Roster) rollsBack() bool { return r.Kind == Reset || r.Kind == Forced }
 
+// ErrUnproven means that evidence shows a rollback without proving it.
+var ErrUnproven = errors.New("not proven to have taken effect")
+
 // errNoOperators means that a change cannot be verified, because the verifier knows no operators.
 var errNoOperators = errors.New("it must be signed by operators, and no operators are trusted: put the cluster's " +
 	reconfig.OperatorsFile + " beside the trusted " + config.ClusterFile)
