@@ -47,5 +47,5 @@ func fetch(ctx context.Context, c *config.Cluster, compact bool) (changes []Chan
 			e.ChangesFrom, g.OneCorrect())
 	}
 	listRollbacks(&e.Evidence, c.Epoch)
-	return changesOf(e.Evidence, false), e.RostersFrom < c.Epoch && (err == nil || compact || len(e.Changes) > 0), err
+	return changesOf(e.Evidence, nil), e.RostersFrom < c.Epoch && (err == nil || compact || len(e.Changes) > 0), err
 }

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
@@ -25,6 +27,8 @@ const (
 	MaxSize = 96 << 20
 
 	format = "prime-receipt"
+	// carrierComment starts a configuration that only carries annotations, because the receipt has none of its own.
+	carrierComment = "# only for the comments below\n"
 )
 
 // ErrFormat means that the input is not a receipt, is damaged, or has a newer format.
@@ -103,7 +107,7 @@ func (r *Receipt) text() any {
 		t.Signatures = append(t.Signatures, one)
 	}
 	e := evidenceOf(r.Changes, false)
-	if r.compact {
+	if r.compact || r.Configuration == nil && len(e.Changes) == 0 && len(e.Rosters) > 0 {
 		compact := compactText{signedText: t, Rosters: append([]string{}, e.Rosters.Texts(succession.MaxAnnotated)...)}
 		if compact.Version = compactVersion; r.Update != [32]byte{} {
 			compact.Update = (*digest)(&r.Update)
@@ -111,17 +115,25 @@ func (r *Receipt) text() any {
 		return compact
 	}
 	full := fullText{signedText: t, Changes: []json.RawMessage{}}
+	annotated := slices.ContainsFunc(e.Changes, provesMembers) // so that the field configuration can be removed
 	if r.Configuration != nil {
 		full.Configuration = e.Annotate(r.Configuration)
+	} else if len(e.Rosters) > 0 || slices.ContainsFunc(e.Changes, (*reconfig.Document).Completed) {
+		last := &e.Changes[len(e.Changes)-1].Change.Next
+		full.Configuration = e.AnnotateText(append([]byte(carrierComment), last.Encode()...), succession.MaxAnnotated)
 	}
-	for _, d := range e.Changes {
-		full.Changes = append(full.Changes, d.Encode())
+	for _, c := range changesOf(e, nil) {
+		if c.d != nil && annotated {
+			full.Changes = append(full.Changes, c.d.EncodeAnnotated(c.annotations))
+		} else if c.d != nil {
+			full.Changes = append(full.Changes, c.d.Encode())
+		}
 	}
 	return full
 }
 
 // Encode returns the receipt's file content, as indented JSON. A compact receipt stays compact: its file has no
-// configuration and no documents.
+// configuration and no documents. A receipt that has only rosters is written in that form, too.
 func (r *Receipt) Encode() []byte {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
@@ -188,7 +200,10 @@ func (t *signedText) receipt() *Receipt {
 
 func (t *fullText) read() (*Receipt, error) {
 	r := t.receipt()
-	if t.Configuration != "" {
+	if len(t.Configuration) > succession.MaxAnnotated {
+		return nil, fmt.Errorf("configuration: it is larger than %d MiB", succession.MaxAnnotated>>20)
+	}
+	if t.Configuration != "" && !strings.HasPrefix(t.Configuration, carrierComment) {
 		c, err := config.ParseCluster("configuration", []byte(t.Configuration))
 		if err != nil {
 			return nil, err
@@ -197,17 +212,15 @@ func (t *fullText) read() (*Receipt, error) {
 	}
 	var e succession.Evidence
 	for i, text := range t.Changes {
-		d, err := reconfig.ParseDocument(text)
-		if err != nil {
+		if err := readChange(&e, text); err != nil {
 			return nil, fmt.Errorf("changes[%d]: %s", i+1, line(err))
 		}
-		e.Changes = append(e.Changes, d)
 	}
 	if err := e.ReadAnnotations(t.Configuration); err != nil {
 		return nil, fmt.Errorf("configuration: %w", err)
 	}
 	listRollbacks(&e, r.Epoch)
-	r.Changes = changesOf(e, false)
+	r.Changes = changesOf(e, nil)
 	return r, nil
 }
 
@@ -224,6 +237,6 @@ func (t *compactText) read() (*Receipt, error) {
 			return nil, fmt.Errorf("rosters[%d]: %w", i+1, err)
 		}
 	}
-	r.compact, r.Changes = true, changesOf(e, false)
+	r.compact, r.Changes = true, changesOf(e, nil)
 	return r, nil
 }

@@ -10,7 +10,9 @@
 package receipt
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"math"
 	"path/filepath"
 	"slices"
@@ -59,17 +61,18 @@ func New(r client.Result) (*Receipt, error) {
 // Change is the signed reconfiguration document that started an epoch. Its JSON form is that of the files in a
 // replica's epochs directory. The zero Change is ignored.
 //
-// The changes from this package's functions also refer to the signatures that prove that their epochs began. Only
-// [Receipt.Encode] stores those. A Change that has such proof and no document has the epoch 0.
+// The changes from this package's functions also refer to the signatures that prove that their epochs began. The JSON
+// form includes those if verifiers need them. A Change that has such proof and no document has the epoch 0.
 type Change struct {
 	d       *reconfig.Document
-	rosters *rosters // shared by all changes from one source; may be nil
+	rosters *rosters   // shared by all changes from one source; may be nil
+	share   epochRange // the rosters that the JSON form includes; zero if that is only the document
 }
 
 // rosters are the signed rosters from one source.
 type rosters struct {
-	chain  succession.Chain
-	stored bool // they are from a replica's directory, so they can be part of a Trust
+	chain  succession.Chain // normalized
+	stored succession.Chain // those from a replica's ledger, which can be part of a Trust
 }
 
 // Epoch returns the epoch that the change starts.
@@ -78,21 +81,6 @@ func (c Change) Epoch() uint32 {
 		return 0
 	}
 	return c.d.Change.Epoch
-}
-
-// MarshalJSON implements json.Marshaler.
-func (c Change) MarshalJSON() ([]byte, error) {
-	if c.d == nil {
-		return []byte("null"), nil
-	}
-	return c.d.Encode(), nil
-}
-
-// UnmarshalJSON implements json.Unmarshaler. It checks no signature.
-func (c *Change) UnmarshalJSON(text []byte) (err error) {
-	c.rosters = nil
-	c.d, err = reconfig.ParseDocument(text)
-	return err
 }
 
 // ReadChanges reads the changes in the epochs directory below dir, oldest first. dir is a replica's data directory or a
@@ -105,11 +93,11 @@ func readChanges(dir string, known *config.Cluster) ([]Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := succession.Evidence{Changes: chain.After(0)}
+	documents := chain.After(0)
 	switch {
 	case known != nil:
-	case len(e.Changes) > 0:
-		known = &e.Changes[0].Change.Next
+	case len(documents) > 0:
+		known = &documents[0].Change.Next
 	default: // a replica that has joined has only rosters
 		if has, err := vfs.Exists(filepath.Join(dir, succession.File)); !has {
 			return nil, err
@@ -124,22 +112,37 @@ func readChanges(dir string, known *config.Cluster) ([]Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	e.Rosters = store.Range(1, math.MaxUint32)
-	listRollbacks(&e, math.MaxUint32)
-	return changesOf(e, true), nil
+	var all succession.Evidence
+	for _, d := range documents {
+		annotations, err := chain.Annotations(d)
+		if err == nil {
+			err = addChange(&all, d, annotations)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: cannot read the change to epoch %d: %w", dir, d.Change.Epoch, err)
+		}
+	}
+	own := store.Range(1, math.MaxUint32)
+	all.Rosters = append(all.Rosters, own...)
+	listRollbacks(&all, math.MaxUint32)
+	return changesOf(all, own), nil
 }
 
 // changesOf returns the public form of evidence.
-func changesOf(e succession.Evidence, stored bool) (all []Change) {
+func changesOf(e succession.Evidence, stored succession.Chain) (all []Change) {
 	var shared *rosters
+	e.Rosters = normalized(e.Rosters)
 	if slices.ContainsFunc(e.Rosters, func(s succession.Signed) bool { return s.Kind != succession.Unknown }) {
 		shared = &rosters{e.Rosters, stored}
 	}
 	for _, d := range e.Changes {
-		all = append(all, Change{d, shared})
+		all = append(all, Change{d: d, rosters: shared})
 	}
 	if all == nil && shared != nil {
-		return []Change{{rosters: shared}}
+		return []Change{{rosters: shared, share: allEpochs}}
+	}
+	if needsProof(e) {
+		assignShares(all)
 	}
 	return all
 }
@@ -152,9 +155,26 @@ func evidenceOf(changes []Change, trusted bool) (e succession.Evidence) {
 		if c.d != nil {
 			e.Changes = append(e.Changes, c.d)
 		}
-		if !seen[c.rosters] && (c.rosters.stored || !trusted) {
-			seen[c.rosters], e.Rosters = true, append(e.Rosters, c.rosters.chain...)
+		switch {
+		case seen[c.rosters]:
+		case trusted:
+			e.Rosters = append(e.Rosters, c.rosters.stored...)
+		default:
+			e.Rosters = append(e.Rosters, c.rosters.chain...)
 		}
+		seen[c.rosters] = true
 	}
 	return e
+}
+
+// normalized returns the chain in ascending order, without duplicates.
+func normalized(chain succession.Chain) (kept succession.Chain) {
+	seen := map[string]bool{}
+	for i, s := range chain {
+		if text := string(chain[i : i+1].Encode()); !seen[text] {
+			seen[text], kept = true, append(kept, s)
+		}
+	}
+	slices.SortStableFunc(kept, func(a, b succession.Signed) int { return cmp.Compare(a.Epoch, b.Epoch) })
+	return kept
 }

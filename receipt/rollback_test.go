@@ -74,6 +74,10 @@ func TestShownRollbackNeverHolds(t *testing.T) {
 		if err := c.verify(); !errors.Is(err, receipt.ErrChain) || !errors.Is(err, succession.ErrUnproven) {
 			t.Errorf("%s: got %v, want an unproven rollback", name, err)
 		}
+		c.changes = viaJSON(c.changes)
+		if err := c.verify(); !errors.Is(err, succession.ErrUnproven) {
+			t.Errorf("%s, stored as JSON: %v", name, err)
+		}
 	}
 }
 

@@ -66,7 +66,7 @@ type documentText struct {
 
 	Original *originalText `json:"original,omitempty"`
 
-	SubmissionKey string `json:"submission_key,omitempty"` // only in an operator's file; a Document never has it
+	SubmissionKey string `json:"submission_key,omitempty"` // or annotations; a Document has neither
 }
 
 type changeText struct {

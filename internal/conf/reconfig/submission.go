@@ -72,7 +72,7 @@ func ParseWithKey(text []byte) (*Document, *SubmissionKey, error) {
 		return nil, nil, err
 	}
 	var t documentText
-	if err := textfile.JSON(textfile.Text(text), &t); err != nil || t.SubmissionKey == "" {
+	if err := textfile.JSON(textfile.Text(text), &t); err != nil || t.SubmissionKey == "" || t.annotated() {
 		return d, nil, err
 	}
 	if seed, err := hex.DecodeString(t.SubmissionKey); err == nil && len(seed) == ed25519.SeedSize {

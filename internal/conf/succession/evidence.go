@@ -27,18 +27,20 @@ const (
 )
 
 // Annotate returns the text of a configuration, followed by the completions and the newest rosters that fit.
-func (e Evidence) Annotate(c *config.Cluster) string {
-	text := c.Encode()
+func (e Evidence) Annotate(c *config.Cluster) string { return e.AnnotateText(c.Encode(), MaxAnnotated) }
+
+// AnnotateText is Annotate for any text, and for a result of at most limit bytes.
+func (e Evidence) AnnotateText(text []byte, limit int) string {
 	for _, d := range e.Changes {
 		if !d.Completed() {
 			continue
 		}
 		line := fmt.Sprintf("%s%d %x\n", completionComment, d.Change.Epoch, d.Completion())
-		if len(text)+len(line) <= MaxAnnotated {
+		if len(text)+len(line) <= limit {
 			text = append(text, line...)
 		}
 	}
-	for _, roster := range e.Rosters.Texts(MaxAnnotated - len(text)) {
+	for _, roster := range e.Rosters.Texts(limit - len(text)) {
 		text = fmt.Append(text, rosterComment, roster, "\n")
 	}
 	return string(text)

@@ -3,9 +3,12 @@
 package evidence
 
 import (
+	"cmp"
 	"context"
 	"crypto"
+	"crypto/ed25519"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -82,6 +85,7 @@ func Fetch(ctx context.Context, c *config.Cluster, after uint32, key crypto.Sign
 	})
 	r.Rosters, r.RostersFrom = f.ledger.Covering(c.Epoch)
 	r.Changes, r.ChangesFrom = f.changes.agreed()
+	r.Rosters = f.withMemberChanges(r.Evidence)
 	if r.RostersFrom <= f.first() {
 		r.RostersFrom = 1
 	}
@@ -89,6 +93,26 @@ func Fetch(ctx context.Context, c *config.Cluster, after uint32, key crypto.Sign
 		r.ChangesFrom = 1
 	}
 	return r
+}
+
+// withMemberChanges adds to the rosters of e those of its changes that replace members or lower f. The running epoch
+// may not need them, but programs also use these changes for receipts of earlier epochs.
+func (f *fetch) withMemberChanges(e succession.Evidence) succession.Chain {
+	chain := e.Rosters
+	for _, d := range e.Changes {
+		before, _ := f.ledger.At(d.Change.Epoch - 1)
+		after, _ := f.ledger.At(d.Change.Epoch)
+		added := slices.ContainsFunc(after.Keys, func(key ed25519.PublicKey) bool { return before.ID(key) == 0 })
+		switch {
+		case !d.ByOperators() || len(after.Signatures) == 0:
+		case after.F < before.F: // the document does not show the decrease
+			chain = append(chain, before, after)
+		case added:
+			chain = append(chain, after)
+		}
+	}
+	slices.SortFunc(chain, func(a, b succession.Signed) int { return cmp.Compare(a.Epoch, b.Epoch) })
+	return slices.CompactFunc(chain, func(a, b succession.Signed) bool { return a.Epoch == b.Epoch })
 }
 
 // first returns the cluster's first epoch: that of a restore which more than f replicas show, or else 1. While requests
