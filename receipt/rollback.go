@@ -1,24 +1,21 @@
 package receipt
 
 import (
-	"crypto/ed25519"
 	"slices"
 	"sync"
 
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
-	"github.com/primebft/prime/internal/proto/feature"
 )
 
 // A real rollback can lack proof: earlier releases wrote none, few replicas may have survived, and a history can have
 // gaps or forks. Verify therefore examines all supplied evidence, and not only the path to the signing keys. It ignores
-// forgeries, and changes that appear abandoned (docs/spec/receipt-format.md#rollbacks).
+// only evidence that it can refute, and changes that appear abandoned (docs/spec/receipt-format.md#rollbacks).
 
 // rollbackCheck indexes a lineage and the supplied evidence.
 type rollbackCheck struct {
 	*lineage
-	members   map[[32]byte]bool             // the session keys of all derived epochs
+	anchor    succession.Roster             // of Trust.Cluster
 	operators map[string]reconfig.Operators // of all derived epochs, by their encoding
 	proven    map[uint32]succession.Roster  // by epoch
 	bases     map[[32]byte]bool             // the configurations on which operators have based a change
@@ -30,7 +27,8 @@ func (l *lineage) unprovenRollback(t *Trust, r *Receipt) *succession.Roster {
 	if doubt := firstUndoing(l.doubtful, r); doubt != nil {
 		return doubt
 	}
-	e := evidenceOf(slices.Concat(t.Changes, r.Changes), false)
+	changes := slices.Concat(t.Changes, r.Changes)
+	e := evidenceOf(changes, false)
 	check := sync.OnceValue(func() *rollbackCheck { return newRollbackCheck(l, t, e) })
 	undoes := func(s succession.Roster) bool { return s.Cluster == r.Cluster && s.Undoes(r.Epoch, r.Ordinal) }
 	for _, d := range e.Changes {
@@ -41,7 +39,7 @@ func (l *lineage) unprovenRollback(t *Trust, r *Receipt) *succession.Roster {
 			return &next
 		}
 	}
-	for _, s := range e.Rosters {
+	for _, s := range independentRosters(changes) {
 		if undoes(s.Roster) && check().credibleRoster(s) {
 			return &s.Roster
 		}
@@ -49,19 +47,39 @@ func (l *lineage) unprovenRollback(t *Trust, r *Receipt) *succession.Roster {
 	return nil
 }
 
+// independentRosters omits the unsigned rosters of rollbacks whose document is from the same source. A document from
+// another source must not have that effect, or a presenter could hide a rollback by adding an invalid copy.
+func independentRosters(changes []Change) (kept succession.Chain) {
+	var sources []*rosters
+	documented := map[*rosters]rosterSet{nil: {}}
+	for _, c := range changes {
+		if documented[c.rosters] == nil {
+			sources, documented[c.rosters] = append(sources, c.rosters), rosterSet{}
+		}
+		if c.d != nil && rollsBack(c.d) {
+			documented[c.rosters][string(succession.RosterAfter(c.d).Encode())] = true
+		}
+	}
+	for _, source := range sources {
+		for _, s := range source.chain {
+			if len(s.Signatures) > 0 || !documented[source].has(s.Roster) {
+				kept = append(kept, s)
+			}
+		}
+	}
+	return kept
+}
+
 func rollsBack(d *reconfig.Document) bool {
 	return d.Change.Reset != nil || d.Change.Survivors != nil && d.Restored() == nil
 }
 
 func newRollbackCheck(l *lineage, t *Trust, e succession.Evidence) *rollbackCheck {
-	c := &rollbackCheck{lineage: l, members: map[[32]byte]bool{}, operators: map[string]reconfig.Operators{},
-		proven: map[uint32]succession.Roster{}, bases: map[[32]byte]bool{}, listed: setOf(e.Rosters)}
+	c := &rollbackCheck{lineage: l, anchor: succession.RosterOf(&t.Cluster), listed: setOf(e.Rosters),
+		operators: map[string]reconfig.Operators{}, proven: map[uint32]succession.Roster{}, bases: map[[32]byte]bool{}}
 	followed := map[[32]byte]bool{}
 	for _, epoch := range l.epochs {
 		followed[epoch.Change] = epoch.Kind == succession.Ordinary
-		for _, key := range epoch.Keys {
-			c.members[[32]byte(key)] = true
-		}
 	}
 	for _, r := range l.begun {
 		if c.proven[r.Epoch].Kind == succession.Unknown {
@@ -97,8 +115,10 @@ func (c *rollbackCheck) signedByOperators(d *reconfig.Document) bool {
 // credibleChange reports whether a forced reconfiguration or reset, whose roster is next, may have taken effect.
 func (c *rollbackCheck) credibleChange(d *reconfig.Document, next succession.Roster) bool {
 	begun := d.Completed() || c.listed.has(next) || c.bases[next.Config] || c.proven[next.Epoch].Config == next.Config
-	if d.Change.Reset != nil {
-		return (begun || !feature.ProvenMembers.In(d.Change.Next.Rules)) && !c.contradicted(next) && c.validReset(d)
+	// The signers of any other change may be unknown, because a missing change may have replaced them.
+	checkable := d.Change.Before == c.anchor.Config
+	if d.Change.Reset != nil { // a valid one that is checkable has been proven
+		return (begun || !provesMembers(d)) && !c.contradicted(next) && !checkable
 	}
 	switch signed := c.signedByOperators(d); {
 	case signed && begun: // another change for its epoch may be from the replicas that were lost
@@ -108,29 +128,18 @@ func (c *rollbackCheck) credibleChange(d *reconfig.Document, next succession.Ros
 	case signed:
 		return true
 	}
-	unknownOperators := len(c.operators) == 0 || next.Epoch <= c.epochs[0].Epoch
-	return unknownOperators && d.Change.Next.Survivors == d.Change.Survivors.Digest &&
-		d.CheckSigned(d.Change.Operators) == nil
+	return (!checkable || len(c.operators) == 0) && d.Change.Next.Survivors == d.Change.Survivors.Digest &&
+		d.CheckSigned(d.Change.Operators) == nil // a forced reconfiguration keeps the operators
 }
 
-// validReset reports whether a quorum of known members has signed a reset.
-func (c *rollbackCheck) validReset(d *reconfig.Document) bool {
-	before := c.named[d.Change.Before]
-	unknown := func(r config.Replica) bool { return !c.members[[32]byte(r.PublicKey)] }
-	return before != nil && !slices.ContainsFunc(before.Replicas, unknown) && succession.Permits(before, nil, d) == nil
-}
-
-// credibleRoster reports whether a known member has signed a roster: it may be the only survivor. To contradict a
-// proven epoch, more than f members of that epoch must have signed.
+// credibleRoster reports whether the epoch of a roster may have begun.
 func (c *rollbackCheck) credibleRoster(s succession.Signed) bool {
-	signers := succession.Roster{Cluster: s.Cluster}
-	for _, one := range s.Signatures {
-		if c.members[one.Key] {
-			signers.Keys = append(signers.Keys, ed25519.PublicKey(one.Key[:]))
-		}
-	}
-	if c.contradicted(s.Roster) {
+	signers := succession.Roster{Cluster: s.Cluster, Keys: c.anchor.Keys} // one suffices: it may be the only survivor
+	switch {
+	case c.contradicted(s.Roster):
 		signers.F, signers.Keys = c.proven[s.Epoch].F, c.proven[s.Epoch].Keys
+	case len(s.Signatures) == 0, s.Epoch != c.anchor.Epoch+1: // its signers may be lost, or unknown
+		return true
 	}
 	_, err := signers.Next(s)
 	return err == nil

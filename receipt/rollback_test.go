@@ -52,24 +52,31 @@ func TestShownRollbackNeverHolds(t *testing.T) {
 	at, alone, same := historyAt, members(0, "r1"), func(*reconfig.Change) {}
 	old, first, interrupted := at(7).survive(11), at(8).trust(1), at(8).force(false, alone)
 	late, lost := at(7).replace(4, "x4", "alice").survive(11), at(8).replace(4, "x4", "alice")
+	byBob := at(7).replace(4, "x4", "bob").survive(11).all()
+	unsigned := &history{changes: []*reconfig.Document{must(reconfig.NewDocument(interrupted.changes[0].Change))}}
 	handedOver := at(7).survive(11).replace(4, "x4", "bob")
 	for name, c := range map[string]rollbackCase{
-		"without a submission key": {old.trust(1), old.all()},
-		"before rules 8":           {old.trust(1), at(7).force(false, alone).all()},
-		"no operators are trusted": {receipt.Trust{Cluster: old.epochs[0]}, old.all()},
-		"after a gap":              {old.trust(1), late.all()[1:]},
-		"beside a rotation":        {old.trust(1), slices.Concat(at(7).renew(1, "s1", "alice").all(), late.all())},
-		"by later operators":       {old.trust(1), at(7).replace(4, "x4", "bob").survive(11).all()},
-		"by earlier operators":     {handedOver.trust(3), handedOver.all()},
-		"its result is trusted":    {interrupted.trust(2), interrupted.all()},
-		"in a directory":           {first, interrupted.inDirectory(t)},
-		"in a later receipt":       {first, reread(interrupted.receipt(2, 2, "r1")).Changes},
-		"in a compact receipt":     {first, inCompact(interrupted.roster(2, "r1"))},
-		"base of a later change":   {first, at(8).force(false, alone).change("alice", same).all()},
-		"the lost side is trusted": {lost.trust(2), at(8).force(true, alone).inDirectory(t)},
-		"the same with a roster":   {lost.trust(2), inCompact(interrupted.roster(2, "r1", "r2"))},
-		"the lost side is proven":  {first, append(inCompact(lost.roster(2, "r2", "r3")), interrupted.inDirectory(t)...)},
-		"a reset after a gap":      {old.trust(1), at(7).reset().reset().reset().all()[1:]},
+		"without a submission key":  {old.trust(1), old.all()},
+		"before rules 8":            {old.trust(1), at(7).force(false, alone).all()},
+		"no operators are trusted":  {receipt.Trust{Cluster: old.epochs[0]}, old.all()},
+		"after a gap":               {old.trust(1), late.all()[1:]},
+		"beside a rotation":         {old.trust(1), slices.Concat(at(7).renew(1, "s1", "alice").all(), late.all())},
+		"by later operators":        {old.trust(1), byBob},
+		"the handover is missing":   {old.trust(1), byBob[1:]},
+		"the handover is bypassed":  {old.trust(1), slices.Concat(at(7).renew(1, "s1", "alice").all(), byBob)},
+		"beside an invalid copy":    {first, append(unsigned.all(), inCompact(interrupted.roster(2))...)},
+		"an unsigned roster":        {first, inCompact(interrupted.roster(2))},
+		"a roster by a rotated key": {old.trust(1), inCompact(late.roster(3, "s1"))},
+		"by earlier operators":      {handedOver.trust(3), handedOver.all()},
+		"its result is trusted":     {interrupted.trust(2), interrupted.all()},
+		"in a directory":            {first, interrupted.inDirectory(t)},
+		"in a later receipt":        {first, reread(interrupted.receipt(2, 2, "r1")).Changes},
+		"in a compact receipt":      {first, inCompact(interrupted.roster(2, "r1"))},
+		"base of a later change":    {first, at(8).force(false, alone).change("alice", same).all()},
+		"the lost side is trusted":  {lost.trust(2), at(8).force(true, alone).inDirectory(t)},
+		"the same with a roster":    {lost.trust(2), inCompact(interrupted.roster(2, "r1", "r2"))},
+		"the lost side is proven":   {first, append(inCompact(lost.roster(2, "r2", "r3")), interrupted.inDirectory(t)...)},
+		"a reset after a gap":       {old.trust(1), at(7).reset().reset().all()[1:]},
 	} {
 		if err := c.verify(); !errors.Is(err, receipt.ErrChain) || !errors.Is(err, succession.ErrUnproven) {
 			t.Errorf("%s: got %v, want an unproven rollback", name, err)

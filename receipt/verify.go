@@ -101,7 +101,8 @@ func errUnproven(rollback *succession.Roster) error {
 		kind = "reset"
 	}
 	return errkind.Mark(fmt.Errorf("a %s to epoch %d would have rolled the update back, but is %w; trust the data "+
-		"directory of a running replica, and add no other changes", kind, rollback.Epoch, succession.ErrUnproven), ErrChain)
+		"directory of a running replica, and add no other changes", kind, rollback.Epoch, succession.ErrUnproven),
+		ErrChain)
 }
 
 // CheckPayload returns nil if the receipt answers an update with this payload, and otherwise [ErrPayload]. That proves
