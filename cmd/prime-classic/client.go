@@ -13,10 +13,11 @@ import (
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/prime-classic/internal/bridge"
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
 )
 
-// maxOutstanding is below the daemon's queue length, so the responses alone cannot fill that queue.
+// maxOutstanding is the highest accepted value of --outstanding.
 const maxOutstanding = 4096
 
 type clientCmd struct {
@@ -32,6 +33,7 @@ type clientCmd struct {
 // Help is shown below the flags.
 func (*clientCmd) Help() string {
 	return `The client takes the place of the server's application. It prints its totals every second, and at the end.
+A daemon takes 512 updates at a time, so a higher --outstanding acts as 512.
 
 Example:
   ./client -l 127.0.0.1 -i 1 -s 1 -c 1000 --outstanding 40`
@@ -138,7 +140,8 @@ func (c *clientCmd) sender() uint32 { return uint32(ipc.ClientOffset + c.ID) }
 // exchange reads responses while it sends updates, because a busy daemon blocks writes. cancel must close in.
 func (c *clientCmd) exchange(ctx context.Context, cancel context.CancelCauseFunc, in io.Reader, out io.Writer,
 	key *rsa.PrivateKey, answered func(time.Duration)) error {
-	w := &window{slots: make(chan struct{}, c.Outstanding)}
+	// More updates would wait in the socket. The daemon cannot tell their age, so it could drop them at a system reset.
+	w := &window{slots: make(chan struct{}, min(c.Outstanding, bridge.MaxInFlight))}
 	go func() {
 		if err := c.send(ctx, out, key, w); err != nil {
 			cancel(err)

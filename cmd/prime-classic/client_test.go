@@ -9,8 +9,38 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/primebft/prime/cmd/prime-classic/internal/bridge"
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
 )
+
+//make:test-slow
+func TestClientLeavesNoBacklogInTheSocket(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	key, err := rsa.GenerateKey(rand.Reader, 1024)
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		c := &clientCmd{ID: 1, Outstanding: maxOutstanding, ipcFlags: ipcFlags{Protocol: "4.1"}}
+		client, daemon := net.Pipe()
+		defer client.Close()
+		_ = daemon.SetDeadline(time.Now().Add(time.Minute))
+		ctx, cancel := context.WithCancelCause(t.Context())
+		defer cancel(nil)
+		go func() { _ = c.exchange(ctx, cancel, client, client, key, func(time.Duration) {}) }()
+		count := 0
+		for buffer := make([]byte, ipc.MaxDatagram); ; count++ {
+			if _, err := daemon.Read(buffer); err != nil {
+				break
+			}
+		}
+		if count != bridge.MaxInFlight {
+			t.Errorf("%d updates are in flight, want %d", count, bridge.MaxInFlight)
+		}
+	})
+}
 
 // The daemon takes no update until the client has read the previous response.
 func TestClientReadsBeforeItsWindowIsFull(t *testing.T) {

@@ -30,7 +30,7 @@ func TestRunningClientLosesNoUpdateInAReset(t *testing.T) {
 	simulateNoRefresh(t, 1, 0, func(w *world) {
 		for range 2 {
 			reset := w.orderReset()
-			for range maxInFlight - 1 {
+			for range MaxInFlight - 1 {
 				w.submit(1)
 			}
 			synctest.Wait()
@@ -38,7 +38,7 @@ func TestRunningClientLosesNoUpdateInAReset(t *testing.T) {
 			w.submit(1)
 			pass(3 * resetPause)
 			w.settle()
-			if text := w.disagreement(maxInFlight, w.all...); text != "" {
+			if text := w.disagreement(MaxInFlight, w.all...); text != "" {
 				w.t.Fatal(text)
 			}
 		}

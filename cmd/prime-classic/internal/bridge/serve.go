@@ -16,8 +16,8 @@ import (
 
 const (
 	tick = 100 * time.Millisecond
-	// maxInFlight is the number of unordered updates at which the daemon stops reading, so that the application blocks.
-	maxInFlight = 512
+	// MaxInFlight is the number of unordered updates at which the daemon stops reading, so that the application blocks.
+	MaxInFlight = 512
 	// backlogTime is how long it may take to read the datagrams that have waited in the socket and in the application.
 	backlogTime = time.Second
 )
@@ -66,7 +66,7 @@ func (b *Bridge) Serve(r Replica, in io.ReadCloser) {
 func (b *Bridge) receive(in io.Reader, updates chan<- *update) {
 	newest := map[uint32]uint64{} // by sender with a key
 	// This pace stays within the replicated limit, even if the updates in flight are ordered at once.
-	own := rate.NewLimiter(rate.Every(2*ownInterval), (ownBurst-maxInFlight)/2)
+	own := rate.NewLimiter(rate.Every(2*ownInterval), (ownBurst-MaxInFlight)/2)
 	var received, backlogEnd time.Time
 	for {
 		datagram := make([]byte, ipc.MaxDatagram)
@@ -137,7 +137,7 @@ func (b *Bridge) asked() {
 
 // submitUpdates retries refused updates before it takes new ones, because C clients never retry.
 func (b *Bridge) submitUpdates(r Replica, updates <-chan *update) {
-	outcomes := make(chan *update, maxInFlight) // the update if it was refused, otherwise nil
+	outcomes := make(chan *update, MaxInFlight) // the update if it was refused, otherwise nil
 	// The first update after a system reset is held until the earlier ones are ordered. If it overtook them, they would
 	// count against the limit on old updates.
 	var held *update
@@ -148,7 +148,7 @@ func (b *Bridge) submitUpdates(r Replica, updates <-chan *update) {
 			held = nil
 		}
 		next := updates
-		if inFlight == maxInFlight || len(outcomes) > 0 || held != nil {
+		if inFlight == MaxInFlight || len(outcomes) > 0 || held != nil {
 			next = nil
 		}
 		var u *update
@@ -179,7 +179,7 @@ func (b *Bridge) submitUpdates(r Replica, updates <-chan *update) {
 		r.SubmitAsync(b.ctx, payload, func(result prime.Result, err error) {
 			u.pause = tick / 10
 			if len(result.Result) > 0 { // a system reset came first; payload decides whether the update precedes it
-				err, u.pause = errBeforeReset, 0 // the pauses of maxInFlight updates would exceed startGrace
+				err, u.pause = errBeforeReset, 0 // the pauses of MaxInFlight updates would exceed startGrace
 			}
 			if err == nil || b.ctx.Err() != nil || errors.Is(err, prime.ErrOutcomeUnknown) ||
 				errors.Is(err, prime.ErrResultLost) || errors.Is(err, prime.ErrFalseDecision) {
