@@ -39,6 +39,9 @@ func newTape(int, string) (app.Application, error) { return app.Durable(new(tape
 
 // A database is not restored if it lacks no update, or if the replicas still hold the updates that it lacks.
 func TestCurrentDatabaseIsNotRestored(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	vtime.Test(t, testCurrentDatabaseIsNotRestored)
 }
 

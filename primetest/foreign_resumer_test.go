@@ -90,6 +90,9 @@ func (c *resumers) wantRefusal() {
 }
 
 func TestResumerOfAnotherClusterIsNotTrusted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for name, remedy := range map[string]func(*resumers){
 		"files moved aside": func(c *resumers) { c.apps[4] = keptCounter{} },
 		"copied from a peer": func(c *resumers) {
@@ -116,6 +119,9 @@ func TestResumerOfAnotherClusterIsNotTrusted(t *testing.T) {
 }
 
 func TestResumerOfThisClusterIsNotRefused(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for name, event := range map[string]func(*resumers){
 		"an older release left the record": func(c *resumers) { c.check(vfs.WriteFile(c.record(), nil, 0o600)) },
 		"a lost directory looks new": func(c *resumers) {
@@ -148,6 +154,9 @@ func TestResumerOfThisClusterIsNotRefused(t *testing.T) {
 }
 
 func TestResumerAheadOfTheClusterIsNotHealthy(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	runResumers(t, keptCounter{}, func(c *resumers) {
 		c.add(4, 1)
 		c.Kill(4)

@@ -45,7 +45,12 @@ func (m *watchedMap) Restore(from io.Reader) (err error) {
 	return err
 }
 
-func TestMapIsStableUnderTheReadersLock(t *testing.T) { vtime.Test(t, testMapIsStable) }
+func TestMapIsStableUnderTheReadersLock(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testMapIsStable)
+}
 
 func testMapIsStable(t *testing.T) {
 	const keys = 120

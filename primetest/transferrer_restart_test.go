@@ -32,7 +32,12 @@ func (k *keptCounter) TransferPoint(app.Position, int) error {
 	return errors.New("no transfer is needed")
 }
 
-func TestTransferrerAfterRestarts(t *testing.T) { vtime.Test(t, testTransferrerAfterRestarts) }
+func TestTransferrerAfterRestarts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testTransferrerAfterRestarts)
+}
 
 func testTransferrerAfterRestarts(t *testing.T) {
 	var apps [5]keptCounter

@@ -85,7 +85,12 @@ type rosterKeeper struct {
 func (k rosterKeeper) Rosters() *succession.Ledger { return k.ledger }
 
 // TestCompactReceiptAfterManyEpochs has 10,000 clients in its last epoch. r1 shows false rosters, and r2 none.
+//
+//make:test-slow
 func TestCompactReceiptAfterManyEpochs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	const epochs, quiet = 300, 100 // only r1 changes its key in the first epochs
 	ledgers := []*succession.Ledger{{}, {}, {}}

@@ -201,7 +201,12 @@ func TestStoredRosters(t *testing.T) {
 }
 
 // TestTooManyRosters: a receipt drops its oldest rosters rather than become unreadable.
+//
+//make:test-slow
 func TestTooManyRosters(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	h := historyAt(8).replace(2, "n2", "alice").replace(3, "n3", "alice")
 	many := append(slices.Repeat(succession.Chain{h.roster(2)}, 20000), h.roster(3, "r1", "r4"))

@@ -12,7 +12,12 @@ import (
 )
 
 // TestLongListsAreNotDecoded: an invalid receipt is refused with memory proportional to its size, whatever its shape.
+//
+//make:test-slow
 func TestLongListsAreNotDecoded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	const size = 1 << 20
 	fill := func(item string) string { return strings.Repeat(item, size/len(item)) }
 	configuration := func(toml string) string { return `"configuration":` + string(must(json.Marshal(toml))) }

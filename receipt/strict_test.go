@@ -17,7 +17,12 @@ import (
 
 // TestAmbiguousReceipts: a field in another case, a duplicate or an unknown field makes a receipt invalid, also inside
 // its changes, and the error names it.
+//
+//make:test-slow
 func TestAmbiguousReceipts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	text := must(os.ReadFile(filepath.Join("testdata", "version1", "receipt.json")))
 	seen := map[string]bool{}

@@ -31,7 +31,12 @@ func (c *changeable) wantDeadline(t *testing.T, r result, from time.Time) {
 }
 
 // TestDeadlineIsInOrderedTime: a deadline counts from ordered time if f+1 replicas report that it is ahead.
+//
+//make:test-slow
 func TestDeadlineIsInOrderedTime(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	now := time.Now()
 	for _, x := range []struct {

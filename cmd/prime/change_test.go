@@ -214,7 +214,12 @@ func TestSeveralOperators(t *testing.T) {
 }
 
 // TestChangesThatCannotBe: each is refused with what to do, and nothing is decided.
+//
+//make:test-slow
 func TestChangesThatCannotBe(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	const setting = "limits.ordinal_window=32"
 	away := func(ids ...int) func(*changeable) { return func(c *changeable) { c.away(ids...) } }

@@ -45,7 +45,12 @@ func (m *machines) deal(id string) string {
 // TestDealAndJoin is the flow of docs/operate/keys.md for threshold signatures: every replica has a share of one key
 // that was
 // never anywhere, and together they sign.
+//
+//make:test-slow
 func TestDealAndJoin(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	m := newMachines(t, "bls")
 	all := m.files

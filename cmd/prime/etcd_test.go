@@ -100,7 +100,12 @@ func TestInitWarnsWithoutTolerance(t *testing.T) {
 }
 
 // TestFrontendsByName adds, replaces and revokes frontends.
+//
+//make:test-slow
 func TestFrontendsByName(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	c := serveChangeable(t, group.MustNew(1, 0))
 	want := func(frontends ...etcdconf.Frontend) {

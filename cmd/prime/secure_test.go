@@ -93,7 +93,12 @@ func TestSecureRefusesContradictions(t *testing.T) {
 }
 
 // TestForgeryNote: each of the three settings is reported when it alone is missing.
+//
+//make:test-slow
 func TestForgeryNote(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for flags, want := range map[string]string{
 		"":                                    `(auth = "replica", clients = "any", replicas_submit = true)`,

@@ -12,7 +12,12 @@ import (
 )
 
 // TestManualHasThePublishedLoads compares each row of the manual's table with prime config check.
+//
+//make:test-slow
 func TestManualHasThePublishedLoads(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/operate/capacity.md")
 	if err != nil {

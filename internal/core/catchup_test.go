@@ -46,7 +46,12 @@ func (c *claim) sentTo(to group.ID, kind wire.Kind, since clock.Instant) (count,
 // A replica that was away for very long, but not longer than the others remember, is back within a second, however much
 // there was, for little more than the bytes of the requests; nobody sends it certificates, and its view and all that it
 // executed only rise.
+//
+//make:test-slow
 func TestCatchUpAfterALongAbsence(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	c := apart(t, "r4", "f=1 window=8 history=3000", "load r2 count=1500 every=4ms")
 	c.said = nil

@@ -287,7 +287,12 @@ func (a *aged) quorum(m wire.Message) []*wire.Envelope {
 // TestAnswersAreLimitedInTime has a case for every kind of message. r4 floods a replica whose history and window are
 // full with each for one Fetch interval: in normal operation, and during the change to a view that r4 leads.
 // Work is the lookups in windows and histories. Other lists are bounded by n or a constant, and are not counted.
+//
+//make:test-slow
 func TestAnswersAreLimitedInTime(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	a := newAged(t, agedHistory)
 	for _, view := range []uint64{1, 4} {

@@ -247,7 +247,12 @@ func TestOverloadDoesNotFeedItself(t *testing.T) {
 
 // TestQueuedVotesAreNotTakenForLost: while votes wait in queues for several Fetch intervals, replicas send each other
 // almost no commit certificates. A replica that really loses its votes still keeps up.
+//
+//make:test-slow
 func TestQueuedVotesAreNotTakenForLost(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	c := newSaturated(t, 8, 8, 8, 8)
 	c.perTick, c.voteDelay = 1, 200*time.Millisecond
@@ -275,7 +280,12 @@ func TestQueuedVotesAreNotTakenForLost(t *testing.T) {
 
 // TestQueuedVotesStartNoCatchUp: peers send no certificates while votes are probably queued, so a replica that waits
 // for such votes must not conclude that its peers cannot help, and fetch whole ordinals instead.
+//
+//make:test-slow
 func TestQueuedVotesStartNoCatchUp(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	c := newSaturated(t, 8, 8, 8, 8)
 	c.perTick, c.voteDelay = 1, 200*time.Millisecond

@@ -56,7 +56,12 @@ func (c *customers) lie(client wire.ClientID, ahead time.Duration) {
 
 // TestMadeUpClientsShutNobodyOut: r4 introduces more updates than there is room for, for clients that it made up, as
 // far ahead as is allowed, or at the clock. The clients of others, new ones too, go on to be served.
+//
+//make:test-slow
 func TestMadeUpClientsShutNobodyOut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	const places = 16 // Limits.Sessions of script.start
 	for _, ahead := range []time.Duration{9 * time.Minute, 0, -time.Minute} {

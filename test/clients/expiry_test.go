@@ -14,6 +14,9 @@ import (
 
 // Clients whose unused numbers have expired submit updates at all stages of an epoch change.
 func TestExpiredNumberAcrossEpochChange(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	testExpiredNumber(t, "idle", false)
 	testExpiredNumber(t, "aged", true)
 }

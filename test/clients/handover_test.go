@@ -141,6 +141,9 @@ func (c *lan) longestWaits(l load, event func()) []time.Duration {
 }
 
 func TestStoppedLeaderHandsOver(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	check := func(l load) func(*testing.T, *lan) {
 		return func(t *testing.T, c *lan) {
 			var took time.Duration
@@ -160,6 +163,9 @@ func TestStoppedLeaderHandsOver(t *testing.T) {
 }
 
 func TestClientsLeaveALeaderWithoutPower(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	loads := maps.Clone(loads)
 	loads["large bursts"] = load{40, true, 4 << 10}
 	for name, l := range loads {
@@ -176,6 +182,9 @@ func TestClientsLeaveALeaderWithoutPower(t *testing.T) {
 
 // TestCloseWithoutDrainRefusesUpdates repeats, because a select between the lock and an expired deadline is random.
 func TestCloseWithoutDrainRefusesUpdates(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for range 6 {
 		runLAN(t, "leader", func(t *testing.T, c *lan) {
 			var closing sync.WaitGroup
@@ -193,6 +202,9 @@ func TestCloseWithoutDrainRefusesUpdates(t *testing.T) {
 }
 
 func TestCloseDoesNotWaitForADeadPeer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	runLAN(t, "r4", func(t *testing.T, c *lan) {
 		c.network.Host(hostOf(4)).PowerOff()
 		began := time.Now()

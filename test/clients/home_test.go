@@ -28,6 +28,9 @@ func shareOf(t *testing.T, conn *client.Client, id, rounds int) int {
 }
 
 func TestBusyClientLeavesASlowHome(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, "r3", func(t *testing.T, c *cluster) {
 		conn := c.dial(3, 0)
 		healthy := shareOf(t, conn, 3, 10)

@@ -39,8 +39,11 @@ var faults = map[string]func(*cluster, int){
 
 // TestOneFaultyNonLeader checks that 95 % of the updates after the first ten take at most twice the fault-free median.
 func TestOneFaultyNonLeader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for name, inject := range faults {
-		for id := 2; id <= 4 && (id == 2 || !testing.Short()); id++ {
+		for id := 2; id <= 4; id++ {
 			run(t, fmt.Sprintf("r%d %s", id, name), func(t *testing.T, c *cluster) {
 				if c.Leader() == id {
 					t.Fatal("the faulty replica is the leader")
@@ -70,6 +73,9 @@ func TestOneFaultyNonLeader(t *testing.T) {
 
 // TestClientBound checks the bound of docs/spec/client-protocol.md for a client whose home is the faulty leader.
 func TestClientBound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for _, attack := range []string{"mute", "delay", "delay=1s", "ignore-offers"} {
 		run(t, attack, func(t *testing.T, c *cluster) {
 			conn := c.dial(c.Leader(), 0)
@@ -94,6 +100,9 @@ func TestClientBound(t *testing.T) {
 }
 
 func TestClientLeavesAUselessHomeReplica(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for _, fault := range []string{"isolated", "mute"} {
 		run(t, fault, func(t *testing.T, c *cluster) {
 			conn := c.dial(4, 0)
@@ -108,6 +117,9 @@ func TestClientLeavesAUselessHomeReplica(t *testing.T) {
 // TestClientReturnsHomeFromTheLeader checks the return from the fastest replica, against which home needs a second
 // update to win its trial.
 func TestClientReturnsHomeFromTheLeader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, "r4", func(t *testing.T, c *cluster) {
 		conn := c.dial(4, 0)
 		holds(500*time.Millisecond, 1)(c, 4)
@@ -121,6 +133,9 @@ func TestClientReturnsHomeFromTheLeader(t *testing.T) {
 }
 
 func TestExplicitSettings(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, "Home", func(t *testing.T, c *cluster) {
 		conn := c.dial(3, 0)
 		if times, by := c.submit(conn, 50); bytes.Count(by, []byte{3}) != 50 {

@@ -56,6 +56,9 @@ func (c *cluster) executionsFrom(ordinal uint64) map[string]int {
 
 // A client restarts with a clock that repeats, as on a device without a battery or in a restored virtual machine.
 func TestRepeatedClockGivesNoResultOfAnotherUpdate(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for name, x := range map[string]struct {
 		payload      string
 		others, want int
@@ -76,6 +79,9 @@ func TestRepeatedClockGivesNoResultOfAnotherUpdate(t *testing.T) {
 
 // Two updates are in flight under one number.
 func TestConcurrentUpdatesWithOneNumber(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, "clock", func(t *testing.T, c *cluster) {
 		key, boot := client.NewKey(), time.Now()
 		var all sync.WaitGroup
@@ -95,6 +101,9 @@ func TestConcurrentUpdatesWithOneNumber(t *testing.T) {
 
 // A number that is too far ahead becomes valid later, when a Byzantine replica can introduce the update.
 func TestExpiredUpdateIsNeverExecutedLater(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	runBoth(t, "resumed", func(t *testing.T, c *cluster) {
 		conn, began := c.dial(1, 0).Conn(), time.Now()
 		_, err := conn.Resume(t.Context(), uint64(began.Add(5*time.Minute).UnixMicro()), nil)
@@ -111,6 +120,9 @@ func TestExpiredUpdateIsNeverExecutedLater(t *testing.T) {
 
 // A key that may only read signs nothing that a Byzantine replica could introduce once the key is admitted.
 func TestNotAdmittedUpdateIsNeverExecutedLater(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	runBoth(t, "reader", func(t *testing.T, c *cluster) {
 		key := client.NewKey()
 		public := [][32]byte{client.PublicKey(key)}
@@ -126,6 +138,9 @@ func TestNotAdmittedUpdateIsNeverExecutedLater(t *testing.T) {
 
 // r1 and r2 miss a raised limit, and refuse an update that another replica can introduce.
 func TestOversizedUpdateIsNotExecuted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	runBoth(t, "raised", func(t *testing.T, c *cluster) {
 		conn := c.dial(1, 0)
 		c.submit(conn, 1)

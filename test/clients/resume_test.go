@@ -11,6 +11,9 @@ import (
 
 // TestResumeAfterTheLimitWasLowered checks that an executed update is never reported as refused.
 func TestResumeAfterTheLimitWasLowered(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, "to 8 KiB", func(t *testing.T, c *cluster) {
 		conn, payload := c.dial(2, 0).Conn(), make([]byte, 16<<10)
 		first, err := conn.Submit(t.Context(), payload)

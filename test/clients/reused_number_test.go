@@ -11,6 +11,9 @@ import (
 )
 
 func TestResumeComparesThePayload(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for name, connect := range map[string]func(*cluster) api.Conn{
 		"client":  func(c *cluster) api.Conn { return c.dial(2, 0).Conn() },
 		"replica": func(c *cluster) api.Conn { return c.Replica(1).Conn() },

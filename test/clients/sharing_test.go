@@ -79,6 +79,9 @@ func (c *cluster) visit(key ed25519.PrivateKey, clock func() time.Time, count in
 }
 
 func TestManyClientsShareAKey(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	clients, each, key := sized(20, 200), sized(100, 1000), client.NewKey()
 	run(t, "wrong clocks", func(t *testing.T, c *cluster) {
 		check, boot := c.count(), time.Now()
@@ -96,6 +99,9 @@ func TestManyClientsShareAKey(t *testing.T) {
 
 // Short-lived clients make the table forget runs of the key, so that all its older numbers expire.
 func TestLongLivedClientAmongShortLivedOnes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	workers, each, key := sized(2, 50), sized(50, 400), client.NewKey()
 	run(t, "churn", func(t *testing.T, c *cluster) {
 		check, began := c.count(), time.Now()
@@ -133,6 +139,9 @@ func TestLongLivedClientAmongShortLivedOnes(t *testing.T) {
 
 // Two instances start 3 ms apart, so numbers from their clocks meet. Each success is one execution.
 func TestSharedKeyNeverYieldsAnotherUpdatesResult(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	runBoth(t, "instances", func(t *testing.T, c *cluster) {
 		key, boot := client.NewKey(), time.Now()
 		instances := []*client.Client{c.dialAt(key, boot), c.dialAt(key, boot.Add(3*time.Millisecond))}
@@ -159,6 +168,9 @@ func TestSharedKeyNeverYieldsAnotherUpdatesResult(t *testing.T) {
 }
 
 func TestSharedKeyWarning(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	runBoth(t, "log", func(t *testing.T, c *cluster) {
 		for others := range 2 {
 			var log bytes.Buffer
@@ -182,6 +194,9 @@ func TestSharedKeyWarning(t *testing.T) {
 }
 
 func TestReservedNumberWorksInAnotherProcess(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	runBoth(t, "ticket", func(t *testing.T, c *cluster) {
 		key, check := client.NewKey(), c.count()
 		first := c.dialAt(key, time.Now())
@@ -219,6 +234,9 @@ func TestClaimAvoidsUsedNumbers(t *testing.T) {
 
 // One key leaves gaps between its numbers, through every replica.
 func TestOneKeyCannotLockOutNewClients(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	const sessions = 256
 	run(t, "gaps", func(t *testing.T, c *cluster) {
 		greedy, number := c.dial(1, 0), uint64(time.Now().Add(7*time.Second).UnixMicro())

@@ -245,7 +245,12 @@ func testSnapshotsAreAddedOneByOne(t *testing.T) {
 }
 
 // TestSnapshotsAreRemoved: a replica does not start with an application that has lost its snapshots.
-func TestSnapshotsAreRemoved(t *testing.T) { vtime.Test(t, testSnapshotsAreRemoved) }
+func TestSnapshotsAreRemoved(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testSnapshotsAreRemoved)
+}
 
 func testSnapshotsAreRemoved(t *testing.T) {
 	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(5)))

@@ -113,7 +113,12 @@ func reach(tb testing.TB, r *prime.Replica, epoch uint32) {
 // programs that submit nor the applications notice anything; a replica that starts again goes on in the new epoch.
 //
 //make:test-race
-func TestClusterChanges(t *testing.T) { vtime.Test(t, testClusterChanges) }
+func TestClusterChanges(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testClusterChanges)
+}
 
 func testClusterChanges(t *testing.T) {
 	p := newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {

@@ -83,7 +83,12 @@ func afterCheckpointAtRest(t *testing.T, rules int) (*counting, *operators, []re
 
 // TestCheckpointsStayAligned checks that such a replica makes the same checkpoints as its peers, so that they still
 // become stable while another replica is down.
-func TestCheckpointsStayAligned(t *testing.T) { vtime.Test(t, testCheckpointsStayAligned) }
+func TestCheckpointsStayAligned(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testCheckpointsStayAligned)
+}
 
 func testCheckpointsStayAligned(t *testing.T) {
 	c, _, _ := afterCheckpointAtRest(t, config.NewestRules)

@@ -29,6 +29,9 @@ func (a *hangingApp) Interrupt()                      { close(a.interrupted) }
 
 // TestCloseNowWithAHungApplicationAfterAnEpochEnds: CloseNow interrupts an epoch change that waits for the application.
 func TestCloseNowWithAHungApplicationAfterAnEpochEnds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	vtime.Test(t, testCloseNowWithAHungApplicationAfterAnEpochEnds)
 }
 

@@ -44,6 +44,9 @@ func runOverMemory(t *testing.T, p *plan, payloads ...[]byte) (last uint64, dige
 // TestStreamDoesNotDependOnTransport: a durable replica delivers the same records again at its next start, whatever
 // transport it has then.
 func TestStreamDoesNotDependOnTransport(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	vtime.Test(t, testStreamDoesNotDependOnTransport)
 }
 

@@ -183,7 +183,12 @@ func (g gated) Deliver(batch []app.Record) [][]byte {
 // TestReplicaBarrier: a replica's barrier waits until its application has what another replica has told a client.
 //
 //make:test-race
-func TestReplicaBarrier(t *testing.T) { vtime.Test(t, testReplicaBarrier) }
+func TestReplicaBarrier(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testReplicaBarrier)
+}
 
 func testReplicaBarrier(t *testing.T) {
 	p := newPlan(t, 1, 0, nil)

@@ -76,7 +76,12 @@ func testNumberNotNoted(t *testing.T) {
 }
 
 // TestResumeAfterKill: what was under way when a replica ended is executed once, although it is also submitted again.
-func TestResumeAfterKill(t *testing.T) { vtime.Test(t, testResumeAfterKill) }
+func TestResumeAfterKill(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testResumeAfterKill)
+}
 
 func testResumeAfterKill(t *testing.T) {
 	p := newPlan(t, 1, 0, nil)

@@ -132,6 +132,9 @@ func testDiskIsLostWithOwnTransport(t *testing.T) {
 // TestConfigurationInCodeWithOwnTransport: an empty directory counts as new if the program keeps the configuration. The
 // cluster starts so, and a replica that comes back so is stopped by what its peers have heard.
 func TestConfigurationInCodeWithOwnTransport(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	vtime.Test(t, testConfigurationInCodeWithOwnTransport)
 }
 
@@ -162,7 +165,12 @@ func testConfigurationInCodeWithOwnTransport(t *testing.T) {
 
 // TestMoveWithOwnTransport: a copy that lags behind its peers cannot be told from one that has lost state. The replica
 // stops, and still starts once the operator says that the directory was moved.
-func TestMoveWithOwnTransport(t *testing.T) { vtime.Test(t, testMoveWithOwnTransport) }
+func TestMoveWithOwnTransport(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testMoveWithOwnTransport)
+}
 
 func testMoveWithOwnTransport(t *testing.T) {
 	if runtime.GOOS != "linux" {
@@ -203,7 +211,12 @@ func testFirstStartWithoutMarker(t *testing.T) {
 
 // TestRestartWithOwnTransport: a replica without any port restarts in its directory. In a copy it starts only if the
 // operator says that the directory was moved, and that statement counts once.
-func TestRestartWithOwnTransport(t *testing.T) { vtime.Test(t, testRestartWithOwnTransport) }
+func TestRestartWithOwnTransport(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testRestartWithOwnTransport)
+}
 
 func testRestartWithOwnTransport(t *testing.T) {
 	e := newEmbedded(t, false, quick)

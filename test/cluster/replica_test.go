@@ -62,7 +62,12 @@ func submitAll(t *testing.T, all []*prime.Replica, each int) {
 // TestClientAuth: in a cluster where clients sign, a replica signs the updates of its own client.
 //
 //make:test-race
-func TestClientAuth(t *testing.T) { vtime.Test(t, testClientAuth) }
+func TestClientAuth(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testClientAuth)
+}
 
 func testClientAuth(t *testing.T) {
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthClient })
@@ -88,7 +93,12 @@ func hasReason(list []prime.Drop, reason string) bool {
 // TestKilled: the replicas that are left go on, and those that want its service are told that it has ended.
 //
 //make:test-race
-func TestKilled(t *testing.T) { vtime.Test(t, testKilled) }
+func TestKilled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testKilled)
+}
 
 func testKilled(t *testing.T) {
 	all := newPlan(t, 1, 0, nil).openAll(t)
@@ -130,7 +140,12 @@ func testOutcomeUnknown(t *testing.T) {
 // TestWindow: a session has a bounded number of updates under way; more wait, and go on when there is room.
 //
 //make:test-race
-func TestWindow(t *testing.T) { vtime.Test(t, testWindow) }
+func TestWindow(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testWindow)
+}
 
 func testWindow(t *testing.T) {
 	window := config.DefaultLimits().SessionWindow

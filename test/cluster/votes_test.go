@@ -50,7 +50,12 @@ func (o *operators) vote(tb testing.TB, running config.Cluster, id int, d *recon
 
 // TestNoVotesForKeysOfOthers: a compromised replica cannot take a client's key for its next session key. The others
 // would take that client for it, and refuse what the client submits.
-func TestNoVotesForKeysOfOthers(t *testing.T) { vtime.Test(t, testNoVotesForKeysOfOthers) }
+func TestNoVotesForKeysOfOthers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testNoVotesForKeysOfOthers)
+}
 
 func testNoVotesForKeysOfOthers(t *testing.T) {
 	p := newPlan(t, 1, 0, quick)

@@ -136,6 +136,9 @@ func (f *fixture) want(rules int, who string, requests ...string) config.Cluster
 }
 
 func TestOldClientsGetTranslations(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, func(f *fixture) {
 		f.change("limits.sessions=20000")
 		f.connect(release4)
@@ -177,6 +180,9 @@ func TestOtherImplementationsGetOriginals(t *testing.T) {
 }
 
 func TestTranslationsEndWithTheOldClient(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, func(f *fixture) {
 		f.change("rules=7")
 		f.connect(release4)()
@@ -194,6 +200,9 @@ func TestTranslationsEndWithTheOldClient(t *testing.T) {
 }
 
 func TestKeySharedWithOldClient(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, func(f *fixture) {
 		for i, start := range []func(){func() { f.ask(read(f.Config().Digest())) }, func() { f.connect(release5) }} {
 			start()
@@ -225,6 +234,9 @@ func TestKeySharedWithOldClient(t *testing.T) {
 // TestStartFromTranslation: current programs start from a translation of the running epoch or an earlier one. A
 // follower saves the original, and a client keeps the file readable for the old client.
 func TestStartFromTranslation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, func(f *fixture) {
 		exported := reconfig.TranslateCluster(f.Config(), 5)
 		f.change("limits.sessions=20000")

@@ -99,7 +99,12 @@ func TestReadsWaitLittleForAQuestion(t *testing.T) {
 }
 
 // TestSlowApplication: a follower whose application takes nothing stops asking, and goes on when that does.
+//
+//make:test-slow
 func TestSlowApplication(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	s, payload := connected(FromBeginning), make([]byte, 8<<10)
 	var chain app.Chain

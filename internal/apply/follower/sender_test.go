@@ -64,7 +64,11 @@ func TestLargeOrdinalOnSlowLinks(t *testing.T) {
 	}
 }
 
+//make:test-slow
 func TestSilentSenderOnSlowLinks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	if got := takenIn(connected(FromBeginning), 60_000, 200, 1, by(300, 300, 300, silent)); got < 100 {
 		t.Errorf("%d ordinals in a minute; the links allow 200", got)

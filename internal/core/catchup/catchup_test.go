@@ -128,7 +128,12 @@ func TestEdgesOfHistory(t *testing.T) {
 }
 
 // TestLargeOrdinals: an ordinal whose requests are far more than a frame comes in several, and so does a segment whose digests alone are.
+//
+//make:test-slow
 func TestLargeOrdinals(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for _, c := range []struct{ ordinals, requests, bytes int }{{40, 120, 5_000}, {70, 1, 900_000}, {64, 500, 10}} {
 		r := newRace(t, newPast(c.ordinals, c.requests, c.bytes))
@@ -141,7 +146,12 @@ func TestLargeOrdinals(t *testing.T) {
 }
 
 // TestBuffersAreBounded: no more waits than MaxBuffered, and what may be under way then.
+//
+//make:test-slow
 func TestBuffersAreBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	r := newRace(t, newPast(32*24, 1, 50_000)) // 1.6 MB each segment
 	for _, h := range r.helpers {
@@ -172,7 +182,12 @@ func TestLongWays(t *testing.T) {
 
 // TestServingIsLimited: a peer that asks for everything all the time is answered ServeBytes in a Fetch interval, and one message more;
 // MaxAsks of its questions wait.
+//
+//make:test-slow
 func TestServingIsLimited(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := newPast(2000, 4, 10_000)
 	s := New(Config{Self: 1, Group: group.MustNew(1, 0), Fetch: fetch, Threshold: 8})

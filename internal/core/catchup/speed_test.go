@@ -11,7 +11,12 @@ import (
 )
 
 // A peer that answers just before another one would be asked costs at most one timeout in a round.
+//
+//make:test-slow
 func TestPeerCannotSetThePace(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	const ordinals, timeout = 20000, fetches * fetch
 	p := newPast(ordinals, 1, 100)

@@ -119,7 +119,12 @@ func violation(s Situation, p Plan, emptyLog bool) string {
 }
 
 // TestStartForEveryInput compares Start with the recorded decisions, and checks its invariants.
+//
+//make:test-slow
 func TestStartForEveryInput(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	count, refusals := 0, map[Refusal]bool{}
 	for s := range allSituations {

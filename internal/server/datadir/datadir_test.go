@@ -72,7 +72,12 @@ func TestDataDirectoryPageOmitsNoFiles(t *testing.T) {
 
 // TestUnreadableMarkerDiscardsNoLog: an I/O error at any operation, on the marker or any other file, either fails the
 // start or changes none of its conclusions. It leaves no trace.
+//
+//make:test-slow
 func TestUnreadableMarkerDiscardsNoLog(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	m := fullMachine(t)
 	want, err := m.facts()
 	must(t, err)
@@ -183,7 +188,12 @@ func TestInterruptedCopyLeavesNoFile(t *testing.T) {
 }
 
 // TestOpenSyncsWhatItReads: what a start finds after a kill, in the chain or beside it, survives a power loss.
+//
+//make:test-slow
 func TestOpenSyncsWhatItReads(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	m := fullMachine(t)
 	for _, step := range []func(*Dir, config.Config) error{forget, certify} {
 		m.eachFault(m.crashes()[1], func() { _ = m.with(step) }, func(op memfs.Op) {

@@ -22,7 +22,12 @@ type longChain struct {
 func (c longChain) Chain(after uint32) []*reconfig.Document { return c.all[after-1:] }
 
 // A year of daily rotations takes longer to send than one request may wait.
+//
+//make:test-slow
 func TestFetchesLongChain(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	vtime.Test(t, func(t *testing.T) {
 		var peer longChain
 		k := newKeeper("r1")

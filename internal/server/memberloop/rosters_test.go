@@ -138,7 +138,12 @@ func (c *keepers) wantChains(t *testing.T) {
 }
 
 // After more epochs than one request covers, each correct replica loses its disk in turn.
+//
+//make:test-slow
 func TestRostersSurviveLostDisks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for _, size := range [][2]int{{1, 0}, {1, 1}, {2, 0}} {
 		vtime.Run(t, fmt.Sprint(size), func(t *testing.T) {
 			c := newKeepers(size[0], size[1])

@@ -14,7 +14,12 @@ import (
 
 // TestCopyCutShort: a replica whose log ends early, because a copy of its folder did, does not start, and says what to
 // do; the others have no reason to convict it.
-func TestCopyCutShort(t *testing.T) { vtime.Test(t, testCopyCutShort) }
+func TestCopyCutShort(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testCopyCutShort)
+}
 
 func testCopyCutShort(t *testing.T) {
 	c := durableCluster(t)
@@ -49,7 +54,12 @@ func testCopyCutShort(t *testing.T) {
 }
 
 // TestPutBack: a copied directory is no copy once the replica has run there.
-func TestPutBack(t *testing.T) { vtime.Test(t, testPutBack) }
+func TestPutBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testPutBack)
+}
 
 func testPutBack(t *testing.T) {
 	c := durableCluster(t)

@@ -101,7 +101,12 @@ func testRestartOne(t *testing.T) {
 }
 
 // TestRestartAll: all replicas end and start again, several times; every update that was answered is there.
-func TestRestartAll(t *testing.T) { vtime.Test(t, testRestartAll) }
+func TestRestartAll(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testRestartAll)
+}
 
 func testRestartAll(t *testing.T) {
 	c := durableCluster(t)
@@ -201,7 +206,12 @@ func testDeafWhileRestoring(t *testing.T) {
 // TestDiskFull: a replica whose disk is full says so and stops; the others go on, and it continues when there is room.
 //
 //make:test-race
-func TestDiskFull(t *testing.T) { vtime.Test(t, testDiskFull) }
+func TestDiskFull(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testDiskFull)
+}
 
 func testDiskFull(t *testing.T) {
 	c := durableCluster(t)
@@ -341,7 +351,12 @@ func (m *counter) Step(now clock.Instant, in core.Input, out *effect.Output) {
 }
 
 // TestWrappedAndDurable: what a replica remembers is given to its core, and only what comes after to what wraps it.
-func TestWrappedAndDurable(t *testing.T) { vtime.Test(t, testWrappedAndDurable) }
+func TestWrappedAndDurable(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testWrappedAndDurable)
+}
 
 func testWrappedAndDurable(t *testing.T) {
 	c := durableCluster(t)

@@ -80,7 +80,12 @@ func testRestartFromImage(t *testing.T) {
 
 // TestNoSnapshotsNoImages: under released protocol versions, the small log of an application without snapshots stays
 // whole, so that a downgrade remains possible.
-func TestNoSnapshotsNoImages(t *testing.T) { vtime.Test(t, testNoSnapshotsNoImages) }
+func TestNoSnapshotsNoImages(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testNoSnapshotsNoImages)
+}
 
 func testNoSnapshotsNoImages(t *testing.T) {
 	c := newCluster(t, 1, 0, func(cl *config.Cluster, n *config.Node) {

@@ -17,7 +17,12 @@ import (
 
 // TestCopyOfKeysStaysOne: the folder of a replica is made anew from a copy of its keys. Nobody answers its first start.
 // That has begun a log, but the next start knows no better than the first what the replica has signed.
-func TestCopyOfKeysStaysOne(t *testing.T) { vtime.Test(t, testCopyOfKeysStaysOne) }
+func TestCopyOfKeysStaysOne(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testCopyOfKeysStaysOne)
+}
 
 func testCopyOfKeysStaysOne(t *testing.T) {
 	c := durableCluster(t)

@@ -52,7 +52,12 @@ func decideChange(t *testing.T, hook vfs.Hook) *Node {
 
 // TestNoSealAtTheEnd: the last checkpoint of an epoch that has ended by a decided change has the state with which the
 // next one begins. Survivors cannot go on from that by another change.
-func TestNoSealAtTheEnd(t *testing.T) { vtime.Test(t, testNoSealAtTheEnd) }
+func TestNoSealAtTheEnd(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	vtime.Test(t, testNoSealAtTheEnd)
+}
 
 func testNoSealAtTheEnd(t *testing.T) {
 	n := decideChange(t, func(vfs.Op) (func(), error) { return nil, nil })

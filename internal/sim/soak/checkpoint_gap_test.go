@@ -180,7 +180,12 @@ func (x *plain) trickle(interval time.Duration) {
 }
 
 // The Byzantine replica withholds its checkpoint votes during an outage, and then decides when ordinals complete.
+//
+//make:test-slow
 func TestReturningReplicaGetsACheckpoint(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	x := newPlain(t, 0, !*fullHistory)
 	x.outage()
 	x.expectReturn(t, 4*time.Second)
@@ -198,7 +203,12 @@ func (x *plain) expectReturn(t *testing.T, interval time.Duration) {
 }
 
 // The same holds if no scheduled checkpoint reaches the history.
+//
+//make:test-slow
 func TestCheckpointDespiteTrickle(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for _, interval := range []time.Duration{4 * time.Second, 300 * time.Millisecond} {
 		x := newPlain(t, 0, true)
 		x.faulty.drops = unhelpful
@@ -237,7 +247,12 @@ func (x *plain) outageWithoutCheckpoints() {
 }
 
 // A replica that installs an unscheduled checkpoint keeps the schedule of its peers. No replica is Byzantine here.
+//
+//make:test-slow
 func TestCheckpointsAreStableAfterOneAtRest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	x := newPlain(t, 0, true)
 	x.outageWithoutCheckpoints()
 	x.replicas[3].Stop()

@@ -94,7 +94,12 @@ func TestLifeCountsTheLast(t *testing.T) {
 
 // TestBoundAfterSlowCommits checks that the bound covers the leader's limit while replicas remember slow commits, and
 // that afterwards the limit falls and the bound returns to its normal value.
+//
+//make:test-slow
 func TestBoundAfterSlowCommits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	o := &Options{Seed: 1, Long: 31 * time.Second}
 	p := drawPlan(o)

@@ -70,7 +70,12 @@ func (w *world) goesWell(t *testing.T, restarts int) Report {
 
 // TestFallsBeforeItSigns: a leader whose proposal is in its log, and was never signed, does not make another one for
 // the same ordinal, whatever it has learnt since.
+//
+//make:test-slow
 func TestFallsBeforeItSigns(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	// Whether the leader has a reason to propose again before its own proposal returns depends on the timing.
 	for seed := range uint64(6) {

@@ -45,7 +45,12 @@ func runUntilApplied(t *testing.T, seed uint64, p *plan) *node {
 }
 
 // An application hangs until its records are gone. In every other run, its fetches then fail until the cluster is idle.
+//
+//make:test-slow
 func TestApplicationFallsBehindAndRecovers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for seed := range uint64(4) {
 		p := loadedPlan()
@@ -59,7 +64,12 @@ func TestApplicationFallsBehindAndRecovers(t *testing.T) {
 }
 
 // An application without snapshots restarts from a truncated log and its history.
+//
+//make:test-slow
 func TestRestartFromHistory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := loadedPlan()
 	p.disks = make([]diskPlan, 4)

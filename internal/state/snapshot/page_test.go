@@ -131,7 +131,12 @@ func (b *book) plain(c *Checkpoint) {
 
 // TestPagesCostWhatHasChanged: of a hundred pages one changes. A checkpoint costs that and the one that had changed
 // before, which its spare lacks; a start costs none.
+//
+//make:test-slow
 func TestPagesCostWhatHasChanged(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	b := newBook(t, 100)
 	b.next()

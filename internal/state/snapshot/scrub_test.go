@@ -7,7 +7,12 @@ import (
 )
 
 // Damage in a page that does not change is mended some time.
+//
+//make:test-slow
 func TestDamageIsNotInheritedForEver(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	b := newBook(t, 6)
 	b.next()
 	c := b.next()

@@ -373,7 +373,12 @@ func powerLoss(t *testing.T, o Options, failsAt int, seed uint64) (done bool) {
 
 // TestOnlyWhatDiffersIsWritten: a checkpoint is written over one that nobody needs any more, also after a restart, and
 // after another one was given up; and it is what it should be, however the sizes change.
+//
+//make:test-slow
 func TestOnlyWhatDiffersIsWritten(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	d, o := &counting{Disk: NewMemory(1 << 30)}, Options{LeastSpare: 1}
 	o.BlockSize = 4 * pageSize

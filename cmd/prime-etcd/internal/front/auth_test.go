@@ -40,7 +40,11 @@ func bearing(ctx context.Context, text string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, text)
 }
 
+//make:test-slow
 func TestRights(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	f, ctx := start(t)
 	nobody := f.client(t)
 	is(t, errorOf(nobody.Authenticate(ctx, "ada", "ada")), rpctypes.ErrAuthNotEnabled)
@@ -88,7 +92,11 @@ func TestRights(t *testing.T) {
 	must(ada.Get(ctx, "secret"))
 }
 
+//make:test-slow
 func TestTokensAcrossFronts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	stores, ctx := verifiedtest.Start(t, 2), patient(t)
 	first, second := serve(t, Options{Store: stores[0]}), serve(t, Options{Store: stores[1]})
@@ -142,7 +150,11 @@ func authority() func(commonName string) *tls.Config {
 	}
 }
 
+//make:test-slow
 func TestClientCertificates(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	store, ctx, certify := verifiedtest.Start(t, 1)[0], patient(t), authority()
 	// The front's own certificate names root: the gateway must not call with it.
@@ -171,7 +183,11 @@ func TestClientCertificates(t *testing.T) {
 	}
 }
 
+//make:test-slow
 func TestLocksAndElections(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	f, ctx := start(t)
 	enableAuth(ctx, f.client(t))
 	ada := f.as(t, "ada")

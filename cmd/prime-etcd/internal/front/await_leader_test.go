@@ -13,7 +13,12 @@ import (
 
 // A call that requires a leader arrives just after all connections were closed. A second later, they are back or a
 // probe fails.
+//
+//make:test-slow
 func TestCallWaitsForTheProbe(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	f, _ := start(t)
 	s := f.store.Status()
 	for _, want := range []error{nil, rpctypes.ErrGRPCNoLeader} {

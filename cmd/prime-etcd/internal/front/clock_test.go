@@ -11,7 +11,12 @@ import (
 )
 
 // TestClockWarning: a frontend reports that ordered time is ahead of its clock, and stays in service.
+//
+//make:test-slow
 func TestClockWarning(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	cfg := verifiedtest.Replicas(t, 1, func() net.Listener { return verifiedtest.Listen(t) },
 		verifiedtest.Ahead(func(int) time.Duration { return 24 * time.Hour }))[0]

@@ -8,7 +8,11 @@ import (
 	"testing"
 )
 
+//make:test-slow
 func TestGateway(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	f, ctx := start(t)
 	const ada, other = `{"key":"YWRh"}`, `{"key":"aw=="}`
 	two := `{"create_request":` + other + `}{"create_request":` + ada + `}`
@@ -38,7 +42,11 @@ func TestGateway(t *testing.T) {
 	says(t, f.fetch(t, nil, "/v3/kv/put", other, "Authorization", login.Token), 403, "permission denied")
 }
 
+//make:test-slow
 func TestProbesAndMetrics(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	f, ctx := start(t)
 	must(f.client(t).Put(ctx, "k", ""))
 	says(t, f.fetch(t, nil, "/version", ""), 200, `"etcdserver":"3.7.`, `"etcdcluster":"3.7.0"`)

@@ -64,7 +64,11 @@ func TestKeysAcrossFronts(t *testing.T) {
 		rpctypes.ErrTooManyOps)
 }
 
+//make:test-slow
 func TestRangeStreamAddsUpToRange(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	f, ctx := start(t)
 	c := f.client(t)
 	var puts []clientv3.Op
@@ -95,7 +99,11 @@ func TestRangeStreamAddsUpToRange(t *testing.T) {
 	}
 }
 
+//make:test-slow
 func TestQuietWatchesAreNotified(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	c := serve(t, Options{Store: verifiedtest.Start(t, 1)[0], ProgressInterval: 1}).client(t)
 	ctx := clientv3.WithRequireLeader(patient(t))
@@ -137,7 +145,11 @@ func TestLeases(t *testing.T) {
 	is(t, errorOf(c.Grant(ctx, clientv3.MaxLeaseTTL+1)), rpctypes.ErrLeaseTTLTooLarge)
 }
 
+//make:test-slow
 func TestMaintenance(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	f, ctx := start(t)
 	c := f.client(t)
 	revision := must(c.Put(ctx, "k", "a value to look for")).Header.Revision
@@ -170,7 +182,11 @@ func TestMaintenance(t *testing.T) {
 	}
 }
 
+//make:test-slow
 func TestMembersLeadOnlyToTheFront(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	f, ctx := start(t)
 	c := f.client(t)
 	is(t, c.Sync(ctx), nil)

@@ -24,7 +24,11 @@ import (
 // messageBytes is the limit on gRPC messages with the cluster's default settings.
 const messageBytes = store.RequestBytes + messageOverhead
 
+//make:test-slow
 func TestSizesAreLimited(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	f, ctx := start(t)
 	c := f.client(t)
 	must(c.Put(ctx, "k", strings.Repeat("v", store.RequestBytes-100)))
@@ -39,7 +43,11 @@ func TestSizesAreLimited(t *testing.T) {
 	}
 }
 
+//make:test-slow
 func TestConnectionsAreLimited(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	f, _ := start(t, func(l *limits) { l.connections, l.greeting = 1, time.Hour })
 	first, second := must(net.Dial("tcp", f.address)), must(net.Dial("tcp", f.address))
 	defer second.Close()
@@ -58,7 +66,11 @@ func TestConnectionsAreLimited(t *testing.T) {
 	}
 }
 
+//make:test-slow
 func TestCallsAreLimited(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	f, ctx := start(t, func(l *limits) { l.calls, l.callsOfConnection = 2, 1 })
 	a, b, c := f.client(t), f.client(t), f.client(t)
 	a.Watch(ctx, "k")
@@ -72,7 +84,11 @@ func TestCallsAreLimited(t *testing.T) {
 	must(c.Get(ctx, "k"))
 }
 
+//make:test-slow
 func TestPasswordsAndSnapshotsTakeTurns(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	f, ctx := start(t, func(l *limits) { l.hashing, l.waitingToHash, l.snapshots = 1, 1, 1 })
 	enableAuth(ctx, f.client(t))
 	root := f.as(t, "root")
@@ -92,7 +108,11 @@ func TestPasswordsAndSnapshotsTakeTurns(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestRequestsTimeOut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	f, ctx := start(t, func(l *limits) { l.request = 1 })
 	kv := pb.NewKVClient(f.client(t).ActiveConnection())
 	is(t, rpctypes.Error(errorOf(kv.Put(ctx, &pb.PutRequest{Key: []byte("k")}))), rpctypes.ErrTimeout)

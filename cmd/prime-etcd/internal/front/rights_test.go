@@ -63,7 +63,12 @@ func TestWatchesEndWithTheirRights(t *testing.T) {
 }
 
 // A waiting Lock keeps its place if its client can log in again. Other calls return the reason why they end.
+//
+//make:test-slow
 func TestWaitingCallsEndWithTheirRights(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	f, ctx := start(t)
 	c := f.dial(t, clientv3.Config{MaxUnaryRetries: 1})
 	enableAuth(ctx, c)
@@ -101,7 +106,11 @@ func incoming(ctx context.Context, text string) context.Context {
 	return lasting(metadata.NewIncomingContext(ctx, metadata.Pairs(rpctypes.TokenFieldNameGRPC, text)))
 }
 
+//make:test-slow
 func TestSnapshotEndsWithItsToken(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	f, ctx := start(t)
 	enableAuth(ctx, f.client(t))
 	root, responses := f.as(t, "root"), 0
@@ -115,7 +124,11 @@ func TestSnapshotEndsWithItsToken(t *testing.T) {
 	}
 }
 
+//make:test-slow
 func TestRecheckDoesNotExtendAToken(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	f, ctx := start(t)
 	call, claims := incoming(ctx, ""), token.Claims{Expires: time.Now().Add(time.Hour)}
 	f.useToken(call, claims)

@@ -18,7 +18,12 @@ import (
 )
 
 // A frontend that takes longer to apply a delete than a probe waits still has a leader, but serves no stale read.
+//
+//make:test-slow
 func TestSlowStoreHasALeader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	stores, ctx := verifiedtest.Start(t, 2), patient(t)
 	log := new(syncBuffer)

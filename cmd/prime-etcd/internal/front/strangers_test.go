@@ -16,7 +16,12 @@ import (
 )
 
 // A front that has not heard yet that auth is enabled grants no watch: it would last.
+//
+//make:test-slow
 func TestWatchAtAFrontThatIsBehind(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	stores, ctx := verifiedtest.Start(t, 2), patient(t)
 	a := serve(t, Options{Store: stores[0]})
@@ -37,7 +42,11 @@ func TestWatchAtAFrontThatIsBehind(t *testing.T) {
 	}
 }
 
+//make:test-slow
 func TestCallsWithoutTheirMessage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	f, ctx := start(t, func(l *limits) { l.calls, l.greeting = 2, 3*time.Second })
 	c := f.client(t)
 	var calls []grpc.ClientStream

@@ -75,7 +75,11 @@ func (g *group) fill(keys, step int) {
 	}
 }
 
+//make:test-slow
 func TestCheckpointsAndStartsCostWhatHasChanged(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	g := newGroup(t, 1)
 	replica := g.replicas[0]
 	g.fill(1000, 1)

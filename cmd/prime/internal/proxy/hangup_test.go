@@ -14,7 +14,12 @@ import (
 )
 
 // A Unix socket distinguishes a caller that has gone from one that has only stopped sending.
+//
+//make:test-slow
 func TestHangup(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	path := filepath.Join(t.TempDir(), "s")
 	l, _, err := Endpoint{Socket: path}.Open()
 	check(t, err)

@@ -47,7 +47,11 @@ func TestUpdatesQueriesAndReceipts(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestTicketExecutesOnceAtAnyProxy(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
 		issuer, proxies := f.start(), []*caller{f.start(), f.start()}
 		request := "PUT /v1/updates/" + issuer.ok("POST /v1/tickets", "add")
@@ -66,7 +70,12 @@ func TestTicketExecutesOnceAtAnyProxy(t *testing.T) {
 }
 
 // TestQuietProxyIssuesFreshTickets: other users of the key can make old numbers expire, so a ticket needs a recent one.
+//
+//make:test-slow
 func TestQuietProxyIssuesFreshTickets(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
 		c := f.start()
 		vtime.Elapse(20 * time.Second)
@@ -77,7 +86,11 @@ func TestQuietProxyIssuesFreshTickets(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestConcurrentReceiptsAfterChange(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
 		f.config.Receipts = true
 		first, c := f.Config(), f.start()
@@ -115,7 +128,11 @@ func TestTicketFormat(t *testing.T) {
 	}
 }
 
+//make:test-slow
 func TestTicketsNeedSharedKeys(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, 7, func(t *testing.T, f *fixture) {
 		c := f.start()
 		if e := c.fails("501 unsupported no", "POST /v1/tickets", "add"); !strings.Contains(e.Message, "rules") {
@@ -129,7 +146,12 @@ func TestTicketsNeedSharedKeys(t *testing.T) {
 }
 
 // TestUnknownOutcomeHasTicket: after a timeout or a shutdown, the caller can finish its update at another proxy.
+//
+//make:test-slow
 func TestUnknownOutcomeHasTicket(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
 		c := f.start()
 		c.want("1", "POST /v1/updates", "add")
@@ -225,7 +247,11 @@ func (c *caller) wantRaw(conn net.Conn, status int, after time.Duration) {
 	}
 }
 
+//make:test-slow
 func TestLimits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
 		c := f.start()
 		c.wantRaw(c.announce(maxBody+1), 413, 0)
@@ -269,7 +295,11 @@ func TestUnfinishedBodiesLeaveRoom(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestIdleConnectionsAreClosedFirst(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
 		c := f.start()
 		const request = "HEAD /readyz HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer " + testToken + "\r\n\r\n"

@@ -15,7 +15,12 @@ import (
 )
 
 // TestStalledApplications: the proxy becomes unready, and ready again without another request.
+//
+//make:test-slow
 func TestStalledApplications(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for _, rules := range []int{7, config.NewestRules} {
 		t.Run(fmt.Sprint(rules), func(t *testing.T) {
 			run(t, rules, func(t *testing.T, f *fixture) {
@@ -36,7 +41,11 @@ func TestStalledApplications(t *testing.T) {
 	}
 }
 
+//make:test-slow
 func TestOverloadedProxiesStayReady(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
 		busy, impatient, end := f.start(), f.start(), time.Now().Add(stalledAfter+probeAfter)
 		var callers sync.WaitGroup
@@ -61,7 +70,11 @@ func TestOverloadedProxiesStayReady(t *testing.T) {
 	})
 }
 
+//make:test-slow
 func TestRevokedProxyNamesItsKey(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
 		c := f.start()
 		key := [][32]byte{c.proxy.client.Load().ID()}
@@ -84,7 +97,11 @@ func (w blockedWriter) Write(b []byte) (int, error) {
 	return w.ResponseWriter.Write(b)
 }
 
+//make:test-slow
 func TestUnreadResponseLeavesProxyReady(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	run(t, 7, func(t *testing.T, f *fixture) { // without probes
 		c := f.start()
 		for _, path := range []string{"/v1/updates", "/v1/queries"} {
@@ -102,7 +119,12 @@ func TestUnreadResponseLeavesProxyReady(t *testing.T) {
 }
 
 // Replicas that cannot order still answer queries and repeated tickets.
+//
+//make:test-slow
 func TestOldResultsDoNotHideStall(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for _, kind := range []string{"query", "ticket"} {
 		t.Run(kind, func(t *testing.T) {
 			run(t, config.NewestRules, func(t *testing.T, f *fixture) {

@@ -9,7 +9,12 @@ import (
 )
 
 // TestSimEpochs: clusters change, and scripts read what became of them.
+//
+//make:test-slow
 func TestSimEpochs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	sum := commandtest.Decode[epochsSum](t, prime.Must(t, "sim", "--epochs", "--seeds", "1-2", "--json"))
 	if sum.Clusters != 2 || sum.Epochs < 4 || sum.Updates == 0 || sum.Violations == nil || len(sum.Violations) != 0 {

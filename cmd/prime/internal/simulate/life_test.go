@@ -10,7 +10,12 @@ import (
 )
 
 // TestSimLife: the lives that were asked for are lived, up to the last seed that there is.
+//
+//make:test-slow
 func TestSimLife(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	sum := commandtest.Decode[lifeSum](t, prime.Must(t, "sim", "--life", "--seeds", "18446744073709551615", "--long",
 		"20s", "--json"))

@@ -38,7 +38,12 @@ func TestSim(t *testing.T) {
 }
 
 // TestSimTrace shows one world, event by event.
+//
+//make:test-slow
 func TestSimTrace(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	r := prime.Run("sim", "--seeds", "5", "--trace")
 	if r.Code != commandline.ExitDone {
@@ -69,7 +74,12 @@ func TestSimUsage(t *testing.T) {
 }
 
 // TestSimGenerated: --generated selects the generated adversary, and is refused where there is none.
+//
+//make:test-slow
 func TestSimGenerated(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	r := prime.Run("sim", "--seeds", "48", "--generated", "--trace")
 	first, _, _ := strings.Cut(r.Err, "\n")
