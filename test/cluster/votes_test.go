@@ -162,7 +162,7 @@ func testNoVoteForWhatCannotBeOpened(t *testing.T) {
 }
 
 // TestNextKeyIsLost: a replica that waits for a key whose private half is gone from its folder gets another one from
-// prime recover.
+// prime recover. So does one that still has it, because an intruder may know that key.
 func TestNextKeyIsLost(t *testing.T) {
 	cfg := newPlan(t, 1, 0, quick).config(t, 1)
 	next, renewal := filepath.Join(cfg.Dir, config.SessionKeyFile(2)), filepath.Join(cfg.Dir, prime.RenewalFile)
@@ -182,7 +182,7 @@ func TestNextKeyIsLost(t *testing.T) {
 		}
 		said = append(said, string(text))
 	}
-	if _, err := config.ReadKey(next); err != nil || said[0] != said[1] || said[1] == said[2] {
+	if _, err := config.ReadKey(next); err != nil || said[0] == said[1] || said[1] == said[2] {
 		t.Errorf("%v\n%s", err, strings.Join(said, "\n"))
 	}
 }
