@@ -84,7 +84,8 @@ func (g *gap) collect(ctx context.Context, s Search, epoch uint32) (c *config.Cl
 		offers = append(offers, *o)
 		c = confirmed(offers, s.Anchor.F)
 		if len(offers) == s.quorum() {
-			defer time.AfterFunc(max(gapPatience-g.waited, fallbackDelay+time.Since(began)), cancel).Stop()
+			timeout := time.AfterFunc(max(gapPatience-g.waited, fallbackDelay+time.Since(began)), cancel)
+			defer timeout.Stop()
 		}
 	}
 	return c, offers
