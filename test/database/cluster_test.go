@@ -132,6 +132,9 @@ func (c *cluster) append(ctx context.Context, key, text []byte) (client.Result, 
 		return ctx
 	}
 	r, err := c.client.Submit(brief(), payload)
+	for errors.Is(err, client.ErrOverloaded) && !errors.Is(err, client.ErrOutcomeUnknown) && ctx.Err() == nil {
+		r, err = c.client.Submit(brief(), payload) // it was not sent, because numbers need a quorum
+	}
 	if unknown := new(client.OutcomeUnknownError); errors.As(err, &unknown) {
 		for err != nil && !errors.Is(err, client.ErrResultLost) && ctx.Err() == nil {
 			if a, err := c.client.Query(brief(), key); err == nil && len(a.Value) > 0 {
