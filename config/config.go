@@ -200,7 +200,7 @@ type Suspect struct {
 // Network is this replica's use of its links.
 type Network struct {
 	RateBits        int64         // how fast each link is written, bits/s; 0: as fast as it goes
-	ReconShare      float64       // largest share of a link for RECON, 0..1; links without a rate have no share
+	ReconShare      float64       // share of a paced link that RECON is guaranteed, 0..1
 	BudgetBytes     int           // queued per peer and class
 	DialMin         time.Duration // first pause before reconnecting
 	DialMax         time.Duration // longest pause before reconnecting
@@ -212,6 +212,7 @@ type Network struct {
 	Datagrams       Datagrams     // whether frames go over sealed datagrams
 	Overlay         string        // topology of an overlay network that the replica uses, a path from its folder; "": none
 	Direct          bool          // with an overlay: replicas also speak to each other directly
+	UplinkBits      int64         // send rate to all peers together, bits/s; 0: unlimited
 }
 
 // Datagrams says whether replicas speak to each other in sealed UDP datagrams.

@@ -13,3 +13,8 @@ func (v optionalNumber) literal() string      { return v.number().literal() }
 
 // implied reports that the setting has to be left out: earlier programs, which may take part, do not know it.
 func (v optionalNumber) implied() bool { return *v.p == 0 }
+
+// optionalRate is a rate that is not written while it is 0, because earlier releases reject its key.
+type optionalRate struct{ rate }
+
+func (v optionalRate) implied() bool { return *v.p == 0 }

@@ -24,10 +24,14 @@ const (
 // Mbits returns the speed in Mbit/s, rounded up.
 func (u Uplink) Mbits() int { return int((u + Mbit - 1) / Mbit) }
 
+// PacedBits returns network.uplink_bits for the uplink. The remainder is for link-layer headers.
+func (u Uplink) PacedBits() int64 { return 8 * int64(u) * pacedShare / 100 }
+
 const kib = 1 << 10
 
 // Shares in percent.
 const (
+	pacedShare  = 95 // network.uplink_bits, of the uplink
 	fittedRate  = 40 // limits.origin_rate, of the uplink's share for one peer
 	fittedLoad  = 72 // the load, of such a rate
 	defaultLoad = 5  // the load, of a rate that can fill the uplink
