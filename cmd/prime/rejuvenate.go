@@ -11,6 +11,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/membership"
@@ -45,29 +46,27 @@ func (c *rejuvenateCmd) Run(g *globals) error {
 	if err := c.check(); err != nil {
 		return usageError(err)
 	}
-	w := &fleet{g: g, command: c.Command}
-	if err := w.find(c.Dir); err != nil {
+	w, err := rejuvenate.LoadFleet(c.Dir)
+	if err != nil {
 		return err
 	}
+	w.Script = (&turnScript{command: c.Command, dir: w.Dir(), output: g.err}).run
+	w.Warn = func(text string) { fmt.Fprintln(g.err, "warning:", text) }
 	if c.DryRun {
 		return c.look(g, w)
 	}
-	if _, err := os.Stat(filepath.Join(w.dir, config.NodeFile)); err == nil {
+	if _, err := os.Stat(filepath.Join(w.Dir(), config.NodeFile)); err == nil {
 		return usageError(fmt.Errorf("--dir: %s is a replica directory and would itself be rejuvenated; "+
-			"specify the cluster directory, or a copy of %s elsewhere", w.dir, config.ClusterFile))
+			"specify the cluster directory, or a copy of %s elsewhere", w.Dir(), config.ClusterFile))
 	}
-	memory, err := rejuvenate.Open(w.dir, w.known)
+	memory, err := w.Open()
 	if err != nil {
 		return err
 	}
 	defer memory.Close()
 	running.HandleHangup(g.err, g.log)
 	running.LimitMemory(g.err, g.log)
-	w.memory = memory
-	if err := w.remember(); err != nil {
-		return err
-	}
-	if _, err := w.Look(g.ctx); lasting(err) {
+	if _, err := w.Look(g.ctx); commandline.IsUsageError(err) {
 		return err
 	}
 	s := &rejuvenate.Schedule{Plan: c.plan(), World: w, Memory: memory, Tell: c.teller(g)}
@@ -133,13 +132,9 @@ type turnReplica struct {
 }
 
 // look is --dry-run.
-func (c *rejuvenateCmd) look(g *globals, w *fleet) error {
-	memory, err := rejuvenate.Read(w.dir, w.known)
+func (c *rejuvenateCmd) look(g *globals, w *rejuvenate.Fleet) error {
+	memory, err := w.Read()
 	if err != nil {
-		return err
-	}
-	w.memory = memory
-	if err := w.remember(); err != nil {
 		return err
 	}
 	now, err := w.Look(g.ctx)
@@ -148,7 +143,7 @@ func (c *rejuvenateCmd) look(g *globals, w *fleet) error {
 	}
 	s := &rejuvenate.Schedule{Plan: c.plan(), Memory: memory}
 	next, _ := s.Next(now)
-	v := turnView{Cluster: w.known.Name, Epoch: now.Epoch, Why: now.Trouble(), Next: next.ID}
+	v := turnView{Cluster: w.Name(), Epoch: now.Epoch, Why: now.Trouble(), Next: next.ID}
 	v.Safe = v.Why == ""
 	for _, r := range now.Replicas {
 		v.Replicas = append(v.Replicas, turnReplica{r.ID, memory.When(r), r.Leads, r.Problem})

@@ -80,7 +80,7 @@ func TestRejuvenateFindsRenumberedReplica(t *testing.T) {
 	}
 	r := cluster.Replicas[3]
 	r.ID = 2
-	if got, want := (&fleet{dir: dir}).folder(r), filepath.Join(dir, "r4"); got != want {
+	if got, want := (&turnScript{dir: dir}).folder(r), filepath.Join(dir, "r4"); got != want {
 		t.Errorf("PRIME_DIR is %q, want %q", got, want)
 	}
 }
@@ -95,7 +95,7 @@ func TestRejuvenateSkipsOtherDirectories(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w, r := &fleet{dir: dir}, cluster.Replicas[3]
+	w, r := &turnScript{dir: dir}, cluster.Replicas[3]
 	r.ID = 2
 	key, err := os.ReadFile(filepath.Join(dir, "r4", config.KeyFile))
 	if err := errors.Join(err, os.Remove(filepath.Join(dir, "r1", config.NodeFile)),
