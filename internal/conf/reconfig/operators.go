@@ -20,6 +20,13 @@ import (
 // OperatorsFile is the file in a replica's folder that says who may sign changes.
 const OperatorsFile = "operators.toml"
 
+// TrustedFilesRemedy is the remedy for a cluster.toml or operators.toml that is missing or too old. A single replica is
+// never a source, because it may be Byzantine.
+const TrustedFilesRemedy = "get the current files from an operator " + SeeTrustedFiles
+
+// SeeTrustedFiles refers to the manual's list of the sources of cluster.toml and operators.toml.
+const SeeTrustedFiles = `(see "Get trusted files" in docs/operate/disaster-recovery.md)`
+
 const (
 	// maxOperators is how many operators a cluster may have.
 	maxOperators = 64

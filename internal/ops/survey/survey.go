@@ -45,7 +45,7 @@ type Member struct {
 // Running is a cluster as its replicas describe it.
 type Running struct {
 	config.Cluster
-	Operators *reconfig.Operators // may sign the next change; nil if there are none
+	Operators *reconfig.Operators // as reported (see ProveOperators); nil if there are none
 	Members   []Member            // by ID
 }
 
@@ -191,10 +191,10 @@ func (c *Running) check() error {
 	switch epoch, digest, ok := newest(c.Members, c.F+1); {
 	case !ok || epoch > c.Epoch:
 		return errkind.Mark(fmt.Errorf("fewer than %d replicas agree on the current configuration (see above); "+
-			"if replicas were replaced, copy %s from a replica directory", c.F+1, config.ClusterFile), ErrUnavailable)
+			"if replicas were replaced, %s", c.F+1, reconfig.TrustedFilesRemedy), ErrUnavailable)
 	case digest != c.Digest():
-		return errkind.Invalid(fmt.Errorf("%s differs from the replicas' configuration in epoch %d (digest %x); "+
-			"copy the file from a replica directory", config.ClusterFile, epoch, digest[:8]))
+		return errkind.Invalid(fmt.Errorf("%s differs from the replicas' configuration in epoch %d (digest %x); %s",
+			config.ClusterFile, epoch, digest[:8], reconfig.TrustedFilesRemedy))
 	}
 	return nil
 }

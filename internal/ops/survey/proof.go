@@ -1,0 +1,125 @@
+package survey
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/sys/errkind"
+)
+
+// ErrUnproven is the kind of error for operators that only the replicas attest to.
+var ErrUnproven = errors.New("cannot verify the operators that the replicas report")
+
+// ProveOperators returns nil if c.Operators may be signed or saved: they are nil, or the trusted ones, or changes that
+// the trusted ones signed lead to them. Agreement among replicas is no proof, because retired session keys can forge it.
+// known and trusted are the caller's own files; trusted is nil if it has no operators.toml.
+//
+// Unless the context has ended, the error matches ErrUnproven, and either errkind.ErrInvalid or ErrUnavailable.
+func (c *Running) ProveOperators(ctx context.Context, known config.Cluster, trusted *reconfig.Operators) error {
+	switch {
+	case c.Operators == nil || equivalent(trusted, c.Operators):
+		return nil
+	case trusted == nil:
+		return errkind.Invalid(fmt.Errorf("%w: there is no %s beside %s; %s", ErrUnproven, reconfig.OperatorsFile,
+			config.ClusterFile, reconfig.TrustedFilesRemedy))
+	}
+	found, answers := c.anyHistory(ctx, 0, func(chain []*reconfig.Document) bool {
+		return equivalent(operatorsAfter(&known, trusted, chain), c.Operators)
+	})
+	switch {
+	case found:
+		return nil
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case answers <= c.F:
+		return errkind.Mark(fmt.Errorf("%w: they differ from %s, and too few replicas sent their history; repeat the "+
+			"command, or %s", ErrUnproven, reconfig.OperatorsFile, reconfig.TrustedFilesRemedy), ErrUnavailable)
+	}
+	return errkind.Invalid(fmt.Errorf("%w: they differ from %s, and no replica shows a signed change that leads to "+
+		"them; %s", ErrUnproven, reconfig.OperatorsFile, reconfig.TrustedFilesRemedy))
+}
+
+// SignedSince reports whether the operators of an earlier epoch have since signed the running configuration and
+// operators, apart from session keys.
+func (c *Running) SignedSince(ctx context.Context, earlier *Running) bool {
+	found, _ := c.anyHistory(ctx, earlier.Epoch, func(chain []*reconfig.Document) bool {
+		return slices.ContainsFunc(chain, func(d *reconfig.Document) bool {
+			signed := &d.Original().Change
+			return signedBy(d, c.ID, earlier.Operators) && follows(d, &earlier.Cluster) &&
+				equivalent(&signed.Operators, c.Operators) && len(clusterdir.Differences(signed.Next, c.Cluster)) == 0
+		})
+	})
+	return found
+}
+
+// anyHistory reports whether the changes that some replica has, from after an epoch up to the running one, satisfy a
+// condition. It also returns how many replicas sent theirs.
+func (c *Running) anyHistory(ctx context.Context, after uint32, proves func([]*reconfig.Document) bool) (bool, int) {
+	var answers atomic.Int32
+	found, _ := First(ctx, c.with(c.Digest()), func(ctx context.Context, m Member) (bool, error) {
+		chain, err := changes(ctx, m, after)
+		if closedByPeer(err) { // see states
+			chain, err = changes(ctx, m, after)
+		}
+		if err != nil {
+			return false, err
+		}
+		answers.Add(1)
+		if !proves(slices.DeleteFunc(chain, func(d *reconfig.Document) bool { return d.Change.Epoch > c.Epoch })) {
+			return false, ErrUnproven
+		}
+		return true, nil
+	})
+	return found, int(answers.Load())
+}
+
+// operatorsAfter returns the operators to which an untrusted list of changes leads from the trusted ones. The list may
+// have gaps, because a rebuilt replica has no earlier changes.
+func operatorsAfter(known *config.Cluster, trusted *reconfig.Operators,
+	chain []*reconfig.Document) *reconfig.Operators {
+	trusted = operatorsAt(known, trusted, chain)
+	for _, d := range chain {
+		if follows(d, known) && signedBy(d, known.ID, trusted) {
+			known, trusted = &d.Change.Next, &d.Change.Operators
+		}
+	}
+	return trusted
+}
+
+// operatorsAt returns the operators of known, whose file may be newer than that of the trusted ones. Earlier changes
+// count only if they lead to known: otherwise a replayed one could reinstate a removed operator.
+func operatorsAt(known *config.Cluster, trusted *reconfig.Operators, chain []*reconfig.Document) *reconfig.Operators {
+	reached, digest := trusted, known.Digest()
+	for _, d := range chain {
+		if d.Change.Epoch > known.Epoch || !signedBy(d, known.ID, reached) {
+			continue
+		}
+		reached = &d.Change.Operators
+		next := d.Change.Next.Digest() // covers the operators only if NamedByNext
+		if (next == digest || next == known.RotatedFrom) && (d.Change.NamedByNext() || signedBy(d, known.ID, trusted)) {
+			return reached
+		}
+	}
+	return trusted
+}
+
+// follows reports whether a change can take effect after a configuration. The epoch of a rebased one is not signed.
+func follows(d *reconfig.Document, c *config.Cluster) bool {
+	signed := d.Original().Change.Epoch
+	return signed <= d.Change.Epoch && (signed > c.Epoch || d.CanRebase(c))
+}
+
+func signedBy(d *reconfig.Document, cluster [32]byte, operators *reconfig.Operators) bool {
+	return operators != nil && d.Change.Cluster == cluster && d.ByOperators() && d.CheckSigned(*operators) == nil
+}
+
+// equivalent reports whether both have the same quorum and keys, in any order.
+func equivalent(a, b *reconfig.Operators) bool {
+	return a != nil && b != nil && len(a.Keys) == len(b.Keys) && len(clusterdir.OperatorDifferences(a, b)) == 0
+}
