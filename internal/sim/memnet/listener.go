@@ -50,11 +50,13 @@ func (n *Network) Listen(network, address string) (net.Listener, error) {
 
 // Dial implements vnet.Network. Over TCP it takes one round trip, and tries a host without power again every second.
 func (n *Network) Dial(ctx context.Context, from net.Addr, network, address string) (vnet.Stream, error) {
-	source, latency := ":0", n.Latency
-	if network == "unix" {
-		source, latency = "", 0
-	} else if from != nil {
-		source = from.String()
+	source, latency := "", time.Duration(0)
+	if network != "unix" {
+		source = ":0"
+		if from != nil {
+			source = from.String()
+		}
+		latency = n.delayBetween(source, address)
 	}
 	for delay := 2 * latency; ; delay = time.Second {
 		select {
@@ -83,8 +85,9 @@ func (n *Network) connect(network, from, to string, latency time.Duration) (vnet
 		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
 	}
 	l := n.listeners[remote.String()]
+	unreachable := there.state == poweredOff || time.Now().Before(here.pathTo(there).DownUntil)
 	switch {
-	case here.state == running && there.state == poweredOff && network != "unix":
+	case here.state == running && unreachable && network != "unix":
 		return nil, nil
 	case here.state != running || l == nil: // after any other error, a killed replica would dial from 127.0.0.1
 		return nil, opError("dial", remote, syscall.ECONNREFUSED)

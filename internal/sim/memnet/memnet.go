@@ -2,11 +2,12 @@
 // blocks only on channels and timers, so it works in a testing/synctest bubble.
 //
 // A socket belongs to the Host with its local address. Sockets that name no local address get 127.0.0.1. A host has
-// one interface, whose speed SetUplink limits.
+// one interface, whose speed SetUplink limits. SetRouter and ChangePath model a wide-area network.
 package memnet
 
 import (
 	"context"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
@@ -44,6 +45,7 @@ type Network struct {
 	udp       map[netip.AddrPort][]*packetConn
 	ports     uint16 // counts ephemeral ports
 	sent      int64
+	random    *rand.Rand // draws losses
 }
 
 var _ vnet.Network = (*Network)(nil)
@@ -52,7 +54,7 @@ var _ vnet.Network = (*Network)(nil)
 func New() *Network {
 	return &Network{Latency: 200 * time.Microsecond, hosts: map[netip.Addr]*Host{}, dirs: map[string]*Host{},
 		names: map[string]netip.Addr{"localhost": localhost}, listeners: map[string]*listener{},
-		streams: map[*stream]bool{}, udp: map[netip.AddrPort][]*packetConn{}}
+		streams: map[*stream]bool{}, udp: map[netip.AddrPort][]*packetConn{}, random: rand.New(rand.NewPCG(1, 1))}
 }
 
 type hostState int
@@ -68,6 +70,7 @@ type Host struct {
 	net    *Network
 	state  hostState
 	uplink uplink
+	paths  map[*Host]Path // those that were changed
 }
 
 // Host returns the host with an IP address. The Unix sockets below dirs belong to it, too.
@@ -83,7 +86,7 @@ func (n *Network) Host(ip string, dirs ...string) *Host {
 
 func (n *Network) host(ip netip.Addr) *Host {
 	if n.hosts[ip] == nil {
-		n.hosts[ip] = &Host{net: n}
+		n.hosts[ip] = &Host{net: n, paths: map[*Host]Path{}}
 	}
 	return n.hosts[ip]
 }

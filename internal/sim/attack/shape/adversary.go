@@ -20,7 +20,8 @@ type Seat struct {
 	Rand    *rand.Rand
 	Sign    func(wire.Message) *wire.Envelope
 
-	SignUpdate func(*wire.Update) // signs as Client; may be nil if clients do not sign
+	SignUpdate  func(*wire.Update) // signs as Client; may be nil if clients do not sign
+	LastRequest uint64             // sequence number of the last request that Core has sent before the attack
 }
 
 // Adversary is a core.Machine that applies a strategy to the messages of a correct core.
@@ -59,7 +60,7 @@ const (
 // New returns an adversary for a run that starts at instant 0.
 func New(seat Seat, s Strategy) *Adversary {
 	a := &Adversary{seat: seat, held: map[*wire.Envelope]int{}}
-	a.rows = make(wire.Rows, seat.Config.Group.N())
+	a.rows, a.seq = make(wire.Rows, seat.Config.Group.N()), seat.LastRequest
 	for _, r := range s {
 		if r.Peers == 0 {
 			r.Peers = seat.Correct
