@@ -1,0 +1,219 @@
+package overload_test
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/internal/engine/bound"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sim/vtime"
+)
+
+var (
+	seeds   = flag.String("seeds", "2,6", "the seeds of TestCallersBound, such as 1-36 or 3,15")
+	changes = flag.String("change", "", "settings that override each wide-area scenario, such as 'loss=0 for=10s'")
+)
+
+// settlingTime passes between the end of a scenario's event and the first judged call.
+const settlingTime = 10 * time.Second
+
+// TestCallersBound checks the specification's bound for a caller, between sites and under attack.
+func TestCallersBound(t *testing.T) {
+	for part := range strings.SplitSeq(*seeds, ",") {
+		ends := strings.SplitN(part, "-", 2)
+		first, _ := strconv.ParseUint(ends[0], 10, 32)
+		last, _ := strconv.ParseUint(ends[len(ends)-1], 10, 32)
+		if first == 0 || last < first {
+			t.Fatalf("-seeds: %q is invalid: use positive numbers or ranges, such as 1-36 or 3,15", part)
+		}
+		for seed := first; seed <= last; seed++ {
+			t.Run(fmt.Sprint(seed), func(t *testing.T) { checkScenario(t, scenarioOf(seed)) })
+		}
+	}
+}
+
+// TestWithholding checks the whole published load for a minute. No call may exceed even the replica's bound within one
+// view, and no correct leader may be replaced.
+func TestWithholding(t *testing.T) {
+	if !*everyCell {
+		t.Skip("long test: make wide-area runs it")
+	}
+	check := func(n int, attack string, links linkSettings) {
+		t.Run(fmt.Sprintf("n%d-%s-%s", n, attack, links), func(t *testing.T) {
+			plan := paperNetwork(n, attack)
+			plan.links = links
+			if v := checkScenario(t, plan); v.longest > v.withinView || v.correctReplaced > 0 {
+				t.Error("want every call within the status's bound, and no correct leader replaced")
+			}
+		})
+	}
+	for _, n := range []int{4, 7} {
+		for _, attack := range []string{"withhold", "withhold-as-leader", "withhold-and-ask"} {
+			check(n, attack, asInstalled)
+		}
+		check(n, "withhold", ratePerLink)
+		check(n, "withhold", onlyTCP)
+	}
+}
+
+// verdict is the result of a scenario.
+type verdict struct {
+	withinView, viewChange time.Duration // the terms in the status before the attack, which so cannot raise them
+	views                  []viewSample
+
+	longest                         time.Duration // call of a client with a correct home
+	correctReplaced, faultyReplaced int           // leaders
+}
+
+// viewSample has the lowest view that the correct replicas have installed, and the highest that one has entered.
+type viewSample struct {
+	at                 time.Time
+	installed, entered uint64
+}
+
+func checkScenario(t *testing.T, plan scenario) (v verdict) {
+	if testing.Short() {
+		t.Skip("long test: make test-virtual runs two seeds, and make wide-area all")
+	}
+	if err := plan.change(*changes); err != nil {
+		t.Fatal(err)
+	}
+	t.Log(plan)
+	runSites(t, plan, func(c *sites) {
+		began := time.Now()
+		c.prelude()
+		c.readBound(&v)
+		judged := c.attackUnderLoad(&v)
+		c.countReplacedLeaders(&v)
+		heavy := c.heavy.begunIn(judged)
+		v.longest = slices.MaxFunc(heavy, func(a, b call) int { return int(a.length() - b.length()) }).length()
+		ratio, faultyHome := c.judge(&v, heavy, 0), c.judge(&v, c.light.begunIn(judged), c.faulty.Len())
+		share := 100 * len(heavy) / len(c.heavy.begunIn(since(began)))
+		if share < 80 {
+			t.Errorf("%d%% of the calls were judged, want at least 80%%", share)
+		}
+		t.Logf("ratio %.2f (faulty home %.2f); median %v, longest %v, B %v; %.0f/s, %d%% judged; "+
+			"leaders replaced: %d faulty, %d correct; %s", ratio, faultyHome, heavy.median().Round(time.Millisecond),
+			v.longest.Round(time.Millisecond), v.withinView, heavy.rate(judged), share, v.faultyReplaced,
+			v.correctReplaced, c.routerLosses())
+	})
+	return v
+}
+
+// prelude runs the scenario's event and the settling time under the early load.
+func (c *sites) prelude() {
+	ctx, stop := context.WithCancel(c.ctx)
+	defer stop()
+	stopped := make(chan struct{})
+	c.running.Go(func() {
+		defer close(stopped)
+		for ctx.Err() == nil {
+			c.offer(c.plan.earlyLoad*c.published, time.Millisecond)
+		}
+	})
+	vtime.Elapse(3 * time.Second)
+	c.causeEvent()
+	if *timeline > 0 {
+		c.running.Go(c.printTimeline)
+	}
+	vtime.Elapse(settlingTime)
+	stop()
+	<-stopped
+}
+
+func (c *sites) readBound(v *verdict) {
+	u := c.replicas[c.correct[0]-1].Status().Updates
+	if u.BoundMS == nil {
+		c.t.Fatalf("the status shows no bound %v after the event", settlingTime)
+	}
+	v.withinView = time.Duration(*u.BoundMS) * time.Millisecond
+	v.viewChange = time.Duration(u.ViewChangeMS) * time.Millisecond
+}
+
+// attackUnderLoad begins the attack and the full load at the same moment, and returns when all calls have ended.
+func (c *sites) attackUnderLoad(v *verdict) period {
+	const interval = 200 * time.Millisecond
+	c.beginAttack()
+	judged := period{time.Now(), time.Now().Add(c.plan.duration)}
+	c.running.Go(func() { c.offer(c.plan.load*c.published, c.plan.duration) })
+	c.sampleViews(v)
+	for turn := 0; judged.has(time.Now()) || c.heavy.pending(judged) || c.light.pending(judged); turn++ {
+		if turn%5 == 1 && judged.has(time.Now()) && c.faulty != 0 {
+			c.begin(&c.light, 1)
+		}
+		if time.Since(judged.to) > 5*time.Minute {
+			c.t.Fatal("a call has outlasted its timeout")
+		}
+		vtime.Elapse(interval)
+		c.sampleViews(v)
+	}
+	return judged
+}
+
+func (c *sites) sampleViews(v *verdict) {
+	var installed, entered []uint64
+	for _, id := range c.correct {
+		s := c.replicas[id-1].Status()
+		if entered = append(entered, s.View); !s.Installed {
+			s.View--
+		}
+		installed = append(installed, s.View)
+	}
+	v.views = append(v.views, viewSample{time.Now(), slices.Min(installed), slices.Max(entered)})
+}
+
+// viewChangesIn returns how many view changes overlap a period.
+func (v *verdict) viewChangesIn(p period) int {
+	next := func(t time.Time) int {
+		i, _ := slices.BinarySearchFunc(v.views, t, func(s viewSample, t time.Time) int { return s.at.Compare(t) })
+		return min(i, len(v.views)-1)
+	}
+	return int(v.views[next(p.to)].entered - v.views[max(0, next(p.from)-1)].installed)
+}
+
+func (c *sites) countReplacedLeaders(v *verdict) {
+	for view := v.views[0].entered; view < v.views[len(v.views)-1].entered; view++ {
+		if c.faulty.Has(group.FromIndex(int(view-1) % c.n)) {
+			v.faultyReplaced++
+		} else {
+			v.correctReplaced++
+		}
+	}
+	if most := 2*c.plan.f() + c.plan.k(); v.faultyReplaced+v.correctReplaced > most {
+		c.t.Errorf("%d leaders were replaced, and the bound allows %d", v.faultyReplaced+v.correctReplaced, most)
+	}
+}
+
+// judge reports failed and late calls, and returns the highest ratio of a call's duration to its bound.
+func (c *sites) judge(v *verdict, all calls, faultyHomes int) (ratio float64) {
+	if errs := all.errors(); len(errs) > 0 {
+		c.t.Errorf("%d of %d calls failed, the first with: %v", len(errs), len(all), errs[0])
+	}
+	var worst call
+	for _, one := range all {
+		replica := v.withinView + time.Duration(v.viewChangesIn(one.period))*v.viewChange
+		if r := one.length().Seconds() / bound.Caller(replica, c.plan.roundTrip, faultyHomes).Seconds(); r > ratio {
+			worst, ratio = one, r
+		}
+	}
+	if ratio > 1 {
+		c.t.Errorf("a call with %d faulty homes began %v after the attack and took %v, which is %.2f times its bound",
+			faultyHomes, worst.from.Sub(v.views[0].at), worst.length(), ratio)
+	}
+	return ratio
+}
+
+func (c *sites) routerLosses() string {
+	var sent, dropped int64
+	for _, id := range c.correct {
+		traffic := c.host(id).Traffic()
+		sent, dropped = sent+traffic.Sent, dropped+traffic.Dropped
+	}
+	return fmt.Sprintf("routers dropped %.1f%% of %d MB", 100*float64(dropped)/float64(sent+dropped), (sent+dropped)/1e6)
+}

@@ -1,0 +1,123 @@
+package overload_test
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/capacity"
+)
+
+// event is what happens to a cluster before its calls are judged.
+type event string
+
+const (
+	noEvent     event = "none"
+	appPause    event = "pause"
+	clientBurst event = "burst"
+	siteOutage  event = "outage"
+	keyRotation event = "rotation"
+)
+
+// linkSettings selects the section [network] of node.toml.
+type linkSettings string
+
+const (
+	asInstalled linkSettings = "installed"
+	onlyTCP     linkSettings = "tcp"       // also datagrams = "off"
+	ratePerLink linkSettings = "rate_bits" // instead of uplink_bits, as the manual of 1.6.0 advised
+)
+
+// scenario is one run of the wide-area check. Method flags describes the fields.
+type scenario struct {
+	seed             uint64
+	n, mbit, mtu     int
+	roundTrip, queue time.Duration
+	spread, loss     float64
+	links            linkSettings
+	event            event
+	attack           string
+	earlyLoad, load  float64
+	duration         time.Duration
+}
+
+// paperNetwork has equal delays and no faults, and carries the whole published load.
+func paperNetwork(n int, attack string) scenario {
+	return scenario{n: n, mbit: 10, mtu: 1500, roundTrip: 100 * time.Millisecond, queue: 100 * time.Millisecond,
+		links: asInstalled, event: noEvent, attack: attack, earlyLoad: 0.02, load: 1, duration: time.Minute}
+}
+
+// scenarioOf returns the scenario of a seed. Any 36 consecutive seeds cover all combinations of round trip, size and
+// uplink.
+func scenarioOf(seed uint64) scenario {
+	i, random := seed-1, rand.New(rand.NewPCG(seed, 0))
+	s := paperNetwork(cycle(i/6, 4, 6, 7), cycle(i, attacks...).name)
+	s.seed, s.load, s.duration = seed, 0.9, 30*time.Second
+	s.roundTrip, s.mbit = cycle[time.Duration](i, 20, 50, 100, 150, 200, 300)*time.Millisecond, cycle(i/18, 10, 50)
+	s.event = cycle(i+i/12, siteOutage, appPause, keyRotation, clientBurst)
+	s.queue = cycle[time.Duration](random.Uint64(), 50, 100, 200) * time.Millisecond
+	s.spread, s.loss = cycle(random.Uint64(), 0, 0.25, 0.6), cycle(random.Uint64(), 0, 0.001, 0.01)
+	s.mtu, s.earlyLoad = cycle(random.Uint64(), 1500, 1400, 1280), cycle(random.Uint64(), 0.02, 0.2)
+	return s
+}
+
+func cycle[T any](i uint64, values ...T) T { return values[i%uint64(len(values))] }
+
+func (s *scenario) flags() *flag.FlagSet {
+	f := flag.NewFlagSet("-change", flag.ContinueOnError)
+	f.IntVar(&s.n, "n", s.n, "replicas: 4, 6 or 7")
+	f.IntVar(&s.mbit, "mbit", s.mbit, "uplink of each correct replica")
+	f.IntVar(&s.mtu, "mtu", s.mtu, "path MTU of one correct replica, from the event on")
+	f.DurationVar(&s.roundTrip, "rtt", s.roundTrip, "longest round trip")
+	f.DurationVar(&s.queue, "queue", s.queue, "queue of each router")
+	f.Float64Var(&s.spread, "spread", s.spread, "each path is shorter than the longest by up to this share")
+	f.Float64Var(&s.loss, "loss", s.loss, "probability that a packet is lost")
+	f.StringVar((*string)(&s.links), "links", string(s.links), "installed, tcp or rate_bits")
+	f.StringVar((*string)(&s.event), "event", string(s.event), "none, pause, burst, outage or rotation")
+	f.StringVar(&s.attack, "attack", s.attack, "none, or a name from the table of attacks")
+	f.Float64Var(&s.earlyLoad, "early", s.earlyLoad, "share of the published load before calls are judged")
+	f.Float64Var(&s.load, "load", s.load, "share of the published load while calls are judged")
+	f.DurationVar(&s.duration, "for", s.duration, "how long judged calls begin")
+	return f
+}
+
+// change applies settings in the form that String returns.
+func (s *scenario) change(settings string) error {
+	for setting := range strings.FieldsSeq(settings) {
+		if err := s.flags().Parse([]string{"-" + setting}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s scenario) String() string {
+	var settings []string
+	s.flags().VisitAll(func(f *flag.Flag) { settings = append(settings, fmt.Sprint(f.Name, "=", f.Value)) })
+	return strings.Join(settings, " ")
+}
+
+func (s scenario) f() int { return (s.n - 1) / 3 }
+func (s scenario) k() int { return (s.n - 1) % 3 / 2 }
+
+func (s scenario) uplink() capacity.Uplink { return capacity.Uplink(s.mbit) * capacity.Mbit }
+
+// install makes the settings of --secure --preset wan --uplink-mbit.
+func (s scenario) install(shared *config.Cluster, local *config.Node, clients [][32]byte) {
+	cell{n: s.n, preset: config.PresetWAN}.configure(shared, local)
+	shared.Secure(clients...)
+	shared.Rules = config.NewestRules
+	shared.Limits, local.Network.UplinkBits = capacity.Fit(*shared, s.uplink()), s.uplink().PacedBits()
+	switch s.links {
+	case asInstalled:
+	case onlyTCP:
+		local.Network.Datagrams = config.DatagramsOff
+	case ratePerLink:
+		local.Network.UplinkBits, local.Network.RateBits = 0, int64(s.mbit*960_000/(s.n-1))
+	default:
+		panic("unknown links: " + s.links)
+	}
+}
