@@ -20,6 +20,9 @@ type segment struct {
 	lost   bool // it waits to be sent again
 	gone   bool // its content was given up
 	apart  bool // datagrams left one by one when it left last
+
+	repaired bool // it was retransmitted; a second copy does not count
+	recut    bool // its message was queued again, to be cut into smaller fragments
 }
 
 // waiting is a message that is not yet in a segment, or not all of it.
@@ -112,12 +115,22 @@ func (s *sender) push(now clock.Instant, message []byte) {
 	s.queued += len(message)
 }
 
-// cut makes a new segment of what waits; there must be something.
-func (l *Link) cut(now clock.Instant) *segment {
+// begin returns a new, empty segment.
+func (l *Link) begin(born clock.Instant) *segment {
 	s := &l.out
 	s.grow()
 	g := s.at(s.next)
-	*g = segment{secret: l.secret(s.next), chunks: g.chunks[:0], born: s.queue[s.head].born}
+	*g = segment{secret: l.secret(s.next), chunks: g.chunks[:0], born: born}
+	s.next++
+	s.flying++
+	l.counters.Sent++
+	return g
+}
+
+// cut makes a new segment of what waits; there must be something.
+func (l *Link) cut(now clock.Instant) *segment {
+	s := &l.out
+	g := l.begin(s.queue[s.head].born)
 	room := l.width.body - segmentHeader
 	for s.head < len(s.queue) {
 		w := &s.queue[s.head]
@@ -134,8 +147,6 @@ func (l *Link) cut(now clock.Instant) *segment {
 		g.add(c)
 		s.shift()
 	}
-	s.next++
-	s.flying++
 	return g
 }
 
@@ -147,7 +158,7 @@ func (g *segment) add(c chunk) {
 // fragment cuts the next fragment off the message at the head of the queue; one of a new message has size bytes at most.
 func (s *sender) fragment(w *waiting, size int) chunk {
 	if w.next == 0 {
-		s.message, w.count = s.next, (len(w.bytes)+size-1)/size
+		s.message, w.count = s.next-1, (len(w.bytes)+size-1)/size
 	}
 	count := w.count
 	c := chunk{kind: chunkFragment, index: byte(w.next), count: byte(count), id: s.message, total: uint32(len(w.bytes)), message: w.bytes}
@@ -217,13 +228,11 @@ func (l *Link) pick(now clock.Instant) (number uint64, g *segment) {
 			s.lost = slices.Delete(s.lost, 0, 1)
 			continue
 		}
-		if !l.shared.spend(now, l.wire(g)) {
+		if !l.repair(now, g) {
 			break
 		}
 		s.lost = slices.Delete(s.lost, 0, 1)
-		g.lost = false
-		l.counters.Repaired++
-		return n, l.fresh(now, g)
+		return n, g
 	}
 	if n, g := l.copy(now); g != nil {
 		return n, g
@@ -234,7 +243,6 @@ func (l *Link) pick(now clock.Instant) (number uint64, g *segment) {
 		if l.twice(now) && len(s.copies)-s.copyAt < maxCopies {
 			s.copies = append(s.copies, later{now.Add(clamp(l.rtt.smooth/10, copyLeast, copyMost)), n})
 		}
-		l.counters.Sent++
 		return n, g
 	}
 	return 0, nil
@@ -243,13 +251,21 @@ func (l *Link) pick(now clock.Instant) (number uint64, g *segment) {
 // wire is about what a segment takes on the wire.
 func (l *Link) wire(g *segment) int { return Overhead + segmentHeader + g.size }
 
-// fresh gives up what is too old to be worth repairing.
-func (l *Link) fresh(now clock.Instant, g *segment) *segment {
+// repair prepares a segment for retransmission, and reports whether the budget allows one.
+func (l *Link) repair(now clock.Instant, g *segment) bool {
+	if now < l.shared.nextRepair() {
+		return false
+	}
 	if !g.gone && l.out.clock(now).Sub(g.born) > l.life {
 		l.expired(now, g)
 		l.giveUp(g)
 	}
-	return g
+	if g.exceeds(l.width.body) {
+		l.requeue(now, g)
+	}
+	g.lost, g.repaired = false, true
+	l.counters.Repaired++
+	return l.shared.spend(now, l.wire(g))
 }
 
 // twice reports whether segments are sent twice now: where a repair would come too late, on a link that loses packets.
@@ -268,7 +284,7 @@ func (l *Link) copy(now clock.Instant) (uint64, *segment) {
 		if n < s.base {
 			continue
 		}
-		if g := s.at(n); !g.acked && g.times == 1 && l.shared.spend(now, l.wire(g)) {
+		if g := s.at(n); !g.acked && g.times == 1 && !g.exceeds(l.width.body) && l.shared.spend(now, l.wire(g)) {
 			l.counters.Copies++
 			return n, g
 		}
@@ -291,13 +307,17 @@ func (l *Link) probe(now clock.Instant) (uint64, *segment) {
 	s.backoff = min(s.backoff, deafAfter+1)
 	l.armProbe(now)
 	for n := s.next - 1; n >= s.base && n > 0; n-- {
-		if g := s.at(n); !g.acked {
-			if !l.shared.spend(now, l.wire(g)) {
-				return 0, nil
-			}
-			g.lost = false
-			l.counters.Repaired++
-			return n, l.fresh(now, g)
+		switch g := s.at(n); {
+		case g.acked:
+		case g.exceeds(l.width.body) && !g.lost && s.next-s.base < Window:
+			// It may have arrived, so cutting it again could duplicate messages. An empty segment asks instead.
+			g = l.begin(s.clock(now))
+			g.gone = true
+			return s.next - 1, g
+		case l.repair(now, g):
+			return n, g
+		default:
+			return 0, nil
 		}
 	}
 	return 0, nil
@@ -321,6 +341,7 @@ func (l *Link) left(now clock.Instant, g *segment) {
 		g.first = now
 	}
 	g.sent, g.apart = now, !l.shared.Joins(now)
+	l.width.sent(now, g)
 	l.armProbe(now)
 	if v := &l.live; v.rests && v.up && v.missed == 0 {
 		// The rest is over; but an acknowledgement that is in time makes a probe needless.
@@ -345,6 +366,8 @@ func (l *Link) hear(now clock.Instant, a *ack) error {
 	s.told(now, a.busy)
 	progress := false
 	newest := uint64(0)
+	delay := min(time.Duration(a.delay)*time.Microsecond, ackMost*4)
+	horizon := l.horizon(now, a).Add(delay)
 	arrived := func(n uint64) {
 		g := s.at(n)
 		if g.acked {
@@ -355,7 +378,7 @@ func (l *Link) hear(now clock.Instant, a *ack) error {
 		l.width.passed(g)
 		s.flying--
 		progress = true
-		if g.times == 1 {
+		if !g.repaired {
 			newest = n
 		}
 		s.round.acked++
@@ -367,14 +390,14 @@ func (l *Link) hear(now clock.Instant, a *ack) error {
 		arrived(n)
 	}
 	l.each(a, func(n uint64, missing bool) {
-		if missing {
-			l.miss(now, n)
-		} else {
+		if !missing {
 			arrived(n)
+		} else if g := s.at(n); !g.repaired || g.sent <= horizon {
+			l.miss(now, n)
 		}
 	})
 	if newest != 0 {
-		l.rtt.sample(now.Sub(s.at(newest).sent) - min(time.Duration(a.delay)*time.Microsecond, ackMost*4))
+		l.rtt.sample(now.Sub(s.at(newest).first) - delay)
 	}
 	for s.base < s.next && s.at(s.base).acked {
 		s.proven ^= s.at(s.base).secret
@@ -389,32 +412,6 @@ func (l *Link) hear(now clock.Instant, a *ack) error {
 	return nil
 }
 
-// receipt is the XOR of the secrets of all that an acknowledgement claims.
-func (l *Link) receipt(a *ack) uint64 {
-	s := &l.out
-	x := s.proven
-	for n := s.base; n <= a.upTo; n++ {
-		x ^= s.at(n).secret
-	}
-	l.each(a, func(n uint64, missing bool) {
-		if !missing {
-			x ^= s.at(n).secret
-		}
-	})
-	return x
-}
-
-// each calls f for all segments beyond a.upTo that an acknowledgement speaks of.
-func (l *Link) each(a *ack, f func(n uint64, missing bool)) {
-	ranges := a.missing
-	for i := range int(a.beyond) {
-		for len(ranges) > 0 && i >= int(ranges[0].first)+int(ranges[0].count) {
-			ranges = ranges[1:]
-		}
-		f(a.upTo+1+uint64(i), len(ranges) > 0 && i >= int(ranges[0].first))
-	}
-}
-
 // miss notes that a segment has not arrived though a later one has. If it left so recently that it cannot have been waited
 // for, the peer means an earlier copy.
 func (l *Link) miss(now clock.Instant, n uint64) {
@@ -424,15 +421,18 @@ func (l *Link) miss(now clock.Instant, n uint64) {
 		return
 	}
 	g.lost = true
+	i, found := slices.BinarySearch(s.lost, n)
+	if !found {
+		s.lost = slices.Insert(s.lost, i, n)
+	}
+	if g.recut || g.exceeds(l.width.body) {
+		return // its size explains the loss
+	}
 	s.round.lost++
 	if !s.busy && g.first >= s.freed { // else it was refused, for all that is known
 		l.shared.joining.judge(now, g.apart, true)
 		l.shared.lost(now)
 		l.counters.Lost++
-	}
-	i, found := slices.BinarySearch(s.lost, n)
-	if !found {
-		s.lost = slices.Insert(s.lost, i, n)
 	}
 }
 

@@ -19,6 +19,7 @@ type Shared struct {
 	lossy    clock.Instant  // until when it counts as a link that loses packets
 	adaptive bool           // the link has no configured rate
 	joining  joining
+	narrowed clock.Instant // when a link last found that only small datagrams arrive
 }
 
 // NewShared returns the state of a link with a rate in bits/s; 0 if none is configured.
