@@ -46,6 +46,8 @@ func setExtreme(v value, largest bool) (numeric bool) {
 		*v.p = pick(v.min, v.max, largest)
 	case number:
 		*v.p = pick(v.min, v.max, largest)
+	case optionalRate:
+		return setExtreme(v.rate, largest)
 	case rate:
 		*v.p = pick[int64](64_000, 1e12, largest)
 	case text, toggle:

@@ -74,20 +74,19 @@ type lane struct {
 	link    *link         // nil if not connected
 	changed chan struct{} // closed when link is replaced by a new one
 	why     error         // why link is nil; nil: not tried yet
+	lostAt  clock.Instant // when link became nil
 
 	// Of datagrams, guarded by peer.mu as well:
-	sessions  []*session    // the newest first
-	armed     clock.Instant // until when the pump sleeps
-	timer     *time.Timer   // wakes it then
-	starved   bool          // frames wait that the session in use could not take
-	arrivals  arrivals
-	retired   datagram.Counters // of sessions that have ended
-	whyTLS    string            // why the last session was not used
-	parting   []byte            // the frame that goes by TLS
-	yielding  bool              // it yields
-	partingAt int               // how far it has gone
-	stream    []piece           // what the writer has not taken
-	flowing   int               // bytes of stream
+	sessions []*session    // the newest first
+	armed    clock.Instant // until when the pump sleeps
+	timer    *time.Timer   // wakes it then
+	starved  bool          // frames wait that the session in use could not take
+	arrivals arrivals
+	retired  datagram.Counters // of sessions that have ended
+	whyTLS   string            // why the last session was not used
+	backlog  backlog           // frames that wait to enter the stream
+	stream   []piece           // what the writer has not taken
+	flowing  int               // bytes of stream
 
 	sendBuffer   int // the full size for its own socket; 0 if it shares one
 	backpressure backpressure
@@ -128,6 +127,7 @@ func (l *lane) install(n *link) {
 	p := l.peer
 	p.mu.Lock()
 	old := l.link
+	l.expireBacklog(p.mesh.clock.Now())
 	l.link, l.why = n, nil
 	close(l.changed)
 	l.changed = make(chan struct{})
@@ -182,7 +182,11 @@ func (l *lane) lost(n *link, err error) {
 
 // drop leaves the lane without a link. The caller holds peer.mu.
 func (l *lane) drop(why error) {
+	if l.link != nil {
+		l.lostAt = l.peer.mesh.clock.Now()
+	}
 	l.link, l.why = nil, why
+	l.backlog.rewind()
 	clear(l.stream)
 	l.stream = l.stream[:0]
 	l.setFlowing(0)
@@ -190,8 +194,10 @@ func (l *lane) drop(why error) {
 }
 
 // reason says why the lane has no link. The caller holds peer.mu.
-func (l *lane) reason() string {
+func (l *lane) reason(now clock.Instant) string {
 	switch {
+	case l.why != nil && l.active(now) != nil:
+		return "datagrams arrive, but large frames need TCP: " + throttle.Clip(l.why.Error())
 	case l.why != nil:
 		return throttle.Clip(l.why.Error())
 	case l.peer.dials():

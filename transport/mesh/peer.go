@@ -34,16 +34,22 @@ type peer struct {
 	apart  bool             // datagrams that leave in one call get lost, and that was said
 }
 
+// wideAreaBits is the total rate below which a cluster needs the timers of the preset wan, which tolerate long bursts.
+const wideAreaBits = 95e6
+
 func newPeer(m *Mesh, configured Peer, s secret, sources int) *peer {
 	o := schedule.Options{
 		Sources:     sources,
 		BudgetBytes: m.o.Network.BudgetBytes,
 		RateBits:    m.o.Network.RateBits,
+		Uplink:      m.uplink,
 		ReconShare:  m.o.Network.ReconShare,
 		Timely:      m.o.TimelyContract,
 	}
 	if configured.RateBits > 0 {
 		o.RateBits = configured.RateBits
+	} else {
+		o.LongBurst = o.RateBits*int64(sources-1) < wideAreaBits
 	}
 	if m.o.Supply != nil {
 		o.Supply = supply{m.o.Supply, configured.ID}
@@ -200,7 +206,7 @@ func (p *peer) rouseOthers(l *lane) {
 		return
 	}
 	for _, other := range p.lanes {
-		if other != l && other.waiting {
+		if other != l && other.waiting && p.queue.Ready(other.class) {
 			other.waiting = false
 			other.rouse()
 		}
@@ -242,10 +248,10 @@ func (p *peer) state() transport.Peer {
 	p.describe(now, &s)
 	s.QueueAge = p.queueAges(now)
 	for _, l := range p.lanes {
-		s.Queued += l.flowing
+		s.Queued += l.unwritten()
 		if l.class != transport.Bulk && !l.connected(now) {
 			s.Connected = false
-			if reason := l.reason(); len(why) == 0 || !strings.HasSuffix(why[len(why)-1], reason) {
+			if reason := l.reason(now); len(why) == 0 || !strings.HasSuffix(why[len(why)-1], reason) {
 				why = append(why, fmt.Sprintf("%s: %s", l.class, reason))
 			}
 		}
@@ -273,6 +279,8 @@ func (p *peer) queueAges(now clock.Instant) [wire.Classes]time.Duration {
 		var inFlight time.Duration
 		if len(l.stream) > 0 {
 			inFlight = now.Sub(l.stream[0].since)
+		} else if len(l.backlog.frames) > 0 && l.link != nil {
+			inFlight = now.Sub(l.backlog.frames[0].since)
 		}
 		for s := range l.all {
 			if s.works(now) {

@@ -16,13 +16,15 @@ const (
 	pumpBatch = 44   // datagrams that are made before they are sent and others get their turn: what fits one call
 	pieceSize = 1400 // bytes of a stream on a link with a rate, between which more urgent packets slip in
 	udpHeader = 28   // bytes that IP and UDP add to a datagram
+	ipv6Extra = 20   // bytes that IPv6 adds to that
+	tlsHeader = 78   // bytes that IP, TCP, TLS and the length word add to a piece
 )
 
 // piece is a part of a frame on its way into a stream; of the first, of is the length of the frame.
 type piece struct {
 	bytes []byte
 	of    int
-	since clock.Instant // when it entered the stream
+	since clock.Instant // when its frame left the scheduler
 }
 
 // pump takes what waits for a lane from the scheduler, at the rate of the link, and sends it: in datagrams while these work, else
@@ -35,6 +37,8 @@ type pump struct {
 	frames []departing // to go by TLS over a path
 	body   []byte
 	sealed []byte // the datagrams of out, one after the other
+
+	streamed bool // the last turn went to TLS; pieces and datagrams alternate
 }
 
 // outgoing is a datagram that is sealed and addressed.
@@ -44,12 +48,6 @@ type outgoing struct {
 	yields bool
 	from   []byte // see Mesh.source
 	joins  bool   // it may leave in one call with others
-}
-
-// departing is a frame that goes by TLS.
-type departing struct {
-	bytes  []byte
-	yields bool
 }
 
 func (l *lane) pumpLoop() {
@@ -74,6 +72,7 @@ func (w *pump) fill() (more bool) {
 	l.waiting = false
 	now := p.mesh.clock.Now()
 	l.tidy(now)
+	l.expireBacklog(now)
 	p.tellApart()
 	for w.n < l.backpressure.limit && len(w.frames) == 0 {
 		until := w.step(now)
@@ -147,19 +146,20 @@ func (w *pump) step(now clock.Instant) clock.Instant {
 	if at == clock.Never {
 		p.rouseFirst(l, now)
 	}
+	control := p.queue.PermitControl(now)
 	for s := range l.all {
 		if now < s.muted {
 			at = min(at, s.muted)
 			continue
 		}
 		quiet := s.link.Unloaded(now)
-		if quiet <= now && w.emit(now, s, false) {
+		if max(quiet, control) <= now && w.emit(now, s, false) {
 			return now
 		}
 		if !s.link.Loaded(now) {
 			quiet = min(s.link.Unloaded(now), s.link.Deadline(now))
 		}
-		at = min(at, max(quiet, now+1), s.until)
+		at = min(at, max(quiet, control, now+1), s.until)
 	}
 	return at
 }
@@ -171,7 +171,7 @@ func (w *pump) load(now clock.Instant) clock.Instant {
 	takes, yielding := l.takes(now, active)
 	l.starved = !takes || !yielding
 	takes = takes && p.queue.Waits(l.class, yielding)
-	if !takes && len(l.parting) == 0 && l.loaded(now) == nil {
+	if !takes && !l.canPart() && l.loaded(now) == nil {
 		if p.queue.Busy(l.class) {
 			p.rouseOthers(l)
 		}
@@ -181,15 +181,17 @@ func (w *pump) load(now clock.Instant) clock.Instant {
 		return at
 	}
 	defer p.rouseOthers(l)
-	if len(l.parting) > 0 {
-		w.part(now)
-		return now
-	}
 	if takes {
 		w.feed(now, active)
 	}
-	if loaded := l.loaded(now); loaded == nil || !w.emit(now, loaded, true) {
-		p.queue.Spend(now, l.class, 0) // nothing came of it, or it went by TLS
+	loaded := l.loaded(now)
+	w.streamed = l.canPart() && (loaded == nil || !w.streamed)
+	if w.streamed {
+		w.part(now)
+		return now
+	}
+	if loaded == nil || !w.emit(now, loaded, true) {
+		p.queue.Spend(now, l.class, 0) // nothing came of it
 	}
 	return now
 }
@@ -197,11 +199,9 @@ func (w *pump) load(now clock.Instant) clock.Instant {
 // takes reports whether frames can be taken from the scheduler now, and whether that is so of those that yield. The caller holds mu.
 func (l *lane) takes(now clock.Instant, active *session) (any, yielding bool) {
 	switch {
-	case len(l.parting) > 0:
-		return false, false
 	case active == nil:
 		return l.streams(), l.streams()
-	case l.flowing >= l.peer.mesh.o.Network.BudgetBytes/2:
+	case l.congested():
 		// TLS is slow. Requests and repairs stay in the fair queue; votes and proposals must not wait for them.
 		return l.class != transport.Recon && active.link.Hungry(), false
 	case active.tail == nil || !active.tail.works(now):
@@ -226,8 +226,8 @@ func (w *pump) feed(now clock.Instant, active *session) {
 			p.account(transport.Frame{}, schedule.Verdict{Class: l.class, Dropped: 1})
 			return
 		case active == nil || !datagram.Fits(len(frame)):
-			l.parting, l.partingAt, l.yielding = frame, 0, yields
-			w.part(now)
+			l.backlog.push(departing{frame, yields, now})
+			l.reserve()
 			return
 		case yields && active.tail != nil && active.tail.works(now):
 			active.tail.link.Send(now, frame)
@@ -235,30 +235,6 @@ func (w *pump) feed(now clock.Instant, active *session) {
 			active.link.Send(now, frame)
 		}
 		l.sentCount.Add(1)
-	}
-}
-
-// part lets a piece of the frame that goes by TLS leave; all of it, if nothing is paced.
-func (w *pump) part(now clock.Instant) {
-	l, p := w.lane, w.lane.peer
-	from := l.partingAt
-	to := len(l.parting)
-	if p.queue.Paced() {
-		to = min(to, from+pieceSize)
-	}
-	p.queue.Spend(now, l.class, to-from)
-	if p.mesh.path == nil {
-		of := 0
-		if from == 0 {
-			of = len(l.parting)
-		}
-		l.flow(piece{l.parting[from:to], of, now})
-	}
-	if l.partingAt = to; to == len(l.parting) {
-		if p.mesh.path != nil {
-			w.frames = append(w.frames, departing{l.parting, l.yielding})
-		}
-		l.parting = nil
 	}
 }
 
@@ -276,7 +252,11 @@ func (w *pump) emit(now clock.Instant, s *session, loaded bool) bool {
 		w.sealed = w.sealed[:used]
 		return false
 	}
-	p.queue.Spend(now, l.class, len(packet)+udpHeader)
+	size := len(packet) + udpHeader
+	if s.to.Addr().Unmap().Is6() {
+		size += ipv6Extra
+	}
+	p.queue.Spend(now, l.class, size)
 	l.sentBytes.Add(uint64(len(packet)))
 	w.out[w.n] = outgoing{packet, s.to, s.yields, s.from, p.shared.Joins(now)}
 	w.n++
@@ -350,22 +330,6 @@ func (l *lane) loaded(now clock.Instant) *session {
 		}
 	}
 	return nil
-}
-
-// streams reports whether the stream takes another frame: what waits in the scheduler is where it is fair. The caller holds mu.
-func (l *lane) streams() bool { return l.link != nil && l.flowing < writeSize }
-
-// overflows reports whether another frame would take the stream beyond the budget. Requests can fill half of it
-// plus one frame, and even a small budget must admit another frame then. The caller holds mu.
-func (l *lane) overflows(size int) bool {
-	budget := l.peer.mesh.o.Network.BudgetBytes
-	return l.flowing+size > max(budget, budget/2+2*l.peer.limits[l.class-1])
-}
-
-// setFlowing records the size of the stream, and charges it to the class's budget. The caller holds mu.
-func (l *lane) setFlowing(bytes int) {
-	l.flowing = bytes
-	l.peer.queue.Reserve(l.class, bytes)
 }
 
 // flow puts a piece into the stream. The caller holds mu.

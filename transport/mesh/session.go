@@ -263,8 +263,11 @@ func (l *lane) counters() datagram.Counters {
 	return sum
 }
 
-// connected reports whether frames get to the peer, by whatever way. The caller holds mu.
-func (l *lane) connected(now clock.Instant) bool { return l.link != nil || l.active(now) != nil }
+// connected reports whether frames of all sizes reach the peer. Datagrams bridge a reconnection, but cannot replace
+// the connection, which large frames need. The caller holds mu.
+func (l *lane) connected(now clock.Instant) bool {
+	return l.link != nil || l.active(now) != nil && now.Sub(l.lostAt) < l.peer.mesh.o.WriteTimeout
+}
 
 // describe says how frames of a peer go. The caller holds mu.
 func (p *peer) describe(now clock.Instant, s *transport.Peer) {

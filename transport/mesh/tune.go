@@ -11,6 +11,17 @@ import (
 // unsent is how many bytes may wait in the kernel before it has sent them. What waits there is out of the scheduler's hands.
 const unsent = 128 << 10
 
+// unsentBytes lowers unsent for paced links, because those bytes leave as one burst when a stalled connection resumes.
+func (m *Mesh) unsentBytes() int {
+	bytes := unsent
+	for _, p := range m.peers {
+		if p != nil {
+			bytes = min(bytes, 4*p.streamBytes())
+		}
+	}
+	return bytes
+}
+
 // Differentiated services code points.
 const (
 	codeExpedited = 46 // EF, RFC 3246
@@ -53,7 +64,7 @@ func (m *Mesh) tune(raw net.Conn, c transport.Class) {
 	})
 	if control, err := tcp.SyscallConn(); err == nil {
 		_ = control.Control(func(fd uintptr) {
-			limitBuffers(int(fd), patience)
+			limitBuffers(int(fd), m.unsentBytes(), patience)
 			if m.o.Network.DSCP {
 				markPackets(int(fd), trafficClass(c))
 			}

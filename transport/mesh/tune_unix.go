@@ -9,8 +9,8 @@ import (
 )
 
 // limitBuffers limits how much and for how long the kernel keeps what it has not sent.
-func limitBuffers(fd int, patience time.Duration) {
-	_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, unsent)
+func limitBuffers(fd, bytes int, patience time.Duration) {
+	_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, bytes)
 	limitSilence(fd, patience)
 }
 

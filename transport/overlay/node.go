@@ -25,7 +25,7 @@ import (
 // MaxPacket is the largest packet that nodes pass on, bytes.
 const MaxPacket = 1 << 20
 
-// reconShare is the part of a link that messages are certain of which must not be lost, and get at most.
+// reconShare is the part of a link that messages are certain of which must not be lost.
 const reconShare = 0.5
 
 // linkBytes limits the frames of one class that are too large for datagrams and wait for TLS to a neighbour.

@@ -123,7 +123,7 @@ func TestFlood(t *testing.T) {
 	}
 }
 
-// TestPriorities: what is urgent goes first, but for the share of repair, which gets that whatever comes, and no more.
+// TestPriorities: what is urgent goes first, but for the share of repair, which gets that whatever comes.
 func TestPriorities(t *testing.T) {
 	t.Parallel()
 	const link = 10e6
@@ -144,9 +144,9 @@ func TestPriorities(t *testing.T) {
 		{"timely before bounded", flows(4e6, 20e6, 0, 0), [4]float64{4e6, 6e6, 0, 0}},
 		{"repair is certain of its share", flows(0, 20e6, 20e6, 0), [4]float64{0, 8e6, 2e6, 0}},
 		{"bulk has a floor", flows(20e6, 20e6, 20e6, 20e6), [4]float64{7.5e6, 0, 2e6, 0.5e6}},
-		{"repair has a share", flows(1e6, 1e6, 20e6, 0), [4]float64{1e6, 1e6, 2e6, 0}},
-		{"bulk has a share", flows(1e6, 1e6, 0, 20e6), [4]float64{1e6, 1e6, 0, 2e6}},
-		{"repair before bulk", flows(0, 7e6, 20e6, 20e6), [4]float64{0, 7e6, 2e6, 1e6}},
+		{"repair uses the rest", flows(1e6, 1e6, 20e6, 0), [4]float64{1e6, 1e6, 8e6, 0}},
+		{"bulk uses the rest", flows(1e6, 1e6, 0, 20e6), [4]float64{1e6, 1e6, 0, 8e6}},
+		{"repair and bulk share the rest", flows(0, 7e6, 20e6, 20e6), [4]float64{0, 7e6, 2.25e6, 0.75e6}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

@@ -2,14 +2,13 @@
 // owner passes in the time, and the writers of the peer's connections pull frames when they can write, so that queues stay
 // here, where they are fair.
 //
-// Between classes: strict priority, TIMELY first. RECON is certain of its share of the link, whatever else there is to send, and
-// gets no more, so that who lacks something gets it, and who only pretends to starves nobody. BULK has at least a floor and at
-// most a share. Inside a class: byte-fair between sources, and of one source frames that yield after the others. TIMELY is
-// policed per source, so that nobody gains by calling everything urgent. The reasons and figures are in
-// docs/adr/0006-one-connection-per-class.md.
+// Classes have strict priority, TIMELY first, except that RECON and BULK are each guaranteed a share of a paced link.
+// Within a class, sources get equal bytes, and a source's frames that yield go after its others. TIMELY is policed per
+// source. The schedulers of several peers can share an Uplink. See docs/adr/0006-one-connection-per-class.md.
 package schedule
 
 import (
+	"math"
 	"time"
 
 	"github.com/primebft/prime/internal/net/fairqueue"
@@ -36,7 +35,9 @@ type Options struct {
 	Sources     int      // replicas that frames are charged to: 1..Sources
 	BudgetBytes int      // most bytes that wait in one class; each frame is charged 32 more than it has
 	RateBits    int64    // how fast the link is written in all, bits/s; 0: as fast as it goes, each class independently
-	ReconShare  float64  // share of a link with a rate for RECON; BULK gets no more either
+	Uplink      *Uplink  // a rate that the link shares with others, in addition to RateBits; may be nil
+	LongBurst   bool     // RateBits allows a burst of 10 ms instead of 2 ms
+	ReconShare  float64  // share of a paced link that RECON is guaranteed
 	Timely      Contract // per source
 	Supply      Supply   // nil: there is none
 }
@@ -50,6 +51,13 @@ const minBurst = 3000
 // burstSeconds of traffic may be written at once, because timers are not exact.
 const burstSeconds = 0.002
 
+// longBurstSeconds also covers timers that are late because the CPUs are busy. A TIMELY packet can wait that long in a
+// router. It applies to an uplink, and with Options.LongBurst.
+const longBurstSeconds = 0.01
+
+// controlOverdraft is the number of bytes by which acknowledgements and probes may overdraw a rate.
+const controlOverdraft = 2 * minBurst
+
 // Scheduler holds what waits for one peer. It is not safe for concurrent use.
 type Scheduler struct {
 	queues   [wire.Classes]queue
@@ -62,7 +70,10 @@ type Scheduler struct {
 	supply   Supply
 	link     allowance
 	floor    [wire.Classes]allowance // RECON and BULK only
-	share    [wire.Classes]allowance // RECON and BULK only
+	uplink   *Uplink
+	account  int // this link's index in uplink
+	burst    int
+	borrower transport.Class // RECON or BULK, whichever last exceeded its floor; they alternate
 }
 
 // allowance is a budget with its rate.
@@ -80,7 +91,7 @@ func (a *allowance) spend(now clock.Instant, bytes int) { a.budget.Spend(now, a.
 
 // New returns an empty scheduler.
 func New(o Options) *Scheduler {
-	s := &Scheduler{demoted: make([]uint64, o.Sources+1), paced: o.RateBits > 0, supply: o.Supply}
+	s := &Scheduler{demoted: make([]uint64, o.Sources+1), paced: o.RateBits > 0 || o.Uplink != nil, supply: o.Supply}
 	for i := range s.queues {
 		s.queues[i] = newQueue(o.Sources+1, o.BudgetBytes)
 	}
@@ -89,28 +100,42 @@ func New(o Options) *Scheduler {
 		s.timely = make([]clock.Budget, o.Sources+1)
 	}
 	if s.paced {
-		rate := float64(o.RateBits) / 8
-		burst := max(minBurst, rate*burstSeconds)
-		s.link = newAllowance(rate, burst)
-		for _, c := range [...]transport.Class{transport.Recon, transport.Bulk} {
-			share, floor := min(1, max(floorShare, o.ReconShare)), floorShare
-			if c == transport.Recon {
-				floor = share
-			}
-			s.floor[index(c)] = newAllowance(rate*floor, minBurst)
-			s.share[index(c)] = newAllowance(rate*share, burst)
-		}
+		s.setRates(o)
 	}
 	return s
 }
 
+// setRates sets the limits of a paced link. The floors are shares of the rate that the link is guaranteed.
+func (s *Scheduler) setRates(o Options) {
+	rate, burst := math.Inf(1), math.Inf(1)
+	if o.RateBits > 0 {
+		rate = float64(o.RateBits) / 8
+		burst = max(minBurst, rate*burstSeconds)
+		if o.LongBurst {
+			burst = max(minBurst, rate*longBurstSeconds)
+		}
+		s.link = newAllowance(rate, burst)
+	}
+	if o.Uplink != nil {
+		s.uplink, s.account = o.Uplink, o.Uplink.join()
+		rate, burst = min(rate, o.Uplink.share), min(burst, o.Uplink.burst())
+	}
+	s.burst = int(max(minBurst, burst))
+	floor := func(share float64) allowance { return newAllowance(rate*share, max(minBurst, burst*share)) }
+	s.floor[index(transport.Recon)] = floor(min(1, max(floorShare, o.ReconShare)))
+	s.floor[index(transport.Bulk)] = floor(floorShare)
+}
+
 func index(c transport.Class) int { return int(c) - 1 }
 
-// repair reports whether a class has a floor and a share instead of plain priority.
+// repair reports whether a class has a floor.
 func repair(c transport.Class) bool { return c >= transport.Recon }
 
 // Paced reports whether the classes share a rate, so that what one takes matters to the others.
 func (s *Scheduler) Paced() bool { return s.paced }
+
+// Burst returns about how many bytes a paced link may send at once.
+func (s *Scheduler) Burst() int { return s.burst }
 
 // Verdict is what became of a pushed frame.
 type Verdict struct {
@@ -206,24 +231,27 @@ func (s *Scheduler) Pop(c transport.Class, yielding bool) (frame []byte, yields 
 		return frame, q.urgent == urgent
 	case !yielding && q.urgent > 0:
 		return q.popUrgent(), false
-	case s.supplied(c):
+	case s.supplied(c, yielding):
 		return s.supply.Next(c), false
 	}
 	return nil, false
 }
 
-// supplied reports whether the supply has frames of a class.
-func (s *Scheduler) supplied(c transport.Class) bool { return s.supply != nil && s.supply.Waits(c) }
+// supplied reports whether the supply has frames of a class. Except for TIMELY, they are held back together with
+// frames that yield, because a supply does not distinguish the two.
+func (s *Scheduler) supplied(c transport.Class, yielding bool) bool {
+	return s.supply != nil && (yielding || c == transport.Timely) && s.supply.Waits(c)
+}
 
 // pending reports whether there are frames of a class, wherever they wait.
 func (s *Scheduler) pending(c transport.Class) bool {
-	return s.queues[index(c)].frames > 0 || s.supplied(c)
+	return s.queues[index(c)].frames > 0 || s.supplied(c, true)
 }
 
 // Waits reports whether a class has a frame for Pop.
 func (s *Scheduler) Waits(c transport.Class, yielding bool) bool {
 	q := &s.queues[index(c)]
-	return q.urgent > 0 || yielding && q.frames > 0 || s.supplied(c)
+	return q.urgent > 0 || yielding && q.frames > 0 || s.supplied(c, yielding)
 }
 
 // Spend charges what a packet of a class took of the link. Packets that could not wait, for example acknowledgements, may make
@@ -246,17 +274,35 @@ func (s *Scheduler) Busy(c transport.Class) bool {
 
 // allowed is when a class may send: now, later, or Never if it has to wait for another class to send first.
 func (s *Scheduler) allowed(now clock.Instant, c transport.Class) clock.Instant {
-	if at := s.link.next(); now < at {
+	if at := s.next(now, 0); now < at {
 		return at
 	}
-	switch first := s.First(now); {
-	case first == c:
-		return now
-	case first != 0:
+	if s.First(now) != c {
 		return clock.Never
 	}
-	return max(now, s.share[index(c)].next())
+	return now
 }
+
+// next returns when both rates allow a packet that may overdraw them by the given bytes.
+func (s *Scheduler) next(now clock.Instant, overdraft int) clock.Instant {
+	at := now
+	if s.link.rate.PerSecond > 0 {
+		at = max(at, s.link.next().Add(-s.link.rate.Time(overdraft)))
+	}
+	if s.uplink != nil {
+		at = max(at, s.uplink.next(now, s.account, overdraft))
+	}
+	return at
+}
+
+// PermitControl returns when an acknowledgement or a probe may leave. These do not wait for other packets, but a peer
+// that provokes many of them gets no more than the rate of its link.
+func (s *Scheduler) PermitControl(now clock.Instant) clock.Instant {
+	return s.next(now, controlOverdraft)
+}
+
+// Ready reports whether the writer of a class waits for its turn.
+func (s *Scheduler) Ready(c transport.Class) bool { return s.ready[index(c)] }
 
 // First is the class of a link with a rate that should send now, of those whose writers are ready; 0 if none may. It changes
 // with time: a writer that was told to wait for another class may be first before that class has sent. Whoever is told to wait
@@ -267,8 +313,12 @@ func (s *Scheduler) First(now clock.Instant) transport.Class {
 			return c
 		}
 	}
-	for c := transport.Timely; c <= transport.Bulk; c++ {
-		if s.waits(c) && (!repair(c) || now >= s.share[index(c)].next()) {
+	order := [...]transport.Class{transport.Timely, transport.Bounded, transport.Recon, transport.Bulk}
+	if s.borrower == transport.Recon {
+		order[2], order[3] = order[3], order[2]
+	}
+	for _, c := range order {
+		if s.waits(c) {
 			return c
 		}
 	}
@@ -282,9 +332,13 @@ func (s *Scheduler) waits(c transport.Class) bool {
 
 func (s *Scheduler) charge(now clock.Instant, c transport.Class, n int) {
 	s.link.spend(now, n)
-	if repair(c) {
-		s.floor[index(c)].spend(now, n)
-		s.share[index(c)].spend(now, n)
+	if s.uplink != nil {
+		s.uplink.spend(now, s.account, n)
+	}
+	if floor := &s.floor[index(c)]; repair(c) && now >= floor.next() { // using spare capacity does not cost the floor
+		floor.spend(now, n)
+	} else if repair(c) {
+		s.borrower = c
 	}
 }
 

@@ -1,0 +1,30 @@
+package capacity
+
+import "github.com/primebft/prime/config"
+
+// Shares in percent, for replicas that set network.rate_bits.
+const (
+	linkShare = 90 // the least rate_bits that counts as using a link
+	linkLoad  = 50 // the load, of that with a shared uplink; a victim of withholding cannot use other peers' shares
+)
+
+// Usable returns how much of an uplink a replica with the given settings can use.
+func Usable(c config.Cluster, u Uplink, n config.Network) Uplink {
+	limit := func(bits, share int64) {
+		if bits > 0 {
+			u = min(u, Uplink(bits*100/share/8))
+		}
+	}
+	limit(n.UplinkBits, pacedShare)
+	limit(n.RateBits*int64(peers(c)), linkShare)
+	return u
+}
+
+// Paced is UnderAttack for replicas with the given settings.
+func Paced(c config.Cluster, u Uplink, n config.Network) Load {
+	load := UnderAttack(c, Usable(c, u, n))
+	if n.RateBits > 0 && n.RateBits < min(u, Ample(c)).PacedBits() {
+		load.Bytes = load.Bytes * linkLoad / 100
+	}
+	return load
+}
