@@ -173,7 +173,8 @@ func (c *Client) claimBlock(life context.Context, losses int) *Pending {
 	var nonce claim.Nonce
 	_, _ = cryptorand.Read(nonce[:]) // it never fails
 	b, payload := &c.blocks, claim.Payload(nonce)
-	p := &Pending{claims: true, urgent: true, expires: time.Now().Add(claimTimeout)} // urgent updates may wait for it
+	expires := time.Now().Add(c.stretch(claimTimeout))
+	p := &Pending{claims: true, urgent: true, expires: expires} // urgent updates may wait for it
 	c.prepare(life, p, payload)
 	c.mu.Lock()
 	now := c.awaitPresent(life)

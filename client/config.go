@@ -16,7 +16,7 @@ import (
 )
 
 // Config configures a client. [FromCluster] and [Load] derive it from a cluster's configuration. A zero number or
-// duration selects the default in parentheses.
+// duration selects the default in parentheses. Those of Retry and Timeout grow with [Client.RoundTrip].
 type Config struct {
 	Cluster  [32]byte  // cluster ID
 	Epoch    uint32    // epoch of this configuration; 0 accepts any, and does not follow reconfigurations
@@ -57,8 +57,9 @@ type Config struct {
 
 	Log *slog.Logger // receives connection events; nil disables logging
 
-	source   *config.Cluster // what the rest was taken from; nil if it was written by hand
-	adaptive bool            // Retry was not set, so copies may be sent earlier
+	source         *config.Cluster // what the rest was taken from; nil if it was written by hand
+	adaptive       bool            // Retry was not set, so copies may be sent earlier
+	defaultTimeout bool            // Timeout was not set
 }
 
 // Replica is the client address and the expected public key of one replica.
@@ -119,7 +120,7 @@ func (c *Config) fill() error {
 	number(&c.UpdateBytes, clientwire.MaxPayload)
 	number(&c.Window, 1024)
 	number(&c.BufferBytes, 16<<20)
-	c.adaptive = c.Retry == 0
+	c.adaptive, c.defaultTimeout = c.Retry == 0, c.Timeout == 0
 	span(&c.Retry, choice.MaxDelay)
 	span(&c.Timeout, 30*time.Second)
 	span(&c.Dial, 5*time.Second)

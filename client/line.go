@@ -53,7 +53,7 @@ func (c *Client) passTurn() {
 		return
 	}
 	oldest, newest := next.Value.(waitingCall), c.line.calls.Back().Value.(waitingCall)
-	if time.Since(c.line.missed) < c.config().Retry && time.Since(oldest.called) <= newest.deadline.Sub(newest.called) {
+	if time.Since(c.line.missed) < c.retryInterval() && time.Since(oldest.called) <= newest.deadline.Sub(newest.called) {
 		next = c.line.calls.Back()
 	}
 	close(c.line.calls.Remove(next).(waitingCall).granted)

@@ -128,7 +128,7 @@ func (c *Client) Renumber(ctx context.Context) error {
 	if !claims {
 		return c.awaitNumbers(ctx)
 	}
-	switch c.prepareNumbers(ctx, 5*c.config().Retry); {
+	switch c.prepareNumbers(ctx, 5*c.retryInterval()); {
 	case c.life.Err() != nil:
 		return ErrClosed
 	case ctx.Err() != nil:
@@ -160,7 +160,7 @@ func (c *Client) beginRenumbering() {
 		return
 	}
 	c.renumbering = renumbering{answers: map[group.ID]uint64{}, done: make(chan struct{}),
-		until: time.Now().Add(5 * c.config().Retry)} // a replica that can answer takes a second
+		until: time.Now().Add(5 * c.retryInterval())} // a replica that can answer takes a second
 	c.askNumbers()
 }
 

@@ -84,7 +84,7 @@ func (c *Client) backOff(p *Pending) {
 		c.fail(p, ErrOverloaded)
 		return
 	}
-	p.backoff = min(max(2*p.backoff, c.config().Retry/promptShare), c.config().Retry)
+	p.backoff = min(max(2*p.backoff, c.retryInterval()/promptShare), c.retryInterval())
 	p.retry, p.timing = time.Now().Add(p.backoff), untimed
 }
 

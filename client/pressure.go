@@ -28,7 +28,7 @@ func (c *Client) pressed() bool {
 }
 
 func (c *Client) noteOverloaded(replica group.ID) {
-	s, now, span := &c.pressure, time.Now(), pressurePeriods*c.config().Retry
+	s, now, span := &c.pressure, time.Now(), pressurePeriods*c.retryInterval()
 	if now.Sub(s.since) > span {
 		s.refusing, s.since = 0, now
 	}
@@ -44,6 +44,7 @@ func (c *Client) noteOverloaded(replica group.ID) {
 func (c *Client) returnHome() {
 	c.router.Ranking = newRouter(c.config()).Ranking
 	c.router.Expect(c.router.expected)
+	c.router.SetRoundTrip(c.RoundTrip())
 	for p := c.queue.first; p != nil; p = p.next {
 		p.timing = untimed
 	}
@@ -62,7 +63,7 @@ func (s *pressure) resultRate() float64 { return s.rate * math.Exp(-time.Since(s
 // than a moment's work. That limit outlasts the refusals, because the throttle ends those before the overload.
 func (c *Client) batchLimit() int {
 	const initial, least, perSecond = 32, 4, 16
-	if until := c.pressure.until; until.IsZero() || !c.throttled() && time.Since(until) > c.config().Timeout {
+	if until := c.pressure.until; until.IsZero() || !c.throttled() && time.Since(until) > c.callTimeout() {
 		return max(initial, int(c.pressure.resultRate()))
 	}
 	return max(least, int(c.pressure.resultRate()/perSecond))
@@ -76,5 +77,5 @@ func (c *Client) tooLate(p *Pending) bool {
 		return true
 	}
 	left := p.deadline.Sub(now)
-	return now.Sub(s.sampled) < c.config().Retry && left < min(2*s.latency, now.Sub(p.called))
+	return now.Sub(s.sampled) < c.retryInterval() && left < min(2*s.latency, now.Sub(p.called))
 }

@@ -61,7 +61,7 @@ func (c *Client) Query(ctx context.Context, payload []byte) (Answer, error) {
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.config().Timeout)
+		ctx, cancel = context.WithTimeout(ctx, c.callTimeout())
 		defer cancel()
 	}
 	for mayOrder := true; ; {
@@ -88,13 +88,13 @@ func (c *Client) read(ctx context.Context, payload []byte, mayOrder bool) (Answe
 	c.mu.Lock()
 	cfg, links := c.config(), c.links
 	c.mu.Unlock()
-	r, err := newReading(cfg, links, payload, mayOrder)
+	r, err := newReading(cfg, links, payload, mayOrder, c.retryInterval())
 	if err != nil {
 		return Answer{}, err
 	}
 	c.readings.add(r)
 	defer c.readings.remove(r)
-	timer := time.NewTimer(cfg.Retry)
+	timer := time.NewTimer(r.retry)
 	defer timer.Stop()
 	for {
 		switch {

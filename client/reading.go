@@ -24,6 +24,7 @@ type reading struct {
 	group    group.Group
 	epoch    uint32
 	mayOrder bool
+	retry    time.Duration // the longest round
 	wake     chan struct{} // a token when there is something new
 
 	mu      sync.Mutex
@@ -38,14 +39,14 @@ type reading struct {
 	unequal int
 }
 
-func newReading(cfg *Config, links []*link, payload []byte, mayOrder bool) (*reading, error) {
+func newReading(cfg *Config, links []*link, payload []byte, mayOrder bool, retry time.Duration) (*reading, error) {
 	g, err := wholeGroup(cfg)
 	if err != nil {
 		return nil, err
 	}
 	epoch := running(cfg, links)
 	return &reading{
-		cfg: cfg, links: links, group: g, epoch: epoch, mayOrder: mayOrder, wake: make(chan struct{}, 1),
+		cfg: cfg, links: links, group: g, epoch: epoch, mayOrder: mayOrder, retry: retry, wake: make(chan struct{}, 1),
 		query: clientwire.Query{Payload: payload}, tally: clientwire.NewTally(g, epoch), on: make([]uint64, len(links)),
 	}, nil
 }
@@ -118,7 +119,7 @@ func refusal(why clientwire.Status) error {
 // begin begins a round.
 func (r *reading) begin(now time.Time, atLeast uint64) {
 	r.query.AtLeast, r.heard, r.marked = atLeast, 0, r.tally.Marked()
-	r.began, r.due = now, now.Add(r.cfg.Retry)
+	r.began, r.due = now, now.Add(r.retry)
 	clear(r.on)
 }
 

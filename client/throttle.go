@@ -56,7 +56,7 @@ func (c *Client) throttled() bool {
 		if t.quiet >= cautiousPeriods {
 			rise = t.limit
 		}
-		*t = throttle{limit: t.limit + rise, until: t.until.Add(c.config().Retry), quiet: t.quiet + 1}
+		*t = throttle{limit: t.limit + rise, until: t.until.Add(c.retryInterval()), quiet: t.quiet + 1}
 	}
 	return true
 }
@@ -80,14 +80,14 @@ func (c *Client) throttleRefusal(p *Pending, last bool) {
 	if !p.congested {
 		t.limit, p.congested = max(1, min(t.limit, c.config().Window)-1), true
 	}
-	t.until, t.quiet = time.Now().Add(c.config().Retry), 0
+	t.until, t.quiet = time.Now().Add(c.retryInterval()), 0
 }
 
 // throttleEnd raises the limit if p ends without a sign of overload.
 func (c *Client) throttleEnd(p *Pending) {
 	switch t := &c.throttle; {
 	case !c.throttled() || p.congested || c.congested(p) || p.update.State() == outcome.Unsent:
-	case time.Since(p.began) < c.config().Retry/promptShare:
+	case time.Since(p.began) < c.retryInterval()/promptShare:
 		t.limit++
 	case p.update.Overloaded() == 0 && time.Now().Before(p.deadline):
 		if t.admitted++; t.quiet > 0 || t.admitted%slowRise == 0 {
@@ -128,7 +128,7 @@ func (c *Client) shed(ctx context.Context, p *Pending) error {
 		return ErrClosed
 	}
 	p.err = ErrOverloaded
-	time.AfterFunc(c.config().Retry/shedShare, func() {
+	time.AfterFunc(c.retryInterval()/shedShare, func() {
 		<-c.shedding
 		p.done.release()
 	})

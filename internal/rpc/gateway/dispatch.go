@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -8,11 +9,26 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/admission"
 	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/sys/choice"
 )
 
 // keepFor is how long the update of an older client waits at the replica that keeps it; see Config.Keeps. It is then
 // dropped without a refusal, which could be the last one and end the call. A client that still waits sends it again.
 const keepFor = 15 * time.Second
+
+// defaultPatience exceeds the longest pause of a leader that stays within its allowance, during which a full admission
+// window cannot open. It is a quarter of a client's retry interval.
+const defaultPatience = 500 * time.Millisecond
+
+// patience returns the effective Patience.
+func (c *Config) patience() time.Duration { return cmp.Or(c.Patience, c.stretch(defaultPatience)) }
+
+func (c *Config) stretch(timer time.Duration) time.Duration {
+	if c.RoundTrip == nil {
+		return timer
+	}
+	return choice.Stretch(timer, c.RoundTrip())
+}
 
 // caller is a session as the admission queue sees it.
 type caller struct{ *session }
@@ -33,7 +49,7 @@ func (g *Gateway) withdraw() {
 
 // Waits implements admission.Caller. A client that retries does its waiting itself, because it knows its deadline.
 func (c caller) Waits(waited time.Duration) bool {
-	return waited < c.g.cfg.Patience || waited < keepFor && c.kept()
+	return waited < c.g.cfg.patience() || waited < c.g.cfg.stretch(keepFor) && c.kept()
 }
 
 func (c caller) kept() bool {

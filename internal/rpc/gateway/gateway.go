@@ -93,9 +93,12 @@ type Config struct {
 	QueueBytes       int           // unsent frames at which a connection is no longer read (4 MiB)
 	AllClientBytes   int           // updates of all clients that wait, shared equally; each may have two at least (64 MiB)
 	AllQueueBytes    int           // replies that all connections together have not taken; the slowest gives way (256 MiB)
-	Patience         time.Duration // an update waits so long for admission before it is refused (500 ms)
+	Patience         time.Duration // an update waits so long for admission before it is refused (500 ms; see RoundTrip)
 	Flush            time.Duration // Close waits so long for replies to be written (1 s)
 
+	// RoundTrip returns the round-trip time that the replicas have agreed on, with which the default of Patience grows.
+	// It must not block, and may be nil.
+	RoundTrip func() time.Duration
 	// Operator serves a connection whose TLS handshake chose clientwire.OperatorALPN, until it ends. The gateway closes it
 	// in Close, and when there are too many. nil: the handshake refuses that protocol.
 	Operator func(net.Conn)
@@ -129,7 +132,6 @@ func (c *Config) fill() error {
 	span(&c.HandshakeTimeout, 5*time.Second)
 	span(&c.IdleTimeout, time.Minute)
 	span(&c.WriteTimeout, 10*time.Second)
-	span(&c.Patience, 500*time.Millisecond)
 	span(&c.Flush, time.Second)
 	c.ClientBytes = max(c.ClientBytes, 2*laneCost(1, c.UpdateBytes))
 	c.QueueBytes = max(c.QueueBytes, 2*clientwire.MaxResultFrame)

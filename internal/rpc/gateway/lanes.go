@@ -16,7 +16,7 @@ type lanes struct {
 	most     int // bytes of one lane
 	least    int // bytes that each lane may have, however many there are
 	share    int // bytes that all lanes share, beyond that
-	patience time.Duration
+	patience func() time.Duration
 	bytes    int
 	closed   bool
 	byClient map[wire.ClientID]*lane
@@ -47,7 +47,7 @@ func laneCost(count, payloads int) int { return payloads + count*admission.Updat
 
 func (q *lanes) init(cfg *Config) {
 	q.most, q.least, q.share = cfg.ClientBytes, 2*laneCost(1, cfg.UpdateBytes), cfg.AllClientBytes
-	q.byClient, q.patience = map[wire.ClientID]*lane{}, cfg.Patience
+	q.byClient, q.patience = map[wire.ClientID]*lane{}, cfg.patience
 }
 
 // join returns the client's lane for one more session.
@@ -93,7 +93,7 @@ func (l *lane) reserve(cost int, retries bool, beforeWait func()) clientwire.Why
 	for !q.closed && l.bytes+cost > q.bound() {
 		if l.full.IsZero() {
 			l.full = time.Now()
-		} else if retries && time.Since(l.full) >= q.patience {
+		} else if retries && time.Since(l.full) >= q.patience() {
 			return clientwire.Overloaded
 		}
 		l.room.Wait()

@@ -41,6 +41,8 @@ type Monitor struct {
 	inputs    [inputKinds]atomic.Uint64
 	installed atomic.Uint64 // views
 
+	acceptable time.Duration // at the last Tick; 0 if it was not known
+
 	clocks  clocks
 	lag     lag
 	views   viewLog
@@ -115,6 +117,7 @@ func (m *Monitor) Tick(h *host.Host, queued int) {
 	m.compareClocks()
 	m.lag.sample(s.Executed, s.Target, m.opts.Warnings)
 	m.opts.Updates.tick()
+	m.sampleRoundTrip(s.Judgement.Acceptable)
 	own := s.Lanes[m.opts.Config.Node.ID-1]
 	waiting := queued+s.Pending > 0 || own.Held > own.Executed
 	m.ages.updates.sample(waiting, own.Executed)
@@ -158,6 +161,21 @@ func (m *Monitor) Updates(j *Judgement) Updates {
 	s.setBound(m.opts.Shared, &m.opts.Config, j)
 	return s
 }
+
+// sampleRoundTrip takes the lower of two successive values, because a Byzantine replica's report can count at the start
+// of a view, until those of the correct replicas have arrived.
+func (m *Monitor) sampleRoundTrip(acceptable time.Duration) {
+	if known(acceptable) == nil {
+		acceptable = 0
+	}
+	if confirmed := min(m.acceptable, acceptable); confirmed > 0 {
+		m.opts.Updates.roundTrip.Store(int64(confirmed))
+	}
+	m.acceptable = acceptable
+}
+
+// RoundTrip returns the last agreed round-trip time of any view or epoch, or 0. Any goroutine may call it.
+func (m *Monitor) RoundTrip() time.Duration { return time.Duration(m.opts.Updates.roundTrip.Load()) }
 
 // Started returns the time at which the replica started this epoch.
 func (m *Monitor) Started() time.Time { return m.started }

@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -41,8 +42,9 @@ const (
 
 // UpdateStats notes what Updates says. It goes on from epoch to epoch, because updates do.
 type UpdateStats struct {
-	began time.Time
-	times histogram
+	began     time.Time
+	times     histogram
+	roundTrip atomic.Int64 // see Monitor.RoundTrip
 
 	mu       sync.Mutex
 	accepted map[reply.Key]time.Duration // since began

@@ -2,8 +2,10 @@ package monitor
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/sys/choice"
 )
 
 // Limits on the age of unfinished work, in seconds (docs/adr/0080-health.md).
@@ -41,13 +43,15 @@ type Work struct {
 
 	UpdatesS  float64 `json:"updates_s"`  // accepted updates have waited, and none of them was executed
 	OrderingS float64 `json:"ordering_s"` // accepted updates have waited, and nothing at all was executed
+	// RoundTripS is the last agreed round-trip time, with which the limit on UpdatesS grows.
+	RoundTripS float64 `json:"round_trip_s,omitempty"`
 }
 
 // Work combines the monitor's ages with those of the application. It never blocks.
 func (m *Monitor) Work(a *delivery.Standing) Work {
 	w := m.opts.Disk.Work()
 	w.Call, w.CallS, w.Restoring = a.Call, a.CallAge.Seconds(), a.Restoring
-	w.Detached = a.Detached
+	w.Detached, w.RoundTripS = a.Detached, m.RoundTrip().Seconds()
 	if a.State == delivery.Waiting {
 		w.Stranded = a.Why
 	}
@@ -85,7 +89,7 @@ func (w *Work) Assess() Health {
 		h.Add(Busy, "the application is %.0f s behind, so new updates wait; reduce the load", w.backlog())
 	}
 	switch {
-	case w.UpdatesS < stalledAfter || w.LogS >= hungAfter:
+	case w.UpdatesS < w.stallLimit() || w.LogS >= hungAfter:
 	case w.OrderingS >= hungAfter:
 		h.Add(Stalled, "the cluster has executed nothing for %.0f s although updates are waiting; check the other "+
 			"replicas and the network", w.OrderingS)
@@ -94,6 +98,10 @@ func (w *Work) Assess() Health {
 			w.UpdatesS)
 	}
 	return h
+}
+
+func (w *Work) stallLimit() float64 {
+	return choice.Stretch(stalledAfter*time.Second, time.Duration(w.RoundTripS*float64(time.Second))).Seconds()
 }
 
 func (w *Work) backlog() float64 { return max(w.BacklogS, w.BacklogWorkS) }

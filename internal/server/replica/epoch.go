@@ -149,7 +149,7 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 		BatchUpdates: t.node.BatchLimits().Updates,
 		UpdateBytes:  t.cfg.Cluster.Limits.UpdateBytes, Window: t.cfg.Cluster.Limits.SessionWindow,
 		RefuseOversized: t.node.RefuseOversized, Since: t.since, KeyRuns: t.node.KeyRuns(), Keeps: t.node.Keeps,
-		Conns: conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake,
+		Conns: conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake, RoundTrip: t.node.RoundTrip,
 		Log: r.opening.Log, Operator: member{t, r}.serveClientPort, Connected: t.ports.operators.ClientConnected,
 	}
 }

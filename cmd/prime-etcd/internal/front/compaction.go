@@ -99,7 +99,7 @@ func (s *Server) compactAutomatically() {
 
 // compact orders a compaction as the user root, which exists and has the root role whenever authentication is enabled.
 func (s *Server) compact(revision int64) error {
-	ctx, cancel := context.WithTimeout(s.life, s.limits.request)
+	ctx, cancel := context.WithTimeout(s.life, s.store.Stretch(s.limits.request))
 	defer cancel()
 	_, err := s.store.Do(ctx, &pb.InternalRaftRequest{Header: &pb.RequestHeader{Username: "root"},
 		Compaction: &pb.CompactionRequest{Revision: revision}})

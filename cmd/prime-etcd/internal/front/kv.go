@@ -34,7 +34,7 @@ func submit[R response](ctx context.Context, s *Server, r *pb.InternalRaftReques
 		return answer, err
 	}
 	r.Header = &pb.RequestHeader{Username: user}
-	limited, cancel := context.WithTimeout(ctx, s.limits.request)
+	limited, cancel := context.WithTimeout(ctx, s.store.Stretch(s.limits.request))
 	defer cancel()
 	s.metrics.pendingWrites.Inc()
 	got, err := s.store.Do(limited, r)

@@ -170,7 +170,7 @@ func (l leaseService) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveRe
 	if err != nil {
 		return nil, err
 	}
-	limited, cancel := context.WithTimeout(ctx, l.s.limits.request)
+	limited, cancel := context.WithTimeout(ctx, l.s.store.Stretch(l.s.limits.request))
 	defer cancel()
 	switch ttl, err := l.s.store.Renew(limited, user, id); {
 	case err == nil:

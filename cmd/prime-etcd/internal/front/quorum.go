@@ -142,7 +142,7 @@ func (s *Server) probeOnce() error {
 		if !before.quorum {
 			limit = s.limits.reconnect
 		}
-		ctx, cancel := context.WithTimeout(s.life, limit)
+		ctx, cancel := context.WithTimeout(s.life, s.store.Stretch(limit))
 		err := s.storeBarrier(ctx)
 		if cancel(); errors.Is(err, reader.ErrBehind) && s.standing.applying(before, s.limits.apply) {
 			return nil
@@ -179,7 +179,7 @@ func (s *Server) storeBarrier(ctx context.Context) error {
 
 // barrier returns when the store has all that any client was told before.
 func (s *Server) barrier(ctx context.Context) error {
-	limited, cancel := context.WithTimeout(ctx, s.limits.request)
+	limited, cancel := context.WithTimeout(ctx, s.store.Stretch(s.limits.request))
 	defer cancel()
 	if err := s.storeBarrier(limited); err != nil {
 		return whoseTimeout(ctx, limited, err)

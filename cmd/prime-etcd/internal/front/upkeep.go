@@ -48,7 +48,7 @@ func (s *Server) shares() bool { return s.standing.recent().Cluster.ApplicationV
 
 // share orders a request about this frontend or its tokens.
 func (s *Server) share(ctx context.Context, request store.Request) error {
-	ctx, cancel := context.WithTimeout(ctx, s.limits.request)
+	ctx, cancel := context.WithTimeout(ctx, s.store.Stretch(s.limits.request))
 	defer cancel()
 	return s.store.Share(ctx, request)
 }

@@ -19,7 +19,7 @@ func (s *Store) StopServing() { s.draining.Store(true) }
 // Serving reports whether a client could renew a lease here now: the frontend is not draining, and has caught up with
 // the cluster. It takes a barrier, and waits for a few seconds at most.
 func (s *Store) Serving(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, tickPatience)
+	ctx, cancel := context.WithTimeout(ctx, s.Stretch(tickPatience))
 	defer cancel()
 	return !s.draining.Load() && s.Barrier(ctx) == nil && !s.draining.Load()
 }

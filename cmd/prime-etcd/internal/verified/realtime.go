@@ -123,7 +123,7 @@ func (s *Store) measureLeases() {
 
 // expire orders the end of leases. Those that remain after a failure are due again at the next observation.
 func (s *Store) expire(due []store.LeaseTimer) {
-	ctx, cancel := context.WithTimeout(s.life, tickPatience)
+	ctx, cancel := context.WithTimeout(s.life, s.Stretch(tickPatience))
 	defer cancel()
 	for batch := range slices.Chunk(due, expiriesAtOnce) {
 		if _, err := s.execute(ctx, store.Expire(batch), forLeases); err != nil {

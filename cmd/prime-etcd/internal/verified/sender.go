@@ -18,6 +18,7 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/choice"
 )
 
 const (
@@ -26,7 +27,7 @@ const (
 	// queueBytes is the most that waits for that in one queue, each request with queueOverhead.
 	queueBytes    = 64 << 20
 	queueOverhead = 1 << 10
-	// patience is how long an update is followed up, and how long the copy may be behind its result.
+	// patience is how long the copy may be behind the result of an update.
 	patience = 30 * time.Second
 	lag      = time.Second
 	// tickPatience is how long an empty update is followed up.
@@ -89,6 +90,16 @@ func newSender(s *Store) *sender {
 	d.fresh.Store(&time.Time{})
 	d.follow(s.cfg.Cluster)
 	return d
+}
+
+// Stretch scales a limit on the time of ordering with the round trip to the replicas.
+func (s *Store) Stretch(limit time.Duration) time.Duration {
+	select {
+	case <-s.sender.dialed:
+		return choice.Stretch(limit, s.sender.client.RoundTrip())
+	default:
+		return limit
+	}
 }
 
 // follow takes a configuration up.
@@ -208,7 +219,7 @@ func (d *sender) dial() bool {
 		cluster := d.s.Status().Cluster
 		cfg := client.FromCluster(cluster, d.s.cfg.Key)
 		cfg.SignedReplies, cfg.Quiet = false, true
-		cfg.Timeout, cfg.Log = patience, d.s.cfg.Log
+		cfg.Log = d.s.cfg.Log
 		ctx, cancel := context.WithTimeout(d.s.life, 5*time.Second)
 		c, err := client.Dial(ctx, cfg)
 		if err == nil {
@@ -304,7 +315,7 @@ func (d *sender) lost(calls []*call) {
 
 // tick has an empty request ordered by a correct replica, and with it a fresh time. The next one follows if it fails.
 func (d *sender) tick(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, tickPatience)
+	ctx, cancel := context.WithTimeout(ctx, d.s.Stretch(tickPatience))
 	defer cancel()
 	d.fresh.Store(new(time.Now()))
 	select {

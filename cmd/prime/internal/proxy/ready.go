@@ -11,6 +11,7 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/internal/rpc/outcome"
+	"github.com/primebft/prime/internal/sys/choice"
 )
 
 // How long requests may go without any result.
@@ -30,10 +31,18 @@ func (p *Proxy) checkReady() error {
 		return errRevoked
 	case !quorum:
 		return errNoQuorum
-	case p.progress.silence() >= stalledAfter:
+	case p.progress.silence() >= p.stretch(stalledAfter):
 		return errStalled
 	}
 	return nil
+}
+
+// stretch scales a limit on the time of ordering with the round trip to the replicas.
+func (p *Proxy) stretch(limit time.Duration) time.Duration {
+	if c := p.client.Load(); c != nil {
+		return choice.Stretch(limit, c.RoundTrip())
+	}
+	return limit
 }
 
 // revoked reports whether f+1 replicas refuse the key.
@@ -61,7 +70,7 @@ func (p *Proxy) probeWhenSilent(ctx context.Context) {
 		if p.progress.silence() < probeAfter {
 			continue
 		}
-		probe, cancel := context.WithTimeout(ctx, probeAfter)
+		probe, cancel := context.WithTimeout(ctx, p.stretch(probeAfter))
 		_, err := p.client.Load().Reserve(probe)
 		cancel()
 		if err == nil {
