@@ -9,7 +9,6 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/lab/machine"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -79,14 +78,9 @@ func (f flood) check(t *testing.T) {
 		if id < f.first || id >= f.first+faulty {
 			return c.open(cfg, resources{execute: 2 * time.Millisecond})
 		}
-		cfg.Node.Storage.Mode = config.StorageEphemeral
-		instant := machine.New(machine.Speed{}, new(machine.Counts))
-		return prime.Open(cfg, application{machine: instant, delay: &c.appDelay}, prime.WithLogger(nil),
-			prime.WithoutControlSocket(), instant.Scheme(c.files), prime.WithListeners(c.files.Listeners(id)),
-			//lint:ignore SA1019 the option exists for the tests of this module
-			prime.WithMachine(func(_ node.WrapContext, m core.Machine) core.Machine {
-				return &flooder{Machine: m, id: id, size: f.size, next: clock.Instant(2 * time.Second)}
-			}))
+		return c.openWrapped(cfg, func(_ node.WrapContext, m core.Machine) core.Machine {
+			return &flooder{Machine: m, id: id, size: f.size, next: clock.Instant(2 * time.Second)}
+		})
 	})
 	t.Cleanup(c.running.Wait)
 	c.heavy.clients = append(c.heavy.clients, c.dial(2), c.dial(3))

@@ -133,6 +133,22 @@ func (d *Deliverer) BusyFor() time.Duration {
 	return max(0, work)
 }
 
+// Pace returns Standing.BacklogAge, and the lowest recent estimate of the time for one update. Under a light load, only
+// the incomplete sample shows that a pause has ended.
+func (d *Deliverer) Pace() (backlog, perUpdate time.Duration) {
+	r, now := d.o.Records, d.o.Clock.Now()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if b := &r.backlog; b.state == Following && b.next == nil && !b.jumping && !b.early && b.taken < r.last {
+		backlog, _ = r.measureBacklog(now)
+	}
+	s := &r.speed
+	if s.open.calls == 0 {
+		return backlog, s.perUpdate()
+	}
+	return backlog, min(s.perUpdate(), s.open.perUpdate(s.perCall))
+}
+
 // usageMemory is the time constant of usage. It spans many calls, because each may have the updates of only one origin.
 const usageMemory = 8 * time.Second
 

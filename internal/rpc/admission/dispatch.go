@@ -32,11 +32,6 @@ func (q *Queue) Run(stop <-chan struct{}) {
 		}
 		q.turn.Lock()
 		refuse(q.sweep(), TooLate)
-		if wait := q.pause(); wait > 0 {
-			timer.Reset(min(wait, sweepInterval))
-			q.turn.Unlock()
-			continue
-		}
 		var late []*Entry
 		round, late = q.nextRound(round[:0])
 		refuse(late, TooLate)
@@ -83,7 +78,7 @@ func (q *Queue) sweep() []*Entry {
 	q.swept = now
 	if q.Floor != nil {
 		q.window.age(now)
-		q.floor = load{q.window.justified(q.Floor(q.window.base - tickAllowance)), firstWindow.bytes}
+		q.floor = load{q.window.justified(q.Floor(q.window.base - batchAllowance)), firstWindow.bytes}
 	}
 	q.fair.forget(now.Add(-remembered))
 	q.meter.observe(q.longestWait(now), now)
@@ -179,8 +174,6 @@ func (q *Queue) submitAll(round []*Entry) bool {
 		q.ready = append(later, q.ready...)
 	} else if q.due(time.Now()) {
 		q.signal()
-	} else {
-		q.tick = time.Time{}
 	}
 	q.reportDrained()
 	return !q.empty()

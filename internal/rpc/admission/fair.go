@@ -42,15 +42,15 @@ type laneKey struct {
 // lane is the entries of one caller, the oldest first.
 type lane struct {
 	entries   []*Entry
-	tag       int64      // virtual time at which the first entry leaves, or until which the last one has paid
-	owed      bool       // it has waited for that turn, and keeps it if its entries are refused
-	inFlight  load       // of its admitted entries
-	used      time.Time  // of its last entry
-	demand    throughput // updates that arrived here, or that other replicas introduced
-	admitted  int64      // updates that were admitted here, and that no Entry.Executed has counted yet
-	unpaid    int64      // cost of updates through other replicas or the reserve, which the tag does not include yet
-	last      load       // of its last entry
-	usualCost int64      // of the smaller of its last two
+	tag       int64     // virtual time at which the first entry leaves, or until which the last one has paid
+	owed      bool      // it has waited for that turn, and keeps it if its entries are refused
+	inFlight  load      // of its admitted entries
+	used      time.Time // of its last entry
+	demand    float64   // updates per second that arrived here, or that other replicas introduced
+	admitted  int64     // updates that were admitted here, and that no Entry.Executed has counted yet
+	unpaid    int64     // cost of updates through other replicas or the reserve, which the tag does not include yet
+	last      load      // of its last entry
+	usualCost int64     // of the smaller of its last two
 }
 
 // turns is a heap, with the lowest tag first.
@@ -88,7 +88,7 @@ func (l *lane) note(e *Entry) {
 		l.unpaid += elsewhere * each
 		updates += elsewhere
 	}
-	l.demand.add(float64(updates), e.since.Sub(l.used), time.Second)
+	l.demand = (l.demand + float64(updates)) / (1 + e.since.Sub(l.used).Seconds()) // an average over about a second
 	l.usualCost, l.last, l.used = min(l.last.cost(), e.cost()), e.load, e.since
 }
 

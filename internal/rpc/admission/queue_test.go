@@ -131,14 +131,14 @@ func TestEntryNearItsDeadlineGivesWay(t *testing.T) {
 			r.Push(e)
 		}
 		<-time.After(time.Second)
-		r.Finish(1, Cluster{})
+		r.Finish(1, Speed{})
 		r.want(1, 2) // no other entry needs the place of the last
 	})
 }
 
 func TestOverdueBatchClosesTheWindow(t *testing.T) {
 	withFullWindow(t, func(r *rig) {
-		r.Finish(1, Cluster{})
+		r.Finish(1, Speed{})
 		for seq := range uint64(3) {
 			r.TrySubmit(r.entry(0, seq, 1).Batch, r.Submit)
 			<-time.After(time.Second)
@@ -159,10 +159,10 @@ func TestQueueAgainstCount(t *testing.T) {
 			}
 			<-time.After(10 * ms)
 			if synctest.Wait(); rng.IntN(150) == 0 {
-				r.Finish(math.MaxUint64, Cluster{})
+				r.Finish(math.MaxUint64, Speed{})
 			}
 		}
-		r.Finish(math.MaxUint64, Cluster{})
+		r.Finish(math.MaxUint64, Speed{})
 		<-time.After(time.Minute)
 		r.signal()
 		synctest.Wait()
@@ -280,7 +280,7 @@ func TestDrainKeepsTheWindow(t *testing.T) {
 			}
 			for i := range results {
 				<-time.After(1100 * ms)
-				r.Finish(i+1, Cluster{PerUpdate: time.Microsecond}) // another origin's updates are cheap
+				r.Finish(i+1, Speed{PerUpdate: time.Microsecond}) // another origin's updates are cheap
 				r.want(i + 1)
 			}
 			if results == 4 {
@@ -295,24 +295,22 @@ func TestDrainKeepsTheWindow(t *testing.T) {
 
 // This replica's updates take 100 ms each, so ten finish within the target.
 func TestCheapUpdatesOfOthersDoNotOpenTheWindow(t *testing.T) {
-	for _, x := range []struct{ share, floor int }{{5000, 0}, {0, 5000}} {
-		synctest.Test(t, func(t *testing.T) {
-			r := &rig{Queue: New(time.Second), t: t, verdict: func() Verdict { return Accepted }}
-			r.Floor = func(time.Duration) int { return x.floor }
-			go r.Run(t.Context().Done())
-			for round := range 8 {
-				for range 200 {
-					r.Push(r.entry(0, 0, 1))
-				}
-				<-time.After(sweepInterval)
-				synctest.Wait()
-				s := r.Status()
-				if round > 2 && s.InFlight != maxGrowth*10 {
-					t.Errorf("%+v: %d updates are in flight in round %d", x, s.InFlight, round)
-				}
-				<-time.After(time.Duration(s.InFlight)*100*ms - sweepInterval)
-				r.Finish(s.Admitted, Cluster{Share: float64((round + 1) * x.share), Applying: 3 * time.Second})
+	synctest.Test(t, func(t *testing.T) {
+		r := &rig{Queue: New(time.Second), t: t, verdict: func() Verdict { return Accepted }}
+		r.Floor = func(time.Duration) int { return 5000 }
+		go r.Run(t.Context().Done())
+		for round := range 8 {
+			for range 200 {
+				r.Push(r.entry(0, 0, 1))
 			}
-		})
-	}
+			<-time.After(sweepInterval)
+			synctest.Wait()
+			s := r.Status()
+			if round > 2 && s.InFlight != maxGrowth*10 {
+				t.Errorf("%d updates are in flight in round %d", s.InFlight, round)
+			}
+			<-time.After(time.Duration(s.InFlight)*100*ms - sweepInterval)
+			r.Finish(s.Admitted, Speed{})
+		}
+	})
 }

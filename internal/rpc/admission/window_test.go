@@ -21,8 +21,7 @@ type model struct {
 	now, busy time.Time
 	origins   []origin
 	queue     []modelUpdate
-	serving   int     // at the front of queue
-	share     float64 // see Cluster
+	serving   int // at the front of queue
 	extra     time.Duration
 	rng       *rand.Rand
 }
@@ -60,7 +59,8 @@ func (m *model) run(offered float64, seconds int) (finished float64, median time
 		}
 		for j := range m.origins {
 			o := &m.origins[j]
-			for o.waiting = min(o.waiting+each*step.Seconds(), each); o.waiting >= 1 && o.inFlight.below(o.limit); {
+			o.waiting = min(o.waiting+each*step.Seconds(), each)
+			for o.waiting >= 1 && o.admits(o.inFlight, 0, m.now) {
 				o.waiting, o.inFlight = o.waiting-1, o.inFlight.plus(modelLoad)
 				m.queue = append(m.queue, modelUpdate{o, o.inFlight, m.now, m.now.Add(m.delay + m.extra)})
 			}
@@ -75,14 +75,12 @@ func (m *model) serve(latencies []time.Duration) []time.Duration {
 	for !m.busy.After(m.now) {
 		for _, u := range m.queue[:m.serving] {
 			o := u.from
-			m.share += 1 / float64(len(m.origins))
-			o.cluster = Cluster{Share: m.share, PerCall: m.perCall}
+			o.speed.PerCall = m.perCall
 			if m.batches {
-				o.cluster.Applying = m.now.Sub(u.arrives)
-				o.cluster.PerShare = time.Duration(float64(len(m.origins)) / m.capacity * 1e9)
+				o.speed.Applying = m.now.Sub(u.arrives)
 			}
 			o.inFlight, o.finished = o.inFlight.minus(modelLoad), o.finished+1
-			o.finish(modelLoad, u.inFlight, u.admitted, m.now)
+			o.finish(u.inFlight, u.admitted, m.now)
 			latencies = append(latencies, m.now.Sub(u.admitted))
 		}
 		m.queue, m.serving = m.queue[m.serving:], 0
@@ -132,26 +130,18 @@ func TestWindowHoldsTheTarget(t *testing.T) {
 	})
 }
 
-// The delays may also be those of a Byzantine leader, or of a queue that a Byzantine origin keeps up.
-func TestFixedDelayIsNoQueue(t *testing.T) {
-	for _, delay := range []time.Duration{300 * ms, 780 * ms, 820 * ms, 1500 * ms} {
-		for _, jitter := range []time.Duration{0, delay / 3} {
-			eachModel(t, func(t *testing.T, m *model) {
-				m.delay, m.jitter = delay, jitter
-				m.run(0.5, max(10, int(16*delay.Seconds())))
-				m.want(t, fmt.Sprint(delay, jitter), 0.5, 30, 0.475, 2*delay)
-			})
-		}
-	}
-}
-
-// Rounds are late and in time at random, and the window must not drift to its minimum.
-func TestDelayAroundTheTarget(t *testing.T) {
-	for _, delay := range []time.Duration{600 * ms, 640 * ms, 680 * ms, 720 * ms} {
+// A Byzantine leader suddenly makes updates take 9 to 12 round trips.
+func TestTargetFollowsTheRoundTrip(t *testing.T) {
+	for _, trip := range []time.Duration{30 * ms, 100 * ms, 300 * ms} {
 		eachModel(t, func(t *testing.T, m *model) {
-			m.delay, m.jitter = delay, delay/3
+			for i := range m.origins {
+				m.origins[i].bound.RoundTrip = trip
+			}
+			m.delay = 3 * trip
 			m.run(0.5, 10)
-			m.want(t, delay.String(), 0.5, 30, 0.25, 2*delay)
+			m.delay, m.jitter = 9*trip, 3*trip
+			m.run(0.5, 5)
+			m.want(t, trip.String(), 0.5, 30, 0.475, 15*trip)
 		})
 	}
 }
@@ -162,62 +152,6 @@ func TestSlowCallsAreNoQueue(t *testing.T) {
 		m.run(0.7, 10)
 		m.want(t, "slow calls", 0.7, 60, 0.665, 3*time.Second)
 	})
-}
-
-// One replica has wrongly raised its target, and keeps a long queue. The others must not outbid it for ever.
-func TestRaisedTargetsDoNotEscalate(t *testing.T) {
-	eachModel(t, func(t *testing.T, m *model) {
-		m.run(3, 10)
-		m.origins[0].raise(800*ms, 2400*ms)
-		m.run(3, 40)
-		m.want(t, "later", 3, 30, 0.9, 900*ms)
-	})
-}
-
-// TestSteadyApplicationQueueKeepsTheTarget checks that only a steady latency of ordering soon raises the target.
-func TestSteadyApplicationQueueKeepsTheTarget(t *testing.T) {
-	const latency = 1100 * time.Millisecond
-	for applying, want := range map[time.Duration]time.Duration{0: fixedFactor * latency,
-		time.Second: time.Second - tickAllowance} {
-		w := window{base: time.Second, cluster: Cluster{Applying: applying}}
-		for round := range steadyRounds {
-			w.finished = 1000 >> round
-			w.endRound(latency, latency, float64(w.finished))
-		}
-		if got := w.target(); got != want {
-			t.Errorf("with %v in the application, the target is %v, want %v", applying, got, want)
-		}
-	}
-}
-
-// Reserves and whole batches can keep a slow application slightly late. That is a queue, unless the calls are too small
-// to measure their fixed time.
-func TestSlightlyLateApplicationKeepsTheTarget(t *testing.T) {
-	const latency = 900 * ms
-	for share, want := range map[float64]time.Duration{leastShare: time.Second - tickAllowance, 2: fixedFactor * latency} {
-		w := window{base: time.Second, cluster: Cluster{Applying: latency}}
-		for range maxLateRounds {
-			w.endRound(latency, latency, share)
-		}
-		if got := w.target(); got != want {
-			t.Errorf("with %v updates in a round, the target is %v, want %v", share, got, want)
-		}
-	}
-}
-
-// Just below the target, only a window far above the average of 20 shrinks, and only if the application is busy.
-func TestLargestWindowYields(t *testing.T) {
-	for _, x := range []struct {
-		updates  int
-		applying time.Duration
-		shrinks  bool
-	}{{20, 700 * ms, false}, {50, 700 * ms, true}, {50, 0, false}} {
-		inFlight, admitted := modelLoad.times(float64(x.updates)), time.Unix(1, 0)
-		w := window{base: time.Second, limit: inFlight, halfShare: 10, cluster: Cluster{Applying: x.applying}}
-		if w.finish(modelLoad, inFlight, admitted, admitted.Add(800*ms)); w.limit.updates < x.updates != x.shrinks {
-			t.Errorf("%+v: the window becomes %d", x, w.limit.updates)
-		}
-	}
 }
 
 func TestWindowAfterACheapBurst(t *testing.T) {
@@ -234,10 +168,10 @@ func TestWindowAfterACheapBurst(t *testing.T) {
 		"much costlier":   {0, 100 * ms, modelLoad, load{firstWindow.updates, grown.bytes}},
 	} {
 		w, now := window{base: time.Second, limit: firstWindow}, time.Unix(1, 0)
-		w.finish(modelLoad, burst, now, now)
-		w.cluster.PerUpdate = x.cost
+		w.finish(burst, now, now)
+		w.speed.PerUpdate = x.cost
 		for range 5 {
-			w.finish(modelLoad, x.next, now, now.Add(x.cost))
+			w.finish(x.next, now, now.Add(x.cost))
 			now = now.Add(x.cost + x.pause)
 		}
 		if w.age(now); w.limit != x.want {
@@ -250,7 +184,7 @@ func TestQuickUpdatesJustifyAShareForFiveRounds(t *testing.T) {
 	w, now := window{base: time.Second}, time.Unix(1, 0)
 	took := ms
 	for round, want := range []int{256, 256, 256, 256, 8} {
-		if w.finish(modelLoad, modelLoad, now, now.Add(took)); w.justified(1000) != want {
+		if w.finish(modelLoad, now, now.Add(took)); w.justified(1000) != want {
 			t.Errorf("round %d justifies %d updates, want %d", round, w.justified(1000), want)
 		}
 		now, took = now.Add(took), time.Second

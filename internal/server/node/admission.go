@@ -1,6 +1,12 @@
 package node
 
 import (
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/capacity"
+	"github.com/primebft/prime/internal/engine/bound"
+	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/admission"
@@ -8,6 +14,37 @@ import (
 
 // Admission returns the queue through which all entry points call SubmitBatch.
 func (n *Node) Admission() *admission.Queue { return n.pipeline.queue }
+
+// connectAdmission gives the queue the application's measurements, and the highest load that is published for the
+// cluster's rates.
+func (n *Node) connectAdmission() {
+	q, published := n.pipeline.queue, capacity.UnderAttack(n.cfg.Cluster, capacity.Ample(n.cfg.Cluster))
+	n.pipeline.deliver, q.Floor = n.deliver, n.deliver.FairShare
+	q.Assured = admission.Assured{Updates: published.Updates, Bytes: published.Bytes,
+		Overhead: wire.UpdateCharge(0, false), Application: n.deliver.Pace}
+	q.SetBound(admissionBound(n.shared, &n.cfg, 0))
+}
+
+// followRoundTrip passes the agreed round trip to admission. It takes the lower of two successive values, because a
+// Byzantine replica's report can count at the start of a view, until those of all correct replicas have arrived.
+func (l *loop) followRoundTrip() {
+	p, current := l.pipeline, l.host.Core().Status().Judgement.Acceptable
+	if current > time.Minute { // not known
+		current = 0
+	}
+	if confirmed := min(p.roundTrip, current); confirmed > 0 {
+		p.queue.SetBound(admissionBound(l.shared, l.cfg, confirmed))
+	}
+	p.roundTrip = current
+}
+
+func admissionBound(shared *host.Shared, cfg *config.Config, roundTrip time.Duration) admission.Bound {
+	terms := bound.Published(bound.SettingsOf(shared.CoreConfig(host.LocalOf(cfg.Node, cfg.Cluster))), roundTrip)
+	if roundTrip <= cfg.Node.Suspect.Floor {
+		roundTrip = 0
+	}
+	return admission.Bound{RoundTrip: roundTrip, View: terms.View, ViewChange: terms.ViewChange}
+}
 
 // Keeps is gateway.Config.Keeps. It chooses the first connected replica, beginning at the client's default home.
 func (n *Node) Keeps(client wire.ClientID) bool {

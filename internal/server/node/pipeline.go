@@ -21,20 +21,18 @@ type pipeline struct {
 	queue    *admission.Queue
 	deliver  *delivery.Deliverer
 	warnings *health.List
-	replicas int
 	recycler recycler
 
 	// Only the loop uses these.
-	taken      int64       // updates that the core has been given
-	introduced int64       // those that have left its queue
-	ordering   []milestone // until own requests are executed
-	share      float64     // see admission.Cluster
+	taken      int64         // updates that the core has been given
+	introduced int64         // those that have left its queue
+	ordering   []milestone   // until own requests are executed
+	roundTrip  time.Duration // the agreed one at the last tick; 0 if there was none
 	writeBegan time.Time
 	writeEnded time.Time
 
 	finished  atomic.Uint64 // updates that have passed all stages
 	writeTime atomic.Int64  // moving average of the writes to the write-ahead log, in nanoseconds
-	orderTime atomic.Int64  // the same of the time from sending a request to its execution
 
 	mu        sync.Mutex
 	applying  []milestone   // until the application has finished ordinals
@@ -46,7 +44,6 @@ type milestone struct {
 	count    int64
 	position uint64
 	since    time.Time
-	share    float64 // of the pipeline at that time
 }
 
 // pass removes the milestones up to a position, and returns the last of them.
@@ -69,19 +66,21 @@ func ownRequests(c rules.Core, self group.ID) (sent, executed uint64) {
 
 // observeCore is called by the loop after each flush.
 func (p *pipeline) observeCore(c rules.Core, self group.ID) {
-	if p.reportSlack(); p.introduced == p.taken && len(p.ordering) == 0 {
+	if r, ok := c.(*core.Replica); ok { // frozen cores have no assured load
+		p.queue.SetView(r.View())
+	}
+	if p.introduced == p.taken && len(p.ordering) == 0 {
 		return
 	}
 	sent, executed := ownRequests(c, self)
 	if pending, _ := c.Pending(); p.taken-int64(pending) > p.introduced {
 		p.introduced = p.taken - int64(pending)
-		p.ordering = append(p.ordering, milestone{count: p.introduced, position: sent, since: time.Now()})
+		p.ordering = append(p.ordering, milestone{count: p.introduced, position: sent})
 	}
 	if m, ok := pass(&p.ordering, executed); ok {
-		p.orderTime.Add((int64(time.Since(m.since)) - p.orderTime.Load()) / 4)
 		ordinal, _, _ := c.Progress()
 		p.mu.Lock()
-		p.applying = append(p.applying, milestone{m.count, ordinal, time.Now(), p.share})
+		p.applying = append(p.applying, milestone{m.count, ordinal, time.Now()})
 		p.mu.Unlock()
 		p.observeApplication()
 	}
@@ -91,7 +90,7 @@ func (p *pipeline) observeCore(c rules.Core, self group.ID) {
 func (p *pipeline) observeApplication() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.reportSlack(); len(p.applying) == 0 {
+	if len(p.applying) == 0 {
 		return
 	}
 	a, oldest := p.deliver.Standing(), p.applying[0].since
@@ -102,13 +101,9 @@ func (p *pipeline) observeApplication() {
 		p.applyTime += (time.Since(oldest) - p.applyTime) / 4
 		p.finished.Store(uint64(m.count))
 		load := p.deliver.Load()
-		p.queue.Finish(uint64(m.count), admission.Cluster{Share: m.share, PerCall: load.PerCall,
-			PerShare: load.PerUpdate * time.Duration(p.replicas), PerUpdate: load.PerUpdate, Applying: p.applyTime})
+		p.queue.Finish(uint64(m.count), admission.Speed{PerCall: load.PerCall, PerUpdate: load.PerUpdate,
+			Applying: p.applyTime})
 	}
-}
-
-func (p *pipeline) reportSlack() {
-	p.queue.SetSlack(p.deliver.BusyFor() - time.Duration(p.orderTime.Load()))
 }
 
 // tick is called once a second. An overload is only a warning: it affects all replicas, which must stay ready.

@@ -181,7 +181,7 @@ func (r *Replica) Submit(batch wire.Batch) error {
 		r.cluster.execute(r, u)
 	}
 	if !r.Unfinished.Load() {
-		r.queue.Finish(math.MaxUint64, admission.Cluster{})
+		r.queue.Finish(math.MaxUint64, admission.Speed{})
 	}
 	return nil
 }
