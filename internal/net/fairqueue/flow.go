@@ -78,13 +78,13 @@ func (r *Reliable) oweAck(f *flow, link int, owed bool) {
 
 // News reports whether an acknowledgement says more than is known. Only then it is worth looking whether it is
 // genuine. One that comes too soon after the last is passed over, and the neighbour told how far this node is: it
-// says it again.
+// says it again. Each neighbour has its own limit, so that replays cannot displace a newer acknowledgement.
 func (r *Reliable) News(now clock.Instant, a Ack, from int) bool {
 	f := r.flow(a.Pair, a.Session)
 	if f == nil || a.UpTo <= f.acked || a.UpTo > maxAcked || a.Source == r.o.Self && a.UpTo > f.last {
 		return false
 	}
-	soon := f.ack != nil && now.Sub(f.ackAt) < ackLeast
+	soon := now < f.hops[from].nextAck
 	f.hops[from].owed = f.hops[from].owed || soon
 	return !soon
 }
@@ -96,7 +96,10 @@ func (r *Reliable) Acked(now clock.Instant, a Ack, proof []byte, from int) {
 	if f == nil || a.UpTo <= f.acked && a.Dest != r.o.Self || a.Source == r.o.Self && a.UpTo > f.last {
 		return
 	}
-	f.ack, f.ackAt, f.heard, f.stuck = proof, now, now, false
+	f.ack, f.heard, f.stuck = proof, now, false
+	if from >= 0 {
+		f.hops[from].nextAck = now.Add(ackLeast)
+	}
 	f.forget(a.UpTo)
 	for i := range f.hops {
 		r.oweAck(f, i, i != from)

@@ -18,7 +18,7 @@ const (
 	resendAfter = time.Second           // without progress at a neighbour, before what it lacks is sent again
 	resendMost  = 2 * time.Second       // the same, after many times in vain
 	ackEvery    = 50 * time.Millisecond // between two acknowledgements by a destination
-	ackLeast    = ackEvery / 2          // between two that others listen to
+	ackLeast    = ackEvery / 2          // between two that are accepted from one neighbour
 )
 
 // Pair is a source and a destination. What lies between them is shared fairly between pairs.
@@ -91,8 +91,7 @@ type flow struct {
 	last    uint64  // at the source: the number of the last one
 	hops    []hop   // by link
 	ack     []byte  // what proves acked
-	ackAt   clock.Instant
-	said    uint64 // at the destination: acked when it told others last
+	said    uint64  // at the destination: acked when it told others last
 	saidAt  clock.Instant
 	heard   clock.Instant // when acked changed last, or neighbours were asked for it
 }
@@ -110,6 +109,7 @@ type hop struct {
 	next    uint64 // the number that is sent next
 	beyond  int    // bytes sent beyond has
 	moved   clock.Instant
+	nextAck clock.Instant // from when another acknowledgement is accepted from the neighbour
 	pause   time.Duration // before it is sent again what it lacks
 	ready   bool          // there is something to send now
 	owed    bool          // it is to be told how far this node is

@@ -26,6 +26,9 @@ func (r *Relay) Signer(now clock.Instant, neighbour int, b []byte) ed25519.Publi
 	if x == nil || !r.nodes[x.node].replicas.Has(x.from) || r.ignores(now, from, x.node) {
 		return nil
 	}
+	if x.node == r.o.Self { // see verify
+		return nil
+	}
 	return r.nodes[x.node].key
 }
 

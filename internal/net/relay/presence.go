@@ -1,8 +1,12 @@
 package relay
 
 import (
+	"slices"
+	"time"
+
 	"github.com/primebft/prime/internal/net/antireplay"
 	"github.com/primebft/prime/internal/net/fairqueue"
+	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 )
@@ -37,31 +41,66 @@ func (r *Relay) hearPresence(now clock.Instant, from int, b []byte) error {
 		r.counts.Foreign++
 		return nil
 	}
-	v := &r.nodes[p.Node]
+	v, last := &r.nodes[p.Node], &r.links[from].reports[p.Node]
 	known, self := &v.presence, p.Node == r.o.Self
+	last.epoch = min(p.Epoch, maxEpoch)
 	switch {
 	case self && (p.Epoch < known.Epoch || p.Epoch == known.Epoch && p.Life == r.o.Life),
 		!self && (p.Epoch < known.Epoch || p.Epoch == known.Epoch && p.Version <= known.Version):
 		r.counts.Copies++
+		if p.Node == r.neighbours[from] && v.proof != nil && (p.Epoch < known.Epoch || p.Life != known.Life) {
+			r.links[from].owed[p.Node] = true // the neighbour has restarted, and does not know its last epoch
+			r.rouse(fairqueue.Link(from))
+		}
 		return nil
-	case !self && p.Epoch > known.Epoch+epochsAhead:
+	case (self || p.Epoch > known.Epoch) && p.Epoch > r.epochLimit(p.Node):
 		r.counts.Foreign++
 		return nil
-	case !self && v.proof != nil && now.Sub(v.heard) < presenceLeast:
+	case now < last.next, now < last.nextEpoch && (self || p.Epoch > known.Epoch):
 		r.counts.Ignored++ // it says it again
 		return nil
 	}
 	if ok, err := r.verify(now, from, p.Node, b); !ok {
 		return err
 	}
+	before := r.resent
 	if self {
 		// Others know of an earlier life of this node, of which it knows nothing: it goes on after that.
 		r.restart(now, p.Epoch+1)
-		return nil
+	} else {
+		p.Attached = p.Attached.Intersect(v.replicas)
+		r.learn(now, p, b, from)
 	}
-	p.Attached = p.Attached.Intersect(v.replicas)
-	r.learn(now, p, b, from)
+	last.next = now.Add(presenceLeast)
+	last.nextEpoch = max(last.nextEpoch, now.Add(time.Duration(r.resent-before)*presenceLeast))
 	return nil
+}
+
+// report records one neighbour's announcements of one node's presence. Each neighbour has its own rate limits, so that
+// replays cannot displace a newer announcement from another.
+type report struct {
+	epoch     uint64        // in the last announcement; not verified
+	next      clock.Instant // from when another announcement is accepted
+	nextEpoch clock.Instant // the same for another epoch, which costs a signature for each unacknowledged segment
+}
+
+// epochLimit returns the highest acceptable epoch of a node, which may have signed any epoch while it was compromised.
+// A large step needs a majority of the neighbours. The limit for this node's own epoch does not grow with that epoch,
+// or one neighbour could lead it, step by step, beyond the limits of all other nodes.
+func (r *Relay) epochLimit(node int) uint64 {
+	var majority uint64
+	if len(r.links) > 1 || r.neighbours[0] != node {
+		epochs := make([]uint64, 0, topology.MaxNodes)
+		for i := range r.links {
+			epochs = append(epochs, r.links[i].reports[node].epoch)
+		}
+		slices.Sort(epochs)
+		majority = epochs[(len(epochs)-1)/2]
+	}
+	if node == r.o.Self {
+		return min(max(r.firstEpoch, majority)+epochsAhead/2, maxEpoch-1)
+	}
+	return min(max(r.nodes[node].presence.Epoch, majority)+epochsAhead, maxEpoch)
 }
 
 // learn believes what a node says of itself, and tells the neighbours.
@@ -102,6 +141,7 @@ func (r *Relay) resume(now clock.Instant, id int) { r.again(now, id, r.reliable.
 
 // again sends segments in a new session.
 func (r *Relay) again(now clock.Instant, id int, segments []fairqueue.Segment) {
+	r.resent += uint64(len(segments))
 	for _, s := range segments {
 		if m, err := parse(s.Bytes); err == nil {
 			r.segment(now, id, m)

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"time"
@@ -44,6 +45,17 @@ func (r *Relay) receive(now clock.Instant, from int, b []byte) error {
 	return r.hearMessage(now, from, b)
 }
 
+// sharedBelow is the size below which a received frame may be a small part of a link's buffer.
+const sharedBelow = 8 << 10
+
+// detach copies a small frame that is to be queued. It would otherwise retain a buffer that no budget counts.
+func detach(b []byte) []byte {
+	if len(b) < sharedBelow {
+		return bytes.Clone(b)
+	}
+	return b
+}
+
 // errForged is a message of another node that its source did not sign. A correct neighbour would not have
 // passed it on.
 var errForged = errors.New("relay: forwarded a message with an invalid signature")
@@ -70,6 +82,10 @@ func (r *Relay) ignores(now clock.Instant, from, signer int) bool {
 
 // verify reports whether a frame from a neighbour has a node's signature. An error proves the neighbour faulty.
 func (r *Relay) verify(now clock.Instant, from, signer int, b []byte) (bool, error) {
+	if signer == r.o.Self && b[0] != kindPresence { // it is new to this node, so an earlier run signed it
+		r.counts.Foreign++
+		return false, nil
+	}
 	if r.ignores(now, from, signer) {
 		r.counts.Ignored++
 		return false, nil
@@ -141,6 +157,7 @@ func (r *Relay) hearMessage(now clock.Instant, from int, b []byte) error {
 	}
 	seen.Add(x.number)
 	r.deliver(x)
+	x.raw = detach(x.raw)
 	r.forward(now, x, from)
 	return nil
 }
@@ -178,6 +195,7 @@ func (r *Relay) hearSegment(now clock.Instant, from int, b []byte) error {
 			links = r.all() // its own way does not work: the neighbour sends it everywhere
 		}
 	}
+	s.Bytes = detach(b)
 	r.reliable.Put(now, s, links, from)
 	r.rouse(links)
 	if x.dest != r.o.Self {
@@ -228,7 +246,7 @@ func (r *Relay) hearAck(now clock.Instant, from int, b []byte) error {
 	if ok, err := r.verify(now, from, a.Dest, b); !ok {
 		return err
 	}
-	r.reliable.Acked(now, a, b, from)
+	r.reliable.Acked(now, a, detach(b), from)
 	r.rouse(r.all())
 	return nil
 }

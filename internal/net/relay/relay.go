@@ -18,13 +18,14 @@ import (
 const (
 	seenWindow    = 1 << 16         // messages of a node that are told apart from copies
 	epochsAhead   = 1 << 20         // how far a node may go on at once: others need not have heard of all its starts
+	maxEpoch      = 1<<63 - 1       // keeps sums of epochs from overflowing
 	mostLife      = 5 * time.Second // of a message, whatever its source says
 	defaultBudget = 1 << 20
 	unknownRate   = 100e6 // bits/s of a link of which nothing is said
 	quarantine    = time.Minute
 	forgeryPause  = time.Second           // before a signer's frames are verified again; see forged
 	presenceEvery = 50 * time.Millisecond // between two things that a node says of itself
-	presenceLeast = 10 * time.Millisecond // between two that others listen to
+	presenceLeast = 10 * time.Millisecond // between two that are accepted from one neighbour
 	presenceAgain = time.Second           // before a node says again that it is there
 	presenceLife  = 4 * time.Second       // after which a node that says nothing is taken to be gone
 	downAfter     = time.Second           // that a link does not carry anything: one that loses much comes and goes
@@ -87,8 +88,10 @@ type Relay struct {
 	ways       map[way]topology.Mask
 	priority   *fairqueue.Priority
 	reliable   *fairqueue.Reliable
+	firstEpoch uint64 // with which this node started
 	number     uint64 // of the last message of this node
 	version    uint64 // of what it last said of itself
+	resent     uint64 // segments that were signed again for a new epoch
 	attached   group.Set
 	leaves     [group.MaxReplicas + 1]fairqueue.Links // by which the last message of a replica of this node has left
 	saidAt     clock.Instant
@@ -105,6 +108,7 @@ type link struct {
 	muted    clock.Instant                        // until when nothing that it passes on is believed
 	paused   [topology.MaxNodes + 1]clock.Instant // by signer: until when the frames that it passes on are ignored
 	owed     [topology.MaxNodes + 1]bool          // what nodes say of themselves
+	reports  [topology.MaxNodes + 1]report        // by node
 	statusAt clock.Instant
 	status   bool     // it is to be told how far this node is
 	say      [][]byte // what nodes say of their links, and the neighbour has not heard
@@ -137,7 +141,7 @@ func New(now clock.Instant, o Options) (*Relay, error) {
 	if o.Budget == 0 {
 		o.Budget = defaultBudget
 	}
-	r := &Relay{o: o, site: self.Site, neighbours: o.Topology.Neighbours(o.Self)}
+	r := &Relay{o: o, firstEpoch: o.Epoch, site: self.Site, neighbours: o.Topology.Neighbours(o.Self)}
 	r.state = topology.NewLinkState(o.Topology, o.Self, o.Key)
 	r.ways = map[way]topology.Mask{}
 	accounts := 0
@@ -347,6 +351,9 @@ func (r *Relay) Tick(now clock.Instant) clock.Instant {
 		}
 	}
 	r.tell(r.all(), r.state.Say(now))
+	for _, text := range r.state.Repeats(now) {
+		r.tell(r.all(), text)
+	}
 	r.reliable.Tick(now)
 	for _, a := range r.reliable.Acks(now) {
 		proof := r.seal(appendAck(nil, a))

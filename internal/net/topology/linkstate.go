@@ -13,14 +13,18 @@ const (
 	statusEvery = 5 * time.Second
 	statusBurst = 4
 	ownBurst    = 2 // of this node: others may hear what it says in another rhythm
+	// neighbourBurst is the part of statusBurst that one neighbour can use, for example by replaying old statuses.
+	neighbourBurst = statusBurst - 1
 	// statusRefresh is when a node repeats itself, and statusLife how long others believe it.
 	statusRefresh = 20 * time.Second
 	statusLife    = 60 * time.Second
 	// statusJump is by how much the numbers of a node may grow at once. No node gets there by itself, and one
-	// that always jumps needs centuries to use all numbers up.
+	// that always jumps needs years to use all numbers up.
 	statusJump = 1 << 32
 	// statusFirst is the highest number with which a node that nobody knows can begin.
 	statusFirst = 1 << 62
+	// statusLast is the highest number from which a node resumes.
+	statusLast = 1<<63 - 1
 )
 
 // LinkState is what a node knows about the links of its network: its own, and what the others say about theirs.
@@ -39,7 +43,7 @@ type LinkState struct {
 	held     [MaxNodes + 1]*heldStatus // by node; that of self is the last one sent
 	own      ownLinks
 	graph    *Graph        // nil: something has changed
-	fades    clock.Instant // when something in graph is not believed any more
+	fades    clock.Instant // when something in graph expires, or a pending status applies
 }
 
 // heldStatus is the newest status of a node.
@@ -47,7 +51,22 @@ type heldStatus struct {
 	status
 	text  []byte
 	until clock.Instant // when it is not believed any more
-	pace  pace
+
+	routed  []report           // the reports that routes follow
+	pending bool               // routed is from an earlier status
+	pace    pace               // of changes to routed
+	heard   [MaxNodes + 1]pace // of accepted statuses, by neighbour
+	repeat  clock.Instant      // when to pass text on again; 0: never
+}
+
+// apply lets routes follow the newest status if the pace allows, and reports whether that changed anything.
+func (h *heldStatus) apply(now clock.Instant) bool {
+	if !h.pending || now < h.pace.free(statusBurst) {
+		return false
+	}
+	h.pace.take(now)
+	h.routed, h.pending = h.links, false
+	return true
 }
 
 // NewLinkState knows nothing yet: every link is as good as it can be. self is the node whose key is given.
@@ -80,15 +99,34 @@ func (s *LinkState) Hear(now clock.Instant, from int, text []byte) (pass, answer
 	switch {
 	case h.text != nil && got.number < h.number:
 		return nil, h.text, nil
-	case h.text != nil && got.number == h.number, got.number > most, now < h.pace.free(statusBurst):
+	case h.text != nil && got.number == h.number, got.number > most, now < h.heard[from].free(neighbourBurst):
 		return nil, nil, nil
 	case !signed(text, s.topology.Network, node.PublicKey):
 		return nil, nil, errForged
 	}
-	h.pace.take(now)
-	h.status, h.text, h.until = got, text, now.Add(statusLife)
-	s.held[got.node], s.graph = h, nil
+	h.heard[from].take(now)
+	if now < h.pace.free(ownBurst) {
+		h.repeat = now.Add(statusEvery + time.Second)
+	}
+	h.status, h.text, h.until, h.pending = got, text, now.Add(statusLife), true
+	s.held[got.node] = h
+	applied := h.apply(now)
+	if applied {
+		s.graph = nil
+	} else {
+		s.fades = min(s.fades, h.pace.free(statusBurst))
+	}
 	return text, nil, nil
+}
+
+// Repeats returns the statuses to pass on again. They ended a burst, so a neighbour may have refused them.
+func (s *LinkState) Repeats(now clock.Instant) (all [][]byte) {
+	for _, h := range s.held {
+		if h != nil && h.repeat != 0 && now >= h.repeat {
+			all, h.repeat = append(all, h.text), 0
+		}
+	}
+	return all
 }
 
 // Held are the newest statuses of all nodes, for a neighbour whose link has come up.
@@ -112,7 +150,11 @@ func (s *LinkState) Graph(now clock.Instant) *Graph {
 			continue
 		}
 		s.fades = min(s.fades, h.until)
-		for _, r := range h.links {
+		h.apply(now)
+		if h.pending {
+			s.fades = min(s.fades, h.pace.free(statusBurst))
+		}
+		for _, r := range h.routed {
 			if l := s.topology.Link(h.node, r.peer); l != nil {
 				s.graph.worsen(l, r.weight)
 			}

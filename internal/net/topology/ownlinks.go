@@ -126,7 +126,7 @@ func (s *LinkState) Say(now clock.Instant) []byte {
 		o.repeat = now.Add(statusRefresh)
 	}
 	text := said.encode(s.topology.Network, s.key)
-	s.held[s.self], s.graph = &heldStatus{status: said, text: text, until: clock.Never}, nil
+	s.held[s.self], s.graph = &heldStatus{status: said, text: text, until: clock.Never, routed: said.links}, nil
 	return text
 }
 
@@ -134,7 +134,7 @@ func (s *LinkState) Say(now clock.Instant) []byte {
 // signed with its key.
 func (s *LinkState) remind(from int, got status, text []byte) error {
 	o := &s.own
-	if from < 1 || from > MaxNodes || got.number <= max(o.number, o.heard[from]) {
+	if from < 1 || from > MaxNodes || got.number <= max(o.number, o.heard[from]) || got.number > statusLast {
 		return nil
 	}
 	if !signed(text, s.topology.Network, s.topology.Node(s.self).PublicKey) {
@@ -153,7 +153,7 @@ func (s *LinkState) remind(from int, got status, text []byte) error {
 func (s *LinkState) resume() uint64 {
 	var known []uint64
 	for _, n := range s.topology.Neighbours(s.self) {
-		known = append(known, max(s.own.number, s.own.heard[n]))
+		known = append(known, s.own.heard[n])
 	}
 	if len(known) == 0 {
 		return s.own.number

@@ -140,7 +140,8 @@ func nextStart(dir string) (uint64, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, err
 	}
-	before, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 63)
+	const bits = 20 // other nodes could refuse a larger count
+	before, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, bits)
 	if err != nil {
 		before = 0 // the others tell a node how often it has started
 	}

@@ -15,7 +15,7 @@ import (
 // TestStarts: a node counts its starts, and begins anew if it cannot read how many there were.
 func TestStarts(t *testing.T) {
 	t.Parallel()
-	for text, want := range map[string]uint64{"3\n": 4, "": 1, "many": 1, "99999999999999999999": 1} {
+	for text, want := range map[string]uint64{"3\n": 4, "": 1, "many": 1, "1048576": 1, "99999999999999999999": 1} {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, startsFile), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
