@@ -349,10 +349,10 @@ latency: build ## Check the latency bound under the default limits, and search f
 	PRIME_EVERY_BUG=1 $(GO) test -count=1 -v -timeout 40m ./internal/sim -run 'TestPlantedBugs/^search_'
 
 # docs/internals/overload.md lists the cells and flags. CELLS is a regular expression.
-.PHONY: overload overload-variants overload-baseline
+.PHONY: overload overload-variants overload-baseline wide-area
 CELLS ?= .
-overload overload-baseline: export CGO_ENABLED := 0
-overload overload-baseline: export GOGC := 400
+overload overload-baseline wide-area: export CGO_ENABLED := 0
+overload overload-baseline wide-area: export GOGC := 400
 overload: ## Overload each resource of a cluster in virtual time (CELLS=n4-wan OVERLOAD='-load=10 -slow=1')
 	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -run '^Test(Overload|LoadsThatFit)$$/($(CELLS))' \
 		-matrix $(OVERLOAD)
@@ -362,6 +362,9 @@ overload-variants: ## Overload one replica, offer ten times the capacity, and le
 	$(MAKE) overload CELLS=n4-wan-unsigned-disk OVERLOAD=-slow=1
 	$(MAKE) overload CELLS=n4-wan-unsigned-link OVERLOAD=-slow=4
 	CGO_ENABLED=0 $(GO) test -C test/overload -vet=off -cpu 1 -v -run '^TestFloodingOrigins$$' -matrix
+
+wide-area: ## Check the caller's latency bound between sites, in virtual time (docs/internals/wide-area.md)
+	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -v -run '^Test(CallersBound|Withholding)$$' -matrix -seeds 1-36
 
 overload-baseline: ## Measure release 5 for make overload; needs the git history (CELLS=n4-wan)
 	GO='$(GO)' test/overload/testdata/release5.sh test/overload -v -cpu 1 -timeout 0 -run '^TestBaseline$$/($(CELLS))' \
@@ -399,7 +402,7 @@ lint: vet ## Run vet, and staticcheck on all modules and on the minimal build
 nightly: nightly-tests bugs nightly-models fuzz nightly-sim ## Run all tests and the long checks
 nightly-tests: test test-all race packages upgrades cross oldest-go attacks leaks ## Part of nightly: all test suites
 nightly-models: sizes explore latency sweep ## Part of nightly: experiments, explorer, latency bound and fault sweep
-nightly-sim: year abandoned outcomes overload overload-variants ## Part of nightly: long simulations
+nightly-sim: year abandoned outcomes overload overload-variants wide-area ## Part of nightly: long simulations
 	$(MAKE) sim SIMSEEDS=1-20000 SIMTIME=3600
 	$(GO) run ./cmd/prime sim --generated --seeds 1-3000
 	$(GO) run ./cmd/prime sim --life --seeds 1-10 --seed-timeout 20m
