@@ -66,6 +66,8 @@ var metrics = []metric{
 		func(s *sample) { s.put(float64(s.Updates.Executed)) }},
 	{"prime_update_duration_seconds", "Time from accepting a local client's update to executing it.", 0, nil,
 		func(s *sample) { s.putTimes(s.Updates.Times, s.Updates.Nanos) }},
+	{"prime_call_duration_seconds", "Time from an update's arrival to its execution, including admission.", 0, nil,
+		func(s *sample) { s.putTimes(s.Updates.Calls.Times, s.Updates.Calls.Nanos) }},
 	{"prime_update_bound_seconds", "Latency bound while view and epoch are stable; absent until known.", gauge, nil,
 		func(s *sample) {
 			if bound := s.Updates.BoundMS; bound != nil {

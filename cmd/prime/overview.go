@@ -63,6 +63,7 @@ type standing struct {
 	Connected int             `json:"connected"`         // replicas, itself included
 	PerS      *float64        `json:"per_s,omitempty"`   // updates executed a second, of all replicas' clients
 	MeanMS    *float64        `json:"mean_ms,omitempty"` // what own clients' updates take
+	CallMS    *float64        `json:"call_ms,omitempty"` // the same, including the wait for admission
 	Troubles  []prime.Trouble `json:"troubles"`          // what it lacks of the machine around it; never nil
 	Status    json.RawMessage `json:"status,omitempty"`  // everything that it says in its folder
 
@@ -289,7 +290,7 @@ func (s *standing) askFolder(ctx context.Context) error {
 		s.Behind = target - said.Executed
 	}
 	if said.Updates.Times != nil { // earlier releases do not say it
-		s.PerS, s.MeanMS = &said.Updates.PerS, said.Updates.MeanMS
+		s.PerS, s.MeanMS, s.CallMS = &said.Updates.PerS, said.Updates.MeanMS, said.Updates.Calls.MeanMS
 	}
 	s.Troubles = append(s.Troubles, said.Troubles...)
 	s.Health, s.notes = said.Health.Condition, append(said.Work.Assess().Reasons, wrongs(&said)...)

@@ -79,8 +79,8 @@ func (s *standing) cells(members int) []string {
 	if s.PerS != nil {
 		cells[9] = fmt.Sprintf("%.0f", *s.PerS)
 	}
-	if s.MeanMS != nil {
-		cells[10] = fmt.Sprintf("%.0f ms", *s.MeanMS)
+	if mean := cmp.Or(s.CallMS, s.MeanMS); mean != nil {
+		cells[10] = fmt.Sprintf("%.0f ms", *mean)
 	}
 	return cells
 }

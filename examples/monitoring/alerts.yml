@@ -66,13 +66,16 @@ groups:
           runbook: docs/operate/monitoring.md#primetrouble
       - alert: PrimeUpdatesSlow
         expr: >-
-          rate(prime_update_duration_seconds_sum[10m])
+          rate(prime_call_duration_seconds_sum[10m])
+          / rate(prime_call_duration_seconds_count[10m]) > 1.1 * prime_update_bound_seconds
+          or prime_admission_wait_seconds > 1.1 * prime_update_bound_seconds
+          or rate(prime_update_duration_seconds_sum[10m])
           / rate(prime_update_duration_seconds_count[10m]) > prime_update_bound_seconds
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: >-
-            mean update latency at {{ $labels.instance }} is {{ $value | humanizeDuration }}, above the latency
+            update latency at {{ $labels.instance }} is {{ $value | humanizeDuration }}, above the latency
             bound
           runbook: docs/operate/monitoring.md#primeupdatesslow
       - alert: PrimeBehind

@@ -31,10 +31,10 @@ func (q *Queue) Run(stop <-chan struct{}) {
 			return
 		}
 		q.turn.Lock()
-		refuse(q.sweep(), TooLate)
+		q.refuse(q.sweep(), TooLate)
 		var late []*Entry
 		round, late = q.nextRound(round[:0])
-		refuse(late, TooLate)
+		q.refuse(late, TooLate)
 		signed := checkAll(round)
 		if q.submitAll(round) {
 			timer.Reset(sweepInterval)
@@ -46,9 +46,16 @@ func (q *Queue) Run(stop <-chan struct{}) {
 	}
 }
 
-func refuse(entries []*Entry, why Reason) {
+func (q *Queue) refuse(entries []*Entry, why Reason) {
 	for _, e := range entries {
+		q.reportWait(e)
 		e.Caller.Refuse(e.Batch, why)
+	}
+}
+
+func (q *Queue) reportWait(e *Entry) {
+	if q.Waited != nil {
+		q.Waited(e.Batch, time.Since(e.since))
 	}
 }
 
@@ -158,6 +165,9 @@ func (e *Entry) checkOnce() {
 func (q *Queue) submitAll(round []*Entry) bool {
 	var later []*Entry
 	for _, e := range round {
+		if e.check == passed {
+			q.reportWait(e)
+		}
 		behind := slices.ContainsFunc(later, func(o *Entry) bool { return o.lane == e.lane })
 		if e.check == passed && (behind || q.submit(e, e.Caller.Submit) == Later) {
 			later = append(later, e)
@@ -186,5 +196,5 @@ func (q *Queue) Withdraw(chosen func(*Entry) bool) {
 	q.mu.Lock()
 	removed := q.remove(chosen)
 	q.mu.Unlock()
-	refuse(removed, Closing)
+	q.refuse(removed, Closing)
 }

@@ -25,6 +25,10 @@ type Updates struct {
 	Times    []Bucket `json:"times"`              // since the replica's start; never nil
 	Nanos    int64    `json:"total_ns"`           // all of them together
 
+	// Calls includes the wait for admission: it counts from an update's first arrival at this replica, even if the
+	// update was refused then. Its Times is nil before version 1.7.0.
+	Calls Latency `json:"calls"`
+
 	// The terms that events add to BoundMS; 0 while that is not known.
 	ViewChangeMS  float64 `json:"bound_view_change_ms,omitempty"`  // each leader that is replaced
 	RestartMS     float64 `json:"bound_restart_ms,omitempty"`      // a replica that abstains after a crash
@@ -44,10 +48,12 @@ const (
 type UpdateStats struct {
 	began     time.Time
 	times     histogram
+	calls     histogram
 	roundTrip atomic.Int64 // see Monitor.RoundTrip
 
 	mu       sync.Mutex
 	accepted map[reply.Key]time.Duration // since began
+	arrivals arrivals
 	executed uint64
 	seconds  [recently + 1]second // the last ones, a ring
 	next     int                  // in it
@@ -55,10 +61,9 @@ type UpdateStats struct {
 
 // second is what was counted when a second began.
 type second struct {
-	at       time.Duration // since UpdateStats.began
-	executed uint64
-	nanos    int64
-	buckets  [histogramBuckets]uint64
+	at           time.Duration // since UpdateStats.began
+	executed     uint64
+	times, calls reading
 }
 
 // NewUpdates returns the statistics of a replica that starts now.
@@ -112,13 +117,8 @@ func (u *UpdateStats) execute(self group.ID, all []effect.Delivery) {
 			delete(u.accepted, reply.Key{Client: claim.Client, Seq: claim.Seq})
 		}
 		for j, origin := range d.Origins {
-			if origin != self {
-				continue
-			}
-			key := reply.Key{Client: d.Updates[j].Client, Seq: d.Updates[j].Seq}
-			if at, known := u.accepted[key]; known {
-				delete(u.accepted, key)
-				u.times.add(now - at)
+			if origin == self || !u.arrivals.empty() {
+				u.timeExecuted(reply.Key{Client: d.Updates[j].Client, Seq: d.Updates[j].Seq}, origin == self, now)
 			}
 		}
 	}
@@ -129,12 +129,9 @@ func (u *UpdateStats) tick() {
 	now := time.Since(u.began)
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	s := &u.seconds[u.next%len(u.seconds)]
+	u.seconds[u.next%len(u.seconds)] = second{now, u.executed, u.times.read(), u.calls.read()}
 	u.next++
-	s.at, s.executed, s.nanos = now, u.executed, u.times.total.Load()
-	for i := range s.buckets {
-		s.buckets[i] = u.times.buckets[i].Load()
-	}
+	u.arrivals.expire(now)
 	if len(u.accepted) < mostTimed {
 		return
 	}
@@ -147,7 +144,8 @@ func (u *UpdateStats) tick() {
 
 // status is what Status says.
 func (u *UpdateStats) status() Updates {
-	s := Updates{Times: u.times.snapshot(), Nanos: u.times.total.Load()}
+	s := Updates{Times: u.times.snapshot(), Nanos: u.times.total.Load(),
+		Calls: Latency{Times: u.calls.snapshot(), Nanos: u.calls.total.Load()}}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	s.Executed = u.executed
@@ -156,24 +154,8 @@ func (u *UpdateStats) status() Updates {
 	}
 	last, first := &u.seconds[(u.next-1)%len(u.seconds)], &u.seconds[max(0, u.next-len(u.seconds))%len(u.seconds)]
 	s.PerS = float64(last.executed-first.executed) / (last.at - first.at).Seconds()
-	var all uint64
-	for i := range last.buckets {
-		all += last.buckets[i] - first.buckets[i]
-	}
-	if all == 0 {
-		return s
-	}
-	mean := float64(last.nanos-first.nanos) / float64(all) / 1e6
-	s.MeanMS = &mean
-	left := all
-	for i := range last.buckets {
-		left -= last.buckets[i] - first.buckets[i]
-		if left <= all/100 {
-			most := float64(uint64(1)<<i) / 1e6
-			s.MostMS = &most
-			break
-		}
-	}
+	s.MeanMS, s.MostMS = last.times.since(&first.times)
+	s.Calls.MeanMS, s.Calls.MostMS = last.calls.since(&first.calls)
 	return s
 }
 
