@@ -78,13 +78,14 @@ func (c *Client) refused(by *link, f clientwire.Refused) {
 	}
 }
 
-// backOff postpones an update that every replica has refused. The caller holds c.mu.
+// backOff postpones an update that every replica has refused. The pause does not wait for the leader, and so does not
+// grow with the round trip. The caller holds c.mu.
 func (c *Client) backOff(p *Pending) {
 	if p.failFast {
 		c.fail(p, ErrOverloaded)
 		return
 	}
-	p.backoff = min(max(2*p.backoff, c.retryInterval()/promptShare), c.retryInterval())
+	p.backoff = min(max(2*p.backoff, c.config().Retry/promptShare), c.config().Retry)
 	p.retry, p.timing = time.Now().Add(p.backoff), untimed
 }
 

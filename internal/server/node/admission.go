@@ -25,17 +25,9 @@ func (n *Node) connectAdmission() {
 	q.SetBound(admissionBound(n.shared, &n.cfg, 0))
 }
 
-// followRoundTrip passes the agreed round trip to admission. It takes the lower of two successive values, because a
-// Byzantine replica's report can count at the start of a view, until those of all correct replicas have arrived.
+// followRoundTrip passes the agreed round trip to admission.
 func (l *loop) followRoundTrip() {
-	p, current := l.pipeline, l.host.Core().Status().Judgement.Acceptable
-	if current > time.Minute { // not known
-		current = 0
-	}
-	if confirmed := min(p.roundTrip, current); confirmed > 0 {
-		p.queue.SetBound(admissionBound(l.shared, l.cfg, confirmed))
-	}
-	p.roundTrip = current
+	l.pipeline.queue.SetBound(admissionBound(l.shared, l.cfg, l.monitor.RoundTrip()))
 }
 
 func admissionBound(shared *host.Shared, cfg *config.Config, roundTrip time.Duration) admission.Bound {

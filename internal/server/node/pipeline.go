@@ -24,10 +24,9 @@ type pipeline struct {
 	recycler recycler
 
 	// Only the loop uses these.
-	taken      int64         // updates that the core has been given
-	introduced int64         // those that have left its queue
-	ordering   []milestone   // until own requests are executed
-	roundTrip  time.Duration // the agreed one at the last tick; 0 if there was none
+	taken      int64       // updates that the core has been given
+	introduced int64       // those that have left its queue
+	ordering   []milestone // until own requests are executed
 	writeBegan time.Time
 	writeEnded time.Time
 
