@@ -55,7 +55,9 @@ func (c *configCheckCmd) Run(g *globals) error {
 	if !c.JSON {
 		if err == nil {
 			printForgeryNoteOf(g.out, c.Dir)
-			printCapacity(g.out, cluster, uplink)
+			network := readPacing(c.Dir)
+			printCapacity(g.out, cluster, uplink, network.lowest)
+			network.advise(g.out, cluster, uplink)
 			_, err = fmt.Fprintf(g.out, "%s: no fault\n", c.Dir)
 		}
 		return err

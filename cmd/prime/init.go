@@ -106,6 +106,10 @@ func whoMaySubmit(c config.Cluster) string {
 func (f clusterFlags) node(preset config.Preset, replicas int) config.Node {
 	node, _ := preset.NodeFor(replicas)
 	node.Storage.Mode = config.StorageMode(f.Storage)
+	if f.Rules == nil { // see warnUnpaced
+		u, _ := f.uplink() // the callers report an invalid flag
+		node.Network.UplinkBits = u.PacedBits()
+	}
 	return node
 }
 
@@ -176,6 +180,7 @@ func (c *initCmd) Run(g *globals) error {
 // create makes a cluster folder and tells what it made; notes are shown in text.
 func (f clusterFlags) create(g *globals, dir string, cluster config.Cluster, node config.Node, asJSON bool,
 	notes []string) error {
+	f.warnUnpaced(g.err)
 	clientKey := f.admitFirstClient(&cluster)
 	secrets, err := newcluster.Shares(&cluster)
 	if err != nil {

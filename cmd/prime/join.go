@@ -48,7 +48,7 @@ writes this replica's key share to DIR/share.key.
 Use --operator to allow later reconfiguration (prime operators keygen creates operator keys), and --clients to allow
 clients to submit updates. Without --clients, no external client is allowed, whatever the preset.
 If the replicas are at several sites, use --limits wan as well as --preset wan. Use --uplink-mbit to adapt the
-rate limits to the slowest replica's link.
+rate limits to the slowest replica's link, and to pace this replica's traffic. With --running, it only does the latter.
 
 For prime-etcd, use --app etcd, and concatenate the frontends' front.pub files for --clients. Every key in that
 file gets full access to the store.
@@ -60,11 +60,10 @@ Examples:
 
 // Run joins.
 func (c *joinCmd) Run(g *globals) error {
-	if c.Running != "" && c.UplinkMbit != nil {
-		return usageError(errors.New("--uplink-mbit: a running cluster already has its rate limits; " +
-			"omit it here, and pass it to prime config check"))
-	}
 	c.readRunning(g)
+	if err := c.checkRunningRates(); err != nil {
+		return err
+	}
 	operators, err := c.operators()
 	if err != nil {
 		return err
@@ -77,6 +76,7 @@ func (c *joinCmd) Run(g *globals) error {
 		return err
 	}
 	newcluster.Warn(g.err, joined.Cluster, false)
+	c.warnUnpaced(g.err)
 	if c.change != nil && time.Now().After(c.change.Until) {
 		fmt.Fprintln(g.err, "warning: the change has expired; unless it was committed in time, the cluster admits this "+
 			"replica only after operators have signed it again")

@@ -82,13 +82,16 @@ func fitCommand(c config.Cluster, u capacity.Uplink) string {
 
 // printCapacity prints the load at which the latency bound holds under attack. If the uplink is 0, it does so for both
 // speeds at which that load changes.
-func printCapacity(w io.Writer, c config.Cluster, u capacity.Uplink) {
+func printCapacity(w io.Writer, c config.Cluster, u capacity.Uplink, network config.Network) {
 	if c.Rates() == (config.Rates{}) {
 		return
 	}
 	line := func(c config.Cluster, u capacity.Uplink) string {
 		const payload = 300
-		load := capacity.UnderAttack(c, u)
+		load := capacity.Paced(c, u, network)
+		if load.Bytes == 0 {
+			return "none, because the send rates in node.toml are too low for the cluster's rate limits"
+		}
 		updates := min(load.Updates, load.Bytes/wire.UpdateCharge(payload, c.Auth == config.AuthClient))
 		return fmt.Sprintf("%s/s, or %s updates/s of %d bytes", figures.Bytes(load.Bytes),
 			figures.Thousands(float64(updates)), payload)
@@ -100,7 +103,7 @@ func printCapacity(w io.Writer, c config.Cluster, u capacity.Uplink) {
 	shown, fitted := cmp.Or(u, capacity.Ample(c)), c
 	fmt.Fprintf(w, "  on uplinks of %d Mbit/s: %s\n", shown.Mbits(), line(c, shown))
 	fitted.Limits = capacity.Fit(c, shown)
-	if u != 0 && capacity.UnderAttack(fitted, u).Bytes > capacity.UnderAttack(c, u).Bytes {
+	if u != 0 && capacity.Paced(fitted, u, network).Bytes > capacity.Paced(c, u, network).Bytes {
 		fmt.Fprintf(w, "  after %s: %s\n", fitCommand(c, u), line(fitted, u))
 	}
 }

@@ -109,7 +109,7 @@ func (c *sites) openSite(cfg config.Config) (*prime.Replica, error) {
 
 // dialClients prepares the published load. Updates have 300 bytes, or more if that is needed to reach its bytes.
 func (c *sites) dialClients() {
-	fits := capacity.UnderAttack(c.files.Config, c.plan.uplink())
+	fits := capacity.Paced(c.files.Config, c.plan.uplink(), c.files.Load(c.correct[0]).Node.Network)
 	c.heavy.payload = make([]byte, max(300, fits.Bytes/fits.Updates-signedOverheadBytes))
 	perReplica := min(fits.Updates, fits.Bytes/(len(c.heavy.payload)+signedOverheadBytes))
 	c.published = float64(perReplica * len(c.correct))

@@ -15,6 +15,10 @@ import (
 //
 // All functions in this file require peer.mu.
 
+// sharedBacklog limits the bytes that wait for TLS outside the fair queue on paced links and those with a supply. It
+// holds a few large frames, so that one of them on a slow connection does not stop the datagrams.
+const sharedBacklog = 512 << 10
+
 // departing is a frame that goes by TLS.
 type departing struct {
 	bytes  []byte
@@ -104,10 +108,10 @@ func (l *lane) streams() bool {
 // caught up. Without a connection it does not, because small frames would wait for ever.
 func (l *lane) congested() bool {
 	limit := l.peer.mesh.o.Network.BudgetBytes / 2
-	if l.peer.mesh.o.Supply != nil { // its frames are from many sources, of which one could fill the stream
-		limit = min(limit, writeSize)
+	if l.peer.mesh.o.Supply != nil || l.peer.queue.Paced() {
+		limit = min(limit, sharedBacklog)
 	}
-	return l.link != nil && (len(l.backlog.frames) > 0 || l.flowing >= limit)
+	return l.link != nil && l.unwritten() >= limit
 }
 
 // unwritten returns the bytes in the backlog and the stream.

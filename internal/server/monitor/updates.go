@@ -165,7 +165,9 @@ func Bound(shared *host.Shared, cfg *config.Config, j *Judgement) bound.Terms {
 	if j.AcceptableMS != nil {
 		roundTrip = time.Duration(*j.AcceptableMS * float64(time.Millisecond))
 	}
-	return bound.Published(bound.SettingsOf(shared.CoreConfig(host.LocalOf(cfg.Node, cfg.Cluster))), roundTrip)
+	s := bound.SettingsOf(shared.CoreConfig(host.LocalOf(cfg.Node, cfg.Cluster)))
+	s.ReconRate = int64(float64(cfg.Node.Network.RateBits) / 8 * cfg.Node.Network.ReconShare)
+	return bound.Published(s, roundTrip)
 }
 
 // setBound fills in the latency bound for the round-trip time that the replicas have agreed on. That time lies between
