@@ -74,10 +74,14 @@ func (c Config) crossCheck() []*Problem {
 		return append(problems, &Problem{File: KeyFile, What: "there is no private key", Remedy: "make one with prime keygen"})
 	}
 	if !c.Speaks() && !own.Of(self) {
+		remedy := "put the right key there, or correct id in " + NodeFile
+		if slices.ContainsFunc(c.Cluster.Replicas, func(r Replica) bool { return len(r.DeviceKey) > 0 }) {
+			remedy += "; if its device_key has changed and you did not move the key, replace the replica"
+		}
 		problems = append(problems, &Problem{File: KeyFile,
 			What: fmt.Sprintf("wrong key: it does not belong to the %s of r%d in %s", field, self.ID,
 				ClusterFile),
-			Remedy: "put the right key there, or correct id in " + NodeFile})
+			Remedy: remedy})
 	}
 	return problems
 }

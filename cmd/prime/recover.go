@@ -27,16 +27,18 @@ Before you recover the next one, wait until prime status shows all replicas as "
 
 // Help is shown below the flags.
 func (*recoverCmd) Help() string {
-	return `Use this when you do not trust a replica's state or session key: the replica was compromised and has been
-reinstalled, it was proven faulty, or its status asks for recovery. At its next start, the replica discards its
-state, rotates its session key and fetches the state from the other replicas, which keep running. A replica that has
-lost its write-ahead log does this automatically.
+	return `Use this when a replica's state is damaged or outdated, it was proven faulty, or its status asks for recovery.
+At its next start, the replica discards its state, rotates its session key and fetches the state from the other
+replicas, which keep running. A replica that has lost its write-ahead log does this automatically.
+
+This command alone does not evict an intruder, because it keeps the identity key and the configuration files.
+After an intrusion, see docs/operate/rejuvenation.md.
 
 ` + recoverInTurn + `
 A replica that has rotated its key in the last ten minutes stays "renewing" until they have passed.
 
 Example:
-  prime recover --dir /var/lib/prime/r2 --why "cleaned after an intrusion"
+  prime recover --dir /var/lib/prime/r2 --why "restored from a snapshot"
   prime run --dir /var/lib/prime/r2
 
 With --device, the replica also gets a new identity key in a TPM 2.0 or a token, and the old identity key becomes

@@ -21,7 +21,7 @@ import (
 // rejuvenateCmd is prime rejuvenate.
 type rejuvenateCmd struct {
 	Dir     string        `required:"" placeholder:"DIR" help:"Cluster directory, or a copy of cluster.toml."`
-	Command string        `placeholder:"TEXT" help:"Shell command that rejuvenates one replica. It receives PRIME_REPLICA (such as r3), PRIME_HOST and, if the replica's directory is in --dir, PRIME_DIR."`
+	Command string        `placeholder:"TEXT" help:"Shell command that rejuvenates one replica. It receives PRIME_REPLICA (such as r3), PRIME_HOST, PRIME_CONFIG_DIR and, if the replica's directory is in --dir, PRIME_DIR."`
 	Every   time.Duration `placeholder:"TIME" help:"Rejuvenate one replica per interval, indefinitely: 24h is one replica a day."`
 	Once    bool          `help:"Rejuvenate each replica once, then exit."`
 	Timeout time.Duration `default:"15m" help:"Time limit for the command, and again for the replica to rejoin."`
@@ -31,14 +31,18 @@ type rejuvenateCmd struct {
 
 // Help is shown below the flags.
 func (*rejuvenateCmd) Help() string {
-	return `Runs your command for one replica at a time. The command must stop the replica, restore its machine to a
-clean state, run prime recover on its directory, and start it. The next replica follows once the previous one has
-rejoined with a new session key and all others are healthy. If that does not happen, the schedule stops and reports
-the reason. After a restart, it resumes where it stopped. It does not listen on any port.
+	return `Runs your command for one replica at a time. To evict an intruder, the command must reimage the machine,
+rebuild the data directory from trusted files, and succeed only when the replica is running there. Start from
+examples/rejuvenation/clean-replica, and keep the identity keys in hardware devices. PRIME_CONFIG_DIR contains the
+current cluster.toml and operators.toml.
+
+The next replica follows once the previous one has rejoined with a new session key and all others are healthy. If
+that does not happen, the schedule stops and reports the reason. After a restart, it resumes where it stopped. It
+does not listen on any port.
 
 Examples:
   prime rejuvenate --dir demo --dry-run
-  prime rejuvenate --dir demo --every 24h --command 'ssh "admin@$PRIME_HOST" clean-prime "$PRIME_REPLICA"'`
+  prime rejuvenate --dir demo --every 24h --timeout 45m --command ./clean-replica`
 }
 
 // Run cleans.
@@ -142,6 +146,7 @@ func (c *rejuvenateCmd) look(g *globals, w *rejuvenate.Fleet) error {
 		return err
 	}
 	s := &rejuvenate.Schedule{Plan: c.plan(), Memory: memory}
+	memory.Track(now, time.Now())
 	next, _ := s.Next(now)
 	v := turnView{Cluster: w.Name(), Epoch: now.Epoch, Why: now.Trouble(), Next: next.ID}
 	v.Safe = v.Why == ""

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,7 +15,6 @@ import (
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/sys/errkind"
-	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Fleet is the World of a real cluster. It queries the replicas, and keeps the current cluster.toml and operators.toml
@@ -24,34 +23,33 @@ type Fleet struct {
 	Script func(context.Context, Replica) error // rejuvenates one replica
 	Warn   func(text string)
 
-	dir       string // of the operator's cluster.toml
-	known     config.Cluster
-	operators *reconfig.Operators // the newest trusted ones; nil if there are none
-	memory    *Memory
-	timeout   Timeout
-	proof     config.Proof // of the running cluster at the last check
+	file    string  // the operator's cluster.toml
+	known   trusted // the newest files
+	memory  *Memory
+	timeout Timeout
+	warned  []string // the weaknesses at the last check
 }
 
 // LoadFleet reads the operator's files. path is a cluster directory or a cluster.toml. Set Script and Warn, and then
 // call Open or Read.
 func LoadFleet(path string) (*Fleet, error) {
 	file := clusterdir.File(path)
-	known, operators, err := clusterdir.Load(file)
+	known, err := loadTrusted(file)
 	if err != nil {
 		return nil, err
 	}
-	return &Fleet{dir: filepath.Dir(file), known: known, operators: operators}, nil
+	return &Fleet{file: file, known: known}, nil
 }
 
 // Dir returns the operator's directory.
-func (f *Fleet) Dir() string { return f.dir }
+func (f *Fleet) Dir() string { return filepath.Dir(f.file) }
 
 // Name returns the cluster's name.
 func (f *Fleet) Name() string { return f.known.Name }
 
 // Open locks and loads the scheduler's state. The caller must close the result.
 func (f *Fleet) Open() (*Memory, error) {
-	m, err := Open(f.dir, f.known)
+	m, err := Open(f.Dir(), f.known.Cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -63,25 +61,11 @@ func (f *Fleet) Open() (*Memory, error) {
 
 // Read is Open for a dry run, which locks and saves nothing.
 func (f *Fleet) Read() (*Memory, error) {
-	m, err := Read(f.dir, f.known)
+	m, err := Read(f.Dir(), f.known.Cluster)
 	if err != nil {
 		return nil, err
 	}
 	return m, f.resume(m)
-}
-
-// resume continues from the saved configuration, if that is newer than the operator's.
-func (f *Fleet) resume(m *Memory) error {
-	f.memory = m
-	file := filepath.Join(f.dir, Folder, config.ClusterFile)
-	if _, err := vfs.Stat(file); errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	saved, operators, err := clusterdir.Load(file)
-	if err == nil && saved.ID == f.known.ID && saved.Epoch > f.known.Epoch {
-		f.known, f.operators = saved, operators
-	}
-	return err
 }
 
 // Look implements World.
@@ -90,7 +74,7 @@ func (f *Fleet) Look(ctx context.Context) (Cluster, error) {
 }
 
 func (f *Fleet) look(ctx context.Context, limit time.Duration) (Cluster, error) {
-	current, err := survey.FindWithin(ctx, f.known, f.operators, limit)
+	current, err := survey.FindWithin(ctx, f.known.Cluster, f.known.operators, limit)
 	if err != nil {
 		return Cluster{}, unanswered(current, err)
 	}
@@ -102,17 +86,10 @@ func (f *Fleet) look(ctx context.Context, limit time.Duration) (Cluster, error) 
 		return Cluster{}, errkind.Invalid(errors.New(
 			"cannot rejuvenate the only replica of a cluster: no other replica has its state"))
 	}
-	if current.Proof == config.ProofBLS && f.proof != config.ProofBLS {
-		f.Warn(fmt.Sprintf("rejuvenation does not replace the key shares of proof = \"bls\", so an attacker who "+
-			"collects more than %d over time can stall ordering; run prime change proof=list", current.F))
+	if err := f.adopt(ctx, current); err != nil {
+		return Cluster{}, err
 	}
-	f.proof = current.Proof
-	if current.Epoch > f.known.Epoch {
-		f.known, f.operators = current.Cluster, current.Operators
-		if err := f.save(); err != nil {
-			return Cluster{}, err
-		}
-	}
+	f.warnOfWeaknesses()
 	said := make([]Answer, len(current.Members))
 	for i, m := range current.Members {
 		said[i] = Answer{State: m.State, Err: m.Err}
@@ -122,18 +99,39 @@ func (f *Fleet) look(ctx context.Context, limit time.Duration) (Cluster, error) 
 
 // Clean implements World. It runs the script only after saving the files that the script installs.
 func (f *Fleet) Clean(ctx context.Context, r Replica) error {
-	if err := f.save(); err != nil {
+	if err := f.save(f.known); err != nil {
 		return err
 	}
 	return f.Script(ctx, r)
 }
 
-func (f *Fleet) save() error {
-	err := f.memory.Write(config.ClusterFile, f.known.Encode())
-	if err == nil && f.operators != nil {
-		err = f.memory.Write(reconfig.OperatorsFile, f.operators.Encode())
+// warnOfWeaknesses reports once why rejuvenation would not evict an intruder.
+func (f *Fleet) warnOfWeaknesses() {
+	var found, inFiles []string
+	for _, r := range f.known.Replicas {
+		if len(r.DeviceKey) == 0 {
+			inFiles = append(inFiles, fmt.Sprint("r", r.ID))
+		}
 	}
-	return err
+	if len(inFiles) > 0 {
+		found = append(found, fmt.Sprintf("the identity key is in a file at %s, so an intruder who copies it can "+
+			"impersonate the replica after its rejuvenation; move it to a hardware device with prime recover --device",
+			strings.Join(inFiles, " ")))
+	}
+	if f.known.Proof == config.ProofBLS {
+		found = append(found, fmt.Sprintf("rejuvenation does not replace the key shares of proof = \"bls\", so an "+
+			"attacker who collects more than %d over time can stall ordering; run prime change proof=list", f.known.F))
+	}
+	if f.known.operators == nil {
+		found = append(found, fmt.Sprintf("%s has no %s, so the command cannot install that file; add a trusted copy",
+			f.Dir(), reconfig.OperatorsFile))
+	}
+	for _, text := range found {
+		if !slices.Contains(f.warned, text) {
+			f.Warn(text)
+		}
+	}
+	f.warned = found
 }
 
 // unanswered replaces the error of a survey with each replica's error, if too few replicas have responded.

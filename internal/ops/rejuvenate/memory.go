@@ -26,10 +26,12 @@ const memoryFile = "schedule.json"
 // Memory is what a schedule knows when it is started again.
 type Memory struct {
 	Cluster string               `json:"cluster"`         // its id
-	Last    time.Time            `json:"last,omitzero"`   // when the last cleaning began
+	Last    time.Time            `json:"last,omitzero"`   // when the last regular turn became due
 	Cycle   time.Time            `json:"cycle,omitzero"`  // when the cycle began that cleans each once
 	Cleaned map[string]time.Time `json:"cleaned"`         // when replicas came back, by their permanent keys
 	Under   *Cleaning            `json:"under,omitempty"` // the one that has begun and is not over
+	// Added is when the scheduler first saw each replica. It is zero for the members at the first turn.
+	Added map[string]time.Time `json:"added,omitempty"`
 
 	folder *dirlock.Folder // nil: nothing can be kept
 }
@@ -115,8 +117,25 @@ func (m *Memory) save() error {
 // When is when a replica was cleaned last, as far as this is known; zero: never.
 func (m *Memory) When(r Replica) time.Time { return m.Cleaned[r.permanent()] }
 
-// forget forgets the replicas that have left the cluster.
-func (m *Memory) forget(c Cluster) {
+// waitsSince orders the regular turns. A new member queues behind the others, so a replacement postpones no turn.
+func (m *Memory) waitsSince(r Replica) time.Time {
+	if cleaned := m.When(r); !cleaned.IsZero() {
+		return cleaned
+	}
+	return m.Added[r.permanent()]
+}
+
+// Track records the replicas that have joined the cluster, and forgets those that have left.
+func (m *Memory) Track(c Cluster, now time.Time) {
+	added := map[string]time.Time{}
+	for _, r := range c.Replicas {
+		at, known := m.Added[r.permanent()]
+		if !known && len(m.Added) > 0 || at.After(now) {
+			at = now
+		}
+		added[r.permanent()] = at
+	}
+	m.Added = added
 	for permanent := range m.Cleaned {
 		if _, ok := c.find(permanent); !ok {
 			delete(m.Cleaned, permanent)

@@ -22,7 +22,7 @@ type World interface {
 
 // Plan is what an operator wants.
 type Plan struct {
-	Every    time.Duration // from the beginning of one cleaning to that of the next
+	Every    time.Duration // between two regular turns
 	Once     bool          // end when each replica was cleaned once
 	Patience time.Duration // for a replica to come back, cleaned or by itself
 	Pause    time.Duration // before one replica can be cleaned again
@@ -70,13 +70,22 @@ func (s *Schedule) Run(ctx context.Context) error {
 			return err
 		}
 	}
-	for {
-		if s.seen != nil && s.over(*s.seen) {
-			return s.end()
-		}
+	for s.seen == nil || !s.over(*s.seen) {
 		if err := s.rest(ctx, after(m.Last, s.Every), "the next replica"); err != nil {
 			return err
 		}
+		if err := s.regularTurn(ctx); err != nil {
+			return err
+		}
+	}
+	return s.end()
+}
+
+// regularTurn cleans the replica that was cleaned longest ago, unless the plan is complete. Unhealthy replicas get an
+// extra turn first, but only one each: an intruder could otherwise avoid its own turn by disturbing them.
+func (s *Schedule) regularTurn(ctx context.Context) error {
+	m, began, hadExtra := s.Memory, time.Now(), map[string]bool{}
+	for {
 		c, err := s.calm(ctx)
 		if err != nil {
 			return err
@@ -84,7 +93,12 @@ func (s *Schedule) Run(ctx context.Context) error {
 		m.clamp(time.Now())
 		next, ok := s.Next(c)
 		if !ok {
-			return s.end()
+			s.seen = &c
+			return nil
+		}
+		if hadExtra[next.permanent()] {
+			return fmt.Errorf("cannot rejuvenate r%d: r%d is unhealthy again after an extra turn: %s; repair or replace "+
+				"r%[2]d, and restart the schedule", s.due(c).ID, next.ID, next.Problem)
 		}
 		if due := after(m.When(next), s.Pause); time.Now().Before(due) {
 			if err := s.rest(ctx, due, fmt.Sprintf("r%d", next.ID)); err != nil {
@@ -92,7 +106,11 @@ func (s *Schedule) Run(ctx context.Context) error {
 			}
 			continue // much may have happened
 		}
-		m.forget(c)
+		if !s.cleaned(next) && m.waitsSince(next).Equal(m.waitsSince(s.due(c))) {
+			m.Last = began // so that the waits do not delay later turns
+			return s.clean(ctx, next)
+		}
+		hadExtra[next.permanent()] = true
 		if err := s.clean(ctx, next); err != nil {
 			return err
 		}
@@ -113,9 +131,22 @@ func (s *Schedule) Next(c Cluster) (next Replica, ok bool) {
 	if i := slices.IndexFunc(waiting, s.failed); i >= 0 {
 		return waiting[i], true
 	}
-	return slices.MinFunc(waiting, func(a, b Replica) int {
-		return cmp.Or(s.Memory.When(a).Compare(s.Memory.When(b)), rank(a.spared)-rank(b.spared))
-	}), true
+	return s.oldest(waiting), true
+}
+
+// due returns the replica that has the next regular turn, in this cycle or else in the next.
+func (s *Schedule) due(c Cluster) Replica {
+	if waiting := slices.DeleteFunc(c.turns(), s.cleaned); len(waiting) > 0 {
+		return s.oldest(waiting)
+	}
+	return s.oldest(c.turns())
+}
+
+// oldest returns the replica that has waited longest.
+func (s *Schedule) oldest(replicas []Replica) Replica {
+	return slices.MinFunc(replicas, func(a, b Replica) int {
+		return cmp.Or(s.Memory.waitsSince(a).Compare(s.Memory.waitsSince(b)), rank(a.spared)-rank(b.spared))
+	})
 }
 
 // failed reports whether the last turn was that of r, and must be repeated.
@@ -183,6 +214,8 @@ func (s *Schedule) calm(ctx context.Context) (Cluster, error) {
 		trouble := c.Trouble()
 		if err != nil {
 			trouble = err.Error()
+		} else {
+			s.Memory.Track(c, time.Now())
 		}
 		switch {
 		case trouble == "" && c.Collecting && time.Now().Before(rostersDue): // the next disk may have one of f+1 copies
@@ -191,6 +224,9 @@ func (s *Schedule) calm(ctx context.Context) (Cluster, error) {
 		case err == nil && c.bearable() && (c.hopeless() || !time.Now().Before(end)):
 			return c, nil
 		case time.Now().Before(end):
+		case err == nil:
+			return c, fmt.Errorf("no replica can be taken offline: %s; fix that, and restart the schedule, because r%d "+
+				"is due", trouble, s.due(c).ID)
 		default:
 			return c, fmt.Errorf("no replica can be taken offline: %s; fix that, and restart the schedule", trouble)
 		}
@@ -219,10 +255,8 @@ func (s *Schedule) teller(what string, first time.Duration) func(why string) {
 
 // clean cleans one replica.
 func (s *Schedule) clean(ctx context.Context, r Replica) error {
-	now := time.Now()
-	s.Memory.Last = now
 	s.Memory.Under = &Cleaning{Replica: fmt.Sprintf("r%d", r.ID), Permanent: r.permanent(),
-		Session: r.session(), Since: now}
+		Session: r.session(), Since: time.Now()}
 	if err := s.Memory.save(); err != nil {
 		return err
 	}
@@ -293,7 +327,8 @@ var errSameKey = errors.New("it still runs with its previous key: the command mu
 // slow is how long a replica may be away before anything is said of that.
 const slow = 10 * time.Second
 
-// returns waits until the replica that is being cleaned is back.
+// returns waits until the replica is back, after the command has succeeded. It can only reject that success: the
+// command alone knows whether the new key is the cleaned machine's.
 func (s *Schedule) returns(ctx context.Context) error {
 	under := s.Memory.Under
 	tell := s.teller("waiting for "+under.Replica, slow)
@@ -310,6 +345,8 @@ func (s *Schedule) returns(ctx context.Context) error {
 			err = errors.New(r.Problem)
 		case r.session() == under.Session:
 			err = errSameKey
+		case c.Changing: // the key may be an intruder's, which the next epoch replaces
+			err = errors.New(c.Trouble())
 		default:
 			return s.returned(c, r)
 		}

@@ -29,11 +29,16 @@ type Command struct {
 	JSON          bool     `name:"json" help:"Print one JSON object."`
 }
 
+const assumesDevices = `The model assumes identity keys in hardware devices, and a script that rebuilds each machine.
+With key files, an intruder keeps the replica's identity: use --rejuvenations 0.`
+
 // Help is shown below the flags.
 func (*Command) Help() string {
 	return `Calculates the probability that a cluster never has more than f compromised replicas when they are
 rejuvenated in turn. Replicas are assumed to be compromised independently. The command solves for the first of these
 that you omit: replica strength, probability, rejuvenation rate, cluster size, lifetime.
+
+` + assumesDevices + `
 
 With --sites, it shows how to place replicas so that the cluster keeps ordering updates while one site is lost, f
 replicas are compromised and one is recovering.

@@ -62,6 +62,9 @@ func (c *Command) describe(w io.Writer, what unknown, a *system) error {
 		}
 		fmt.Fprintf(t, "  %s\t%s\t%s\t%s\n", row.flag, from, a.show(row.flag), row.unit)
 	}
+	if a.Rejuvenations > 0 {
+		fmt.Fprintf(t, "\n%s\n", assumesDevices)
+	}
 	return t.Flush()
 }
 

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/rejuvenate"
+	"github.com/primebft/prime/internal/ops/survey"
+)
+
+// schedulerTurn starts a scheduler, and returns the operators.toml that its script finds.
+func schedulerTurn(t *testing.T, c *changeable) (operators []byte, err error) {
+	t.Helper()
+	f, err := rejuvenate.LoadFleet(c.dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.Warn = func(string) {}
+	f.Script = func(context.Context, rejuvenate.Replica) error {
+		saved, err := config.LoadCluster(filepath.Join(c.dir, rejuvenate.Folder, config.ClusterFile))
+		if err != nil || saved.Digest() != c.seats[0].runs.Digest() {
+			t.Errorf("the script runs without the current cluster.toml: %v", err)
+		}
+		operators, _ = os.ReadFile(filepath.Join(c.dir, rejuvenate.Folder, reconfig.OperatorsFile))
+		return nil
+	}
+	m, err := f.Open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	now, err := f.Look(t.Context())
+	if err == nil {
+		err = f.Clean(t.Context(), now.Replicas[0])
+	}
+	return operators, err
+}
+
+func TestSchedulerSavesOnlyProvenOperators(t *testing.T) {
+	t.Parallel()
+	c := rejuvenable(t)
+	file, first := c.path(reconfig.OperatorsFile), c.seats[0].operators.Encode()
+	expect := func(when string, setup error, want []byte, wantErr error) {
+		t.Helper()
+		got, err := schedulerTurn(t, c)
+		if setup != nil || !bytes.Equal(got, want) || !errors.Is(err, wantErr) {
+			t.Fatalf("%s: the script finds %q, want %q: %v", when, got, want, errors.Join(setup, err))
+		}
+	}
+	expect("no file", os.Remove(file), nil, nil)
+	expect("listed", os.WriteFile(file, first, 0o600), first, nil)
+	c.install(1, "mallory")
+	other := c.seats[0].operators.Encode()
+	expect("unproven", os.WriteFile(file, first, 0o600), nil, survey.ErrUnproven)
+	expect("unproven, with only the saved file", os.Remove(file), nil, survey.ErrUnproven)
+	expect("listed later", os.WriteFile(file, other, 0o600), other, nil)
+}
+
+func TestSchedulerRunsNoScriptWithoutSaving(t *testing.T) {
+	t.Parallel()
+	c := rejuvenable(t)
+	if err := os.MkdirAll(filepath.Join(c.dir, rejuvenate.Folder, reconfig.OperatorsFile, "x"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := schedulerTurn(t, c); err == nil {
+		t.Error("the turn succeeded although operators.toml cannot be written")
+	}
+}
