@@ -45,7 +45,7 @@ func TestKeyInTPM(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(c.folder(3), "replica.key"), file, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	refuse(t, 2, []string{"run", "--dir", c.folder(3)}, "replica.key", "wrong key")
+	refuse(t, 2, []string{"run", "--dir", c.folder(3)}, "replica.key", "wrong key", "replace the replica")
 }
 
 // TestKeyInToken: the same for a token that speaks PKCS #11, through the program for such tokens.
@@ -86,7 +86,7 @@ func softToken(t *testing.T, dir string) string {
 // the device has certified.
 func lostWithDevice(t *testing.T, device string) *cluster {
 	t.Helper()
-	c := joined(t, map[int]string{2: device})
+	c := joined(t, 4, map[int]string{2: device})
 	c.start(1, 2, 3, 4)
 	must(t, "submit", "--dir", c.folder(2), "before")
 	first := c.keys(2)
@@ -102,13 +102,13 @@ func lostWithDevice(t *testing.T, device string) *cluster {
 	return c
 }
 
-// joined makes a cluster of four replicas by prime keygen and prime join; devices have the permanent keys of
+// joined makes a cluster of n replicas by prime keygen and prime join; devices have the permanent keys of
 // some.
-func joined(t *testing.T, devices map[int]string) *cluster {
+func joined(t *testing.T, n int, devices map[int]string, flags ...string) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: t.TempDir(), base: freePorts(t, 8), run: make([]*proctest.Process, 5)}
+	c := &cluster{t: t, dir: t.TempDir(), base: freePorts(t, 2*n), run: make([]*proctest.Process, n+1)}
 	var public []string
-	for i := 1; i <= 4; i++ {
+	for i := 1; i <= n; i++ {
 		args := []string{"keygen", "--dir", c.folder(i), "--id", fmt.Sprint(i), "--base-port",
 			fmt.Sprint(c.base)}
 		if devices[i] != "" {
@@ -117,8 +117,8 @@ func joined(t *testing.T, devices map[int]string) *cluster {
 		must(t, args...)
 		public = append(public, filepath.Join(c.folder(i), fmt.Sprintf("r%d.public.toml", i)))
 	}
-	for i := 1; i <= 4; i++ {
-		must(t, append([]string{"join", "--dir", c.folder(i), "--preset", "local"}, public...)...)
+	for i := 1; i <= n; i++ {
+		must(t, slices.Concat([]string{"join", "--dir", c.folder(i), "--preset", "local"}, flags, public)...)
 	}
 	return c
 }

@@ -109,21 +109,33 @@ func rejuvenate(t *testing.T, c *cluster, first, second int) {
 		}
 	}
 	c.start(others...)
+	warnings := c.round(fmt.Sprintf(cleaning, program(t, "prime")), all, first, second)
+	if strings.Count(warnings, keyFileWarning) != 1 {
+		t.Errorf("want one warning about key files:\n%s", warnings)
+	}
+}
+
+const keyFileWarning = "warning: the identity key is in a file at r1 r2 r3"
+
+// round rejuvenates the replicas in the given directories under load, and returns the scheduler's standard error.
+func (c *cluster) round(script string, all []int, first, second int) string {
+	t, epoch := c.t, c.status(first).Epoch
+	t.Helper()
 	t.Cleanup(c.endAll)
 	seen := c.follow(first, second)
 	load := submitAll(t, c, 4)
-	r := primeFor(t, 20*time.Minute, nil, "rejuvenate", "--dir", c.dir, "--once", "--json", "--command",
-		fmt.Sprintf(cleaning, program(t, "prime")))
+	r := primeFor(t, 20*time.Minute, nil, "rejuvenate", "--dir", c.dir, "--once", "--json", "--command", script)
 	if r.code != 0 {
 		t.Fatalf("exit %d\n%s%s", r.code, r.out, r.err)
 	}
 	acknowledged := load.end()
 	load.report(r.out, len(all))
 	for _, id := range all {
-		c.inEpoch(id, uint32(len(all)+1))
+		c.inEpoch(id, epoch+uint32(len(all)))
 	}
 	c.agree(uint64(len(acknowledged)), all...)
 	seen.demand(acknowledged)
+	return r.err
 }
 
 // follower reads the stream of a cluster while its replicas come and go.

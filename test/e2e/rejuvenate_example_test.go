@@ -1,0 +1,110 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/internal/crypto/identity/tpm/tpmtest"
+	"github.com/primebft/prime/internal/sys/shell"
+)
+
+// exampleScript archives the replicas' directories, and returns the command that runs the example script.
+func (c *cluster) exampleScript() string {
+	c.t.Helper()
+	if _, err := exec.LookPath("timeout"); err != nil {
+		c.t.Skip("the example script needs GNU coreutils")
+	}
+	c.sh(`for r in r?; do mkdir -p archive/host-$r; tar -C $r -cf archive/host-$r/$r-keys.tar .; done`)
+	return shell.Command("testdata/site/turn", program(c.t, "prime"), "prime", "run")
+}
+
+// sh runs shell commands in the cluster's directory.
+func (c *cluster) sh(commands string) {
+	c.t.Helper()
+	cmd := exec.Command("sh", "-exc", commands)
+	cmd.Dir = c.dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		c.t.Fatalf("%v\n%s", err, out)
+	}
+}
+
+// The example script rebuilds six replicas with TPMs under load. Since their archives and the scheduler's files were
+// made, r7 has become r2, and an operator was added.
+func TestExampleScriptWithTPMs(t *testing.T) {
+	t.Parallel()
+	devices := map[int]string{}
+	for id := 1; id <= 7; id++ {
+		devices[id] = tpmtest.Start(t)
+	}
+	office := t.TempDir()
+	key, receipt := filepath.Join(office, "alice.key"), filepath.Join(office, "receipt.json")
+	alice := strings.TrimSpace(must(t, "operators", "keygen", key))
+	bob := strings.TrimSpace(must(t, "operators", "keygen", filepath.Join(office, "bob.key")))
+	c := joined(t, 7, devices, "--f", "2", "--operator", alice)
+	script := c.exampleScript()
+	c.sh("cp r1/cluster.toml r1/operators.toml .; " + shell.Command("cp", "cluster.toml", "operators.toml", office))
+	c.start(1, 2, 3, 4, 5, 6, 7)
+	r := primeFor(t, 5*time.Minute, nil, "change", "--dir", office, "--operator-key", key, "--yes", "f=1", "k=1",
+		"--remove-replica", "r2", "--add-operator", bob)
+	if r.code != 0 {
+		t.Fatalf("exit %d\n%s%s", r.code, r.out, r.err)
+	}
+	c.run[2].WaitExit()
+	c.inEpoch(1, 2)
+	must(t, "submit", "--dir", office, "--receipt", receipt, "first")
+	c.sh(`rm -r r2; touch r7/planted r7/epochs/planted; echo '# planted' >>r7/node.toml`)
+
+	if out := c.round(script, []int{1, 3, 4, 5, 6, 7}, 1, 3); strings.Contains(out, "warning") {
+		t.Errorf("want no warning:\n%s", out)
+	}
+	c.sh(`test -z "$(find r? -name planted -o -name session-0.key; grep planted r7/node.toml)"
+		grep ` + bob + ` r7/operators.toml
+		for t in archive/*/untrusted-epochs-*.tar; do mkdir $t.d; tar -C $t.d -xf $t; done`)
+	verify := []string{"verify", "--dir", filepath.Join(c.dir, "rejuvenation"), receipt}
+	histories, _ := filepath.Glob(filepath.Join(c.dir, "archive", "*", "*.d"))
+	for _, dir := range append(histories, c.folder(1)) {
+		verify = append(verify, "--changes", dir)
+	}
+	must(t, verify...)
+}
+
+// No peer runs here, so the script must never succeed.
+func TestExampleScriptFails(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs sh: make test-all runs it")
+	}
+	t.Parallel()
+	for _, test := range []struct {
+		says, before, afterReimage string
+		reimaged                   bool
+	}{
+		{"exactly one rN-keys.tar", "rm -r archive", "", false},
+		{"has no operators.toml", "rm operators.toml", "", false},
+		{"no SSH host key", "rm -r r1/*", `rm "$2"`, true},
+		{"SSH host key before", "echo a b >archive/host-r1/used-host-keys", `echo a b c >"$2"`, true},
+		{"still contains files", "", `cp -R "$old.$$" "$old"`, true},
+		{"wrong key", "cp r2/replica.key r1; tar -C r1 -cf archive/host-r1/r1-keys.tar .", "", true},
+		{"has not rejoined", "", "SITE_PROGRAM=false", true},
+		{"r1 has not rejoined", "", "rejoin_seconds=2", true},
+	} {
+		t.Run(test.says, func(t *testing.T) {
+			c := newGroup(t, 1, 0)
+			cmd := exec.Command("sh", "-c", c.exampleScript())
+			c.sh(test.before)
+			t.Cleanup(c.endAll)
+			cmd.Env = append(os.Environ(), "PRIME_REPLICA=r1", "PRIME_DIR="+c.folder(1), "PRIME_CONFIG_DIR="+c.dir,
+				"SITE_FAULT="+test.afterReimage)
+			out, err := cmd.CombinedOutput()
+			aside, _ := filepath.Glob(fmt.Sprint(c.folder(1), ".[0-9]*"))
+			if err == nil || !bytes.Contains(out, []byte(test.says)) || (len(aside) > 0) != test.reimaged {
+				t.Errorf("%v; set aside: %v\n%s", err, aside, out)
+			}
+		})
+	}
+}
