@@ -57,7 +57,9 @@ func TestExampleScriptWithTPMs(t *testing.T) {
 	}
 	c.run[2].WaitExit()
 	c.inEpoch(1, 2)
-	must(t, "submit", "--dir", office, "--receipt", receipt, "first")
+	client := filepath.Join(office, "client.key")
+	must(t, "clients", "keygen", client)
+	must(t, "submit", "--dir", office, "--key", client, "--receipt", receipt, "first")
 	c.sh(`rm -r r2; touch r7/planted r7/epochs/planted; echo '# planted' >>r7/node.toml`)
 
 	if out := c.round(script, []int{1, 3, 4, 5, 6, 7}, 1, 3); strings.Contains(out, "warning") {
@@ -66,9 +68,11 @@ func TestExampleScriptWithTPMs(t *testing.T) {
 	c.sh(`test -z "$(find r? -name planted -o -name session-0.key; grep planted r7/node.toml)"
 		grep ` + bob + ` r7/operators.toml
 		for t in archive/*/untrusted-epochs-*.tar; do mkdir $t.d; tar -C $t.d -xf $t; done`)
+	recent := filepath.Join(office, "recent.json")
+	must(t, "submit", "--dir", office, "--key", client, "--receipt", recent, "last")
 	verify := []string{"verify", "--dir", filepath.Join(c.dir, "rejuvenation"), receipt}
 	histories, _ := filepath.Glob(filepath.Join(c.dir, "archive", "*", "*.d"))
-	for _, dir := range append(histories, c.folder(1)) {
+	for _, dir := range append(histories, recent) {
 		verify = append(verify, "--changes", dir)
 	}
 	must(t, verify...)

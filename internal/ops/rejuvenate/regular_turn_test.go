@@ -20,7 +20,7 @@ func (w *world) runDisturbed(p Plan, long time.Duration, returned func(id int)) 
 		w.t.Fatal(err)
 	}
 	defer m.Close()
-	p.Patience, p.Pause = 15*time.Minute, membership.RenewalPause
+	p.Patience, p.Pause = 10*time.Second, membership.RenewalPause
 	ctx, cancel := context.WithTimeout(w.t.Context(), long)
 	defer cancel()
 	return (&Schedule{Plan: p, World: w, Memory: m, Tell: func(e Event) {
@@ -48,6 +48,9 @@ func TestSickReplicaPostponesNoTurn(t *testing.T) {
 		want := []int{rounds, rounds, 1 + 5*rounds, rounds, rounds, rounds}
 		if !errors.Is(err, context.DeadlineExceeded) || !slices.Equal(turns, want) {
 			w.t.Errorf("turns by replica %v, want %v: %v", turns, want, err)
+		}
+		if late := w.at[len(w.at)-1] - 5*rounds*time.Hour; late > time.Minute {
+			w.t.Errorf("the last regular turn is %s late", late)
 		}
 	})
 }
