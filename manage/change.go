@@ -59,6 +59,7 @@ type Change struct {
 //
 // If key rotations or edits of other keys in the lists of clients and readers come first, it signs the change again and
 // retries until Cluster.Timeout, without another call of Cluster.Confirm. Any other change causes ErrConflict.
+// Confirm is called again only for a new difference that no operator has signed, such as a moved identity key.
 //
 // A change that is already in effect succeeds with OutcomeUnchanged, so most calls can be repeated after ErrPending.
 // Removals cannot: check with DryRun whether they took effect, because a replica's ID passes to another replica.
@@ -81,9 +82,8 @@ func (c *Change) check() error {
 
 // make plans the change and carries it out.
 func (c *Change) make(p *plan, keys []crypto.Signer) (_ *Result, err error) {
-	var signers []reconfig.Signer
 	if !c.DryRun {
-		signers, err = newSigners(keys)
+		p.signers, err = newSigners(keys)
 	}
 	if err := cmp.Or(err, c.check(), p.needsConfirm()); err != nil {
 		return nil, err
@@ -91,15 +91,15 @@ func (c *Change) make(p *plan, keys []crypto.Signer) (_ *Result, err error) {
 	if err := p.find(); err != nil {
 		return nil, err
 	}
-	own := ownChange{*c, signers}
+	own := ownChange{*c}
 	if err := c.adjust(p); err != nil {
 		return nil, err
 	}
 	if c.Survivors && p.running.Reset != config.ResetForbidden {
-		return c.resetMake(p, signers)
+		return c.resetMake(p)
 	}
 	if c.Survivors {
-		return c.surviveMake(p, signers)
+		return c.surviveMake(p)
 	}
 	if err := c.edit(p); err != nil {
 		return nil, err
@@ -159,7 +159,7 @@ func (p *plan) change() reconfig.Change {
 // carryOut signs the change and submits it, or writes it to a file.
 func (o ownChange) carryOut(p *plan) (*Result, error) {
 	const question = "sign this change?"
-	if err := o.change.checkSigners(p, o.signers); err != nil {
+	if err := o.change.checkSigners(p); err != nil {
 		return nil, err
 	}
 	if lead := time.Until(p.running.Now()).Round(time.Second); lead > session.Grace {
@@ -183,11 +183,11 @@ func (o ownChange) carryOut(p *plan) (*Result, error) {
 }
 
 // checkSigners refuses keys that are not those of operators, or too few to submit the change.
-func (c *Change) checkSigners(p *plan, signers []reconfig.Signer) error {
-	if err := maySign(p.running.Operators, signers); err != nil {
+func (c *Change) checkSigners(p *plan) error {
+	if err := p.maySign(); err != nil {
 		return err
 	}
-	if needed := p.running.Operators.Quorum; needed > len(signers) && c.Out == "" {
+	if needed := p.running.Operators.Quorum; needed > len(p.signers) && c.Out == "" {
 		return errkind.Invalid(fmt.Errorf("--out: %d operators have to sign; write the change to a file with --out, "+
 			"and have the others run prime change sign", needed), ErrSignatures)
 	}

@@ -60,13 +60,18 @@ const epochTimeout = 10 * time.Minute
 // Calls may run concurrently, but of two changes for the same epoch only one takes effect; Reconfigure may retry.
 type Cluster struct {
 	// Dir is a directory with cluster.toml and operators.toml, or the path of cluster.toml. The files may be from an
-	// earlier epoch. Reconfigure, Sign and Submit update them, except in the directory of a replica.
+	// earlier epoch. Reconfigure, Sign and Submit update them after Confirm, except in the directory of a replica.
+	// Other operators than those of operators.toml are signed or saved only if signed changes lead to them. Without that
+	// file, a call signs only if it has the keys of all operators, and all are required.
 	Dir string
 	// Timeout limits the wait for the next epoch (default 10 minutes), and for a backup or checkpoint (default 3 hours).
 	Timeout time.Duration
 	// Confirm is called after all checks, before a change or a restore is signed or a change file is submitted. If it
 	// returns an error, the call ends with that error. question is the prompt of the commands. Nil accepts a plan, except
 	// one that can lose or forge data: a forced reconfiguration, a reset, and a restore without RestoreOptions.Trust.
+	//
+	// A call that finds its change in effect calls Confirm before it saves Plan.Adopted. An error then only leaves the
+	// files in Dir unchanged.
 	Confirm func(question string, plan Plan) error
 	// Progress receives the steps of a call, one at a time, and never after the call has returned. It may be nil.
 	Progress func(Progress)
@@ -105,6 +110,10 @@ type Plan struct {
 	Survivors *Survivors // not nil if the reconfiguration is forced, except in a dry run
 	Reset     bool       // the cluster discards all of its state
 	Backup    *Backup    // the file that a restore was given; otherwise nil
+
+	// Adopted is how the running cluster differs from the files in Cluster.Dir, apart from rotated session keys. A
+	// signature also covers these values. They are reported as StepWarning, and begin the Text that Confirm receives.
+	Adopted []config.Difference
 }
 
 // Outcome says how far a call has come. The values are those of the commands' JSON output.

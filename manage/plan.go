@@ -1,7 +1,6 @@
 package manage
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -35,6 +34,11 @@ type plan struct {
 	absent   []int               // replicas that need not vote
 	document *reconfig.Document  // nil before it is signed
 
+	signers  []reconfig.Signer   // nil if the call signs nothing
+	trusted  *reconfig.Operators // the operator's operators.toml as it was at first; nil if there was none
+	unproven error               // why running.Operators may be neither signed nor saved
+	review   review
+
 	unconfirmed bool // running is the operator's copy, which fewer than f+1 replicas confirm
 
 	emergency bool       // too few replicas are left to commit the change
@@ -55,14 +59,23 @@ func load(file string) (config.Cluster, *reconfig.Operators, error) {
 // errStopped is the error of an interrupt that left the cluster unchanged.
 var errStopped = errors.New("interrupted before the change was committed: nothing has changed")
 
-// find asks the replicas for the running configuration, and reports their state.
-func (p *plan) find() error {
+// find asks the replicas for the running configuration, and reports their state and the differences from the
+// operator's files. It saves nothing.
+func (p *plan) find() (err error) {
 	p.file = clusterdir.File(p.options.Dir)
-	known, operators, err := load(p.file)
-	if err != nil {
+	if p.known, p.trusted, err = load(p.file); err != nil {
 		return err
 	}
-	p.known = known
+	err = p.findFrom(p.known, p.trusted)
+	if err == nil {
+		p.compare()
+		err = p.ctx.Err()
+	}
+	return p.stopped(notDecided, err)
+}
+
+// findFrom sets p.running, starting from a configuration that may be outdated.
+func (p *plan) findFrom(known config.Cluster, operators *reconfig.Operators) (err error) {
 	var running *survey.Running
 	for told := false; ; told = true {
 		if p.survives() {
@@ -87,26 +100,7 @@ func (p *plan) find() error {
 	if err != nil && p.ctx.Err() == nil && p.survives() {
 		err = p.findLeft(known, operators)
 	}
-	if err == nil {
-		p.refresh(operators)
-	}
-	return p.stopped(notDecided, err)
-}
-
-// refresh brings the operator's copy of the configuration up to date if the cluster has changed without it, as when the
-// command that changed it was stopped after the decision. operators are those of the copy; nil if it has none.
-func (p *plan) refresh(operators *reconfig.Operators) {
-	now := p.running.Operators
-	same := now == nil || operators == nil || bytes.Equal(now.Encode(), operators.Encode())
-	if p.dryRun || p.known.Epoch == p.running.Epoch && same {
-		return
-	}
-	file, err := p.keep(p.running.Cluster, now)
-	if err != nil {
-		p.warn("cannot update the local copy of the configuration: %v", err)
-		return
-	}
-	p.say("updated %s to epoch %d", file, p.running.Epoch)
+	return err
 }
 
 // differences is everything that the change would make different.
@@ -161,19 +155,24 @@ func (p *plan) show() {
 // public returns a Plan that shares no memory with the change.
 func (p *plan) public() Plan {
 	out := Plan{Next: cloneCluster(p.next), Operators: cloneOperators(p.then), Differences: p.differences(),
-		Text: p.describe(), Absent: slices.Clone(p.absent), Survivors: p.survivors.clone(), Reset: p.reset}
+		Text: p.describe(), Absent: slices.Clone(p.absent), Survivors: p.survivors.clone(), Reset: p.reset,
+		Adopted: p.adopted()}
 	if p.document != nil {
 		out.Until = p.document.Change.Until
 	}
 	return out
 }
 
-// confirm asks the caller whether to proceed.
+// confirm asks the caller whether to proceed, and then saves the running configuration.
 func (p *plan) confirm(question string) error {
 	if err := p.needsConfirm(); err != nil {
 		return err
 	}
-	return p.stopped(notDecided, p.ask(question, p.public()))
+	if err := p.present(question); err != nil {
+		return p.stopped(notDecided, err)
+	}
+	p.refresh()
+	return nil
 }
 
 // needsConfirm refuses a change that can discard updates if the caller would not see what is lost.
@@ -272,18 +271,16 @@ func (p *plan) nextStep(file string) string {
 
 // finish ends a call whose change has begun an epoch.
 func (p *plan) finish() (*Result, error) {
-	file, err := p.keep(p.next, p.then)
-	if err != nil {
-		p.warn("cannot update the local copy of the configuration: %v", err)
-	}
+	p.save(p.next, p.then)
 	p.updateNames()
 	return p.result(OutcomeRunning, fmt.Sprintf("epoch %d is running", p.next.Epoch),
-		append(p.left(file), p.remainingRights()...)...)
+		append(p.left(p.file), p.remainingRights()...)...)
 }
 
 // already ends the call because the cluster runs what it was to run. That may be the work of a call that was
 // stopped before it could say what is left to do.
 func (p *plan) already(outcome Outcome, text string) (*Result, error) {
+	p.refresh()
 	p.updateNames()
 	switch file := p.file; {
 	case p.known.Epoch == p.running.Epoch:
@@ -298,11 +295,11 @@ func (p *plan) already(outcome Outcome, text string) (*Result, error) {
 
 // keep writes a new configuration into the operator's directory, and leaves the former one beside it. A replica updates
 // its own directory. operators may sign the next change; nil if there are none.
-func (p *plan) keep(now config.Cluster, operators *reconfig.Operators) (file string, err error) {
-	file = p.file
+func (p *plan) keep(now config.Cluster, operators *reconfig.Operators) error {
+	file := p.file
 	dir := filepath.Dir(file)
 	if _, err := vfs.Stat(filepath.Join(dir, config.NodeFile)); err == nil {
-		return file, nil
+		return nil
 	}
 	defer clusterdir.Lock(dir)()
 	copied, err := config.LoadCluster(file)
@@ -310,28 +307,25 @@ func (p *plan) keep(now config.Cluster, operators *reconfig.Operators) (file str
 		err = fmt.Errorf("%s now describes another cluster, and was left unchanged", file)
 	}
 	if err != nil || copied.Epoch > now.Epoch { // another call has been faster
-		return file, err
+		return err
 	}
-	if copied.Epoch != now.Epoch {
-		former, err := fsutil.Read(file)
-		if err != nil {
-			return file, err
-		}
-		if err := errors.Join(fsutil.Replace(fmt.Sprintf("%s.epoch-%d", file, copied.Epoch), former),
-			fsutil.Replace(file, now.Encode())); err != nil {
-			return file, err
-		}
+	if operators != nil { // first, because only changes since the epoch of cluster.toml can prove them again
+		err = fsutil.Replace(filepath.Join(dir, reconfig.OperatorsFile), operators.Encode())
 	}
-	if operators == nil {
-		return file, nil
+	if err != nil || copied.Epoch == now.Epoch {
+		return err
 	}
-	// Last: where only these are old, the replicas report the current ones.
-	return file, fsutil.Replace(filepath.Join(dir, reconfig.OperatorsFile), operators.Encode())
+	former, err := fsutil.Read(file)
+	if err != nil {
+		return err
+	}
+	return errors.Join(fsutil.Replace(fmt.Sprintf("%s.epoch-%d", file, copied.Epoch), former),
+		fsutil.Replace(file, now.Encode()))
 }
 
 // updateNames brings the names of prime-etcd's frontends up to date after a change.
 func (p *plan) updateNames() {
-	if p.dryRun {
+	if !p.maySave() {
 		return
 	}
 	defer clusterdir.Lock(filepath.Dir(p.file))()

@@ -37,8 +37,8 @@ func (p *plan) left(file string) []string {
 			todo = append(todo, fmt.Sprintf("r%d has not reached the new epoch yet; it catches up automatically", m.ID))
 		case m.Err == nil && feature.RebasedChanges.In(next.Rules):
 			todo = append(todo, fmt.Sprintf("r%d was set up for epoch %d, and follows automatically if only key rotations "+
-				"came between; if it keeps waiting, stop it, copy epochs/%d.json from a replica that you trust into its data "+
-				"directory, and start it", m.ID, m.State.Epoch, next.Epoch))
+				"came between; if it keeps waiting, stop it, copy epochs/%d.json into its data directory if %d replicas have "+
+				"the same file, and start it", m.ID, m.State.Epoch, next.Epoch, max(before.F, next.F)+1))
 		default:
 			todo = append(todo, fmt.Sprintf("r%d is new: copy %s and the %s next to it to the new machine, and run prime join "+
 				"--running there, which prints the start command", m.ID, file, reconfig.OperatorsFile))

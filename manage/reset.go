@@ -15,7 +15,7 @@ import (
 )
 
 // resetMake resets a cluster of ephemeral replicas after too many of them have stopped.
-func (c *Change) resetMake(p *plan, signers []reconfig.Signer) (*Result, error) {
+func (c *Change) resetMake(p *plan) (*Result, error) {
 	edits := len(c.Settings) + len(c.AddClients) + len(c.RemoveClients) + len(c.AddReaders) + len(c.RemoveReaders) +
 		len(c.Add) + len(c.Replace) + len(c.Remove)
 	if edits > 0 || c.changesOperators() || len(c.Absent) > 0 || c.From != 0 || c.Out != "" {
@@ -46,13 +46,13 @@ func (c *Change) resetMake(p *plan, signers []reconfig.Signer) (*Result, error) 
 	if c.DryRun {
 		return p.result(OutcomePlanned, "nothing has changed")
 	}
-	if err := maySign(p.then, signers); err != nil {
+	if err := p.maySign(); err != nil {
 		return nil, err
 	}
 	if err := p.confirm("reset the cluster and discard everything that it has ordered?"); err != nil {
 		return nil, err
 	}
-	for _, s := range signers {
+	for _, s := range p.signers {
 		consent, err := s.Consent(p.running.Cluster)
 		if err != nil {
 			return nil, err
@@ -112,8 +112,6 @@ func (p *plan) awaitReset(roll *reconfig.Roll) (*Result, error) {
 		return p.pending(isDecided, fmt.Errorf("the reset is authorized, but only %d replicas are in epoch %d: %w; "+
 			"epoch %d: %s", len(there), p.next.Epoch, err, p.running.Epoch, roll.Lacks()))
 	}
-	if _, err := p.keep(p.next, p.then); err != nil {
-		p.warn("cannot update the local copy of the configuration: %v", err)
-	}
+	p.save(p.next, p.then)
 	return p.result(OutcomeRunning, fmt.Sprintf("epoch %d is running with empty state", p.next.Epoch))
 }

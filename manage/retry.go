@@ -59,6 +59,9 @@ func (p *plan) commit(s source, question string) (*Result, error) {
 		if err == nil {
 			voters, err = p.awaitVoters(s, survey.Timeout)
 		}
+		if err == nil && p.review != accepted {
+			err = p.confirm(question)
+		}
 	}
 	switch {
 	case errors.Is(err, errInEffect):
@@ -105,8 +108,9 @@ func (p *plan) afterFailure(t *transition, failure error) (*runningCluster, erro
 
 // findAgain returns the running cluster without reporting it, or nil.
 func (p *plan) findAgain() *runningCluster {
-	quiet := &plan{call: &call{ctx: p.ctx, options: Cluster{Dir: p.options.Dir}}}
-	if p.ctx.Err() != nil || quiet.find() != nil || quiet.running.ID != p.running.ID || quiet.running.Operators == nil {
+	quiet := &plan{call: &call{ctx: p.ctx}}
+	err := quiet.findFrom(p.running.Cluster, p.running.Operators)
+	if err != nil || quiet.running.ID != p.running.ID || quiet.running.Operators == nil {
 		return nil
 	}
 	return quiet.running
@@ -117,11 +121,15 @@ func (p *plan) moveTo(now *runningCluster, s source) error {
 	earlier := p.running
 	p.running = now
 	err := s.replan(p, earlier)
-	if errors.Is(err, errInEffect) {
+	switch {
+	case errors.Is(err, errInEffect):
 		p.next, p.then = now.Cluster, now.Operators
-	} else if err == nil {
+	case err != nil:
+		return err
+	default:
 		p.say("epoch %d has begun in the meantime; the change still applies", now.Epoch)
 	}
+	p.compareAgain(earlier)
 	return err
 }
 
@@ -143,7 +151,7 @@ func (p *plan) awaitVoters(s source, patience time.Duration) ([]survey.Member, e
 		switch now := p.findAgain(); {
 		case now == nil:
 		case now.Digest() == p.running.Digest():
-			p.running = now
+			p.running.Members = now.Members // the digest does not cover the operators
 		case now.Epoch > p.running.Epoch:
 			if err := p.moveTo(now, s); err != nil {
 				return nil, err
@@ -190,8 +198,7 @@ func (p *plan) rebase() error {
 // ownChange is a change that the call can sign. Under any rules, it is planned and signed again after key rotations
 // and edits of other keys' rights, provided that it still has the effect that the operator has seen.
 type ownChange struct {
-	change  Change // as the caller passed it
-	signers []reconfig.Signer
+	change Change // as the caller passed it
 }
 
 func (o ownChange) replan(p *plan, earlier *runningCluster) error {
@@ -241,5 +248,5 @@ func (o ownChange) sign(p *plan) (err error) {
 	if p.document, err = reconfig.NewDocument(change); err != nil {
 		return err
 	}
-	return signAll(p.document, o.signers)
+	return signAll(p.document, p.signers)
 }

@@ -24,14 +24,14 @@ func (c Cluster) Sign(ctx context.Context, file string, keys ...crypto.Signer) (
 		if err != nil {
 			return nil, err
 		}
-		p, err := call.open(file, nil)
+		p, err := call.open(file, nil, signers)
 		if err != nil {
 			return nil, err
 		}
 		if r, err := p.checkFile(file); r != nil || err != nil {
 			return r, err
 		}
-		if err := maySign(p.running.Operators, signers); err != nil {
+		if err := p.maySign(); err != nil {
 			return nil, err
 		}
 		if err := p.confirm("sign this change?"); err != nil {
@@ -75,7 +75,7 @@ func (c Cluster) Submit(ctx context.Context, file string) (*Result, error) {
 // a forced reconfiguration, which has no vote, the list must be empty.
 func (c Cluster) SubmitWithout(ctx context.Context, file string, absent ...int) (*Result, error) {
 	return run(ctx, c, func(call *call) (*Result, error) {
-		p, err := call.open(file, absent)
+		p, err := call.open(file, absent, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -99,7 +99,7 @@ func (c Cluster) SubmitWithout(ctx context.Context, file string, absent ...int) 
 }
 
 // open reads a signed change and reports its differences from the running configuration.
-func (c *call) open(file string, absent []int) (*plan, error) {
+func (c *call) open(file string, absent []int, signers []reconfig.Signer) (*plan, error) {
 	d, key, err := clusterdir.ReadChangeWithKey(file)
 	if err != nil {
 		return nil, err
@@ -114,7 +114,7 @@ func (c *call) open(file string, absent []int) (*plan, error) {
 		mergePublicCopy(file, d)
 	}
 	p := &plan{call: c, document: d, next: d.Change.Next, then: &d.Change.Operators, absent: slices.Compact(absent),
-		reset: d.Change.Reset != nil, key: key}
+		reset: d.Change.Reset != nil, key: key, signers: signers}
 	if s := d.Change.Survivors; s != nil {
 		if p.survivors = (&Survivors{Ordinal: s.Ordinal}); s.Newest > s.Ordinal {
 			p.survivors.GivenUpTo = s.Newest

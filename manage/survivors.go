@@ -60,7 +60,7 @@ func (v *Survivors) clone() *Survivors {
 }
 
 // surviveMake makes a change for a cluster that has lost too many replicas to decide one.
-func (c *Change) surviveMake(p *plan, signers []reconfig.Signer) (*Result, error) {
+func (c *Change) surviveMake(p *plan) (*Result, error) {
 	if c.changesOperators() {
 		return nil, errkind.Invalid(errors.New(
 			"--survivors: operators cannot be changed in a forced reconfiguration; change them afterwards"))
@@ -93,10 +93,10 @@ func (c *Change) surviveMake(p *plan, signers []reconfig.Signer) (*Result, error
 	if c.DryRun {
 		return p.result(OutcomePlanned, "nothing has changed")
 	}
-	if err := c.checkSigners(p, signers); err != nil {
+	if err := c.checkSigners(p); err != nil {
 		return nil, err
 	}
-	chosen, err := p.choose(left, signers[0], c.From)
+	chosen, err := p.choose(left, p.signers[0], c.From)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +120,7 @@ func (c *Change) surviveMake(p *plan, signers []reconfig.Signer) (*Result, error
 		return nil, err
 	}
 	p.next = p.document.Change.Next
-	if err := signAll(p.document, signers); err != nil {
+	if err := signAll(p.document, p.signers); err != nil {
 		return nil, err
 	}
 	if c.Out != "" {

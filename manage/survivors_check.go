@@ -97,9 +97,9 @@ func (p *plan) checkCompeting(epoch uint32, lost func(survey.Member) bool) error
 		case d != nil && p.competes(d, epoch):
 			return competitionError(m.ID, &d.Change, time.Now())
 		case p.isLater(m):
-			return errkind.Mark(fmt.Errorf("r%d reports epoch %d, so this change may discard a newer state; copy "+
-				"cluster.toml from its directory and create the change again, or, if it is faulty, name r%d in "+
-				"--remove-replica or --replace-replica", m.ID, m.State.Epoch, m.ID), ErrConflict)
+			return errkind.Mark(fmt.Errorf("r%d reports epoch %d, so this change may discard a newer state; update "+
+				"cluster.toml %s and create the change again, or, if it is faulty, name r%d in "+
+				"--remove-replica or --replace-replica", m.ID, m.State.Epoch, reconfig.SeeTrustedFiles, m.ID), ErrConflict)
 		}
 	}
 	return p.stopped(notDecided, p.ctx.Err())
@@ -139,7 +139,8 @@ func competitionError(id int, accepted *reconfig.Change, now time.Time) error {
 	complete := fmt.Sprintf("submit the file epochs/%d.json from the directory of r%d with prime change submit",
 		accepted.Epoch, id)
 	if now.After(accepted.Until) {
-		complete = fmt.Sprintf("copy cluster.toml from the directory of r%d, %s, and start the new replicas", id, complete)
+		complete = fmt.Sprintf("update cluster.toml to epoch %d %s, %s, and start the new replicas", accepted.Epoch,
+			reconfig.SeeTrustedFiles, complete)
 	}
 	return errkind.Mark(fmt.Errorf("r%d has accepted another forced reconfiguration, so this one would split the "+
 		"cluster; to complete that one, %s; to abandon it, stop r%d and its new replicas permanently, and name r%d in "+

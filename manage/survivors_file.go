@@ -19,8 +19,8 @@ import (
 const keyFileMode = 0o600
 
 const missingKeyRemedy = "submit the file that --out named, or use the --dir of the interrupted command; if the " +
-	"key is lost, copy cluster.toml from the survivor with the highest epoch, and force another change, " +
-	"or make an ordinary one if that epoch has a quorum"
+	"key is lost, update cluster.toml to the survivors' highest epoch " + reconfig.SeeTrustedFiles +
+	", and force another change, or make an ordinary one if that epoch has a quorum"
 
 // publicCopy returns the name of the copy of a change file that lacks the submission key.
 func publicCopy(file string) string { return strings.TrimSuffix(file, ".json") + ".public.json" }

@@ -42,6 +42,7 @@ func (p *plan) repeatForced() (*Result, error) {
 		}
 	}
 	if p.unconfirmed || p.running.Epoch > p.next.Epoch {
+		p.refresh()
 		p.updateNames()
 		return p.result(OutcomeRunning, p.repeatSummary(), left...)
 	}

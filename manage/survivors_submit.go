@@ -22,7 +22,7 @@ import (
 func (p *plan) findLeft(known config.Cluster, operators *reconfig.Operators) error {
 	c := p.running
 	if c == nil || c.Digest() != known.Digest() {
-		return errors.New("the surviving replicas are in a later epoch; copy cluster.toml from the directory of one of them")
+		return errors.New("the surviving replicas are in a later epoch; update cluster.toml " + reconfig.SeeTrustedFiles)
 	}
 	var reported []*reconfig.Operators
 	for i := range c.Members {
@@ -39,8 +39,7 @@ func (p *plan) findLeft(known config.Cluster, operators *reconfig.Operators) err
 	}
 	for _, o := range reported { // too few are left to outvote a Byzantine replica
 		if operators = reported[0]; !sameOperators(o, operators) {
-			return fmt.Errorf("the surviving replicas report different operators; put the %s of a replica that you trust "+
-				"beside %s", reconfig.OperatorsFile, p.file)
+			return errors.New("the surviving replicas report different operators; " + reconfig.TrustedFilesRemedy)
 		}
 	}
 	p.unconfirmed = true
@@ -103,12 +102,9 @@ func (p *plan) submitSurvivors(lost func(survey.Member) bool) (*Result, error) {
 	if err != nil {
 		return p.pending(isDecided, err)
 	}
-	file, err := p.keep(p.next, p.then)
-	if err != nil {
-		p.warn("cannot update the local copy of the configuration: %v", err)
-	}
+	p.save(p.next, p.then)
 	p.updateNames()
-	return p.result(OutcomeRunning, p.begun(), p.left(file)...)
+	return p.result(OutcomeRunning, p.begun(), p.left(p.file)...)
 }
 
 // waitsToJoin reports whether a member was set up again from the next configuration, and lacks the change. It is no

@@ -94,7 +94,8 @@ func (c *changeable) change(args ...string) result {
 	return command(append(c.words(), args...)...)
 }
 
-// install gives all replicas other operators: fixed ones by name, and the one of operator.key for an empty name.
+// install gives all replicas and the operator's directory other operators: fixed ones by name, and the one of
+// operator.key for an empty name.
 func (c *changeable) install(quorum int, names ...string) {
 	first := c.seats[0].operators.Keys[0]
 	operators := &reconfig.Operators{Quorum: quorum}
@@ -110,6 +111,12 @@ func (c *changeable) install(quorum int, names ...string) {
 	}
 	for _, s := range c.seats {
 		s.operators = operators
+	}
+	if operators == nil {
+		return
+	}
+	if err := os.WriteFile(c.path(reconfig.OperatorsFile), operators.Encode(), 0o600); err != nil {
+		panic(err)
 	}
 }
 

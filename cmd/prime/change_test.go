@@ -258,7 +258,7 @@ func TestChangesThatCannotBe(t *testing.T) {
 			for _, s := range c.seats {
 				s.runs.Limits.Sessions--
 			}
-		}, []string{setting}, exitUsage, "copy the file from a replica directory"},
+		}, []string{setting}, exitUsage, "get the current files from an operator"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

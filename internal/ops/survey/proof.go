@@ -29,7 +29,7 @@ func (c *Running) ProveOperators(ctx context.Context, known config.Cluster, trus
 		return errkind.Invalid(fmt.Errorf("%w: there is no %s beside %s; %s", ErrUnproven, reconfig.OperatorsFile,
 			config.ClusterFile, reconfig.TrustedFilesRemedy))
 	}
-	found, answers := c.anyHistory(ctx, 0, func(chain []*reconfig.Document) bool {
+	found, answers := c.anyHistory(ctx, known.Epoch-1, func(chain []*reconfig.Document) bool {
 		return equivalent(operatorsAfter(&known, trusted, chain), c.Operators)
 	})
 	switch {
@@ -83,30 +83,18 @@ func (c *Running) anyHistory(ctx context.Context, after uint32, proves func([]*r
 // have gaps, because a rebuilt replica has no earlier changes.
 func operatorsAfter(known *config.Cluster, trusted *reconfig.Operators,
 	chain []*reconfig.Document) *reconfig.Operators {
-	trusted = operatorsAt(known, trusted, chain)
 	for _, d := range chain {
-		if follows(d, known) && signedBy(d, known.ID, trusted) {
+		if (began(d, known) || follows(d, known)) && signedBy(d, known.ID, trusted) {
 			known, trusted = &d.Change.Next, &d.Change.Operators
 		}
 	}
 	return trusted
 }
 
-// operatorsAt returns the operators of known, whose file may be newer than that of the trusted ones. Earlier changes
-// count only if they lead to known: otherwise a replayed one could reinstate a removed operator.
-func operatorsAt(known *config.Cluster, trusted *reconfig.Operators, chain []*reconfig.Document) *reconfig.Operators {
-	reached, digest := trusted, known.Digest()
-	for _, d := range chain {
-		if d.Change.Epoch > known.Epoch || !signedBy(d, known.ID, reached) {
-			continue
-		}
-		reached = &d.Change.Operators
-		next := d.Change.Next.Digest() // covers the operators only if NamedByNext
-		if (next == digest || next == known.RotatedFrom) && (d.Change.NamedByNext() || signedBy(d, known.ID, trusted)) {
-			return reached
-		}
-	}
-	return trusted
+// began reports whether a change was signed with exactly this result. It proves the operators for a cluster.toml that
+// is newer than operators.toml. No earlier change counts, because a replay could reinstate a removed operator.
+func began(d *reconfig.Document, c *config.Cluster) bool {
+	return d.Original() == d && d.Change.Epoch == c.Epoch && d.Change.Next.Digest() == c.Digest()
 }
 
 // follows reports whether a change can take effect after a configuration. The epoch of a rebased one is not signed.
