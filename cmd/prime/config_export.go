@@ -20,11 +20,11 @@ with 1.5.0, 6 for 1.4.0, 5 for 2.0.0, and 2 or 1 for releases 2 and 1. Later cli
 If they share the file, they keep it readable for the older client, so export it before you raise the rules.
 Followers, and clients of 1.5.0 or earlier, do not keep it readable for another release.
 
-Export from a replica's directory, which has the current keys. Give the result only to clients: it does not suit
+Export from an operator's directory that has the current keys. Give the result only to clients: it does not suit
 replicas, followers or overlay nodes, and is no trust anchor for receipts and backups.
 
 Example:
-  prime config export --dir demo/r1 --rules 7 > old-client.toml`
+  prime config export --dir demo --rules 7 > old-client.toml`
 }
 
 // Run prints the translated configuration.

@@ -251,7 +251,7 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 	switch {
 	case errors.As(there, &other): // what is in the folder here must not run beside it
 		s.otherKey = true
-		s.Why = "a replica with another key is running at its address; copy cluster.toml from a running replica"
+		s.Why = "a replica with another key is running at its address; get the current cluster.toml from an operator"
 	case errors.Is(here, control.ErrNotRunning):
 		s.State, s.Why = stateStopped, lastWords(p.dir)
 		if p.fault != nil { // it would not start

@@ -39,7 +39,7 @@ func TestOverviewOfOldFolders(t *testing.T) {
 	}
 	openReplica(t, filepath.Join(runs, "r1"))
 	r := command("status", "--dir", old)
-	if !strings.Contains(r.out, "r1: a replica with another key is running at its address; copy cluster.toml") ||
+	if !strings.Contains(r.out, "r1: a replica with another key is running at its address; get the current") ||
 		strings.Contains(r.out, "r1: start it") || !strings.Contains(r.out, "r2: start it with") {
 		t.Error(r.out)
 	}

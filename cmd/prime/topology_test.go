@@ -55,7 +55,7 @@ func TestTopologyOfCluster(t *testing.T) {
 		t.Errorf("node 9 does not know the replicas: %v", err)
 	}
 	r = command("overlay", "--dir", filepath.Join(net, "n9"))
-	if r.code != exitUsage || !strings.Contains(r.err, "cluster.toml: it does not exist; copy it from a replica") {
+	if r.code != exitUsage || !strings.Contains(r.err, "cluster.toml: it does not exist; get it from an operator") {
 		t.Errorf("a node that does not know the replicas: %+v", r)
 	}
 	if f, err := topology.Open(filepath.Join(net, "n1")); err != nil || f.Topology.Node(9) == nil {

@@ -69,8 +69,8 @@ func publicKeys(s threshold.Setup) ([]curve.G2Affine, error) {
 	for i, b := range s.Keys {
 		var ok bool
 		if keys[i], ok = decodeG2(b); !ok {
-			return nil, fmt.Errorf("threshold keys: share_key of r%d is not a public key share of BLS12-381: copy "+
-				"cluster.toml from a working replica", i+1)
+			return nil, fmt.Errorf("threshold keys: share_key of r%d is not a public key share of BLS12-381: get "+
+				"cluster.toml from an operator", i+1)
 		}
 	}
 	return keys, nil
@@ -89,8 +89,8 @@ func groupKey(keys []curve.G2Affine, quorum int) (whole curve.G2Affine, err erro
 			return whole, err
 		}
 		if !want.Equal(&keys[i]) {
-			return whole, errors.New("threshold keys: the public key shares are inconsistent: copy cluster.toml from a " +
-				"working replica, or generate the keys again")
+			return whole, errors.New("threshold keys: the public key shares are inconsistent: get cluster.toml from an " +
+				"operator, or generate the keys again")
 		}
 	}
 	if whole, err = sumG2(first, lagrange(xs, 0)); err == nil && whole.IsInfinity() {

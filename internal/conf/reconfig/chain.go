@@ -35,6 +35,9 @@ const (
 	mostRenewals = 256
 )
 
+// historyRemedy is the remedy for a damaged file of the chain, which a replica trusts.
+const historyRemedy = "use a copy that is identical on f+1 other replicas, or recover as after a lost disk"
+
 // TooManyPending is part of the error with which a replica of any release refuses to vote for one more change.
 const TooManyPending = "changes have votes and are still pending"
 
@@ -100,7 +103,7 @@ func OpenChain(dir string) (*Chain, error) {
 			c.proposed = append(c.proposed, proposal{number, d, d.Digest(), since})
 		case isProposed: // others have it, or it was for a newer program, and may never be decided
 		case err != nil:
-			return nil, fmt.Errorf("%s: %w (or copy the file from another replica's data directory)", path, err)
+			return nil, fmt.Errorf("%s: %w (or %s)", path, err, historyRemedy)
 		default:
 			c.begun = append(c.begun, newEntry(d, text))
 		}
@@ -172,7 +175,7 @@ func readDocument(path string) (text []byte, written time.Time, err error) {
 // follows demands that a change was made for the epoch that another began.
 func follows(before, d *Document) error {
 	if d.Change.Epoch != before.Change.Epoch+1 || d.Change.Before != before.Change.Next.Digest() {
-		return fault("epoch", "copy the missing files of the directory "+chainFolder+" from another replica",
+		return fault("epoch", "for each missing file of the directory "+chainFolder+", "+historyRemedy,
 			"the change that begins epoch %d does not follow the one that began epoch %d", d.Change.Epoch, before.Change.Epoch)
 	}
 	return nil

@@ -50,7 +50,7 @@ func (c *Chain) readGone() error {
 		err = json.Unmarshal(text, &c.gone)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w; copy the directory %s from another replica", path, err, chainFolder)
+		return fmt.Errorf("%s: %w; %s", path, err, historyRemedy)
 	}
 	return c.applyPending()
 }

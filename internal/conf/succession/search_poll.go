@@ -321,6 +321,6 @@ func (p *poll) unconfirmed() error {
 		answers = append(answers, fmt.Sprintf("r%d: %s", s.ID, text))
 	}
 	return fmt.Errorf("%w: fewer than %d replicas of epoch %d confirm it (%s); check that they are reachable, and if "+
-		"they were replaced, restart with the %s of a replica that you trust", ErrUnconfirmed, p.Anchor.F+1,
+		"they were replaced, restart with the current %s from an operator", ErrUnconfirmed, p.Anchor.F+1,
 		p.Anchor.Epoch, strings.Join(answers, "; "), config.ClusterFile)
 }

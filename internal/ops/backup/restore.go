@@ -111,7 +111,7 @@ func ReadFolder(dir string) (*Folder, error) {
 	f.Operators, err = reconfig.ReadOperators(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		err = &config.Problem{File: dir, What: "it has no " + reconfig.OperatorsFile + ", and a restore must be signed by " +
-			"operators", Remedy: "install them with prime operators, or copy the file from a replica"}
+			"operators", Remedy: "install them with prime operators, or get the file from an operator"}
 	}
 	return f, err
 }

@@ -55,8 +55,8 @@ func (d *Dir) enableReset(cfg config.Config) error {
 	case last.Next.Reset != config.ResetForbidden:
 		return nil
 	case last.Epoch > cfg.Cluster.Epoch:
-		return fmt.Errorf("cannot enable reset: %s is of epoch %d, and the cluster has reached epoch %d; copy the "+
-			"file from a replica that has that epoch, and set reset there", config.ClusterFile, cfg.Cluster.Epoch, last.Epoch)
+		return fmt.Errorf("cannot enable reset: %s is of epoch %d, and the cluster has reached epoch %d; get that "+
+			"epoch's file from an operator, and set reset there", config.ClusterFile, cfg.Cluster.Epoch, last.Epoch)
 	}
 	if err := d.remove(config.StartedFile); err != nil {
 		return err

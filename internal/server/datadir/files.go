@@ -54,7 +54,7 @@ const (
 // Files lists the entries of a data directory. docs/reference/data-directory.md is generated from it.
 var Files = []File{
 	{Names: []string{config.ClusterFile, reconfig.OperatorsFile}, Backup: true, Repair: ByOperator,
-		Content: "the cluster's configuration, and the operators' public keys", Remedy: "copy it from another replica"},
+		Content: "the cluster's configuration, and the operators' public keys", Remedy: "get it from an operator"},
 	{Names: []string{config.NodeFile}, Content: "local settings", Backup: true, Repair: ByOperator, Remedy: restore},
 	{Names: []string{config.KeyFile, config.ShareFile}, Content: "[private keys](../operate/keys.md)", Backup: true,
 		Repair: ByOperator, Remedy: restore},
@@ -75,7 +75,7 @@ var Files = []File{
 		Repair: ByReplica, Remedy: "the replica rebuilds or fetches the records"},
 	{Names: []string{"epochs"}, Repair: ByOperator,
 		Content: "past and proposed reconfigurations, completions of forced ones, and signed rosters",
-		Remedy:  "copy the file from another replica"},
+		Remedy:  "use a copy that is identical on f+1 other replicas, or recover as after a lost disk"},
 	{Names: []string{dirlock.MarkerFile}, Content: "the storage mode and the epoch of the last start", state: true,
 		Repair: ByReplica, Remedy: newKey},
 	{Names: []string{RenewalFile}, Content: "that this replica needs a new key", state: true, Repair: ByReplica,

@@ -138,7 +138,7 @@ func (r *Replica) openFirstEpoch(cfg config.Config) (*epochRuntime, error) {
 	}
 	// With a damaged file, the replica could follow no reconfiguration that it has missed, and would wait forever.
 	if _, err := reconfig.ReadOperators(cfg.Dir); len(config.Problems(err)) > 0 {
-		return nil, fmt.Errorf("%w; or copy the file from another replica", err)
+		return nil, fmt.Errorf("%w; or get the file from an operator", err)
 	}
 	if o.Transport != nil && cfg.Cluster.Epoch != given { // the transport was made for other members, ids or keys
 		return nil, o.refuse(errEpochEnded(cfg))

@@ -151,5 +151,5 @@ func nextStart(dir string) (uint64, error) {
 // missingCluster is what is wrong with a folder that does not say who the replicas are.
 func missingCluster(file string) error {
 	return &config.Problem{File: file, What: "it does not exist",
-		Remedy: "copy it from a replica's data directory: it lists the replicas that may attach"}
+		Remedy: "get it from an operator: it lists the replicas that may attach"}
 }
