@@ -24,6 +24,7 @@ func distant(t *testing.T, f int, roundTrip time.Duration) *Client {
 	for _, l := range c.links {
 		l.measured(roundTrip)
 	}
+	c.router.expect(3 * roundTrip) // as Dial does
 	return c
 }
 
@@ -102,7 +103,6 @@ func TestDistantClientReturnsHomeSoonAfterAPause(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := distant(t, 2, farRoundTrip)
-		c.router.expect(time.Second)
 		callTaking(t, c, time.Second)
 		callTaking(t, c, 5*time.Second)
 		away := 0

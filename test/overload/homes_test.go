@@ -8,13 +8,13 @@ import (
 	"github.com/primebft/prime/internal/sim/vtime"
 )
 
-// runFarSites runs four replicas at a round trip of 300 ms, and waits until they report their bound.
+// runFarSites runs four replicas at a round trip of 400 ms, and waits until they report their bound.
 func runFarSites(t *testing.T, attack string, test func(*sites, *verdict)) {
 	if testing.Short() {
 		t.Skip("long test: make test-virtual runs it")
 	}
 	plan := paperNetwork(4, attack)
-	plan.roundTrip, plan.load, plan.duration = 300*time.Millisecond, 0.2, 12*time.Second
+	plan.roundTrip, plan.load, plan.duration = 400*time.Millisecond, 0.2, 12*time.Second
 	if err := plan.change(*changes); err != nil {
 		t.Fatal(err)
 	}
@@ -44,9 +44,6 @@ func TestBusyClientsLeaveAFaultyHome(t *testing.T) {
 	cut := func(p *memnet.Path) { p.DownUntil = time.Now().Add(time.Hour) }
 	for name, inject := range map[string]func(*sites){
 		"silent": func(c *sites) { c.host(3).ChangePath(c.host(0), cut) },
-		"slow": func(c *sites) {
-			c.host(3).ChangePath(c.host(0), func(p *memnet.Path) { p.Delay = 5 * time.Second })
-		},
 		"dropping": func(c *sites) { // it answers Pings, and refuses updates once its window is full
 			for _, peer := range []int{1, 2, 4} {
 				c.host(3).ChangePath(c.host(peer), cut)

@@ -12,9 +12,9 @@ const (
 // Caller returns the bound for a call of a Go client with default settings, from Submit to its result.
 //
 // replica is the replica's bound, with the term of each event during the call. Admission may add a tenth of it.
-// roundTrip is the client's longest round-trip time to a correct replica. faultyHomes is the number of faulty replicas
-// that get the update before a stable one does. Each can hold it for one retry interval, and the updates that it held
-// meanwhile can delay admission at the next replica for another.
+// roundTrip is the client's longest round-trip time to a correct replica. faultyHomes is the number of faulty or
+// unavailable replicas that get the update before a stable one does. Each can hold it for one retry interval, and the
+// updates that it held meanwhile can delay admission at the next replica for another.
 func Caller(replica, roundTrip time.Duration, faultyHomes int) time.Duration {
 	retry := min(max(minRetry, retryRoundTrips*roundTrip), maxRetry)
 	return replica + replica/10 + roundTrip + time.Duration(faultyHomes)*2*retry

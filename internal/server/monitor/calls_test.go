@@ -57,7 +57,11 @@ func TestRoundTripSurvivesAViewChange(t *testing.T) {
 	t.Parallel()
 	const agreed, unknown = 300 * time.Millisecond, math.MaxInt64
 	m := newMonitor(t, io.Discard)
+	m.sampleRoundTrip(m.opts.Config.Node.Suspect.Floor)
 	m.sampleRoundTrip(agreed)
+	if m.RoundTrip() != 0 {
+		t.Errorf("suspect.floor counts as a round trip of %v", m.RoundTrip())
+	}
 	for _, sample := range []time.Duration{agreed, unknown, unknown, time.Hour, agreed} {
 		m.sampleRoundTrip(sample)
 		if m.RoundTrip() != agreed {

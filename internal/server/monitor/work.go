@@ -43,7 +43,7 @@ type Work struct {
 
 	UpdatesS  float64 `json:"updates_s"`  // accepted updates have waited, and none of them was executed
 	OrderingS float64 `json:"ordering_s"` // accepted updates have waited, and nothing at all was executed
-	// RoundTripS is the last agreed round-trip time, with which the limit on UpdatesS grows.
+	// RoundTripS is the last agreed round-trip time, if it exceeds suspect.floor. The limit on UpdatesS grows with it.
 	RoundTripS float64 `json:"round_trip_s,omitempty"`
 }
 
