@@ -61,7 +61,7 @@ func TestWaitForAdmissionFiresTheAlert(t *testing.T) {
 			*u.MeanMS, *u.Calls.MeanMS, *u.BoundMS)
 	}
 	tool, healthy := promtool(t), readyStatus(t)
-	healthy.Updates.BoundMS = u.BoundMS
+	healthy.Updates.BoundMS, healthy.Troubles = u.BoundMS, nil // warnings depend on the machine
 	rules, err := filepath.Abs(filepath.Join(monitoring, "alerts.yml"))
 	if err != nil {
 		t.Fatal(err)
