@@ -297,6 +297,10 @@ func (w *pump) send() {
 		leave := func() {
 			l.peer.mu.Lock()
 			defer l.peer.mu.Unlock()
+			if l.overflows(len(frame.bytes)) { // a path can hold more than the budget
+				l.peer.dropped.Add(1)
+				return
+			}
 			l.flow(piece{frame.bytes, len(frame.bytes), m.clock.Now()})
 		}
 		m.path.Carry(transport.Parcel{To: l.peer.ID, Class: l.class, Yields: frame.yields, Size: len(frame.bytes) + lengthSize,

@@ -195,3 +195,13 @@ func (r *rig) once(to int, c wire.Class) map[int]arrival {
 	}
 	return seen
 }
+
+// setMTU drops larger IPv4 packets from now on.
+func (r *rig) setMTU(mtu int) {
+	r.mangle = func(_ int, p packet) [][]byte {
+		if len(p.body)+Overhead+28 > mtu {
+			return nil
+		}
+		return [][]byte{p.body}
+	}
+}

@@ -31,16 +31,6 @@ func eachPath(t *testing.T, test func(t *testing.T, r *rig, class wire.Class, l 
 	}
 }
 
-// setMTU drops larger IPv4 packets from now on.
-func (r *rig) setMTU(mtu int) {
-	r.mangle = func(_ int, p packet) [][]byte {
-		if len(p.body)+Overhead+28 > mtu {
-			return nil
-		}
-		return [][]byte{p.body}
-	}
-}
-
 // sendMixed sends a large and a small message, and lets half a second pass.
 func (r *rig) sendMixed(class wire.Class, round int) {
 	r.send(0, class, 2*round, 4200)
