@@ -19,6 +19,9 @@ import (
 // holds a few large frames, so that one of them on a slow connection does not stop the datagrams.
 const sharedBacklog = 512 << 10
 
+// piecesPerBurst lets pieces grow beyond a packet on fast links, which saves CPU time.
+const piecesPerBurst = 16
+
 // departing is a frame that goes by TLS.
 type departing struct {
 	bytes  []byte
@@ -79,11 +82,12 @@ func (w *pump) part(now clock.Instant) {
 		x.of = len(frame.bytes)
 	}
 	if p.queue.Paced() {
-		x.bytes = x.bytes[:min(len(x.bytes), pieceSize)]
+		size := min(max(pieceSize, p.queue.Burst()/piecesPerBurst), writeSize)
+		x.bytes = x.bytes[:min(len(x.bytes), size)]
 	}
-	header := tlsHeader
-	if len(l.stream) > 0 { // the piece shares a write, and so its packets, with earlier ones
-		header = lengthSize + (tlsHeader-lengthSize)*len(x.bytes)/pieceSize
+	header := lengthSize + (tlsHeader-lengthSize)*len(x.bytes)/pieceSize
+	if len(l.stream) == 0 { // the piece shares no packet with an earlier one
+		header = max(header, tlsHeader)
 	}
 	p.queue.Spend(now, l.class, len(x.bytes)+header)
 	l.backlog.sent += len(x.bytes)
