@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/primebft/prime/config"
@@ -70,5 +71,21 @@ func TestSchedulerRunsNoScriptWithoutSaving(t *testing.T) {
 	}
 	if _, err := schedulerTurn(t, c); err == nil {
 		t.Error("the turn succeeded although operators.toml cannot be written")
+	}
+}
+
+// A misled command has saved a false cluster with a later epoch in the scheduler's --dir.
+func TestSchedulerRefusesContradictingFile(t *testing.T) {
+	t.Parallel()
+	c, forged := rejuvenable(t), rejuvenable(t)
+	for _, s := range forged.seats {
+		s.runs.Epoch, s.operators = 100, c.seats[0].operators
+	}
+	_, err := schedulerTurn(t, c)
+	if err := errors.Join(err, os.WriteFile(c.path(config.ClusterFile), forged.now().Encode(), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := schedulerTurn(t, c); err == nil || !strings.Contains(err.Error(), "(epochs 100 and 1)") {
+		t.Errorf("want a refusal, got %v", err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/crypto/identity/tpm/tpmtest"
 	"github.com/primebft/prime/internal/lab/proctest"
 )
@@ -24,8 +25,9 @@ func TestKeyInTPM(t *testing.T) {
 	}
 	device := tpmtest.Start(t)
 	c := lostWithDevice(t, device)
+	stolen, loadErr := config.Load(c.folder(3))
 	file, err := os.ReadFile(filepath.Join(c.folder(3), "replica.key"))
-	if err != nil {
+	if err := errors.Join(loadErr, err); err != nil {
 		t.Fatal(err)
 	}
 	c.run[3].Signal(syscall.SIGTERM)
@@ -35,6 +37,7 @@ func TestKeyInTPM(t *testing.T) {
 	c.inEpoch(3, 3)
 	must(t, "submit", "--dir", c.folder(3), "moved")
 	c.agree(3, 1, 2, 3, 4)
+	c.refusesClient(3, stolen.Key)
 	c.run[3].Signal(syscall.SIGTERM)
 	c.run[3].WaitExit()
 	moved, err := os.ReadFile(filepath.Join(c.folder(3), "replica.key"))

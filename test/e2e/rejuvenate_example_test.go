@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime/internal/crypto/identity/tpm/tpmtest"
 	"github.com/primebft/prime/internal/sys/shell"
@@ -46,11 +45,11 @@ func TestExampleScriptWithTPMs(t *testing.T) {
 	key, receipt := filepath.Join(office, "alice.key"), filepath.Join(office, "receipt.json")
 	alice := strings.TrimSpace(must(t, "operators", "keygen", key))
 	bob := strings.TrimSpace(must(t, "operators", "keygen", filepath.Join(office, "bob.key")))
-	c := joined(t, 7, devices, "--f", "2", "--operator", alice)
+	c := joined(t, 7, devices, "--f", "2", "--clients", "any", "--operator", alice)
 	script := c.exampleScript()
 	c.sh("cp r1/cluster.toml r1/operators.toml .; " + shell.Command("cp", "cluster.toml", "operators.toml", office))
 	c.start(1, 2, 3, 4, 5, 6, 7)
-	r := primeFor(t, 5*time.Minute, nil, "change", "--dir", office, "--operator-key", key, "--yes", "f=1", "k=1",
+	r := prime(t, nil, "change", "--dir", office, "--operator-key", key, "--yes", "f=1", "k=1",
 		"--remove-replica", "r2", "--add-operator", bob)
 	if r.code != 0 {
 		t.Fatalf("exit %d\n%s%s", r.code, r.out, r.err)
@@ -91,7 +90,7 @@ func TestExampleScriptFails(t *testing.T) {
 		{"exactly one rN-keys.tar", "rm -r archive", "", false},
 		{"has no operators.toml", "rm operators.toml", "", false},
 		{"no SSH host key", "rm -r r1/*", `rm "$2"`, true},
-		{"SSH host key before", "echo a b >archive/host-r1/used-host-keys", `echo a b c >"$2"`, true},
+		{"SSH host key before", "echo a b >archive/host-r2/used-host-keys", `echo a b c >"$2"`, true},
 		{"still contains files", "", `cp -R "$old.$$" "$old"`, true},
 		{"wrong key", "cp r2/replica.key r1; tar -C r1 -cf archive/host-r1/r1-keys.tar .", "", true},
 		{"has not rejoined", "", "SITE_PROGRAM=false", true},

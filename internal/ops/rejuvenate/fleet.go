@@ -23,8 +23,9 @@ type Fleet struct {
 	Script func(context.Context, Replica) error // rejuvenates one replica
 	Warn   func(text string)
 
-	file    string  // the operator's cluster.toml
-	known   trusted // the newest files
+	file    string   // the operator's cluster.toml
+	known   trusted  // the newest files
+	earlier *trusted // saved files that the operator's have replaced, until crossCheck has passed
 	memory  *Memory
 	timeout Timeout
 	warned  []string // the weaknesses at the last check
@@ -85,6 +86,9 @@ func (f *Fleet) look(ctx context.Context, limit time.Duration) (Cluster, error) 
 	if len(current.Replicas) == 1 {
 		return Cluster{}, errkind.Invalid(errors.New(
 			"cannot rejuvenate the only replica of a cluster: no other replica has its state"))
+	}
+	if err := f.crossCheck(ctx, current); err != nil {
+		return Cluster{}, err
 	}
 	if err := f.adopt(ctx, current); err != nil {
 		return Cluster{}, err

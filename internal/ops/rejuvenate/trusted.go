@@ -41,10 +41,31 @@ func (f *Fleet) resume(m *Memory) error {
 	case saved.Epoch > f.known.Epoch:
 		f.known = saved
 	case saved.Digest() != f.known.Digest():
-		f.Warn(fmt.Sprintf("%s (epoch %d) replaces the scheduler's own copy (epoch %d); make sure that it came from "+
-			"a trusted source", f.file, f.known.Epoch, saved.Epoch))
+		f.earlier = &saved
 	}
 	f.known.operators = cmp.Or(f.known.operators, saved.operators)
+	return nil
+}
+
+// crossCheck refuses an operator's file that contradicts the saved one, because retired keys may have misled the
+// command that wrote it. The saved file may lead nowhere, for example after a forced reconfiguration.
+func (f *Fleet) crossCheck(ctx context.Context, current *survey.Running) error {
+	if f.earlier == nil {
+		return nil
+	}
+	other, err := survey.Find(ctx, f.earlier.Cluster, f.earlier.operators)
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case err != nil:
+		f.Warn(fmt.Sprintf("the scheduler's saved configuration cannot confirm %s; make sure that this file came from "+
+			"a trusted source", f.file))
+	case other.Digest() != current.Digest():
+		return fmt.Errorf("%s and the scheduler's saved copy lead to different configurations (epochs %d and %d); "+
+			"delete %s, and %s", f.file, current.Epoch, other.Epoch, filepath.Join(f.Dir(), Folder, "*.toml"),
+			reconfig.TrustedFilesRemedy)
+	}
+	f.earlier = nil
 	return nil
 }
 

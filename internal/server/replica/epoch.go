@@ -134,7 +134,7 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 	conns, handshakes := admitted(descriptorLimit(), &t.cfg)
 	return gateway.Config{
 		Cluster: t.cfg.Cluster.ID, Epoch: t.cfg.Cluster.Epoch, Replica: self, Group: t.group, Key: t.cfg.Key,
-		Admit:         func(c wire.ClientID) bool { return keyring.Admits(&c, self) && !t.node.Silences(c) },
+		Admit:         func(c wire.ClientID) bool { return keyring.Admits(&c, self) && !t.node.Silences(c) && !t.retired(c) },
 		AdmitReader:   func(c wire.ClientID) bool { return t.cfg.Cluster.AdmitsReader(c) },
 		Listed:        func(c wire.ClientID) bool { return t.ports.listed[c] },
 		SignedUpdates: t.cfg.Cluster.Auth == config.AuthClient,
@@ -152,6 +152,13 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 		Conns: conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake, RoundTrip: t.node.RoundTrip,
 		Log: r.opening.Log, Operator: member{t, r}.serveClientPort, Connected: t.ports.operators.ClientConnected,
 	}
+}
+
+// retired reports whether a key is the replica's first one, and a device has taken its place. It still names the
+// built-in client, but an evicted intruder may have a copy.
+func (t *epochRuntime) retired(key wire.ClientID) bool {
+	self, _ := t.cfg.Cluster.Replica(t.cfg.Node.ID)
+	return len(self.DeviceKey) > 0 && string(self.Identity) == string(key[:])
 }
 
 // backend adapts the node to the client port.
