@@ -104,7 +104,7 @@ func TestDistantClientReturnsHomeSoonAfterAPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := distant(t, 2, farRoundTrip)
 		callTaking(t, c, time.Second)
-		callTaking(t, c, 5*time.Second)
+		callTaking(t, c, 9*time.Second)
 		away := 0
 		for ; away < 100 && c.router.Current(c.router.now(), c.usable).Replica != 0; away++ {
 			callTaking(t, c, time.Second)
@@ -129,6 +129,9 @@ func TestFaultyHomesCostOneRetryEach(t *testing.T) {
 				faulty = faulty.With(l.id)
 			}
 			limit := (bound.Caller(0, roundTrip, f) - bound.Caller(0, roundTrip, 0)) / 2
+			if !c.router.Distant() {
+				limit -= homeGrace
+			}
 			for p.asked.Minus(faulty) == 0 {
 				if time.Since(p.began) >= limit {
 					t.Fatalf("seed %d: no correct replica has the update after %v", seed, limit)
@@ -142,7 +145,7 @@ func TestFaultyHomesCostOneRetryEach(t *testing.T) {
 					c.linkDown(l)
 					c.linkUp()
 				}
-				c.review(<-time.After(c.retryInterval() / 10))
+				c.review(<-time.After(200 * time.Millisecond))
 			}
 		})
 	}

@@ -1,0 +1,51 @@
+package client
+
+import (
+	"time"
+
+	"github.com/primebft/prime/internal/sys/choice"
+)
+
+// Between sites, an attack can make a correct home replica almost as slow as the latency bound. Leaving it then is
+// harmful: the next replica may be faulty, or have no rate to spare. The rules in this file keep the caller's bound for
+// a client with a correct home (docs/spec/latency-bound.md).
+
+// homeGrace is what home gets beyond the retry interval. The sum exceeds the bound within one view for the preset wan.
+const homeGrace = 2 * time.Second
+
+// keepsHome reports whether these rules apply. They do not if home is silent or overloaded. The caller holds c.mu.
+func (c *Client) keepsHome() bool {
+	if !c.config().adaptive || c.router.policy != choice.PreferHome || !c.router.Distant() {
+		return false
+	}
+	home, s := c.links[0], &c.pressure
+	refusing := s.refusing.Has(home.id) && time.Since(s.since) < c.retryInterval()
+	return !refusing && !c.pressed() && home.ready() && !home.probe.failed(time.Now())
+}
+
+// involveHome follows the first transmission of an update. Home gets more time for it, or a copy if the client is
+// using another replica.
+func (c *Client) involveHome(p *Pending) {
+	if p.timing == untimed || !c.keepsHome() {
+		return
+	}
+	if home, first := c.links[0], p.last; first == home.id {
+		p.retry = p.retry.Add(homeGrace)
+	} else {
+		p.shadowed = c.sendTo(home, p)
+		p.last = first
+	}
+}
+
+// excusesHome reports whether the client stays at home although it has copied a late update. It leaves once an update
+// has outlasted home's time, or home has completed none on its own for as long.
+func (c *Client) excusesHome(p *Pending) bool {
+	r := &c.router
+	if p.attempt.Replica != 0 || p.attempt.Trial || !c.keepsHome() || p.update.Busy().Has(c.links[0].id) {
+		return false
+	}
+	if r.homeLate.IsZero() {
+		r.homeLate = p.began
+	}
+	return max(time.Since(p.began), time.Since(r.homeLate)) < c.retryInterval()+homeGrace
+}

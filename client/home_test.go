@@ -1,0 +1,53 @@
+package client
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/primebft/prime/internal/proto/group"
+)
+
+// burstTaking submits updates, and answers them after a latency. Home answers Pings meanwhile.
+func burstTaking(t *testing.T, c *Client, count int, latency time.Duration) []*Pending {
+	updates := submitAll(t, c, count)
+	for range latency / (100 * time.Millisecond) {
+		elapse(c, 100*time.Millisecond)
+		c.links[0].probe.heard()
+	}
+	for _, p := range updates {
+		succeed(c, p)
+	}
+	return updates
+}
+
+func TestDistantClientLeavesHomeOnlyBeyondTheBound(t *testing.T) {
+	t.Parallel()
+	for latency, stays := range map[time.Duration]bool{3300 * time.Millisecond: true, 4100 * time.Millisecond: false} {
+		synctest.Test(t, func(t *testing.T) {
+			c := distant(t, 2, 100*time.Millisecond)
+			copies := extraCopies(burstTaking(t, c, 100, latency))
+			atHome := c.router.Current(c.router.now(), c.usable).Replica == 0
+			if atHome != stays || stays && copies > 2*copyBurst {
+				t.Errorf("after %v: at home %v, %d copies", latency, atHome, copies)
+			}
+		})
+	}
+}
+
+// A faulty replica that has attracted the client must not be the only one to get an update.
+func TestHomeGetsUpdatesWhileTheClientIsAway(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, away := distant(t, 1, 100*time.Millisecond), group.Set(0).With(3)
+		burstTaking(t, c, 1, 4100*time.Millisecond) // r3 gets the last copy
+		p := submitAll(t, c, 1)[0]
+		refuseAsOverloaded(c, p, 1)
+		if p.asked != away.With(1) {
+			t.Errorf("the update went to %v, want r1 and r3", p.asked)
+		}
+		if next := submitAll(t, c, 2)[0]; next.asked != away {
+			t.Errorf("after home's refusal, an update went to %v, want r3", next.asked)
+		}
+	})
+}
