@@ -114,3 +114,6 @@ func (s *State) OnTurnaround(env *wire.Envelope) {
 
 // duration is a peer's number of nanoseconds, whatever it is.
 func duration(nanos uint64) time.Duration { return time.Duration(min(nanos, uint64(unknown-1))) }
+
+// OwnRoundTrip returns the round trip within which a quorum reaches this replica; very large if it is not known.
+func (s *State) OwnRoundTrip() time.Duration { return s.rank(s.trips, true) }

@@ -2,17 +2,21 @@ package admission
 
 import "time"
 
-const (
-	// backlogShare divides the latency bound into the longest backlog of an application that keeps up.
-	backlogShare = 10
-	// maxSuspension is for how long an overload prolongs a suspension, because the suspension may be its cause.
-	maxSuspension = 30 * time.Second
-)
+// maxSuspension is for how long an overload prolongs a suspension, because the suspension may be its cause.
+const maxSuspension = 30 * time.Second
 
-// Bound is the part of the latency bound that admission depends on.
+// Bound is what admission needs to know of the time that ordering takes without a queue.
 type Bound struct {
-	RoundTrip        time.Duration // as the replicas have agreed on it; 0 if it does not exceed suspect.floor
 	View, ViewChange time.Duration // see bound.Terms
+	Turnaround       time.Duration // the leader's limit
+	RoundTrip        time.Duration // as the replicas have agreed on it; may be 0 if it is short
+	OwnRoundTrip     time.Duration // between this replica and a quorum
+	Write            time.Duration // of a few records to this replica's write-ahead log
+}
+
+// target exceeds the latency of ordering under a leader that uses its whole allowance. The factors are empirical.
+func (b *Bound) target() time.Duration {
+	return min(max(15*b.RoundTrip, 2*b.Turnaround, 5*b.OwnRoundTrip, 8*b.Write), maxTarget)
 }
 
 // Assured describes the load for which the latency bound is published. The window alone would throttle that load,
@@ -43,7 +47,7 @@ func (q *Queue) assures(inFlight load, now time.Time) bool {
 	}
 	backlog, perUpdate := a.Application()
 	age, views := now.Sub(q.flights[0].admitted), q.view.Load()-q.flights[0].view
-	if backlog > b.View/backlogShare || age-backlog > b.View+time.Duration(views)*b.ViewChange {
+	if backlog > q.window.target()/2 || age-backlog > b.View+time.Duration(views)*b.ViewChange {
 		q.suspended = now
 	}
 	if !q.suspended.IsZero() {

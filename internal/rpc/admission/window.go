@@ -34,8 +34,6 @@ const (
 	// callsPerTarget lets an application spend three quarters of its time on records, however slow its calls are. An
 	// update waits for two calls.
 	callsPerTarget = 8
-	// tripsPerTarget exceeds the round trips that an update takes under a leader that uses its whole allowance.
-	tripsPerTarget = 15
 	// batchAllowance shortens the target of a busy application. It returns many results at once, so windows overshoot.
 	batchAllowance = 160 * time.Millisecond
 	// keptRounds is for how many rounds measurements are kept.
@@ -80,7 +78,7 @@ type window struct {
 
 // target covers the delays that admitting less would not shorten: the leader's allowance, and slow calls.
 func (w *window) target() time.Duration {
-	usual := max(w.base, min(tripsPerTarget*w.bound.RoundTrip, maxTarget)) - min(w.speed.Applying, batchAllowance)
+	usual := max(w.base, w.bound.target()) - min(w.speed.Applying, batchAllowance)
 	return max(usual, min(usual/2+callsPerTarget*w.speed.PerCall, maxTarget))
 }
 

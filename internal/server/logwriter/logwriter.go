@@ -18,6 +18,7 @@ const checkInterval = 5 * time.Second
 // Result is the outcome of one write.
 type Result struct {
 	Extent storage.Extent
+	Bytes  int // of the records
 	Err    error
 }
 
@@ -69,10 +70,10 @@ func (w *Writer) Run(check func() error, fail func(error)) {
 			if !open {
 				return
 			}
-			err := w.commit(write)
+			bytes, err := w.commit(write)
 			extent := w.log.Extent()
 			w.bytes.Store(extent.Bytes)
-			w.results <- Result{extent, err}
+			w.results <- Result{extent, bytes, err}
 			mailbox.Wake(w.ready)
 		case <-tick.C:
 			if err := check(); err != nil {
@@ -82,15 +83,18 @@ func (w *Writer) Run(check func() error, fail func(error)) {
 	}
 }
 
-func (w *Writer) commit(write *host.Write) error {
+func (w *Writer) commit(write *host.Write) (bytes int, err error) {
 	if records := write.Records(&w.encoder, w.log.Extent().Next); len(records) > 0 {
 		if err := w.log.Commit(records); err != nil {
-			return err
+			return 0, err
+		}
+		for i := range records {
+			bytes += len(records[i].Data)
 		}
 		w.encoder.Reuse(records)
 	}
 	if write.Drop > 0 {
-		return w.log.Drop(write.Drop)
+		return bytes, w.log.Drop(write.Drop)
 	}
-	return nil
+	return bytes, nil
 }

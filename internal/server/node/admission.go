@@ -5,37 +5,54 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/capacity"
-	"github.com/primebft/prime/internal/engine/bound"
+	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/admission"
+	"github.com/primebft/prime/internal/server/monitor"
 )
 
 // Admission returns the queue through which all entry points call SubmitBatch.
 func (n *Node) Admission() *admission.Queue { return n.pipeline.queue }
 
 // connectAdmission gives the queue the application's measurements, and the highest load that is published for the
-// cluster's rates.
+// cluster's rates and this replica's pacing.
 func (n *Node) connectAdmission() {
-	q, published := n.pipeline.queue, capacity.UnderAttack(n.cfg.Cluster, capacity.Ample(n.cfg.Cluster))
+	q, published := n.pipeline.queue, capacity.Paced(n.cfg.Cluster, capacity.Ample(n.cfg.Cluster), n.cfg.Node.Network)
 	n.pipeline.deliver, q.Floor = n.deliver, n.deliver.FairShare
 	q.Assured = admission.Assured{Updates: published.Updates, Bytes: published.Bytes,
 		Overhead: wire.UpdateCharge(0, false), Application: n.deliver.Pace}
 	q.SetBound(admissionBound(n.shared, &n.cfg, 0))
 }
 
-// followRoundTrip passes the agreed round trip to admission.
-func (l *loop) followRoundTrip() {
-	l.pipeline.queue.SetBound(admissionBound(l.shared, l.cfg, l.monitor.RoundTrip()))
+// lastTwo holds the latest samples of a delay, so that one outlier has no effect.
+type lastTwo [2]time.Duration
+
+func (s *lastTwo) add(sample time.Duration) { s[0], s[1] = sample, s[0] }
+func (s *lastTwo) lower() time.Duration     { return min(s[0], s[1]) }
+
+// followDelays passes the measured delays to admission. The agreed round trip ignores one distant or slow replica.
+func (l *loop) followDelays() {
+	p, b := l.pipeline, admissionBound(l.shared, l.cfg, l.monitor.RoundTrip())
+	if r, ok := l.host.Core().(*core.Replica); ok && r.OwnRoundTrip() < time.Minute {
+		p.ownRoundTrip.add(r.OwnRoundTrip())
+	}
+	b.OwnRoundTrip, b.Write = p.ownRoundTrip.lower(), p.smallWrite.lower()
+	p.queue.SetBound(b)
 }
 
+// presetFloor is the highest suspect.floor of a preset. Up to that value, a floor allows for pauses and not for distance.
+const presetFloor = 100 * time.Millisecond
+
 func admissionBound(shared *host.Shared, cfg *config.Config, roundTrip time.Duration) admission.Bound {
-	terms := bound.Published(bound.SettingsOf(shared.CoreConfig(host.LocalOf(cfg.Node, cfg.Cluster))), roundTrip)
-	if roundTrip <= cfg.Node.Suspect.Floor {
+	judgement := monitor.JudgementOf(core.Judgement{Acceptable: roundTrip})
+	terms := monitor.Bound(shared, cfg, &judgement)
+	if roundTrip <= min(cfg.Node.Suspect.Floor, presetFloor) {
 		roundTrip = 0
 	}
-	return admission.Bound{RoundTrip: roundTrip, View: terms.View, ViewChange: terms.ViewChange}
+	return admission.Bound{View: terms.View, ViewChange: terms.ViewChange, Turnaround: terms.Turnaround,
+		RoundTrip: roundTrip}
 }
 
 // Keeps is gateway.Config.Keeps. It chooses the first connected replica, beginning at the client's default home.

@@ -30,6 +30,8 @@ type pipeline struct {
 	writeBegan time.Time
 	writeEnded time.Time
 
+	ownRoundTrip, smallWrite lastTwo // see admission.Bound
+
 	finished  atomic.Uint64 // updates that have passed all stages
 	writeTime atomic.Int64  // moving average of the writes to the write-ahead log, in nanoseconds
 
@@ -120,9 +122,11 @@ func (p *pipeline) tick() {
 }
 
 // observeWrite averages over time and not over writes, because most updates wait for the few long ones.
-func (p *pipeline) observeWrite() {
+func (p *pipeline) observeWrite(bytes int) {
 	const memory = 2 * time.Second
+	const small = 32 << 10 // a larger write counts in proportion, or a queue at the disk would raise the target
 	now := time.Now()
+	p.smallWrite.add(now.Sub(p.writeBegan) * small / time.Duration(max(small, bytes)))
 	elapsed := now.Sub(p.writeEnded).Seconds()
 	deviation := int64(now.Sub(p.writeBegan)) - p.writeTime.Load()
 	p.writeTime.Add(int64(float64(deviation) * elapsed / (elapsed + memory.Seconds())))
