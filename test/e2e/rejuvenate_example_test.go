@@ -16,8 +16,8 @@ import (
 // exampleScript archives the replicas' directories, and returns the command that runs the example script.
 func (c *cluster) exampleScript() string {
 	c.t.Helper()
-	if _, err := exec.LookPath("timeout"); err != nil {
-		c.t.Skip("the example script needs GNU coreutils")
+	if _, err := exec.LookPath("flock"); err != nil {
+		c.t.Skip("needs flock and GNU coreutils")
 	}
 	c.sh(`for r in r?; do mkdir -p archive/host-$r; tar -C $r -cf archive/host-$r/$r-keys.tar .; done`)
 	return shell.Command("testdata/site/turn", program(c.t, "prime"), "prime", "run")
@@ -59,12 +59,13 @@ func TestExampleScriptWithTPMs(t *testing.T) {
 	client := filepath.Join(office, "client.key")
 	must(t, "clients", "keygen", client)
 	must(t, "submit", "--dir", office, "--key", client, "--receipt", receipt, "first")
-	c.sh(`rm -r r2; touch r7/planted r7/epochs/planted; echo '# planted' >>r7/node.toml`)
+	c.sh(`rm -r r2; touch r7/planted r7/epochs/planted; echo '# planted' >>r7/node.toml
+		sed -i 's/^Device: .*/&.planted/' r7/replica.key; grep planted r7/replica.key`)
 
 	if out := c.round(script, []int{1, 3, 4, 5, 6, 7}, 1, 3); strings.Contains(out, "warning") {
 		t.Errorf("want no warning:\n%s", out)
 	}
-	c.sh(`test -z "$(find r? -name planted -o -name session-0.key; grep planted r7/node.toml)"
+	c.sh(`test -z "$(find r? -name planted -o -name session-0.key; grep planted r7/node.toml r7/replica.key)"
 		grep ` + bob + ` r7/operators.toml
 		for t in archive/*/untrusted-epochs-*.tar; do mkdir $t.d; tar -C $t.d -xf $t; done`)
 	recent := filepath.Join(office, "recent.json")
@@ -91,7 +92,7 @@ func TestExampleScriptFails(t *testing.T) {
 		{"has no operators.toml", "rm operators.toml", "", false},
 		{"no SSH host key", "rm -r r1/*", `rm "$2"`, true},
 		{"SSH host key before", "echo a b >archive/host-r2/used-host-keys", `echo a b c >"$2"`, true},
-		{"still contains files", "", `cp -R "$old.$$" "$old"`, true},
+		{"still contains files", "truncate -s 129M r1/epochs", `cp -R "$old.$$" "$old"`, true},
 		{"wrong key", "cp r2/replica.key r1; tar -C r1 -cf archive/host-r1/r1-keys.tar .", "", true},
 		{"has not rejoined", "", "SITE_PROGRAM=false", true},
 		{"r1 has not rejoined", "", "rejoin_seconds=2", true},
@@ -104,6 +105,7 @@ func TestExampleScriptFails(t *testing.T) {
 			cmd.Env = append(os.Environ(), "PRIME_REPLICA=r1", "PRIME_DIR="+c.folder(1), "PRIME_CONFIG_DIR="+c.dir,
 				"SITE_FAULT="+test.afterReimage)
 			out, err := cmd.CombinedOutput()
+			c.sh(`test -z "$(find . -name "untrusted-*" -size +128M)"`)
 			aside, _ := filepath.Glob(fmt.Sprint(c.folder(1), ".[0-9]*"))
 			if err == nil || !bytes.Contains(out, []byte(test.says)) || (len(aside) > 0) != test.reimaged {
 				t.Errorf("%v; set aside: %v\n%s", err, aside, out)

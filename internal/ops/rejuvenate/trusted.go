@@ -62,8 +62,8 @@ func (f *Fleet) crossCheck(ctx context.Context, current *survey.Running) error {
 			"a trusted source", f.file))
 	case other.Digest() != current.Digest():
 		return fmt.Errorf("%s and the scheduler's saved copy lead to different configurations (epochs %d and %d); "+
-			"delete %s, and %s", f.file, current.Epoch, other.Epoch, filepath.Join(f.Dir(), Folder, "*.toml"),
-			reconfig.TrustedFilesRemedy)
+			"unless a forced reconfiguration explains this, the first may be forged: replace it with %s", f.file,
+			current.Epoch, other.Epoch, filepath.Join(f.Dir(), Folder, config.ClusterFile))
 	}
 	f.earlier = nil
 	return nil

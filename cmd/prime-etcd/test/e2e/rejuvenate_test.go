@@ -19,8 +19,8 @@ import (
 
 // The example script rebuilds every replica while a client writes. A new frontend then finds each acknowledged key.
 func TestExampleRejuvenationScript(t *testing.T) {
-	if _, err := exec.LookPath("timeout"); err != nil || testing.Short() {
-		t.Skip("long test that needs GNU coreutils: make test-all runs it")
+	if _, err := exec.LookPath("flock"); err != nil || testing.Short() {
+		t.Skip("long test that needs flock and GNU coreutils: make test-all runs it")
 	}
 	t.Parallel()
 	s := &site{t: t, dir: t.TempDir(), prime: buildPrime(t), port: must(ports.Reserve(10))}
