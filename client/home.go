@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"errors"
 	"time"
 
 	"github.com/primebft/prime/internal/sys/choice"
@@ -29,19 +31,28 @@ func (c *Client) involveHome(p *Pending) {
 	if p.timing == untimed || !c.keepsHome() {
 		return
 	}
-	if home, first := c.links[0], p.last; first == home.id {
-		p.retry = p.retry.Add(homeGrace)
-	} else {
+	switch home, first, later := c.links[0], p.last, p.retry.Add(homeGrace); {
+	case first != home.id:
 		p.shadowed = c.sendTo(home, p)
 		p.last = first
+	case later.Before(p.lastTry()):
+		p.retry = later
 	}
 }
 
+// canceledInGrace reports whether a caller has given up on an update whose retry homeGrace may have postponed.
+func (c *Client) canceledInGrace(p *Pending, err error) bool {
+	return errors.Is(err, context.Canceled) && time.Since(p.began) >= c.retryInterval() && c.keepsHome()
+}
+
 // excusesHome reports whether the client stays at home although it has copied a late update. It leaves once an update
-// has outlasted home's time, or home has completed none on its own for as long.
+// has been overtaken or has outlasted home's time, or home has completed none on its own for as long.
 func (c *Client) excusesHome(p *Pending) bool {
 	r := &c.router
 	if p.attempt.Replica != 0 || p.attempt.Trial || !c.keepsHome() || p.update.Busy().Has(c.links[0].id) {
+		return false
+	}
+	if r.homeServed.Sub(p.began) > c.RoundTrip() { // a correct replica introduces a client's updates in order
 		return false
 	}
 	if r.homeLate.IsZero() {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -48,6 +49,41 @@ func TestHomeGetsUpdatesWhileTheClientIsAway(t *testing.T) {
 		}
 		if next := submitAll(t, c, 2)[0]; next.asked != away {
 			t.Errorf("after home's refusal, an update went to %v, want r3", next.asked)
+		}
+	})
+}
+
+// Home answers Pings and serves some updates, but drops another.
+func TestSelectiveHomeIsNotExcused(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(*testing.T, *Client, *Pending){
+		"deadline": func(_ *testing.T, c *Client, p *Pending) { c.giveUp(p, context.DeadlineExceeded) },
+		"canceled": func(_ *testing.T, c *Client, p *Pending) { c.giveUp(p, context.Canceled) },
+		"overtaken": func(t *testing.T, c *Client, p *Pending) {
+			burstTaking(t, c, 2, 300*time.Millisecond)
+			succeed(c, p)
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := distant(t, 1, 100*time.Millisecond)
+			dropped := submitAll(t, c, 1)[0]
+			burstTaking(t, c, 2, 300*time.Millisecond)
+			burstTaking(t, c, 0, 2*time.Second)
+			end(t, c, dropped)
+			if c.router.Current(c.router.now(), c.usable).Replica == 0 {
+				t.Errorf("%s: the client stays at home", name)
+			}
+		})
+	}
+}
+
+func TestShortDeadlineLeavesHomeNoGrace(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := distant(t, 1, 100*time.Millisecond)
+		c.config().Timeout = 3 * time.Second
+		if wait := time.Until(submitAll(t, c, 1)[0].retry); wait != 2*time.Second {
+			t.Errorf("the retry is due after %v, want 2s", wait)
 		}
 	})
 }
