@@ -59,7 +59,7 @@ type Change struct {
 //
 // If key rotations or edits of other keys in the lists of clients and readers come first, it signs the change again and
 // retries until Cluster.Timeout, without another call of Cluster.Confirm. Any other change causes ErrConflict.
-// Confirm is called again only for a new difference that no operator has signed, such as a moved identity key.
+// Confirm is called again only for a new difference that no known operator signed, such as a moved identity key.
 //
 // A change that is already in effect succeeds with OutcomeUnchanged, so most calls can be repeated after ErrPending.
 // Removals cannot: check with DryRun whether they took effect, because a replica's ID passes to another replica.

@@ -22,6 +22,9 @@ func (p *plan) left(file string) []string {
 		before = p.running.Cluster
 	}
 	todo := []string{}
+	if !p.maySave() {
+		todo = append(todo, file+" was not updated; update it before you pass it on "+reconfig.SeeTrustedFiles)
+	}
 	for _, m := range survey.All(p.ctx, next) {
 		was := placeOf(m.Replica, before)
 		there := m.Err == nil && m.State.Epoch >= next.Epoch

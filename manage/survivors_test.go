@@ -141,6 +141,10 @@ func testResetApprovalMustArrive(t *testing.T) {
 		r, err := manage.Cluster{Dir: l.Dir, Confirm: accept}.Reconfigure(ctx, reset, anna)
 		return err == nil && r.Outcome == manage.OutcomeSigned
 	})
+	bare := filepath.Join(t.TempDir(), config.ClusterFile) // without operators.toml
+	must(0, os.WriteFile(bare, must(os.ReadFile(clusterdir.File(l.Dir))), 0o600))
+	c := manage.Cluster{Dir: bare, Confirm: accept}
+	fails(t, manage.ErrInvalid, survey.ErrUnproven)(c.Reconfigure(ctx, reset, anna))
 	fails(t, manage.ErrUnavailable)(manage.Cluster{Dir: l.Dir, Confirm: stop}.Reconfigure(ctx, reset, anna))
 }
 
