@@ -85,7 +85,7 @@ func (q *Queue) sweep() []*Entry {
 	q.swept = now
 	if q.Floor != nil {
 		q.window.age(now)
-		q.floor = load{q.window.justified(q.Floor(q.window.base - batchAllowance)), firstWindow.bytes}
+		q.floor = load{q.window.justified(q.Floor(q.window.base * 4 / 5)), firstWindow.bytes}
 	}
 	q.fair.forget(now.Add(-remembered))
 	q.meter.observe(q.longestWait(now), now)

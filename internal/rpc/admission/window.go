@@ -34,8 +34,6 @@ const (
 	// callsPerTarget lets an application spend three quarters of its time on records, however slow its calls are. An
 	// update waits for two calls.
 	callsPerTarget = 8
-	// batchAllowance shortens the target of a busy application. It returns many results at once, so windows overshoot.
-	batchAllowance = 160 * time.Millisecond
 	// keptRounds is for how many rounds measurements are kept.
 	keptRounds = 5
 	// maxTarget is a third of the default timeout of clients.
@@ -52,7 +50,6 @@ func Target(retransmit time.Duration) time.Duration { return 550*time.Millisecon
 type Speed struct {
 	PerCall   time.Duration // the time that a call takes regardless of its records
 	PerUpdate time.Duration // the other time, for one update
-	Applying  time.Duration // the time from the execution of an ordinal to its results
 }
 
 // window decides how much work may be in flight. It is deterministic, and not safe for concurrent use.
@@ -78,7 +75,7 @@ type window struct {
 
 // target covers the delays that admitting less would not shorten: the leader's allowance, and slow calls.
 func (w *window) target() time.Duration {
-	usual := max(w.base, w.bound.target()) - min(w.speed.Applying, batchAllowance)
+	usual := max(w.base, w.bound.target())
 	return max(usual, min(usual/2+callsPerTarget*w.speed.PerCall, maxTarget))
 }
 
@@ -130,13 +127,11 @@ func (w *window) finish(inFlight load, admitted, now time.Time) {
 	rate := inFlight.times(float64(w.base) / float64(max(took, w.latencies[0])))
 	w.proven[0] = max(w.proven[0], rate.min(inFlight.max(firstWindow)).updates)
 	target := w.target()
+	factor := min(float64(target)/float64(took), maxGrowth)
 	if took <= target { // the window does not shrink, because little may have been submitted
-		// One quick batch among slow ones must not cause a burst.
-		factor := max(1, min(maxGrowth, float64(target)/float64(max(took, w.latencies[0]))))
-		factor += 0.5 / math.Sqrt(float64(inFlight.updates)) // small windows catch up with large ones
 		w.limit = w.limit.max(inFlight.times(factor).plus(load{1, leastWindow.bytes}))
 	} else {
-		w.limit = inFlight.times(float64(target) / float64(took)).max(leastWindow)
+		w.limit = inFlight.times(factor).max(leastWindow)
 		if !inFlight.times(maxGrowth).within(firstWindow) { // a delay of a mostly empty window is no overload
 			w.needed = now
 		}

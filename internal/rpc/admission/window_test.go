@@ -76,9 +76,6 @@ func (m *model) serve(latencies []time.Duration) []time.Duration {
 		for _, u := range m.queue[:m.serving] {
 			o := u.from
 			o.speed.PerCall = m.perCall
-			if m.batches {
-				o.speed.Applying = m.now.Sub(u.arrives)
-			}
 			o.inFlight, o.finished = o.inFlight.minus(modelLoad), o.finished+1
 			o.finish(u.inFlight, u.admitted, m.now)
 			latencies = append(latencies, m.now.Sub(u.admitted))
@@ -155,7 +152,7 @@ func TestSlowCallsAreNoQueue(t *testing.T) {
 }
 
 func TestWindowAfterACheapBurst(t *testing.T) {
-	burst, grown := load{1024, 1 << 20}, load{4113, 4<<20 + 20<<10}
+	burst, grown := load{1024, 1 << 20}, load{4097, 4<<20 + 4<<10}
 	for name, x := range map[string]struct {
 		pause, cost time.Duration
 		next, want  load

@@ -174,10 +174,13 @@ func (m *Monitor) sampleRoundTrip(acceptable time.Duration) {
 	m.acceptable = acceptable
 }
 
+// Acceptable returns the last acceptable turnaround time of any view or epoch, or 0 before the first.
+func (m *Monitor) Acceptable() time.Duration { return time.Duration(m.opts.Updates.roundTrip.Load()) }
+
 // RoundTrip returns the last agreed round-trip time of any view or epoch. It is 0 unless it exceeds suspect.floor,
 // which is a setting and no measurement. Any goroutine may call it.
 func (m *Monitor) RoundTrip() time.Duration {
-	if agreed := time.Duration(m.opts.Updates.roundTrip.Load()); agreed > m.opts.Config.Node.Suspect.Floor {
+	if agreed := m.Acceptable(); agreed > m.opts.Config.Node.Suspect.Floor {
 		return agreed
 	}
 	return 0

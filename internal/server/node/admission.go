@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -11,6 +12,7 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/admission"
 	"github.com/primebft/prime/internal/server/monitor"
+	"github.com/primebft/prime/transport"
 )
 
 // Admission returns the queue through which all entry points call SubmitBatch.
@@ -34,12 +36,25 @@ func (s *lastTwo) lower() time.Duration     { return min(s[0], s[1]) }
 
 // followDelays passes the measured delays to admission. The agreed round trip ignores one distant or slow replica.
 func (l *loop) followDelays() {
-	p, b := l.pipeline, admissionBound(l.shared, l.cfg, l.monitor.RoundTrip())
+	p := l.pipeline
 	if r, ok := l.host.Core().(*core.Replica); ok && r.OwnRoundTrip() < time.Minute {
 		p.ownRoundTrip.add(r.OwnRoundTrip())
 	}
-	b.OwnRoundTrip, b.Write = p.ownRoundTrip.lower(), p.smallWrite.lower()
+	trips := p.queue.Confirm(admission.RoundTrips{Agreed: l.monitor.Acceptable(), Own: p.ownRoundTrip.lower()},
+		max(l.cfg.Node.Suspect.Floor, longestRoundTrip(l.faults.net.Peers())+p.smallWrite.lower()))
+	b := admissionBound(l.shared, l.cfg, trips.Agreed)
+	b.OwnRoundTrip, b.Write = trips.Own, p.smallWrite.lower()
 	p.queue.SetBound(b)
+}
+
+// longestRoundTrip returns the transport's longest round trip to a connected peer, or a minute if it lacks one.
+func longestRoundTrip(peers []transport.Peer) (longest time.Duration) {
+	for i := range peers {
+		if p := &peers[i]; p.Connected {
+			longest = max(longest, cmp.Or(time.Duration(p.RoundTrip*float64(time.Millisecond)), time.Minute))
+		}
+	}
+	return longest
 }
 
 // presetFloor is the highest suspect.floor of a preset. Up to that value, a floor allows for pauses and not for distance.

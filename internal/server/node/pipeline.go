@@ -102,8 +102,7 @@ func (p *pipeline) observeApplication() {
 		p.applyTime += (time.Since(oldest) - p.applyTime) / 4
 		p.finished.Store(uint64(m.count))
 		load := p.deliver.Load()
-		p.queue.Finish(uint64(m.count), admission.Speed{PerCall: load.PerCall, PerUpdate: load.PerUpdate,
-			Applying: p.applyTime})
+		p.queue.Finish(uint64(m.count), admission.Speed{PerCall: load.PerCall, PerUpdate: load.PerUpdate})
 	}
 }
 
@@ -126,7 +125,9 @@ func (p *pipeline) observeWrite(bytes int) {
 	const memory = 2 * time.Second
 	const small = 32 << 10 // a larger write counts in proportion, or a queue at the disk would raise the target
 	now := time.Now()
-	p.smallWrite.add(now.Sub(p.writeBegan) * small / time.Duration(max(small, bytes)))
+	if bytes > 0 {
+		p.smallWrite.add(now.Sub(p.writeBegan) * small / time.Duration(max(small, bytes)))
+	}
 	elapsed := now.Sub(p.writeEnded).Seconds()
 	deviation := int64(now.Sub(p.writeBegan)) - p.writeTime.Load()
 	p.writeTime.Add(int64(float64(deviation) * elapsed / (elapsed + memory.Seconds())))
