@@ -127,11 +127,12 @@ func (w *window) finish(inFlight load, admitted, now time.Time) {
 	rate := inFlight.times(float64(w.base) / float64(max(took, w.latencies[0])))
 	w.proven[0] = max(w.proven[0], rate.min(inFlight.max(firstWindow)).updates)
 	target := w.target()
-	factor := min(float64(target)/float64(took), maxGrowth)
 	if took <= target { // the window does not shrink, because little may have been submitted
+		// One quick batch among slow ones must not cause a burst.
+		factor := max(1, min(maxGrowth, float64(target)/float64(max(took, w.latencies[0]))))
 		w.limit = w.limit.max(inFlight.times(factor).plus(load{1, leastWindow.bytes}))
 	} else {
-		w.limit = inFlight.times(factor).max(leastWindow)
+		w.limit = inFlight.times(float64(target) / float64(took)).max(leastWindow)
 		if !inFlight.times(maxGrowth).within(firstWindow) { // a delay of a mostly empty window is no overload
 			w.needed = now
 		}
