@@ -58,7 +58,7 @@ func TestBaseline(t *testing.T) {
 			if b.capacity == 0 {
 				t.Fatal("no load was served without failures")
 			}
-			run(t, of, 0, func(c *cluster) { b.fitting = c.measureFitting(b.capacity, highTime) })
+			run(t, of, 0, func(c *cluster) { b.fitting = c.measureFitting(b.capacity) })
 			lines, i := findRow(t, *record, of)
 			lines[i] = fmt.Sprintf("%-28s %8.1f %8.1f %8.1f", of, b.capacity, b.high, b.delayed)
 			t.Log(lines[i])

@@ -67,7 +67,7 @@ func (c cell) resources(speed int) resources {
 	r, divisor := resources{payloadBytes: 100}, time.Duration(speed)
 	switch c.bottleneck {
 	case linkBound:
-		r.payloadBytes, r.uplinkBits = 16<<10, 20e6*int64(speed)
+		r.payloadBytes, r.uplinkBits = 32<<10, 100e6*int64(speed)
 		if c.preset == config.PresetWAN {
 			r.payloadBytes, r.uplinkBits = 8<<10, 10e6*int64(speed)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/capacity"
 	"github.com/primebft/prime/internal/lab/machine"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sim/memfs"
@@ -68,6 +69,10 @@ func run(t *testing.T, of cell, slow int, test func(*cluster)) {
 
 func (c cell) configure(shared *config.Cluster, local *config.Node) {
 	shared.Auth, shared.Limits = c.auth, c.preset.Limits(c.n)
+	if c.preset == config.PresetLAN && c.bottleneck == linkBound { // the default rates need over 1 Gbit/s
+		unfitted := config.Cluster{F: (c.n - 1) / 3, Rules: 7, Limits: shared.Limits}
+		shared.Limits = capacity.Fit(unfitted, capacity.SlowestLAN)
+	}
 	*local, _ = c.preset.NodeFor(c.n)
 	machine.Configure(shared, local)
 }

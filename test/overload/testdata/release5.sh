@@ -17,7 +17,7 @@ git archive $commit | tar -x -C "$copy"
 check=$(printf 'test/overload/%s_test.go ' baseline cell cluster load machine overload)
 tar -cf - $check test/overload/testdata internal/sim/experiment/price_*_test.go internal/sim/testdata/prices-*.txt \
 	internal/lab/machine internal/lab/testcluster internal/lab/wait internal/sim/memnet internal/sim/vtime \
-	internal/crypto/sign/simulated.go | tar -x -C "$copy"
+	internal/crypto/sign/simulated.go internal/conf/capacity/capacity.go | tar -x -C "$copy"
 sed 's/^package cpu$/package experiment/' internal/sim/cpu/work.go >"$copy/internal/sim/experiment/work.go"
 cd "$copy"
 git init -q
