@@ -57,6 +57,11 @@ func newLineage(t *Trust, r *Receipt) (*lineage, error) {
 	if r.Configuration != nil {
 		l.named[r.Configuration.Digest()] = r.Configuration
 	}
+	for _, c := range r.Changes {
+		if c.before != nil {
+			l.named[c.before.Digest()] = c.before
+		}
+	}
 	for _, d := range shown.Changes {
 		l.shown[d.Change.Epoch] = append(l.shown[d.Change.Epoch], d)
 		l.named[d.Change.Next.Digest()] = &d.Change.Next

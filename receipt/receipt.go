@@ -67,6 +67,8 @@ type Change struct {
 	d       *reconfig.Document
 	rosters *rosters   // shared by all changes from one source; may be nil
 	share   epochRange // the rosters that the JSON form includes; zero if that is only the document
+	// before is the preceding configuration, if the source has it outside any document. The JSON form omits it.
+	before *config.Cluster
 }
 
 // rosters are the signed rosters from one source.
@@ -125,7 +127,13 @@ func readChanges(dir string, known *config.Cluster) ([]Change, error) {
 	own := store.Range(1, math.MaxUint32)
 	all.Rosters = append(all.Rosters, own...)
 	listRollbacks(&all, math.MaxUint32)
-	return changesOf(all, own), nil
+	changes := changesOf(all, own)
+	// A compact receipt of epoch 1 needs this file, because no document has that configuration. Others verify without.
+	former, err := config.LoadCluster(reconfig.Former(dir))
+	if err == nil && len(documents) > 0 && former.Digest() == documents[0].Change.Before {
+		changes[0].before = &former
+	}
+	return changes, nil
 }
 
 // changesOf returns the public form of evidence.
