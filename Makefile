@@ -242,14 +242,25 @@ years: ## Run a soak test of six real replicas with random faults (YEARS=1h SEED
 REPLICAS ?= 4
 PARTIES := CGO_ENABLED=0 GOMAXPROCS=1 GOGC=400 GODEBUG=gcshrinkstackoff=1,madvdontneed=0 \
 	$(GO) test -C test/succession -vet=off -v -timeout 0 -run
-year: ## Run a year of a secure cluster in virtual time (SEED=1 REPLICAS=4)
-	$(PARTIES) '^TestYear$$' -days=365 -seed=$(SEED) -replicas=$(REPLICAS)
+year: ## Run a year of a secure cluster in virtual time, and an intruder among 4 and 6 replicas (SEED=1 REPLICAS=4)
+	$(PARTIES) '^TestYear$$/events' -days=365 -seed=$(SEED) -replicas=$(REPLICAS)
+	$(MAKE) intruder REPLICAS=4
+	$(MAKE) intruder REPLICAS=6
 
 abandoned: ## Show every signed and abandoned change to every party
 	$(PARTIES) '^TestNo.*AbandonedChange$$' -every-change
 
 outcomes: ## Compare the results and errors of callers with the stream, in 1,000 scenarios (SEED=1)
 	$(MAKE) sweep SWEEP='-operation=callers,callers-6,callers-7 -scenarios=1000 -seed=$(SEED)'
+
+# docs/internals/intruder.md describes these two targets.
+.PHONY: intruder rebuilt
+ROUNDS ?= 3
+intruder: ## Check that rejuvenation evicts an intruder, in virtual time (SEED=1 REPLICAS=4 ROUNDS=3)
+	$(PARTIES) '^TestYear$$/intruder' -rounds=$(ROUNDS) -seed=$(SEED) -replicas=$(REPLICAS)
+
+rebuilt: ## Check parties with old files after two rounds that rebuild every replica
+	$(PARTIES) '^TestRebuilt' -rounds=2 -seed=$(SEED)
 
 # The tests of prime-etcd in their short forms, without the race detector, which would compile etcd once more. The
 # go command does not see that the programs which tests start have changed, so it must not remember results.
@@ -402,7 +413,7 @@ lint: vet ## Run vet, and staticcheck on all modules and on the minimal build
 nightly: nightly-tests bugs nightly-models fuzz nightly-sim ## Run all tests and the long checks
 nightly-tests: test test-all race packages upgrades cross oldest-go attacks leaks ## Part of nightly: all test suites
 nightly-models: sizes explore latency sweep ## Part of nightly: experiments, explorer, latency bound and fault sweep
-nightly-sim: year abandoned outcomes overload overload-variants wide-area ## Part of nightly: long simulations
+nightly-sim: year rebuilt abandoned outcomes overload overload-variants wide-area ## Part of nightly: long simulations
 	$(MAKE) sim SIMSEEDS=1-20000 SIMTIME=3600
 	$(GO) run ./cmd/prime sim --generated --seeds 1-3000
 	$(GO) run ./cmd/prime sim --life --seeds 1-10 --seed-timeout 20m

@@ -32,7 +32,10 @@ var printLogs = flag.Bool("logs", false, "print the logs of all parties in the y
 // deployment is a secure cluster that is operated as the manual says. Unlike primetest, it never updates a party's
 // files, and it tracks the replicas that a forced change adds.
 type deployment struct {
+	equipment
 	t        *testing.T
+	network  *divertedNetwork
+	approved config.Cluster // by the operator, in the last change that it submitted
 	disk     *memfs.FS
 	servers  []*deployedReplica // by ID-1
 	first    dirFiles           // the operator's directory in epoch 1
@@ -44,11 +47,18 @@ type deployment struct {
 	outcomes *outcomecheck.Checker
 }
 
+// equipment describes the machines of a deployment.
+type equipment struct {
+	devices   bool // hold the identity keys
+	databases bool // hold the application's state
+}
+
 type deployedReplica struct {
 	*prime.Replica
 	listed   config.Replica
 	dir      string
 	archive  dirFiles               // the keys that were saved at its installation
+	database *counterDatabase       // nil before the first start, and without equipment.databases
 	replayer *outcomecheck.Replayer // not nil if it is Byzantine
 }
 
@@ -82,29 +92,45 @@ func (a *checkedCounter) Deliver(batch []app.Record) [][]byte {
 
 // deploy runs a test with n replicas.
 func deploy(t *testing.T, n int, configure func(*config.Cluster), test func(*deployment)) {
+	deployOn(t, equipment{}, n, configure, test)
+}
+
+func deployOn(t *testing.T, e equipment, n int, configure func(*config.Cluster), test func(*deployment)) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
 	t.Setenv("GODEBUG", "tlsmlkem=0") // the post-quantum key exchange costs CPU time, and is not under test
-	network, disk := vtime.NewNetwork(), memfs.New(root)
+	if e.devices {
+		installDeviceHelper(t)
+	}
+	network, disk := &divertedNetwork{Network: vtime.NewNetwork()}, memfs.New(root)
 	network.Latency, disk.SegmentBytes = time.Millisecond, 64<<10
 	defer vfs.Mount(root, disk)()
 	vtime.TestOn(t, network, func(t *testing.T) {
-		d := &deployment{t: t, disk: disk, operator: client.NewKey(), shared: client.NewKey(), epoch: 1}
+		d := &deployment{equipment: e, t: t, network: network, disk: disk, operator: client.NewKey(),
+			shared: client.NewKey(), epoch: 1}
 		size, err := group.ForSize(n)
 		d.must(err)
 		d.outcomes, err = outcomecheck.New()
 		d.must(err)
+		var devices []*config.Device
 		c := testcluster.New(t, testcluster.Options{F: size.F(), K: size.K(), Dir: root + "/cluster",
-			Configure: func(c *config.Cluster, _ *config.Node) {
+			Configure: func(c *config.Cluster, node *config.Node) {
 				c.Secure(client.PublicKey(d.shared))
 				c.Readers, c.Limits = c.Clients, config.PresetLocal.Limits(n)
 				configure(c)
+				if c.Reset == config.ResetAutomatic {
+					node.Storage.Mode = config.StorageEphemeral
+				}
+				devices = d.listDevices(c)
 			}})
+		for i, device := range devices {
+			d.installDevice(c.ReplicaDir(i+1), device)
+		}
 		d.must(manage.InstallOperators(c.Dir, d.operators()))
 		all := d.read(c.Dir)
 		d.first = dirFiles{config.ClusterFile: all[config.ClusterFile], reconfig.OperatorsFile: all[reconfig.OperatorsFile]}
-		d.manager = d.managerWith(d.first)
+		d.manager, d.approved = d.managerWith(d.first), c.Config
 		defer d.stopAll()
 		for _, r := range c.Config.Replicas {
 			dir := c.ReplicaDir(r.ID)
@@ -136,7 +162,17 @@ func partyLogger(name string) *slog.Logger {
 	return slog.New(slog.DiscardHandler)
 }
 
-func (d *deployment) newApp() app.Application { return &checkedCounter{outcomes: d.outcomes} }
+func (d *deployment) newApp() app.Application { return d.appOf(new(deployedReplica)) }
+
+func (d *deployment) appOf(s *deployedReplica) app.Application {
+	if !d.databases {
+		return &checkedCounter{outcomes: d.outcomes}
+	}
+	if s.database == nil {
+		s.database = &counterDatabase{outcomes: d.outcomes}
+	}
+	return app.Durable(s.database)
+}
 
 func (d *deployment) operators() manage.Operators {
 	return manage.Operators{Quorum: 1, Keys: []ed25519.PublicKey{d.operator.Public().(ed25519.PublicKey)}}
@@ -196,7 +232,7 @@ func (d *deployment) start(s *deployedReplica, options ...prime.Option) {
 		options = append(options, s.replayer.Option(), prime.WithListeners(nil, port))
 	}
 	var err error
-	s.Replica, err = prime.Open(d.load(s), d.newApp(), options...)
+	s.Replica, err = prime.Open(d.load(s), d.appOf(s), options...)
 	d.must(err)
 }
 
@@ -243,8 +279,9 @@ func (d *deployment) rotate(s *deployedReplica) {
 
 func (d *deployment) change(by manage.Cluster, change manage.Change) {
 	d.t.Helper()
-	_, err := by.Reconfigure(d.context(), change, d.operator)
+	r, err := by.Reconfigure(d.context(), change, d.operator)
 	d.must(err)
+	d.approved = r.Next
 	d.epoch++
 	d.settle()
 }
@@ -266,8 +303,8 @@ func (d *deployment) newMachine(r config.Replica) *deployedReplica {
 		d.must(err)
 	}
 	s := &deployedReplica{dir: d.newPath(fmt.Sprint("r", r.ID))}
-	s.listed, _, err = config.Keygen(s.dir,
-		config.Replica{ID: r.ID, PeerAddress: r.PeerAddress, ClientAddress: r.ClientAddress})
+	s.listed, _, err = config.KeygenIn(d.newDevice(), s.dir,
+		config.Replica{ID: r.ID, PeerAddress: r.PeerAddress, ClientAddress: r.ClientAddress}, nil)
 	d.must(err)
 	return s
 }
@@ -295,6 +332,7 @@ func (d *deployment) commit(file string, plan manage.Plan, added ...*deployedRep
 	}
 	_, err := d.manager.Submit(d.context(), file)
 	d.must(err)
+	d.approved = plan.Next
 	d.epoch++
 	d.settle()
 }

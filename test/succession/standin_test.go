@@ -31,20 +31,26 @@ type falseClaim struct {
 	transcript  *transcript // of the machines that make the claim; may be nil
 }
 
-// add appends a change and its roster. Each machine signs twice, and the other members' signatures are invalid.
+// add appends a change and its roster.
 func (c *falseClaim) add(before config.Cluster, d *reconfig.Document) {
+	signed := c.sign(before, verifier.RosterAfter(d))
+	c.Changes, c.Rosters, c.last = append(c.Changes, d), append(c.Rosters, signed), d.Change.Next
+}
+
+// sign has each machine sign twice, and adds invalid signatures for the other members.
+func (c *falseClaim) sign(before config.Cluster, roster verifier.Roster) verifier.Signed {
 	var keys []ed25519.PrivateKey
 	for _, m := range c.by {
 		keys = append(keys, m.key, m.key)
 	}
-	signed := verifier.RosterAfter(d).Sign(keys...)
+	signed := roster.Sign(keys...)
 	for _, r := range before.Replicas {
 		if !signed.SignedBy(r.PublicKey) {
 			forged := verifier.Signature{Key: [32]byte(r.PublicKey), Value: signed.Signatures[0].Value}
 			signed.Signatures = append(signed.Signatures, forged)
 		}
 	}
-	c.Changes, c.Rosters, c.last = append(c.Changes, d), append(c.Rosters, signed), d.Change.Next
+	return signed
 }
 
 // idOf returns the ID of a machine in the claimed epoch, or 0.

@@ -94,7 +94,6 @@ func (y *secureYear) startParties() {
 	y.pausedFile = y.clusterFile("paused", y.first)
 	y.visit(y.writableFile, y.shared)
 	y.resumeFollower()
-	y.audit()
 }
 
 // dial starts a client. Its clock is arbitrary once the rules make that safe for a shared key.

@@ -22,7 +22,8 @@ import (
 )
 
 var (
-	yearDays     = flag.Int("days", 9, "days of TestYear, each with a key rotation")
+	yearDays     = flag.Int("days", 9, "days of TestYear/events, each with a key rotation")
+	yearRounds   = flag.Int("rounds", 1, "rounds of rejuvenation in TestYear/intruder")
 	yearSeed     = flag.Uint64("seed", 1, "selects the events of TestYear")
 	yearReplicas = flag.Int("replicas", 4, "size of the cluster in TestYear")
 )
@@ -42,9 +43,15 @@ type secureYear struct {
 	yearParties
 }
 
-// TestYear runs the events of a year in a secure cluster, seconds apart. No party gets a new file, or any other help.
-// `make year` runs 365 days; a shorter instance still has every kind of event.
+// TestYear runs a secure cluster in which no party gets a new file, or any other help.
 func TestYear(t *testing.T) {
+	t.Run("events", testYearEvents)
+	t.Run("intruder", testYearIntruder)
+}
+
+// testYearEvents runs the events of a year, seconds apart. `make year` runs 365 days; a shorter instance still has
+// every kind of event.
+func testYearEvents(t *testing.T) {
 	y := &secureYear{rng: rand.New(rand.NewPCG(*yearSeed, 0)), rules: feature.SharedKeys.Since() - 1}
 	deploy(t, *yearReplicas, func(c *config.Cluster) {
 		if c.Rules = y.rules; *yearSeed%2 == 0 {
@@ -54,6 +61,7 @@ func TestYear(t *testing.T) {
 		y.deployment, y.begun = d, time.Now()
 		y.replayer.AddClient(y.shared)
 		y.startParties()
+		y.audit()
 		for day, events := range y.schedule(*yearDays) {
 			y.event(yearEvent{"rotation", func() { y.rejuvenate(day) }})
 			for _, e := range events {
@@ -114,7 +122,7 @@ func (y *secureYear) event(e yearEvent) {
 	vtime.Elapse(eventPause)
 }
 
-// rejuvenate rotates the replicas' keys in turn. The intruder always returns to r1.
+// rejuvenate rotates the replicas' keys in turn. r1 is always Byzantine.
 func (y *secureYear) rejuvenate(day int) {
 	y.servers[0].replayer = &y.replayer
 	y.rotate(y.servers[day%len(y.servers)])
@@ -179,6 +187,7 @@ func (y *secureYear) replace() {
 func (y *secureYear) loseDisk() {
 	s := y.servers[y.rng.IntN(len(y.servers))]
 	s.stop()
+	s.database = nil
 	y.install(s.dir, s.archive)
 	y.epoch++
 	y.start(s)
