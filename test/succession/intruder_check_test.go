@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/manage"
 )
@@ -162,7 +163,9 @@ func (x *intruder) countTurn() error {
 // checkEvicted reports any power that the intruder has kept over a replica whose turn has succeeded.
 func (x *intruder) checkEvicted(s *deployedReplica) error {
 	var violations []error
-	listed := x.load(x.peerOf(s)).Cluster.Replicas[s.listed.ID-1]
+	peer := x.peerOf(s)
+	wait.Until(x.t, "a peer has saved the epoch", func() bool { return x.load(peer).Cluster.Epoch == x.epoch })
+	listed := x.load(peer).Cluster.Replicas[s.listed.ID-1]
 	if x.sessionKey(listed) != nil {
 		violations = append(violations, errSessionKey)
 	}

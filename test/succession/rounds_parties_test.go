@@ -209,8 +209,8 @@ func TestRebuiltAfterRosterGap(t *testing.T) {
 		r.first = original
 		r.verifyEvidence(first)
 		_, err := r.managerWith(original).Reconfigure(r.context(), settingChange("limits.sessions=20000"), r.operator)
-		if err == nil || !strings.Contains(err.Error(), config.ClusterFile) {
-			r.t.Errorf("want an error that asks for a new %s, got %v", config.ClusterFile, err)
+		if err == nil || !strings.Contains(err.Error(), "get the current files") {
+			r.t.Errorf("want an error that asks for current files, got %v", err)
 		}
 	})
 }
