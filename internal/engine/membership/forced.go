@@ -269,11 +269,19 @@ func (m *Member) scheduleProbes() {
 		m.disputed = false
 	}
 	m.incomplete = nil
-	if period := m.looks / probeLooks; period&(period-1) == 0 && m.cfg.Changes != nil {
-		m.incomplete = slices.DeleteFunc(m.cfg.Changes.After(0), func(d *reconfig.Document) bool {
-			return !d.NeedsKey() || d.Completed()
-		})
+	if period := m.looks / probeLooks; period&(period-1) == 0 {
+		m.incomplete = m.cfg.incompleteUpTo(^uint32(0))
 	}
+}
+
+// incompleteUpTo returns the stored forced changes up to an epoch that lack their completions.
+func (c *Config) incompleteUpTo(epoch uint32) []*reconfig.Document {
+	if c.Changes == nil {
+		return nil
+	}
+	return slices.DeleteFunc(c.Changes.After(0), func(d *reconfig.Document) bool {
+		return !d.NeedsKey() || d.Completed() || d.Change.Epoch > epoch
+	})
 }
 
 // fetchCompletions stores the completions that the replica lacks, so that it can pass them on.

@@ -162,6 +162,8 @@ func New(now clock.Instant, cfg Config) (*Member, error) {
 	m := &Member{cfg: cfg, group: g, arrived: map[Peer]bool{}, pledge: cfg.Pledge, overAt: clock.Never}
 	m.digest = cfg.Cluster.Digest()
 	m.probed, m.lineages = map[Question]bool{}, map[Peer]*succession.Lineage{}
+	// The replica signs no roster while it lacks a completion, and each epoch may end before its first look.
+	m.incomplete = cfg.incompleteUpTo(cfg.Cluster.Epoch - 1)
 	m.resign()
 	m.own = []string{string(cfg.Key)}
 	if cfg.IsMember == nil {
