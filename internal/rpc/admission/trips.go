@@ -11,12 +11,13 @@ type RoundTrips struct {
 	Own    time.Duration // between this replica and a quorum
 }
 
-// Confirm returns the part of the measured round trips that no queue has caused. plausible is the longest round trip
-// that the network and an idle disk explain.
+// Confirm returns the part of the measured round trips that no queue has caused. route is a round trip that is known
+// to contain no queue, or 0. plausible is the longest round trip that the network and an idle disk explain.
 //
 // A view that begins during an overload measures the queues too. A target that followed would lengthen those queues
-// without end. An increase therefore waits until the overload is over, or until admitting almost nothing has not helped.
-func (q *Queue) Confirm(measured RoundTrips, plausible time.Duration) RoundTrips {
+// without end. An increase beyond route therefore waits until the overload is over, or until admitting almost nothing
+// has not helped.
+func (q *Queue) Confirm(measured RoundTrips, route, plausible time.Duration) RoundTrips {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	w, calm := &q.window, time.Since(q.meter.last) >= agePeriod
@@ -30,7 +31,7 @@ func (q *Queue) Confirm(measured RoundTrips, plausible time.Duration) RoundTrips
 		case calm || known == 0:
 			return min(measured, max(known, plausible))
 		}
-		return min(measured, known)
+		return min(measured, max(known, route))
 	}
 	q.trips = RoundTrips{confirm(q.trips.Agreed, measured.Agreed), confirm(q.trips.Own, measured.Own)}
 	return q.trips

@@ -8,6 +8,7 @@ import (
 func TestQueuesDoNotRaiseTheRoundTrip(t *testing.T) {
 	for name, x := range map[string]struct {
 		known, measured, want time.Duration
+		route                 time.Duration
 		overloaded            bool
 		lateRounds            int
 	}{
@@ -17,10 +18,11 @@ func TestQueuesDoNotRaiseTheRoundTrip(t *testing.T) {
 		"first measurement": {measured: 200 * ms, overloaded: true, want: 200 * ms},
 		"shorter route":     {known: 200 * ms, measured: 20 * ms, overloaded: true, want: 20 * ms},
 		"overload":          {known: 20 * ms, measured: 200 * ms, overloaded: true, lateRounds: 4, want: 20 * ms},
+		"rerouted":          {known: 20 * ms, measured: 900 * ms, route: 200 * ms, overloaded: true, want: 200 * ms},
 		"no queue":          {known: 20 * ms, measured: 900 * ms, overloaded: true, lateRounds: 5, want: 900 * ms},
 	} {
 		previous, q, now := New(time.Second), New(time.Second), time.Now()
-		previous.Confirm(RoundTrips{x.known, x.known}, time.Hour)
+		previous.Confirm(RoundTrips{x.known, x.known}, 0, time.Hour)
 		q.Inherit(previous)
 		if x.overloaded {
 			q.meter.observe(longWait, now)
@@ -29,7 +31,7 @@ func TestQueuesDoNotRaiseTheRoundTrip(t *testing.T) {
 			q.window.finish(leastWindow, now, now.Add(2*time.Second))
 			now = now.Add(2 * time.Second)
 		}
-		if got := q.Confirm(RoundTrips{x.measured, x.measured}, 300*ms); got != (RoundTrips{x.want, x.want}) {
+		if got := q.Confirm(RoundTrips{x.measured, x.measured}, x.route, 300*ms); got != (RoundTrips{x.want, x.want}) {
 			t.Errorf("%s: %v, want %v", name, got, x.want)
 		}
 	}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -36,15 +37,31 @@ func (s *lastTwo) lower() time.Duration     { return min(s[0], s[1]) }
 
 // followDelays passes the measured delays to admission. The agreed round trip ignores one distant or slow replica.
 func (l *loop) followDelays() {
-	p := l.pipeline
+	p, peers := l.pipeline, l.faults.net.Peers()
 	if r, ok := l.host.Core().(*core.Replica); ok && r.OwnRoundTrip() < time.Minute {
 		p.ownRoundTrip.add(r.OwnRoundTrip())
 	}
 	trips := p.queue.Confirm(admission.RoundTrips{Agreed: l.monitor.Acceptable(), Own: p.ownRoundTrip.lower()},
-		max(l.cfg.Node.Suspect.Floor, longestRoundTrip(l.faults.net.Peers())+p.smallWrite.lower()))
+		routeRoundTrip(l.cfg, peers), max(l.cfg.Node.Suspect.Floor, longestRoundTrip(peers)+p.smallWrite.lower()))
 	b := admissionBound(l.shared, l.cfg, trips.Agreed)
 	b.OwnRoundTrip, b.Write = trips.Own, p.smallWrite.lower()
 	p.queue.SetBound(b)
+}
+
+// routeRoundTrip returns the transport's (f+1)-th longest round trip, which f Byzantine peers cannot raise. It returns 0
+// unless the uplink is paced, because the replica's own traffic could otherwise queue in the network.
+func routeRoundTrip(cfg *config.Config, peers []transport.Peer) time.Duration {
+	var trips []time.Duration
+	for i := range peers {
+		if p := &peers[i]; p.Connected {
+			trips = append(trips, time.Duration(p.RoundTrip*float64(time.Millisecond)))
+		}
+	}
+	if cfg.Node.Network.UplinkBits == 0 || len(trips) <= cfg.Cluster.F {
+		return 0
+	}
+	slices.Sort(trips)
+	return trips[len(trips)-1-cfg.Cluster.F]
 }
 
 // longestRoundTrip returns the transport's longest round trip to a connected peer, or a minute if it lacks one.
