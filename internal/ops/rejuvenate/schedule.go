@@ -179,7 +179,11 @@ func (s *Schedule) end() error {
 	return s.Memory.save()
 }
 
-// rest waits until somebody is due.
+// followInterval is the time between two queries of the cluster while no turn is due.
+const followInterval = time.Minute
+
+// rest waits until a replica is due. It follows reconfigurations meanwhile, so that the scheduler stops trusting the
+// key of a replica that operators have replaced.
 func (s *Schedule) rest(ctx context.Context, due time.Time, who string) error {
 	left := time.Until(due)
 	if left <= 0 {
@@ -187,7 +191,14 @@ func (s *Schedule) rest(ctx context.Context, due time.Time, who string) error {
 	}
 	s.tell(Event{Event: EventRests,
 		Text: fmt.Sprintf("%s is due at %s", who, due.Local().Format(time.DateTime))})
-	return pause(ctx, left)
+	end := time.Now().Add(left) // unlike due, it does not depend on the wall clock
+	for time.Until(end) > followInterval {
+		if err := pause(ctx, followInterval); err != nil {
+			return err
+		}
+		_, _ = s.World.Look(ctx) // the next turn reports an error that persists
+	}
+	return pause(ctx, time.Until(end))
 }
 
 // after is so long after a time that was noted. A clock may have been put back since then: that holds nothing
