@@ -14,7 +14,7 @@ func TestSchedulerFollowsTheClusterBetweenTurns(t *testing.T) {
 		if err := w.run(Plan{Every: 24 * time.Hour}, 2*time.Hour); !errors.Is(err, context.DeadlineExceeded) {
 			w.t.Fatal(err)
 		}
-		if seenAfter < time.Hour || seenAfter > time.Hour+time.Minute || len(w.order) != 1 {
+		if seenAfter < time.Hour || seenAfter > time.Hour+15*time.Minute || len(w.order) != 1 {
 			w.t.Errorf("a change after one hour was seen after %v, with the turns %v", seenAfter, w.order)
 		}
 	})

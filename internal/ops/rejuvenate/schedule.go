@@ -179,8 +179,9 @@ func (s *Schedule) end() error {
 	return s.Memory.save()
 }
 
-// followInterval is the time between two queries of the cluster while no turn is due.
-const followInterval = time.Minute
+// followInterval is the time between two queries of the cluster while no turn is due. The plan assumes that an
+// intrusion takes longer than Every, so a small part of that suffices.
+func (p Plan) followInterval() time.Duration { return max(time.Minute, p.Every/100) }
 
 // rest waits until a replica is due. It follows reconfigurations meanwhile, so that the scheduler stops trusting the
 // key of a replica that operators have replaced.
@@ -192,8 +193,8 @@ func (s *Schedule) rest(ctx context.Context, due time.Time, who string) error {
 	s.tell(Event{Event: EventRests,
 		Text: fmt.Sprintf("%s is due at %s", who, due.Local().Format(time.DateTime))})
 	end := time.Now().Add(left) // unlike due, it does not depend on the wall clock
-	for time.Until(end) > followInterval {
-		if err := pause(ctx, followInterval); err != nil {
+	for time.Until(end) > s.followInterval() {
+		if err := pause(ctx, s.followInterval()); err != nil {
 			return err
 		}
 		_, _ = s.World.Look(ctx) // the next turn reports an error that persists
