@@ -141,10 +141,16 @@ func (c *Config) after(next config.Cluster) (Config, error) {
 	cfg.Home = 0
 	for _, r := range c.Replicas {
 		if r.ID == c.Home {
-			cfg.Home = 1 + slices.IndexFunc(cfg.Replicas, func(n Replica) bool { return n.PublicKey.Equal(r.PublicKey) })
+			cfg.Home = r.idAmong(cfg.Replicas)
 		}
 	}
 	return cfg, cfg.check()
+}
+
+// idAmong returns the replica's ID in a later configuration, or 0. After a key rotation, its address identifies it.
+func (r Replica) idAmong(later []Replica) int {
+	return cmp.Or(1+slices.IndexFunc(later, func(n Replica) bool { return n.PublicKey.Equal(r.PublicKey) }),
+		1+slices.IndexFunc(later, func(n Replica) bool { return n.Address == r.Address }))
 }
 
 // enterEpoch goes on in another epoch: with its replicas, and with the updates that have no result.
