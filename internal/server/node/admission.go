@@ -43,6 +43,7 @@ func (l *loop) followDelays() {
 	}
 	trips := p.queue.Confirm(admission.RoundTrips{Agreed: l.monitor.Acceptable(), Own: p.ownRoundTrip.lower()},
 		routeRoundTrip(l.cfg, peers), max(l.cfg.Node.Suspect.Floor, longestRoundTrip(peers)+p.smallWrite.lower()))
+	p.roundTrip.Store(int64(trips.Agreed))
 	b := admissionBound(l.shared, l.cfg, trips.Agreed)
 	b.OwnRoundTrip, b.Write = trips.Own, p.smallWrite.lower()
 	p.queue.SetBound(b)

@@ -32,6 +32,7 @@ type pipeline struct {
 
 	ownRoundTrip, smallWrite lastTwo // see admission.Bound
 
+	roundTrip atomic.Int64  // the agreed one as admission has confirmed it, in nanoseconds
 	finished  atomic.Uint64 // updates that have passed all stages
 	writeTime atomic.Int64  // moving average of the writes to the write-ahead log, in nanoseconds
 
