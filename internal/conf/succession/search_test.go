@@ -351,7 +351,7 @@ func TestWatchWarnsOnce(t *testing.T) {
 			_, err := h.search().Next(ctx)
 			return err
 		}, slog.New(slog.NewTextHandler(&log, nil)))
-		if strings.Count(log.String(), "restart with the cluster.toml") != 1 || searches > 150 {
+		if strings.Count(log.String(), "restart with the current cluster.toml") != 1 || searches > 150 {
 			h.t.Errorf("after %d searches:\n%s", searches, &log)
 		}
 	})
