@@ -27,7 +27,11 @@ func runLab(t *testing.T, script string, args ...string) *scenario.Report {
 	if err := json.Unmarshal([]byte(r.out), &report); err != nil {
 		t.Fatal(err)
 	}
-	if !report.Agreed || report.Lost != 0 || report.Delivered[3] == 0 {
+	correct := 3
+	for slices.Contains(report.Attacked, correct) { // a pause of the machine can make any replica the attacked leader
+		correct = correct%4 + 1
+	}
+	if !report.Agreed || report.Lost != 0 || report.Delivered[correct] == 0 {
 		t.Errorf("agreed %v, lost %d, delivered %v", report.Agreed, report.Lost, report.Delivered)
 	}
 	if left, err := os.ReadDir(os.Getenv("TMPDIR")); err != nil || len(left) > 0 {
