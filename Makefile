@@ -375,7 +375,8 @@ overload-variants: ## Overload one replica, offer ten times the capacity, and le
 	CGO_ENABLED=0 $(GO) test -C test/overload -vet=off -cpu 1 -v -run '^TestFloodingOrigins$$' -matrix
 
 wide-area: ## Check the caller's latency bound between sites, in virtual time (docs/internals/wide-area.md)
-	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -v -run '^Test(CallersBound|Withholding)$$' -matrix -seeds 1-36
+	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -v -run '^Test(CallersBound|Withholding|SlowLeader)$$' \
+		-matrix -seeds 1-36
 
 overload-baseline: ## Measure release 5 for make overload; needs the git history (CELLS=n4-wan)
 	GO='$(GO)' test/overload/testdata/release5.sh test/overload -v -cpu 1 -timeout 0 -run '^TestBaseline$$/($(CELLS))' \

@@ -62,6 +62,21 @@ func TestWithholding(t *testing.T) {
 	}
 }
 
+// TestSlowLeader has the hardest cases for admission, which few seeds draw: equal delays, a leader that uses its
+// whole allowance, and a load that rises from almost nothing.
+func TestSlowLeader(t *testing.T) {
+	if !*everyCell {
+		t.Skip("long test: make wide-area runs it")
+	}
+	plan := paperNetwork(4, "delay-and-abstain")
+	plan.load, plan.duration = 0.9, 15*time.Second
+	distant, paused := plan, plan
+	distant.roundTrip = 300 * time.Millisecond
+	paused.event, paused.mbit = appPause, 50
+	t.Run("distant", func(t *testing.T) { checkScenario(t, distant) })
+	t.Run("paused", func(t *testing.T) { checkScenario(t, paused) })
+}
+
 // verdict is the result of a scenario.
 type verdict struct {
 	withinView, viewChange time.Duration // the terms in the status before the attack, which so cannot raise them
