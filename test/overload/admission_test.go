@@ -33,6 +33,33 @@ func TestClusterRecoversFromABurst(t *testing.T) {
 	})
 }
 
+// The initial windows of all replicas together hold 2.3 s of work. Only the first burst may fill them.
+func TestRepeatedBurstsKeepQueuesShort(t *testing.T) {
+	runFour(t, config.PresetLAN, applicationBound, 100, func(c *cluster) {
+		for round := range 3 {
+			for _, r := range c.replicas {
+				for range 64 {
+					c.running.Go(func() {
+						if _, err := r.Submit(c.ctx, nil); err != nil {
+							c.t.Error(err)
+						}
+					})
+				}
+			}
+			vtime.Elapse(100 * time.Millisecond)
+			inFlight := 0
+			for _, r := range c.replicas {
+				inFlight += r.Status().Admission.InFlight
+			}
+			work := time.Duration(inFlight) * c.resources(1).execute
+			if filled := work > 2*time.Second; filled != (round == 0) {
+				c.t.Errorf("burst %d: %v of work is in flight", round, work)
+			}
+			vtime.Elapse(10 * time.Second)
+		}
+	})
+}
+
 // checkLightClient checks that 70 % of the light client's calls are prompt during an overload, and that none fails.
 func (c *cluster) checkLightClient(rate float64) {
 	c.offer(rate, 8*time.Second)

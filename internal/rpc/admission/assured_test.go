@@ -90,7 +90,7 @@ func TestWindowReturnsAfterAnOverload(t *testing.T) {
 			}
 			<-time.After(time.Second)
 		}
-		<-time.After(calmAfter - time.Second)
+		<-time.After(agePeriod - time.Second)
 		if s := q.Status(); (load{s.Window, s.WindowBytes}) != firstWindow {
 			t.Errorf("after the overload: %+v", s)
 		}

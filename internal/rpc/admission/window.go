@@ -34,6 +34,9 @@ const (
 	// callsPerTarget lets an application spend three quarters of its time on records, however slow its calls are. An
 	// update waits for two calls.
 	callsPerTarget = 8
+	// shortQueue is for how many updates a batch may wait without a sign of overload. Repeated pauses of an almost idle
+	// application look like single costly updates.
+	shortQueue = 4
 	// keptRounds is for how many rounds measurements are kept.
 	keptRounds = 5
 	// maxTarget is a third of the default timeout of clients.
@@ -90,10 +93,11 @@ func (w *window) admits(inFlight load, oldest time.Duration, now time.Time) bool
 	return !full && !overdue
 }
 
-// age lets old measurements expire. A window returns to firstWindow when an overload has ended. It also loses the part
-// that a whole period has not confirmed, because later updates may cost much more.
+// age lets old measurements expire. A reduced window returns to firstWindow after a whole period without overload. A
+// shorter silence does not show that the overload has ended, because its callers back off and try other replicas.
+// A large window loses the part that a whole period has not confirmed, because later updates may cost much more.
 func (w *window) age(now time.Time) {
-	if now.Sub(w.needed) >= calmAfter {
+	if now.Sub(w.needed) >= agePeriod {
 		w.limit = w.limit.max(firstWindow)
 	}
 	switch elapsed := now.Sub(w.period); {
@@ -133,7 +137,7 @@ func (w *window) finish(inFlight load, admitted, now time.Time) {
 		w.limit = w.limit.max(inFlight.times(factor).plus(load{1, leastWindow.bytes}))
 	} else {
 		w.limit = inFlight.times(float64(target) / float64(took)).max(leastWindow)
-		if !inFlight.times(maxGrowth).within(firstWindow) { // a delay of a mostly empty window is no overload
+		if w.showsOverload(inFlight, took) {
 			w.needed = now
 		}
 	}
@@ -144,6 +148,14 @@ func (w *window) finish(inFlight load, admitted, now time.Time) {
 	if !admitted.Before(w.began) {
 		w.endRound(now)
 	}
+}
+
+// showsOverload reports whether a late batch has waited in a queue, and not just for a pause. The queue is either this
+// replica's own work, or updates of any origin that are so costly that firstWindow would not finish in time.
+func (w *window) showsOverload(inFlight load, took time.Duration) bool {
+	each := w.speed.PerUpdate
+	costly := each > w.target()/time.Duration(firstWindow.updates)
+	return !inFlight.times(maxGrowth).within(firstWindow) || costly && took > shortQueue*each
 }
 
 func (w *window) endRound(now time.Time) {

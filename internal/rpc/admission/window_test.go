@@ -177,6 +177,29 @@ func TestWindowAfterACheapBurst(t *testing.T) {
 	}
 }
 
+func TestWindowAfterALateBatch(t *testing.T) {
+	for name, x := range map[string]struct {
+		inFlight load
+		cost     time.Duration
+		want     load
+	}{
+		"pause":           {modelLoad, ms, firstWindow},
+		"repeated pauses": {modelLoad, 3 * time.Second, firstWindow},
+		"own updates":     {load{40, 4000}, ms, load{10, leastWindow.bytes}},
+		"own bytes":       {load{8, 256 << 10}, ms, load{2, 64 << 10}},
+		"other origins":   {modelLoad, 100 * ms, leastWindow},
+	} {
+		w, now := window{base: time.Second, limit: firstWindow, speed: Speed{PerUpdate: x.cost}}, time.Unix(10, 0)
+		w.finish(x.inFlight, now.Add(-4*time.Second), now)
+		if w.age(now.Add(29 * time.Second)); w.limit != x.want {
+			t.Errorf("%s: after 29 s the window is %v, want %v", name, w.limit, x.want)
+		}
+		if w.age(now.Add(30 * time.Second)); w.limit != firstWindow {
+			t.Errorf("%s: after 30 s the window is %v, want %v", name, w.limit, firstWindow)
+		}
+	}
+}
+
 func TestQuickUpdatesJustifyAShareForFiveRounds(t *testing.T) {
 	w, now := window{base: time.Second}, time.Unix(1, 0)
 	took := ms
