@@ -24,3 +24,28 @@ func TestOldPauseDoesNotThrottleThePublishedLoad(t *testing.T) {
 		c.wantPromptAdmission(300, 4*time.Second)
 	})
 }
+
+// A pause soon after a burst counts as an overload. The published load begins before the window has returned.
+func TestReducedWindowDoesNotThrottleThePublishedLoad(t *testing.T) {
+	delayingLeader{100 * time.Millisecond, 180 * time.Millisecond, 10 * capacity.Mbit}.run(t, func(c *cluster) {
+		r := c.replicas[2]
+		submit := func() {
+			if _, err := r.Submit(c.ctx, nil); err != nil {
+				c.t.Error(err)
+			}
+		}
+		for range 80 {
+			c.running.Go(submit)
+		}
+		vtime.Elapse(5 * time.Second)
+		c.appDelay.Store(int64(3 * time.Second))
+		submit()
+		submit() // the second pause also makes updates look costly
+		c.appDelay.Store(0)
+		vtime.Elapse(time.Second)
+		if window := r.Status().Admission.Window; window != 2 {
+			c.t.Fatalf("the window is %d updates, want 2", window)
+		}
+		c.wantPromptAdmission(300, 4*time.Second)
+	})
+}

@@ -41,7 +41,7 @@ const (
 	keptRounds = 5
 	// maxTarget is a third of the default timeout of clients.
 	maxTarget = 10 * time.Second
-	// agePeriod is the least time for which an unused window is kept. It is kept for at most twice as long.
+	// agePeriod is how long a reduced window outlasts an overload. A large, unused one is kept for up to two periods.
 	agePeriod = 30 * time.Second
 )
 
