@@ -74,6 +74,13 @@ func (c *sites) assignRoles() {
 	}
 }
 
+// placeAttackers makes the first faulty replica the leader, if the attack needs that.
+func (c *sites) placeAttackers() {
+	if c.attack.leads {
+		c.makeLeader(c.network, int(slices.Collect(c.faulty.All())[0]))
+	}
+}
+
 // beginAttack compromises the faulty replicas, which have behaved correctly until now.
 func (c *sites) beginAttack() {
 	var behaviour attack.Behaviour
@@ -85,6 +92,9 @@ func (c *sites) beginAttack() {
 	}
 	if err != nil {
 		c.t.Fatal(err)
+	}
+	if c.attack.leads && !c.faulty.Has(group.ID(c.leader())) {
+		c.t.Fatalf("the attack needs a faulty leader, but r%d leads", c.leader())
 	}
 	c.compromise.Set(behaviour, c.faulty)
 }

@@ -103,6 +103,7 @@ func checkScenario(t *testing.T, plan scenario) (v verdict) {
 	runSites(t, plan, func(c *sites) {
 		began := time.Now()
 		c.prelude()
+		c.placeAttackers()
 		c.readBound(&v)
 		judged := c.attackUnderLoad(&v)
 		c.countReplacedLeaders(&v)

@@ -57,6 +57,7 @@ func (d delayingLeader) run(t *testing.T, test func(*cluster)) {
 		t.Cleanup(c.running.Wait)
 		c.heavy.payload = make([]byte, 300)
 		vtime.Elapse(5 * time.Second)
+		c.makeLeader(network, 1)
 		test(c)
 	})
 }
@@ -80,7 +81,7 @@ func (c *cluster) wantPromptAdmission(rate float64, d time.Duration) {
 	p := c.offer(rate, d)
 	c.running.Wait()
 	all, s := c.heavy.begunIn(p), c.replicas[2].Status()
-	if s.View != 1 || s.Updates.BoundMS == nil {
+	if c.leader() != 1 || s.Updates.BoundMS == nil {
 		c.t.Fatalf("the leader was replaced, or the bound is unknown (view %d)", s.View)
 	}
 	longest, bound := time.Duration(0), time.Duration(*s.Updates.BoundMS)*time.Millisecond

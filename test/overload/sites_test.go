@@ -63,6 +63,10 @@ func runSites(t *testing.T, plan scenario, test func(*sites)) {
 			Configure: func(shared *config.Cluster, local *config.Node) { plan.install(shared, local, listed) }})
 		c.replicas = testcluster.Start(c.files, c.openSite)
 		c.dialClients()
+		if plan.event != keyRotation { // a new epoch has another leader
+			vtime.Elapse(2 * time.Second)
+			c.placeAttackers()
+		}
 		t.Cleanup(c.running.Wait)
 		test(c)
 	})
