@@ -21,7 +21,7 @@ type Conn interface {
 	Submit(ctx context.Context, payload []byte) (Result, error)
 
 	// Resume retries an update whose outcome is unknown, and executes it at most once. Pass the Seq of the error and
-	// the original payload. If Resume fails with any error other than [ErrResultLost], the outcome is still unknown.
+	// the original payload. After most errors of Resume, the outcome is still unknown; see [OutcomeOf].
 	Resume(ctx context.Context, seq uint64, payload []byte) (Result, error)
 
 	// Query is a linearizable read from an application that implements app.Querier: the answer reflects every update

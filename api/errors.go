@@ -1,13 +1,14 @@
 package api
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // Errors of a [Conn]. Test for them with errors.Is, not with ==. The packages prime, client and follow have further
-// errors that only their own Conn returns.
+// errors that only their own Conn returns. [OutcomeOf] says whether the update was executed.
 var (
 	// ErrOutcomeUnknown means that an update has no result yet, but may have been executed or may be executed later.
 	// Use errors.As with [*OutcomeUnknownError] to get the number for Resume. Test for this error first, because it
@@ -21,6 +22,9 @@ var (
 	ErrOversized = errkind.Oversized.New("payload is too large")
 	// ErrResultLost means that the update was executed, but its result is too large or no longer available.
 	ErrResultLost = errkind.ResultLost.New("update executed, but its result is not available")
+	// ErrResultsDiffer means that the update was executed, but a client or follower got different results from correct
+	// replicas. It is the Cause of an [OutcomeUnknownError].
+	ErrResultsDiffer = errors.New("the replicas' results differ")
 	// ErrSessionExpired means that the replicas refuse the update's sequence number. The update is never executed,
 	// unless the error is from Resume or also matches [ErrOutcomeUnknown]. The next Submit gets a valid number.
 	// A reset or a forced reconfiguration can undo this outcome, like any other.

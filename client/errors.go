@@ -10,7 +10,7 @@ import (
 )
 
 // Errors of an update that has no result. Test for them with errors.Is, which also matches the errors of the same name
-// in the packages api, prime and follow.
+// in the packages api, prime and follow. api.OutcomeOf says whether the update was executed.
 var (
 	// ErrOutcomeUnknown means that the update may have been executed, or may be executed later. Test for it first,
 	// because the error also matches its cause. To retry without a duplicate, call Resume with the number in

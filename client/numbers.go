@@ -50,8 +50,12 @@ func (c *Client) prepareNumbers(ctx context.Context, limit time.Duration) {
 }
 
 // Reserve returns a sequence number that no other call gets, in this process or in another with the same key. It
-// submits nothing: pass the number and a payload to [Client.Resume], in any such process and as often as needed. Use
-// it soon, because unused numbers expire like sessions. Before rules = 8, the error matches [errors.ErrUnsupported].
+// submits nothing: pass the number and a payload to [Client.Resume], in any such process and as often as needed.
+//
+// Use the number at once. After a few seconds, it can expire if its key has claimed 4,096 further blocks of numbers
+// (with the default limits.sessions and four replicas).
+//
+// Before rules = 8, the error matches [errors.ErrUnsupported].
 func (c *Client) Reserve(ctx context.Context) (uint64, error) {
 	if expires := c.timeout(ctx); !expires.IsZero() {
 		var cancel context.CancelFunc

@@ -7,46 +7,29 @@ import (
 	"cmp"
 	"errors"
 
+	"github.com/primebft/prime/api"
 	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // Verdict answers whether an update was executed.
-type Verdict uint8
+type Verdict = api.Outcome
 
 // The verdicts.
 const (
-	Unknown  Verdict = iota // it may have been, or may be later
-	Executed                // exactly once
-	Never                   // neither so far nor later
+	Unknown  = api.Unknown
+	Executed = api.Executed
+	Never    = api.NotExecuted
 )
 
 // ErrResultsDiffer is client.ErrResultsDiffer.
-var ErrResultsDiffer = errors.New("the replicas' results differ")
+var ErrResultsDiffer = api.ErrResultsDiffer
 
 // ErrCongested is the cause of an unknown outcome if replicas were overloaded, but a correct one may hold the update.
 // It does not match ErrOverloaded, after which older programs submit an update again.
 var ErrCongested = errors.New("the replicas are overloaded")
 
-var (
-	errUnknown = errkind.OutcomeUnknown.New("outcome unknown")
-	errLost    = errkind.ResultLost.New("result lost")
-)
-
-// Of returns the verdict that the error of a call stands for, as the table in docs/develop/go.md does.
-func Of(err error, resumed bool) Verdict {
-	switch {
-	case err == nil, errors.Is(err, ErrResultsDiffer):
-		return Executed
-	case errors.Is(err, errUnknown):
-		return Unknown
-	case errors.Is(err, errLost):
-		return Executed
-	case resumed:
-		return Unknown
-	}
-	return Never
-}
+// Of returns the verdict that the error of a call stands for.
+func Of(err error, resumed bool) Verdict { return api.OutcomeOf(err, resumed) }
 
 // Position is a point in the ordered stream.
 type Position struct {

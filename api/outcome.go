@@ -1,0 +1,41 @@
+package api
+
+import "errors"
+
+// Outcome says whether an update was executed. A reset, a forced reconfiguration or a restore can undo any outcome.
+type Outcome uint8
+
+// The outcomes.
+const (
+	Unknown     Outcome = iota // it may have been executed, or may be later; repeat it only with Resume
+	Executed                   // it was executed once, even if its result is not available
+	NotExecuted                // it was not executed and never will be, so Submit can repeat it
+)
+
+// String returns "executed", "not executed" or "unknown".
+func (o Outcome) String() string {
+	switch o {
+	case Executed:
+		return "executed"
+	case NotExecuted:
+		return "not executed"
+	}
+	return "unknown"
+}
+
+// OutcomeOf says whether an update was executed, given the error that a replica, client or follower returned in place
+// of its result. The error may be nil, or wrapped with %w. Set resumed if the call was Resume: the failure of a retry
+// does not show what became of earlier attempts.
+func OutcomeOf(err error, resumed bool) Outcome {
+	switch {
+	case err == nil, errors.Is(err, ErrResultsDiffer):
+		return Executed
+	case errors.Is(err, ErrOutcomeUnknown):
+		return Unknown
+	case errors.Is(err, ErrResultLost):
+		return Executed
+	case resumed:
+		return Unknown
+	}
+	return NotExecuted
+}
