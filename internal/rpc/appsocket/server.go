@@ -113,7 +113,7 @@ func (s *Server) Listen(folder, path string) error {
 		return l.Close()
 	default:
 	}
-	s.listener = l
+	s.listener, l.Log = l, s.log
 	s.log.Info("the application runs in a separate process: waiting for it to attach", "socket", l.Path())
 	s.wg.Go(func() { s.accept(l) })
 	return nil

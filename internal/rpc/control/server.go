@@ -71,6 +71,7 @@ func Serve(folder string, replica Replica, log *slog.Logger) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("control socket: %w", err)
 	}
+	l.Log = log
 	s := &Server{replica: replica, listener: l, log: log, conns: make(map[*conn]struct{})}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.wg.Go(s.accept)

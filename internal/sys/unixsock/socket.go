@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
+	"math/bits"
 	"net"
 	"os"
 	"path/filepath"
@@ -17,6 +19,9 @@ import (
 
 // Listener accepts connections of the folder's owner.
 type Listener struct {
+	// Log gets warnings about refused connections, unless it is nil. Set it before the first Accept.
+	Log *slog.Logger
+
 	place   place
 	inner   net.Listener
 	uid     uint32 // who may connect, besides root
@@ -34,18 +39,35 @@ func Check(folder, name string) error {
 			return err
 		}
 	}
-	info, err := vfs.Lstat(p.link)
-	if err == nil && info.Mode().Type() != fs.ModeSocket && info.Mode().Type() != fs.ModeSymlink {
-		return inTheWay(p.link)
-	}
+	_, err = socketAt(p.link)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return err
 }
 
-func inTheWay(path string) error {
-	return fmt.Errorf("%s exists and is neither a socket nor a link; move it elsewhere", path)
+// socketAt returns path if it is a socket, and its target if it is a link to a socket or to nothing.
+func socketAt(path string) (string, error) {
+	info, err := vfs.Lstat(path)
+	switch {
+	case err != nil:
+		return "", err
+	case info.Mode().Type() == fs.ModeSocket:
+		return path, nil
+	case info.Mode().Type() != fs.ModeSymlink:
+		return "", fmt.Errorf("%s exists and is neither a socket nor a link; move it elsewhere", path)
+	}
+	target, err := vfs.Readlink(path)
+	if err != nil {
+		return "", err
+	}
+	if !filepath.IsAbs(target) {
+		target = filepath.Join(filepath.Dir(path), target)
+	}
+	if info, err := vfs.Stat(path); err == nil && info.Mode().Type() != fs.ModeSocket {
+		return "", fmt.Errorf("%s is a link to %s, which is not a socket; move the link elsewhere", path, target)
+	}
+	return target, nil
 }
 
 // Listen serves the socket of this name in folder. A file that a dead process left is replaced; a socket that somebody serves
@@ -85,24 +107,14 @@ func Listen(folder, name string) (*Listener, error) {
 	return l, nil
 }
 
-// clearStale removes what a dead process left at path. It removes sockets and links and nothing else.
+// clearStale removes what a dead process left at path. It removes only what socketAt accepts.
 func clearStale(path string) error {
-	info, err := vfs.Lstat(path)
+	socket, err := socketAt(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
-	}
-	socket := path
-	switch info.Mode().Type() {
-	case fs.ModeSymlink:
-		if socket, err = vfs.Readlink(path); err != nil {
-			return err
-		}
-	case fs.ModeSocket:
-	default:
-		return inTheWay(path)
 	}
 	conn, err := vnet.Dial(context.Background(), nil, "unix", socket)
 	if err == nil {
@@ -129,9 +141,23 @@ func (l *Listener) Accept() (vnet.Stream, error) {
 		if err == nil && trusted(uid, l.uid) {
 			return conn.(vnet.Stream), nil
 		}
-		l.refused.Add(1)
+		l.noteRefusal(uid, err)
 		_ = conn.Close()
 	}
+}
+
+// noteRefusal logs only when the count has doubled, so that another user cannot fill the log.
+func (l *Listener) noteRefusal(uid uint32, unidentified error) {
+	count := l.refused.Add(1)
+	if l.Log == nil || bits.OnesCount64(count) != 1 {
+		return
+	}
+	peer := slog.Any("uid", uid)
+	if unidentified != nil {
+		peer = slog.Any("error", unidentified)
+	}
+	l.Log.Warn("refused a connection: the socket admits only its owner and root, whatever its mode; "+
+		"run the connecting program as the owner", "socket", l.Path(), "owner", l.uid, peer, "refusals", count)
 }
 
 // Refused is how many connections of other users were closed.

@@ -86,6 +86,7 @@ func live(ctx context.Context, o *Options) (again bool, err error) {
 	if err != nil {
 		return false, errors.Join(err, n.Close())
 	}
+	socket.Log = o.Logger
 	go answer(socket, n)
 	if o.Ready != nil {
 		o.Ready(n)
