@@ -41,6 +41,7 @@ func (c *proxyCmd) Run(on *commandline.Invocation) error {
 		return err
 	}
 	return running.Unattended(on, func(on *commandline.Invocation, _ func() []prime.Trouble) error {
+		c.Log = on.Log
 		listener, token, err := c.Open()
 		if err != nil {
 			return err
@@ -52,11 +53,20 @@ func (c *proxyCmd) Run(on *commandline.Invocation) error {
 			return err
 		}
 		defer p.Close()
+		admin, err := c.OpenAdmin() // last, so that a probe of this port shows that callers can connect
+		if err != nil {
+			return err
+		}
+		if admin != nil {
+			stop := p.ServeAdmin(admin, on.Log)
+			defer stop()
+			on.Log.Info("serving metrics and readiness", "at", "http://"+admin.Addr().String())
+		}
 		return serveProxy(globalsOf(on), p, listener)
 	})
 }
 
-// serveProxy answers requests at once, and connects to the replicas meanwhile.
+// serveProxy accepts requests at once, and connects to the replicas meanwhile.
 func serveProxy(g *globals, p *proxy.Proxy, listener net.Listener) error {
 	ctx, stop := context.WithCancel(g.ctx)
 	defer stop()

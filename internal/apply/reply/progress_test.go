@@ -55,7 +55,7 @@ func TestSubscriptionLimits(t *testing.T) {
 		w.Watch(claim.Block + 1)
 		all = append(all, w)
 	}
-	for seq, want := range map[uint64]int{claim.Block: maxClaimWatchers, claim.Block + 9: maxBlockWatchers, 9: 0} {
+	for seq, want := range map[uint64]int{claim.Block: maxWatchers, claim.Block + 9: maxWatchers, 9: 0} {
 		calls = 0
 		if s.Put([]Reply{{Key: Key{Seq: seq}}}); calls != want {
 			t.Errorf("number %d: %d calls, want %d", seq, calls, want)

@@ -9,9 +9,8 @@ import (
 
 // Limits of subscriptions. The oldest gives way, and its client gets the result when it retries.
 const (
-	maxTopics        = 64 // of one subscription
-	maxBlockWatchers = 16 // subscriptions to the results of one block
-	maxClaimWatchers = 64 // subscriptions to one claim
+	maxTopics   = 64 // of one subscription
+	maxWatchers = 64 // subscriptions to one claim, or to the results of one block
 )
 
 type topic struct {
@@ -44,11 +43,7 @@ func (w *Subscription) Watch(seq uint64) {
 	if w.drop(t.numbers); len(w.topics) == maxTopics {
 		w.drop(w.topics[0])
 	}
-	most := maxBlockWatchers
-	if seq == claim.First(seq) {
-		most = maxClaimWatchers
-	}
-	if others := s.watchers[t]; len(others) == most {
+	if others := s.watchers[t]; len(others) == maxWatchers {
 		others[0].drop(t.numbers)
 	}
 	w.topics, s.watchers[t] = append(w.topics, t.numbers), append(s.watchers[t], w)

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -23,6 +24,9 @@ type Endpoint struct {
 	TokenFile string `placeholder:"FILE" help:"File with the bearer token that callers must send."`
 	TLSCert   string `name:"tls-cert" placeholder:"FILE" help:"Certificate chain for HTTPS, in PEM."`
 	TLSKey    string `name:"tls-key" placeholder:"FILE" help:"Private key of that certificate, in PEM."`
+	Admin     string `placeholder:"HOST:PORT" help:"Serve only /readyz and /metrics here, without a token or TLS."`
+
+	Log *slog.Logger `kong:"-"` // for connections that the Unix socket refuses; may be nil
 }
 
 // Lengths of a token, in characters.
@@ -62,6 +66,8 @@ func (e Endpoint) check() error {
 		return errors.New("specify either --socket or --listen")
 	case (e.TLSCert == "") != (e.TLSKey == ""):
 		return errors.New("specify both --tls-cert and --tls-key")
+	case strings.HasSuffix(e.Socket, "/"):
+		return fmt.Errorf("--socket: %s names a directory; specify a file, such as %[1]sproxy.sock", e.Socket)
 	case e.Socket != "":
 		return nil
 	case malformed != nil:
@@ -80,6 +86,7 @@ func (e Endpoint) listen() (net.Listener, error) {
 		if err != nil {
 			return nil, fmt.Errorf("--socket: %w", err)
 		}
+		l.Log = e.Log
 		return unixListener{l}, nil
 	}
 	l, err := net.Listen("tcp", e.Listen)

@@ -25,6 +25,7 @@ func TestUnsafeEndpointsAreRefused(t *testing.T) {
 		{}:                                 "either --socket or --listen",
 		{Socket: "s", Listen: local}:       "either --socket or --listen",
 		{Socket: token}:                    "--socket: ",
+		{Socket: t.TempDir() + "/"}:        "names a directory",
 		{Listen: local}:                    "needs --token-file",
 		{Listen: "7200", TokenFile: token}: "HOST:PORT",
 		{Listen: ":0", TokenFile: token}:   "--tls-cert",

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 
+	"github.com/primebft/prime/api"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/internal/rpc/outcome"
 )
@@ -15,6 +16,7 @@ var (
 	errToken      = errors.New(`the token is missing or wrong; send the header "Authorization: Bearer TOKEN"`)
 	errBrowser    = errors.New("requests from web pages are refused; omit the headers Origin and Sec-Fetch-Site")
 	errNotFound   = errors.New("no such path; use /v1/updates, /v1/tickets, /v1/queries, /readyz or /metrics")
+	errAdminOnly  = errors.New("--admin serves only /readyz and /metrics; send other requests to --socket or --listen")
 	errMethod     = errors.New("wrong method")
 	errBusy       = errors.New("the proxy has too many requests in progress; retry later")
 	errNoQuorum   = errors.New("the proxy is not connected to a quorum of replicas; see its log")
@@ -59,6 +61,7 @@ var errorKinds = []errorKind{
 	{errToken, http.StatusUnauthorized, "unauthorized"},
 	{errBrowser, http.StatusForbidden, "browser"},
 	{errNotFound, http.StatusNotFound, "not-found"},
+	{errAdminOnly, http.StatusNotFound, "not-found"},
 	{errMethod, http.StatusMethodNotAllowed, "wrong-method"},
 	{errWrongTicket, http.StatusUnprocessableEntity, "wrong-ticket"},
 	{errBusy, http.StatusTooManyRequests, "busy"},
@@ -117,10 +120,10 @@ func executionAfter(op operation, err error) execution {
 	if op != opUpdate && op != opTicketedUpdate {
 		return executedNo
 	}
-	switch verdict := outcome.Of(err, op == opTicketedUpdate); {
-	case verdict == outcome.Executed, errors.Is(err, errNoReceipt):
+	switch verdict := api.OutcomeOf(err, op == opTicketedUpdate); {
+	case verdict == api.Executed, errors.Is(err, errNoReceipt):
 		return executedYes
-	case verdict == outcome.Never:
+	case verdict == api.NotExecuted:
 		return executedNo
 	}
 	return executedUnknown

@@ -30,6 +30,12 @@ func newMetrics(p *Proxy) *metrics {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
 	}
 	registry.MustRegister(m.requests, m.durations, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+		gauge("prime_proxy_ready", "1 if /readyz returns 200, otherwise 0.", func() float64 {
+			if p.checkReady() != nil {
+				return 0
+			}
+			return 1
+		}),
 		gauge("prime_proxy_requests_in_progress", "Admitted requests that have not finished.",
 			func() float64 { return float64(p.load.inProgress()) }),
 		gauge("prime_proxy_connections", "Open connections of callers.",

@@ -27,7 +27,10 @@ type specification struct {
 		Schemas struct {
 			Error struct {
 				Required   []string
-				Properties map[string]struct{ Enum []string }
+				Properties map[string]struct {
+					Enum  []string
+					Known []string `json:"x-extensible-enum"`
+				}
 			}
 		}
 	}
@@ -55,6 +58,13 @@ func (s *specification) checkResponse(t *testing.T, r *http.Response, body []byt
 	}
 	want := s.Components.Responses[name]
 	contentType, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";")
+	resultType := typeBytes
+	if r.Request.URL.Query().Get("receipt") == "true" {
+		resultType = typeJSON
+	}
+	if name == "Result" && contentType == resultType {
+		contentType = "*/*"
+	}
 	if want.Content[contentType] == nil || r.Header.Get("X-Content-Type-Options") != "nosniff" {
 		t.Errorf("%s has no status %d with the header %v", to.operation, r.StatusCode, r.Header)
 	}
@@ -72,7 +82,8 @@ func (s *specification) checkResponse(t *testing.T, r *http.Response, body []byt
 		t.Errorf("%s is not a complete error: %v", body, err)
 	}
 	for field, value := range fields {
-		if p, ok := schema.Properties[field]; !ok || p.Enum != nil && !slices.Contains(p.Enum, value) {
+		p, ok := schema.Properties[field]
+		if values := slices.Concat(p.Enum, p.Known); !ok || len(values) > 0 && !slices.Contains(values, value) {
 			t.Errorf("an error cannot have %s = %q", field, value)
 		}
 	}
@@ -108,7 +119,20 @@ func TestSpecificationListsRoutesAndErrors(t *testing.T) {
 		}
 	}
 	slices.Sort(codes)
-	if want := s.Components.Schemas.Error.Properties["error"].Enum; !slices.Equal(slices.Compact(codes), want) {
+	if want := s.Components.Schemas.Error.Properties["error"].Known; !slices.Equal(slices.Compact(codes), want) {
 		t.Errorf("the error codes are %v, want %v", codes, want)
+	}
+}
+
+// Generated clients reject a value that an enum lacks, and some use only the first media type of a response.
+func TestSpecificationSuitsGenerators(t *testing.T) {
+	s := readSpecification(t)
+	if s.Components.Schemas.Error.Properties["error"].Enum != nil {
+		t.Error("the list of error codes is closed")
+	}
+	for name, r := range s.Components.Responses {
+		if len(r.Content) != 1 {
+			t.Errorf("%s has %d media types", name, len(r.Content))
+		}
 	}
 }

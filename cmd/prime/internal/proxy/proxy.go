@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,13 +24,17 @@ import (
 	"github.com/primebft/prime/receipt"
 )
 
-// Proxy is an http.Handler that acts with one client key. It refuses updates and queries until Connect has succeeded.
+// Proxy is an http.Handler that acts with one client key. Updates and queries wait until Connect has succeeded.
 type Proxy struct {
 	config  client.Config
 	token   string
 	tickets ticketKey
 	metrics *metrics
 	open    *connections
+
+	starting           context.Context // ends when Connect has succeeded, or with Close
+	endStart           context.CancelFunc
+	idempotencyWarning sync.Once
 
 	client   atomic.Pointer[client.Client]
 	current  atomic.Pointer[epochSettings]
@@ -53,6 +58,7 @@ func New(cfg client.Config, token string) (*Proxy, error) {
 	}
 	p := &Proxy{config: cfg, token: token, tickets: tickets, open: newConnections(token != "")}
 	p.current.Store(&epochSettings{cfg.F, cfg.UpdateBytes})
+	p.starting, p.endStart = context.WithCancel(context.Background())
 	p.config.SkipEpochs = true
 	p.config.OnChange = func(next config.Cluster) { p.current.Store(&epochSettings{next.F, next.Limits.UpdateBytes}) }
 	p.progress.updates.waiting = map[*time.Time]struct{}{}
@@ -66,12 +72,26 @@ func (p *Proxy) Connect(ctx context.Context) error {
 	c, err := client.Dial(ctx, p.config)
 	if err == nil {
 		p.client.Store(c)
+		p.endStart()
 	}
 	return err
 }
 
+// awaitClient waits for Connect. It returns nil if the context ends or the proxy is closed first.
+func (p *Proxy) awaitClient(ctx context.Context) *client.Client {
+	if c := p.client.Load(); c != nil {
+		return c
+	}
+	select {
+	case <-p.starting.Done():
+	case <-ctx.Done():
+	}
+	return p.client.Load()
+}
+
 // Close disconnects from the replicas, which ends the requests that wait for them.
 func (p *Proxy) Close() error {
+	p.endStart()
 	if c := p.client.Load(); c != nil {
 		return c.Close()
 	}

@@ -174,7 +174,7 @@ func TestUnknownOutcomeHasTicket(t *testing.T) {
 func TestRefusalsExecuteNothing(t *testing.T) {
 	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
 		const update = "POST /v1/updates"
-		f.startUnconnected().fails("503 unavailable no", update, "add")
+		f.startUnconnected().fails("503 unavailable no", update+"?timeout=0.1", "add")
 		c := f.start()
 		for _, header := range []string{"", "Bearer", "Bearer " + testToken + "0", "Basic " + testToken} {
 			c.fails("401 unauthorized no", update, "add", "Authorization", header)

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/primebft/prime/api"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/internal/rpc/outcome"
 	"github.com/primebft/prime/internal/sys/choice"
@@ -110,7 +111,7 @@ func (g *progress) track(op operation, request func() (response, error)) (respon
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(b.waiting, &begun)
-	answered := outcome.Of(err, false) == outcome.Executed || errors.Is(err, errNoReceipt) ||
+	answered := api.OutcomeOf(err, false) == api.Executed || errors.Is(err, errNoReceipt) ||
 		errors.Is(err, client.ErrNoQuery) || errors.Is(err, client.ErrAnswerTooLarge)
 	if answered {
 		// A query or a repeated ticket needs no ordering, so only its position can show that ordering works.

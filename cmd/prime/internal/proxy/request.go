@@ -79,10 +79,16 @@ func findRoute(path string) route {
 
 // ServeHTTP implements http.Handler.
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	p.answer(w, r, findRoute(r.URL.Path), (*Proxy).serve)
+}
+
+// answer calls serve, turns its error into a response, and updates the metrics.
+func (p *Proxy) answer(w http.ResponseWriter, r *http.Request, to route,
+	serve func(*Proxy, http.ResponseWriter, *http.Request, route) error) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Cache-Control", "no-store")
-	begun, to, code := time.Now(), findRoute(r.URL.Path), "ok"
-	if err := p.serve(w, r, to); err != nil {
+	begun, code := time.Now(), "ok"
+	if err := serve(p, w, r, to); err != nil {
 		status, body := describe(to.operation, err)
 		if r.Method == http.MethodPut && body.Executed == executedNo { // a ticket, sent to a wrong path
 			body.Executed = executedUnknown
@@ -110,20 +116,37 @@ func (p *Proxy) serve(w http.ResponseWriter, r *http.Request, to route) error {
 		return errToken
 	case to.operation == opOther:
 		return errNotFound
-	case r.Method != to.method && (r.Method != http.MethodHead || to.method != http.MethodGet):
-		w.Header().Set("Allow", strings.Replace(to.method, "GET", "GET, HEAD", 1))
-		return fmt.Errorf("%w; use %s", errMethod, to.method)
-	case to.operation == opMetrics:
-		p.metrics.handler.ServeHTTP(w, r)
-		return nil
-	case to.operation == opReady:
-		if err := p.checkReady(); err != nil {
-			return err
-		}
-		respond(w, http.StatusOK, typeText, []byte("ready\n"))
-		return nil
+	}
+	if err := to.checkMethod(w, r); err != nil {
+		return err
+	}
+	if to.handle == nil {
+		return p.report(w, r, to.operation)
+	}
+	if to.operation == opUpdate {
+		p.warnOfIdempotencyKey(r.Header)
 	}
 	return p.forward(w, r, to)
+}
+
+func (to route) checkMethod(w http.ResponseWriter, r *http.Request) error {
+	if r.Method == to.method || r.Method == http.MethodHead && to.method == http.MethodGet {
+		return nil
+	}
+	w.Header().Set("Allow", strings.Replace(to.method, "GET", "GET, HEAD", 1))
+	return fmt.Errorf("%w; use %s", errMethod, to.method)
+}
+
+// warnOfIdempotencyKey warns once about the headers with which HTTP libraries repeat a POST by themselves. Refusing
+// them would break existing callers.
+func (p *Proxy) warnOfIdempotencyKey(h http.Header) {
+	if p.config.Log == nil || h["Idempotency-Key"] == nil && h["X-Idempotency-Key"] == nil {
+		return
+	}
+	p.idempotencyWarning.Do(func() {
+		p.config.Log.Warn("the header Idempotency-Key is ignored: a repeated POST /v1/updates is executed again; " +
+			"use tickets (docs/develop/other-languages.md#execute-an-update-exactly-once)")
+	})
 }
 
 func (p *Proxy) authenticate(r *http.Request) bool {
@@ -139,7 +162,7 @@ func (p *Proxy) authenticate(r *http.Request) bool {
 // forward admits a request for the cluster, reads its body and handles it.
 func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, to route) error {
 	timeout, wantsReceipt, err := parseParameters(r.URL.RawQuery, to.operation)
-	c := call{client: p.client.Load(), ticket: strings.TrimPrefix(r.URL.Path, ticketPrefix), receipt: wantsReceipt}
+	c := call{ticket: strings.TrimPrefix(r.URL.Path, ticketPrefix), receipt: wantsReceipt}
 	switch {
 	case err != nil:
 		return err
@@ -149,8 +172,6 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, to route) error 
 		return errLargeBody
 	case wantsReceipt && !p.config.Receipts:
 		return errReceiptsOff
-	case c.client == nil:
-		return errNoQuorum
 	case !p.load.add(1, 0):
 		return errBusy
 	}
@@ -172,6 +193,10 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, to route) error 
 		}
 	})
 	defer stop()
+	c.client = p.awaitClient(ctx)
+	if c.client == nil {
+		return errNoQuorum
+	}
 	out, err := p.progress.track(to.operation, func() (response, error) { return to.handle(p, ctx, c) })
 	if err == nil {
 		out.write(w) // not tracked, because it waits for the caller

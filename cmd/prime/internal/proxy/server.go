@@ -24,9 +24,7 @@ const (
 // Serve answers requests until the context ends, and then closes the listener and the proxy. A request that does not
 // finish in time is still told what became of its update.
 func (p *Proxy) Serve(ctx context.Context, l net.Listener, log *slog.Logger) error {
-	server := &http.Server{Handler: p, ConnContext: p.open.add, ConnState: p.open.setState,
-		ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
-		DisableGeneralOptionsHandler: true, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug)}
+	server := newServer(p, p.open, log)
 	defer server.Close()
 	ctx, cancel := context.WithCancel(ctx)
 	var prober sync.WaitGroup
@@ -45,6 +43,12 @@ func (p *Proxy) Serve(ctx context.Context, l net.Listener, log *slog.Logger) err
 	drain(server)
 	<-failed
 	return err
+}
+
+func newServer(handler http.Handler, open *connections, log *slog.Logger) *http.Server {
+	return &http.Server{Handler: handler, ConnContext: open.add, ConnState: open.setState,
+		ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
+		DisableGeneralOptionsHandler: true, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug)}
 }
 
 func drain(server *http.Server) {
