@@ -137,7 +137,7 @@ func TestWords(t *testing.T) {
 	sleep := regexp.MustCompile(`time\.` + `Sleep\(`)
 	later := regexp.MustCompile(`\b(TO` + `DO|FIX` + `ME|X` + `XX)\b`)
 	places := regexp.MustCompile(`(^|[\s"'(=])/(wo` + `rk|ro` + `ot|ho` + `me)/[a-z]`)
-	for path, text := range files(t, ".go", ".md", ".txt", ".toml", ".py", ".yml", "Makefile", ".ci/run") {
+	for path, text := range files(t, ".go", ".md", ".txt", ".toml", ".py", ".yml", ".mk", "Makefile", ".ci/run") {
 		for number, line := range bytes.Split(text, []byte("\n")) {
 			switch {
 			case strings.HasSuffix(path, "_test.go") && sleep.Match(line):

@@ -8,13 +8,33 @@ import (
 	"testing"
 )
 
-// TestMakeHelp checks that `make help` has a description for every target.
+// makefiles returns the text of the Makefile and of the files that it includes.
+func makefiles(t *testing.T) string {
+	t.Helper()
+	all := files(t, "Makefile", ".mk")
+	text := string(all["Makefile"])
+	for _, included := range names(`(?m)^include (\S+)`, text) {
+		text += string(all[included])
+	}
+	return text
+}
+
+// TestMakeHelpIsShort limits the targets of the Makefile itself, which `make help` shows.
+func TestMakeHelpIsShort(t *testing.T) {
+	t.Parallel()
+	shown := names(`(?m)^([a-z0-9-]+):.* ## `, string(files(t, "Makefile")["Makefile"]))
+	if len(shown) == 0 || len(shown) > 12 {
+		t.Errorf("make help shows %q, want 1 to 12 targets; move the others to .ci/targets.mk", shown)
+	}
+}
+
+// TestMakeHelp checks that `make help-all` has a description for every target.
 func TestMakeHelp(t *testing.T) {
 	t.Parallel()
 	rule := regexp.MustCompile(`^([^\s#.:=][^:=]*):($|[^=])`)
 	description := regexp.MustCompile(`^[a-z0-9-]+:.* ## \S`) // as the help target reads it
 	described := map[string]bool{}
-	for line := range strings.Lines(string(files(t, "Makefile")["Makefile"])) {
+	for line := range strings.Lines(makefiles(t)) {
 		if match := rule.FindStringSubmatch(line); match != nil {
 			for _, target := range strings.Fields(match[1]) {
 				described[target] = described[target] || description.MatchString(line)
@@ -35,7 +55,7 @@ func TestMakeHelp(t *testing.T) {
 // would silently leave its test out of the target.
 func TestMakeMarks(t *testing.T) {
 	t.Parallel()
-	selected := names(`\$\(call marked[a-z-]*,([a-z-]+)\)`, string(files(t, "Makefile")["Makefile"]))
+	selected := names(`\$\(call marked[a-z-]*,([a-z-]+)\)`, makefiles(t))
 	mark := regexp.MustCompile(`^// ?make:(.*)`)
 	for _, s := range tree(t) {
 		var testDocs []*ast.CommentGroup
