@@ -30,7 +30,11 @@ class PrimeError extends Error {
 
 /** Uses the Unix sockets of one or more proxies that have the same key. */
 class Client {
-  /** @param {string[]} sockets */
+  /**
+   * The ticket and the update each have timeoutMs, including their wait behind 256 requests in progress. The deadline
+   * is checked between rounds of attempts, and a round takes up to 40 seconds per proxy.
+   * @param {string[]} sockets
+   */
   constructor(sockets, timeoutMs = 300_000) {
     this.pool = pools.get(String(sockets)) ?? { sockets: [...sockets], permits: 256, queue: [] };
     pools.set(String(sockets), this.pool);
@@ -114,7 +118,11 @@ async function exchange(options, payload) {
     const response = await new Promise((resolve, reject) => {
       request.on("response", resolve).on("error", reject).end(payload);
     });
-    return { status: response.statusCode, body: await buffer(response) };
+    const body = await buffer(response);
+    if (response.statusCode >= 500 && !body.includes('"executed":')) {
+      throw new Error(`status ${response.statusCode} from a load balancer or another intermediary`);
+    }
+    return { status: response.statusCode, body };
   } finally {
     clearTimeout(timer);
   }

@@ -82,7 +82,10 @@ def exchange(address: str, method: str, path: str, payload: bytes) -> tuple[int,
         except BrokenPipeError:
             pass  # the proxy may have refused the request before it read the body
         with connection.getresponse() as response:
-            return response.status, response.read()
+            body = response.read()
+            if response.status >= 500 and b'"executed":' not in body:
+                raise ConnectionError(f"status {response.status} from a load balancer or another intermediary")
+            return response.status, body
 
 
 def main() -> int:
