@@ -329,7 +329,7 @@ func TestEveryAlert(t *testing.T) {
 	for _, m := range names {
 		name := string(m[1])
 		if !slices.ContainsFunc(ageings, func(a ageing) bool { return slices.Contains(a.alerts, name) }) &&
-			classicFaults[name] == nil &&
+			classicFaults[name] == nil && proxyFaults[name] == nil &&
 			!slices.ContainsFunc(frontendFaults, func(f frontendFault) bool { return f.alert == name }) {
 			t.Errorf("nothing that ages fires %s", name)
 		}

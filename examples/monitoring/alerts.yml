@@ -1,4 +1,4 @@
-# Prometheus alerts for replicas and etcd frontends. docs/operate/monitoring.md says how to respond to each.
+# Prometheus alerts for replicas, proxies and etcd frontends. docs/operate/monitoring.md says how to respond to each.
 # Severity critical needs immediate action; warning needs action within a day.
 groups:
   - name: prime
@@ -275,3 +275,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps dropping updates: {{ $labels.reason }}"
           runbook: docs/operate/monitoring.md#primeclassicupdatesdropped
+  - name: prime-proxy
+    rules:
+      - alert: PrimeProxyDown
+        expr: up{job="prime-proxy"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "proxy {{ $labels.instance }} is down or not responding"
+          runbook: docs/operate/monitoring.md#primeproxydown
+      - alert: PrimeProxyNotReady
+        expr: prime_proxy_ready == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "proxy {{ $labels.instance }} cannot get results from the cluster; /readyz names the cause"
+          runbook: docs/operate/monitoring.md#primeproxynotready

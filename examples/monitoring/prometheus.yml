@@ -1,4 +1,4 @@
-# Prometheus configuration for a Prime cluster. The alerts require the job names prime and prime-etcd.
+# Prometheus configuration for a Prime cluster. The alerts require the job names prime, prime-etcd and prime-proxy.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -13,4 +13,8 @@ scrape_configs:
     static_configs:
       # For prime-etcd, list each frontend's metrics address (--listen-metrics), such as "127.0.0.1:2381". Its replicas
       # belong to the job prime.
+      - targets: []
+  - job_name: prime-proxy
+    static_configs:
+      # For prime proxy, list each proxy's --admin address, such as "127.0.0.1:8300".
       - targets: []
