@@ -58,11 +58,7 @@ func (m *machine) supervisesEtcd() {
 		wait.Until(m.t, unit+" feeds its watchdog", func() bool {
 			return m.property(unit, "WatchdogTimestampMonotonic") != fed[i]
 		})
-		restarts := m.property(unit, "NRestarts")
-		m.run("systemctl", "stop", unit)
-		if result := m.property(unit, "Result"); result != "success" || restarts != "0" {
-			m.t.Errorf("%s stopped with the result %s, after %s restarts", unit, result, restarts)
-		}
+		m.stopsCleanly(unit)
 		m.run("systemctl", "start", unit)
 	}
 	m.run("sh", "-c", "kill -KILL "+m.property(frontendUnit, "MainPID"))

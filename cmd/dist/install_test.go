@@ -29,6 +29,8 @@ func TestDebian(t *testing.T) {
 	deb := made(t, "prime_*_amd64.deb")
 	m := boot(t)
 	m.install(deb)
+	m.runsProxy()
+	m.runsClassic()
 	m.startsAlone()
 	m.works("r1", "r2", "r3", "r4")
 	m.hangs()

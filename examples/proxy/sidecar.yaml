@@ -22,7 +22,16 @@ spec:
           restartPolicy: Always # a sidecar starts before the caller and stops after it (Kubernetes 1.29 or later)
           image: prime:1.7.0
           command: [/usr/bin/prime]
-          args: [proxy, --dir=/settings, --key=/settings/client.key, --socket=/run/prime/proxy.sock]
+          args: [proxy, --dir=/settings, --key=/settings/client.key, --socket=/run/prime/proxy.sock, "--admin=:8300"]
+          ports:
+            - {name: proxy-admin, containerPort: 8300} # only /readyz and /metrics; scrape it in the job prime-proxy
+          startupProbe: # the port opens after the socket, so the caller's first request is accepted
+            tcpSocket: {port: 8300}
+            periodSeconds: 1
+            failureThreshold: 60
+          readinessProbe: # remove it if the pod should get traffic while the cluster is down
+            httpGet: {path: /readyz, port: 8300}
+            periodSeconds: 5
           resources:
             requests: {cpu: 100m, memory: 100Mi}
           securityContext:
