@@ -24,7 +24,9 @@ func (m *machine) runsProxy() {
 	m.run("systemctl", "enable", "--now", proxyUnit) // must not wait for the replica
 	m.wantHTTP("503", "web", proxySocket, "GET /readyz")
 	m.run("systemctl", "start", "prime@p1")
-	m.wantHTTP("200", "web", proxySocket, "POST /v1/updates")
+	wait.Until(m.t, "the proxy serves an update", func() bool {
+		return strings.HasPrefix(m.http("web", proxySocket, "POST /v1/updates"), "HTTP/1.0 200")
+	})
 
 	m.run("mount", "--bind", "/run/prime-proxy/web", "/mnt") // as a container does
 	write(m.t, m.root+"/etc/systemd/system/"+proxyUnit+".service.d/override.conf",

@@ -24,7 +24,11 @@ import (
 	"github.com/primebft/prime/receipt"
 )
 
-// Proxy is an http.Handler that acts with one client key. Updates and queries wait until Connect has succeeded.
+// startGrace is the time after New in which requests wait for the first connection. Later, a proxy that has never
+// connected refuses them at once, so that callers turn to another one.
+const startGrace = 30 * time.Second
+
+// Proxy is an http.Handler that acts with one client key. It serves updates and queries once Connect has succeeded.
 type Proxy struct {
 	config  client.Config
 	token   string
@@ -32,7 +36,7 @@ type Proxy struct {
 	metrics *metrics
 	open    *connections
 
-	starting           context.Context // ends when Connect has succeeded, or with Close
+	starting           context.Context // ends when Connect has succeeded, with Close, or after startGrace
 	endStart           context.CancelFunc
 	idempotencyWarning sync.Once
 
@@ -58,7 +62,7 @@ func New(cfg client.Config, token string) (*Proxy, error) {
 	}
 	p := &Proxy{config: cfg, token: token, tickets: tickets, open: newConnections(token != "")}
 	p.current.Store(&epochSettings{cfg.F, cfg.UpdateBytes})
-	p.starting, p.endStart = context.WithCancel(context.Background())
+	p.starting, p.endStart = context.WithTimeout(context.Background(), startGrace)
 	p.config.SkipEpochs = true
 	p.config.OnChange = func(next config.Cluster) { p.current.Store(&epochSettings{next.F, next.Limits.UpdateBytes}) }
 	p.progress.updates.waiting = map[*time.Time]struct{}{}
@@ -77,7 +81,7 @@ func (p *Proxy) Connect(ctx context.Context) error {
 	return err
 }
 
-// awaitClient waits for Connect. It returns nil if the context ends or the proxy is closed first.
+// awaitClient waits for Connect. It returns nil if the context or p.starting ends first.
 func (p *Proxy) awaitClient(ctx context.Context) *client.Client {
 	if c := p.client.Load(); c != nil {
 		return c

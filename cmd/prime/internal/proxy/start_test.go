@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
@@ -35,6 +36,18 @@ func TestShutdownAnswersRequestsThatWaitForConnection(t *testing.T) {
 		vtime.Elapse(stalledAfter) // the proxy must not probe meanwhile
 		c.stop()
 		callers.Wait()
+	})
+}
+
+func TestUnconnectedProxyStopsHoldingRequests(t *testing.T) {
+	runWithoutCluster(t, func(t *testing.T, f *fixture) {
+		c, begun := f.startUnconnected(), time.Now()
+		for range 2 {
+			c.fails("503 unavailable no", "POST /v1/updates?timeout=60", "add")
+			if took := time.Since(begun).Round(time.Second); took != startGrace {
+				t.Errorf("refused %v after the start, want %v", took, startGrace)
+			}
+		}
 	})
 }
 
