@@ -20,8 +20,7 @@ func (c *Client) keepsHome() bool {
 	if !c.config().adaptive || c.router.policy != choice.PreferHome || !c.router.Distant() {
 		return false
 	}
-	home, s := c.links[0], &c.pressure
-	refusing := s.refusing.Has(home.id) && time.Since(s.since) < c.retryInterval()
+	home, refusing := c.links[0], time.Since(c.pressure.home) < c.retryInterval()
 	return !refusing && !c.pressed() && home.ready() && !home.probe.failed(time.Now())
 }
 

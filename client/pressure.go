@@ -14,6 +14,7 @@ const pressurePeriods = 3
 type pressure struct {
 	refusing group.Set // replicas that have refused an update as overloaded
 	since    time.Time // the first of those refusals
+	home     time.Time // the last such refusal by the home replica
 	until    time.Time // see pressed
 
 	latency time.Duration // moving average, from sending an update to its result
@@ -29,6 +30,9 @@ func (c *Client) pressed() bool {
 
 func (c *Client) noteOverloaded(replica group.ID) {
 	s, now, span := &c.pressure, time.Now(), pressurePeriods*c.retryInterval()
+	if replica == c.links[0].id {
+		s.home = now
+	}
 	if now.Sub(s.since) > span {
 		s.refusing, s.since = 0, now
 	}
