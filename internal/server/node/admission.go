@@ -50,7 +50,8 @@ func (l *loop) followDelays() {
 }
 
 // routeRoundTrip returns the transport's (f+1)-th longest round trip, which f Byzantine peers cannot raise. It returns 0
-// unless the uplink is paced, because the replica's own traffic could otherwise queue in the network.
+// unless the uplink is paced, because the replica's own traffic could otherwise queue in the network. Disconnected
+// peers beyond k count among the f, because every quorum then needs one more of the distant peers.
 func routeRoundTrip(cfg *config.Config, peers []transport.Peer) time.Duration {
 	var trips []time.Duration
 	for i := range peers {
@@ -58,11 +59,12 @@ func routeRoundTrip(cfg *config.Config, peers []transport.Peer) time.Duration {
 			trips = append(trips, time.Duration(p.RoundTrip*float64(time.Millisecond)))
 		}
 	}
-	if cfg.Node.Network.UplinkBits == 0 || len(trips) <= cfg.Cluster.F {
+	faulty := cfg.Cluster.F - max(0, len(cfg.Cluster.Replicas)-1-len(trips)-cfg.Cluster.K)
+	if cfg.Node.Network.UplinkBits == 0 || faulty < 0 || len(trips) <= faulty {
 		return 0
 	}
 	slices.Sort(trips)
-	return trips[len(trips)-1-cfg.Cluster.F]
+	return trips[len(trips)-1-faulty]
 }
 
 // longestRoundTrip returns the transport's longest round trip to a connected peer, or a minute if it lacks one.

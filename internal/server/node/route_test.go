@@ -9,16 +9,27 @@ import (
 )
 
 func TestRouteRoundTripIgnoresFaultyPeersAndQueues(t *testing.T) {
-	peers := []transport.Peer{{Connected: true, RoundTrip: 9000}, {Connected: true, RoundTrip: 300}, {RoundTrip: 800}}
-	for _, x := range []struct {
-		f          int
+	for name, x := range map[string]struct {
+		k          int
 		uplinkBits int64
+		connected  []float64 // round trips in milliseconds
 		want       time.Duration
-	}{{1, 9_500_000, 300 * time.Millisecond}, {1, 0, 0}, {2, 9_500_000, 0}} {
+	}{
+		"one may be faulty":        {0, 9_500_000, []float64{9000, 300, 20}, 300 * time.Millisecond},
+		"no pacing":                {0, 0, []float64{9000, 300, 20}, 0},
+		"the faulty one is absent": {0, 9_500_000, []float64{300, 20}, 300 * time.Millisecond},
+		"k are absent":             {1, 9_500_000, []float64{9000, 300, 20, 20}, 300 * time.Millisecond},
+		"no quorum":                {0, 9_500_000, []float64{9000}, 0},
+	} {
 		var cfg config.Config
-		cfg.Cluster.F, cfg.Node.Network.UplinkBits = x.f, x.uplinkBits
+		cfg.Cluster.F, cfg.Cluster.K, cfg.Node.Network.UplinkBits = 1, x.k, x.uplinkBits
+		cfg.Cluster.Replicas = make([]config.Replica, 4+2*x.k)
+		peers := make([]transport.Peer, 3+2*x.k)
+		for i, roundTrip := range x.connected {
+			peers[i] = transport.Peer{Connected: true, RoundTrip: roundTrip}
+		}
 		if got := routeRoundTrip(&cfg, peers); got != x.want {
-			t.Errorf("%+v: got %v", x, got)
+			t.Errorf("%s: got %v, want %v", name, got, x.want)
 		}
 	}
 }
