@@ -87,7 +87,14 @@ func (c Change) Epoch() uint32 {
 
 // ReadChanges reads the changes in the epochs directory below dir, oldest first. dir is a replica's data directory or a
 // copy. The result may be empty.
-func ReadChanges(dir string) ([]Change, error) { return readChanges(dir, nil) }
+//
+// The copy may be untrusted. ReadChanges refuses special files, more than 65,536 files, and more than 512 MiB.
+func ReadChanges(dir string) ([]Change, error) {
+	if err := checkArchive(dir); err != nil {
+		return nil, fmt.Errorf("cannot read the reconfigurations: %w; use another replica's copy", err)
+	}
+	return readChanges(dir, nil)
+}
 
 // readChanges takes the cluster's ID, which it needs to read rosters, from known or else from the directory.
 func readChanges(dir string, known *config.Cluster) ([]Change, error) {
