@@ -2,14 +2,17 @@ package manage
 
 import (
 	"cmp"
+	"crypto/ed25519"
 	"encoding/hex"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // An operator signs a whole configuration, of which the replicas supply all but the edits. An attacker with retired
@@ -27,12 +30,71 @@ const (
 // compare verifies the running operators, and reports the differences from the operator's files.
 func (p *plan) compare() {
 	if p.trusted != nil || !p.signsAlone() {
-		p.unproven = p.running.ProveOperators(p.ctx, p.known, p.trusted)
+		p.unproven = p.running.ProveOperatorsAfter(p.ctx, p.known, p.knownOperators(), p.earlierSeries)
 	}
 	p.reportAdopted()
 	if p.unproven != nil && p.dryRun {
 		p.warn("%v", p.unproven)
 	}
+}
+
+// knownOperators returns those of operators.toml. Without that file, they are those that the digest of cluster.toml
+// covers, or else the call's own keys. The result is nil if there are none.
+func (p *plan) knownOperators() *reconfig.Operators {
+	if p.trusted != nil {
+		return p.trusted
+	}
+	named := p.running.OperatorsOf(p.ctx, p.known)
+	if named != nil || len(p.signers) == 0 || p.running.Epoch == 1 {
+		return named
+	}
+	return &reconfig.Operators{Quorum: len(p.signers), Keys: p.ownKeys()}
+}
+
+func (p *plan) ownKeys() (keys []ed25519.PublicKey) {
+	for _, s := range p.signers {
+		keys = append(keys, s.Public)
+	}
+	return keys
+}
+
+// earlierSeries returns the last epoch in which the operator's former files show another series than cluster.toml, or
+// 0. A series never returns, so a change from before that epoch is a replay, even if a false rotated_from was saved.
+func (p *plan) earlierSeries() (last uint32) {
+	dir, series := filepath.Dir(p.file), reconfig.SeriesOf(&p.known)
+	entries, _ := vfs.ReadDir(dir) // the former files are optional
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), filepath.Base(p.file)+".epoch-") {
+			continue
+		}
+		c, err := config.LoadCluster(filepath.Join(dir, e.Name()))
+		if err == nil && c.ID == p.known.ID && c.Epoch < p.known.Epoch && reconfig.SeriesOf(&c) != series {
+			last = max(last, c.Epoch)
+		}
+	}
+	return last
+}
+
+// epochHasOperators reports whether the reported operators are those of the reported epoch, even if that is over. A
+// change that survives key rotations needs this, or it could reinstate an operator from an outdated operators.toml.
+// Any other change is valid only while the keys that reported the operators are current.
+func (p *plan) epochHasOperators() bool {
+	return p.running.Epoch == 1 || p.signsAlone() || p.running.BeganWithOperators(p.ctx, p.ownKeys())
+}
+
+// maySignFile is maySign for a change file. The file supplies its own operators, so the call needs no operators.toml.
+// It lists them all if the differences could hide one.
+func (p *plan) maySignFile() error {
+	if err := maySign(p.running.Operators, p.signers); err != nil {
+		return err
+	}
+	if p.unproven != nil && (p.trusted != nil || p.running.NamesOperators() && !p.epochHasOperators()) {
+		return p.unproven
+	}
+	if p.unproven != nil || p.document.Change.Series != [32]byte{} && !p.epochHasOperators() {
+		p.warn("cannot verify the current operators; check those of this change: %d of %x", p.then.Quorum, p.then.Keys)
+	}
+	return nil
 }
 
 // compareAgain is compare for an epoch that has begun during the call.

@@ -245,6 +245,11 @@ func (o ownChange) sign(p *plan) (err error) {
 	if o.change.Out != "" { // any other change is signed again instead, so that a lost attempt can never return
 		change.AllowRebase(&p.running.Cluster)
 	}
+	if change.Series != [32]byte{} && !p.epochHasOperators() {
+		change.Series = [32]byte{}
+		p.warn("cannot verify that epoch %d began with the reported operators, so the next key rotation cancels this "+
+			"change; check that your %s is current", p.running.Epoch, reconfig.OperatorsFile)
+	}
 	if p.document, err = reconfig.NewDocument(change); err != nil {
 		return err
 	}

@@ -31,7 +31,7 @@ func (c Cluster) Sign(ctx context.Context, file string, keys ...crypto.Signer) (
 		if r, err := p.checkFile(file); r != nil || err != nil {
 			return r, err
 		}
-		if err := p.maySign(); err != nil {
+		if err := p.maySignFile(); err != nil {
 			return nil, err
 		}
 		if err := p.confirm("sign this change?"); err != nil {

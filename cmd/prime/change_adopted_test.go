@@ -25,10 +25,31 @@ func TestChangeWithoutCurrentOperatorsFile(t *testing.T) {
 	want(os.Remove(file), exitDone, "\n  operators: + ", append(c.words(), "--add-operator", bob)...)
 	want(os.WriteFile(file, first, 0o600), exitDone, "\n  operators: + "+bob,
 		append(c.words(), "name=other", "--out", c.path("change.json"))...)
-	want(os.Remove(file), exitUsage, "there is no operators.toml", append(c.words(), "name=other")...)
-	want(nil, exitDone, "operators.toml was not updated",
+	want(os.Remove(file), exitDone, "operators.toml was not updated",
 		"change", "submit", "--yes", "--dir", c.dir, c.path("change.json"))
 	if exists(c.dir, reconfig.OperatorsFile) {
 		t.Error("unproven operators were saved")
+	}
+	want(nil, exitDone, "\n  operators: + "+bob, append(c.words(), "name=third")...) // its own signature proves bob
+}
+
+// In epoch 1, only operators.toml can prove several operators. A change file supplies its own.
+func TestFirstChangeWithoutOperatorsFile(t *testing.T) {
+	t.Parallel()
+	c := serveChangeable(t, group.MustNew(1, 0))
+	c.install(1, "", "bob")
+	file := c.path("change.json")
+	r := c.change("name=other", "--out", file)
+	if err := os.Remove(c.path(reconfig.OperatorsFile)); err != nil || r.code != exitDone {
+		t.Fatal(err, r.err)
+	}
+	r = c.change("name=other")
+	if r.code != exitUsage || !strings.Contains(r.err, "there is no operators.toml") {
+		t.Errorf("change: exit %d\n%s", r.code, r.err)
+	}
+	r = command("change", "sign", "--yes", "--dir", c.dir, "--operator-key", c.path("operator.key"), file)
+	bob := fmt.Sprintf("%x", gatewaytest.Key("bob").Public())
+	if r.code != exitDone || !strings.Contains(r.err, bob) || exists(c.dir, reconfig.OperatorsFile) {
+		t.Errorf("sign must list the operators, and not save them: exit %d\n%s", r.code, r.err)
 	}
 }

@@ -2,6 +2,7 @@ package survey
 
 import (
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"slices"
@@ -22,6 +23,13 @@ var ErrUnproven = errors.New("cannot verify the operators that the replicas repo
 //
 // Unless the context has ended, the error matches ErrUnproven, and either errkind.ErrInvalid or ErrUnavailable.
 func (c *Running) ProveOperators(ctx context.Context, known config.Cluster, trusted *reconfig.Operators) error {
+	return c.ProveOperatorsAfter(ctx, known, trusted, func() uint32 { return 0 })
+}
+
+// ProveOperatorsAfter is ProveOperators without the changes that were signed for an epoch up to past(), which it calls
+// only if the operators differ.
+func (c *Running) ProveOperatorsAfter(ctx context.Context, known config.Cluster, trusted *reconfig.Operators,
+	past func() uint32) error {
 	switch {
 	case c.Operators == nil || equivalent(trusted, c.Operators):
 		return nil
@@ -29,7 +37,12 @@ func (c *Running) ProveOperators(ctx context.Context, known config.Cluster, trus
 		return errkind.Invalid(fmt.Errorf("%w: there is no %s beside %s; %s", ErrUnproven, reconfig.OperatorsFile,
 			config.ClusterFile, reconfig.TrustedFilesRemedy))
 	}
+	last := past()
 	found, answers := c.anyHistory(ctx, known.Epoch-1, func(chain []*reconfig.Document) bool {
+		if c.NamesOperators() && !equivalent(namedOperators(c.Digest(), chain), c.Operators) {
+			return false // the chain may end before the change that removed an operator again
+		}
+		chain = slices.DeleteFunc(chain, func(d *reconfig.Document) bool { return d.Original().Change.Epoch <= last })
 		return equivalent(operatorsAfter(&known, trusted, chain), c.Operators)
 	})
 	switch {
@@ -43,6 +56,53 @@ func (c *Running) ProveOperators(ctx context.Context, known config.Cluster, trus
 	}
 	return errkind.Invalid(fmt.Errorf("%w: they differ from %s, and no replica shows a signed change that leads to "+
 		"them; %s", ErrUnproven, reconfig.OperatorsFile, reconfig.TrustedFilesRemedy))
+}
+
+// NamesOperators reports whether the digest of the running configuration covers its operators, through BegunBy.
+func (c *Running) NamesOperators() bool {
+	return c.BegunBy != [32]byte{} && c.Reset == config.ResetForbidden
+}
+
+// OperatorsOf returns the operators that the digest of a configuration covers, or nil if no replica shows them.
+func (c *Running) OperatorsOf(ctx context.Context, known config.Cluster) *reconfig.Operators {
+	if known.BegunBy == [32]byte{} {
+		return nil
+	}
+	var found atomic.Pointer[reconfig.Operators]
+	c.anyHistory(ctx, known.Epoch-1, func(chain []*reconfig.Document) bool {
+		found.CompareAndSwap(nil, namedOperators(known.Digest(), chain))
+		return found.Load() != nil
+	})
+	return found.Load()
+}
+
+// BeganWithOperators reports whether the running epoch began with the reported operators. Retired keys cannot forge
+// that for an epoch of the real cluster. The digest does not cover a forced reconfiguration, which therefore counts
+// only if one of the caller's own keys has signed it.
+func (c *Running) BeganWithOperators(ctx context.Context, own []ed25519.PublicKey) bool {
+	if c.NamesOperators() {
+		return equivalent(c.OperatorsOf(ctx, c.Cluster), c.Operators)
+	}
+	isOwn := func(signer ed25519.PublicKey) bool {
+		return slices.ContainsFunc(own, func(key ed25519.PublicKey) bool { return key.Equal(signer) })
+	}
+	found, _ := c.anyHistory(ctx, c.Epoch-1, func(chain []*reconfig.Document) bool {
+		return slices.ContainsFunc(chain, func(d *reconfig.Document) bool {
+			return began(d, &c.Cluster) && equivalent(&d.Change.Operators, c.Operators) &&
+				signedBy(d, c.ID, c.Operators) && slices.ContainsFunc(d.Signers(), isOwn)
+		})
+	})
+	return found
+}
+
+// namedOperators returns the operators of the change that the configuration with a digest names, or nil.
+func namedOperators(digest [32]byte, chain []*reconfig.Document) *reconfig.Operators {
+	for _, d := range chain {
+		if c := &d.Change; c.NamedByNext() && len(c.Operators.Keys) > 0 && c.Next.Digest() == digest {
+			return &c.Operators
+		}
+	}
+	return nil
 }
 
 // SignedSince reports whether the operators of an earlier epoch have since signed the running configuration and
