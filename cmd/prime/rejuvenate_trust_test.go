@@ -12,7 +12,6 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/rejuvenate"
-	"github.com/primebft/prime/internal/ops/survey"
 )
 
 // schedulerTurn starts a scheduler, and returns the operators.toml that its script finds.
@@ -47,20 +46,20 @@ func TestSchedulerSavesOnlyProvenOperators(t *testing.T) {
 	t.Parallel()
 	c := rejuvenable(t)
 	file, first := c.path(reconfig.OperatorsFile), c.seats[0].operators.Encode()
-	expect := func(when string, setup error, want []byte, wantErr error) {
+	expect := func(when string, setup error, want []byte) {
 		t.Helper()
 		got, err := schedulerTurn(t, c)
-		if setup != nil || !bytes.Equal(got, want) || !errors.Is(err, wantErr) {
+		if setup != nil || !bytes.Equal(got, want) || err != nil {
 			t.Fatalf("%s: the script finds %q, want %q: %v", when, got, want, errors.Join(setup, err))
 		}
 	}
-	expect("no file", os.Remove(file), nil, nil)
-	expect("listed", os.WriteFile(file, first, 0o600), first, nil)
+	expect("no file", os.Remove(file), nil)
+	expect("listed", os.WriteFile(file, first, 0o600), first)
 	c.install(1, "mallory")
 	other := c.seats[0].operators.Encode()
-	expect("unproven", os.WriteFile(file, first, 0o600), nil, survey.ErrUnproven)
-	expect("unproven, with only the saved file", os.Remove(file), nil, survey.ErrUnproven)
-	expect("listed later", os.WriteFile(file, other, 0o600), other, nil)
+	expect("unproven", os.WriteFile(file, first, 0o600), nil)
+	expect("unproven, without a file", os.Remove(file), nil)
+	expect("listed later", os.WriteFile(file, other, 0o600), other)
 }
 
 func TestSchedulerRunsNoScriptWithoutSaving(t *testing.T) {
@@ -87,5 +86,21 @@ func TestSchedulerRefusesContradictingFile(t *testing.T) {
 	}
 	if _, err := schedulerTurn(t, c); err == nil || !strings.Contains(err.Error(), "(epochs 100 and 1)") {
 		t.Errorf("want a refusal, got %v", err)
+	}
+}
+
+// The digest does not cover the addresses, which select the machine that the script rebuilds.
+func TestSchedulerKeepsSavedAddresses(t *testing.T) {
+	t.Parallel()
+	c := rejuvenable(t)
+	_, err := schedulerTurn(t, c)
+	forged := rejuvenable(t)
+	forged.away(1, 2, 3, 4)
+	if err := errors.Join(err, os.WriteFile(c.path(config.ClusterFile), forged.now().Encode(), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	r := command("rejuvenate", "--dir", c.dir, "--dry-run")
+	if r.code != exitDone || !strings.Contains(r.err, "are ignored") {
+		t.Errorf("exit %d\n%s", r.code, r.err)
 	}
 }

@@ -25,7 +25,7 @@ type Fleet struct {
 
 	file    string   // the operator's cluster.toml
 	known   trusted  // the newest files
-	earlier *trusted // saved files that the operator's have replaced, until crossCheck has passed
+	earlier *trusted // the saved files, until they have confirmed the operator's
 	memory  *Memory
 	timeout Timeout
 	warned  []string // the weaknesses at the last check
@@ -127,8 +127,8 @@ func (f *Fleet) warnOfWeaknesses() {
 			"attacker who collects more than %d over time can stall ordering; run prime change proof=list", f.known.F))
 	}
 	if f.known.operators == nil {
-		found = append(found, fmt.Sprintf("%s has no %s, so the command cannot install that file; add a trusted copy",
-			f.Dir(), reconfig.OperatorsFile))
+		found = append(found, fmt.Sprintf("cannot verify the operators, so the command cannot install %s; put a "+
+			"current, trusted copy into %s", reconfig.OperatorsFile, f.Dir()))
 	}
 	for _, text := range found {
 		if !slices.Contains(f.warned, text) {

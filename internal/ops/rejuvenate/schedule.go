@@ -193,11 +193,15 @@ func (s *Schedule) rest(ctx context.Context, due time.Time, who string) error {
 	s.tell(Event{Event: EventRests,
 		Text: fmt.Sprintf("%s is due at %s", who, due.Local().Format(time.DateTime))})
 	end := time.Now().Add(left) // unlike due, it does not depend on the wall clock
+	tell := s.teller("cannot update the saved configuration", 0)
 	for time.Until(end) > s.followInterval() {
 		if err := pause(ctx, s.followInterval()); err != nil {
 			return err
 		}
-		_, _ = s.World.Look(ctx) // the next turn reports an error that persists
+		_, err := s.World.Look(ctx)
+		if err != nil && ctx.Err() == nil { // the next turn fails if it persists
+			tell(err.Error())
+		}
 	}
 	return pause(ctx, time.Until(end))
 }

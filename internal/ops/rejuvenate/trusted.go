@@ -8,11 +8,13 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -27,7 +29,7 @@ func loadTrusted(file string) (trusted, error) {
 	return trusted{cluster, operators}, err
 }
 
-// resume continues from the saved files, if they are newer than the operator's.
+// resume continues from the saved files, unless the operator's claim to be newer.
 func (f *Fleet) resume(m *Memory) error {
 	f.memory = m
 	file := filepath.Join(f.Dir(), Folder, config.ClusterFile)
@@ -40,33 +42,55 @@ func (f *Fleet) resume(m *Memory) error {
 		return err
 	case saved.Epoch > f.known.Epoch:
 		f.known = saved
-	case saved.Digest() != f.known.Digest():
+	case saved.Digest() == f.known.Digest():
+		if !sameConfiguration(saved.Cluster, f.known.Cluster) {
+			f.Warn(fmt.Sprintf("the addresses in %s are ignored; if you edited them, delete %s", f.file, file))
+		}
+		f.known = saved
+	default:
 		f.earlier = &saved
+		f.known.operators = cmp.Or(f.known.operators, saved.operators)
 	}
-	f.known.operators = cmp.Or(f.known.operators, saved.operators)
 	return nil
 }
 
-// crossCheck refuses an operator's file that contradicts the saved one, because retired keys may have misled the
-// command that wrote it. The saved file may lead nowhere, for example after a forced reconfiguration.
+// sameConfiguration also compares the addresses, which the digest does not cover.
+func sameConfiguration(a, b config.Cluster) bool {
+	return a.Digest() == b.Digest() && len(clusterdir.Differences(a, b)) == 0
+}
+
+// crossCheck refuses the operator's file until the saved keys lead to the same configuration, because retired keys may
+// have misled the command that wrote it. Silence confirms nothing: the same attacker can block the real replicas.
 func (f *Fleet) crossCheck(ctx context.Context, current *survey.Running) error {
 	if f.earlier == nil {
 		return nil
 	}
 	other, err := survey.Find(ctx, f.earlier.Cluster, f.earlier.operators)
+	if err != nil && current.Epoch > f.earlier.Epoch {
+		other, err = survey.Find(ctx, withAddressesOf(f.earlier.Cluster, current.Replicas), f.earlier.operators)
+	}
+	saved := filepath.Join(f.Dir(), Folder, config.ClusterFile)
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case err != nil:
-		f.Warn(fmt.Sprintf("the scheduler's saved configuration cannot confirm %s; make sure that this file came from "+
-			"a trusted source", f.file))
-	case other.Digest() != current.Digest():
+		return fmt.Errorf("the replicas in the scheduler's saved copy do not confirm %s, which may be forged; replace it "+
+			"with %s, or delete that copy once you have verified the file %s", f.file, saved, reconfig.SeeTrustedFiles)
+	case !sameConfiguration(other.Cluster, current.Cluster):
 		return fmt.Errorf("%s and the scheduler's saved copy lead to different configurations (epochs %d and %d); "+
 			"unless a forced reconfiguration explains this, the first may be forged: replace it with %s", f.file,
-			current.Epoch, other.Epoch, filepath.Join(f.Dir(), Folder, config.ClusterFile))
+			current.Epoch, other.Epoch, saved)
 	}
-	f.earlier = nil
 	return nil
+}
+
+// withAddressesOf returns c with the client addresses of the replicas that have the same IDs now.
+func withAddressesOf(c config.Cluster, now []config.Replica) config.Cluster {
+	c.Replicas = slices.Clone(c.Replicas)
+	for i := range min(len(c.Replicas), len(now)) {
+		c.Replicas[i].ClientAddress = now[i].ClientAddress
+	}
+	return c
 }
 
 // adopt makes the running configuration the known one. A new epoch is saved first, because the previous file may list
@@ -76,36 +100,39 @@ func (f *Fleet) adopt(ctx context.Context, current *survey.Running) error {
 	if err != nil {
 		return err
 	}
-	if current.Epoch <= f.known.Epoch {
+	if current.Epoch <= f.known.Epoch && f.earlier == nil {
 		f.known.operators = operators
 		return nil
+	}
+	reportsOperators := func(m survey.Member) bool { return m.State.Operators != nil }
+	if current.Operators == nil && operators != nil && slices.ContainsFunc(current.Members, reportsOperators) {
+		return fmt.Errorf("too few replicas agree on the operators of epoch %d", current.Epoch)
 	}
 	next := trusted{current.Cluster, operators}
 	if err := f.save(next); err != nil {
 		return err
 	}
 	f.warnOfMoves(next.Replicas)
-	f.known = next
+	f.known, f.earlier = next, nil
 	return nil
 }
 
-// provenOperators returns the running operators if the known files or the operator's files prove them. It returns nil
-// if neither list any operators.
+// provenOperators returns the running operators if the known files or the operator's files prove them, and otherwise
+// nil. That is no error, because only a script that rebuilds the data directory needs them.
 func (f *Fleet) provenOperators(ctx context.Context, current *survey.Running) (*reconfig.Operators, error) {
 	err := current.ProveOperators(ctx, f.known.Cluster, f.known.operators)
-	if err == nil {
-		return cmp.Or(current.Operators, f.known.operators), nil
+	if !errors.Is(err, errkind.ErrInvalid) {
+		return cmp.Or(current.Operators, f.known.operators), err
 	}
-	given, loadErr := loadTrusted(f.file)
-	switch {
-	case loadErr != nil:
-		return nil, errors.Join(err, loadErr)
-	case given.operators == nil && f.known.operators == nil:
-		return nil, nil
-	case given.operators == nil:
+	given, err := loadTrusted(f.file)
+	if err != nil {
 		return nil, err
 	}
-	return current.Operators, current.ProveOperators(ctx, given.Cluster, given.operators)
+	err = current.ProveOperators(ctx, given.Cluster, given.operators)
+	if errors.Is(err, errkind.ErrInvalid) {
+		return nil, nil
+	}
+	return current.Operators, err
 }
 
 // warnOfMoves reports new identity keys. A move needs no operator's signature, so it may be an intruder's.
@@ -123,6 +150,8 @@ func (f *Fleet) warnOfMoves(replicas []config.Replica) {
 func (f *Fleet) save(t trusted) (err error) {
 	if t.operators != nil {
 		err = f.memory.Write(reconfig.OperatorsFile, t.operators.Encode())
+	} else if f.memory.folder != nil { // a script must not install retired operators
+		err = vfs.RemoveAll(filepath.Join(f.Dir(), Folder, reconfig.OperatorsFile))
 	}
 	if err == nil {
 		err = f.memory.Write(config.ClusterFile, t.Encode())
