@@ -34,7 +34,7 @@ func (c *cluster) sh(commands string) {
 }
 
 // The example script rebuilds six replicas with TPMs under load. Since their archives and the scheduler's files were
-// made, r7 has become r2, and an operator was added.
+// made, r7 has become r2, and an operator was added. Receipts need no history from a replica's own turn.
 func TestExampleScriptWithTPMs(t *testing.T) {
 	t.Parallel()
 	devices := map[int]string{}
@@ -67,6 +67,7 @@ func TestExampleScriptWithTPMs(t *testing.T) {
 	}
 	c.sh(`test -z "$(find r? -name planted -o -name session-0.key; grep planted r7/node.toml r7/replica.key)"
 		grep ` + bob + ` r7/operators.toml
+		for r in r?; do rm -f archive/host-$r/untrusted-epochs-*-$r.tar; done; rm archive/host-r7/untrusted-*
 		for t in archive/*/untrusted-epochs-*.tar; do mkdir $t.d; tar -C $t.d -xf $t; done`)
 	recent := filepath.Join(office, "recent.json")
 	must(t, "submit", "--dir", office, "--key", client, "--receipt", recent, "last")

@@ -47,7 +47,9 @@ func (r *rounds) verifyEvidence(e earlyEvidence) {
 	r.t.Helper()
 	first := r.managerWith(r.first).Dir
 	r.wantVerdict(nil, e.receipts, first, nil)
-	r.wantVerdict(nil, e.receipts, r.currentDir(), r.archived())
+	others := r.archived()
+	r.wantVerdict(nil, e.receipts, r.currentDir(), others)
+	r.wantVerdict(nil, e.receipts, r.currentDir(), append(r.changesIn(r.ownHistories), others...))
 	r.wantVerdict(receipt.ErrChain, e.receipts, r.currentDir(), nil)
 	b, err := manage.CheckBackup(r.context(), e.backup, first)
 	if err != nil || !b.Trusted {
@@ -55,14 +57,17 @@ func (r *rounds) verifyEvidence(e earlyEvidence) {
 	}
 }
 
-// archived returns the changes in the archive, and those of a recent receipt.
+// archived returns the changes of a recent receipt, and of an archive to which no replica added in its own turn.
 func (r *rounds) archived() []receipt.Change {
 	recent, err := receipt.Get(r.context(), r.signedResult(r.writableFile))
 	if recent == nil { // otherwise err is a warning about the changes that only the archive has
 		r.must(err)
 	}
-	all := recent.Changes
-	for _, dir := range r.histories {
+	return append(recent.Changes, r.changesIn(r.histories)...)
+}
+
+func (r *rounds) changesIn(dirs []string) (all []receipt.Change) {
+	for _, dir := range dirs {
 		changes, err := receipt.ReadChanges(dir)
 		r.must(err)
 		all = append(all, changes...)
@@ -96,7 +101,7 @@ func afterRounds(t *testing.T, n int, configure func(*config.Cluster), test func
 		defer r.close()
 		test(r)
 		r.must(r.outcomes.Check())
-		r.logProgress(len(r.histories))
+		r.logProgress(len(r.ownHistories))
 	})
 }
 

@@ -40,8 +40,9 @@ type rounds struct {
 	resume       func() (turnResult, bool)
 	shutdown     func()
 
-	cleaned   *deployedReplica // in the last turn
-	histories []string         // directories with the archived epochs/ of each turn
+	cleaned *deployedReplica // in the last turn
+	// Directories with the archived copies of epochs/. ownHistories are from the replica whose turn it was.
+	histories, ownHistories []string
 }
 
 type turnResult struct{ err error }
@@ -111,9 +112,15 @@ func (r *rounds) currentDir() string { return filepath.Join(r.schedulerDir, reju
 // rebuild is the script up to and including prime recover.
 func (r *rounds) rebuild(s *deployedReplica) error {
 	s.stop()
-	history := filepath.Dir(r.clusterFile("history", r.read(s.dir)))
-	r.install(history+"/epochs", r.read(s.dir+"/epochs"))
-	r.histories = append(r.histories, history)
+	for _, source := range r.servers {
+		history := filepath.Dir(r.clusterFile("history", r.first))
+		r.install(history+"/epochs", r.read(source.dir+"/epochs"))
+		if source == s {
+			r.ownHistories = append(r.ownHistories, history)
+		} else {
+			r.histories = append(r.histories, history)
+		}
+	}
 	if r.kind != inPlaceScript {
 		trusted := r.read(r.currentDir())
 		if r.kind == archiveScript {
