@@ -61,17 +61,23 @@ func TestReplayReinstatesNoOperator(t *testing.T) {
 		}
 		c.must(vfs.Remove(change.Out))
 
+		replay := func() {
+			replayed, err := added.Rebase(&running)
+			c.must(err)
+			for i := range machines {
+				m := &machines[i]
+				m.cluster, m.changes = replayed.Change.Next, []*reconfig.Document{replayed}
+				m.state.Epoch, m.state.Config = m.cluster.Epoch, m.cluster.Digest()
+			}
+		}
+		replay()
+		refused("after", after)
+
 		// An earlier call has saved a false epoch that claims to be in the series of the old change.
 		running.Epoch, running.RotatedFrom = running.Epoch+1, added.Change.Series
 		after[config.ClusterFile+".epoch-3"], after[config.ClusterFile] = after[config.ClusterFile], running.Encode()
-		replayed, err := added.Rebase(&running)
-		c.must(err)
-		for i := range machines {
-			m := &machines[i]
-			m.cluster, m.changes = replayed.Change.Next, []*reconfig.Document{replayed}
-			m.state.Epoch, m.state.Config = m.cluster.Epoch, m.cluster.Digest()
-		}
-		refused("after", after)
+		replay()
+		refused("misled", after)
 	})
 }
 
@@ -91,6 +97,7 @@ func TestClusterFileProvesOperators(t *testing.T) {
 
 		// No digest covers the operators of a forced reconfiguration, so only its signer can verify them.
 		c.WaitConverged()
+		c.Kill(2)
 		c.Kill(3)
 		c.Kill(4)
 		var warnings string
