@@ -1,6 +1,7 @@
 package ownclient
 
 import (
+	"bytes"
 	"fmt"
 
 	"github.com/primebft/prime/internal/apply/reply"
@@ -10,6 +11,19 @@ import (
 // Numbers start at the clock, which may repeat after a restart. Until the node has reported the numbers in use, a new
 // update can therefore get the number of an earlier run's update. The replicas never execute it, so it must not get
 // that update's result. Submit does not wait for the report, because the replay may be waiting for Submit's caller.
+
+// comparePayload compares an executed update with the one that waits under its number. That costs much less than the
+// hash that failIfReused would need.
+func (c *Client) comparePayload(k reply.Key, payload []byte) {
+	if k.Client != c.id {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if w := c.waiting[k.Seq]; w != nil {
+		w.matched = bytes.Equal(w.payload, payload)
+	}
+}
 
 // failIfReused ends a waiting update if r is about another update with the same number, and reports whether it did.
 // That update has another payload, or was executed before the call or by the replay.
@@ -27,9 +41,13 @@ func (c *Client) failIfReused(r reply.Reply) bool {
 	if w != nil && !w.again { // no other node has had the update
 		born.Ordinal = max(w.born, c.currentNode().Replayed())
 	}
+	sum, needsHash := r.Payload, w != nil && !w.matched
 	c.mu.Unlock()
+	if needsHash {
+		sum = reply.Sum(w.payload)
+	}
 	switch {
-	case w == nil, !use.Excludes(outcome.Identity{Payload: reply.Sum(w.payload), Born: born}):
+	case w == nil, !use.Excludes(outcome.Identity{Payload: sum, Born: born}):
 		return false
 	case w.resumed:
 		c.finish(r.Seq, Result{}, fmt.Errorf("%w: update %d was executed with another payload; check that the number "+
