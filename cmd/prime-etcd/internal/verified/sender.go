@@ -24,7 +24,9 @@ import (
 const (
 	// updatesAtOnce is how many updates of one queue are under way. Requests gather meanwhile, and share a signature.
 	updatesAtOnce = 2
-	// queueBytes is the most that waits for that in one queue, each request with queueOverhead.
+	// maxGather is the longest that writes wait for others although another update could be sent.
+	maxGather = 25 * time.Millisecond
+	// queueBytes is the most that waits in one queue, each request with queueOverhead.
 	queueBytes    = 64 << 20
 	queueOverhead = 1 << 10
 	// patience is how long the copy may be behind the result of an update.
@@ -80,7 +82,11 @@ type sender struct {
 type queue struct {
 	calls []*call
 	bytes int
-	news  chan struct{} // has a token when it has grown
+	news  chan struct{} // has a token when an update may be due
+
+	inFlight int         // requests that were taken, and whose update has not ended
+	target   int         // see sender.release
+	expiry   *time.Timer // of target
 }
 
 func newSender(s *Store) *sender {
@@ -159,8 +165,43 @@ func (d *sender) enqueue(c *call) bool {
 		return false
 	}
 	d.calls[c.ID], q.calls, q.bytes = c, append(q.calls, c), q.bytes+len(c.Request)+queueOverhead
-	q.signal()
+	if d.due(q) {
+		q.signal()
+	}
 	return true
+}
+
+// due reports whether the waiting requests should be sent. The caller holds d.mu.
+func (d *sender) due(q *queue) bool {
+	return q.inFlight == 0 || len(q.calls) >= q.target || q.bytes-len(q.calls)*queueOverhead >= d.room()
+}
+
+// release records the end of an update with so many requests. Their callers return one by one, and the first would get
+// an update of its own, which costs as much as dozens of puts. So while another update is in flight, the next one waits
+// for its share of the current callers, for at most maxGather. Requests for leases never wait.
+func (d *sender) release(q *queue, requests int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	callers := q.inFlight + len(q.calls)
+	q.inFlight -= requests
+	if q == &d.queues[0] {
+		return
+	}
+	if q.expiry != nil {
+		q.expiry.Stop()
+	}
+	q.target = callers / updatesAtOnce
+	if q.target > 1 {
+		q.expiry = time.AfterFunc(maxGather, func() {
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			q.target = 0
+			q.signal()
+		})
+	}
+	if len(q.calls) > 0 {
+		q.signal()
+	}
 }
 
 func (q *queue) signal() {
@@ -170,10 +211,13 @@ func (q *queue) signal() {
 	}
 }
 
-// take is the requests of the next update.
+// take returns the requests of the next update, if it is due.
 func (d *sender) take(q *queue) (calls []*call) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if !d.due(q) {
+		return nil
+	}
 	for room := d.room(); len(q.calls) > 0; {
 		c := q.calls[0]
 		if len(calls) > 0 && len(c.Request) > room {
@@ -186,6 +230,7 @@ func (d *sender) take(q *queue) (calls []*call) {
 			calls, room = append(calls, c), room-len(c.Request)-store.ItemOverhead
 		}
 	}
+	q.inFlight += len(calls)
 	return calls
 }
 
@@ -204,7 +249,10 @@ func (d *sender) run() {
 				select {
 				case <-q.news:
 					calls := d.take(q)
-					d.conclude(calls, d.send(calls))
+					if len(calls) > 0 {
+						d.conclude(calls, d.send(calls))
+						d.release(q, len(calls))
+					}
 				case <-d.s.Done():
 					return
 				}
@@ -238,9 +286,6 @@ func (d *sender) dial() bool {
 
 // send submits an update, and returns when it was executed.
 func (d *sender) send(calls []*call) error {
-	if len(calls) == 0 {
-		return nil
-	}
 	items, begun, urgent := make([]store.Item, len(calls)), time.Now(), false
 	for i, c := range calls {
 		items[i], urgent = c.Item, urgent || c.urgent
@@ -279,7 +324,7 @@ func (d *sender) order(ctx context.Context, items []store.Item, how ...client.Op
 func (d *sender) conclude(calls []*call, err error) {
 	outcome := store.Outcome{Err: etcderrors.ErrTimeout}
 	switch {
-	case len(calls) == 0, err == errSeen:
+	case err == errSeen:
 		return
 	case errors.Is(err, client.ErrOutcomeUnknown):
 	case errors.Is(err, client.ErrNotAdmitted):

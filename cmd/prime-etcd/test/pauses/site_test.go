@@ -48,6 +48,7 @@ type site struct {
 	cluster  config.Cluster
 	manager  manage.Cluster
 	operator ed25519.PrivateKey
+	options  []prime.Option
 	replicas [4]replica
 	fronts   [3]frontend // the last one is not authorized at first
 }
@@ -80,11 +81,14 @@ func addresses(id, host int) config.Replica {
 }
 
 // newSite starts a cluster with the protocol and store versions of the previous release.
-func newSite(t *testing.T) *site {
+func newSite(t *testing.T) *site { return newSiteWith(t, roundTrip) }
+
+// newSiteWith is newSite with another round trip, and with options for all replicas.
+func newSiteWith(t *testing.T, roundTrip time.Duration, options ...prime.Option) *site {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	t.Cleanup(cancel)
 	s := &site{t: t, ctx: ctx, log: slog.New(slog.NewTextHandler(t.Output(), nil)), near: memnet.New(),
-		operator: client.NewKey(), manager: manage.Cluster{Dir: root + "/plant"}}
+		operator: client.NewKey(), manager: manage.Cluster{Dir: root + "/plant"}, options: options}
 	wan := memnet.New()
 	wan.Latency, wan.Unbounded = roundTrip/2, true
 	t.Cleanup(vnet.Use(wan))
@@ -134,7 +138,8 @@ func (s *site) start(r *replica) {
 	state, err := store.Open(store.Options{Dir: r.storeDir, Keep: true, Cluster: cfg.Cluster.ID, Log: log})
 	s.check(err)
 	running := testcluster.Open(s.t, cfg, func(cfg config.Config) (*prime.Replica, error) {
-		return prime.Open(cfg, state, prime.WithLogger(log), prime.WithoutControlSocket())
+		options := []prime.Option{prime.WithLogger(log), prime.WithoutControlSocket()}
+		return prime.Open(cfg, state, append(options, s.options...)...)
 	})
 	r.Replica, r.stop = running, s.stopper(func() {
 		log.Info("stopped", "error", errors.Join(running.Close(), state.Close()))
