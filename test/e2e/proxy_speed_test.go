@@ -37,16 +37,25 @@ func TestProxySpeed(t *testing.T) {
 	}
 	defer conn.Close()
 	send := httpCaller(socket)
+	rates, latencies := map[string][]float64{}, map[string][]float64{}
+	measure := func(name string, interval time.Duration, submit func([]byte) ([]byte, error)) {
+		rate, latency := measureCallers(t, name, interval, submit)
+		if interval == 0 {
+			rates[name] = append(rates[name], rate)
+		} else {
+			latencies[name] = append(latencies[name], latency.Seconds()*1000)
+		}
+	}
 	for range 3 {
 		for _, interval := range []time.Duration{time.Second, 0} {
-			measureCallers(t, "Go client", interval, func(payload []byte) ([]byte, error) {
+			measure("Go client", interval, func(payload []byte) ([]byte, error) {
 				r, err := conn.Submit(t.Context(), payload)
 				return r.Value, err
 			})
-			measureCallers(t, "proxy", interval, func(payload []byte) ([]byte, error) {
+			measure("proxy", interval, func(payload []byte) ([]byte, error) {
 				return send("POST", "/v1/updates", payload)
 			})
-			measureCallers(t, "tickets", interval, func(payload []byte) ([]byte, error) {
+			measure("tickets", interval, func(payload []byte) ([]byte, error) {
 				ticket, err := send("POST", "/v1/tickets", payload)
 				if err != nil {
 					return nil, err
@@ -57,6 +66,13 @@ func TestProxySpeed(t *testing.T) {
 			t.Logf("%s", regexp.MustCompile(`(?m)^process_resident_memory_bytes.*`).Find(metrics))
 		}
 	}
+	median := func(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
+	table := "\n| callers use | p50 ms at 100 updates/s | peak updates/s | of the Go client |\n|---|--:|--:|--:|\n"
+	for _, name := range []string{"Go client", "proxy", "tickets"} {
+		table += fmt.Sprintf("| %s | %.1f | %.0f | %.2f |\n", name, median(latencies[name]), median(rates[name]),
+			median(rates[name])/median(rates["Go client"]))
+	}
+	t.Log(table)
 }
 
 const speedCallers = 100
@@ -79,7 +95,9 @@ func httpCaller(socket string) func(method, path string, body []byte) ([]byte, e
 }
 
 // measureCallers has each caller submit one update in each interval, or one after another if the interval is 0.
-func measureCallers(t *testing.T, name string, interval time.Duration, submit func([]byte) ([]byte, error)) {
+func measureCallers(
+	t *testing.T, name string, interval time.Duration, submit func([]byte) ([]byte, error),
+) (perSecond float64, median time.Duration) {
 	const duration = 3 * time.Second
 	var callers sync.WaitGroup
 	begun, each, turn := time.Now(), make([][]time.Duration, speedCallers), time.Tick(interval/speedCallers)
@@ -99,5 +117,5 @@ func measureCallers(t *testing.T, name string, interval time.Duration, submit fu
 	}
 	callers.Wait()
 	all := slices.Sorted(slices.Values(slices.Concat(each...)))
-	t.Logf("%-9s %6.0f updates/s, median %v", name, float64(len(all))/time.Since(begun).Seconds(), all[len(all)/2])
+	return float64(len(all)) / time.Since(begun).Seconds(), all[len(all)/2]
 }

@@ -124,7 +124,7 @@ func TestSpeed(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	rounds, _ := strconv.Atoi(os.Getenv("PRIME_ETCD_SPEED"))
-	long, idle := time.Second, time.Minute
+	long, idle := time.Second, time.Duration(max(1, rounds/3))*leaseSeconds/3*time.Second // whole renewal periods
 	if rounds < 1 {
 		t.Parallel()
 		rounds, long, idle = 1, 0, 100*time.Millisecond
