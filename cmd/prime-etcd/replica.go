@@ -32,6 +32,7 @@ Example:
 
 // Run serves.
 func (c *replicaCmd) Run(on *commandline.Invocation) error {
+	running.CollectLessOften(on)
 	return running.Replica(on, c.Flags, running.Program{Check: checkReplica, Open: openStore})
 }
 

@@ -65,6 +65,7 @@ func (c *serveCmd) Run(on *commandline.Invocation) error {
 	if err != nil {
 		return err
 	}
+	running.CollectLessOften(on)
 	return running.Unattended(on, func(on *commandline.Invocation, _ func() []prime.Trouble) error {
 		silenceGRPC()
 		return c.withLog(on, func() error { return c.run(on, compaction) })

@@ -184,7 +184,7 @@ func (v *View) admit(c call, who *auth.AuthInfo, r *pb.InternalRaftRequest) erro
 	txn := r.Txn
 	switch {
 	case r.Put != nil:
-		txn = &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: r.Put}}}}
+		txn = putAsTxn(r.Put)
 	case r.DeleteRange != nil:
 		op := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: r.DeleteRange}}
 		txn = &pb.TxnRequest{Success: []*pb.RequestOp{op}}
@@ -213,6 +213,18 @@ func (v *View) admit(c call, who *auth.AuthInfo, r *pb.InternalRaftRequest) erro
 		return nil
 	}
 	return v.admitTxn(c, who, txn)
+}
+
+// putAsTxn returns a transaction of one put, in one allocation instead of four.
+func putAsTxn(put *pb.PutRequest) *pb.TxnRequest {
+	var t struct {
+		txn     pb.TxnRequest
+		ops     [1]*pb.RequestOp
+		op      pb.RequestOp
+		request pb.RequestOp_RequestPut
+	}
+	t.txn.Success, t.ops[0], t.op.Request, t.request.RequestPut = t.ops[:], &t.op, &t.request, put
+	return &t.txn
 }
 
 // admitTxn checks a transaction's permissions, its work and the quota, before it changes anything.

@@ -75,11 +75,34 @@ type stripped struct {
 	unknown bool // a field was removed
 }
 
-// strip removes the unknown fields of an encoded request, and reports whether it is well formed.
+// strip removes the unknown fields of an encoded request, and reports whether it is well formed. It copies only
+// a request that has such fields.
 func strip(encoded []byte) (s stripped, ok bool) {
+	if requestSchema.covers(encoded, decoding.RecursionLimit) {
+		return stripped{encoded: encoded}, true
+	}
 	s.encoded = make([]byte, 0, len(encoded)+64)
 	ok = s.add(requestSchema, encoded, decoding.RecursionLimit)
 	return s, ok
+}
+
+// covers reports whether an encoded message is well formed and has only known fields.
+func (m message) covers(in []byte, depth int) bool {
+	for len(in) > 0 {
+		number, wire, size := protowire.ConsumeField(in)
+		f, known := m[number]
+		if size < 0 || depth < 0 || !known || f.wire != wire {
+			return false
+		}
+		if f.nested != nil {
+			_, _, tag := protowire.ConsumeTag(in)
+			if content, _ := protowire.ConsumeBytes(in[tag:]); !f.nested.covers(content, depth-1) {
+				return false
+			}
+		}
+		in = in[size:]
+	}
+	return true
 }
 
 func (s *stripped) add(m message, in []byte, depth int) bool {
