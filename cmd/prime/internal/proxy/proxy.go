@@ -207,8 +207,8 @@ type response struct {
 
 func (r response) write(w http.ResponseWriter) {
 	if r.at != nil {
-		w.Header().Set("Prime-Epoch", strconv.FormatUint(uint64(r.at.Epoch), 10))
-		w.Header().Set("Prime-Ordinal", strconv.FormatUint(r.at.Ordinal, 10))
+		values := []string{strconv.FormatUint(uint64(r.at.Epoch), 10), strconv.FormatUint(r.at.Ordinal, 10)}
+		w.Header()["Prime-Epoch"], w.Header()["Prime-Ordinal"] = values[:1:1], values[1:]
 	}
 	if r.partial {
 		w.Header().Set("Prime-Receipt", "partial")

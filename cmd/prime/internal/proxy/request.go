@@ -77,6 +77,9 @@ func findRoute(path string) route {
 	return route{operation: opOther}
 }
 
+// Header values that all responses share, to save allocations.
+var noSniff, noStore = []string{"nosniff"}, []string{"no-store"}
+
 // ServeHTTP implements http.Handler.
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.answer(w, r, findRoute(r.URL.Path), (*Proxy).serve)
@@ -85,8 +88,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // answer calls serve, turns its error into a response, and updates the metrics.
 func (p *Proxy) answer(w http.ResponseWriter, r *http.Request, to route,
 	serve func(*Proxy, http.ResponseWriter, *http.Request, route) error) {
-	w.Header().Set("X-Content-Type-Options", "nosniff")
-	w.Header().Set("Cache-Control", "no-store")
+	w.Header()["X-Content-Type-Options"], w.Header()["Cache-Control"] = noSniff, noStore
 	begun, code := time.Now(), "ok"
 	if err := serve(p, w, r, to); err != nil {
 		status, body := describe(to.operation, err)
@@ -175,7 +177,7 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, to route) error 
 	case !p.load.add(1, 0):
 		return errBusy
 	}
-	body := &chargedReader{from: io.LimitReader(r.Body, maxBody+1), load: &p.load}
+	body := &chargedReader{from: io.LimitedReader{R: r.Body, N: maxBody + 1}, load: &p.load}
 	defer func() { p.load.add(-1, -body.charged) }()
 	if c.payload, err = readBody(body); err != nil {
 		return err
@@ -206,7 +208,7 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, to route) error 
 
 // chargedReader adds bytes to the load as they arrive, so that an unfinished body holds no more than it has sent.
 type chargedReader struct {
-	from    io.Reader
+	from    io.LimitedReader
 	load    *load
 	charged int64
 }
@@ -267,8 +269,8 @@ func parseParameters(query string, op operation) (timeout time.Duration, wantsRe
 }
 
 func respond(w http.ResponseWriter, status int, contentType string, body []byte) {
-	w.Header().Set("Content-Type", contentType)
-	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	values := []string{contentType, strconv.Itoa(len(body))} // one allocation
+	w.Header()["Content-Type"], w.Header()["Content-Length"] = values[:1:1], values[1:]
 	w.WriteHeader(status)
 	_, _ = w.Write(body) // it fails only if the caller has gone
 }
