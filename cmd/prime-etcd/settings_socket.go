@@ -99,6 +99,7 @@ func (f *folder) serveSettings(s *verified.Store) (stop func()) {
 			"while this one is stopped", "error", err)
 		return func() {}
 	}
+	l.Log = f.log
 	life, end := context.WithCancel(context.Background())
 	var serving sync.WaitGroup
 	serving.Go(func() {
