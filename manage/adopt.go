@@ -184,10 +184,10 @@ func (p *plan) present(question string) error {
 }
 
 // maySave reports whether the call may write to the operator's directory. If operators.toml cannot be updated,
-// cluster.toml stays too, because a later proof of the operators starts at its epoch.
+// cluster.toml stays too, because a later proof of the operators starts at its epoch, or at its BegunBy.
 func (p *plan) maySave() bool {
 	proven := p.unproven == nil && p.running.Operators != nil
-	return !p.dryRun && p.review != declined && (proven || p.trusted == nil)
+	return !p.dryRun && p.review != declined && (proven || p.trusted == nil && p.running.BegunBy == [32]byte{})
 }
 
 // refresh brings the operator's files up to date if the cluster has changed without them, as when the command that

@@ -44,6 +44,7 @@ func TestReplayReinstatesNoOperator(t *testing.T) {
 			defer d.serve(machines)()
 			m := manage.Cluster{Dir: d.install(root+"/"+name, files)}
 			was := c.operatorFiles(m.Dir)
+			c.succeeds(m.Reconfigure(ctx, manage.Change{}, anna))
 			_, err := m.Reconfigure(ctx, change, unusedKey{anna, t})
 			if !errors.Is(err, survey.ErrUnproven) || c.operatorFiles(m.Dir) != was {
 				t.Fatalf("files from %s: want a refusal that saves nothing, got %v", name, err)
@@ -72,6 +73,7 @@ func TestReplayReinstatesNoOperator(t *testing.T) {
 		}
 		replay()
 		refused("after", after)
+		refused("bare", dirFiles{config.ClusterFile: after[config.ClusterFile]})
 
 		// An earlier call has saved a false epoch that claims to be in the series of the old change.
 		running.Epoch, running.RotatedFrom = running.Epoch+1, added.Change.Series
