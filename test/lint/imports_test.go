@@ -219,7 +219,7 @@ var experiments = []string{"cmd/prime/internal/bench", "cmd/prime/internal/demo"
 	"cmd/prime/internal/planning", "cmd/prime/internal/simulate", "cmd/prime/internal/variant"}
 
 // attacking are the packages of commands that may inject Byzantine faults.
-var attacking = []string{"cmd/prime/internal/bench", "cmd/internal/inject", "cmd/prime/internal/lab"}
+var attacking = []string{"cmd/prime/internal/bench", "cmd/internal/inject", "cmd/prime/internal/lab", "test/peers"}
 
 // TestOptionalPackages checks that large or dangerous packages are linked only into the programs that need them.
 func TestOptionalPackages(t *testing.T) {

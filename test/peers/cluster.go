@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/gob"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"runtime"
 	"strconv"
 
 	"github.com/primebft/prime/internal/lab/procs"
@@ -19,11 +21,13 @@ import (
 type cluster struct {
 	dir       string
 	processes []*member
+	router    *router // nil on loopback
 }
 
 // member is the connection to the process of one replica.
 type member struct {
 	*procs.Process
+	id      int
 	out     io.Closer
 	orders  *gob.Encoder
 	answers *gob.Decoder
@@ -43,10 +47,14 @@ func start(ctx context.Context, self string, e engine, s setup, change func(*set
 	}
 	c := &cluster{dir: dir}
 	s.Engine, s.Dir = e.name, dir
-	if s.Addresses, err = freeAddresses(2 * replicas); err == nil {
+	s.Addresses, err = s.WAN.Network.addresses()
+	if err == nil && s.WAN.Network.emulated() {
+		c.router, err = newRouter(s.WAN.Network, e.congestion)
+	}
+	if err == nil {
 		err = e.prepare(s)
 	}
-	for id := 1; id <= replicas && err == nil; id++ {
+	for id := 1; id <= s.size() && err == nil; id++ {
 		s.ID = id
 		own := s
 		if change != nil {
@@ -80,7 +88,7 @@ func memoryFolder() string {
 
 // add starts one replica.
 func (c *cluster) add(ctx context.Context, self string, s setup) error {
-	cmd := exec.CommandContext(ctx, self, "replica")
+	cmd := exec.CommandContext(ctx, cmp.Or(s.Program, self), "replica")
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -92,12 +100,31 @@ func (c *cluster) add(ctx context.Context, self string, s setup) error {
 	}
 	defer childOut.Close()
 	cmd.Stdout = childOut
-	p := &member{out: out, orders: gob.NewEncoder(in), answers: gob.NewDecoder(out)}
-	if p.Process, err = procs.Spawn(cmd, nil); err != nil {
+	p := &member{id: s.ID, out: out, orders: gob.NewEncoder(in), answers: gob.NewDecoder(out)}
+	p.Process, err = c.spawn(cmd, s)
+	if err != nil {
 		return errors.Join(err, out.Close())
 	}
 	c.processes = append(c.processes, p)
 	return p.orders.Encode(s)
+}
+
+// spawn starts a replica's process. On an emulated network it runs at its site, with its share of the CPUs.
+func (c *cluster) spawn(cmd *exec.Cmd, s setup) (p *procs.Process, err error) {
+	if c.router == nil {
+		return procs.Spawn(cmd, nil)
+	}
+	cmd.Env = append(os.Environ(), fmt.Sprint("GOMAXPROCS=", (runtime.GOMAXPROCS(0)-1)/s.size()+1))
+	err = c.router.sites[s.ID-1].do(func() (err error) {
+		p, err = procs.Spawn(cmd, nil)
+		return err
+	})
+	return p, err
+}
+
+func (p *member) close() {
+	p.Kill()
+	_ = p.out.Close()
 }
 
 // answer waits for the next one.
@@ -131,6 +158,11 @@ func (c *cluster) run(outstanding int, l load) ([]done, error) {
 			return nil, err
 		}
 	}
+	return c.collect()
+}
+
+// collect waits for the result of each replica's load.
+func (c *cluster) collect() ([]done, error) {
 	var all []done
 	var failures []error
 	for _, p := range c.processes {
@@ -154,11 +186,11 @@ func (c *cluster) compare(count uint64) error {
 		case err != nil:
 			return err
 		case a.Count != count:
-			return fmt.Errorf("r%d has executed %d updates, and clients have submitted %d", i+1, a.Count, count)
+			return fmt.Errorf("r%d has executed %d updates, and clients have submitted %d", p.id, a.Count, count)
 		case i == 0:
 			first = a
 		case a.Sum != first.Sum:
-			return fmt.Errorf("r%d has executed other updates than r1, or in another order", i+1)
+			return fmt.Errorf("r%d has executed other updates than r%d, or in another order", p.id, c.processes[0].id)
 		}
 	}
 	return nil
@@ -170,8 +202,10 @@ func (c *cluster) close() {
 		p.Signal(os.Kill)
 	}
 	for _, p := range c.processes {
-		<-p.Ended()
-		_ = p.out.Close()
+		p.close()
+	}
+	if c.router != nil {
+		c.router.close()
 	}
 	_ = os.RemoveAll(c.dir)
 }

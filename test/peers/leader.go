@@ -12,7 +12,7 @@ import (
 )
 
 // patient is a leader of Prime that delays for as long as it keeps its place; `prime lab` knows the same.
-const patient = "leader delay patient"
+const patient = "delay patient"
 
 // primeLeg is what is wanted of a report of prime bench.
 type primeLeg struct {
@@ -26,7 +26,7 @@ type primeLeg struct {
 
 // primeSlowLeader lets the prime command measure: programs that embed the library contain no compromised replicas.
 func (b *bench) primeSlowLeader(ctx context.Context, p part) ([]run, error) {
-	cmd := exec.CommandContext(ctx, b.prime, "bench", "--attack", patient, "--rounds", "1", "--json",
+	cmd := exec.CommandContext(ctx, b.prime, "bench", "--attack", "leader "+patient, "--rounds", "1", "--json",
 		"--storage", "ephemeral", "--outstanding", strconv.Itoa(p.outstanding), "--payload", strconv.Itoa(b.payload),
 		"--duration", b.duration.String())
 	var said bytes.Buffer

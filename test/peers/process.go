@@ -13,7 +13,8 @@ import (
 )
 
 // A replica's process and the one that measures speak in values of package gob: first a setup and its answer, then
-// orders, each with its answer, until standard input ends.
+// orders, each with its answer, until standard input ends. Mixed clusters run the previous release of this program, so
+// fields must keep their names and types.
 
 // order asks a replica for a load, or for what it has executed.
 type order struct {
@@ -75,8 +76,13 @@ func serve(in io.Reader, out io.Writer) error {
 // obey does what an order says.
 func obey(id int, r replica, l *ledger, o order) (a answer) {
 	if o.Count == 0 {
-		d, err := o.Load.run(id, r)
-		if a.Done = d; err != nil {
+		var err error
+		if o.Load.Watch {
+			a.Done, err = o.Load.watch(id, r, l)
+		} else {
+			a.Done, err = o.Load.run(id, r)
+		}
+		if err != nil {
 			a.Err = fmt.Sprintf("r%d did not execute an update: %v", id, err)
 		}
 		return a

@@ -77,10 +77,10 @@ func (r *results) write(w io.Writer) error {
 	return lines.Encode(r)
 }
 
-// of are the runs of a part.
+// of are the successful runs of a part.
 func (r *results) of(name string, attacked bool) (list []run) {
 	for _, run := range r.Runs {
-		if run.Part == name && run.Attacked == attacked {
+		if run.Part == name && run.Attacked == attacked && !run.failed() {
 			list = append(list, run)
 		}
 	}
