@@ -137,6 +137,9 @@ func newWANFigures(all []done, uplinks []traffic, duration time.Duration) (f wan
 	return f
 }
 
+// connectTime lets all links come up before the load starts. A replica is ready as soon as it has a quorum.
+const connectTime = 2 * time.Second
+
 // measureWAN starts a cluster on an emulated network, measures it, and compares its replicas.
 func (b *bench) measureWAN(ctx context.Context, p part) (_ run, err error) {
 	e, err := engineNamed(p.engine)
@@ -161,6 +164,7 @@ func (b *bench) measureWAN(ctx context.Context, p part) (_ run, err error) {
 		return run{}, err
 	}
 	defer c.close()
+	sleepUntil(ctx, stall.Now()+int64(connectTime))
 	from := stall.Now() + int64(b.warmUp)
 	l := load{Bytes: b.payload, From: from, To: from + int64(b.duration), Ramp: b.warmUp / 4, Watch: true}
 	all, uplinks, err := c.runScenario(ctx, p, l)
