@@ -166,7 +166,7 @@ func (b *bench) measureWAN(ctx context.Context, p part) (_ run, err error) {
 	defer c.close()
 	sleepUntil(ctx, stall.Now()+int64(connectTime))
 	from := stall.Now() + int64(b.warmUp)
-	l := load{Bytes: b.payload, From: from, To: from + int64(b.duration), Ramp: b.warmUp / 4, Watch: true}
+	l := load{Bytes: b.payload, Least: 1, From: from, To: from + int64(b.duration), Ramp: b.warmUp / 4, Watch: true}
 	all, uplinks, err := c.runScenario(ctx, p, l)
 	if err != nil {
 		return run{}, err

@@ -209,7 +209,7 @@ func TestWANEngines(t *testing.T) {
 	b := bench{self: os.Args[0], payload: 300, duration: time.Second}
 	b.prime = proctest.Build(t, proctest.Program{Package: "./cmd/prime", Dir: filepath.Join("..", "..")})
 	for _, name := range []string{
-		"n7/10mbit/rate-30/prime", "n4/10mbit/killed-leader/prime-secure", "n4/10mbit/killed-leader/smartbft",
+		"n7/10mbit/rate-30/prime", "n4/10mbit/rate-30/prime-secure", "n4/10mbit/killed-leader/smartbft",
 		"n7/10mbit/rate-30/smartbft-secure", "n4/10mbit/one-replica/raft",
 	} {
 		p := wanPart(t, name)
