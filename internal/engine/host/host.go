@@ -76,6 +76,8 @@ type Output struct {
 	Fill, Over bool
 	// ImageFailed is why no image of the core can be taken: a fault of this program.
 	ImageFailed error
+	// Suspicions explains the events of kind trace.Suspected.
+	Suspicions []Suspicion
 }
 
 // assemble returns a host whose core has seen nothing.
@@ -198,6 +200,7 @@ func (h *Host) take(now clock.Instant, in core.Input, by group.ID, own *effect.D
 	}
 	b := h.before()
 	h.out.Met = 0
+	events := len(h.out.Events)
 	h.machine.Step(h.now, in, &h.out.Output)
 	h.remember(in, b, by, own)
 	h.observe(in.Message)
@@ -206,6 +209,7 @@ func (h *Host) take(now clock.Instant, in core.Input, by group.ID, own *effect.D
 	if s := h.out.Stable; s != nil {
 		h.end.stable = s
 	}
+	h.recordSuspicions(h.out.Events[events:])
 	h.watchGap(in.Message)
 	h.closeGap()
 }

@@ -58,7 +58,7 @@ type Monitor struct {
 func New(o Options) *Monitor {
 	g := o.Shared.Group()
 	return &Monitor{opts: o, started: time.Now(), clocks: clocks{log: o.Log, f: g.F()}, lag: lag{k: g.K()},
-		views: newViewLog(o.Log, g), drops: map[dropKey]uint64{}}
+		views: newViewLog(o.Log, g, group.ID(o.Config.Node.ID)), drops: map[dropKey]uint64{}}
 }
 
 // Input is a kind of input to the core.
@@ -102,6 +102,7 @@ func (m *Monitor) Output(now clock.Instant, out *host.Output) {
 	}
 	m.logWarnings(out)
 	for i := range out.Events {
+		m.views.note(&out.Events[i], out.Suspicions)
 		m.Event(now, &out.Events[i])
 	}
 }

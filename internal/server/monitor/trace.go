@@ -55,7 +55,6 @@ func (m *Monitor) Event(now clock.Instant, e *trace.Event) {
 		m.opts.Log.Info("this replica did not shut down cleanly and may have lost its last votes; it resumes voting "+
 			"automatically after an ordinal, or in the next view", "view", e.View, "ordinal", e.Ordinal)
 	}
-	m.views.note(e)
 	if m.opts.Observe != nil {
 		m.opts.Observe(now, *e)
 	}

@@ -36,7 +36,8 @@ func testDeadLeader(t *testing.T) {
 	if s.View <= first.View || !s.Installed || s.ViewChanges == 0 || s.Leader == first.Leader {
 		t.Errorf("status %+v after %+v", s, first)
 	}
-	for _, line := range []string{"voting to replace it", "view change started", "new view installed"} {
+	for _, line := range []string{"too slow or unreachable; voting to replace it", " turnaround=", " limit=",
+		"view change started", "new view installed"} {
 		if text := c.logs[id-1].String(); !strings.Contains(text, line) {
 			t.Errorf("%q is not in the log: %s", line, text)
 		}
