@@ -6,6 +6,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/textfile"
 )
 
 // PastVersions are the application versions of the epochs that a saved cluster.toml has passed through, oldest first. A
@@ -35,7 +36,7 @@ func ReadPastVersions(file string, cluster [32]byte) PastVersions {
 // readSpans also returns the protocol version in the mark of an export, or 0.
 func readSpans(file string) (past PastVersions, exported int, err error) {
 	text, err := fsutil.Read(file)
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(string(textfile.Text(text))) {
 		var s versionSpan
 		if _, err := fmt.Sscanf(line, spanFormat, &s.first, &s.last, &s.version); err != nil {
 			continue
