@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"regexp"
 
@@ -103,9 +104,14 @@ func RunCommand(dir string) string { return CommandFor(dir, settings(dir)) }
 
 // CommandFor is RunCommand for settings that have been read.
 func CommandFor(dir string, node config.Node) string {
+	return machine{root: "/", user: os.Geteuid()}.startCommand(dir, node)
+}
+
+// foregroundCommand runs a replica as the current user.
+func foregroundCommand(dir string, node config.Node) string {
 	switch node.App.Kind {
 	case config.AppEtcd:
-		return EtcdCommand(dir)
+		return shell.Command("prime-etcd", "replica", "--dir", shell.Name(dir))
 	case config.AppClassic:
 		return shell.Command("./prime", "-i", fmt.Sprint(node.ID))
 	}
@@ -114,7 +120,7 @@ func CommandFor(dir string, node config.Node) string {
 
 // EtcdCommand is the command that starts a replica of prime-etcd.
 func EtcdCommand(dir string) string {
-	return shell.Command("prime-etcd", "replica", "--dir", shell.Name(dir))
+	return CommandFor(dir, config.Node{App: config.App{Kind: config.AppEtcd}})
 }
 
 // RunsEtcd reports whether a directory is configured as a replica of prime-etcd.
