@@ -130,7 +130,7 @@ func (c *Change) adjust(p *plan) error {
 
 // edit applies an ordinary change to the running configuration and operators.
 func (c *Change) edit(p *plan) (err error) {
-	if p.next, err = p.running.Edit(p.running.without(c.Edits)); err != nil {
+	if p.next, err = p.running.edit(p.running.without(c.Edits)); err != nil {
 		return err
 	}
 	if err := cmp.Or(p.returning(), etcdconf.CheckLastFrontend(p.running.Cluster, p.next)); err != nil {

@@ -75,6 +75,11 @@ func (p *plan) concluded(file string) (*Result, error) {
 }
 
 func (p *plan) notBased(file string) error {
+	if base := p.document.Change.Epoch - 1; p.unconfirmed && base > p.running.Epoch {
+		return errkind.Invalid(fmt.Errorf("%s is based on epoch %d, but %s has epoch %d, and too few replicas respond to "+
+			"prove a later one; update your cluster.toml and operators.toml %s, and repeat the command",
+			file, base, p.file, p.running.Epoch, reconfig.SeeTrustedFiles), ErrConflict)
+	}
 	return errkind.Invalid(fmt.Errorf(
 		"%s is not based on the configuration of the current epoch %d; create the change again",
 		file, p.running.Epoch), ErrConflict)

@@ -265,6 +265,10 @@ func (p *plan) nextStep(file string) string {
 	words := []string{"prime", "change", "submit", "--dir", shell.Name(p.options.Dir)}
 	if p.document.Check(p.running.Cluster, *p.running.Operators) != nil { // others have to sign
 		words = []string{"prime", "change", "sign", "--dir", shell.Name(p.options.Dir), "--operator-key", "KEY"}
+	} else if p.document.NeedsKey() && p.key == nil {
+		private := privateFile(file)
+		return fmt.Sprintf("next: this copy lacks the submission key; put it beside the file that --out wrote, as %s, "+
+			"and run %s", publicCopy(private), shell.Command(append(words, shell.Name(private))...))
 	}
 	return "next: " + shell.Command(append(words, shell.Name(file))...)
 }

@@ -111,7 +111,11 @@ func (c *call) open(file string, absent []int, signers []reconfig.Signer) (*plan
 	absent = slices.Concat(d.Change.Absent, absent)
 	slices.Sort(absent)
 	if key != nil {
-		mergePublicCopy(file, d)
+		err := mergePublicCopy(file, d)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			c.warn("the signatures in %s are ignored: %v; copy that file again, or have its signers sign %s",
+				publicCopy(file), err, file)
+		}
 	}
 	p := &plan{call: c, document: d, next: d.Change.Next, then: &d.Change.Operators, absent: slices.Compact(absent),
 		reset: d.Change.Reset != nil, key: key, signers: signers}

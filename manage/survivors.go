@@ -73,7 +73,10 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p.next, err = p.running.Edit(edits); err != nil {
+	if p.next, err = p.running.edit(edits); err != nil {
+		return nil, err
+	}
+	if err := p.checkAbsentKeys(); err != nil {
 		return nil, err
 	}
 	p.then = p.running.Operators
@@ -109,6 +112,11 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 	if err := p.confirm("sign this change and permanently remove the lost replicas?"); err != nil {
 		return nil, err
 	}
+	return c.signForced(p, chosen, form)
+}
+
+// signForced creates and signs the confirmed change, and then writes or submits it.
+func (c *Change) signForced(p *plan, chosen selection, form reconfig.Form) (_ *Result, err error) {
 	var seed [ed25519.SeedSize]byte
 	_, _ = rand.Read(seed[:]) // never fails
 	p.document, p.key, err = reconfig.NewForced(reconfig.Change{Cluster: p.running.ID, Epoch: p.next.Epoch,
@@ -246,8 +254,8 @@ func (p *plan) seal(left []*survivor, appeal reconfig.Appeal) error {
 			sealed, err := survey.Ask(p.ctx, s.Replica, sealTimeout,
 				func(o *operator.Conn, ctx context.Context) (operator.Sealed, error) { return o.Seal(ctx, appeal) })
 			if err != nil {
-				errs[i] = fmt.Errorf("r%d has no state to continue from: %w; if it is lost too, add --remove-replica r%d",
-					s.ID, err, s.ID)
+				errs[i] = fmt.Errorf("r%d has no state to continue from: %w; if it is lost too, replace it with "+
+					"--replace-replica, or add --remove-replica r%d", s.ID, err, s.ID)
 				return
 			}
 			s.sealed = sealed

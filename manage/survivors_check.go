@@ -3,6 +3,7 @@ package manage
 import (
 	"context"
 	"crypto/ed25519"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/figures"
@@ -30,6 +32,22 @@ func (p *plan) checkReach() error {
 			"only if %d do; start more survivors, or replace or remove the absent ones", reached, p.next.Epoch, p.next.F+1)
 	}
 	return nil
+}
+
+// checkAbsentKeys refuses a forced reconfiguration whose epoch has no quorum without absent replicas that have lost
+// their session keys. They need such a quorum to get new keys.
+func (p *plan) checkAbsentKeys() error {
+	var keyless []int
+	for _, m := range p.running.Members {
+		if !p.removes(m) && errors.As(m.Err, new(*clientwire.OtherKeyError)) {
+			keyless = append(keyless, m.ID)
+		}
+	}
+	if len(keyless) <= p.next.F+p.next.K {
+		return nil
+	}
+	return errkind.Invalid(fmt.Errorf("--absent: another key answers for %s, as after a lost data directory, so the next "+
+		"epoch would have no quorum; %s", strings.Join(figures.Replicas(keyless), " "), reconfig.QuorumLossRemedy))
 }
 
 // staying returns how many members of both epochs respond, and the IDs of the others.

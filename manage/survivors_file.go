@@ -25,6 +25,18 @@ const missingKeyRemedy = "submit the file that --out named, or use the --dir of 
 // publicCopy returns the name of the copy of a change file that lacks the submission key.
 func publicCopy(file string) string { return strings.TrimSuffix(file, ".json") + ".public.json" }
 
+// privateFile returns the probable name of the change file of a public copy, or a placeholder.
+func privateFile(public string) string {
+	name, ok := strings.CutSuffix(public, ".public.json")
+	if !ok {
+		return "NAME.json"
+	}
+	if info, err := vfs.Stat(name); err == nil && !info.IsDir() { // --out had no extension
+		return name
+	}
+	return name + ".json"
+}
+
 // writeForced writes a forced reconfiguration to a new file, and its public copy beside it.
 func (p *plan) writeForced(file string) (*Result, error) {
 	err := fsutil.WriteNew(file, p.document.EncodeWithKey(p.key), keyFileMode)
@@ -53,11 +65,13 @@ func errOutExists(file string) error {
 		fs.ErrExist)
 }
 
-// mergePublicCopy adds the signatures in the public copy of a file to d, and reports whether there is such a copy.
-// Older releases can sign only that one.
-func mergePublicCopy(file string, d *reconfig.Document) bool {
+// mergePublicCopy adds the signatures in the public copy of a file to d. Older releases can sign only that copy.
+func mergePublicCopy(file string, d *reconfig.Document) error {
 	public, key, err := clusterdir.ReadChangeWithKey(publicCopy(file))
-	return err == nil && key == nil && d.Merge(public)
+	if err == nil && (key != nil || !d.Merge(public)) {
+		return errors.New("it is not the public copy of this change")
+	}
+	return err
 }
 
 // replaceChange rewrites a change file. key is the submission key that the file contains, or nil.
@@ -65,7 +79,8 @@ func replaceChange(file string, d *reconfig.Document, key *reconfig.SubmissionKe
 	if key == nil {
 		return fsutil.Replace(file, d.Encode())
 	}
-	if mergePublicCopy(file, d) {
+	unmerged := mergePublicCopy(file, d) // open has reported it
+	if unmerged == nil {
 		if err := fsutil.Replace(publicCopy(file), d.Encode()); err != nil {
 			return err
 		}

@@ -16,6 +16,9 @@ import (
 	"github.com/primebft/prime/internal/sys/figures"
 )
 
+// postponeTimeout is how long a replica may postpone its vote. A correct one writes its state for at most ten minutes.
+const postponeTimeout = 11 * time.Minute
+
 // voteAnswer is a replica's valid vote, or the reason why there is none.
 type voteAnswer struct {
 	survey.Member
@@ -95,17 +98,23 @@ func (c *transition) askVoters(ctx context.Context) (<-chan voteAnswer, int) {
 // vote asks a replica for its vote, until it is ready to vote. It calls postponed once if the replica is not.
 func (c *transition) vote(ctx context.Context, m survey.Member, postponed func()) voteAnswer {
 	var once sync.Once
+	limit, begun := max(postponeTimeout, c.options.Timeout), time.Now()
 	for {
 		v, err := survey.Ask(ctx, m.Replica, voteTimeout,
 			func(o *operator.Conn, ctx context.Context) (reconfig.Vote, error) { return o.Vote(ctx, c.document) })
 		if err == nil && v.Replica != m.ID {
 			err = fmt.Errorf("it voted as r%d", v.Replica)
 		}
+		if errors.Is(err, operator.ErrLater) && time.Since(begun) > limit {
+			return voteAnswer{Member: m, err: fmt.Errorf("it is not ready after %s; check its disk and its application "+
+				"with prime status, or repeat the command with --absent r%d", limit, m.ID)}
+		}
 		if !errors.Is(err, operator.ErrLater) || pause(ctx, statePoll) != nil {
 			return voteAnswer{m, v, cmp.Or(err, v.Check(c.Cluster, c.document))}
 		}
 		once.Do(func() {
-			c.say("r%d: %v", m.ID, err)
+			c.say("r%d: %v; if this lasts, check its disk and its application, or interrupt the command and repeat it "+
+				"with --absent r%[1]d", m.ID, err)
 			postponed()
 		})
 	}

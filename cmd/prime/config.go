@@ -4,11 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/proto/group"
 )
 
@@ -50,13 +49,14 @@ func (c *configCheckCmd) Run(g *globals) error {
 	}
 	cluster, unread := newestCopy(c.Dir)
 	if err = checkDirectory(c.Dir); err == nil && uplink != 0 {
-		err = cmp.Or(unread, checkUplink(c.Dir, cluster, uplink))
+		err = cmp.Or(unread, errors.Join(checkUplink(c.Dir, cluster, uplink), checkTimers(c.Dir, uplink)))
 	}
 	if !c.JSON {
 		if err == nil {
 			printForgeryNoteOf(g.out, c.Dir)
 			network := readPacing(c.Dir)
 			printCapacity(g.out, cluster, uplink, network.lowest)
+			network.adviseTimers(g.out, cluster, uplink)
 			network.advise(g.out, cluster, uplink)
 			_, err = fmt.Fprintf(g.out, "%s: no fault\n", c.Dir)
 		}
@@ -94,7 +94,7 @@ func (*configShowCmd) Help() string {
 
 // Run shows what holds.
 func (c *configShowCmd) Run(g *globals) error {
-	cluster, err := config.LoadCluster(filepath.Join(c.Dir, config.ClusterFile))
+	cluster, err := config.LoadCluster(clusterdir.File(c.Dir))
 	if err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (c *configShowCmd) Run(g *globals) error {
 	}{clusterView: describe(c.Dir, cluster), Settings: cluster.Settings()}
 	var node *config.Node
 	var replaced []*config.Problem
-	if _, err := os.Stat(filepath.Join(c.Dir, config.NodeFile)); !errors.Is(err, os.ErrNotExist) {
+	if exists(c.Dir, config.NodeFile) {
 		loaded, err := config.Load(c.Dir)
 		if err != nil {
 			return err

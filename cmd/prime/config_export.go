@@ -1,10 +1,9 @@
 package main
 
 import (
-	"path/filepath"
-
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 )
 
 // configExportCmd is prime config export.
@@ -32,7 +31,7 @@ func (c *configExportCmd) Run(g *globals) error {
 	if err := checkRulesFlag(c.Rules); err != nil {
 		return err
 	}
-	cluster, err := config.LoadCluster(filepath.Join(c.Dir, config.ClusterFile))
+	cluster, err := config.LoadCluster(clusterdir.File(c.Dir))
 	if err != nil {
 		return err
 	}

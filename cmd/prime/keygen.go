@@ -76,7 +76,7 @@ func (c *keygenCmd) Run(g *globals) error {
 	if device != nil {
 		fmt.Fprintf(g.out, "the identity key of r%d is in %s\n", c.ID, c.Device)
 	}
-	fmt.Fprintf(g.out, "created %s with the private key of r%d\ncopy this file to every machine, then run %s "+
-		"on each: %s\n", c.Dir, c.ID, next, public)
+	fmt.Fprintf(g.out, "created %s with the private key of r%d\nfor a running cluster, give this file to an "+
+		"operator; for a new one, copy it to every machine, then run %s on each: %s\n", c.Dir, c.ID, next, public)
 	return nil
 }

@@ -85,14 +85,14 @@ func isCluster(dir string) bool {
 	if _, err := os.Stat(filepath.Join(dir, config.NodeFile)); err == nil {
 		return false
 	}
-	_, err := os.Stat(filepath.Join(dir, config.ClusterFile))
+	_, err := os.Stat(clusterdir.File(dir))
 	return err == nil || len(clusterdir.Members(dir)) > 0
 }
 
 // newestCopy returns the newest configuration in a cluster directory. The replicas' own copies follow changes; the one
 // beside them does not.
 func newestCopy(dir string) (newest config.Cluster, err error) {
-	newest, err = config.LoadCluster(filepath.Join(dir, config.ClusterFile))
+	newest, err = config.LoadCluster(clusterdir.File(dir))
 	for _, folder := range clusterdir.Members(dir) {
 		own, failed := config.LoadCluster(filepath.Join(folder, config.ClusterFile))
 		if failed == nil && (err != nil || own.ID == newest.ID && own.Epoch > newest.Epoch) {
@@ -251,7 +251,8 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 	switch {
 	case errors.As(there, &other): // what is in the folder here must not run beside it
 		s.otherKey = true
-		s.Why = "a replica with another key is running at its address; get the current cluster.toml from an operator"
+		s.Why = "a replica with another key is running at its address; get the current cluster.toml from an operator, " +
+			"or, if yours is current, run prime status on that machine"
 	case errors.Is(here, control.ErrNotRunning):
 		s.State, s.Why = stateStopped, lastWords(p.dir)
 		if p.fault != nil { // it would not start

@@ -4,10 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
 
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/server/node"
@@ -110,6 +113,12 @@ func (o *overview) notes() (lines []string) {
 		for _, note := range s.notes {
 			add("%s", note)
 		}
+	}
+	mayLackData := func(s standing) bool { return s.otherKey || s.word() == node.StateRenewing }
+	resets := o.config.Reset == config.ResetAutomatic || o.config.Reset == config.ResetOperator
+	if o.MayFail < 0 && !resets && slices.ContainsFunc(o.Replicas, mayLackData) {
+		lines = append(lines, "a replica that has lost its data is renewing or has another key, and needs a quorum to "+
+			"rejoin; start any stopped replicas, or, if too few still have their data, "+reconfig.QuorumLossRemedy)
 	}
 	return lines
 }

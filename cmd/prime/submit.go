@@ -292,6 +292,9 @@ func dial(ctx context.Context, dir string, timeout time.Duration) (*control.Clie
 		client, err = control.Dial(ctx, dir)
 	}
 	switch {
+	case errors.Is(err, control.ErrNotRunning) && isCluster(dir):
+		return nil, fmt.Errorf("%w: %s is a cluster directory; specify a replica directory, or use prime submit or "+
+			"prime follow with --key", err, dir)
 	case errors.Is(err, control.ErrNotRunning):
 		err = fmt.Errorf("%w: start it with %s", err, clusterdir.RunCommand(dir))
 		if last := lastWords(dir); last != "" {

@@ -73,7 +73,7 @@ func (c *topologyMakeCmd) Run(g *globals) error {
 	if c.Cluster == "" {
 		return usageError(errors.New("specify a plan, or --cluster DIR to create a network for the replicas of a cluster"))
 	}
-	cluster, err := config.LoadCluster(filepath.Join(c.Cluster, config.ClusterFile))
+	cluster, err := config.LoadCluster(clusterdir.File(c.Cluster))
 	if err != nil {
 		return err
 	}

@@ -67,6 +67,7 @@ func (m *Member) rekeys() {
 func (m *Member) collect() string {
 	var why []string
 	able := len(m.others)
+	unreachable := 0 // a peer that has lost its session key cannot authenticate, so it is among them
 	for _, p := range m.others {
 		if slices.ContainsFunc(m.votes, func(v reconfig.Vote) bool { return v.Replica == p.ID }) {
 			continue
@@ -75,6 +76,9 @@ func (m *Member) collect() string {
 			able--
 			why = append(why, fmt.Sprintf("r%d: it is also waiting for a new key", p.ID))
 			continue
+		}
+		if m.refusal(Question{Topic: AskReport, To: p}) != nil {
+			unreachable++
 		}
 		q := Question{Topic: AskVote, To: p, Change: m.renewal.Digest()}
 		a, err := m.ask(q), m.refusal(q)
@@ -101,7 +105,10 @@ func (m *Member) collect() string {
 	if able < m.group.Quorum() && m.cfg.Roll == nil {
 		return "too many replicas have lost their state, or the end of their write-ahead logs, for any of them to get a " +
 			"new key. Restore the missing files and restart the replicas; if the files are lost, force a reconfiguration " +
-			"with prime change --survivors. " + said
+			`with prime change --survivors (see "Recover from quorum loss" in docs/operate/disaster-recovery.md). ` + said
+	}
+	if able-unreachable < m.group.Quorum() && m.cfg.Roll == nil {
+		return said + "; start the missing peers, or, if they have lost their data too, " + reconfig.QuorumLossRemedy
 	}
 	return said
 }
