@@ -70,7 +70,9 @@ func (c *keygenCmd) Run(on *commandline.Invocation) error {
 		fmt.Fprintf(on.Out, "for a new cluster, the operator adds it to the file for prime join --app etcd --clients\n"+
 			"copy the cluster's %s into %s\n", config.ClusterFile, c.Dir)
 	}
-	_, err = fmt.Fprintln(on.Out, "then start the frontend with:", serveCommand(c.Dir))
+	fmt.Fprintln(on.Out, "then start the frontend with:", serveCommand(c.Dir))
+	_, err = fmt.Fprintln(on.Out, "if the key is only for backups, the operator instead gives it read access with:",
+		shell.Command("prime", "change", "--dir", "CLUSTER", "--operator-key", "KEY", "--add-reader", publicFile))
 	return err
 }
 
