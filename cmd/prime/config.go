@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
+	"syscall"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/ops/clusterdir"
@@ -105,7 +108,8 @@ func (c *configShowCmd) Run(g *globals) error {
 	}{clusterView: describe(c.Dir, cluster), Settings: cluster.Settings()}
 	var node *config.Node
 	var replaced []*config.Problem
-	if exists(c.Dir, config.NodeFile) {
+	_, err = os.Stat(filepath.Join(c.Dir, config.NodeFile))
+	if !errors.Is(err, os.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
 		loaded, err := config.Load(c.Dir)
 		if err != nil {
 			return err
