@@ -59,7 +59,7 @@ func TestNodeDoesNotFollowOneReplica(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), limit)
 			defer cancel()
 			admitted, err := daemon.FollowAfterKnock(ctx, folder, []int{4, 5, 6}, slog.New(slog.NewTextHandler(&log, nil)))
-			if check(err); len(admitted) != 3 || strings.Count(log.String(), "restart with the cluster.toml") != warnings {
+			if check(err); len(admitted) != 3 || strings.Count(log.String(), "from an operator") != warnings {
 				t.Errorf("the node admits %d of its 3 replicas, and should have warned %d times:\n%s", len(admitted),
 					warnings, &log)
 			}
