@@ -71,15 +71,11 @@ func TestNoRefreshRepeatsAnExpiredRequest(t *testing.T) {
 	simulateNoRefresh(t, 1, 0, func(w *world) {
 		w.partitionFirst()
 		d := w.daemons[1]
-		for end, delayed := time.Now().Add(2*minRound), false; !delayed; pass(tick / 20) {
+		d.dropsAsk.Store(true)
+		for end := time.Now().Add(2 * minRound); d.dropsAsk.Load(); pass(tick) {
 			if time.Now().After(end) {
 				w.t.Fatal("no transfer was requested")
 			}
-			d.mu.Lock()
-			if d.request.Kind == ask && d.retryAt.IsZero() {
-				d.retryAt, delayed = time.Now().Add(2*refreshTime), true
-			}
-			d.mu.Unlock()
 		}
 		pass(minRound + minTurn)
 		w.answering(w.all...)

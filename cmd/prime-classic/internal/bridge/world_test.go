@@ -30,6 +30,7 @@ type daemon struct {
 	w        *world
 	next     atomic.Int64 // index of the next record
 	refusals atomic.Int64 // number of updates that it will refuse
+	dropsAsk atomic.Bool  // its next request for a transfer is not ordered before it expires
 	pending  sync.Map     // callbacks of SubmitAsync, by the index of the record
 }
 
@@ -169,6 +170,13 @@ func (d *daemon) Status() prime.Status {
 
 func (d *daemon) Submit(ctx context.Context, payload []byte) (prime.Result, error) {
 	if d.isolated() {
+		return prime.Result{}, prime.ErrOverloaded
+	}
+	if n, ok := parseNote(payload); ok && n.Kind == ask && d.dropsAsk.Load() {
+		d.dropsAsk.Store(false)
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.retryAt = time.Now().Add(2 * refreshTime)
 		return prime.Result{}, prime.ErrOverloaded
 	}
 	for end := d.w.orderExactly(d.Self, payload); d.next.Load() < end && ctx.Err() == nil; {
