@@ -117,7 +117,7 @@ func checkScenario(t *testing.T, plan scenario) (v verdict) {
 		t.Logf("ratio %.2f (faulty home %.2f); median %v, longest %v, B %v; %.0f/s, %d%% judged; "+
 			"leaders replaced: %d faulty, %d correct; %s", ratio, faultyHome, heavy.median().Round(time.Millisecond),
 			v.longest.Round(time.Millisecond), v.withinView, heavy.rate(judged), share, v.faultyReplaced,
-			v.correctReplaced, c.routerLosses())
+			v.correctReplaced, c.checkRouters())
 	})
 	return v
 }
@@ -225,11 +225,15 @@ func (c *sites) judge(v *verdict, all calls, faultyHomes int) (ratio float64) {
 	return ratio
 }
 
-func (c *sites) routerLosses() string {
+// checkRouters requires that no correct replica overruns its router, and describes the losses.
+func (c *sites) checkRouters() string {
 	var sent, dropped int64
 	for _, id := range c.correct {
 		traffic := c.host(id).Traffic()
 		sent, dropped = sent+traffic.Sent, dropped+traffic.Dropped
+	}
+	if 100*dropped > sent+dropped {
+		c.t.Errorf("the routers dropped %d of %d bytes, want at most 1%%", dropped, sent+dropped)
 	}
 	return fmt.Sprintf("routers dropped %.1f%% of %d MB", 100*float64(dropped)/float64(sent+dropped), (sent+dropped)/1e6)
 }
