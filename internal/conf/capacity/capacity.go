@@ -1,8 +1,8 @@
 // Package capacity relates a cluster's rate limits to the speed of its links. It computes the load at which the latency
 // bound holds under attack, and the limits that leave room for an attack on given links.
 //
-// The shares in this package are not derived from the protocol: `prime sim --bound` checks them. See
-// docs/operate/capacity.md.
+// The shares in this package are not derived from the protocol: `prime sim --bound` and the wide-area check test them.
+// See docs/operate/capacity.md.
 package capacity
 
 import (
@@ -44,8 +44,8 @@ const (
 )
 
 const (
-	// proposalBytes is how much of the uplink each proposal needs, so that its copies and votes remain a small share.
-	proposalBytes = 64 * kib
+	// leastProposalBytes is proposalBytes for small clusters.
+	leastProposalBytes = 64 * kib
 	// slowRate is the origin rate below which the time to reconcile one full request matters to the latency bound.
 	slowRate = 4 << 20
 	// leastRate is the lowest valid limits.origin_rate.
@@ -59,6 +59,40 @@ type Load struct {
 
 func peers(c config.Cluster) int { return max(1, 3*c.F+2*c.K) }
 
+// wideArea reports whether a cluster has the limits of the preset wan. Fit can give other presets the same named_bytes.
+func wideArea(c config.Cluster) bool {
+	wan := config.PresetWAN.Limits(peers(c) + 1)
+	return c.Limits.NamedBytes == wan.NamedBytes && c.Rates().Proposals <= wan.ProposalRate
+}
+
+// pacedRate replaces fittedRate if every replica paces its uplink. Most of an attack's traffic goes to faulty peers,
+// which pacing limits to their turns.
+func pacedRate(c config.Cluster) int {
+	switch {
+	case wideArea(c) && c.F == 1 && c.K == 0:
+		return 70
+	case wideArea(c) && c.F > 0 && c.F+c.K == 2:
+		return 55
+	}
+	return fittedRate
+}
+
+// proposalBytes returns how much of the uplink each proposal needs, so that ordering takes at most a quarter of the
+// leader's. The leader sends each peer a matrix of n signed rows, and its votes.
+func proposalBytes(c config.Cluster) Uplink {
+	const rowBytes, entryBytes, voteBytes = 112, 3, 400
+	n := peers(c) + 1
+	return Uplink(max(leastProposalBytes, 4*peers(c)*(n*(rowBytes+n*entryBytes)+voteBytes)))
+}
+
+// originRate returns the limits.origin_rate that takes the given percentage of the uplink.
+func originRate(c config.Cluster, u Uplink, share int) int {
+	return max(leastRate, min(linkRate(c, u)/100*share, highestRate(c))/kib*kib)
+}
+
+// linkRate returns the uplink's share for one peer.
+func linkRate(c config.Cluster, u Uplink) int { return int(min(u/Uplink(peers(c)), 1<<30)) }
+
 // highestRate returns the origin rate beyond which faster links do not help. One CPU core carries the default rate of
 // the preset lan, and an origin's window of requests lasts for several proposals.
 func highestRate(c config.Cluster) int {
@@ -71,23 +105,33 @@ func highestRate(c config.Cluster) int {
 // Required returns the slowest uplink for a cluster's rate limits, which an origin or a leader at its full rate fills.
 func Required(c config.Cluster) Uplink {
 	r := c.Rates()
-	return max(Slowest, Uplink(r.Origin)*Uplink(peers(c)), Uplink(r.Proposals)*proposalBytes)
+	return max(Slowest, Uplink(r.Origin)*Uplink(peers(c)), Uplink(r.Proposals)*leastProposalBytes)
 }
 
-// Ample returns the slowest uplink on which a cluster's rate limits leave room for an attack.
-func Ample(c config.Cluster) Uplink {
-	return max(Required(c), Uplink(c.Rates().Origin)*Uplink(peers(c))*100/fittedRate)
+// Ample returns the slowest uplink on which a cluster has its highest load under attack.
+func Ample(c config.Cluster) Uplink { return uplinkFor(c, fittedRate) }
+
+// Sufficient returns the slowest paced uplink on which a cluster's rate limits leave room for an attack.
+func Sufficient(c config.Cluster) Uplink { return uplinkFor(c, pacedRate(c)) }
+
+// uplinkFor returns the slowest uplink of which limits.origin_rate takes at most the given percentage.
+func uplinkFor(c config.Cluster, share int) Uplink {
+	return max(Required(c), Uplink(c.Rates().Origin)*Uplink(peers(c))*100/Uplink(share))
 }
 
-// UnderAttack returns the load at which the latency bound holds whatever f replicas do. It is zero if the cluster has
-// no rate limits, or if the uplink is slower than Required.
-func UnderAttack(c config.Cluster, u Uplink) Load {
-	if u < Required(c) {
+// UnderAttack returns the load at which the latency bound holds on paced uplinks, whatever f replicas do. It is zero if
+// the cluster has no rate limits, or if the uplink is slower than Required.
+func UnderAttack(c config.Cluster, u Uplink) Load { return underAttack(c, u, Sufficient(c)) }
+
+func underAttack(c config.Cluster, u, sufficient Uplink) Load {
+	rates, share, updates := c.Rates(), fittedLoad, unsignedUpdates
+	switch {
+	case u < Required(c):
 		return Load{}
-	}
-	rates, share, updates := c.Rates(), defaultLoad, unsignedUpdates
-	if u >= Ample(c) {
-		share = fittedLoad
+	case u < sufficient:
+		share = defaultLoad
+	case u < Ample(c): // a rate above fittedRate adds throughput only while there is no attack
+		rates.Origin = min(rates.Origin, originRate(c, u, fittedRate))
 	}
 	if c.Auth == config.AuthClient {
 		updates = signedUpdates
@@ -96,12 +140,18 @@ func UnderAttack(c config.Cluster, u Uplink) Load {
 	return Load{Bytes: bytes, Updates: min(rates.Updates/2, updates/(peers(c)+1))}
 }
 
-// Fit returns the limits of a cluster with rate limits, changed so that the uplink is ample.
-func Fit(c config.Cluster, u Uplink) config.Limits {
-	l, link := c.Limits, int(min(u/Uplink(peers(c)), 1<<30))
-	l.OriginRate = max(leastRate, min(link/100*fittedRate, highestRate(c))/kib*kib)
-	if proposals := int(u / proposalBytes); proposals < c.Rates().Proposals {
-		inlined := max(config.WANNamedBytes, link/333/kib*kib) // 3 ms of the link, like the default on 1 Gbit/s
+// Fit returns the limits of a cluster with rate limits, changed so that the uplink is sufficient. Every replica must
+// pace its uplink.
+func Fit(c config.Cluster, u Uplink) config.Limits { return fit(c, u, pacedRate(c)) }
+
+// FitUnpaced is Fit for a cluster in which a replica may not pace its uplink. It makes the uplink ample.
+func FitUnpaced(c config.Cluster, u Uplink) config.Limits { return fit(c, u, fittedRate) }
+
+func fit(c config.Cluster, u Uplink, share int) config.Limits {
+	l := c.Limits
+	l.OriginRate = originRate(c, u, share)
+	if proposals := max(1, int(u/proposalBytes(c))); proposals < c.Rates().Proposals {
+		inlined := max(config.WANNamedBytes, linkRate(c, u)/333/kib*kib) // 3 ms of the link, like the default on 1 Gbit/s
 		l.ProposalRate, l.NamedBytes = proposals, min(inlined, cmp.Or(l.NamedBytes, 128*kib))
 	}
 	if l.OriginRate < slowRate {

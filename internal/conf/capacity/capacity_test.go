@@ -17,7 +17,7 @@ func TestFittedLoad(t *testing.T) {
 			for _, u := range []Uplink{slowest, 10 * slowest} {
 				c, n := c, peers(c)+1
 				c.Limits = Fit(c, u)
-				if load, links := (n-c.F)*UnderAttack(c, u).Bytes, n*int(u)/(n-1); 5*load < links || Ample(c) > u {
+				if load, links := (n-c.F)*UnderAttack(c, u).Bytes, n*int(u)/(n-1); 5*load < links || Sufficient(c) > u {
 					t.Errorf("%s, n = %d, %d Mbit/s: %d of %d bytes per second", preset, n, u.Mbits(), load, links)
 				}
 			}

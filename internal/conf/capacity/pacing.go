@@ -20,9 +20,19 @@ func Usable(c config.Cluster, u Uplink, n config.Network) Uplink {
 	return u
 }
 
+// Paces reports whether a replica with the given settings shares the uplink between its peers without exceeding it.
+func Paces(u Uplink, n config.Network) bool {
+	return n.Overlay == "" && n.UplinkBits > 0 && n.UplinkBits <= u.PacedBits() &&
+		(n.RateBits == 0 || n.RateBits >= n.UplinkBits)
+}
+
 // Paced is UnderAttack for replicas with the given settings.
 func Paced(c config.Cluster, u Uplink, n config.Network) Load {
-	load := UnderAttack(c, Usable(c, u, n))
+	sufficient := Ample(c)
+	if Paces(u, n) {
+		sufficient = Sufficient(c)
+	}
+	load := underAttack(c, Usable(c, u, n), sufficient)
 	if n.RateBits > 0 && n.RateBits < min(u, Ample(c)).PacedBits() {
 		load.Bytes = load.Bytes * linkLoad / 100
 	}
