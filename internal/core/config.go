@@ -53,7 +53,7 @@ type Pacing struct {
 	Slice      int           // ordinals that one step executes at most
 	Status     time.Duration // how often a replica says where it is
 	Urgent     int           // see urgentWaits
-	Flood      int           // bytes of offers in a flooded proposal; usually none at one site, 2 KiB between sites
+	Flood      int           // bytes of offers in a flooded proposal; only tests set it
 	Named      int           // bytes of offers that a leader has under way; see Config.ownNamedBytes
 }
 
