@@ -42,6 +42,9 @@ type scenario struct {
 	attack           string
 	earlyLoad, load  float64
 	duration         time.Duration
+	clients          int
+	unsigned         bool
+	repliesOnUplink  bool
 }
 
 // paperNetwork has equal delays and no faults, and carries the whole published load.
@@ -68,7 +71,7 @@ func cycle[T any](i uint64, values ...T) T { return values[i%uint64(len(values))
 
 func (s *scenario) flags() *flag.FlagSet {
 	f := flag.NewFlagSet("-change", flag.ContinueOnError)
-	f.IntVar(&s.n, "n", s.n, "replicas: 4, 6 or 7")
+	f.IntVar(&s.n, "n", s.n, "replicas")
 	f.IntVar(&s.mbit, "mbit", s.mbit, "uplink of each correct replica")
 	f.IntVar(&s.mtu, "mtu", s.mtu, "path MTU of one correct replica, from the event on")
 	f.DurationVar(&s.roundTrip, "rtt", s.roundTrip, "longest round trip")
@@ -81,6 +84,9 @@ func (s *scenario) flags() *flag.FlagSet {
 	f.Float64Var(&s.earlyLoad, "early", s.earlyLoad, "share of the published load before calls are judged")
 	f.Float64Var(&s.load, "load", s.load, "share of the published load while calls are judged")
 	f.DurationVar(&s.duration, "for", s.duration, "how long judged calls begin")
+	f.IntVar(&s.clients, "clients", s.clients, "clients with correct homes; 0: enough for the published load")
+	f.BoolVar(&s.unsigned, "unsigned", s.unsigned, "install without --secure")
+	f.BoolVar(&s.repliesOnUplink, "replies", s.repliesOnUplink, "replies to clients cross the uplink")
 	return f
 }
 
@@ -108,7 +114,10 @@ func (s scenario) uplink() capacity.Uplink { return capacity.Uplink(s.mbit) * ca
 // install makes the settings of --secure --preset wan --uplink-mbit.
 func (s scenario) install(shared *config.Cluster, local *config.Node, clients [][32]byte) {
 	cell{n: s.n, preset: config.PresetWAN}.configure(shared, local)
-	shared.Secure(clients...)
+	shared.Auth = config.AuthReplica
+	if !s.unsigned {
+		shared.Secure(clients...)
+	}
 	shared.Rules = config.NewestRules
 	shared.Limits, local.Network.UplinkBits = capacity.Fit(*shared, s.uplink()), s.uplink().PacedBits()
 	switch s.links {

@@ -22,6 +22,7 @@ import (
 )
 
 const (
+	payloadBytes        = 300
 	signedOverheadBytes = 128 // what limits.origin_rate adds to a payload
 	callsPerClient      = 200 // per second, so that a client's window of sequence numbers lasts for 5 s
 	maxClientKeys       = 48
@@ -81,7 +82,7 @@ func (c *sites) host(id int) *memnet.Host {
 }
 
 // connectSites builds the network. The manual defines the uplink as what a replica can send to the other replicas, so
-// clients use another interface.
+// clients use another interface by default.
 func (c *sites) connectSites() {
 	random := rand.New(rand.NewPCG(c.plan.seed, 1))
 	for id := 1; id <= c.n; id++ {
@@ -92,7 +93,7 @@ func (c *sites) connectSites() {
 		for other := range id {
 			c.host(id).ChangePath(c.host(other), func(p *memnet.Path) {
 				p.Delay = time.Duration(float64(c.plan.roundTrip/2) * (1 - c.plan.spread*random.Float64()))
-				p.Loss, p.MTU, p.SeparateInterface = c.plan.loss, 1500, other == 0
+				p.Loss, p.MTU, p.SeparateInterface = c.plan.loss, 1500, other == 0 && !c.plan.repliesOnUplink
 			})
 		}
 	}
@@ -111,12 +112,22 @@ func (c *sites) openSite(cfg config.Config) (*prime.Replica, error) {
 		prime.WithMachine(c.compromise.Wrap))
 }
 
-// dialClients prepares the published load. Updates have 300 bytes, or more if that is needed to reach its bytes.
-func (c *sites) dialClients() {
+// preparePublishedLoad enlarges the updates if that is needed to reach the bytes of the published load, and returns how
+// many clients that load needs.
+func (c *sites) preparePublishedLoad() (clients int) {
 	fits := capacity.Paced(c.files.Config, c.plan.uplink(), c.files.Load(c.correct[0]).Node.Network)
-	c.heavy.payload = make([]byte, max(300, fits.Bytes/fits.Updates-signedOverheadBytes))
+	c.heavy.payload = make([]byte, max(payloadBytes, fits.Bytes/fits.Updates-signedOverheadBytes))
 	perReplica := min(fits.Updates, fits.Bytes/(len(c.heavy.payload)+signedOverheadBytes))
 	c.published = float64(perReplica * len(c.correct))
+	return (perReplica + callsPerClient - 1) / callsPerClient * len(c.correct)
+}
+
+func (c *sites) dialClients() {
+	c.heavy.payload = make([]byte, payloadBytes)
+	clients := c.plan.clients
+	if clients == 0 {
+		clients = c.preparePublishedLoad()
+	}
 	unused := c.keys[c.n:]
 	dial := func(g *callers, home int) {
 		cfg := client.FromCluster(c.files.Config, unused[0])
@@ -128,10 +139,8 @@ func (c *sites) dialClients() {
 		c.t.Cleanup(func() { _ = conn.Close() })
 		g.clients = append(g.clients, conn)
 	}
-	for range (perReplica + callsPerClient - 1) / callsPerClient {
-		for _, home := range c.correct {
-			dial(&c.heavy, home)
-		}
+	for i := range clients {
+		dial(&c.heavy, c.correct[(i+clients)%len(c.correct)]) // a single client is not at the leader
 	}
 	for home := range c.faulty.All() {
 		dial(&c.light, int(home))

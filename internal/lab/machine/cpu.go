@@ -102,6 +102,7 @@ func (l *chargedLinks) Send(to int, f transport.Frame) {
 	} else {
 		l.charge(l.costs.OfFrame(len(f.Bytes)))
 	}
+	l.counts.ToPeers[wire.KindOf(f.Bytes)].Add(int64(len(f.Bytes)))
 	l.Transport.Send(to, f)
 }
 

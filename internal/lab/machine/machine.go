@@ -35,6 +35,8 @@ type Counts struct {
 	FromClients, ToClients    atomic.Int64 // bytes at the client port
 	LogSyncs                  atomic.Int64
 	Fetched                   atomic.Int64 // proposals that a replica has asked for, from however many peers
+
+	ToPeers [256]atomic.Int64 // bytes of messages, by wire.Kind
 }
 
 // Machine runs one replica.
