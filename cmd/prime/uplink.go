@@ -33,7 +33,7 @@ func (f uplinkFlag) uplink() (capacity.Uplink, error) {
 }
 
 // fitLimits adapts the limits of a new cluster to the uplink, if the flag gives one.
-func (f uplinkFlag) fitLimits(c *config.Cluster) error {
+func (f clusterFlags) fitLimits(c *config.Cluster) error {
 	u, err := f.uplink()
 	if u == 0 {
 		return err
@@ -47,6 +47,9 @@ func (f uplinkFlag) fitLimits(c *config.Cluster) error {
 			"for prime join also --limits wan", capacity.SlowestLAN.Mbits()))
 	}
 	c.Limits = capacity.Fit(created, u)
+	if f.Rules != nil { // see warnUnpaced
+		c.Limits = capacity.FitUnpaced(created, u)
+	}
 	return nil
 }
 

@@ -20,16 +20,15 @@ func Usable(c config.Cluster, u Uplink, n config.Network) Uplink {
 	return u
 }
 
-// Paces reports whether a replica with the given settings shares the uplink between its peers without exceeding it.
-func Paces(u Uplink, n config.Network) bool {
-	return n.Overlay == "" && n.UplinkBits > 0 && n.UplinkBits <= u.PacedBits() &&
-		(n.RateBits == 0 || n.RateBits >= n.UplinkBits)
+// Paces reports whether a replica with the given settings paces its uplink, and lets any peer use all of it.
+func Paces(n config.Network) bool {
+	return n.Overlay == "" && n.UplinkBits > 0 && (n.RateBits == 0 || n.RateBits >= n.UplinkBits)
 }
 
 // Paced is UnderAttack for replicas with the given settings.
 func Paced(c config.Cluster, u Uplink, n config.Network) Load {
 	sufficient := Ample(c)
-	if Paces(u, n) {
+	if Paces(n) {
 		sufficient = Sufficient(c)
 	}
 	load := underAttack(c, Usable(c, u, n), sufficient)
@@ -37,4 +36,14 @@ func Paced(c config.Cluster, u Uplink, n config.Network) Load {
 		load.Bytes = load.Bytes * linkLoad / 100
 	}
 	return load
+}
+
+// BaseRate returns bound.Settings.BaseRate: the origin rate that FitUnpaced selects for a replica's uplink. It returns 0
+// if that uplink is unknown, or if the cluster's requests are not fitted to it.
+func BaseRate(c config.Cluster, n config.Network) int {
+	l := FitUnpaced(c, Uplink(n.UplinkBits*100/pacedShare/8))
+	if n.UplinkBits == 0 || !wideArea(c) || l.RequestBytes != c.Limits.RequestBytes {
+		return 0
+	}
+	return l.OriginRate
 }

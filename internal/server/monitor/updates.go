@@ -7,6 +7,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/conf/capacity"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/bound"
 	"github.com/primebft/prime/internal/engine/host"
@@ -167,6 +168,7 @@ func Bound(shared *host.Shared, cfg *config.Config, j *Judgement) bound.Terms {
 	}
 	s := bound.SettingsOf(shared.CoreConfig(host.LocalOf(cfg.Node, cfg.Cluster)))
 	s.ReconRate = int64(float64(cfg.Node.Network.RateBits) / 8 * cfg.Node.Network.ReconShare)
+	s.BaseRate = capacity.BaseRate(cfg.Cluster, cfg.Node.Network)
 	return bound.Published(s, roundTrip)
 }
 

@@ -39,7 +39,7 @@ func (p *plan) newCluster() (config.Cluster, []ed25519.PrivateKey) {
 	uplink := capacity.Required(c)
 	if p.load == fittedRates {
 		uplink = capacity.Uplink(p.links.Uplink.Bits / 8)
-		c.Limits = capacity.Fit(c, uplink)
+		c.Limits, p.node.Network.UplinkBits = capacity.Fit(c, uplink), uplink.PacedBits()
 	}
 	p.links.Uplink.Bits = 8 * int64(uplink)
 	p.setLoad(capacity.UnderAttack(c, uplink), c.Limits.UpdateBytes)

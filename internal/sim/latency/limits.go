@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/primebft/prime/internal/conf/capacity"
 	"github.com/primebft/prime/internal/engine/bound"
 	"github.com/primebft/prime/internal/sim/driver"
 )
@@ -19,7 +20,9 @@ type limits struct {
 
 func newLimits(p *plan, s *driver.Setup) limits {
 	c := s.Shared.CoreConfig(driver.LocalSettings(1, p.node, s.Cluster))
-	t := bound.Published(bound.SettingsOf(c), 2*p.links.Slowest(p.group.N())+bound.DiskWait(p.commit))
+	settings := bound.SettingsOf(c)
+	settings.BaseRate = capacity.BaseRate(s.Cluster, p.node.Network)
+	t := bound.Published(settings, 2*p.links.Slowest(p.group.N())+bound.DiskWait(p.commit))
 	l := limits{inView: t.View, change: t.ViewChange, abstention: t.Abstention, most: t.Across(t.MaxViews)}
 	if p.outage.kind != noOutage {
 		l.recovery, l.most = t.Recovery(p.backlog(s)), l.most+t.Abstention
