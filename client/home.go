@@ -15,19 +15,22 @@ import (
 // homeGrace is what home gets beyond the retry interval. The sum exceeds the bound within one view for the preset wan.
 const homeGrace = 2 * time.Second
 
-// keepsHome reports whether these rules apply. They do not if home is silent or overloaded. The caller holds c.mu.
+// keepsHome reports whether these rules apply. They do not if home is silent, or the cluster is overloaded. The caller
+// holds c.mu.
 func (c *Client) keepsHome() bool {
 	if !c.config().adaptive || c.router.policy != choice.PreferHome || !c.router.Distant() {
 		return false
 	}
-	home, refusing := c.links[0], time.Since(c.pressure.home) < c.retryInterval()
-	return !refusing && !c.pressed() && home.ready() && !home.probe.failed(time.Now())
+	home := c.links[0]
+	return !c.pressed() && home.ready() && !home.probe.failed(time.Now())
 }
 
 // involveHome follows the first transmission of an update. Home gets more time for it, or a copy if the client is
-// using another replica.
+// using another replica. After a refusal, home gets neither until its early trials are over: the copies would double
+// the load, and make it lose those trials.
 func (c *Client) involveHome(p *Pending) {
-	if p.timing == untimed || !c.keepsHome() {
+	refusing := time.Since(c.pressure.home) < pressurePeriods*c.retryInterval()
+	if p.timing == untimed || refusing || !c.keepsHome() {
 		return
 	}
 	switch home, first, later := c.links[0], p.last, p.retry.Add(homeGrace); {

@@ -87,3 +87,42 @@ func TestShortDeadlineLeavesHomeNoGrace(t *testing.T) {
 		}
 	})
 }
+
+// A sudden load overflows the queue of a correct home, which refuses some updates and completes others late. If such
+// clients moved, some replicas would have twice their share and others nothing.
+func TestSuddenLoadLeavesDistantClientAtHome(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := distant(t, 1, 100*time.Millisecond)
+		callTaking(t, c, 300*time.Millisecond)
+		updates := submitAll(t, c, 2)
+		burstTaking(t, c, 0, 600*time.Millisecond)
+		refuseAsOverloaded(c, updates[1], 1)
+		burstTaking(t, c, 0, 700*time.Millisecond)
+		for i, p := range updates {
+			if p.asked.Len() != 2 {
+				t.Errorf("update %d went to %v, want two replicas", i, p.asked)
+			}
+			succeed(c, p)
+			if c.router.Current(c.router.now(), c.usable).Replica != 0 {
+				t.Fatalf("update %d has moved the client", i)
+			}
+		}
+	})
+}
+
+func TestOverloadedHomeGetsNoCopiesDuringItsEarlyTrials(t *testing.T) {
+	t.Parallel()
+	for wait, want := range map[time.Duration]int{5 * time.Second: 1, 7 * time.Second: 2} {
+		synctest.Test(t, func(t *testing.T) {
+			c := distant(t, 1, 100*time.Millisecond)
+			p := submitAll(t, c, 1)[0]
+			refuseAsOverloaded(c, p, 1)
+			succeed(c, p)
+			burstTaking(t, c, 0, wait)
+			if next := submitAll(t, c, 2)[1]; next.asked.Len() != want { // the first is home's trial
+				t.Errorf("%v after the refusal, an update went to %v, want %d replicas", wait, next.asked, want)
+			}
+		})
+	}
+}
