@@ -183,11 +183,13 @@ func (r *Replica) changePhase() uint64 {
 }
 
 // votesQueued reports whether a replica that has not executed an ordinal probably still has its votes in queues.
-// While ordinals take longer than a Fetch interval, every STATUS shows its sender behind although nothing is lost, and
-// certificates would only lengthen the queues. The time allowed covers the ordinal, the sender's lag and the STATUS.
+// Between sites, and while ordinals take longer than a Fetch interval, every STATUS shows its sender behind although
+// nothing is lost, and certificates would only lengthen the queues. The time allowed covers the ordinal, the sender's
+// lag and the STATUS.
 func (r *Replica) votesQueued(now clock.Instant, ordinal uint64) bool {
 	takes, t := r.suspect.Ordinal(), &r.cfg.Timing
-	return takes > t.Fetch && r.order.SeenAfter(ordinal, now.Add(-min(3*takes, statusEvery, t.Retransmit)))
+	outdated := takes > t.Fetch || t.Propose > clock.Patience
+	return outdated && r.order.SeenAfter(ordinal, now.Add(-min(3*takes, statusEvery, t.Retransmit)))
 }
 
 // noteProgress notes that the sender has said something, and from a vote for an ordinal that is too far ahead how far
