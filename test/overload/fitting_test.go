@@ -43,7 +43,7 @@ func (d delayingLeader) run(t *testing.T, test func(*cluster)) {
 		c.files = testcluster.New(t, testcluster.Options{F: 1, Dir: "/virtual/c",
 			Configure: func(shared *config.Cluster, local *config.Node) {
 				c.configure(shared, local)
-				shared.Limits = capacity.Fit(config.Cluster{F: 1, Rules: 7, Limits: shared.Limits}, d.uplink)
+				shared.Limits = capacity.FitUnpaced(config.Cluster{F: 1, Rules: 7, Limits: shared.Limits}, d.uplink)
 			}})
 		c.replicas = testcluster.Start(c.files, func(cfg config.Config) (*prime.Replica, error) {
 			if cfg.Node.ID != 1 {

@@ -125,6 +125,7 @@ func (s scenario) install(shared *config.Cluster, local *config.Node, clients []
 	case onlyTCP:
 		local.Network.Datagrams = config.DatagramsOff
 	case ratePerLink:
+		shared.Limits = capacity.FitUnpaced(*shared, s.uplink())
 		local.Network.UplinkBits, local.Network.RateBits = 0, int64(s.mbit*960_000/(s.n-1))
 	default:
 		panic("unknown links: " + s.links)

@@ -85,6 +85,9 @@ func measureSteadyState(t *testing.T, plan scenario, load workload) (s steadySta
 	}
 	runSites(t, plan, func(c *sites) {
 		view, whole := c.view(), period{time.Now(), time.Now().Add(warmUp + plan.duration)}
+		if *timeline > 0 {
+			go c.printTimeline()
+		}
 		load(c, whole.to)
 		vtime.Elapse(warmUp)
 		before, measured := c.trafficSince(traffic{}), period{time.Now(), whole.to}
