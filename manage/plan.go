@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/capacity"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/etcdconf"
@@ -143,6 +144,11 @@ func (p *plan) show() {
 	resized := len(p.next.Replicas) != len(p.running.Replicas)
 	if p.next.Rates() != p.running.Rates() || resized && p.next.Limits.OriginRate != 0 {
 		p.say("%s", clusterdir.Throughput(p.next))
+	}
+	before, after := capacity.Sufficient(p.running.Cluster).Mbits(), capacity.Sufficient(p.next).Mbits()
+	if resized && p.next.Limits.OriginRate != 0 && after > before {
+		p.say("with %d replicas, these rates need paced uplinks of an estimated %d Mbit/s instead of %d; on slower links, "+
+			"lower limits.origin_rate in the same change (docs/operate/capacity.md)", len(p.next.Replicas), after, before)
 	}
 	if p.next.Rules > max(p.running.Rules, config.ReleaseRules) {
 		p.say("rules = %d cannot be undone. Binaries whose release lacks this protocol version can no longer run a "+

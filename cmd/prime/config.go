@@ -36,7 +36,7 @@ is a problem, and with 0 otherwise. A value outside its safe range is also repor
 the replica uses instead. Reads the files that a start reads, except the write-ahead log, checkpoints and the
 application's data. The replica may be running.
 
-Also prints the load at which the latency bound holds under attack, and the links that this needs. With
+Also prints the load that fits under attack, whether it is tested or an estimate, and the links that it needs. With
 --uplink-mbit, rate limits that are too high for those links are a problem, whose remedy gives suitable ones.
 
 Example:
@@ -51,14 +51,14 @@ func (c *configCheckCmd) Run(g *globals) error {
 		return err
 	}
 	cluster, unread := newestCopy(c.Dir)
+	network := readPacing(c.Dir)
 	if err = checkDirectory(c.Dir); err == nil && uplink != 0 {
-		err = cmp.Or(unread, errors.Join(checkUplink(c.Dir, cluster, uplink), checkTimers(c.Dir, uplink)))
+		err = cmp.Or(unread, errors.Join(network.checkUplink(c.Dir, cluster, uplink), checkTimers(c.Dir, uplink)))
 	}
 	if !c.JSON {
 		if err == nil {
 			printForgeryNoteOf(g.out, c.Dir)
-			network := readPacing(c.Dir)
-			printCapacity(g.out, cluster, uplink, network.lowest)
+			network.printCapacity(g.out, cluster, uplink)
 			network.adviseTimers(g.out, cluster, uplink)
 			network.advise(g.out, cluster, uplink)
 			_, err = fmt.Fprintf(g.out, "%s: no fault\n", c.Dir)

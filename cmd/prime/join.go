@@ -77,6 +77,7 @@ func (c *joinCmd) Run(g *globals) error {
 	}
 	newcluster.Warn(g.err, joined.Cluster, false)
 	c.warnUnpaced(g.err)
+	c.warnRunningRates(g.err, joined.Cluster)
 	c.warnShortTimers(g.err, c.Dir)
 	if c.change != nil && time.Now().After(c.change.Until) {
 		fmt.Fprintln(g.err, "warning: the change has expired; unless it was committed in time, the cluster admits this "+

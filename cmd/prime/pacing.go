@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/primebft/prime/config"
@@ -32,9 +33,25 @@ func (c *joinCmd) checkRunningRates() error {
 	}
 	if need := capacity.Required(cluster); u < need {
 		return usageError(fmt.Errorf("--uplink-mbit: the running cluster's rate limits need %d Mbit/s; first run %s",
-			need.Mbits(), fitCommand(cluster, u)))
+			need.Mbits(), changeCommand(cluster, capacity.FitUnpaced(cluster, u))))
 	}
 	return nil
+}
+
+// warnRunningRates warns if the running cluster's rates may rely on more than the new replica's uplink provides.
+func (c *joinCmd) warnRunningRates(w io.Writer, cluster config.Cluster) {
+	u, _ := c.uplink() // checkRunningRates has checked it
+	need := capacity.Sufficient(cluster)
+	fitted := capacity.Fit(cluster, need).RequestBytes == cluster.Limits.RequestBytes
+	switch {
+	case c.Running == "":
+	case u == 0 && fitted && need < capacity.Ample(cluster):
+		fmt.Fprintln(w, "warning: without --uplink-mbit, this replica does not pace its uplink, which the latency bound "+
+			"needs between sites; set network.uplink_bits in node.toml to 95 % of the uplink")
+	case u != 0 && u < need:
+		fmt.Fprintf(w, "warning: the cluster's rate limits leave little room for an attack on uplinks below %d Mbit/s; "+
+			"prime config check --uplink-mbit %d prints better ones\n", need.Mbits(), u.Mbits())
+	}
 }
 
 // pacing is the send rates of the replicas in a directory.
@@ -55,6 +72,21 @@ func readPacing(dir string) (p pacing) {
 		p.lowest.UplinkBits = lower(p.lowest.UplinkBits, cfg.Node.Network.UplinkBits)
 	}
 	return p
+}
+
+// all reports whether the directory has replicas, and all of them meet a condition.
+func (p pacing) all(meets func(config.Node) bool) bool {
+	return len(p.nodes) > 0 && !slices.ContainsFunc(p.nodes, func(n config.Node) bool { return !meets(n) })
+}
+
+// paced reports whether the directory's replicas pace their uplinks.
+func (p pacing) paced() bool {
+	return p.all(func(n config.Node) bool { return capacity.Paces(n.Network) })
+}
+
+// pacedFor also requires that the slowest of them is paced for the given uplink.
+func (p pacing) pacedFor(u capacity.Uplink) bool {
+	return p.paced() && p.lowest.UplinkBits == u.PacedBits()
 }
 
 // advise prints each piece of advice once, with the replicas that it applies to.
@@ -79,7 +111,7 @@ func pacingAdvice(c config.Cluster, u capacity.Uplink, node config.Node) string 
 	if u != 0 {
 		set = fmt.Sprintf("set network.uplink_bits = %d", u.PacedBits())
 	}
-	needed := cmp.Or(u, capacity.Ample(c))
+	needed := cmp.Or(u, capacity.Sufficient(c))
 	switch {
 	case n.Overlay != "" && n.UplinkBits != 0:
 		return "network.uplink_bits paces only direct links; set rate_bits for the overlay's links in the topology"

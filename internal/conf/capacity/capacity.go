@@ -111,6 +111,11 @@ func Required(c config.Cluster) Uplink {
 // Ample returns the slowest uplink on which a cluster has its highest load under attack.
 func Ample(c config.Cluster) Uplink { return uplinkFor(c, fittedRate) }
 
+// Estimated is Ample with the larger proposals of a large cluster.
+func Estimated(c config.Cluster) Uplink {
+	return max(Ample(c), Uplink(c.Rates().Proposals)*proposalBytes(c))
+}
+
 // Sufficient returns the slowest paced uplink on which a cluster's rate limits leave room for an attack.
 func Sufficient(c config.Cluster) Uplink { return uplinkFor(c, pacedRate(c)) }
 

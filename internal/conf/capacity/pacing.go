@@ -38,7 +38,7 @@ func Paced(c config.Cluster, u Uplink, n config.Network) Load {
 	return load
 }
 
-// BaseRate returns bound.Settings.BaseRate: the origin rate that FitUnpaced selects for a replica's uplink. It returns 0
+// BaseRate returns bound.Settings.BaseRate: the origin rate that FitUnpaced selects for a replica's uplink. It is 0
 // if that uplink is unknown, or if the cluster's requests are not fitted to it.
 func BaseRate(c config.Cluster, n config.Network) int {
 	l := FitUnpaced(c, Uplink(n.UplinkBits*100/pacedShare/8))
