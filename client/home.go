@@ -25,12 +25,16 @@ func (c *Client) keepsHome() bool {
 	return !c.pressed() && home.ready() && !home.probe.failed(time.Now())
 }
 
+// homeRefuses reports whether home has recently refused an update as overloaded.
+func (c *Client) homeRefuses() bool {
+	return time.Since(c.pressure.home) < pressurePeriods*c.retryInterval()
+}
+
 // involveHome follows the first transmission of an update. Home gets more time for it, or a copy if the client is
 // using another replica. After a refusal, home gets neither until its early trials are over: the copies would double
 // the load, and make it lose those trials.
 func (c *Client) involveHome(p *Pending) {
-	refusing := time.Since(c.pressure.home) < pressurePeriods*c.retryInterval()
-	if p.timing == untimed || refusing || !c.keepsHome() {
+	if p.timing == untimed || c.homeRefuses() || !c.keepsHome() {
 		return
 	}
 	switch home, first, later := c.links[0], p.last, p.retry.Add(homeGrace); {

@@ -73,13 +73,13 @@ func TestRefusingHomeGetsNoExtraTime(t *testing.T) {
 		for i := range 8 {
 			c.noteOverloaded(1)
 			<-time.After(c.retryInterval() / 2)
-			if c.keepsHome() {
+			if !c.homeRefuses() {
 				t.Fatalf("refusal %d was forgotten", i+1)
 			}
 		}
-		<-time.After(c.retryInterval() / 2)
-		if !c.keepsHome() {
-			t.Error("the last refusal still counts after the retry interval")
+		<-time.After(c.retryInterval() * 5 / 2)
+		if c.homeRefuses() {
+			t.Error("the last refusal still counts after three retry intervals")
 		}
 	})
 }
