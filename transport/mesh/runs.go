@@ -80,7 +80,7 @@ func split(together []byte, length int, each func([]byte)) {
 func (p *peer) tellApart() {
 	was := p.apart
 	if p.apart = p.shared.LosesJoined(); p.apart && !was {
-		p.mesh.warn(p.ID, "batched datagrams (UDP segmentation offload) are lost while single ones arrive; sending them "+
-			"one by one from now on. The kernel or the network card is faulty")
+		p.mesh.warn(p.ID, "batched datagrams (UDP segmentation offload) were lost while single ones arrived; "+
+			"sending them one by one for an hour")
 	}
 }
