@@ -241,6 +241,9 @@ func (w *pump) feed(now clock.Instant, active *session) {
 // emit seals the next packet of a session, and reports whether there was one.
 func (w *pump) emit(now clock.Instant, s *session, loaded bool) bool {
 	l, p := w.lane, w.lane.peer
+	if s.yields {
+		s.link.Limit(p.queue.RequestRate(now, s.link.Congested(now)))
+	}
 	w.body = s.link.Next(now, w.body[:0], loaded)
 	if len(w.body) == 0 {
 		return false

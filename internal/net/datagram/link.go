@@ -68,6 +68,7 @@ func New(now clock.Instant, o Options) *Link {
 	if o.Shared.adaptive {
 		l.out.limit = 2 * minWindow
 	}
+	l.Limit(0)
 	l.in.ackAt = clock.Never
 	l.width = width{body: bodyLeast, at: clock.Never, fixed: o.Fixed}
 	l.live = live{interval: probeIdle, rests: o.Rests, pause: probeUrgent, at: now}
@@ -196,7 +197,7 @@ func (l *Link) Deadline(now clock.Instant) clock.Instant {
 	if l.Loaded(now) {
 		return now
 	}
-	at := min(l.Unloaded(now), l.out.probeAt)
+	at := min(l.Unloaded(now), l.out.probeAt, l.out.nextSegment())
 	if s := &l.out; s.copyAt < len(s.copies) {
 		at = min(at, s.copies[s.copyAt].at)
 	}
@@ -218,7 +219,7 @@ func (l *Link) Unloaded(now clock.Instant) clock.Instant {
 func (l *Link) Loaded(now clock.Instant) bool {
 	s := &l.out
 	switch {
-	case s.head < len(s.queue) && s.open():
+	case s.nextSegment() <= now:
 		return true
 	case s.probeAt <= now:
 		return true

@@ -122,6 +122,7 @@ func (l *Link) answered(now clock.Instant, nonce uint64) {
 			return // answered before
 		}
 		l.rtt.sample(now.Sub(*at))
+		l.out.congestion.sample(now, now.Sub(*at))
 		l.arrived = max(l.arrived, *at)
 		*at = clock.Never
 		l.heard(now)

@@ -62,6 +62,10 @@ type sender struct {
 	backoff int
 	round   round
 	given   uint64 // the last large message that was given up
+
+	congestion congestion
+	rate       clock.ByteRate // see Limit
+	budget     clock.Budget
 }
 
 // round counts losses from one acknowledgement of a number to the next.
@@ -87,6 +91,14 @@ func (s *sender) grow() {
 // open reports whether a new segment may leave.
 func (s *sender) open() bool {
 	return !s.busy && s.flying < s.limit && s.next-s.base < Window
+}
+
+// nextSegment returns when a new segment may leave, or Never if no message waits or the window is closed.
+func (s *sender) nextSegment() clock.Instant {
+	if s.head == len(s.queue) || !s.open() {
+		return clock.Never
+	}
+	return s.budget.Next(s.rate)
 }
 
 // clock is the time by which messages age: it stands still while the peer has no room, for that is not the network's fault.
@@ -237,8 +249,9 @@ func (l *Link) pick(now clock.Instant) (number uint64, g *segment) {
 	if n, g := l.copy(now); g != nil {
 		return n, g
 	}
-	if s.head < len(s.queue) && s.open() {
+	if s.nextSegment() <= now {
 		g := l.cut(now)
+		s.budget.Spend(now, s.rate, l.wire(g))
 		n := s.next - 1
 		if l.twice(now) && len(s.copies)-s.copyAt < maxCopies {
 			s.copies = append(s.copies, later{now.Add(clamp(l.rtt.smooth/10, copyLeast, copyMost)), n})
@@ -397,7 +410,9 @@ func (l *Link) hear(now clock.Instant, a *ack) error {
 		}
 	})
 	if newest != 0 {
-		l.rtt.sample(now.Sub(s.at(newest).first) - delay)
+		trip := now.Sub(s.at(newest).first) - delay
+		l.rtt.sample(trip)
+		s.congestion.sample(now, trip)
 	}
 	for s.base < s.next && s.at(s.base).acked {
 		s.proven ^= s.at(s.base).secret

@@ -14,9 +14,13 @@ type Uplink struct {
 	rate  float64 // bytes per second
 	share float64 // of the rate, for each link
 
-	mu    sync.Mutex
-	paid  clock.Instant // the time of debts
-	debts []float64     // bytes, by link
+	mu      sync.Mutex
+	paid    clock.Instant // the time of debts
+	debts   []float64     // bytes, by link; negative for a credit
+	waiting []bool        // by link: its last packet was told to wait
+
+	congested []clock.Instant // by link: until when its last report of congestion counts
+	recovered clock.Instant   // when the limit of RequestRate ends
 }
 
 // NewUplink returns an uplink of the given bits per second for a number of links, or nil if the rate is unlimited.
@@ -35,7 +39,7 @@ func (u *Uplink) burst() float64 { return u.share * longBurstSeconds }
 func (u *Uplink) join() int {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.debts = append(u.debts, 0)
+	u.debts, u.waiting, u.congested = append(u.debts, 0), append(u.waiting, false), append(u.congested, 0)
 	return len(u.debts) - 1
 }
 
@@ -53,12 +57,15 @@ func (u *Uplink) next(now clock.Instant, link, overdraft int) clock.Instant {
 	defer u.mu.Unlock()
 	u.pay(now)
 	excess := u.debts[link] - u.burst() - float64(overdraft)
+	if overdraft == 0 {
+		u.waiting[link] = excess >= 1
+	}
 	if excess < 1 {
 		return now
 	}
 	var bytes float64
 	for _, debt := range u.debts {
-		bytes += min(debt, excess)
+		bytes += min(max(0, debt), excess)
 	}
 	return u.paid + clock.Instant(math.Ceil(bytes/u.rate*1e9))
 }
@@ -77,13 +84,27 @@ func (u *Uplink) pay(now clock.Instant) {
 				debtors++
 			}
 		}
-		part := bytes / float64(max(1, debtors))
+		if debtors == 0 {
+			u.credit(bytes)
+			return
+		}
+		part := bytes / float64(debtors)
 		bytes = 0
 		for i, debt := range u.debts {
 			if debt > 0 {
 				u.debts[i] = max(0, debt-part)
 				bytes += max(0, part-debt)
 			}
+		}
+	}
+}
+
+// credit gives each waiting link its share of bytes that no link has used, up to a second burst. A link waits without
+// debt if its writer is late, so bursts grow only while the CPUs are busy.
+func (u *Uplink) credit(bytes float64) {
+	for i, waiting := range u.waiting {
+		if waiting {
+			u.debts[i] = max(-u.burst(), u.debts[i]-bytes*u.share/u.rate)
 		}
 	}
 }
