@@ -359,6 +359,24 @@ func (m *Member) reportRemoval(d *reconfig.Document) {
 	}
 }
 
+// enteredWithNewKey reports whether a peer has the state in the next epoch under another key. If that peer helped to
+// end the epoch and left first, it no longer answers under its old key. That is rare, so the replica first waits for
+// one LookAround.
+func (m *Member) enteredWithNewKey(p Peer, e host.Ended, next *config.Cluster) bool {
+	if m.now.Sub(m.overAt) < m.cfg.LookAround || !slices.Contains(m.others, p) {
+		return false
+	}
+	was, _ := m.cfg.Cluster.Replica(p.ID)
+	for _, member := range next.Replicas {
+		if bytes.Equal(member.Permanent(), was.Permanent()) {
+			p.Key = string(member.PublicKey)
+			r := m.report(p)
+			return r != nil && e.Replaces(standingOf(r))
+		}
+	}
+	return false
+}
+
 // isSpared reports whether the others can do without the replica in an epoch that has ended: see host.Ended. What one
 // has said that could stays true.
 func (m *Member) isSpared(e host.Ended, next *config.Cluster) bool {
@@ -370,7 +388,7 @@ func (m *Member) isSpared(e host.Ended, next *config.Cluster) bool {
 	for _, p := range peers {
 		if !m.arrived[p] {
 			r := m.report(p)
-			m.arrived[p] = r != nil && there(standingOf(r))
+			m.arrived[p] = r != nil && there(standingOf(r)) || m.enteredWithNewKey(p, e, next)
 		}
 		if m.arrived[p] {
 			count++

@@ -1,0 +1,33 @@
+package membership_test
+
+import (
+	"testing"
+
+	"github.com/primebft/prime/internal/engine/membership"
+)
+
+// TestLeavesAfterRotatedPeer: r3 is down, and r1 has left first by its own key rotation.
+func TestLeavesAfterRotatedPeer(t *testing.T) {
+	t.Parallel()
+	running := cluster(t, 1, 0)
+	d := renewal(t, running, 1, "r1 renewed")
+	finished, entered := membership.Report{Epoch: 1, Newest: 9}, membership.Report{Epoch: 2, Newest: 9}
+	for name, x := range map[string]struct {
+		others said
+		leaves bool
+	}{
+		"r1 has the state":         {said{"r1 renewed": entered, "r2": finished}, true},
+		"r1 lacks the state":       {said{"r1 renewed": {Epoch: 2}, "r2": finished}, false},
+		"only r1, under both keys": {said{"r1 renewed": entered, "r1": finished}, false},
+	} {
+		s := newSubject(t, running, nil)
+		s.answers = reports(x.others)
+		if err := s.changes.Keep(d); err != nil {
+			t.Fatal(err)
+		}
+		out := s.looks(3, over(d))
+		if leaves := out.Follow != nil; leaves != x.leaves {
+			t.Errorf("%s: leaves = %t, want %t", name, leaves, x.leaves)
+		}
+	}
+}
