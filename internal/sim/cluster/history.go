@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"maps"
+	"slices"
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/sim/check"
@@ -17,6 +18,7 @@ type History struct {
 
 	forcedEpoch *Epoch // see RollBack
 	forcedAfter uint64
+	former      []Entry // Entries before the rollback
 }
 
 // Entry is an executed ordinal.
@@ -38,6 +40,7 @@ func (h *History) Contains(ordinal uint64, chain [32]byte) bool {
 
 // RollBack discards the ordinals after the one at which a forced reconfiguration ends an epoch.
 func (h *History) RollBack(e *Epoch, after uint64) {
+	h.former = slices.Clone(h.Entries)
 	h.forcedEpoch, h.forcedAfter, h.Entries = e, after, h.Entries[:min(after, h.Len())]
 	maps.DeleteFunc(h.ordinals, func(_ check.UpdateKey, ordinal uint64) bool { return ordinal > after })
 }
@@ -47,11 +50,17 @@ func (h *History) Discards(e *Epoch, ordinal uint64) bool {
 	return e == h.forcedEpoch && ordinal > h.forcedAfter
 }
 
+// discarded reports whether RollBack has removed a state of an epoch. A replica that missed the rollback restarts with
+// such a state.
+func (h *History) discarded(e *Epoch, ordinal uint64, chain [32]byte) bool {
+	return h.Discards(e, ordinal) && ordinal <= uint64(len(h.former)) && h.former[ordinal-1].Chain == chain
+}
+
 // record checks an ordinal or checkpoint that an application has just processed. first reports a new ordinal.
 func (h *History) record(e *Epoch, app *driver.HashApp, d *effect.Delivery) (first bool, err error) {
 	switch err = app.Follows(d); {
 	case err != nil:
-	case d.Jump != nil && !h.Contains(d.Ordinal, app.Chain):
+	case d.Jump != nil && !h.Contains(d.Ordinal, app.Chain) && !h.discarded(e, d.Ordinal, app.Chain):
 		err = fmt.Errorf("resumes with a state of ordinal %d that no correct replica had", d.Ordinal)
 	case app.Previous.Ordinal > d.Ordinal:
 		err = fmt.Errorf("goes back from ordinal %d to %d", app.Previous.Ordinal, d.Ordinal)

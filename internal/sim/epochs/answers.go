@@ -35,7 +35,9 @@ func (m *machine) answer(asks *replica, q *membership.Request) (a membership.Ans
 			a.Changes = a.Changes[:min(1, len(a.Changes))]
 		}
 	case membership.AskRosters:
-		a = m.showRosters(q, m.dir.begun)
+		a = m.showRosters(q, m.knownEpochs())
+	case membership.AskLedger:
+		a.Rosters = m.showLedger(q, m.knownEpochs())
 	case membership.AskFind:
 		if d := m.Find(q.Change); d != nil {
 			a.Changes = []*reconfig.Document{d}
@@ -61,7 +63,7 @@ func (r *replica) report() *membership.Report {
 		report.Operators = &operators
 	}
 	membership.SetEnding(report, r.Host.Ending())
-	membership.SetPledge(report, m.pledges[r.epoch])
+	membership.SetPledge(report, m.dir.pledges[r.epoch])
 	if c := r.newest(); c != nil {
 		report.Newest, report.Digest = c.Ordinal, membership.Digest(c.Digest)
 	}

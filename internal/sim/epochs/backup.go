@@ -31,9 +31,7 @@ func (s *simulation) backUpOrRestore(rng *rand.Rand) {
 		s.restore(m, kernel.Span(rng, 0, 200*time.Millisecond))
 	case r != nil && !r.Passive && m.running == s.newest:
 		m.backup = &backup{log: m.Disk.Copy(walDir(m.running)), checkpoints: slices.Clone(m.Checkpoints),
-			running: m.running, keys: len(m.keys),
-			dir: dataDir{begun: slices.Clone(m.dir.begun), voted: slices.Clone(m.dir.voted), ending: m.dir.ending,
-				marked: m.dir.marked, newest: m.dir.newest, admitted: true, copied: !s.options.Amnesia}}
+			running: m.running, keys: len(m.keys), dir: m.dir.backUp()}
 	}
 }
 
@@ -51,7 +49,8 @@ func (s *simulation) restore(m *machine, duration time.Duration) {
 	m.Stop()
 	s.wipe(m)
 	m.Disk.Replace(walDir(b.running), b.log)
-	m.Checkpoints, m.running, m.dir = slices.Clone(b.checkpoints), b.running, b.dir
+	m.Checkpoints, m.running, m.dir = slices.Clone(b.checkpoints), b.running, b.dir.backUp()
+	m.dir.admitted, m.dir.copied = true, !s.options.Amnesia
 	s.After(duration, func() { s.restart(m) })
 }
 

@@ -26,12 +26,14 @@ func (m *machine) answerFalsely(asks *replica, q *membership.Request) (a members
 	case membership.AskReport:
 		a.Report = s.falseReport(asks)
 	case membership.AskNext, membership.AskChain:
-		a.Changes = s.falseChain(q.Epoch)
+		a.Changes = s.falseChain(max(q.Epoch, s.replayer.withheld))
 		for i, d := range a.Changes {
 			a.Changes[i] = s.stripSignatures(d)
 		}
 	case membership.AskRosters:
 		a = m.forgeRosters(q)
+	case membership.AskLedger:
+		a.Rosters = m.forgeLedger(q)
 	case membership.AskFind:
 		if next := s.epochWith(q.Change); next != nil && s.Rand.IntN(2) == 0 {
 			a.Changes = append(a.Changes, s.stripSignatures(next.document))

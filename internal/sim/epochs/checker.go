@@ -55,6 +55,32 @@ func (c *checker) checkEnding(r *replica, ending host.Ending) {
 	}
 }
 
+// checkSkip compares a skip with the true sequence of epochs. kept is the argument of membership.Changes.Skip.
+func (c *checker) checkSkip(r *replica, to *epoch, kept uint64) {
+	want := to.keptSince(r.epoch)
+	if !r.epoch.hasBegun() { // a new member whose change was rebased
+		want = 0
+	}
+	lacking := r.epoch.count(func(m *machine) bool {
+		served := m.served(r.epoch.Cluster.Epoch)
+		return m != r.machine && (m.Byzantine() || len(served) == 0 || served[0].Change.Before != r.epoch.Cluster.Digest())
+	})
+	switch s, epoch := c.sim, to.Cluster.Epoch; {
+	case !r.epoch.hasBegun() && r.epoch.Cluster.FormerF > 0:
+		s.Fatalf("%s skips to epoch %d under a lower f that is not confirmed", r, epoch)
+	case !to.hasBegun():
+		s.Fatalf("%s skips to an epoch %d that has not begun", r, epoch)
+	case to.id(r.machine) == 0:
+		s.Fatalf("%s skips to epoch %d, of which it is not a member", r, epoch)
+	case r.progress().Executed > want:
+		s.Fatalf("%s has executed ordinal %d, and skips a rollback to ordinal %d", r, r.progress().Executed, want)
+	case kept != want:
+		s.Fatalf("%s skips to epoch %d and keeps the ordinals up to %d instead of %d", r, epoch, kept, want)
+	case lacking <= r.epoch.Group.F():
+		s.Fatalf("%s skips to epoch %d, although only %d peers lack the next change", r, epoch, lacking)
+	}
+}
+
 // decided is the epoch that begins by a change for which a quorum has voted; nil if there is none.
 func (s *simulation) decided(change [32]byte) *epoch {
 	for _, e := range s.epochs {

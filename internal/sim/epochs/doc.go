@@ -4,5 +4,8 @@
 // of ephemeral clusters, and followers.
 //
 // The schedule of faults is in faults.go, and the mode's checks are in checker.go, probes.go and followers.go. Replicas
-// start, vote and change epochs as package membership decides: see start.go, answers.go and member.go.
+// start, vote and change epochs as package membership decides: see start.go, answers.go, member.go and changes.go.
+//
+// A restart clears a machine's process, and keeps its dataDir, WAL and checkpoints. Random faults rarely keep a replica
+// down for several epochs, so absence.go has scripts for that.
 package epochs

@@ -3,6 +3,7 @@ package epochs
 import (
 	"slices"
 
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/engine/host"
@@ -33,15 +34,15 @@ func (r *replica) handleEnding(out *host.Output) bool {
 }
 
 // leave continues in the next epoch. Messages in flight may be lost.
-func (r *replica) leave(next *epoch) {
+func (r *replica) leave(next *epoch, d *reconfig.Document) {
 	s, m := r.sim, r.machine
 	m.handoff = r.startup.plan.Handoff(r.uncertain(), r.status.over && r.Settings.Ending == host.Ending{})
 	m.Stop()
 	r.Severed = s.Rand.IntN(2) == 0
-	if m.after(next.before.Cluster.Epoch) == nil && !s.write(m, func() { m.extend(next) }) {
+	if m.after(next.before.Cluster.Epoch) == nil && !s.write(m, func() { m.extend(next, d) }) {
 		return
 	}
-	if !s.write(m, func() { m.running = next }) {
+	if !s.write(m, func() { m.moveTo(next) }) {
 		return
 	}
 	if m.ephemeral() {
@@ -49,6 +50,14 @@ func (r *replica) leave(next *epoch) {
 	}
 	s.began(next)
 	s.enter(m, next.first() != r.epoch.first()) // a reset restarts the process
+}
+
+// moveTo replaces the configuration in the data directory. It removes the checkpoints that the epochs in between have
+// rolled back; inherited does that for next itself.
+func (m *machine) moveTo(next *epoch) {
+	kept := next.before.keptSince(m.running)
+	m.Checkpoints.Remove(func(c *driver.Checkpoint) bool { return c.Ordinal > kept })
+	m.running = next
 }
 
 // enter starts a machine's replica in its epoch, if it is a member. started says that the process starts too.
@@ -114,9 +123,9 @@ func (s *simulation) restart(m *machine) {
 	}
 	s.report.Starts++
 	m.Reboot(s.Rand.IntN(2) == 0)
-	m.App, m.inFlight = driver.HashApp{}, nil
+	m.App = driver.HashApp{}
 	if last := len(m.dir.begun) - 1; last >= 0 && m.dir.begun[last].Cluster.Epoch > m.running.Cluster.Epoch {
-		m.running = m.dir.begun[last]
+		m.moveTo(m.dir.begun[last])
 	}
 	if slices.Contains(m.dir.begun, m.running) {
 		s.began(m.running)

@@ -4,6 +4,8 @@ import (
 	"crypto/ed25519"
 	"encoding/binary"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
 
 	"github.com/primebft/prime/config"
@@ -70,6 +72,21 @@ func (e *epoch) first() *epoch {
 	return e
 }
 
+// keptSince returns the last ordinal of an earlier epoch that no forced reconfiguration up to e has discarded, or
+// math.MaxUint64 if there was none.
+func (e *epoch) keptSince(earlier *epoch) uint64 {
+	kept := uint64(math.MaxUint64)
+	for ; e.Cluster.Epoch > earlier.Cluster.Epoch; e = e.before {
+		if e.Forced != nil {
+			kept = min(kept, e.Forced.Change.Survivors.Ordinal)
+		}
+	}
+	return kept
+}
+
+// hasBegun reports whether a correct replica has entered the epoch.
+func (e *epoch) hasBegun() bool { return e.before == nil || e.before.next == e }
+
 // id returns a machine's replica ID; 0 if it is no member.
 func (e *epoch) id(m *machine) group.ID {
 	if i := slices.Index(e.machines, m); i >= 0 {
@@ -103,17 +120,18 @@ type machine struct {
 	reclaimed     bool                 // it is Byzantine only until it has its new key
 	circumstances circumstances        // when it last needed a new key
 
-	handoff  membership.Handoff // from the previous epoch of its process
+	process
+}
+
+// process is the state that a machine keeps in memory across epochs. A restart clears it.
+type process struct {
+	handoff  membership.Handoff // from the previous epoch
 	seq      uint64             // of its last own update
 	inFlight []wire.Update      // its own updates, which it submits again in the next epoch
 	renewals membership.Renewals
-	bridge   []*epoch // see Bridge
-	unserved []*epoch // of dir.begun, those whose changes are unconfirmed
-	pledges  map[*epoch]reconfig.Pledge
-	pledged  [32]byte // the change of its last pledge before the current process
-
-	completions map[*epoch]*reconfig.Document // of dir.begun, the changes that it has stored with their completions
-	ledger      succession.Ledger             // a cache of showRosters
+	bridge   []*reconfig.Document // see Bridge
+	skip     *epoch               // see Skip
+	pledged  [32]byte             // the change of the last stored pledge when the process started
 }
 
 // dataDir is a data directory without its WALs and checkpoints. Each field is written atomically.
@@ -130,6 +148,27 @@ type dataDir struct {
 	copied       bool               // it was restored from a backup
 	noOperators  bool               // it lacks the operators' keys
 	unmounted    map[string][]byte  // the WAL, while its disk is not mounted
+
+	unserved    []*epoch                      // of begun, those whose changes are unconfirmed
+	skippedTo   *epoch                        // the target of the last skip
+	completions map[*epoch]*reconfig.Document // of begun, the changes that are stored with their completions
+	pledges     map[*epoch]reconfig.Pledge
+	ledger      *succession.Ledger // filled on demand: see ledgerWith
+}
+
+// newDataDir returns an empty data directory.
+func newDataDir() dataDir {
+	return dataDir{completions: map[*epoch]*reconfig.Document{}, pledges: map[*epoch]reconfig.Pledge{},
+		ledger: new(succession.Ledger)}
+}
+
+// backUp returns a copy of the directory's history and markers that shares no mutable state with it.
+func (d *dataDir) backUp() dataDir {
+	c := newDataDir()
+	c.begun, c.voted, c.unserved = slices.Clone(d.begun), slices.Clone(d.voted), slices.Clone(d.unserved)
+	c.ending, c.marked, c.newest, c.skippedTo = d.ending, d.marked, d.newest, d.skippedTo
+	maps.Copy(c.completions, d.completions)
+	return c
 }
 
 // activeIn reports whether the machine has a correct replica that takes part in an epoch.
@@ -138,8 +177,7 @@ func (m *machine) activeIn(e *epoch) bool {
 }
 
 func (s *simulation) addMachine(attacks bool) *machine {
-	m := &machine{sim: s, Machine: s.AddMachine(s.drawNode(), s.plan.commit, s.plan.snapshot, 500),
-		pledges: map[*epoch]reconfig.Pledge{}, completions: map[*epoch]*reconfig.Document{}}
+	m := &machine{sim: s, Machine: s.AddMachine(s.drawNode(), s.plan.commit, s.plan.snapshot, 500), dir: newDataDir()}
 	m.keys = []ed25519.PrivateKey{m.deriveKey(0)}
 	if attacks {
 		m.Attacks = s.drawAttacks()

@@ -1,7 +1,6 @@
 package epochs
 
 import (
-	"cmp"
 	"crypto/ed25519"
 	"errors"
 	"io/fs"
@@ -18,7 +17,7 @@ import (
 	"github.com/primebft/prime/internal/sim/kernel"
 )
 
-// Package membership decides when a replica changes epochs. This file supplies its links, data directory and keys.
+// Package membership decides when a replica changes epochs. This file supplies its links and keys.
 
 // newMember makes the Member of a correct replica.
 func (r *replica) newMember() (err error) {
@@ -26,7 +25,7 @@ func (r *replica) newMember() (err error) {
 	cfg := membership.Config{Cluster: e.Cluster, Self: int(r.ID), Key: m.keyIn(e).Public().(ed25519.PublicKey),
 		IsMember:  func(c *config.Cluster) bool { return slices.ContainsFunc(c.Replicas, m.owns) },
 		Operators: m.operators, Changes: m, LookAround: r.sim.plan.look}
-	if slices.Contains(m.dir.begun, e) && e.before.id(m) != 0 {
+	if slices.Contains(m.dir.begun, e) && e.before.id(m) != 0 && m.dir.skippedTo != e {
 		cfg.Former = &e.before.Cluster
 	}
 	if rs := r.sim.resets; rs != nil {
@@ -86,7 +85,10 @@ func (r *replica) stepMember() {
 	if r.Ended {
 		return // the machine has crashed during a write
 	}
-	r.status.state, r.status.why = out.State, out.Why
+	if s.plan.observer != nil {
+		s.plan.observer.stepped(r, out)
+	}
+	r.status.state, r.status.why, r.status.outdated = out.State, out.Why, out.Outdated
 	for i := range out.Ask {
 		s.ask(r, out.Ask[i])
 	}
@@ -141,8 +143,7 @@ func (r *replica) follow(d *reconfig.Document) {
 		s.Logf("%s: %s learns that epoch %d has begun", r.machine, r, next.Cluster.Epoch)
 		s.report.Followed++
 	}
-	r.machine.noteCompletion(next, d)
-	r.leaveOrRestart(next)
+	r.leaveOrRestart(next, d)
 }
 
 // epochOf is the epoch that a change begins.
@@ -152,8 +153,7 @@ func (s *simulation) epochOf(d *reconfig.Document) (*epoch, error) {
 	}
 	var before *epoch
 	for _, e := range s.epochs { // others that never began may have had the same configuration
-		begun := e.before == nil || e.before.next == e
-		if e.Cluster.Digest() == d.Change.Before && (begun || before == nil) {
+		if e.Cluster.Digest() == d.Change.Before && (e.hasBegun() || before == nil) {
 			before = e
 		}
 	}
@@ -196,92 +196,6 @@ func (m *machine) operators() (reconfig.Operators, error) {
 	return m.sim.operators.public(), nil
 }
 
-// After implements membership.Changes.
-func (m *machine) After(epoch uint32) (all []*reconfig.Document) {
-	for _, e := range m.dir.begun {
-		if e.Cluster.Epoch > epoch {
-			all = append(all, cmp.Or(m.completions[e], e.document))
-		}
-	}
-	return all
-}
-
-// Keep implements membership.Changes.
-func (m *machine) Keep(d *reconfig.Document) error {
-	next, err := m.sim.epochOf(d)
-	if err != nil {
-		return err
-	}
-	if !m.sim.write(m, func() { m.dir.voted = append(m.dir.voted, next) }) {
-		return errPowerLoss
-	}
-	if r := m.replica; r != nil {
-		m.sim.After(0, func() { r.Step(r.Host.Learned) })
-	}
-	return nil
-}
-
-// Begin implements membership.Changes.
-func (m *machine) Begin(d *reconfig.Document) error {
-	next, err := m.sim.epochOf(d)
-	if err != nil {
-		return err
-	}
-	if slices.Contains(m.dir.begun, next) {
-		if d.Completed() && m.completions[next] == nil && !m.sim.write(m, func() { m.noteCompletion(next, d) }) {
-			return errPowerLoss
-		}
-		return nil
-	}
-	if last := len(m.dir.begun) - 1; last >= 0 && m.dir.begun[last].Cluster.Epoch >= next.Cluster.Epoch {
-		return errors.New("another change has begun the epoch")
-	}
-	m.noteCompletion(next, d)
-	if !m.sim.write(m, func() { m.extend(next) }) {
-		return errPowerLoss
-	}
-	return nil
-}
-
-// Bridge implements membership.Changes.
-func (m *machine) Bridge(unconfirmed []*reconfig.Document) {
-	m.bridge = nil
-	for _, d := range unconfirmed {
-		e, err := m.sim.epochOf(d)
-		if err != nil {
-			m.sim.Fatalf("%s keeps an invalid reconfiguration: %v", m, err)
-			return
-		}
-		m.noteCompletion(e, d)
-		m.bridge = append(m.bridge, e)
-	}
-}
-
-// Skip implements membership.Changes. Simulated replicas show no ledgers, so nothing can confirm a skip.
-func (m *machine) Skip(_ *config.Cluster, to *reconfig.Document, _ uint64) {
-	m.sim.Fatalf("%s skips to epoch %d without confirmation", m, to.Change.Epoch)
-}
-
-// extend stores a confirmed change, after the unconfirmed ones that lead to it.
-func (m *machine) extend(next *epoch) {
-	if n := len(m.bridge); n > 0 && m.bridge[n-1].Cluster.Epoch+1 == next.Cluster.Epoch {
-		m.dir.begun, m.unserved = append(m.dir.begun, m.bridge...), append(m.unserved, m.bridge...)
-	}
-	m.dir.begun, m.bridge = append(m.dir.begun, next), nil
-	m.signRoster(next)
-	if rs := m.sim.resets; rs != nil {
-		rs.began(next)
-	}
-	m.unserved = slices.DeleteFunc(m.unserved, func(e *epoch) bool { return e == next })
-}
-
-// served is After without the unconfirmed changes.
-func (m *machine) served(after uint32) []*reconfig.Document {
-	return slices.DeleteFunc(m.After(after), func(d *reconfig.Document) bool {
-		return slices.ContainsFunc(m.unserved, func(e *epoch) bool { return e.document == d || m.completions[e] == d })
-	})
-}
-
 // hostOf is the machine at the address of a replica.
 func (s *simulation) hostOf(p *membership.Peer) *machine {
 	for _, m := range s.machines {
@@ -314,7 +228,7 @@ func (s *simulation) ask(r *replica, q membership.Request) {
 			silence()
 			return
 		}
-		s.After(way(), func() { back(a) })
+		s.After(way()+s.absence.downloadTime(q.Topic), func() { back(a) })
 	})
 }
 

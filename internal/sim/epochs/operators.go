@@ -180,7 +180,7 @@ func (s *simulation) forgeCertificate() {
 
 // began is called when a correct replica has entered an epoch. Byzantine replicas may follow later.
 func (s *simulation) began(e *epoch) {
-	if e.before == nil || e.before.next == e {
+	if e.hasBegun() {
 		return
 	}
 	if e.before.next != nil {

@@ -16,6 +16,7 @@ import (
 type replayer struct {
 	rng       *rand.Rand
 	responses [][]byte
+	withheld  uint32 // they show no change that began an epoch up to this one
 }
 
 // replay submits one kept document to all correct replicas.

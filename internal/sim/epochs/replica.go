@@ -35,10 +35,11 @@ type startup struct {
 
 // status is the last output of a replica's Member, and whether the epoch is over.
 type status struct {
-	state  membership.State
-	why    string
-	wakeAt clock.Instant
-	over   bool // a quorum has the last checkpoint
+	state    membership.State
+	why      string
+	outdated bool
+	wakeAt   clock.Instant
+	over     bool // a quorum has the last checkpoint
 }
 
 // newReplica creates a replica without a host. started says that the process starts too.
@@ -129,6 +130,9 @@ func (r *replica) OnOutput(out *host.Output) bool {
 }
 
 func (r *replica) OnSend(env *wire.Envelope) {
+	if o := r.sim.plan.observer; o != nil {
+		o.sent(r, env)
+	}
 	r.sim.eavesdropper.record(r, env)
 	if e := r.epoch; e.Wire.Batches && env.Kind == wire.KindPreorderRequest && !r.machine.ByzantineIn(e.Epoch) &&
 		!e.Accepts(r.ID, env) {

@@ -65,6 +65,9 @@ func (m *machine) isRenewed(e *epoch) bool {
 // open starts a machine's replica in the epoch of its data directory. from is the state of a Byzantine replica. started
 // says that the process starts too.
 func (s *simulation) open(m *machine, from *driver.Checkpoint, started bool) error {
+	if started {
+		m.process = process{}
+	}
 	if s.resets != nil {
 		s.resets.open(m, started)
 	}
@@ -81,9 +84,6 @@ func (s *simulation) open(m *machine, from *driver.Checkpoint, started bool) err
 	}
 	if err := r.newMember(); err != nil {
 		return err
-	}
-	if started {
-		m.handoff = membership.Handoff{}
 	}
 	if err = r.start(membership.LogUntried); errors.Is(err, host.ErrNoLog) {
 		s.Logf("%s: %s does not find its log", m, r)
@@ -224,6 +224,7 @@ func (r *replica) finishCheck(v host.Verdict) {
 		r.wakeMember()
 		return
 	}
+	r.sim.absence.checkResume(r)
 	if m := r.machine; m.dir.copied && m.dir.admitted && r.epoch.Group.K() == 0 {
 		m.Forgetful = r.Epoch // it is one of the f there: see host.Memory
 	}

@@ -93,14 +93,6 @@ func (r *replica) accept(next *epoch, c *reconfig.Challenge, response []byte) er
 	if err := r.machine.Begin(next.document); err != nil {
 		return err
 	}
-	r.leaveOrRestart(next)
+	r.leaveOrRestart(next, next.document)
 	return nil
-}
-
-// noteCompletion keeps the completion, or its absence, of a change that the machine is storing.
-func (m *machine) noteCompletion(e *epoch, d *reconfig.Document) {
-	m.completions[e] = nil
-	if d.Completed() {
-		m.completions[e] = e.document.WithCompletion(d.Completion())
-	}
 }
