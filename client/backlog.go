@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/primebft/prime/internal/proto/claim"
 )
@@ -22,11 +23,12 @@ func (c *Client) postpone(ctx context.Context, p *Pending, payload []byte) bool 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b, cfg := &c.backlog, c.config()
-	if p.note != nil || c.hasNumber() || c.refusal(ctx) != nil || c.throttled() {
+	if p.note != nil || c.numbers.Available() || c.refusal(ctx) != nil || c.limiter.Throttled(time.Now()) {
 		return false
 	}
 	// One of the open updates is the claim, unless that has yet to start.
-	if max(len(c.open)-1, 0)+b.count >= cfg.Window || max(c.bytes-claim.Size, 0)+b.bytes+p.size > cfg.BufferBytes {
+	pending, pendingBytes := max(len(c.open)-1, 0), max(c.queue.bytes-claim.Size, 0)
+	if pending+b.count >= cfg.Window || pendingBytes+b.bytes+p.size > cfg.BufferBytes {
 		return false
 	}
 	previous, left, copied := b.last, make(chan struct{}), bytes.Clone(payload)
@@ -50,7 +52,7 @@ func (c *Client) postpone(ctx context.Context, p *Pending, payload []byte) bool 
 // startAfter starts a postponed update when the previous one has left the backlog, or fails it without a number.
 func (c *Client) startAfter(ctx context.Context, previous <-chan struct{}, p *Pending, payload []byte) {
 	defer close(p.numbered)
-	limited, cancel := context.WithDeadline(ctx, p.deadline)
+	limited, cancel := context.WithDeadline(ctx, p.call.Deadline())
 	defer cancel()
 	select {
 	case <-previous:
@@ -79,7 +81,7 @@ func notSubmitted(err error) error {
 
 // canNumber reports whether p may take a number now. The caller holds c.mu.
 func (c *Client) canNumber(p *Pending) bool {
-	return c.hasNumber() && (c.backlog.count == 0 || p.postponed() || p.urgent)
+	return c.numbers.Available() && (c.backlog.count == 0 || p.postponed() || p.route.Urgent)
 }
 
 func (p *Pending) postponed() bool { return p.numbered != nil }

@@ -12,13 +12,13 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/router"
 )
 
 // batchingClient returns a client with so many pending updates, numbered from 0, and one link that has no writer.
 func batchingClient(pending int) (*Client, *link) {
 	var key crypto.Signer = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
-	c := &Client{open: map[uint64]*Pending{}, id: wire.ClientID(key.Public().(ed25519.PublicKey))}
-	c.cfg.Store(&Config{Key: key, BufferBytes: 1 << 20})
+	c := newClient(&Config{Key: key, BufferBytes: 1 << 20}, time.Now)
 	c.links = []*link{{c: c, up: true, batches: wire.BatchLimits{Updates: 4, UpdateBytes: 4096}}}
 	for seq := range uint64(pending) {
 		c.open[seq] = &Pending{seq: seq, size: 1, frame: []byte{byte(seq)}, deferred: true}
@@ -38,7 +38,7 @@ func TestWhenUpdatesWaitForABatch(t *testing.T) {
 			"small share":    {12, 2, nil, maxGather},
 			"a quarter":      {12, 3, nil, 0},
 			"full batch":     {100, 4, nil, 0},
-			"retry":          {100, 2, func(p *Pending) { p.asked = 2 }, 0},
+			"retry":          {100, 2, func(p *Pending) { p.route = submitAll(t, unconnected(t, 1), 1)[0].route }, 0},
 			"signed already": {100, 2, func(p *Pending) { p.deferred = false }, 0},
 		} {
 			c, l := batchingClient(x.pending)
@@ -87,7 +87,8 @@ func TestWhichUpdatesGoAlone(t *testing.T) {
 	busy, _ := batchingClient(2)
 	certificate := reconfig.Decision{Epoch: 2, Until: time.Unix(1, 0), Votes: []reconfig.Vote{{Replica: 1}}}.Payload()
 	got := []bool{busy.batchable(&Pending{}, nil), idle.batchable(&Pending{}, nil),
-		busy.batchable(&Pending{urgent: true}, nil), busy.batchable(&Pending{again: true}, nil),
+		busy.batchable(&Pending{route: router.Route{Urgent: true}}, nil),
+		busy.batchable(&Pending{again: true}, nil),
 		busy.batchable(&Pending{size: 2048}, nil), busy.batchable(&Pending{}, certificate)}
 	if !got[0] || slices.Contains(got[1:], true) {
 		t.Errorf("ordinary, lone, urgent, resumed, large, certificate: batched %v", got)

@@ -134,6 +134,9 @@ func (c *Config) fill() error {
 	return c.check()
 }
 
+// spare returns f+k, the number of replicas that may be faulty or unavailable.
+func (c *Config) spare() int { return max(c.F, (len(c.Replicas)-c.F-1)/2) }
+
 func (c *Config) check() error {
 	if c.F < 0 || len(c.Replicas) < c.F+1 {
 		return fmt.Errorf("client: %d replicas with f = %d: at least f+1 are needed", len(c.Replicas), c.F)

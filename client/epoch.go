@@ -1,6 +1,9 @@
 package client
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // reconsider looks at the updates without a result when the configuration has changed. It returns those that have to be
 // made anew, because clients sign them now or do not any more, with their payloads. The caller holds c.mu.
@@ -10,8 +13,8 @@ func (c *Client) reconsider(before, now *Config) (again map[*Pending][]byte) {
 	again = map[*Pending][]byte{}
 	for p := c.queue.first; p != nil; {
 		at := p
-		p = p.next          // before at is removed
-		at.timing = untimed // the ranking may be a new one
+		p = p.next               // before at is removed
+		at.route.StopMeasuring() // the ranking may be a new one
 		switch {
 		case c.removed:
 			c.end(at, Result{}, &OutcomeUnknownError{at.seq, ErrNotAdmitted})
@@ -21,7 +24,7 @@ func (c *Client) reconsider(before, now *Config) (again map[*Pending][]byte) {
 			}
 		case !same || at.early || at.update.Spent() != 0: // a reset may have undone what the replicas said
 			at.anew()
-			c.ask(at)
+			c.router.Send(c.routed(at), time.Now())
 		}
 	}
 	return again

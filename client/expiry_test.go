@@ -2,7 +2,6 @@ package client
 
 import (
 	"testing"
-	"time"
 
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/outcome"
@@ -56,7 +55,6 @@ func TestOnlyAnEarlierReportOfTheConnectionExcludes(t *testing.T) {
 	} {
 		for _, why := range []clientwire.Why{0, clientwire.Duplicate, clientwire.Expired} {
 			c := unconnected(t, 8)
-			c.clock = time.Now
 			progress := func(l *link, ordinal uint64) {
 				c.reported(l, report{epoch: 1, Progress: clientwire.Progress{Ordinal: ordinal, Writes: true}})
 			}

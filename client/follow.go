@@ -166,10 +166,8 @@ func (c *Client) enterEpoch(found *succession.Found) error {
 	c.link()
 	c.removed = !found.Submits(c.id)
 	again := c.reconsider(before, &cfg)
-	if c.renumbering.open() {
-		clear(c.renumbering.answers)
-		c.askNumbers()
-	}
+	c.numbers.DiscardAnswers()
+	c.sendSurvey()
 	c.mu.Unlock()
 	signal(c.change)
 	c.readings.stir()

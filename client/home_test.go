@@ -14,7 +14,7 @@ func burstTaking(t *testing.T, c *Client, count int, latency time.Duration) []*P
 	updates := submitAll(t, c, count)
 	for range latency / (100 * time.Millisecond) {
 		elapse(c, 100*time.Millisecond)
-		c.links[0].probe.heard()
+		c.links[0].probe.Heard()
 	}
 	for _, p := range updates {
 		succeed(c, p)
@@ -28,7 +28,7 @@ func TestDistantClientLeavesHomeOnlyBeyondTheBound(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := distant(t, 2, 100*time.Millisecond)
 			copies := extraCopies(burstTaking(t, c, 100, latency))
-			atHome := c.router.Current(c.router.now(), c.usable).Replica == 0
+			atHome := c.router.Current(time.Now()) == 0
 			if atHome != stays || stays && copies > 2*copyBurst {
 				t.Errorf("after %v: at home %v, %d copies", latency, atHome, copies)
 			}
@@ -44,11 +44,11 @@ func TestHomeGetsUpdatesWhileTheClientIsAway(t *testing.T) {
 		burstTaking(t, c, 1, 4100*time.Millisecond) // r3 gets the last copy
 		p := submitAll(t, c, 1)[0]
 		refuseAsOverloaded(c, p, 1)
-		if p.asked != away.With(1) {
-			t.Errorf("the update went to %v, want r1 and r3", p.asked)
+		if p.route.Asked() != away.With(1) {
+			t.Errorf("the update went to %v, want r1 and r3", p.route.Asked())
 		}
-		if next := submitAll(t, c, 2)[0]; next.asked != away {
-			t.Errorf("after home's refusal, an update went to %v, want r3", next.asked)
+		if next := submitAll(t, c, 2)[0]; next.route.Asked() != away {
+			t.Errorf("after home's refusal, an update went to %v, want r3", next.route.Asked())
 		}
 	})
 }
@@ -70,7 +70,7 @@ func TestSelectiveHomeIsNotExcused(t *testing.T) {
 			burstTaking(t, c, 2, 300*time.Millisecond)
 			burstTaking(t, c, 0, 2*time.Second)
 			end(t, c, dropped)
-			if c.router.Current(c.router.now(), c.usable).Replica == 0 {
+			if c.router.Current(time.Now()) == 0 {
 				t.Errorf("%s: the client stays at home", name)
 			}
 		})
@@ -82,7 +82,7 @@ func TestShortDeadlineLeavesHomeNoGrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := distant(t, 1, 100*time.Millisecond)
 		c.config().Timeout = 3 * time.Second
-		if wait := time.Until(submitAll(t, c, 1)[0].retry); wait != 2*time.Second {
+		if wait := time.Until(submitAll(t, c, 1)[0].route.RetryAt()); wait != 2*time.Second {
 			t.Errorf("the retry is due after %v, want 2s", wait)
 		}
 	})
@@ -100,11 +100,11 @@ func TestSuddenLoadLeavesDistantClientAtHome(t *testing.T) {
 		refuseAsOverloaded(c, updates[1], 1)
 		burstTaking(t, c, 0, 700*time.Millisecond)
 		for i, p := range updates {
-			if p.asked.Len() != 2 {
-				t.Errorf("update %d went to %v, want two replicas", i, p.asked)
+			if p.route.Asked().Len() != 2 {
+				t.Errorf("update %d went to %v, want two replicas", i, p.route.Asked())
 			}
 			succeed(c, p)
-			if c.router.Current(c.router.now(), c.usable).Replica != 0 {
+			if c.router.Current(time.Now()) != 0 {
 				t.Fatalf("update %d has moved the client", i)
 			}
 		}
@@ -120,8 +120,8 @@ func TestOverloadedHomeGetsNoCopiesDuringItsEarlyTrials(t *testing.T) {
 			refuseAsOverloaded(c, p, 1)
 			succeed(c, p)
 			burstTaking(t, c, 0, wait)
-			if next := submitAll(t, c, 2)[1]; next.asked.Len() != want { // the first is home's trial
-				t.Errorf("%v after the refusal, an update went to %v, want %d replicas", wait, next.asked, want)
+			if next := submitAll(t, c, 2)[1]; next.route.Asked().Len() != want { // the first is home's trial
+				t.Errorf("%v later, an update went to %v, want %d replicas", wait, next.route.Asked(), want)
 			}
 		})
 	}

@@ -22,7 +22,11 @@ func (c *Client) group() outcome.Group {
 func (c *Client) wants(from *link, seq uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.checkSharing(from, seq)
+	keyShared := c.numbers.NoteReply(from.id, seq)
+	if keyShared {
+		c.config().Log.Warn("another process has submitted an update with this key, so updates can be lost; give each "+
+			"process its own key, or run prime change rules=8", "number", seq)
+	}
 	p := c.open[seq]
 	return p != nil && p.update.Wants(from.id)
 }
@@ -51,7 +55,7 @@ func (c *Client) reply(from *link, r *clientwire.Reply, digest [32]byte) {
 	if cfg.Receipts {
 		result.Signed = c.signed(p)
 	}
-	c.noteResult(p)
+	c.limiter.NoteResult(p.began, time.Now())
 	c.end(p, result, nil)
 }
 
@@ -63,30 +67,30 @@ func (c *Client) refused(by *link, f clientwire.Refused) {
 	if p == nil || by.gone || !p.update.Refuse(c.group(), by.source(p), f) {
 		return
 	}
+	now, exhausted := time.Now(), false
+	if f.Why == clientwire.Overloaded {
+		c.router.NoteOverloaded(by.id, now)
+		overloadBegan := c.limiter.NoteOverloaded(by.id, now)
+		if overloadBegan {
+			c.router.ReturnHome()
+		}
+	}
 	if f.Why == clientwire.Overloaded || f.Why == clientwire.Closing {
-		if f.Why == clientwire.Overloaded {
-			c.noteOverloaded(by.id)
-		}
-		reachable := c.reachable()
-		if c.throttleRefusal(p, p.update.AllBusy(c.group(), reachable)); p.update.Exhaust(c.group(), reachable) {
-			c.backOff(p)
-			return
-		}
+		reachable := c.router.Reachable()
+		c.limiter.Refused(&p.call, &p.update, p.update.AllBusy(c.group(), reachable), len(c.open), now)
+		exhausted = p.update.Exhaust(c.group(), reachable)
 	}
-	if !c.conclude(p) {
-		c.askInstead(by, p)
-	}
-}
-
-// backOff postpones an update that every replica has refused. The pause does not wait for the leader, and so does not
-// grow with the round trip. The caller holds c.mu.
-func (c *Client) backOff(p *Pending) {
-	if p.failFast {
+	switch {
+	case exhausted && p.failFast:
 		c.fail(p, ErrOverloaded)
-		return
+	case exhausted:
+		c.router.BackOff(&p.route, now)
+	default:
+		decided := c.conclude(p)
+		if !decided {
+			c.router.Refused(c.routed(p), by.id, now)
+		}
 	}
-	p.backoff = min(max(2*p.backoff, c.config().Retry/promptShare), c.config().Retry)
-	p.retry, p.timing = time.Now().Add(p.backoff), untimed
 }
 
 // conclude acts on a new state, and reports whether the update needs no further replica to introduce it. The caller
@@ -110,13 +114,21 @@ func (c *Client) conclude(p *Pending) bool {
 			}
 		}
 		c.end(p, Result{}, c.failure(p))
-	case state == outcome.Expired && !c.repeats(p),
+	case state == outcome.Expired && !p.repeats(c.numbers.Mode()),
 		!p.again && (state == outcome.Excluded || p.update.Why() == clientwire.Unavailable):
 		c.replaceNumbers(p)
 	default:
 		c.end(p, Result{}, c.failure(p))
 	}
 	return true
+}
+
+// settle asks all other replicas about an update whose number is spent, with a deadline that no replica can postpone.
+func (c *Client) settle(p *Pending) {
+	if p.verdictAt.IsZero() {
+		p.verdictAt = time.Now().Add(c.retryInterval())
+	}
+	c.router.Broadcast(c.routed(p))
 }
 
 // failure returns the error for a final state without a result.
@@ -152,7 +164,7 @@ func (c *Client) giveUp(p *Pending, cause error) {
 		cause = fmt.Errorf("%w (%w)", ErrResultsDiffer, cause)
 	case state == outcome.Refused && errors.Is(cause, context.DeadlineExceeded):
 		cause = fmt.Errorf("%w (%w)", ErrOverloaded, cause)
-	case p.congested && errors.Is(cause, context.DeadlineExceeded):
+	case p.call.Congested() && errors.Is(cause, context.DeadlineExceeded):
 		cause = fmt.Errorf("%w (%w)", outcome.ErrCongested, cause)
 	}
 	c.end(p, Result{}, &OutcomeUnknownError{p.seq, cause})
@@ -178,12 +190,12 @@ func (c *Client) end(p *Pending, r Result, err error) {
 	if c.open[p.seq] != p {
 		return
 	}
-	c.throttleEnd(p)
-	c.learn(p, err)
+	now := time.Now()
+	c.limiter.Finish(&p.call, &p.update, p.began, now)
+	c.router.Finish(c.routed(p), c.config().ending(err), now)
 	c.callers.observe(len(c.open))
 	delete(c.open, p.seq)
 	c.queue.remove(p)
-	c.bytes -= p.size
 	p.result, p.err, p.frame = r, err, nil
 	if p.detach != nil {
 		p.detach()

@@ -11,24 +11,39 @@ import (
 
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/numbering"
 )
 
-// unconnected returns a client whose four links only collect frames. The test plays the replicas and the clock.
-func unconnected(t *testing.T, window int) *Client {
+// unconnected returns a client whose four links only collect frames, and whose numbers come from the clock. The test
+// plays the replicas and the timers.
+func unconnected(t *testing.T, window int, edits ...func(*Config)) *Client {
+	c := undecided(t, window, edits...)
+	c.numbers.Decide(0, len(c.links), numbering.ClusterTime{})
+	return c
+}
+
+// undecided is like unconnected, before the replicas have said how to number updates.
+func undecided(t *testing.T, window int, edits ...func(*Config)) *Client {
 	cfg := &Config{F: 1, Key: ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), Window: window, UpdateBytes: 1,
 		BufferBytes: 1 << 20, Retry: 2 * time.Second, Timeout: 30 * time.Second}
-	c := &Client{life: t.Context(), stop: func() {}, numbers: clientwire.NewSequence(time.Now()),
-		open: map[uint64]*Pending{}, turn: make(chan struct{}, 1), shedding: make(chan struct{}, maxShedding)}
-	cfg.Replicas = make([]Replica, 4)
-	c.cfg.Store(cfg)
-	c.router = newRouter(cfg)
-	for id := range 4 {
+	for _, edit := range edits {
+		edit(cfg)
+	}
+	cfg.Replicas = make([]Replica, 3*cfg.F+1)
+	c := newClient(cfg, time.Now)
+	c.life, c.stop = t.Context(), func() {}
+	for id := range cfg.Replicas {
 		l, _ := newLink(c, Replica{ID: id + 1})
 		l.up = true
 		c.links = append(c.links, l)
 	}
+	c.router.Reset(c.routerConfig(), time.Now())
+	c.configure()
 	return c
 }
+
+// defaultRetry configures a client as if the program had not set Retry.
+func defaultRetry(cfg *Config) { cfg.adaptive = true }
 
 // copies returns how many times an update has been sent to each replica.
 func copies(c *Client, frameBytes int) (all []int) {
@@ -54,7 +69,7 @@ func TestLateRefusalEndsInErrOverloaded(t *testing.T) {
 		t.Fatal(err)
 	}
 	frameBytes := len(p.frame)
-	c.review(p.retry)
+	c.review(p.route.RetryAt())
 	refuseAsOverloaded(c, p, 1, 2, 3, 4)
 	if got := copies(c, frameBytes); !slices.Equal(got, []int{1, 1, 1, 1}) || !errors.Is(p.err, ErrOverloaded) {
 		t.Errorf("the replicas got %v copies, and the outcome is %v", got, p.err)
@@ -72,7 +87,7 @@ func TestRefusalsDoNotPostponeTheRetry(t *testing.T) {
 			t.Fatal(err)
 		}
 		refuseAsOverloaded(c, p, 1, 2, 3)
-		if wait := time.Until(p.retry); wait != 2*c.config().Retry {
+		if wait := time.Until(p.route.RetryAt()); wait != 2*c.config().Retry {
 			t.Errorf("the next attempt is after %v", wait)
 		}
 	})
@@ -207,7 +222,7 @@ func TestThrottle(t *testing.T) {
 		check("a cancellation", 11)
 		refuseAsOverloaded(c, p[3], 1, 2, 3)
 		succeed(c, p[3])
-		for range shedShare / promptShare {
+		for range shedShare / 4 { // after a quarter of Retry, an update is no longer prompt
 			check("a success after f+2 refusals", 10)
 		}
 		succeed(c, p[4])
@@ -244,7 +259,7 @@ func TestThrottleBlocksAndSparesUrgentUpdates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, began := unconnected(t, 100), time.Now()
 		refuseAsOverloaded(c, submitAll(t, c, 2)[0], 1, 2, 3, 4)
-		if p, err := c.SubmitAsync(t.Context(), nil, Urgent()); err != nil || p.asked.Len() != c.enough() {
+		if p, err := c.SubmitAsync(t.Context(), nil, Urgent()); err != nil || p.route.Asked().Len() != c.enough() {
 			t.Fatalf("an urgent update was not sent: %v", err)
 		}
 		var last *Pending

@@ -24,13 +24,13 @@ func TestHasFrame(t *testing.T) {
 func TestBacklogEndsWithTheNextPong(t *testing.T) {
 	t.Parallel()
 	_, l := batchingClient(0)
-	l.probe.unanswered.Store(true)
 	l.setBacklogged(true)
 	l.setBacklogged(true)
-	if ping := clientwire.AppendPing(nil, clientwire.KindPing, 1); !bytes.Equal(l.buf, ping) || l.probe.armed() {
-		t.Errorf("during a backlog, the client sends %x, and the probe is armed: %v", l.buf, l.probe.armed())
+	ping := clientwire.AppendPing(nil, clientwire.KindPing, 1)
+	if !bytes.Equal(l.buf, ping) || !l.probe.Backlogged() {
+		t.Errorf("during a backlog, the client sends %x, and the probe can fail: %v", l.buf, !l.probe.Backlogged())
 	}
-	if l.setBacklogged(false); !l.probe.armed() {
-		t.Error("the probe is not armed after the backlog")
+	if l.setBacklogged(false); l.probe.Backlogged() {
+		t.Error("the probe cannot fail after the backlog")
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/numbering"
 	"github.com/primebft/prime/internal/rpc/outcome"
 )
 
@@ -24,10 +25,9 @@ type reports struct {
 	position    outcome.Position // it has been executed
 	last        outcome.Position // the last position that was not zero
 	readOnly    bool
-	old         int       // number of old replicas
-	stale       group.Set // replicas that have advised new blocks
-	connections uint64    // how many have reported
-	baseline    baseline  // nil if it is out of date
+	old         int      // number of old replicas
+	connections uint64   // how many have reported
+	baseline    baseline // nil if it is out of date
 }
 
 // baseline is the last reported ordinal of each connection at one moment. It is immutable, and updates share it.
@@ -75,13 +75,7 @@ func (c *Client) reported(l *link, r report) {
 			l.watch(uint64(topic))
 		}
 	}
-	if r.Stale {
-		c.reports.stale = c.reports.stale.With(l.id)
-	}
-	if c.reports.stale.Len() >= c.enough() {
-		c.reports.stale = 0
-		c.blocks.drop()
-	}
+	c.numbers.NoteReport(l.id, r.Stale)
 	c.summarize()
 }
 
@@ -108,15 +102,7 @@ func (c *Client) summarize() {
 	}
 	c.reports.old, c.reports.readOnly = old, readOnly >= c.enough()
 	c.locate(positions)
-	if claims >= c.enough() {
-		c.numbering = byBlocks
-	} else if c.numbering == undecided && len(positions)-claims >= c.enough() {
-		c.numbering = byClock
-		// An update that is too far ahead would have an unknown outcome until ordered time reaches its number.
-		if now, latest := c.reportedTimes(); now != 0 && c.numbers.Last() > latest+clientwire.Ahead/2 {
-			c.numbers = clientwire.NewSequence(time.UnixMicro(int64(latest)))
-		}
-	}
+	c.numbers.Decide(claims, len(positions)-claims, c.clusterTime())
 	c.wake()
 }
 
@@ -130,21 +116,20 @@ func (c *Client) locate(positions []outcome.Position) {
 	}
 	slices.SortFunc(positions, outcome.Position.Compare)
 	for i, at := range positions[:len(positions)-f] {
-		if c.blocks.enter(at.Epoch); at.Epoch == positions[i+f].Epoch {
+		c.numbers.EnterEpoch(at.Epoch)
+		if at.Epoch == positions[i+f].Epoch {
 			c.reports.reach(at)
 		}
 	}
 }
 
-// reportedTimes estimates the replicas' present times, in microseconds. A correct replica has reached now, which is 0
-// with fewer than f+1 reports. None is beyond latest. The caller holds c.mu.
-func (c *Client) reportedTimes() (now, latest uint64) {
-	times := make([]uint64, len(c.links))
+// clusterTime extrapolates the times in the replicas' last reports to the present. The caller holds c.mu.
+func (c *Client) clusterTime() numbering.ClusterTime {
+	var times [group.MaxReplicas]uint64
 	for i, l := range c.links {
 		if r := &l.report; r.Time != 0 {
 			times[i] = r.Time + uint64(time.Since(r.at).Microseconds())
 		}
 	}
-	slices.Sort(times)
-	return times[len(times)-c.enough()], times[len(times)-1]
+	return numbering.NewClusterTime(times[:len(c.links)], c.config().F)
 }

@@ -44,7 +44,7 @@ func (l *link) timePong(number uint64) {
 		l.trips.ping = 0
 	}
 	l.mu.Unlock()
-	if valid && !l.probe.backlogged.Load() {
+	if valid && !l.probe.Backlogged() {
 		l.measured(sample)
 	}
 }
@@ -65,7 +65,7 @@ func (l *link) measured(sample time.Duration) {
 	}
 	slices.Sort(all)
 	c.roundTrip.Store(int64(all[max(0, len(all)-c.enough())]))
-	c.router.SetRoundTrip(c.RoundTrip())
+	c.configure()
 }
 
 // RoundTrip returns the (f+1)-th longest of the client's round-trip times to the replicas. Byzantine replicas cannot

@@ -14,17 +14,11 @@ const farRoundTrip = 300 * time.Millisecond
 
 // distant is unconnected with default timers and 3f+1 replicas at one distance.
 func distant(t *testing.T, f int, roundTrip time.Duration) *Client {
-	c := unconnected(t, 1024)
-	cfg := c.config()
-	cfg.F, cfg.Replicas, cfg.adaptive, cfg.defaultTimeout = f, make([]Replica, 3*f+1), true, true
-	for c.router = newRouter(cfg); len(c.links) < len(cfg.Replicas); {
-		l, _ := newLink(c, Replica{ID: len(c.links) + 1})
-		l.up, c.links = true, append(c.links, l)
-	}
+	c := unconnected(t, 1024, defaultRetry, func(cfg *Config) { cfg.F, cfg.defaultTimeout = f, true })
 	for _, l := range c.links {
 		l.measured(roundTrip)
 	}
-	c.router.expect(3 * roundTrip) // as Dial does
+	c.router.Expect(3 * roundTrip) // as Dial does
 	return c
 }
 
@@ -91,8 +85,8 @@ func TestSlowLeaderCausesNoCopies(t *testing.T) {
 			c := distant(t, 1, roundTrip)
 			callTaking(t, c, roundTrip*5/2)
 			for range 2 {
-				if p := callTaking(t, c, slow); p.asked != group.Set(0).With(1) {
-					t.Errorf("round trip %v: the update went to %v", roundTrip, p.asked)
+				if p := callTaking(t, c, slow); p.route.Asked() != group.Set(0).With(1) {
+					t.Errorf("round trip %v: the update went to %v", roundTrip, p.route.Asked())
 				}
 			}
 		})
@@ -106,7 +100,7 @@ func TestDistantClientReturnsHomeSoonAfterAPause(t *testing.T) {
 		callTaking(t, c, time.Second)
 		callTaking(t, c, 9*time.Second)
 		away := 0
-		for ; away < 100 && c.router.Current(c.router.now(), c.usable).Replica != 0; away++ {
+		for ; away < 100 && c.router.Current(time.Now()) != 0; away++ {
 			callTaking(t, c, time.Second)
 		}
 		if away == 0 || away > 5 {
@@ -123,16 +117,16 @@ func TestFaultyHomesCostOneRetryEach(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f, roundTrip := 1+int(seed%3), []time.Duration{time.Millisecond, farRoundTrip}[seed%2]
 			c, random := distant(t, f, roundTrip), rand.New(rand.NewPCG(seed, 0))
-			c.router.expect(c.retryInterval() / time.Duration(1+random.IntN(8)))
+			c.router.Expect(c.retryInterval() / time.Duration(1+random.IntN(8)))
 			p, faulty := submitAll(t, c, 1)[0], group.Set(0)
 			for _, l := range c.links[:f] {
 				faulty = faulty.With(l.id)
 			}
 			limit := (bound.Caller(0, roundTrip, f) - bound.Caller(0, roundTrip, 0)) / 2
-			if !c.router.Distant() {
+			if roundTrip != farRoundTrip {
 				limit -= homeGrace
 			}
-			for p.asked.Minus(faulty) == 0 {
+			for p.route.Asked().Minus(faulty) == 0 {
 				if time.Since(p.began) >= limit {
 					t.Fatalf("seed %d: no correct replica has the update after %v", seed, limit)
 				}
@@ -140,7 +134,7 @@ func TestFaultyHomesCostOneRetryEach(t *testing.T) {
 				case 0:
 					refuseAsOverloaded(c, p, l.id)
 				case 1:
-					l.probe.heard()
+					l.probe.Heard()
 				case 2, 3:
 					c.linkDown(l)
 					c.linkUp()

@@ -10,6 +10,13 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
+// The router's limits, as these tests expect them.
+const (
+	copyBurst   = 8
+	homeGrace   = 2 * time.Second
+	largeUpdate = 16 << 10
+)
+
 // elapse runs the client's timers for a span of virtual time.
 func elapse(c *Client, span time.Duration) {
 	for end := time.Now().Add(span); time.Now().Before(end); {
@@ -19,7 +26,7 @@ func elapse(c *Client, span time.Duration) {
 
 func extraCopies(updates []*Pending) (count int) {
 	for _, p := range updates {
-		count += p.asked.Len() - 1
+		count += p.route.Asked().Len() - 1
 	}
 	return count
 }
@@ -33,8 +40,7 @@ func TestEarlyCopiesAreLimited(t *testing.T) {
 		succeeded, want int
 	}{{false, 0, 0}, {true, 0, copyBurst}, {true, 1, 500}} {
 		synctest.Test(t, func(t *testing.T) {
-			client := unconnected(t, 1000)
-			client.config().adaptive = c.adaptive
+			client := unconnected(t, 1000, func(cfg *Config) { cfg.adaptive = c.adaptive })
 			succeed(client, submitAll(t, client, 1)[0])
 			updates := submitAll(t, client, 500)
 			elapse(client, 60*time.Millisecond)
@@ -51,8 +57,7 @@ func TestEarlyCopiesAreLimited(t *testing.T) {
 func TestNoEarlyCopiesUnderOverload(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := unconnected(t, 100)
-		c.config().adaptive = true
+		c := unconnected(t, 100, defaultRetry)
 		updates := submitAll(t, c, 10)
 		refuseAsOverloaded(c, updates[0], 1, 2, 3, 4)
 		refuseAsOverloaded(c, updates[1], 3) // which was not asked
@@ -86,15 +91,11 @@ func TestReconnectingReplicaPreventsNoVerdict(t *testing.T) {
 func TestEachSilentReplicaCostsOneRetry(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := unconnected(t, 8)
-		for c.config().F = 3; len(c.links) < 10; {
-			l, _ := newLink(c, Replica{ID: len(c.links) + 1})
-			l.up, c.links = true, append(c.links, l)
-		}
+		c := unconnected(t, 8, func(cfg *Config) { cfg.F = 3 })
 		p, asked := submitAll(t, c, 1)[0], []int(nil)
 		for range 5 {
 			elapse(c, c.config().Retry)
-			asked = append(asked, p.asked.Len())
+			asked = append(asked, p.route.Asked().Len())
 		}
 		if !slices.Equal(asked, []int{2, 3, 4, 4, 5}) {
 			t.Errorf("replicas asked after each interval: %v", asked)
@@ -108,12 +109,11 @@ func TestUpdatesLeaveOnlyADeadReplicaAtOnce(t *testing.T) {
 	t.Parallel()
 	for answers, want := range map[bool]int{false: 100, true: copyBurst} {
 		synctest.Test(t, func(t *testing.T) {
-			c := unconnected(t, 1000)
-			c.config().adaptive = true
+			c := unconnected(t, 1000, defaultRetry)
 			succeed(c, submitAll(t, c, 1)[0])
 			updates := submitAll(t, c, 100)
 			if elapse(c, 120*time.Millisecond); answers {
-				c.links[0].probe.heard()
+				c.links[0].probe.Heard()
 			}
 			succeed(c, updates[0])
 			if elapse(c, 10*time.Millisecond); extraCopies(updates) != want {
@@ -127,8 +127,7 @@ func TestUpdatesLeaveOnlyADeadReplicaAtOnce(t *testing.T) {
 func TestProbeWaitsForAWorkingReplica(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := unconnected(t, 1000)
-		c.config().adaptive = true
+		c := unconnected(t, 1000, defaultRetry)
 		succeed(c, submitAll(t, c, 1)[0])
 		updates := submitAll(t, c, 100)
 		elapse(c, 120*time.Millisecond)

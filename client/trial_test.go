@@ -30,7 +30,7 @@ func staysHome(t *testing.T, size int, step time.Duration) bool {
 			now := <-time.After(time.Millisecond)
 			c.review(now)
 			burst = slices.DeleteFunc(burst, func(p *Pending) bool {
-				if p.asked.Len() > 1 && due[p].Sub(now) > single {
+				if p.route.Asked().Len() > 1 && due[p].Sub(now) > single {
 					due[p] = now.Add(single)
 				}
 				if now.Before(due[p]) {
@@ -40,7 +40,7 @@ func staysHome(t *testing.T, size int, step time.Duration) bool {
 				return true
 			})
 		}
-		if c.router.Current(c.router.now(), c.usable).Replica != 0 {
+		if c.router.Current(time.Now()) != 0 {
 			return false
 		}
 	}
@@ -64,22 +64,4 @@ func TestOwnQueueDoesNotMoveAClient(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestRefusingHomeGetsNoExtraTime(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := distant(t, 1, farRoundTrip)
-		for i := range 8 {
-			c.noteOverloaded(1)
-			<-time.After(c.retryInterval() / 2)
-			if !c.homeRefuses() {
-				t.Fatalf("refusal %d was forgotten", i+1)
-			}
-		}
-		<-time.After(c.retryInterval() * 5 / 2)
-		if c.homeRefuses() {
-			t.Error("the last refusal still counts after three retry intervals")
-		}
-	})
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/numbering"
 	"github.com/primebft/prime/internal/rpc/outcome"
 )
 
@@ -45,7 +46,6 @@ func TestSentUpdateHasUnknownOutcome(t *testing.T) {
 	} {
 		for _, opts := range [][]Option{nil, {FailFast()}} {
 			c := unconnected(t, 8)
-			c.clock = time.Now
 			p, _ := c.SubmitAsync(t.Context(), nil, opts...)
 			for _, l := range c.links {
 				c.refused(l, clientwire.Refused{Seq: p.seq, Why: why})
@@ -61,23 +61,24 @@ func TestSentUpdateHasUnknownOutcome(t *testing.T) {
 func TestReportsNeedACorrectReplica(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := unconnected(t, 8)
-		c.numbering, c.blocks = undecided, blocks{next: []uint64{1}, epoch: 1}
+		c := undecided(t, 8)
+		c.numbers.AddBlock(numbering.Claim{}, 1)
 		correct := report{epoch: 1, Progress: clientwire.Progress{Ordinal: 5, Time: 7, Writes: true, Claims: true}}
 		c.reported(c.links[0], report{epoch: 9, Progress: clientwire.Progress{Ordinal: 99, Time: 99, Stale: true}})
 		c.reported(c.links[1], correct)
-		if now, _ := c.reportedTimes(); now != 7 || c.hasNumber() || c.reports.readOnly || c.reports.position.Ordinal != 0 {
-			t.Errorf("time %d, numbering %d, %+v", now, c.numbering, c.reports)
+		now, _ := c.clusterTime().Present(time.Now())
+		if now != 7 || c.numbers.Available() || c.reports.readOnly || c.reports.position.Ordinal != 0 {
+			t.Errorf("time %d, numbering %d, %+v", now, c.numbers.Mode(), c.reports)
 		}
 		c.reported(c.links[2], correct)
-		if c.numbering != byBlocks || !c.hasNumber() || c.reports.position.Ordinal != 5 {
-			t.Errorf("numbering %d, %+v", c.numbering, c.blocks)
+		if c.numbers.Mode() != numbering.ByBlocks || !c.numbers.Available() || c.reports.position.Ordinal != 5 {
+			t.Errorf("numbering %d, %+v", c.numbers.Mode(), c.reports)
 		}
 		stale, later := correct, correct
 		stale.Stale, later.epoch = true, 2
 		for _, r := range []report{stale, later} {
-			c.blocks.next = []uint64{1}
-			if c.reported(c.links[1], r); c.hasNumber() {
+			c.numbers.AddBlock(numbering.Claim{}, 1)
+			if c.reported(c.links[1], r); c.numbers.Available() {
 				t.Errorf("the block survives %+v", r)
 			}
 		}
@@ -104,7 +105,6 @@ func TestUpdateAfterRestoreFromCopies(t *testing.T) {
 	for lostTogether := range 5 {
 		for _, later := range []uint64{3, 60} { // the ordinal at which the client reaches the second replica
 			c := unconnected(t, 8)
-			c.clock = time.Now
 			for _, l := range c.links {
 				c.reported(l, at(52))
 			}
@@ -145,7 +145,6 @@ func TestResumeOfARefusedPayloadEnds(t *testing.T) {
 func TestEpochChangeAfterRestoreFromCopies(t *testing.T) {
 	t.Parallel()
 	c := unconnected(t, 8)
-	c.clock = time.Now
 	connect := func(epoch uint32, ordinal uint64) {
 		for _, l := range c.links {
 			c.reported(l, report{epoch: epoch, Progress: clientwire.Progress{Ordinal: ordinal, Writes: true}})

@@ -8,7 +8,18 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/proto/claim"
+	"github.com/primebft/prime/internal/rpc/numbering"
 	"github.com/primebft/prime/internal/rpc/outcome"
+)
+
+// This file makes a call wait until the session window, the buffer and the limiter allow its update.
+
+const (
+	// shedShare is the fraction of Config.Retry after which a FailFast update over the throttle's limit fails. The
+	// delay keeps a program that retries without a pause from spinning.
+	shedShare = 20
+	// maxShedding is how many updates may wait for that delay. SubmitAsync blocks beyond it, as at a full window.
+	maxShedding = 1024
 )
 
 // awaitCapacity waits until p fits, but not beyond its deadline. The caller holds c.mu, which is released meanwhile.
@@ -23,36 +34,54 @@ func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
 	}
 	admitted := func() bool { return (p.again || c.windowOpen() && c.canNumber(p)) && !c.delayed(p) }
 	// An urgent update must not queue behind those that the throttle delays, nor the backlog behind later calls.
-	if (p.seq == 0 || p.again) && !admitted() && !p.urgent && !p.postponed() && c.takeTurn(ctx, p) {
-		_ = c.await(ctx, admitted) // the next call returns the same error
-		c.passTurn()               // a call that waits only for buffer space must not hold up smaller updates
+	if (p.seq == 0 || p.again) && !admitted() && !p.route.Urgent && !p.postponed() {
+		c.awaitInLine(ctx, p, admitted) // a call that waits only for buffer space must not hold up smaller updates
 	}
 	err := c.await(ctx, func() bool { return c.fits(p) })
-	late := err == nil && c.tooLate(p) || errors.Is(err, context.DeadlineExceeded)
+	now := time.Now()
+	late := err == nil && c.limiter.TooLate(&p.call, now) || errors.Is(err, context.DeadlineExceeded)
 	if late {
-		c.line.missed = time.Now()
+		c.limiter.NoteLateCall(now)
 	}
 	switch {
-	case late && err == nil && p.seq == 0 && !p.urgent:
+	case late && err == nil && p.seq == 0 && !p.route.Urgent:
 		return ErrOverloaded
-	case late && p.again && c.throttles(p):
+	case late && p.again && !p.bypassesThrottle(c.numbers.Mode()) && c.limiter.Throttled(now):
 		return &OutcomeUnknownError{p.seq, fmt.Errorf("%w (%w)", outcome.ErrCongested, context.DeadlineExceeded)}
 	case !errors.Is(err, context.DeadlineExceeded):
 		return err
-	case p.seq == 0 && !c.hasNumber():
+	case p.seq == 0 && !c.numbers.Available():
 		return fmt.Errorf("%w: %w", err, errNoNumbers)
 	}
 	return fmt.Errorf("%w: %w", err, errFull)
 }
 
+// awaitInLine is like await, but first waits for the call's turn. The caller's next await reports any error.
+func (c *Client) awaitInLine(ctx context.Context, p *Pending, ready func() bool) {
+	ticket, hasTurn := c.limiter.TakeTurn(&p.call)
+	if !hasTurn {
+		c.mu.Unlock()
+		select {
+		case <-ticket.Granted:
+		case <-ctx.Done():
+		}
+		c.mu.Lock()
+		hasTurn = c.limiter.LeaveLine(ticket)
+	}
+	if hasTurn {
+		_ = c.await(ctx, ready)
+		c.limiter.PassTurn(time.Now())
+	}
+}
+
 // await waits until ready returns true, or no update can be submitted. It releases c.mu meanwhile.
 func (c *Client) await(ctx context.Context, ready func() bool) error {
-	for failure := c.blocks.failure; ; {
+	for failure := c.claimFailure; ; {
 		if err := c.refusal(ctx); err != nil || ready() {
 			return err
 		}
-		if c.blocks.failure != failure {
-			return c.blocks.failure
+		if c.claimFailure != failure {
+			return c.claimFailure
 		}
 		if c.room == nil {
 			c.room = make(chan struct{})
@@ -91,9 +120,9 @@ func (c *Client) enter(ctx context.Context, p *Pending) error {
 		return err
 	}
 	if p.seq == 0 {
-		p.seq, c.gave = c.takeNumber(), true
-	} else if err := c.resumeNumber(p.seq); err != nil {
-		return err
+		p.seq = c.numbers.Take()
+	} else if err := c.numbers.Resume(p.seq, c.clusterTime()); err != nil {
+		return fmt.Errorf("client: %w", err)
 	}
 	c.add(p)
 	return nil
@@ -101,28 +130,27 @@ func (c *Client) enter(ctx context.Context, p *Pending) error {
 
 // add makes an update with a number pending, before that number is revealed. The caller holds c.mu.
 func (c *Client) add(p *Pending) {
-	p.update.Born, p.update.Owned = c.reports.position, p.again || c.numbering == byBlocks
+	p.update.Born, p.update.Owned = c.reports.position, p.again || c.numbers.Mode() == numbering.ByBlocks
 	p.update.Earlier = c.reports.last
 	p.baseline = c.currentBaseline()
 	if p.again {
 		p.update.Resume()
 	}
-	c.sharing.use(p.seq)
+	c.numbers.NotePending(p.seq)
 	if p.again || !slices.Contains(c.watched, claim.TopicOf(p.seq)) {
 		c.watch(p.seq)
 	}
 	if len(c.open) == 0 {
-		signal(c.due)
+		signal(c.queue.due)
 	}
 	c.open[p.seq], p.began = p, time.Now()
 	c.queue.insert(p)
-	c.bytes += p.size
 }
 
 // fits reports whether there is room for p: in memory, and for a new number in the session's window, so that no number falls
 // out of it before its outcome is known.
 func (c *Client) fits(p *Pending) bool {
-	if c.bytes > 0 && c.bytes+p.size > c.config().BufferBytes {
+	if c.queue.bytes > 0 && c.queue.bytes+p.size > c.config().BufferBytes {
 		return false
 	}
 	if p.seq != 0 {
@@ -134,6 +162,41 @@ func (c *Client) fits(p *Pending) bool {
 // delayed reports whether p has to wait for the throttle.
 func (c *Client) delayed(p *Pending) bool { return (!p.failFast || p.again) && c.exceedsThrottle(p) }
 
+// exceedsThrottle reports whether the throttle holds p back.
+func (c *Client) exceedsThrottle(p *Pending) bool {
+	return !p.bypassesThrottle(c.numbers.Mode()) && !c.limiter.Admit(len(c.open), time.Now())
+}
+
+// bypassesThrottle reports whether p is always sent. That holds for urgent updates, such as the lease renewals of
+// prime-etcd, and for resumed ones that new updates could push out of the session window.
+func (p *Pending) bypassesThrottle(mode numbering.Mode) bool {
+	return p.claims || p.route.Urgent || p.repeats(mode)
+}
+
+// shed fails an update that was neither numbered nor sent. It returns an error if the context, the update's deadline
+// or Close ends the wait for a place among the maxShedding updates. The caller does not hold c.mu.
+func (c *Client) shed(ctx context.Context, p *Pending) error {
+	var expired <-chan time.Time
+	if !p.expires.IsZero() {
+		expired = time.After(time.Until(p.expires))
+	}
+	select {
+	case c.shedding <- struct{}{}:
+	case <-ctx.Done():
+		return fmt.Errorf("client: not submitted: %w", ctx.Err())
+	case <-expired:
+		return fmt.Errorf("client: not submitted: %w", context.DeadlineExceeded)
+	case <-c.life.Done():
+		return ErrClosed
+	}
+	p.err = ErrOverloaded
+	time.AfterFunc(c.retryInterval()/shedShare, func() {
+		<-c.shedding
+		p.done.release()
+	})
+	return nil
+}
+
 // wake has the waiting calls check their conditions again. The caller holds c.mu.
 func (c *Client) wake() {
 	if c.room != nil {
@@ -142,11 +205,5 @@ func (c *Client) wake() {
 	}
 }
 
-// windowOpen reports whether the next number is within the session window of the oldest pending update.
-func (c *Client) windowOpen() bool {
-	if c.numbering == byBlocks { // blocks are far apart, and their rules need no limit on the distance
-		return len(c.open) < c.config().Window
-	}
-	next := c.numbers.Last() + 1
-	return c.queue.first == nil || next < c.queue.first.seq || next-c.queue.first.seq < uint64(c.config().Window)
-}
+// windowOpen reports whether the session window allows one more new update.
+func (c *Client) windowOpen() bool { return c.numbers.WindowOpen(len(c.open), c.queue.oldest()) }

@@ -4,5 +4,8 @@
 // status requests) and reader (followers, backups and read barriers) contain both sides of their protocols. Packages
 // control and appsocket serve the Unix sockets in the data directory.
 //
+// Packages limiter, numbering, router and outcome make the decisions of the Go client, without I/O: whether an update
+// may be sent, which number it gets, which replicas receive it, and what its caller is told.
+//
 // The public client packages import this group, so it must not import the group engine.
 package rpc

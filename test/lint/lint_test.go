@@ -27,11 +27,13 @@ func TestSizes(t *testing.T) {
 	}
 }
 
+// clockwork lists the functions of package time that read the clock or wait.
+var clockwork = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "NewTimer", "NewTicker", "Tick"}
+
 // TestCoreIsDeterministic: nothing in the core may make two runs of one input differ, or wait for the world.
 func TestCoreIsDeterministic(t *testing.T) {
 	t.Parallel()
 	banned := []string{"sync", "sync/atomic", "os", "net", "log", "log/slog", "math/rand", "crypto/rand", "context", "runtime", "math"}
-	clockwork := []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "NewTimer", "NewTicker", "Tick"}
 	for _, s := range tree(t) {
 		if s.test() || !strings.HasPrefix(s.dir, "internal/core") && s.dir != "internal/engine/host" &&
 			s.dir != "internal/engine/membership" && s.dir != "internal/engine/keeper" {

@@ -1,0 +1,64 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/primebft/prime/internal/rpc/outcome"
+)
+
+// runTimers calls review whenever a timer is due. It sleeps while nothing is pending.
+func (c *Client) runTimers(life context.Context) {
+	timer := time.NewTimer(c.retryInterval())
+	defer timer.Stop()
+	for {
+		select {
+		case <-timer.C:
+		case <-c.queue.due:
+		case <-life.Done():
+			return
+		}
+		if next, any := c.review(time.Now()); any {
+			timer.Reset(time.Until(next))
+		}
+	}
+}
+
+// review looks at every pending update and says when the next is due.
+func (c *Client) review(now time.Time) (next time.Time, any bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	next = now.Add(min(c.retryInterval(), c.callTimeout()) / 4)
+	if c.numbers.SurveyExpired(now) {
+		c.endSurvey()
+	}
+	for p := c.queue.first; p != nil; {
+		at := p
+		p = p.next // before at is removed
+		c.reviewUpdate(at, now)
+		for _, t := range [...]time.Time{at.verdictAt, at.expires, at.route.RetryAt(), at.route.CopyAt()} {
+			if t.After(now) && t.Before(next) {
+				next = t
+			}
+		}
+	}
+	c.queue.reviewAt = next
+	if c.limiter.MayRise() {
+		c.wake()
+	}
+	return next, c.queue.first != nil || c.numbers.Surveying()
+}
+
+// reviewUpdate acts on the timers of one update.
+func (c *Client) reviewUpdate(p *Pending, now time.Time) {
+	reached := func(t time.Time) bool { return !t.IsZero() && !now.Before(t) }
+	switch {
+	case reached(p.verdictAt) && p.update.State() == outcome.Settling:
+		p.update.Settle(c.group())
+		c.conclude(p)
+	case reached(p.expires):
+		c.giveUp(p, context.DeadlineExceeded)
+	case p.route.Due(now):
+		c.router.Tick(c.routed(p), now)
+	}
+}

@@ -1,0 +1,139 @@
+package router
+
+import (
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/internal/proto/group"
+)
+
+func TestReconnectedHomeReturnsOnce(t *testing.T) {
+	f := newFixture(t)
+	for _, want := range []group.ID{1, 2} {
+		f.links[home].down = true
+		f.wantCurrent("home is down", 2)
+		f.links[home].down = false
+		f.wantCurrent("home has reconnected", want)
+	}
+}
+
+func TestWhichEndingsMoveTheClient(t *testing.T) {
+	for name, x := range map[string]struct {
+		route      Route
+		latency    time.Duration
+		refusers   []group.ID
+		overloaded bool
+		ending     Ending
+		want       group.ID
+	}{
+		"in time":              {latency: 299 * ms, want: 1},
+		"after an early copy":  {latency: 300 * ms, want: 2},
+		"after a retry":        {latency: 5 * time.Second, want: 3},
+		"timed out":            {ending: TimedOut, want: 2},
+		"canceled":             {latency: retry, ending: Canceled, want: 1},
+		"failed":               {latency: retry, ending: Failed, want: 1},
+		"urgent":               {route: Route{Urgent: true}, ending: TimedOut, want: 1},
+		"via":                  {route: Route{Via: 1}, ending: TimedOut, want: 1},
+		"refused":              {refusers: []group.ID{1}, want: 2},
+		"refused by f+1":       {refusers: []group.ID{1, 2}, want: 1},
+		"refused, as are many": {refusers: []group.ID{1}, overloaded: true, want: 1},
+	} {
+		f := newFixture(t)
+		f.overloaded = x.overloaded
+		u := f.submit(x.route)
+		f.elapse(x.latency)
+		f.refuse(u, x.refusers...)
+		f.wantCurrent(name+", before the end", 1)
+		f.finish(u, x.ending)
+		f.wantCurrent(name, x.want)
+	}
+}
+
+func TestSilentReplicaDoesNotTakeOver(t *testing.T) {
+	f := newFixture(t)
+	f.links[1].silent = true
+	f.wantSent(f.call(400*ms, Executed), 1, 2)
+	f.wantCurrent("r2 has not answered its Ping", 3)
+}
+
+func TestOverflowOfAQueueDoesNotMoveTheClient(t *testing.T) {
+	for _, x := range []struct {
+		adaptive bool
+		share    time.Duration // the refusal arrives after this fraction of the retry interval
+		want     group.ID
+	}{{true, 3, 1}, {false, 3, 2}, {true, 100, 2}, {true, 1, 2}} {
+		f := newFixture(t, func(cfg *Config) { cfg.Adaptive = x.adaptive })
+		f.Expect(retry / 2)
+		f.call(retry/2, Executed)
+		u := f.submit(Route{})
+		f.now = f.now.Add(retry / x.share)
+		f.refuse(u, 1)
+		f.finish(u, Executed)
+		f.wantCurrent((retry / x.share).String(), x.want)
+	}
+}
+
+// Home takes 40 ms. Only a replica that makes up for the delay of its trial copy takes over.
+func TestTrialNeedsAClearlyFasterReplica(t *testing.T) {
+	for latency, want := range map[time.Duration]group.ID{10 * ms: 2, 25 * ms: 1} {
+		f := newFixture(t)
+		for range 12 {
+			u, rest := f.submit(Route{}), 30*ms
+			f.elapse(10 * ms)
+			if u.Asked().Has(2) {
+				rest = latency
+			}
+			f.elapse(rest)
+			f.finish(u, Executed)
+		}
+		f.wantCurrent(latency.String(), want)
+	}
+}
+
+func TestHomeWinsATrialAtEqualLatency(t *testing.T) {
+	f := newFixture(t)
+	u := f.call(0, TimedOut)
+	for i := 0; i < 100 && f.Current(f.now) != home; i++ {
+		u = f.call(10*ms, Executed)
+	}
+	f.wantCurrent("after 100 updates", 1)
+	f.wantSent(u, 1)
+}
+
+func TestReturnHomeDiscardsMeasurements(t *testing.T) {
+	f := newFixture(t)
+	u := f.submit(Route{})
+	f.call(0, TimedOut)
+	f.wantCurrent("after a timeout", 2)
+	f.ReturnHome()
+	f.finish(u, TimedOut)
+	f.wantCurrent("after the timeout of an earlier update", 1)
+}
+
+func TestProtectedHomeIsExcusedForALimitedTime(t *testing.T) {
+	f := newFixture(t, distant)
+	for range 3 {
+		f.wantSent(f.call(time.Second, Executed), 1, 2)
+		f.wantCurrent("within the grace", 1)
+	}
+	f.call(time.Second, Executed)
+	f.wantCurrent("after the grace", 2)
+	f.wantSent(f.submit(Route{}), 2, 1)
+}
+
+func TestRefusingHomeGetsNoExtraTime(t *testing.T) {
+	f := newFixture(t, distant)
+	check := func(want time.Duration) {
+		t.Helper()
+		f.now = f.now.Add(3 * retry / 2)
+		if got := f.submit(Route{}).RetryAt().Sub(f.now); got != want {
+			t.Errorf("the retry is due after %v, want %v", got, want)
+		}
+	}
+	for range 8 {
+		f.NoteOverloaded(1, f.now)
+		check(retry)
+	}
+	f.NoteOverloaded(2, f.now)
+	check(retry + homeGrace)
+}

@@ -1,0 +1,52 @@
+// Package router decides to which replicas the Go client sends an update, and when. One replica suffices to introduce
+// an update, and every further copy adds load, but that replica may be faulty. The router therefore sends an update to
+// one replica, measures the latency, and turns to others if the update is refused or late. Its decisions affect only
+// latency and load: package outcome verifies the results. See docs/adr/0087-choosing-replicas.md.
+//
+// Start at [Router.Send], then read [Router.Tick] and [Router.Finish]. The router reads no clock and does no I/O: it is
+// given the time, and queues frames on a [Link]. The client serializes all calls, except where [Probe] says otherwise.
+//
+// # Home and the current replica
+//
+// Home is the first link. The client derives it from its configuration or its key, which spreads clients over the
+// replicas, and only a reconfiguration can change it. The current replica is the one that gets new updates. It starts
+// as home, is stored in a [choice.Ranking], and changes for exactly these reasons:
+//
+//  1. Its link is not ready when it is needed. The next ready replica takes over. A preferred home that was replaced in
+//     this way returns as soon as it is ready, but at most once in 30 s ([Router.Current]).
+//  2. It misses an update: the update times out, or is executed only after a refusal, a retry or an early copy. The
+//     move happens when the update ends, not when the copy is sent. [Router.Finish] has the exact rule. Prompt refusals
+//     in an overloaded cluster and overflows of one queue do not count (judgeRefusal). Between sites, home may be late
+//     for a limited time (excuseHome).
+//  3. Another replica wins a trial, in which it gets a few updates for comparison (chooseFirst). It must be clearly
+//     faster several times. A preferred home wins with one update that takes at most 1.5 times the usual latency, and
+//     this is how a client normally returns home. [choice.Ranking] schedules and scores the trials.
+//  4. f+1 replicas become overloaded ([Router.ReturnHome]), or a reconfiguration changes the replicas' addresses or
+//     their order ([Router.Reset]). Home then becomes current, and all measurements are discarded.
+//
+// Home is preferred under [choice.PreferHome], the usual policy. Under [choice.Fastest], home has no advantage in 1 to
+// 3, and a small but steady lead wins a trial.
+//
+// # States of an update
+//
+// An update measures at most one replica. Its [Route] is in one of four states:
+//
+//	state         becomes       when
+//	unmeasured    measuring     it is first sent, unless it is urgent, a repeat, or has Via (chooseFirst)
+//	unmeasured    trialPending  likewise, if a replica on trial is to get a delayed copy
+//	trialPending  measuring     that copy is sent (sendTrialCopy)
+//	trialPending  unmeasured    that copy is due, but not allowed
+//	any measured  missed        the measured replica refuses it, or it is retried or copied early (markMissed)
+//	any           unmeasured    an overload or a reconfiguration invalidates the measurement (StopMeasuring)
+//
+// An update has two timers. The retry timer always sends it to another replica, and so gives the latency bound. The
+// copy timer follows the observed latency and usually fires much earlier, but its early copies are rationed (copy.go).
+//
+// # Invariants
+//
+//   - Retries visit the replicas in link order. No replica gets a second turn, even by reconnecting, while a ready one
+//     has not had its first.
+//   - A replica cannot cause a copy by refusing an update that it was not sent.
+//   - Early copies that add load are limited to copyBurst, plus one for every copyCost executed updates. None is sent
+//     during an overload.
+package router
