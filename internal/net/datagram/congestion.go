@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	queueDelay    = 25 * time.Millisecond  // above the shortest round trip, a sample indicates a queue
+	queueDelay    = 25 * time.Millisecond  // added to the shortest round trip; exceeds the longest paced burst
 	queueStanding = 100 * time.Millisecond // a queue that lasts this long is not caused by one burst or late timer
 	queueExpiry   = 5 * time.Second        // a delay that outlasts this is attributed to a longer route
 	limitBurst    = 30 * time.Millisecond  // of the rate given to Limit, which covers late timers
@@ -21,6 +21,9 @@ type congestion struct {
 }
 
 func (c *congestion) sample(now clock.Instant, trip time.Duration) {
+	if now.Sub(c.latest) >= queueStanding {
+		c.since = 0 // the queue may have drained between the samples
+	}
 	c.latest = now
 	switch {
 	case c.shortest == 0, trip < c.shortest, c.since != 0 && now.Sub(c.since) > queueExpiry:

@@ -19,7 +19,8 @@ func TestOnlyStandingQueuesAreCongestion(t *testing.T) {
 		{100, 200, false}, {125, 200, false},
 		{190, 90, false}, {100, 10, false}, {190, 90, false}, // bursts
 		{130, 30, true}, {0, 100, false},
-		{300, 4000, true}, {300, 1000, false}, // a longer route
+		{190, 10, false}, {0, 100, false}, {190, 10, false}, // isolated late samples
+		{300, 4900, true}, {300, 200, false}, // a longer route
 		{100, 10, false}, {130, 200, true},
 	} {
 		for range phase.forMs / 10 {
