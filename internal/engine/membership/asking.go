@@ -25,7 +25,7 @@ const (
 
 // asked is what is known of a question.
 type asked struct {
-	answer   *Answer       // the last one that was no error; nil: there is none, or it is old
+	answer   *claim        // the last one that was no error; nil: there is none, or it is old
 	err      error         // why the last answer was none
 	at       clock.Instant // when the answer came
 	open     bool          // it was asked, and there is no answer yet
@@ -48,7 +48,7 @@ type inquiry struct {
 }
 
 // ask is what a replica has said lately; nil: nothing, or not yet. Then it is asked.
-func (i *inquiry) ask(q Question) *Answer {
+func (i *inquiry) ask(q Question) *claim {
 	a := i.known[q]
 	if a == nil {
 		a = &asked{patience: AnswerTime}
@@ -135,15 +135,11 @@ func (i *inquiry) answered(now clock.Instant, q Question, got Answer) {
 		a.patience = min(2*a.patience, AnswerTime)
 		return
 	}
-	if len(got.Changes) > 0 {
-		got.digest = got.Changes[0].Digest()
-	}
-	if q.Topic == AskChain && q.To.Key != "" {
-		got.digests = make(map[[32]byte]bool, len(got.Changes))
-		for _, d := range got.Changes {
-			got.digests[d.Digest()] = true
-		}
-		got.Changes = nil
-	}
-	a.answer, a.at = &got, now
+	a.answer, a.at = newClaim(q, got), now
+}
+
+// dropDocuments frees the documents in the current answer to a question, and keeps their summary.
+func (i *inquiry) dropDocuments(q Question) {
+	a := i.known[q]
+	a.answer = a.answer.withoutDocuments()
 }

@@ -8,10 +8,8 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
-	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
-	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 )
 
@@ -38,6 +36,7 @@ type Changes interface {
 	// Keep keeps a change that the cluster has decided.
 	Keep(*reconfig.Document) error
 	// Begin notes that the epoch of a change has begun. A repeated call can add its completion.
+	// If the change rolls back updates that the replica has executed, Begin must save those first.
 	Begin(*reconfig.Document) error
 	// Bridge supplies unconfirmed changes that lead to the next one that begins. They are never shown to others.
 	Bridge(unconfirmed []*reconfig.Document)
@@ -69,6 +68,9 @@ type Config struct {
 	// seconds.
 	LookAround time.Duration
 }
+
+// lookAround is the default of Config.LookAround.
+const lookAround = 3 * time.Second
 
 // Self is what a replica knows of itself now.
 type Self struct {
@@ -129,21 +131,13 @@ type Output struct {
 
 // Member is a replica in one epoch.
 type Member struct {
-	cfg    Config
-	group  group.Group
-	digest Digest   // of cfg.Cluster
-	own    []string // session keys that it has, or had in this epoch
-	others []Peer   // of the epoch
-	inquiry
-	self Self
-	out  Output
+	*observer
+	tracker epochTracker
+	out     Output
 
-	histories map[Peer]*peerHistory        // see admission
-	chooseAt  clock.Instant                // see bestCopy; 0 until copies differ
-	lineages  map[Peer]*succession.Lineage // see lineage
+	lookAt     clock.Instant        // when the next look is due
+	incomplete []*reconfig.Document // stored forced changes whose completions are being requested
 
-	loneliness
-	probing
 	deadline clock.Instant // of the bounded check; 0 until that begins
 	overAt   clock.Instant // when Self.Grace began; Never until then
 	grace    time.Duration // the longest Self.Grace since overAt
@@ -159,9 +153,9 @@ func New(now clock.Instant, cfg Config) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Member{cfg: cfg, group: g, arrived: map[Peer]bool{}, pledge: cfg.Pledge, overAt: clock.Never}
-	m.digest = cfg.Cluster.Digest()
-	m.probed, m.lineages = map[Question]bool{}, map[Peer]*succession.Lineage{}
+	o := &observer{cfg: cfg, group: g, digest: cfg.Cluster.Digest()}
+	m := &Member{observer: o, tracker: newEpochTracker(o), arrived: map[Peer]bool{}, pledge: cfg.Pledge,
+		overAt: clock.Never}
 	// The replica signs no roster while it lacks a completion, and each epoch may end before its first look.
 	m.incomplete = cfg.incompleteUpTo(cfg.Cluster.Epoch - 1)
 	m.resign()
@@ -197,14 +191,16 @@ func (m *Member) Step(now clock.Instant, self Self) *Output {
 	m.begin(now)
 	was := m.out.State
 	m.self, m.out = self, Output{State: Running, Wake: clock.Never}
-	if m.lonely > 0 && self.Connected < m.group.Quorum() {
+	if m.tracker.isolated() && self.Connected < m.group.Quorum() {
 		m.out.State, m.out.Why = CutOff, fmt.Sprintf("it is connected to %d replicas, itself included, and a quorum is %d",
 			self.Connected, m.group.Quorum())
 	}
-	if m.maxAge = AnswerTime; self.looksIntact() {
+	m.maxAge = AnswerTime
+	if self.looksIntact() {
 		m.maxAge = examineTime // a document must not expire while its chain and witnesses are awaited
 	}
 	m.decide()
+	m.out.Follow = m.tracker.successor
 	if m.out.State != was {
 		m.hurry()
 	}
@@ -223,20 +219,17 @@ func (m *Member) Step(now clock.Instant, self Self) *Output {
 // decide applies the rules.
 func (m *Member) decide() {
 	if m.now >= m.lookAt {
-		m.look()
+		m.lookAt = m.now.Add(m.cfg.LookAround)
+		m.tracker.tick()
+		m.scheduleCompletions()
 	}
-	if m.awaitsConfirmation() {
+	inEpoch := m.trackEpoch()
+	if !inEpoch {
 		return
 	}
-	if m.cfg.Changes != nil && (m.cfg.Roll == nil || feature.Rejoining.In(m.cfg.Cluster.Rules)) {
-		m.learn()
-		m.fetchCompletions()
-		if m.out.Follow = m.admit(m.next()); m.out.Follow != nil {
-			return
-		}
-	}
 	if m.cfg.Roll != nil {
-		if m.resets(); m.out.Reset {
+		m.resets()
+		if m.out.Reset {
 			return
 		}
 	}
@@ -252,34 +245,8 @@ func (m *Member) decide() {
 	case s.Stateless:
 		m.joins()
 	case s.Over:
-		m.leaves()
-		m.out.Follow = m.admit(m.out.Follow)
+		m.tracker.leaveBy(m.admit(m.leaves()))
 	}
-}
-
-// next is the change by which the replica leaves its epoch although it does not know that it may; nil: it stays.
-func (m *Member) next() *reconfig.Document {
-	e := &m.self.Ending
-	if m.released && e.Abandoned(m.lonely) && m.self.HasLast {
-		if d := m.cfg.Changes.Find(e.Change); d != nil && m.cfg.IsMember(&d.Change.Next) {
-			return d
-		}
-	}
-	if d := m.admission(); d != nil {
-		return d
-	}
-	d := m.missedForced()
-	if d == nil {
-		d = m.leftBehind()
-	}
-	if d != nil && m.endedByForce(d) {
-		return d
-	}
-	if d != nil && m.isReplaced(d) {
-		return d
-	}
-	m.reportRemoval(d)
-	return nil
 }
 
 // Release says that operators want survivors to go on. If the epoch has ended by a change that the cluster has decided,

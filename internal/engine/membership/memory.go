@@ -11,9 +11,12 @@ import (
 // RollbackTime is how long a BoundedCheck waits for answers.
 const RollbackTime = 3 * time.Second
 
+// checkingDirectory is the status of a replica during a BoundedCheck.
+const checkingDirectory = "it is asking its peers whether its data directory is up to date"
+
 // checksRollback applies the rule Heard alone, for a directory that appears intact. It ends as soon as the missing
 // answers cannot change the verdict. f Byzantine peers can delay the start until the deadline, but never force a new
-// key.
+// key. The rollback in question is that of a directory restored from an old copy, not that of a forced change.
 func (m *Member) checksRollback() {
 	if m.deadline == 0 {
 		m.deadline = m.now.Add(RollbackTime)
@@ -33,11 +36,15 @@ func (m *Member) checksRollback() {
 			heard, m.out.By = heard+1, w.Replica
 		}
 	}
-	m.out.State, m.out.Why = Confirming, "it is asking its peers whether its data directory is up to date"
-	switch {
-	case heard >= m.group.OneCorrect():
+	m.out.State, m.out.Why = Confirming, checkingDirectory
+	if heard >= m.group.OneCorrect() {
 		m.out.Memory = host.Forgotten
-	case m.awaitsProbes(m.deadline.Add(-RollbackTime)):
+		return
+	}
+	until, hold := m.tracker.holdStart(m.deadline.Add(-RollbackTime))
+	switch {
+	case hold:
+		m.out.Why, m.out.Wake = m.tracker.phase.startStatus(), min(m.out.Wake, until)
 	case heard+missing < m.group.OneCorrect() && !m.superseded():
 		m.out.Memory = host.Complete
 	case m.now >= m.deadline:
@@ -49,13 +56,13 @@ func (m *Member) checksRollback() {
 
 // superseded reports, during a bounded check, whether f+1 peers have left an epoch of whose end the replica knows
 // nothing. They no longer know what it signed there, so it follows them without signing again.
-func (m *Member) superseded() bool {
-	if !m.self.looksIntact() || m.self.Ending.Decided != 0 {
+func (o *observer) superseded() bool {
+	if !o.self.looksIntact() || o.self.Ending.Decided != 0 {
 		return false
 	}
-	return m.attested(&m.cfg.Cluster, func(p Peer) bool {
-		r := m.report(p)
-		return r != nil && r.Epoch > m.cfg.Cluster.Epoch
+	return o.attested(&o.cfg.Cluster, func(p Peer) bool {
+		r := o.report(p)
+		return r != nil && r.Epoch > o.cfg.Cluster.Epoch
 	})
 }
 
@@ -88,7 +95,7 @@ func (m *Member) joins() {
 	m.out.State = Joining
 	m.out.Why = "it is fetching the cluster's state from its peers"
 	c := &m.cfg.Cluster
-	newest, ok := agree(m, &m.cfg.Cluster, func(p Peer) (t Target, ok bool) {
+	newest, ok := agree(m.observer, &m.cfg.Cluster, func(p Peer) (t Target, ok bool) {
 		r := m.report(p)
 		if !m.inEpoch(r) {
 			return t, false
@@ -105,7 +112,7 @@ func (m *Member) joins() {
 		m.out.Fetch = newest
 		return
 	}
-	d := m.origin()
+	d := m.fetchOriginToJoin()
 	switch {
 	case d == nil: // the checkpoint with which they have begun could not be read
 	case ok:
@@ -124,7 +131,7 @@ func (m *Member) formerState() (Target, bool) {
 		return Target{}, false
 	}
 	before, running := Digest(former.Digest()), Digest(m.cfg.Cluster.Digest())
-	return agree(m, former, func(p Peer) (t Target, ok bool) {
+	return agree(m.observer, former, func(p Peer) (t Target, ok bool) {
 		r := m.report(p)
 		if r == nil {
 			return t, false

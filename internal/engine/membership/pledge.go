@@ -8,7 +8,7 @@ import "github.com/primebft/prime/internal/conf/reconfig"
 // admit returns the change by which the replica may leave its epoch now; nil if it must stay. decided is the change
 // that it would follow if there were no resets, and may be nil.
 func (m *Member) admit(decided *reconfig.Document) *reconfig.Document {
-	if m.cfg.Roll == nil || decided != nil && decided.Change.Epoch > m.cfg.Cluster.Epoch+1 { // see trace
+	if m.cfg.Roll == nil || decided != nil && decided.Change.Epoch > m.cfg.Cluster.Epoch+1 { // see planChain
 		return decided
 	}
 	if decided == nil && m.pledge.State != reconfig.NoPledge {

@@ -63,7 +63,7 @@ type Request struct {
 	Notice   reconfig.Notice
 }
 
-// Answer is what became of a question.
+// Answer is the result of a question. The Member never modifies it.
 type Answer struct {
 	Err     error                // why there is none
 	Report  *Report              // to AskReport
@@ -71,45 +71,4 @@ type Answer struct {
 	Vote    reconfig.Vote        // to AskVote
 	Notice  reconfig.Notice      // to AskReset
 	Rosters succession.Chain     // to AskRosters and AskLedger
-
-	digest  [32]byte          // of the first change
-	digests map[[32]byte]bool // of all changes, if a replica has proved its key for AskChain; Changes is dropped then
-	next    *config.Cluster   // to which the changes lead; nil: they lead nowhere, or nobody has looked yet
-	hashed  [][32]byte        // see digestOf
-	signers *string           // see signerSet
-	gap     bool              // the first change is of a later epoch than the next one
-	judged  bool              // somebody has
-
-	witnesses *succession.Witnesses // of the changes; see established
-	proof     *Answer               // the rosters that were last verified for them
-	skip      *succession.Skip      // to which the rosters lead; see skipOffered
-
-	named     []bool             // by change; see inLineage
-	last      succession.Roster  // of the last change, or the last of the verified Rosters
-	operators reconfig.Operators // the replica's own
-}
-
-// first is the change that began an epoch, if the answer says so.
-func (a *Answer) first(epoch uint32) *reconfig.Document {
-	if a == nil || len(a.Changes) == 0 || a.Changes[0].Change.Epoch != epoch {
-		return nil
-	}
-	return a.Changes[0]
-}
-
-// digestOf returns the digest of a.Changes[i]. The documents of an answer are hashed only once.
-func (a *Answer) digestOf(i int) [32]byte {
-	for len(a.hashed) <= i {
-		a.hashed = append(a.hashed, a.Changes[len(a.hashed)].Digest())
-	}
-	return a.hashed[i]
-}
-
-// signerSet returns the SignerSet of the first change, whose signatures are verified only once.
-func (a *Answer) signerSet() string {
-	if a.signers == nil {
-		set := a.Changes[0].SignerSet()
-		a.signers = &set
-	}
-	return *a.signers
 }

@@ -124,7 +124,7 @@ func (m *Member) operators() (o reconfig.Operators, ok bool) {
 		return o, false
 	}
 	known, none := map[string]*reconfig.Operators{}, 0
-	text, ok := agree(m, &m.cfg.Cluster, func(p Peer) (string, bool) {
+	text, ok := agree(m.observer, &m.cfg.Cluster, func(p Peer) (string, bool) {
 		r := m.report(p)
 		if r != nil && r.Operators == nil {
 			none++

@@ -41,7 +41,7 @@ func (m *Member) resets() {
 	} else {
 		m.out.Reset = !resigned && roll.GivesUp() && (!holds || roll.Withdraws())
 	}
-	if m.out.Reset || !resigned && m.lonely == 0 {
+	if m.out.Reset || !resigned && !m.tracker.isolated() {
 		return
 	}
 	for _, p := range m.others {
