@@ -33,20 +33,24 @@ func (c *claim) forwarded() (copies int) {
 	return copies
 }
 
-// TestWhichProposalsAreFlooded: at one site, only proposals without offers are. Between sites, small offers are too.
+// TestWhichProposalsAreFlooded: at one site, only proposals without offers are. Between sites, none is, unless
+// the rules are too old for replicas to fetch them.
 func TestWhichProposalsAreFlooded(t *testing.T) {
 	t.Parallel()
 	for name, x := range map[string]struct {
 		interval time.Duration
 		offered  bool
+		rules    int
 		copies   int
 	}{
-		"one site":      {2 * time.Millisecond, true, 0},
-		"a large group": {10 * time.Millisecond, true, 0},
-		"no offers":     {2 * time.Millisecond, false, 6},
-		"between sites": {60 * time.Millisecond, true, 6},
+		"one site":                 {2 * time.Millisecond, true, 5, 0},
+		"a large group":            {10 * time.Millisecond, true, 5, 0},
+		"no offers":                {2 * time.Millisecond, false, 5, 6},
+		"between sites":            {60 * time.Millisecond, true, 5, 0},
+		"between sites, no offers": {60 * time.Millisecond, false, 5, 0},
+		"between sites, rules 3":   {60 * time.Millisecond, false, 3, 6},
 	} {
-		c := configured(t, func(cfg *core.Config) { cfg.Timing.Propose = x.interval })
+		c := configured(t, func(cfg *core.Config) { cfg.Timing.Propose, cfg.Rules = x.interval, x.rules })
 		for _, r := range c.machines {
 			r.Meant(func([]byte) bool { return !x.offered })
 		}

@@ -57,6 +57,9 @@ func TestLightLoad(t *testing.T) {
 			if s.kbit > c.kbit || s.median > c.median {
 				t.Errorf("want at most %.0f kbit/s, and a median of at most %v", c.kbit, c.median)
 			}
+			if s.certificateKbit > s.kbit/100 {
+				t.Error("certificates exceed 1% of the traffic, although nothing is lost")
+			}
 		})
 	}
 }

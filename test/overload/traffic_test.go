@@ -39,9 +39,9 @@ func (c *sites) trafficSince(before traffic) (sent traffic) {
 
 // steadyState is the result of a constant load without faults.
 type steadyState struct {
-	perSecond   float64
-	median, p99 time.Duration
-	kbit        float64 // per second on each uplink
+	perSecond             float64
+	median, p99           time.Duration
+	kbit, certificateKbit float64 // per second on each uplink
 }
 
 // workload begins calls of the heavy clients in the background, until the given time.
@@ -104,7 +104,8 @@ func measureSteadyState(t *testing.T, plan scenario, load workload) (s steadySta
 		}
 		all := c.heavy.begunIn(measured)
 		slices.SortFunc(all, func(a, b call) int { return int(a.length() - b.length()) })
-		s = steadyState{c.heavy.throughput(measured), all.median(), all[len(all)*99/100].length(), c.kbit(sent.uplinkBytes)}
+		s = steadyState{perSecond: c.heavy.throughput(measured), median: all.median(), p99: all[len(all)*99/100].length(),
+			kbit: c.kbit(sent.uplinkBytes), certificateKbit: c.kbit(sent.messageBytes[wire.KindCertificate])}
 		c.t.Logf("%.0f/s, median %v, p99 %v; %s", s.perSecond, s.median, s.p99.Round(time.Millisecond), c.describe(sent))
 	})
 	return s

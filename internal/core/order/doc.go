@@ -2,7 +2,7 @@
 // replicas agree on each (TDSC 2011 section 5.2).
 //
 // In: summary rows; SUMMARY-MATRIX (its rows), PRE-PREPARE, PREPARE, COMMIT, Certificate, Status.
-// Out: PRE-PREPARE of the leader (TIMELY), flooded once by every receiver (BOUNDED); SUMMARY-MATRIX to the leader (TIMELY);
+// Out: PRE-PREPARE of the leader (TIMELY), flooded or fetched (BOUNDED); SUMMARY-MATRIX to the leader (TIMELY);
 // PREPARE, COMMIT (BOUNDED); Certificate to a peer that is behind.
 //
 // State: a slot for every ordinal in a window, with the first proposal received, each replica's first PREPARE and COMMIT, and

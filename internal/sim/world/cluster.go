@@ -67,7 +67,7 @@ func (w *world) build() error {
 		w.nodes = append(w.nodes, n)
 	}
 	w.ledger = newLedger(p.group, kernel.FirstEpoch, incarnations)
-	w.ledger.inFlight, w.ledger.floodBytes = uint64(p.limits.InFlight), p.pacing.Flood
+	w.ledger.inFlight, w.ledger.floodBytes = uint64(p.limits.InFlight), p.floodBytes()
 	w.ledger.lateVotes = feature.LateVotes.In(p.rules)
 	w.promises = newPromises(w.ledger, w.fail)
 	w.views = w.promises.views

@@ -53,6 +53,8 @@ func (p *plan) emulate(profile *wan.Profile) {
 	node := config.WAN()
 	if longest < time.Millisecond {
 		node = config.LAN()
+	} else {
+		p.pacing.Flood = 0 // as in the daemon, which floods no proposal between sites
 	}
 	p.limits.EagerBytes = node.Queues.RequestBytes
 	t, s := node.Timing, node.Suspect

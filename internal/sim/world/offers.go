@@ -7,6 +7,7 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/attack"
@@ -14,6 +15,16 @@ import (
 )
 
 // What worlds have whose rules let proposals name offers, and leave before they are durable.
+
+// floodBytes returns the most bytes of offers with which a proposal must be flooded, or -1 if none must be.
+func (p *plan) floodBytes() int {
+	for i := range p.replicas {
+		if p.pacing.Flood == 0 && feature.Offers.In(p.rules) && p.replicas[i].timing.Propose > clock.Patience {
+			return -1
+		}
+	}
+	return p.pacing.Flood
+}
 
 // drawOffers decides how much may be named and flooded, and lets some attackers misuse that. In a fifth of the worlds
 // no request is small enough, so all go the way of six.
