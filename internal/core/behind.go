@@ -188,9 +188,12 @@ func (r *Replica) changePhase() uint64 {
 // lag and the STATUS.
 func (r *Replica) votesQueued(now clock.Instant, ordinal uint64) bool {
 	takes, t := r.suspect.Ordinal(), &r.cfg.Timing
-	outdated := takes > t.Fetch || t.Propose > clock.Patience
+	outdated := takes > t.Fetch || r.BetweenSites()
 	return outdated && r.order.SeenAfter(ordinal, now.Add(-min(3*takes, statusEvery, t.Retransmit)))
 }
+
+// BetweenSites reports whether the replica has the timers of a wide-area network.
+func (r *Replica) BetweenSites() bool { return r.cfg.Timing.Propose > clock.Patience }
 
 // noteProgress notes that the sender has said something, and from a vote for an ordinal that is too far ahead how far
 // it is at least.

@@ -53,6 +53,7 @@ func TestWithholding(t *testing.T) {
 			}
 		})
 	}
+	check(6, "withhold", asInstalled)
 	for _, n := range []int{4, 7} {
 		for _, attack := range []string{"withhold", "withhold-as-leader", "withhold-and-ask"} {
 			check(n, attack, asInstalled)

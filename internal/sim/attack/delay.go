@@ -1,11 +1,13 @@
 package attack
 
 import (
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -23,12 +25,13 @@ func delay() Behaviour {
 // hoarder holds TIMELY messages of the leader back.
 type hoarder struct {
 	core.Machine
-	host    *Host
-	share   time.Duration                                           // of the limit, in thousandths
-	dare    func(now clock.Instant, j core.Judgement) time.Duration // instead of share
-	fixed   func() time.Duration                                    // instead of both, whatever the limit is
-	scratch effect.Output
-	held    []heldSend
+	host     *Host
+	share    time.Duration                                           // of the limit, in thousandths
+	dare     func(now clock.Instant, j core.Judgement) time.Duration // instead of share
+	fixed    func() time.Duration                                    // instead of both, whatever the limit is
+	cautious bool                                                    // it wants to keep its view
+	scratch  effect.Output
+	held     []heldSend
 }
 
 type heldSend struct {
@@ -46,7 +49,7 @@ func (d *hoarder) Step(now clock.Instant, in core.Input, out *effect.Output) {
 			out.Sends = append(out.Sends, s)
 			continue
 		}
-		s.To = d.host.anyone().With(d.host.Self) // it has to know what the others need from when they have it
+		s.To = d.receivers().With(d.host.Self) // it has to know what the others need from when they have it
 		d.held = append(d.held, heldSend{now.Add(d.pause(now)), s})
 	}
 	kept := d.held[:0]
@@ -58,6 +61,17 @@ func (d *hoarder) Step(now clock.Instant, in core.Input, out *effect.Output) {
 		}
 	}
 	d.held = kept
+}
+
+// receivers returns who gets a proposal. Between sites, fetching it takes most of the leader's allowance. A leader that
+// wants to keep its view then always serves the same f+k replicas, whose reports of the turnaround time protect it.
+func (d *hoarder) receivers() group.Set {
+	r, ok := d.Machine.(*core.Replica)
+	if !ok || !d.cautious || !r.BetweenSites() {
+		return d.host.anyone()
+	}
+	others := slices.Collect(d.host.Group.Others(d.host.Self).All())
+	return group.SetOf(others[:d.host.Group.Rank()-1]...)
 }
 
 // pause is how long it dares to wait: a part of its limit less the way there and back, which the acceptable time contains.
