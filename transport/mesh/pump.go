@@ -238,11 +238,22 @@ func (w *pump) feed(now clock.Instant, active *session) {
 	}
 }
 
+// limitRequests slows a link's requests while the uplink is congested, and tells the operator.
+func (p *peer) limitRequests(now clock.Instant, link *datagram.Link) {
+	congested := link.Congested(now)
+	rate := p.queue.RequestRate(now, congested)
+	link.Limit(rate)
+	if congested && rate != 0 {
+		p.mesh.warn(0, "slowing requests: the paths to most peers are congested; if this persists, reduce other "+
+			"traffic on the uplink, or run prime config check --uplink-mbit with the speed that remains")
+	}
+}
+
 // emit seals the next packet of a session, and reports whether there was one.
 func (w *pump) emit(now clock.Instant, s *session, loaded bool) bool {
 	l, p := w.lane, w.lane.peer
 	if s.yields {
-		s.link.Limit(p.queue.RequestRate(now, s.link.Congested(now)))
+		p.limitRequests(now, s.link)
 	}
 	w.body = s.link.Next(now, w.body[:0], loaded)
 	if len(w.body) == 0 {
