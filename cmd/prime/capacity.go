@@ -72,9 +72,9 @@ func (p pacing) load(c config.Cluster, u capacity.Uplink) string {
 	if load.Bytes == 0 {
 		return "none, because the send rates in node.toml are too low for the cluster's rate limits"
 	}
-	installed := func(n config.Node) bool { return n.Network.UplinkBits == u.PacedBits() && !hasShortTimers(n) }
-	if capacity.Checked(c, u) && p.paced() && p.all(installed) {
-		basis = "tested: the latency bound holds"
+	installed := func(n config.Node) bool { return capacity.CheckedNode(n, u) }
+	if capacity.Checked(c, u) && p.all(installed) {
+		basis = "tested at 90 %: the latency bound holds"
 	}
 	if len(p.nodes) < len(c.Replicas) && u >= capacity.Sufficient(c) && u < capacity.Ample(c) &&
 		(p.paced() || len(p.nodes) == 0) {

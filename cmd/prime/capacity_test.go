@@ -53,16 +53,17 @@ func TestCheckRecommendsHigherRatesOnlyWithPacing(t *testing.T) {
 
 func TestCheckVouchesOnlyForTestedClusters(t *testing.T) {
 	t.Parallel()
-	const flag, holds = "--uplink-mbit=10", "(tested: the latency bound holds"
-	dir := wideAreaDir(t, flag)
+	const flag, holds = "--uplink-mbit=10", "(tested at 90 %: the latency bound holds"
+	wantCheck(t, wideAreaDir(t, flag), flag, "(estimate)", holds)
+	dir := wideAreaDir(t, flag+" --secure")
 	wantCheck(t, dir, flag, holds+")", "prime change limits")
-	wantCheck(t, dir, "", "10 Mbit/s: 116.6 KiB/s, or 327 updates/s of 300 bytes "+holds, "uplink_bits")
+	wantCheck(t, dir, "", "10 Mbit/s: 116.6 KiB/s, or 278 updates/s of 300 bytes "+holds, "uplink_bits")
 	wantCheck(t, filepath.Join(dir, "r1"), flag, holds+", if every replica paces", "estimate")
 	setNetwork(t, dir, 2, "uplink_bits = 20000000")
 	wantCheck(t, dir, flag, "(estimate)", holds)
 	setNetwork(t, dir, 2, "")
 	wantCheck(t, dir, flag, "after prime change limits.origin_rate=162KiB: 116.6 KiB/s", holds)
-	wantCheck(t, wideAreaDir(t, "--uplink-mbit=20"), "--uplink-mbit=20", "(estimate)", holds)
+	wantCheck(t, wideAreaDir(t, "--secure --uplink-mbit=20"), "--uplink-mbit=20", "(estimate)", holds)
 	wantCheck(t, wideAreaDir(t, "--f=5"), flag, "limits.origin_rate=32KiB limits.proposal_rate=7", "updates/s")
 }
 
@@ -80,5 +81,25 @@ func TestJoinWarnsOfTheRunningRates(t *testing.T) {
 		if r.code != exitDone || !strings.Contains(r.err, want) || want == "" && strings.Contains(r.err, "uplink") {
 			t.Errorf("%s: want %q: %+v", flag, want, r)
 		}
+	}
+}
+
+func TestRulesFlagKeepsTheLimitsOfRelease6(t *testing.T) {
+	t.Parallel()
+	c, err := newestCopy(wideAreaDir(t, "--f=4 --uplink-mbit=10 --rules=8"))
+	if err != nil || c.Limits.OriginRate != 40<<10 || c.Limits.ProposalRate != 17 {
+		t.Errorf("got %+v, %v; want 40 KiB/s and 17 proposals/s", c.Limits, err)
+	}
+}
+
+func TestOverlayIsToldTheLowerRate(t *testing.T) {
+	t.Parallel()
+	cfg, err := config.Load(filepath.Join(wideAreaDir(t, "--uplink-mbit=10"), "r1"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg.Node.Network.Overlay = "topology.toml"
+	if got := pacingAdvice(cfg.Cluster, 0, cfg.Node); !strings.HasSuffix(got, "limits.origin_rate=162KiB") {
+		t.Errorf("got %q, want the command for 162 KiB/s", got)
 	}
 }

@@ -112,7 +112,10 @@ func pacingAdvice(c config.Cluster, u capacity.Uplink, node config.Node) string 
 		set = fmt.Sprintf("set network.uplink_bits = %d", u.PacedBits())
 	}
 	needed := cmp.Or(u, capacity.Sufficient(c))
-	switch {
+	switch lower := capacity.UnpacedRate(c, n); {
+	case n.Overlay != "" && lower != 0:
+		return fmt.Sprintf("limits.origin_rate is too high for an overlay, which network.uplink_bits does not pace; "+
+			"run prime change limits.origin_rate=%dKiB", lower>>10)
 	case n.Overlay != "" && n.UplinkBits != 0:
 		return "network.uplink_bits paces only direct links; set rate_bits for the overlay's links in the topology"
 	case n.Overlay != "" && !n.Direct:

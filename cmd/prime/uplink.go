@@ -45,7 +45,7 @@ func (f clusterFlags) fitLimits(c *config.Cluster) error {
 	}
 	c.Limits = capacity.Fit(created, u)
 	if f.Rules != nil { // see warnUnpaced
-		c.Limits = capacity.FitUnpaced(created, u)
+		c.Limits = capacity.FitCompatible(created, u)
 	}
 	return nil
 }

@@ -44,7 +44,7 @@ const (
 )
 
 const (
-	// leastProposalBytes is proposalBytes for small clusters.
+	// leastProposalBytes is proposalBytes for small clusters, and within one site.
 	leastProposalBytes = 64 * kib
 	// slowRate is the origin rate below which the time to reconcile one full request matters to the latency bound.
 	slowRate = 4 << 20
@@ -81,6 +81,9 @@ func pacedRate(c config.Cluster) int {
 // leader's. The leader sends each peer a matrix of n signed rows, and its votes.
 func proposalBytes(c config.Cluster) Uplink {
 	const rowBytes, entryBytes, voteBytes = 112, 3, 400
+	if !wideArea(c) {
+		return leastProposalBytes
+	}
 	n := peers(c) + 1
 	return Uplink(max(leastProposalBytes, 4*peers(c)*(n*(rowBytes+n*entryBytes)+voteBytes)))
 }
@@ -147,15 +150,23 @@ func underAttack(c config.Cluster, u, sufficient Uplink) Load {
 
 // Fit returns the limits of a cluster with rate limits, changed so that the uplink is sufficient. Every replica must
 // pace its uplink.
-func Fit(c config.Cluster, u Uplink) config.Limits { return fit(c, u, pacedRate(c)) }
+func Fit(c config.Cluster, u Uplink) config.Limits { return fit(c, u, pacedRate(c), proposalBytes(c)) }
 
 // FitUnpaced is Fit for a cluster in which a replica may not pace its uplink. It makes the uplink ample.
-func FitUnpaced(c config.Cluster, u Uplink) config.Limits { return fit(c, u, fittedRate) }
+func FitUnpaced(c config.Cluster, u Uplink) config.Limits {
+	return fit(c, u, fittedRate, proposalBytes(c))
+}
 
-func fit(c config.Cluster, u Uplink, share int) config.Limits {
+// FitCompatible returns the limits that release 1.6.0 selects. They must not change, because prime join computes the
+// same cluster separately at each site.
+func FitCompatible(c config.Cluster, u Uplink) config.Limits {
+	return fit(c, u, fittedRate, leastProposalBytes)
+}
+
+func fit(c config.Cluster, u Uplink, share int, perProposal Uplink) config.Limits {
 	l := c.Limits
 	l.OriginRate = originRate(c, u, share)
-	if proposals := max(1, int(u/proposalBytes(c))); proposals < c.Rates().Proposals {
+	if proposals := max(1, int(u/perProposal)); proposals < c.Rates().Proposals {
 		inlined := max(config.WANNamedBytes, linkRate(c, u)/333/kib*kib) // 3 ms of the link, like the default on 1 Gbit/s
 		l.ProposalRate, l.NamedBytes = proposals, min(inlined, cmp.Or(l.NamedBytes, 128*kib))
 	}

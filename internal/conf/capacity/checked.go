@@ -6,12 +6,16 @@ import "github.com/primebft/prime/config"
 const LargestSimulated = 7
 
 // Checked reports whether the wide-area check (docs/internals/wide-area.md) attacks whole replicas with this size,
-// these rate limits and this uplink. All other loads are estimates.
+// these limits, signed updates and this uplink. All other loads are estimates.
 func Checked(c config.Cluster, u Uplink) bool {
 	installed := config.Cluster{F: c.F, K: c.K, Rules: config.NewestRules, Limits: config.PresetWAN.Limits(peers(c) + 1)}
-	installed.Limits = Fit(installed, u)
-	got, want := c.Limits, installed.Limits
-	return c.F > 0 && peers(c) < LargestSimulated && (u == 10*Mbit || u == 50*Mbit) &&
-		c.Rules == installed.Rules && c.Rates() == installed.Rates() &&
-		got.NamedBytes == want.NamedBytes && got.RequestBytes == want.RequestBytes && got.Recon == want.Recon
+	return c.F > 0 && peers(c) < LargestSimulated && (u == 10*Mbit || u == 50*Mbit) && c.Rules == installed.Rules &&
+		c.Auth == config.AuthClient && c.Proof != config.ProofBLS && c.Limits == Fit(installed, u)
+}
+
+// CheckedNode reports whether a replica has the timers, links and queues that the wide-area check uses on this uplink.
+func CheckedNode(n config.Node, u Uplink) bool {
+	want := config.WAN()
+	want.Network.UplinkBits = u.PacedBits()
+	return n.Timing == want.Timing && n.Suspect == want.Suspect && n.Network == want.Network && n.Queues == want.Queues
 }

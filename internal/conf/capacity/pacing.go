@@ -41,9 +41,41 @@ func Paced(c config.Cluster, u Uplink, n config.Network) Load {
 // BaseRate returns bound.Settings.BaseRate: the origin rate that FitUnpaced selects for a replica's uplink. It is 0
 // if that uplink is unknown, or if the cluster's requests are not fitted to it.
 func BaseRate(c config.Cluster, n config.Network) int {
-	l := FitUnpaced(c, Uplink(n.UplinkBits*100/pacedShare/8))
-	if n.UplinkBits == 0 || !wideArea(c) || l.RequestBytes != c.Limits.RequestBytes {
+	u := Uplink(n.UplinkBits * 100 / pacedShare / 8)
+	if u == 0 {
+		u = impliedUplink(c)
+	}
+	l := FitUnpaced(c, u)
+	if u == 0 || !wideArea(c) || l.RequestBytes != c.Limits.RequestBytes {
 		return 0
 	}
 	return l.OriginRate
+}
+
+// impliedUplink returns the uplink, in whole Mbit/s, for which Fit selects the cluster's origin rate. It is 0 if there
+// is none, or if FitUnpaced selects the same rate for another uplink.
+func impliedUplink(c config.Cluster) Uplink {
+	paced, unpaced := Uplink(Sufficient(c).Mbits())*Mbit, Uplink(Ample(c).Mbits())*Mbit
+	if rate := c.Limits.OriginRate; Fit(c, paced).OriginRate != rate || FitUnpaced(c, unpaced).OriginRate == rate {
+		return 0
+	}
+	return paced
+}
+
+// UnpacedRate returns the origin rate to change to if the cluster's rate relies on pacing that a replica with the given
+// settings lacks. Otherwise, it returns 0.
+func UnpacedRate(c config.Cluster, n config.Network) int {
+	if rate := BaseRate(c, n); !Paces(n) && rate < c.Rates().Origin {
+		return rate
+	}
+	return 0
+}
+
+// Assured returns the load that a replica always admits: the highest that is published for its settings. A rate that
+// relies on pacing does not lower it.
+func Assured(c config.Cluster, n config.Network) Load {
+	if rate := UnpacedRate(c, n); rate != 0 {
+		c.Limits.OriginRate = rate
+	}
+	return Paced(c, Ample(c), n)
 }

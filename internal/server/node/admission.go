@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -22,11 +23,19 @@ func (n *Node) Admission() *admission.Queue { return n.pipeline.queue }
 // connectAdmission gives the queue the application's measurements, and the highest load that is published for the
 // cluster's rates and this replica's pacing.
 func (n *Node) connectAdmission() {
-	q, published := n.pipeline.queue, capacity.Paced(n.cfg.Cluster, capacity.Ample(n.cfg.Cluster), n.cfg.Node.Network)
+	q, published := n.pipeline.queue, capacity.Assured(n.cfg.Cluster, n.cfg.Node.Network)
 	n.pipeline.deliver, q.Floor = n.deliver, n.deliver.FairShare
 	q.Assured = admission.Assured{Updates: published.Updates, Bytes: published.Bytes,
 		Overhead: wire.UpdateCharge(0, false), Application: n.deliver.Pace}
 	q.SetBound(admissionBound(n.shared, &n.cfg, 0))
+}
+
+// warnUnpaced logs a warning if the cluster's origin rate relies on pacing that this replica lacks.
+func (n *Node) warnUnpaced() {
+	if rate := capacity.UnpacedRate(n.cfg.Cluster, n.cfg.Node.Network); rate != 0 {
+		n.log.Warn("the latency bound may not hold under attack: limits.origin_rate needs network.uplink_bits, without "+
+			"an overlay or network.rate_bits", "remedy", fmt.Sprintf("prime change limits.origin_rate=%dKiB", rate>>10))
+	}
 }
 
 // lastTwo holds the latest samples of a delay, so that one outlier has no effect.
