@@ -90,7 +90,7 @@ func (m *Member) isSpared(e host.Ended, next *config.Cluster) bool {
 	for _, p := range peers {
 		if !m.arrived[p] {
 			r := m.report(p)
-			m.arrived[p] = r != nil && there(standingOf(r)) || m.enteredWithNewKey(p, e, next)
+			m.arrived[p] = r != nil && there(standingOf(r)) || m.enteredNext(p, e, next)
 		}
 		if m.arrived[p] {
 			count++
@@ -99,10 +99,10 @@ func (m *Member) isSpared(e host.Ended, next *config.Cluster) bool {
 	return count >= enough
 }
 
-// enteredWithNewKey reports whether a peer has the state in the next epoch under another key. If that peer helped to
-// end the epoch and left first, it no longer answers under its old key. That is rare, so the replica first waits for
-// one LookAround.
-func (m *Member) enteredWithNewKey(p Peer, e host.Ended, next *config.Cluster) bool {
+// enteredNext reports whether a peer has the state in the next epoch. If that peer helped to end the epoch and left
+// first, it may answer only under its new key, or at its new address. That is rare, so the replica first waits for one
+// LookAround.
+func (m *Member) enteredNext(p Peer, e host.Ended, next *config.Cluster) bool {
 	if m.now.Sub(m.overAt) < m.cfg.LookAround || !slices.Contains(m.others, p) {
 		return false
 	}
@@ -110,8 +110,10 @@ func (m *Member) enteredWithNewKey(p Peer, e host.Ended, next *config.Cluster) b
 	for _, member := range next.Replicas {
 		if bytes.Equal(member.Permanent(), was.Permanent()) {
 			p.Key = string(member.PublicKey)
-			r := m.report(p)
-			return r != nil && e.Replaces(standingOf(r))
+			return slices.ContainsFunc([]Peer{p, peerOf(&member)}, func(at Peer) bool {
+				r := m.report(at)
+				return r != nil && e.Replaces(standingOf(r))
+			})
 		}
 	}
 	return false

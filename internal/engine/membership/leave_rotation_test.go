@@ -3,6 +3,7 @@ package membership_test
 import (
 	"testing"
 
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
 )
 
@@ -29,5 +30,27 @@ func TestLeavesAfterRotatedPeer(t *testing.T) {
 		if leaves := out.Follow != nil; leaves != x.leaves {
 			t.Errorf("%s: leaves = %t, want %t", name, leaves, x.leaves)
 		}
+	}
+}
+
+// TestLeavesAfterMovedPeer: r3 is down, and r1 has left first and answers only at its new address.
+func TestLeavesAfterMovedPeer(t *testing.T) {
+	t.Parallel()
+	const moved = "127.0.0.1:9100"
+	running := cluster(t, 1, 0)
+	d := change(t, running, "alice", func(c *reconfig.Change) { c.Next.Replicas[0].PeerAddress = moved })
+	s := newSubject(t, running, nil)
+	s.answers = func(by string, r *membership.Request) *membership.Answer {
+		if by == "r1" && r.To.Links != moved {
+			return nil
+		}
+		return reports(said{"r1": {Epoch: 2, Newest: 9}, "r2": {Epoch: 1, Newest: 9}})(by, r)
+	}
+	if err := s.changes.Keep(d); err != nil {
+		t.Fatal(err)
+	}
+	out := s.looks(3, over(d))
+	if out.Follow == nil {
+		t.Errorf("the replica does not leave: %s", out.Why)
 	}
 }
