@@ -1,7 +1,9 @@
 package checkpoints
 
 import (
+	"fmt"
 	"math"
+	"sync"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -92,14 +94,28 @@ func (s *Service) fetchFailed(t transfer.Target, err error) {
 
 // Seek fetches the state with which the replica joins its epoch. It returns when the core has a state, or after Stop.
 func (s *Service) Seek() {
+	var first sync.Once
 	for joined := false; !joined; {
 		if t, ok := s.o.Newest(s.ctx); ok {
+			first.Do(func() { s.removeRolledBack(t) })
 			s.step(func(k *keeper.Keeper) { k.Join(t) })
 		}
 		if !s.pause(keeper.RetryInterval) {
 			return
 		}
 		s.step(func(k *keeper.Keeper) { joined = k.Joined() })
+	}
+}
+
+// removeRolledBack removes the checkpoints that conflict with the state with which the replica joins. A forced
+// reconfiguration in a missed epoch leaves such checkpoints, and they would keep the replica from writing its own.
+func (s *Service) removeRolledBack(joinAt transfer.Target) {
+	keep := joinAt.Ordinal
+	if s.At(keep) != joinAt {
+		keep--
+	}
+	if err := s.store.Undo(keep); err != nil {
+		s.o.Fail(fmt.Errorf("cannot remove a checkpoint that a forced reconfiguration rolled back: %w", err))
 	}
 }
 

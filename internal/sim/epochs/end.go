@@ -42,7 +42,7 @@ func (r *replica) leave(next *epoch, d *reconfig.Document) {
 	if m.after(next.before.Cluster.Epoch) == nil && !s.write(m, func() { m.extend(next, d) }) {
 		return
 	}
-	if !s.write(m, func() { m.moveTo(next) }) {
+	if !s.write(m, func() { m.running = next }) {
 		return
 	}
 	if m.ephemeral() {
@@ -50,14 +50,6 @@ func (r *replica) leave(next *epoch, d *reconfig.Document) {
 	}
 	s.began(next)
 	s.enter(m, next.first() != r.epoch.first()) // a reset restarts the process
-}
-
-// moveTo replaces the configuration in the data directory. It removes the checkpoints that the epochs in between have
-// rolled back; inherited does that for next itself.
-func (m *machine) moveTo(next *epoch) {
-	kept := next.before.keptSince(m.running)
-	m.Checkpoints.Remove(func(c *driver.Checkpoint) bool { return c.Ordinal > kept })
-	m.running = next
 }
 
 // enter starts a machine's replica in its epoch, if it is a member. started says that the process starts too.
@@ -125,7 +117,7 @@ func (s *simulation) restart(m *machine) {
 	m.Reboot(s.Rand.IntN(2) == 0)
 	m.App = driver.HashApp{}
 	if last := len(m.dir.begun) - 1; last >= 0 && m.dir.begun[last].Cluster.Epoch > m.running.Cluster.Epoch {
-		m.moveTo(m.dir.begun[last])
+		m.running = m.dir.begun[last]
 	}
 	if slices.Contains(m.dir.begun, m.running) {
 		s.began(m.running)

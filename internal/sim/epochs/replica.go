@@ -110,6 +110,9 @@ func (r *replica) noteStable(stable *effect.Stable) {
 func (r *replica) installFetched(c *driver.Checkpoint) {
 	r.sim.Transfers++
 	if r.Passive {
+		r.machine.Checkpoints.Remove(func(own *driver.Checkpoint) bool { // as checkpoints.Service.Seek does
+			return own.Ordinal >= c.Ordinal && own.Digest != c.Digest
+		})
 		r.machine.dir.newest, r.Passive = c, false
 	}
 	r.Install(c)
