@@ -37,6 +37,15 @@ func (o Options) hasAbsence() bool {
 
 // runAbsence simulates the absence of a seed. watch may be nil.
 func runAbsence(o Options, watch observer) Report {
+	a, draw := newAbsence(o, watch)
+	if a.Violation == nil {
+		a.play(draw())
+	}
+	return a.result()
+}
+
+// newAbsence creates the cluster of a seed, and returns the function that draws its script.
+func newAbsence(o Options, watch observer) (*absence, func() script) {
 	p, rng, a := drawPlan(o.Seed), cluster.Stream(o.Seed, 27), new(absence)
 	p.scripted, p.changes, p.observer = true, 0, watch
 	p.stableAt = clock.Instant(time.Hour) // until the script ends
@@ -56,16 +65,17 @@ func runAbsence(o Options, watch observer) Report {
 	s := newSimulation(&o, p)
 	a.simulation, s.absence = s, a
 	s.report.Cluster += ", with absent replicas"
-	if s.Violation != nil {
-		return s.result()
-	}
 	s.After(0, s.submit)
-	for _, step := range slices.Concat(script{a.settle}, draw(), script{a.awaitReturn, a.finish}) {
-		if s.Violation == nil {
+	return a, draw
+}
+
+// play runs a script that ends with startAbsent, and checks that the absent machines return.
+func (a *absence) play(steps script) {
+	for _, step := range slices.Concat(script{a.settle}, steps, script{a.awaitReturn, a.finish}) {
+		if a.Violation == nil {
 			step()
 		}
 	}
-	return s.result()
 }
 
 // missChanges stops one member for several epochs. Most of its peers may rotate their keys meanwhile.
