@@ -1,7 +1,6 @@
 package attack
 
 import (
-	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/core"
@@ -64,14 +63,13 @@ func (d *hoarder) Step(now clock.Instant, in core.Input, out *effect.Output) {
 }
 
 // receivers returns who gets a proposal. Between sites, fetching it takes most of the leader's allowance. A leader that
-// wants to keep its view then always serves the same f+k replicas, whose reports of the turnaround time protect it.
+// wants to keep its view then serves all replicas, which gives each the same turnaround time as in the paper.
 func (d *hoarder) receivers() group.Set {
 	r, ok := d.Machine.(*core.Replica)
 	if !ok || !d.cautious || !r.BetweenSites() {
 		return d.host.anyone()
 	}
-	others := slices.Collect(d.host.Group.Others(d.host.Self).All())
-	return group.SetOf(others[:d.host.Group.Rank()-1]...)
+	return d.host.Group.All()
 }
 
 // pause is how long it dares to wait: a part of its limit less the way there and back, which the acceptable time contains.

@@ -8,7 +8,7 @@ import (
 )
 
 // Patient is the delay attack of the paper's experiments (TDSC 2011, section 7.2): a leader that holds each PRE-PREPARE back and
-// shows it to few replicas, like the behaviour "delay", but is never voted out. It reads in what all report which turnaround it
+// shows it to one replica (between sites, to all), like the behaviour "delay", but is never voted out. It reads in what all report which turnaround it
 // has, and uses up what is left of its limit bit by bit.
 func Patient(h *Host, inner core.Machine) core.Machine {
 	p := &patient{}
