@@ -1,6 +1,7 @@
 package datagram
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/primebft/prime/internal/proto/clock"
@@ -17,6 +18,7 @@ const (
 type congestion struct {
 	shortest time.Duration // 0 if unknown
 	since    clock.Instant // the first of the consecutive samples that indicate a queue; 0 if the last one did not
+	raised   clock.Instant // like since, but a gap between samples does not reset it
 	latest   clock.Instant // the last sample
 }
 
@@ -26,12 +28,12 @@ func (c *congestion) sample(now clock.Instant, trip time.Duration) {
 	}
 	c.latest = now
 	switch {
-	case c.shortest == 0, trip < c.shortest, c.since != 0 && now.Sub(c.since) > queueExpiry:
-		c.shortest, c.since = max(1, trip), 0
+	case c.shortest == 0, trip < c.shortest, c.raised != 0 && now.Sub(c.raised) > queueExpiry:
+		c.shortest, c.since, c.raised = max(1, trip), 0, 0
 	case trip <= c.shortest+queueDelay:
-		c.since = 0
+		c.since, c.raised = 0, 0
 	case c.since == 0:
-		c.since = now
+		c.since, c.raised = now, cmp.Or(c.raised, now)
 	}
 }
 

@@ -20,8 +20,9 @@ func TestOnlyStandingQueuesAreCongestion(t *testing.T) {
 		{190, 90, false}, {100, 10, false}, {190, 90, false}, // bursts
 		{130, 30, true}, {0, 100, false},
 		{190, 10, false}, {0, 100, false}, {190, 10, false}, // isolated late samples
-		{300, 4900, true}, {300, 200, false}, // a longer route
+		{100, 10, false}, {300, 4900, true}, {300, 200, false}, // a longer route
 		{100, 10, false}, {130, 200, true},
+		{130, 3000, true}, {0, 200, false}, {130, 2000, false}, // a longer route, with a pause in the traffic
 	} {
 		for range phase.forMs / 10 {
 			now = now.Add(10 * time.Millisecond)
