@@ -1,6 +1,7 @@
 package attack
 
 import (
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/core"
@@ -24,13 +25,13 @@ func delay() Behaviour {
 // hoarder holds TIMELY messages of the leader back.
 type hoarder struct {
 	core.Machine
-	host     *Host
-	share    time.Duration                                           // of the limit, in thousandths
-	dare     func(now clock.Instant, j core.Judgement) time.Duration // instead of share
-	fixed    func() time.Duration                                    // instead of both, whatever the limit is
-	cautious bool                                                    // it wants to keep its view
-	scratch  effect.Output
-	held     []heldSend
+	host    *Host
+	share   time.Duration                                           // of the limit, in thousandths
+	dare    func(now clock.Instant, j core.Judgement) time.Duration // instead of share
+	fixed   func() time.Duration                                    // instead of both, whatever the limit is
+	serves  audience
+	scratch effect.Output
+	held    []heldSend
 }
 
 type heldSend struct {
@@ -62,14 +63,27 @@ func (d *hoarder) Step(now clock.Instant, in core.Input, out *effect.Output) {
 	d.held = kept
 }
 
-// receivers returns who gets a proposal. Between sites, fetching it takes most of the leader's allowance. A leader that
-// wants to keep its view then serves all replicas, which gives each the same turnaround time as in the paper.
+// audience says which replicas get a leader's proposals.
+type audience uint8
+
+const (
+	oneReplica audience = iota // chosen at random each time
+	// allBetweenSites is oneReplica within one site. Between sites, the time to fetch a proposal would then cost the
+	// leader its view, so it serves all replicas.
+	allBetweenSites
+	// fixedWitnesses are always the same f+k replicas, whose reports of the turnaround time keep the leader in its view.
+	fixedWitnesses
+)
+
 func (d *hoarder) receivers() group.Set {
-	r, ok := d.Machine.(*core.Replica)
-	if !ok || !d.cautious || !r.BetweenSites() {
-		return d.host.anyone()
+	g := d.host.Group
+	switch r, ok := d.Machine.(*core.Replica); {
+	case d.serves == fixedWitnesses:
+		return group.SetOf(slices.Collect(g.Others(d.host.Self).All())[:g.Rank()-1]...)
+	case d.serves == allBetweenSites && ok && r.BetweenSites():
+		return g.All()
 	}
-	return d.host.Group.All()
+	return d.host.anyone()
 }
 
 // pause is how long it dares to wait: a part of its limit less the way there and back, which the acceptable time contains.

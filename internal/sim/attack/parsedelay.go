@@ -49,7 +49,7 @@ func parseDelay(b Behaviour, words []string) (Behaviour, error) {
 		case hold >= 0:
 			d.dare = func(clock.Instant, core.Judgement) time.Duration { return hold }
 		case modest:
-			d.dare, d.cautious = within(), true
+			d.dare, d.serves = within(), allBetweenSites
 		}
 		return d
 	}

@@ -12,7 +12,12 @@ import (
 // has, and uses up what is left of its limit bit by bit.
 func Patient(h *Host, inner core.Machine) core.Machine {
 	p := &patient{}
-	return &hoarder{host: h, Machine: inner, dare: p.pause, cautious: true}
+	return &hoarder{host: h, Machine: inner, dare: p.pause, serves: allBetweenSites}
+}
+
+// PatientAndSelective is Patient, but always serves the same f+k replicas. The others get each proposal from those.
+func PatientAndSelective(h *Host, inner core.Machine) core.Machine {
+	return &hoarder{host: h, Machine: inner, dare: new(patient).pause, serves: fixedWitnesses}
 }
 
 // patient is how long it has come to dare to wait.

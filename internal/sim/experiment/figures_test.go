@@ -26,7 +26,7 @@ func TestManualFigures(t *testing.T) {
 		build func(*testing.T) table
 	}{
 		{"costs", false, costTable}, {"wan", true, wanTable}, {"lan", true, lanTable}, {"scale", true, scaleTable},
-		{"recovery", true, recoveryTable}, {"overlay", false, overlayTable},
+		{"selective", true, selectiveTable}, {"recovery", true, recoveryTable}, {"overlay", false, overlayTable},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if c.large && os.Getenv("PRIME_EVERY_SIZE") == "" {
@@ -105,6 +105,12 @@ func attackTable(t *testing.T, experiments ...Experiment) table {
 		rows = append(rows, row)
 	}
 	return rows
+}
+
+func selectiveTable(t *testing.T) table {
+	few, four, seven := PaperExperiment(4, 20), PaperExperiment(4, 600), PaperExperiment(7, 600)
+	few.Selective, four.Selective, seven.Selective = true, true, true
+	return attackTable(t, few, four, seven)
 }
 
 func wanTable(t *testing.T) table {
