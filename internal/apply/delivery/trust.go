@@ -106,6 +106,27 @@ func (t *Trust) Begin(newest uint64) error {
 	return t.save(next)
 }
 
+// RollBack records that the replica has removed its checkpoints after an ordinal, and continues from an attested one of
+// at least that ordinal. Later ordinals may be executed again with other updates, so no verdict applies to them.
+func (t *Trust) RollBack(kept uint64) error {
+	if t == nil {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	next := t.note
+	if next.Trust != contradicted { // otherwise every state is wrong until Begin
+		next.Wrong = min(next.Wrong, kept)
+	}
+	if next.Ordinal >= kept {
+		next.Ordinal, next.Own, next.Others = 0, "", ""
+	}
+	if next == t.note {
+		return nil
+	}
+	return t.save(next)
+}
+
 // Wrong reports whether the state that was made here after an ordinal is not to be restored, nor vouched for.
 func (t *Trust) Wrong(ordinal uint64) bool {
 	if t == nil {

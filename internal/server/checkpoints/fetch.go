@@ -114,9 +114,21 @@ func (s *Service) removeRolledBack(joinAt transfer.Target) {
 	if s.At(keep) != joinAt {
 		keep--
 	}
-	if err := s.store.Undo(keep); err != nil {
+	if err := s.rollBack(keep); err != nil {
 		s.o.Fail(fmt.Errorf("cannot remove a checkpoint that a forced reconfiguration rolled back: %w", err))
 	}
+}
+
+// rollBack removes the checkpoints after an ordinal, and then the record of a divergence there. In the opposite order,
+// a crash could leave a diverged checkpoint that counts as sound.
+func (s *Service) rollBack(kept uint64) error {
+	if err := s.store.Undo(kept); err != nil {
+		return err
+	}
+	if right := s.o.Trust.Right(); right.Ordinal >= kept {
+		s.step(func(k *keeper.Keeper) { k.Unlearn(right) })
+	}
+	return s.o.Trust.RollBack(kept)
 }
 
 // pause waits, and returns false after Stop.

@@ -23,7 +23,7 @@ func (s *Service) Initial() (*effect.State, wire.Digest, error) {
 	t := s.At(s.o.Began)
 	if d := s.forced(); d != nil {
 		// A checkpoint of the discarded history would be taken for the one of its ordinal in the new history.
-		if err := s.store.Undo(s.o.Began); err != nil {
+		if err := s.rollBack(s.o.Began); err != nil {
 			return nil, t.Digest, fmt.Errorf("cannot remove a checkpoint that a forced reconfiguration rolled back: %w", err)
 		}
 		t.Digest = d.Change.Survivors.Digest
