@@ -33,7 +33,7 @@ type Config struct {
 
 	UpdateBytes int           // largest payload (1 MiB); FromCluster sets the cluster's limit, 64 KiB in a new one
 	Window      int           // sequence numbers that a session remembers (1024)
-	Home        int           // replica to try first, unless it fails or is much slower (derived from the key)
+	Home        int           // ID of the replica to try first, unless it fails or is much slower (derived from the key)
 	Retry       time.Duration // wait before trying another replica (derived from observed latency, at most 2 s)
 	Timeout     time.Duration // limit for an update whose context has no deadline (30 s)
 	Dial        time.Duration // limit for one connection attempt (5 s)

@@ -163,7 +163,7 @@ func (c *Client) enterEpoch(found *succession.Found) error {
 	c.mu.Lock()
 	c.following.unsaved = found // also while Close waits for it
 	c.cfg.Store(&cfg)
-	c.link()
+	c.rebuildLinks()
 	c.removed = !found.Submits(c.id)
 	again := c.reconsider(before, &cfg)
 	c.numbers.DiscardAnswers()

@@ -171,7 +171,7 @@ func TestEpochChangeAfterRestoreFromCopies(t *testing.T) {
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	c.life = ended // the new links must not dial
-	c.link()
+	c.rebuildLinks()
 	c.running.Wait()
 	c.life = t.Context()
 	c.reconsider(c.config(), c.config())

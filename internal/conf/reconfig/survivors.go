@@ -15,8 +15,8 @@ import (
 type Survivors struct {
 	Ordinal uint64   // the last one of the epoch before that has an effect
 	Digest  [32]byte // of a checkpoint as of it, made in the epoch before
-	// Newest is the last ordinal that one of the replicas had executed which could be asked. What is after Ordinal is
-	// given up.
+	// Newest is the highest executed ordinal among the replicas that the operators could reach. By signing, they accept
+	// the loss of the ordinals after Ordinal, up to Newest.
 	Newest uint64
 	Form   Form
 	Backup *Backup // that has the checkpoint, which is of another cluster; nil: a survivor has it

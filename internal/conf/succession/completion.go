@@ -37,7 +37,8 @@ func SignsOnlyFinal(c *config.Cluster) bool { return c.Rules >= completionRules 
 
 // MayDiscard reports whether a replica that has executed an ordinal may follow a confirmed chain. Witnesses prove only
 // that one correct survivor has accepted a forced reconfiguration, and the others may have continued. So ordinals that
-// the operators did not know of are discarded only if they completed that change, or based another on it.
+// the operators did not know of are discarded only if that change, or a later one by operators, is final: it is
+// ordinary, is completed, or needs no completion (see LacksCompletion).
 func MayDiscard(executed uint64, chain ...*reconfig.Document) bool {
 	for _, d := range slices.Backward(chain) {
 		switch {

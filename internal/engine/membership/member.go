@@ -239,7 +239,7 @@ func (m *Member) decide() {
 			m.rekeys()
 		}
 	case s.looksIntact():
-		m.checksRollback()
+		m.checkStaleDirectory()
 	case s.Memory != nil:
 		m.confirmsMemory()
 	case s.Stateless:

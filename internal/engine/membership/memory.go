@@ -8,18 +8,18 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 )
 
-// RollbackTime is how long a BoundedCheck waits for answers.
-const RollbackTime = 3 * time.Second
+// StaleCheckTime is how long a BoundedCheck waits for answers.
+const StaleCheckTime = 3 * time.Second
 
 // checkingDirectory is the status of a replica during a BoundedCheck.
 const checkingDirectory = "it is asking its peers whether its data directory is up to date"
 
-// checksRollback applies the rule Heard alone, for a directory that appears intact. It ends as soon as the missing
+// checkStaleDirectory applies the rule Heard alone, for a directory that appears intact. It ends as soon as the missing
 // answers cannot change the verdict. f Byzantine peers can delay the start until the deadline, but never force a new
-// key. The rollback in question is that of a directory restored from an old copy, not that of a forced change.
-func (m *Member) checksRollback() {
+// key. A directory is stale if it was restored from an old copy.
+func (m *Member) checkStaleDirectory() {
 	if m.deadline == 0 {
-		m.deadline = m.now.Add(RollbackTime)
+		m.deadline = m.now.Add(StaleCheckTime)
 	}
 	own, heard, missing := m.self.Memory, 0, 0
 	for _, p := range m.others {
@@ -41,7 +41,7 @@ func (m *Member) checksRollback() {
 		m.out.Memory = host.Forgotten
 		return
 	}
-	until, hold := m.tracker.holdStart(m.deadline.Add(-RollbackTime))
+	until, hold := m.tracker.holdStart(m.deadline.Add(-StaleCheckTime))
 	switch {
 	case hold:
 		m.out.Why, m.out.Wake = m.tracker.phase.startStatus(), min(m.out.Wake, until)

@@ -193,7 +193,7 @@ func TestRollbackCheck(t *testing.T) {
 		s := newSubject(t, cluster(t, 1, 0), nil)
 		s.answers = reports(c.others)
 		s.now = s.now.Add(time.Minute) // the replay does not count
-		deadline := s.now.Add(membership.RollbackTime)
+		deadline := s.now.Add(membership.StaleCheckTime)
 		self := membership.Self{Connected: 4, Memory: &host.Memory{Self: 4, Said: 3, Intact: true}}
 		out := s.settle(self)
 		if out.Memory != c.want {

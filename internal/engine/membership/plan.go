@@ -90,7 +90,7 @@ type Check int
 // The checks.
 const (
 	NoCheck Check = iota
-	// BoundedCheck looks for a rollback of a directory that appears intact, for at most RollbackTime. The replica does
+	// BoundedCheck tests whether a directory that appears intact is stale, for at most StaleCheckTime. The replica does
 	// not suspect state loss meanwhile, and testifies to others as usual.
 	BoundedCheck
 	// FullCheck waits until the peers' answers are conclusive.

@@ -26,9 +26,14 @@ import (
 // If no plan is allowed, the replica keeps its updates and stays in its epoch, until a peer shows that the change is
 // final or an operator intervenes.
 //
-// The owner carries out the rollback. It saves the discarded updates to given-up.json before it stores a forced change,
-// whether that is Output.Follow or an earlier change that Member.store passes to Changes.Begin. After Output.Follow it
-// stops with ErrGivenUp, and the restart loads the new epoch's state (storeChange and checkRollback in server/replica).
+// The conditions apply to the progress at the time of the decision, which is final. Until the owner has stopped the
+// node, the replica can execute further ordinals, even beyond Survivors.Newest or lastKept. They are rolled back like
+// the others. Had their messages arrived a moment later, the replica would have left without them as well.
+//
+// The owner carries out the rollback (storeChange and checkRollback in server/replica). It saves the discarded updates
+// that are still in memory to given-up.json: before Changes.Begin stores a forced change of a chain, and again after
+// the node has stopped, before it stores Output.Follow. Only a replica that has by then executed beyond the checkpoint
+// (in a skip, lastKept) stops with ErrGivenUp. Its restart loads the new epoch's state.
 //
 // Two other losses of updates have their own rules: a survivor that gets a forced change directly from an operator
 // (accept.go), and the reset of an ephemeral cluster, which discards everything, also in a chain (reset.go).

@@ -10,8 +10,8 @@ import (
 
 // Apart from Reset, only the functions in this file change the current replica. The package comment lists the reasons.
 
-// Current returns the index of the current replica. It first replaces one whose link is not ready, or returns to a home
-// whose link is ready again.
+// Current returns the index of the current replica, and can switch replicas: it first replaces one whose link is not
+// ready, or returns to a home whose link is ready again (reason 1 in the package comment).
 func (r *Router) Current(now time.Time) int {
 	return r.ranking.Current(r.elapsed(now), r.ready).Replica
 }

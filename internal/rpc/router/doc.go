@@ -13,19 +13,22 @@
 // as home, is stored in a [choice.Ranking], and changes for exactly these reasons:
 //
 //  1. Its link is not ready when it is needed. The next ready replica takes over. A preferred home that was replaced in
-//     this way returns as soon as it is ready, but at most once in 30 s ([Router.Current]).
-//  2. It misses an update: the update times out, or is executed only after a refusal, a retry or an early copy. The
+//     this way returns as soon as it is ready ([Router.Current]). If it is replaced within 30 s of its previous such
+//     return, it does not return by this rule at all, even after the 30 s.
+//  2. It misses an update that measures it (see below): the update times out, is executed only after a refusal, a retry
+//     or an early copy, or is canceled after the retry interval while home is protected (homeProtected). The
 //     move happens when the update ends, not when the copy is sent. [Router.Finish] has the exact rule. Prompt refusals
 //     in an overloaded cluster and overflows of one queue do not count (judgeRefusal). Between sites, home may be late
 //     for a limited time (excuseHome).
 //  3. Another replica wins a trial, in which it gets a few updates for comparison (chooseFirst). It must be clearly
 //     faster several times. A preferred home wins with one update that takes at most 1.5 times the usual latency, and
-//     this is how a client normally returns home. [choice.Ranking] schedules and scores the trials.
+//     this is how a client normally returns home. [choice.Ranking] schedules and scores the trials. If the program
+//     has set its own retry interval, only home gets trials.
 //  4. f+1 replicas become overloaded ([Router.ReturnHome]), or a reconfiguration changes the replicas' addresses or
 //     their order ([Router.Reset]). Home then becomes current, and all measurements are discarded.
 //
 // Home is preferred under [choice.PreferHome], the usual policy. Under [choice.Fastest], home has no advantage in 1 to
-// 3, and a small but steady lead wins a trial.
+// 3, and a small but steady lead wins a trial. A client uses Fastest if it sets Quiet but not Home.
 //
 // # States of an update
 //

@@ -94,7 +94,8 @@ func (l *loop) seal() (r sealResult) {
 }
 
 // SaveRolledBack saves the updates after an ordinal, which a forced reconfiguration rolls back, and reports
-// whether there were any. Call it before the next epoch begins.
+// whether the replica has executed beyond that ordinal. Only updates that are still in memory are saved; the warning
+// in the log says whether those are all. Call it before the next epoch begins.
 func (n *Node) SaveRolledBack(after uint64) (some bool, err error) {
 	if max(n.records.Position().Ordinal, n.Status().Executed) <= after {
 		return false, nil

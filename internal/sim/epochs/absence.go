@@ -19,6 +19,7 @@ type absence struct {
 	*simulation
 	away      []*machine    // the machines that the script has stopped, or not yet started
 	pruned    bool          // the other machines prune their histories before those return
+	released  *machine      // the machine that operators are releasing from its epoch, or nil
 	slowUntil clock.Instant // see downloadTime
 }
 
@@ -28,7 +29,7 @@ type script []func()
 const (
 	absenceEvery = 4 // one seed in so many has an absence
 	// slowDownload outlasts an ordinary check at the start, but not the timeout of a request.
-	slowDownload = membership.RollbackTime + 200*time.Millisecond
+	slowDownload = membership.StaleCheckTime + 200*time.Millisecond
 )
 
 func (o Options) hasAbsence() bool {
@@ -78,7 +79,8 @@ func (a *absence) play(steps script) {
 	}
 }
 
-// missChanges stops one member for several epochs. Most of its peers may rotate their keys meanwhile.
+// missChanges stops one member for several epochs. Most of its peers may rotate their keys meanwhile. After its
+// return, it must finish an epoch alone.
 func (a *absence) missChanges() script {
 	correct := a.correctMachines()
 	steps := a.drawChanges(a.Rand.IntN(2), correct)
@@ -88,7 +90,37 @@ func (a *absence) missChanges() script {
 			steps = append(steps, func() { a.rotate(m) })
 		}
 	}
-	return slices.Concat(steps, a.drawChanges(2, correct[1:]), script{a.startAbsent})
+	return slices.Concat(steps, a.drawChanges(2, correct[1:]), script{a.startAbsent, a.awaitReturn, a.settle,
+		func() { a.release(correct[0], correct[1:]) }, a.startAbsent})
+}
+
+// release makes a change, and stops the peers of m as soon as m has finished the epoch. Operators then let m enter the
+// next epoch without them.
+func (a *absence) release(m *machine, peers []*machine) {
+	e := a.newest
+	c := e.Cluster
+	drawWindows(a.Rand, &c.Limits)
+	next := a.signOrdinary(c)
+	if next == nil {
+		return
+	}
+	a.decide(next)
+	deadline := a.Now.Add(recoveryLimit)
+	a.Run(func() bool { return a.Now > deadline || e.next != nil || m.replica != nil && m.replica.status.over })
+	if e.next != nil { // a peer has left first
+		a.settle()
+		return
+	}
+	a.stop(peers...)
+	a.released, a.pruned = m, false
+	a.await("the released replica to enter the next epoch", func() bool {
+		if r := m.replica; r != nil && r.epoch == e {
+			r.member.Release()
+			r.wakeMember()
+		}
+		return e.next != nil
+	})
+	a.released = nil
 }
 
 // joinAfterRotations sets up a new member from a change that key rotations overtake, so that its epoch never begins.

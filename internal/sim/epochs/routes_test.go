@@ -23,6 +23,7 @@ var (
 
 // The routes by which a replica leaves an epoch whose end it has missed, and the waits on the way.
 const (
+	routeRelease   = "release by operators"
 	routeNext      = "next change"
 	routeChain     = "chain"
 	routeSkip      = "skip"
@@ -35,6 +36,8 @@ const (
 // routeOf classifies an output of a Member by its effects. It returns "" for all other outputs.
 func routeOf(r *replica, out membership.Output) string {
 	switch follows := out.Follow != nil && out.State != membership.Leaving; {
+	case follows && r.machine == r.sim.absence.released: // no correct peer is up to confirm another route
+		return routeRelease
 	case follows && r.machine.skip != nil && r.machine.skip.change == out.Follow.Digest():
 		return routeSkip
 	case follows && !r.epoch.hasBegun():
@@ -48,20 +51,20 @@ func routeOf(r *replica, out membership.Output) string {
 	case strings.HasPrefix(out.Why, "too few peers confirm"), strings.HasPrefix(out.Why, "no peer shows that the forced"):
 		return waitFormerF
 	case r.startup.check == membership.BoundedCheck && out.Memory == host.Undecided &&
-		r.sim.Now.Sub(r.Offset) > membership.RollbackTime: // only an examination extends the check
+		r.sim.Now.Sub(r.Offset) > membership.StaleCheckTime: // only an examination extends the check
 		return waitExamining
 	}
 	return ""
 }
 
-// routeSet is an observer that notes the routes of the absent replicas.
+// routeSet is an observer that notes the routes of the absent and released replicas.
 type routeSet map[string]bool
 
 func (routeSet) sent(*replica, *wire.Envelope) {}
 func (routeSet) wrote(*machine)                {}
 
 func (taken routeSet) stepped(r *replica, out membership.Output) {
-	if slices.Contains(r.sim.absence.away, r.machine) {
+	if slices.Contains(r.sim.absence.away, r.machine) || r.machine == r.sim.absence.released {
 		taken[routeOf(r, out)] = true
 	}
 }
@@ -84,8 +87,8 @@ func TestEveryRouteIsTaken(t *testing.T) {
 			seeds[route] = append(seeds[route], o.Seed)
 		}
 	}
-	for _, route := range []string{routeNext, routeChain, routeSkip, routeAdmission, waitExamining, waitEnded,
-		waitFormerF} {
+	for _, route := range []string{routeRelease, routeNext, routeChain, routeSkip, routeAdmission, waitExamining,
+		waitEnded, waitFormerF} {
 		t.Logf("%s: %d seeds: %v", route, len(seeds[route]), seeds[route])
 		if len(seeds[route]) < 5 {
 			t.Errorf("%s: fewer than 5 seeds", route)
