@@ -65,6 +65,9 @@ func rollBackDivergence(c cluster, missed int) {
 		changeWithout(3)
 	}
 	rollBack(3)
+	if got, want := c.Replica(3).Status().Checkpoints.Stable, c.Replica(1).Status().Checkpoints.Stable; got != want {
+		c.t.Fatalf("the stable checkpoint of r3 is %d, want %d", got, want)
+	}
 	c.Kill(2) // the last checkpoint of the epoch now needs r3
 	changeWithout(2)
 	c.Wait("r3 to enter the last epoch", func() bool { return int(c.Replica(3).Status().Epoch) == 3+missed })

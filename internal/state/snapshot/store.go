@@ -266,10 +266,14 @@ func (s *Store) Undo(after uint64) (failed error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stable = min(s.stable, after)
+	had := len(s.kept)
 	for _, c := range slices.Clone(s.kept) {
 		if c.manifest.Ordinal > after {
 			failed = errors.Join(failed, s.forget(c))
 		}
+	}
+	if len(s.kept) < had { // a power failure must not restore them
+		failed = errors.Join(failed, s.disk.SyncDir(s.o.Dir))
 	}
 	return failed
 }
