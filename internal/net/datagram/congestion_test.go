@@ -13,8 +13,8 @@ func TestOnlyStandingQueuesAreCongestion(t *testing.T) {
 	l, now := lone(t, wire.Bounded, 0)
 	l.out.congestion = congestion{}
 	for i, phase := range []struct {
-		tripMs, forMs time.Duration // a round trip of 0 stands for no samples
-		want          bool
+		trip, lasts time.Duration // in milliseconds; a round trip of 0 stands for no samples
+		want        bool
 	}{
 		{100, 200, false}, {125, 200, false},
 		{190, 90, false}, {100, 10, false}, {190, 90, false}, // bursts
@@ -24,10 +24,10 @@ func TestOnlyStandingQueuesAreCongestion(t *testing.T) {
 		{100, 10, false}, {130, 200, true},
 		{130, 3000, true}, {0, 200, false}, {130, 2000, false}, // a longer route, with a pause in the traffic
 	} {
-		for range phase.forMs / 10 {
+		for range phase.lasts / 10 {
 			now = now.Add(10 * time.Millisecond)
-			if phase.tripMs > 0 {
-				l.out.congestion.sample(now, phase.tripMs*time.Millisecond)
+			if phase.trip > 0 {
+				l.out.congestion.sample(now, phase.trip*time.Millisecond)
 			}
 		}
 		if got := l.Congested(now); got != phase.want {

@@ -1,13 +1,11 @@
 package attack
 
 import (
-	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
-	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -17,7 +15,7 @@ func delay() Behaviour {
 	return Behaviour{
 		Name: "delay", Does: "as leader delays its PRE-PREPAREs to just within its limit and sends them to one replica only", Leader: true,
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
-			return &hoarder{host: h, Machine: inner, share: 600 + time.Duration(h.Rand.IntN(600))}
+			return &hoarder{host: h, Machine: inner, serves: oneReplica, share: 600 + time.Duration(h.Rand.IntN(600))}
 		},
 	}
 }
@@ -61,29 +59,6 @@ func (d *hoarder) Step(now clock.Instant, in core.Input, out *effect.Output) {
 		}
 	}
 	d.held = kept
-}
-
-// audience says which replicas get a leader's proposals.
-type audience uint8
-
-const (
-	oneReplica audience = iota // chosen at random each time
-	// allBetweenSites is oneReplica within one site. Between sites, the time to fetch a proposal would then cost the
-	// leader its view, so it serves all replicas.
-	allBetweenSites
-	// fixedWitnesses are always the same f+k replicas, whose reports of the turnaround time keep the leader in its view.
-	fixedWitnesses
-)
-
-func (d *hoarder) receivers() group.Set {
-	g := d.host.Group
-	switch r, ok := d.Machine.(*core.Replica); {
-	case d.serves == fixedWitnesses:
-		return group.SetOf(slices.Collect(g.Others(d.host.Self).All())[:g.Rank()-1]...)
-	case d.serves == allBetweenSites && ok && r.BetweenSites():
-		return g.All()
-	}
-	return d.host.anyone()
 }
 
 // pause is how long it dares to wait: a part of its limit less the way there and back, which the acceptable time contains.

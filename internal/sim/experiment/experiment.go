@@ -27,7 +27,7 @@ type Experiment struct {
 	Payload    int
 	ClientAuth bool
 	Attack     bool
-	Selective  bool // with Attack, see attack.PatientAndSelective
+	selective  bool // with Attack, see attack.PatientAndSelective
 	Faults     []string
 	Overlay    *Overlay
 	Datagrams  bool

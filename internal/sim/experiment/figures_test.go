@@ -109,7 +109,7 @@ func attackTable(t *testing.T, experiments ...Experiment) table {
 
 func selectiveTable(t *testing.T) table {
 	few, four, seven := PaperExperiment(4, 20), PaperExperiment(4, 600), PaperExperiment(7, 600)
-	few.Selective, four.Selective, seven.Selective = true, true, true
+	few.selective, four.selective, seven.selective = true, true, true
 	return attackTable(t, few, four, seven)
 }
 
