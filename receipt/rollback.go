@@ -115,10 +115,8 @@ func (c *rollbackCheck) signedByOperators(d *reconfig.Document) bool {
 // credibleChange reports whether a forced reconfiguration or reset, whose roster is next, may have taken effect.
 func (c *rollbackCheck) credibleChange(d *reconfig.Document, next succession.Roster) bool {
 	begun := d.Completed() || c.listed.has(next) || c.bases[next.Config] || c.proven[next.Epoch].Config == next.Config
-	// The signers of any other change may be unknown, because a missing change may have replaced them.
-	checkable := d.Change.Before == c.anchor.Config
-	if d.Change.Reset != nil { // a valid one that is checkable has been proven
-		return (begun || !provesMembers(d)) && !c.contradicted(next) && !checkable
+	if d.Change.Reset != nil { // a valid one that directly follows the anchor has been proven
+		return (begun || !provesMembers(d)) && !c.contradicted(next) && d.Change.Before != c.anchor.Config
 	}
 	switch signed := c.signedByOperators(d); {
 	case signed && begun: // another change for its epoch may be from the replicas that were lost
@@ -128,7 +126,9 @@ func (c *rollbackCheck) credibleChange(d *reconfig.Document, next succession.Ros
 	case signed:
 		return true
 	}
-	return (!checkable || len(c.operators) == 0) && d.Change.Next.Survivors == d.Change.Survivors.Digest &&
+	// Unknown signers refute nothing, even directly after the anchor: the trusted operators may be their successors, as
+	// those beside a cluster.toml.epoch-N often are.
+	return d.Change.Next.Survivors == d.Change.Survivors.Digest &&
 		d.CheckSigned(d.Change.Operators) == nil // a forced reconfiguration keeps the operators
 }
 

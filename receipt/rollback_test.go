@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
+	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 	"github.com/primebft/prime/receipt"
 )
 
@@ -55,6 +56,8 @@ func TestShownRollbackNeverHolds(t *testing.T) {
 	byBob := at(7).replace(4, "x4", "bob").survive(11).all()
 	unsigned := &history{changes: []*reconfig.Document{must(reconfig.NewDocument(interrupted.changes[0].Change))}}
 	handedOver := at(7).survive(11).replace(4, "x4", "bob")
+	completed, former := at(8).force(true, alone), first // former is a cluster.toml.epoch-1 beside a new operators.toml
+	former.Operators = operators("bob").Keys
 	for name, c := range map[string]rollbackCase{
 		"without a submission key":  {old.trust(1), old.all()},
 		"before rules 8":            {old.trust(1), at(7).force(false, alone).all()},
@@ -68,6 +71,7 @@ func TestShownRollbackNeverHolds(t *testing.T) {
 		"an unsigned roster":        {first, inCompact(interrupted.roster(2))},
 		"a roster by a rotated key": {old.trust(1), inCompact(late.roster(3, "s1"))},
 		"by earlier operators":      {handedOver.trust(3), handedOver.all()},
+		"newer trusted operators":   {former, completed.inDirectory(t)},
 		"its result is trusted":     {interrupted.trust(2), interrupted.all()},
 		"in a directory":            {first, interrupted.inDirectory(t)},
 		"in a later receipt":        {first, reread(interrupted.receipt(2, 2, "r1")).Changes},
@@ -94,10 +98,12 @@ func TestFalseRollbackIsIgnored(t *testing.T) {
 	first, real, forged := at(8).trust(1), at(8).replace(4, "x4", "alice"), at(8)
 	forged.operators[0] = "mallory"
 	forged.survive(11)
+	impersonated := must(reconfig.NewDocument(at(8).survive(11).changes[0].Change))
+	impersonated.Sign(gatewaytest.Key("mallory"))
 	for name, c := range map[string]rollbackCase{
 		"abandoned":            {first, at(8).force(false, members(0, "r1")).all()},
 		"it keeps the update":  {first, at(8).survive(12).inDirectory(t)},
-		"forged":               {first, forged.inDirectory(t)},
+		"forged":               {first, at(8).begin(impersonated, "alice").inDirectory(t)},
 		"forged roster":        {first, inCompact(forged.roster(2, "x1", "x2"))},
 		"contradicted":         {real.trust(2), at(8).survive(11).all()},
 		"contradicted roster":  {real.trust(2), inCompact(forged.roster(2, "r1"))},
