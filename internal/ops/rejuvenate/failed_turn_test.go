@@ -22,3 +22,27 @@ func TestFailedTurnIsRepeatedFirst(t *testing.T) {
 		}
 	})
 }
+
+// TestOnceCountsOnlyItsOwnTurns: an operator who starts a round, for example with a new image, gets all of it.
+func TestOnceCountsOnlyItsOwnTurns(t *testing.T) {
+	t.Parallel()
+	for name, earlier := range map[string]func(*world){
+		"a failed round, and then regular turns": func(w *world) {
+			w.fails[3] = errors.New("exit status 1")
+			_ = w.run(Plan{Once: true}, time.Hour)
+			clear(w.fails)
+			_ = w.run(Plan{Every: time.Hour}, 330*time.Minute)
+		},
+		"stopped during a turn": func(w *world) { _ = w.run(Plan{Every: time.Hour}, w.away/2) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, 1, 1, func(w *world) {
+				earlier(w)
+				w.order = nil
+				if err := w.run(Plan{Once: true}, time.Hour); err != nil || len(w.order) != len(w.said) {
+					w.t.Errorf("turns %v, want each replica once: %v", w.order, err)
+				}
+			})
+		})
+	}
+}

@@ -119,8 +119,8 @@ func (f *Fleet) warnOfWeaknesses() {
 	}
 	if len(inFiles) > 0 {
 		found = append(found, fmt.Sprintf("the identity key is in a file at %s, so an intruder who copies it can "+
-			"impersonate the replica after its rejuvenation; move it to a hardware device with prime recover --device",
-			strings.Join(inFiles, " ")))
+			"impersonate the replica after its rejuvenation; move it to a hardware device with prime recover --device, "+
+			"and archive the new replica.key before the replica's next turn", strings.Join(inFiles, " ")))
 	}
 	if f.known.Proof == config.ProofBLS {
 		found = append(found, fmt.Sprintf("rejuvenation does not replace the key shares of proof = \"bls\", so an "+

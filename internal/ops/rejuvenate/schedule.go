@@ -62,7 +62,9 @@ type Schedule struct {
 func (s *Schedule) Run(ctx context.Context) error {
 	m := s.Memory
 	m.clamp(time.Now())
-	if s.Once && m.Cycle.IsZero() {
+	if !s.Once {
+		m.Cycle = time.Time{} // a later cycle must not count these turns
+	} else if m.Cycle.IsZero() {
 		m.Cycle = time.Now()
 	}
 	if m.Under != nil {
@@ -379,8 +381,11 @@ func (s *Schedule) returns(ctx context.Context) error {
 
 // returned notes that a replica is back.
 func (s *Schedule) returned(c Cluster, r Replica) error {
-	took := time.Since(s.Memory.Under.Since)
-	s.Memory.Cleaned[r.permanent()], s.Memory.Under, s.seen = time.Now(), nil, &c
+	took, back := time.Since(s.Memory.Under.Since), time.Now()
+	if s.Memory.Under.Since.Before(s.Memory.Cycle) { // the turn of an earlier schedule does not count for this cycle
+		back = s.Memory.Cycle.Add(-time.Nanosecond)
+	}
+	s.Memory.Cleaned[r.permanent()], s.Memory.Under, s.seen = back, nil, &c
 	s.tell(Event{Event: EventReturned, Replica: r.ID, Epoch: c.Epoch, Seconds: took.Seconds(),
 		Text: fmt.Sprintf("r%d is back after %.1f s, with a new key; epoch %d", r.ID, took.Seconds(), c.Epoch)})
 	return s.Memory.save()
