@@ -27,6 +27,7 @@ import (
 	"github.com/primebft/prime/internal/sys/nonblock"
 	"github.com/primebft/prime/internal/sys/preauth"
 	"github.com/primebft/prime/internal/sys/quota"
+	"github.com/primebft/prime/internal/sys/stall"
 	"github.com/primebft/prime/internal/sys/throttle"
 )
 
@@ -294,6 +295,7 @@ func (g *Gateway) accept() {
 		}
 		pause = 0
 		g.stats.accepted.Add(1)
+		stall.LimitUnsent(raw)
 		g.serving.Go(func() { g.serve(nonblock.Wrap(raw)) })
 	}
 }
