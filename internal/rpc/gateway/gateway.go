@@ -88,7 +88,7 @@ type Config struct {
 	ConnsPerClient   int           // connections of one key that get all its replies; the oldest gives way (8)
 	Handshakes       int           // connections that have not proved a key yet; the oldest gives way (1024)
 	HandshakeTimeout time.Duration // from accept to Welcome (5 s)
-	IdleTimeout      time.Duration // without a frame from the client (60 s)
+	IdleTimeout      time.Duration // without a frame, or stall.Piece bytes of one, from the client (60 s)
 	WriteTimeout     time.Duration // for writing stall.Piece bytes (10 s)
 	ClientBytes      int           // updates of one client that wait for the backend (1 MiB, at least two of UpdateBytes)
 	QueueBytes       int           // unsent frames at which a connection is no longer read (4 MiB)

@@ -1,8 +1,6 @@
 package gateway
 
 import (
-	"io"
-
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
@@ -49,7 +47,7 @@ func (s *session) query(size int) error {
 		return err
 	}
 	q.Payload = make([]byte, size-len(prefix))
-	if _, err = io.ReadFull(s.in, q.Payload); err != nil {
+	if err = s.idle.ReadBody(s.in, q.Payload); err != nil {
 		return err
 	}
 	s.g.backend.Query(s.client, q, func(a clientwire.Answer) { s.answer(number, a) })

@@ -15,6 +15,10 @@ type Deadline struct {
 	Set     func(time.Time) error // the connection's SetReadDeadline or SetWriteDeadline
 	Timeout time.Duration
 
+	// Reply, unless nil, is a read deadline that Write extends after each whole piece, because the peer cannot answer a
+	// ping that waits behind the data. Smaller writes prove nothing: the kernel buffers them even if the peer is down.
+	Reply *Deadline
+
 	extended time.Time
 }
 
@@ -35,6 +39,9 @@ func (d *Deadline) Write(w io.Writer, b []byte) error {
 			return err
 		}
 		n, err := w.Write(b[:min(len(b), Piece)])
+		if err == nil && n == Piece {
+			err = d.Reply.Extend()
+		}
 		if err != nil {
 			return err
 		}
