@@ -22,7 +22,9 @@ type attackPlan struct {
 	lab   string // an attack of prime lab, or else
 	// strategy is that of prime sim --bound. VICTIMS stands for f+k correct replicas, TWO for two, MOST for all except
 	// the first, and HOLD for a delay that is just within a leader's allowance.
-	strategy string
+	strategy  string
+	pause     time.Duration // replaces attack.Host.Pause, unless it is 0
+	withholds bool          // the correct replicas must reconcile full requests
 }
 
 // withholding sends full requests to so few replicas that the others need reconciliation, and does not vote.
@@ -32,11 +34,12 @@ const withholding = "request,time=100ms,count=128,size=262144 ignore,kinds=PO-RE
 // attacks has no forgeries, because package machine accepts every signature. Its length is a prime number, so that
 // seeds combine each attack with different links and events.
 var attacks = []attackPlan{
-	{name: "stockpile", lab: "stockpile"},
-	{name: "withhold", strategy: withholding},
-	{name: "withhold-as-leader", leads: true,
+	// With the default pause, the requests would be released after the end of the run.
+	{name: "stockpile", withholds: true, lab: "stockpile", pause: 30 * time.Millisecond},
+	{name: "withhold", withholds: true, strategy: withholding},
+	{name: "withhold-as-leader", withholds: true, leads: true,
 		strategy: withholding + " delay,kinds=PRE-PREPARE,time=150ms drop,kinds=PRE-PREPARE,peers=TWO"},
-	{name: "withhold-and-ask", strategy: withholding +
+	{name: "withhold-and-ask", withholds: true, strategy: withholding +
 		" ignore,kinds=COMMIT+CERTIFICATE repeat,kinds=FETCH+RECALL+STATUS+SEGMENT-ASK,time=20ms,count=50"},
 	{name: "delay-patient", leads: true, lab: "delay patient+reconciliation"},
 	{name: "delay-and-abstain", leads: true, strategy: "delay,kinds=PRE-PREPARE,time=HOLD " +
@@ -93,10 +96,25 @@ func (c *sites) beginAttack() {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+	if wrap := behaviour.Wrap; c.attack.pause > 0 {
+		behaviour.Wrap = func(h *attack.Host, inner core.Machine) core.Machine {
+			h.Pause = c.attack.pause
+			return wrap(h, inner)
+		}
+	}
 	if c.attack.leads && !c.faulty.Has(group.ID(c.leader())) {
 		c.t.Fatalf("the attack needs a faulty leader, but r%d leads", c.leader())
 	}
 	c.compromise.Set(behaviour, c.faulty)
+}
+
+// checkReconciliation fails if an attack that withholds requests has had no effect, and describes the traffic.
+func (c *sites) checkReconciliation(duringAttack traffic) string {
+	sent, least := duringAttack.messageBytes[wire.KindPart], int64(8*c.files.Config.Limits.RequestBytes)
+	if c.attack.withholds && sent < least {
+		c.t.Errorf("the attack had no effect: it caused %d bytes of reconciliation, want at least %d", sent, least)
+	}
+	return fmt.Sprintf("%.1f MB of reconciliation", float64(sent)/1e6)
 }
 
 func (c *sites) shaped(text string) (attack.Behaviour, error) {

@@ -106,6 +106,7 @@ func checkScenario(t *testing.T, plan scenario) (v verdict) {
 		c.prelude()
 		c.placeAttackers()
 		c.readBound(&v)
+		before := c.trafficSince(traffic{})
 		judged := c.attackUnderLoad(&v)
 		c.countReplacedLeaders(&v)
 		heavy := c.heavy.begunIn(judged)
@@ -116,9 +117,9 @@ func checkScenario(t *testing.T, plan scenario) (v verdict) {
 			t.Errorf("%d%% of the calls were judged, want at least 80%%", share)
 		}
 		t.Logf("ratio %.2f (faulty home %.2f); median %v, longest %v, B %v; %.0f/s, %d%% judged; "+
-			"leaders replaced: %d faulty, %d correct; %s", ratio, faultyHome, heavy.median().Round(time.Millisecond),
+			"leaders replaced: %d faulty, %d correct; %s; %s", ratio, faultyHome, heavy.median().Round(time.Millisecond),
 			v.longest.Round(time.Millisecond), v.withinView, heavy.rate(judged), share, v.faultyReplaced,
-			v.correctReplaced, c.checkRouters())
+			v.correctReplaced, c.checkRouters(), c.checkReconciliation(c.trafficSince(before)))
 	})
 	return v
 }
