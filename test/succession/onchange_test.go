@@ -12,16 +12,17 @@ import (
 	"github.com/primebft/prime/manage"
 )
 
-// The callbacks block until all calls have returned.
+// The callbacks block until all calls have returned. A follower waits for those that do not block.
 func TestOnChangeGetsEveryEpoch(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		first, released := c.Config(), make(chan struct{})
 		release := sync.OnceFunc(func() { close(released) })
 		defer release()
-		var running, late, followed, newest []uint32
+		var running, late, followed, prompt, newest []uint32
 		record := func(epochs *[]uint32) func(config.Cluster) {
 			return func(next config.Cluster) {
 				<-released
+				<-time.After(100 * time.Millisecond)
 				*epochs = append(*epochs, next.Epoch)
 			}
 		}
@@ -65,6 +66,10 @@ func TestOnChangeGetsEveryEpoch(t *testing.T) {
 		if want := []uint32{2, 3, 4, 5}; !slices.Equal(running, want) || !slices.Equal(late, want) ||
 			!slices.Equal(followed, want) {
 			t.Errorf("a running client got %v, a late one %v, and a follower %v; want %v", running, late, followed, want)
+		}
+		open(&prompt, false)
+		if !slices.Equal(prompt, followed) {
+			t.Errorf("Open returned after epochs %v, want %v", prompt, followed)
 		}
 		open(&newest, true)
 		if !slices.Equal(newest, []uint32{5}) {

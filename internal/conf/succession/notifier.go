@@ -69,15 +69,22 @@ func (n *Notifier) Add(entered config.Cluster) (immediate bool) {
 }
 
 // Wait returns when the calls for all added epochs have returned.
-func (n *Notifier) Wait() {
+func (n *Notifier) Wait() { n.WaitContext(context.Background()) }
+
+// WaitContext is Wait, but also returns when the context ends. The calls continue.
+func (n *Notifier) WaitContext(ctx context.Context) {
 	if n == nil {
 		return
 	}
 	n.mu.Lock()
 	idle := n.idle
 	n.mu.Unlock()
-	if idle != nil {
-		<-idle
+	if idle == nil {
+		return
+	}
+	select {
+	case <-idle:
+	case <-ctx.Done():
 	}
 }
 

@@ -142,7 +142,7 @@ func TestNotifierFetchesMissedEpochs(t *testing.T) {
 			test.edit(h, h.reach(7))
 			l := archives{timeline: h}.listen(false)
 			if l.Add(h.current) {
-				h.t.Error("a follower would wait for the fetch")
+				h.t.Error("a follower would wait for the fetch without a limit")
 			}
 			l.want(test.first, 7, test.limit)
 			if (l.log.Len() > 0) != (test.first > 2) {

@@ -132,14 +132,27 @@ func (s *Session) advance(ctx context.Context) error {
 	return err
 }
 
+// missedEpochsWait is how long a follower waits for OnChange if missed epochs must be fetched first. Without a limit, a
+// silent replica would delay its reads, and key rotations during the fetch could stall it.
+const missedEpochsWait = 2 * time.Second
+
+// callOnChange reports a configuration and waits, because a program may need it before the epoch's records.
+func (s *Session) callOnChange(next config.Cluster) {
+	immediate := s.notifier.Add(next)
+	if immediate {
+		s.notifier.Wait()
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.life, missedEpochsWait)
+	defer cancel()
+	s.notifier.WaitContext(ctx)
+}
+
 // change continues in a later epoch, unless the reader has ordinals beyond those that the cluster has kept.
 func (s *Session) change(next config.Cluster, kept uint64, since []succession.Past) {
 	g, _ := next.Group() // it was checked when it was read
 	reconfig.KeepCurrent(s.o.ClusterFile, next, s.o.Log)
-	immediate := s.notifier.Add(next)
-	if immediate { // a program may need the configuration before the epoch's records
-		s.notifier.Wait()
-	}
+	s.callOnChange(next)
 	s.epoch.end() // only this goroutine changes s.epoch
 	s.epoch.left.Wait()
 	s.mu.Lock()
