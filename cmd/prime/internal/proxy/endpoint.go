@@ -26,7 +26,7 @@ type Endpoint struct {
 	TLSKey    string `name:"tls-key" placeholder:"FILE" help:"Private key of that certificate, in PEM."`
 	Admin     string `placeholder:"HOST:PORT" help:"Serve only /readyz and /metrics here, without a token or TLS."`
 
-	Log *slog.Logger `kong:"-"` // for connections that the Unix socket refuses; may be nil
+	Log *slog.Logger `kong:"-"` // for warnings about the Unix socket; may be nil
 }
 
 // Lengths of a token, in characters.
@@ -66,8 +66,6 @@ func (e Endpoint) check() error {
 		return errors.New("specify either --socket or --listen")
 	case (e.TLSCert == "") != (e.TLSKey == ""):
 		return errors.New("specify both --tls-cert and --tls-key")
-	case strings.HasSuffix(e.Socket, "/"):
-		return fmt.Errorf("--socket: %s names a directory; specify a file, such as %[1]sproxy.sock", e.Socket)
 	case e.Socket != "":
 		return nil
 	case malformed != nil:
@@ -87,6 +85,10 @@ func (e Endpoint) listen() (net.Listener, error) {
 			return nil, fmt.Errorf("--socket: %w", err)
 		}
 		l.Log = e.Log
+		if e.Log != nil && strings.HasSuffix(e.Socket, "/") { // a refusal would break callers that use this path
+			e.Log.Warn("--socket names a directory, so the socket is inside it; specify the socket's own path",
+				"socket", l.Path())
+		}
 		return unixListener{l}, nil
 	}
 	l, err := net.Listen("tcp", e.Listen)

@@ -3,6 +3,7 @@ package proxy
 import (
 	"crypto/x509"
 	"encoding/pem"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -25,7 +26,6 @@ func TestUnsafeEndpointsAreRefused(t *testing.T) {
 		{}:                                 "either --socket or --listen",
 		{Socket: "s", Listen: local}:       "either --socket or --listen",
 		{Socket: token}:                    "--socket: ",
-		{Socket: t.TempDir() + "/"}:        "names a directory",
 		{Listen: local}:                    "needs --token-file",
 		{Listen: "7200", TokenFile: token}: "HOST:PORT",
 		{Listen: ":0", TokenFile: token}:   "--tls-cert",
@@ -39,6 +39,20 @@ func TestUnsafeEndpointsAreRefused(t *testing.T) {
 		if _, _, err := e.Open(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", e, err, want)
 		}
+	}
+}
+
+func TestSocketInDirectory(t *testing.T) {
+	var log strings.Builder
+	dir := t.TempDir()
+	l, _, err := Endpoint{Socket: dir + "/", Log: slog.New(slog.NewTextHandler(&log, nil))}.Open()
+	check(t, err)
+	defer l.Close()
+	path := filepath.Join(dir, filepath.Base(dir))
+	_, err = os.Stat(path)
+	check(t, err)
+	if !strings.Contains(log.String(), path) {
+		t.Errorf("no warning names %s: %q", path, &log)
 	}
 }
 
