@@ -12,6 +12,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
+	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/certs"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/front"
 )
@@ -30,7 +31,7 @@ func serveProblems(args []string) error {
 		LogLevel string   `enum:"debug,info,warn,error" default:"info"`
 		Serve    serveCmd `cmd:""`
 	}
-	parser, err := kong.New(&line, kong.NoDefaultHelp())
+	parser, err := kong.New(&line, kong.NoDefaultHelp(), kong.OptionFunc(commandline.RegisterMappers))
 	if err != nil {
 		return err
 	}

@@ -54,7 +54,7 @@ func (on *Invocation) Run(commands any, args []string, others ...any) int {
 		kong.Name(on.Program.Name),
 		kong.Description(on.Program.Description),
 		kong.NoDefaultHelp(),
-		kong.OptionFunc(registerMappers),
+		kong.OptionFunc(RegisterMappers),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, WrapUpperBound: 120}),
 		kong.Writers(on.Out, on.Err),
 		kong.Bind(on),

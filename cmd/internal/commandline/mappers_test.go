@@ -13,6 +13,7 @@ type values struct {
 	Optional *string
 	Files    []string `sep:"none"`
 	Mbit     *int
+	List     []string
 	From     uint64
 	Offset   int64
 	Wait     time.Duration
@@ -26,6 +27,10 @@ func TestArgumentsKeepTheirValues(t *testing.T) {
 	for line, want := range map[string]*values{
 		"--text X --optional=X --files X X": {Text: latin1, Optional: new(latin1), Files: []string{latin1},
 			Rest: []string{latin1}},
+		`a,b c --list X,ü\,d --list=-e --files f,g`: {List: []string{latin1, "ü,d", "-e"}, Files: []string{"f,g"},
+			Rest: []string{"a,b", "c"}},
+		"--list":          nil,
+		"--list --text=a": nil,
 		"--mbit 0100 --from 09 --offset=-010 --text 007": {Mbit: new(100), From: 9, Offset: -10, Text: "007"},
 		"--mbit 00 --from 0x10 --wait 1s":                {Mbit: new(0), From: 16, Wait: time.Second},
 		"--from=-01":                                     nil,
