@@ -83,10 +83,10 @@ func (c *Client) await(ctx context.Context, ready func() bool) error {
 		if c.claimFailure != failure {
 			return c.claimFailure
 		}
-		if c.room == nil {
-			c.room = make(chan struct{})
+		if c.queueChanged == nil {
+			c.queueChanged = make(chan struct{})
 		}
-		changed := c.room
+		changed := c.queueChanged
 		c.mu.Unlock()
 		select {
 		case <-changed:
@@ -199,9 +199,9 @@ func (c *Client) shed(ctx context.Context, p *Pending) error {
 
 // wake has the waiting calls check their conditions again. The caller holds c.mu.
 func (c *Client) wake() {
-	if c.room != nil {
-		close(c.room)
-		c.room = nil
+	if c.queueChanged != nil {
+		close(c.queueChanged)
+		c.queueChanged = nil
 	}
 }
 

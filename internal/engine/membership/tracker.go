@@ -31,7 +31,7 @@ const (
 type event int
 
 const (
-	// Each step evaluates the probes anew, and begins with one of these events.
+	// Each step evaluates all probes again, and begins with one of these events.
 	recheckStarting event = iota // the replica is starting
 	recheck                      // it is not
 
