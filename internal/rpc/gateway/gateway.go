@@ -295,8 +295,7 @@ func (g *Gateway) accept() {
 		}
 		pause = 0
 		g.stats.accepted.Add(1)
-		stall.LimitUnsent(raw)
-		g.serving.Go(func() { g.serve(nonblock.Wrap(raw)) })
+		g.serving.Go(func() { g.serve(raw) })
 	}
 }
 
@@ -319,7 +318,8 @@ func (g *Gateway) acceptFailed(err error, pause time.Duration) time.Duration {
 func cause(err error) slog.Attr { return slog.String("error", throttle.Clip(err.Error())) }
 
 // serve is the life of one connection: unknown, until greet proves whose it is, then a session.
-func (g *Gateway) serve(raw net.Conn) {
+func (g *Gateway) serve(socket net.Conn) {
+	raw := nonblock.Wrap(socket)
 	defer raw.Close()
 	h, evicted := g.waiting.Add(raw)
 	if evicted {
@@ -333,6 +333,11 @@ func (g *Gateway) serve(raw net.Conn) {
 		g.stats.refused.Add(1)
 		g.log.Warn("client connection refused", slog.Any("address", raw.RemoteAddr()), cause(err))
 		return
+	}
+	// A client of an older protocol may read only during its calls. It relies on the socket to hold the replies that
+	// arrive after the first f+1.
+	if s.outcomes || s.operator() {
+		stall.LimitUnsent(socket)
 	}
 	if s.operator() {
 		g.asked.serve(raw, s.conn, g.placesFor(s.conn))
