@@ -94,7 +94,8 @@ func TestExampleScriptFails(t *testing.T) {
 		{"no SSH host key", "rm -r r1/*", `rm "$2"`, true},
 		{"SSH host key before", "echo a b >archive/host-r2/used-host-keys", `echo a b c >"$2"`, true},
 		{"still contains files", "truncate -s 129M r1/epochs", `cp -R "$old.$$" "$old"`, true},
-		{"wrong key", "cp r2/replica.key r1; tar -C r1 -cf archive/host-r1/r1-keys.tar .", "", true},
+		{"wrong key", "cp r2/replica.key r1; tar -C r1 -cf archive/host-r1/r1-keys.tar .", "", false},
+		{"was not reimaged", "echo '[network]' >>r1/node.toml; tar -C r1 -cf archive/host-r1/r1-keys.tar .", "", false},
 		{"has not rejoined", "", "SITE_PROGRAM=false", true},
 		{"r1 has not rejoined", "", "rejoin_seconds=2", true},
 	} {
