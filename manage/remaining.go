@@ -36,11 +36,9 @@ func (p *plan) left(file string) []string {
 		case was > 0 && p.survives() && !p.completed:
 			todo = append(todo, fmt.Sprintf("r%d has not reached the new epoch yet; if it does not catch up when it returns, %s",
 				m.ID, p.submitAgain()))
-		case was > 0 && p.survives():
+		case was > 0:
 			todo = append(todo, fmt.Sprintf("r%d has not reached the new epoch yet; it catches up automatically if its data "+
 				"directory is intact, or if the new epoch has a quorum without it", m.ID))
-		case was > 0:
-			todo = append(todo, fmt.Sprintf("r%d has not reached the new epoch yet; it catches up automatically", m.ID))
 		case m.Err == nil && feature.RebasedChanges.In(next.Rules):
 			todo = append(todo, fmt.Sprintf("r%d was set up for epoch %d, and follows automatically if only key rotations "+
 				"came between; if it keeps waiting, stop it, copy epochs/%d.json into its data directory if %d replicas have "+

@@ -111,8 +111,7 @@ func (p pacing) rateAdvice(c config.Cluster, u capacity.Uplink) string {
 		return higher + fmt.Sprintf("set network.uplink_bits = %d at every replica, restart them one at a time, and "+
 			"repeat this check on their directories", u.PacedBits())
 	case len(p.nodes) < len(c.Replicas):
-		return higher + "once every replica runs with network.uplink_bits, which this directory does not show, run " +
-			changeCommand(c, l)
+		return higher + "once the other replicas also run with network.uplink_bits, run " + changeCommand(c, l)
 	}
 	return higher + "once every replica has been started with its network.uplink_bits, run " + changeCommand(c, l)
 }

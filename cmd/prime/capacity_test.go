@@ -45,8 +45,9 @@ func TestCheckRecommendsHigherRatesOnlyWithPacing(t *testing.T) {
 		wantCheck(t, dir, flag, "set network.uplink_bits = 9500000 at every replica", change)
 		setNetwork(t, dir, id, "uplink_bits = 9500000")
 	}
-	wantCheck(t, dir, flag, change, "does not show")
-	wantCheck(t, filepath.Join(dir, "r1"), flag, "does not show, "+change, "bound holds")
+	wantCheck(t, dir, flag, change, "the other replicas")
+	wantCheck(t, filepath.Join(dir, "r1"), flag, "the other replicas also run with network.uplink_bits, "+change,
+		"bound holds")
 	setNetwork(t, dir, 2, "uplink_bits = 9500000\nrate_bits = 3000000")
 	wantCheck(t, dir, flag, "58.3 KiB/s", change)
 }
