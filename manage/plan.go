@@ -60,6 +60,9 @@ func load(file string) (config.Cluster, *reconfig.Operators, error) {
 // errStopped is the error of an interrupt that left the cluster unchanged.
 var errStopped = errors.New("interrupted before the change was committed: nothing has changed")
 
+// checkProgress is the remedy for an epoch that does not end. Its last checkpoint needs the applications.
+const checkProgress = "check with prime status that the replicas and their applications run"
+
 // find asks the replicas for the running configuration, and reports their state and the differences from the
 // operator's files. It saves nothing.
 func (p *plan) find() (err error) {
@@ -78,6 +81,7 @@ func (p *plan) find() (err error) {
 // findFrom sets p.running, starting from a configuration that may be outdated.
 func (p *plan) findFrom(known config.Cluster, operators *reconfig.Operators) (err error) {
 	var running *survey.Running
+	start, limit := time.Now(), max(p.timeout(epochTimeout), survey.Timeout)
 	for told := false; ; told = true {
 		if p.survives() {
 			running, err = survey.FindWithin(p.ctx, known, operators, survey.Timeout)
@@ -87,8 +91,12 @@ func (p *plan) findFrom(known config.Cluster, operators *reconfig.Operators) (er
 		if err != nil || !running.Ending() || p.survives() {
 			break
 		}
+		if time.Since(start) > limit {
+			return unavailable("a change has been committed, but epoch %d has not begun after %s; %s, and repeat the "+
+				"command", running.Epoch+1, limit, checkProgress)
+		}
 		if !told {
-			p.say("another change has been committed; waiting for epoch %d", running.Epoch+1)
+			p.say("a change has been committed; waiting for epoch %d", running.Epoch+1)
 		}
 		if err = pause(p.ctx, statePoll); err != nil {
 			break

@@ -1,6 +1,7 @@
 package manage_test
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -124,4 +125,35 @@ func testChangeWithHungApplication(t *testing.T) {
 		t.Errorf("the change took %s of virtual time", took)
 	}
 	wantState(t, replicas[0], "b", "ab")
+}
+
+// An epoch ends with a checkpoint, so a committed change waits for the applications. A later call must still return.
+func TestChangeWithAllApplicationsHung(t *testing.T) {
+	vtime.Test(t, testChangeWithAllApplicationsHung)
+}
+
+func testChangeWithAllApplicationsHung(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	hung, release := context.WithCancel(t.Context())
+	defer release()
+	key := newKey()
+	l := newCluster(t, 1, 1, key)
+	testcluster.Start(l, func(cfg config.Config) (*prime.Replica, error) {
+		return prime.Open(cfg, &hanging{release: hung.Done()})
+	})
+	c := manage.Cluster{Dir: l.Dir, Confirm: accept, Timeout: 5 * time.Second}
+	change := setting("limits.sessions=20000")
+	brief, stop := context.WithTimeout(ctx, 3*time.Second)
+	defer stop()
+	wantError(t, "interrupted while the change was being committed")(c.Reconfigure(brief, change, key))
+	_, err := c.Reconfigure(ctx, change, key)
+	if !errors.Is(err, manage.ErrUnavailable) || !strings.Contains(err.Error(), "epoch 2 has not begun after 5s") {
+		t.Fatalf("want the end of Timeout, got %v", err)
+	}
+	release()
+	ends(t, manage.OutcomeUnchanged, 2)(c.Reconfigure(ctx, change, key))
 }

@@ -108,7 +108,7 @@ func (p *plan) afterFailure(t *transition, failure error) (*runningCluster, erro
 
 // findAgain returns the running cluster without reporting it, or nil.
 func (p *plan) findAgain() *runningCluster {
-	quiet := &plan{call: &call{ctx: p.ctx}}
+	quiet := &plan{call: &call{ctx: p.ctx, options: Cluster{Timeout: p.options.Timeout}}}
 	err := quiet.findFrom(p.running.Cluster, p.running.Operators)
 	if err != nil || quiet.running.ID != p.running.ID || quiet.running.Operators == nil {
 		return nil

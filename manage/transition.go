@@ -113,8 +113,8 @@ func (c *transition) decide(payload []byte) error {
 	case c.ctx.Err() != nil:
 		return err
 	}
-	return fmt.Errorf("no replica committed the change; check with prime status that the cluster is making progress; "+
-		"the change may still be committed until %s", c.document.Change.Until.Local().Format(time.DateTime))
+	return fmt.Errorf("no replica confirmed the change, which may have been committed, or can be until %s; %s",
+		c.document.Change.Until.Local().Format(time.DateTime), checkProgress)
 }
 
 // begin waits until a quorum runs the next epoch.
