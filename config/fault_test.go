@@ -165,6 +165,16 @@ func TestEveryFaultIsNamedAtOnce(t *testing.T) {
 	}
 }
 
+func TestCheckKeepsTheLaterEpoch(t *testing.T) {
+	t.Parallel()
+	dir := create(t, 1, 0)
+	edit(t, filepath.Join(dir, "r2", ClusterFile), "\nepoch = 1\n", "\nepoch = 2\n")
+	problems := Problems(Check(dir))
+	if len(problems) != 1 || !strings.Contains(problems[0].Remedy, "update it with prime change --dir ") {
+		t.Errorf("want advice to update the earlier file, got %v", problems)
+	}
+}
+
 func TestKeys(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(create(t, 1, 0), "r1")

@@ -186,10 +186,19 @@ func Check(dir string) error {
 		if err == nil && c.Cluster.Digest() != cluster.Digest() {
 			errs = append(errs, &Problem{File: filepath.Join(folder, ClusterFile), Field: cluster.difference(c.Cluster),
 				What:   "it differs from " + filepath.Join(dir, ClusterFile),
-				Remedy: "replace it with that file, if that is the correct one"})
+				Remedy: mismatchRemedy(dir, cluster, c.Cluster)})
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// mismatchRemedy is the advice for a replica whose configuration differs from that in the cluster's directory.
+func mismatchRemedy(dir string, cluster, replica Cluster) string {
+	if replica.ID == cluster.ID && replica.Epoch > cluster.Epoch { // as after every key rotation
+		return "that file has an earlier epoch; while the cluster runs, update it with " +
+			shell.Command("prime", "change", "--dir", shell.Name(dir), "--operator-key", "KEY")
+	}
+	return "replace it with that file, if that is the correct one"
 }
 
 // difference is the first setting covered by Digest in which two clusters differ.
