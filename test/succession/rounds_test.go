@@ -111,6 +111,13 @@ func (r *rounds) currentDir() string { return filepath.Join(r.schedulerDir, reju
 
 // rebuild is the script up to and including prime recover.
 func (r *rounds) rebuild(s *deployedReplica) error {
+	files := r.cleanFiles(s)
+	if r.kind != inPlaceScript { // a machine is not erased if its archive is outdated
+		_, err := prime.LoadConfig(r.install(r.newPath("staged"), files))
+		if err != nil {
+			return err
+		}
+	}
 	s.stop()
 	for _, source := range r.servers {
 		history := filepath.Dir(r.clusterFile("history", r.first))
@@ -122,21 +129,26 @@ func (r *rounds) rebuild(s *deployedReplica) error {
 		}
 	}
 	if r.kind != inPlaceScript {
-		trusted := r.read(r.currentDir())
-		if r.kind == archiveScript {
-			trusted = s.archive
-		}
 		s.database = nil
 		r.must(vfs.RemoveAll(walDisk(s)))
-		r.install(s.dir, dirFiles{config.KeyFile: s.archive[config.KeyFile], config.NodeFile: s.archive[config.NodeFile],
-			config.ClusterFile: trusted[config.ClusterFile], reconfig.OperatorsFile: trusted[reconfig.OperatorsFile],
-			config.JoinedFile: nil})
+		r.install(s.dir, files)
 	}
 	cfg, err := prime.LoadConfig(s.dir)
 	if err != nil {
 		return err
 	}
 	return prime.Forget(cfg, "rejuvenation")
+}
+
+// cleanFiles returns the files that the script installs on a reimaged machine.
+func (r *rounds) cleanFiles(s *deployedReplica) dirFiles {
+	trusted := r.read(r.currentDir())
+	if r.kind == archiveScript {
+		trusted = s.archive
+	}
+	return dirFiles{config.KeyFile: s.archive[config.KeyFile], config.NodeFile: s.archive[config.NodeFile],
+		config.ClusterFile: trusted[config.ClusterFile], reconfig.OperatorsFile: trusted[reconfig.OperatorsFile],
+		config.JoinedFile: nil}
 }
 
 // walDisk is a directory on a replica's machine, outside its data directory.
