@@ -1,7 +1,6 @@
 package clients
 
 import (
-	"crypto/tls"
 	"net/netip"
 	"os"
 	"slices"
@@ -14,7 +13,6 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/testcluster"
-	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/stall"
 )
 
@@ -35,33 +33,6 @@ func TestClientConnectionLimitsUnsentBytes(t *testing.T) {
 	if want := []int{stall.Piece, stall.Piece}; !slices.Equal(got, want) {
 		t.Errorf("the ends of the connection have TCP_NOTSENT_LOWAT %v, want %v", got, want)
 	}
-	// The Python client of 1.5.0 leaves late replies unread until its next call, and never reconnects.
-	got = unsentLimits(t, dialWithoutOutcomes(t, files.Config))
-	if want := []int{0, 0}; !slices.Equal(got, want) {
-		t.Errorf("the ends of an older client's connection have TCP_NOTSENT_LOWAT %v, want %v", got, want)
-	}
-}
-
-// dialWithoutOutcomes opens a session with the oldest client protocol, and returns its local address.
-func dialWithoutOutcomes(t *testing.T, cluster config.Cluster) netip.AddrPort {
-	cert, err := clientwire.Certificate(client.NewKey())
-	if err != nil {
-		t.Fatal(err)
-	}
-	replica := cluster.Replicas[0]
-	conn, err := tls.Dial("tcp", replica.ClientAddress, clientwire.ClientTLS(cert, replica.PublicKey))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { conn.Close() })
-	_, err = conn.Write(clientwire.AppendHello(nil, clientwire.Hello{Version: clientwire.Version, Cluster: cluster.ID}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := conn.Read(make([]byte, 1)); err != nil { // the Welcome
-		t.Fatal(err)
-	}
-	return netip.MustParseAddrPort(conn.LocalAddr().String())
 }
 
 // unsentLimits returns TCP_NOTSENT_LOWAT of this process's connected sockets that have the address at either end.
@@ -80,7 +51,7 @@ func unsentLimits(t *testing.T, address netip.AddrPort) (limits []int) {
 		remote, _ := unix.Getpeername(fd)
 		limit, err := unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT)
 		if err == nil && remote != nil && (matches(local) || matches(remote)) {
-			limits = append(limits, max(limit, 0)) // an accepted socket can report -1 for no limit
+			limits = append(limits, limit)
 		}
 	}
 	return limits

@@ -20,7 +20,8 @@ import (
 
 // Tests of full queues run on memnet.New, where a write blocks until the peer reads.
 
-// A client that reads nothing is disconnected after the write timeout. Other clients get their results.
+// A client that reads nothing is disconnected after the idle timeout, even if it sends. A shorter limit would
+// disconnect clients that read only during their calls, as the Python client of 1.5.0 does.
 func TestSlowReader(t *testing.T) {
 	for _, signed := range []bool{false, true} {
 		t.Run(fmt.Sprintf("signed=%v", signed), func(t *testing.T) {
@@ -38,14 +39,19 @@ func testSlowReader(t *testing.T, signed bool) {
 	for seq := range uint64(20) {
 		c.Replicas[0].Replies().Put([]reply.Reply{{Key: reply.Key{Client: slow.id, Seq: seq + 2}, Result: result}})
 	}
-	for want, pause := range []time.Duration{9 * time.Second, 2 * time.Second} {
+	for want, pause := range []time.Duration{59 * time.Second, 2 * time.Second} {
 		<-time.After(pause)
 		if got := c.Replicas[0].Stats().Slow; got != uint64(want) {
 			t.Fatalf("%d clients were disconnected, want %d", got, want)
 		}
+		if want == 0 { // neither connection is idle
+			slow.submit(1, "x")
+			good.submit(1, "x")
+			good.reply()
+		}
 	}
 	wait.Until(t, "its session has ended", func() bool { return c.Replicas[0].Stats().Connections == 1 })
-	good.submit(1, "x")
+	good.submit(2, "x")
 	if r := good.reply(); string(r.Result) != "ok:x" {
 		t.Fatalf("%+v", r)
 	}

@@ -88,8 +88,7 @@ type Config struct {
 	ConnsPerClient   int           // connections of one key that get all its replies; the oldest gives way (8)
 	Handshakes       int           // connections that have not proved a key yet; the oldest gives way (1024)
 	HandshakeTimeout time.Duration // from accept to Welcome (5 s)
-	IdleTimeout      time.Duration // without a frame, or stall.Piece bytes of one, from the client (60 s)
-	WriteTimeout     time.Duration // for writing stall.Piece bytes (10 s)
+	IdleTimeout      time.Duration // for reading a frame or stall.Piece bytes of one, and for writing as much (60 s)
 	ClientBytes      int           // updates of one client that wait for the backend (1 MiB, at least two of UpdateBytes)
 	QueueBytes       int           // unsent frames at which a connection is no longer read (4 MiB)
 	AllClientBytes   int           // updates of all clients that wait, shared equally; each may have two at least (64 MiB)
@@ -132,7 +131,6 @@ func (c *Config) fill() error {
 	number(&c.AllQueueBytes, 256<<20)
 	span(&c.HandshakeTimeout, 5*time.Second)
 	span(&c.IdleTimeout, time.Minute)
-	span(&c.WriteTimeout, 10*time.Second)
 	span(&c.Flush, time.Second)
 	c.ClientBytes = max(c.ClientBytes, 2*laneCost(1, c.UpdateBytes))
 	c.QueueBytes = max(c.QueueBytes, 2*clientwire.MaxResultFrame)
@@ -295,7 +293,8 @@ func (g *Gateway) accept() {
 		}
 		pause = 0
 		g.stats.accepted.Add(1)
-		g.serving.Go(func() { g.serve(raw) })
+		stall.LimitUnsent(raw)
+		g.serving.Go(func() { g.serve(nonblock.Wrap(raw)) })
 	}
 }
 
@@ -318,8 +317,7 @@ func (g *Gateway) acceptFailed(err error, pause time.Duration) time.Duration {
 func cause(err error) slog.Attr { return slog.String("error", throttle.Clip(err.Error())) }
 
 // serve is the life of one connection: unknown, until greet proves whose it is, then a session.
-func (g *Gateway) serve(socket net.Conn) {
-	raw := nonblock.Wrap(socket)
+func (g *Gateway) serve(raw net.Conn) {
 	defer raw.Close()
 	h, evicted := g.waiting.Add(raw)
 	if evicted {
@@ -333,11 +331,6 @@ func (g *Gateway) serve(socket net.Conn) {
 		g.stats.refused.Add(1)
 		g.log.Warn("client connection refused", slog.Any("address", raw.RemoteAddr()), cause(err))
 		return
-	}
-	// A client of an older protocol may read only during its calls. It relies on the socket to hold the replies that
-	// arrive after the first f+1.
-	if s.outcomes || s.operator() {
-		stall.LimitUnsent(socket)
 	}
 	if s.operator() {
 		g.asked.serve(raw, s.conn, g.placesFor(s.conn))

@@ -81,7 +81,8 @@ type outbox struct {
 func (o *outbox) init(s *session) {
 	o.s, o.limit, o.shared, o.wake = s, s.g.cfg.QueueBytes, &s.g.outboxes, make(chan struct{}, 1)
 	o.changed.L = &o.mu
-	o.deadline.Timeout = s.g.cfg.WriteTimeout
+	// A client may read only during its calls. Replies after the first f+1 must then wait as long as it may be idle.
+	o.deadline.Timeout = s.g.cfg.IdleTimeout
 	set := s.raw.SetWriteDeadline
 	o.deadline.Set = func(to time.Time) error { return o.moveDeadline(set, to) }
 }

@@ -21,6 +21,8 @@ const (
 	minEntries = 4096
 	// staleAfter is the Go client's default timeout. The caller of an older result has probably given up.
 	staleAfter = 30 * time.Second
+	// maxSpaceWait is how long a result waits for space in the shared buffer.
+	maxSpaceWait = 20 * time.Second
 	// spacePoll is how often a writer checks whether the shared buffer has space again.
 	spacePoll = 20 * time.Millisecond
 )
@@ -115,7 +117,7 @@ func (q *resultQueue) next() int {
 // mayLoad reports whether a reference may take its bytes now. It waits for space only for a limited time, because other
 // connections may hold the buffer by reading slowly on purpose.
 func (o *outbox) mayLoad(e *queuedResult) bool {
-	return o.shared.mayEncode(e.size) || time.Since(e.since) >= 2*o.s.g.cfg.WriteTimeout
+	return o.shared.mayEncode(e.size) || time.Since(e.since) >= maxSpaceWait
 }
 
 // releaseResults turns the retained results into references, and reports whether there were any.
