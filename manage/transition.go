@@ -100,7 +100,7 @@ func (c *transition) decide(payload []byte) error {
 		if ours, lost := c.outcome(ctx); ours || lost != nil || ctx.Err() != nil {
 			return lost, ctx.Err()
 		}
-		c.say("r%d failed to commit the change: %v", m.ID, err)
+		c.say("r%d did not confirm the change: %v", m.ID, err)
 		return nil, err
 	})
 	switch {

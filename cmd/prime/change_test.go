@@ -94,7 +94,7 @@ func TestDecisionThatIsKeptBack(t *testing.T) {
 	c := serveChangeable(t, group.MustNew(1, 0))
 	c.seats[0].decide = func() error { return errors.New("not now") }
 	r := c.change("rules=2")
-	if r.code != exitDone || !strings.Contains(r.err, "r1 failed to commit the change: not now\nthe change is committed") {
+	if r.code != exitDone || !strings.Contains(r.err, "r1 did not confirm the change: not now\nthe change is committed") {
 		t.Errorf("exit %d\n%s", r.code, r.err)
 	}
 }
