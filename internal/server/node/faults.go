@@ -108,14 +108,21 @@ const rolledBack = "it has no record of requests that it sent, so it cannot send
 	"rejoins with a new key"
 
 // detectRollback detects a loss of state that the start did not. A core introduces waiting updates as soon as it has
-// no request in flight, unless it has learned of requests of its own that it has no record of. The loop calls this on
-// each tick; pause is the configured time between two requests.
+// no request in flight and its rate limits allow, unless it has learned of requests of its own that it has no record
+// of. The loop calls this on each tick; pause is the configured time between two requests.
 func (w *faultWatch) detectRollback(h *host.Host, hasOwnMessages bool, pause time.Duration) {
 	if updates, _ := h.Core().Pending(); updates == 0 || hasOwnMessages || w.intake.exclusion() != "" {
 		w.sent, w.idleTicks = 0, 0
-	} else if own := h.Core().Status().Lanes[w.self.Index()]; own.Held > own.Executed || own.Held != w.sent {
+		return
+	}
+	status := h.Core().Status()
+	own := status.Lanes[w.self.Index()]
+	if own.Held > own.Executed || own.Held != w.sent || status.Paced.Has(w.self) {
 		w.sent, w.idleTicks = own.Held, 0
-	} else if w.idleTicks++; w.idleTicks > 3+int(2*pause/time.Second) {
+		return
+	}
+	w.idleTicks++
+	if w.idleTicks > 3+int(2*pause/time.Second) {
 		w.intake.exclude(rolledBack)
 	}
 }
