@@ -62,8 +62,9 @@ func TestClientsDoNotNoticeRoutineOperations(t *testing.T) {
 		// The loss of the quorum is no routine operation.
 		s.replicas[0].stop()
 		s.replicas[1].stop()
-		lost := time.Now()
-		if _, err := w.nextEvents(); !errors.Is(err, rpctypes.ErrGRPCNoLeader) || time.Since(lost) > 7*time.Second {
+		// A probe begins within 2 s of the last reply. It takes up to 4 s for each 100 ms of the round trip.
+		lost, limit := time.Now(), roundTrip+2*time.Second+40*roundTrip
+		if _, err := w.nextEvents(); !errors.Is(err, rpctypes.ErrGRPCNoLeader) || time.Since(lost) > limit {
 			t.Errorf("%v after the loss of the quorum, the watch gets %v", time.Since(lost), err)
 		}
 	})
