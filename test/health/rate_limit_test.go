@@ -10,23 +10,31 @@ import (
 )
 
 // After a large request, the next update waits for limits.origin_rate although no request is in flight. The replica
-// must not conclude that its data directory was rolled back.
+// must not conclude that its data directory was rolled back, or that the cluster is stalled.
 func TestRateLimitExcludesNoReplica(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := primetest.New(t, func(int, string) (app.Func, error) {
 			return func(app.Record) []byte { return nil }, nil
-		}, primetest.WithConfig(func(c *config.Cluster, _ *config.Node) {
-			c.Limits.OriginRate, c.Limits.UpdateBytes = 16<<10, 128<<10
+		}, primetest.WithConfig(func(c *config.Cluster, n *config.Node) {
+			c.Limits.OriginRate, c.Limits.UpdateBytes, c.Limits.RequestBytes = 16<<10, 320<<10, 512<<10
+			// A periodic message that coincides with the check for a rollback postpones it. The test therefore uses
+			// odd intervals, and the leader, which sends no CLOCK.
+			n.Suspect.Ping, n.Timing.Retransmit = 317*time.Millisecond, 537*time.Millisecond
 		}))
-		began := time.Now()
-		for i, size := range []int{128 << 10, 1, 1} {
-			_, err := c.Replica(2).Submit(t.Context(), make([]byte, size))
-			if err != nil {
-				t.Fatalf("update %d: %v", i+1, err)
-			}
+		<-time.After(1357 * time.Millisecond)
+		leader, began := c.Replica(1), time.Now()
+		_, err := leader.Submit(t.Context(), make([]byte, 320<<10))
+		if err != nil {
+			t.Fatal(err)
 		}
-		if took := time.Since(began); took < 7*time.Second {
-			t.Errorf("the rate limit delayed the updates by only %v", took)
+		wait := importRows(t.Context(), t, leader, 1, "small")
+		<-time.After(18 * time.Second)
+		if h := leader.Status().Health; h.Condition != "ok" {
+			t.Errorf("%+v, want ok", h)
+		}
+		wait()
+		if took := time.Since(began); took < 19*time.Second {
+			t.Errorf("the rate limit delayed the update by only %v", took)
 		}
 	})
 }

@@ -120,7 +120,8 @@ func (m *Monitor) Tick(h *host.Host, queued int) {
 	m.opts.Updates.tick()
 	m.sampleRoundTrip(s.Judgement.Acceptable)
 	own := s.Lanes[m.opts.Config.Node.ID-1]
-	waiting := queued+s.Pending > 0 || own.Held > own.Executed
+	paced := s.Paced.Has(group.ID(m.opts.Config.Node.ID)) // a wait for its own rate limit is not a stall
+	waiting := queued+s.Pending > 0 && !paced || own.Held > own.Executed
 	m.ages.updates.sample(waiting, own.Executed)
 	m.ages.ordering.sample(waiting, s.Executed)
 }
