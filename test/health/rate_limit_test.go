@@ -15,13 +15,9 @@ func TestRateLimitExcludesNoReplica(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := primetest.New(t, func(int, string) (app.Func, error) {
 			return func(app.Record) []byte { return nil }, nil
-		}, primetest.WithConfig(func(c *config.Cluster, n *config.Node) {
+		}, primetest.WithConfig(func(c *config.Cluster, _ *config.Node) {
 			c.Limits.OriginRate, c.Limits.UpdateBytes, c.Limits.RequestBytes = 16<<10, 320<<10, 512<<10
-			// A periodic message that coincides with the check for a rollback postpones it. The test therefore uses
-			// odd intervals, and the leader, which sends no CLOCK.
-			n.Suspect.Ping, n.Timing.Retransmit = 317*time.Millisecond, 537*time.Millisecond
 		}))
-		<-time.After(1357 * time.Millisecond)
 		leader, began := c.Replica(1), time.Now()
 		_, err := leader.Submit(t.Context(), make([]byte, 320<<10))
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
@@ -143,4 +144,33 @@ func testForgetfulKnows(t *testing.T) {
 	c.putBack(2, saved)
 	c.open(2, echo, Options{Check: true})
 	c.excludes(2, "restored from a backup")
+}
+
+// waitingCore has a waiting update, and has executed five of its own requests.
+type waitingCore struct {
+	rules.Core
+	sent uint64
+}
+
+func (waitingCore) Pending() (updates, bytes int)          { return 1, 0 }
+func (c waitingCore) OwnRequests() (sent, executed uint64) { return c.sent, 5 }
+
+// CLOCK has the period of the loop's tick, so a message can be in transit on every tick. The verdict must depend only
+// on the request numbers.
+func TestDetectRollback(t *testing.T) {
+	for sent, want := range map[uint64]string{4: rolledBack, 5: "", 6: ""} {
+		for _, hasOwnMessages := range []bool{false, true} {
+			vtime.Run(t, fmt.Sprint(sent, hasOwnMessages), func(t *testing.T) {
+				n := durableCluster(t).open(1, echo, Options{})
+				n.CloseNow()
+				watch := faultWatch{self: n.self, intake: n.intake}
+				for range 5 {
+					watch.detectRollback(waitingCore{sent: sent}, hasOwnMessages, 0)
+				}
+				if got := n.intake.exclusion(); got != want {
+					t.Errorf("%d sent, message in transit %v: exclusion %q, want %q", sent, hasOwnMessages, got, want)
+				}
+			})
+		}
+	}
 }

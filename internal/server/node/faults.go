@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -24,7 +24,7 @@ type faultWatch struct {
 
 	faulty    [group.MaxReplicas]*provenFault
 	sent      uint64 // requests that this replica had sent when idleTicks began
-	idleTicks int    // for which updates have waited although no request was in flight
+	idleTicks int    // for which the core has been unable to send its waiting updates
 }
 
 // provenFault is the evidence against one replica.
@@ -107,18 +107,22 @@ const rolledBack = "it has no record of requests that it sent, so it cannot send
 	"newest data directory if that still exists; otherwise run prime recover in its data directory and restart it: it " +
 	"rejoins with a new key"
 
-// detectRollback detects a loss of state that the start did not. A core introduces waiting updates as soon as it has
-// no request in flight and its rate limits allow, unless it has learned of requests of its own that it has no record
-// of. The loop calls this on each tick; pause is the configured time between two requests.
-func (w *faultWatch) detectRollback(h *host.Host, hasOwnMessages bool, pause time.Duration) {
-	if updates, _ := h.Core().Pending(); updates == 0 || hasOwnMessages || w.intake.exclusion() != "" {
+// detectRollback detects a loss of state that the start did not: updates wait, and the core cannot send them because it
+// has executed requests of its own that it has no record of. The loop calls this on each tick; pause is the configured
+// time between two requests.
+func (w *faultWatch) detectRollback(c rules.Core, hasOwnMessages bool, pause time.Duration) {
+	if updates, _ := c.Pending(); updates == 0 || w.intake.exclusion() != "" {
 		w.sent, w.idleTicks = 0, 0
 		return
 	}
-	status := h.Core().Status()
-	own := status.Lanes[w.self.Index()]
-	if own.Held > own.Executed || own.Held != w.sent || status.Paced.Has(w.self) {
-		w.sent, w.idleTicks = own.Held, 0
+	sent, executed := ownRequests(c, w.self)
+	blocked := sent < executed
+	if _, current := c.(requestCounter); !current {
+		// A frozen core does not report what it has sent. It has no rate limit, so it is blocked if nothing is in flight.
+		blocked = sent <= executed && !hasOwnMessages
+	}
+	if !blocked || sent != w.sent {
+		w.sent, w.idleTicks = sent, 0
 		return
 	}
 	w.idleTicks++

@@ -58,8 +58,15 @@ func pass(all *[]milestone, position uint64) (last milestone, ok bool) {
 	return last, passed > 0
 }
 
+// requestCounter is a core that reports which requests it has sent. The frozen cores do not.
+type requestCounter interface {
+	OwnRequests() (sent, executed uint64)
+}
+
+var _ requestCounter = (*core.Replica)(nil)
+
 func ownRequests(c rules.Core, self group.ID) (sent, executed uint64) {
-	if r, ok := c.(*core.Replica); ok {
+	if r, ok := c.(requestCounter); ok {
 		return r.OwnRequests()
 	}
 	own := c.Status().Lanes[self.Index()] // a frozen core holds its request only once that is signed
