@@ -85,7 +85,9 @@ func (r *Router) sendEarlyCopy(u Update, now time.Time) {
 	}
 	r.copyDebt += cost
 	u.retryAt = retryAt
-	u.markMissed()
+	if !r.forwardedAfterOverflow(u) {
+		u.markMissed()
+	}
 	if cost > 0 {
 		r.probeHolders(u, now)
 	}

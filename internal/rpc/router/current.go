@@ -71,6 +71,14 @@ func (r *Router) overflowLimit() time.Duration {
 	return r.ranking.Usual()
 }
 
+// forwardedAfterOverflow reports whether the measured replica has refused an update without missing it. An early copy
+// then shows only that the next replica is slow. A retry still counts as a miss, so a faulty replica can use this
+// exception only within the budget of early copies.
+func (r *Router) forwardedAfterOverflow(u Update) bool {
+	refusers := u.asked.Intersect(u.Outcome.Overloaded())
+	return u.state == measuring && refusers.Has(r.cfg.Links[u.attempt.Replica].ID())
+}
+
 // Ending is the reason why an update is no longer pending.
 type Ending uint8
 
@@ -109,7 +117,7 @@ func (r *Router) Finish(u Update, ending Ending, now time.Time) {
 // recordSuccess gives the ranking the update's latency. A replica on trial becomes current if this wins its trial.
 func (r *Router) recordSuccess(u Update, now time.Time) {
 	r.ranking.Done(u.attempt, r.elapsed(now))
-	if u.attempt.Replica == home {
+	if u.attempt.Replica == home && !r.forwardedAfterOverflow(u) {
 		r.home.lastServed, r.home.lateSince = u.Began, time.Time{}
 	}
 }

@@ -73,6 +73,41 @@ func TestOverflowOfAQueueDoesNotMoveTheClient(t *testing.T) {
 	}
 }
 
+// After an overflow, an early copy is due to the next replica. Only a retry counts against home.
+func TestSlowSuccessorAfterAnOverflow(t *testing.T) {
+	for _, x := range []struct {
+		wait time.Duration
+		sent []group.ID
+		want group.ID
+	}{{1300 * ms, []group.ID{1, 2, 3}, 1}, {10 * time.Second, []group.ID{1, 2, 3, 4}, 4}} {
+		f := newFixture(t, distant)
+		f.call(290*ms, Executed)
+		u := f.submit(Route{})
+		f.elapse(retry / 3)
+		f.refuse(u, 1)
+		f.elapse(x.wait)
+		f.finish(u, Executed)
+		f.wantSent(u, x.sent...)
+		f.wantCurrent(x.wait.String(), x.want)
+	}
+}
+
+// An update that home has refused can overtake one that it has admitted, although home has kept their order.
+func TestForwardedUpdateIsNotServedByHome(t *testing.T) {
+	f := newFixture(t, distant)
+	f.call(290*ms, Executed)
+	admitted := f.submit(Route{})
+	f.elapse(200 * ms)
+	forwarded := f.submit(Route{})
+	f.elapse(retry / 3)
+	f.refuse(forwarded, 1)
+	f.elapse(400 * ms)
+	f.finish(forwarded, Executed)
+	f.finish(admitted, Executed)
+	f.wantSent(admitted, 1, 2)
+	f.wantCurrent("after both updates", 1)
+}
+
 // Home takes 40 ms. Only a replica that makes up for the delay of its trial copy takes over.
 func TestTrialNeedsAClearlyFasterReplica(t *testing.T) {
 	for latency, want := range map[time.Duration]group.ID{10 * ms: 2, 25 * ms: 1} {

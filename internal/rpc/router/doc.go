@@ -18,8 +18,8 @@
 //  2. It misses an update that measures it (see below): the update times out, is executed only after a refusal, a retry
 //     or an early copy, or is canceled after the retry interval while home is protected (homeProtected). The
 //     move happens when the update ends, not when the copy is sent. [Router.Finish] has the exact rule. Prompt refusals
-//     in an overloaded cluster and overflows of one queue do not count (judgeRefusal). Between sites, home may be late
-//     for a limited time (excuseHome).
+//     in an overloaded cluster and overflows of one queue do not count (judgeRefusal), nor does an early copy after
+//     such an overflow. Between sites, home may be late for a limited time (excuseHome).
 //  3. Another replica wins a trial, in which it gets a few updates for comparison (chooseFirst). It must be clearly
 //     faster several times. A preferred home wins with one update that takes at most 1.5 times the usual latency, and
 //     this is how a client normally returns home. [choice.Ranking] schedules and scores the trials. If the program
@@ -39,7 +39,7 @@
 //	unmeasured    trialPending  likewise, if a replica on trial is to get a delayed copy
 //	trialPending  measuring     that copy is sent (sendTrialCopy)
 //	trialPending  unmeasured    that copy is due, but not allowed
-//	any measured  missed        the measured replica refuses it, or it is retried or copied early (markMissed)
+//	any measured  missed        it is refused, retried or copied early, with the exceptions of reason 2 (markMissed)
 //	any           unmeasured    an overload or a reconfiguration invalidates the measurement (StopMeasuring)
 //
 // An update has two timers. The retry timer always sends it to another replica, and so gives the latency bound. The
