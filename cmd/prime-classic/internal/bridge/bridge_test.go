@@ -18,26 +18,55 @@ import (
 	"github.com/primebft/prime/primetest"
 )
 
+// A master asks for a transfer at its first event. In an idle system, the daemon's own request has been ordered by
+// then, so the restart takes two requests instead of one.
 func TestRestartsKeepTheState(t *testing.T) {
 	for k := range 2 {
-		t.Run(fmt.Sprint("k=", k), func(t *testing.T) {
-			simulate(t, 1, k, func(w *world) {
-				for _, id := range w.all {
-					w.restartMaster(id)
-					w.step(w.seq+1, w.all...)
-					w.restartDaemon(id, io.Discard)
-					w.step(w.seq+1, w.all...)
-				}
-				w.restartMaster(1)
-				w.restartDaemon(2, io.Discard)
-				w.step(w.seq+1, w.all...)
-				for _, d := range w.daemons {
-					if len(d.Troubles()) > 0 || d.snapshot().String() != w.daemons[1].snapshot().String() {
-						w.t.Errorf("r%d has another state, or warnings: %v", d.Self, d.Troubles())
-					}
-				}
+		for _, idle := range []time.Duration{0, time.Second} {
+			t.Run(fmt.Sprintf("k=%d,idle=%v", k, idle), func(t *testing.T) {
+				simulate(t, 1, k, func(w *world) { w.checkRestarts(idle) })
 			})
-		})
+		}
+	}
+}
+
+// checkRestarts restarts each master and daemon. The client is idle for the given time after a master's restart.
+func (w *world) checkRestarts(idle time.Duration) {
+	for _, id := range w.all {
+		w.awaitRequestBudget(id)
+		w.restartMaster(id)
+		pass(idle)
+		w.step(w.seq+1, w.all...)
+		w.awaitRequestBudget(id)
+		w.restartDaemon(id, io.Discard)
+		w.step(w.seq+1, w.all...)
+	}
+	w.awaitRequestBudget(1, 2)
+	w.restartMaster(1)
+	w.restartDaemon(2, io.Discard)
+	w.step(w.seq+1, w.all...)
+	for _, d := range w.daemons {
+		if len(d.Troubles()) > 0 || d.snapshot().String() != w.daemons[1].snapshot().String() {
+			w.t.Errorf("r%d has another state, or warnings: %v", d.Self, d.Troubles())
+		}
+	}
+}
+
+// awaitRequestBudget passes time until the rate limit allows each replica two requests: one for a restart, and one that
+// may be in flight. TestRefusedRequestIsRetried covers restarts beyond the limit.
+func (w *world) awaitRequestBudget(ids ...int) {
+	w.t.Helper()
+	limited := func(id int) bool {
+		d := w.daemons[id]
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		copied := d.state.Members[id].Requests
+		return !copied.take(time.Now().UnixNano(), requestBurst-1, requestInterval)
+	}
+	for end := time.Now().Add(2 * minRound); slices.ContainsFunc(ids, limited); w.settle() {
+		if time.Now().After(end) {
+			w.t.Fatalf("the requests of replicas %v stay at the rate limit", ids)
+		}
 	}
 }
 
