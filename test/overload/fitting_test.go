@@ -58,6 +58,10 @@ func (d delayingLeader) run(t *testing.T, test func(*cluster)) {
 		c.heavy.payload = make([]byte, 300)
 		vtime.Elapse(5 * time.Second)
 		c.makeLeader(network, 1)
+		// The leader stays in its view only while r2 reports a short turnaround. If r1 started late, r2 has measured a
+		// long one, which counts for up to two windows.
+		local, _ := c.preset.NodeFor(c.n)
+		vtime.Elapse(2 * local.Suspect.Window)
 		test(c)
 	})
 }
