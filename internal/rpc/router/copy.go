@@ -40,12 +40,23 @@ func (r *Router) scheduleCopy(u Update, now time.Time) {
 	r.pending.ReviewBy(u.copyAt)
 }
 
-// headStart returns the time after which a replica on trial gets its copy. It can then only introduce the update if it
-// is much faster. Large updates wait for each other on the current replica's link. A single copy avoids that queue, but
+// headStart returns the time from the start of a trial's measurement to its copy, so that only a much faster replica
+// wins the trial. Large updates wait for each other on the current replica's link. A single copy avoids that queue, but
 // the client's whole load would not, so such a copy starts later.
 func (r *Router) headStart(u Update) time.Duration {
 	if u.Size >= largeUpdate && r.pending.Bytes()-u.Size >= largeUpdate {
 		return r.ranking.Usual() * 3 / 5
+	}
+	return r.ranking.Usual() / 4
+}
+
+// handicap returns the part of headStart that is added to a trial's latency instead of delaying its copy. That is the
+// same for the replica on trial. But the client cannot see which replica has introduced the update, and with a
+// handicap, a quick result from the current one is much less likely to win the trial. This matters between sites,
+// where an attack makes a correct home's latency vary widely, and leaving home doubles the client's load (involveHome).
+func (r *Router) handicap() time.Duration {
+	if !r.ranking.Distant() {
+		return 0
 	}
 	return r.ranking.Usual() / 4
 }

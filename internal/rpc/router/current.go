@@ -37,7 +37,8 @@ func (r *Router) chooseFirst(u Update, now time.Time) int {
 		u.state, u.attempt = measuring, trial
 		return trial.Replica
 	default:
-		// The replica on trial gets only a delayed copy, so a faulty one cannot slow the update down.
+		// The replica on trial gets only a copy, so a faulty one cannot slow the update down.
+		trial.Began -= r.handicap()
 		u.state, u.attempt = trialPending, trial
 		return current
 	}

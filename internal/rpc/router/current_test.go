@@ -125,6 +125,33 @@ func TestTrialNeedsAClearlyFasterReplica(t *testing.T) {
 	}
 }
 
+// Between sites, home usually takes 800 ms. Withheld requests make its latency vary, which must not win the trial of a
+// replica that does nothing. A replica with half of home's latency must still take over.
+func TestJitterOfADistantHomeWinsNoTrial(t *testing.T) {
+	for name, x := range map[string]struct {
+		home, other time.Duration // for an update that r2 gets too, from when each replica gets it
+		want        group.ID
+	}{
+		"home is quick":        {480 * ms, time.Hour, 1},
+		"r2 is a bit faster":   {800 * ms, 480 * ms, 1},
+		"r2 is twice as quick": {800 * ms, 400 * ms, 2},
+	} {
+		f := newFixture(t, distant)
+		f.Expect(800 * ms) // no update is late, so only trials can move the client
+		for i := 0; i < 20 && f.Current(f.now) == home; i++ {
+			u, latency := f.submit(Route{}), 800*ms
+			for waited := 0 * ms; waited < latency; waited += ms {
+				if u.Asked().Has(2) {
+					latency = min(latency, x.home, waited+x.other)
+				}
+				f.elapse(ms)
+			}
+			f.finish(u, Executed)
+		}
+		f.wantCurrent(name, x.want)
+	}
+}
+
 func TestHomeWinsATrialAtEqualLatency(t *testing.T) {
 	f := newFixture(t)
 	u := f.call(0, TimedOut)

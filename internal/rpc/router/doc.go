@@ -36,7 +36,7 @@
 //
 //	state         becomes       when
 //	unmeasured    measuring     it is first sent, unless it is urgent, a repeat, or has Via (chooseFirst)
-//	unmeasured    trialPending  likewise, if a replica on trial is to get a delayed copy
+//	unmeasured    trialPending  likewise, if a replica on trial is to get a copy
 //	trialPending  measuring     that copy is sent (sendTrialCopy)
 //	trialPending  unmeasured    that copy is due, but not allowed
 //	any measured  missed        it is refused, retried or copied early, with the exceptions of reason 2 (markMissed)

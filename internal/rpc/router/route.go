@@ -31,7 +31,7 @@ type Route struct {
 	last      group.ID       // the replica that was asked last; retries continue after it
 	asked     group.Set      // replicas that were sent the update on their present connections
 	everAsked group.Set      // the same, including those whose connections were lost since
-	attempt   choice.Attempt // the measured replica; invalid in the state unmeasured
+	attempt   choice.Attempt // the measured replica; invalid in the state unmeasured; backdated by Router.handicap
 
 	retryAt time.Time
 	copyAt  time.Time
