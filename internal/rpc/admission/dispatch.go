@@ -91,7 +91,7 @@ func (q *Queue) sweep() []*Entry {
 	q.meter.observe(q.longestWait(now), now)
 	return q.remove(func(e *Entry) bool {
 		waited := now.Sub(e.since)
-		if waited < sweepInterval || e.Caller.Waits(waited) {
+		if waited < sweepInterval || e.Caller.Waits(waited, q.fair.overdue(e.lane)) {
 			return false
 		}
 		q.meter.refused += uint64(e.load.updates)

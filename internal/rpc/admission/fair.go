@@ -18,7 +18,7 @@ const prepaid = 2 * UpdateCost
 const (
 	// maxDebt limits the charge for service at other replicas, as a multiple of lane.usualCost.
 	maxDebt = 16
-	// lightRate is the highest demand, in updates per second, at which a lane may use the reserve. The lane's tag does
+	// lightRate is the highest demand, in updates per second, at which a lane counts as light. The lane's tag does
 	// not show this, because a heavy client is often owed a turn at a replica that it rarely uses.
 	lightRate = 8
 )
@@ -115,6 +115,11 @@ func (f *fairQueue) push(e *Entry) {
 		}
 		heap.Push(&f.turns, l)
 	}
+}
+
+// overdue reports whether a light lane is waiting although virtual time has reached its turn.
+func (f *fairQueue) overdue(l *lane) bool {
+	return len(l.entries) > 0 && l.tag <= f.virtual && l.demand <= lightRate
 }
 
 // pop removes the entry whose turn it is. There must be one.

@@ -22,8 +22,8 @@ type rig struct {
 	submitted, refused []uint64
 }
 
-func (r *rig) Waits(waited time.Duration) bool { return waited < 5*time.Second }
-func (r *rig) Check(b wire.Batch) bool         { return true }
+func (r *rig) Waits(waited time.Duration, _ bool) bool { return waited < 5*time.Second }
+func (r *rig) Check(b wire.Batch) bool                 { return true }
 
 func (r *rig) Submit(b wire.Batch) Verdict {
 	r.lock.Lock()

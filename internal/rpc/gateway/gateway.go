@@ -72,7 +72,7 @@ type Config struct {
 	Votes         func(payload []byte) bool // whether an update has to have signatures of replicas in it; nil: none has
 	Verify        func(wire.Batch) bool     // whether all are valid; nil: the client's, by the standard library's rule
 
-	// Keeps reports whether this is the one replica at which a client's updates wait beyond Patience. It applies to
+	// Keeps reports whether this is the one replica at which a client's updates wait for keepFor. It applies to
 	// clients without clientwire.OutcomeALPN, which give up when all replicas refuse. nil: it never is.
 	Keeps func(wire.ClientID) bool
 	// RefuseOversized has the backend refuse an update through Replies, as a duplicate if it was executed under a higher
@@ -93,7 +93,7 @@ type Config struct {
 	QueueBytes       int           // unsent frames at which a connection is no longer read (4 MiB)
 	AllClientBytes   int           // updates of all clients that wait, shared equally; each may have two at least (64 MiB)
 	AllQueueBytes    int           // replies that all connections together have not taken; the slowest gives way (256 MiB)
-	Patience         time.Duration // an update waits so long for admission before it is refused (500 ms; see RoundTrip)
+	Patience         time.Duration // the wait for admission before a refusal (500 ms; see RoundTrip and overdueFactor)
 	Flush            time.Duration // Close waits so long for replies to be written (1 s)
 
 	// RoundTrip returns the round-trip time that the replicas have agreed on, with which the default of Patience grows.

@@ -1,11 +1,15 @@
 package gateway_test
 
 import (
+	"math"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/admission"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -30,4 +34,80 @@ func TestPatienceFollowsTheRoundTrip(t *testing.T) {
 			}
 		})
 	}
+}
+
+// missTurn returns a client that was refused at a full window, and whose turn passed while it was away. The window is
+// full again, and the client has just sent so many updates.
+func missTurn(t *testing.T, updates uint64, protocols ...string) (*gatewaytest.Replica, *peer) {
+	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) { cfg.UpdateBytes = 16 << 10 })
+	replica, payload, seq := c.Replicas[0], strings.Repeat("x", 9<<10), uint64(0) // too large for the reserve
+	replica.Unfinished.Store(true)
+	alice, bob := knock(t, replica, "alice", protocols...), enter(t, c, "bob", false)
+	alice.send(clientwire.AppendHello(nil, clientwire.Hello{Version: clientwire.Version, Cluster: c.ID}))
+	refillWindow := func() {
+		replica.Admission().Finish(math.MaxUint64, admission.Speed{})
+		for replica.Stats().QueuedBytes == 0 {
+			seq++
+			bob.submit(seq, payload)
+			vtime.Elapse(time.Millisecond)
+		}
+	}
+	refillWindow()
+	alice.submit(1, payload)
+	alice.wantRefusalAfter(500 * time.Millisecond)
+	refillWindow()
+	for i := range updates {
+		alice.submit(1+i, payload)
+	}
+	return replica, alice
+}
+
+// nextUpdateExecuted waits for the next result or refusal, and reports whether it is a result.
+func (p *peer) nextUpdateExecuted() bool {
+	for {
+		kind, _ := p.frame()
+		executed := kind == clientwire.KindReply || kind == clientwire.KindResult
+		if executed || kind == clientwire.KindRefused || kind == clientwire.KindDenied {
+			return executed
+		}
+	}
+}
+
+func (p *peer) wantRefusalAfter(want time.Duration) {
+	p.t.Helper()
+	began := time.Now()
+	executed := p.nextUpdateExecuted()
+	if took := time.Since(began); executed || took.Truncate(100*time.Millisecond) != want {
+		p.t.Errorf("answered after %v (executed: %v), want a refusal after %v", took, executed, want)
+	}
+}
+
+func TestOverdueClientGetsTheNextOpening(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		replica, alice := missTurn(t, 1, clientwire.OutcomeALPN)
+		vtime.Elapse(1400 * time.Millisecond)
+		replica.Admission().Finish(math.MaxUint64, admission.Speed{})
+		if !alice.nextUpdateExecuted() {
+			t.Error("the update was refused before the window opened")
+		}
+	})
+}
+
+func TestOverdueWaitIsLimited(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		_, light := missTurn(t, 2, clientwire.OutcomeALPN)
+		light.wantRefusalAfter(1500 * time.Millisecond)
+		_, heavy := missTurn(t, 12, clientwire.OutcomeALPN)
+		heavy.wantRefusalAfter(500 * time.Millisecond)
+		_, older := missTurn(t, 2)
+		older.wantRefusalAfter(500 * time.Millisecond)
+
+		replica, leaving := missTurn(t, 2, clientwire.OutcomeALPN)
+		vtime.Elapse(100 * time.Millisecond)
+		_ = leaving.conn.Close()
+		vtime.Elapse(500 * time.Millisecond)
+		if queued := replica.Stats().QueuedBytes; queued != 0 {
+			t.Errorf("a disconnected client still has %d bytes in the queue", queued)
+		}
+	})
 }

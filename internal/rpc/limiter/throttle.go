@@ -8,7 +8,7 @@ import (
 
 const (
 	// promptShare is the fraction of the retry interval within which an update counts as prompt. By default that is as
-	// long as an overloaded replica keeps an update in its queue.
+	// long as an overloaded replica normally keeps an update in its queue.
 	promptShare = 4
 	// slowRise is how many slower updates raise the limit by one, in a period that began with congestion.
 	slowRise = 4
