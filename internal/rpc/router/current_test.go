@@ -152,6 +152,30 @@ func TestJitterOfADistantHomeWinsNoTrial(t *testing.T) {
 	}
 }
 
+// Every replica needs 400 ms. Home has long taken 880 ms, but stops delaying when it sees that another replica has a
+// copy, until the trial is over.
+func TestDistantHomeCannotHideFromATrial(t *testing.T) {
+	f := newFixture(t, distant)
+	f.Expect(880 * ms)
+	for range 64 {
+		f.call(880*ms, Executed)
+	}
+	f.wantCurrent("while no replica is faster", 1)
+	for i, promptCalls := 0, 0; i < 200 && f.Current(f.now) == home; i++ {
+		u := f.submit(Route{})
+		f.elapse(400 * ms)
+		if promptCalls--; u.Asked().Len() > 1 {
+			promptCalls = 2
+		} else if promptCalls <= 0 {
+			f.elapse(480 * ms)
+		}
+		f.finish(u, Executed)
+	}
+	if f.Current(f.now) == home {
+		t.Error("the client is still at its slow home after 200 updates")
+	}
+}
+
 func TestHomeWinsATrialAtEqualLatency(t *testing.T) {
 	f := newFixture(t)
 	u := f.call(0, TimedOut)
