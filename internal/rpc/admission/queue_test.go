@@ -231,6 +231,31 @@ func TestRefusedLaneKeepsItsTurn(t *testing.T) {
 	t.Error("the client never gets its turn")
 }
 
+func TestLaneIsOverdueUntilOneAdmission(t *testing.T) {
+	q := New(time.Second)
+	fill(q, 1, 100, 0)
+	fill(q, 0, 1, 0)
+	light := q.fair.lanes[laneKey{}]
+	check := func(when string, want bool) {
+		t.Helper()
+		if got := q.fair.overdue(light); got != want {
+			t.Errorf("%s: overdue is %v, want %v", when, got, want)
+		}
+	}
+	check("before its turn", false)
+	q.remove(func(e *Entry) bool { return e.lane == light })
+	for range 10 {
+		q.fair.pop()
+	}
+	check("with an empty lane", false)
+	fill(q, 0, 2, 0)
+	check("after its turn has passed", true)
+	if q.fair.pop().lane != light {
+		t.Fatal("the overdue lane is not served first")
+	}
+	check("after one admission", false)
+}
+
 // For each update of client 1 here, other replicas introduce three. Client 2 uses only this replica.
 func TestServiceElsewhereIsCharged(t *testing.T) {
 	q := New(time.Second)

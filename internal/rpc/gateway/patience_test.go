@@ -39,7 +39,15 @@ func TestPatienceFollowsTheRoundTrip(t *testing.T) {
 // missTurn returns a client that was refused at a full window, and whose turn passed while it was away. The window is
 // full again, and the client has just sent so many updates.
 func missTurn(t *testing.T, updates uint64, protocols ...string) (*gatewaytest.Replica, *peer) {
-	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) { cfg.UpdateBytes = 16 << 10 })
+	return missTurnAt(t, 0, 500*time.Millisecond, updates, protocols...)
+}
+
+// missTurnAt is missTurn for replicas with the given round trip, which first refuse the client after patience.
+func missTurnAt(t *testing.T, roundTrip, patience time.Duration, updates uint64,
+	protocols ...string) (*gatewaytest.Replica, *peer) {
+	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
+		cfg.UpdateBytes, cfg.RoundTrip = 16<<10, func() time.Duration { return roundTrip }
+	})
 	replica, payload, seq := c.Replicas[0], strings.Repeat("x", 9<<10), uint64(0) // too large for the reserve
 	replica.Unfinished.Store(true)
 	alice, bob := knock(t, replica, "alice", protocols...), enter(t, c, "bob", false)
@@ -54,7 +62,7 @@ func missTurn(t *testing.T, updates uint64, protocols ...string) (*gatewaytest.R
 	}
 	refillWindow()
 	alice.submit(1, payload)
-	alice.wantRefusalAfter(500 * time.Millisecond)
+	alice.wantRefusalAfter(patience)
 	refillWindow()
 	for i := range updates {
 		alice.submit(1+i, payload)
@@ -109,5 +117,12 @@ func TestOverdueWaitIsLimited(t *testing.T) {
 		if queued := replica.Stats().QueuedBytes; queued != 0 {
 			t.Errorf("a disconnected client still has %d bytes in the queue", queued)
 		}
+	})
+}
+
+func TestOverdueWaitFollowsTheRoundTrip(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		_, light := missTurnAt(t, 300*time.Millisecond, 1500*time.Millisecond, 2, clientwire.OutcomeALPN)
+		light.wantRefusalAfter(4500 * time.Millisecond)
 	})
 }
