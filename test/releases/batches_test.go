@@ -43,7 +43,7 @@ func TestSigningClientAcrossUpgrade(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	for _, r := range []*release{release4, release5, release6} {
+	for _, r := range []*release{release4, release5, release6, release7} {
 		t.Run(r.name, func(t *testing.T) {
 			c := newCluster(t, r, "--auth", "client")
 			c.start(r, c.all...)

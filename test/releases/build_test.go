@@ -38,11 +38,12 @@ var (
 	release4 = &release{name: "release 4", rules: 6, commit: "33281785ef8903ff16f519a9727dd6ec2f376970"}
 	release5 = &release{name: "release 5", rules: 7, commit: "c437ab510f83e8c4d1d5f69c5eb0ab74777a60a9"}
 	release6 = &release{name: "release 6", rules: 8, commit: "c24f30fe2013fffcb0c28a98b68fd62704e2c390"}
+	release7 = &release{name: "release 7", rules: 8, commit: "adb1f0ece0225a986feb9d12f3fbb4e27026091a"}
 	today    = &release{name: "today", rules: config.NewestRules}
 )
 
 // released lists all releases, the oldest first.
-var released = []*release{release1, release2, release3, release4, release5, release6}
+var released = []*release{release1, release2, release3, release4, release5, release6, release7}
 
 // latest is the newest release. Tests marked for make test-programs build no other one.
 var latest = released[len(released)-1]

@@ -8,18 +8,22 @@ import (
 	"github.com/primebft/prime/internal/lab/wait"
 )
 
-// TestProgramsOfRelease5 runs the checks of the latest release's scripts and programs for release 5.
-func TestProgramsOfRelease5(t *testing.T) {
+func TestProgramsOfRelease5(t *testing.T) { testPrograms(t, release5) }
+func TestProgramsOfRelease6(t *testing.T) { testPrograms(t, release6) }
+
+// testPrograms runs the checks of the latest release's scripts and programs for an earlier release.
+func testPrograms(t *testing.T, old *release) {
 	for name, test := range map[string]func(*testing.T, *release){
 		"flags": testFlags, "exit codes": testExitCodes, "JSON": testJSON, "clients": testClients,
 		"socket applications": testSocketApplications, "embedded replicas": testEmbeddedReplicas,
 	} {
-		t.Run(name, func(t *testing.T) { test(t, release5) })
+		t.Run(name, func(t *testing.T) { test(t, old) })
 	}
 }
 
 func TestUpgradeFromRelease5(t *testing.T) { upgradeAndDowngrade(t, release5) }
 func TestUpgradeFromRelease6(t *testing.T) { upgradeAndDowngrade(t, release6) }
+func TestUpgradeFromRelease7(t *testing.T) { upgradeAndDowngrade(t, release7) }
 
 // upgradeAndDowngrade checks that a rolling upgrade, a reconfiguration and the downgrade of a replica, all under load,
 // lose no acknowledged update. Checkpoints are frequent, so that replicas of both releases compare theirs.

@@ -27,7 +27,7 @@ func TestStored(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	archives, err := filepath.Glob(filepath.Join("testdata", "stored", "*", "*.tar.gz"))
-	if err != nil || len(archives) < 14 {
+	if err != nil || len(archives) < 16 {
 		t.Fatalf("only %d archives are there: %v", len(archives), err)
 	}
 	for _, archive := range archives {

@@ -31,6 +31,7 @@ var (
 	release4 = release{"33281785ef8903ff16f519a9727dd6ec2f376970", 1, "supports versions up to 1, not version 2"}
 	release5 = release{"c437ab510f83e8c4d1d5f69c5eb0ab74777a60a9", 2, ""}
 	release6 = release{"c24f30fe2013fffcb0c28a98b68fd62704e2c390", 2, ""}
+	release7 = release{"adb1f0ece0225a986feb9d12f3fbb4e27026091a", 2, ""}
 )
 
 // source unpacks the release from the repository's history, and returns the directory of its prime-etcd.
@@ -82,6 +83,7 @@ func TestUpgradeFromRelease3(t *testing.T) { upgradeFrom(t, release3) }
 func TestUpgradeFromRelease4(t *testing.T) { upgradeFrom(t, release4) }
 func TestUpgradeFromRelease5(t *testing.T) { upgradeFrom(t, release5) }
 func TestUpgradeFromRelease6(t *testing.T) { upgradeFrom(t, release6) }
+func TestUpgradeFromRelease7(t *testing.T) { upgradeFrom(t, release7) }
 
 // upgradeFrom runs six clients and three watches while the replicas and then the frontends of a release are upgraded
 // one at a time, and while the protocol and the store switch to their newest versions. The history is linearizable,
