@@ -9,8 +9,8 @@ import (
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sys/dirlock"
-	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // storeFolder, in a replica's folder, has the store's files.
@@ -44,7 +44,7 @@ func checkReplica(cfg config.Config) error {
 	return &config.Problem{File: filepath.Join(cfg.Dir, config.NodeFile), Field: "app.kind",
 		What: fmt.Sprintf("%q is not built into this binary", cfg.Node.App.Kind),
 		Remedy: fmt.Sprintf("set it to %q if the cluster was created by %s init; otherwise start the replica with %s",
-			config.AppEtcd, name, shell.Command("prime", "run", "--dir", shell.Name(cfg.Dir)))}
+			config.AppEtcd, name, clusterdir.CommandFor(cfg.Dir, cfg.Node))}
 }
 
 // openStore opens the store under the folder's lock: a second process must not touch the files of one that runs.

@@ -83,7 +83,7 @@ func (c *recoverCmd) Run(g *globals) error {
 		}{cfg.Node.ID, c.Why})
 	}
 	fmt.Fprintf(g.out, "r%d will rotate its session key and fetch the state from the other replicas at its "+
-		"next start: %s\n", cfg.Node.ID,
+		"next start; start it with %s\n", cfg.Node.ID,
 		clusterdir.RunCommand(c.Dir))
 	fmt.Fprintln(g.out, recoverInTurn)
 	if cfg.Cluster.Proof == config.ProofBLS {

@@ -138,6 +138,8 @@ func TestEmbedded(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "plant 7")
 	mustWithoutTolerance(t, "init", "--dir", dir, "--f", "0")
 	dir = filepath.Join(dir, "r1")
+	wantResult(t, command("status", "--dir", dir), exitFailed,
+		"start it with "+shell.Command("prime", "run", "--dir", dir))
 	open := func(options ...prime.Option) *prime.Replica {
 		t.Helper()
 		cfg, err := prime.LoadConfig(dir)
@@ -164,7 +166,7 @@ func TestEmbedded(t *testing.T) {
 		t.Error(err)
 	}
 	open(prime.WithoutControlSocket())
-	want := "start it with " + shell.Command("prime", "run", "--dir", dir)
+	want := "start it with the program that embeds the replica"
 	if r := command("status", "--dir", dir); r.code != exitFailed || !strings.Contains(r.err, want) {
 		t.Errorf("without the socket: exit %d: %s", r.code, r.err)
 	}

@@ -68,6 +68,7 @@ var alterations = map[string]alteration{
 	"given-up.json":               plant(`{"ordinal": 1}`),
 	"last-run.json":               plant(`{"planted": true}`),
 	"lock":                        plant("99999999\n"),
+	"application.embedded":        plantText,
 	"application.unchecked":       plantText,
 	"application-differs.txt":     plantText,
 	"crash.txt":                   plantText,

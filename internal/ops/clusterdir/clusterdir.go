@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/shell"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -99,11 +100,16 @@ func IsClassic(dir string) bool {
 	return err == nil && filepath.Base(dir) == "cluster" && len(Members(dir)) == 0
 }
 
-// RunCommand is the command that starts the replica of a directory.
+// RunCommand is the command that starts the replica of a directory. The command of an embedding program is unknown, so
+// the result is then a description that can follow "start it with".
 func RunCommand(dir string) string { return CommandFor(dir, settings(dir)) }
 
 // CommandFor is RunCommand for settings that have been read.
 func CommandFor(dir string, node config.Node) string {
+	embedded, _ := vfs.Exists(filepath.Join(dir, datadir.EmbeddedFile)) // prime run reports an unreadable directory
+	if embedded && node.App.Kind != config.AppEtcd && node.App.Kind != config.AppClassic {
+		return "the program that embeds the replica"
+	}
 	return machine{root: "/", user: os.Geteuid()}.startCommand(dir, node)
 }
 

@@ -19,6 +19,7 @@ const (
 	EndingFile      = "ending.json"
 	PledgeFile      = "pledge.json"
 	ApplicationFile = "application.json"
+	EmbeddedFile    = "application.embedded"
 	GivenUpFile     = "given-up.json"
 	MovedFile       = "moved"
 	firstUseFile    = "application.unchecked"
@@ -85,6 +86,7 @@ var Files = []File{
 		Repair: ByOperator, Remedy: "remove it once the other replicas run a later epoch"},
 	{Names: []string{ApplicationFile}, Content: "how the application transfers state", state: true, Repair: ByReplica,
 		Remedy: "the replica rebuilds it when it starts"},
+	{Names: []string{EmbeddedFile}, Content: "that a program with an embedded application ran the replica last"},
 	{Names: []string{firstUseFile}, Content: "that a new replica has not yet seen its `app.Resumer` empty"},
 	{Names: []string{delivery.TrustFile}, Content: "the application states that diverged", state: true,
 		Repair: ByOperator, Remedy: delivery.TrustRemedy},

@@ -27,7 +27,7 @@ func TestDoubtLastsUntilItIsAnswered(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
 		o := newOpening(Options{Log: slog.New(slog.DiscardHandler)})
-		if err := o.openDir(cfg); err != nil {
+		if err := o.openDir(cfg, nil); err != nil {
 			t.Fatal(err)
 		}
 		defer o.close()

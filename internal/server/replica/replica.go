@@ -85,7 +85,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	}
 	cfg = o.safeSettings(cfg)
 	// The lock precedes the listeners, so that a second process for this replica reports the real conflict.
-	err := o.openDir(cfg)
+	err := o.openDir(cfg, a)
 	if err != nil {
 		return nil, errors.Join(err, o.close())
 	}
@@ -105,6 +105,9 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	if err != nil {
 		_ = o.last.End(err) // the caller reports err
 		return nil, errors.Join(err, o.close())
+	}
+	if err := o.dir.RecordEmbedded(a); err != nil {
+		o.Log.Warn("cannot record whether a program embeds this replica; the next start retries", "error", err)
 	}
 	r.epoch.Store(t)
 	r.own = ownclient.New(t.node, t.cfg, t.scheme)

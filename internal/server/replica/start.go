@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/group"
@@ -43,7 +44,7 @@ func (o *opening) setup(cfg config.Config) membership.Setup {
 }
 
 // openDir locks and reads the data directory. It writes nothing in one whose marker rules out a start.
-func (o *opening) openDir(cfg config.Config) (err error) {
+func (o *opening) openDir(cfg config.Config, a app.Application) (err error) {
 	if o.dir, err = datadir.Open(cfg.Dir); err != nil {
 		return err
 	}
@@ -52,7 +53,7 @@ func (o *opening) openDir(cfg config.Config) (err error) {
 		_, unread := o.dir.Chain() // the decision may have needed the chain
 		err = cmp.Or(unread, o.errMarker(cfg, s.CheckMarker()))
 	}
-	if err == nil {
+	if err = cmp.Or(o.dir.CheckEmbedded(a), err); err == nil {
 		err = o.dir.Repair(cfg, s.CanRotate(), o.Log)
 	}
 	if err != nil {

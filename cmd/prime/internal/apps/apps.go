@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sys/figures"
 )
 
@@ -50,7 +51,7 @@ func ownSnapshot(from io.Reader) (io.Reader, error) {
 }
 
 // echo is an application whose result is the update. It has no state.
-type echo struct{}
+type echo struct{ datadir.BuiltIn }
 
 // String is for people.
 func (echo) String() string { return kindText("echo") }
@@ -83,7 +84,10 @@ func (echo) Restore(from io.Reader) error {
 }
 
 // Digest is an application whose result is the SHA-256 of the whole stream up to the record (see app.Chain).
-type Digest struct{ chain app.Chain }
+type Digest struct {
+	datadir.BuiltIn
+	chain app.Chain
+}
 
 // String is for people.
 func (*Digest) String() string { return kindText("digest") }
@@ -122,6 +126,7 @@ const storePage = 4096
 // its payload to one that its number among the updates chooses. The result is that number. At the beginning the array is full of
 // pseudo-random bytes that its place determines, so that no two pages are alike; only pages that were written take memory.
 type store struct {
+	datadir.BuiltIn
 	pages  int64
 	writes uint64
 	dirty  map[int64][]byte // pages that were written; none is changed once it is here

@@ -1,0 +1,115 @@
+package main
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/lastrun"
+	"github.com/primebft/prime/internal/sys/ports"
+)
+
+// newStoppedReplica returns the directory of r1 in a cluster that has never run.
+func newStoppedReplica(t *testing.T) string {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	base, err := ports.Reserve(8)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := filepath.Join(t.TempDir(), "c")
+	must(t, "init", "--dir", dir, "--base-port", strconv.Itoa(base))
+	return filepath.Join(dir, "r1")
+}
+
+// embedOnce opens and closes a replica as an embedding program does.
+func embedOnce(t *testing.T, dir string) {
+	t.Helper()
+	cfg, err := prime.LoadConfig(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := prime.Open(cfg, app.NewMap(func(map[string]string, app.Record) []byte { return nil }, nil))
+	if err == nil {
+		err = r.CloseNow()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// runOnce is prime run with an app.kind. It stops as soon as the replica is open.
+func runOnce(t *testing.T, dir, kind string) result {
+	t.Helper()
+	file := filepath.Join(dir, config.NodeFile)
+	text, err := os.ReadFile(file)
+	if err == nil {
+		text = regexp.MustCompile(`(?m)^(# *)?kind = .*`).ReplaceAll(text, []byte(`kind = "`+kind+`"`))
+		err = os.WriteFile(file, text, 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	var out locked
+	code := runContext(ctx, []string{"run", "--dir", dir, "--admin", "off"}, strings.NewReader(""), &out, &out)
+	return result{code: code, err: out.String()}
+}
+
+// TestRunKeepsEmbeddedState checks that prime run refuses only built-in applications, until the operator overrides it.
+//
+//make:test-slow
+func TestRunKeepsEmbeddedState(t *testing.T) {
+	t.Parallel()
+	dir := newStoppedReplica(t)
+	marker := filepath.Join(dir, "application.embedded")
+	embedOnce(t, dir)
+	for _, kind := range []string{"echo", "digest", "store"} {
+		wantResult(t, runOnce(t, dir, kind), exitUsage, "start the program", "remove "+marker)
+	}
+	if last, err := lastrun.Read(dir); err != nil || last.Error != "" {
+		t.Errorf("the refusal replaced the record of the program's run: %+v, %v", last, err)
+	}
+
+	// After the override, no built-in application creates the marker again.
+	if err := os.Remove(marker); err != nil {
+		t.Fatal(err)
+	}
+	for _, kind := range []string{"echo", "digest", "store", "echo"} {
+		wantResult(t, runOnce(t, dir, kind), exitDone)
+	}
+
+	// An application may move from the program to the socket.
+	embedOnce(t, dir)
+	wantResult(t, runOnce(t, dir, "echo"), exitUsage, "start the program")
+	wantResult(t, runOnce(t, dir, "socket"), exitDone)
+	wantResult(t, command("status", "--dir", dir), exitFailed, "start it with prime run")
+}
+
+// TestAdviceForEmbeddedReplica checks that no command advises prime run for the replica of an embedding program.
+func TestAdviceForEmbeddedReplica(t *testing.T) {
+	t.Parallel()
+	dir := newStoppedReplica(t)
+	embedOnce(t, dir)
+	for _, args := range [][]string{
+		{"status", "--dir", dir}, {"status", "--dir", filepath.Dir(dir)}, {"submit", "--dir", dir, "update"},
+		{"watch", "--dir", dir}, {"recover", "--dir", dir, "--why", "test"},
+	} {
+		r := command(args...)
+		text := r.out + r.err
+		if !strings.Contains(text, "start it with the program that embeds") || strings.Contains(text, "run --dir "+dir) {
+			t.Errorf("prime %s:\n%s", strings.Join(args, " "), text)
+		}
+	}
+	wantResult(t, runOnce(t, dir, "echo"), exitUsage, "start the program") // prime recover keeps the marker
+}
