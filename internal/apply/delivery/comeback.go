@@ -125,7 +125,7 @@ func (d *Deliverer) comeBack() Step {
 		records.rejoin() // fails only if the stream has installed a checkpoint meanwhile
 		return Advanced
 	}
-	d.recovery = &recovery{news: d.o.Checkpoints.Await(true), retry: d.o.Clock.Now() + askAgain}
+	d.beginRecovery()
 	return Advanced
 }
 
@@ -138,6 +138,11 @@ type recovery struct {
 	news  <-chan struct{} // see Checkpoints.Await
 	asked transfer.Target // the checkpoint that is being fetched
 	retry time.Duration   // when it is requested again
+}
+
+// beginRecovery begins the wait for a checkpoint of this epoch.
+func (d *Deliverer) beginRecovery() {
+	d.recovery = &recovery{news: d.o.Checkpoints.Await(true), retry: d.o.Clock.Now() + askAgain}
 }
 
 // recover is one step of a recovery. If the checkpoint takes so long to arrive that too many records would have to be

@@ -245,3 +245,40 @@ func TestEpochEndsDuringAFetch(t *testing.T) {
 		t.Errorf("the application got ordinals %v; %+v", given, s.Standing())
 	}
 }
+
+// TestRecoveryContinuesInTheNextEpoch: an application that waits for a checkpoint when its epoch ends gets one in a
+// later epoch.
+func TestRecoveryContinuesInTheNextEpoch(t *testing.T) {
+	t.Parallel()
+	for _, cause := range []State{Behind, Lacking} {
+		for _, ordinal := range []uint64{200, 201} { // the same checkpoint, or a newer one
+			g := &savedGauge{}
+			s := newStepper(g, nil)
+			if cause == Lacking {
+				s.o.Records.distrust()
+			}
+			s.execute(1, 200)
+			s.newest.Ordinal = 200
+			if s.settle(); s.Standing().State != Waiting || s.o.Records.app().back != cause {
+				t.Fatalf("from state %d: the application does not wait: %+v", cause, s.Standing())
+			}
+			s.execute(201, 201)
+			for range 2 {
+				s.End()
+				next := s.o
+				next.Running++
+				next.Records.Enter(1, next.Running)
+				s.Deliverer, s.newest.Ordinal, s.fetches = New(s.adapter, next), ordinal, 0
+				if s.settle(); s.fetches != 1 {
+					t.Fatalf("from state %d: %d requests in epoch %d, want 1", cause, s.fetches, next.Running)
+				}
+			}
+			due := &Due{State: &effect.State{Ordinal: ordinal}, Records: 1}
+			s.here = &Checkpoint{Due: due, Open: opener(fmt.Append(nil, ordinal))}
+			s.execute(202, 202)
+			if s.settle(); s.Standing().State != Following || g.last != 202 {
+				t.Errorf("from state %d: the application is at ordinal %d: %+v", cause, g.last, s.Standing())
+			}
+		}
+	}
+}
