@@ -90,7 +90,7 @@ func (m *Member) isSpared(e host.Ended, next *config.Cluster) bool {
 	for _, p := range peers {
 		if !m.arrived[p] {
 			r := m.report(p)
-			m.arrived[p] = r != nil && there(standingOf(r)) || m.enteredNext(p, e, next)
+			m.arrived[p] = r != nil && there(standingOf(r)) || m.enteredNext(p, next, there)
 		}
 		if m.arrived[p] {
 			count++
@@ -99,10 +99,10 @@ func (m *Member) isSpared(e host.Ended, next *config.Cluster) bool {
 	return count >= enough
 }
 
-// enteredNext reports whether a peer has the state in the next epoch. If that peer helped to end the epoch and left
-// first, it may answer only under its new key, or at its new address. That is rare, so the replica first waits for one
-// LookAround.
-func (m *Member) enteredNext(p Peer, e host.Ended, next *config.Cluster) bool {
+// enteredNext applies the condition of isSpared to a peer that has left first, and answers only under its new key or at
+// its new address. That is rare, so the replica first waits for one LookAround. The condition must not be stricter
+// here: after a restart, the peer loads no state until a quorum has entered the next epoch.
+func (m *Member) enteredNext(p Peer, next *config.Cluster, there func(host.Standing) bool) bool {
 	if m.now.Sub(m.overAt) < m.cfg.LookAround || !slices.Contains(m.others, p) {
 		return false
 	}
@@ -112,7 +112,7 @@ func (m *Member) enteredNext(p Peer, e host.Ended, next *config.Cluster) bool {
 			p.Key = string(member.PublicKey)
 			return slices.ContainsFunc([]Peer{p, peerOf(&member)}, func(at Peer) bool {
 				r := m.report(at)
-				return r != nil && e.Replaces(standingOf(r))
+				return r != nil && there(standingOf(r))
 			})
 		}
 	}

@@ -18,7 +18,9 @@ func TestLeavesAfterRotatedPeer(t *testing.T) {
 		leaves bool
 	}{
 		"r1 has the state":         {said{"r1 renewed": entered, "r2": finished}, true},
-		"r1 lacks the state":       {said{"r1 renewed": {Epoch: 2}, "r2": finished}, false},
+		"r1 waits for its peers":   {said{"r1 renewed": {Epoch: 2}, "r2": finished}, true},
+		"r1 has not left":          {said{"r1 renewed": {Epoch: 1}, "r2": finished}, false},
+		"r2 has not finished":      {said{"r1 renewed": {Epoch: 2}, "r2": {Epoch: 1}}, false},
 		"only r1, under both keys": {said{"r1 renewed": entered, "r1": finished}, false},
 	} {
 		s := newSubject(t, running, nil)
@@ -39,18 +41,37 @@ func TestLeavesAfterMovedPeer(t *testing.T) {
 	const moved = "127.0.0.1:9100"
 	running := cluster(t, 1, 0)
 	d := change(t, running, "alice", func(c *reconfig.Change) { c.Next.Replicas[0].PeerAddress = moved })
-	s := newSubject(t, running, nil)
-	s.answers = func(by string, r *membership.Request) *membership.Answer {
-		if by == "r1" && r.To.Links != moved {
-			return nil
+	for _, newest := range []uint64{9, 0} { // 0: r1 has restarted there, and waits for its peers
+		s := newSubject(t, running, nil)
+		s.answers = func(by string, r *membership.Request) *membership.Answer {
+			if by == "r1" && r.To.Links != moved {
+				return nil
+			}
+			return reports(said{"r1": {Epoch: 2, Newest: newest}, "r2": {Epoch: 1, Newest: 9}})(by, r)
 		}
-		return reports(said{"r1": {Epoch: 2, Newest: 9}, "r2": {Epoch: 1, Newest: 9}})(by, r)
+		if err := s.changes.Keep(d); err != nil {
+			t.Fatal(err)
+		}
+		out := s.looks(3, over(d))
+		if out.Follow == nil {
+			t.Errorf("r1 reports checkpoint %d, and the replica does not leave: %s", newest, out.Why)
+		}
 	}
+}
+
+// TestRemovedReplicaWaitsForRestartedPeer: r1 is in the next epoch without the state, which it may need from r4.
+func TestRemovedReplicaWaitsForRestartedPeer(t *testing.T) {
+	t.Parallel()
+	running := cluster(t, 1, 0)
+	d := change(t, running, "alice", func(c *reconfig.Change) { c.Next.Replicas[3].PublicKey = public("r5") })
+	entered := membership.Report{Epoch: 2, Newest: 9}
+	s := newSubject(t, running, nil)
+	s.answers = reports(said{"r1": {Epoch: 2}, "r2": entered, "r3": entered, "r5": entered})
 	if err := s.changes.Keep(d); err != nil {
 		t.Fatal(err)
 	}
 	out := s.looks(3, over(d))
-	if out.Follow == nil {
-		t.Errorf("the replica does not leave: %s", out.Why)
+	if out.Follow != nil {
+		t.Error("the removed replica leaves before r1 has the state")
 	}
 }
