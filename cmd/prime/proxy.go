@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"time"
 
@@ -21,6 +22,10 @@ type proxyCmd struct {
 	Key string `required:"" placeholder:"FILE" help:"Private key of a client. For queries, it must also be a reader."`
 	proxy.Endpoint
 	Receipts bool `help:"Have the replicas sign all results, so that callers can ask for receipts."`
+
+	Home int `placeholder:"ID" help:"Replica to send updates through while it works well. Default: chosen by the key."`
+
+	StartWait time.Duration `default:"30s" help:"Time from the start in which requests wait for a connection. 0: none."`
 }
 
 // Help is shown below the flags.
@@ -36,7 +41,14 @@ Example:
 
 // Run serves until a signal arrives, or the cluster refuses the key.
 func (c *proxyCmd) Run(on *commandline.Invocation) error {
+	if c.StartWait < 0 {
+		return commandline.UsageError(fmt.Errorf("--start-wait=%v is negative; use 0 for no wait", c.StartWait))
+	}
 	cfg, err := client.Load(clusterdir.File(c.Dir), c.Key)
+	if err != nil {
+		return err
+	}
+	cfg.Home, err = c.homeIn(&cfg, on.Log)
 	if err != nil {
 		return err
 	}
@@ -48,7 +60,7 @@ func (c *proxyCmd) Run(on *commandline.Invocation) error {
 		}
 		defer listener.Close()
 		cfg.Log, cfg.Receipts = on.Log, c.Receipts
-		p, err := proxy.New(cfg, token)
+		p, err := proxy.New(cfg, token, c.StartWait)
 		if err != nil {
 			return err
 		}
@@ -64,6 +76,21 @@ func (c *proxyCmd) Run(on *commandline.Invocation) error {
 		}
 		return serveProxy(globalsOf(on), p, listener)
 	})
+}
+
+// homeIn returns the value of client.Config.Home. The proxy keeps its cluster.toml current, so after the first epoch an
+// unknown ID may be that of a removed replica. That must not keep a service from restarting.
+func (c *proxyCmd) homeIn(cfg *client.Config, log *slog.Logger) (int, error) {
+	n := len(cfg.Replicas)
+	if c.Home >= 0 && c.Home <= n {
+		return c.Home, nil
+	}
+	err := fmt.Errorf("--home=%d is not a replica in %s; use an ID from 1 to %d", c.Home, clusterdir.File(c.Dir), n)
+	if c.Home < 0 || cfg.Epoch <= 1 {
+		return 0, commandline.UsageError(err)
+	}
+	log.Warn("choosing the home replica by the key", "error", err)
+	return 0, nil
 }
 
 // serveProxy accepts requests at once, and connects to the replicas meanwhile.

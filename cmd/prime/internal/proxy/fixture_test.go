@@ -85,8 +85,10 @@ type caller struct {
 	stop    func()
 }
 
-func (f *fixture) startUnconnected() *caller {
-	p, err := New(f.config, testToken)
+func (f *fixture) startUnconnected() *caller { return f.startWithWait(30 * time.Second) }
+
+func (f *fixture) startWithWait(startWait time.Duration) *caller {
+	p, err := New(f.config, testToken, startWait)
 	check(f.t, err)
 	l, err := vnet.Listen("tcp", "127.0.0.1:0")
 	check(f.t, err)

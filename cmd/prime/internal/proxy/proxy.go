@@ -24,10 +24,6 @@ import (
 	"github.com/primebft/prime/receipt"
 )
 
-// startGrace is the time after New in which requests wait for the first connection. Later, a proxy that has never
-// connected refuses them at once, so that callers turn to another one.
-const startGrace = 30 * time.Second
-
 // Proxy is an http.Handler that acts with one client key. It serves updates and queries once Connect has succeeded.
 type Proxy struct {
 	config  client.Config
@@ -36,7 +32,7 @@ type Proxy struct {
 	metrics *metrics
 	open    *connections
 
-	starting           context.Context // ends when Connect has succeeded, with Close, or after startGrace
+	starting           context.Context // ends when Connect has succeeded, with Close, or after New's startWait
 	endStart           context.CancelFunc
 	idempotencyWarning sync.Once
 
@@ -51,7 +47,10 @@ type Proxy struct {
 type epochSettings struct{ f, updateBytes int }
 
 // New returns a proxy that requires the bearer token, unless that is empty. It offers receipts if cfg.Receipts is set.
-func New(cfg client.Config, token string) (*Proxy, error) {
+//
+// For startWait from now, requests wait for the first connection. Later, a proxy that has never connected refuses them
+// at once, so that callers turn to another one.
+func New(cfg client.Config, token string, startWait time.Duration) (*Proxy, error) {
 	key, ok := cfg.Key.(ed25519.PrivateKey)
 	if !ok {
 		return nil, errors.New("the proxy needs an Ed25519 private key")
@@ -62,7 +61,7 @@ func New(cfg client.Config, token string) (*Proxy, error) {
 	}
 	p := &Proxy{config: cfg, token: token, tickets: tickets, open: newConnections(token != "")}
 	p.current.Store(&epochSettings{cfg.F, cfg.UpdateBytes})
-	p.starting, p.endStart = context.WithTimeout(context.Background(), startGrace)
+	p.starting, p.endStart = context.WithTimeout(context.Background(), startWait)
 	p.config.SkipEpochs = true
 	p.config.OnChange = func(next config.Cluster) { p.current.Store(&epochSettings{next.F, next.Limits.UpdateBytes}) }
 	p.progress.updates.waiting = map[*time.Time]struct{}{}

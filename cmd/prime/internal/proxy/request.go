@@ -174,6 +174,8 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, to route) error 
 		return errLargeBody
 	case wantsReceipt && !p.config.Receipts:
 		return errReceiptsOff
+	case p.starting.Err() != nil && p.client.Load() == nil: // in this order, because Connect ends the start last
+		return errNoQuorum
 	case !p.load.add(1, 0):
 		return errBusy
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
 
@@ -41,13 +42,26 @@ func TestShutdownAnswersRequestsThatWaitForConnection(t *testing.T) {
 
 func TestUnconnectedProxyStopsHoldingRequests(t *testing.T) {
 	runWithoutCluster(t, func(t *testing.T, f *fixture) {
-		c, begun := f.startUnconnected(), time.Now()
-		for range 2 {
-			c.fails("503 unavailable no", "POST /v1/updates?timeout=60", "add")
-			if took := time.Since(begun).Round(time.Second); took != startGrace {
-				t.Errorf("refused %v after the start, want %v", took, startGrace)
+		for _, wait := range []time.Duration{30 * time.Second, 2 * time.Second, 0} {
+			c, begun := f.startWithWait(wait), time.Now()
+			for range 2 {
+				c.fails("503 unavailable no", "POST /v1/updates?timeout=60", "add")
+				if took := time.Since(begun).Round(time.Second); took != wait {
+					t.Errorf("refused %v after the start, want %v", took, wait)
+				}
 			}
 		}
+	})
+}
+
+// TestNoStartWait expects the responses of release 6, which refused a request before it read the body.
+func TestNoStartWait(t *testing.T) {
+	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
+		c := f.startWithWait(0)
+		c.fails("503 unavailable no", "POST /v1/updates", "add")
+		c.fails("503 unavailable no", "POST /v1/updates", host.Filler) // 400 if the body is read
+		check(t, c.proxy.Connect(t.Context()))
+		c.want("1", "POST /v1/updates", "add")
 	})
 }
 
