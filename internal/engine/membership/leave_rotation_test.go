@@ -59,6 +59,35 @@ func TestLeavesAfterMovedPeer(t *testing.T) {
 	}
 }
 
+// TestLeavesAfterSeveralMovedPeers: one change moves all peers. Those that have restarted at their new addresses have
+// not loaded the state, and the others are down.
+func TestLeavesAfterSeveralMovedPeers(t *testing.T) {
+	t.Parallel()
+	moved := map[string]string{"r1": "127.0.0.1:9100", "r2": "127.0.0.1:9200", "r3": "127.0.0.1:9300"}
+	running := cluster(t, 1, 0)
+	d := change(t, running, "alice", func(c *reconfig.Change) {
+		for i, name := range []string{"r1", "r2", "r3"} {
+			c.Next.Replicas[i].PeerAddress = moved[name]
+		}
+	})
+	for want, restarted := range map[bool]said{false: {"r1": {Epoch: 2}}, true: {"r1": {Epoch: 2}, "r2": {Epoch: 2}}} {
+		s := newSubject(t, running, nil)
+		s.answers = func(by string, r *membership.Request) *membership.Answer {
+			if r.To.Links != moved[by] {
+				return nil
+			}
+			return reports(restarted)(by, r)
+		}
+		if err := s.changes.Keep(d); err != nil {
+			t.Fatal(err)
+		}
+		out := s.looks(3, over(d))
+		if leaves := out.Follow != nil; leaves != want {
+			t.Errorf("after %d peers: leaves = %t, want %t", len(restarted), leaves, want)
+		}
+	}
+}
+
 // TestRemovedReplicaWaitsForRestartedPeer: r1 is in the next epoch without the state, which it may need from r4.
 func TestRemovedReplicaWaitsForRestartedPeer(t *testing.T) {
 	t.Parallel()

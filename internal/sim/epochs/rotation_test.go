@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sim/driver"
 	"github.com/primebft/prime/internal/sim/kernel"
 	"github.com/primebft/prime/internal/sim/simtest"
 )
@@ -18,9 +19,12 @@ import (
 func TestRotationWithBareQuorum(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
-	for k := range 2 {
-		t.Run(fmt.Sprint("k=", k), func(t *testing.T) {
-			a := prunedCluster(0, func(a *absence) bool { return a.plan.first.K == k && a.plan.byzantine == 0 })
+	for _, x := range []struct {
+		k         int
+		stateless bool // the member also loses its checkpoints
+	}{{0, false}, {0, true}, {1, false}, {1, true}} {
+		t.Run(fmt.Sprintf("k=%d,stateless=%t", x.k, x.stateless), func(t *testing.T) {
+			a := prunedCluster(0, func(a *absence) bool { return a.plan.first.K == x.k && a.plan.byzantine == 0 })
 			a.pruned, a.plan.crashOneIn = false, math.MaxInt // only the script crashes a machine
 			e := a.newest
 			running := a.correctMachines()[:e.Group.Quorum()]
@@ -31,6 +35,7 @@ func TestRotationWithBareQuorum(t *testing.T) {
 				func() { a.stop(others...) },
 				func() { a.finishRotationUnheard(running[0], running) },
 				func() { a.crashWhileLeaving(running[0]) },
+				func() { running[0].Checkpoints.Remove(func(*driver.Checkpoint) bool { return x.stateless }) },
 				a.settle, a.startAbsent,
 			})
 			if a.Violation != nil || a.report.Renewed != 1 {
