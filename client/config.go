@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ed25519"
 	"fmt"
@@ -17,6 +18,9 @@ import (
 
 // Config configures a client. [FromCluster] and [Load] derive it from a cluster's configuration. A zero number or
 // duration selects the default in parentheses. Those of Retry and Timeout grow with [Client.RoundTrip].
+//
+// A new epoch replaces Epoch, F, Replicas and SignedUpdates. UpdateBytes and Window follow the cluster's limits, unless
+// the program has set other values. Those are reduced only while a lower limit of the cluster requires it.
 type Config struct {
 	Cluster  [32]byte  // cluster ID
 	Epoch    uint32    // epoch of this configuration; 0 accepts any, and does not follow reconfigurations
@@ -58,6 +62,7 @@ type Config struct {
 	Log *slog.Logger // receives connection events; nil disables logging
 
 	source         *config.Cluster // what the rest was taken from; nil if it was written by hand
+	chosen         *chosenLimits   // nil until noteChoices
 	adaptive       bool            // Retry was not set, so copies may be sent earlier
 	defaultTimeout bool            // Timeout was not set
 }
@@ -89,6 +94,40 @@ func (c *Config) enter(next config.Cluster) {
 	}
 }
 
+const defaultWindow = 1024
+
+// chosenLimits are the program's own values for settings that otherwise follow the cluster. Zero means none.
+type chosenLimits struct {
+	updateBytes, window, bufferBytes int
+	sessionWindow                    int // the cluster's, when the program chose
+}
+
+// noteChoices records the program's values, before defaults or a new epoch hide them.
+func (c *Config) noteChoices() {
+	if c.chosen != nil {
+		return
+	}
+	c.chosen = &chosenLimits{c.UpdateBytes, c.Window, c.BufferBytes, defaultWindow}
+	if c.source == nil {
+		return
+	}
+	if c.chosen.sessionWindow = c.source.Limits.SessionWindow; c.Window == c.chosen.sessionWindow {
+		c.chosen.window = 0
+	}
+	if c.UpdateBytes == c.source.Limits.UpdateBytes {
+		c.chosen.updateBytes = 0
+	}
+}
+
+// restoreChoices applies the program's values after enter.
+func (c *Config) restoreChoices() {
+	if own := c.chosen.window; own != 0 && (own < c.Window || c.Window >= c.chosen.sessionWindow) {
+		c.Window = own
+	}
+	c.UpdateBytes = min(c.UpdateBytes, cmp.Or(c.chosen.updateBytes, c.UpdateBytes))
+	c.BufferBytes = max(cmp.Or(c.chosen.bufferBytes, c.BufferBytes), c.UpdateBytes)
+}
+
 // Load calls FromCluster with a cluster.toml and a private key file (PEM, PKCS #8, mode 0600, as [CreateKey] and
 // openssl write it). The client keeps the cluster.toml current; see Config.ClusterFile. Unlike config.LoadCluster, Load
 // ignores later protocol versions, and settings that clients do not need.
@@ -117,8 +156,9 @@ func (c *Config) fill() error {
 			*at = value
 		}
 	}
+	c.noteChoices()
 	number(&c.UpdateBytes, clientwire.MaxPayload)
-	number(&c.Window, 1024)
+	number(&c.Window, defaultWindow)
 	number(&c.BufferBytes, 16<<20)
 	c.adaptive, c.defaultTimeout = c.Retry == 0, c.Timeout == 0
 	span(&c.Retry, choice.MaxDelay)

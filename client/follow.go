@@ -136,8 +136,9 @@ func (c *Client) finishSaving() {
 // after is the configuration in the next epoch of the cluster.
 func (c *Config) after(next config.Cluster) (Config, error) {
 	cfg := *c
+	cfg.noteChoices()
 	cfg.enter(next)
-	cfg.BufferBytes = max(cfg.BufferBytes, cfg.UpdateBytes)
+	cfg.restoreChoices()
 	cfg.Home = 0
 	for _, r := range c.Replicas {
 		if r.ID == c.Home {
