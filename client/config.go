@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
@@ -49,22 +50,25 @@ type Config struct {
 	// ClusterFile, which Load sets, is replaced atomically after each reconfiguration, so that the next start finds the
 	// cluster. Several processes may share it. If it cannot be written, the client logs a warning and continues. The
 	// cluster.toml in a replica's or an operator's directory is never written. Empty means that nothing is saved.
+	// The file keeps the client's own addresses for the replicas, such as forwarded ports.
 	ClusterFile string
 	// OnChange, if not nil, is called with each new configuration, in order, when ClusterFile has that epoch or a later
 	// one. The client fetches the epochs that it has missed in the background. It omits those that the replicas no
 	// longer provide, or that are still missing 2 s after Close was called. The epoch stays the same when the original
 	// replaces a configuration that an older client has saved. Settings of a later version are missing from the
 	// argument, but not from ClusterFile. Only Close waits for OnChange, which therefore must not call it.
+	// The argument has the addresses that the cluster announces; behind forwarded ports, restart from ClusterFile.
 	OnChange func(config.Cluster)
 	// SkipEpochs is for an OnChange that needs only the newest configuration. Missed epochs are then not fetched.
 	SkipEpochs bool
 
 	Log *slog.Logger // receives connection events; nil disables logging
 
-	source         *config.Cluster // what the rest was taken from; nil if it was written by hand
-	chosen         *chosenLimits   // nil until noteChoices
-	adaptive       bool            // Retry was not set, so copies may be sent earlier
-	defaultTimeout bool            // Timeout was not set
+	source         *config.Cluster   // what the rest was taken from; nil if it was written by hand
+	book           *addressbook.Book // set by Dial
+	chosen         *chosenLimits     // nil until noteChoices
+	adaptive       bool              // Retry was not set, so copies may be sent earlier
+	defaultTimeout bool              // Timeout was not set
 }
 
 // Replica is the client address and the expected public key of one replica.

@@ -75,7 +75,7 @@ func (c *Config) search() succession.Search {
 		member.ID, member.ClientAddress, member.PublicKey = r.ID, r.Address, r.PublicKey
 		anchor.Replicas = append(anchor.Replicas, member)
 	}
-	return succession.Search{Dialer: operator.Dialer{Key: c.Key}, Anchor: anchor, DialTimeout: c.Dial}
+	return succession.Search{Dialer: operator.Dialer{Key: c.Key}, Anchor: anchor, DialTimeout: c.Dial, Book: c.book}
 }
 
 // advance enters a later epoch if there are signs of one, and then saves it.
@@ -104,7 +104,7 @@ func (c *Client) save(ctx context.Context) error {
 		if err := cfg.search().Complete(ctx, found); err != nil {
 			return err
 		}
-		found.KeepCurrent(cfg.ClusterFile, cfg.Log)
+		found.KeepCurrent(cfg.ClusterFile, cfg.book, cfg.Log)
 		c.notifier.Add(found.Cluster)
 	}
 	c.mu.Lock()
@@ -157,7 +157,7 @@ func (r Replica) idAmong(later []Replica) int {
 // enterEpoch goes on in another epoch: with its replicas, and with the updates that have no result.
 func (c *Client) enterEpoch(found *succession.Found) error {
 	before, next := c.config(), found.Cluster
-	cfg, err := before.after(next)
+	cfg, err := before.after(*before.book.Reachable(&next))
 	if err != nil {
 		return err
 	}

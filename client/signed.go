@@ -57,7 +57,8 @@ func (c *Client) signed(p *Pending) *Signed {
 	cfg, s := c.config(), p.receipt
 	agreed, named := p.update.Agreed()
 	all := slices.DeleteFunc(s.Signatures, func(s Signature) bool { return !agreed.Has(group.ID(s.Replica)) })
-	*s = Signed{Cluster: cfg.Cluster, Client: c.id, Signatures: all[:c.enough()], Configuration: cfg.source}
+	*s = Signed{Cluster: cfg.Cluster, Client: c.id, Signatures: all[:c.enough()],
+		Configuration: cfg.book.Reachable(cfg.source)}
 	if named {
 		s.Update = p.update.Payload
 	}

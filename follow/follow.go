@@ -10,6 +10,7 @@
 package follow
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -22,6 +23,8 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/conf/addressbook"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/reader"
 )
 
@@ -92,6 +95,7 @@ func Load(clusterFile, keyFile string) (cfg Config, err error) {
 
 // Follower is a running follower. It is safe for concurrent use.
 type Follower struct {
+	book    *addressbook.Book
 	running *reader.Follower
 	cfg     Config
 	dialing chan struct{} // has a token while somebody makes or closes client
@@ -120,14 +124,15 @@ func Start(cfg Config, a app.Application) (*Follower, error) {
 	if len(cfg.Key) != ed25519.PrivateKeySize {
 		return nil, errors.New("follow: no key: an Ed25519 key is needed")
 	}
+	book := reconfig.OpenBook(cfg.Cluster, nil, cfg.ClusterFile, cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)))
 	running, err := reader.Follow(reader.FollowerOptions{App: a, Dir: cfg.Dir, Stateless: cfg.Stateless,
 		DataDir: cfg.DataDir, Strict: cfg.Strict, OnJump: cfg.OnJump,
 		Options: reader.Options{Cluster: cfg.Cluster, Key: cfg.Key, OnChange: cfg.OnChange, Log: cfg.Log,
-			ClusterFile: cfg.ClusterFile, SkipEpochs: cfg.SkipEpochs}})
+			ClusterFile: cfg.ClusterFile, SkipEpochs: cfg.SkipEpochs, Book: book}})
 	if err != nil {
 		return nil, fmt.Errorf("follow: %w", err)
 	}
-	return &Follower{running: running, cfg: cfg, dialing: make(chan struct{}, 1)}, nil
+	return &Follower{running: running, cfg: cfg, book: book, dialing: make(chan struct{}, 1)}, nil
 }
 
 // Barrier waits until the application has every update that was acknowledged to any client before the call. Concurrent
@@ -169,15 +174,15 @@ func (f *Follower) dial(ctx context.Context) (c *client.Client, err error) {
 		case <-ctx.Done():
 		}
 	}()
-	cfg := client.FromCluster(f.running.Status().Cluster, f.cfg.Key)
+	cfg := client.FromCluster(f.Status().Cluster, f.cfg.Key)
 	cfg.Log, cfg.Receipts = f.cfg.Log, f.cfg.Receipts
-	f.client, err = client.Dial(ctx, cfg)
+	f.client, err = client.Dial(addressbook.With(ctx, f.book), cfg)
 	return f.client, err
 }
 
 // Status describes a follower's progress.
 type Status struct {
-	Cluster  config.Cluster // newest known configuration
+	Cluster  config.Cluster // newest known configuration, with the client addresses that the follower uses
 	Applied  uint64         // last ordinal that the application has applied
 	Digest   [32]byte       // stream digest up to Applied; see app.Chain
 	Known    uint64         // an ordinal that f+1 replicas have confirmed; the cluster may be further
@@ -194,6 +199,7 @@ type Status struct {
 // Status returns the follower's progress.
 func (f *Follower) Status() Status {
 	r := f.running.Status()
+	r.Cluster = *f.book.Reachable(&r.Cluster)
 	s := Status{Cluster: r.Cluster, Known: r.Certified, Sender: int(r.Sender), Verified: f.running.Verified()}
 	s.Applied, s.Digest = f.running.Position()
 	s.Fetched, s.Blocks, s.Received = r.Transfer.Done, r.Transfer.Blocks, r.Received

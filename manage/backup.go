@@ -125,7 +125,7 @@ func (c Cluster) Checkpoint(ctx context.Context, reader crypto.Signer) (ordinal 
 		if err != nil {
 			return 0, err
 		}
-		ctx, cancel := context.WithTimeout(ctx, call.timeout(backupTimeout))
+		ctx, cancel := context.WithTimeout(call.ctx, call.timeout(backupTimeout))
 		defer cancel()
 		ordinal, err := backup.Checkpoint(ctx, o)
 		if errors.Is(err, ErrNoCheckpoint) {
@@ -137,7 +137,7 @@ func (c Cluster) Checkpoint(ctx context.Context, reader crypto.Signer) (ordinal 
 
 // findAsReader finds the running configuration, and checks that the key may read. A nil key stands for any key.
 func (c *call) findAsReader(given crypto.Signer) (o backup.Options, err error) {
-	known, operators, err := load(clusterdir.File(c.options.Dir))
+	known, operators, err := c.attach(clusterdir.File(c.options.Dir))
 	if err != nil {
 		return o, err
 	}

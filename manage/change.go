@@ -91,6 +91,9 @@ func (c *Change) make(p *plan, keys []crypto.Signer) (_ *Result, err error) {
 	if err := p.find(); err != nil {
 		return nil, err
 	}
+	if err := p.running.LocalAddress; err != nil {
+		return nil, err
+	}
 	own := ownChange{*c}
 	if err := c.adjust(p); err != nil {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/capacity"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
@@ -57,6 +58,17 @@ func load(file string) (config.Cluster, *reconfig.Operators, error) {
 	return clusterdir.Load(file)
 }
 
+// attach is load for a call that contacts the replicas. It moves the operator's own addresses into the call's book.
+func (c *call) attach(file string) (config.Cluster, *reconfig.Operators, error) {
+	known, operators, err := load(file)
+	if err != nil {
+		return known, nil, err
+	}
+	book := addressbook.New(known, addressbook.Load(file))
+	c.ctx = addressbook.With(c.ctx, book)
+	return book.Announced(known), operators, nil
+}
+
 // errStopped is the error of an interrupt that left the cluster unchanged.
 var errStopped = errors.New("interrupted before the change was committed: nothing has changed")
 
@@ -67,7 +79,7 @@ const checkProgress = "check with prime status that the replicas and their appli
 // operator's files. It saves nothing.
 func (p *plan) find() (err error) {
 	p.file = clusterdir.File(p.options.Dir)
-	if p.known, p.trusted, err = load(p.file); err != nil {
+	if p.known, p.trusted, err = p.attach(p.file); err != nil {
 		return err
 	}
 	err = p.findFrom(p.known, p.trusted)
@@ -337,8 +349,10 @@ func (p *plan) keep(now config.Cluster, operators *reconfig.Operators) error {
 	if err != nil {
 		return err
 	}
+	book := addressbook.From(p.ctx)
+	book.Enter(now, false)
 	return errors.Join(fsutil.Replace(fmt.Sprintf("%s.epoch-%d", file, copied.Epoch), former),
-		fsutil.Replace(file, now.Encode()))
+		fsutil.Replace(file, book.Rewrite(now.Encode())))
 }
 
 // updateNames brings the names of prime-etcd's frontends up to date after a change.

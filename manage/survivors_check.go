@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/clientwire"
@@ -77,7 +78,7 @@ func (p *plan) findRotated() {
 			continue
 		}
 		all.Go(func() {
-			at := operator.PeerAddress(nil, "", m.ClientAddress, nil)
+			at := operator.PeerAddress(nil, "", addressbook.From(ctx).Current(m.PublicKey, m.ClientAddress), nil)
 			conn, err := at.Dial(ctx, own)
 			if err != nil {
 				return

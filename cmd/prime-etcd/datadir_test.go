@@ -65,7 +65,7 @@ func TestDataDirectory(t *testing.T) {
 	refused(frontFlag{Dir: flags.Dir, DataDir: other}, keyFile)
 	next := f.cfg.Cluster
 	next.Epoch++
-	reconfig.KeepCurrent(f.cfg.ClusterFile, next, log)
+	reconfig.KeepCurrent(f.cfg.ClusterFile, next, nil, log)
 	f.close()
 
 	f = open()
@@ -101,7 +101,7 @@ func TestDataDirectory(t *testing.T) {
 		t.Error("the saved configuration of another cluster is used")
 	}
 	next.ID, next.Replicas = f.cfg.Cluster.ID, f.cfg.Cluster.Replicas
-	reconfig.KeepCurrent(f.cfg.ClusterFile, next, log)
+	reconfig.KeepCurrent(f.cfg.ClusterFile, next, nil, log)
 	f = open()
 	if f.close(); f.cfg.Cluster.Digest() != next.Digest() {
 		t.Error("the restored cluster's next configuration was not saved")

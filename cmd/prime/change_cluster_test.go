@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/peerinfo"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/proto/group"
@@ -43,6 +44,7 @@ type seat struct {
 	rules     int
 	executed  uint64
 	doing     string
+	addresses []peerinfo.AddressHashes
 	time      int64        // ordered time, as it reports it
 	vote      func() error // nil: it votes
 	decide    func() error // nil: it submits
@@ -150,7 +152,8 @@ func (c *changeable) away(ids ...int) {
 func (s *seat) State() operator.State {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	state := operator.State{Version: "1.1", Rules: s.rules, Executed: s.executed, Doing: s.doing, Leader: 1,
+	state := operator.State{Addresses: s.addresses,
+		Version: "1.1", Rules: s.rules, Executed: s.executed, Doing: s.doing, Leader: 1,
 		Connected: []int{1, 2, 3, 4}, Time: s.time}
 	if s.busy {
 		state.Ending = 5

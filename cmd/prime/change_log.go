@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/survey"
@@ -102,11 +103,12 @@ func (c *changeLogCmd) chain(g *globals) ([]*reconfig.Document, error) {
 	if err != nil {
 		return nil, err
 	}
-	running, err := survey.Find(g.ctx, known, operators)
+	ctx := addressbook.With(g.ctx, addressbook.Load(clusterdir.File(c.Dir)))
+	running, err := survey.Find(ctx, known, operators)
 	if err != nil {
 		return nil, err
 	}
-	return running.History(g.ctx)
+	return running.History(ctx)
 }
 
 // former finds the configuration with this digest beside the running one, where prime change leaves it.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/etcdconf"
@@ -159,7 +160,8 @@ func (c *joinCmd) running() (config.Cluster, error) {
 	if c.change != nil {
 		return c.change.Next, nil
 	}
-	return config.LoadCluster(c.Running)
+	cluster, err := config.LoadCluster(c.Running)
+	return addressbook.Load(c.Running).Announced(cluster), err
 }
 
 // join writes the replica's folder.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/survey"
@@ -157,11 +158,16 @@ func (o *overview) refresh(ctx context.Context, dir string, limit time.Duration)
 	if o.config.ID == cluster.ID && o.config.Epoch > cluster.Epoch {
 		cluster = o.config
 	}
+	book := addressbook.Load(clusterdir.File(dir))
+	if book != nil && book.Epoch() < cluster.Epoch {
+		book.Enter(cluster, false)
+	}
+	ctx = addressbook.With(ctx, book)
 	o, err = lookAt(ctx, dir, cluster, limit)
 	if err != nil || o.Epoch == cluster.Epoch && !slices.ContainsFunc(o.Replicas, standing.hasOtherKey) {
 		return o, err
 	}
-	search := succession.Search{Dialer: operator.Dialer{}, Anchor: cluster, DialTimeout: limit, Pending: true}
+	search := succession.Search{Dialer: operator.Dialer{}, Anchor: cluster, DialTimeout: limit, Pending: true, Book: book}
 	if own, operators, err := clusterdir.Load(clusterdir.File(dir)); err == nil && own.Epoch == cluster.Epoch {
 		search.Operators = operators
 	}

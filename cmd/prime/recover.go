@@ -6,6 +6,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/crypto/identity"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/server/datadir"
@@ -64,6 +65,9 @@ func (c *recoverCmd) Run(g *globals) error {
 		return err
 	}
 	if err := prime.Forget(cfg, c.Why); err != nil {
+		return err
+	}
+	if err := addressbook.Strip(clusterdir.File(c.Dir)); err != nil { // the file may be an operator's
 		return err
 	}
 	self, _ := cfg.Cluster.Replica(cfg.Node.ID)

@@ -20,6 +20,7 @@ import (
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
+	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/manage"
 	"github.com/primebft/prime/primetest"
 )
@@ -58,11 +59,15 @@ type cluster struct {
 }
 
 func run(t *testing.T, test func(*testing.T, cluster), options ...primetest.Option) {
+	network := vtime.NewNetwork()
+	network.Latency = time.Millisecond
+	runOn(t, network, test, options...)
+}
+
+func runOn(t *testing.T, network vnet.Network, test func(*testing.T, cluster), options ...primetest.Option) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	network := vtime.NewNetwork()
-	network.Latency = time.Millisecond
 	defer vfs.Mount(root, memfs.New(root))()
 	vtime.TestOn(t, network, func(t *testing.T) {
 		newApp := func(int, string) (*counter, error) { return new(counter), nil }

@@ -1,6 +1,7 @@
 package reconfig
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
@@ -25,18 +27,58 @@ var errManaged = errors.New("load a copy in another directory to have it kept cu
 // KeepCurrent saves a configuration that a follower has accepted in the file from which it was loaded, unless file is
 // empty. A failure is only logged, because the process can continue. It replaces a translation, because a follower
 // needs the original's digest to detect after a restart that its epoch was discarded.
-func KeepCurrent(file string, next config.Cluster, log *slog.Logger) {
+func KeepCurrent(file string, next config.Cluster, book *addressbook.Book, log *slog.Logger) {
 	if file != "" {
-		warnUnsaved(file, next.Epoch, saveCluster(file, next, next.Encode(), false, lockWait), log)
+		warnUnsaved(file, next.Epoch, saveCluster(file, next, next.Encode(), book, false, lockWait), log)
 	}
 }
 
 // KeepCurrent is the function of that name for a client, whose configuration may be from a later version. An export or
 // a translation keeps its protocol version, because an older client uses it too.
-func (c *Configuration) KeepCurrent(file string, log *slog.Logger) {
+func (c *Configuration) KeepCurrent(file string, book *addressbook.Book, log *slog.Logger) {
 	if file != "" {
-		warnUnsaved(file, c.Cluster.Epoch, saveCluster(file, c.Cluster, c.Encode(), true, lockWait), log)
+		warnUnsaved(file, c.Cluster.Epoch, saveCluster(file, c.Cluster, c.Encode(), book, true, lockWait), log)
 	}
+}
+
+// OpenBook returns the address book of a client or follower that starts with c. It continues known, or else the book
+// in the party's file, which may be empty. It updates that file when a member answers at its other address.
+func OpenBook(c config.Cluster, known *addressbook.Book, file string, log *slog.Logger) *addressbook.Book {
+	book := addressbook.New(c, cmp.Or(known, addressbook.Load(file)))
+	if file != "" {
+		book.OnSwitch = func() {
+			if err := saveAddresses(file, c.ID, book); err != nil { // the book continues to try both addresses
+				log.Debug("cannot save a replica's address", "file", file, "error", err)
+			}
+		}
+	}
+	return book
+}
+
+// saveAddresses updates the addresses in a file that has the book's epoch.
+func saveAddresses(file string, cluster [32]byte, book *addressbook.Book) error {
+	file, err := saveTarget(file)
+	if err != nil {
+		return err
+	}
+	unlock, err := LockDirectory(filepath.Dir(file), lockWait)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	old, err := vfs.Stat(file)
+	if err != nil || !old.Mode().IsRegular() {
+		return err
+	}
+	text, err := fsutil.Read(file)
+	if err != nil {
+		return err
+	}
+	saved, err := ParseTolerant(file, text)
+	if err != nil || saved.Cluster.ID != cluster || saved.Cluster.Epoch != book.Epoch() {
+		return err
+	}
+	return replaceLike(file, book.Rewrite(text), old)
 }
 
 // CanKeepCurrent reports whether it is worth fetching an epoch's configuration for KeepCurrent, and logs why not.
@@ -82,7 +124,8 @@ func saveTarget(file string) (string, error) {
 
 // saveCluster atomically replaces a file that has an earlier epoch of the same cluster or a translation of next, or
 // creates a missing one. With keepShared, an export or a translation stays readable for older clients.
-func saveCluster(file string, next config.Cluster, text []byte, keepShared bool, wait time.Duration) error {
+func saveCluster(file string, next config.Cluster, text []byte, book *addressbook.Book, keepShared bool,
+	wait time.Duration) error {
 	file, err := saveTarget(file)
 	if err != nil {
 		return err
@@ -122,7 +165,7 @@ func saveCluster(file string, next config.Cluster, text []byte, keepShared bool,
 			past = past.with(&saved, &next)
 		}
 	}
-	if err := replaceLike(file, past.appendTo(text), old); err != nil {
+	if err := replaceLike(file, past.appendTo(book.Rewrite(text)), old); err != nil {
 		return err
 	}
 	return fsutil.SyncFolder(filepath.Dir(file))

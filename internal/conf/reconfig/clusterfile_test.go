@@ -116,7 +116,7 @@ func TestUnsavedClusterIsOnlyLogged(t *testing.T) {
 	for name, file := range files {
 		var log strings.Builder
 		before, _ := os.ReadFile(file)
-		reconfig.KeepCurrent(file, inEpoch(t, 2), slog.New(slog.NewTextHandler(&log, nil)))
+		reconfig.KeepCurrent(file, inEpoch(t, 2), nil, slog.New(slog.NewTextHandler(&log, nil)))
 		if after, _ := os.ReadFile(file); !bytes.Equal(before, after) || !strings.Contains(log.String(), "level=WARN") {
 			t.Errorf("%s: the file was changed, or there is no warning in %q", name, &log)
 		}

@@ -23,7 +23,7 @@ func TestExportMarkSurvivesOtherEncodings(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		next.KeepCurrent(file, slog.Default())
+		next.KeepCurrent(file, nil, slog.Default())
 		if saved, err := config.LoadCluster(file); err != nil || saved.Epoch != 2 || saved.Rules != 7 {
 			t.Errorf("%s: saved epoch %d with rules %d: %v", name, saved.Epoch, saved.Rules, err)
 		}

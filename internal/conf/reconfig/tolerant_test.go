@@ -27,7 +27,7 @@ func TestLaterSettingsAreToleratedAndSaved(t *testing.T) {
 		if err != nil || c.Unsupported == nil {
 			t.Fatal(err, c.Unsupported)
 		}
-		c.KeepCurrent(file, slog.Default())
+		c.KeepCurrent(file, nil, slog.Default())
 		if saved, _ := os.ReadFile(file); string(saved) != text {
 			t.Errorf("epoch %d was saved as:\n%s", epoch, saved)
 		}
@@ -63,7 +63,7 @@ func TestExportStaysLoadable(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		next.KeepCurrent(file, slog.Default())
+		next.KeepCurrent(file, nil, slog.Default())
 		saved, err := config.LoadCluster(file)
 		if err != nil || saved.Epoch != c.Epoch || saved.Rules != min(rules, 7) ||
 			!saved.Replicas[0].PublicKey.Equal(c.Replicas[0].PublicKey) || rules <= 7 && saved.Digest() != c.Digest() {

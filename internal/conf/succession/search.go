@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/sys/choice"
 )
@@ -66,6 +67,8 @@ type Search struct {
 	DialTimeout time.Duration       // 0 is 5 s
 	// Pending also accepts a forced reconfiguration that has not been completed, for the operators who must complete it.
 	Pending bool
+	// Book has the party's own addresses, and may be nil. Next enters each epoch that it finds there.
+	Book *addressbook.Book
 }
 
 // Next returns a later epoch than the anchor. That is usually the current one, but lagging replicas can confirm an
@@ -76,7 +79,11 @@ func (s Search) Next(ctx context.Context) (*Found, error) {
 	p := newPoll(s)
 	defer p.running.Wait()
 	defer cancel()
-	return p.run(ctx)
+	found, err := p.run(ctx)
+	if err == nil {
+		s.Book.Enter(found.Cluster, found.onlyRotatedSince(&s.Anchor))
+	}
+	return found, err
 }
 
 // Find returns the complete configuration of the newest epoch that it can confirm, or the anchor if that is current.
@@ -104,10 +111,12 @@ func (s Search) Complete(ctx context.Context, f *Found) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, searchTime)
 	defer cancel()
-	var addresses []string
+	var addresses, others []string
 	for _, i := range rand.Perm(len(f.Cluster.Replicas)) { // all clients ask at the same time
-		addresses = append(addresses, f.Cluster.Replicas[i].ClientAddress)
+		at := s.Book.Candidates(f.Cluster.Replicas[i].PublicKey, f.Cluster.Replicas[i].ClientAddress)
+		addresses, others = append(addresses, at[0]), append(others, at[1:]...)
 	}
+	addresses = append(addresses, others...)
 	text, err := choice.First(ctx, addresses, func(ctx context.Context, i int) (string, error) {
 		c, err := s.dial(ctx, addresses[i])
 		if err != nil {
@@ -139,12 +148,15 @@ func (s Search) dial(ctx context.Context, address string) (Conn, error) {
 
 // dialMember connects to a replica that must prove its key.
 func (s Search) dialMember(ctx context.Context, r config.Replica) (Conn, error) {
-	c, err := s.dial(ctx, r.ClientAddress)
-	if err == nil && !r.PublicKey.Equal(c.Key()) {
-		_ = c.Close()
-		return nil, fmt.Errorf("%s has another key than r%d", r.ClientAddress, r.ID)
-	}
-	return c, err
+	return addressbook.Dial(ctx, s.Book, r.PublicKey, r.ClientAddress,
+		func(ctx context.Context, at string) (Conn, error) {
+			c, err := s.dial(ctx, at)
+			if err == nil && !r.PublicKey.Equal(c.Key()) {
+				_ = c.Close()
+				return nil, fmt.Errorf("%s has another key than r%d", at, r.ID)
+			}
+			return c, err
+		}, func(c Conn) { _ = c.Close() })
 }
 
 // forAnswer limits the wait for one answer, which may contain a whole document.

@@ -8,9 +8,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/proto/group"
 )
@@ -47,16 +49,17 @@ type report struct {
 	at       time.Time
 }
 
-// source is an address that the search asks.
+// source is a member that the search asks.
 type source struct {
 	config.Replica
-	known  bool // the address is from the anchor
-	stage  sourceStage
-	traces int
-	roster Roster // trusted: the anchor, or the end of the chain that this peer has shown
-	newest report
-	first  report // its first document after the anchor, for agreement with replicas that make no statements
-	err    error
+	known   bool   // the address is from the anchor
+	address string // of the newest answer
+	stage   sourceStage
+	traces  int
+	roster  Roster // trusted: the anchor, or the end of the chain that this peer has shown
+	newest  report
+	first   report // its first document after the anchor, for agreement with replicas that make no statements
+	err     error
 }
 
 type sourceStage int
@@ -146,10 +149,10 @@ func (p *poll) add(ctx context.Context, r config.Replica, known bool) {
 		trusted := p.roster
 		for pause := firstRepeat; ; pause = min(2*pause, lastRepeat) {
 			began := time.Now()
-			answer, roster, err := p.ask(ctx, r.ClientAddress, trusted)
-			trusted = roster
+			got, err := p.askMember(ctx, r, trusted)
+			trusted = got.roster
 			p.send(ctx, func() {
-				s.newest, s.roster, s.err = answer, roster, err
+				s.newest, s.roster, s.address, s.err = got.report, got.roster, got.address, err
 				if s.stage != stageTracing && s.traces < maxTraces {
 					s.stage = stageAnswered
 				}
@@ -159,6 +162,33 @@ func (p *poll) add(ctx context.Context, r config.Replica, known bool) {
 			}
 		}
 	})
+}
+
+// response is the result of ask at an address.
+type response struct {
+	report  report
+	roster  Roster
+	address string
+}
+
+// askMember returns one response for a member, so that a member with two addresses counts once. It prefers a key that
+// can be the member's, because another process may have taken over one of the addresses.
+func (p *poll) askMember(ctx context.Context, r config.Replica, trusted Roster) (response, error) {
+	var doubtful atomic.Pointer[response]
+	got, _, err := addressbook.First(ctx, p.Book, r.PublicKey, r.ClientAddress,
+		func(ctx context.Context, address string) (response, error) {
+			answer, roster, err := p.ask(ctx, address, trusted)
+			got := response{answer, roster, address}
+			if err != nil || r.PublicKey.Equal(answer.key) || p.roster.ID(answer.key) == 0 && roster.ID(answer.key) != 0 {
+				return got, err
+			}
+			doubtful.CompareAndSwap(nil, &got)
+			return got, ErrUnconfirmed
+		}, func(response) {})
+	if other := doubtful.Load(); err != nil && other != nil {
+		return *other, nil
+	}
+	return got, err
 }
 
 // ask returns a peer's answer. If its key is new, it also advances the trusted roster by the peer's chain.
@@ -295,8 +325,9 @@ func (p *poll) startTraces(ctx context.Context) {
 			continue
 		}
 		s.stage, s.traces = stageTracing, s.traces+1
+		address := s.address
 		p.running.Go(func() {
-			d := p.trace(ctx, s.ClientAddress, func(first report) { p.send(ctx, func() { s.first = first }) })
+			d := p.trace(ctx, address, func(first report) { p.send(ctx, func() { s.first = first }) })
 			p.send(ctx, func() { s.stage, p.witnessed = stageTraced, d })
 		})
 	}

@@ -4,10 +4,12 @@ import (
 	"context"
 	"crypto/ed25519"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
 )
@@ -154,5 +156,24 @@ func TestHistoryNeedsAgreement(t *testing.T) {
 				h.t.Errorf("%d replicas: the history is %v, want kind %d: %v", i+1, past, want, err)
 			}
 		}
+	})
+}
+
+// An attacker has two keys of the anchor, and both addresses of one member.
+func TestMemberWithTwoAddressesCountsOnce(t *testing.T) {
+	onTimeline(t, "search", func(h *timeline) {
+		own, s := h.anchor, h.search()
+		own.Replicas = slices.Clone(own.Replicas)
+		own.Replicas[0].ClientAddress = "127.0.0.2:1"
+		s.Book = addressbook.New(own, nil)
+		s.Book.Enter(h.anchor, true)
+		h.change(moreSessions)
+		h.peers["127.0.0.2:1"] = h.serve(1, 2)
+		delete(h.peers, h.anchor.Replicas[1].ClientAddress)
+		if found, _ := s.Next(h.t.Context()); found != nil {
+			h.t.Error("one member has confirmed an epoch")
+		}
+		h.serve(2) // r1 must now count with its own key
+		h.wantCurrent(s)
 	})
 }

@@ -97,3 +97,9 @@ func (f *Found) Submits(own [32]byte) bool {
 	}
 	return reconfig.MaySubmit(&f.Cluster, own)
 }
+
+// onlyRotatedSince reports whether operators have certainly made no change since an earlier epoch.
+func (f *Found) onlyRotatedSince(earlier *config.Cluster) bool {
+	return f.Cluster.Epoch == earlier.Epoch+1 && f.statement.Kind == Rotation ||
+		f.Cluster.RotatedFrom == reconfig.SeriesOf(earlier)
+}

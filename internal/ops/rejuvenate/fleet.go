@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/survey"
@@ -75,9 +76,13 @@ func (f *Fleet) Look(ctx context.Context) (Cluster, error) {
 }
 
 func (f *Fleet) look(ctx context.Context, limit time.Duration) (Cluster, error) {
+	ctx = addressbook.With(ctx, f.known.book)
 	current, err := survey.FindWithin(ctx, f.known.Cluster, f.known.operators, limit)
 	if err != nil {
 		return Cluster{}, unanswered(current, err)
+	}
+	if current.LocalAddress != nil {
+		return Cluster{}, current.LocalAddress
 	}
 	if !feature.KeyRotation.In(current.Rules) {
 		return Cluster{}, errkind.Invalid(fmt.Errorf("session key rotation requires protocol version 2 or later, but "+

@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/survey"
@@ -18,15 +19,21 @@ import (
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
+// addressesFile is the saved configuration with the scheduler's own addresses, if it has any. They must not be in the
+// saved cluster.toml, which the script installs on replicas.
+const addressesFile = "addresses.toml"
+
 // trusted is a cluster.toml and the operators.toml next to it.
 type trusted struct {
 	config.Cluster
 	operators *reconfig.Operators // nil if there is no such file
+	book      *addressbook.Book
 }
 
 func loadTrusted(file string) (trusted, error) {
 	cluster, operators, err := clusterdir.Load(file)
-	return trusted{cluster, operators}, err
+	book := addressbook.New(cluster, addressbook.Load(file))
+	return trusted{book.Announced(cluster), operators, book}, err
 }
 
 // resume continues from the saved files, unless the operator's claim to be newer.
@@ -37,13 +44,14 @@ func (f *Fleet) resume(m *Memory) error {
 		return nil
 	}
 	saved, err := loadTrusted(file)
+	saved.book = addressbook.New(saved.Cluster, addressbook.Load(filepath.Join(f.Dir(), Folder, addressesFile)))
 	switch {
 	case err != nil || saved.ID != f.known.ID:
 		return err
 	case saved.Epoch > f.known.Epoch:
 		f.known = saved
 	case saved.Digest() == f.known.Digest():
-		if !sameConfiguration(saved.Cluster, f.known.Cluster) {
+		if !sameConfiguration(saved.Cluster, addressbook.New(f.known.Cluster, saved.book).Announced(f.known.Cluster)) {
 			f.Warn(fmt.Sprintf("the addresses in %s are ignored; if you edited them, delete %s", f.file, file))
 		}
 		f.known = saved
@@ -65,9 +73,10 @@ func (f *Fleet) crossCheck(ctx context.Context, current *survey.Running) error {
 	if f.earlier == nil {
 		return nil
 	}
-	other, err := survey.Find(ctx, f.earlier.Cluster, f.earlier.operators)
+	other, err := survey.Find(addressbook.With(ctx, f.earlier.book), f.earlier.Cluster, f.earlier.operators)
 	if err != nil && current.Epoch > f.earlier.Epoch {
-		other, err = survey.Find(ctx, withAddressesOf(f.earlier.Cluster, current.Replicas), f.earlier.operators)
+		moved := withAddressesOf(f.earlier.Cluster, f.known.book.Reachable(&current.Cluster).Replicas)
+		other, err = survey.Find(addressbook.With(ctx, addressbook.New(moved, nil)), moved, f.earlier.operators)
 	}
 	saved := filepath.Join(f.Dir(), Folder, config.ClusterFile)
 	switch {
@@ -101,14 +110,14 @@ func (f *Fleet) adopt(ctx context.Context, current *survey.Running) error {
 		return err
 	}
 	if current.Epoch <= f.known.Epoch && f.earlier == nil {
-		f.known.operators = operators
+		f.known.Cluster, f.known.operators = current.Cluster, operators // with the announced addresses
 		return nil
 	}
 	reportsOperators := func(m survey.Member) bool { return m.State.Operators != nil }
 	if current.Operators == nil && operators != nil && slices.ContainsFunc(current.Members, reportsOperators) {
 		return fmt.Errorf("too few replicas agree on the operators of epoch %d", current.Epoch)
 	}
-	next := trusted{current.Cluster, operators}
+	next := trusted{current.Cluster, operators, f.known.book}
 	if err := f.save(next); err != nil {
 		return err
 	}
@@ -154,6 +163,9 @@ func (f *Fleet) save(t trusted) (err error) {
 		err = vfs.RemoveAll(filepath.Join(f.Dir(), Folder, reconfig.OperatorsFile))
 	}
 	if err == nil {
+		err = f.saveAddresses(t)
+	}
+	if err == nil {
 		err = f.memory.Write(config.ClusterFile, t.Encode())
 	}
 	if err != nil {
@@ -161,4 +173,15 @@ func (f *Fleet) save(t trusted) (err error) {
 			filepath.Join(f.Dir(), Folder))
 	}
 	return nil
+}
+
+func (f *Fleet) saveAddresses(t trusted) error {
+	announced := t.Encode()
+	if own := t.book.Rewrite(announced); !bytes.Equal(own, announced) {
+		return f.memory.Write(addressesFile, own)
+	}
+	if f.memory.folder == nil {
+		return nil
+	}
+	return vfs.RemoveAll(filepath.Join(f.Dir(), Folder, addressesFile))
 }

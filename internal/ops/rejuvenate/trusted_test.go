@@ -26,13 +26,13 @@ func TestRetiredOperatorsDoNotReturn(t *testing.T) {
 		key := ed25519.NewKeyFromSeed(w.key()).Public().(ed25519.PublicKey)
 		return &reconfig.Operators{Quorum: 1, Keys: []ed25519.PublicKey{key}}
 	}
-	f, proven := Fleet{file: w.dir + "/cluster.toml", known: trusted{w.cluster, operators()}}, operators()
+	f, proven := Fleet{file: w.dir + "/cluster.toml", known: trusted{w.cluster, operators(), nil}}, operators()
 	m, err := f.Open()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer m.Close()
-	err = errors.Join(f.save(trusted{w.cluster, proven}), f.resume(m))
+	err = errors.Join(f.save(trusted{w.cluster, proven, nil}), f.resume(m))
 	if err != nil || !f.known.operators.Keys[0].Equal(proven.Keys[0]) {
 		t.Errorf("a restart does not keep the saved operators; error: %v", err)
 	}

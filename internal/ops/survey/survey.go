@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/rpc/clientwire"
@@ -47,6 +48,8 @@ type Running struct {
 	config.Cluster
 	Operators *reconfig.Operators // as reported (see ProveOperators); nil if there are none
 	Members   []Member            // by ID
+	// LocalAddress is not nil if Cluster has an address that the replicas dispute. It must then not be passed to them.
+	LocalAddress error
 }
 
 // Now is the time against which the cluster checks the deadline of a change: the later of this machine's clock and
@@ -118,17 +121,20 @@ func closedByPeer(err error) bool {
 
 // First returns the first answer that one of the members gives without an error; see [choice.First].
 func First[T any](ctx context.Context, members []Member, ask func(context.Context, Member) (T, error)) (T, error) {
+	return choice.First(ctx, names(members), func(ctx context.Context, i int) (T, error) { return ask(ctx, members[i]) })
+}
+
+func names(members []Member) []string {
 	var replicas []config.Replica
 	for _, m := range members {
 		replicas = append(replicas, m.Replica)
 	}
-	return choice.First(ctx, operator.Names(replicas), func(ctx context.Context, i int) (T, error) {
-		return ask(ctx, members[i])
-	})
+	return operator.Names(replicas)
 }
 
 // Find asks the replicas of a cluster which configuration runs. known is the one that the operator has. It may be of an
-// older epoch, and operators are those who could sign changes then, if that is known.
+// older epoch, and operators are those who could sign changes then, if that is known. If the context has an address
+// book, the result has the announced addresses, and the book keeps the operator's own.
 func Find(ctx context.Context, known config.Cluster, operators *reconfig.Operators) (*Running, error) {
 	return find(ctx, known, operators, Timeout, false)
 }
@@ -142,6 +148,18 @@ func FindWithin(ctx context.Context, known config.Cluster, operators *reconfig.O
 func find(ctx context.Context, known config.Cluster, operators *reconfig.Operators, limit time.Duration,
 	everyone bool) (*Running, error) {
 	ctx = choice.Remember(ctx)
+	c, err := findEpoch(ctx, known, operators, limit, everyone)
+	if c == nil || addressbook.From(ctx) == nil || c.Epoch != known.Epoch || err != nil && !everyone {
+		return c, err
+	}
+	if c.takeAnnounced(ctx) && err == nil && len(c.with(c.Digest())) < len(c.Members) && c.LocalAddress == nil {
+		return findEpoch(ctx, c.Cluster, operators, limit, everyone) // the others may answer at their announced addresses
+	}
+	return c, cmp.Or(ctx.Err(), err)
+}
+
+func findEpoch(ctx context.Context, known config.Cluster, operators *reconfig.Operators, limit time.Duration,
+	everyone bool) (*Running, error) {
 	for settled := time.Now(); ; {
 		sizes, err := known.Group()
 		if err != nil {
@@ -162,7 +180,8 @@ func find(ctx context.Context, known config.Cluster, operators *reconfig.Operato
 			<-time.After(settlePoll)
 			continue
 		}
-		search := succession.Search{Dialer: operator.Dialer{}, Anchor: known, Operators: operators, Pending: true}
+		search := succession.Search{Dialer: operator.Dialer{}, Anchor: known, Operators: operators, Pending: true,
+			Book: addressbook.From(ctx)}
 		next, err := search.Find(ctx)
 		switch {
 		case ctx.Err() != nil:

@@ -67,8 +67,8 @@ func (c unpinned) Current(ctx context.Context, after uint32) (*succession.Statem
 	return nil, d, err
 }
 
-// Configuration implements succession.Conn.
-func (c unpinned) Configuration(ctx context.Context, epoch uint32) (string, error) {
+// Configuration asks for the whole cluster.toml of a recent epoch.
+func (c *Conn) Configuration(ctx context.Context, epoch uint32) (string, error) {
 	a, err := c.ask(ctx, &question{Ask: askConfiguration, After: epoch - 1}, maxFrame)
 	if err != nil {
 		return "", err

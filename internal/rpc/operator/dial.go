@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto"
 	"crypto/ed25519"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +15,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/textfile"
@@ -37,7 +39,7 @@ type Conn struct {
 }
 
 // Dial connects to a replica's address for clients, and demands that it has the replica's key. own proves who asks; any
-// Ed25519 key will do.
+// Ed25519 key will do. If the context has an address book, Dial also tries its address for the replica.
 func Dial(ctx context.Context, address string, replica ed25519.PublicKey, own crypto.Signer) (*Conn, error) {
 	return (&Address{Clients: address, PublicKey: replica}).Dial(ctx, own)
 }
@@ -51,11 +53,17 @@ func (r *Address) Dial(ctx context.Context, own crypto.Signer) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTime)
 	defer cancel()
 	cfg := clientwire.ClientTLS(cert, r.PublicKey)
+	book := addressbook.From(ctx)
 	if r.anybody {
-		cfg.VerifyConnection = nil
+		cfg.VerifyConnection, book = nil, nil
 	}
 	cfg.NextProtos = []string{clientwire.OperatorALPN}
-	conn, err := r.reach(ctx, cfg)
+	conn, err := addressbook.Dial(ctx, book, r.PublicKey, r.Clients,
+		func(ctx context.Context, clients string) (*tls.Conn, error) {
+			at := *r
+			at.Clients = clients
+			return at.reach(ctx, cfg)
+		}, func(c *tls.Conn) { c.NetConn().Close() })
 	if err != nil {
 		return nil, err
 	}

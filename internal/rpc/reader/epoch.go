@@ -58,7 +58,7 @@ func (s *Session) enter(cluster config.Cluster) {
 		asker, self = m.Asker, m.ID
 		s.state.Connected(self, true)
 	}
-	for _, r := range cluster.Replicas {
+	for _, r := range s.o.Book.Reachable(&cluster).Replicas {
 		if id := group.ID(r.ID); id != self {
 			p := s.peerAt(asker.Address(r), previous)
 			p.link = &link{session: s, epoch: e, id: id, peer: p, why: Dialing, wake: make(chan struct{}, 1)}
@@ -98,7 +98,7 @@ func (s *Session) outdated() bool {
 func (s *Session) search() succession.Search {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return succession.Search{Dialer: operator.Dialer{Key: s.o.Key}, Anchor: s.epoch.cluster}
+	return succession.Search{Dialer: operator.Dialer{Key: s.o.Key}, Anchor: s.epoch.cluster, Book: s.o.Book}
 }
 
 // followEpochs keeps the session in the cluster's current epoch.
@@ -151,7 +151,7 @@ func (s *Session) callOnChange(next config.Cluster) {
 // change continues in a later epoch, unless the reader has ordinals beyond those that the cluster has kept.
 func (s *Session) change(next config.Cluster, kept uint64, since []succession.Past) {
 	g, _ := next.Group() // it was checked when it was read
-	reconfig.KeepCurrent(s.o.ClusterFile, next, s.o.Log)
+	reconfig.KeepCurrent(s.o.ClusterFile, next, s.o.Book, s.o.Log)
 	s.callOnChange(next)
 	s.epoch.end() // only this goroutine changes s.epoch
 	s.epoch.left.Wait()

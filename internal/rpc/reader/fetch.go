@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
@@ -118,7 +119,7 @@ func awaitCheckpoint(ctx context.Context, o CheckpointOptions) (*snapshot.Checkp
 	var newest atomic.Uint64 // stands for the application: the barrier passes when a checkpoint reaches it
 	newest.Store(o.Least)
 	s, err := Open(Options{Cluster: o.Cluster, Key: o.Key, Wants: follower.OnlyCheckpoint, Applied: newest.Load,
-		Store: o.Store, Log: o.Log})
+		Store: o.Store, Log: o.Log, Book: addressbook.From(ctx)})
 	if err != nil {
 		return nil, 0, o.Cluster, err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/proto/clock"
@@ -50,8 +51,9 @@ type Options struct {
 	Member   *Member              // nil: the reader is no replica
 	Log      *slog.Logger         // nil: none
 
-	ClusterFile string // receives each later configuration; may be empty
-	SkipEpochs  bool   // OnChange gets only the epochs that the reader enters
+	ClusterFile string            // receives each later configuration; may be empty
+	Book        *addressbook.Book // the reader's own addresses; may be nil
+	SkipEpochs  bool              // OnChange gets only the epochs that the reader enters
 
 	cache bool // the checkpoints in Store may be removed to make space for another one
 }
@@ -120,8 +122,8 @@ func newSession(o Options, news chan struct{}) (*Session, error) {
 	if s.none, err = snapshot.Open(snapshot.Options{Dir: "none", Disk: snapshot.NewMemory(0)}); err != nil {
 		return nil, err
 	}
-	s.life, s.end = context.WithCancelCause(context.Background())
-	search := succession.Search{Dialer: operator.Dialer{Key: o.Key}, Anchor: o.Cluster}
+	s.life, s.end = context.WithCancelCause(addressbook.With(context.Background(), o.Book))
+	search := succession.Search{Dialer: operator.Dialer{Key: o.Key}, Anchor: o.Cluster, Book: o.Book}
 	s.notifier = succession.NewNotifier(search, o.OnChange, o.SkipEpochs, o.Log)
 	s.timer = time.AfterFunc(time.Hour, s.Step)
 	s.mu.Lock()

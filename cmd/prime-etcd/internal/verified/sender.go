@@ -18,6 +18,7 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/sys/choice"
 )
 
@@ -269,7 +270,7 @@ func (d *sender) dial() bool {
 		cfg.SignedReplies, cfg.Quiet = false, true
 		cfg.Log = d.s.cfg.Log
 		ctx, cancel := context.WithTimeout(d.s.life, 5*time.Second)
-		c, err := client.Dial(ctx, cfg)
+		c, err := client.Dial(addressbook.With(ctx, addressbook.Load(d.s.cfg.ClusterFile)), cfg)
 		if err == nil {
 			cancel()
 			_ = c.Renumber(d.s.life) // numbers from the clock may be too low; it fails only when the copy ends

@@ -9,8 +9,10 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime/internal/load"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/lab/bench"
 	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/survey"
 )
 
@@ -47,13 +49,14 @@ func (c *Command) reach(on *commandline.Invocation, remote *procs.Cluster) error
 	if c.Floor || c.Through == string(bench.Socket) {
 		return commandline.UsageError(fmt.Errorf("no replica runs in %s; omit --floor and --through", c.Dir))
 	}
-	found, err := survey.Find(on.Context, remote.Config, nil)
+	book := addressbook.Load(clusterdir.File(c.Dir))
+	found, err := survey.Find(addressbook.With(on.Context, book), remote.Config, nil)
 	if errors.Is(err, survey.ErrUnavailable) {
 		return fmt.Errorf("no replica runs in %s, and too few answer at the addresses in its %s; start them with prime "+
 			"run, or see prime status", c.Dir, config.ClusterFile)
 	}
 	if err == nil {
-		remote.Config = found.Cluster
+		remote.Config = *book.Reachable(&found.Cluster)
 	}
 	return err
 }
