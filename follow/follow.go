@@ -72,8 +72,8 @@ type Config struct {
 	// OnJump, if not nil, is called by the goroutine that calls Deliver when the stream skips to a checkpoint.
 	OnJump func(ordinal uint64)
 	// OnChange, if not nil, is called with each new configuration, like the function of that name in [client.Config].
-	// The follower waits for the call before it enters the epoch, but only for 2 s if missed epochs must be reported
-	// first. OnChange must not call Close, or wait for the follower.
+	// The follower waits for the call before it enters the epoch. If missed epochs must be reported first, it stops
+	// waiting after 2 s without progress. OnChange must not call Close, or wait for the follower.
 	OnChange func(config.Cluster)
 	// SkipEpochs is for an OnChange that needs only the newest configuration. Missed epochs are then not fetched.
 	SkipEpochs bool

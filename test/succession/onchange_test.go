@@ -1,11 +1,14 @@
 package succession
 
 import (
+	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
@@ -74,6 +77,50 @@ func TestOnChangeGetsEveryEpoch(t *testing.T) {
 		open(&newest, true)
 		if !slices.Equal(newest, []uint32{5}) {
 			t.Errorf("with SkipEpochs, Open returned after epochs %v, want 5", newest)
+		}
+	})
+}
+
+// epochChecker counts the records that arrive before OnChange has their epoch.
+type epochChecker struct {
+	counter
+	epoch, early atomic.Uint32
+}
+
+func (a *epochChecker) Deliver(batch []app.Record) [][]byte {
+	for _, r := range batch {
+		if r.Epoch > a.epoch.Load() {
+			a.early.Add(1)
+		}
+	}
+	return a.counter.Deliver(batch)
+}
+
+// A distant follower starts with a cluster.toml that is eight epochs old, as after eight days of rejuvenation.
+func TestOnChangePrecedesRecordsOfItsEpoch(t *testing.T) {
+	n := newRoutedNetwork()
+	runOn(t, n, func(t *testing.T, c cluster) {
+		first := c.Config()
+		for i := range 8 {
+			c.Reconfigure(config.Edits{Settings: []string{fmt.Sprint("limits.sessions=", 20000+i)}})
+		}
+		c.add(c.Client(), 1)
+		for _, r := range first.Replicas { // fetching one epoch takes four round trips of 100 ms
+			n.routes.Store(r.ClientAddress, route{r.ClientAddress, 400 * time.Millisecond})
+		}
+		for _, silent := range []bool{false, true} {
+			if silent {
+				n.routes.Store(first.Replicas[0].ClientAddress, blackHole)
+			}
+			a := new(epochChecker)
+			f, err := follow.Open(c.limit(time.Minute), follow.Config{Cluster: first, Key: client.NewKey(), Dir: root,
+				OnChange: func(next config.Cluster) { a.epoch.Store(next.Epoch) }}, a)
+			c.must(err)
+			if got, want := a.epoch.Load(), c.Config().Epoch; got != want || a.early.Load() > 0 {
+				t.Errorf("silent replica: %v; after Open, OnChange has epoch %d of %d; %d records came before their epoch",
+					silent, got, want, a.early.Load())
+			}
+			c.must(f.Close())
 		}
 	})
 }

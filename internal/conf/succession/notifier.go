@@ -27,6 +27,7 @@ type Notifier struct {
 	log      *slog.Logger
 	fetching context.Context
 	stop     context.CancelFunc
+	progress chan struct{} // a token when a call has begun or returned
 
 	mu    sync.Mutex
 	last  uint32           // the last epoch that was reported or skipped
@@ -40,7 +41,8 @@ func NewNotifier(s Search, onChange func(config.Cluster), skip bool, log *slog.L
 	if onChange == nil {
 		return nil
 	}
-	n := &Notifier{search: s, onChange: onChange, skip: skip, log: log, last: s.Anchor.Epoch}
+	n := &Notifier{search: s, onChange: onChange, skip: skip, log: log, last: s.Anchor.Epoch,
+		progress: make(chan struct{}, 1)}
 	n.fetching, n.stop = context.WithCancel(context.Background())
 	if skip {
 		n.stop()
@@ -69,22 +71,47 @@ func (n *Notifier) Add(entered config.Cluster) (immediate bool) {
 }
 
 // Wait returns when the calls for all added epochs have returned.
-func (n *Notifier) Wait() { n.WaitContext(context.Background()) }
+func (n *Notifier) Wait() {
+	if idle := n.busy(); idle != nil {
+		<-idle
+	}
+}
 
-// WaitContext is Wait, but also returns when the context ends. The calls continue.
-func (n *Notifier) WaitContext(ctx context.Context) {
-	if n == nil {
+// WaitWhileProgressing is Wait, but also returns when the context ends, or when no call has begun or returned for the
+// given time. The calls continue. Only one goroutine may use it.
+func (n *Notifier) WaitWhileProgressing(ctx context.Context, patience time.Duration) {
+	for idle := n.busy(); idle != nil; {
+		select {
+		case <-n.progress:
+			continue
+		case <-idle:
+		case <-time.After(patience):
+		case <-ctx.Done():
+		}
 		return
+	}
+}
+
+// busy returns a channel that is closed after the last queued call, or nil if there is none.
+func (n *Notifier) busy() <-chan struct{} {
+	if n == nil {
+		return nil
 	}
 	n.mu.Lock()
-	idle := n.idle
-	n.mu.Unlock()
-	if idle == nil {
-		return
-	}
+	defer n.mu.Unlock()
+	return n.idle
+}
+
+func (n *Notifier) call(c config.Cluster) {
+	n.noteProgress()
+	n.onChange(c)
+	n.noteProgress()
+}
+
+func (n *Notifier) noteProgress() {
 	select {
-	case <-idle:
-	case <-ctx.Done():
+	case n.progress <- struct{}{}:
+	default:
 	}
 }
 
@@ -115,7 +142,7 @@ func (n *Notifier) run() {
 			n.log.Warn("OnChange skips epochs that could not be fetched", "count", entered.Epoch-expected,
 				"before", entered.Epoch)
 		}
-		n.onChange(entered)
+		n.call(entered)
 		n.mu.Lock()
 		g = gap{after: n.last}
 	}
@@ -130,7 +157,7 @@ func (n *Notifier) fetchNext(g *gap) {
 	n.mu.Unlock()
 	c, next := g.fetch(n.fetching, s, epoch, end)
 	if c != nil {
-		n.onChange(*c)
+		n.call(*c)
 	}
 	n.mu.Lock()
 	n.last = next - 1

@@ -196,3 +196,18 @@ func TestNotifierLimits(t *testing.T) {
 		}
 	})
 }
+
+// Only a silent replica may have the missed epochs, so the notifier waits for it longer than a follower does.
+func TestWaitForOnChangeEndsWithoutProgress(t *testing.T) {
+	onTimeline(t, "silent replica", func(h *timeline) {
+		h.reach(5)[0].delay = time.Hour
+		h.eachPeer(withoutDocuments)
+		l := archives{timeline: h}.listen(false)
+		l.Add(h.current)
+		l.WaitWhileProgressing(h.t.Context(), 2*time.Second)
+		if took := time.Since(l.began); took != 2*time.Second {
+			h.t.Errorf("waited for %v", took)
+		}
+		l.want(5, 5, time.Minute)
+	})
+}

@@ -132,7 +132,7 @@ func (s *Session) advance(ctx context.Context) error {
 	return err
 }
 
-// missedEpochsWait is how long a follower waits for OnChange if missed epochs must be fetched first. Without a limit, a
+// missedEpochsWait is how long a follower waits for the next missed epoch to reach OnChange. Without a limit, a
 // silent replica would delay its reads, and key rotations during the fetch could stall it.
 const missedEpochsWait = 2 * time.Second
 
@@ -143,9 +143,7 @@ func (s *Session) callOnChange(next config.Cluster) {
 		s.notifier.Wait()
 		return
 	}
-	ctx, cancel := context.WithTimeout(s.life, missedEpochsWait)
-	defer cancel()
-	s.notifier.WaitContext(ctx)
+	s.notifier.WaitWhileProgressing(s.life, missedEpochsWait)
 }
 
 // change continues in a later epoch, unless the reader has ordinals beyond those that the cluster has kept.
