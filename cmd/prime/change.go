@@ -26,7 +26,7 @@ type changeCmd struct {
 
 // changeFlags is what every form of prime change needs.
 type changeFlags struct {
-	Dir string `required:"" placeholder:"DIR" help:"Cluster or replica directory, or a copy of cluster.toml."`
+	Dir string `required:"" placeholder:"DIR" help:"Directory with cluster.toml and operators.toml, or that cluster.toml."`
 	askFlags
 }
 
