@@ -246,8 +246,8 @@ overload-variants: ## Overload one replica, offer ten times the capacity, and le
 	CGO_ENABLED=0 $(GO) test -C test/overload -vet=off -cpu 1 -v -run '^TestFloodingOrigins$$' -matrix
 
 wide-area: ## Check the caller's latency bound between sites, in virtual time (docs/internals/wide-area.md)
-	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -v -run '^Test(CallersBound|Withholding|SlowLeader)$$' \
-		-matrix -seeds 1-36
+	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -v -matrix -seeds 1-36 \
+		-run '^Test(CallersBound|Withholding|SlowLeader|OffersDoNotFillTheLeadersUplink)$$'
 	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -v -matrix \
 		-run '^Test(Capacity|LightLoad|SixteenReplicas|LargeUpdatesBehindRouters)$$'
 

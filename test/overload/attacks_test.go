@@ -53,10 +53,21 @@ var attacks = []attackPlan{
 	{name: "stalls", leads: true, lab: "stalls+selective"},
 }
 
+// offering keeps a correct leader's proposals full of offers, which no other replica gets from their origin.
+const offering = "offer,time=20ms,count=64,size=1536"
+
+// offerAttacks aim at the leader's uplink. They are not in attacks, so that each seed keeps its scenario.
+var offerAttacks = []attackPlan{
+	{name: "full-proposals", strategy: offering +
+		" drop,kinds=PO-REQUEST,peers=MOST drop,kinds=RECON+PREPARE+COMMIT+PO-ACK+PO-SUMMARY"},
+	{name: "full-proposals-and-withhold", withholds: true, strategy: offering + " " + withholding},
+}
+
 // assignRoles selects the attack, and divides the replicas into faulty and correct ones.
 func (c *sites) assignRoles() {
-	if i := slices.IndexFunc(attacks, func(a attackPlan) bool { return a.name == c.plan.attack }); i >= 0 {
-		c.attack = attacks[i]
+	all := slices.Concat(attacks, offerAttacks)
+	if i := slices.IndexFunc(all, func(a attackPlan) bool { return a.name == c.plan.attack }); i >= 0 {
+		c.attack = all[i]
 		first := c.n - c.plan.f() + 1
 		if c.attack.leads {
 			first = 1

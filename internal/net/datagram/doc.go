@@ -53,6 +53,10 @@ const (
 	ackEvery  = 32                             // segments that are acknowledged at once even if their time has not come
 )
 
+// maxDoubled is the most fragments of a message that is sent twice. Faulty origins can fill every proposal with offers,
+// and second copies of those would exceed the leader's uplink.
+const maxDoubled = 3
+
 // mostPartials bounds the unfinished messages of a link: each begins in a segment of its own and ends in or beyond the
 // window.
 const mostPartials = Window + MaxFragments - 1

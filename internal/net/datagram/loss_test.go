@@ -266,3 +266,21 @@ func TestIdleIsQuiet(t *testing.T) {
 		t.Errorf("an idle link takes %.0f bits/s", bits)
 	}
 }
+
+// TestOnlySmallMessagesAreSentTwice: on a lossy link, a large TIMELY message costs no second copies, and the small one
+// after it still gets one.
+func TestOnlySmallMessagesAreSentTwice(t *testing.T) {
+	t.Parallel()
+	for size, want := range map[int]uint64{3 * fragmentSize: 3 + 1, 3 * BodySize: 1, 9000: 1} {
+		r := newRig(t, wan.Profile{Link: wan.Link{Delay: 10 * time.Millisecond}}, 1)
+		r.settle()
+		link := r.ends[0].links[wire.Timely-1]
+		link.shared.lost(r.now)
+		r.send(0, wire.Timely, 0, size)
+		r.send(0, wire.Timely, 1, 300)
+		r.until(r.now.Add(time.Second))
+		if got, arrived := link.counters.Copies, len(r.once(1, wire.Timely)); got != want || arrived != 2 {
+			t.Errorf("%d bytes: %d second copies and %d messages, want %d and 2", size, got, arrived, want)
+		}
+	}
+}

@@ -253,7 +253,7 @@ func (l *Link) pick(now clock.Instant) (number uint64, g *segment) {
 		g := l.cut(now)
 		s.budget.Spend(now, s.rate, l.wire(g))
 		n := s.next - 1
-		if l.twice(now) && len(s.copies)-s.copyAt < maxCopies {
+		if l.twice(now) && g.chunks[0].count <= maxDoubled && len(s.copies)-s.copyAt < maxCopies {
 			s.copies = append(s.copies, later{now.Add(clamp(l.rtt.smooth/10, copyLeast, copyMost)), n})
 		}
 		return n, g
