@@ -101,6 +101,15 @@ func TestLightClientAmongManyKeys(t *testing.T) {
 			c.offer(333, time.Second)
 		}
 		all := c.light.begunIn(since(from))
+		served := c.heavy.throughput(since(from)) + c.light.throughput(since(from))
+		if served < 0.9*111 { // the places that are held for refused keys must not leave the application idle
+			c.t.Errorf("%.0f updates per second succeeded, of a capacity of 111", served)
+		}
+		var longest time.Duration
+		for _, one := range all {
+			longest = max(longest, one.length())
+		}
+		c.t.Logf("light client: median %v, longest %v; all clients: %.0f/s", all.median(), longest, served)
 		if most := 2 * c.lightLimit(); all.median() > most { // it waits for its turn, and then for its result
 			c.t.Errorf("the light client's median is %v, want at most %v", all.median(), most)
 		}

@@ -15,6 +15,9 @@ const (
 	sweepInterval = 50 * time.Millisecond
 	// memory is for how many targets a lane is remembered. A refused client first tries all other replicas.
 	memory = 10
+	// heldShare is the largest part of the window that is held for refused callers. Behind a saturated application, the
+	// window opens less often than a client's update waits, so a light client could otherwise miss every opening.
+	heldShare = 1.0 / 3
 )
 
 // Run submits entries as the window allows, until stop is closed. It then refuses the rest.
@@ -88,10 +91,11 @@ func (q *Queue) sweep() []*Entry {
 		q.floor = load{q.window.justified(q.Floor(q.window.base * 4 / 5)), firstWindow.bytes}
 	}
 	q.fair.forget(now.Add(-remembered))
+	q.held = q.fair.awaited()
 	q.meter.observe(q.longestWait(now), now)
 	return q.remove(func(e *Entry) bool {
 		waited := now.Sub(e.since)
-		if waited < sweepInterval || e.Caller.Waits(waited, q.fair.overdue(e.lane)) {
+		if waited < sweepInterval || e.Caller.Waits(waited) {
 			return false
 		}
 		q.meter.refused += uint64(e.load.updates)
@@ -120,6 +124,13 @@ func (q *Queue) nextRound(round []*Entry) (_, late []*Entry) {
 			continue
 		}
 		round, taken = append(round, q.fair.pop()), taken.plus(e.load)
+	}
+	for len(round) < most && len(q.fair.turns) > 0 && q.fits(taken, load{}, now) {
+		e := q.fair.popOverdue()
+		if e == nil {
+			break
+		}
+		round, taken = append(round, e), taken.plus(e.load)
 	}
 	return round, late
 }

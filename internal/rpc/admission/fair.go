@@ -117,23 +117,49 @@ func (f *fairQueue) push(e *Entry) {
 	}
 }
 
-// overdue reports whether a light lane is waiting although virtual time has reached its turn.
-func (f *fairQueue) overdue(l *lane) bool {
-	return len(l.entries) > 0 && l.tag <= f.virtual && l.demand <= lightRate
+// popOverdue removes the first entry of the overdue lane with the earliest turn, or returns nil. A light lane is
+// overdue if its turn has passed while it had no entry, because its last one had been refused.
+func (f *fairQueue) popOverdue() *Entry {
+	if len(f.turns) == 0 || f.turns[0].tag >= f.virtual {
+		return nil
+	}
+	earliest, tag := -1, f.virtual
+	for i, l := range f.turns {
+		if l.tag < tag && l.demand <= lightRate {
+			earliest, tag = i, l.tag
+		}
+	}
+	if earliest < 0 {
+		return nil
+	}
+	return f.popAt(earliest)
+}
+
+// awaited returns the last entries of the light lanes that were refused, and have not returned yet.
+func (f *fairQueue) awaited() (sum load) {
+	for _, l := range f.lanes {
+		if l.owed && len(l.entries) == 0 && l.demand <= lightRate {
+			sum = sum.plus(l.last)
+		}
+	}
+	return sum
 }
 
 // pop removes the entry whose turn it is. There must be one.
-func (f *fairQueue) pop() *Entry {
-	l := f.turns[0]
+func (f *fairQueue) pop() *Entry { return f.popAt(0) }
+
+// popAt removes the first entry of the lane with the given index in turns.
+func (f *fairQueue) popAt(i int) *Entry {
+	l := f.turns[i]
 	e := l.entries[0]
 	f.virtual = max(f.virtual, l.tag)
 	l.tag, l.owed, l.entries[0] = f.virtual+e.cost(), len(l.entries) > 1, nil
 	if f.chargeUnpaid(l); len(l.entries) == 1 {
 		l.entries = l.entries[:0]
-		heap.Pop(&f.turns)
+		heap.Remove(&f.turns, i)
 	} else {
 		l.entries = l.entries[1:]
-		heap.Fix(&f.turns, 0)
+		heap.Fix(&f.turns, i)
 	}
 	return e
 }

@@ -20,12 +20,6 @@ const keepFor = 15 * time.Second
 // window cannot open. It is a quarter of a client's retry interval.
 const defaultPatience = 500 * time.Millisecond
 
-// overdueFactor extends the wait of a light client whose turn has come. Behind a saturated application, the window
-// opens only once per ordinal, which can take longer than Patience. The client could then miss its turn at every
-// replica, and throttle itself below its share. The extended wait of 1.5 s is shorter than the default retry interval.
-// Between sites, it can exceed an interval that does not grow with the round trip.
-const overdueFactor = 3
-
 // patience returns the effective Patience.
 func (c *Config) patience() time.Duration { return cmp.Or(c.Patience, c.stretch(defaultPatience)) }
 
@@ -54,10 +48,7 @@ func (g *Gateway) withdraw() {
 }
 
 // Waits implements admission.Caller. A client that retries does its waiting itself, because it knows its deadline.
-func (c caller) Waits(waited time.Duration, overdue bool) bool {
-	if overdue && c.outcomes && !c.left.Load() { // clients without OutcomeALPN have keepFor instead
-		return waited < overdueFactor*c.g.cfg.patience()
-	}
+func (c caller) Waits(waited time.Duration) bool {
 	return waited < c.g.cfg.patience() || waited < c.g.cfg.stretch(keepFor) && c.kept()
 }
 

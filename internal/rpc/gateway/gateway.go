@@ -93,7 +93,7 @@ type Config struct {
 	QueueBytes       int           // unsent frames at which a connection is no longer read (4 MiB)
 	AllClientBytes   int           // updates of all clients that wait, shared equally; each may have two at least (64 MiB)
 	AllQueueBytes    int           // replies that all connections together have not taken; the slowest gives way (256 MiB)
-	Patience         time.Duration // the wait for admission before a refusal (500 ms; see RoundTrip and overdueFactor)
+	Patience         time.Duration // the wait for admission before a refusal (500 ms; see RoundTrip)
 	Flush            time.Duration // Close waits so long for replies to be written (1 s)
 
 	// RoundTrip returns the round-trip time that the replicas have agreed on, with which the default of Patience grows.

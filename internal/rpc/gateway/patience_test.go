@@ -38,16 +38,8 @@ func TestPatienceFollowsTheRoundTrip(t *testing.T) {
 
 // missTurn returns a client that was refused at a full window, and whose turn passed while it was away. The window is
 // full again, and the client has just sent so many updates.
-func missTurn(t *testing.T, updates uint64, protocols ...string) (*gatewaytest.Replica, *peer) {
-	return missTurnAt(t, 0, 500*time.Millisecond, updates, protocols...)
-}
-
-// missTurnAt is missTurn for replicas with the given round trip, which first refuse the client after patience.
-func missTurnAt(t *testing.T, roundTrip, patience time.Duration, updates uint64,
-	protocols ...string) (*gatewaytest.Replica, *peer) {
-	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
-		cfg.UpdateBytes, cfg.RoundTrip = 16<<10, func() time.Duration { return roundTrip }
-	})
+func missTurn(t *testing.T, updates uint64, protocols ...string) *peer {
+	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) { cfg.UpdateBytes = 16 << 10 })
 	replica, payload, seq := c.Replicas[0], strings.Repeat("x", 9<<10), uint64(0) // too large for the reserve
 	replica.Unfinished.Store(true)
 	alice, bob := knock(t, replica, "alice", protocols...), enter(t, c, "bob", false)
@@ -62,12 +54,13 @@ func missTurnAt(t *testing.T, roundTrip, patience time.Duration, updates uint64,
 	}
 	refillWindow()
 	alice.submit(1, payload)
-	alice.wantRefusalAfter(patience)
+	alice.wantRefusalAfter(500 * time.Millisecond)
+	vtime.Elapse(100 * time.Millisecond)
 	refillWindow()
 	for i := range updates {
 		alice.submit(1+i, payload)
 	}
-	return replica, alice
+	return alice
 }
 
 // nextUpdateExecuted waits for the next result or refusal, and reports whether it is a result.
@@ -90,39 +83,17 @@ func (p *peer) wantRefusalAfter(want time.Duration) {
 	}
 }
 
-func TestOverdueClientGetsTheNextOpening(t *testing.T) {
+// The held place is for one update. No update waits longer for its refusal, because FailFast waits for every replica.
+func TestRefusedClientKeepsItsPlace(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
-		replica, alice := missTurn(t, 1, clientwire.OutcomeALPN)
-		vtime.Elapse(1400 * time.Millisecond)
-		replica.Admission().Finish(math.MaxUint64, admission.Speed{})
-		if !alice.nextUpdateExecuted() {
-			t.Error("the update was refused before the window opened")
+		for _, protocols := range [][]string{nil, {clientwire.OutcomeALPN}} {
+			alice, began := missTurn(t, 2, protocols...), time.Now()
+			if !alice.nextUpdateExecuted() {
+				t.Fatal("the client was refused again")
+			}
+			if alice.nextUpdateExecuted() || time.Since(began).Truncate(100*time.Millisecond) != 500*time.Millisecond {
+				t.Errorf("the second update ended after %v, want a refusal after 0.5 s", time.Since(began))
+			}
 		}
-	})
-}
-
-func TestOverdueWaitIsLimited(t *testing.T) {
-	vtime.Test(t, func(t *testing.T) {
-		_, light := missTurn(t, 2, clientwire.OutcomeALPN)
-		light.wantRefusalAfter(1500 * time.Millisecond)
-		_, heavy := missTurn(t, 12, clientwire.OutcomeALPN)
-		heavy.wantRefusalAfter(500 * time.Millisecond)
-		_, older := missTurn(t, 2)
-		older.wantRefusalAfter(500 * time.Millisecond)
-
-		replica, leaving := missTurn(t, 2, clientwire.OutcomeALPN)
-		vtime.Elapse(100 * time.Millisecond)
-		_ = leaving.conn.Close()
-		vtime.Elapse(500 * time.Millisecond)
-		if queued := replica.Stats().QueuedBytes; queued != 0 {
-			t.Errorf("a disconnected client still has %d bytes in the queue", queued)
-		}
-	})
-}
-
-func TestOverdueWaitFollowsTheRoundTrip(t *testing.T) {
-	vtime.Test(t, func(t *testing.T) {
-		_, light := missTurnAt(t, 300*time.Millisecond, 1500*time.Millisecond, 2, clientwire.OutcomeALPN)
-		light.wantRefusalAfter(4500 * time.Millisecond)
 	})
 }

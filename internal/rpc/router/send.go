@@ -11,7 +11,7 @@ const (
 	// maxDoublings limits the growth of the wait between retries.
 	maxDoublings = 4
 	// queueShare is the fraction of the default retry interval for which an overloaded replica keeps an update in its
-	// queue before it refuses the update, unless the key is overdue (docs/spec/admission.md).
+	// queue before it refuses the update.
 	queueShare = 4
 )
 

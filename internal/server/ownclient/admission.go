@@ -55,7 +55,7 @@ type caller struct {
 	entry admission.Entry
 }
 
-func (c *caller) Waits(time.Duration, bool) bool { return !c.ended.Load() }
+func (c *caller) Waits(time.Duration) bool { return !c.ended.Load() }
 
 // Check passes an update whose caller has only just given up, as if it had not waited at all.
 func (c *caller) Check(wire.Batch) bool { return true }
