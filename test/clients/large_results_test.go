@@ -177,3 +177,56 @@ func TestBurstOfAnswersReachesItsCallers(t *testing.T) {
 		t.Logf("8 answers in %v", time.Since(began))
 	})
 }
+
+// call asks for a result of the given size, and gives up after 5 s.
+func (c limitedCluster) call(conn *client.Client, size uint64) error {
+	ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Second)
+	defer cancel()
+	_, err := conn.Submit(ctx, binary.AppendUvarint(nil, size))
+	return err
+}
+
+func TestCallAfterAbandonedResults(t *testing.T) {
+	runLimited(t, 10, func(t *testing.T, c limitedCluster) {
+		conn := c.dial(false)
+		var burst sync.WaitGroup
+		for range 20 {
+			burst.Go(func() { _ = c.call(conn, 1e6) })
+		}
+		burst.Wait()
+		c.burst(conn, 1, 100e3, 1, 3*time.Second)
+	})
+}
+
+// Eight calls per second take two thirds of the link. A burst of 200 needs all of it for 16 s.
+func TestSteadyCallsBesideABurst(t *testing.T) {
+	for name, burst := range map[string]func(limitedCluster, *client.Client){
+		"abandoned": func(c limitedCluster, conn *client.Client) {
+			var all sync.WaitGroup
+			for range 200 {
+				all.Go(func() { _ = c.call(conn, 100e3) })
+			}
+			all.Wait()
+		},
+		"awaited": func(c limitedCluster, conn *client.Client) { c.burst(conn, 200, 100e3, 200, 85*time.Second) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			runLimited(t, 10, func(t *testing.T, c limitedCluster) {
+				conn := c.dial(false)
+				var all sync.WaitGroup
+				defer all.Wait()
+				for at := -2 * time.Second; at < 45*time.Second; at += time.Second / 8 {
+					if at == 0 {
+						all.Go(func() { burst(c, conn) })
+					}
+					all.Go(func() {
+						if err := c.call(conn, 100e3); err != nil && at >= 10*time.Second {
+							t.Errorf("a call %v after the burst: %v", at, err)
+						}
+					})
+					vtime.Elapse(time.Second / 8)
+				}
+			})
+		})
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"log/slog"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/primebft/prime/internal/apply/reply"
@@ -19,8 +20,10 @@ const (
 	entryBytes = 256
 	// minEntries is the least limit of a result queue. A client waits for at most one window of results.
 	minEntries = 4096
-	// staleAfter is the Go client's default timeout. The caller of an older result has probably given up.
-	staleAfter = 30 * time.Second
+	// staleAfter is the Go client's default retry interval. The caller of an older result may have given up.
+	staleAfter = 2 * time.Second
+	// recentPerStale is how many bytes of recent results may overtake the stale ones for each byte of those.
+	recentPerStale = 4
 	// maxSpaceWait is how long a result waits for space in the shared buffer.
 	maxSpaceWait = 20 * time.Second
 	// spacePoll is how often a writer checks whether the shared buffer has space again.
@@ -38,7 +41,7 @@ type resultQueue struct {
 	entries []queuedResult  // the oldest first
 	numbers map[uint64]bool // of the entries and the current round
 	bytes   int             // the part of outbox.charged that is for these
-	rounds  int             // how many were taken
+	lead    int             // the bytes by which recent results are ahead of their share
 }
 
 // queuedResult is a reply whose Result is nil if it is a reference.
@@ -90,7 +93,6 @@ func (o *outbox) queueResult(r reply.Reply) bool {
 	return true
 }
 
-// remove removes the first or the last entry.
 func (q *resultQueue) remove(i int) queuedResult {
 	e := q.entries[i]
 	q.entries[i] = queuedResult{}
@@ -100,24 +102,32 @@ func (q *resultQueue) remove(i int) queuedResult {
 	case i == 0:
 		q.entries = q.entries[1:]
 	default:
-		q.entries = q.entries[:i]
+		q.entries = slices.Delete(q.entries, i, i+1)
 	}
 	return e
 }
 
-// next returns the index of the entry to send. While the oldest is stale, every second round takes the newest, so that
-// new calls do not wait behind all the results that no caller wants any more.
-func (q *resultQueue) next() int {
-	if q.rounds%2 == 0 && time.Since(q.entries[0].since) > staleAfter {
-		return len(q.entries) - 1
+// next returns the index of the entry to send, and the value of lead after that.
+//
+// The replica cannot know whether the caller of a stale result still waits, so stale and recent results share the
+// connection, each in their order. The last entry always counts as recent, because a single result can occupy a slow
+// link for longer than staleAfter.
+func (q *resultQueue) next() (index, lead int) {
+	stale := time.Now().Add(-staleAfter)
+	recent := sort.Search(len(q.entries)-1, func(i int) bool { return !q.entries[i].since.Before(stale) })
+	switch {
+	case recent == 0:
+		return 0, 0
+	case q.lead > 0:
+		return 0, q.lead - recentPerStale*q.entries[0].size
 	}
-	return 0
+	return recent, q.lead + q.entries[recent].size
 }
 
-// mayLoad reports whether a reference may take its bytes now. It waits for space only for a limited time, because other
-// connections may hold the buffer by reading slowly on purpose.
+// mayLoad reports whether a reference may take its bytes now. The queue waits for space only until its oldest entry has
+// waited for maxSpaceWait, because other connections may hold the buffer by reading slowly on purpose.
 func (o *outbox) mayLoad(e *queuedResult) bool {
-	return o.shared.mayEncode(e.size) || time.Since(e.since) >= maxSpaceWait
+	return o.shared.mayEncode(e.size) || time.Since(o.results.entries[0].since) >= maxSpaceWait
 }
 
 // releaseResults turns the retained results into references, and reports whether there were any.
@@ -137,9 +147,8 @@ func (o *outbox) releaseResults() bool {
 func (o *outbox) takeRound() (round []queuedResult, cost int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.results.rounds++
 	for q := &o.results; len(q.entries) > 0 && cost < roundBytes; {
-		i := q.next()
+		i, lead := q.next()
 		if e := &q.entries[i]; e.Result == nil {
 			stored, known := o.s.g.replies.Get(e.Key)
 			if known && !o.mayLoad(e) {
@@ -148,6 +157,7 @@ func (o *outbox) takeRound() (round []queuedResult, cost int) {
 			e.Result = stored.Result
 			o.chargeResults(len(e.Result))
 		}
+		q.lead = lead
 		cost += q.entries[i].cost()
 		round = append(round, q.remove(i))
 	}

@@ -99,10 +99,42 @@ func TestLongResultQueue(t *testing.T) {
 		for p.reply().Seq != count {
 			<-time.After(20 * time.Millisecond)
 		}
-		if took := time.Since(began); took < 30*time.Second || took > 45*time.Second {
+		if took := time.Since(began); took < 2*time.Second || took > 17*time.Second {
 			t.Errorf("the newest result came after %v", took)
 		}
 	})
+}
+
+// Recent results alone could fill the connection. Stale ones get a fifth of its bytes whatever the sizes, in order.
+func TestStaleAndRecentResultsShareTheConnection(t *testing.T) {
+	const firstRecent, total = 1000, 10_000_000
+	for _, size := range []struct{ stale, recent int }{{70e3, 70e3}, {250e3, 70e3}, {70e3, 250e3}} {
+		vtime.TestOn(t, memnet.New(), func(t *testing.T) {
+			c := gatewaytest.New(t, one(), nil)
+			p := subscribed(t, c, "alice")
+			putResults(c, p, 1, total/size.stale, make([]byte, size.stale))
+			vtime.Elapse(3 * time.Second)
+			putResults(c, p, firstRecent, total/size.recent, make([]byte, size.recent))
+			stale, recent, lastStale := 0, 0, uint64(0)
+			for stale+recent < total {
+				r := p.reply()
+				if r.Seq >= firstRecent {
+					recent += len(r.Result)
+					continue
+				}
+				if r.Seq != lastStale+1 {
+					t.Fatalf("%v: result %d follows %d", size, r.Seq, lastStale)
+				}
+				lastStale = r.Seq
+				if recent > 0 { // earlier ones were in the socket
+					stale += len(r.Result)
+				}
+			}
+			if percent := 100 * stale / total; percent < 17 || percent > 23 {
+				t.Errorf("%v: stale results got %d%% of the bytes", size, percent)
+			}
+		})
+	}
 }
 
 // A client that asks faster than it reads is no longer read, and loses nothing.
