@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,7 +30,8 @@ type lane struct {
 	users  int       // sessions
 	bytes  int       // reserved
 	full   time.Time // when it filled up; zero once admission has emptied half of it
-	room   sync.Cond // bytes or closed has changed
+	room   sync.Cond // bytes, queue or closed has changed
+	queue  []*int    // the costs of the batches that wait for space, the oldest first; at most one for each session
 
 	executed atomic.Int64  // see admission.Entry.Executed
 	newest   atomic.Uint64 // the number of the last update in that count
@@ -85,24 +87,54 @@ func (l *lane) reserve(cost int, retries bool, beforeWait func()) clientwire.Why
 	q := l.q
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if l.bytes+cost > q.bound() {
-		q.mu.Unlock()
-		beforeWait()
-		q.mu.Lock()
-	}
-	for !q.closed && l.bytes+cost > q.bound() {
-		if l.full.IsZero() {
-			l.full = time.Now()
-		} else if retries && time.Since(l.full) >= q.patience() {
+	if len(l.queue) > 0 || l.bytes+cost > q.bound() {
+		if !l.awaitSpace(cost, retries, beforeWait) {
 			return clientwire.Overloaded
 		}
-		l.room.Wait()
 	}
 	if q.closed {
 		return clientwire.Closing
 	}
 	l.bytes, q.bytes = l.bytes+cost, q.bytes+cost
 	return 0
+}
+
+// awaitSpace waits until a batch fits or the gateway closes, and returns false if the batch is refused. The caller
+// holds the lock, which is released meanwhile.
+func (l *lane) awaitSpace(cost int, retries bool, beforeWait func()) bool {
+	q, batch := l.q, &cost
+	l.queue = append(l.queue, batch)
+	defer func() {
+		l.queue = slices.DeleteFunc(l.queue, func(other *int) bool { return other == batch })
+	}()
+	if !l.fits(batch) {
+		q.mu.Unlock()
+		beforeWait()
+		q.mu.Lock()
+	}
+	for !q.closed && !l.fits(batch) {
+		if l.full.IsZero() {
+			l.full = time.Now()
+		} else if retries && time.Since(l.full) >= q.patience() {
+			l.room.Broadcast() // later batches may fit now
+			return false
+		}
+		l.room.Wait()
+	}
+	return true
+}
+
+// fits reports whether the lane has space for a waiting batch and all before it. Otherwise the small updates of one
+// session could take the space for which another session's large update waits.
+func (l *lane) fits(batch *int) bool {
+	free := l.q.bound() - l.bytes
+	for _, cost := range l.queue {
+		free -= *cost
+		if cost == batch || free < 0 {
+			break
+		}
+	}
+	return free >= 0
 }
 
 // bound is how many bytes a lane may have. The shares are equal, so that no client can take all the memory.

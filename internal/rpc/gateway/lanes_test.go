@@ -45,3 +45,24 @@ func TestFullLaneDelaysAndThenRefuses(t *testing.T) {
 		}
 	})
 }
+
+func TestSessionsOfOneKeyKeepTheirOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, served := testLanes().join(wire.ClientID{}), make(chan int, 2)
+		defer l.q.close()
+		l.reserve(1<<20-500, false, nil)
+		for _, cost := range []int{1000, 300} {
+			go func() {
+				l.reserve(cost, false, func() {})
+				served <- cost
+			}()
+			synctest.Wait()
+		}
+		for _, want := range []int{1000, 300} {
+			l.release(500, true)
+			if got := <-served; got != want {
+				t.Fatalf("a batch of %d bytes was served before that of %d", got, want)
+			}
+		}
+	})
+}
