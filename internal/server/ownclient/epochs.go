@@ -114,6 +114,6 @@ func (c *Client) switchNode(n Node, scheme sign.Scheme, cfg config.Config) map[u
 			open[seq] = w
 		}
 	}
-	c.letIn()
+	c.wakeFirst()
 	return open
 }

@@ -67,8 +67,31 @@ func TestCancelledCallPassesItsNumberOn(t *testing.T) {
 		for range 50 { // the two calls wake up in either order
 			ctx, cancel := context.WithCancel(t.Context())
 			first, second := c.startCalls(ctx, "first", 1), c.startCalls(t.Context(), "second", 1)
-			if c.freeNumber(cancel); first.Load() != 0 || second.Load() != 1 || len(c.claims) != 0 {
-				t.Fatalf("the calls have %d and %d numbers; claims: %v", first.Load(), second.Load(), c.claims)
+			c.freeNumber(cancel)
+			if left := len(c.unnumbered.bySource); first.Load() != 0 || second.Load() != 1 || left != 0 {
+				t.Fatalf("the calls have %d and %d numbers; %d sources wait", first.Load(), second.Load(), left)
+			}
+		}
+	})
+}
+
+func TestCallsOfOneSourceKeepTheirOrder(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		c := fullClient(t.Context())
+		var calls []*atomic.Int64
+		for range 20 {
+			calls = append(calls, c.startCalls(t.Context(), "import", 1))
+		}
+		for i, call := range calls {
+			c.freeNumber(func() { // a new call arrives before the waiting one wakes up
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				if c.awaitNumber(ctx, "import") == nil {
+					t.Errorf("a new call has overtaken call %d", i)
+				}
+			})
+			if call.Load() != 1 {
+				t.Fatalf("call %d did not get the free number", i)
 			}
 		}
 	})
