@@ -47,6 +47,9 @@ type Query struct {
 	// Patient keeps the query while the application works through a backlog towards From. A new query would need a
 	// later ordinal, and so never be answered while that backlog exceeds queryPatience.
 	Patient bool
+	// KeepsPlace, if it is set, reports whether the query should stay beyond queryPatience while others are answered.
+	// Such a query is exempt from the limit of its key, because its caller would only repeat it, behind newer ones.
+	KeepsPlace func() bool
 
 	approaches func(ordinal uint64) bool // see Records.approaches; nil unless Patient
 }
@@ -81,7 +84,7 @@ type line struct {
 type waiting struct {
 	Query
 	timer Timer
-	taken uint64 // queries.taken at its arrival
+	taken uint64 // queries.taken when its timer was set
 }
 
 func newQueries(clock Clock) *queries {
@@ -109,7 +112,7 @@ func (qs *queries) add(q Query) {
 	l.waiting = slices.Insert(l.waiting, at, w)
 	l.bytes, qs.bytes = l.bytes+q.cost(), qs.bytes+q.cost()
 	var gone []*waiting
-	for l.bytes > keyQueryBytes {
+	for l.bytes > keyQueryBytes && q.KeepsPlace == nil {
 		gone = append(gone, qs.take(l, len(l.waiting)-1))
 	}
 	for qs.bytes > allQueryBytes {
@@ -149,17 +152,21 @@ func (qs *queries) take(l *line, at int) *waiting {
 // expire ends a query that has waited too long, unless somebody has taken it.
 func (qs *queries) expire(w *waiting) {
 	stays := w.approaches != nil && w.approaches(w.From)
+	keepsPlace := w.KeepsPlace != nil && w.KeepsPlace()
 	qs.mu.Lock()
-	at := -1
-	if l := qs.lines[w.Key]; l != nil {
-		switch at = slices.Index(l.waiting, w); {
-		case at < 0:
-		case stays:
-			w.timer = qs.clock.AfterFunc(qs.patience, func() { qs.expire(w) })
-		default:
-			if qs.take(l, at); w.From <= qs.asOf && w.taken != qs.taken {
-				qs.noteMiss()
-			}
+	l, at := qs.lines[w.Key], -1
+	if l != nil {
+		at = slices.Index(l.waiting, w)
+	}
+	if at >= 0 {
+		if !stays && w.From <= qs.asOf && w.taken != qs.taken {
+			qs.noteMiss()
+			stays = keepsPlace
+		}
+		if stays {
+			w.timer, w.taken = qs.clock.AfterFunc(qs.patience, func() { qs.expire(w) }), qs.taken
+		} else {
+			qs.take(l, at)
 		}
 	}
 	qs.mu.Unlock()

@@ -12,21 +12,17 @@ func (n *Node) Mark() (mark uint64, ok bool) {
 	return max(mark, 1) - 1, mark > 0
 }
 
-// Query has the application answer a query once it has reached atLeast and the current read index. It calls then once,
-// within about a second, on any goroutine; then must not block. Without a read index it does not ask the application,
-// whose state may be stale. The zero key is the replica's own program, which has no other replica to ask: its queries
-// also wait for the application's backlog.
-func (n *Node) Query(key [32]byte, atLeast uint64, payload []byte,
-	then func(mark uint64, marked bool, a delivery.Answer)) {
+// Query has the application answer a query once it has reached q.From and the current read index. It calls then once
+// instead of q.Then, on any goroutine; then must not block. Without a read index it does not ask the application, whose
+// state may be stale.
+func (n *Node) Query(q delivery.Query, then func(mark uint64, marked bool, a delivery.Answer)) {
 	mark, ok := n.Mark()
 	if !ok {
 		then(0, false, delivery.Answer{Outcome: delivery.NotYet})
 		return
 	}
-	n.deliver.Query(delivery.Query{
-		Key: key, From: max(mark, atLeast), Payload: payload, Then: func(a delivery.Answer) { then(mark, true, a) },
-		Patient: key == [32]byte{},
-	})
+	q.From, q.Then = max(mark, q.From), func(a delivery.Answer) { then(mark, true, a) }
+	n.deliver.Query(q)
 }
 
 // Checkpoint returns the newest stable checkpoint for readers, or zero if there is none; false if that is not known.

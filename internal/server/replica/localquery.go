@@ -29,7 +29,8 @@ func (r *Replica) Query(ctx context.Context, payload []byte) (api.Answer, error)
 		// The node also waits for its own read index, which covers a state that was replaced since the barrier.
 		applied, _ := t.node.Applied()
 		answers := make(chan delivery.Answer, 1)
-		t.node.Query([32]byte{}, applied, payload, func(_ uint64, _ bool, a delivery.Answer) {
+		query := delivery.Query{From: applied, Payload: payload, Patient: true, KeepsPlace: keepsPlace(ctx)}
+		t.node.Query(query, func(_ uint64, _ bool, a delivery.Answer) {
 			a.Result = bytes.Clone(a.Result)
 			answers <- a
 		})
@@ -48,5 +49,15 @@ func (r *Replica) Query(ctx context.Context, payload []byte) (api.Answer, error)
 				return api.Answer{}, fmt.Errorf("the application has not answered the query: %w", ctx.Err())
 			}
 		}
+	}
+}
+
+// keepsPlace lets a query keep its place for half of its remaining time. With all of that time, a lasting overload
+// would answer only queries whose callers are about to give up.
+func keepsPlace(ctx context.Context) func() bool {
+	began := time.Now()
+	return func() bool {
+		deadline, limited := ctx.Deadline()
+		return ctx.Err() == nil && (!limited || time.Since(began) < time.Until(deadline))
 	}
 }

@@ -17,7 +17,8 @@ var statuses = [...]clientwire.Status{
 
 // Query implements gateway.Backend.
 func (b backend) Query(client wire.ClientID, q clientwire.Query, then func(clientwire.Answer)) {
-	b.node.Query(client, q.AtLeast, q.Payload, func(mark uint64, marked bool, a delivery.Answer) {
+	query := delivery.Query{Key: client, From: q.AtLeast, Payload: q.Payload}
+	b.node.Query(query, func(mark uint64, marked bool, a delivery.Answer) {
 		then(clientwire.Answer{Marked: marked, Mark: mark, AsOf: a.AsOf, Status: statuses[a.Outcome], Result: a.Result})
 	})
 }

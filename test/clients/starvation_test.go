@@ -1,0 +1,82 @@
+package clients
+
+import (
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/sim/memfs"
+	"github.com/primebft/prime/internal/sim/memnet"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/vfs"
+	"github.com/primebft/prime/primetest"
+)
+
+// checkNoCallStarves has many goroutines call in a loop. If calls are served in order, about one call of each
+// other goroutine finishes while a call waits.
+func checkNoCallStarves(t *testing.T, callers int64, call func() error) {
+	var finished atomic.Int64
+	var all sync.WaitGroup
+	for range callers {
+		all.Go(func() {
+			for before := finished.Load(); before < 8*callers; before = finished.Load() {
+				err := call()
+				if others := finished.Add(1) - before; (err != nil || others > 2*callers) && !t.Failed() {
+					t.Errorf("a call waited for %d others, want at most %d; error: %v", others, 2*callers, err)
+				}
+			}
+		})
+	}
+	all.Wait()
+}
+
+// costly is an application that takes time for updates and queries.
+type costly struct{ app.Pages }
+
+func (*costly) Deliver(batch []app.Record) [][]byte {
+	for _, r := range batch {
+		if r.Seq%16 == 0 {
+			<-time.After(2 * time.Millisecond)
+		}
+	}
+	return make([][]byte, len(batch))
+}
+
+func (*costly) Query([]byte) ([]byte, bool) {
+	<-time.After(23 * time.Millisecond)
+	return nil, true
+}
+
+func runCostly(t *testing.T, test func(*testing.T, *primetest.Cluster[*costly])) {
+	if testing.Short() {
+		t.Skip("makes many calls")
+	}
+	defer vfs.Mount("/m", memfs.New("/m"))()
+	vtime.TestOn(t, memnet.New(), func(t *testing.T) {
+		test(t, primetest.New(inMemory{t}, func(int, string) (*costly, error) { return new(costly), nil }))
+	})
+}
+
+// There are more callers than the session window allows.
+func TestEmbeddedCallsAreNotStarved(t *testing.T) {
+	runCostly(t, func(t *testing.T, c *primetest.Cluster[*costly]) {
+		replica := c.Replica(2)
+		checkNoCallStarves(t, 2200, func() error {
+			_, err := replica.Submit(t.Context(), []byte("x"))
+			return err
+		})
+	})
+}
+
+// The queue is longer than the second for which a client's query waits.
+func TestEmbeddedQueriesAreNotStarved(t *testing.T) {
+	runCostly(t, func(t *testing.T, c *primetest.Cluster[*costly]) {
+		replica := c.Replica(2)
+		checkNoCallStarves(t, 150, func() error {
+			_, err := replica.Query(t.Context(), nil)
+			return err
+		})
+	})
+}
