@@ -24,7 +24,8 @@ const (
 
 // awaitCapacity waits until p fits, but not beyond its deadline. The caller holds c.mu, which is released meanwhile.
 func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
-	if c.fits(p) {
+	behind := c.behindLine(p)
+	if !behind && c.fits(p) {
 		return nil
 	}
 	if !p.expires.IsZero() {
@@ -34,10 +35,10 @@ func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
 	}
 	admitted := func() bool { return (p.again || c.windowOpen() && c.canNumber(p)) && !c.delayed(p) }
 	// An urgent update must not queue behind those that the throttle delays, nor the backlog behind later calls.
-	if (p.seq == 0 || p.again) && !admitted() && !p.route.Urgent && !p.postponed() {
+	if (p.seq == 0 || p.again) && (behind || !admitted()) && !p.route.Urgent && !p.postponed() {
 		c.awaitInLine(ctx, p, admitted) // a call that waits only for buffer space must not hold up smaller updates
 	}
-	err := c.await(ctx, func() bool { return c.fits(p) })
+	err := c.watchCapacity(ctx, p, func() bool { return c.fits(p) })
 	now := time.Now()
 	late := err == nil && c.limiter.TooLate(&p.call, now) || errors.Is(err, context.DeadlineExceeded)
 	if late {
@@ -56,6 +57,29 @@ func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
 	return fmt.Errorf("%w: %w", err, errFull)
 }
 
+// behindLine reports whether free capacity belongs to calls that are in the line, and have not woken up yet. A resumed
+// update competes with them only under the throttle. A FailFast call never waits for the throttle; see sheds.
+func (c *Client) behindLine(p *Pending) bool {
+	if c.limiter.InLine() == 0 || p.bypassesThrottle(c.numbers.Mode()) || p.postponed() {
+		return false
+	}
+	if c.limiter.Throttled(time.Now()) {
+		return p.again || !p.failFast
+	}
+	return !p.again
+}
+
+// watchCapacity is like await, and limits how many updates overtake p meanwhile.
+func (c *Client) watchCapacity(ctx context.Context, p *Pending, ready func() bool) error {
+	stop := c.limiter.Watch(&p.call)
+	err := c.await(ctx, ready)
+	hadPriority := stop()
+	if hadPriority {
+		c.wake()
+	}
+	return err
+}
+
 // awaitInLine is like await, but first waits for the call's turn. The caller's next await reports any error.
 func (c *Client) awaitInLine(ctx context.Context, p *Pending, ready func() bool) {
 	ticket, hasTurn := c.limiter.TakeTurn(&p.call)
@@ -69,7 +93,7 @@ func (c *Client) awaitInLine(ctx context.Context, p *Pending, ready func() bool)
 		hasTurn = c.limiter.LeaveLine(ticket)
 	}
 	if hasTurn {
-		_ = c.await(ctx, ready)
+		_ = c.watchCapacity(ctx, p, ready)
 		c.limiter.PassTurn(time.Now())
 	}
 }
@@ -113,7 +137,7 @@ func (c *Client) refusal(ctx context.Context) error {
 func (c *Client) enter(ctx context.Context, p *Pending) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.refusal(ctx); err != nil || p.failFast && !p.again && c.exceedsThrottle(p) {
+	if err := c.refusal(ctx); err != nil || c.sheds(p) {
 		return err
 	}
 	if err := c.awaitCapacity(ctx, p); err != nil {
@@ -124,6 +148,7 @@ func (c *Client) enter(ctx context.Context, p *Pending) error {
 	} else if err := c.numbers.Resume(p.seq, c.clusterTime()); err != nil {
 		return fmt.Errorf("client: %w", err)
 	}
+	c.limiter.NoteEntered()
 	c.add(p)
 	return nil
 }
@@ -159,12 +184,20 @@ func (c *Client) fits(p *Pending) bool {
 	return c.windowOpen() && c.canNumber(p) && !c.delayed(p)
 }
 
-// delayed reports whether p has to wait for the throttle.
-func (c *Client) delayed(p *Pending) bool { return (!p.failFast || p.again) && c.exceedsThrottle(p) }
+// delayed reports whether p has to wait for the throttle, or for a call that has been overtaken too often. That call
+// may itself be waiting for the backlog, which therefore does not yield.
+func (c *Client) delayed(p *Pending) bool {
+	if p.bypassesThrottle(c.numbers.Mode()) {
+		return false
+	}
+	throttled := (!p.failFast || p.again) && !c.limiter.Admit(len(c.open), time.Now())
+	return throttled || !p.postponed() && c.limiter.MustYield(&p.call)
+}
 
-// exceedsThrottle reports whether the throttle holds p back.
-func (c *Client) exceedsThrottle(p *Pending) bool {
-	return !p.bypassesThrottle(c.numbers.Mode()) && !c.limiter.Admit(len(c.open), time.Now())
+// sheds reports whether p is a FailFast update for which the throttle leaves no capacity after the calls in the line.
+func (c *Client) sheds(p *Pending) bool {
+	return p.failFast && !p.again && !p.bypassesThrottle(c.numbers.Mode()) &&
+		!c.limiter.Admit(len(c.open)+c.limiter.InLine(), time.Now())
 }
 
 // bypassesThrottle reports whether p is always sent. That holds for urgent updates, such as the lease renewals of

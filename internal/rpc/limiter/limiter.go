@@ -21,7 +21,8 @@
 // (overload.go). This weaker signal holds no update back. It shrinks batches, and makes the router send fewer copies.
 //
 // Calls that cannot be sent yet wait in a line (line.go). It serves the oldest call first, or the newest while calls
-// are missing their deadlines.
+// are missing their deadlines. A small or resumed update can pass a call that lacks other capacity, but only
+// [MaxOvertakes] of them can.
 //
 // # Invariants
 //

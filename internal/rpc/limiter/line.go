@@ -11,6 +11,18 @@ type line struct {
 	taken    bool      // a call has the turn
 	waiters  list.List // of waiter, the oldest first
 	lastLate time.Time // see NoteLateCall
+
+	watchers list.List // of watcher, the oldest first
+	entered  uint64    // how many updates have become pending
+}
+
+// MaxOvertakes is how many updates may become pending ahead of a call that watches for capacity, before they yield.
+const MaxOvertakes = 256
+
+// watcher is a call that watches for capacity: it has the turn, or needs something that the line does not wait for.
+type watcher struct {
+	*Call
+	entered uint64 // line.entered when it began to watch
 }
 
 type waiter struct {
@@ -68,3 +80,37 @@ func (l *Limiter) PassTurn(now time.Time) {
 
 // NoteLateCall records that a call has run out of time while it waited. This reverses the line for a retry interval.
 func (l *Limiter) NoteLateCall(now time.Time) { l.line.lastLate = now }
+
+// InLine returns how many calls have the turn or wait for it.
+func (l *Limiter) InLine() int {
+	if !l.line.taken {
+		return 0
+	}
+	return 1 + l.line.waiters.Len()
+}
+
+// Watch records that a call watches for capacity, until stop is called. stop reports whether others had to yield to it.
+func (l *Limiter) Watch(call *Call) (stop func() (hadPriority bool)) {
+	place := l.line.watchers.PushBack(watcher{call, l.line.entered})
+	return func() bool {
+		defer l.line.watchers.Remove(place)
+		return l.line.priority() == call
+	}
+}
+
+// NoteEntered records that an update has become pending.
+func (l *Limiter) NoteEntered() { l.line.entered++ }
+
+// MustYield reports whether a call must leave free capacity to another, which has been overtaken MaxOvertakes times.
+func (l *Limiter) MustYield(call *Call) bool {
+	first := l.line.priority()
+	return first != nil && first != call
+}
+
+// priority returns the oldest watcher if it may no longer be overtaken, or nil.
+func (l *line) priority() *Call {
+	if first := l.watchers.Front(); first != nil && l.entered-first.Value.(watcher).entered >= MaxOvertakes {
+		return first.Value.(watcher).Call
+	}
+	return nil
+}

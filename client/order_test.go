@@ -1,0 +1,65 @@
+package client
+
+import (
+	"testing"
+	"testing/synctest"
+)
+
+// startCall calls SubmitAsync on another goroutine. The channel receives the update once it is pending.
+func startCall(t *testing.T, c *Client, size int) <-chan *Pending {
+	entered := make(chan *Pending, 1)
+	go func() {
+		p, _ := c.SubmitAsync(t.Context(), make([]byte, size))
+		entered <- p
+	}()
+	synctest.Wait()
+	return entered
+}
+
+// A caller that has its result calls again before the waiting call has woken up.
+func TestNewCallWaitsBehindTheLine(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, 1)
+		last := <-startCall(t, c, 1)
+		for range 20 {
+			waiting, want := startCall(t, c, 1), last.seq+2
+			go func() {
+				if p := <-waiting; p != nil {
+					succeed(c, p)
+				}
+			}()
+			succeed(c, last)
+			var err error
+			last, err = c.SubmitAsync(t.Context(), nil)
+			if err != nil || last.seq != want {
+				t.Fatalf("the new call did not follow the waiting one; error: %v", err)
+			}
+		}
+	})
+}
+
+// Small updates overlap, so that the buffer never has space for a large one by itself.
+func TestLargeUpdateIsNotOvertakenForever(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, 8, func(cfg *Config) { cfg.UpdateBytes, cfg.BufferBytes = 10, 10 })
+		small, large := startCall(t, c, 1), startCall(t, c, 10)
+		for overtakes := range 257 {
+			if len(large) > 0 {
+				t.Fatalf("the large update held up the small ones after %d", overtakes)
+			}
+			previous := <-small
+			small = startCall(t, c, 1)
+			succeed(c, previous)
+			synctest.Wait()
+		}
+		if len(large) == 0 {
+			t.Fatal("more than 256 updates have overtaken the large one")
+		}
+		succeed(c, <-large)
+		if <-small == nil {
+			t.Error("the update that yielded has failed")
+		}
+	})
+}
