@@ -33,7 +33,12 @@ func TestRotationWithBareQuorum(t *testing.T) {
 			})
 			a.play(script{
 				func() { a.stop(others...) },
-				func() { a.finishRotationUnheard(running[0], running) },
+				func() {
+					m := running[0]
+					m.keys = append(m.keys, m.deriveKey(len(m.keys)))
+					a.proposeKey(m, e)
+					a.finishUnheard(m, running)
+				},
 				func() { a.crashWhileLeaving(running[0]) },
 				func() { running[0].Checkpoints.Remove(func(*driver.Checkpoint) bool { return x.stateless }) },
 				a.settle, a.startAbsent,
@@ -45,12 +50,9 @@ func TestRotationWithBareQuorum(t *testing.T) {
 	}
 }
 
-// finishRotationUnheard rotates the key of m until the running machines have finished the epoch. Meanwhile they get no
-// report from m.
-func (a *absence) finishRotationUnheard(m *machine, running []*machine) {
+// finishUnheard waits until the running machines have finished the epoch. Meanwhile they get no report from m.
+func (a *absence) finishUnheard(m *machine, running []*machine) {
 	a.requestCuts = []kernel.Cut{{From: a.Now, Until: clock.Never, Side: group.Set(0).With(m.Number)}}
-	m.keys = append(m.keys, m.deriveKey(len(m.keys)))
-	a.proposeKey(m, a.newest)
 	a.await("the end of the epoch", func() bool {
 		return !slices.ContainsFunc(running, func(m *machine) bool { return !m.replica.status.over })
 	})
@@ -65,5 +67,26 @@ func (a *absence) crashWhileLeaving(m *machine) {
 	a.restart(m)
 	if r := m.replica; r.epoch != next || r.startup.check != membership.FullCheck {
 		a.Fatalf("%s does not wait for its peers in the next epoch", r)
+	}
+}
+
+// TestRescueAwaitsReleasedSurvivor loses the quorum between two epochs. One survivor has restarted in the next epoch,
+// where it offers no state. The other must be released from the ended epoch, and the cluster must continue from it.
+func TestRescueAwaitsReleasedSurvivor(t *testing.T) {
+	simtest.NotUnderRace(t)
+	t.Parallel()
+	a := prunedCluster(0, func(a *absence) bool { return a.plan.first.K == 0 })
+	a.pruned, a.plan.crashOneIn = false, math.MaxInt
+	e, m := a.newest, a.correctMachines()
+	a.play(script{
+		m[3].destroy,
+		func() { a.decide(a.signOrdinary(e.Cluster)) },
+		func() { a.finishUnheard(m[2], m[:3]) }, // so m[1] cannot leave by itself
+		m[2].destroy,
+		func() { a.crashWhileLeaving(m[0]) },
+		func() { a.rescue(e, []*machine{m[1], m[0]}, a.Rand) },
+	})
+	if a.Violation != nil || a.newest.Forced == nil || !m[1].activeIn(a.newest) {
+		t.Errorf("the cluster did not continue with the released survivor: %+v", a.Violation)
 	}
 }
