@@ -20,10 +20,6 @@ const (
 	entryBytes = 256
 	// minEntries is the least limit of a result queue. A client waits for at most one window of results.
 	minEntries = 4096
-	// staleAfter is the Go client's default retry interval. The caller of an older result may have given up.
-	staleAfter = 2 * time.Second
-	// recentPerStale is how many bytes of recent results may overtake the stale ones for each byte of those.
-	recentPerStale = 4
 	// maxSpaceWait is how long a result waits for space in the shared buffer.
 	maxSpaceWait = 20 * time.Second
 	// spacePoll is how often a writer checks whether the shared buffer has space again.
@@ -41,7 +37,7 @@ type resultQueue struct {
 	entries []queuedResult  // the oldest first
 	numbers map[uint64]bool // of the entries and the current round
 	bytes   int             // the part of outbox.charged that is for these
-	lead    int             // the bytes by which recent results are ahead of their share
+	shares  resultShares
 }
 
 // queuedResult is a reply whose Result is nil if it is a reference.
@@ -88,6 +84,7 @@ func (o *outbox) queueResult(r reply.Reply) bool {
 		e.Result = bytes.Clone(r.Result) // the original may be part of a larger allocation
 	}
 	q.entries, q.numbers[r.Seq] = append(q.entries, e), true
+	q.shares.arrived += e.size
 	o.chargeResults(e.cost())
 	o.signal()
 	return true
@@ -107,21 +104,14 @@ func (q *resultQueue) remove(i int) queuedResult {
 	return e
 }
 
-// next returns the index of the entry to send, and the value of lead after that.
-//
-// The replica cannot know whether the caller of a stale result still waits, so stale and recent results share the
-// connection, each in their order. The last entry always counts as recent, because a single result can occupy a slow
-// link for longer than staleAfter.
-func (q *resultQueue) next() (index, lead int) {
-	stale := time.Now().Add(-staleAfter)
-	recent := sort.Search(len(q.entries)-1, func(i int) bool { return !q.entries[i].since.Before(stale) })
-	switch {
-	case recent == 0:
-		return 0, 0
-	case q.lead > 0:
-		return 0, q.lead - recentPerStale*q.entries[0].size
+// next returns the index of the entry to send, and whether stale and recent results compete. Each kind keeps its order.
+// The last entry always counts as recent, because one result can occupy a slow link for longer than staleAfter.
+func (q *resultQueue) next(now time.Time) (index int, shared bool) {
+	recent := sort.Search(len(q.entries)-1, func(i int) bool { return now.Sub(q.entries[i].since) <= staleAfter })
+	if q.shares.staleIsNext() {
+		return 0, recent > 0
 	}
-	return recent, q.lead + q.entries[recent].size
+	return recent, recent > 0
 }
 
 // mayLoad reports whether a reference may take its bytes now. The queue waits for space only until its oldest entry has
@@ -148,7 +138,11 @@ func (o *outbox) takeRound() (round []queuedResult, cost int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for q := &o.results; len(q.entries) > 0 && cost < roundBytes; {
-		i, lead := q.next()
+		now := time.Now()
+		i, shared := q.next(now)
+		if e := &q.entries[i]; e.Result == nil && !o.mayLoad(e) {
+			i = 0 // it may have its bytes, and free some space
+		}
 		if e := &q.entries[i]; e.Result == nil {
 			stored, known := o.s.g.replies.Get(e.Key)
 			if known && !o.mayLoad(e) {
@@ -157,7 +151,11 @@ func (o *outbox) takeRound() (round []queuedResult, cost int) {
 			e.Result = stored.Result
 			o.chargeResults(len(e.Result))
 		}
-		q.lead = lead
+		if shared {
+			q.shares.noteSent(q.entries[i].size, i == 0, now)
+		} else {
+			q.shares = resultShares{}
+		}
 		cost += q.entries[i].cost()
 		round = append(round, q.remove(i))
 	}

@@ -137,6 +137,29 @@ func TestStaleAndRecentResultsShareTheConnection(t *testing.T) {
 	}
 }
 
+// Each caller calls again when it has its result. In the order of arrival, every call would take 10 s.
+func TestCallersInALoopMeetTheDefaultTimeout(t *testing.T) {
+	vtime.TestOn(t, memnet.New(), func(t *testing.T) {
+		c := gatewaytest.New(t, one(), nil)
+		p, result := subscribed(t, c, "alice"), make([]byte, 70e3)
+		var began []time.Time
+		call := func() {
+			began = append(began, time.Now())
+			putResults(c, p, uint64(len(began)), 1, result)
+		}
+		for range 100 {
+			call()
+		}
+		for range 500 {
+			if took := time.Since(began[p.reply().Seq-1]); took > 25*time.Second {
+				t.Fatalf("a call took %v", took)
+			}
+			vtime.Elapse(100 * time.Millisecond)
+			call()
+		}
+	})
+}
+
 // A client that asks faster than it reads is no longer read, and loses nothing.
 func TestSlowReaderIsHeldBack(t *testing.T) {
 	vtime.TestOn(t, memnet.New(), func(t *testing.T) {
