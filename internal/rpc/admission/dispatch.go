@@ -91,12 +91,15 @@ func (q *Queue) sweep() []*Entry {
 		q.floor = load{q.window.justified(q.Floor(q.window.base * 4 / 5)), firstWindow.bytes}
 	}
 	q.fair.forget(now.Add(-remembered))
-	q.held = q.fair.awaited()
+	q.held = q.fair.held()
 	q.meter.observe(q.longestWait(now), now)
 	return q.remove(func(e *Entry) bool {
 		waited := now.Sub(e.since)
 		if waited < sweepInterval || e.Caller.Waits(waited) {
 			return false
+		}
+		if !e.Local { // a local caller has given up
+			e.lane.refused = e.load
 		}
 		q.meter.refused += uint64(e.load.updates)
 		return true

@@ -50,6 +50,7 @@ type lane struct {
 	admitted  int64     // updates that were admitted here, and that no Entry.Executed has counted yet
 	unpaid    int64     // cost of updates through other replicas or the reserve, which the tag does not include yet
 	last      load      // of its last entry
+	refused   load      // of a client's entry that was refused, until the lane gets another entry or its turn
 	usualCost int64     // of the smaller of its last two
 }
 
@@ -76,6 +77,7 @@ func (f *fairQueue) join(e *Entry) {
 		e.lane = &lane{tag: f.virtual, used: e.since}
 		f.lanes[key] = e.lane
 	}
+	e.lane.refused = load{}
 	e.lane.note(e)
 }
 
@@ -135,11 +137,11 @@ func (f *fairQueue) popOverdue() *Entry {
 	return f.popAt(earliest)
 }
 
-// awaited returns the last entries of the light lanes that were refused, and have not returned yet.
-func (f *fairQueue) awaited() (sum load) {
+// held returns the places in the window that are held for refused lanes.
+func (f *fairQueue) held() (sum load) {
 	for _, l := range f.lanes {
-		if l.owed && len(l.entries) == 0 && l.demand <= lightRate {
-			sum = sum.plus(l.last)
+		if len(l.entries) == 0 && l.demand <= lightRate {
+			sum = sum.plus(l.refused)
 		}
 	}
 	return sum
@@ -153,6 +155,7 @@ func (f *fairQueue) popAt(i int) *Entry {
 	l := f.turns[i]
 	e := l.entries[0]
 	f.virtual = max(f.virtual, l.tag)
+	l.refused = load{}
 	l.tag, l.owed, l.entries[0] = f.virtual+e.cost(), len(l.entries) > 1, nil
 	if f.chargeUnpaid(l); len(l.entries) == 1 {
 		l.entries = l.entries[:0]
