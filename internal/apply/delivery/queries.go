@@ -83,7 +83,7 @@ type line struct {
 
 type waiting struct {
 	Query
-	timer Timer
+	timer Timer  // nil once the query has been taken
 	taken uint64 // queries.taken when its timer was set
 }
 
@@ -140,7 +140,12 @@ func (qs *queries) signal() {
 func (qs *queries) take(l *line, at int) *waiting {
 	w := l.waiting[at]
 	w.timer.Stop()
-	l.waiting = slices.Delete(l.waiting, at, at+1)
+	w.timer = nil
+	if at == 0 { // the usual case moves no memory
+		l.waiting[0], l.waiting = nil, l.waiting[1:]
+	} else {
+		l.waiting = slices.Delete(l.waiting, at, at+1)
+	}
 	l.bytes, qs.bytes = l.bytes-w.cost(), qs.bytes-w.cost()
 	if len(l.waiting) == 0 {
 		delete(qs.lines, w.Key)
@@ -154,11 +159,8 @@ func (qs *queries) expire(w *waiting) {
 	stays := w.approaches != nil && w.approaches(w.From)
 	keepsPlace := w.KeepsPlace != nil && w.KeepsPlace()
 	qs.mu.Lock()
-	l, at := qs.lines[w.Key], -1
-	if l != nil {
-		at = slices.Index(l.waiting, w)
-	}
-	if at >= 0 {
+	waits := !qs.closed && w.timer != nil
+	if waits {
 		if !stays && w.From <= qs.asOf && w.taken != qs.taken {
 			qs.noteMiss()
 			stays = keepsPlace
@@ -166,11 +168,12 @@ func (qs *queries) expire(w *waiting) {
 		if stays {
 			w.timer, w.taken = qs.clock.AfterFunc(qs.patience, func() { qs.expire(w) }), qs.taken
 		} else {
-			qs.take(l, at)
+			l := qs.lines[w.Key]
+			qs.take(l, slices.Index(l.waiting, w))
 		}
 	}
 	qs.mu.Unlock()
-	if at >= 0 && !stays {
+	if waits && !stays {
 		w.Then(Answer{Outcome: NotYet})
 	}
 }
