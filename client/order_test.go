@@ -3,6 +3,7 @@ package client
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 // startCall calls SubmitAsync on another goroutine. The channel receives the update once it is pending.
@@ -60,6 +61,24 @@ func TestLargeUpdateIsNotOvertakenForever(t *testing.T) {
 		succeed(c, <-large)
 		if <-small == nil {
 			t.Error("the update that yielded has failed")
+		}
+	})
+}
+
+func TestFailFastDoesNotWaitForALargeUpdate(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, 1024, func(cfg *Config) { cfg.UpdateBytes, cfg.BufferBytes = 10, 15 })
+		startCall(t, c, 10)
+		startCall(t, c, 10)
+		began := time.Now()
+		for i := range 300 {
+			startCall(t, c, 0)
+			p, err := c.SubmitAsync(t.Context(), []byte{1}, FailFast())
+			if err != nil || time.Since(began) > 0 {
+				t.Fatalf("call %d returned after %v: %v", i, time.Since(began), err)
+			}
+			succeed(c, p)
 		}
 	})
 }

@@ -58,12 +58,12 @@ func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
 }
 
 // behindLine reports whether free capacity belongs to calls that are in the line, and have not woken up yet. A resumed
-// update competes with them only under the throttle. A FailFast call never waits for the throttle; see sheds.
+// update competes with them only under the throttle. A FailFast call does not join a line that is delayed.
 func (c *Client) behindLine(p *Pending) bool {
 	if c.limiter.InLine() == 0 || p.bypassesThrottle(c.numbers.Mode()) || p.postponed() {
 		return false
 	}
-	if c.limiter.Throttled(time.Now()) {
+	if c.limiter.Throttled(time.Now()) || c.limiter.MustYield(&p.call) {
 		return p.again || !p.failFast
 	}
 	return !p.again
@@ -187,11 +187,10 @@ func (c *Client) fits(p *Pending) bool {
 // delayed reports whether p has to wait for the throttle, or for a call that has been overtaken too often. That call
 // may itself be waiting for the backlog, which therefore does not yield.
 func (c *Client) delayed(p *Pending) bool {
-	if p.bypassesThrottle(c.numbers.Mode()) {
+	if p.bypassesThrottle(c.numbers.Mode()) || p.failFast && !p.again {
 		return false
 	}
-	throttled := (!p.failFast || p.again) && !c.limiter.Admit(len(c.open), time.Now())
-	return throttled || !p.postponed() && c.limiter.MustYield(&p.call)
+	return !c.limiter.Admit(len(c.open), time.Now()) || !p.postponed() && c.limiter.MustYield(&p.call)
 }
 
 // sheds reports whether p is a FailFast update for which the throttle leaves no capacity after the calls in the line.
