@@ -64,6 +64,9 @@ func (c *Client) Query(ctx context.Context, payload []byte) (Answer, error) {
 		ctx, cancel = context.WithTimeout(ctx, c.callTimeout())
 		defer cancel()
 	}
+	if err := c.readings.awaitDeferred(ctx); err != nil {
+		return Answer{}, err
+	}
 	for mayOrder := true; ; {
 		a, err := c.read(ctx, payload, mayOrder)
 		if errors.Is(err, errChanged) {
@@ -105,7 +108,9 @@ func (c *Client) read(ctx context.Context, payload []byte, mayOrder bool) (Answe
 		case c.config() != cfg || running(cfg, links) != r.epoch:
 			return Answer{}, errChanged
 		}
+		wasDeferred := r.deferred
 		a, due, err := r.look(time.Now())
+		c.readings.noteDeferred(wasDeferred, r.deferred)
 		if due.IsZero() {
 			return a, err
 		}
@@ -156,6 +161,47 @@ type readings struct {
 	mu   sync.Mutex
 	last uint64
 	open map[uint64]*reading
+
+	deferred int           // how many of them the replicas have deferred
+	resumed  chan struct{} // closed when that falls to zero; nil while it is zero
+}
+
+// awaitDeferred holds a new query back while earlier ones are deferred. A repeated query joins the end of the replicas'
+// queues, so new ones could otherwise overtake it until its deadline.
+func (rs *readings) awaitDeferred(ctx context.Context) error {
+	rs.mu.Lock()
+	resumed := rs.resumed
+	rs.mu.Unlock()
+	if resumed == nil {
+		return nil
+	}
+	select {
+	case <-resumed:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("client: no verifiable answer to the query: %w; the replicas are too busy for earlier "+
+			"queries, or not ready", ctx.Err())
+	}
+}
+
+// noteDeferred records a change of reading.deferred.
+func (rs *readings) noteDeferred(was, is bool) {
+	if was == is {
+		return
+	}
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if is {
+		rs.deferred++
+	} else {
+		rs.deferred--
+	}
+	if rs.deferred == 0 {
+		close(rs.resumed)
+		rs.resumed = nil
+	} else if rs.resumed == nil {
+		rs.resumed = make(chan struct{})
+	}
 }
 
 // add gives a reading a number that no other has had: an answer with it is to a Query that left after now.
@@ -170,6 +216,7 @@ func (rs *readings) add(r *reading) {
 }
 
 func (rs *readings) remove(r *reading) {
+	rs.noteDeferred(r.deferred, false)
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	delete(rs.open, r.query.Number)

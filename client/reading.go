@@ -37,6 +37,8 @@ type reading struct {
 	due     time.Time // when the next one begins
 	rounds  int
 	unequal int
+
+	deferred bool // see Tally.Deferred; as of the last round. Only the goroutine of the query uses it
 }
 
 func newReading(cfg *Config, links []*link, payload []byte, mayOrder bool, retry time.Duration) (*reading, error) {
@@ -96,6 +98,7 @@ func (r *reading) look(now time.Time) (a Answer, due time.Time, err error) {
 			return a, due, errUnequal
 		}
 		r.rounds++
+		r.deferred = r.tally.Deferred()
 		r.begin(now, barrier)
 	}
 	owed := r.ask()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -15,16 +16,16 @@ import (
 )
 
 // checkNoCallStarves has many goroutines call in a loop. If calls are served in order, about one call of each
-// other goroutine finishes while a call waits.
-func checkNoCallStarves(t *testing.T, callers int64, call func() error) {
+// other goroutine finishes while a call waits. At most rounds may.
+func checkNoCallStarves(t *testing.T, callers, rounds int64, call func() error) {
 	var finished atomic.Int64
 	var all sync.WaitGroup
 	for range callers {
 		all.Go(func() {
 			for before := finished.Load(); before < 8*callers; before = finished.Load() {
 				err := call()
-				if others := finished.Add(1) - before; (err != nil || others > 2*callers) && !t.Failed() {
-					t.Errorf("a call waited for %d others, want at most %d; error: %v", others, 2*callers, err)
+				if others := finished.Add(1) - before; (err != nil || others > rounds*callers) && !t.Failed() {
+					t.Errorf("a call waited for %d others, want at most %d; error: %v", others, rounds*callers, err)
 				}
 			}
 		})
@@ -55,7 +56,8 @@ func runCostly(t *testing.T, test func(*testing.T, *primetest.Cluster[*costly]))
 	}
 	defer vfs.Mount("/m", memfs.New("/m"))()
 	vtime.TestOn(t, memnet.New(), func(t *testing.T) {
-		test(t, primetest.New(inMemory{t}, func(int, string) (*costly, error) { return new(costly), nil }))
+		test(t, primetest.New(inMemory{t}, func(int, string) (*costly, error) { return new(costly), nil },
+			primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.AnyReader = true })))
 	})
 }
 
@@ -63,7 +65,7 @@ func runCostly(t *testing.T, test func(*testing.T, *primetest.Cluster[*costly]))
 func TestEmbeddedCallsAreNotStarved(t *testing.T) {
 	runCostly(t, func(t *testing.T, c *primetest.Cluster[*costly]) {
 		replica := c.Replica(2)
-		checkNoCallStarves(t, 2200, func() error {
+		checkNoCallStarves(t, 2200, 2, func() error {
 			_, err := replica.Submit(t.Context(), []byte("x"))
 			return err
 		})
@@ -74,8 +76,19 @@ func TestEmbeddedCallsAreNotStarved(t *testing.T) {
 func TestEmbeddedQueriesAreNotStarved(t *testing.T) {
 	runCostly(t, func(t *testing.T, c *primetest.Cluster[*costly]) {
 		replica := c.Replica(2)
-		checkNoCallStarves(t, 150, func() error {
+		checkNoCallStarves(t, 150, 2, func() error {
 			_, err := replica.Query(t.Context(), nil)
+			return err
+		})
+	})
+}
+
+// A query can wait for the earlier deferred ones, and then be the last of its own group.
+func TestRemoteQueriesAreNotStarved(t *testing.T) {
+	runCostly(t, func(t *testing.T, c *primetest.Cluster[*costly]) {
+		conn := c.Client()
+		checkNoCallStarves(t, 150, 3, func() error {
+			_, err := conn.Query(t.Context(), nil)
 			return err
 		})
 	})

@@ -108,6 +108,17 @@ func (t *Tally) Orderable() bool {
 	return count >= t.group.OneCorrect()
 }
 
+// Deferred reports whether the query lacks results, and a correct replica has had no time or space for it.
+func (t *Tally) Deferred() bool {
+	count := 0
+	for i := range t.said {
+		if last := t.said[i].last; last == Busy || last == NotYet {
+			count++
+		}
+	}
+	return count >= t.group.OneCorrect() && !t.Orderable()
+}
+
 // Refused is a lasting reason that so many replicas give that the others are no quorum; false if there is none.
 func (t *Tally) Refused() (Status, bool) {
 	var count [lastStatus + 1]int
