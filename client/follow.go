@@ -142,10 +142,23 @@ func (c *Config) after(next config.Cluster) (Config, error) {
 	cfg.Home = 0
 	for _, r := range c.Replicas {
 		if r.ID == c.Home {
-			cfg.Home = r.idAmong(cfg.Replicas)
+			cfg.Home = cmp.Or(c.idByIdentity(r, next), r.idAmong(cfg.Replicas))
 		}
 	}
 	return cfg, cfg.check()
+}
+
+// idByIdentity returns the ID of the replica with r's identity key in a later configuration, or 0.
+func (c *Config) idByIdentity(r Replica, next config.Cluster) int {
+	if c.source == nil {
+		return 0
+	}
+	was, ok := c.source.Replica(r.ID)
+	if !ok || !was.PublicKey.Equal(r.PublicKey) { // the program has changed Config.Replicas
+		return 0
+	}
+	same := func(n config.Replica) bool { return slices.Equal(n.Permanent(), was.Permanent()) }
+	return 1 + slices.IndexFunc(next.Replicas, same)
 }
 
 // idAmong returns the replica's ID in a later configuration, or 0. After a key rotation, its address identifies it.

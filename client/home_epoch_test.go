@@ -18,12 +18,15 @@ func TestHomeSurvivesReconfigurations(t *testing.T) {
 	if err := cfg.fill(); err != nil {
 		t.Fatal(err)
 	}
+	moved := member(2, "c:1", 3)
+	moved.Identity = cfg.Replicas[1].PublicKey
 	for name, x := range map[string]struct {
 		next config.Cluster
 		want int
 	}{
 		"key rotation":      {cluster(member(1, "a:1", 1), member(2, "b:1", 3)), 2},
 		"swapped addresses": {cluster(member(1, "b:1", 1), member(2, "a:1", 2)), 2},
+		"moved and rotated": {cluster(member(1, "a:1", 1), moved), 2},
 		"renumbered":        {cluster(member(1, "b:1", 3)), 1},
 		"removed":           {cluster(member(1, "a:1", 1), member(2, "c:1", 3)), 0},
 	} {
