@@ -129,7 +129,8 @@ func TestAddressesFollowMembers(t *testing.T) {
 
 func TestEditedComments(t *testing.T) {
 	const valid = `# local address; replicas need "real:1"`
-	for _, comment := range []string{valid, valid[:len(valid)-1], `# also try ""`, `# also try "own:1"`, `# tunnel`,
+	for _, comment := range []string{valid, valid[:len(valid)-1], `# replicas need "own:1"; also try ""`,
+		`# replicas need "own:1"; also try "own:1"`, `# tunnel`,
 		`# direct address; replicas need "real:1"`, `# local address; replicas need "\n"`} {
 		want := []string{"own:1"}
 		if comment == valid {
@@ -141,5 +142,18 @@ func TestEditedComments(t *testing.T) {
 				t.Errorf("%s gives %q, want %q", comment, got, want)
 			}
 		}
+	}
+}
+
+func TestEditedAddressOfAMovedMemberIsKept(t *testing.T) {
+	b, next := New(cluster("own"), nil), cluster("real")
+	next.Epoch = 2
+	b.Enter(next, false)
+	b.authenticated(key(1), "real:1")
+	b = parse([]byte(strings.Replace(string(b.Rewrite(next.Encode())), `= "real:1"`, `= "tunnel:1"`, 1)))
+	next.Epoch = 3
+	b.Enter(next, true)
+	if got := strings.Join(b.Candidates(key(1), "real:1"), " "); got != "tunnel:1 real:1" {
+		t.Errorf("the addresses are %s", got)
 	}
 }

@@ -17,7 +17,7 @@ import (
 // A saved cluster.toml has a member's second address in a comment, so that earlier releases can read the file.
 const (
 	ownFormat       = "clients = %q # %s address; replicas need %q\n"
-	displacedFormat = "clients = %q # also try %q\n"
+	displacedFormat = "clients = %q # replicas need %q; also try %q\n"
 )
 
 var clientsLine = regexp.MustCompile(`^\s*clients\s*=`)
@@ -47,8 +47,12 @@ func parse(text []byte) *Book {
 		read := *e
 		_, err := fmt.Sscanf(line, ownFormat, &read.own, &read.state, &read.ClientAddress)
 		if err != nil {
+			var value string
 			read.state = displaced
-			_, err = fmt.Sscanf(line, displacedFormat, &read.ClientAddress, &read.own)
+			_, err = fmt.Sscanf(line, displacedFormat, &value, &read.ClientAddress, &read.own)
+			if value != read.ClientAddress { // the user has entered a new address
+				read.own, read.state = value, kept
+			}
 		}
 		valid := err == nil && address.Check(read.own) == nil && address.Check(read.ClientAddress) == nil
 		if valid && read.hasOwn() && read.preferred() == e.own && read.own != read.ClientAddress {
@@ -126,5 +130,5 @@ func (e *entry) setting(address string) string {
 	case address == e.own:
 		return fmt.Sprintf(ownFormat, address, e.state, e.ClientAddress)
 	}
-	return fmt.Sprintf(displacedFormat, address, e.own)
+	return fmt.Sprintf(displacedFormat, address, e.ClientAddress, e.own)
 }
