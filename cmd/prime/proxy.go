@@ -23,7 +23,7 @@ type proxyCmd struct {
 	proxy.Endpoint
 	Receipts bool `help:"Have the replicas sign all results, so that callers can ask for receipts."`
 
-	Home int `placeholder:"ID" help:"Replica to send updates through while it works well. Default: chosen by the key."`
+	Home int `placeholder:"ID" help:"Preferred replica for updates. Default: chosen by the key."`
 
 	StartWait time.Duration `default:"30s" help:"Time from the start in which requests wait for a connection. 0: none."`
 }

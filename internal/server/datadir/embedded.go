@@ -27,7 +27,7 @@ func (d *Dir) CheckEmbedded(a app.Application) error {
 	}
 	return &config.Problem{File: d.join(config.NodeFile), Field: "app.kind",
 		What: "a built-in application could erase the state of the program that last ran this replica",
-		Remedy: "start the program that embeds the replica; to override this check and give up that state, remove " +
+		Remedy: "start the program that embeds the replica; to override this check and discard that state, remove " +
 			d.join(EmbeddedFile)}
 }
 
