@@ -98,7 +98,7 @@ func (q *Queue) sweep() []*Entry {
 		if waited < sweepInterval || e.Caller.Waits(waited) {
 			return false
 		}
-		if !e.Local { // a local caller has given up
+		if !e.Local { // a local caller does not retry
 			e.lane.refused = e.load
 		}
 		q.meter.refused += uint64(e.load.updates)

@@ -1,7 +1,6 @@
 package admission
 
 import (
-	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -85,7 +84,8 @@ func TestUnusedPlacesDoNotShrinkTheWindow(t *testing.T) {
 				t.Fatalf("round %d admitted %d updates, want about two thirds of 64", round, admitted)
 			}
 			<-time.After([]time.Duration{1050, 900, 900}[round%3] * ms)
-			q.Finish(math.MaxUint64, Speed{})
+			q.Finish(q.accepted-20, Speed{})
+			q.Finish(q.accepted, Speed{})
 		}
 	})
 }

@@ -28,7 +28,7 @@ func TestQueuesDoNotRaiseTheRoundTrip(t *testing.T) {
 			q.meter.observe(longWait, now)
 		}
 		for range x.lateRounds {
-			q.window.finish(leastWindow, now, now.Add(2*time.Second))
+			q.window.finish(leastWindow, load{}, now, now.Add(2*time.Second))
 			now = now.Add(2 * time.Second)
 		}
 		if got := q.Confirm(RoundTrips{x.measured, x.measured}, x.route, 300*ms); got != (RoundTrips{x.want, x.want}) {

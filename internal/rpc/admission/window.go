@@ -122,8 +122,8 @@ func (w *window) justified(updates int) int {
 }
 
 // finish records a batch that has its results. If work k was in flight with it, and it took d, then this replica
-// finishes at least k/d per unit of time.
-func (w *window) finish(inFlight load, admitted, now time.Time) {
+// finishes at least k/d per unit of time. unused is the part of the window that was held, and therefore empty.
+func (w *window) finish(inFlight, unused load, admitted, now time.Time) {
 	w.age(now)
 	w.used = w.used.max(inFlight)
 	took := max(now.Sub(admitted), time.Microsecond)
@@ -134,9 +134,9 @@ func (w *window) finish(inFlight load, admitted, now time.Time) {
 	if took <= target { // the window does not shrink, because little may have been submitted
 		// One quick batch among slow ones must not cause a burst.
 		factor := max(1, min(maxGrowth, float64(target)/float64(max(took, w.latencies[0]))))
-		w.limit = w.limit.max(inFlight.times(factor).plus(load{1, leastWindow.bytes}))
+		w.limit = w.limit.max(inFlight.times(factor).plus(unused).plus(load{1, leastWindow.bytes}))
 	} else {
-		w.limit = inFlight.times(float64(target) / float64(took)).max(leastWindow)
+		w.limit = inFlight.plus(unused).times(float64(target) / float64(took)).max(leastWindow)
 		if w.showsOverload(inFlight, took) {
 			w.needed = now
 		}

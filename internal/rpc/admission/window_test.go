@@ -77,7 +77,7 @@ func (m *model) serve(latencies []time.Duration) []time.Duration {
 			o := u.from
 			o.speed.PerCall = m.perCall
 			o.inFlight, o.finished = o.inFlight.minus(modelLoad), o.finished+1
-			o.finish(u.inFlight, u.admitted, m.now)
+			o.finish(u.inFlight, load{}, u.admitted, m.now)
 			latencies = append(latencies, m.now.Sub(u.admitted))
 		}
 		m.queue, m.serving = m.queue[m.serving:], 0
@@ -165,10 +165,10 @@ func TestWindowAfterACheapBurst(t *testing.T) {
 		"much costlier":   {0, 100 * ms, modelLoad, load{firstWindow.updates, grown.bytes}},
 	} {
 		w, now := window{base: time.Second, limit: firstWindow}, time.Unix(1, 0)
-		w.finish(burst, now, now)
+		w.finish(burst, load{}, now, now)
 		w.speed.PerUpdate = x.cost
 		for range 5 {
-			w.finish(x.next, now, now.Add(x.cost))
+			w.finish(x.next, load{}, now, now.Add(x.cost))
 			now = now.Add(x.cost + x.pause)
 		}
 		if w.age(now); w.limit != x.want {
@@ -190,7 +190,7 @@ func TestWindowAfterALateBatch(t *testing.T) {
 		"other origins":   {modelLoad, 100 * ms, leastWindow},
 	} {
 		w, now := window{base: time.Second, limit: firstWindow, speed: Speed{PerUpdate: x.cost}}, time.Unix(10, 0)
-		w.finish(x.inFlight, now.Add(-4*time.Second), now)
+		w.finish(x.inFlight, load{}, now.Add(-4*time.Second), now)
 		if w.age(now.Add(29 * time.Second)); w.limit != x.want {
 			t.Errorf("%s: after 29 s the window is %v, want %v", name, w.limit, x.want)
 		}
@@ -204,7 +204,7 @@ func TestQuickUpdatesJustifyAShareForFiveRounds(t *testing.T) {
 	w, now := window{base: time.Second}, time.Unix(1, 0)
 	took := ms
 	for round, want := range []int{256, 256, 256, 256, 8} {
-		if w.finish(modelLoad, now, now.Add(took)); w.justified(1000) != want {
+		if w.finish(modelLoad, load{}, now, now.Add(took)); w.justified(1000) != want {
 			t.Errorf("round %d justifies %d updates, want %d", round, w.justified(1000), want)
 		}
 		now, took = now.Add(took), time.Second
