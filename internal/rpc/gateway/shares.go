@@ -22,7 +22,7 @@ type resultShares struct {
 	lead          int       // the bytes by which recent results are ahead of their share
 	periodEnd     time.Time // zero before the first period
 	arrived, sent int       // bytes in this period
-	fullPeriods   int       // consecutive periods in which nine tenths of the sent bytes arrived, or more
+	fullPeriods   int       // rises with each period in which nine tenths of the sent bytes arrived, and else falls
 }
 
 func (s *resultShares) staleIsNext() bool { return s.lead > 0 }
@@ -31,9 +31,9 @@ func (s *resultShares) staleIsNext() bool { return s.lead > 0 }
 func (s *resultShares) noteSent(size int, stale bool, now time.Time) {
 	if !now.Before(s.periodEnd) {
 		if s.sent > 0 && s.arrived >= s.sent/10*9 {
-			s.fullPeriods++
+			s.fullPeriods = min(s.fullPeriods+1, saturatedPeriods+1) // one uneven period does not end a saturation
 		} else {
-			s.fullPeriods = 0
+			s.fullPeriods = max(s.fullPeriods-1, 0)
 		}
 		s.periodEnd, s.arrived, s.sent = now.Add(sharePeriod), 0, 0
 	}
