@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -79,6 +80,25 @@ func TestFailFastDoesNotWaitForALargeUpdate(t *testing.T) {
 				t.Fatalf("call %d returned after %v: %v", i, time.Since(began), err)
 			}
 			succeed(c, p)
+		}
+	})
+}
+
+func TestStuckQueryHoldsOthersBackOnlyBriefly(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var rs readings
+		rs.noteDeferred(false, true)
+		for _, x := range []struct{ timeout, want time.Duration }{
+			{2 * time.Second, time.Second / 2}, {time.Hour, 3 * time.Second / 2}, {time.Hour, 0},
+		} {
+			began := time.Now()
+			ctx, cancel := context.WithTimeout(t.Context(), x.timeout)
+			rs.awaitDeferred(ctx, 2*time.Second)
+			cancel()
+			if took := time.Since(began); took != x.want {
+				t.Errorf("with a timeout of %v, the query waited for %v, want %v", x.timeout, took, x.want)
+			}
 		}
 	})
 }

@@ -52,6 +52,8 @@ type Answer struct {
 // Concurrent writes can keep the replicas' answers from matching. Query then submits the payload as an update, and can
 // fail like Submit. With a read-only key, it retries instead, and returns [ErrAnswersDiffer] when it times out.
 //
+// While the replicas are too busy for earlier queries, a new one waits for those, for up to a quarter of its timeout.
+//
 // If the context has no deadline, Config.Timeout applies. The error is [ErrNoQuery], [ErrQueriesUnsupported],
 // [ErrNotReader], [ErrOversized], [ErrAnswerTooLarge], [ErrClosed], or the context's error with each replica's last
 // response. Retrying is always safe.
@@ -64,9 +66,8 @@ func (c *Client) Query(ctx context.Context, payload []byte) (Answer, error) {
 		ctx, cancel = context.WithTimeout(ctx, c.callTimeout())
 		defer cancel()
 	}
-	if err := c.readings.awaitDeferred(ctx); err != nil {
-		return Answer{}, err
-	}
+	c.readings.awaitDeferred(ctx, c.retryInterval())
+	opts := []Option{FailFast()}
 	for mayOrder := true; ; {
 		a, err := c.read(ctx, payload, mayOrder)
 		if errors.Is(err, errChanged) {
@@ -75,12 +76,14 @@ func (c *Client) Query(ctx context.Context, payload []byte) (Answer, error) {
 		if !errors.Is(err, errUnequal) {
 			return a, err
 		}
-		switch r, err := c.Submit(ctx, payload, FailFast()); {
+		switch r, err := c.Submit(ctx, payload, opts...); {
 		case err == nil:
 			return Answer{Epoch: r.Epoch, Ordinal: r.Ordinal, Ordered: true, Value: r.Value}, nil
 		case errors.Is(err, ErrNotAdmitted):
 			mayOrder = false
-		case !errors.Is(err, ErrOverloaded) && !errors.Is(err, ErrSessionExpired): // these pass
+		case errors.Is(err, ErrOverloaded):
+			opts = nil // the next attempt waits for its turn
+		case !errors.Is(err, ErrSessionExpired): // that passes
 			return Answer{}, err
 		}
 	}
@@ -164,23 +167,33 @@ type readings struct {
 
 	deferred int           // how many of them the replicas have deferred
 	resumed  chan struct{} // closed when that falls to zero; nil while it is zero
+	progress time.Time     // when that last fell, or rose from zero
 }
 
 // awaitDeferred holds a new query back while earlier ones are deferred. A repeated query joins the end of the replicas'
 // queues, so new ones could otherwise overtake it until its deadline.
-func (rs *readings) awaitDeferred(ctx context.Context) error {
+//
+// The wait ends if no deferred query has finished for the given time, because the replicas may lack space only for its
+// large answer. It takes at most a quarter of the time until the context's deadline.
+func (rs *readings) awaitDeferred(ctx context.Context, patience time.Duration) {
 	rs.mu.Lock()
+	defer rs.mu.Unlock()
 	resumed := rs.resumed
-	rs.mu.Unlock()
 	if resumed == nil {
-		return nil
+		return
 	}
-	select {
-	case <-resumed:
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("client: no verifiable answer to the query: %w; the replicas are too busy for earlier "+
-			"queries, or not ready", ctx.Err())
+	deadline, _ := ctx.Deadline()
+	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/4)
+	defer cancel()
+	for rs.resumed == resumed && ctx.Err() == nil && time.Since(rs.progress) < patience {
+		stuck := time.After(patience - time.Since(rs.progress))
+		rs.mu.Unlock()
+		select {
+		case <-resumed:
+		case <-stuck:
+		case <-ctx.Done():
+		}
+		rs.mu.Lock()
 	}
 }
 
@@ -191,6 +204,9 @@ func (rs *readings) noteDeferred(was, is bool) {
 	}
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
+	if !is || rs.deferred == 0 {
+		rs.progress = time.Now()
+	}
 	if is {
 		rs.deferred++
 	} else {

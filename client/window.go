@@ -58,13 +58,13 @@ func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
 }
 
 // behindLine reports whether free capacity belongs to calls that are in the line, and have not woken up yet. A resumed
-// update competes with them only under the throttle. A FailFast call does not join a line that is delayed.
+// update competes with them only under the throttle. A FailFast call never waits for the throttle; see sheds.
 func (c *Client) behindLine(p *Pending) bool {
 	if c.limiter.InLine() == 0 || p.bypassesThrottle(c.numbers.Mode()) || p.postponed() {
 		return false
 	}
-	if c.limiter.Throttled(time.Now()) || c.limiter.MustYield(&p.call) {
-		return p.again || !p.failFast
+	if c.limiter.Throttled(time.Now()) {
+		return c.patient(p)
 	}
 	return !p.again
 }
@@ -175,7 +175,7 @@ func (c *Client) add(p *Pending) {
 // fits reports whether there is room for p: in memory, and for a new number in the session's window, so that no number falls
 // out of it before its outcome is known.
 func (c *Client) fits(p *Pending) bool {
-	if c.queue.bytes > 0 && c.queue.bytes+p.size > c.config().BufferBytes {
+	if c.yields(p) || c.queue.bytes > 0 && c.queue.bytes+p.size > c.config().BufferBytes {
 		return false
 	}
 	if p.seq != 0 {
@@ -184,13 +184,20 @@ func (c *Client) fits(p *Pending) bool {
 	return c.windowOpen() && c.canNumber(p) && !c.delayed(p)
 }
 
-// delayed reports whether p has to wait for the throttle, or for a call that has been overtaken too often. That call
-// may itself be waiting for the backlog, which therefore does not yield.
+// patient reports whether p may be held back although the window and the buffer have space for it.
+func (c *Client) patient(p *Pending) bool {
+	return (!p.failFast || p.again) && !p.bypassesThrottle(c.numbers.Mode())
+}
+
+// delayed reports whether p has to wait for the throttle.
 func (c *Client) delayed(p *Pending) bool {
-	if p.bypassesThrottle(c.numbers.Mode()) || p.failFast && !p.again {
-		return false
-	}
-	return !c.limiter.Admit(len(c.open), time.Now()) || !p.postponed() && c.limiter.MustYield(&p.call)
+	return c.patient(p) && !c.limiter.Admit(len(c.open), time.Now())
+}
+
+// yields reports whether p has to wait for a call that has been overtaken too often. That call may itself be waiting
+// for the backlog, which therefore does not yield.
+func (c *Client) yields(p *Pending) bool {
+	return c.limiter.MustYield(&p.call) && c.patient(p) && !p.postponed()
 }
 
 // sheds reports whether p is a FailFast update for which the throttle leaves no capacity after the calls in the line.
