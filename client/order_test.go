@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -82,6 +84,64 @@ func TestFailFastDoesNotWaitForALargeUpdate(t *testing.T) {
 			succeed(c, p)
 		}
 	})
+}
+
+// countedContext counts how often waiting calls wake up, because they check their context each time.
+type countedContext struct {
+	context.Context
+	checks *atomic.Int64
+}
+
+func (c countedContext) Err() error {
+	c.checks.Add(1)
+	return c.Context.Err()
+}
+
+// Callers in a loop outnumber the capacity, and one large update gets priority. An update must not wake them all.
+func TestPriorityWakesFewCalls(t *testing.T) {
+	t.Parallel()
+	const callers, updates, batch = 1000, 4096, 32
+	for name, window := range map[string]int{"full window": 64, "full buffer": 1024} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := unconnected(t, window, func(cfg *Config) { cfg.UpdateBytes, cfg.BufferBytes = 100, 100 })
+				base, cancel := context.WithTimeout(t.Context(), time.Hour) // the client wraps a context without one
+				ctx, entered := countedContext{base, new(atomic.Int64)}, make(chan *Pending, callers)
+				var all sync.WaitGroup
+				for i := range callers {
+					all.Go(func() {
+						size := 1
+						if i == callers-1 {
+							size = 100
+						}
+						for ; ; size = 1 {
+							p, err := c.SubmitAsync(ctx, make([]byte, size))
+							if err != nil {
+								return
+							}
+							entered <- p
+							_, _ = p.Result()
+						}
+					})
+					synctest.Wait()
+				}
+				for range updates / batch {
+					for range batch {
+						succeed(c, <-entered)
+					}
+					synctest.Wait()
+				}
+				if each := ctx.checks.Load() / updates; each > callers/batch {
+					t.Errorf("%d wake-ups per update, want at most %d", each, callers/batch)
+				}
+				cancel()
+				for synctest.Wait(); len(entered) > 0; synctest.Wait() {
+					succeed(c, <-entered)
+				}
+				all.Wait()
+			})
+		})
+	}
 }
 
 func TestStuckQueryHoldsOthersBackOnlyBriefly(t *testing.T) {

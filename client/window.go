@@ -12,7 +12,14 @@ import (
 	"github.com/primebft/prime/internal/rpc/outcome"
 )
 
-// This file makes a call wait until the session window, the buffer and the limiter allow its update.
+// This file makes a call wait until the session window, the buffer and the limiter allow its update. A waiting call is
+// in one of these states. Only a watching call wakes up when an update ends.
+//
+//	state     the call waits for                                 it then
+//	in line   the turn                                           watches, with the turn
+//	watching  with the turn: the window, a number, the throttle  passes the turn on, and watches without it
+//	          without the turn: all these, and buffer space      becomes pending
+//	yielding  a watching call that has been overtaken too often  watches again; it keeps the turn meanwhile
 
 const (
 	// shedShare is the fraction of Config.Retry after which a FailFast update over the throttle's limit fails. The
@@ -33,7 +40,7 @@ func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
 		ctx, cancel = context.WithDeadline(ctx, p.expires)
 		defer cancel()
 	}
-	admitted := func() bool { return (p.again || c.windowOpen() && c.canNumber(p)) && !c.delayed(p) }
+	admitted := func() bool { return (p.again || c.windowOpen() && c.canNumber(p)) && !c.delayed(p) && !c.yields(p) }
 	// An urgent update must not queue behind those that the throttle delays, nor the backlog behind later calls.
 	if (p.seq == 0 || p.again) && (behind || !admitted()) && !p.route.Urgent && !p.postponed() {
 		c.awaitInLine(ctx, p, admitted) // a call that waits only for buffer space must not hold up smaller updates
@@ -58,7 +65,8 @@ func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
 }
 
 // behindLine reports whether free capacity belongs to calls that are in the line, and have not woken up yet. A resumed
-// update competes with them only under the throttle. A FailFast call never waits for the throttle; see sheds.
+// update competes with them only under the throttle. A FailFast call waits neither for the throttle (see sheds), nor
+// for a line that is yielding.
 func (c *Client) behindLine(p *Pending) bool {
 	if c.limiter.InLine() == 0 || p.bypassesThrottle(c.numbers.Mode()) || p.postponed() {
 		return false
@@ -66,18 +74,19 @@ func (c *Client) behindLine(p *Pending) bool {
 	if c.limiter.Throttled(time.Now()) {
 		return c.patient(p)
 	}
-	return !p.again
+	return !p.again && (c.patient(p) || !c.limiter.MustYield(&p.call))
 }
 
 // watchCapacity is like await, and limits how many updates overtake p meanwhile.
 func (c *Client) watchCapacity(ctx context.Context, p *Pending, ready func() bool) error {
-	stop := c.limiter.Watch(&p.call)
-	err := c.await(ctx, ready)
-	hadPriority := stop()
-	if hadPriority {
-		c.wake()
-	}
-	return err
+	resumed, stop := c.limiter.Watch(&p.call)
+	defer stop()
+	return c.awaitEvents(ctx, ready, func() <-chan struct{} {
+		if c.yields(p) {
+			return resumed
+		}
+		return c.nextChange()
+	})
 }
 
 // awaitInLine is like await, but first waits for the call's turn. The caller's next await reports any error.
@@ -100,6 +109,19 @@ func (c *Client) awaitInLine(ctx context.Context, p *Pending, ready func() bool)
 
 // await waits until ready returns true, or no update can be submitted. It releases c.mu meanwhile.
 func (c *Client) await(ctx context.Context, ready func() bool) error {
+	return c.awaitEvents(ctx, ready, c.nextChange)
+}
+
+// nextChange returns a channel that the next call of wake closes. The caller holds c.mu.
+func (c *Client) nextChange() <-chan struct{} {
+	if c.queueChanged == nil {
+		c.queueChanged = make(chan struct{})
+	}
+	return c.queueChanged
+}
+
+// awaitEvents is like await, but sleeps on the channel that next returns.
+func (c *Client) awaitEvents(ctx context.Context, ready func() bool, next func() <-chan struct{}) error {
 	for failure := c.claimFailure; ; {
 		if err := c.refusal(ctx); err != nil || ready() {
 			return err
@@ -107,10 +129,7 @@ func (c *Client) await(ctx context.Context, ready func() bool) error {
 		if c.claimFailure != failure {
 			return c.claimFailure
 		}
-		if c.queueChanged == nil {
-			c.queueChanged = make(chan struct{})
-		}
-		changed := c.queueChanged
+		changed := next()
 		c.mu.Unlock()
 		select {
 		case <-changed:

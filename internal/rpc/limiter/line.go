@@ -22,7 +22,8 @@ const MaxOvertakes = 256
 // watcher is a call that watches for capacity: it has the turn, or needs something that the line does not wait for.
 type watcher struct {
 	*Call
-	entered uint64 // line.entered when it began to watch
+	entered uint64        // line.entered when it began to watch
+	resumed chan struct{} // has a token when it may no longer have to yield
 }
 
 type waiter struct {
@@ -89,12 +90,29 @@ func (l *Limiter) InLine() int {
 	return 1 + l.line.waiters.Len()
 }
 
-// Watch records that a call watches for capacity, until stop is called. stop reports whether others had to yield to it.
-func (l *Limiter) Watch(call *Call) (stop func() (hadPriority bool)) {
-	place := l.line.watchers.PushBack(watcher{call, l.line.entered})
-	return func() bool {
-		defer l.line.watchers.Remove(place)
-		return l.line.priority() == call
+// Watch records that a call watches for capacity, until stop is called. While the call must yield, it sleeps on resumed.
+func (l *Limiter) Watch(call *Call) (resumed <-chan struct{}, stop func()) {
+	w := watcher{call, l.line.entered, make(chan struct{}, 1)}
+	place := l.line.watchers.PushBack(w)
+	return w.resumed, func() {
+		hadPriority := l.line.priority() == call
+		l.line.watchers.Remove(place)
+		if hadPriority {
+			l.line.resume()
+		}
+	}
+}
+
+// resume wakes the next call that has priority, or all watchers if there is none.
+func (l *line) resume() {
+	for e := l.watchers.Front(); e != nil; e = e.Next() {
+		select {
+		case e.Value.(watcher).resumed <- struct{}{}:
+		default:
+		}
+		if l.priority() != nil {
+			return
+		}
 	}
 }
 
