@@ -47,8 +47,8 @@ type Query struct {
 	// Patient keeps the query while the application works through a backlog towards From. A new query would need a
 	// later ordinal, and so never be answered while that backlog exceeds queryPatience.
 	Patient bool
-	// KeepsPlace, if it is set, reports whether the query should stay beyond queryPatience while others are answered.
-	// Such a query is exempt from the limit of its key, because its caller would only repeat it, behind newer ones.
+	// KeepsPlace, if it is set, reports whether the query should stay beyond queryPatience. Such a query is
+	// exempt from the limit of its key, because its caller would only repeat it, behind newer ones.
 	KeepsPlace func() bool
 
 	approaches func(ordinal uint64) bool // see Records.approaches; nil unless Patient
@@ -163,9 +163,8 @@ func (qs *queries) expire(w *waiting) {
 	if waits {
 		if !stays && w.From <= qs.asOf && w.taken != qs.taken {
 			qs.noteMiss()
-			stays = keepsPlace
 		}
-		if stays {
+		if stays = stays || keepsPlace; stays {
 			w.timer, w.taken = qs.clock.AfterFunc(qs.patience, func() { qs.expire(w) }), qs.taken
 		} else {
 			l := qs.lines[w.Key]
