@@ -154,10 +154,10 @@ func TestStuckQueryHoldsOthersBackOnlyBriefly(t *testing.T) {
 		} {
 			began := time.Now()
 			ctx, cancel := context.WithTimeout(t.Context(), x.timeout)
-			rs.awaitDeferred(ctx, 2*time.Second)
+			err := rs.awaitDeferred(ctx, 2*time.Second)
 			cancel()
-			if took := time.Since(began); took != x.want {
-				t.Errorf("with a timeout of %v, the query waited for %v, want %v", x.timeout, took, x.want)
+			if took := time.Since(began); took != x.want || err != nil {
+				t.Errorf("with a timeout of %v, the query waited for %v, want %v: %v", x.timeout, took, x.want, err)
 			}
 		}
 	})

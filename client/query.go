@@ -52,7 +52,7 @@ type Answer struct {
 // Concurrent writes can keep the replicas' answers from matching. Query then submits the payload as an update, and can
 // fail like Submit. With a read-only key, it retries instead, and returns [ErrAnswersDiffer] when it times out.
 //
-// While the replicas are too busy for earlier queries, a new one waits for those, for up to a quarter of its timeout.
+// While the replicas are too busy for earlier queries, a new one waits for those, as long as they keep finishing.
 //
 // If the context has no deadline, Config.Timeout applies. The error is [ErrNoQuery], [ErrQueriesUnsupported],
 // [ErrNotReader], [ErrOversized], [ErrAnswerTooLarge], [ErrClosed], or the context's error with each replica's last
@@ -66,25 +66,64 @@ func (c *Client) Query(ctx context.Context, payload []byte) (Answer, error) {
 		ctx, cancel = context.WithTimeout(ctx, c.callTimeout())
 		defer cancel()
 	}
-	c.readings.awaitDeferred(ctx, c.retryInterval())
-	opts := []Option{FailFast()}
+	if err := c.readings.awaitDeferred(ctx, c.retryInterval()); err != nil {
+		return Answer{}, fmt.Errorf("client: the replicas are too busy with this client's earlier queries: %w", err)
+	}
+	order := c.orderPromptly
 	for mayOrder := true; ; {
-		a, err := c.read(ctx, payload, mayOrder)
-		if errors.Is(err, errChanged) {
-			continue
-		}
+		a, err := c.readAnyEpoch(ctx, payload, mayOrder)
 		if !errors.Is(err, errUnequal) {
 			return a, err
 		}
-		switch r, err := c.Submit(ctx, payload, opts...); {
-		case err == nil:
-			return Answer{Epoch: r.Epoch, Ordinal: r.Ordinal, Ordered: true, Value: r.Value}, nil
+		switch a, err := order(ctx, payload); {
 		case errors.Is(err, ErrNotAdmitted):
 			mayOrder = false
 		case errors.Is(err, ErrOverloaded):
-			opts = nil // the next attempt waits for its turn
+			order = c.orderWhileReading
 		case !errors.Is(err, ErrSessionExpired): // that passes
-			return Answer{}, err
+			return a, err
+		}
+	}
+}
+
+// orderPromptly submits a query as an update, unless the cluster is overloaded.
+func (c *Client) orderPromptly(ctx context.Context, payload []byte) (Answer, error) {
+	return orderedAnswer(c.Submit(ctx, payload, FailFast()))
+}
+
+// orderWhileReading submits a query as an update that waits for its turn. Meanwhile it keeps reading, because the
+// answers may become equal before an overload ends.
+func (c *Client) orderWhileReading(ctx context.Context, payload []byte) (Answer, error) {
+	both, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var read Answer
+	var readErr error
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		defer cancel()
+		read, readErr = c.readAnyEpoch(both, payload, false)
+	})
+	ordered, err := orderedAnswer(c.Submit(both, payload))
+	cancel()
+	reader.Wait()
+	if err != nil && (ctx.Err() != nil || !errors.Is(readErr, context.Canceled)) {
+		return read, readErr
+	}
+	return ordered, err
+}
+
+func orderedAnswer(r Result, err error) (Answer, error) {
+	if err != nil {
+		return Answer{}, err
+	}
+	return Answer{Epoch: r.Epoch, Ordinal: r.Ordinal, Ordered: true, Value: r.Value}, nil
+}
+
+// readAnyEpoch is like read, and starts again in each new epoch.
+func (c *Client) readAnyEpoch(ctx context.Context, payload []byte, mayOrder bool) (Answer, error) {
+	for {
+		if a, err := c.read(ctx, payload, mayOrder); !errors.Is(err, errChanged) {
+			return a, err
 		}
 	}
 }
@@ -173,19 +212,17 @@ type readings struct {
 // awaitDeferred holds a new query back while earlier ones are deferred. A repeated query joins the end of the replicas'
 // queues, so new ones could otherwise overtake it until its deadline.
 //
-// The wait ends if no deferred query has finished for the given time, because the replicas may lack space only for its
-// large answer. It takes at most a quarter of the time until the context's deadline.
-func (rs *readings) awaitDeferred(ctx context.Context, patience time.Duration) {
+// The wait ends if no deferred query has finished for the given time, or for a quarter of the time until the context's
+// deadline, because the replicas may lack space only for its large answer. The error is the context's.
+func (rs *readings) awaitDeferred(ctx context.Context, patience time.Duration) error {
+	deadline, _ := ctx.Deadline()
+	patience = min(patience, time.Until(deadline)/4)
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	resumed := rs.resumed
-	if resumed == nil {
-		return
-	}
-	deadline, _ := ctx.Deadline()
-	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/4)
-	defer cancel()
-	for rs.resumed == resumed && ctx.Err() == nil && time.Since(rs.progress) < patience {
+	for resumed := rs.resumed; resumed != nil && rs.resumed == resumed && time.Since(rs.progress) < patience; {
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
 		stuck := time.After(patience - time.Since(rs.progress))
 		rs.mu.Unlock()
 		select {
@@ -195,6 +232,7 @@ func (rs *readings) awaitDeferred(ctx context.Context, patience time.Duration) {
 		}
 		rs.mu.Lock()
 	}
+	return nil
 }
 
 // noteDeferred records a change of reading.deferred.

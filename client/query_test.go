@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
@@ -162,6 +163,47 @@ func testQueryIsOrdered(t *testing.T) {
 	}
 	if _, err = rita.Submit(t.Context(), []byte("x")); !errors.Is(err, client.ErrNotAdmitted) || only.Executed() != 0 {
 		t.Errorf("a reader submits: %v", err)
+	}
+}
+
+// TestQueryDuringOverload: the replicas refuse updates, and their answers differ. The query succeeds when either ends.
+func TestQueryDuringOverload(t *testing.T) {
+	const brief, never = 4 * time.Second, time.Hour
+	for name, x := range map[string]struct {
+		differ, refuse time.Duration
+		want           error
+	}{
+		"answers converge": {brief, never, nil},
+		"overload ends":    {never, brief, nil},
+		"neither":          {never, never, context.DeadlineExceeded},
+	} {
+		t.Run(name, func(t *testing.T) {
+			vtime.Test(t, func(t *testing.T) {
+				began := time.Now()
+				cluster := readable(t, four(), true, func(i int, q query, a *answer) {
+					if time.Since(began) < x.differ {
+						unequal(i, q, a)
+					}
+				})
+				for _, r := range cluster.Replicas {
+					r.OnSubmit = func(wire.Update) error {
+						if time.Since(began) < x.refuse {
+							return gateway.ErrOverloaded
+						}
+						return nil
+					}
+				}
+				cfg := configOf(cluster, "alice")
+				cfg.Retry, cfg.Timeout = 2*time.Second, 30*time.Second
+				a, err := dial(t, cfg).Query(t.Context(), []byte("q"))
+				if !errors.Is(err, x.want) || a.Ordered != (x.refuse == brief) {
+					t.Errorf("%+v, %v; want the error %v", a, err, x.want)
+				}
+				if err == nil && (string(a.Value) != "ok:q" || time.Since(began) > 2*brief) {
+					t.Errorf("%q after %v", a.Value, time.Since(began))
+				}
+			})
+		})
 	}
 }
 

@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -34,7 +35,10 @@ func checkNoCallStarves(t *testing.T, callers, rounds int64, call func() error) 
 }
 
 // costly is an application that takes time for updates and queries.
-type costly struct{ app.Pages }
+type costly struct {
+	app.Pages
+	query time.Duration
+}
 
 func (*costly) Deliver(batch []app.Record) [][]byte {
 	for _, r := range batch {
@@ -45,25 +49,27 @@ func (*costly) Deliver(batch []app.Record) [][]byte {
 	return make([][]byte, len(batch))
 }
 
-func (*costly) Query([]byte) ([]byte, bool) {
-	<-time.After(23 * time.Millisecond)
+func (a *costly) Query([]byte) ([]byte, bool) {
+	<-time.After(a.query)
 	return nil, true
 }
 
-func runCostly(t *testing.T, test func(*testing.T, *primetest.Cluster[*costly])) {
+const briefQuery = 23 * time.Millisecond
+
+func runCostly(t *testing.T, query time.Duration, test func(*testing.T, *primetest.Cluster[*costly])) {
 	if testing.Short() {
 		t.Skip("makes many calls")
 	}
 	defer vfs.Mount("/m", memfs.New("/m"))()
 	vtime.TestOn(t, memnet.New(), func(t *testing.T) {
-		test(t, primetest.New(inMemory{t}, func(int, string) (*costly, error) { return new(costly), nil },
+		test(t, primetest.New(inMemory{t}, func(int, string) (*costly, error) { return &costly{query: query}, nil },
 			primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.AnyReader = true })))
 	})
 }
 
 // There are more callers than the session window allows.
 func TestEmbeddedCallsAreNotStarved(t *testing.T) {
-	runCostly(t, func(t *testing.T, c *primetest.Cluster[*costly]) {
+	runCostly(t, briefQuery, func(t *testing.T, c *primetest.Cluster[*costly]) {
 		replica := c.Replica(2)
 		checkNoCallStarves(t, 2200, 2, func() error {
 			_, err := replica.Submit(t.Context(), []byte("x"))
@@ -72,23 +78,29 @@ func TestEmbeddedCallsAreNotStarved(t *testing.T) {
 	})
 }
 
-// The queue is longer than the second for which a client's query waits.
+// The queue, or even one query, takes longer than the second for which a client's query waits.
 func TestEmbeddedQueriesAreNotStarved(t *testing.T) {
-	runCostly(t, func(t *testing.T, c *primetest.Cluster[*costly]) {
-		replica := c.Replica(2)
-		checkNoCallStarves(t, 150, 2, func() error {
-			_, err := replica.Query(t.Context(), nil)
-			return err
+	for query, callers := range map[time.Duration]int64{briefQuery: 150, 1300 * time.Millisecond: 10} {
+		t.Run(query.String(), func(t *testing.T) {
+			runCostly(t, query, func(t *testing.T, c *primetest.Cluster[*costly]) {
+				replica := c.Replica(2)
+				checkNoCallStarves(t, callers, 2, func() error {
+					_, err := replica.Query(t.Context(), nil)
+					return err
+				})
+			})
 		})
-	})
+	}
 }
 
-// A query can wait for the earlier deferred ones, and then be the last of its own group.
+// A query can wait for the earlier deferred ones, and then be the last of its own group. The timeout allows for that.
 func TestRemoteQueriesAreNotStarved(t *testing.T) {
-	runCostly(t, func(t *testing.T, c *primetest.Cluster[*costly]) {
+	runCostly(t, briefQuery, func(t *testing.T, c *primetest.Cluster[*costly]) {
 		conn := c.Client()
 		checkNoCallStarves(t, 150, 3, func() error {
-			_, err := conn.Query(t.Context(), nil)
+			ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
+			defer cancel()
+			_, err := conn.Query(ctx, nil)
 			return err
 		})
 	})
