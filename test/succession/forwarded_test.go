@@ -179,6 +179,25 @@ func TestForwardedPartiesOutlastRotationsAndRestarts(t *testing.T) {
 	})
 }
 
+// The files have both addresses, of which the announced one is silent. Then no replica has its former key.
+func TestForwardedPartiesOutlastRotationOfAllKeys(t *testing.T) {
+	runForwarded(t, func(t *testing.T, f forwarded) {
+		f.change(settingChange("name=first"))
+		f.runParties()
+		f.renewKeys(1, 2, 3, 4)
+		cfg := client.FromCluster(f.saved(clientDir), client.NewKey())
+		cfg.ClusterFile = clusterdir.File(clientDir)
+		conn, err := client.Dial(f.limit(5*time.Second), cfg)
+		f.must(err)
+		conn.Close()
+		_, err = f.manager.Backup(f.limit(time.Minute), root+"/backup", manage.BackupOptions{})
+		f.must(err)
+		f.change(settingChange("name=second"))
+		f.runParties()
+		f.wantSaved(f.tunnels, clientDir, followerDir, operatorDir)
+	})
+}
+
 // Two tunnels fail during a rotation. One of those replicas is reachable at its announced address meanwhile.
 func TestOutageKeepsForwardedAddresses(t *testing.T) {
 	runForwarded(t, func(t *testing.T, f forwarded) {

@@ -3,6 +3,7 @@ package addressbook
 import (
 	"context"
 	"crypto/ed25519"
+	"errors"
 	"fmt"
 	"time"
 )
@@ -14,6 +15,9 @@ const (
 	// shortHeadStart replaces it if the member last answered at the second address.
 	shortHeadStart = 250 * time.Millisecond
 )
+
+// ErrOtherKey matches the error of an attempt that was answered with another key than the member's.
+var ErrOtherKey = errors.New("the address answers with another key")
 
 // Dial connects to a member at one of its Candidates, and records which. connect must fail unless the peer proves the
 // key. discard closes a connection that is not needed.
@@ -28,6 +32,9 @@ func Dial[C any](ctx context.Context, b *Book, key ed25519.PublicKey, address st
 
 // First returns the first success at a member's Candidates. It tries the second when the first has failed, or has had
 // its head start. try must return when its context ends.
+//
+// ErrOtherKey is a sign of a later epoch, which a silent address must not hide until the caller's deadline. After that
+// error, the other address gets only a head start, or twice the time of the failed attempt if that is longer.
 func First[T any](ctx context.Context, b *Book, key ed25519.PublicKey, address string,
 	try func(context.Context, string) (T, error), discard func(T)) (result T, at string, err error) {
 	addresses := b.Candidates(key, address)
@@ -41,20 +48,25 @@ func First[T any](ctx context.Context, b *Book, key ed25519.PublicKey, address s
 	if b.Current(key, address) == addresses[1] {
 		wait = shortHeadStart
 	}
-	if end, ok := ctx.Deadline(); ok {
-		wait = min(wait, time.Until(end)/2)
+	attempt := func(address string) (T, error) {
+		began := time.Now()
+		result, err := try(ctx, address)
+		if errors.Is(err, ErrOtherKey) {
+			time.AfterFunc(withinDeadline(ctx, max(headStart, 2*time.Since(began))), cancel)
+		}
+		return result, err
 	}
 	var second T
 	var secondErr error
 	done := make(chan struct{})
 	trySecond := func() {
 		defer close(done)
-		if second, secondErr = try(ctx, addresses[1]); secondErr == nil {
+		if second, secondErr = attempt(addresses[1]); secondErr == nil {
 			cancel()
 		}
 	}
-	timer := time.AfterFunc(wait, trySecond)
-	result, err = try(ctx, addresses[0])
+	timer := time.AfterFunc(withinDeadline(ctx, wait), trySecond)
+	result, err = attempt(addresses[0])
 	started := !timer.Stop()
 	if err == nil {
 		if cancel(); started {
@@ -71,4 +83,12 @@ func First[T any](ctx context.Context, b *Book, key ed25519.PublicKey, address s
 		return result, "", fmt.Errorf("%w; %w", err, secondErr)
 	}
 	return second, addresses[1], nil
+}
+
+// withinDeadline shortens a wait to half of the context's remaining time.
+func withinDeadline(ctx context.Context, wait time.Duration) time.Duration {
+	if end, ok := ctx.Deadline(); ok {
+		return min(wait, time.Until(end)/2)
+	}
+	return wait
 }

@@ -13,6 +13,7 @@ import (
 	"math/big"
 	"time"
 
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -101,6 +102,9 @@ type OtherKeyError struct {
 func (e *OtherKeyError) Error() string {
 	return fmt.Sprintf("the server has key %x: %x is expected", e.Has[:], []byte(e.Expected))
 }
+
+// Is matches addressbook.ErrOtherKey.
+func (*OtherKeyError) Is(target error) bool { return target == addressbook.ErrOtherKey }
 
 // PeerKey is the Ed25519 key that the other side proved to have.
 func PeerKey(cs tls.ConnectionState) (id wire.ClientID, err error) {
