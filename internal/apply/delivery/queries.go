@@ -47,8 +47,8 @@ type Query struct {
 	// Patient keeps the query while the application works through a backlog towards From. A new query would need a
 	// later ordinal, and so never be answered while that backlog exceeds queryPatience.
 	Patient bool
-	// KeepsPlace, if it is set, reports whether the query should stay beyond queryPatience. Such a query is
-	// exempt from the limit of its key, because its caller would only repeat it, behind newer ones.
+	// KeepsPlace, if it is set, reports whether the query should stay beyond queryPatience, behind other queries.
+	// Such a query is exempt from the limit of its key, because its caller would only repeat it, behind newer ones.
 	KeepsPlace func() bool
 
 	approaches func(ordinal uint64) bool // see Records.approaches; nil unless Patient
@@ -161,10 +161,13 @@ func (qs *queries) expire(w *waiting) {
 	qs.mu.Lock()
 	waits := !qs.closed && w.timer != nil
 	if waits {
-		if !stays && w.From <= qs.asOf && w.taken != qs.taken {
-			qs.noteMiss()
+		if !stays && w.From <= qs.asOf { // a later ordinal may never come, because a view change can lower a read index
+			if w.taken != qs.taken {
+				qs.noteMiss()
+			}
+			stays = keepsPlace
 		}
-		if stays = stays || keepsPlace; stays {
+		if stays {
 			w.timer, w.taken = qs.clock.AfterFunc(qs.patience, func() { qs.expire(w) }), qs.taken
 		} else {
 			l := qs.lines[w.Key]

@@ -194,6 +194,23 @@ func TestQueriesExpire(t *testing.T) {
 	}
 }
 
+// A view change can lower the read index, so a query must not keep its place for an ordinal that has not come.
+func TestQueryKeepsItsPlaceOnlyBehindOthers(t *testing.T) {
+	t.Parallel()
+	r := newRoom(t)
+	r.ask(1, 10, nil)
+	r.next(10)
+	for from, want := range map[uint64]bool{10: true, 11: false} {
+		stays := true
+		r.add(Query{From: from, KeepsPlace: func() bool { return true }, Then: func(Answer) { stays = false }})
+		line := r.lines[[32]byte{}].waiting
+		r.expire(line[len(line)-1])
+		if stays != want {
+			t.Errorf("the query for ordinal %d stays: %v, want %v", from, stays, want)
+		}
+	}
+}
+
 // TestQueriesStarveNoRecords: however many queries wait, a record waits for one turn of them.
 func TestQueriesStarveNoRecords(t *testing.T) {
 	t.Parallel()
