@@ -157,3 +157,29 @@ func TestEditedAddressOfAMovedMemberIsKept(t *testing.T) {
 		t.Errorf("the addresses are %s", got)
 	}
 }
+
+// The party's own address answers with another key. The announced one is slow, or silent.
+func TestDialAfterAnotherKey(t *testing.T) {
+	for delay, want := range map[time.Duration]error{4 * time.Second: nil, time.Hour: ErrOtherKey} {
+		synctest.Test(t, func(t *testing.T) {
+			b := New(cluster("tunnel"), nil)
+			b.Enter(cluster("announced"), true)
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			_, err := Dial(ctx, b, key(1), "tunnel:1", func(ctx context.Context, at string) (string, error) {
+				if at == "tunnel:1" {
+					return "", ErrOtherKey
+				}
+				select {
+				case <-time.After(delay):
+					return at, nil
+				case <-ctx.Done():
+					return "", ctx.Err()
+				}
+			}, func(string) {})
+			if !errors.Is(err, want) || errors.Is(err, context.Canceled) || ctx.Err() != nil {
+				t.Errorf("with a delay of %v: %v, want %v before the deadline", delay, err, want)
+			}
+		})
+	}
+}

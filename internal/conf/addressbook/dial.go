@@ -19,6 +19,8 @@ const (
 // ErrOtherKey matches the error of an attempt that was answered with another key than the member's.
 var ErrOtherKey = errors.New("the address answers with another key")
 
+var errSilent = errors.New("no response")
+
 // Dial connects to a member at one of its Candidates, and records which. connect must fail unless the peer proves the
 // key. discard closes a connection that is not needed.
 func Dial[C any](ctx context.Context, b *Book, key ed25519.PublicKey, address string,
@@ -34,7 +36,7 @@ func Dial[C any](ctx context.Context, b *Book, key ed25519.PublicKey, address st
 // its head start. try must return when its context ends.
 //
 // ErrOtherKey is a sign of a later epoch, which a silent address must not hide until the caller's deadline. After that
-// error, the other address gets only a head start, or twice the time of the failed attempt if that is longer.
+// error, the other address gets only half of the remaining time.
 func First[T any](ctx context.Context, b *Book, key ed25519.PublicKey, address string,
 	try func(context.Context, string) (T, error), discard func(T)) (result T, at string, err error) {
 	addresses := b.Candidates(key, address)
@@ -42,17 +44,22 @@ func First[T any](ctx context.Context, b *Book, key ed25519.PublicKey, address s
 		result, err = try(ctx, addresses[0])
 		return result, addresses[0], err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
 	wait := headStart
 	if b.Current(key, address) == addresses[1] {
 		wait = shortHeadStart
 	}
+	if end, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(end)/2)
+	}
 	attempt := func(address string) (T, error) {
-		began := time.Now()
 		result, err := try(ctx, address)
-		if errors.Is(err, ErrOtherKey) {
-			time.AfterFunc(withinDeadline(ctx, max(headStart, 2*time.Since(began))), cancel)
+		if end, ok := ctx.Deadline(); ok && errors.Is(err, ErrOtherKey) {
+			time.AfterFunc(time.Until(end)/2, func() { cancel(errSilent) })
+		}
+		if err != nil && context.Cause(ctx) == errSilent {
+			err = fmt.Errorf("%s: %w", address, errSilent) // the caller has not cancelled
 		}
 		return result, err
 	}
@@ -62,14 +69,14 @@ func First[T any](ctx context.Context, b *Book, key ed25519.PublicKey, address s
 	trySecond := func() {
 		defer close(done)
 		if second, secondErr = attempt(addresses[1]); secondErr == nil {
-			cancel()
+			cancel(nil)
 		}
 	}
-	timer := time.AfterFunc(withinDeadline(ctx, wait), trySecond)
+	timer := time.AfterFunc(wait, trySecond)
 	result, err = attempt(addresses[0])
 	started := !timer.Stop()
 	if err == nil {
-		if cancel(); started {
+		if cancel(nil); started {
 			if <-done; secondErr == nil {
 				discard(second)
 			}
@@ -83,12 +90,4 @@ func First[T any](ctx context.Context, b *Book, key ed25519.PublicKey, address s
 		return result, "", fmt.Errorf("%w; %w", err, secondErr)
 	}
 	return second, addresses[1], nil
-}
-
-// withinDeadline shortens a wait to half of the context's remaining time.
-func withinDeadline(ctx context.Context, wait time.Duration) time.Duration {
-	if end, ok := ctx.Deadline(); ok {
-		return min(wait, time.Until(end)/2)
-	}
-	return wait
 }

@@ -183,7 +183,7 @@ func (p *poll) askMember(ctx context.Context, r config.Replica, trusted Roster) 
 				return got, err
 			}
 			doubtful.CompareAndSwap(nil, &got)
-			return got, addressbook.ErrOtherKey
+			return got, ErrUnconfirmed
 		}, func(response) {})
 	if other := doubtful.Load(); err != nil && other != nil {
 		return *other, nil
