@@ -7,13 +7,15 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/primebft/prime/internal/rpc/limiter"
 )
 
 // startCall calls SubmitAsync on another goroutine. The channel receives the update once it is pending.
-func startCall(t *testing.T, c *Client, size int) <-chan *Pending {
+func startCall(t *testing.T, c *Client, size int, opts ...Option) <-chan *Pending {
 	entered := make(chan *Pending, 1)
 	go func() {
-		p, _ := c.SubmitAsync(t.Context(), make([]byte, size))
+		p, _ := c.SubmitAsync(t.Context(), make([]byte, size), opts...)
 		entered <- p
 	}()
 	synctest.Wait()
@@ -82,6 +84,36 @@ func TestFailFastDoesNotWaitForALargeUpdate(t *testing.T) {
 				t.Fatalf("call %d returned after %v: %v", i, time.Since(began), err)
 			}
 			succeed(c, p)
+		}
+	})
+}
+
+// A FailFast call joins the line at a full window, behind a call that yields to a large update. Then the window opens.
+func TestFailFastDoesNotWaitForAYieldingLine(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, 300, func(cfg *Config) { cfg.UpdateBytes, cfg.BufferBytes = 10, 15 })
+		var early []*Pending
+		for range 100 {
+			early = append(early, <-startCall(t, c, 0))
+		}
+		startCall(t, c, 10)
+		large := startCall(t, c, 10)
+		for i := range limiter.MaxOvertakes {
+			if i >= 199 { // the window is full
+				succeed(c, early[0])
+				early = early[1:]
+			}
+			<-startCall(t, c, 0)
+		}
+		yielding, failFast := startCall(t, c, 0), startCall(t, c, 1, FailFast())
+		if len(failFast) > 0 {
+			t.Fatal("the window is not full")
+		}
+		succeed(c, early[0])
+		synctest.Wait()
+		if len(failFast) != 1 || len(yielding)+len(large) != 0 {
+			t.Errorf("entered: %d FailFast calls and %d others, want 1 and 0", len(failFast), len(yielding)+len(large))
 		}
 	})
 }

@@ -56,7 +56,7 @@ type Answer struct {
 //
 // If the context has no deadline, Config.Timeout applies. The error is [ErrNoQuery], [ErrQueriesUnsupported],
 // [ErrNotReader], [ErrOversized], [ErrAnswerTooLarge], [ErrClosed], or the context's error with each replica's last
-// response. Retrying is always safe.
+// response, if the query was sent. Retrying is always safe.
 func (c *Client) Query(ctx context.Context, payload []byte) (Answer, error) {
 	if most := c.config().UpdateBytes; len(payload) > most {
 		return Answer{}, fmt.Errorf("%w: a query of %d bytes; the cluster's limit is %d", ErrOversized, len(payload), most)

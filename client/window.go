@@ -13,13 +13,15 @@ import (
 )
 
 // This file makes a call wait until the session window, the buffer and the limiter allow its update. A waiting call is
-// in one of these states. Only a watching call wakes up when an update ends.
+// in one of these states. The end of an update wakes only the watching calls, and the one that has the turn.
 //
 //	state     the call waits for                                 it then
 //	in line   the turn                                           watches, with the turn
 //	watching  with the turn: the window, a number, the throttle  passes the turn on, and watches without it
 //	          without the turn: all these, and buffer space      becomes pending
-//	yielding  a watching call that has been overtaken too often  watches again; it keeps the turn meanwhile
+//	yielding  a watching call that has been overtaken too often  watches again
+//
+// A yielding call keeps the turn, so that the line keeps its order, unless a FailFast call is in the line.
 
 const (
 	// shedShare is the fraction of Config.Retry after which a FailFast update over the throttle's limit fails. The
@@ -40,12 +42,14 @@ func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
 		ctx, cancel = context.WithDeadline(ctx, p.expires)
 		defer cancel()
 	}
-	admitted := func() bool { return (p.again || c.windowOpen() && c.canNumber(p)) && !c.delayed(p) && !c.yields(p) }
+	admitted := func() bool {
+		return (p.again || c.windowOpen() && c.canNumber(p)) && !c.delayed(p) && (!c.yields(p) || c.failFastInLine > 0)
+	}
 	// An urgent update must not queue behind those that the throttle delays, nor the backlog behind later calls.
 	if (p.seq == 0 || p.again) && (behind || !admitted()) && !p.route.Urgent && !p.postponed() {
 		c.awaitInLine(ctx, p, admitted) // a call that waits only for buffer space must not hold up smaller updates
 	}
-	err := c.watchCapacity(ctx, p, func() bool { return c.fits(p) })
+	err := c.watchCapacity(ctx, p, func() bool { return c.fits(p) }, func() bool { return c.yields(p) })
 	now := time.Now()
 	late := err == nil && c.limiter.TooLate(&p.call, now) || errors.Is(err, context.DeadlineExceeded)
 	if late {
@@ -77,20 +81,20 @@ func (c *Client) behindLine(p *Pending) bool {
 	return !p.again && (c.patient(p) || !c.limiter.MustYield(&p.call))
 }
 
-// watchCapacity is like await, and limits how many updates overtake p meanwhile.
-func (c *Client) watchCapacity(ctx context.Context, p *Pending, ready func() bool) error {
+// watchCapacity is like await, and limits how many updates overtake p meanwhile. While dormant returns true, only the
+// end of another call's priority wakes p.
+func (c *Client) watchCapacity(ctx context.Context, p *Pending, ready, dormant func() bool) error {
 	resumed, stop := c.limiter.Watch(&p.call)
 	defer stop()
-	return c.awaitEvents(ctx, ready, func() <-chan struct{} {
-		if c.yields(p) {
-			return resumed
-		}
-		return c.nextChange()
-	})
+	return c.awaitEvents(ctx, ready, dormant, resumed)
 }
 
 // awaitInLine is like await, but first waits for the call's turn. The caller's next await reports any error.
 func (c *Client) awaitInLine(ctx context.Context, p *Pending, ready func() bool) {
+	if p.failFast {
+		c.failFastInLine++
+		defer func() { c.failFastInLine-- }()
+	}
 	ticket, hasTurn := c.limiter.TakeTurn(&p.call)
 	if !hasTurn {
 		c.mu.Unlock()
@@ -102,26 +106,20 @@ func (c *Client) awaitInLine(ctx context.Context, p *Pending, ready func() bool)
 		hasTurn = c.limiter.LeaveLine(ticket)
 	}
 	if hasTurn {
-		_ = c.watchCapacity(ctx, p, ready)
+		_ = c.watchCapacity(ctx, p, ready, never)
 		c.limiter.PassTurn(time.Now())
 	}
 }
 
 // await waits until ready returns true, or no update can be submitted. It releases c.mu meanwhile.
 func (c *Client) await(ctx context.Context, ready func() bool) error {
-	return c.awaitEvents(ctx, ready, c.nextChange)
+	return c.awaitEvents(ctx, ready, never, nil)
 }
 
-// nextChange returns a channel that the next call of wake closes. The caller holds c.mu.
-func (c *Client) nextChange() <-chan struct{} {
-	if c.queueChanged == nil {
-		c.queueChanged = make(chan struct{})
-	}
-	return c.queueChanged
-}
+func never() bool { return false }
 
-// awaitEvents is like await, but sleeps on the channel that next returns.
-func (c *Client) awaitEvents(ctx context.Context, ready func() bool, next func() <-chan struct{}) error {
+// awaitEvents is like await, and also wakes up for resumed. It ignores changes of the queue while dormant returns true.
+func (c *Client) awaitEvents(ctx context.Context, ready, dormant func() bool, resumed <-chan struct{}) error {
 	for failure := c.claimFailure; ; {
 		if err := c.refusal(ctx); err != nil || ready() {
 			return err
@@ -129,10 +127,17 @@ func (c *Client) awaitEvents(ctx context.Context, ready func() bool, next func()
 		if c.claimFailure != failure {
 			return c.claimFailure
 		}
-		changed := next()
+		if c.queueChanged == nil {
+			c.queueChanged = make(chan struct{})
+		}
+		changed := c.queueChanged
+		if dormant() {
+			changed = nil
+		}
 		c.mu.Unlock()
 		select {
 		case <-changed:
+		case <-resumed:
 		case <-ctx.Done():
 		}
 		c.mu.Lock()

@@ -90,7 +90,7 @@ func (l *Limiter) InLine() int {
 	return 1 + l.line.waiters.Len()
 }
 
-// Watch records that a call watches for capacity, until stop is called. While the call must yield, it sleeps on resumed.
+// Watch records that a call watches for capacity, until stop is called. A call that must yield sleeps on resumed.
 func (l *Limiter) Watch(call *Call) (resumed <-chan struct{}, stop func()) {
 	w := watcher{call, l.line.entered, make(chan struct{}, 1)}
 	place := l.line.watchers.PushBack(w)
