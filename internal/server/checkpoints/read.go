@@ -48,7 +48,7 @@ func (s *Service) Initial() (*effect.State, wire.Digest, error) {
 // RecallInitial waits for the disk.
 func (s *Service) RecallInitial() error {
 	if s.o.Began > 0 {
-		if first, d := s.At(s.o.Began), s.forced(); d == nil || first.Digest == d.Change.Survivors.Digest {
+		if first := s.StoredInitial(); first.Ordinal != 0 {
 			s.Known(first)
 		}
 		return nil

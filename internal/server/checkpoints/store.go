@@ -60,6 +60,14 @@ func (s *Service) At(ordinal uint64) transfer.Target {
 // Has reports whether the checkpoint of an ordinal is stored.
 func (s *Service) Has(ordinal uint64) bool { return s.At(ordinal).Ordinal != 0 }
 
+// StoredInitial returns the checkpoint with which this replica has entered a later epoch; zero if it is not stored.
+func (s *Service) StoredInitial() transfer.Target {
+	if first, d := s.At(s.o.Began), s.forced(); d == nil || first.Digest == d.Change.Survivors.Digest {
+		return first
+	}
+	return transfer.Target{}
+}
+
 // Beyond returns the newest checkpoint if it is after an ordinal and the epoch's start, and not known to be wrong.
 func (s *Service) Beyond(ordinal uint64) transfer.Target {
 	if all := s.store.List(); len(all) > 0 {

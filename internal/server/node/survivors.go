@@ -67,6 +67,13 @@ func (l *loop) seal() (r sealResult) {
 	if t := l.checkpoints.At(executed); t.Ordinal != 0 && !l.host.IsOver() { // the last one has the next epoch's form
 		return sealResult{target: t}
 	}
+	// After a restart with an empty log, the replica loads no state until a quorum answers. One that is known to have
+	// lost its log may have had a newer state, and offers none.
+	if executed == 0 && l.state.phase() == asking && l.start.plan.Role == membership.Signs {
+		if t := l.checkpoints.StoredInitial(); t.Ordinal != 0 {
+			return sealResult{target: t}
+		}
+	}
 	// A crash can lose the end of the log but keep a checkpoint of it, and the store then accepts no older one. Before
 	// phase running, the store may still have checkpoints of another epoch or of a discarded history.
 	t := l.checkpoints.Beyond(executed)

@@ -72,16 +72,21 @@ func (r *replica) begin() {
 	r.sim.Logf("%s: %s waits for a state transfer", m, r)
 }
 
-// inherited is the checkpoint with which the epoch begins; nil if this machine does not have it.
+// inherited is storedInitial, and removes the checkpoints that a forced reconfiguration has rolled back.
 func (r *replica) inherited() *driver.Checkpoint {
-	m := r.machine
-	d := r.epoch.Forced
-	if d == nil {
-		return m.Checkpoints.Find(m.dir.ending.Before(r.epoch.Cluster.Epoch))
+	if d := r.epoch.Forced; d != nil {
+		r.machine.Checkpoints.Remove(func(c *driver.Checkpoint) bool { return c.Ordinal > d.Change.Survivors.Ordinal })
 	}
-	from := d.Change.Survivors
-	m.Checkpoints.Remove(func(c *driver.Checkpoint) bool { return c.Ordinal > from.Ordinal })
-	return m.Checkpoints.Match(from.Ordinal, from.Digest)
+	return r.storedInitial()
+}
+
+// storedInitial is the checkpoint with which the epoch begins; nil if this machine does not have it.
+func (r *replica) storedInitial() *driver.Checkpoint {
+	m := r.machine
+	if d := r.epoch.Forced; d != nil {
+		return m.Checkpoints.Match(d.Change.Survivors.Ordinal, d.Change.Survivors.Digest)
+	}
+	return m.Checkpoints.Find(m.dir.ending.Before(r.epoch.Cluster.Epoch))
 }
 
 // corrupt starts a Byzantine replica, which has no stored state and installs a checkpoint of its peers.

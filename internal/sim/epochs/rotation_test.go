@@ -71,7 +71,7 @@ func (a *absence) crashWhileLeaving(m *machine) {
 }
 
 // TestRescueAwaitsReleasedSurvivor loses the quorum between two epochs. One survivor has restarted in the next epoch,
-// where it offers no state. The other must be released from the ended epoch, and the cluster must continue from it.
+// where its start cannot finish. The other must be released from the ended epoch, and continue with it.
 func TestRescueAwaitsReleasedSurvivor(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
@@ -88,5 +88,25 @@ func TestRescueAwaitsReleasedSurvivor(t *testing.T) {
 	})
 	if a.Violation != nil || a.newest.Forced == nil || !m[1].activeIn(a.newest) {
 		t.Errorf("the cluster did not continue with the released survivor: %+v", a.Violation)
+	}
+}
+
+// TestRescueFromRestartedSurvivor has one survivor, which has restarted in the next epoch before it had a log there.
+func TestRescueFromRestartedSurvivor(t *testing.T) {
+	simtest.NotUnderRace(t)
+	t.Parallel()
+	a := prunedCluster(0, func(a *absence) bool { return a.plan.first.K == 0 })
+	a.pruned, a.plan.crashOneIn = false, math.MaxInt
+	e, m := a.newest, a.correctMachines()
+	a.play(script{
+		m[3].destroy,
+		func() { a.decide(a.signOrdinary(e.Cluster)) },
+		func() { a.finishUnheard(m[2], m[:3]) },
+		m[1].destroy, m[2].destroy,
+		func() { a.crashWhileLeaving(m[0]) },
+		func() { a.rescue(e, m[:1], a.Rand) },
+	})
+	if a.Violation != nil || a.newest.Forced == nil || !m[0].activeIn(a.newest) {
+		t.Errorf("the cluster did not continue with the survivor: %+v", a.Violation)
 	}
 }
