@@ -303,8 +303,11 @@ func pick(found []selection, from int, least int) (selection, error) {
 func losses(running config.Cluster, left []*survivor, chosen selection) *Survivors {
 	v := &Survivors{Ordinal: chosen.Ordinal, Vouched: chosen.by, GivenUpBy: []int{},
 		Forgetful: append([]int{}, forgetful(left)...)}
-	proposed := uint64(0)
+	proposed, unconfirmed := uint64(0), len(v.Forgetful)
 	for _, s := range left {
+		if s.State.Doing == node.StateStarting { // its directory may be an old copy
+			unconfirmed++
+		}
 		proposed = max(proposed, s.State.Proposed)
 		if s.State.Executed > chosen.Ordinal {
 			v.GivenUpTo = max(v.GivenUpTo, s.State.Executed)
@@ -316,7 +319,7 @@ func losses(running config.Cluster, left []*survivor, chosen selection) *Survivo
 	}
 	// Whatever was ordered, a quorum has seen. If the lost ones were one, no survivor need have been among them.
 	if g, err := running.Group(); err == nil {
-		v.UnknownMore = len(running.Replicas)-len(left)+len(v.Forgetful) >= g.Quorum()
+		v.UnknownMore = len(running.Replicas)-len(left)+unconfirmed >= g.Quorum()
 	}
 	return v
 }

@@ -129,3 +129,7 @@ func (p Plan) Handoff(uncertain, ended bool) Handoff {
 	}
 	return Handoff{exit: missedEnd}
 }
+
+// Intact reports whether the directory shows no loss, and is neither blank nor a copy. Otherwise the replica may have
+// had a newer state than it has stored.
+func (p Plan) Intact() bool { return p.Role == Signs && !p.restored }

@@ -67,9 +67,8 @@ func (l *loop) seal() (r sealResult) {
 	if t := l.checkpoints.At(executed); t.Ordinal != 0 && !l.host.IsOver() { // the last one has the next epoch's form
 		return sealResult{target: t}
 	}
-	// After a restart with an empty log, the replica loads no state until a quorum answers. One that is known to have
-	// lost its log may have had a newer state, and offers none.
-	if executed == 0 && l.state.phase() == asking && l.start.plan.Role == membership.Signs {
+	// After a restart with an empty log, the replica loads no state until a quorum answers.
+	if executed == 0 && l.state.phase() == asking && l.start.plan.Intact() {
 		if t := l.checkpoints.StoredInitial(); t.Ordinal != 0 {
 			return sealResult{target: t}
 		}
