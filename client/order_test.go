@@ -129,10 +129,11 @@ func (c countedContext) Err() error {
 	return c.Context.Err()
 }
 
-// Callers in a loop outnumber the capacity, and one large update gets priority. An update must not wake them all.
+// Callers in a loop outnumber the capacity, and one large update gets priority. Meanwhile, an update must not wake
+// them all. Without a priority, all calls that lack buffer space compete, so those steps are not counted.
 func TestPriorityWakesFewCalls(t *testing.T) {
 	t.Parallel()
-	const callers, updates, batch = 1000, 4096, 32
+	const callers, updates, most = 500, 1000, 20
 	for name, window := range map[string]int{"full window": 64, "full buffer": 1024} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -157,14 +158,16 @@ func TestPriorityWakesFewCalls(t *testing.T) {
 					})
 					synctest.Wait()
 				}
-				for range updates / batch {
-					for range batch {
-						succeed(c, <-entered)
+				var steps, wakeUps int64
+				for range updates {
+					before, yielded := ctx.checks.Load(), c.limiter.MustYield(nil)
+					succeed(c, <-entered)
+					if synctest.Wait(); yielded && c.limiter.MustYield(nil) {
+						steps, wakeUps = steps+1, wakeUps+ctx.checks.Load()-before
 					}
-					synctest.Wait()
 				}
-				if each := ctx.checks.Load() / updates; each > callers/batch {
-					t.Errorf("%d wake-ups per update, want at most %d", each, callers/batch)
+				if steps == 0 || wakeUps > most*steps {
+					t.Errorf("%d wake-ups in %d updates, want at most %d for each", wakeUps, steps, most)
 				}
 				cancel()
 				for synctest.Wait(); len(entered) > 0; synctest.Wait() {
