@@ -2,6 +2,7 @@ package prime
 
 import (
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/server/ownclient"
 	"github.com/primebft/prime/internal/server/replica"
@@ -51,10 +52,11 @@ var (
 	// ErrFolderInUse means that another process has locked the data directory.
 	ErrFolderInUse = dirlock.ErrInUse
 	// ErrCrashed means that the replica stopped because an internal check failed or its application panicked.
+	// After a panic, the error's first line names the ordinal, and the stack follows.
 	ErrCrashed = node.ErrCrashed
 	// ErrApplicationDiffers means that the replica refuses to start, because its application's state has twice differed
-	// from that of f+1 peers.
-	ErrApplicationDiffers = delivery.ErrDiffers
+	// from that of a quorum.
+	ErrApplicationDiffers = recovery.ErrDiffers
 	// ErrStorage means that a durable replica cannot use its write-ahead log, and therefore stopped or refuses to
 	// start.
 	ErrStorage = node.ErrStorage

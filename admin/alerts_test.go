@@ -95,6 +95,10 @@ var ageings = []ageing{
 	{name: "nobody reads its log", alerts: []string{"PrimeTrouble"}, age: changed(func(s *prime.Status) {
 		s.Troubles = []prime.Trouble{{Name: health.LogReader, Text: "the log is not being read"}}
 	})},
+	{name: "states differ", alerts: []string{"PrimeStatesDiffer"}, age: changed(func(s *prime.Status) {
+		s.Votes = &prime.CheckpointVotes{Groups: [][]int{{1, 2}, {3, 4}}, Differ: true}
+		s.Troubles = []prime.Trouble{{Name: health.StatesDiffer}}
+	})},
 	{name: "updates wait", alerts: []string{"PrimeUpdatesSlow"}, age: func(minute int, s *prime.Status) {
 		updates(s, minute, 2*time.Second)
 	}},

@@ -167,6 +167,12 @@ var metrics = []metric{
 			s.put(1, t.Name)
 		}
 	}},
+	{"prime_states_differ", "1 while application states differ, with the groups of replicas that agree.", gauge,
+		[]string{"groups"}, func(s *sample) {
+			if s.Votes != nil && s.Votes.Differ {
+				s.put(1, s.Votes.GroupsText())
+			}
+		}},
 	{"prime_connected_replicas", "Connected replicas, including this one.", gauge, nil,
 		func(s *sample) { s.put(float64(s.Connected)) }},
 	{"prime_quorum_replicas", "Replicas needed for a quorum.", gauge, nil,

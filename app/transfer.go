@@ -48,7 +48,7 @@ func WayOf(a Application) Way {
 // of its own snapshots when it restarts.
 //
 // Snapshots must be deterministic: the same records must yield the same bytes on every replica. Do not write maps in
-// iteration order, local times or addresses. A replica whose snapshot differs from those of f+1 peers stops.
+// iteration order, local times or addresses. See docs/operate/divergence.md for the effect of differing snapshots.
 //
 // To add snapshots to the application of an existing cluster, implement [LateSnapshotter].
 type Snapshotter interface {

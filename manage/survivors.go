@@ -232,10 +232,10 @@ func (p *plan) choose(left []*survivor, key reconfig.Signer, from int) (selectio
 		return selection{}, err
 	}
 	for limit := time.Now().Add(agreeTime); ; {
-		if err := p.seal(left, appeal); err != nil {
+		if err := p.seal(sealable(left, from), appeal); err != nil {
 			return selection{}, err
 		}
-		found := candidates(left)
+		found := candidates(sealable(left, from))
 		if len(found) == 1 || time.Now().After(limit) || from != 0 {
 			return pick(found, from, sizes.OneCorrect())
 		}
@@ -243,6 +243,13 @@ func (p *plan) choose(left []*survivor, key reconfig.Signer, from int) (selectio
 			return selection{}, p.stopped(notDecided, err)
 		}
 	}
+}
+
+// sealable omits the survivors whose application waits for a state, if the operator has chosen that of another one.
+func sealable(left []*survivor, from int) []*survivor {
+	return slices.DeleteFunc(slices.Clone(left), func(s *survivor) bool {
+		return from != 0 && s.ID != from && s.State.Doing == node.StateApplicationWaits
+	})
 }
 
 // seal asks all survivors at once for their checkpoints.

@@ -1,6 +1,7 @@
 package primetest
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"fmt"
@@ -203,7 +204,7 @@ func (c *Cluster[A]) check(err error, action string) {
 // cleanup stops all replicas, and shows the log of a failed test.
 func (c *Cluster[A]) cleanup() {
 	c.t.Helper()
-	if err := c.unexpectedStop(); err != nil && !c.t.Failed() {
+	if err := cmp.Or(c.unexpectedStop(), c.openDispute()); err != nil && !c.t.Failed() {
 		c.t.Errorf("primetest: %v", err)
 	}
 	if c.t.Failed() {

@@ -200,6 +200,18 @@ func (c *Cluster[A]) unexpectedStop() error {
 	return nil
 }
 
+// openDispute returns an error if a correct replica runs, and its state differs from those of more than f peers.
+func (c *Cluster[A]) openDispute() error {
+	for i, m := range *c.members.Load() {
+		if r := m.run.Load(); r.up() && r.attack.Load() == nil {
+			if votes := r.replica.Status().Votes; votes != nil && votes.Differ {
+				return fmt.Errorf("the application states differ: %s; if the test expects that, call Kill(%d)", votes, i+1)
+			}
+		}
+	}
+	return nil
+}
+
 // String describes each replica in one line: its state, epoch, view, progress and injected faults.
 func (c *Cluster[A]) String() string {
 	var text strings.Builder

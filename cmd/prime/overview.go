@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -249,7 +250,7 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 		if state, there = survey.Ask(ctx, p.member, limit, (*operator.Conn).State); there == nil {
 			s.Answers, s.State, s.Version, s.Epoch, s.Leader = true, state.Doing, state.Version, state.Epoch, state.Leader
 			s.Ordinal, s.Connected = state.Executed, len(state.Connected)+1
-			s.Health = monitor.Condition(state.Health)
+			s.Health, s.notes = monitor.Condition(state.Health), voteNotes(state.Votes)
 			return s
 		}
 	}
@@ -270,6 +271,12 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 		s.Why = there.Error()
 	}
 	return s
+}
+
+// voteNotes returns the health warnings that follow from a replica's report.
+func voteNotes(votes *prime.CheckpointVotes) []string {
+	texts := slices.Sorted(maps.Values(node.Warnings(votes)))
+	return slices.DeleteFunc(texts, func(text string) bool { return text == "" })
 }
 
 // askFolder asks the replica that runs in the folder.

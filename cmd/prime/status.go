@@ -117,7 +117,8 @@ func restoredIn(dir string, o *overview) *reconfig.Restored {
 
 // troubleLabel is the word before a health warning.
 func troubleLabel(t prime.Trouble) string {
-	if t.Name == health.PeerAddresses || t.Name == health.PeerOperators || t.Name == health.PeerApplication {
+	switch t.Name {
+	case health.PeerAddresses, health.PeerOperators, health.PeerApplication, health.StatesDiffer:
 		return "DIFFERS"
 	}
 	return "LACKS"

@@ -57,8 +57,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not ready; /readyz lists the reasons"
           runbook: docs/operate/monitoring.md#primenotready
+      - alert: PrimeStatesDiffer
+        expr: prime_states_differ > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} sees different application states; the groups that agree: {{ $labels.groups }}"
+          runbook: docs/operate/monitoring.md#primestatesdiffer
       - alert: PrimeTrouble
-        expr: prime_trouble{trouble!="overloaded"} > 0
+        expr: prime_trouble{trouble!~"overloaded|states-differ"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:

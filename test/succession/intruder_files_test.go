@@ -71,6 +71,7 @@ var alterations = map[string]alteration{
 	"application.embedded":        plantText,
 	"application.unchecked":       plantText,
 	"application-differs.txt":     plantText,
+	"disputed-*":                  plantText,
 	"crash.txt":                   plantText,
 	"new":                         plantText,
 	"moved":                       plantText,

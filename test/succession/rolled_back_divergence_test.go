@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
@@ -47,7 +47,7 @@ func rollBackDivergence(c cluster, missed int) {
 		vtime.Elapse(20 * time.Second)
 		c.wantStopped(prime.ErrGivenUp, id)
 		if id == 3 {
-			c.must(vfs.WriteFile(filepath.Join(c.Dir(3), delivery.TrustFile), record, 0o600))
+			c.must(vfs.WriteFile(filepath.Join(c.Dir(3), recovery.RecordFile), record, 0o600))
 		}
 		c.Restart(id)
 		vtime.Elapse(5 * time.Second)

@@ -129,6 +129,13 @@ func (s *Store) Distrust(why string) error {
 	return s.Invalidate()
 }
 
+// Doubt has the next checkpoint replace the state, even at an equal or later position, unless their snapshots are equal.
+func (s *Store) Doubt() {
+	if s.why = "its state differs from the checkpoint that replaces it"; s.Resuming() {
+		s.stored = Point{}
+	}
+}
+
 // Confirm initializes a new database once f+1 replicas have answered, so that it answers queries before any record.
 func (s *Store) Confirm() error {
 	if s.state.Load() != unused {
@@ -173,7 +180,7 @@ func (s *Store) clear() error {
 // a reset or a forced reconfiguration has discarded it.
 func (s *Store) contains(c Point) bool {
 	discarded := c.Epoch > s.stored.Epoch && (c.At != s.stored.At || c.Sum != s.stored.Sum)
-	return s.Resuming() && !s.stored.At.Less(c.At) && !discarded
+	return s.Resuming() && s.stored.At != app.Position{} && !s.stored.At.Less(c.At) && !discarded
 }
 
 // MayEqual reports whether Install would replace a trusted state. The caller then tries Equals and Settle first,

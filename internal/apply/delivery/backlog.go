@@ -11,20 +11,17 @@ import (
 // State is how an application stands to the stream.
 type State int
 
-// The states. An application that was too slow goes on with the records that it has not been given, if they are still
-// held once it has dealt with those before; otherwise in its way, as if its replica had been away. The replica orders
-// on meanwhile.
+// The states say which records are kept for the application. An application that was too slow continues with the
+// records that it has not been given, if they are still held. Otherwise it needs a checkpoint (see recovery.go) or its
+// own state transfer. The replica continues to order meanwhile.
 //
-//	Following → Behind: it is too slow          Behind → Following: resume, rejoin
-//	Waiting → as before: it takes too long      Behind → Waiting → Following: expect, follow
-//	any → Failed: giveUp                        any but Failed → Following: the stream itself jumps
-//	any → Lacking: it has started again without a state (forget), or f+1 others have contradicted that (distrust)
-//	Lacking → Waiting → Following: expect, follow
+//	Following → Behind: it is too slow, or has lost its state    Behind → Following: resume, rejoin
+//	Behind → Waiting → Following: expect, follow                 Waiting → Behind: the checkpoint takes too long
+//	any → Failed: giveUp                                         any but Failed → Following: the stream itself jumps
 const (
 	Following State = iota // it is given records as they come
 	Behind                 // it is given those up to backlog.until, and then none
 	Waiting                // for a state: what comes after that is kept for it
-	Lacking                // it has no state, or a wrong one: it is given nothing before that of a checkpoint
 	Failed                 // it is never called again
 )
 
@@ -34,7 +31,6 @@ const behindFactor = 4
 // backlog is how far the application is.
 type backlog struct {
 	state   State
-	back    State  // Waiting: what it is again if the state takes too long to come
 	taken   uint64 // last ordinal that it has dealt with, or whose effect the state has that it waits for
 	given   uint64 // last ordinal that it was given
 	out     int    // bytes of what it was given and has not dealt with
@@ -46,10 +42,11 @@ type backlog struct {
 	again   bool   // it has started again without a state, which next gives it, or that of a checkpoint
 	jumping bool   // it has been given a jump, and has not followed it yet
 	early   bool   // records of earlier epochs come before those that are held
-	aborted bool   // it has not finished a jump, so it needs the next checkpoint even if the stream is there already
 	next    *jump  // it has to follow this before it is given anything; nil: nothing
 	quiet   *Due   // a checkpoint to be made as soon as it has dealt with everything; nil: none
 	sketch  *Due   // a state to be written ahead as soon as it has dealt with what it was given; nil: none
+
+	arrived *Checkpoint // fetched for it; nil: none
 
 	queued   time.Duration // when the oldest record that it was given was appended
 	restored time.Duration // when it last finished a jump
@@ -85,9 +82,9 @@ func (r *Records) account(e *entry) {
 	if b.state == Waiting {
 		b.missed, b.bytes = b.missed+r.between(max(b.taken, b.until), r.last), 0
 	} else {
-		b.missed, b.until, b.back = b.missed+uint64(len(e.records)), r.last-1, Behind
+		b.missed, b.until = b.missed+uint64(len(e.records)), r.last-1
 	}
-	b.state = b.back
+	b.state = Behind
 }
 
 // cut takes from an application that is behind what it was still to be given, since it needs longer for that than there
@@ -159,7 +156,8 @@ func (r *Records) poll(t *turn, recordLimit func(first *app.Record) int) (_ Step
 		return Advanced, nil
 	}
 	if b.again {
-		r.forget()
+		b.again = false
+		r.lose()
 	}
 	if b.sketch != nil && b.state == Following {
 		t.due, b.sketch = b.sketch, nil
@@ -202,22 +200,6 @@ func (r *Records) restart() {
 	defer r.mu.Unlock()
 	r.backlog.again = true
 	r.wakeAll()
-}
-
-// forget lets an application that has started again without a state be given nothing before that of a checkpoint. The
-// caller holds the lock.
-func (r *Records) forget() {
-	b := &r.backlog
-	b.again = false
-	switch given := max(b.taken, b.given); b.state {
-	case Following:
-		b.missed += b.open + r.between(given, r.last)
-	case Behind:
-		b.missed += b.open + r.between(given, b.until)
-	default:
-		return
-	}
-	b.state, b.until, b.given, b.bytes, b.out, b.open = Lacking, b.taken, b.taken, 0, 0, 0
 }
 
 // give fills t with as many ordinals as go into one batch. The caller holds the lock.
@@ -272,50 +254,29 @@ func (r *Records) giveUp() {
 	r.wakeAll()
 }
 
-// jump lets the stream go on after a checkpoint. What was held is of no use to anybody: whoever follows the stream
-// misses what lies between. Only the goroutine that appends calls it.
+// jump continues the stream and the application after a checkpoint. Unless the stream is there already, it drops the
+// records that are held, because a gap follows them. Only the goroutine that appends calls it.
 func (r *Records) jump(to *Checkpoint) {
 	d := to.Due
 	held, bytes, before := r.readBack(to)
+	continues := r.chain.Sum == d.Digest
 	r.chain.Sum, r.delivered = d.Digest, d.Delivered
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	clear(r.entries)
-	r.entries, r.head, r.bytes = append(r.entries[:0], held...), 0, bytes
+	if r.last != d.State.Ordinal || !continues || to.Refill {
+		clear(r.entries)
+		r.entries, r.head, r.bytes, r.base = append(r.entries[:0], held...), 0, bytes, before
+	}
 	r.last, r.tail, r.count = d.State.Ordinal, d.Records, d.Delivered
-	r.base = before
 	b := &r.backlog
-	b.taken, b.given, b.bytes, b.out, b.open, b.aborted = r.last, r.last, 0, 0, 0, false
+	b.taken, b.given, b.bytes, b.out, b.open = r.last, r.last, 0, 0, 0
 	switch {
 	case b.state == Failed:
-	case to.Wrong:
-		r.distrust()
+	case to.Open != nil && !to.Fetched && r.recovery.Wrong(r.last):
+		b.state, b.next = Following, nil
+		r.lose()
 	default:
-		b.state, b.until, b.next = Following, 0, to.jump()
+		r.install(to)
 	}
 	r.wakeAll()
-}
-
-// distrust lets the application, whose state is wrong, miss everything until it has that of others. The caller holds
-// the lock.
-func (r *Records) distrust() {
-	b := &r.backlog
-	b.state, b.until, b.next = Lacking, r.last, nil
-}
-
-// abandon records that the application has not finished its jump. It gets no record before another checkpoint.
-func (r *Records) abandon() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.backlog.next == nil {
-		r.backlog.aborted = true
-		r.distrust()
-	}
-}
-
-// needsJump reports whether the stream or the application needs the checkpoint of an ordinal.
-func (r *Records) needsJump(ordinal uint64) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.last != ordinal || r.backlog.aborted
 }

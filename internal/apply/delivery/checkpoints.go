@@ -21,11 +21,8 @@ type Checkpoints interface {
 	Miss(d *Due)
 	// After is the checkpoint of an ordinal that the core has jumped to.
 	After(ordinal uint64) (*Checkpoint, error)
-	// Await says whether the application awaits the state of a checkpoint. Meanwhile news has a token when Awaited may have changed.
-	Await(is bool) (news <-chan struct{})
-	// Awaited is the newest stable checkpoint, and the newest that has come since Await; nil if none has.
-	Awaited() (newest transfer.Target, here *Checkpoint)
-	// Fetch gets a checkpoint from others, or from the store.
+	// Fetch gets a checkpoint from peers or from the store, and passes it to Records.Arrived. It replaces the previous
+	// request, and is repeated until it succeeds. The zero target withdraws the request.
 	Fetch(t transfer.Target)
 	// Lend keeps a checkpoint for the application until that has read it.
 	Lend(c *Checkpoint)
@@ -39,9 +36,6 @@ type Due struct {
 	Records   uint32   // of the ordinal itself
 	// Content says what follows the head of the checkpoint. The Deliverer sets it before Make and Sketch.
 	Content Content
-	// Worked says that the application has executed something since it went on from a checkpoint, so that its snapshot
-	// shows whether it computes what the others do.
-	Worked bool
 	// Sketch says that nobody has to have the same state: it is written ahead, at any time.
 	Sketch bool
 }
@@ -53,8 +47,8 @@ func (d *Due) At() app.Position { return app.Position{Ordinal: d.State.Ordinal, 
 type Checkpoint struct {
 	Due  *Due
 	Open func() (io.ReadCloser, error) // the data that Due.Content describes; nil if there is none
-	// Wrong says that the snapshot, which was made here, is not to be restored: f+1 others have another one.
-	Wrong bool
+	// Fetched says that this process has received the checkpoint from peers.
+	Fetched bool
 	// Refill says that the content is a History, whose records are to be held for watchers and followers again.
 	Refill bool
 }
@@ -69,6 +63,8 @@ type jump struct {
 	begins  uint32                        // epoch that begins after it; 0 if none does
 	prepare func([]app.Record)            // sees replayed records before the application does; may be nil
 	publish func([]app.Record, [][]byte)  // takes the results of replayed records; may be nil
+
+	replaces bool // the application's state is condemned, even if it is at or after this position
 }
 
 // jump is what an application that goes on after c has to follow.
@@ -77,5 +73,6 @@ func (c *Checkpoint) jump() *jump {
 	if content == Unlabelled && c.Due.State.Begins == 0 { // only the last checkpoint of an epoch can have a history
 		content = Snapshot
 	}
-	return &jump{c.Due.At(), c.Open, content, c.Due.Digest, c.Due.State.Time, c.Due.State.Begins, nil, nil}
+	return &jump{at: c.Due.At(), open: c.Open, content: content, sum: c.Due.Digest, time: c.Due.State.Time,
+		begins: c.Due.State.Begins}
 }

@@ -207,7 +207,7 @@ func TestDatabaseIsRebuilt(t *testing.T) {
 	t.Parallel()
 	at4 := checkpointsUpTo12()[4]
 	for name, edit := range map[string]func(*Options){
-		"diverged":               func(o *Options) { o.Doubts = Diverged },
+		"diverged":               overruled,
 		"lost state":             func(o *Options) { o.Doubts = LostState },
 		"reset":                  func(o *Options) { o.Epoch = 2 },
 		"forced reconfiguration": func(o *Options) { o.Running = 2 },

@@ -6,7 +6,7 @@
 //
 // Two goroutines of the replica run it. Record turns what was executed into records, and never waits for anybody. Deliver calls the
 // application, which may be slow, wait for another process, fail, or miss records. How the application stands to the stream is one of the
-// States; backlog.go has all that changes it.
+// States; backlog.go has all that changes it. Package recovery decides whether its state is right (recovery.go).
 //
 // Both goroutines are loops around steps that do not wait (step.go); the simulator calls the steps itself.
 //

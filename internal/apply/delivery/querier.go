@@ -54,7 +54,7 @@ func (r *Records) settled() (ordinal uint64, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	b := &r.backlog
-	return b.taken, b.state == Following && b.next == nil && !b.again && !b.early
+	return b.taken, b.state == Following && b.next == nil && !b.again && !b.early && r.readable()
 }
 
 // answer gives queries their turn, and reports whether it has answered any. An error is that of an application that has

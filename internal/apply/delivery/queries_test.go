@@ -240,7 +240,6 @@ func TestQueriesOnlyOfWhoFollows(t *testing.T) {
 	for name, change := range map[string]func(*backlog){
 		"behind":         func(b *backlog) { b.state = Behind },
 		"waiting":        func(b *backlog) { b.state = Waiting },
-		"lacking":        func(b *backlog) { b.state = Lacking },
 		"before a jump":  func(b *backlog) { b.taken, b.next = 7, &jump{} },
 		"started again":  func(b *backlog) { b.again = true },
 		"earlier epochs": func(b *backlog) { b.early = true },

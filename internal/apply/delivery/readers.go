@@ -56,9 +56,9 @@ func (f followed) needs(ordinal uint64, held int) bool { return ordinal > f.afte
 func (d *Deliverer) Applied() (ordinal uint64, change <-chan struct{}) {
 	r := d.o.Records
 	r.mu.Lock()
-	b, change := r.backlog, r.change()
+	b, change, readable := r.backlog, r.change(), r.readable()
 	r.mu.Unlock()
-	if b.state != Following || b.next != nil || b.jumping || b.again || d.adapter.kind.condition() != current {
+	if !readable || b.state != Following || b.next != nil || b.jumping || b.again || d.adapter.kind.condition() != current {
 		return 0, change
 	}
 	return b.taken, change

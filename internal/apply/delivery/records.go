@@ -11,6 +11,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/sys/errkind"
@@ -77,6 +78,8 @@ type Records struct {
 	usage   usage
 
 	followed followed
+	recovery recovery.Machine
+	file     *recovery.File // has its own lock; nil if the replica is ephemeral
 }
 
 // entry is one ordinal. Entries and the records in them never change once appended.
@@ -204,7 +207,7 @@ func settle(records []app.Record, request int) int {
 // evict drops the oldest entries that neither the budget nor the application keeps. The newest always stays.
 func (r *Records) evict() {
 	keep := r.keep
-	if s := r.backlog.state; s == Behind || s == Lacking {
+	if r.backlog.state == Behind {
 		// The application will need the records after the stable checkpoint. An idle cluster makes no newer one.
 		keep = max(keep, r.limit)
 	}

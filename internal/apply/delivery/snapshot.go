@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime/app"
@@ -44,7 +45,7 @@ func (a *Adapter) openSnapshot(due *Due, take func() (app.Snapshot, error)) (s a
 	}
 	if a.stop != nil {
 		a.released = make(chan struct{})
-		s = &snapshot{Snapshot: s, stop: a.stop, released: a.released}
+		s = &snapshot{Snapshot: s, stop: a.stop, released: a.released, writer: &a.writer}
 	}
 	return s, Snapshot, nil
 }
@@ -55,7 +56,8 @@ type snapshot struct {
 	app.Snapshot
 	stop     <-chan struct{}
 	released chan struct{}
-	ended    chan struct{} // closed when the application has returned from WriteTo; nil: that was never called
+	writer   *atomic.Uint64 // see Adapter.writer
+	ended    chan struct{}  // closed when the application has returned from WriteTo; nil: that was never called
 }
 
 // WriteTo implements app.Snapshot. A panic of the application is an error.
@@ -68,6 +70,7 @@ func (s *snapshot) WriteTo(w io.Writer) (n int64, err error) {
 	s.ended = make(chan struct{})
 	go func() {
 		var o outcome
+		s.writer.Store(goroutineID())
 		o.err = Guarded(func() (err error) {
 			o.n, err = s.Snapshot.WriteTo(to)
 			return err

@@ -8,10 +8,10 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/history"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/group"
@@ -70,8 +70,6 @@ type stepper struct {
 	testOwner
 	executed []effect.Delivery
 	made     map[uint64]*Checkpoint
-	newest   transfer.Target
-	here     *Checkpoint
 	fetches  int
 }
 
@@ -125,10 +123,23 @@ func (s *stepper) Sketch(*Due, app.Snapshot)                 {}
 func (s *stepper) Prepare(*Due)                              {}
 func (s *stepper) Miss(*Due)                                 {}
 func (s *stepper) After(ordinal uint64) (*Checkpoint, error) { return s.made[ordinal], nil }
-func (s *stepper) Await(bool) <-chan struct{}                { return nil }
-func (s *stepper) Awaited() (transfer.Target, *Checkpoint)   { return s.newest, s.here }
-func (s *stepper) Fetch(transfer.Target)                     { s.fetches++ }
 func (s *stepper) Lend(*Checkpoint)                          {}
+
+func (s *stepper) Fetch(t transfer.Target) {
+	if t.Ordinal != 0 {
+		s.fetches++
+	}
+}
+
+func (s *stepper) stable(ordinal uint64) {
+	s.o.Records.Step(recovery.Event{Kind: recovery.Stable, Ordinal: ordinal})
+}
+
+// overruled is an option for a replica that starts after a quorum has overruled its state.
+func overruled(o *Options) {
+	o.Records.Step(recovery.Event{Kind: recovery.Quorum, Ordinal: 1})
+	o.Records.Step(recovery.Event{Kind: recovery.Started, Newest: 1})
+}
 
 // savedGauge is a gauge with snapshots.
 type savedGauge struct{ gauge }
@@ -140,24 +151,19 @@ func (g *savedGauge) Restore(from io.Reader) error {
 	return err
 }
 
-// TestSteppedRecovery: on one goroutine and in virtual time, a slow application requests a checkpoint, repeats the
-// request, installs it, and answers queries; a query that cannot be answered times out.
+// TestSteppedRecovery: on one goroutine and in virtual time, a slow application requests a checkpoint,
+// installs it, and answers queries; a query that cannot be answered times out.
 func TestSteppedRecovery(t *testing.T) {
 	t.Parallel()
 	g := &savedGauge{}
 	s := newStepper(g, nil)
 	s.execute(1, 200)
-	s.newest.Ordinal = 200
+	s.stable(200)
 	if s.settle(); s.Standing().State != Waiting || s.fetches != 1 {
 		t.Fatalf("%+v after %d requests", s.Standing(), s.fetches)
 	}
-	for i, now := range []time.Duration{askAgain - 1, askAgain} {
-		s.clock.Advance(now)
-		if s.settle(); s.fetches != i+1 {
-			t.Fatalf("%d requests at %v, want %d", s.fetches, now, i+1)
-		}
-	}
-	s.here = &Checkpoint{Due: &Due{State: &effect.State{Ordinal: 200}, Records: 1}, Open: opener([]byte("200"))}
+	due := &Due{State: &effect.State{Ordinal: 200}, Records: 1}
+	s.o.Records.Arrived(&Checkpoint{Due: due, Open: opener([]byte("200"))})
 	s.execute(201, 201)
 	s.settle()
 	now, never := put(s.Deliverer, 201, "last"), put(s.Deliverer, 999, "last")
@@ -250,16 +256,16 @@ func TestEpochEndsDuringAFetch(t *testing.T) {
 // later epoch.
 func TestRecoveryContinuesInTheNextEpoch(t *testing.T) {
 	t.Parallel()
-	for _, cause := range []State{Behind, Lacking} {
+	for _, cause := range []recovery.State{recovery.Lagging, recovery.Missing} {
 		for _, ordinal := range []uint64{200, 201} { // the same checkpoint, or a newer one
 			g := &savedGauge{}
 			s := newStepper(g, nil)
-			if cause == Lacking {
-				s.o.Records.distrust()
+			if cause == recovery.Missing {
+				s.o.Records.abandon()
 			}
 			s.execute(1, 200)
-			s.newest.Ordinal = 200
-			if s.settle(); s.Standing().State != Waiting || s.o.Records.app().back != cause {
+			s.stable(200)
+			if s.settle(); s.Standing().State != Waiting || s.o.Records.Recovery().State() != cause {
 				t.Fatalf("from state %d: the application does not wait: %+v", cause, s.Standing())
 			}
 			s.execute(201, 201)
@@ -268,13 +274,15 @@ func TestRecoveryContinuesInTheNextEpoch(t *testing.T) {
 				next := s.o
 				next.Running++
 				next.Records.Enter(1, next.Running)
-				s.Deliverer, s.newest.Ordinal, s.fetches = New(s.adapter, next), ordinal, 0
+				next.Records.Step(recovery.Event{Kind: recovery.Entered})
+				s.Deliverer, s.fetches = New(s.adapter, next), 0
+				s.stable(ordinal)
 				if s.settle(); s.fetches != 1 {
 					t.Fatalf("from state %d: %d requests in epoch %d, want 1", cause, s.fetches, next.Running)
 				}
 			}
 			due := &Due{State: &effect.State{Ordinal: ordinal}, Records: 1}
-			s.here = &Checkpoint{Due: due, Open: opener(fmt.Append(nil, ordinal))}
+			s.o.Records.Arrived(&Checkpoint{Due: due, Open: opener(fmt.Append(nil, ordinal))})
 			s.execute(202, 202)
 			if s.settle(); s.Standing().State != Following || g.last != 202 {
 				t.Errorf("from state %d: the application is at ordinal %d: %+v", cause, g.last, s.Standing())

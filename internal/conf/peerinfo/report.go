@@ -60,6 +60,8 @@ type Report struct {
 	Collecting bool `json:"collecting,omitempty"`
 	// Draining says that it is about to stop, whatever Doing says. Release 5 does not send it.
 	Draining bool `json:"draining,omitempty"`
+	// Votes says why its checkpoints do not become stable; nil while they do. Release 7 does not send it.
+	Votes *CheckpointVotes `json:"checkpoint_votes,omitempty"`
 }
 
 // Digest is a digest that JSON has in hexadecimal digits.

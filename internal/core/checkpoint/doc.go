@@ -8,8 +8,9 @@
 // State: of each replica its CHECKPOINTs for the kept newest ordinals beyond the stable one; what this replica made itself, as
 // many; the newest stable checkpoint with its proof. The ordinal of that only rises.
 //
-// Counting: f+1 equal votes hold a correct replica's, so that is what executing gives; who made another has diverged, by a fault
-// of its machine or because its application is not deterministic. Q equal votes make a checkpoint stable: f+1 correct replicas
+// Counting: a replica has diverged if Q votes agree on another digest than its own. f+1 are not enough, because an
+// application that is not deterministic can give two digests that many (see Tally).
+// Q equal votes make a checkpoint stable: f+1 correct replicas
 // have its state, so it can be had from them whatever f+k others do, and what led there need not be kept. To go on from a checkpoint
 // f+1 votes are enough: liars that order with the others but vote for no checkpoint cannot keep a correct replica out. Votes for one ordinal and two digests convict their signer.
 //

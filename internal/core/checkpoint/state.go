@@ -94,7 +94,6 @@ func (s *State) Written(m wire.Checkpoint, out *effect.Output) {
 		s.made = append(s.made, m)
 		s.made = s.made[max(0, len(s.made)-Kept):]
 		out.Sends = append(out.Sends, effect.Send{To: s.cfg.Group.All(), Class: wire.Bounded, Msg: &m})
-		s.compare(m, out)
 	case m.Ordinal == s.stable.Ordinal && m.Digest != s.stable.Digest:
 		s.alarm(m, s.stable.Digest, out)
 	}
@@ -128,7 +127,6 @@ func (s *State) OnVote(now clock.Instant, env *wire.Envelope, out *effect.Output
 	}
 	for _, own := range s.made {
 		if own.Ordinal == m.Ordinal {
-			s.compare(own, out)
 			s.keepProof(own, out)
 		}
 	}
@@ -247,22 +245,6 @@ func (s *State) rise(proof *wire.CheckpointProof, out *effect.Output) {
 	out.Emit(trace.Event{Kind: trace.Stable, Ordinal: proof.Ordinal})
 }
 
-// compare compares what this replica made with what others say: f+1 of them that agree hold a correct one.
-func (s *State) compare(own wire.Checkpoint, out *effect.Output) {
-	for i := range s.votes {
-		for _, e := range s.votes[i] {
-			m := e.Msg.(*wire.Checkpoint)
-			if m.Ordinal != own.Ordinal || m.Digest == own.Digest {
-				continue
-			}
-			if s.voters(m).Without(s.cfg.Self).Len() >= s.cfg.Group.OneCorrect() {
-				s.alarm(own, m.Digest, out)
-				return
-			}
-		}
-	}
-}
-
 // voters is who has voted for a checkpoint.
 func (s *State) voters(m *wire.Checkpoint) (set group.Set) {
 	for i := range s.votes {
@@ -275,7 +257,7 @@ func (s *State) voters(m *wire.Checkpoint) (set group.Set) {
 	return set
 }
 
-// alarm says, once for each ordinal, that this replica has diverged.
+// alarm says, once for each ordinal, that a quorum has another checkpoint than this replica.
 func (s *State) alarm(own wire.Checkpoint, others wire.Digest, out *effect.Output) {
 	if own.Ordinal <= s.alarmed {
 		return

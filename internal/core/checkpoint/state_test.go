@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -129,21 +130,27 @@ func TestOwnVoteIsFinal(t *testing.T) {
 	}
 }
 
-// f+1 others that agree on another digest than our own are right; f are not. We say so once.
+// Only a quorum overrules a checkpoint. More than f other votes dispute it, and f+1 equal ones outvote it.
 func TestDivergence(t *testing.T) {
 	t.Parallel()
 	a, b := digest(1), digest(2)
 	own := wire.Checkpoint{Ordinal: 10, Digest: a}
 	s, out := first(), new(effect.Output)
 	s.Written(own, out)
-	if out := hears(s, 0, vote(1, 10, a), vote(2, 10, b), vote(3, 20, b)); out.Diverged != nil {
-		t.Error("diverged by the word of one")
+	hears(s, 0, vote(1, 10, a), vote(2, 10, b), vote(3, 20, b))
+	if tally := s.Tally(10); tally.Dissent || tally.Outvoted || tally.NoQuorum || tally.Missing != group.SetOf(3, 4) {
+		t.Errorf("one other vote: %+v", tally)
 	}
-	if out := hears(s, 0, vote(4, 10, b)); out.Diverged == nil || *out.Diverged != (effect.Divergence{Ordinal: 10, Own: a, Others: b}) {
-		t.Errorf("not diverged by two: %+v", out.Diverged)
+	if out := hears(s, 0, vote(4, 10, b)); out.Diverged != nil {
+		t.Errorf("diverged by two votes: %+v", out.Diverged)
 	}
-	if out := hears(s, 0, vote(3, 10, b)); out.Diverged != nil || out.Stable == nil {
-		t.Errorf("diverged %+v again, stable %+v", out.Diverged, out.Stable)
+	if tally := s.Tally(10); !tally.Outvoted || tally.NoQuorum || tally.Own != a ||
+		!slices.Equal(tally.Groups, []group.Set{group.SetOf(2, 4), group.SetOf(1)}) {
+		t.Errorf("two equal other votes: %+v", tally)
+	}
+	want := effect.Divergence{Ordinal: 10, Own: a, Others: b}
+	if out := hears(s, 0, vote(3, 10, b)); out.Diverged == nil || *out.Diverged != want || out.Stable == nil {
+		t.Errorf("diverged %+v, stable %+v", out.Diverged, out.Stable)
 	}
 	late, out := first(), new(effect.Output)
 	late.OnProof(proof(2, 10, b, 2, 3, 4), out)
@@ -151,10 +158,9 @@ func TestDivergence(t *testing.T) {
 		t.Errorf("made after it was stable: diverged %+v, sends %v", out.Diverged, out.Sends)
 	}
 	three := first()
-	hears(three, 0, vote(2, 10, b), vote(3, 10, b))
-	out = new(effect.Output)
-	if three.Written(own, out); out.Diverged == nil {
-		t.Error("made after two others voted: not diverged")
+	hears(three, 0, vote(1, 10, a), vote(2, 10, b), vote(3, 10, digest(3)))
+	if tally := three.Tally(10); !tally.Dissent || tally.Outvoted || !tally.NoQuorum {
+		t.Errorf("three different votes: %+v", tally)
 	}
 }
 

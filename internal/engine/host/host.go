@@ -30,21 +30,23 @@ type assembly struct {
 
 // Host is one replica. Make one with Shared.NewHost.
 type Host struct {
-	cfg       assembly
-	core      rules.Core
-	machine   core.Machine // the core, or what is wrapped around it
-	now       clock.Instant
-	out       Output
-	flushed   bool // the owner has seen out
-	journal   *journal
-	scheduler checkpointScheduler
-	end       ending
-	cut       *cutAgreement
-	gap       historyGap
-	wall      int64 // calendar time at Instant 0 that the core counts with, Unix nanoseconds
-	ordered   clock.Ordered
-	timing    core.Timing
-	legacy    bool // the step that is being replayed follows the legacy execution rule; see Log.StandardFrom
+	cfg        assembly
+	core       rules.Core
+	machine    core.Machine // the core, or what is wrapped around it
+	now        clock.Instant
+	out        Output
+	flushed    bool // the owner has seen out
+	journal    *journal
+	scheduler  checkpointScheduler
+	end        ending
+	cut        *cutAgreement
+	gap        historyGap
+	comparison comparison
+	unstable   unstable
+	wall       int64 // calendar time at Instant 0 that the core counts with, Unix nanoseconds
+	ordered    clock.Ordered
+	timing     core.Timing
+	legacy     bool // the step that is being replayed follows the legacy execution rule; see Log.StandardFrom
 
 	frozenVotes *checkpoint.State // a copy of the CHECKPOINT votes if the core is frozen, and so does not expose them
 }
@@ -76,6 +78,10 @@ type Output struct {
 	Fill, Over bool
 	// ImageFailed is why no image of the core can be taken: a fault of this program.
 	ImageFailed error
+	// Dissent has the replica's votes from which more than f others differ. Confirmed is the ordinal of a checkpoint that
+	// this process has written, and a quorum has voted for.
+	Dissent   []Tally
+	Confirmed uint64
 	// Suspicions explains the events of kind trace.Suspected.
 	Suspicions []Suspicion
 }
@@ -200,7 +206,7 @@ func (h *Host) take(now clock.Instant, in core.Input, by group.ID, own *effect.D
 	}
 	b := h.before()
 	h.out.Met = 0
-	events := len(h.out.Events)
+	events, diverged, stable := len(h.out.Events), h.out.Diverged, h.out.Stable
 	h.machine.Step(h.now, in, &h.out.Output)
 	h.remember(in, b, by, own)
 	h.observe(in.Message)
@@ -208,6 +214,9 @@ func (h *Host) take(now clock.Instant, in core.Input, by group.ID, own *effect.D
 	h.deliver(b.deliver)
 	if s := h.out.Stable; s != nil {
 		h.end.stable = s
+	}
+	if h.compareStep(in, diverged); h.out.Stable != stable {
+		h.compareStable(h.out.Stable)
 	}
 	h.recordSuspicions(h.out.Events[events:])
 	h.watchGap(in.Message)
@@ -245,6 +254,7 @@ func (h *Host) executed(d *effect.Delivery) {
 			return
 		}
 		h.journal.abandoned(h.out.Abandoned)
+		h.unstable.add(h.now, d.Ordinal, true)
 		if h.journal.wantsImage() {
 			h.image(d.Ordinal)
 		}
@@ -269,6 +279,7 @@ func (h *Host) Flush(now clock.Instant) *Output {
 	h.begin(now)
 	h.agreeOnCut()
 	h.leave()
+	h.countVotes()
 	if h.journal != nil {
 		h.relieve()
 		h.journal.flush(h.now, &h.out)
@@ -302,8 +313,10 @@ func (h *Host) CheckpointWritten(now clock.Instant, ordinal uint64, digest wire.
 	quiet := h.scheduler.made(ordinal)
 	h.journal.kept(ordinal)
 	h.end.ended(h.now, ordinal, true)
+	h.unstable.ended(h.now, ordinal)
 	if !quiet {
 		h.step(now, core.Input{Checkpointed: &core.Checkpointed{Ordinal: ordinal, Digest: digest}}, 0)
+		h.compareOwn(wire.Checkpoint{Ordinal: ordinal, Digest: digest})
 	}
 }
 
@@ -330,6 +343,7 @@ func (h *Host) CheckpointFailed(now clock.Instant, ordinal uint64) {
 	h.scheduler.failed(h.now, ordinal)
 	h.journal.unkept(ordinal)
 	h.end.ended(h.now, ordinal, false)
+	h.unstable.ended(h.now, ordinal)
 }
 
 // Learned says that a change is here that may have been missing: with it the checkpoint of the cut can be made.

@@ -31,15 +31,16 @@ type Output struct {
 	Cancel bool
 }
 
-// Request asks for a checkpoint that f+1 replicas attest to, in place of the consumer's previous request.
-func (k *Keeper) Request(c Consumer, t transfer.Target) { k.requests[c] = t }
-
-// Withdraw ends a consumer's request.
-func (k *Keeper) Withdraw(c Consumer) {
-	if k.requests[c] = (transfer.Target{}); c == Application {
+// Request asks for a checkpoint that f+1 replicas attest to, in place of the consumer's previous request. The zero
+// target asks for none.
+func (k *Keeper) Request(c Consumer, t transfer.Target) {
+	if k.requests[c] = t; c == Application && t.Ordinal == 0 {
 		k.arrived = 0
 	}
 }
+
+// Withdraw ends a consumer's request.
+func (k *Keeper) Withdraw(c Consumer) { k.Request(c, transfer.Target{}) }
 
 // Join requests the first state of the core. It has no effect once the core has a state, or is about to get one.
 func (k *Keeper) Join(t transfer.Target) {

@@ -59,13 +59,6 @@ func (k *Keeper) Learn(t transfer.Target) {
 	}
 }
 
-// Unlearn undoes Learn for a checkpoint that may have been rolled back.
-func (k *Keeper) Unlearn(t transfer.Target) {
-	if k.stable == t {
-		k.stable = transfer.Target{}
-	}
-}
-
 // Executed takes a delivery of the host, before the application gets it. It reports whether the core has installed a
 // fetched checkpoint.
 func (k *Keeper) Executed(h Host, d *effect.Delivery) (installed bool) {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/peerinfo"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/rpc/reader"
@@ -17,19 +19,26 @@ import (
 // requestEvery is the least time between two requests to one replica.
 const requestEvery = time.Second
 
+var errStatesDiffer = errors.New("no checkpoint can become stable, because the replicas' application states differ; " +
+	"prime status lists the replicas that agree; see docs/operate/divergence.md")
+
 // requester asks replicas for a checkpoint until it is stopped. It does not trust the answers: the read barrier decides
-// when a checkpoint is new enough.
+// when a checkpoint is new enough. Its context ends with an error if no checkpoint can become stable.
 type requester struct {
 	o      *Options
 	ctx    context.Context
-	cancel context.CancelFunc
+	cancel context.CancelCauseFunc
 	asking sync.WaitGroup
 	busy   atomic.Bool
+
+	// Only the pass in progress uses these.
+	split  map[int]uint64 // by replica: the first ordinal without a possible quorum that it has reported, or 0
+	warned bool
 }
 
 func newRequester(ctx context.Context, o *Options) *requester {
-	r := &requester{o: o}
-	r.ctx, r.cancel = context.WithCancel(ctx)
+	r := &requester{o: o, split: map[int]uint64{}}
+	r.ctx, r.cancel = context.WithCancelCause(ctx)
 	return r
 }
 
@@ -50,7 +59,60 @@ func (r *requester) ask(cluster config.Cluster) {
 		case <-pause:
 		case <-ctx.Done():
 		}
+		r.checkVotes(cluster)
 	})
+}
+
+// checkVotes ends the wait once f+1 replicas report that a new checkpoint cannot get a quorum's votes. An older one
+// does not count, because the application may have been corrected since.
+func (r *requester) checkVotes(cluster config.Cluster) {
+	ctx, cancel := context.WithTimeout(r.ctx, askTime)
+	defer cancel()
+	replicas := cluster.Replicas
+	quorum := choice.AtLeast(len(replicas)-cluster.F-cluster.K, func(s *operator.State) bool { return s != nil })
+	reports := choice.All(ctx, operator.Names(replicas), quorum, func(ctx context.Context, i int) *operator.State {
+		c, err := operator.Dial(ctx, replicas[i].ClientAddress, replicas[i].PublicKey, r.o.Key)
+		if err != nil {
+			return nil
+		}
+		defer c.Close()
+		if s, err := c.State(ctx); err == nil {
+			return &s
+		}
+		return nil
+	})
+	hopeless, overdue := 0, 0
+	for i, s := range reports {
+		if s == nil {
+			continue
+		}
+		votes, at := cmp.Or(s.Votes, &peerinfo.CheckpointVotes{}), uint64(0)
+		if votes.NoQuorum {
+			at = votes.Ordinal
+		}
+		if first, known := r.split[i]; !known {
+			r.split[i] = at
+		} else if at > first {
+			hopeless++
+		}
+		if votes.Overdue {
+			overdue++
+		}
+	}
+	if hopeless > cluster.F {
+		r.cancel(errStatesDiffer)
+	} else if overdue > cluster.F && !r.warned {
+		r.warned = true
+		r.o.Log.Warn("the replicas report that checkpoints do not become stable; see prime status")
+	}
+}
+
+// explain returns the reason of checkVotes if that has caused err.
+func (r *requester) explain(err error) error {
+	if err != nil && context.Cause(r.ctx) == errStatesDiffer {
+		return errStatesDiffer
+	}
+	return err
 }
 
 // request asks one replica. It returns early only if that fails, because a faulty replica can claim success.
@@ -70,7 +132,7 @@ func (r *requester) request(ctx context.Context, to config.Replica) error {
 
 // stop ends the requests in flight.
 func (r *requester) stop() {
-	r.cancel()
+	r.cancel(nil)
 	r.asking.Wait()
 }
 
@@ -82,8 +144,9 @@ func Checkpoint(ctx context.Context, o Options) (uint64, error) {
 	}
 	requests := newRequester(ctx, &o)
 	defer requests.stop()
-	return reader.CheckpointOrdinal(ctx, reader.CheckpointOptions{Cluster: o.Cluster, Key: o.Key, Fresh: true,
-		Log: o.Log, Behind: requests.ask})
+	ordinal, err := reader.CheckpointOrdinal(requests.ctx, reader.CheckpointOptions{Cluster: o.Cluster, Key: o.Key,
+		Fresh: true, Log: o.Log, Behind: requests.ask})
+	return ordinal, requests.explain(err)
 }
 
 // enabled refuses a cluster that takes no checkpoints.

@@ -148,8 +148,8 @@ func (o *Options) repeat(ctx context.Context, once func(least uint64) (ordinal u
 func (o *Options) fetchOnce(ctx context.Context, store *snapshot.Store,
 	least uint64) (*snapshot.Checkpoint, *description, error) {
 	early, requests := &early{o: *o}, newRequester(ctx, o)
-	c, running, err := reader.Checkpoint(ctx, reader.CheckpointOptions{Cluster: o.Cluster, Key: o.Key, Store: store,
-		Fresh: o.Fresh && least == 0, Least: least, Log: o.Log, Behind: requests.ask,
+	c, running, err := reader.Checkpoint(requests.ctx, reader.CheckpointOptions{Cluster: o.Cluster, Key: o.Key,
+		Store: store, Fresh: o.Fresh && least == 0, Least: least, Log: o.Log, Behind: requests.ask,
 		Progress: func(p transfer.Progress) {
 			early.ask(ctx, p.Ordinal)
 			if o.Progress != nil {
@@ -159,7 +159,7 @@ func (o *Options) fetchOnce(ctx context.Context, store *snapshot.Store,
 	requests.stop()
 	said := early.answers()
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, requests.explain(err)
 	}
 	o.Cluster = running
 	d := prove(running, c, said)

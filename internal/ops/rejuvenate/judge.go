@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/monitor"
+	"github.com/primebft/prime/internal/sys/health"
 )
 
 // running is what a replica says that takes part in everything.
@@ -43,6 +44,9 @@ type Cluster struct {
 	Away     int       // how many replicas may be away at a time, the one that is cleaned among them
 	Changing bool      // another epoch is about to begin
 	Stalled  bool      // a correct replica reports that the cluster orders nothing, so no key could be rotated
+	// Unstable says that a correct replica reports differing states or overdue checkpoints. A turn could then erase
+	// the only correct state, and its key rotation might never end.
+	Unstable bool
 	// Collecting says that a replica, which may be faulty, has not finished copying signed rosters.
 	Collecting bool
 }
@@ -59,6 +63,7 @@ func Judge(c config.Cluster, said []Answer) (Cluster, error) {
 	now := Cluster{Epoch: c.Epoch, Away: max(sizes.K(), 1)}
 	now.Changing = j.say(func(s Answer) bool { return s.Ending > 0 })
 	now.Stalled = j.say(func(s Answer) bool { return monitor.Condition(s.Health) == monitor.Stalled })
+	now.Unstable = j.say(func(s Answer) bool { return s.Votes != nil && (s.Votes.Differ || s.Votes.Overdue) })
 	now.Collecting = j.count(func(s Answer) bool { return s.Collecting }) > 0
 	then := int(sizes.Leader(group.FirstView(c.Epoch + 1)))
 	for i, r := range c.Replicas {
@@ -141,6 +146,10 @@ func (c Cluster) Trouble() string {
 	if c.Changing {
 		problems = append(problems, "the next epoch is about to begin")
 	}
+	if c.Unstable {
+		problems = append(problems, fmt.Sprintf("checkpoints do not become stable (health warning %s or %s)",
+			health.StatesDiffer, health.CheckpointOverdue))
+	}
 	for _, r := range c.Replicas {
 		if r.Problem != "" {
 			problems = append(problems, fmt.Sprintf("r%d: %s", r.ID, r.Problem))
@@ -160,7 +169,9 @@ func (c Cluster) sick() (sick []Replica) {
 }
 
 // bearable reports whether those that are away can be cleaned: there are no more of them than may be away.
-func (c Cluster) bearable() bool { return !c.Changing && !c.Stalled && len(c.sick()) <= c.Away }
+func (c Cluster) bearable() bool {
+	return !c.Changing && !c.Stalled && !c.Unstable && len(c.sick()) <= c.Away
+}
 
 // turns is the replicas in the order in which epochs are led, from the one after the next: nobody is away for
 // its cleaning when it is to lead.

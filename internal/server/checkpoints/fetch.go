@@ -8,11 +8,11 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/keeper"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/internal/server/mailbox"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/transport"
@@ -75,14 +75,14 @@ func (s *Service) fetched(t transfer.Target, from *snapshot.Checkpoint) {
 		return
 	}
 	s.o.Log.Info("checkpoint fetched", "ordinal", t.Ordinal, "bytes", from.Manifest().TotalBytes)
+	s.o.Records.Step(recovery.Event{Kind: recovery.Fetched, Ordinal: t.Ordinal})
 	s.step(func(k *keeper.Keeper) {
 		forCore, forApplication := k.Fetched(t)
 		if forCore {
 			s.o.Post(func(h *host.Host, now clock.Instant) { h.Fetched(now, c.Due.State, t.Digest) })
 		}
 		if forApplication {
-			s.arrived = c
-			mailbox.Wake(s.news)
+			s.o.Records.Arrived(c)
 		}
 	})
 }
@@ -125,10 +125,8 @@ func (s *Service) rollBack(kept uint64) error {
 	if err := s.store.Undo(kept); err != nil {
 		return err
 	}
-	if right := s.o.Trust.Right(); right.Ordinal >= kept {
-		s.step(func(k *keeper.Keeper) { k.Unlearn(right) })
-	}
-	return s.o.Trust.RollBack(kept)
+	s.o.Records.Step(recovery.Event{Kind: recovery.RolledBack, Ordinal: kept})
+	return s.o.Records.SaveRecovery()
 }
 
 // pause waits, and returns false after Stop.
@@ -141,25 +139,9 @@ func (s *Service) pause(d time.Duration) bool {
 	}
 }
 
-// Await implements delivery.Checkpoints.
-func (s *Service) Await(bool) <-chan struct{} {
-	s.step(func(k *keeper.Keeper) {
-		k.Withdraw(keeper.Application)
-		s.arrived = nil
-	})
-	return s.news
-}
-
 // Fetch implements delivery.Checkpoints.
 func (s *Service) Fetch(t transfer.Target) {
 	s.step(func(k *keeper.Keeper) { k.Request(keeper.Application, t) })
-}
-
-// Awaited implements delivery.Checkpoints.
-func (s *Service) Awaited() (newest transfer.Target, here *delivery.Checkpoint) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.keeper.Stable(), s.arrived
 }
 
 // Lend implements delivery.Checkpoints.

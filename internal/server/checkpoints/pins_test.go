@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/lab/wait"
@@ -50,7 +51,7 @@ func TestFetchedCheckpointStays(t *testing.T) {
 			wait.Until(t, "the fetched checkpoints are in use", func() bool {
 				return slices.Equal(server.InUse(), run.fetched)
 			})
-			s := &Service{store: store, agent: server}
+			s := &Service{store: store, agent: server, o: Options{Records: delivery.NewRecords(1, 1, 1, 1)}}
 			stable := &effect.Stable{Ordinal: 9}
 			s.keeper.Handle(needs(run.needed), &host.Output{Output: effect.Output{Stable: stable}})
 			s.prune()

@@ -7,26 +7,32 @@ import (
 	"sync"
 
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/keeper"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/state/transfer"
 )
 
 var errNoCheckpoint = errors.New("a checkpoint that the write-ahead log depends on is missing from the directory \"" +
 	Directory + "\"")
 
 // Initial returns the arguments of host.Fetched with which a new core begins a later epoch. The state is nil if that
-// checkpoint is missing or damaged; the caller then runs Seek. Initial waits for the disk.
-func (s *Service) Initial() (*effect.State, wire.Digest, error) {
-	t := s.At(s.o.Began)
+// checkpoint is missing or damaged; the caller then runs Seek. snapshots says whether the application has them.
+// Initial waits for the disk.
+func (s *Service) Initial(snapshots bool) (*effect.State, wire.Digest, error) {
+	t := s.Attested(s.o.Began)
 	if d := s.forced(); d != nil {
 		// A checkpoint of the discarded history would be taken for the one of its ordinal in the new history.
 		if err := s.rollBack(s.o.Began); err != nil {
 			return nil, t.Digest, fmt.Errorf("cannot remove a checkpoint that a forced reconfiguration rolled back: %w", err)
 		}
 		t.Digest = d.Change.Survivors.Digest
+		if err := s.condemn(t.Digest, snapshots); err != nil {
+			return nil, t.Digest, err
+		}
 	}
 	from := s.store.Find(t.Digest)
 	if from == nil {
@@ -43,13 +49,46 @@ func (s *Service) Initial() (*effect.State, wire.Digest, error) {
 	return c.Due.State, t.Digest, nil
 }
 
+// condemn durably makes the application install the checkpoint that a forced reconfiguration names. An equal position
+// does not imply an equal state, and neither does a copy of that checkpoint in the store.
+func (s *Service) condemn(named wire.Digest, snapshots bool) error {
+	if !snapshots {
+		return nil
+	}
+	e := recovery.Event{Kind: recovery.Forced, Ordinal: s.o.Began}
+	if own := s.At(s.o.Began); own.Digest != named {
+		e.Digest = own.Digest
+	}
+	s.o.Records.Step(e)
+	defer s.keepEvidence()
+	return s.o.Records.SaveRecovery()
+}
+
+// Attested is At, but returns the quorum's checkpoint of the ordinal if that has overruled the stored one.
+func (s *Service) Attested(ordinal uint64) transfer.Target {
+	if t := s.o.Records.Recovery().Verdict(); t.Ordinal == ordinal {
+		return t
+	}
+	return s.At(ordinal)
+}
+
+// StableTime returns the agreed timestamp of the stable checkpoint, or 0 if that is not stored. It waits for the disk.
+func (s *Service) StableTime() int64 {
+	if from := s.store.Find(s.stable().Digest); from != nil {
+		if c, err := s.read(from); err == nil {
+			return c.Due.State.Time
+		}
+	}
+	return 0
+}
+
 // RecallInitial marks the first checkpoint of a later epoch as stable again after a restart. The WAL does not say so
 // until a quorum of this epoch has voted, and the members that lack the state cannot vote before f+1 peers report it.
 // RecallInitial waits for the disk.
 func (s *Service) RecallInitial() error {
 	if s.o.Began > 0 {
 		if first := s.StoredInitial(); first.Ordinal != 0 {
-			s.Known(first)
+			s.Known(s.Attested(first.Ordinal))
 		}
 		return nil
 	}
@@ -65,7 +104,7 @@ func (s *Service) RecallInitial() error {
 			return fmt.Errorf("cannot read checkpoint %d: %w", m.Ordinal, err)
 		}
 		if due, _, err := parseHead(head, 0); err == nil && due.State.Begins == s.o.Config.Cluster.Epoch {
-			s.Known(s.At(m.Ordinal))
+			s.Known(s.Attested(m.Ordinal))
 			break
 		}
 	}
@@ -79,9 +118,8 @@ func (s *Service) After(ordinal uint64) (*delivery.Checkpoint, error) {
 		return nil, err
 	}
 	s.attachHistory(c)
-	wrong := c.Open != nil && s.o.Trust.Wrong(ordinal)
 	s.step(func(k *keeper.Keeper) {
-		c.Wrong, s.stats.Restored = !k.Install(ordinal) && wrong, ordinal
+		c.Fetched, s.stats.Restored = k.Install(ordinal), ordinal
 		if c.Open == nil {
 			k.Return(ordinal)
 		}

@@ -3,7 +3,7 @@
 //
 //	host (checkpoint due) → Executed → application → Make → writer → store → Post (CheckpointWritten)
 //	host (Stable) → Handle → writer → store
-//	host (Lacks), application (Fetch) → fetcher → agent ⇄ peers → Post (Fetched), Awaited
+//	host (Lacks), application (Fetch) → fetcher → agent ⇄ peers → Post (Fetched), Records.Arrived
 //
 // Methods that take a *host.Host run on the node's loop. Only methods that say so wait for the disk.
 package checkpoints
@@ -20,6 +20,7 @@ import (
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/apply/history"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
@@ -29,6 +30,7 @@ import (
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/health"
+	"github.com/primebft/prime/internal/sys/iolock"
 	"github.com/primebft/prime/transport"
 )
 
@@ -46,7 +48,6 @@ type Options struct {
 	First     uint32           // the cluster's first epoch
 	Began     uint64           // ordinal after which this epoch began; 0 if it is the first, or that is unknown
 	Memory    *snapshot.Memory // holds the checkpoints of an ephemeral replica
-	Trust     *delivery.Trust  // nil for an ephemeral replica
 	Records   *delivery.Records
 	Transport transport.Transport
 	Troubles  *health.List
@@ -69,17 +70,18 @@ type Service struct {
 	ctx     context.Context // ends with Stop
 	cancel  context.CancelFunc
 	writes  *mailbox.Mailbox[write]
-	pruning chan struct{} // wakes the writer for a new stable checkpoint
+	pruning chan struct{} // wakes the writer for a new stable checkpoint, or a change of the recovery machine
 	flush   chan struct{} // wakes the fetcher
-	news    chan struct{} // wakes an application that awaits a checkpoint
+
+	copying iolock.Mutex
+	copied  transfer.Target // see keepEvidence
 
 	full atomic.Bool                         // the last checkpoint did not fit into the store
 	told atomic.Pointer[follower.Checkpoint] // caches ForReaders
 
 	mu       sync.Mutex // never held across I/O
 	keeper   keeper.Keeper
-	arrived  *delivery.Checkpoint // for the application, since Await
-	progress time.Time            // see WritingSince
+	progress time.Time // see WritingSince
 	ahead    ahead
 	pace     requestPace
 	stats    Stats
@@ -101,7 +103,7 @@ type Stats struct {
 // Open opens the store, and waits for the disk. The caller must call Close.
 func Open(o Options) (*Service, error) {
 	s := &Service{o: o, writes: mailbox.New[write](),
-		pruning: make(chan struct{}, 1), flush: make(chan struct{}, 1), news: make(chan struct{}, 1)}
+		pruning: make(chan struct{}, 1), flush: make(chan struct{}, 1)}
 	options := storeOptions(o.Config)
 	options.Once, options.Note = s.formerOwners(), func(what string) { o.Log.Warn("checkpoints: " + what) }
 	if !s.durable() {
@@ -117,10 +119,11 @@ func Open(o Options) (*Service, error) {
 	if now := time.Now(); o.Began > 0 && s.stats.Last <= o.Began {
 		s.pace.written(now, now) // the core ignores requests just after the checkpoint that ended the previous epoch
 	}
-	s.keeper.Learn(o.Trust.Right())
-	s.keepRecords(s.keeper.Stable().Ordinal)
+	o.Records.Step(recovery.Event{Kind: recovery.Entered, Ordinal: o.Began})
+	s.keepRecords(0)
 	s.agent = s.newAgent()
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.keepEvidence() // before a fetched checkpoint can replace it
 	return s, nil
 }
 
@@ -158,7 +161,7 @@ func (s *Service) step(inputs func(*keeper.Keeper)) {
 	inputs(&s.keeper)
 	if stable := s.keeper.Stable(); stable != before {
 		s.keepRecords(before.Ordinal) // a follower may still be fetching that one
-		mailbox.Wake(s.news)
+		s.o.Records.Step(recovery.Event{Kind: recovery.Stable, Ordinal: stable.Ordinal, Digest: stable.Digest})
 	}
 	if s.keeper.Deadline() == 0 {
 		mailbox.Wake(s.flush)
@@ -185,7 +188,12 @@ func (s *Service) Handle(h *host.Host, out *host.Output) {
 	if out.Stable == nil && out.Lacks == nil && out.Abandoned == 0 {
 		return
 	}
-	if l := out.Lacks; l != nil {
+	if l := out.Lacks; l != nil && s.o.Records.Recovery().Dispute() != 0 &&
+		len(l.Proof.Votes) < s.o.Shared.Group().Quorum() {
+		s.o.Log.Warn("this replica needs ordinals that its peers no longer hold, but the application states differ; "+
+			"waiting for a checkpoint that a quorum has", "ordinal", l.Ordinal)
+		out.Lacks = nil
+	} else if l != nil {
 		s.o.Log.Warn("this replica needs ordinals that its peers no longer hold; fetching a checkpoint",
 			"ordinal", l.Ordinal, "digest", l.Digest.String())
 	}

@@ -45,6 +45,9 @@ func (s *Service) formerOwners() func([32]byte) bool {
 	}
 }
 
+// Began returns Options.Began.
+func (s *Service) Began() uint64 { return s.o.Began }
+
 // Store returns the stored checkpoints.
 func (s *Service) Store() *snapshot.Store { return s.store }
 
@@ -71,7 +74,7 @@ func (s *Service) StoredInitial() transfer.Target {
 // Beyond returns the newest checkpoint if it is after an ordinal and the epoch's start, and not known to be wrong.
 func (s *Service) Beyond(ordinal uint64) transfer.Target {
 	if all := s.store.List(); len(all) > 0 {
-		if last := all[len(all)-1].Ordinal; last > max(ordinal, s.o.Began) && !s.o.Trust.Wrong(last) {
+		if last := all[len(all)-1].Ordinal; last > max(ordinal, s.o.Began) && !s.o.Records.Recovery().Wrong(last) {
 			return s.At(last)
 		}
 	}

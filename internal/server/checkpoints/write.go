@@ -14,7 +14,6 @@ import (
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/state/merkle"
 	"github.com/primebft/prime/internal/state/snapshot"
-	"github.com/primebft/prime/internal/state/transfer"
 )
 
 var (
@@ -106,10 +105,11 @@ func (s *Service) runWriter() {
 	}
 }
 
-// prune removes the checkpoints that the stable one replaces.
+// prune removes the checkpoints that the stable one replaces, once the evidence of a dispute is safe.
 func (s *Service) prune() {
 	stable := s.stable()
-	s.warnTrust(s.o.Trust.Stable(stable))
+	s.SaveRecovery()
+	s.keepEvidence()
 	if err := s.store.Keep(stable.Ordinal, s.pins()...); err != nil {
 		s.o.Log.Warn("cannot remove an old checkpoint", "why", err)
 	}
@@ -125,8 +125,9 @@ func (s *Service) pins() []uint64 {
 	return s.keeper.Pins(served)
 }
 
-func (s *Service) warnTrust(err error) {
-	if err != nil {
+// SaveRecovery stores the recovery machine, and logs a failure. It waits for the disk.
+func (s *Service) SaveRecovery() {
+	if err := s.o.Records.SaveRecovery(); err != nil {
 		s.o.Log.Warn("cannot record whether other replicas confirmed the application's state", "why", err)
 	}
 }
@@ -168,7 +169,7 @@ func (s *Service) makeCheckpoint(w *write) {
 func (s *Service) writeCheckpoint(w *write) (m merkle.Manifest, err error) {
 	defer w.release()
 	ordinal := w.due.State.Ordinal
-	if s.o.Trust.Wrong(ordinal) { // the replica voted for another digest before its restart
+	if s.o.Records.Recovery().Wrong(ordinal) { // the replica voted for another digest before its restart
 		return m, errOlder
 	}
 	if err := s.syncHistory(); err != nil {
@@ -193,10 +194,7 @@ func (s *Service) writeCheckpoint(w *write) (m merkle.Manifest, err error) {
 	}
 	hashed, written := to.Cost()
 	s.o.Log.Debug("checkpoint written", "ordinal", ordinal, "hashed", hashed, "written", written)
-	if m, err = to.Commit(); err == nil && w.due.Worked {
-		s.warnTrust(s.o.Trust.Made(transfer.Target{Ordinal: ordinal, Digest: m.Digest()}))
-	}
-	return m, err
+	return to.Commit()
 }
 
 // fill writes the content and releases the snapshot, so that the application never waits for the final sync.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/recovery"
 )
 
 // Usage is the content of ApplicationFile. Checkpoints depend on how the application transfers state, so that may
@@ -70,13 +71,18 @@ type firstUse struct{ dir *Dir }
 func (f firstUse) Path() string  { return f.dir.join(firstUseFile) }
 func (f firstUse) Remove() error { return f.dir.remove(firstUseFile) }
 
-// OpenTrust returns the record of the application states that peers have contradicted.
-func (d *Dir) OpenTrust() (*delivery.Trust, error) {
-	if _, err := d.decode(delivery.TrustFile, new(struct{})); err != nil {
-		return nil, d.damaged(delivery.TrustFile, err)
+// OpenRecovery returns the stored machine that decides whether the application's state is right.
+func (d *Dir) OpenRecovery() (*recovery.File, recovery.Machine, error) {
+	if _, err := d.decode(recovery.RecordFile, new(struct{})); err != nil {
+		return nil, recovery.Machine{}, d.damaged(recovery.RecordFile, err)
 	}
-	return delivery.OpenTrust(d.path, d.Write)
+	return recovery.Open(d.path, recoveryFiles{d})
 }
+
+// recoveryFiles implements recovery.Directory.
+type recoveryFiles struct{ *Dir }
+
+func (f recoveryFiles) Remove(name string) error { return f.remove(name) }
 
 // CheckState returns one error for each file beside the log that would keep a durable replica from opening it.
 func (d *Dir) CheckState(cfg config.Config) []error {
@@ -84,7 +90,7 @@ func (d *Dir) CheckState(cfg config.Config) []error {
 		return nil
 	}
 	var errs [5]error
-	_, errs[0] = d.OpenTrust()
+	_, _, errs[0] = d.OpenRecovery()
 	_, errs[1] = d.Ending()
 	_, errs[2] = d.Usage()
 	_, errs[3] = d.hasLog(cfg.Cluster.Epoch)

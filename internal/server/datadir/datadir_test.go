@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/sim/memfs"
@@ -85,7 +85,7 @@ func TestUnreadableMarkerDiscardsNoLog(t *testing.T) {
 	m.reads = true
 	m.eachFault(ioError, func() { got, err = m.facts() }, func(op memfs.Op) {
 		if err == nil && got != want || err != nil && !strings.Contains(err.Error(), syscall.EIO.Error()) ||
-			errors.Is(err, dirlock.ErrUsed) || errors.Is(err, delivery.ErrDiffers) {
+			errors.Is(err, dirlock.ErrUsed) || errors.Is(err, recovery.ErrDiffers) {
 			t.Errorf("%+v: %v\n got %s\nwant %s", op, err, got, want)
 		}
 		if got, err := m.facts(); got != want {

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/lastrun"
@@ -88,9 +88,11 @@ var Files = []File{
 		Remedy: "the replica rebuilds it when it starts"},
 	{Names: []string{EmbeddedFile}, Content: "that a program with an embedded application ran the replica last"},
 	{Names: []string{firstUseFile}, Content: "that a new replica has not yet seen its `app.Resumer` empty"},
-	{Names: []string{delivery.TrustFile}, Content: "the application states that diverged", state: true,
-		Repair: ByOperator, Remedy: delivery.TrustRemedy},
-	{Names: []string{delivery.DownFile}, Content: "why a replica whose application diverged twice does not start"},
+	{Names: []string{recovery.RecordFile}, Content: "the application states that diverged", state: true,
+		Repair: ByOperator, Remedy: recovery.RecordRemedy},
+	{Names: []string{recovery.DownFile}, Content: "why a replica whose application diverged twice does not start"},
+	{Names: []string{"disputed-*"},
+		Content: "a copy of a [disputed checkpoint](../operate/divergence.md), with user data; you may remove it"},
 	{Names: []string{config.StartedFile}, Content: "the configuration that the WAL belongs to", Repair: ByOperator,
 		Remedy: "remove it"},
 	{Names: []string{formerFile}, Content: "the configuration of the previous epoch"},

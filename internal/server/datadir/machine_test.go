@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
@@ -133,13 +133,13 @@ func fullMachine(t *testing.T) *machine {
 		_, err = d.RecordRule(&cfg.Cluster, membership.Plan{LegacyRule: true}, 17)
 		return errors.Join(err, d.chain.Keep(change), d.SetEnding(host.Ended{Epoch: 2, Ending: host.Ending{Decided: 40}}),
 			d.SetUsage(Usage{First: 1, Way: "none"}), d.Write(config.JoinedFile, nil),
-			d.Write(delivery.TrustFile, []byte(`{"trust":"replaced","wrong":12}`)))
+			d.Write(recovery.RecordFile, []byte(`{"trust":"replaced","wrong":12}`)))
 	}))
 	m.SyncAll()
 	return m
 }
 
-var stateFiles = []string{dirlock.MarkerFile, RenewalFile, EndingFile, ApplicationFile, delivery.TrustFile,
+var stateFiles = []string{dirlock.MarkerFile, RenewalFile, EndingFile, ApplicationFile, recovery.RecordFile,
 	"journal-2.rule"}
 
 // facts returns everything that a start concludes from the directory of a fullMachine.
@@ -153,7 +153,7 @@ func (m *machine) facts() (text string, err error) {
 		usage, _ := d.Usage()
 		rule, _ := d.rule(2)
 		change, missing := rotation(d, cfg)
-		trust, err := d.OpenTrust()
+		_, trust, err := d.OpenRecovery()
 		text = fmt.Sprint(s, ending, usage, rule, trust.Wrong(12), trust.Wrong(13), d.Former(cfg) != nil,
 			reconfig.FirstEpoch(cfg, d.chain), missing == nil && d.chain.Find(change.Digest()) != nil)
 		return err

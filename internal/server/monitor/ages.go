@@ -20,8 +20,8 @@ type Ages struct {
 	// BehindOrdinals is how many ordinals a replica that is in order may be behind the others: as many as correct ones
 	// take ahead of what they have executed.
 	BehindOrdinals int `json:"behind_ordinals"`
-	// Stable is when this replica saw a checkpoint become stable last, in Unix seconds; its start if none has since; 0 if
-	// this cluster makes no checkpoints.
+	// Stable is when this replica saw a checkpoint become stable last, in Unix seconds. After a restart, it is the agreed
+	// timestamp of that checkpoint, or the start if there is none. It is 0 if this cluster makes no checkpoints.
 	Stable  float64     `json:"stable_unix_s"`
 	Commits Commits     `json:"commits"`
 	Clocks  []ClockLead `json:"clocks"` // of the peers of which it is known; never nil
@@ -56,6 +56,11 @@ type ages struct {
 // isStable notes that a checkpoint has become stable just now.
 func (a *ages) isStable() { a.stable.Store(time.Now().UnixNano()) }
 
+// StableSince sets the time of a checkpoint that was stable before the start.
+func (m *Monitor) StableSince(at time.Time) {
+	m.ages.stable.Store(min(at.UnixNano(), m.started.UnixNano()))
+}
+
 // timed is a log whose commits are timed.
 type timed struct {
 	storage.Log
@@ -88,7 +93,7 @@ func (m *Monitor) Ages() Ages {
 	}
 	s.OrderedLeadS = a.orderedLead(m.opts.Shared.Group().F()).Seconds()
 	if m.opts.Shared.Limits().CheckpointTime > 0 {
-		s.Stable = float64(max(a.stable.Load(), m.started.UnixNano())) / float64(time.Second)
+		s.Stable = float64(cmp.Or(a.stable.Load(), m.started.UnixNano())) / float64(time.Second)
 	}
 	return s
 }

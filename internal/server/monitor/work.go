@@ -23,6 +23,9 @@ const (
 	minBacklogAge = 1
 )
 
+// Withheld explains Work.Withheld.
+const Withheld = "f+1 other replicas agree on another application state, so this replica withholds its results"
+
 // Work is the age of a replica's unfinished work, in seconds. An age is 0 if there is no such work.
 type Work struct {
 	LogS  float64 `json:"log_s"`          // the current write to the write-ahead log
@@ -31,11 +34,13 @@ type Work struct {
 	// CheckpointS is the time since the checkpoint that is being written last advanced.
 	CheckpointS float64 `json:"checkpoint_s"`
 
-	CallS     float64 `json:"call_s"`             // since the current application call began or last made progress
-	Call      string  `json:"call,omitempty"`     // its method
-	Restoring bool    `json:"restoring"`          // the application is loading a state
-	Detached  bool    `json:"detached"`           // the application is a separate process, and is not connected
-	Stranded  string  `json:"stranded,omitempty"` // why the state that it waits for cannot arrive
+	CallS     float64 `json:"call_s"`              // since the current application call began or last made progress
+	Call      string  `json:"call,omitempty"`      // its method
+	Restoring bool    `json:"restoring"`           // the application is loading a state
+	Detached  bool    `json:"detached"`            // the application is a separate process, and is not connected
+	Stranded  string  `json:"stranded,omitempty"`  // why the state that it waits for cannot arrive
+	Withheld  bool    `json:"withheld,omitempty"`  // f+1 peers agree on another state, so it gives out no results
+	EpochEnd  string  `json:"epoch_end,omitempty"` // why the epoch cannot end
 
 	BacklogS     float64 `json:"backlog_s"`      // the oldest record that the application has not finished
 	BacklogWorkS float64 `json:"backlog_work_s"` // estimated time to finish all such records
@@ -51,7 +56,7 @@ type Work struct {
 func (m *Monitor) Work(a *delivery.Standing) Work {
 	w := m.opts.Disk.Work()
 	w.Call, w.CallS, w.Restoring = a.Call, a.CallAge.Seconds(), a.Restoring
-	w.Detached, w.RoundTripS = a.Detached, m.RoundTrip().Seconds()
+	w.Detached, w.Withheld, w.RoundTripS = a.Detached, a.Withheld, m.RoundTrip().Seconds()
 	if a.State == delivery.Waiting {
 		w.Stranded = a.Why
 	}
@@ -88,7 +93,12 @@ func (w *Work) Assess() Health {
 	case w.backlogged() || w.CallS >= hungAfter:
 		h.Add(Busy, "the application is %.0f s behind, so new updates wait; reduce the load", w.backlog())
 	}
+	if w.Withheld {
+		h.Add(Unavailable, Withheld)
+	}
 	switch {
+	case w.EpochEnd != "":
+		h.Add(Stalled, "%s", w.EpochEnd)
 	case w.UpdatesS < w.stallLimit() || w.LogS >= hungAfter:
 	case w.OrderingS >= hungAfter:
 		h.Add(Stalled, "the cluster has executed nothing for %.0f s although updates are waiting; check the other "+
@@ -98,6 +108,12 @@ func (w *Work) Assess() Health {
 			w.UpdatesS)
 	}
 	return h
+}
+
+// Blocked reports whether a call of the application, or the writing of its snapshot, is overdue while the disk works.
+// It is no method, because programs see those.
+func Blocked(w *Work) bool {
+	return w.FileS < hungAfter && (w.CheckpointS >= checkpointAfter || w.CallS >= hungAfter+w.BacklogWorkS-w.QueuedWorkS)
 }
 
 func (w *Work) stallLimit() float64 {

@@ -40,13 +40,15 @@ func (n *Node) CheckLastCheckpoint(a app.Application) error {
 
 // Snapshots reports whether the replica's checkpoints have the state of its application.
 // Until a separate process has attached, the one that ran here before counts.
-func (n *Node) Snapshots() bool {
-	if kind := n.deliver.Kind(); kind != "" {
+func (n *Node) Snapshots() bool { return n.usage.snapshots(n.deliver.Kind()) }
+
+func (u *usageGuard) snapshots(kind delivery.Kind) bool {
+	if kind != "" {
 		return kind == delivery.WithSnapshots
 	}
-	n.usage.mu.Lock()
-	defer n.usage.mu.Unlock()
-	return n.usage.used.Way == app.EnginesWay.String()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.used.Way == app.EnginesWay.String()
 }
 
 // Attestation is what the replica can sign of the checkpoint of an ordinal; false if it has none that is stable.
@@ -69,5 +71,8 @@ func (n *Node) MayRequestCheckpoint() bool {
 		return false
 	}
 	applied, _ := n.Applied()
+	if a := n.deliver.Standing(); a.Withheld { // a new checkpoint may end the dispute
+		applied = a.Ordinal
+	}
 	return n.checkpoints.MayRequest(applied)
 }

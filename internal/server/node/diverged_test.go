@@ -11,7 +11,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
@@ -80,7 +80,7 @@ func testContradictedState(t *testing.T) {
 			if s := n.State(); s != StateRunning {
 				return errors.New(s + c.logs[3].String())
 			}
-			text, err := os.ReadFile(filepath.Join(c.Dir, "r4", delivery.TrustFile))
+			text, err := os.ReadFile(filepath.Join(c.Dir, "r4", recovery.RecordFile))
 			if err != nil || !strings.Contains(string(text), trust) {
 				return fmt.Errorf("%s, %v", text, err)
 			}
@@ -102,12 +102,12 @@ func testContradictedState(t *testing.T) {
 	defect.Store(true)
 	stops(n)
 	stops(start()) // and again, although it has gone on from theirs
-	if _, err := openNode(c.config(4), latest, Options{Transport: new(deaf)}); !errors.Is(err, delivery.ErrDiffers) ||
-		!strings.Contains(err.Error(), delivery.DownFile) {
+	if _, err := openNode(c.config(4), latest, Options{Transport: new(deaf)}); !errors.Is(err, recovery.ErrDiffers) ||
+		!strings.Contains(err.Error(), recovery.DownFile) {
 		t.Fatalf("%v, want ErrDiffers and the file that says more", err)
 	}
 	defect.Store(false)
-	if err := os.Remove(filepath.Join(c.Dir, "r4", delivery.DownFile)); err != nil {
+	if err := os.Remove(filepath.Join(c.Dir, "r4", recovery.DownFile)); err != nil {
 		t.Fatal(err)
 	}
 	equal(start(), `"sound"`)

@@ -113,8 +113,8 @@ type Hooks struct {
 	CheckState func(ctx context.Context, m host.Memory) (confirmed bool)
 	// AbortUpdates reports that the updates in flight may never get a result at this replica.
 	AbortUpdates func(cause error)
-	// SubmitFiller asks for an update with the payload host.Filler, which makes the epoch's last checkpoint due.
-	SubmitFiller func()
+	// Submit asks for an update that makes a checkpoint due. Its payload is host.Filler or host.CheckpointRequest.
+	Submit func(payload string)
 	// EndingChanged reports that Ending or Over has a new result.
 	EndingChanged func()
 }
@@ -152,7 +152,6 @@ type Node struct {
 	jobs        *jobqueue.Queue
 	wal         *file.Log         // nil if the replica is ephemeral
 	writer      *logwriter.Writer // likewise
-	trust       *delivery.Trust   // likewise
 	executed    *mailbox.Mailbox[effect.Delivery]
 	deliver     *delivery.Deliverer
 	usage       *usageGuard

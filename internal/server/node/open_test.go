@@ -55,8 +55,8 @@ func startNode(cfg config.Config, a app.Application, o Options, hooks Hooks) (n 
 	if err != nil {
 		return nil, errors.Join(err, o.Dir.Close())
 	}
-	if hooks.EndingChanged = func() {}; hooks.SubmitFiller == nil {
-		hooks.SubmitFiller = func() {}
+	if hooks.EndingChanged = func() {}; hooks.Submit == nil {
+		hooks.Submit = func(string) {}
 	}
 	hooks.AbortUpdates = func(error) {}
 	own := &owner{done: make(chan struct{})}

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/file"
 )
@@ -135,10 +134,8 @@ func (s *runState) failStorage(cause error) {
 // failApplication stops the node because its application broke its contract, or its database failed.
 func (s *runState) failApplication(cause error) {
 	f := crash(firstLine(cause.Error()))
-	if !errors.As(cause, new(*delivery.Defect)) { // the program may test for its own error
-		f.err = fmt.Errorf("%w: %w", ErrCrashed, cause)
-	}
-	s.fail(f, "") // the deliverer has logged it
+	f.err = fmt.Errorf("%w: %w", ErrCrashed, cause) // with the stack of a panic, or the program's own error
+	s.fail(f, "")                                   // the deliverer has logged it
 }
 
 func firstLine(text string) string {

@@ -103,7 +103,7 @@ func (p *pipeline) observeApplication() {
 		return
 	}
 	a, oldest := p.deliver.Standing(), p.applying[0].since
-	if !a.Answers() { // waiting updates must reach SubmitBatch, which refuses them
+	if a.State != delivery.Following { // waiting updates must reach SubmitBatch, which refuses them
 		a.Ordinal = p.applying[len(p.applying)-1].position
 	}
 	if m, ok := pass(&p.applying, a.Ordinal); ok {

@@ -46,6 +46,7 @@ type published struct {
 	readIndex atomic.Uint64 // plus one; 0 if the replica must not answer barriers
 	ending    atomic.Pointer[host.Ending]
 	over      atomic.Bool
+	votes     atomic.Pointer[voteReport]
 	replay    atomic.Pointer[Start]  // nil until a replay has completed
 	replayed  atomic.Uint64          // see Node.Replayed
 	report    atomic.Pointer[report] // current only in phases replaying and stopped

@@ -101,7 +101,7 @@ func (l *loop) replayLog() (next phase, err error) {
 	l.start.lastInput, err = l.host.Restore(past, func(e *wal.Entry, out *effect.Output) error {
 		if !hasState && len(out.Deliver) > 0 && out.Deliver[0].Jump != nil {
 			hasState = true // the state with which the replica entered the epoch needs no votes
-			l.checkpoints.Known(l.checkpoints.At(out.Deliver[0].Ordinal))
+			l.checkpoints.Known(l.checkpoints.Attested(out.Deliver[0].Ordinal))
 		}
 		if n := len(out.Deliver); n > 0 {
 			l.published.replayed.Store(out.Deliver[n-1].Ordinal)
@@ -147,6 +147,7 @@ func (l *loop) replayLog() (next phase, err error) {
 	}
 	l.start.catchUp, stats.MS = r.CatchUp, 1e3*time.Since(begun).Seconds()
 	l.published.replay.Store(stats)
+	l.recallStableTime()
 	l.log.Info("finished replaying the write-ahead log", "ordinal", r.Executed, "inputs", stats.Inputs,
 		"took", time.Since(begun).Round(time.Millisecond))
 	return l.start.phaseAfterReplay(), nil
@@ -213,10 +214,11 @@ func (l *loop) enterEpoch() (next phase, err error) {
 	}
 	var state *effect.State
 	var digest wire.Digest
-	if l.offload(func() { state, digest, err = l.checkpoints.Initial() }); err != nil {
+	snapshots := l.usage.snapshots(l.app.deliver.Kind())
+	if l.offload(func() { state, digest, err = l.checkpoints.Initial(snapshots) }); err != nil {
 		return stopped, err
 	}
-	if state == nil {
+	if l.reportVotes(); state == nil {
 		l.log.Info("this replica has no state yet; fetching it from its peers")
 		return joining, nil
 	}
@@ -233,6 +235,7 @@ func (l *loop) fetchState() (phase, error) {
 			return stopped, nil
 		}
 		if l.now = l.clock.Now(); l.stepInputs() {
+			l.intake.firstOrdinal.Store(l.executedOrdinal()) // before the application installs that state
 			if err := l.flush(); err != nil {
 				return stopped, err
 			}

@@ -53,7 +53,7 @@ func (n *Node) State() string {
 		return StateApplicationFailed + ": " + firstLine(a.Why)
 	case a.State == delivery.Behind:
 		return fmt.Sprintf("%s: missed from ordinal %d", StateApplicationBehind, a.MissedFrom)
-	case a.State == delivery.Waiting, a.State == delivery.Lacking:
+	case a.State == delivery.Waiting:
 		return StateApplicationWaits
 	case wanted == draining:
 		return StateDraining

@@ -56,12 +56,14 @@ type Status struct {
 	Repair      Repair            `json:"repair"`
 	CatchUp     CatchUp           `json:"catch_up"`
 	Checkpoints checkpoints.Stats `json:"checkpoints"`
-	Transfer    transfer.Progress `json:"transfer"` // of the state of others, if this replica lacks it
-	Queues      Queues            `json:"queues"`
-	Counters    Counters          `json:"counters"`
-	Ages        Ages              `json:"ages"`
-	Updates     Updates           `json:"updates"`
-	Admission   admission.Status  `json:"admission"`
+	// Votes says why checkpoints do not become stable; nil while they do.
+	Votes     *CheckpointVotes  `json:"checkpoint_votes,omitempty"`
+	Transfer  transfer.Progress `json:"transfer"` // of the state of others, if this replica lacks it
+	Queues    Queues            `json:"queues"`
+	Counters  Counters          `json:"counters"`
+	Ages      Ages              `json:"ages"`
+	Updates   Updates           `json:"updates"`
+	Admission admission.Status  `json:"admission"`
 
 	Work monitor.Work `json:"work"`
 	// UnavailablePeers are the peers whose last report said that they are unavailable or unhealthy.
@@ -111,6 +113,7 @@ func (n *Node) Status() Status {
 	s.CatchUp, s.Ages = monitor.CatchUpOf(&c), n.monitor.Ages()
 	s.Updates = n.monitor.Updates(&s.Judgement)
 	s.Checkpoints, s.Transfer = n.checkpoints.Stats()
+	s.Votes = n.loop.published.votes.Load().votes
 	s.Queues.SubmitUpdates += c.Pending
 	s.Queues.SubmitBytes += c.Bytes
 	s.Connected = connected(s.Peers)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
-	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -27,7 +26,7 @@ func decideChange(t *testing.T, hook vfs.Hook) *Node {
 		t.Fatal(err)
 	}
 	t.Cleanup(vfs.Intercept(cfg.Dir, hook))
-	c.hooks.SubmitFiller = func() { _ = c.nodes[0].Submit(c.update(1, []byte(host.Filler))) }
+	c.hooks.Submit = func(payload string) { _ = c.nodes[0].Submit(c.update(1, []byte(payload))) }
 	n := c.open(1, new(large), Options{Changes: chain})
 	next := cfg.Cluster
 	next.Epoch++

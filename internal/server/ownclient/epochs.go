@@ -8,7 +8,6 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/crypto/sign"
-	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/server/node"
 )
@@ -46,14 +45,8 @@ func (c *Client) hand(w *waiter) error {
 	}
 }
 
-// Fill submits an update that only helps an epoch to end. It does not wait.
-func (c *Client) Fill() { c.post(host.Filler) }
-
-// RequestCheckpoint submits an update that makes a checkpoint due. It does not wait.
-func (c *Client) RequestCheckpoint() { c.post(host.CheckpointRequest) }
-
-// post submits an update that has no result.
-func (c *Client) post(payload string) {
+// Post submits an update that has no result: host.Filler or host.CheckpointRequest. It does not wait.
+func (c *Client) Post(payload string) {
 	c.mu.Lock()
 	seq := c.numbers.Give()
 	c.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/operator"
@@ -67,7 +68,7 @@ func (m member) RequestCheckpoint(conn net.Conn) error {
 		return errNotReader
 	}
 	if m.node.MayRequestCheckpoint() {
-		m.replica.own.RequestCheckpoint()
+		m.replica.own.Post(host.CheckpointRequest)
 	}
 	return nil
 }

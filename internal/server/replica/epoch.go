@@ -97,7 +97,7 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 // startEpoch starts the node, and begins to serve peers and clients.
 func (r *Replica) startEpoch(t *epochRuntime) error {
 	t.node.Start(node.Hooks{CheckState: t.lifecycle.checkState, EndingChanged: t.lifecycle.Wake,
-		AbortUpdates: r.own.GiveUp, SubmitFiller: r.own.Fill})
+		AbortUpdates: r.own.GiveUp, Submit: r.own.Post})
 	t.asked.Begin(member{t, r}.servePeerPort)
 	if r.opening.clients == nil {
 		return nil

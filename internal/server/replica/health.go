@@ -42,7 +42,7 @@ func (r *Replica) nodeStatus(n *node.Node) node.Status {
 func (r *Replica) watchWork() {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	for logged := monitor.OK; ; {
+	for logged, traced := monitor.OK, false; ; {
 		select {
 		case <-tick.C:
 		case <-r.ended:
@@ -50,6 +50,10 @@ func (r *Replica) watchWork() {
 		}
 		r.opening.files.Tick()
 		work := r.epoch.Load().node.Work()
+		if monitor.Blocked(&work) && !traced {
+			r.opening.Log.Warn("the application seems to be blocked", "stack", r.adapter.Stack())
+		}
+		traced = monitor.Blocked(&work)
 		switch h := work.Assess(); h.Condition {
 		case logged:
 		case monitor.Unhealthy, monitor.Stalled:

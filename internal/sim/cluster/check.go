@@ -22,6 +22,9 @@ func checkNotDiverged(_ *Replica, out *host.Output) error {
 	if out.Diverged != nil {
 		return fmt.Errorf("has diverged: %+v", out.Diverged)
 	}
+	if len(out.Dissent) > 0 {
+		return fmt.Errorf("takes its state for disputed: %+v", out.Dissent[0])
+	}
 	return nil
 }
 

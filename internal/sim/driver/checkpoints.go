@@ -12,6 +12,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/keeper"
@@ -79,9 +80,8 @@ func (s *CheckpointStore) retain(rule func([]uint64, uint64, []uint64) []uint64,
 type transfers struct {
 	store    *CheckpointStore
 	keeper   keeper.Keeper
-	Lacks    *effect.Stable       // the checkpoint that is being fetched; nil if none is
-	fetching bool                 // an attempt is scheduled
-	arrived  *delivery.Checkpoint // for the application
+	Lacks    *effect.Stable // the checkpoint that is being fetched; nil if none is
+	fetching bool           // an attempt is scheduled
 	tickAt   clock.Instant
 }
 
@@ -91,6 +91,7 @@ func (r *Driver) runKeeper(out *host.Output) {
 	now := r.env.Now()
 	if r.keeper.Handle(r.Host, out); out.Stable != nil {
 		r.store.retain(snapshot.Obsolete, &r.keeper)
+		r.reportStable()
 		r.wakeAwaitingApp()
 	}
 	if now >= r.tickAt {
@@ -108,6 +109,12 @@ func (r *Driver) runKeeper(out *host.Output) {
 			r.later(Task{Kind: kernel.Fetched}, r.fetch)
 		}
 	}
+}
+
+// reportStable tells the recovery machine the keeper's stable checkpoint.
+func (r *Driver) reportStable() {
+	t := r.keeper.Stable()
+	r.App.Records.Step(recovery.Event{Kind: recovery.Stable, Ordinal: t.Ordinal, Digest: t.Digest})
 }
 
 // Prepare implements delivery.Checkpoints.
@@ -171,6 +178,7 @@ func (r *Driver) fetch() {
 // Install gives the core its first state.
 func (r *Driver) Install(c *Checkpoint) {
 	r.keeper.Join(c.target())
+	r.reportStable()
 	r.fetched(c)
 }
 
@@ -188,7 +196,7 @@ func (r *Driver) fetched(c *Checkpoint) {
 	r.store.put(c)
 	forCore, forApplication := r.keeper.Fetched(c.target())
 	if forApplication {
-		r.arrived = r.read(c)
+		r.App.Records.Arrived(r.read(c))
 		r.wakeAwaitingApp()
 	}
 	if forCore {
@@ -266,21 +274,6 @@ func (r *Driver) reportMissed(ordinal uint64) {
 // Sketch implements delivery.Checkpoints. The driver never asks for a sketch.
 func (r *Driver) Sketch(*delivery.Due, app.Snapshot) {
 	r.env.Fail("%s writes its state in advance of a checkpoint without being asked to", r.ID)
-}
-
-// Await implements delivery.Checkpoints.
-func (r *Driver) Await(is bool) <-chan struct{} {
-	if is && !r.byzantine && !r.App.Slow {
-		r.env.Fail("the application of %s has lost its position in the stream", r.ID)
-	}
-	r.keeper.Withdraw(keeper.Application)
-	r.arrived, r.App.awaits = nil, is
-	return nil
-}
-
-// Awaited implements delivery.Checkpoints.
-func (r *Driver) Awaited() (transfer.Target, *delivery.Checkpoint) {
-	return r.keeper.Stable(), r.arrived
 }
 
 // Fetch implements delivery.Checkpoints.

@@ -7,6 +7,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/history"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
@@ -28,7 +29,6 @@ type Application struct {
 	Slow      bool              // it takes its records in a task of its own, and so several ordinals at once
 	NoReplies bool              // no client asks for results, so Replies does not store them
 	busy      bool              // that task is scheduled
-	awaits    bool              // it waits for a checkpoint
 	jumped    bool              // the stream has skipped records
 	Failed    bool              // the application is not called any more
 }
@@ -51,6 +51,7 @@ func (r *Driver) Attach(a *Application) {
 	if r.App = a; a.Records == nil {
 		a.Records = delivery.NewRecords(int(r.ID), c.Epoch, a.queues.WatchBytes, a.queues.DeliverBytes)
 	}
+	a.Records.Step(recovery.Event{Kind: recovery.Entered})
 	o := delivery.Options{
 		Self: r.ID, Epoch: kernel.FirstEpoch, Running: c.Epoch, Version: c.ApplicationVersion, Rules: c.Rules,
 		Later: c.Epoch > kernel.FirstEpoch, Records: a.Records, Replies: a.Replies, Checkpoints: r,
@@ -119,7 +120,7 @@ func (r *Driver) scheduleApp() {
 }
 
 func (r *Driver) wakeAwaitingApp() {
-	if r.App.awaits {
+	if r.App.Records.Recovery().State().Awaits() {
 		r.scheduleApp()
 	}
 }
@@ -139,6 +140,9 @@ func (r *Driver) runApp() {
 	a, step := r.App, delivery.Advanced
 	for a.busy = false; !a.Failed && step == delivery.Advanced; {
 		step = a.Deliverer.DeliverStep()
+	}
+	if a.Records.Recovery().State().Awaits() && !r.byzantine && !a.Slow {
+		r.env.Fail("the application of %s has lost its position in the stream", r.ID)
 	}
 	if step != delivery.Finished {
 		return

@@ -52,6 +52,7 @@ func (r *Driver) Replay() (err error) {
 		r.deliver(out.Deliver)
 		if s := out.Stable; s != nil {
 			r.keeper.Learn(transfer.Target{Ordinal: s.Ordinal, Digest: s.Digest})
+			r.reportStable()
 		}
 		return nil
 	})

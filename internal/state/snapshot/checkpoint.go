@@ -183,3 +183,31 @@ func (c *Checkpoint) release() (f file.LargeFile) {
 	f, c.file = c.file, nil
 	return f
 }
+
+// Path returns the name of the checkpoint's file.
+func (c *Checkpoint) Path() string { return c.path }
+
+// CopyFile passes the bytes of the checkpoint's file to write, in pieces and without verifying them.
+func (c *Checkpoint) CopyFile(write func([]byte) error) error {
+	size := fileSize(&c.manifest)
+	buffer := make([]byte, min(size, 1<<20))
+	for at := int64(0); at < size; at += int64(len(buffer)) {
+		piece, err := buffer[:min(size-at, int64(len(buffer)))], ErrGone
+		if c.mu.RLock(); c.file != nil {
+			_, err = c.file.ReadAt(piece, at)
+		}
+		if c.mu.RUnlock(); err == nil {
+			err = write(piece)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ApplicationExtent returns where the application's bytes are in the file of a checkpoint.
+func ApplicationExtent(m *merkle.Manifest) (offset, size int64) {
+	head := int64(m.HeadBlocks()) * int64(m.BlockSize)
+	return pageSize + head, max(0, int64(m.TotalBytes)-head)
+}

@@ -28,6 +28,9 @@ const (
 	RosterGap       = "roster-gap"        // too few replicas have signed the roster of an epoch
 	NotAdmitted     = "not-admitted"      // the change that adds the replica has not taken effect
 
+	StatesDiffer      = "states-differ"      // more than f peers have other checkpoints
+	CheckpointOverdue = "checkpoint-overdue" // checkpoints do not become stable
+
 	// ClassicState says that the application of prime-classic cannot serve. It makes the replica unavailable.
 	ClassicState = "classic-state"
 )

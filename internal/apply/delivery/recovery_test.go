@@ -23,7 +23,7 @@ func TestComingBackOfApplications(t *testing.T) {
 		close(stop) // nobody waits
 		wrong := rapid.Bool().Draw(t, "wrong")
 		if wrong { // what state it has
-			r.distrust()
+			r.abandon()
 		}
 		for range rapid.IntRange(1, 400).Draw(t, "steps") {
 			switch rapid.IntRange(0, 10).Draw(t, "step") {

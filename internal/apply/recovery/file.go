@@ -1,0 +1,166 @@
+package recovery
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/iolock"
+	"github.com/primebft/prime/internal/sys/vfs"
+)
+
+// Files in the data directory of a durable replica.
+const (
+	RecordFile = "contradicted"            // the durable part of the Machine; absent if that is empty
+	DownFile   = "application-differs.txt" // why the replica does not start; an operator removes it
+)
+
+// RecordRemedy repairs a damaged RecordFile.
+const RecordRemedy = `write {"trust": "contradicted", "wrong": 18446744073709551615} into it, and the replica will ` +
+	"install its peers' state"
+
+// Procedure names the manual's procedure for states that differ.
+const Procedure = "docs/operate/divergence.md"
+
+// ErrDiffers says that the replica was overruled again after it had installed its peers' state.
+var ErrDiffers = errors.New("the application's state diverges from that of the other replicas")
+
+// record is the content of RecordFile. Releases before 1.8.0 know only the first five fields.
+type record struct {
+	Trust   string `json:"trust"`
+	Wrong   uint64 `json:"wrong"`
+	Ordinal uint64 `json:"ordinal"`
+	Own     string `json:"own"`
+	Others  string `json:"others"`
+
+	Condemned       bool   `json:"condemned,omitempty"`
+	Disputed        uint64 `json:"disputed,omitempty"`
+	Outvoted        bool   `json:"outvoted,omitempty"`
+	EvidenceOrdinal uint64 `json:"evidence_ordinal,omitempty"`
+	EvidenceDigest  string `json:"evidence_digest,omitempty"`
+}
+
+// The values of record.Trust.
+const (
+	sound        = "sound"
+	contradicted = "contradicted" // Overruled or Faulty
+	replaced     = "replaced"     // Machine.onTrial
+)
+
+func (m *Machine) record() record {
+	r := record{Trust: sound, Wrong: m.wrong, Ordinal: m.verdict.ordinal, Own: encode(m.verdict.own),
+		Others: encode(m.verdict.others), Condemned: m.state == Condemned || m.state == Replacing,
+		Disputed: m.dispute.ordinal, Outvoted: m.dispute.outvoted, EvidenceOrdinal: m.evidence.Ordinal,
+		EvidenceDigest: encode(m.evidence.Digest)}
+	if m.state.Stops() {
+		r.Trust = contradicted
+	} else if m.onTrial {
+		r.Trust = replaced
+	}
+	return r
+}
+
+func (r record) machine() Machine {
+	m := Machine{wrong: r.Wrong, onTrial: r.Trust == replaced, dispute: dispute{r.Disputed, r.Outvoted && r.Disputed != 0},
+		evidence: transfer.Target{Ordinal: r.EvidenceOrdinal, Digest: decode(r.EvidenceDigest)}}
+	if others := decode(r.Others); others != (wire.Digest{}) {
+		m.verdict = verdict{r.Ordinal, decode(r.Own), others}
+	}
+	switch m.state = m.dispute.state(); {
+	case r.Trust == contradicted: // perhaps by an earlier release, which names no evidence
+		m.state = Overruled
+		m.keep(transfer.Target{Ordinal: m.verdict.ordinal, Digest: m.verdict.own})
+	case r.Condemned:
+		m.state = Condemned
+	}
+	return m
+}
+
+func encode(d wire.Digest) string {
+	if d == (wire.Digest{}) {
+		return ""
+	}
+	return hex.EncodeToString(d[:])
+}
+
+// decode returns zero for a text that is no digest, because operators may have edited the file.
+func decode(text string) (d wire.Digest) {
+	if b, err := hex.DecodeString(text); err == nil && len(b) == len(d) {
+		d = wire.Digest(b)
+	}
+	return d
+}
+
+// Directory changes the files of a data directory, each atomically and durably.
+type Directory interface {
+	Write(name string, text []byte) error
+	Remove(name string) error
+}
+
+// File stores a Machine. It is safe for concurrent use. A nil File, which an ephemeral replica has, stores nothing.
+type File struct {
+	path string
+	dir  Directory
+
+	mu    iolock.Mutex
+	saved record
+}
+
+// Open reads the machine in the data directory at path. It returns ErrDiffers if the replica must not start.
+func Open(path string, dir Directory) (*File, Machine, error) {
+	down := filepath.Join(path, DownFile)
+	if text, err := vfs.ReadFile(down); err == nil {
+		return nil, Machine{}, fmt.Errorf("%w: %s says: %s", ErrDiffers, down, text)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return nil, Machine{}, err
+	}
+	f := &File{path: filepath.Join(path, RecordFile), dir: dir, saved: record{Trust: sound}}
+	text, err := vfs.ReadFile(f.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return f, Machine{}, nil
+	} else if err != nil {
+		return nil, Machine{}, err
+	}
+	if err := json.Unmarshal(text, &f.saved); err != nil {
+		return nil, Machine{}, fmt.Errorf("cannot read %s, which records the application states that diverged: %w; %s",
+			f.path, err, RecordRemedy)
+	}
+	return f, f.saved.machine(), nil
+}
+
+// Save stores the machine that current returns, unless its durable part is stored already. It calls current under a
+// lock, so that an older machine never overwrites a newer one.
+func (f *File) Save(current func() Machine) error {
+	if f == nil {
+		return nil
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	m := current()
+	r := m.record()
+	if r == f.saved {
+		return nil
+	}
+	text, err := json.MarshalIndent(r, "", "  ")
+	if r == (record{Trust: sound}) {
+		err = f.dir.Remove(RecordFile)
+	} else if err == nil {
+		err = f.dir.Write(RecordFile, append(text, '\n'))
+	}
+	if err == nil && m.state == Faulty {
+		err = f.dir.Write(DownFile, fmt.Appendf(nil, "A quorum of replicas has another checkpoint of ordinal %d, although "+
+			"this replica had installed their state before. So its application is faulty, and not its disk: it is another "+
+			"application or version than theirs, has other settings, or is not deterministic. Correct it, remove this "+
+			"file, and start the replica, which then installs their state. See %s.\n", m.verdict.ordinal, Procedure))
+	}
+	if err != nil {
+		return fmt.Errorf("cannot update %s: %w", f.path, err)
+	}
+	f.saved = r
+	return nil
+}

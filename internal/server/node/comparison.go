@@ -1,0 +1,181 @@
+package node
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/recovery"
+	"github.com/primebft/prime/internal/conf/peerinfo"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/health"
+)
+
+// The loop passes the host's comparison of checkpoints to the recovery machine, and carries out its decisions.
+
+// compareStates handles an output of the host. It precedes the write of the log, so that a restart cannot find the
+// votes without their consequence. It returns an error if the replica must stop.
+func (l *loop) compareStates(out *host.Output) error {
+	records := l.app.records
+	if d := out.Diverged; d != nil && records.Recovery().Wrong(d.Ordinal) {
+		l.log.Info("other replicas contradict a state that has since been replaced", "ordinal", d.Ordinal)
+	} else if d != nil {
+		l.offload(func() { l.failDiverged(d) })
+		return ErrCrashed
+	}
+	if len(out.Dissent) == 0 && out.Confirmed == 0 {
+		return nil
+	}
+	before := records.Recovery()
+	if out.Confirmed != 0 {
+		records.Step(recovery.Event{Kind: recovery.Confirmed, Ordinal: out.Confirmed})
+	}
+	for _, t := range out.Dissent {
+		records.Step(recovery.Event{Kind: recovery.Dissent, Ordinal: t.Ordinal, Digest: t.Own, Outvoted: t.Outvoted})
+	}
+	m := records.Recovery()
+	if *m == *before {
+		return nil
+	}
+	l.reportVotes()
+	if m.Withholds() && !before.Withholds() { // a restart must not give out the results of its replay
+		l.offload(l.checkpoints.SaveRecovery)
+	}
+	l.checkpoints.NoteRecovery()
+	return nil
+}
+
+// failDiverged stops the node because a quorum has another checkpoint. It waits for the disk.
+func (l *loop) failDiverged(d *effect.Divergence) {
+	remedy := "replace the replica"
+	if l.writer != nil && l.app.deliver.Standing().Way == app.EnginesWay {
+		remedy = l.recordOverruling(d)
+	}
+	l.app.replies.Withhold(math.MaxUint64)
+	what := fmt.Sprintf("its checkpoint of ordinal %d is %s, but a quorum of replicas has %s: %s. Check that all "+
+		"replicas run the same application and version, with the same [app] section in node.toml; this replica runs %s. "+
+		"If they do, the application is not deterministic (equal records must give equal snapshots), or this machine "+
+		"is faulty. See %s", d.Ordinal, d.Own, d.Others, remedy, l.app.deliver.Name(), recovery.Procedure)
+	l.state.fail(crash(what), "this replica's state has diverged, so it is stopping; the other replicas continue "+
+		"without it", "what", what)
+}
+
+// recordOverruling returns what the replica does at its next start.
+func (l *loop) recordOverruling(d *effect.Divergence) (remedy string) {
+	records := l.app.records
+	_, state := records.Step(recovery.Event{Kind: recovery.Quorum, Ordinal: d.Ordinal, Digest: d.Own, Others: d.Others})
+	if err := records.SaveRecovery(); err != nil {
+		l.log.Error("cannot record that this replica's state has diverged; a restart may restore the diverged state",
+			"error", err)
+		return "replace the replica"
+	}
+	if state == recovery.Faulty {
+		return "it diverged again after installing their state, so the application is faulty, and this replica will not " +
+			"start until that is fixed: see " + recovery.DownFile + " in its data directory"
+	}
+	return "after a restart it keeps its checkpoint as " +
+		l.checkpoints.EvidencePath(records.Recovery().Evidence().Ordinal) + ", and installs their state"
+}
+
+// reportVotes updates the health and the withholding of results, and returns the progress of checkpoints.
+func (l *loop) reportVotes() host.CheckpointProgress {
+	m, p := l.app.records.Recovery(), l.host.CheckpointProgress(l.now)
+	l.app.replies.Withhold(m.WithheldThrough())
+	r := &voteReport{}
+	votes := &CheckpointVotes{Ordinal: p.Ordinal, Groups: [][]int{}, Missing: ids(p.Missing), Differ: m.Dispute() != 0,
+		Overdue: p.Overdue, NoQuorum: p.NoQuorum}
+	if p.Ordinal == 0 {
+		votes.Ordinal = m.Dispute()
+	}
+	for _, set := range p.Groups {
+		votes.Groups = append(votes.Groups, ids(set))
+	}
+	if p.Stalled {
+		r.stalled = fmt.Sprintf("epoch %d cannot end, so nothing is executed: %s; see %s", l.cfg.Cluster.Epoch, votes,
+			recovery.Procedure)
+	}
+	if votes.Differ || votes.Overdue || votes.NoQuorum || p.Stalled {
+		r.votes = votes
+	}
+	l.published.votes.Store(r)
+	for name, text := range Warnings(r.votes) {
+		if text == "" {
+			l.pipeline.warnings.End(name)
+		} else {
+			l.pipeline.warnings.Begin(name, text)
+		}
+	}
+	return p
+}
+
+// voteReport is the loop's last view of the votes. It is immutable.
+type voteReport struct {
+	votes   *CheckpointVotes // nil while checkpoints become stable
+	stalled string           // why the epoch cannot end
+}
+
+// CheckpointVotes is a part of Status.
+type CheckpointVotes = peerinfo.CheckpointVotes
+
+// Warnings returns the texts of the two health warnings about checkpoints, by name. A text is empty if the votes, which
+// may be nil, do not raise that warning.
+func Warnings(v *CheckpointVotes) map[string]string {
+	texts := map[string]string{health.StatesDiffer: "", health.CheckpointOverdue: ""}
+	if v != nil && v.Differ {
+		texts[health.StatesDiffer] = fmt.Sprintf("the replicas' application states differ: %s. The application is not "+
+			"deterministic, or differs between replicas; see %s", v, recovery.Procedure)
+	}
+	if v != nil && v.Overdue {
+		texts[health.CheckpointOverdue] = fmt.Sprintf("checkpoints do not become stable: %s. Backups, new followers and "+
+			"reconfigurations need one; see %s", v, recovery.Procedure)
+	}
+	return texts
+}
+
+func ids(set group.Set) []int {
+	list := []int{}
+	for id := range set.All() {
+		list = append(list, int(id))
+	}
+	return list
+}
+
+// watchCheckpoints runs once a second. It requests a checkpoint if only a new one can end a dispute or a delay. A busy
+// replica requests none, because one is soon due anyway.
+func (l *loop) watchCheckpoints() {
+	p := l.reportVotes()
+	undecided := l.app.records.Recovery().Dispute() != 0 && !l.host.AwaitsVotes()
+	if !p.Retry && !undecided || l.host.Ending().Decided != 0 ||
+		!l.shared.IsCheckpointRequest([]byte(host.CheckpointRequest)) {
+		return
+	}
+	s := l.host.Core().Status()
+	own := s.Lanes[l.self().Index()]
+	if s.Pending == 0 && own.Held <= own.Executed && connected(l.faults.net.Peers()) >= l.shared.Group().Quorum() &&
+		l.checkpoints.MayRequest(math.MaxUint64) {
+		l.hooks.Submit(host.CheckpointRequest)
+	}
+}
+
+// CheckStates returns an error if the epoch might never end, because the replicas' states differ.
+func (n *Node) CheckStates() error {
+	if n.records.Recovery().Dispute() == 0 {
+		return nil
+	}
+	votes := "at an earlier checkpoint"
+	if v := n.loop.published.votes.Load().votes; v != nil {
+		votes = v.String()
+	}
+	return fmt.Errorf("r%d cannot be reconfigured: the application states differ (warning %s), so the epoch might "+
+		"never end: %s; see %s", n.self, health.StatesDiffer, votes, recovery.Procedure)
+}
+
+// recallStableTime lets the age of the stable checkpoint outlast a restart. It waits for the disk.
+func (l *loop) recallStableTime() {
+	if at := l.checkpoints.StableTime(); at > 0 {
+		l.monitor.StableSince(time.Unix(0, at))
+	}
+}
