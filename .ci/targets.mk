@@ -79,6 +79,7 @@ test-long: export PRIME_BUG_SEED ?= $(REVISION)
 test-long: ## Run the long simulations, the fault sweep, and the planted bugs that the commit selects
 	$(GO) $(FRESH) $(PLAIN)
 	$(GO) $(FRESH) $(call marked,gates)
+	$(PARTIES) '^TestSplits$$|^TestByzantineVoters' -every-split
 	GODEBUG=cpu.adx=off $(GO) $(FRESH) ./internal/crypto/edtable
 	$(GO) $(FRESH) -tags purego ./internal/crypto/edtable
 

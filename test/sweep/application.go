@@ -92,12 +92,13 @@ type committed struct {
 	entries  []entry
 	position []byte
 	ordinal  uint64
+	flawed   bool
 }
 
 func openDatabase(p *Process) (app.Application, error) {
 	stored, _ := p.Disk.Load("database")
 	c, _ := stored.(committed)
-	p.Ledger.set(c.entries)
+	p.Ledger.set(c.entries, c.flawed)
 	return app.Durable(&database{p, c.position, c.ordinal}), nil
 }
 
@@ -105,7 +106,8 @@ func (d *database) transact(name string, change func() error) error {
 	err := d.process.Commit(name)
 	if err == nil {
 		err = change()
-		d.process.Disk.Store("database", committed{d.process.Ledger.get(), d.position, d.ordinal})
+		l := d.process.Ledger
+		d.process.Disk.Store("database", committed{l.get(), d.position, d.ordinal, l.isFlawed()})
 	}
 	return err
 }

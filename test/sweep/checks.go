@@ -52,6 +52,9 @@ func (c *cluster) converged() error {
 		if has, want := s.Ledger.get(), c.history.executed(); !slices.Equal(has, want) {
 			return fmt.Errorf("the application of %s has %d of %d updates", m.name, len(has), len(want))
 		}
+		if s.Ledger.isFlawed() {
+			return fmt.Errorf("the application of %s has a diverged state", m.name)
+		}
 	}
 	return nil
 }

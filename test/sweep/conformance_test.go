@@ -23,7 +23,8 @@ import (
 // the application socket, in replicas and in the follower. The applications use every freedom of the contract in
 // package app, and fail the scenario if their host breaks it. `make sweep` selects all operations.
 func TestConformance(t *testing.T) {
-	o := Options{Fault: "none", Scope: "one", Variant: "datagrams", Operation: "restart,reconfigure,transfer,sizes"}
+	o := Options{Fault: "none", Scope: "one", Variant: "datagrams",
+		Operation: "restart,reconfigure,transfer,repair,sizes"}
 	for _, a := range []Application{
 		{Name: "plain", Way: app.NoWay, New: func(p *Process) (app.Application, error) { return newDemanding(p), nil }},
 		{Name: "snapshots", Way: app.EnginesWay, New: func(p *Process) (app.Application, error) {

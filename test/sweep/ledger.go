@@ -26,6 +26,7 @@ type Ledger struct {
 
 	mu      sync.Mutex
 	entries []entry
+	flawed  bool // by the bug of the operation repair
 }
 
 // Execute executes one update, and returns its result.
@@ -43,6 +44,7 @@ func (l *Ledger) Execute(r app.Record) []byte {
 		l.process.Fatalf("%v", err)
 	}
 	l.entries = append(l.entries, e)
+	l.flawed = l.flawed || e.Update != 0 && e.Update == l.process.machine.flawedUpdate.Load()
 	result := e.result()
 	l.process.machine.cluster.outcomes.Execute(r, result)
 	return result
@@ -55,7 +57,21 @@ func (l *Ledger) Deliver(batch []app.Record) [][]byte {
 }
 
 // Bytes returns the state in the form that Restore reads.
-func (l *Ledger) Bytes() []byte { return l.encode(l.get()) }
+func (l *Ledger) Bytes() []byte {
+	if l.isFlawed() {
+		return append(l.encode(l.get()), flaw...)
+	}
+	return l.encode(l.get())
+}
+
+// flaw ends the snapshot of a flawed ledger.
+const flaw = "flawed"
+
+func (l *Ledger) isFlawed() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.flawed
+}
 
 func (l *Ledger) encode(entries []entry) []byte {
 	b := binary.BigEndian.AppendUint32(make([]byte, 0, 4+len(entries)*(entryBytes+l.padding)), uint32(len(entries)))
@@ -74,12 +90,13 @@ func (l *Ledger) Restore(from io.Reader) error {
 	if err != nil {
 		return err
 	}
+	b, flawed := bytes.CutSuffix(b, []byte(flaw))
 	for _, entries := range [][]entry{l.history.executed(), l.history.lastFork().entries} {
 		if len(b) >= 4 {
 			entries = entries[:min(len(entries), int(binary.BigEndian.Uint32(b)))]
 		}
 		if bytes.Equal(b, l.encode(entries)) {
-			l.set(entries)
+			l.set(entries, flawed)
 			return nil
 		}
 	}
@@ -88,7 +105,7 @@ func (l *Ledger) Restore(from io.Reader) error {
 }
 
 // Clear returns the ledger to its initial state.
-func (l *Ledger) Clear() { l.set(nil) }
+func (l *Ledger) Clear() { l.set(nil, false) }
 
 func (l *Ledger) get() []entry {
 	l.mu.Lock()
@@ -96,10 +113,10 @@ func (l *Ledger) get() []entry {
 	return slices.Clip(l.entries)
 }
 
-func (l *Ledger) set(entries []entry) {
+func (l *Ledger) set(entries []entry, flawed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.entries = slices.Clip(entries)
+	l.entries, l.flawed = slices.Clip(entries), flawed
 }
 
 // Updates with these numbers are special. All others are submitted once.

@@ -39,6 +39,8 @@ type machine struct {
 	gate       <-chan struct{} // if not nil, delays the start
 	quit, done chan struct{}   // of the service manager; nil while it is stopped
 
+	flawedUpdate atomic.Uint64 // leaves the application with another state; 0: none does
+
 	removed atomic.Bool // from the cluster, or about to be
 	serving atomic.Pointer[service]
 

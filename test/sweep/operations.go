@@ -25,7 +25,7 @@ type operation struct {
 	name    string
 	run     func(*cluster)
 	targets []string  // replicas at whose file operations faults occur, besides the follower; m1 is the first leader
-	down    string    // the replica that is down in scopeDown
+	down    string    // the replica that is down in scopeDown; empty: the operation lacks that scope
 	ways    []app.Way // of the applications that support it; nil: all
 
 	// losesState says that the first target has no state. Damage at another replica would exceed f.
@@ -61,6 +61,7 @@ var operations = []*operation{
 	{name: "restore", run: restore, targets: []string{"m8", "m5"}, down: "m7", losesState: true,
 		ways: []app.Way{app.EnginesWay}},
 	{name: "force", run: force, targets: []string{"m8", "m1"}, down: "m7", losesState: true, ways: withState},
+	{name: "repair", run: repair, targets: []string{"m2", "m4", "m1"}, ways: []app.Way{app.EnginesWay}},
 	{name: "migrate", run: migrate, targets: m4AndLeader, down: "m3", rules: 6, checkpoints: true},
 	{name: "missed-epochs", run: missedEpochs, targets: m4AndLeader[:1], down: "m3"},
 	{name: "lost-disk", run: lostDisk, targets: m4AndLeader[:1], down: "m3", losesState: true},
@@ -257,22 +258,9 @@ func force(c *cluster) {
 	c.boot()
 	stopAll(c.machines[2:4]...)
 	added := c.machines[6:8]
-	c.manager.Confirm = func(_ string, plan manage.Plan) error {
-		if len(plan.Next.Replicas) < 4 {
-			return errors.New("the plan removes a survivor that is restarting")
-		}
-		return nil
-	}
 	edits := c.replaceWith(added...)
 	c.injector.arm()
-	plan := c.prepare(manage.Change{Edits: edits, Survivors: true})
-	loss := plan.Survivors
-	c.outcomes.Rollback(plan.Next.Epoch, loss.Ordinal)
-	for _, e := range c.history.discard(plan.Next.Epoch, loss.Ordinal) {
-		if c.scenario.Fault == noFault || e.Ordinal > max(loss.GivenUpTo, loss.UnknownTo) && !loss.UnknownMore {
-			c.fatalf("the forced reconfiguration discards %+v without need or warning: %+v", e, loss)
-		}
-	}
+	plan := c.prepareForced(manage.Change{Edits: edits})
 	for _, m := range added {
 		m.fs.SetHook(nil) // copying the files is not part of the product
 		m.install(c.join(m, plan.Next))
@@ -281,6 +269,26 @@ func force(c *cluster) {
 	c.commit()
 	startAll(added...)
 	c.load(2)
+}
+
+// prepareForced is prepare for a forced reconfiguration that keeps four replicas.
+func (c *cluster) prepareForced(change manage.Change) manage.Plan {
+	c.manager.Confirm = func(_ string, plan manage.Plan) error {
+		if len(plan.Next.Replicas) < 4 {
+			return errors.New("the plan removes a survivor that is restarting")
+		}
+		return nil
+	}
+	change.Survivors = true
+	plan := c.prepare(change)
+	loss := plan.Survivors
+	c.outcomes.Rollback(plan.Next.Epoch, loss.Ordinal)
+	for _, e := range c.history.discard(plan.Next.Epoch, loss.Ordinal) {
+		if c.scenario.Fault == noFault || e.Ordinal > max(loss.GivenUpTo, loss.UnknownTo) && !loss.UnknownMore {
+			c.fatalf("the forced reconfiguration discards %+v without need or warning: %+v", e, loss)
+		}
+	}
+	return plan
 }
 
 // restore starts a new cluster from a backup. m8 is not given the file, and fetches the state.

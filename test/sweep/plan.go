@@ -89,6 +89,9 @@ func (p *planner) basesOf(op *operation, applications []Application, shift int) 
 		for i, a := range applications {
 			s := scenario{Operation: op.name, Application: a.Name, Fault: noFault,
 				Variant: variants[(round+i+shift)%len(variants)], Scope: scopes[(round%len(variants)+round/len(variants))%2]}
+			if s.Scope == scopeDown && op.down == "" {
+				continue
+			}
 			if op.supports(a) && f.operation.MatchString(op.name) && f.application.MatchString(a.Name) &&
 				f.variant.MatchString(s.Variant) && slices.ContainsFunc(scopesOf(s), f.scope.MatchString) {
 				list = append(list, s)

@@ -41,7 +41,7 @@ func openTransferrer(p *Process) (app.Application, error) {
 }
 
 func (t *transferrer) load(state transferred) {
-	t.process.Ledger.set(state.entries)
+	t.process.Ledger.set(state.entries, false)
 	t.epoch, t.last = state.epoch, state.last
 }
 
