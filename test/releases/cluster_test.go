@@ -27,9 +27,10 @@ type replicas struct {
 	more     map[int][]string // arguments after that, by replica
 	kind     string           // of the application
 	running  map[int]*proctest.Process
-	operator string              // public key that was installed, of whoever may change the cluster; "": none
-	since    status              // what is known of the stream before anything was watched: its state at an ordinal
-	watchers []*proctest.Process // each prints a part of the stream; the newest, what its end is
+	detach   map[int]context.CancelFunc // ends the application that startTally has attached
+	operator string                     // public key that was installed, of whoever may change the cluster; "": none
+	since    status                     // what is known of the stream before anything was watched: its state at an ordinal
+	watchers []*proctest.Process        // each prints a part of the stream; the newest, what its end is
 }
 
 // newCluster has a release make a cluster. The results of its application are digests of the whole stream.

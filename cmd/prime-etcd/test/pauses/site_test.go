@@ -56,6 +56,7 @@ type site struct {
 type replica struct {
 	*prime.Replica
 	dir, storeDir string
+	faulty        bool // its store is a misspelling
 	stop          func()
 }
 
@@ -139,6 +140,9 @@ func (s *site) start(r *replica) {
 	s.check(err)
 	running := testcluster.Open(s.t, cfg, func(cfg config.Config) (*prime.Replica, error) {
 		options := []prime.Option{prime.WithLogger(log), prime.WithoutControlSocket()}
+		if r.faulty {
+			return prime.Open(cfg, misspelling{state}, append(options, s.options...)...)
+		}
 		return prime.Open(cfg, state, append(options, s.options...)...)
 	})
 	r.Replica, r.stop = running, s.stopper(func() {
