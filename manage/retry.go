@@ -75,6 +75,9 @@ func (p *plan) commit(s source, question string) (*Result, error) {
 // afterFailure returns the running cluster if another change has ended the epoch of a failed attempt. Otherwise it
 // returns errInEffect, or the error for the caller.
 func (p *plan) afterFailure(t *transition, failure error) (*runningCluster, error) {
+	if errors.Is(failure, errStatesDiffer) {
+		return nil, failure
+	}
 	lost := errors.Is(failure, errOvertaken)
 	now := p.findAgain()
 	// While further changes follow, the replicas may not agree on an epoch at first.

@@ -260,7 +260,10 @@ func (p *plan) seal(left []*survivor, appeal reconfig.Appeal) error {
 		all.Go(func() {
 			sealed, err := survey.Ask(p.ctx, s.Replica, sealTimeout,
 				func(o *operator.Conn, ctx context.Context) (operator.Sealed, error) { return o.Seal(ctx, appeal) })
-			if err != nil {
+			if err != nil && strings.Contains(err.Error(), node.ErrEpochOver.Error()) { // the error has its remedy
+				errs[i] = fmt.Errorf("r%d has no state to continue from: %w", s.ID, err)
+				return
+			} else if err != nil {
 				errs[i] = fmt.Errorf("r%d has no state to continue from: %w; if it is lost too, replace it with "+
 					"--replace-replica, or add --remove-replica r%d", s.ID, err, s.ID)
 				return

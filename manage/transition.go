@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/choice"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
@@ -117,6 +118,8 @@ func (c *transition) decide(payload []byte) error {
 		c.document.Change.Until.Local().Format(time.DateTime), checkProgress)
 }
 
+var errStatesDiffer = errors.New("the change is committed, but the application states differ")
+
 // begin waits until a quorum runs the next epoch.
 func (c *transition) begin(limit time.Duration) error {
 	next := c.document.Change.Next
@@ -124,13 +127,24 @@ func (c *transition) begin(limit time.Duration) error {
 	if err != nil {
 		return err
 	}
-	said, err := await(c.ctx, next.Replicas, sizes.Quorum(), limit, func(m survey.Member) bool {
+	ctx, giveUp := context.WithCancelCause(c.ctx)
+	defer giveUp(nil)
+	split := map[int]bool{} // the members of the ending epoch whose votes exclude a quorum
+	said, err := await(ctx, next.Replicas, sizes.Quorum(), limit, func(m survey.Member) bool {
+		if v := m.State.Votes; v != nil && v.Stalled && v.NoQuorum && goesOn(m.Replica, c.Cluster) {
+			if split[m.ID] = true; len(split) > c.F {
+				giveUp(errkind.Mark(fmt.Errorf("%w, and %s", errStatesDiffer, node.EpochEnd(v)), ErrUnavailable))
+			}
+		}
 		if m.State.Epoch < next.Epoch {
 			return false
 		}
 		c.say("r%d is running epoch %d", m.ID, m.State.Epoch)
 		return true
 	})
+	if errors.Is(err, errStatesDiffer) {
+		return err
+	}
 	ours, lost := c.compare(c.ctx)
 	if lost != nil {
 		return lost

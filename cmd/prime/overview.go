@@ -273,10 +273,18 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 	return s
 }
 
-// voteNotes returns the health warnings that follow from a replica's report.
-func voteNotes(votes *prime.CheckpointVotes) []string {
-	texts := slices.Sorted(maps.Values(node.Warnings(votes)))
-	return slices.DeleteFunc(texts, func(text string) bool { return text == "" })
+// voteNotes returns what follows from the votes in a replica's report, in the words of its own status.
+func voteNotes(votes *prime.CheckpointVotes) (notes []string) {
+	warnings := node.Warnings(votes)
+	for _, name := range slices.Sorted(maps.Keys(warnings)) {
+		if warnings[name] != "" {
+			notes = append(notes, troubleLabel(prime.Trouble{Name: name})+" "+warnings[name])
+		}
+	}
+	if why := node.EpochEnd(votes); why != "" {
+		notes = append(notes, why)
+	}
+	return notes
 }
 
 // askFolder asks the replica that runs in the folder.

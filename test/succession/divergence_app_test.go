@@ -2,6 +2,7 @@ package succession
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -196,7 +197,10 @@ func (c *mixedCluster) repair() {
 	}
 	for _, id := range absent {
 		c.Restart(id)
-		vtime.Elapse(10 * time.Second)
+		if vtime.Elapse(10 * time.Second); errors.Is(c.Replica(id).Err(), prime.ErrGivenUp) {
+			c.Restart(id)
+			vtime.Elapse(10 * time.Second)
+		}
 	}
 }
 

@@ -1,18 +1,23 @@
 package succession
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/ops/rejuvenate"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/health"
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
 	"github.com/primebft/prime/primetest"
 )
@@ -81,8 +86,8 @@ func TestMissingSnapshots(t *testing.T) {
 		runMixed(t, skipping(), func(c *mixedCluster) {
 			c.submit("add")
 			_ = c.backup(time.Second) // it only makes a checkpoint due
-			c.stayReady(50*time.Second, c.IDs()...)
-			vtime.Elapse(25 * time.Second)
+			c.stayReady(time.Minute, c.IDs()...)
+			vtime.Elapse(40 * time.Second)
 			for _, id := range c.IDs() {
 				if text := c.warning(id, health.CheckpointOverdue); !strings.Contains(text, "no vote is known from r3 r4") {
 					t.Fatalf("r%d: %q", id, text)
@@ -94,7 +99,7 @@ func TestMissingSnapshots(t *testing.T) {
 			clear(c.programs)
 			c.Restart(3)
 			c.Restart(4)
-			vtime.Elapse(time.Minute)
+			vtime.Elapse(20 * time.Second)
 			c.wantHealed(0)
 		})
 	})
@@ -206,6 +211,42 @@ func TestStoredResultIsWithheld(t *testing.T) {
 		if r, err := c.Replica(1).Resume(c.limit(time.Second), first.Seq, []byte("add")); string(r.Result) != "1 0" {
 			t.Fatalf("after the dispute: %q, %v", r.Result, err)
 		}
+	})
+}
+
+// A disputed replica without snapshots does not keep its peers writing checkpoints.
+func TestDisputedReplicaRequestsFewCheckpoints(t *testing.T) {
+	runMixed(t, []program{{}, {}, {encoding: 1}, {encoding: 1}}, func(c *mixedCluster) {
+		c.submit("add")
+		_ = c.backup(3 * time.Second) // it only makes a checkpoint due
+		c.programs[2], c.programs[3] = program{}, program{skips: true}
+		c.Restart(3)
+		c.Restart(4)
+		if vtime.Elapse(2 * time.Minute); c.Replica(1).Status().Checkpoints.Made > 8 {
+			t.Errorf("%+v", c.Replica(1).Status().Checkpoints)
+		}
+		c.Kill(4)
+	})
+}
+
+// Release 7 has stopped both pairs of a split, and has recorded the other pair's checkpoint as the right one.
+func TestRepairWithVerdictsOfRelease7(t *testing.T) {
+	runMixed(t, []program{{}, {stamp: 1}, {}, {stamp: 1}}, func(c *mixedCluster) {
+		c.submit("stamp")
+		_ = c.backup(3 * time.Second) // it only makes a checkpoint due
+		var records [4]map[string]any
+		for i := range records {
+			c.Kill(i + 1)
+			text, err := vfs.ReadFile(filepath.Join(c.Dir(i+1), recovery.RecordFile))
+			c.must(errors.Join(err, json.Unmarshal(text, &records[i])))
+		}
+		for i, r := range records {
+			old := fmt.Appendf(nil, `{"trust": "contradicted", "wrong": %d, "ordinal": %v, "own": %q, "others": %q}`,
+				uint64(math.MaxUint64), r["disputed"], r["evidence_digest"], records[i^1]["evidence_digest"])
+			c.must(vfs.WriteFile(filepath.Join(c.Dir(i+1), recovery.RecordFile), old, 0o600))
+		}
+		c.repair()
+		c.wantHealed(0)
 	})
 }
 

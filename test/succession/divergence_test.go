@@ -103,10 +103,10 @@ func (s split) run(c *mixedCluster) {
 	}
 	c.submit("stamp")
 	if s.event == "epoch" {
-		_ = c.reconfigure(manage.Change{}, 5*time.Second) // the checks below show whether the epoch has ended
-	} else if err := c.backup(time.Minute); n == c.group.N() && (err == nil) != quorum ||
-		n == c.group.N() && !quorum && !strings.Contains(err.Error(), "states differ") {
-		c.t.Fatalf("the backup: %v", err)
+		s.wantOutcome(c, c.reconfigure(manage.Change{}, time.Minute))
+	}
+	if err := c.backup(time.Minute); n == c.group.N() {
+		s.wantOutcome(c, err)
 	}
 	vtime.Elapse(5 * time.Second)
 	if s.event == "restart" && !quorum {
@@ -126,6 +126,15 @@ func (s split) run(c *mixedCluster) {
 	default:
 		s.checkDispute(c)
 		s.resolveDispute(c)
+	}
+}
+
+// wantOutcome checks the result of a command that needs a stable checkpoint.
+func (s split) wantOutcome(c *mixedCluster, err error) {
+	if c.t.Helper(); s.sizes[0] >= c.group.Quorum() {
+		c.must(err)
+	} else if err == nil || !strings.Contains(err.Error(), "states differ") {
+		c.t.Fatalf("the command does not report that the states differ: %v", err)
 	}
 }
 

@@ -38,6 +38,7 @@ type record struct {
 	Own     string `json:"own"`
 	Others  string `json:"others"`
 
+	Quorum          bool   `json:"quorum,omitempty"`
 	Condemned       bool   `json:"condemned,omitempty"`
 	Disputed        uint64 `json:"disputed,omitempty"`
 	Outvoted        bool   `json:"outvoted,omitempty"`
@@ -56,7 +57,7 @@ func (m *Machine) record() record {
 	r := record{Trust: sound, Wrong: m.wrong, Ordinal: m.verdict.ordinal, Own: encode(m.verdict.own),
 		Others: encode(m.verdict.others), Condemned: m.state == Condemned || m.state == Replacing,
 		Disputed: m.dispute.ordinal, Outvoted: m.dispute.outvoted, EvidenceOrdinal: m.evidence.Ordinal,
-		EvidenceDigest: encode(m.evidence.Digest)}
+		EvidenceDigest: encode(m.evidence.Digest), Quorum: m.verdict.quorum}
 	if m.state.Stops() {
 		r.Trust = contradicted
 	} else if m.onTrial {
@@ -69,7 +70,7 @@ func (r record) machine() Machine {
 	m := Machine{wrong: r.Wrong, onTrial: r.Trust == replaced, dispute: dispute{r.Disputed, r.Outvoted && r.Disputed != 0},
 		evidence: transfer.Target{Ordinal: r.EvidenceOrdinal, Digest: decode(r.EvidenceDigest)}}
 	if others := decode(r.Others); others != (wire.Digest{}) {
-		m.verdict = verdict{r.Ordinal, decode(r.Own), others}
+		m.verdict = verdict{r.Ordinal, decode(r.Own), others, r.Quorum}
 	}
 	switch m.state = m.dispute.state(); {
 	case r.Trust == contradicted: // perhaps by an earlier release, which names no evidence

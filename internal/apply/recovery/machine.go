@@ -90,11 +90,11 @@ type dispute struct {
 	outvoted bool
 }
 
-// verdict is the last checkpoint at which the replica was overruled. The zero value is none. Before version 1.8.0,
-// f+1 votes were enough.
+// verdict is the last checkpoint at which the replica was overruled. The zero value is none.
 type verdict struct {
 	ordinal     uint64
 	own, others wire.Digest
+	quorum      bool // has voted for others; before version 1.8.0, f+1 votes were enough
 }
 
 // Machine is the state machine. The zero value belongs to a replica that has never been in doubt.
@@ -199,7 +199,7 @@ func (m *Machine) learn(stable transfer.Target) {
 		m.stable = stable
 	}
 	if stable.Ordinal != 0 && stable.Ordinal == m.verdict.ordinal {
-		m.verdict.others = stable.Digest
+		m.verdict.others, m.verdict.quorum = stable.Digest, true
 	}
 }
 
@@ -217,7 +217,7 @@ func (m *Machine) overrule(own transfer.Target, others wire.Digest) {
 		m.state = Faulty
 	}
 	m.keep(own)
-	m.verdict, m.wrong, m.dispute = verdict{own.Ordinal, own.Digest, others}, math.MaxUint64, dispute{}
+	m.verdict, m.wrong, m.dispute = verdict{own.Ordinal, own.Digest, others, true}, math.MaxUint64, dispute{}
 }
 
 // rollBack forgets what is known about later ordinals, which may be executed again with other updates.
@@ -252,16 +252,21 @@ func (m *Machine) WithheldThrough() uint64 {
 // Evidence returns the replica's own checkpoint of which it keeps a copy; zero if there is none.
 func (m *Machine) Evidence() transfer.Target { return m.evidence }
 
-// Verdict returns the checkpoint by which the replica was last overruled; zero if there is none.
-func (m *Machine) Verdict() transfer.Target {
-	return transfer.Target{Ordinal: m.verdict.ordinal, Digest: m.verdict.others}
+// Verdict reports whether the replica was last overruled at an ordinal, and returns the quorum's checkpoint there. That
+// is zero if only f+1 votes are known.
+func (m *Machine) Verdict(ordinal uint64) (t transfer.Target, overruled bool) {
+	if overruled = ordinal != 0 && ordinal == m.verdict.ordinal; overruled && m.verdict.quorum {
+		t = transfer.Target{Ordinal: ordinal, Digest: m.verdict.others}
+	}
+	return t, overruled
 }
 
 // Awaited returns the checkpoint that an application without a usable state should get. Its ordinal is 0 for the start
 // of the stream. ok is false if none of this epoch is known yet.
 func (m *Machine) Awaited() (t transfer.Target, ok bool) {
 	if t = m.stable; m.verdict.ordinal > t.Ordinal { // the replica may have stopped before it logged the quorum's votes
-		t = m.Verdict()
+		t, _ = m.Verdict(m.verdict.ordinal)
+		return t, t.Ordinal >= max(m.began, 1)
 	}
 	return t, t.Ordinal >= m.began
 }

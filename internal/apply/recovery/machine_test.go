@@ -218,6 +218,13 @@ func TestFilesOfEarlierReleases(t *testing.T) {
 		if m.Step(started); m.State() != Condemned || !m.Wrong(10) || m.Wrong(11) {
 			t.Errorf("%s: %+v", text, m)
 		}
+		if awaited, _ := m.Awaited(); awaited.Digest == others {
+			t.Errorf("%s: a checkpoint with f+1 votes is awaited", text)
+		}
+		m.Step(Event{Kind: Stable, Ordinal: 10, Digest: others})
+		if awaited, ok := m.Awaited(); !ok || awaited.Digest != others {
+			t.Errorf("%s: the stable checkpoint is not awaited", text)
+		}
 	}
 }
 

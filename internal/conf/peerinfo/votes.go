@@ -16,6 +16,7 @@ type CheckpointVotes struct {
 	Differ   bool `json:"differ"`    // the replica has the health warning states-differ
 	Overdue  bool `json:"overdue"`   // it has the health warning checkpoint-overdue
 	NoQuorum bool `json:"no_quorum"` // no group can become a quorum, whatever the missing replicas vote for
+	Stalled  bool `json:"stalled"`   // the checkpoint is the epoch's last, so nothing is executed
 }
 
 // GroupsText lists the groups, as in "r1 r2 | r3 r4".

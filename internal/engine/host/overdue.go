@@ -16,8 +16,8 @@ const (
 	stalledAfter = 15 * time.Second
 	// writeTimes is how many times the replica's own time for a checkpoint is added to those limits.
 	writeTimes = 4
-	// longestRetry limits the time between two attempts to replace an overdue checkpoint.
-	longestRetry = 10 * time.Minute
+	// LongestRetry limits the time between two attempts to replace an overdue checkpoint.
+	LongestRetry = 10 * time.Minute
 	// mostUnstable is how many unstable checkpoints are remembered: the oldest ones, and the newest.
 	mostUnstable = 8
 )
@@ -106,7 +106,7 @@ func (h *Host) CheckpointProgress(now clock.Instant) (p CheckpointProgress) {
 		}
 	}
 	limit := overdueAfter + grace
-	p.Retry = h.end.Decided == 0 && now.Sub(last.at) > max(limit/2, min(last.at.Sub(first.at), longestRetry))
+	p.Retry = h.end.Decided == 0 && now.Sub(last.at) > max(limit, min(last.at.Sub(first.at), LongestRetry))
 	p.Overdue = p.Age > limit && len(u.list) > 1 && now.Sub(u.list[1].at) > limit/2
 	return p
 }

@@ -92,7 +92,7 @@ func (r *requester) checkVotes(cluster config.Cluster) {
 		}
 		if first, known := r.split[i]; !known {
 			r.split[i] = at
-		} else if at > first {
+		} else if at > first || at != 0 && votes.Stalled { // no checkpoint follows an epoch's last
 			hopeless++
 		}
 		if votes.Overdue {

@@ -64,9 +64,10 @@ func (s *Service) condemn(named wire.Digest, snapshots bool) error {
 	return s.o.Records.SaveRecovery()
 }
 
-// Attested is At, but returns the quorum's checkpoint of the ordinal if that has overruled the stored one.
+// Attested is At, but returns the quorum's checkpoint of the ordinal if that has overruled the stored one, or zero if
+// that checkpoint is not known.
 func (s *Service) Attested(ordinal uint64) transfer.Target {
-	if t := s.o.Records.Recovery().Verdict(); t.Ordinal == ordinal {
+	if t, overruled := s.o.Records.Recovery().Verdict(ordinal); overruled {
 		return t
 	}
 	return s.At(ordinal)

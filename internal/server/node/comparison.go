@@ -8,8 +8,10 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/conf/peerinfo"
+	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/health"
 )
@@ -76,7 +78,7 @@ func (l *loop) recordOverruling(d *effect.Divergence) (remedy string) {
 		return "it diverged again after installing their state, so the application is faulty, and this replica will not " +
 			"start until that is fixed: see " + recovery.DownFile + " in its data directory"
 	}
-	return "after a restart it keeps its checkpoint as " +
+	return "after a restart it keeps its first disputed checkpoint as " +
 		l.checkpoints.EvidencePath(records.Recovery().Evidence().Ordinal) + ", and installs their state"
 }
 
@@ -84,24 +86,19 @@ func (l *loop) recordOverruling(d *effect.Divergence) (remedy string) {
 func (l *loop) reportVotes() host.CheckpointProgress {
 	m, p := l.app.records.Recovery(), l.host.CheckpointProgress(l.now)
 	l.app.replies.Withhold(m.WithheldThrough())
-	r := &voteReport{}
 	votes := &CheckpointVotes{Ordinal: p.Ordinal, Groups: [][]int{}, Missing: ids(p.Missing), Differ: m.Dispute() != 0,
-		Overdue: p.Overdue, NoQuorum: p.NoQuorum}
+		Overdue: p.Overdue, NoQuorum: p.NoQuorum, Stalled: p.Stalled}
 	if p.Ordinal == 0 {
 		votes.Ordinal = m.Dispute()
 	}
 	for _, set := range p.Groups {
 		votes.Groups = append(votes.Groups, ids(set))
 	}
-	if p.Stalled {
-		r.stalled = fmt.Sprintf("epoch %d cannot end, so nothing is executed: %s; see %s", l.cfg.Cluster.Epoch, votes,
-			recovery.Procedure)
+	if !votes.Differ && !votes.Overdue && !votes.NoQuorum && !votes.Stalled {
+		votes = nil
 	}
-	if votes.Differ || votes.Overdue || votes.NoQuorum || p.Stalled {
-		r.votes = votes
-	}
-	l.published.votes.Store(r)
-	for name, text := range Warnings(r.votes) {
+	l.published.votes.Store(votes)
+	for name, text := range Warnings(votes) {
 		if text == "" {
 			l.pipeline.warnings.End(name)
 		} else {
@@ -111,10 +108,12 @@ func (l *loop) reportVotes() host.CheckpointProgress {
 	return p
 }
 
-// voteReport is the loop's last view of the votes. It is immutable.
-type voteReport struct {
-	votes   *CheckpointVotes // nil while checkpoints become stable
-	stalled string           // why the epoch cannot end
+// EpochEnd says why the epoch cannot end; empty unless the votes, which may be nil, show that.
+func EpochEnd(v *CheckpointVotes) string {
+	if v == nil || !v.Stalled {
+		return ""
+	}
+	return fmt.Sprintf("the epoch cannot end, so nothing is executed: %s; see %s", v, recovery.Procedure)
 }
 
 // CheckpointVotes is a part of Status.
@@ -147,7 +146,11 @@ func ids(set group.Set) []int {
 // replica requests none, because one is soon due anyway.
 func (l *loop) watchCheckpoints() {
 	p := l.reportVotes()
-	undecided := l.app.records.Recovery().Dispute() != 0 && !l.host.AwaitsVotes()
+	disputed := l.app.records.Recovery().Dispute() != 0
+	if !disputed {
+		l.app.recheck = backoff{}
+	}
+	undecided := disputed && !l.host.AwaitsVotes() && l.now >= l.app.recheck.next
 	if !p.Retry && !undecided || l.host.Ending().Decided != 0 ||
 		!l.shared.IsCheckpointRequest([]byte(host.CheckpointRequest)) {
 		return
@@ -157,7 +160,19 @@ func (l *loop) watchCheckpoints() {
 	if s.Pending == 0 && own.Held <= own.Executed && connected(l.faults.net.Peers()) >= l.shared.Group().Quorum() &&
 		l.checkpoints.MayRequest(math.MaxUint64) {
 		l.hooks.Submit(host.CheckpointRequest)
+		l.app.recheck.attempted(l.now)
 	}
+}
+
+// backoff limits the requests of a disputed replica whose own checkpoints fail, because its peers write each of them.
+type backoff struct {
+	pause time.Duration
+	next  clock.Instant
+}
+
+func (b *backoff) attempted(now clock.Instant) {
+	b.pause = min(max(2*b.pause, core.RequestPause), host.LongestRetry)
+	b.next = now.Add(b.pause)
 }
 
 // CheckStates returns an error if the epoch might never end, because the replicas' states differ.
@@ -166,7 +181,7 @@ func (n *Node) CheckStates() error {
 		return nil
 	}
 	votes := "at an earlier checkpoint"
-	if v := n.loop.published.votes.Load().votes; v != nil {
+	if v := n.loop.published.votes.Load(); v != nil {
 		votes = v.String()
 	}
 	return fmt.Errorf("r%d cannot be reconfigured: the application states differ (warning %s), so the epoch might "+

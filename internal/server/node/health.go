@@ -81,7 +81,7 @@ func mayFail(s *Status, own monitor.Condition) int {
 func (n *Node) Work() monitor.Work {
 	a := n.deliver.Standing()
 	w := n.monitor.Work(&a)
-	w.EpochEnd = n.loop.published.votes.Load().stalled
+	w.EpochEnd = EpochEnd(n.loop.published.votes.Load())
 	if since := n.checkpoints.WritingSince(); !since.IsZero() {
 		w.CheckpointS = time.Since(since).Seconds()
 	}

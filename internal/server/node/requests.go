@@ -46,10 +46,10 @@ type published struct {
 	readIndex atomic.Uint64 // plus one; 0 if the replica must not answer barriers
 	ending    atomic.Pointer[host.Ending]
 	over      atomic.Bool
-	votes     atomic.Pointer[voteReport]
-	replay    atomic.Pointer[Start]  // nil until a replay has completed
-	replayed  atomic.Uint64          // see Node.Replayed
-	report    atomic.Pointer[report] // current only in phases replaying and stopped
+	votes     atomic.Pointer[CheckpointVotes] // nil while checkpoints become stable
+	replay    atomic.Pointer[Start]           // nil until a replay has completed
+	replayed  atomic.Uint64                   // see Node.Replayed
+	report    atomic.Pointer[report]          // current only in phases replaying and stopped
 }
 
 // report is a consistent view of the core and the start sequence. It is immutable once it has left the loop.

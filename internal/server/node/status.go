@@ -113,7 +113,7 @@ func (n *Node) Status() Status {
 	s.CatchUp, s.Ages = monitor.CatchUpOf(&c), n.monitor.Ages()
 	s.Updates = n.monitor.Updates(&s.Judgement)
 	s.Checkpoints, s.Transfer = n.checkpoints.Stats()
-	s.Votes = n.loop.published.votes.Load().votes
+	s.Votes = n.loop.published.votes.Load()
 	s.Queues.SubmitUpdates += c.Pending
 	s.Queues.SubmitBytes += c.Bytes
 	s.Connected = connected(s.Peers)
