@@ -124,6 +124,21 @@ var metrics = []metric{
 		func(s *sample) { s.put(float64(s.Checkpoints.LastMS) / 1e3) }},
 	{"prime_state_transfers_total", "Checkpoints installed from peers.", counter, nil,
 		func(s *sample) { s.put(float64(s.Checkpoints.Jumps)) }},
+	{"prime_state_transfer_bytes", "Stored and total bytes of the checkpoint being fetched; absent without a transfer.",
+		gauge, []string{"part"}, func(s *sample) {
+			if s.Transfer.Active() {
+				s.put(float64(s.Transfer.Stored), "stored")
+				s.put(float64(s.Transfer.Size), "total")
+			}
+		}},
+	{"prime_state_transfer_received_bytes_total", "Bytes of checkpoints received from peers.", counter, nil,
+		func(s *sample) { s.put(float64(s.Transfer.Total)) }},
+	{"prime_state_transfer_remaining_seconds", "Estimated time until the transfer's phase ends; absent if unknown.",
+		gauge, nil, func(s *sample) {
+			if s.Transfer.LeftS > 0 {
+				s.put(s.Transfer.LeftS)
+			}
+		}},
 
 	{"prime_admission_wait_seconds", "Wait of the oldest update that has not been admitted.", gauge, nil,
 		func(s *sample) { s.put(s.Admission.WaitS) }},

@@ -213,6 +213,7 @@ type Network struct {
 	Overlay         string        // topology of an overlay network that the replica uses, a path from its folder; "": none
 	Direct          bool          // with an overlay: replicas also speak to each other directly
 	UplinkBits      int64         // send rate to all peers together, bits/s; 0: unlimited
+	ReaderBits      int64         // send rate of records and checkpoints to all readers together, bits/s; 0: unlimited
 }
 
 // Datagrams says whether replicas speak to each other in sealed UDP datagrams.

@@ -90,6 +90,8 @@ var safeRanges = []safeRange{
 		"a lower rate delays this replica's votes by seconds while the quorum needs them"},
 	{"network.uplink_bits", func(n *Node) interval { return rates(&n.Network.UplinkBits, 1_000_000) },
 		"a lower rate delays this replica's votes by seconds while the quorum needs them"},
+	{"network.reader_bits", func(n *Node) interval { return rates(&n.Network.ReaderBits, 256_000) },
+		"at a lower rate, followers and backups take this replica for a silent one"},
 	{"network.recon_share", func(n *Node) interval { return numbers(&n.Network.ReconShare, 0.01, 0.75) },
 		"with a larger share, repair traffic that a faulty replica causes displaces this replica's votes"},
 	{"network.budget_bytes", func(n *Node) interval { return sizes(&n.Network.BudgetBytes, mib, 1<<30) },

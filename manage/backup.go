@@ -26,7 +26,7 @@ import (
 	"github.com/primebft/prime/internal/sys/figures"
 )
 
-// backupTimeout is the default time limit for a backup or a checkpoint.
+// backupTimeout is the default time limit for a checkpoint, and for a backup whose transfer gains nothing.
 const backupTimeout = 3 * time.Hour
 
 // BackupOptions are the flags of prime backup.
@@ -81,10 +81,11 @@ func (c *call) backup(file string, options BackupOptions) (*Backup, error) {
 		return nil, err
 	}
 	limit := c.timeout(backupTimeout)
-	ctx, cancel := context.WithTimeout(c.ctx, limit)
+	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	p := &backupProgress{call: c, limits: o.Cluster.Limits, fresh: !options.Newest,
-		requests: feature.RequestedCheckpoints.In(o.Cluster.Rules)}
+		requests: feature.RequestedCheckpoints.In(o.Cluster.Rules), expiry: time.AfterFunc(limit, cancel)}
+	defer p.expiry.Stop()
 	o.Fresh, o.Progress = p.fresh, p.note
 	stop := p.begin()
 	err = backup.Take(ctx, file, o)
@@ -101,7 +102,7 @@ func (c *call) backup(file string, options BackupOptions) (*Backup, error) {
 	case c.ctx.Err() != nil:
 		return nil, errkind.Mark(errors.New("interrupted: no backup was written"), c.ctx.Err())
 	case ctx.Err() != nil:
-		return nil, errkind.Mark(fmt.Errorf("no backup was written within %s: %s", limit, p.text()), ctx.Err())
+		return nil, errkind.Mark(fmt.Errorf("no backup was written within %s: %s", limit, p.text()), context.DeadlineExceeded)
 	default:
 		return nil, err
 	}
@@ -185,8 +186,11 @@ type backupProgress struct {
 	// requests says that the cluster takes checkpoints on request.
 	requests bool
 
-	mu sync.Mutex
-	at transfer.Progress
+	expiry *time.Timer // ends the backup
+
+	mu   sync.Mutex
+	at   transfer.Progress
+	most uint64 // bytes that any transfer has stored; starting again is no progress
 }
 
 func (p *backupProgress) note(at transfer.Progress) {
@@ -194,6 +198,10 @@ func (p *backupProgress) note(at transfer.Progress) {
 	defer p.mu.Unlock()
 	if at.Blocks > 0 {
 		p.at = at
+	}
+	if at.Stored > p.most && p.call.options.Timeout == 0 {
+		p.most = at.Stored
+		p.expiry.Reset(backupTimeout)
 	}
 }
 
@@ -205,8 +213,7 @@ func (p *backupProgress) text() string {
 	case at.Blocks > 0 && at.Done == at.Blocks:
 		return fmt.Sprintf("checkpoint of ordinal %d: downloaded; writing and verifying it", at.Ordinal)
 	case at.Blocks > 0:
-		return fmt.Sprintf("checkpoint of ordinal %d: %d of %d blocks, %s at %s/s", at.Ordinal, at.Done, at.Blocks,
-			figures.Bytes(int(at.Bytes)), figures.Bytes(int(at.PerS)))
+		return fmt.Sprintf("checkpoint of ordinal %d: %s", at.Ordinal, at.Amounts())
 	case p.fresh && p.requests:
 		return "waiting for the replicas to write a checkpoint that includes all updates so far"
 	case p.fresh:

@@ -266,9 +266,8 @@ func printStatus(out io.Writer, s *prime.Status) error {
 	printApplication(row, s)
 	row("log", "%s", logText(s))
 	row("checkpoints", "%s", checkpointText(s))
-	if t := &s.Transfer; t.Ordinal > 0 && t.Phase != "idle" {
-		row("transfer", "of ordinal %d: %s, %d of %d blocks, %s at %s/s", t.Ordinal, t.Phase, t.Done, t.Blocks, bytesText(int(t.Bytes)),
-			bytesText(int(t.PerS)))
+	if t := &s.Transfer; t.Active() {
+		row("transfer", "of ordinal %d: %s, %s", t.Ordinal, t.Phase, t.Amounts())
 	}
 	row("catching up", "%s", catchUpText(s))
 	row("updates", "%d waiting (%s), %d accepted, %d rejected due to overload",

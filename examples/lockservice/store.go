@@ -82,7 +82,9 @@ type store struct{ *bolt.DB }
 
 // openStore opens the file. The large mapping takes no memory, and lets the file grow while a snapshot is open.
 func openStore(path string) (store, error) {
-	db, err := bolt.Open(path, 0o600, &bolt.Options{Timeout: time.Second, InitialMmapSize: 16 << 30})
+	// A stored free list would grow with every commit during a snapshot.
+	options := bolt.Options{Timeout: time.Second, InitialMmapSize: 16 << 30, NoFreelistSync: true}
+	db, err := bolt.Open(path, 0o600, &options)
 	return store{db}, err
 }
 

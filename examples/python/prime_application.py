@@ -141,7 +141,7 @@ def serve(path):
             answer = accounts.query(body)
             replica.send(ANSWER, b"\1" if answer is None else b"\0" + answer[:TOO_LARGE])
         elif kind == SNAPSHOT:
-            snapshot = accounts.snapshot()
+            snapshot = memoryview(accounts.snapshot())  # so that slicing copies nothing
         elif kind == MORE:
             piece, snapshot = snapshot[:PIECE], snapshot[PIECE:]
             replica.send(DATA, (b"\0" if snapshot else b"\1") + piece)

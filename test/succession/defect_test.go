@@ -18,7 +18,7 @@ import (
 func divideByZero(zero int) int { return 1 / zero }
 
 func TestPanicGivesStackAndOrdinal(t *testing.T) {
-	runMixed(t, []program{{}, {}, {}, {onStamp: func() { divideByZero(0) }}}, func(c *mixedCluster) {
+	runMixed(t, []program{{}, {}, {}, {onStamp: func() { t.Log(divideByZero(0)) }}}, func(c *mixedCluster) {
 		c.submit("add")
 		c.WaitConverged()
 		r, err := c.conn.Submit(c.limit(time.Minute), []byte("stamp"))

@@ -65,6 +65,7 @@ type jump struct {
 	publish func([]app.Record, [][]byte)  // takes the results of replayed records; may be nil
 
 	replaces bool // the application's state is condemned, even if it is at or after this position
+	present  bool // the application's snapshot has matched the checkpoint, so there is nothing to restore
 }
 
 // jump is what an application that goes on after c has to follow.

@@ -210,12 +210,19 @@ func (d *Deliverer) awaitCheckpoint() Step {
 	d.change = records.change()
 	records.mu.Unlock()
 	if d.requested == nil {
-		if d.requested = new(transfer.Target); m.State().Unusable() {
+		if d.requested = new(transfer.Target); m.State().Unusable() && d.goal.Load() == nil {
 			d.o.Log.Warn("the application has no state, or its state must be replaced; this replica refuses clients " +
 				"until the application has restored a checkpoint")
 		}
 	}
-	switch newest, known := m.Awaited(); {
+	newest, known := m.Awaited()
+	if goal := d.goal.Load(); goal != nil && goal.Ordinal > newest.Ordinal { // an older one would undo the replay
+		newest, known = *goal, true
+	}
+	if goal := d.goal.Load(); goal != nil && b.arrived != nil && b.arrived.Due.State.Ordinal < goal.Ordinal {
+		b.arrived = nil
+	}
+	switch {
 	case b.state == Following: // the replica itself has installed a checkpoint, which has the application's state too
 	case b.arrived != nil && records.expect(b.arrived.Due.State.Ordinal):
 		d.o.Checkpoints.Lend(b.arrived)

@@ -3,6 +3,7 @@ package delivery
 import (
 	"errors"
 	"io"
+	"sync/atomic"
 	"testing"
 
 	"github.com/primebft/prime/app"
@@ -31,7 +32,8 @@ func (onePage) Release()                                 {}
 func TestPageThatDoesNotLoad(t *testing.T) {
 	t.Parallel()
 	stop, goOn := make(chan struct{}), make(chan struct{})
-	s := &snapshot{released: make(chan struct{}), stop: stop, Snapshot: onePage(func() ([]byte, error) {
+	writer := new(atomic.Uint64)
+	s := &snapshot{released: make(chan struct{}), stop: stop, writer: writer, Snapshot: onePage(func() ([]byte, error) {
 		close(stop)
 		<-goOn
 		return make([]byte, app.PageBytes), nil

@@ -69,6 +69,9 @@ func (s *State) Lacks() (Checkpoint, bool) {
 	return *c, true
 }
 
+// KnowsCheckpoint reports whether f+1 replicas have named the same checkpoint in this epoch.
+func (s *State) KnowsCheckpoint() bool { return s.checkpoints.certified != nil }
+
 // isBefore reports whether a checkpoint would take the follower forward.
 func (t *stream) isBefore(c *Checkpoint) bool {
 	return !t.begun || c.Ordinal > t.verifiedTo()

@@ -3,7 +3,7 @@ package follower
 import "github.com/primebft/prime/app"
 
 // Replay says whether the owner has the next records on its own disk. Meanwhile replicas are asked only for digests.
-// It may be turned on only directly after Jump.
+// It may be turned on only directly after Jump or Skip.
 func (s *State) Replay(on bool) { s.replaying = on }
 
 // TakeOwn is Take for records from the owner's disk, which may be anything. It returns how many of them form the next
@@ -53,4 +53,10 @@ func (s *State) CheckPresumed() (confirmed, decided bool) {
 		return false, false
 	}
 	return false, true
+}
+
+// Skip continues after a certified ordinal whose records the owner has from elsewhere. It drops the records held.
+func (s *State) Skip(ordinal uint64, sum [32]byte) {
+	s.stream.jump(ordinal, sum)
+	clear(s.schedule.flagged)
 }

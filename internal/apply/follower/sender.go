@@ -66,7 +66,13 @@ func (t *stream) lied() {
 
 // askRecords asks the sender for the next records, or the next sender.
 func (s *State) askRecords(now clock.Instant) (due clock.Instant) {
+	if due, active := s.askRanges(now); active {
+		return due
+	}
 	t, from := &s.stream, &s.stream.sender
+	if s.bulk {
+		from.patience = max(from.patience, bulkPatience)
+	}
 	if late := from.owes != 0 && now >= from.deadline(); late && from.attempt.Trial {
 		from.spent = true
 	} else if late {
@@ -84,6 +90,7 @@ func (s *State) askRecords(now clock.Instant) (due clock.Instant) {
 	}
 	// One answer beyond what is certified is all that a liar can make the follower hold.
 	if from.number == 0 && t.verified == len(t.held) && (len(t.partial.records) == 0 || t.verified < len(t.certified)) {
+		t.ranges.senders[from.id.Index()].number = 0 // a replica answers only the last question
 		from.number = s.ask(group.SetOf(from.id), Question{Topic: Records, Ordinal: t.taken + uint64(len(t.held)) + 1,
 			Index: uint32(len(t.partial.records)) + 1})
 	}
@@ -139,7 +146,7 @@ func (s *State) chooseSender(instant clock.Instant) bool {
 
 func (t *stream) hearRecords(now clock.Instant, id group.ID, a *Answer) {
 	from := &t.sender
-	if id != from.id || from.number == 0 || a.Number != from.number {
+	if t.hearRange(now, id, a) || id != from.id || from.number == 0 || a.Number != from.number {
 		return
 	}
 	if from.number = 0; len(a.Records) == 0 {
@@ -151,8 +158,9 @@ func (t *stream) hearRecords(now clock.Instant, id group.ID, a *Answer) {
 	}
 	t.forgetful = t.forgetful.Without(id)
 	had, slow := t.verified, from.owes != 0 && now >= from.since.Add(slowAnswer)
+	took := now.Sub(from.since)
 	if slow {
-		t.wasSlow(now.Sub(from.since))
+		t.wasSlow(took)
 	}
 	p := &t.partial
 	for i := range a.Records {
@@ -169,6 +177,9 @@ func (t *stream) hearRecords(now clock.Instant, id group.ID, a *Answer) {
 		from.spent, from.patience = true, min(from.patience, max(from.patience/2, 2*from.longest))
 	} else if !slow && t.verified > had {
 		from.slow = 0
+	}
+	if t.joinAhead(); slow && t.verified > had {
+		t.beginRanges(took)
 	}
 }
 

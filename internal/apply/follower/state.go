@@ -36,6 +36,7 @@ type State struct {
 	checkpoints checkpoints
 	schedule    schedule
 	replaying   bool // see Replay
+	bulk        bool // see PreferThroughput
 }
 
 // New returns a follower that has nothing, and is connected to nobody.

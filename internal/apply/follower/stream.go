@@ -36,6 +36,7 @@ type stream struct {
 	partial  ordinal   // the next one
 	chain    app.Chain // up to its last record
 	sender   sender
+	ranges   ranges
 }
 
 // ordinal is the records of one.
@@ -63,10 +64,12 @@ func (t *stream) jump(ordinal uint64, sum [32]byte) {
 	t.taken, t.sum, t.forgetful = ordinal, sum, 0
 	t.certified, t.witnesses = nil, make([]witness, t.group.N())
 	t.verified = 0
+	t.ranges = newRanges(t.group.N())
 	t.dropUnverified()
 }
 
 func (t *stream) forgetQuestions(of group.ID) {
+	t.ranges.senders[of.Index()].number = 0
 	if t.witnesses[of.Index()].number = 0; t.sender.id == of {
 		t.sender.number = 0
 	}

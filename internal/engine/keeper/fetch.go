@@ -74,13 +74,13 @@ func (k *Keeper) Flush(now clock.Instant) Output {
 	if now < k.Deadline() {
 		return Output{}
 	}
-	k.fetching, k.retryAt = k.nextFetch(), now.Add(RetryInterval)
+	k.fetching, k.retryAt = k.Requested(), now.Add(RetryInterval)
 	return Output{Fetch: k.fetching, Cancel: k.fetching.Ordinal == 0}
 }
 
 // Deadline is when Flush has work: 0 if it has some now, and clock.Never if it needs an input first.
 func (k *Keeper) Deadline() clock.Instant {
-	switch next := k.nextFetch(); {
+	switch next := k.Requested(); {
 	case next != k.fetching:
 		return 0
 	case next.Ordinal != 0:
@@ -89,7 +89,8 @@ func (k *Keeper) Deadline() clock.Instant {
 	return clock.Never
 }
 
-func (k *Keeper) nextFetch() transfer.Target {
+// Requested returns the request of the first consumer that has one, or zero.
+func (k *Keeper) Requested() transfer.Target {
 	for i := range k.requests {
 		if k.requests[i].Ordinal != 0 {
 			return k.requests[i]

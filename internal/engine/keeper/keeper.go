@@ -32,12 +32,13 @@ type Keeper struct {
 	fetching transfer.Target            // the last Output.Fetch; zero after Output.Cancel
 	retryAt  clock.Instant
 
-	base    uint64   // see KeepBase
-	needed  []uint64 // by a restart
-	offered uint64   // fetched for the core, which has not reached it yet
-	arrived uint64   // fetched for the application, which has not taken it yet
-	lent    []uint64 // fetched and installed; the application has yet to read them
-	reading []uint64 // one entry for each open reader
+	base    uint64    // see KeepBase
+	needed  []uint64  // by a restart
+	spooled [2]uint64 // see KeepSpooled
+	offered uint64    // fetched for the core, which has not reached it yet
+	arrived uint64    // fetched for the application, which has not taken it yet
+	lent    []uint64  // fetched and installed; the application has yet to read them
+	reading []uint64  // one entry for each open reader
 }
 
 // stage is how far the application is with the wanted checkpoint.

@@ -12,6 +12,9 @@ func (k *Keeper) KeepBase(ordinal uint64) { k.base = ordinal }
 // Base returns the ordinal that KeepBase was given, or 0.
 func (k *Keeper) Base() uint64 { return k.base }
 
+// KeepSpooled pins the checkpoint that a spool follows, and the one that is computed from it. Either may be 0.
+func (k *Keeper) KeepSpooled(base, goal uint64) { k.spooled = [2]uint64{base, goal} }
+
 // Lend pins a fetched checkpoint until the application has read it, or the stream has installed a later one.
 func (k *Keeper) Lend(ordinal uint64) {
 	if !slices.Contains(k.lent, ordinal) {
@@ -44,7 +47,7 @@ func (k *Keeper) EndRead(ordinal uint64) {
 // fetching, in ascending order. The store honors only snapshot.MaxPinned on each side of the stable checkpoint, so the
 // pins are chosen by importance: peers cannot displace a checkpoint that this replica needs.
 func (k *Keeper) Pins(served []uint64) []uint64 {
-	all := slices.Concat([]uint64{k.base}, k.needed, k.reading, k.lent,
+	all := slices.Concat([]uint64{k.base}, k.needed, k.reading, k.lent, k.spooled[:],
 		[]uint64{k.offered, k.arrived, k.fetching.Ordinal})
 	for _, ordinal := range slices.Backward(served) {
 		all = append(all, ordinal)

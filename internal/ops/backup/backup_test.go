@@ -111,7 +111,7 @@ func checked(t *testing.T, dir string, b []byte) (*File, error) {
 func genuine(t *testing.T, c config.Cluster, keys, state string, changes ...json.RawMessage) *File {
 	t.Helper()
 	from := checkpoint(t, state)
-	d := prove(c, from, said(c, keys, from, 1, 2))
+	d := prove(c, targetOf(from), said(c, keys, from, 1, 2))
 	d.Changes = changes
 	return must(checked(t, t.TempDir(), encoded(t, d, from)))
 }
@@ -120,7 +120,7 @@ func genuine(t *testing.T, c config.Cluster, keys, state string, changes ...json
 func TestDamagedFiles(t *testing.T) {
 	t.Parallel()
 	dir, c, from := t.TempDir(), cluster("r"), checkpoint(t, "state")
-	whole := encoded(t, prove(c, from, said(c, "r", from, 1, 3)), from)
+	whole := encoded(t, prove(c, targetOf(from), said(c, "r", from, 1, 3)), from)
 	if f, err := checked(t, dir, whole); err != nil || !f.Time.Equal(then) || !slices.Equal(f.Signers, []int{1, 3}) {
 		t.Fatalf("%+v, %v", f, err)
 	}
@@ -166,17 +166,17 @@ func TestForgedFiles(t *testing.T) {
 		"another cluster":   edit(func(c *config.Cluster) { c.ID[1]++ }),
 		"more clients":      edit(func(c *config.Cluster) { c.AnyClient = true }),
 	} {
-		d := prove(c, from, said(c, "r", from, 1, 2))
+		d := prove(c, targetOf(from), said(c, "r", from, 1, 2))
 		forge(d)
 		if _, err := checked(t, t.TempDir(), encoded(t, d, from)); !errors.Is(err, ErrUnproven) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	d := prove(c, from, said(c, "r", from, 1, 2))
+	d := prove(c, targetOf(from), said(c, "r", from, 1, 2))
 	if _, err := checked(t, t.TempDir(), encoded(t, d, checkpoint(t, "other"))); !errors.Is(err, ErrUnproven) {
 		t.Errorf("another state: %v", err)
 	}
-	if d := prove(c, from, slices.Concat(said(c, "r", from, 1, 1), said(c, "x", from, 2))); d != nil {
+	if d := prove(c, targetOf(from), slices.Concat(said(c, "r", from, 1, 1), said(c, "x", from, 2))); d != nil {
 		t.Errorf("one replica twice and a stranger prove %+v", d)
 	}
 }
@@ -205,7 +205,7 @@ func TestTrust(t *testing.T) {
 	later = must(reconfig.ParseDocument(change("anna"))).Change.Next
 	signed := func(changes ...json.RawMessage) *File { // by a new key and an old one
 		from := checkpoint(t, "state")
-		d := prove(later, from, append(said(later, "x", from, 1), said(later, "r", from, 2)...))
+		d := prove(later, targetOf(from), append(said(later, "x", from, 1), said(later, "r", from, 2)...))
 		d.Changes = changes
 		return must(checked(t, t.TempDir(), encoded(t, d, from)))
 	}
@@ -236,7 +236,8 @@ func TestWholeOrNotThere(t *testing.T) {
 	path, c := filepath.Join(t.TempDir(), "backup"), cluster("r")
 	take := func(state string) error {
 		from := checkpoint(t, state)
-		return keep(t.Context(), path, filepath.Join(t.TempDir(), "new"), prove(c, from, said(c, "r", from, 1, 2)), from)
+		d := prove(c, targetOf(from), said(c, "r", from, 1, 2))
+		return keep(t.Context(), path, filepath.Join(t.TempDir(), "new"), d, from)
 	}
 	if err := take(""); !errors.Is(err, ErrNoSnapshots) {
 		t.Errorf("an application without snapshots: %v", err)

@@ -11,7 +11,7 @@ import (
 func TestDamagedFormatNumber(t *testing.T) {
 	t.Parallel()
 	dir, c, from := t.TempDir(), cluster("r"), checkpoint(t, "state")
-	b := encoded(t, prove(c, from, said(c, "r", from, 1, 3)), from)
+	b := encoded(t, prove(c, targetOf(from), said(c, "r", from, 1, 3)), from)
 	_, end, err := readDescription(bytes.NewReader(b), int64(len(b)))
 	if err != nil {
 		t.Fatal(err)

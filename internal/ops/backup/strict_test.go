@@ -19,7 +19,7 @@ func TestAmbiguousDescriptions(t *testing.T) {
 	change := must(reconfig.NewDocument(reconfig.Change{Cluster: c.ID, Epoch: c.Epoch, Next: c, Until: then,
 		Operators: anna}))
 	change.Sign(key("anna", 0))
-	d := prove(c, from, said(c, "r", from, 1, 2))
+	d := prove(c, targetOf(from), said(c, "r", from, 1, 2))
 	d.Changes = []json.RawMessage{change.Encode()}
 	whole := encoded(t, d, from)
 	text := must(json.Marshal(d))

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -66,7 +67,6 @@ func Take(ctx context.Context, path string, o Options) error {
 	if err != nil {
 		return err
 	}
-	o.addHistory(ctx, d)
 	return keep(ctx, path, filepath.Join(work, "backup"), d, c)
 }
 
@@ -101,7 +101,7 @@ func (o *Options) possible(ctx context.Context) error {
 	return nil
 }
 
-// fetch gets a checkpoint, and the signatures of f+1 replicas under it. o.Cluster is that of their epoch then.
+// fetch gets a checkpoint, the signatures of f+1 replicas under it, and the history up to their epoch.
 func (o *Options) fetch(ctx context.Context, store *snapshot.Store) (*snapshot.Checkpoint, *description, error) {
 	var c *snapshot.Checkpoint
 	var d *description
@@ -147,26 +147,34 @@ func (o *Options) repeat(ctx context.Context, once func(least uint64) (ordinal u
 // fetchOnce is one try of fetch. There is no description if too few replicas have signed.
 func (o *Options) fetchOnce(ctx context.Context, store *snapshot.Store,
 	least uint64) (*snapshot.Checkpoint, *description, error) {
-	early, requests := &early{o: *o}, newRequester(ctx, o)
+	ctx, cancel := context.WithCancel(ctx)
+	early, requests := &early{ctx: ctx, o: *o}, newRequester(ctx, o)
+	defer early.asking.Wait()
+	defer cancel()
 	c, running, err := reader.Checkpoint(requests.ctx, reader.CheckpointOptions{Cluster: o.Cluster, Key: o.Key,
 		Store: store, Fresh: o.Fresh && least == 0, Least: least, Log: o.Log, Behind: requests.ask,
-		Progress: func(p transfer.Progress) {
-			early.ask(ctx, p.Ordinal)
-			if o.Progress != nil {
-				o.Progress(p)
-			}
-		}})
-	requests.stop()
-	said := early.answers()
-	if err != nil {
+		Progress: o.Progress, Certify: early.ask, Certified: early.signed})
+	if requests.stop(); err != nil {
 		return nil, nil, requests.explain(err)
 	}
+	early.asking.Wait()
 	o.Cluster = running
-	d := prove(running, c, said)
-	if d == nil {
-		d = prove(running, c, append(said, o.attest(ctx, c.Manifest().Ordinal)...))
+	t := targetOf(c)
+	if early.signed(t) {
+		return c, early.proof, nil
+	}
+	if early.target != t {
+		early.said = nil
+	}
+	d := prove(running, t, append(early.said, o.attest(ctx, t.Ordinal)...))
+	if d != nil {
+		o.addHistory(ctx, d)
 	}
 	return c, d, nil
+}
+
+func targetOf(c *snapshot.Checkpoint) transfer.Target {
+	return transfer.Target{Ordinal: c.Manifest().Ordinal, Digest: c.Digest()}
 }
 
 // answer is what a replica has said of a checkpoint.
@@ -195,40 +203,59 @@ func (o *Options) attest(ctx context.Context, ordinal uint64) []answer {
 	})
 }
 
-// early asks for signatures while a checkpoint comes. When all of it is here, replicas may have dropped it.
+// early asks for the signatures and the history while a checkpoint arrives. By the end of the transfer, the replicas
+// may have removed the checkpoint, or left its epoch.
 type early struct {
+	ctx    context.Context
 	o      Options
 	asking sync.WaitGroup
 
-	mu      sync.Mutex
-	ordinal uint64 // that is being fetched
-	said    []answer
+	mu     sync.Mutex
+	busy   bool            // a goroutine is asking
+	target transfer.Target // of said and proof
+	said   []answer        // the last signature of each replica
+	proof  *description    // nil until f+1 replicas have signed
 }
 
-func (e *early) ask(ctx context.Context, ordinal uint64) {
+// ask asks again, until f+1 replicas have signed.
+func (e *early) ask(running config.Cluster, t transfer.Target) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if ordinal <= e.ordinal {
+	if e.busy || e.target == t && e.proof != nil {
 		return
 	}
-	e.ordinal = ordinal
+	if e.busy = true; e.target != t {
+		e.target, e.said, e.proof = t, nil, nil
+	}
+	o := e.o
+	o.Cluster = running
 	e.asking.Go(func() {
-		said := e.o.attest(ctx, ordinal)
+		said := slices.DeleteFunc(o.attest(e.ctx, t.Ordinal), func(a answer) bool { return a.Signature == nil })
 		e.mu.Lock()
-		defer e.mu.Unlock()
-		if e.ordinal == ordinal {
-			e.said = said
+		e.said = append(slices.DeleteFunc(e.said, func(old answer) bool {
+			return slices.ContainsFunc(said, func(a answer) bool { return a.replica == old.replica })
+		}), said...)
+		d := prove(running, t, e.said)
+		e.proof, e.busy = d, d != nil
+		e.mu.Unlock()
+		if d != nil {
+			o.addHistory(e.ctx, d) // nobody reads d before asking.Wait has returned
+			e.mu.Lock()
+			defer e.mu.Unlock()
+			e.busy = false
 		}
 	})
 }
 
-func (e *early) answers() []answer {
-	e.asking.Wait()
-	return e.said
+// signed reports whether f+1 replicas have signed a checkpoint.
+func (e *early) signed(t transfer.Target) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.target == t && e.proof != nil
 }
 
 // prove describes a checkpoint by what f+1 replicas have signed alike; nil if they have not.
-func prove(cluster config.Cluster, c *snapshot.Checkpoint, said []answer) *description {
+func prove(cluster config.Cluster, t transfer.Target, said []answer) *description {
 	g, err := cluster.Group()
 	if err != nil {
 		return nil
@@ -239,7 +266,7 @@ func prove(cluster config.Cluster, c *snapshot.Checkpoint, said []answer) *descr
 	}
 	counted, signed := map[vote]bool{}, map[reconfig.Form][]signature{}
 	for _, s := range said {
-		a := reconfig.Attestation{Ordinal: c.Manifest().Ordinal, Digest: c.Digest(), Form: s.Form}
+		a := reconfig.Attestation{Ordinal: t.Ordinal, Digest: t.Digest, Form: s.Form}
 		if v := (vote{s.replica, s.Form}); !counted[v] && a.Signed(cluster, s.replica, s.Signature) {
 			counted[v], signed[s.Form] = true, append(signed[s.Form], signature{s.replica, s.Signature})
 		}

@@ -80,6 +80,9 @@ func (d *directory) open(o *FollowerOptions) (err error) {
 			return err
 		}
 	}
+	if err := vfs.RemoveAll(filepath.Join(d.path, checkpointsName, SpoolName)); err != nil {
+		return err
+	}
 	log := o.Log
 	d.store, err = snapshot.Open(snapshot.Options{Dir: filepath.Join(d.path, checkpointsName), Owner: o.Cluster.ID,
 		Note: func(what string) { log.Warn("checkpoints: " + what) }})

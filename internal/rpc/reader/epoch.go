@@ -35,10 +35,13 @@ type epoch struct {
 	// Under the session's lock.
 	wanted  []follower.Checkpoint // that the agent was asked for, the newest last
 	fetched *snapshot.Checkpoint  // that has come, and the owner has not seen
+	carried follower.Checkpoint   // from the previous epoch, until Session.fetch has passed it to the agent
+	paused  bool                  // the agent is held for a spool
 }
 
-// enter connects to the replicas of a valid configuration. The caller holds the lock.
-func (s *Session) enter(cluster config.Cluster) {
+// enter connects to the replicas of a valid configuration, and fetches target unless that is zero. The caller holds the
+// lock.
+func (s *Session) enter(cluster config.Cluster, target follower.Checkpoint) {
 	g, _ := cluster.Group()
 	life, end := context.WithCancel(s.life)
 	e := &epoch{cluster: cluster, number: cluster.Epoch, digest: cluster.Digest(), group: g, links: make([]*link, g.N()),
@@ -52,11 +55,14 @@ func (s *Session) enter(cluster config.Cluster) {
 	if s.o.Store != nil {
 		e.agent = s.newAgent(e)
 	}
+	if target.Ordinal != 0 {
+		e.wanted, e.carried = []follower.Checkpoint{target}, target
+	}
 	var asker *operator.Asker
 	self := group.ID(0)
 	if m := s.o.Member; m != nil {
 		asker, self = m.Asker, m.ID
-		s.state.Connected(self, true)
+		s.state.Connected(self, m.Mark != nil)
 	}
 	for _, r := range s.o.Book.Reachable(&cluster).Replicas {
 		if id := group.ID(r.ID); id != self {
@@ -148,13 +154,28 @@ func (s *Session) callOnChange(next config.Cluster) {
 
 // change continues in a later epoch, unless the reader has ordinals beyond those that the cluster has kept.
 func (s *Session) change(next config.Cluster, kept uint64, since []succession.Past) {
-	g, _ := next.Group() // it was checked when it was read
 	reconfig.KeepCurrent(s.o.ClusterFile, next, s.o.Book, s.o.Log)
 	s.callOnChange(next)
-	s.epoch.end() // only this goroutine changes s.epoch
-	s.epoch.left.Wait()
+	s.mu.Lock()
+	previous, target := s.epoch, s.epoch.target() // only this goroutine changes s.epoch
+	s.mu.Unlock()
+	previous.end()
+	previous.left.Wait()
+	if kept != math.MaxUint64 || next.ApplicationVersion != previous.cluster.ApplicationVersion ||
+		s.o.keeps != nil && !s.o.keeps(target) {
+		target = follower.Checkpoint{}
+	}
+	s.enterNext(next, kept, since, target)
+}
+
+// enterNext is the part of change that replaces the epoch. The transfer of target continues, unless that is zero.
+func (s *Session) enterNext(next config.Cluster, kept uint64, since []succession.Past, target follower.Checkpoint) {
+	g, _ := next.Group() // it was checked when it was read
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if kept != math.MaxUint64 {
+		s.rollbacks++
+	}
 	if !s.state.EnterKeeping(kept, g) {
 		s.epoch.cluster = next
 		err := fmt.Errorf("%w: epoch %d begins with an earlier state, or with none", ErrGivenUp, next.Epoch)
@@ -170,7 +191,7 @@ func (s *Session) change(next config.Cluster, kept uint64, since []succession.Pa
 	}
 	s.o.Log.Info("switched to the cluster's new configuration", "epoch", next.Epoch)
 	s.noteVersions(s.epoch.number+1, since)
-	s.enter(next)
+	s.enter(next, target)
 	s.step()
 }
 

@@ -62,21 +62,42 @@ func (s *Session) fetch() (here *snapshot.Checkpoint, named follower.Checkpoint,
 		e.wanted = nil
 	}
 	c, lacks := s.state.Lacks()
-	switch {
+	switch carried := e.carried; {
+	case !lacks && !s.state.KnowsCheckpoint(): // the replicas of a new epoch have yet to answer
+	case lacks && carried.Ordinal != 0:
+		e.carried = follower.Checkpoint{}
+		return nil, c, func() { e.fetch(carried) }
 	case lacks && !slices.Contains(e.wanted, c):
 		if e.wanted = append(e.wanted, c); len(e.wanted) > mostWanted {
 			e.wanted = slices.Delete(e.wanted, 1, 2)
 		}
-		return nil, c, func() {
-			if e.agent.Fetch(transfer.Target{Ordinal: c.Ordinal, Digest: c.Digest}); e.life.Err() != nil {
-				e.agent.Passed(math.MaxUint64) // the epoch has ended meanwhile
-			}
-		}
+		return nil, c, func() { e.fetch(c) }
 	case !lacks && len(e.wanted) > 0: // records have come after all
-		e.wanted = nil
+		e.wanted, e.carried = nil, follower.Checkpoint{}
 		return nil, c, func() { e.agent.Passed(math.MaxUint64) }
 	}
 	return nil, c, func() {}
+}
+
+func targetOf(c follower.Checkpoint) transfer.Target {
+	return transfer.Target{Ordinal: c.Ordinal, Digest: c.Digest}
+}
+
+// fetch passes a wanted checkpoint to the agent. The caller does not hold the lock.
+func (e *epoch) fetch(c follower.Checkpoint) {
+	if e.agent.Fetch(targetOf(c)); e.life.Err() != nil {
+		e.agent.Passed(math.MaxUint64) // the epoch has ended meanwhile
+	}
+}
+
+// target returns the wanted checkpoint that the agent is fetching or has fetched, or zero. The caller holds the lock.
+func (e *epoch) target() follower.Checkpoint {
+	if len(e.wanted) == 0 {
+		return follower.Checkpoint{}
+	}
+	ordinal := e.agent.Progress().Ordinal
+	at := slices.IndexFunc(e.wanted, func(c follower.Checkpoint) bool { return c.Ordinal == ordinal })
+	return e.wanted[max(at, 0)]
 }
 
 // CheckpointOptions say whose checkpoint is fetched, and where to.
@@ -91,7 +112,11 @@ type CheckpointOptions struct {
 	// Behind is called now and then while Fresh waits for a newer checkpoint, with the configuration that runs. It must
 	// not block, and may be nil.
 	Behind func(config.Cluster)
-	Log    *slog.Logger // nil: none
+	// Certify is called now and then with the checkpoint that is being fetched, and the configuration that runs. Certified
+	// reports whether that checkpoint is still of use after its epoch. Neither may block, and both may be nil.
+	Certify   func(config.Cluster, transfer.Target)
+	Certified func(transfer.Target) bool
+	Log       *slog.Logger // nil: none
 }
 
 // ErrNoCheckpoint says that a cluster has no stable checkpoint yet.
@@ -119,7 +144,8 @@ func awaitCheckpoint(ctx context.Context, o CheckpointOptions) (*snapshot.Checkp
 	var newest atomic.Uint64 // stands for the application: the barrier passes when a checkpoint reaches it
 	newest.Store(o.Least)
 	s, err := Open(Options{Cluster: o.Cluster, Key: o.Key, Wants: follower.OnlyCheckpoint, Applied: newest.Load,
-		Store: o.Store, Log: o.Log, Book: addressbook.From(ctx)})
+		Store: o.Store, Log: o.Log, Book: addressbook.From(ctx),
+		keeps: func(c follower.Checkpoint) bool { return o.Certified != nil && o.Certified(targetOf(c)) }})
 	if err != nil {
 		return nil, 0, o.Cluster, err
 	}
@@ -142,6 +168,12 @@ func awaitCheckpoint(ctx context.Context, o CheckpointOptions) (*snapshot.Checkp
 		case <-tick.C:
 			if p := s.Status().Transfer; o.Progress != nil && p.Ordinal != 0 {
 				o.Progress(p)
+			}
+			s.mu.Lock()
+			running, target := s.epoch.cluster, s.epoch.target()
+			s.mu.Unlock()
+			if o.Certify != nil && target.Ordinal != 0 {
+				o.Certify(running, targetOf(target))
 			}
 			if o.Behind != nil && s.behind(ticket, newest.Load()) {
 				o.Behind(cluster)

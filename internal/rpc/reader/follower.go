@@ -48,6 +48,7 @@ type Follower struct {
 
 	comparer
 	resumption
+	spooling
 	verified     atomic.Uint64 // see Verified
 	comparable   atomic.Bool   // a snapshot of the application was equal to a checkpoint
 	suspect      atomic.Uint64 // ordinal of a checkpoint that differed before that was known; 0 if there is none
@@ -94,7 +95,9 @@ func Follow(o FollowerOptions) (*Follower, error) {
 	}
 	go func() {
 		defer close(f.ended)
-		f.end(f.run())
+		if f.end(f.run()); f.spool != nil {
+			f.spool.Discard()
+		}
 		f.abandon()
 		f.invalidateDiverged()
 	}()
@@ -236,6 +239,9 @@ func (f *Follower) next() (work func() error) {
 	if c, ok := s.state.Stable(f.Applied()); ok {
 		return func() error { f.stable(c, e); return nil }
 	}
+	if work, busy := f.nextSpooled(); busy {
+		return work
+	}
 	if work := f.resumeStored(); work != nil {
 		return work
 	}
@@ -261,27 +267,36 @@ func (f *Follower) next() (work func() error) {
 			return f.deliver(batch, due, version, sum)
 		}
 	}
+	work, then = f.nextCheckpoint()
+	return work
+}
+
+// nextCheckpoint is the part of next for a follower that has no records. The caller holds the session's lock, and calls
+// then without it.
+func (f *Follower) nextCheckpoint() (work func() error, then func()) {
 	var here *snapshot.Checkpoint
+	s, e, then := f.Session, f.epoch, func() {}
 	c, lacks := s.state.Lacks()
 	badVersion := delivery.CheckVersion(f.o.App, s.epoch.cluster.ApplicationVersion, false)
 	switch {
 	case lacks && (c.Ordinal == 0 || f.o.Stateless):
 	case s.o.Store == nil && lacks:
 		return fail("%w: the replicas no longer hold ordinal %d, and the application has no snapshots from which to "+
-			"start later", delivery.ErrRecordsGone, f.Applied()+1)
+			"start later", delivery.ErrRecordsGone, f.Applied()+1), then
 	case s.o.Store == nil:
-		return nil
+		return nil, then
 	case lacks && badVersion != nil:
-		return fail("the follower cannot continue in epoch %d: %w", s.epoch.cluster.Epoch, badVersion)
+		return fail("the follower cannot continue in epoch %d: %w", s.epoch.cluster.Epoch, badVersion), then
 	case lacks && !c.Snapshot:
 		return fail("this application needs a snapshot to restore, but the replicas' application writes none: run the " +
-			"same application")
+			"same application"), then
 	default:
 		if here, c, then = s.fetch(); here == nil {
-			return nil
+			f.spoolFor(e.target())
+			return nil, then
 		}
 	}
-	return func() error { return f.install(e, c, here) }
+	return func() error { return f.install(e, c, here) }, then
 }
 
 // versionAt returns the application version of an epoch. If a save has failed, the file of past versions has a gap.

@@ -57,7 +57,7 @@ func (r *distant) enter(c config.Cluster, chain ...*reconfig.Document) {
 	if r.readers != nil {
 		r.readers.Close()
 	}
-	r.chain, r.readers = chain, NewServer(c, &idle{records: delivery.NewRecords(1, 1, 1<<20, 1<<20)})
+	r.chain, r.readers = chain, NewServer(c, &idle{records: delivery.NewRecords(1, 1, 1<<20, 1<<20)}, ServerOptions{})
 }
 
 // overWAN returns four replicas, and a session that is connected to them.

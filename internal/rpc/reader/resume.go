@@ -69,6 +69,9 @@ func (f *Follower) resumeStored() (work func() error) {
 // install continues after a checkpoint that was named in an epoch; here is nil if the application needs no state.
 func (f *Follower) install(e *epoch, c follower.Checkpoint, here *snapshot.Checkpoint) error {
 	f.abandon()
+	if f.spool != nil && f.spool.Status().Base != c {
+		f.dropSpool(nil)
+	}
 	kept := f.dir != nil && !f.dir.temporary
 	if kept && here != nil {
 		if err := f.verify(here); err != nil {
@@ -95,6 +98,10 @@ func (f *Follower) install(e *epoch, c follower.Checkpoint, here *snapshot.Check
 		s.state.Replay(kept)
 		f.replaying, f.own, f.lastEpoch = kept, nil, 0
 		f.probe = probeOver // it needs a follower that has applied nothing
+		if here != nil {
+			f.spoolFor(c)
+			f.stage = spoolRestored
+		}
 		s.step()
 	}
 	s.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -138,7 +139,9 @@ func (c *served) transfer() *transfer.Agent {
 	if c.agent == nil {
 		store := c.server.replica.Store()
 		c.agent = transfer.NewAgent(transfer.AgentOptions{
-			Fetch: transfer.Options{N: 1, Store: store}, Serve: transfer.ServerOptions{N: 1, Store: store},
+			Fetch: transfer.Options{N: 1, Store: store},
+			Serve: transfer.ServerOptions{N: 1, Store: store,
+				Requested: func(_ group.ID, r transfer.Request) { c.server.pins.Reader(time.Now(), c.party, r) }},
 			Send: func(_ group.ID, frame []byte) {
 				c.writeCharged(appendFrame(nil, blocksFrame(frame)))
 				c.awaitQuota(c.life) // for the agent's next frame
@@ -170,7 +173,20 @@ func (c *served) write(frame []byte) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	deadline := stall.Deadline{Set: c.conn.SetWriteDeadline, Timeout: writeTime}
-	if deadline.Write(c.conn, frame) != nil {
-		c.end()
+	p := c.server.readers
+	if c.member {
+		p = c.server.members
+	}
+	if topic := follower.Topic(frame[4]); p == nil || topic != follower.Records && topic != follower.Blocks {
+		if deadline.Write(c.conn, frame) != nil {
+			c.end()
+		}
+		return
+	}
+	for piece := range slices.Chunk(frame, p.piece) {
+		if !p.Wait(c.life.Done(), c.party, len(piece)) || deadline.Write(c.conn, piece) != nil {
+			c.end()
+			return
+		}
 	}
 }

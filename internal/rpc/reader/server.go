@@ -2,6 +2,7 @@ package reader
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -13,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/internal/sys/quota"
 )
@@ -42,6 +44,8 @@ type Server struct {
 	replica Replica
 
 	questions, bytes *quota.Limiter
+	readers, members *pace // nil: not paced
+	pins             *transfer.Pins
 
 	mu      sync.Mutex
 	conns   []*served // the oldest first
@@ -50,10 +54,37 @@ type Server struct {
 	serving sync.WaitGroup
 }
 
+// ServerOptions are the optional settings of a Server.
+type ServerOptions struct {
+	Network config.Network // ReaderBits and UplinkBits limit records and blocks
+	Pins    *transfer.Pins // is told which checkpoints are being fetched; may be nil
+}
+
+// memberShare is the part of a paced uplink that the records for recovering replicas may use. The pacer does not see
+// them.
+const memberShare = 3
+
 // NewServer returns the server of a replica, which has no connection yet.
-func NewServer(cluster config.Cluster, replica Replica) *Server {
-	return &Server{cluster: cluster, digest: cluster.Digest(), replica: replica,
-		questions: quota.New(questionRate, questionRate/10), bytes: quota.New(byteRate, 2*maxAnswer)}
+func NewServer(cluster config.Cluster, replica Replica, o ServerOptions) *Server {
+	return &Server{cluster: cluster, digest: cluster.Digest(), replica: replica, pins: cmp.Or(o.Pins, new(transfer.Pins)),
+		questions: quota.New(questionRate, questionRate/10), bytes: quota.New(byteRate, 2*maxAnswer),
+		readers: newPace(o.Network.ReaderBits), members: newPace(o.Network.UplinkBits / memberShare)}
+}
+
+// pace spreads large frames over time, so that they build no queue on the uplink.
+type pace struct {
+	*quota.Limiter
+	piece int // bytes of one write
+}
+
+// newPace returns nil for a rate of 0.
+func newPace(bits int64) *pace {
+	if bits <= 0 {
+		return nil
+	}
+	rate := int(max(1, bits/8))
+	piece := min(max(rate/50, 1<<10), 64<<10)
+	return &pace{quota.New(rate, piece), piece}
 }
 
 // Admit is that of operator.Readers, for a connection on which a key was proved. drop closes it at once.

@@ -32,7 +32,8 @@ var memberKey = [32]byte{0xff}
 
 func newServer(t *testing.T) (*Server, *idle) {
 	r := &idle{records: delivery.NewRecords(1, 1, 1<<20, 1<<20)}
-	s := NewServer(config.Cluster{Epoch: 1, AnyReader: true, Replicas: []config.Replica{{PublicKey: memberKey[:]}}}, r)
+	s := NewServer(config.Cluster{Epoch: 1, AnyReader: true, Replicas: []config.Replica{{PublicKey: memberKey[:]}}}, r,
+		ServerOptions{})
 	t.Cleanup(s.Close)
 	return s, r
 }

@@ -56,12 +56,14 @@ type Options struct {
 	SkipEpochs  bool              // OnChange gets only the epochs that the reader enters
 
 	cache bool // the checkpoints in Store may be removed to make space for another one
+	// keeps reports whether the transfer of a checkpoint continues in the next epoch; nil: it does.
+	keeps func(follower.Checkpoint) bool
 }
 
 // Member is a reader that is a replica of the cluster. It has a Session for each of its epochs.
 type Member struct {
 	ID    group.ID
-	Mark  func() (uint64, bool)
+	Mark  func() (uint64, bool) // nil if the session takes no barriers
 	Asker *operator.Asker
 }
 
@@ -88,6 +90,7 @@ type Session struct {
 	armed    clock.Instant
 
 	searchErr error // of the last search for a later epoch
+	rollbacks int   // changes of the epoch that may have discarded ordinals
 }
 
 // waiting is the reads that have one ticket.
@@ -128,7 +131,7 @@ func newSession(o Options, news chan struct{}) (*Session, error) {
 	s.timer = time.AfterFunc(time.Hour, s.Step)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.enter(o.Cluster)
+	s.enter(o.Cluster, follower.Checkpoint{})
 	if o.Member == nil {
 		s.running.Go(s.followEpochs)
 	}

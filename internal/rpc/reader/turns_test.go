@@ -50,7 +50,8 @@ func stockedServer(t *testing.T, size int) (*Server, []byte) {
 	}
 	r := &stocked{store: store}
 	r.records = delivery.NewRecords(1, 1, 1<<20, 1<<20)
-	s := NewServer(config.Cluster{Epoch: 1, AnyReader: true, Replicas: []config.Replica{{PublicKey: memberKey[:]}}}, r)
+	s := NewServer(config.Cluster{Epoch: 1, AnyReader: true, Replicas: []config.Replica{{PublicKey: memberKey[:]}}}, r,
+		ServerOptions{})
 	t.Cleanup(s.Close)
 	return s, askFirstBlock(m.Digest())
 }

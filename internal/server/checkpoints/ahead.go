@@ -8,6 +8,7 @@ import (
 
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/state/snapshot"
 )
 
 // All updates wait for the last checkpoint of an epoch. A replica therefore writes a sketch of its state before it
@@ -120,6 +121,9 @@ func (s *Service) endSketch(r sketch) {
 
 func (s *Service) makeSketch(w *write) {
 	differed, err := s.writeSketch(w)
+	if errors.Is(err, snapshot.ErrFull) {
+		s.noteRoom(err)
+	}
 	if s.checkpointWanted() { // it is written over this sketch
 		err = errAbandoned
 	} else if err != nil {

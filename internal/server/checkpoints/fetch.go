@@ -8,11 +8,14 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/apply/recovery"
+	"github.com/primebft/prime/internal/conf/capacity"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/keeper"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/server/mailbox"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/transport"
@@ -23,11 +26,16 @@ func (s *Service) newAgent() *transfer.Agent {
 	if node.Transfer.Strategy == config.StrategyLatency {
 		strategy = transfer.Latency
 	}
+	rate := transfer.RateFor(s.o.Shared.Limits().OriginRate)
+	if capacity.Paces(node.Network) { // the pacer gives blocks only what other traffic leaves
+		rate = transfer.DefaultRate
+	}
 	return transfer.NewAgent(transfer.AgentOptions{
 		Fetch: transfer.Options{Self: group.ID(node.ID), N: g.N(), F: g.F(), Strategy: strategy,
 			Variant: node.Transfer.Variant, Session: uint64(time.Now().UnixNano()), Store: s.store},
-		Serve: transfer.ServerOptions{N: g.N(), Store: s.store, Rate: transfer.RateFor(s.o.Shared.Limits().OriginRate),
-			Credit: min(transfer.DefaultCredit, node.Network.BudgetBytes/2)},
+		Serve: transfer.ServerOptions{N: g.N(), Store: s.store, Rate: rate,
+			Credit:    min(transfer.DefaultCredit, node.Network.BudgetBytes/2),
+			Requested: func(from group.ID, r transfer.Request) { s.o.Pins.Peer(time.Now(), from, r) }},
 		Send: func(to group.ID, frame []byte) {
 			s.o.Transport.Send(int(to), transport.Frame{Class: transport.Bulk, Source: node.ID, Bytes: frame})
 		},
@@ -40,14 +48,20 @@ func (s *Service) Deliver(from group.ID, frame []byte) { s.agent.Deliver(s.ctx, 
 
 // runFetcher passes the keeper's outputs to the agent, whose methods may wait for the disk.
 func (s *Service) runFetcher() {
+	defer s.closeSpool()
 	for real := clock.NewReal(); ; {
 		s.mu.Lock()
-		out, deadline := s.keeper.Flush(real.Now()), s.keeper.Deadline()
+		out, deadline, request := s.keeper.Flush(real.Now()), s.keeper.Deadline(), s.keeper.Requested()
 		s.mu.Unlock()
-		if out.Cancel {
+		switch {
+		case s.tendSpool(request):
+		case out.Cancel:
 			s.agent.Passed(math.MaxUint64)
-		} else if out.Fetch.Ordinal != 0 {
+		case out.Fetch.Ordinal != 0:
 			s.agent.Fetch(out.Fetch)
+		}
+		if s.long.spool != nil {
+			deadline = min(deadline, real.Now().Add(keeper.RetryInterval))
 		}
 		var retry <-chan time.Time
 		if deadline != clock.Never {
@@ -64,7 +78,11 @@ func (s *Service) runFetcher() {
 
 // fetched passes a complete checkpoint to its consumers.
 func (s *Service) fetched(t transfer.Target, from *snapshot.Checkpoint) {
-	s.noteRoom(nil)
+	defer mailbox.Wake(s.flush)
+	if s.noteRoom(nil); s.long.inherited().Base.Digest == t.Digest && s.requested() != t {
+		s.o.Log.Info("checkpoint fetched", "ordinal", t.Ordinal, "bytes", from.Manifest().TotalBytes)
+		return // it may be of an earlier epoch, so only the replay uses it
+	}
 	c, err := s.read(from)
 	if err == nil && c.Due.State.Ordinal != t.Ordinal {
 		err = errHead
@@ -75,6 +93,10 @@ func (s *Service) fetched(t transfer.Target, from *snapshot.Checkpoint) {
 		return
 	}
 	s.o.Log.Info("checkpoint fetched", "ordinal", t.Ordinal, "bytes", from.Manifest().TotalBytes)
+	s.long.mu.Lock()
+	s.long.fetched = follower.Checkpoint{Ordinal: t.Ordinal, Digest: t.Digest, Sum: c.Due.Digest, Records: c.Due.Records,
+		Snapshot: hasState(c.Due.Content)}
+	s.long.mu.Unlock()
 	s.o.Records.Step(recovery.Event{Kind: recovery.Fetched, Ordinal: t.Ordinal})
 	s.step(func(k *keeper.Keeper) {
 		forCore, forApplication := k.Fetched(t)

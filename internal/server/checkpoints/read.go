@@ -147,11 +147,16 @@ func (s *Service) load(ordinal uint64) (*delivery.Checkpoint, error) {
 
 // read reads the head of a stored checkpoint.
 func (s *Service) read(from *snapshot.Checkpoint) (*delivery.Checkpoint, error) {
+	return s.readWith(from, func(head []byte) (*delivery.Due, bool, error) { return s.parse(from.Digest(), head) })
+}
+
+func (s *Service) readWith(from *snapshot.Checkpoint,
+	parse func(head []byte) (*delivery.Due, bool, error)) (*delivery.Checkpoint, error) {
 	head, err := from.Head()
 	if err != nil {
 		return nil, err
 	}
-	d, data, err := s.parse(from.Digest(), head)
+	d, data, err := parse(head)
 	if err != nil {
 		return nil, err
 	}

@@ -9,9 +9,11 @@
 package checkpoints
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +28,7 @@ import (
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/keeper"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/mailbox"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
@@ -50,6 +53,8 @@ type Options struct {
 	Memory    *snapshot.Memory // holds the checkpoints of an ephemeral replica
 	Records   *delivery.Records
 	Transport transport.Transport
+	Pins      *transfer.Pins  // may be nil
+	Asker     *operator.Asker // reaches the peers as a reader; nil for their client ports
 	Troubles  *health.List
 	Log       *slog.Logger
 
@@ -67,6 +72,10 @@ type Service struct {
 	agent   *transfer.Agent
 	history *history.File // see OpenHistory
 
+	application *delivery.Deliverer // see Connect
+	long        longTransfer
+	space       space
+
 	ctx     context.Context // ends with Stop
 	cancel  context.CancelFunc
 	writes  *mailbox.Mailbox[write]
@@ -76,7 +85,6 @@ type Service struct {
 	copying iolock.Mutex
 	copied  transfer.Target // see keepEvidence
 
-	full atomic.Bool                         // the last checkpoint did not fit into the store
 	told atomic.Pointer[follower.Checkpoint] // caches ForReaders
 
 	mu       sync.Mutex // never held across I/O
@@ -113,9 +121,15 @@ func Open(o Options) (*Service, error) {
 	if s.store, err = snapshot.Open(options); err != nil {
 		return nil, err
 	}
-	if all := s.store.List(); len(all) > 0 {
-		s.stats.Last, s.stats.Bytes = all[len(all)-1].Ordinal, all[len(all)-1].TotalBytes
+	var older []uint64
+	for _, m := range s.store.List() {
+		if s.stats.Last != 0 {
+			older = append(older, s.stats.Last)
+		}
+		s.stats.Last, s.stats.Bytes = m.Ordinal, m.TotalBytes
 	}
+	s.o.Pins = cmp.Or(o.Pins, new(transfer.Pins))
+	s.o.Pins.Inherit(time.Now(), older)
 	if now := time.Now(); o.Began > 0 && s.stats.Last <= o.Began {
 		s.pace.written(now, now) // the core ignores requests just after the checkpoint that ended the previous epoch
 	}
@@ -132,6 +146,7 @@ func (s *Service) durable() bool { return s.o.Config.Node.Storage.Mode == config
 // Run does the work until Stop, and returns when it no longer uses the disk.
 func (s *Service) Run() {
 	var workers sync.WaitGroup
+	s.resumeSpool()
 	workers.Go(func() { s.agent.Run(s.ctx) })
 	workers.Go(s.runFetcher)
 	if s.durable() {
@@ -160,7 +175,8 @@ func (s *Service) step(inputs func(*keeper.Keeper)) {
 	before := s.keeper.Stable()
 	inputs(&s.keeper)
 	if stable := s.keeper.Stable(); stable != before {
-		s.keepRecords(before.Ordinal) // a follower may still be fetching that one
+		// A transfer may be about to begin with the previous checkpoint.
+		s.keepRecords(slices.Min(append(s.o.Pins.Ordinals(time.Now(), true), before.Ordinal)))
 		s.o.Records.Step(recovery.Event{Kind: recovery.Stable, Ordinal: stable.Ordinal, Digest: stable.Digest})
 	}
 	if s.keeper.Deadline() == 0 {
@@ -226,5 +242,10 @@ func (s *Service) Stats() (Stats, transfer.Progress) {
 	defer s.mu.Unlock()
 	stats, p := s.stats, s.agent.Progress()
 	stats.Stable, stats.Fetched = s.keeper.Stable().Ordinal, p.Total
+	s.long.mu.Lock()
+	defer s.long.mu.Unlock()
+	if r := s.long.replay; r != nil {
+		p.Ordinal, p.Phase, p.Replay, p.LeftS = r.Ordinal, r.Phase, r.Replay, r.LeftS
+	}
 	return stats, p
 }

@@ -2,8 +2,6 @@ package checkpoints
 
 import (
 	"crypto/sha256"
-	"errors"
-	"fmt"
 	"path/filepath"
 	"slices"
 
@@ -131,37 +129,33 @@ func (s *Service) ForReaders() (c follower.Checkpoint, ok bool) {
 	if err != nil {
 		return c, false
 	}
-	due, _, err := parseStreamHead(block)
-	if err != nil {
+	told, ok := describe(newest, block)
+	if !ok {
 		return c, false
 	}
-	told := follower.Checkpoint{Ordinal: newest.Ordinal, Digest: newest.Digest, Sum: due.Digest, Records: due.Records,
-		Snapshot: hasState(due.Content)}
 	s.told.Store(&told)
 	return told, true
 }
 
-// keepRecords holds the records after a stable checkpoint for followers, up to four checkpoint intervals of them.
+// describe returns what readers know of a checkpoint with the given first block.
+func describe(t transfer.Target, first []byte) (follower.Checkpoint, bool) {
+	due, _, err := parseStreamHead(first)
+	if err != nil {
+		return follower.Checkpoint{}, false
+	}
+	return follower.Checkpoint{Ordinal: t.Ordinal, Digest: t.Digest, Sum: due.Digest, Records: due.Records,
+		Snapshot: hasState(due.Content)}, true
+}
+
+// largeState is the size of a checkpoint from which its transfer may need a spool.
+const largeState = 8 << 20
+
+// keepRecords holds the records after a stable checkpoint for followers and spools, up to four checkpoint intervals of
+// them. The caller holds the lock, or is Open.
 func (s *Service) keepRecords(after uint64) {
 	limit := 0
-	if c := &s.o.Config; c.Cluster.HasReaders() {
+	if c := &s.o.Config; c.Cluster.HasReaders() || s.stats.Bytes >= largeState {
 		limit = 4 * max(c.Cluster.Limits.CheckpointBytes, c.Node.Queues.WatchBytes)
 	}
 	s.o.Records.KeepFrom(after, limit)
-}
-
-// CheckRoom returns an error if the memory of an ephemeral replica cannot hold a stable checkpoint and the next one.
-func (s *Service) CheckRoom() error {
-	if stats, _ := s.Stats(); s.durable() || !s.full.Load() && stats.Bytes <= EphemeralBytes/2 {
-		return nil
-	}
-	return fmt.Errorf("r%d cannot keep checkpoints: it is ephemeral, and they do not fit in its %d MiB of memory, so it "+
-		"can neither catch up from one nor enter the next epoch; make it durable", s.o.Config.Node.ID, EphemeralBytes>>20)
-}
-
-// noteRoom records whether a checkpoint that was written or fetched fitted into the store.
-func (s *Service) noteRoom(err error) {
-	if err == nil || errors.Is(err, snapshot.ErrFull) {
-		s.full.Store(err != nil)
-	}
 }

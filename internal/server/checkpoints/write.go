@@ -12,8 +12,10 @@ import (
 	"github.com/primebft/prime/internal/engine/keeper"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/state/merkle"
 	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/sys/health"
 )
 
 var (
@@ -109,14 +111,16 @@ func (s *Service) runWriter() {
 func (s *Service) prune() {
 	stable := s.stable()
 	s.SaveRecovery()
-	s.keepEvidence()
+	if s.keepEvidence(); s.long.inherited().Phase == reader.SpoolConfirming { // its base is not pinned yet
+		return
+	}
 	if err := s.store.Keep(stable.Ordinal, s.pins()...); err != nil {
 		s.o.Log.Warn("cannot remove an old checkpoint", "why", err)
 	}
 }
 
 func (s *Service) pins() []uint64 {
-	served := s.agent.InUse()
+	served := s.served()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.history != nil {
@@ -148,6 +152,7 @@ func (s *Service) makeCheckpoint(w *write) {
 	})
 	switch {
 	case err == nil:
+		s.o.Troubles.End(health.TransferTooSlow)
 		log.Debug("checkpoint created", "ordinal", ordinal, "bytes", m.TotalBytes, "took", time.Since(begun))
 		s.o.Post(func(h *host.Host, now clock.Instant) { h.CheckpointWritten(now, ordinal, m.Digest()) })
 		return
@@ -194,6 +199,7 @@ func (s *Service) writeCheckpoint(w *write) (m merkle.Manifest, err error) {
 	}
 	hashed, written := to.Cost()
 	s.o.Log.Debug("checkpoint written", "ordinal", ordinal, "hashed", hashed, "written", written)
+	s.noteWritten(uint64(written))
 	return to.Commit()
 }
 

@@ -31,6 +31,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/trace"
+	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/server/egress"
@@ -78,6 +79,8 @@ type Options struct {
 	Log       *slog.Logger
 	// Newest asks the peers for the checkpoint with which a replica without state can join.
 	Newest func(context.Context) (transfer.Target, bool)
+	// Asker reaches the peer ports; nil if the replica has no direct links.
+	Asker *operator.Asker
 
 	// These outlive the epoch. The node never closes them.
 	Dir      *datadir.Dir
@@ -87,8 +90,9 @@ type Options struct {
 	Replies  *reply.Store
 	Memory   *snapshot.Memory // holds the checkpoints of an ephemeral replica
 	Updates  *monitor.UpdateStats
-	Troubles *health.List  // may be nil
-	Files    *monitor.Disk // may be nil
+	Pins     *transfer.Pins // may be nil
+	Troubles *health.List   // may be nil
+	Files    *monitor.Disk  // may be nil
 
 	// These are set if the previous epoch ran in this process.
 	Ended        host.Ended // a durable replica reads this from its directory instead

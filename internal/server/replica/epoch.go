@@ -67,7 +67,7 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 	options := node.Options{
 		Plan: plan, Log: o.Log, Newest: t.lifecycle.findCheckpoint,
 		Dir: o.dir, Changes: r.changes, Adapter: r.adapter, Records: r.records, Replies: r.replies, Memory: r.memory,
-		Updates: r.updates, Troubles: o.lacks, Files: o.files,
+		Updates: r.updates, Troubles: o.lacks, Files: o.files, Pins: &r.pins, Asker: o.asker(cfg),
 		Threshold: o.Threshold, Disk: o.Disk, Check: o.Check, Wrap: o.Machine, Scheme: o.Scheme,
 	}
 	if previous != nil {
@@ -90,7 +90,7 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 		t.node.Admission().Inherit(previous.node.Admission())
 	}
 	r.changes.Archive(cfg.Cluster.Epoch)
-	t.readers = reader.NewServer(cfg.Cluster, t.node)
+	t.readers = reader.NewServer(cfg.Cluster, t.node, reader.ServerOptions{Network: cfg.Node.Network, Pins: &r.pins})
 	return t, nil
 }
 

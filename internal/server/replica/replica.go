@@ -29,6 +29,7 @@ import (
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/server/ownclient"
 	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/lastrun"
 )
 
@@ -48,6 +49,7 @@ type Replica struct {
 	replies *reply.Store
 	updates *monitor.UpdateStats
 	memory  *snapshot.Memory // holds the checkpoints of an ephemeral replica
+	pins    transfer.Pins
 
 	own      *ownclient.Client
 	events   *events.Feed

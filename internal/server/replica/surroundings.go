@@ -34,7 +34,11 @@ func (r *Replica) watchHost() {
 		cfg := &t.cfg
 		end.look(r, t)
 		r.opening.note(health.NoVotes, member{t, r}.noVotes())
-		r.opening.note(health.CheckpointRoom, errorText(t.node.Checkpoints().CheckRoom()))
+		room := health.CheckpointRoom
+		if cfg.Node.Storage.Mode == config.StorageDurable {
+			room = health.CheckpointSpace
+		}
+		r.opening.note(room, errorText(t.node.Checkpoints().CheckRoom()))
 		r.opening.note(health.Descriptors, fewDescriptors(cfg))
 		r.opening.note(health.ClusterFile, mountedSettings(cfg.Dir))
 		folder, forgets := disk(cfg)

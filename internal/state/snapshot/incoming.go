@@ -341,6 +341,23 @@ func (n *Incoming) Put(i int, block []byte) (right bool, err error) {
 	return true, n.note(i)
 }
 
+// Supply is Put, but also compares a block that is there already.
+func (n *Incoming) Supply(i int, block []byte) (right bool, err error) {
+	if n.got.has(i) {
+		return merkle.Leaf(block) == n.partial.leaves[i], nil
+	}
+	return n.Put(i, block)
+}
+
+// Block reads a block that is there, and verifies it.
+func (n *Incoming) Block(i int) ([]byte, error) {
+	b, err := n.partial.read(nil, i)
+	if err == nil && merkle.Leaf(b) != n.partial.leaves[i] {
+		err = ErrDamaged
+	}
+	return b, err
+}
+
 // note counts a block and writes it into the journal, unless it is there.
 func (n *Incoming) note(i int) error {
 	n.got.set(i)

@@ -256,3 +256,17 @@ func (w *Writer) checked(m *merkle.Manifest) bits {
 	}
 	return all
 }
+
+// Reusable returns the size of the largest file that the next checkpoint can be written over: a spare, or a checkpoint
+// that the newest one will replace. It may wait for the disk.
+func (s *Store) Reusable() (bytes uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.spares {
+		bytes = max(bytes, uint64(p.length))
+	}
+	for _, c := range s.kept[:max(len(s.kept)-1, 0)] {
+		bytes = max(bytes, c.manifest.TotalBytes)
+	}
+	return bytes
+}

@@ -254,7 +254,7 @@ func (s *Store) Keep(stable uint64, pinned ...uint64) error {
 	s.stable = max(s.stable, stable)
 	failed := s.retireBy(Obsolete, pinned)
 	for i := len(s.partial) - 1; i >= 0; i-- {
-		if p := s.partial[i]; p.manifest.Ordinal < s.stable && !p.active {
+		if p := s.partial[i]; p.manifest.Ordinal < s.stable && !p.active && !slices.Contains(pinned, p.manifest.Ordinal) {
 			failed = errors.Join(failed, s.discard(p))
 		}
 	}

@@ -200,10 +200,3 @@ func (a *Agent) Passed(ordinal uint64) {
 
 // Progress is how far the transfer is. It never waits for the disk.
 func (a *Agent) Progress() Progress { return *a.progress.Load() }
-
-// InUse is the ordinals of the checkpoints that others are fetching from this replica, for Store.Keep.
-func (a *Agent) InUse() []uint64 {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.server.InUse(a.clock.Now())
-}

@@ -73,7 +73,4 @@ func TestAgents(t *testing.T) {
 	if p := agents[4].Progress(); p.Phase != "idle" || p.String() == "" {
 		t.Errorf("%v", p)
 	}
-	if len(agents[1].InUse()) != 1 {
-		t.Error("nobody fetches anything")
-	}
 }

@@ -112,6 +112,9 @@ type Fetcher struct {
 	givers  group.Set     // who has given something useful of it
 	started uint64        // sessions before it were about another target
 
+	hold     Hold
+	reminded clock.Instant // see remind
+
 	outline chan<- Outline // gets the leaves of a transfer that ends with them; nil for a transfer of blocks
 
 	manifest merkle.Manifest
@@ -189,6 +192,7 @@ func (f *Fetcher) begin(now clock.Instant, t Target) {
 		f.renew(&f.helpers[i])
 		f.helpers[i].away = 0
 	}
+	f.reminded = now
 	f.started = f.session - uint64(f.o.N) + 1
 	if f.outline != nil {
 		f.enter(manifests, 1)
@@ -245,7 +249,11 @@ func (f *Fetcher) enter(p phase, count int) {
 // take goes on with blocks.
 func (f *Fetcher) take(in *snapshot.Incoming) {
 	f.incoming, f.manifest, f.leaves = in, in.Manifest(), nil
-	f.enter(recovering, 0)
+	if f.hold == Assembling { // local blocks would only be written twice
+		f.enter(fetching, f.manifest.Count())
+	} else {
+		f.enter(recovering, 0)
+	}
 }
 
 // Tick lets time pass; see Deadline.
@@ -417,7 +425,9 @@ func (f *Fetcher) step(now clock.Instant) {
 		f.recover(now)
 	}
 	if f.phase == manifests || f.phase == leaves || f.phase == fetching {
-		f.expire(now)
+		if f.expire(now); f.hold != NotHeld && f.phase == fetching && len(f.items) == 0 { // no peer is late
+			f.useful, f.began = now, now
+		}
 		if f.next.Ordinal > 0 && f.lost(now) {
 			f.begin(now, f.next)
 			if f.phase == recovering {
@@ -427,6 +437,7 @@ func (f *Fetcher) step(now clock.Instant) {
 		f.ask(now)
 	}
 	f.flush()
+	f.remind(now)
 	f.stepped = now
 	f.due = f.Deadline()
 }
@@ -460,7 +471,7 @@ func (f *Fetcher) flushed() []outgoing {
 
 // Complete is what was fetched, when all of it is there: it has to be finished, and then Ended.
 func (f *Fetcher) Complete() (t Target, in *snapshot.Incoming, ok bool) {
-	return f.target, f.incoming, f.phase == complete
+	return f.target, f.incoming, f.phase == complete && (f.hold == NotHeld || f.incoming == nil)
 }
 
 // Ended says that what was complete has been finished, or that this failed.

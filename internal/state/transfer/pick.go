@@ -39,7 +39,7 @@ func (f *Fetcher) choose(now clock.Instant, id group.ID) (number int, ok bool) {
 		x.queued = false
 		return number, true
 	}
-	for ; f.cursor < f.count; f.cursor++ {
+	for ; f.cursor < f.wanted(); f.cursor++ {
 		if !f.has(f.cursor) && f.items[f.cursor] == nil {
 			f.cursor++
 			return f.cursor - 1, true
@@ -184,6 +184,9 @@ func (f *Fetcher) Deadline() clock.Instant {
 	first := f.patience()
 	if first <= now || f.next.Ordinal == 0 {
 		first = clock.Never
+	}
+	if f.phase == fetching {
+		first = min(first, f.reminded.Add(remindEvery))
 	}
 	for i := range f.helpers {
 		h, id := &f.helpers[i], group.ID(i+1)

@@ -2,9 +2,12 @@ package transfer
 
 import (
 	"fmt"
+	"math"
+	"time"
 
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // stats is what is counted of a transfer.
@@ -20,7 +23,7 @@ type stats struct {
 // Progress is how far a transfer is, for status and logs.
 type Progress struct {
 	Ordinal  uint64           `json:"ordinal"` // of the checkpoint; 0: nothing is fetched, nor was
-	Phase    string           `json:"phase"`   // idle, manifest, leaves, local blocks, blocks, sync, failed
+	Phase    string           `json:"phase"`   // idle, manifest, leaves, local blocks, blocks, sync, failed, replay
 	Strategy string           `json:"strategy"`
 	Blocks   int              `json:"blocks"`   // of the checkpoint; 0: not known yet
 	Done     int              `json:"done"`     // of those, how many are there
@@ -30,6 +33,10 @@ type Progress struct {
 	Total    uint64           `json:"total"`    // useful bytes of all transfers of this process
 	Lies     int              `json:"lies"`     // replicas that have sent what no correct one sends
 	Silences int              `json:"silences"` // times that a replica was silent for too long
+	Size     uint64           `json:"size"`     // of the checkpoint, in bytes; 0: not known yet
+	Stored   uint64           `json:"stored"`   // of those bytes, how many are there
+	LeftS    float64          `json:"left_s"`   // estimated seconds until the phase ends; 0: not known
+	Replay   uint64           `json:"replay"`   // in phase replay: ordinals that the application has yet to execute
 	Why      string           `json:"why,omitempty"`
 	Peers    []HelperProgress `json:"peers,omitempty"`
 }
@@ -56,6 +63,25 @@ func (p Progress) String() string {
 		p.Ordinal, p.Phase, p.Done, p.Blocks, float64(p.Bytes)/1e6, p.PerS/1e6, p.Copied, p.Lies, p.Silences)
 }
 
+// PhaseReplay is the phase in which a replica's application executes the records that arrived during the transfer.
+const PhaseReplay = "replay"
+
+// Active reports whether a transfer is in progress.
+func (p Progress) Active() bool { return p.Ordinal > 0 && p.Phase != idle.String() }
+
+// Amounts describes the work done, the rate and the time left.
+func (p Progress) Amounts() string {
+	text := fmt.Sprintf("%d of %d blocks, %s of %s at %s/s", p.Done, p.Blocks, figures.Bytes(int(p.Stored)),
+		figures.Bytes(int(p.Size)), figures.Bytes(int(p.PerS)))
+	if p.Phase == PhaseReplay {
+		text = fmt.Sprintf("%d ordinals to execute", p.Replay)
+	}
+	if p.LeftS > 0 {
+		text += fmt.Sprintf(", about %s left", time.Duration(math.Ceil(min(p.LeftS, 1e9)))*time.Second)
+	}
+	return text
+}
+
 // Progress is how far the transfer is.
 func (f *Fetcher) Progress(now clock.Instant) Progress {
 	p := Progress{Ordinal: f.target.Ordinal, Phase: f.phase.String(), Strategy: f.o.Strategy.String(), Copied: f.stats.copied,
@@ -70,9 +96,13 @@ func (f *Fetcher) Progress(now clock.Instant) Progress {
 		m := f.incoming.Manifest()
 		p.Blocks = m.Count()
 		p.Done = p.Blocks - f.incoming.Left()
+		p.Size, p.Stored = m.TotalBytes, min(m.TotalBytes, uint64(p.Done)*uint64(m.BlockSize))
 	}
 	if passed := now.Sub(f.stats.begun).Seconds(); passed > 0 {
 		p.PerS = float64(p.Bytes) / passed
+	}
+	if f.stats.blocks > 0 && p.PerS > 0 && f.hold != Assembling {
+		p.LeftS = float64(p.Size-p.Stored) / p.PerS
 	}
 	for i := range f.helpers {
 		h, id := &f.helpers[i], group.ID(i+1)

@@ -47,6 +47,7 @@ type lie func(r *rig, at clock.Instant, answer []byte) (frames [][]byte, later t
 
 // rig is a group in virtual time: replica 1 fetches, the others serve.
 type rig struct {
+	pinned  [group.MaxReplicas + 1]uint64 // by sender: the checkpoint that was requested last
 	t       testing.TB
 	o       Options
 	delay   time.Duration
@@ -111,7 +112,8 @@ func newRig(t testing.TB, n, f int, o Options, app []byte) (*rig, Target) {
 	for id := group.ID(2); int(id) <= n; id++ {
 		r.stores[id] = openStore(t, snapshot.NewMemory(1<<30))
 		target = put(t, r.stores[id], 10, app)
-		r.servers[id] = NewServer(ServerOptions{N: n, Store: r.stores[id], Credit: 16 * testBlock, Rate: -1})
+		r.servers[id] = NewServer(ServerOptions{N: n, Store: r.stores[id], Credit: 16 * testBlock, Rate: -1,
+			Requested: func(_ group.ID, q Request) { r.pinned[id] = q.Ordinal }})
 	}
 	r.disk = snapshot.NewMemory(1 << 30)
 	r.restart()

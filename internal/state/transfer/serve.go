@@ -24,8 +24,6 @@ const (
 	leastBurst = 20 * time.Millisecond
 	// forget is after how long without a word from a replica what it wanted is forgotten.
 	forget = 10 * time.Second
-	// pinnedFor is how long a checkpoint counts as being fetched since the last ask for it, and pinnedMost since the first.
-	pinnedFor, pinnedMost = 30 * time.Second, time.Hour
 )
 
 // ServerOptions are how a replica gives checkpoints to others.
@@ -34,6 +32,8 @@ type ServerOptions struct {
 	Store  *snapshot.Store //
 	Credit int             // bytes that may be under way to one replica; 0: DefaultCredit. At least a frame is under way.
 	Rate   int64           // bytes per second to one replica; 0: DefaultRate; below 0: no limit
+	// Requested is told of each request for a stored checkpoint, for Pins. It may be nil.
+	Requested func(from group.ID, r Request)
 }
 
 // Server gives checkpoints to others. It is deterministic, given what its store has, and not safe for concurrent use.
@@ -49,14 +49,13 @@ type asker struct {
 	session  uint64
 	digest   wire.Digest
 	from     *snapshot.Checkpoint // nil: not held
-	ordinal  uint64               // of the last checkpoint that it asked for and that is held
-	since    clock.Instant        // since when it asks for that
 	heard    clock.Instant        // when it asked last
 	wants    []want
 	spares   []want
 	denied   bool         // it is to be told that the checkpoint is not held
 	sent     uint64       // bytes in this session
 	received uint64       // of those, acknowledged
+	untold   uint64       // bytes sent since the last call of ServerOptions.Requested
 	budget   clock.Budget // of Server.rate; may be overdrawn by a frame
 }
 
@@ -86,9 +85,8 @@ func (s *Server) deliver(now clock.Instant, from group.ID, f *frame) {
 		if f.session < a.session && now.Sub(a.heard) < forget {
 			return // overtaken
 		}
-		*a = asker{session: f.session, budget: a.budget, ordinal: a.ordinal, since: a.since, heard: a.heard}
+		*a = asker{session: f.session, budget: a.budget, untold: a.untold}
 	}
-	idle := now.Sub(a.heard)
 	a.heard = now
 	if a.from == nil || a.digest != f.digest {
 		a.digest, a.from = f.digest, s.o.Store.Find(f.digest)
@@ -99,8 +97,9 @@ func (s *Server) deliver(now clock.Instant, from group.ID, f *frame) {
 		a.denied = true
 		return
 	}
-	if ordinal := a.from.Manifest().Ordinal; ordinal != a.ordinal || idle > pinnedFor {
-		a.ordinal, a.since = ordinal, now
+	if m := a.from.Manifest(); s.o.Requested != nil {
+		s.o.Requested(from, Request{Ordinal: m.Ordinal, Size: m.TotalBytes, Blocks: f.kind == blockAsk, Sent: a.untold})
+		a.untold = 0
 	}
 	if slices.Sort(f.drops); len(f.drops) > 0 { // sorted, so that whoever asks without end costs little
 		gone := func(w want) bool {
@@ -138,7 +137,7 @@ func (s *Server) Next(now clock.Instant) (to group.ID, frame []byte) {
 		s.turn = (s.turn + 1) % len(s.askers)
 		if a := &s.askers[i]; a.ready(s.o.Credit) && a.budget.Left(now, s.rate) > 0 {
 			if frame = a.answer(); frame != nil {
-				a.sent += uint64(len(frame))
+				a.sent, a.untold = a.sent+uint64(len(frame)), a.untold+uint64(len(frame))
 				a.budget.Spend(now, s.rate, len(frame))
 				return group.ID(i + 1), frame
 			}
@@ -208,17 +207,4 @@ func (a *asker) make(w want) []byte {
 		return nil
 	}
 	return b
-}
-
-// InUse is the ordinals of the checkpoints that others are fetching, for Store.Keep: it leaves them to be fetched to the end, but
-// not for ever.
-func (s *Server) InUse(now clock.Instant) (ordinals []uint64) {
-	for i := range s.askers {
-		a := &s.askers[i]
-		if a.from != nil && now.Sub(a.heard) < pinnedFor && now.Sub(a.since) < pinnedMost && !slices.Contains(ordinals, a.ordinal) {
-			ordinals = append(ordinals, a.ordinal)
-		}
-	}
-	slices.Sort(ordinals)
-	return ordinals
 }

@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -142,12 +141,6 @@ func TestNotHeld(t *testing.T) {
 	if got := sends(s, 2)[2]; len(got) != 1 || got[0].kind != blockIs {
 		t.Fatalf("%v", got)
 	}
-	if got := s.InUse(3); !slices.Equal(got, []uint64{10}) {
-		t.Errorf("in use: %v", got)
-	}
-	if got := s.InUse(clock.Instant(2 * pinnedFor)); len(got) != 0 {
-		t.Errorf("in use long after: %v", got)
-	}
 	put(t, store, 11, nil)
 	if err := store.Keep(11); err != nil {
 		t.Fatal(err)
@@ -160,18 +153,5 @@ func TestNotHeld(t *testing.T) {
 	s.deliver(5, 2, &ask)
 	if got := sends(s, 5); len(got) != 0 {
 		t.Error("an old session is answered")
-	}
-}
-
-// TestPinEnds: nobody can keep a checkpoint from being removed for ever.
-func TestPinEnds(t *testing.T) {
-	t.Parallel()
-	s, _, target := serving(t, ServerOptions{Rate: -1})
-	for now := clock.Instant(1); now < clock.Instant(2*pinnedMost); now = now.Add(time.Second) {
-		s.deliver(now, 2, &frame{kind: blockAsk, session: uint64(now), digest: target.Digest, wants: numbers(0, 1)})
-		sends(s, now)
-		if pinned := len(s.InUse(now)) > 0; pinned != (now < clock.Instant(pinnedMost)) {
-			t.Fatalf("after %v: %v", time.Duration(now), pinned)
-		}
 	}
 }

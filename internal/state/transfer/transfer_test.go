@@ -173,7 +173,7 @@ func TestMovesOn(t *testing.T) {
 					if err := r.stores[id].Keep(20); err != nil {
 						t.Fatal(err)
 					}
-				} else if err := r.stores[id].Keep(20, r.servers[id].InUse(r.now)...); err != nil {
+				} else if err := r.stores[id].Keep(20, r.pinned[id]); err != nil {
 					t.Fatal(err)
 				}
 			}

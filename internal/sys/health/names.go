@@ -30,6 +30,9 @@ const (
 
 	StatesDiffer      = "states-differ"      // more than f peers have other checkpoints
 	CheckpointOverdue = "checkpoint-overdue" // checkpoints do not become stable
+	CheckpointSpace   = "checkpoint-space"   // the disk has no room for the next checkpoint
+	CheckpointWrites  = "checkpoint-writes"  // checkpoints write far more than the log
+	TransferTooSlow   = "transfer-too-slow"  // a state transfer cannot keep up with the load
 
 	// ClassicState says that the application of prime-classic cannot serve. It makes the replica unavailable.
 	ClassicState = "classic-state"

@@ -1,0 +1,139 @@
+package checkpoints
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/sys/figures"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/health"
+)
+
+const (
+	// readerReserve is the free space, beyond one checkpoint, without which readers pin nothing.
+	readerReserve = 256 << 20
+	// freedBytes is how much space must have been freed before a checkpoint that did not fit is expected to.
+	freedBytes = 16 << 20
+
+	// A checkpoint is wasteful if it writes wastefulFactor times as much as the log has since the previous one, at an
+	// average of more than wastefulRate bytes per second. The warning needs wastefulCount in a row.
+	wastefulFactor = 10
+	wastefulRate   = 1 << 20
+	wastefulCount  = 3
+)
+
+// space is what a replica has learned about its disk from its checkpoints.
+type space struct {
+	mu       sync.Mutex
+	full     bool   // the last checkpoint did not fit into the store
+	freeThen uint64 // bytes that were free after that
+	lacking  error  // the last result of checkDisk
+
+	logged, loggedThen uint64    // bytes appended to the log, now and at the last checkpoint
+	written            time.Time // when that was written
+	wasteful           int       // checkpoints in a row
+}
+
+// free returns the free bytes of the disk, and false if they are not known.
+func (s *Service) free() (uint64, bool) {
+	if !s.durable() {
+		return 0, false
+	}
+	d, err := fsutil.DiskOf(s.o.Config.Dir)
+	return d.Free, err == nil
+}
+
+func (s *Service) full() bool {
+	s.space.mu.Lock()
+	defer s.space.mu.Unlock()
+	return s.space.full
+}
+
+// noteRoom records whether a checkpoint that was written or fetched fitted into the store.
+func (s *Service) noteRoom(err error) {
+	if err != nil && !errors.Is(err, snapshot.ErrFull) {
+		return
+	}
+	free, _ := s.free()
+	s.space.mu.Lock()
+	defer s.space.mu.Unlock()
+	s.space.full, s.space.freeThen = err != nil, free
+}
+
+// CheckRoom returns an error if the next checkpoint will not fit on the disk, or in the memory of an ephemeral replica.
+// It may wait for the disk.
+func (s *Service) CheckRoom() error {
+	if s.durable() {
+		return s.checkDisk()
+	}
+	if stats, _ := s.Stats(); !s.full() && stats.Bytes <= EphemeralBytes/2 {
+		return nil
+	}
+	return fmt.Errorf("r%d cannot keep checkpoints: it is ephemeral, and they do not fit in its %d MiB of memory, so it "+
+		"can neither catch up from one nor enter the next epoch; make it durable", s.o.Config.Node.ID, EphemeralBytes>>20)
+}
+
+// checkDisk expects a checkpoint of the last one's size. A failed write also reveals a quota, or a state that has grown.
+func (s *Service) checkDisk() error {
+	stats, transfer := s.Stats()
+	busy := !s.WritingSince().IsZero() || transfer.Active() // that file has taken its space already
+	free, known := s.free()
+	reusable := s.store.Reusable()
+	busy = busy || !s.WritingSince().IsZero()
+	s.space.mu.Lock()
+	defer s.space.mu.Unlock()
+	switch id, p := s.o.Config.Node.ID, &s.space; {
+	case busy && !p.full:
+	case known && free+reusable < stats.Bytes:
+		p.lacking = fmt.Errorf("r%d has no disk space for its next checkpoint: that needs %s, and %s are free; free up "+
+			"space", id, figures.Bytes(int(stats.Bytes-reusable)), figures.Bytes(int(free)))
+	case p.full && known && free < p.freeThen+freedBytes:
+		p.lacking = fmt.Errorf("r%d had no disk space for its last checkpoint, although %s are free; free up space, or "+
+			"raise its quota and request a checkpoint with prime backup", id, figures.Bytes(int(free)))
+	default:
+		p.lacking = nil
+	}
+	return s.space.lacking
+}
+
+// served returns the checkpoints that others are fetching, as far as there is space for them.
+func (s *Service) served() []uint64 {
+	if s.full() {
+		return nil
+	}
+	stats, _ := s.Stats()
+	free, known := s.free()
+	return s.o.Pins.Ordinals(time.Now(), !known || free >= stats.Bytes+readerReserve)
+}
+
+// Logged counts bytes that were appended to the write-ahead log.
+func (s *Service) Logged(bytes int) {
+	s.space.mu.Lock()
+	defer s.space.mu.Unlock()
+	s.space.logged += uint64(bytes)
+}
+
+// noteWritten warns if the checkpoints write far more than the log.
+func (s *Service) noteWritten(bytes uint64) {
+	p, now := &s.space, time.Now()
+	p.mu.Lock()
+	logged, rate := p.logged-p.loggedThen, float64(bytes)/now.Sub(p.written).Seconds()
+	first := p.written.IsZero()
+	if p.wasteful++; !s.durable() || bytes < wastefulFactor*logged || rate < wastefulRate {
+		p.wasteful = 0
+	}
+	p.loggedThen, p.written = p.logged, now
+	wasteful := p.wasteful
+	p.mu.Unlock()
+	if wasteful == 0 && !first {
+		s.o.Troubles.End(health.CheckpointWrites)
+	} else if wasteful >= wastefulCount {
+		s.o.Troubles.Begin(health.CheckpointWrites, fmt.Sprintf("the last checkpoint wrote %s for %s of log, which is %s "+
+			"a day; write the snapshot in pages (app.Page), or set limits.checkpoint_ordinals = 16000, limits.history = "+
+			"65536 and queues.history_bytes = \"256MiB\"", figures.Bytes(int(bytes)), figures.Bytes(int(logged)),
+			figures.Bytes(int(rate*24*3600))))
+	}
+}
