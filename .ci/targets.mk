@@ -248,7 +248,7 @@ overload-variants: ## Overload one replica, offer ten times the capacity, and le
 
 wide-area: ## Check the caller's latency bound between sites, in virtual time (docs/internals/wide-area.md)
 	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -v -matrix -seeds 1-36 \
-		-run '^Test(CallersBound|Withholding|SlowLeader|OffersDoNotFillTheLeadersUplink)$$'
+		-run '^Test(CallersBound|Withholding|SlowLeader|OffersDoNotFillTheLeadersUplink|BoundDuringTransfers)$$'
 	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -v -matrix \
 		-run '^Test(Capacity|LightLoad|SixteenReplicas|LargeUpdatesBehindRouters)$$'
 

@@ -25,6 +25,7 @@ type attackPlan struct {
 	strategy  string
 	pause     time.Duration // replaces attack.Host.Pause, unless it is 0
 	withholds bool          // the correct replicas must reconcile full requests
+	fetches   bool          // they also fetch the newest checkpoint without end
 }
 
 // withholding sends full requests to so few replicas that the others need reconciliation, and does not vote.
@@ -65,13 +66,13 @@ var offerAttacks = []attackPlan{
 
 // assignRoles selects the attack, and divides the replicas into faulty and correct ones.
 func (c *sites) assignRoles() {
-	all := slices.Concat(attacks, offerAttacks)
+	all := slices.Concat(attacks, offerAttacks, []attackPlan{fetchAttack})
 	if i := slices.IndexFunc(all, func(a attackPlan) bool { return a.name == c.plan.attack }); i >= 0 {
 		c.attack = all[i]
 		first := c.n - c.plan.f() + 1
 		if c.attack.leads {
 			first = 1
-			if c.plan.event == keyRotation {
+			if c.plan.event.changesEpoch() {
 				first = 2 // leads the first view of epoch 2
 			}
 		}
@@ -115,6 +116,9 @@ func (c *sites) beginAttack() {
 	}
 	if c.attack.leads && !c.faulty.Has(group.ID(c.leader())) {
 		c.t.Fatalf("the attack needs a faulty leader, but r%d leads", c.leader())
+	}
+	if c.attack.fetches {
+		c.beginFetching()
 	}
 	c.compromise.Set(behaviour, c.faulty)
 }

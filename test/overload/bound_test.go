@@ -133,6 +133,7 @@ func checkScenario(t *testing.T, plan scenario) (v verdict) {
 		before := c.trafficSince(traffic{})
 		judged := c.attackUnderLoad(&v)
 		c.countReplacedLeaders(&v)
+		c.checkTransfers()
 		heavy := c.heavy.begunIn(judged)
 		v.longest = slices.MaxFunc(heavy, func(a, b call) int { return int(a.length() - b.length()) }).length()
 		ratio, faultyHome := c.judge(&v, heavy, 0), c.judge(&v, c.light.begunIn(judged), c.faulty.Len())
@@ -201,6 +202,9 @@ func (c *sites) attackUnderLoad(v *verdict) period {
 func (c *sites) sampleViews(v *verdict) {
 	var installed, entered []uint64
 	for _, id := range c.correct {
+		if c.replicas[id-1] == c.joining { // it has no view yet
+			continue
+		}
 		s := c.replicas[id-1].Status()
 		if entered = append(entered, s.View); !s.Installed {
 			s.View--

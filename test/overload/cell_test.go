@@ -59,6 +59,7 @@ type resources struct {
 	cpuFactor    time.Duration // multiplies the costs of the CPU model
 	compute      time.Duration // the application's CPU time for an update
 	execute      time.Duration // the application's other time for an update
+	state        *blockState   // the application's constant state; nil: one byte
 }
 
 // resources returns a machine of the cell, with a multiple of its speed. The capacities are little above 100 updates

@@ -28,7 +28,12 @@ func (a application) Deliver(batch []app.Record) [][]byte {
 	return make([][]byte, len(batch))
 }
 
-func (application) Snapshot() (app.Snapshot, error) { return app.Bytes([]byte{0}), nil }
+func (a application) Snapshot() (app.Snapshot, error) {
+	if a.state != nil {
+		return a.state.Snapshot()
+	}
+	return app.Bytes([]byte{0}), nil
+}
 
 func (application) Restore(r io.Reader) error {
 	_, err := io.Copy(io.Discard, r)

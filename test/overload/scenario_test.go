@@ -20,7 +20,10 @@ const (
 	clientBurst event = "burst"
 	siteOutage  event = "outage"
 	keyRotation event = "rotation"
+	lostDisk    event = "wipe" // the transfer continues while calls are judged
 )
+
+func (e event) changesEpoch() bool { return e == keyRotation || e == lostDisk }
 
 // linkSettings selects the section [network] of node.toml.
 type linkSettings string
@@ -33,18 +36,18 @@ const (
 
 // scenario is one run of the wide-area check. Method flags describes the fields.
 type scenario struct {
-	seed             uint64
-	n, mbit, mtu     int
-	roundTrip, queue time.Duration
-	spread, loss     float64
-	links            linkSettings
-	event            event
-	attack           string
-	earlyLoad, load  float64
-	duration         time.Duration
-	clients          int
-	unsigned         bool
-	repliesOnUplink  bool
+	seed              uint64
+	n, mbit, mtu      int
+	roundTrip, queue  time.Duration
+	spread, loss      float64
+	links             linkSettings
+	event             event
+	attack            string
+	earlyLoad, load   float64
+	duration          time.Duration
+	clients, stateMiB int
+	unsigned          bool
+	repliesOnUplink   bool
 }
 
 // paperNetwork has equal delays and no faults, and carries the whole published load.
@@ -79,7 +82,8 @@ func (s *scenario) flags() *flag.FlagSet {
 	f.Float64Var(&s.spread, "spread", s.spread, "each path is shorter than the longest by up to this share")
 	f.Float64Var(&s.loss, "loss", s.loss, "probability that a packet is lost")
 	f.StringVar((*string)(&s.links), "links", string(s.links), "installed, tcp or rate_bits")
-	f.StringVar((*string)(&s.event), "event", string(s.event), "none, pause, burst, outage or rotation")
+	f.StringVar((*string)(&s.event), "event", string(s.event), "none, pause, burst, outage, rotation or wipe")
+	f.IntVar(&s.stateMiB, "state", s.stateMiB, "MiB of the application's state")
 	f.StringVar(&s.attack, "attack", s.attack, "none, or a name from the table of attacks")
 	f.Float64Var(&s.earlyLoad, "early", s.earlyLoad, "share of the published load before calls are judged")
 	f.Float64Var(&s.load, "load", s.load, "share of the published load while calls are judged")

@@ -4,6 +4,7 @@ import (
 	"crypto/ed25519"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -40,6 +42,10 @@ type sites struct {
 	faulty     group.Set
 	correct    []int
 	compromise byzantine.Switch
+
+	fetched     atomic.Pointer[transfer.Target] // by the faulty replicas; nil until they begin
+	transferred atomic.Uint64                   // bytes that they have received of it
+	joining     *prime.Replica                  // after the event lostDisk
 
 	published float64 // calls per second of all correct replicas together
 }
@@ -64,7 +70,7 @@ func runSites(t *testing.T, plan scenario, test func(*sites)) {
 			Configure: func(shared *config.Cluster, local *config.Node) { plan.install(shared, local, listed) }})
 		c.replicas = testcluster.Start(c.files, c.openSite)
 		c.dialClients()
-		if plan.event != keyRotation { // a new epoch has another leader
+		if !plan.event.changesEpoch() { // a new epoch has another leader
 			vtime.Elapse(2 * time.Second)
 			c.placeAttackers()
 		}
@@ -101,12 +107,17 @@ func (c *sites) connectSites() {
 
 // openSite starts a replica. A faulty one needs no disk, and does not pace its links.
 func (c *sites) openSite(cfg config.Config) (*prime.Replica, error) {
+	var r resources
+	if c.plan.stateMiB > 0 {
+		r.state = newBlockState(c.plan.stateMiB, "", 0)
+	}
 	if !c.faulty.Has(group.ID(cfg.Node.ID)) {
-		return c.open(cfg, resources{})
+		return c.open(cfg, r)
 	}
 	cfg.Node.Storage.Mode, cfg.Node.Network.RateBits, cfg.Node.Network.UplinkBits = config.StorageEphemeral, 0, 0
 	instant := machine.New(machine.Speed{}, new(machine.Counts))
-	return prime.Open(cfg, application{machine: instant, delay: &c.appDelay}, prime.WithLogger(nil),
+	return prime.Open(cfg, application{r, instant, &c.appDelay}, prime.WithLogger(nil),
+		prime.WithWrappedTransport(c.fetchingLinks(cfg.Node.ID)),
 		prime.WithoutControlSocket(), instant.Scheme(c.files), prime.WithListeners(c.files.Listeners(cfg.Node.ID)),
 		//lint:ignore SA1019 the option exists for the tests of this module
 		prime.WithMachine(c.compromise.Wrap))
@@ -118,8 +129,16 @@ func (c *sites) preparePublishedLoad() (clients int) {
 	fits := capacity.Paced(c.files.Config, c.plan.uplink(), c.files.Load(c.correct[0]).Node.Network)
 	c.heavy.payload = make([]byte, max(payloadBytes, fits.Bytes/fits.Updates-signedOverheadBytes))
 	perReplica := min(fits.Updates, fits.Bytes/(len(c.heavy.payload)+signedOverheadBytes))
-	c.published = float64(perReplica * len(c.correct))
-	return (perReplica + callsPerClient - 1) / callsPerClient * len(c.correct)
+	c.published = float64(perReplica * len(c.homes()))
+	return (perReplica + callsPerClient - 1) / callsPerClient * len(c.homes())
+}
+
+// homes returns the correct replicas that run while calls are judged.
+func (c *sites) homes() []int {
+	if c.plan.event == lostDisk {
+		return c.correct[:len(c.correct)-1]
+	}
+	return c.correct
 }
 
 func (c *sites) dialClients() {
@@ -139,8 +158,9 @@ func (c *sites) dialClients() {
 		c.t.Cleanup(func() { _ = conn.Close() })
 		g.clients = append(g.clients, conn)
 	}
+	homes := c.homes()
 	for i := range clients {
-		dial(&c.heavy, c.correct[(i+clients)%len(c.correct)]) // a single client is not at the leader
+		dial(&c.heavy, homes[(i+clients)%len(homes)]) // a single client is not at the leader
 	}
 	for home := range c.faulty.All() {
 		dial(&c.light, int(home))
@@ -174,6 +194,8 @@ func (c *sites) causeEvent() {
 		vtime.Elapse(outage)
 	case keyRotation:
 		c.rotateKey(id)
+	case lostDisk:
+		c.wipe(id)
 	default:
 		c.t.Fatalf("unknown event %q", c.plan.event)
 	}

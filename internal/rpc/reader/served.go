@@ -26,6 +26,7 @@ type served struct {
 	key    [32]byte
 	party  quota.Party
 	member bool // the reader is a replica
+	id     int  // of that replica
 	life   context.Context
 	end    context.CancelFunc
 
@@ -168,6 +169,9 @@ func (c *served) writeCharged(frame []byte) {
 	c.write(frame)
 }
 
+// headerShare is the part of a TCP stream that its headers add.
+const headerShare = 20
+
 // write writes a frame, and ends the connection if the reader does not take it in time.
 func (c *served) write(frame []byte) {
 	c.writing.Lock()
@@ -187,6 +191,12 @@ func (c *served) write(frame []byte) {
 		if !p.Wait(c.life.Done(), c.party, len(piece)) || deadline.Write(c.conn, piece) != nil {
 			c.end()
 			return
+		}
+		if c.member && c.server.uplink != nil {
+			select {
+			case <-time.After(c.server.uplink.Charge(c.id, len(piece)+len(piece)/headerShare)):
+			case <-c.life.Done():
+			}
 		}
 	}
 }

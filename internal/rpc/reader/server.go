@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
@@ -46,6 +47,7 @@ type Server struct {
 	questions, bytes *quota.Limiter
 	readers, members *pace // nil: not paced
 	pins             *transfer.Pins
+	uplink           Uplink // may be nil
 
 	mu      sync.Mutex
 	conns   []*served // the oldest first
@@ -58,17 +60,23 @@ type Server struct {
 type ServerOptions struct {
 	Network config.Network // ReaderBits and UplinkBits limit records and blocks
 	Pins    *transfer.Pins // is told which checkpoints are being fetched; may be nil
+	Uplink  Uplink         // may be nil
 }
 
-// memberShare is the part of a paced uplink that the records for recovering replicas may use. The pacer does not see
-// them.
+// Uplink is a transport that paces the links to the other replicas together.
+type Uplink interface {
+	// Charge counts bytes that went to a peer on another connection, and returns how long the next ones must wait.
+	Charge(peer, bytes int) time.Duration
+}
+
+// memberShare is the part of a paced uplink that the records for recovering replicas may use.
 const memberShare = 3
 
 // NewServer returns the server of a replica, which has no connection yet.
 func NewServer(cluster config.Cluster, replica Replica, o ServerOptions) *Server {
 	return &Server{cluster: cluster, digest: cluster.Digest(), replica: replica, pins: cmp.Or(o.Pins, new(transfer.Pins)),
 		questions: quota.New(questionRate, questionRate/10), bytes: quota.New(byteRate, 2*maxAnswer),
-		readers: newPace(o.Network.ReaderBits), members: newPace(o.Network.UplinkBits / memberShare)}
+		uplink: o.Uplink, readers: newPace(o.Network.ReaderBits), members: newPace(o.Network.UplinkBits / memberShare)}
 }
 
 // pace spreads large frames over time, so that they build no queue on the uplink.
@@ -100,8 +108,12 @@ func (s *Server) Admit(conn net.Conn, drop func(), key, digest [32]byte) (operat
 	if a.Refused != "" {
 		return a, nil
 	}
-	c := &served{server: s, conn: conn, key: key, member: slices.ContainsFunc(s.cluster.Replicas,
-		func(r config.Replica) bool { return [32]byte(r.PublicKey) == key })}
+	c := &served{server: s, conn: conn, key: key}
+	for _, r := range s.cluster.Replicas {
+		if [32]byte(r.PublicKey) == key {
+			c.member, c.id = true, r.ID
+		}
+	}
 	if c.party = quota.Key(key); !c.member && !slices.Contains(s.cluster.Readers, key) {
 		c.party = quota.Address(conn.RemoteAddr())
 	}

@@ -38,3 +38,9 @@ func (n *Node) Store() *snapshot.Store { return n.checkpoints.Store() }
 
 // Applied is delivery.Deliverer.Applied.
 func (n *Node) Applied() (ordinal uint64, change <-chan struct{}) { return n.deliver.Applied() }
+
+// Joining reports whether the replica has yet to get the state with which a later epoch begins. That may take hours.
+func (n *Node) Joining() bool {
+	phase := n.state.phase()
+	return phase == joining || phase < joining && n.plan.Blank && n.cfg.Cluster.Epoch > n.loop.start.firstEpoch
+}

@@ -90,7 +90,8 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 		t.node.Admission().Inherit(previous.node.Admission())
 	}
 	r.changes.Archive(cfg.Cluster.Epoch)
-	t.readers = reader.NewServer(cfg.Cluster, t.node, reader.ServerOptions{Network: cfg.Node.Network, Pins: &r.pins})
+	t.readers = reader.NewServer(cfg.Cluster, t.node,
+		reader.ServerOptions{Network: cfg.Node.Network, Pins: &r.pins, Uplink: o.uplink})
 	return t, nil
 }
 
@@ -167,6 +168,9 @@ type backend struct{ node *node.Node }
 func (b backend) Admission() *updates.Queue { return b.node.Admission() }
 
 func (b backend) Submit(batch wire.Batch) error {
+	if b.node.Joining() { // the client then turns to another replica at once
+		return gateway.ErrClosed
+	}
 	switch err := b.node.SubmitBatch(batch); {
 	case err == nil:
 		return nil
