@@ -251,6 +251,8 @@ wide-area: ## Check the caller's latency bound between sites, in virtual time (d
 		-run '^Test(CallersBound|Withholding|SlowLeader|OffersDoNotFillTheLeadersUplink|BoundDuringTransfers)$$'
 	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -v -matrix \
 		-run '^Test(Capacity|LightLoad|SixteenReplicas|LargeUpdatesBehindRouters)$$'
+	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -v -matrix \
+		-run '^Test(WipedReplica|LongBackup|NewFollower|JoiningReplica|AnySize|InterruptedTransfers|MemoryDoesNotGrow)'
 
 ##@ Measurements
 .PHONY: etcd-speed etcd-scale etcd-large etcd-compaction etcd-kubernetes bench-table peers hosts

@@ -266,7 +266,7 @@ func printStatus(out io.Writer, s *prime.Status) error {
 	printApplication(row, s)
 	row("log", "%s", logText(s))
 	row("checkpoints", "%s", checkpointText(s))
-	if t := &s.Transfer; t.Active() {
+	if t := &s.Transfer; t.Active() || t.Why != "" {
 		row("transfer", "of ordinal %d: %s, %s", t.Ordinal, t.Phase, t.Amounts())
 	}
 	row("catching up", "%s", catchUpText(s))

@@ -75,6 +75,7 @@ type Spool struct {
 	cancel context.CancelFunc
 	ended  chan struct{}
 	begun  time.Time
+	moved  time.Time  // when it last lacked nothing, or stored a batch
 	file   *spoolFile // set before SpoolRunning
 
 	mu      sync.Mutex
@@ -182,7 +183,7 @@ func (s *Spool) run(status SpoolStatus) error {
 		*st = SpoolStatus{Phase: SpoolRunning, Base: status.Base, Version: s.o.Cluster.ApplicationVersion,
 			Last: from.Ordinal, Known: from.Ordinal}
 	})
-	for err == nil {
+	for s.moved = time.Now(); err == nil; {
 		err = s.store(session)
 	}
 	return err
@@ -271,13 +272,21 @@ func (s *Spool) store(session *Session) error {
 		}
 	case gone:
 		return ErrTooSlow
+	case missing > 0 && time.Since(s.moved) > spoolPatience:
+		return fmt.Errorf("no replica has sent ordinal %d for %s", p.Taken+1, spoolPatience)
+	}
+	if len(batch) > 0 || missing == 0 {
+		s.moved = time.Now()
 	}
 	lagging := missing > spoolLag && time.Since(s.begun)%turnCycle < turnCycle-blockTurn
 	s.update(func(st *SpoolStatus) { st.Last, st.Known, st.Lagging = p.Taken, p.Certified, lagging })
 	if len(batch) > 0 {
 		return cmp.Or(s.life.Err(), session.Err())
 	}
-	return session.awaitNews(s.life)
+	ctx, cancel := context.WithTimeout(s.life, time.Second) // the blocks must get their turn
+	defer cancel()
+	_ = session.awaitNews(ctx) // the causes that matter follow
+	return cmp.Or(s.life.Err(), session.Err())
 }
 
 // Read returns the next records after an ordinal, which are whole ordinals of one epoch, and the stream's digest after

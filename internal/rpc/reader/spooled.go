@@ -51,7 +51,8 @@ func (f *Follower) nextSpooled() (work func() error, busy bool) {
 	s, e, status := f.Session, f.epoch, f.spool.Status()
 	drop := func() error { f.dropSpool(status.Err); return nil }
 	switch target := e.target(); {
-	case f.spooling.rollbacks != s.rollbacks || status.Version != e.cluster.ApplicationVersion,
+	case f.spooling.rollbacks != s.rollbacks || errors.Is(status.Err, ErrGivenUp),
+		status.Version != e.cluster.ApplicationVersion,
 		f.stage >= spoolRestored && f.applied.Load() < status.Base.Ordinal: // the application has started again
 		return drop, true
 	case f.stage >= spoolRestored && status.Last > f.applied.Load():

@@ -89,10 +89,15 @@ func (r *Router) Broadcast(u Update) {
 	}
 }
 
-// LinkUp is called for each update when a replica connects. It sends an update that too few replicas have.
+// LinkUp is called for each update when a replica connects. It sends an update that too few replicas have. That
+// includes one that all replicas so far have refused, if the new replica has had no turn.
 func (r *Router) LinkUp(u Update, now time.Time) {
 	if u.asked == 0 || r.missingUrgentCopies(u) > 0 {
 		r.Send(u, now)
+	} else if u.asked.Minus(u.Outcome.Busy()) == 0 {
+		if next := r.nextLink(u, now); next != nil && !u.hadTurn().Has(next.ID()) {
+			r.Send(u, now)
+		}
 	}
 }
 

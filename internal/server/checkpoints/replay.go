@@ -17,8 +17,11 @@ import (
 )
 
 const (
-	// headPoll is how often a replay looks whether the head of its checkpoint has arrived.
-	headPoll = 20 * time.Millisecond
+	// pollInterval is how often a replay looks at the transfer or the application while it waits for them.
+	pollInterval = 20 * time.Millisecond
+	// installPatience is how long the application may take to accept a computed checkpoint. It never does if the records
+	// after that are no longer held.
+	installPatience = 5 * time.Second
 	// headPatience is how long the transfer of a head may make no progress.
 	headPatience = 30 * time.Second
 )
@@ -44,10 +47,8 @@ func (r *replay) run(ctx context.Context) error {
 			}
 			r.s.long.setReplay(nil)
 		}
-		select { // this also gives the application time to install a computed checkpoint
-		case <-time.After(keeper.RetryInterval / 4):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := sleep(ctx, keeper.RetryInterval/4); err != nil {
+			return err
 		}
 	}
 }
@@ -184,10 +185,8 @@ func (r *replay) fetchHead(ctx context.Context) (m merkle.Manifest, sum [32]byte
 		case time.Now().After(deadline):
 			return m, sum, errors.New("no replica has sent the newest checkpoint's head")
 		}
-		select {
-		case <-time.After(headPoll):
-		case <-ctx.Done():
-			return m, sum, ctx.Err()
+		if err := sleep(ctx, pollInterval); err != nil {
+			return m, sum, err
 		}
 	}
 }
@@ -216,7 +215,37 @@ func (r *replay) assemble(ctx context.Context, m merkle.Manifest, sum [32]byte) 
 	}
 	r.s.o.Log.Info("computed a recent checkpoint from the fetched one", "ordinal", m.Ordinal, "from", r.base.Ordinal)
 	r.s.agent.Hold(transfer.NotHeld)
+	return r.awaitInstalled(ctx)
+}
+
+// awaitInstalled waits until the goal is durable and installed. Replaying further before that would cost a Restore.
+func (r *replay) awaitInstalled(ctx context.Context) error {
+	for r.s.store.Find(r.goal.Digest) == nil {
+		if p := r.s.agent.Progress(); !p.Active() && r.s.store.Find(r.goal.Digest) == nil {
+			return errors.New("cannot store the computed checkpoint: " + p.Why)
+		}
+		if err := sleep(ctx, pollInterval); err != nil {
+			return err
+		}
+	}
+	for deadline := time.Now().Add(installPatience); time.Now().Before(deadline); {
+		if r.s.application.Standing().State == delivery.Following {
+			break
+		}
+		if err := sleep(ctx, pollInterval); err != nil {
+			return err
+		}
+	}
 	return nil
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // snapshot captures the application's state at the goal.

@@ -18,6 +18,9 @@ import (
 	"github.com/primebft/prime/internal/sys/health"
 )
 
+// mostUnable is for how many seconds a spool waits for an application process that has detached.
+const mostUnable = 60
+
 // longTransfer is the state of a transfer that may outlast the peers' history. docs/adr/0104-long-transfers.md has its
 // phases: it is in none without a spool, in spooling until the replay starts, and otherwise as replay.go decides.
 type longTransfer struct {
@@ -28,6 +31,7 @@ type longTransfer struct {
 	refused uint64             // the base of the last spool
 	known   uint64             // the spool's last certified ordinal at the previous check
 	checked time.Time
+	unable  int // checks in a row at which the application could not replay
 
 	mu      sync.Mutex
 	resumed *reader.Spool       // spool, if it is from an earlier epoch or process
@@ -159,6 +163,13 @@ func (s *Service) spoolOver(status *reader.SpoolStatus, request transfer.Target,
 	}
 	a, known := s.application.Standing(), l.known
 	l.known, l.checked = status.Known, time.Now()
+	if l.unable++; !stored || s.application.CanReplay() {
+		l.unable = 0
+	}
+	if l.unable > mostUnable || a.State == delivery.Failed {
+		l.unable = 0
+		return true, nil
+	}
 	caughtUp := a.State == delivery.Following && !a.Restoring && a.Ordinal >= max(known, status.Base.Ordinal)
 	if caughtUp = caughtUp && request.Ordinal == 0; caughtUp && status.Phase == reader.SpoolRunning {
 		s.o.Troubles.End(health.TransferTooSlow)

@@ -121,6 +121,9 @@ func (s *Service) prune() {
 
 func (s *Service) pins() []uint64 {
 	served := s.served()
+	if spool := s.long.inherited(); spool.Phase == reader.SpoolRunning {
+		served = append(served, spool.Base.Ordinal)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.history != nil {

@@ -471,7 +471,7 @@ func (f *Fetcher) flushed() []outgoing {
 
 // Complete is what was fetched, when all of it is there: it has to be finished, and then Ended.
 func (f *Fetcher) Complete() (t Target, in *snapshot.Incoming, ok bool) {
-	return f.target, f.incoming, f.phase == complete && (f.hold == NotHeld || f.incoming == nil)
+	return f.target, f.incoming, f.phase == complete && (f.hold != Assembling || f.incoming == nil)
 }
 
 // Ended says that what was complete has been finished, or that this failed.

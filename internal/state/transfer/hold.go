@@ -8,14 +8,14 @@ import (
 	"github.com/primebft/prime/internal/state/merkle"
 )
 
-// Hold says why a transfer requests only the hashes and the head of its checkpoint. A held transfer does not complete.
+// Hold says why a transfer requests only the hashes and the head of its checkpoint.
 type Hold uint8
 
 // The reasons.
 const (
 	NotHeld    Hold = iota
 	Paused          // the links are needed for something more urgent
-	Assembling      // the owner supplies the other blocks; see Agent.Supply
+	Assembling      // the owner supplies the other blocks (Agent.Supply), and the transfer does not complete
 )
 
 // Errors of Agent.Supply.

@@ -67,7 +67,9 @@ func (p Progress) String() string {
 const PhaseReplay = "replay"
 
 // Active reports whether a transfer is in progress.
-func (p Progress) Active() bool { return p.Ordinal > 0 && p.Phase != idle.String() }
+func (p Progress) Active() bool {
+	return p.Ordinal > 0 && p.Phase != idle.String() && p.Phase != failed.String()
+}
 
 // Amounts describes the work done, the rate and the time left.
 func (p Progress) Amounts() string {
