@@ -1,9 +1,11 @@
 package app_test
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"runtime"
 	"strings"
 	"testing"
@@ -61,5 +63,33 @@ func TestMapSnapshotReturnsWriteErrors(t *testing.T) {
 			t.Errorf("with %d bytes free: wrote %d, error %v", free, n, err)
 		}
 		s.Release()
+	}
+}
+
+func TestMapRestoreStreams(t *testing.T) {
+	state := map[string]string{"": "", "long": strings.Repeat("x", 200_000)}
+	for i := range 20_000 {
+		state[fmt.Sprint(i)] = strings.Repeat("v", 1000)
+	}
+	taken, _ := app.WithMap(state, nil).Snapshot()
+	var encoded bytes.Buffer
+	if _, err := taken.WriteTo(&encoded); err != nil {
+		t.Fatal(err)
+	}
+	restored := map[string]string{"stale": "x"}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	err := app.WithMap(restored, nil).Restore(bytes.NewReader(encoded.Bytes()))
+	runtime.ReadMemStats(&after)
+	if err != nil || !maps.Equal(restored, state) {
+		t.Fatalf("the state differs after Restore: %v", err)
+	}
+	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > uint64(encoded.Len())*3/2 {
+		t.Errorf("Restore allocates %d bytes for a snapshot of %d", allocated, encoded.Len())
+	}
+	for _, bad := range []string{"\x01", "\x01k", "\x01k\x05v", "\xff\xff\xff\xff\xff\xff\xff\x7fk", "\x80"} {
+		if app.WithMap(restored, nil).Restore(strings.NewReader(bad)) == nil {
+			t.Errorf("Restore accepts %q", bad)
+		}
 	}
 }

@@ -65,6 +65,7 @@ type Cluster struct {
 	// file, a call signs only if it has the keys of all operators, and all are required.
 	Dir string
 	// Timeout limits the wait for the next epoch (default 10 minutes), and for a backup or checkpoint (default 3 hours).
+	// By default, a backup's time begins again whenever its transfer gains.
 	Timeout time.Duration
 	// Confirm is called after all checks, before a change or a restore is signed or a change file is submitted. If it
 	// returns an error, the call ends with that error. question is the prompt of the commands. Nil accepts a plan, except

@@ -19,12 +19,12 @@ type backupCmd struct {
 
 // backupTakeCmd is prime backup take.
 type backupTakeCmd struct {
-	Dir     string        `required:"" placeholder:"DIR" help:"Cluster directory, or a copy of cluster.toml."`
-	Key     string        `placeholder:"FILE" help:"Private key of a reader. Not needed if any key may read."`
-	Newest  bool          `help:"Use the newest existing checkpoint instead of waiting. Later updates are not included."`
-	Timeout time.Duration `default:"3h" help:"Time limit for the whole backup."`
-	JSON    bool          `name:"json" help:"Print the result as JSON."`
-	File    string        `arg:"" help:"File to create. It must not exist."`
+	Dir     string         `required:"" placeholder:"DIR" help:"Cluster directory, or a copy of cluster.toml."`
+	Key     string         `placeholder:"FILE" help:"Private key of a reader. Not needed if any key may read."`
+	Newest  bool           `help:"Use the newest existing checkpoint instead of waiting. Later updates are not included."`
+	Timeout *time.Duration `help:"Time limit for the whole backup. Default: 3h without progress."`
+	JSON    bool           `name:"json" help:"Print the result as JSON."`
+	File    string         `arg:"" help:"File to create. It must not exist."`
 }
 
 // Help is shown below the flags.
@@ -45,8 +45,11 @@ Example:
 
 // Run takes the backup.
 func (c *backupTakeCmd) Run(g *globals) error {
-	if c.Timeout <= 0 {
-		return usageError(errors.New("--timeout: must be a positive duration, such as 30m"))
+	var timeout time.Duration
+	if c.Timeout != nil {
+		if timeout = *c.Timeout; timeout <= 0 {
+			return usageError(errors.New("--timeout: must be a positive duration, such as 30m"))
+		}
 	}
 	options := manage.BackupOptions{Newest: c.Newest}
 	if c.Key != "" {
@@ -56,7 +59,7 @@ func (c *backupTakeCmd) Run(g *globals) error {
 		}
 		options.Key = key
 	}
-	cluster := manage.Cluster{Dir: c.Dir, Timeout: c.Timeout, Log: g.log,
+	cluster := manage.Cluster{Dir: c.Dir, Timeout: timeout, Log: g.log,
 		Progress: func(p manage.Progress) { fmt.Fprintln(g.err, p.Text) }}
 	b, err := cluster.Backup(g.ctx, c.File, options)
 	if err != nil {

@@ -164,11 +164,13 @@ type status struct {
 		Bytes int64 `json:"log_bytes"`
 	} `json:"storage"`
 	Checkpoints struct {
-		Made     uint64 `json:"made"`
-		Stable   uint64 `json:"stable"`
-		Restored uint64 `json:"restored"`
+		Made                  uint64 `json:"made"`
+		Stable                uint64 `json:"stable"`
+		Restored              uint64 `json:"restored"`
+		Bytes, Fetched, Jumps uint64
 	} `json:"checkpoints"`
-	Counters struct {
+	Application struct{ Ordinal uint64 }
+	Counters    struct {
 		Submitted uint64 `json:"submitted"`
 	} `json:"counters"`
 }

@@ -14,12 +14,13 @@ import (
 
 // blockState has one counter in each block of 256 KiB. An update changes one block.
 type blockState struct {
-	restore  time.Duration
-	restores atomic.Int32
-	writes   string
-	position uint64 // bytes of all updates
-	counters []uint64
-	pages    []*app.Page
+	restore   time.Duration
+	restores  atomic.Int32
+	forgetful bool // its first Restore leaves a wrong state
+	writes    string
+	position  uint64 // bytes of all updates
+	counters  []uint64
+	pages     []*app.Page
 }
 
 func newBlockState(mib int, writes string, restore time.Duration) *blockState {
@@ -77,8 +78,24 @@ func (s *blockState) Restore(from io.Reader) error {
 		}
 		s.counters[i], s.pages[i] = binary.LittleEndian.Uint64(b), nil
 	}
-	s.position = slices.Max(s.counters)
+	if s.position = slices.Max(s.counters); s.forgetful && s.restores.Load() == 1 {
+		s.position++
+	}
 	return nil
+}
+
+// blockDatabase is a blockState as an app.Database.
+type blockDatabase struct {
+	*blockState
+	stored []byte
+}
+
+func (d *blockDatabase) Position() ([]byte, error) { return d.stored, nil }
+func (d *blockDatabase) Clear() error              { return nil } // Restore overwrites everything
+
+func (d *blockDatabase) Apply(batch []app.Record, position []byte) ([][]byte, error) {
+	d.stored = position
+	return d.Deliver(batch), nil
 }
 
 // badSender drops, damages or delays the blocks that a replica sends.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
@@ -35,7 +36,7 @@ type dayTwo struct {
 	apart, window, readerKbit                 int
 	warm, down, every, change, again, restore time.Duration
 	crash, restart, damage, stay              time.Duration
-	verbose                                   bool
+	verbose, database, forgetful              bool
 
 	state    *blockState // of the recovering replica or follower
 	earlier  uint64      // bytes that the replica had fetched before its restart
@@ -76,6 +77,8 @@ func parseDayTwo(t *testing.T, settings string) *dayTwo {
 	f.IntVar(&d.window, "window", 0, "limits.history")
 	f.IntVar(&d.readerKbit, "readers", 0, "network.reader_bits in kbit/s")
 	f.DurationVar(&d.restore, "restore", 0, "how long Restore takes")
+	f.BoolVar(&d.database, "database", false, "the replicas run an app.Database")
+	f.BoolVar(&d.forgetful, "forgetful", false, "the first Restore leaves a wrong state")
 	f.BoolVar(&d.verbose, "log", false, "print the log of the last replica or the follower")
 	for setting := range strings.FieldsSeq(settings) {
 		if err := f.Parse([]string{"-" + setting}); err != nil {
@@ -159,6 +162,9 @@ func (d *dayTwo) openReplica(cfg config.Config) (*prime.Replica, error) {
 		options = append(options, prime.WithWrappedTransport(func(t transport.Transport) (transport.Transport, error) {
 			return badSender{t, d.sender}, nil
 		}))
+	}
+	if state.forgetful = d.forgetful; d.database {
+		return prime.Open(cfg, app.Durable(&blockDatabase{blockState: state}), options...)
 	}
 	return prime.Open(cfg, state, options...)
 }
@@ -261,6 +267,7 @@ func (d *dayTwo) beginRecovery() {
 	}
 	d.progress = func() string {
 		s := (*last).Status()
+		d.must((*last).Err()) // a quorum stops it if its state differs
 		return fmt.Sprintf("r%d %s/%s at %d; transfer of %d: %s, %s", d.n, s.State, s.Health.Condition, s.Executed,
 			s.Transfer.Ordinal, s.Transfer.Phase, s.Transfer.Amounts())
 	}

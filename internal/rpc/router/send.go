@@ -69,14 +69,22 @@ func (r *Router) Refused(u Update, by group.ID, now time.Time) {
 	next := r.nextLink(u, now)
 	if next != nil && !u.asked.Intersect(u.Outcome.Unsure()).Has(next.ID()) {
 		r.Send(u, now)
+	} else if u.asked.Minus(u.Outcome.Busy()) == 0 { // the timer was set for replicas that were working on the update
+		if at := now.Add(r.nextBackoff(u.Route)); at.Before(u.retryAt) {
+			u.retryAt = at
+		}
 	}
 }
 
 // BackOff postpones the retry of an update that every replica has refused. The pause doubles each time.
 func (r *Router) BackOff(route *Route, now time.Time) {
-	route.backoff = min(max(2*route.backoff, r.cfg.MaxBackoff/queueShare), r.cfg.MaxBackoff)
-	route.retryAt = now.Add(route.backoff)
+	route.retryAt = now.Add(r.nextBackoff(route))
 	route.StopMeasuring()
+}
+
+func (r *Router) nextBackoff(route *Route) time.Duration {
+	route.backoff = min(max(2*route.backoff, r.cfg.MaxBackoff/queueShare), r.cfg.MaxBackoff)
+	return route.backoff
 }
 
 // Broadcast sends an update whose number is spent to all remaining replicas. A replica that has stored the result sends
@@ -89,15 +97,10 @@ func (r *Router) Broadcast(u Update) {
 	}
 }
 
-// LinkUp is called for each update when a replica connects. It sends an update that too few replicas have. That
-// includes one that all replicas so far have refused, if the new replica has had no turn.
+// LinkUp is called for each update when a replica connects. It sends an update that too few replicas have.
 func (r *Router) LinkUp(u Update, now time.Time) {
 	if u.asked == 0 || r.missingUrgentCopies(u) > 0 {
 		r.Send(u, now)
-	} else if u.asked.Minus(u.Outcome.Busy()) == 0 {
-		if next := r.nextLink(u, now); next != nil && !u.hadTurn().Has(next.ID()) {
-			r.Send(u, now)
-		}
 	}
 }
 

@@ -96,3 +96,19 @@ func TestExecutedUpdatesPayForEarlyCopies(t *testing.T) {
 		t.Errorf("%d updates were copied, want %d", f.copied(), copyBurst+1)
 	}
 }
+
+// The timer is set for three replicas that may be working on the update. All refuse it, and r1 is not connected.
+func TestRetryComesSoonerOnceAllHaveRefused(t *testing.T) {
+	f := newFixture(t, fixedRetry)
+	u := f.submit(Route{})
+	f.links[0].down = true
+	f.LinkDown(u, 1, f.now)
+	f.Broadcast(u)
+	f.Send(u, f.now)
+	for id := group.ID(2); id <= 4; id++ {
+		f.refuse(u, id)
+	}
+	if got := u.RetryAt().Sub(f.now); got != retry/4 {
+		t.Errorf("the next try is in %v, want %v", got, retry/4)
+	}
+}

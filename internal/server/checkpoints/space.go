@@ -120,7 +120,7 @@ func (s *Service) Logged(bytes int) {
 func (s *Service) noteWritten(bytes uint64) {
 	p, now := &s.space, time.Now()
 	p.mu.Lock()
-	logged, rate := p.logged-p.loggedThen, float64(bytes)/now.Sub(p.written).Seconds()
+	logged, rate := p.logged-p.loggedThen, float64(bytes)/max(now.Sub(p.written).Seconds(), 1e-3)
 	first := p.written.IsZero()
 	if p.wasteful++; !s.durable() || bytes < wastefulFactor*logged || rate < wastefulRate {
 		p.wasteful = 0

@@ -70,7 +70,7 @@ var Files = []File{
 		Content: "how far the WAL was synced"},
 	{Names: []string{LogDir + ruleSuffix, LogDir + "-N" + ruleSuffix}, Content: "the execution rule of the log",
 		state: true, Repair: ByOperator, Remedy: "restore it from a copy of the data directory, or run prime recover"},
-	{Names: []string{"checkpoints"}, Content: "checkpoints", Repair: ByReplica,
+	{Names: []string{"checkpoints"}, Content: "checkpoints, and the spool of a long transfer", Repair: ByReplica,
 		Remedy: "the replica fetches the state from its peers"},
 	{Names: []string{"history", "history-N"}, Content: "all records, for an embedded application without snapshots",
 		Repair: ByReplica, Remedy: "the replica rebuilds or fetches the records"},

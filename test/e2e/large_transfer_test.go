@@ -1,0 +1,80 @@
+package e2e
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
+)
+
+// TestTransferUnderLoad wipes a replica and takes a backup while a steady load replaces the history. PRIME_LARGE sets
+// the size of the state, such as 1GiB.
+func TestTransferUnderLoad(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 8), run: make([]*proctest.Process, 5)}
+	must(t, "init", "--dir", c.dir, "--base-port", fmt.Sprint(c.base), "--readers", "any")
+	c.set("cluster.toml", "history", "512")
+	if os.Getenv("PRIME_LARGE") == "" {
+		c.set("cluster.toml", "checkpoint_ordinals", "512")
+	} else { // checkpoints are 30 s apart, and 1 GiB takes about 50 s
+		c.set("cluster.toml", "checkpoint_ordinals", "3000")
+		c.set("node.toml", "rate_bits", "0\nuplink_bits = 60_000_000\nreader_bits = 40_000_000")
+	}
+	c.set("node.toml", "kind", `"store"`)
+	c.set("node.toml", "store_bytes", fmt.Sprintf("%q", cmp.Or(os.Getenv("PRIME_LARGE"), "32MiB")))
+	c.start(1, 2, 3, 4)
+	load := spawn(t, "prime", "bench", "--dir", c.dir, "--origin", "1", "--rate", "100", "--payload", "3000",
+		"--duration", "1h")
+	defer load.Kill()
+	wait.Within(t, 5*patience, func() error { return unless(c.status(1).Checkpoints.Stable > 0, "no checkpoint") })
+
+	c.kill(4)
+	for _, name := range []string{"checkpoints", "wal"} {
+		if err := os.RemoveAll(filepath.Join(c.folder(4), name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	must(t, "recover", "--dir", c.folder(4), "--why", "rejuvenation")
+	begun, from := time.Now(), c.status(1).Ordinal
+	c.run[4] = spawn(t, "prime", "run", "--dir", c.folder(4))
+	c.run[4].Timeout = 10 * patience
+	proctest.WaitReady(c.run[4])
+	wait.Within(t, 10*patience, func() error {
+		theirs, own := c.status(1), c.status(4)
+		return unless(own.State == "running" && own.Application.Ordinal+16 > theirs.Ordinal, "r4 has not rejoined")
+	})
+	own, size := c.status(4), c.status(1).Checkpoints.Bytes
+	t.Logf("rejoined after %v and %d ordinals, with %d of %d MiB fetched and %d checkpoints installed",
+		time.Since(begun), own.Ordinal-from, own.Checkpoints.Fetched>>20, size>>20, own.Checkpoints.Jumps)
+	if own.Checkpoints.Fetched > size+size/4 && os.Getenv("PRIME_LARGE") != "" { // a small state may be fetched again
+		t.Error("want one transfer")
+	}
+
+	begun, from = time.Now(), c.status(1).Ordinal
+	var taken struct{ Ordinal uint64 }
+	backup := prime(t, nil, "backup", "--dir", c.dir, "--json", filepath.Join(t.TempDir(), "backup"))
+	if t.Log(backup.err); backup.code != 0 {
+		t.Fatal("the backup has failed")
+	}
+	if err := json.Unmarshal([]byte(backup.out), &taken); err != nil || taken.Ordinal < from {
+		t.Errorf("the backup has ordinal %d, want at least %d: %v", taken.Ordinal, from, err)
+	}
+	t.Logf("backup begun at ordinal %d has %d, and ended at %d after %v", from, taken.Ordinal, c.status(1).Ordinal,
+		time.Since(begun))
+}
+
+func unless(ok bool, problem string) error {
+	if ok {
+		return nil
+	}
+	return errors.New(problem)
+}
