@@ -4,11 +4,16 @@ import (
 	"bytes"
 	"flag"
 	"fmt"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/state/transfer"
 )
 
 var rewrite = flag.Bool("rewrite", false, "regenerate the table of docs/reference/metrics.md")
@@ -43,5 +48,15 @@ func TestMetricsPage(t *testing.T) {
 		}
 	} else if !bytes.Equal(page, want.Bytes()) {
 		t.Errorf("%s is not what the metrics say: run go test ./admin -run MetricsPage -rewrite", path)
+	}
+}
+
+func TestPageShowsATransfer(t *testing.T) {
+	status := prime.Status{Transfer: transfer.Progress{Ordinal: 9, Phase: "blocks", Done: 4, Blocks: 16, Stored: 1 << 20,
+		Size: 4 << 20, PerS: 1 << 20, LeftS: 3}}
+	var page bytes.Buffer
+	err := pageTemplate.Execute(&page, newPageView(&status, httptest.NewRequest("GET", "/", nil)))
+	if want := "1.0 MiB of 4.0 MiB at 1.0 MiB/s, about 3s left"; err != nil || !strings.Contains(page.String(), want) {
+		t.Errorf("%v; no %q in\n%s", err, want, &page)
 	}
 }

@@ -266,8 +266,10 @@ func printStatus(out io.Writer, s *prime.Status) error {
 	printApplication(row, s)
 	row("log", "%s", logText(s))
 	row("checkpoints", "%s", checkpointText(s))
-	if t := &s.Transfer; t.Active() || t.Why != "" {
+	if t := &s.Transfer; t.Active() {
 		row("transfer", "of ordinal %d: %s, %s", t.Ordinal, t.Phase, t.Amounts())
+	} else if t.Phase == "failed" {
+		row("transfer", "of ordinal %d: failed: %s", t.Ordinal, t.Why)
 	}
 	row("catching up", "%s", catchUpText(s))
 	row("updates", "%d waiting (%s), %d accepted, %d rejected due to overload",

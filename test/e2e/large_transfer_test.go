@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -36,7 +39,11 @@ func TestTransferUnderLoad(t *testing.T) {
 		"--duration", "1h")
 	defer load.Kill()
 	wait.Within(t, 5*patience, func() error { return unless(c.status(1).Checkpoints.Stable > 0, "no checkpoint") })
+	t.Run("replica", c.wipeUnderLoad)
+	t.Run("backup", c.backUpOnce)
+}
 
+func (c *cluster) wipeUnderLoad(t *testing.T) {
 	c.kill(4)
 	for _, name := range []string{"checkpoints", "wal"} {
 		if err := os.RemoveAll(filepath.Join(c.folder(4), name)); err != nil {
@@ -45,7 +52,7 @@ func TestTransferUnderLoad(t *testing.T) {
 	}
 	must(t, "recover", "--dir", c.folder(4), "--why", "rejuvenation")
 	begun, from := time.Now(), c.status(1).Ordinal
-	c.run[4] = spawn(t, "prime", "run", "--dir", c.folder(4))
+	c.run[4] = spawn(c.t, "prime", "run", "--dir", c.folder(4))
 	c.run[4].Timeout = 10 * patience
 	proctest.WaitReady(c.run[4])
 	wait.Within(t, 10*patience, func() error {
@@ -58,14 +65,21 @@ func TestTransferUnderLoad(t *testing.T) {
 	if own.Checkpoints.Fetched > size+size/4 && os.Getenv("PRIME_LARGE") != "" { // a small state may be fetched again
 		t.Error("want one transfer")
 	}
+}
 
-	begun, from = time.Now(), c.status(1).Ordinal
-	var taken struct{ Ordinal uint64 }
-	backup := prime(t, nil, "backup", "--dir", c.dir, "--json", filepath.Join(t.TempDir(), "backup"))
-	if t.Log(backup.err); backup.code != 0 {
+func (c *cluster) backUpOnce(t *testing.T) {
+	begun, from := time.Now(), c.status(1).Ordinal
+	backup := spawn(t, "prime", "backup", "--dir", c.dir, "--json", filepath.Join(t.TempDir(), "backup"))
+	if backup.Timeout = 10 * patience; backup.WaitExit() != 0 {
 		t.Fatal("the backup has failed")
 	}
-	if err := json.Unmarshal([]byte(backup.out), &taken); err != nil || taken.Ordinal < from {
+	progress, result, _ := strings.Cut(backup.Output(), "{")
+	fetched := slices.Compact(regexp.MustCompile(`checkpoint of ordinal \d+`).FindAllString(progress, -1))
+	if t.Log(progress); len(fetched) > 1 {
+		t.Errorf("want one transfer, got %q", fetched)
+	}
+	var taken struct{ Ordinal uint64 }
+	if err := json.Unmarshal([]byte("{"+result), &taken); err != nil || taken.Ordinal < from {
 		t.Errorf("the backup has ordinal %d, want at least %d: %v", taken.Ordinal, from, err)
 	}
 	t.Logf("backup begun at ordinal %d has %d, and ended at %d after %v", from, taken.Ordinal, c.status(1).Ordinal,

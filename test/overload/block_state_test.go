@@ -15,6 +15,7 @@ import (
 // blockState has one counter in each block of 256 KiB. An update changes one block.
 type blockState struct {
 	restore   time.Duration
+	execute   time.Duration // for each update
 	restores  atomic.Int32
 	forgetful bool // its first Restore leaves a wrong state
 	writes    string
@@ -30,6 +31,7 @@ func newBlockState(mib int, writes string, restore time.Duration) *blockState {
 
 func (s *blockState) Deliver(batch []app.Record) [][]byte {
 	return app.Func(func(r app.Record) []byte {
+		vtime.Elapse(s.execute)
 		s.position += uint64(len(r.Payload))
 		at := s.position * 0x9e3779b97f4a7c15 >> 32
 		switch s.writes {

@@ -23,6 +23,7 @@ import (
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
 	"github.com/primebft/prime/transport"
@@ -35,11 +36,12 @@ type dayTwo struct {
 	mib, payload, homes, scale, history       int
 	apart, window, readerKbit                 int
 	warm, down, every, change, again, restore time.Duration
-	crash, restart, damage, stay              time.Duration
+	crash, restart, damage, stay, execute     time.Duration
 	verbose, database, forgetful              bool
 
-	state    *blockState // of the recovering replica or follower
-	earlier  uint64      // bytes that the replica had fetched before its restart
+	state    *blockState   // of the recovering replica or follower
+	slow     time.Duration // execute, from the recovery on
+	earlier  uint64        // bytes that the replica had fetched before its restart
 	finished func() bool
 	progress func() string
 	fetched  func() uint64 // bytes of checkpoints; for a follower also of records
@@ -50,6 +52,7 @@ type dayTwoResult struct {
 	took, longest            time.Duration
 	failed, leader, restores int
 	share                    float64 // of the state that was fetched
+	estimated, tooSlow       bool    // the last replica has shown the time left; has warned
 	history                  uint64  // most ordinals whose records r1 has held
 }
 
@@ -77,6 +80,7 @@ func parseDayTwo(t *testing.T, settings string) *dayTwo {
 	f.IntVar(&d.window, "window", 0, "limits.history")
 	f.IntVar(&d.readerKbit, "readers", 0, "network.reader_bits in kbit/s")
 	f.DurationVar(&d.restore, "restore", 0, "how long Restore takes")
+	f.DurationVar(&d.execute, "execute", 0, "how long the last replica's application takes for an update, once it is back")
 	f.BoolVar(&d.database, "database", false, "the replicas run an app.Database")
 	f.BoolVar(&d.forgetful, "forgetful", false, "the first Restore leaves a wrong state")
 	f.BoolVar(&d.verbose, "log", false, "print the log of the last replica or the follower")
@@ -157,6 +161,7 @@ func (d *dayTwo) openReplica(cfg config.Config) (*prime.Replica, error) {
 	m, id := machine.New(machine.Speed{Sync: syncTime}, &d.counts), cfg.Node.ID
 	options, state := append(m.Options(d.files, id), prime.WithLogger(nil)), newBlockState(d.mib, d.writes, d.restore)
 	if id == d.n { // it restarts, so it needs a disk that keeps its log
+		state.execute = d.slow
 		d.state, options = state, append(slices.Delete(options, 1, 2), prime.WithLogger(d.logger()))
 	} else if id == 3 && d.sender != "" {
 		options = append(options, prime.WithWrappedTransport(func(t transport.Transport) (transport.Transport, error) {
@@ -250,6 +255,7 @@ func (d *dayTwo) beginRecovery() {
 		d.must(prime.Forget(d.files.Load(d.n), "rejuvenation"))
 	}
 	vtime.Elapse(d.down)
+	d.slow = d.execute
 	*last = testcluster.Open(d.t, d.files.Load(d.n), d.openReplica)
 	var epoch uint32
 	var total uint64
@@ -329,7 +335,12 @@ func (d *dayTwo) watch() (r dayTwoResult) {
 		if !r.finished && d.finished() {
 			r.finished, r.took, end = true, time.Since(began), time.Since(began)+d.stay
 		}
-		s := d.replicas[0].Status()
+		s := d.replicas[d.n-1].Status()
+		r.estimated = r.estimated || s.Transfer.LeftS > 0 && s.Transfer.Stored > 0
+		for _, warning := range s.Troubles {
+			r.tooSlow = r.tooSlow || warning.Name == health.TransferTooSlow
+		}
+		s = d.replicas[0].Status()
 		if r.history = max(r.history, s.Ordinal+1-s.Oldest); time.Since(logged) >= d.every || time.Since(began) >= end {
 			now := d.host(2).Traffic()
 			text, _, _ := d.calls(since(logged))

@@ -272,13 +272,12 @@ func (s *Spool) store(session *Session) error {
 		}
 	case gone:
 		return ErrTooSlow
-	case missing > 0 && time.Since(s.moved) > spoolPatience:
-		return fmt.Errorf("no replica has sent ordinal %d for %s", p.Taken+1, spoolPatience)
 	}
 	if len(batch) > 0 || missing == 0 {
 		s.moved = time.Now()
 	}
-	lagging := missing > spoolLag && time.Since(s.begun)%turnCycle < turnCycle-blockTurn
+	lagging := missing > spoolLag && time.Since(s.moved) < spoolPatience &&
+		time.Since(s.begun)%turnCycle < turnCycle-blockTurn
 	s.update(func(st *SpoolStatus) { st.Last, st.Known, st.Lagging = p.Taken, p.Certified, lagging })
 	if len(batch) > 0 {
 		return cmp.Or(s.life.Err(), session.Err())

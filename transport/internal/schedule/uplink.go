@@ -109,12 +109,12 @@ func (u *Uplink) credit(bytes float64) {
 	}
 }
 
-// Charge adds bytes that bypassed the scheduler to its link's debt, and returns when that will be paid. Any goroutine
-// may call it.
+// Charge adds bytes that bypassed the scheduler to its link's debt, and returns when all of that will be paid. Queued
+// frames may leave a burst earlier, so the bypass cannot starve them. Any goroutine may call it.
 func (s *Scheduler) Charge(now clock.Instant, bytes int) clock.Instant {
 	if s.uplink == nil {
 		return now
 	}
 	s.uplink.spend(now, s.account, bytes)
-	return s.uplink.next(now, s.account, 1)
+	return s.uplink.next(now, s.account, -int(s.uplink.burst()))
 }
