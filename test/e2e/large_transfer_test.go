@@ -69,7 +69,8 @@ func (c *cluster) wipeUnderLoad(t *testing.T) {
 
 func (c *cluster) backUpOnce(t *testing.T) {
 	begun, from := time.Now(), c.status(1).Ordinal
-	backup := spawn(t, "prime", "backup", "--dir", c.dir, "--json", filepath.Join(t.TempDir(), "backup"))
+	backup := spawn(t, "prime", "backup", "--dir", filepath.Join(c.folder(1), "cluster.toml"), "--json",
+		filepath.Join(t.TempDir(), "backup"))
 	if backup.Timeout = 10 * patience; backup.WaitExit() != 0 {
 		t.Fatal("the backup has failed")
 	}

@@ -80,7 +80,9 @@ func (r *Records) account(e *entry) {
 		return
 	}
 	if b.state == Waiting {
-		b.missed, b.bytes = b.missed+r.between(max(b.taken, b.until), r.last), 0
+		// The awaited state may be older than the lost one. The records between them must not be delivered without it.
+		b.taken = max(b.taken, b.until)
+		b.missed, b.given, b.bytes = b.missed+r.between(b.taken, r.last), b.taken, 0
 	} else {
 		b.missed, b.until = b.missed+uint64(len(e.records)), r.last-1
 	}

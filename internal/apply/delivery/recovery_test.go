@@ -143,3 +143,24 @@ func TestSlowApplicationResumes(t *testing.T) {
 		t.Errorf("%+v", next)
 	}
 }
+
+// An application loses its state at ordinal 3, and awaits the checkpoint of ordinal 1 for too long.
+func TestNoRecordsForALostStateAfterAnOverflow(t *testing.T) {
+	t.Parallel()
+	r := NewRecords(1, 1, 1<<20, 1000)
+	var next turn
+	for o := uint64(1); o <= 3; o++ {
+		r.append(delivery(o, 1, 100))
+	}
+	r.nextForApp(nil, &next)
+	r.ack(3)
+	if r.abandon(); !r.expect(1) {
+		t.Fatal("it does not await the checkpoint")
+	}
+	for o := uint64(4); o <= 40; o++ {
+		r.append(delivery(o, 1, 100))
+	}
+	if r.nextForApp(nil, &next) || !r.recovering() {
+		t.Errorf("it is given %v without a state", next.batch)
+	}
+}
