@@ -13,8 +13,12 @@ import (
 // forced reconfiguration, and m4 is absent from it.
 func repair(c *cluster) {
 	c.boot()
+	next := c.updates.Load() + 1
+	if c.scenario.Variant == variantSecure { // the replica refuses that one, and a client submits the next
+		next++
+	}
 	for _, name := range []string{"m2", "m4"} {
-		c.machine(name).flawedUpdate.Store(c.updates.Load() + 1)
+		c.machine(name).flawedUpdate.Store(next)
 	}
 	c.advance(1)
 	_, err := c.manager.Backup(context.Background(), operatorRoot+"/backup", manage.BackupOptions{})
