@@ -4,7 +4,10 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
+
+	"github.com/alecthomas/kong"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/ops/backup"
@@ -19,12 +22,12 @@ type backupCmd struct {
 
 // backupTakeCmd is prime backup take.
 type backupTakeCmd struct {
-	Dir     string         `required:"" placeholder:"DIR" help:"Cluster directory, or a copy of cluster.toml."`
-	Key     string         `placeholder:"FILE" help:"Private key of a reader. Not needed if any key may read."`
-	Newest  bool           `help:"Use the newest existing checkpoint instead of waiting. Later updates are not included."`
-	Timeout *time.Duration `help:"Time limit for the whole backup. Default: 3h without progress."`
-	JSON    bool           `name:"json" help:"Print the result as JSON."`
-	File    string         `arg:"" help:"File to create. It must not exist."`
+	Dir     string        `required:"" placeholder:"DIR" help:"Cluster directory, or a copy of cluster.toml."`
+	Key     string        `placeholder:"FILE" help:"Private key of a reader. Not needed if any key may read."`
+	Newest  bool          `help:"Use the newest existing checkpoint instead of waiting. Later updates are not included."`
+	Timeout time.Duration `default:"3h" help:"Time limit for the whole backup. Without the flag, it begins again whenever the transfer gains."`
+	JSON    bool          `name:"json" help:"Print the result as JSON."`
+	File    string        `arg:"" help:"File to create. It must not exist."`
 }
 
 // Help is shown below the flags.
@@ -44,12 +47,13 @@ Example:
 }
 
 // Run takes the backup.
-func (c *backupTakeCmd) Run(g *globals) error {
-	var timeout time.Duration
-	if c.Timeout != nil {
-		if timeout = *c.Timeout; timeout <= 0 {
-			return usageError(errors.New("--timeout: must be a positive duration, such as 30m"))
-		}
+func (c *backupTakeCmd) Run(g *globals, line *kong.Context) error {
+	if c.Timeout <= 0 {
+		return usageError(errors.New("--timeout: must be a positive duration, such as 30m"))
+	}
+	var timeout time.Duration // the default of package manage, which measures progress
+	if slices.ContainsFunc(line.Path, func(p *kong.Path) bool { return p.Flag != nil && p.Flag.Name == "timeout" }) {
+		timeout = c.Timeout
 	}
 	options := manage.BackupOptions{Newest: c.Newest}
 	if c.Key != "" {

@@ -32,7 +32,7 @@ func TestBoundDuringTransfers(t *testing.T) {
 	t.Run(fetchAttack.name, func(t *testing.T) { checkScenario(t, plan) })
 	for seed := uint64(7); seed <= 12; seed++ {
 		plan := scenarioOf(seed)
-		plan.event, plan.stateMiB = lostDisk, 256
+		plan.event, plan.stateMiB = lostDisk, 512
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { checkScenario(t, plan) })
 	}
 }
