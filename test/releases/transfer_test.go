@@ -34,7 +34,7 @@ func awayFor(t *testing.T, senders *release) *replicas {
 	c := newCluster(t, release7, "--readers", "any")
 	c.application("socket")
 	for name, value := range map[string]string{"ordinal_window": "16", "history": "16", "checkpoint_ordinals": "128",
-		"deliver_bytes": `"4MiB"`, "watch_bytes": `"64KiB"`} {
+		"deliver_bytes": `"4MiB"`, "watch_bytes": `"1MiB"`} {
 		c.set(name, value)
 	}
 	c.detach = map[int]context.CancelFunc{}
