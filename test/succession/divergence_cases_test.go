@@ -57,14 +57,20 @@ func TestByzantineVotersAmongEqualStates(t *testing.T) {
 	for _, n := range clusterSizes() {
 		for _, attack := range []string{"wrong-checkpoints", "two-checkpoints", "no-checkpoints"} {
 			t.Run(fmt.Sprint(n, ",", attack), func(t *testing.T) {
-				runMixed(t, make([]program, n), func(c *mixedCluster) {
+				// The other correct replicas are slow, so r1 has the Byzantine votes long before it has a quorum's.
+				programs := make([]program, n)
+				for i := 1; i < n-(n-1)/3; i++ {
+					programs[i].write = 3 * time.Second
+				}
+				runMixed(t, programs, func(c *mixedCluster) {
 					correct := c.IDs()[:n-c.group.F()]
 					for _, id := range c.IDs()[len(correct):] {
 						c.Attack(id, attack)
 					}
 					c.submit("add")
-					c.must(c.backup(time.Minute))
+					_ = c.backup(time.Second) // it only makes a checkpoint due
 					c.stayReady(70*time.Second, correct...)
+					c.must(c.backup(time.Minute))
 					if why := c.rejuvenationBlocker(); strings.Contains(why, "checkpoints") {
 						t.Fatal(why)
 					}
