@@ -53,6 +53,7 @@ type dayTwoResult struct {
 	failed, leader, restores int
 	share                    float64 // of the state that was fetched
 	estimated, tooSlow       bool    // the last replica has shown the time left; has warned
+	stalled                  bool    // it has reported that the cluster executes nothing
 	history                  uint64  // most ordinals whose records r1 has held
 }
 
@@ -337,6 +338,7 @@ func (d *dayTwo) watch() (r dayTwoResult) {
 		}
 		s := d.replicas[d.n-1].Status()
 		r.estimated = r.estimated || s.Transfer.LeftS > 0 && s.Transfer.Stored > 0
+		r.stalled = r.stalled || s.Work.Assess().Condition == prime.HealthStalled
 		for _, warning := range s.Troubles {
 			r.tooSlow = r.tooSlow || warning.Name == health.TransferTooSlow
 		}
