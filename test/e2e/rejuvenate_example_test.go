@@ -97,7 +97,7 @@ func TestExampleScriptFails(t *testing.T) {
 		{"wrong key", "cp r2/replica.key r1; tar -C r1 -cf archive/host-r1/r1-keys.tar .", "", false},
 		{"was not reimaged", "echo '[network]' >>r1/node.toml; tar -C r1 -cf archive/host-r1/r1-keys.tar .", "", false},
 		{"has not rejoined", "", "SITE_PROGRAM=false", true},
-		{"r1 has not rejoined", "", "rejoin_seconds=2", true},
+		{"r1 has not rejoined", "", "export SITE_POLLS=3", true},
 	} {
 		t.Run(test.says, func(t *testing.T) {
 			c := newGroup(t, 1, 0)
