@@ -84,6 +84,10 @@ func diverge(t *testing.T, firstPair *release) *replicas {
 	}
 	for _, id := range c.all {
 		c.ready(id)
+		// A backup is refused while the applications are not attached.
+		wait.Until(t, "the application to attach", func() bool {
+			return strings.Contains(c.running[id].Output(), "application attached")
+		})
 	}
 	c.submit(1, "stamp")
 	backup := spawn(t, append([]string{today.program(t, "prime")}, c.backupArguments()...)...)
@@ -154,6 +158,8 @@ func TestRepairAfterRelease7(t *testing.T) {
 	absent := slices.DeleteFunc(slices.Clone(c.all), func(id int) bool { return slices.Contains(survivors, id) })
 	for _, id := range survivors {
 		c.startTally(today, id, 0)
+		// The change would remove a survivor that does not respond yet.
+		wait.Until(t, "the survivor to respond", func() bool { return c.state(id) != "" })
 	}
 	wait.For(t, func() error {
 		out, err := exec.Command(today.program(t, "prime"), "change", "--dir", c.dir, "--yes", "--operator-key",
