@@ -25,7 +25,7 @@ type backupTakeCmd struct {
 	Dir     string        `required:"" placeholder:"DIR" help:"Cluster directory, or a copy of cluster.toml."`
 	Key     string        `placeholder:"FILE" help:"Private key of a reader. Not needed if any key may read."`
 	Newest  bool          `help:"Use the newest existing checkpoint instead of waiting. Later updates are not included."`
-	Timeout time.Duration `default:"3h" help:"Time limit for the whole backup. Without the flag, it begins again whenever the transfer gains."`
+	Timeout time.Duration `default:"3h" help:"Time limit for the whole backup. Without this flag, the limit applies only to the time without progress."`
 	JSON    bool          `name:"json" help:"Print the result as JSON."`
 	File    string        `arg:"" help:"File to create. It must not exist."`
 }
@@ -46,14 +46,19 @@ Example:
   prime backup take --dir plant-7/cluster.toml --key reader.key --newest monday.backup`
 }
 
+// explicitTimeout returns --timeout if the command line has it. Otherwise it returns 0, so that package manage limits
+// only the time without progress.
+func (c *backupTakeCmd) explicitTimeout(line *kong.Context) time.Duration {
+	if slices.ContainsFunc(line.Path, func(p *kong.Path) bool { return p.Flag != nil && p.Flag.Name == "timeout" }) {
+		return c.Timeout
+	}
+	return 0
+}
+
 // Run takes the backup.
 func (c *backupTakeCmd) Run(g *globals, line *kong.Context) error {
 	if c.Timeout <= 0 {
 		return usageError(errors.New("--timeout: must be a positive duration, such as 30m"))
-	}
-	var timeout time.Duration // the default of package manage, which measures progress
-	if slices.ContainsFunc(line.Path, func(p *kong.Path) bool { return p.Flag != nil && p.Flag.Name == "timeout" }) {
-		timeout = c.Timeout
 	}
 	options := manage.BackupOptions{Newest: c.Newest}
 	if c.Key != "" {
@@ -63,7 +68,7 @@ func (c *backupTakeCmd) Run(g *globals, line *kong.Context) error {
 		}
 		options.Key = key
 	}
-	cluster := manage.Cluster{Dir: c.Dir, Timeout: timeout, Log: g.log,
+	cluster := manage.Cluster{Dir: c.Dir, Timeout: c.explicitTimeout(line), Log: g.log,
 		Progress: func(p manage.Progress) { fmt.Fprintln(g.err, p.Text) }}
 	b, err := cluster.Backup(g.ctx, c.File, options)
 	if err != nil {
