@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
 
@@ -284,15 +285,26 @@ func testEphemeralSurvivors(t *testing.T) {
 	wantExecuted(t, 4, all...)
 }
 
-// reopenAfterReset opens each replica again when it has ended for a reset, until all are in an epoch.
+// reopenAfterReset opens each replica again when it has ended for a reset, until all are in an epoch. The replicas
+// may end in any order, because one may learn of the reset only from peers that were opened again.
 func reopenAfterReset(t *testing.T, all []*resident, epoch uint32, open func(i int)) {
 	t.Helper()
+	behind := make(map[int]bool)
 	for i, r := range all {
 		if r.Status().Epoch < epoch {
-			wantEnded(t, r.Replica, prime.ErrReset)
-			open(i)
+			behind[i] = true
 		}
 	}
+	wait.Until(t, "all replicas have ended for the reset", func() bool {
+		for i, r := range all {
+			if behind[i] && r.Err() != nil {
+				wantEnded(t, r.Replica, prime.ErrReset)
+				open(i)
+				delete(behind, i)
+			}
+		}
+		return len(behind) == 0
+	})
 	reachAll(t, all, epoch)
 }
 

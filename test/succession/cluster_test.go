@@ -4,6 +4,7 @@ package succession
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -166,4 +168,28 @@ func (c cluster) wantCount(conn *client.Client, want uint64) {
 	if next := c.add(conn, 1); next != want+1 {
 		c.t.Errorf("after %d updates, the next one has the count %d", want, next)
 	}
+}
+
+// restartInto restarts ephemeral replicas at once, and waits until they run in an epoch. Like `prime run`, it restarts
+// a replica whenever it stops for a reset. One round of restarts is not enough: if its peers stop before a replica has
+// their resignations, it learns of the reset only after they have returned.
+func (c cluster) restartInto(epoch uint32, ids ...int) {
+	c.t.Helper()
+	for _, id := range ids {
+		c.Kill(id)
+	}
+	for _, id := range ids {
+		c.Restart(id)
+	}
+	wait.For(c.t, func() (unmet error) {
+		for _, id := range ids {
+			if errors.Is(c.Replica(id).Err(), prime.ErrReset) {
+				c.Restart(id)
+			}
+			if s := c.Replica(id).Status(); s.Epoch != epoch || s.State != "running" {
+				unmet = fmt.Errorf("r%d is %s in epoch %d, want running in epoch %d", id, s.State, s.Epoch, epoch)
+			}
+		}
+		return unmet
+	})
 }

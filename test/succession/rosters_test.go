@@ -142,22 +142,7 @@ func TestRostersSurviveResets(t *testing.T) {
 		}
 		up := c.IDs()[first.F:]
 		for epoch := uint32(2); epoch <= 3; epoch++ {
-			for _, id := range up {
-				c.Kill(id)
-			}
-			for _, id := range up {
-				c.Restart(id)
-			}
-			vtime.Elapse(5 * time.Second)
-			for _, id := range up {
-				if err := c.Replica(id).Err(); errors.Is(err, prime.ErrReset) {
-					c.Kill(id)
-					c.Restart(id)
-				}
-			}
-			if vtime.Elapse(5 * time.Second); c.Config().Epoch != epoch {
-				t.Fatalf("epoch %d, want %d", c.Config().Epoch, epoch)
-			}
+			c.restartInto(epoch, up...)
 			c.waitRosters(first, up[0])
 		}
 	}, primetest.WithConfig(func(c *config.Cluster, n *config.Node) {

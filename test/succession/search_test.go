@@ -168,16 +168,10 @@ func TestFollowerNoticesSkippedReset(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		c.add(c.Client(), 5)
 		f, resume := c.pausedFollower()
-		all := c.IDs()                                        // replicas stop once more when a reset begins
-		for _, stopped := range [][]int{{1}, all, all, {2}} { // a rotation, a reset and a rotation
-			for _, id := range stopped {
-				c.Kill(id)
-			}
-			for _, id := range stopped {
-				c.Restart(id)
-			}
-			vtime.Elapse(10 * time.Second)
-		}
+		c.restartInto(2, 1)          // a key rotation
+		c.restartInto(3, c.IDs()...) // a reset
+		c.restartInto(4, 2)          // another key rotation
+		vtime.Elapse(10 * time.Second)
 		resume()
 		if err := f.Barrier(c.limit(time.Minute)); !errors.Is(err, follow.ErrGivenUp) || f.Status().Cluster.Epoch < 4 {
 			t.Errorf("in epoch %d: %v, want ErrGivenUp", f.Status().Cluster.Epoch, err)
