@@ -47,10 +47,18 @@ type ages struct {
 	commits  histogram
 	updates  progress     // of this replica's own requests
 	ordering progress     // of all requests, while own ones wait
+	target   uint64       // the highest ordinal that the peers are known to have executed
 	stable   atomic.Int64 // when a checkpoint became stable last, Unix nanoseconds; 0 if none has since the start
 	clocks   [group.MaxReplicas]peerClock
 	ordered  atomic.Int64 // see Monitor.OrderedTime
 	ahead    atomic.Int64 // the last ordinal's time less the wall clock, in nanoseconds
+}
+
+// sampleOrdering counts the progress of this replica, and that of its peers while it is behind. A Byzantine replica can
+// lower the target by retracting its report, so only a new maximum counts.
+func (a *ages) sampleOrdering(waiting bool, executed, target uint64) {
+	a.target = max(a.target, target)
+	a.ordering.sample(waiting, executed+a.target)
 }
 
 // isStable notes that a checkpoint has become stable just now.

@@ -123,7 +123,7 @@ func (m *Monitor) Tick(h *host.Host, queued int) {
 	paced := s.Paced.Has(group.ID(m.opts.Config.Node.ID)) // a wait for its own rate limit is not a stall
 	waiting := queued+s.Pending > 0 && !paced || own.Held > own.Executed
 	m.ages.updates.sample(waiting, own.Executed)
-	m.ages.ordering.sample(waiting, max(s.Executed, s.Target)) // the peers may progress while this replica is behind
+	m.ages.sampleOrdering(waiting, s.Executed, s.Target)
 }
 
 // Calendar gives the host the wall-clock time, and logs a jump. Call it once a second and after every wait: until the

@@ -47,7 +47,7 @@ type Work struct {
 	QueuedWorkS  float64 `json:"queued_work_s"`  // the part of it that follows the current call
 
 	UpdatesS  float64 `json:"updates_s"`  // accepted updates have waited, and none of them was executed
-	OrderingS float64 `json:"ordering_s"` // accepted updates have waited, and nothing at all was executed
+	OrderingS float64 `json:"ordering_s"` // accepted updates have waited, and neither this replica nor its peers advanced
 	// RoundTripS is the last agreed round-trip time, if it exceeds suspect.floor. The limit on UpdatesS grows with it.
 	RoundTripS float64 `json:"round_trip_s,omitempty"`
 }
