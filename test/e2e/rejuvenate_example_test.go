@@ -1,12 +1,14 @@
 package e2e
 
 import (
+	"bufio"
 	"bytes"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/primebft/prime/internal/crypto/identity/tpm/tpmtest"
@@ -114,4 +116,32 @@ func TestExampleScriptFails(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The scheduler's timeout kills the script's process group while the script waits for the replica.
+func TestKilledExampleScriptLeavesNoKeys(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs sh: make test-all runs it")
+	}
+	t.Parallel()
+	c, temporary := newGroup(t, 1, 0), t.TempDir()
+	cmd := exec.Command("sh", "-c", c.exampleScript())
+	cmd.Env = append(os.Environ(), "PRIME_REPLICA=r1", "PRIME_DIR="+c.folder(1), "PRIME_CONFIG_DIR="+c.dir,
+		"SITE_FAULT=SITE_PROGRAM=true", "TMPDIR="+temporary)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	stderr, err := cmd.StderrPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for lines := bufio.NewScanner(stderr); lines.Scan() && !strings.Contains(lines.Text(), "waiting for r1"); {
+		t.Log(lines.Text())
+	}
+	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // Wait shows whether the script still ran
+	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != -1 {
+		t.Fatalf("the script has ended by itself: %v", err)
+	}
+	c.sh(`test -z "$(` + shell.Command("find", temporary, "-name", "*.key") + `)"`)
 }

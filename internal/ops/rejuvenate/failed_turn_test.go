@@ -2,6 +2,7 @@ package rejuvenate
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -19,6 +20,17 @@ func TestFailedTurnIsRepeatedFirst(t *testing.T) {
 		_ = w.run(Plan{Every: 24 * time.Hour}, time.Hour)
 		if len(w.order) != 2 || w.order[1] != 3 || w.at[1] != membership.RenewalPause {
 			w.t.Errorf("turns %v at %v, want r3 again when it can rotate its key", w.order, w.at)
+		}
+	})
+}
+
+func TestTimeoutEndsAHungCommand(t *testing.T) {
+	inWorld(t, 1, 1, func(w *world) {
+		w.hangs = true
+		err := w.run(Plan{Once: true}, time.Hour)
+		took := time.Since(w.begun) - w.at[0]
+		if err == nil || !strings.Contains(err.Error(), "did not finish within 15m") || took != 15*time.Minute {
+			w.t.Errorf("after %v: %v, want the timeout after 15 minutes", took, err)
 		}
 	})
 }

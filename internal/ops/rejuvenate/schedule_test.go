@@ -28,6 +28,7 @@ type world struct {
 	dir     string
 	away    time.Duration // for how long a replica is that is cleaned
 	fails   map[int]error // what the command says, by replica
+	hangs   bool          // the command runs until its context ends
 	renews  bool          // the command gets replicas new keys
 	order   []int         // who was cleaned
 	at      []time.Duration
@@ -96,8 +97,12 @@ func (w *world) Look(context.Context) (Cluster, error) {
 var errAway = errors.New("connection refused")
 
 // Clean implements World.
-func (w *world) Clean(_ context.Context, r Replica) error {
+func (w *world) Clean(ctx context.Context, r Replica) error {
 	w.order, w.at = append(w.order, r.ID), append(w.at, time.Since(w.begun))
+	if w.hangs {
+		<-ctx.Done()
+		return context.Cause(ctx)
+	}
 	if err := w.fails[r.ID]; err != nil {
 		return err
 	}
