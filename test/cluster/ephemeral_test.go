@@ -285,8 +285,7 @@ func testEphemeralSurvivors(t *testing.T) {
 	wantExecuted(t, 4, all...)
 }
 
-// reopenAfterReset opens each replica again when it has ended for a reset, until all are in an epoch. The replicas
-// may end in any order, because one may learn of the reset only from peers that were opened again.
+// reopenAfterReset is runAfterReset, and requires that each replica of an earlier epoch ends at least once.
 func reopenAfterReset(t *testing.T, all []*resident, epoch uint32, open func(i int)) {
 	t.Helper()
 	behind := make(map[int]bool)
@@ -295,17 +294,31 @@ func reopenAfterReset(t *testing.T, all []*resident, epoch uint32, open func(i i
 			behind[i] = true
 		}
 	}
-	wait.Until(t, "all replicas have ended for the reset", func() bool {
+	runAfterReset(t, all, epoch, func(i int) {
+		delete(behind, i)
+		open(i)
+	})
+	for i := range behind {
+		t.Errorf("%s has entered epoch %d without ErrReset", all[i].name, epoch)
+	}
+}
+
+// runAfterReset reopens replicas after each ErrReset, until all run in an epoch. They may end in any order, because one
+// may learn of the reset only from peers that were opened again.
+func runAfterReset(t *testing.T, all []*resident, epoch uint32, open func(i int)) {
+	t.Helper()
+	wait.Until(t, "all run after the reset", func() bool {
+		arrived := true
 		for i, r := range all {
-			if behind[i] && r.Err() != nil {
+			if r.Err() != nil {
 				wantEnded(t, r.Replica, prime.ErrReset)
 				open(i)
-				delete(behind, i)
 			}
+			s := r.Status()
+			arrived = arrived && s.Epoch == epoch && s.State == "running"
 		}
-		return len(behind) == 0
+		return arrived
 	})
-	reachAll(t, all, epoch)
 }
 
 // wantEnded waits until a replica has ended by itself, and checks its error.

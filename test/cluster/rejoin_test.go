@@ -32,18 +32,7 @@ func restartInto(t *testing.T, epoch uint32, all ...*resident) {
 	for _, r := range all {
 		r.open(t)
 	}
-	wait.Until(t, "all run after the reset", func() bool {
-		arrived := true
-		for _, r := range all {
-			if r.Err() != nil {
-				wantEnded(t, r.Replica, prime.ErrReset)
-				r.open(t)
-			}
-			s := r.Status()
-			arrived = arrived && s.Epoch == epoch && s.State == "running"
-		}
-		return arrived
-	})
+	runAfterReset(t, all, epoch, func(i int) { all[i].open(t) })
 }
 
 // TestPowerLossDuringRejoin halts the key rotation of r4 by making one file unwritable at r2 and r3, or at r3 alone.

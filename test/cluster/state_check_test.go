@@ -180,10 +180,6 @@ func testResetWithEmptyDirectories(t *testing.T) {
 	}
 	e.start(t, 1)
 	e.start(t, 2)
-	wantEnded(t, e.all[0].Replica, prime.ErrReset)
-	wantEnded(t, e.all[3].Replica, prime.ErrReset)
-	e.start(t, 0)
-	e.start(t, 3)
 	reopenAfterReset(t, e.all, 2, func(i int) { e.start(t, i) })
 	submitRounds(t, e.all[1], "after", 1)
 	wantExecuted(t, 1, e.all...)
