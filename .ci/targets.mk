@@ -130,6 +130,8 @@ SWEEP ?= -complete
 sweep: ## Inject a crash or I/O error at each file operation of whole replicas (SWEEP='-stop -fault=eio')
 	CGO_ENABLED=0 $(GO) test -C test/sweep -vet=off -timeout 0 -run '^TestSweep$$' -scenarios=10000 $(SWEEP)
 	$(if $(filter -complete,$(SWEEP)),CGO_ENABLED=0 $(GO) test -C test/sweep -run '^TestConformance$$' -operation=)
+	$(if $(filter -complete,$(SWEEP)),CGO_ENABLED=0 $(GO) test -C cmd/prime-etcd/test/pauses -timeout 0 \
+		-run '^TestRepair$$' -every-write)
 
 database: ## Kill replicas whose application has 1 GiB in bbolt; needs 15 GB of disk
 	PRIME_DATABASE_GIB=1 $(GO) -C test/database test -count=1 -v -timeout 60m .

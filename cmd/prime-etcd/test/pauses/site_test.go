@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/front"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
@@ -44,6 +45,7 @@ type site struct {
 	ctx      context.Context
 	log      *slog.Logger
 	near     *memnet.Network // between frontends and their clients
+	disk     *memfs.FS
 	node     config.Node
 	cluster  config.Cluster
 	manager  manage.Cluster
@@ -89,11 +91,12 @@ func newSiteWith(t *testing.T, roundTrip time.Duration, options ...prime.Option)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	t.Cleanup(cancel)
 	s := &site{t: t, ctx: ctx, log: slog.New(slog.NewTextHandler(t.Output(), nil)), near: memnet.New(),
-		operator: client.NewKey(), manager: manage.Cluster{Dir: root + "/plant"}, options: options}
+		operator: client.NewKey(), manager: manage.Cluster{Dir: root + "/plant"}, options: options,
+		disk: memfs.New(root)}
 	wan := memnet.New()
 	wan.Latency, wan.Unbounded = roundTrip/2, true
 	t.Cleanup(vnet.Use(wan))
-	t.Cleanup(vfs.Mount(root, memfs.New(root)))
+	t.Cleanup(vfs.Mount(root, s.disk))
 	t.Cleanup(func() { <-time.After(time.Minute) }) // lets the last timers expire
 	s.node, _ = config.PresetWAN.NodeFor(4)
 	s.node.Admin.Listen, s.node.Storage.Mode = config.AdminOff, config.StorageDurable
@@ -132,22 +135,32 @@ func (s *site) stopper(stop func()) func() {
 }
 
 // start is prime-etcd replica.
-func (s *site) start(r *replica) {
+func (s *site) start(r *replica) { s.check(s.tryStart(r)) }
+
+// tryStart is start for a replica whose disk may fail.
+func (s *site) tryStart(r *replica) error {
 	cfg, err := prime.LoadConfig(r.dir)
-	s.check(err)
+	if err != nil {
+		return err
+	}
 	log := s.log.With("on", filepath.Base(r.dir))
 	state, err := store.Open(store.Options{Dir: r.storeDir, Keep: true, Cluster: cfg.Cluster.ID, Log: log})
-	s.check(err)
-	running := testcluster.Open(s.t, cfg, func(cfg config.Config) (*prime.Replica, error) {
-		options := []prime.Option{prime.WithLogger(log), prime.WithoutControlSocket()}
-		if r.faulty {
-			return prime.Open(cfg, misspelling{state}, append(options, s.options...)...)
-		}
-		return prime.Open(cfg, state, append(options, s.options...)...)
-	})
+	if err != nil {
+		return err
+	}
+	var application app.Application = state
+	if r.faulty {
+		application = misspelling{state}
+	}
+	options := []prime.Option{prime.WithLogger(log), prime.WithoutControlSocket()}
+	running, err := prime.Open(cfg, application, append(options, s.options...)...)
+	if err != nil {
+		return errors.Join(err, state.Close())
+	}
 	r.Replica, r.stop = running, s.stopper(func() {
 		log.Info("stopped", "error", errors.Join(running.Close(), state.Close()))
 	})
+	return nil
 }
 
 // awaitReplicas waits until all replicas are running, connected to each other, and not behind.
