@@ -1,6 +1,7 @@
 package sweep
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -376,9 +377,12 @@ func (c *cluster) prepare(change manage.Change) (plan manage.Plan) {
 func (c *cluster) followAdvice(change *manage.Change, err error) {
 	for line := range strings.Lines(err.Error()) {
 		if strings.HasPrefix(line, "--from") { // the survivors' states differ
-			change.From = 1
+			change.From = cmp.Or(change.From, 1)
 		}
 		for _, m := range c.members[:2] {
+			if strings.HasPrefix(line, fmt.Sprintf("--absent: r%d lost part or all of the write-ahead log", m.id)) {
+				c.exchangeSurvivor(change, m)
+			}
 			if strings.HasPrefix(line, fmt.Sprint("r", m.id)) && strings.Contains(line, "move the database aside") {
 				m.stop()
 				m.appDisk.Clear()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/manage"
@@ -33,7 +34,11 @@ func repair(c *cluster) {
 	time.Sleep(time.Second)
 	c.prepareForced(manage.Change{From: 1, Absent: []int{3, 4}})
 	c.commit()
-	for _, m := range c.replicas()[2:] {
+	// A former survivor, whose log is damaged, starts last.
+	for _, m := range slices.Concat(c.members[2:4], c.members[:2]) {
+		if m.quit != nil { // it is a survivor
+			continue
+		}
 		m.start()
 		c.retry("the start of an absent replica", func(context.Context) error {
 			if s := m.up(); s == nil || s.replica.Status().Epoch < c.epoch {
@@ -44,4 +49,18 @@ func repair(c *cluster) {
 	}
 	startAll(c.followers()...)
 	c.load(2)
+}
+
+// exchangeSurvivor replaces a survivor whose log is damaged by the absent replica that has the same state.
+func (c *cluster) exchangeSurvivor(change *manage.Change, damaged *machine) {
+	i := slices.Index(change.Absent, damaged.id+2)
+	if i < 0 {
+		return
+	}
+	damaged.stop()
+	c.members[change.Absent[i]-1].start()
+	if change.From == damaged.id {
+		change.From = change.Absent[i]
+	}
+	change.Absent[i] = damaged.id
 }
