@@ -122,9 +122,10 @@ func testPages(t *testing.T) {
 	}
 	makeCheckpoints(t, again.Replica, 4)
 	// One file each for the checkpoint that the log begins with, the stable one, and the next. Each checkpoint may scrub
-	// one page besides.
+	// one page besides. The start pins all checkpoints but the newest for their fetchers, so each needs another file.
+	pinned := int64(len(files) - 1)
 	loads := first.loads.Load() + second.loads.Load()
-	if loads > 3*shelved+20 || second.named.Load() != shelved {
+	if loads > (3+pinned)*shelved+20 || second.named.Load() != shelved {
 		t.Errorf("%d pages were loaded, and the start could skip %d", loads, second.named.Load())
 	}
 }
