@@ -106,25 +106,34 @@ func fill[T any](d *document, dst *T, settings []setting[T], tree map[string]any
 		case key != "" && tables[key] && isTable:
 			for _, k := range slices.Sorted(maps.Keys(inner)) {
 				if path := key + "." + k; !slices.Contains(known, path) {
-					d.unknown(prefix, path, known)
+					d.unknown(prefix, path, inner[k], known)
 				}
 			}
 		case key != "" && tables[key]:
 			d.blame(fault("", fmt.Sprintf("write [%s] on a line of its own", key), "it is a table of settings"), dotted(prefix, key))
 		default:
-			d.unknown(prefix, key, slices.Concat(known, slices.Sorted(maps.Keys(tables))))
+			d.unknown(prefix, key, tree[key], slices.Concat(known, slices.Sorted(maps.Keys(tables))))
 		}
 	}
 }
 
 // unknown records a setting that does not exist.
-func (d *document) unknown(prefix, path string, known []string) {
+func (d *document) unknown(prefix, path string, value any, known []string) {
 	if len(d.problems) >= maxProblems {
 		return
 	}
 	remedy := "remove it"
 	if near := textfile.Nearest(path, known); near != "" {
 		remedy = fmt.Sprintf("did you mean %s?", near)
+	}
+	// Messages and pages name a setting as table.key. Pasted under any table, that line defines a nested table.
+	nested, _ := value.(map[string]any)
+	table := path[strings.LastIndexByte(path, '.')+1:]
+	for _, key := range slices.Sorted(maps.Keys(nested)) {
+		if slices.Contains(known, table+"."+key) {
+			remedy = fmt.Sprintf("write %s under [%s], without the prefix", key, table)
+			break
+		}
 	}
 	d.blame(fault("", remedy, "there is no such setting"), dotted(prefix, path))
 }

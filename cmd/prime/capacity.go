@@ -108,8 +108,8 @@ func (p pacing) rateAdvice(c config.Cluster, u capacity.Uplink) string {
 	case u == 0:
 		return "paced uplinks may allow more throughput; repeat this check with --uplink-mbit"
 	case !p.pacedFor(u):
-		return higher + fmt.Sprintf("set network.uplink_bits = %d at every replica, restart them one at a time, and "+
-			"repeat this check on their directories", u.PacedBits())
+		return higher + fmt.Sprintf("set uplink_bits = %d under [network] at every replica, restart them one at a "+
+			"time, and repeat this check on their directories", u.PacedBits())
 	case len(p.nodes) < len(c.Replicas):
 		return higher + "once the other replicas also run with network.uplink_bits, run " + changeCommand(c, l)
 	}

@@ -42,7 +42,7 @@ func TestCheckRecommendsHigherRatesOnlyWithPacing(t *testing.T) {
 	wantCheck(t, dir, "", "repeat this check with --uplink-mbit", change)
 	wantCheck(t, dir, flag, "116.6 KiB/s, or 327 updates/s of 300 bytes (estimate)", "bound holds")
 	for id := 1; id <= 4; id++ {
-		wantCheck(t, dir, flag, "set network.uplink_bits = 9500000 at every replica", change)
+		wantCheck(t, dir, flag, "set uplink_bits = 9500000 under [network] at every replica", change)
 		setNetwork(t, dir, id, "uplink_bits = 9500000")
 	}
 	wantCheck(t, dir, flag, change, "the other replicas")

@@ -17,7 +17,7 @@ import (
 func (f clusterFlags) warnUnpaced(w io.Writer) {
 	if u, _ := f.uplink(); u != 0 && f.Rules != nil {
 		fmt.Fprintf(w, "warning: with --rules, node.toml does not pace the uplink, so that older releases can read it; "+
-			"at replicas of 1.7.0 or later, set network.uplink_bits = %d\n", u.PacedBits())
+			"at replicas of 1.7.0 or later, set uplink_bits = %d under [network]\n", u.PacedBits())
 	}
 }
 
@@ -109,7 +109,7 @@ func (p pacing) advise(w io.Writer, c config.Cluster, u capacity.Uplink) {
 func pacingAdvice(c config.Cluster, u capacity.Uplink, node config.Node) string {
 	n, set := node.Network, "set network.uplink_bits to 95 % of the uplink"
 	if u != 0 {
-		set = fmt.Sprintf("set network.uplink_bits = %d", u.PacedBits())
+		set = fmt.Sprintf("set uplink_bits = %d under [network]", u.PacedBits())
 	}
 	needed := cmp.Or(u, capacity.Sufficient(c))
 	switch lower := capacity.UnpacedRate(c, n); {
