@@ -34,7 +34,7 @@ type resolver struct {
 type peerName struct {
 	host  string
 	stale chan struct{} // has a token if the addresses may have changed
-	addrs []netip.Addr  // from the last lookup that succeeded
+	addrs []netip.Addr  // from the last lookup that succeeded, also in an earlier epoch
 }
 
 // hurry has all names resolved soon. It does not block.
@@ -56,10 +56,10 @@ func (m *Mesh) watchAddresses() {
 		if addr, err := netip.ParseAddr(host); err == nil {
 			r.fixed[addr.Unmap().WithZone("")]++
 		} else {
-			r.names = append(r.names, &peerName{host: host, stale: make(chan struct{}, 1)})
+			r.names = append(r.names, &peerName{host: host, stale: make(chan struct{}, 1), addrs: address.Last(host)})
 		}
 	}
-	m.gate.configure(r.fixed, m.o.Network.HandshakeRate)
+	m.admitAddresses()
 	for _, n := range r.names { // one goroutine each: a slow lookup must not delay the other peers
 		m.wg.Go(func() { m.resolveLoop(n) })
 	}
@@ -91,10 +91,15 @@ func (m *Mesh) resolve(n *peerName) {
 			slog.String("cause", throttle.Clip(err.Error())))
 		return
 	}
-	r := &m.resolver
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	m.resolver.mu.Lock()
+	defer m.resolver.mu.Unlock()
 	n.addrs = addrs
+	m.admitAddresses()
+}
+
+// admitAddresses gives the gate the addresses of all peers. Once the lookups have started, it needs resolver.mu.
+func (m *Mesh) admitAddresses() {
+	r := &m.resolver
 	all := maps.Clone(r.fixed)
 	for _, name := range r.names {
 		for _, addr := range name.addrs {

@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/transport/internal/identity"
 )
@@ -105,11 +106,18 @@ func (a *attachment) run() {
 	}
 }
 
+func (a *attachment) dial(ctx context.Context) (net.Conn, error) {
+	if a.Network == "tcp" {
+		return address.Dial(ctx, a.Address)
+	}
+	return vnet.Dial(ctx, nil, a.Network, a.Address)
+}
+
 // attach connects and speaks with the node until that fails.
 func (a *attachment) attach() error {
 	ctx, cancel := context.WithTimeout(a.ctx, handshakeTime)
 	defer cancel()
-	raw, err := vnet.Dial(ctx, nil, a.Network, a.Address)
+	raw, err := a.dial(ctx)
 	if err != nil {
 		return err
 	}

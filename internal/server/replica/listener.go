@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/vnet"
 )
 
@@ -19,12 +20,12 @@ type sharedListener struct {
 	admits  *admission
 }
 
-func openShared(address string, admits *admission) (*sharedListener, error) {
-	l, err := vnet.Listen("tcp", address)
+func openShared(at string, admits *admission) (*sharedListener, error) {
+	l, err := address.Listen(at)
 	if err != nil {
 		return nil, err
 	}
-	return &sharedListener{Listener: l, address: address, admits: admits}, nil
+	return &sharedListener{Listener: l, address: at, admits: admits}, nil
 }
 
 // lease gives the socket to whoever takes its connections next, and with it the one at the former address.

@@ -42,9 +42,9 @@ func Dial(ctx context.Context, to string) (net.Conn, error) {
 }
 
 func dialer(from net.Addr) dialFunc {
-	return func(ctx context.Context, network, to string) (net.Conn, error) {
+	return byName(func(ctx context.Context, network, to string) (net.Conn, error) {
 		return vnet.Dial(ctx, &net.Dialer{LocalAddr: from, Control: fit}, network, to)
-	}
+	})
 }
 
 // fit makes the packets of a connection small if the way to a machine may drop large ones. Those that come back are no

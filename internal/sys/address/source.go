@@ -7,8 +7,6 @@ import (
 	"net/netip"
 	"syscall"
 	"time"
-
-	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // Source is how a replica's peers know the machine from which it connects. A machine may have several addresses, and
@@ -31,9 +29,11 @@ func (s *Source) Addresses(ctx context.Context) []netip.Addr {
 		defer cancel()
 		lookup := s.Lookup
 		if lookup == nil {
-			lookup = vnet.LookupNetIP
+			lookup = Lookup
 		}
-		all, _ = lookup(ctx, "ip", s.Host)
+		if all, _ = lookup(ctx, "ip", s.Host); len(all) == 0 {
+			all = Last(s.Host)
+		}
 	}
 	var usable []netip.Addr
 	for _, a := range all {

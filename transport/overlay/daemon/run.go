@@ -12,10 +12,10 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/unixsock"
 	"github.com/primebft/prime/internal/sys/vfs"
-	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/transport/overlay"
 )
 
@@ -120,9 +120,9 @@ func (o *Options) start(made *overlay.NodeOptions) (*overlay.Node, error) {
 			return nil, err
 		}
 	}
-	if made.Attach, err = vnet.Listen("tcp", at); err != nil {
-		return nil, fmt.Errorf("cannot listen for replicas on %s: %w; stop the process that uses the address, or choose "+
-			"another one", at, err)
+	if made.Attach, err = address.Listen(at); err != nil {
+		return nil, fmt.Errorf("cannot listen for replicas on %s: %w; %s, or choose another one", at, err,
+			address.ListenRemedy(err))
 	}
 	n, err := overlay.NewNode(*made)
 	if err != nil {
