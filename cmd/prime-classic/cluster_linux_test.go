@@ -9,7 +9,11 @@ import (
 	"syscall"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/sys/ports"
 )
 
@@ -73,4 +77,26 @@ func TestClassicCluster(t *testing.T) {
 		p.Signal(syscall.SIGTERM)
 		succeeds(p, "")
 	}
+}
+
+// The daemon explains its settings before it starts the replica. A log that is already full must not stop it there.
+func TestDaemonStartsWithBlockedLog(t *testing.T) {
+	in := newInstallation(t)
+	in.succeeds(in.start("gen_keys"), "f=1, k=0")
+	unread, full, err := os.Pipe()
+	in.must(err)
+	defer unread.Close()
+	defer full.Close()
+	size, err := unix.FcntlInt(full.Fd(), unix.F_GETPIPE_SZ, 0)
+	in.must(err)
+	_, err = full.Write(make([]byte, size))
+	in.must(err)
+	daemon := exec.Command(in.program, "prime", "-i", "1", "--sockets", ".", "--admin", "off")
+	daemon.Dir, daemon.Stderr = in.dir, full
+	in.must(daemon.Start())
+	defer func() { _, _ = daemon.Process.Kill(), daemon.Wait() }()
+	wait.Until(t, "the replica has a control socket", func() bool {
+		_, err := os.Stat(filepath.Join(in.dir, replicaDir(1), control.SocketName))
+		return err == nil
+	})
 }

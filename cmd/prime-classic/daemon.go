@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/classic"
@@ -63,21 +64,23 @@ func (c *daemonCmd) Run(on *commandline.Invocation) error {
 	if _, err := os.Stat(flags.Dir); errors.Is(err, fs.ErrNotExist) {
 		return usagef("%s does not exist; run ./gen_keys on one machine, and copy that directory from there", flags.Dir)
 	}
-	first, err := applyAddresses(on.Err, flags.Dir, hosts)
+	notes := new(strings.Builder)
+	first, err := applyAddresses(notes, flags.Dir, hosts)
 	if err != nil {
+		fmt.Fprint(on.Err, notes)
 		return err
 	}
 	if first.Epoch == 1 {
 		_, _ = applyAddresses(io.Discard, clusterDir, hosts) // the operator's copy exists on at most one machine
 	}
-	warnInsecure(on.Err, first)
+	warnInsecure(notes, first)
 	d := readDefs("")
-	explainDefs(on.Err, d, first)
-	c.locate(on.Err, d, *c.GlobalID)
-	attack := c.attack(on.Err, d, c.ID, first.F)
-	explainSpines(on.Err)
+	explainDefs(notes, d, first)
+	c.locate(notes, d, *c.GlobalID)
+	attack := c.attack(notes, d, c.ID, first.F)
+	explainSpines(notes)
 	check := func(cfg config.Config) error { return checkConfig(cfg, first, c.ID) }
-	return running.Replica(on, flags, running.Program{Check: check, Open: c.open, Attack: attack})
+	return running.Replica(on, flags, running.Program{Check: check, Open: c.open, Attack: attack, Notes: notes.String()})
 }
 
 func warnInsecure(to io.Writer, c config.Cluster) {

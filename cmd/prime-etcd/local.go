@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/config"
@@ -41,8 +42,10 @@ func (c *localCmd) Run(on *commandline.Invocation) error {
 	if err := checkAddress("--listen", c.Listen); err != nil {
 		return err
 	}
-	running.HandleHangup(on.Err, on.Log)
-	running.LimitMemory(on.Err, on.Log)
+	return running.Unattended(on, func(on *commandline.Invocation, _ func() []prime.Trouble) error { return c.run(on) })
+}
+
+func (c *localCmd) run(on *commandline.Invocation) error {
 	made, err := c.cluster(on)
 	if err != nil {
 		return err

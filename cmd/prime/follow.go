@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/running"
@@ -57,7 +58,16 @@ type followed struct {
 }
 
 // Run follows.
-func (c *followCmd) Run(g *globals) error {
+func (c *followCmd) Run(on *commandline.Invocation) error {
+	if c.Once {
+		return c.run(globalsOf(on))
+	}
+	return running.Unattended(on, func(on *commandline.Invocation, _ func() []prime.Trouble) error {
+		return c.run(globalsOf(on))
+	})
+}
+
+func (c *followCmd) run(g *globals) error {
 	switch {
 	case c.App == "socket" && c.Dir == "":
 		return usageError(errors.New("--dir: required with --app socket, as the directory for app.sock"))
@@ -69,10 +79,6 @@ func (c *followCmd) Run(g *globals) error {
 	cfg, err := follow.Load(c.Cluster, c.Key)
 	if err != nil {
 		return err
-	}
-	if !c.Once {
-		running.HandleHangup(g.err, g.log)
-		running.LimitMemory(g.err, g.log)
 	}
 	defer notifyBrokenPipe()()
 	cfg.Dir, cfg.DataDir, cfg.Log, cfg.Stateless = c.Dir, c.DataDir, g.log, c.App == "none"

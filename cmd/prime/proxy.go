@@ -48,12 +48,11 @@ func (c *proxyCmd) Run(on *commandline.Invocation) error {
 	if err != nil {
 		return err
 	}
-	cfg.Home, err = c.homeIn(&cfg, on.Log)
-	if err != nil {
-		return err
-	}
 	return running.Unattended(on, func(on *commandline.Invocation, _ func() []prime.Trouble) error {
 		c.Log = on.Log
+		if cfg.Home, err = c.homeIn(&cfg, on.Log); err != nil {
+			return err
+		}
 		listener, token, err := c.Open()
 		if err != nil {
 			return err

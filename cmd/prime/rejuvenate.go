@@ -1,21 +1,25 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"text/tabwriter"
 	"time"
 
+	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/ops/rejuvenate"
+	"github.com/primebft/prime/internal/sys/logqueue"
 )
 
 // rejuvenateCmd is prime rejuvenate.
@@ -46,15 +50,42 @@ Examples:
 }
 
 // Run cleans.
-func (c *rejuvenateCmd) Run(g *globals) error {
+func (c *rejuvenateCmd) Run(on *commandline.Invocation) error {
 	if err := c.check(); err != nil {
 		return usageError(err)
 	}
+	if c.DryRun {
+		return c.run(globalsOf(on))
+	}
+	return running.Unattended(on, func(on *commandline.Invocation, _ func() []prime.Trouble) error {
+		events := logqueue.New(eventOutput{on.Out, on.Err, c.JSON}) // the events are the scheduler's log
+		defer events.Close()
+		g := globalsOf(on)
+		g.out = events
+		return c.run(g)
+	})
+}
+
+// eventOutput keeps the queue's notice of dropped lines out of a stream of JSON objects.
+type eventOutput struct {
+	events, notices io.Writer
+	json            bool
+}
+
+// Write implements io.Writer.
+func (o eventOutput) Write(line []byte) (int, error) {
+	if o.json && bytes.HasPrefix(line, []byte("time=")) {
+		return o.notices.Write(line)
+	}
+	return o.events.Write(line)
+}
+
+func (c *rejuvenateCmd) run(g *globals) error {
 	w, err := rejuvenate.LoadFleet(c.Dir)
 	if err != nil {
 		return err
 	}
-	w.Script = (&turnScript{command: c.Command, dir: w.Dir(), output: g.err}).run
+	w.Script = (&turnScript{command: c.Command, dir: w.Dir(), output: g.err, grace: commandGrace}).run
 	w.Warn = func(text string) { fmt.Fprintln(g.err, "warning:", text) }
 	if c.DryRun {
 		return c.look(g, w)
@@ -68,8 +99,6 @@ func (c *rejuvenateCmd) Run(g *globals) error {
 		return err
 	}
 	defer memory.Close()
-	running.HandleHangup(g.err, g.log)
-	running.LimitMemory(g.err, g.log)
 	if _, err := w.Look(g.ctx); commandline.IsUsageError(err) {
 		return err
 	}

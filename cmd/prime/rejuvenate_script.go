@@ -22,7 +22,11 @@ type turnScript struct {
 	command string
 	dir     string // of the operator's cluster.toml
 	output  io.Writer
+	grace   time.Duration // between SIGTERM and SIGKILL
 }
+
+// commandGrace is how long a command may take to clean up after SIGTERM.
+const commandGrace = 5 * time.Second
 
 // commandEnds is how long a command's output is read after its end: what it has started may go on writing.
 const commandEnds = time.Second
@@ -37,15 +41,27 @@ func (s *turnScript) run(ctx context.Context, r rejuvenate.Replica) error {
 	host, _, _ := net.SplitHostPort(r.PeerAddress)
 	cmd.Env = append(os.Environ(), fmt.Sprintf("PRIME_REPLICA=r%d", r.ID), "PRIME_HOST="+host,
 		"PRIME_DIR="+s.folder(r.Replica), "PRIME_CONFIG_DIR="+current)
-	cmd.Stdout, cmd.Stderr = s.output, s.output
-	cmd.WaitDelay = commandEnds
-	// It has a process group of its own: an interrupt at the terminal does not leave a machine half cleaned,
-	// and what the command has started ends with it if it takes too long.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	err = cmd.Run()
-	if errors.Is(err, exec.ErrWaitDelay) {
+	guard, err := startGuard(s.output, s.grace)
+	if err != nil {
+		return err
+	}
+	defer guard.release()
+	cmd.Stdout, cmd.Stderr = guard.output, guard.output
+	// In its own session, the command and its children can be ended together, an interrupt at the terminal does not
+	// leave a machine half cleaned, and a password prompt fails at once instead of waiting in the background.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	watched := make(chan struct{})
+	cmd.Cancel = func() error {
+		<-watched
+		guard.end(cmd.Process.Pid)
 		return nil
+	}
+	if err = cmd.Start(); err == nil {
+		guard.watch(cmd.Process.Pid)
+		close(watched)
+		err = cmd.Wait()
+	} else {
+		_ = guard.control.Close()
 	}
 	switch {
 	case err != nil && ctx.Err() != nil:

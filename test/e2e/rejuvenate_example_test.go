@@ -87,6 +87,10 @@ func TestExampleScriptFails(t *testing.T) {
 		t.Skip("needs sh: make test-all runs it")
 	}
 	t.Parallel()
+	edited := func(setting string) string {
+		key, _, _ := strings.Cut(setting, " ")
+		return `sed -i -E 's/^#?` + key + ` = .*/` + setting + `/' r1/node.toml; tar -C r1 -cf archive/host-r1/r1-keys.tar .`
+	}
 	for _, test := range []struct {
 		says, before, afterReimage string
 		reimaged                   bool
@@ -98,6 +102,11 @@ func TestExampleScriptFails(t *testing.T) {
 		{"still contains files", "truncate -s 129M r1/epochs", `cp -R "$old.$$" "$old"`, true},
 		{"wrong key", "cp r2/replica.key r1; tar -C r1 -cf archive/host-r1/r1-keys.tar .", "", false},
 		{"was not reimaged", "echo '[network]' >>r1/node.toml; tar -C r1 -cf archive/host-r1/r1-keys.tar .", "", false},
+		{"cannot load the files", "echo junk >operators.toml", "", false},
+		{"has the key of r2, not of r1", "cp archive/host-r2/r2-keys.tar archive/host-r1/r1-keys.tar", "", false},
+		{"cannot run the app.kind", edited(`kind = "classic"`), "", false},
+		{"node.toml needs topology.toml", edited(`overlay = "topology.toml"`), "", false},
+		{"cannot write", "ln -s missing/file archive/host-r1/used-host-keys", "", false},
 		{"has not rejoined", "", "SITE_PROGRAM=false", true},
 		{"r1 has not rejoined", "", "export SITE_POLLS=3", true},
 	} {
@@ -118,30 +127,58 @@ func TestExampleScriptFails(t *testing.T) {
 	}
 }
 
-// The scheduler's timeout kills the script's process group while the script waits for the replica.
+// The script's process group gets a signal during the reimaging, or while the script waits for the replica. SIGTERM
+// leaves no file at all.
 func TestKilledExampleScriptLeavesNoKeys(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs sh: make test-all runs it")
 	}
 	t.Parallel()
-	c, temporary := newGroup(t, 1, 0), t.TempDir()
+	const hangs = "(echo waiting for r1 >&2; exec sleep 600)"
+	for _, test := range []struct {
+		signal       syscall.Signal
+		afterReimage string
+	}{{syscall.SIGKILL, "SITE_PROGRAM=true"}, {syscall.SIGKILL, hangs}, {syscall.SIGTERM, hangs}} {
+		c, temporary := newGroup(t, 1, 0), t.TempDir()
+		cmd := exec.Command("sh", "-c", "exec "+c.exampleScript())
+		cmd.Env = append(os.Environ(), "PRIME_REPLICA=r1", "PRIME_DIR="+c.folder(1), "PRIME_CONFIG_DIR="+c.dir,
+			"SITE_FAULT="+test.afterReimage, "TMPDIR="+temporary)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+		stderr, err := cmd.StderrPipe()
+		if err == nil {
+			err = cmd.Start()
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		lines := bufio.NewScanner(stderr)
+		for lines.Scan() && !strings.Contains(lines.Text(), "waiting for r1") {
+			t.Log(lines.Text())
+		}
+		_ = syscall.Kill(-cmd.Process.Pid, test.signal)
+		if err := cmd.Wait(); !strings.Contains(lines.Text(), "waiting for r1") {
+			t.Fatalf("the script has ended by itself: %v", err)
+		}
+		if left, _ := os.ReadDir(temporary); test.signal == syscall.SIGTERM && len(left) > 0 {
+			t.Errorf("SIGTERM leaves %v", left)
+		}
+		c.sh(`test -z "$(` + shell.Command("grep", "-rl", "PRIVATE KEY", temporary) + `)"; grep -q "PRIVATE KEY" r2/*.key`)
+	}
+}
+
+// Operators edit used-host-keys by hand, and the script must still find its last key, and append the next one.
+func TestExampleScriptReadsEditedHostKeys(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs sh: make test-all runs it")
+	}
+	t.Parallel()
+	c := newGroup(t, 1, 0)
 	cmd := exec.Command("sh", "-c", c.exampleScript())
+	c.sh(`printf 'a b' >archive/host-r1/used-host-keys; printf 'c d\n \n\n' >archive/host-r2/used-host-keys`)
 	cmd.Env = append(os.Environ(), "PRIME_REPLICA=r1", "PRIME_DIR="+c.folder(1), "PRIME_CONFIG_DIR="+c.dir,
-		"SITE_FAULT=SITE_PROGRAM=true", "TMPDIR="+temporary)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	stderr, err := cmd.StderrPipe()
-	if err == nil {
-		err = cmd.Start()
+		`SITE_FAULT=SITE_PROGRAM=false; echo e f >"$2"; cp "$work/known-host-r2" "$data"`)
+	if out, _ := cmd.CombinedOutput(); !bytes.Contains(out, []byte("has not rejoined")) {
+		t.Fatalf("%s", out)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	for lines := bufio.NewScanner(stderr); lines.Scan() && !strings.Contains(lines.Text(), "waiting for r1"); {
-		t.Log(lines.Text())
-	}
-	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // Wait shows whether the script still ran
-	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != -1 {
-		t.Fatalf("the script has ended by itself: %v", err)
-	}
-	c.sh(`test -z "$(` + shell.Command("find", temporary, "-name", "*.key") + `)"`)
+	c.sh(`grep -x 'replica c d' known-host-r2; printf 'a b\ne f\n' | cmp - archive/host-r1/used-host-keys`)
 }

@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// HandleHangup makes SIGHUP reopen standard error, if that is a file, instead of ending the process. If the process
+// handleHangup makes SIGHUP reopen standard error, if that is a file, instead of ending the process. If the process
 // logs to a terminal and that terminal is gone, it stops as for SIGTERM, unless it runs under nohup.
-func HandleHangup(errOut io.Writer, log *slog.Logger) {
+func handleHangup(errOut io.Writer, log *slog.Logger) {
 	if errOut != os.Stderr { // a test shares the process
 		return
 	}

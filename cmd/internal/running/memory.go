@@ -15,9 +15,9 @@ import (
 // memoryPoll is how often the cgroup's limit is read. Operators can change it while the process runs.
 const memoryPoll = 30 * time.Second
 
-// LimitMemory keeps Go's soft memory limit below the cgroup's until the process ends, unless GOMEMLIMIT is set.
+// limitMemory keeps Go's soft memory limit below the cgroup's until the process ends, unless GOMEMLIMIT is set.
 // Otherwise the heap could grow to twice its live size, and the kernel would kill a process whose data fit.
-func LimitMemory(errOut io.Writer, log *slog.Logger) {
+func limitMemory(errOut io.Writer, log *slog.Logger) {
 	if errOut != os.Stderr || os.Getenv("GOMEMLIMIT") != "" { // with another writer, a test shares the process
 		return
 	}

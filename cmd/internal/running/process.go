@@ -33,8 +33,8 @@ func Unattended(on *commandline.Invocation,
 	queue := logqueue.New(to)
 	defer func() { _ = queue.Close() }() // nobody is left to be told
 	return on.ErrorsTo(queue, func(on *commandline.Invocation) error {
-		HandleHangup(errOut, on.Log)
-		LimitMemory(errOut, on.Log)
+		handleHangup(errOut, on.Log)
+		limitMemory(errOut, on.Log)
 		lacks := health.New(on.Log)
 		queue.Tell(lacks)
 		return serve(on, lacks.All)

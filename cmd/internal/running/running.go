@@ -42,6 +42,8 @@ type Program struct {
 	Open func(config.Config, *slog.Logger) (Application, error)
 	// Attack makes the replica faulty, unless it is zero.
 	Attack Attack
+	// Notes are the first lines of the log. The program must not write them itself, because that can block.
+	Notes string
 }
 
 // Attack has the fields of attack.Timed, which the minimal build does not link.
@@ -95,6 +97,9 @@ func Replica(on *commandline.Invocation, f Flags, p Program) error {
 	c := &runner{Flags: f, program: p, ownProcess: ownProcess(on)}
 	return Unattended(on, func(on *commandline.Invocation, known func() []prime.Trouble) error {
 		c.known = known
+		if p.Notes != "" {
+			fmt.Fprint(on.Err, p.Notes)
+		}
 		return markRemoval(c.withDeadline(on.Context, func() error { return c.start(on) }))
 	})
 }
