@@ -109,6 +109,7 @@ func TestExampleScriptFails(t *testing.T) {
 		{"cannot write", "ln -s missing/file archive/host-r1/used-host-keys", "", false},
 		{"has not rejoined", "", "SITE_PROGRAM=false", true},
 		{"r1 has not rejoined", "", "export SITE_POLLS=3", true},
+		{"journalctl -u prime-etcd-replica@r1", edited(`kind = "etcd"`), "SITE_PROGRAM=false", true},
 	} {
 		t.Run(test.says, func(t *testing.T) {
 			c := newGroup(t, 1, 0)
