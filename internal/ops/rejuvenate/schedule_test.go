@@ -293,4 +293,11 @@ func TestMemory(t *testing.T) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
+	huge := fmt.Sprintf(`{"cluster": %q%s}`, m.Cluster, strings.Repeat(" ", maxMemoryFile))
+	if err := os.WriteFile(filepath.Join(dir, Folder, memoryFile), []byte(huge), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Read(dir, cluster); err == nil || !strings.Contains(err.Error(), "remove it") {
+		t.Errorf("a file above the limit: %v", err)
+	}
 }
