@@ -225,6 +225,18 @@ func TestOversizedGreeting(t *testing.T) {
 	r2.log.says(t, "refused a handshake", errTooMuch.Error())
 }
 
+func TestCallerThatHangsUpIsNoWarning(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 2)
+	r2 := c.run(t, 2, nil)
+	conn, err := net.Dial("tcp", c.peers[1].Address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = conn.Close()
+	r2.log.says(t, "level=INFO", "closed its connection during the handshake")
+}
+
 // TestSlowGreeting: a handshake that does not end is cut off.
 func TestSlowGreeting(t *testing.T) {
 	t.Parallel()

@@ -11,6 +11,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/primebft/prime/internal/sys/preauth"
 	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/transport"
@@ -190,7 +191,11 @@ func (m *Mesh) refuse(peer int, v *visitor, err error) {
 		peer = v.peer
 	}
 	if peer == 0 {
-		m.warn(0, "refused a handshake from a peer's address", address, cause)
+		level, text := slog.LevelWarn, "refused a handshake from a peer's address"
+		if preauth.HungUp(err) {
+			level, text = slog.LevelInfo, "a caller at a peer's address closed its connection during the handshake"
+		}
+		m.log.Say(level, 0, text, address, cause)
 		return
 	}
 	m.peers[peer].refused.Add(1)

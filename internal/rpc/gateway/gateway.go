@@ -329,7 +329,11 @@ func (g *Gateway) serve(raw net.Conn) {
 	<-g.slots
 	if err != nil {
 		g.stats.refused.Add(1)
-		g.log.Warn("client connection refused", slog.Any("address", raw.RemoteAddr()), cause(err))
+		level, text := slog.LevelWarn, "client connection refused"
+		if preauth.HungUp(err) {
+			level, text = slog.LevelInfo, "a client closed its connection during the handshake"
+		}
+		g.log.Say(level, 0, text, slog.Any("address", raw.RemoteAddr()), cause(err))
 		return
 	}
 	if s.operator() {

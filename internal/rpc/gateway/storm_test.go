@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"bytes"
 	"log/slog"
 	"sync/atomic"
 	"testing"
@@ -46,9 +47,13 @@ func testAllComeBackTogether(t *testing.T) {
 }
 
 // lines counts what a logger writes.
-type lines struct{ atomic.Int64 }
+type lines struct {
+	atomic.Int64
+	warnings atomic.Int64
+}
 
 func (l *lines) Write(b []byte) (int, error) {
+	l.warnings.Add(int64(bytes.Count(b, []byte("level=WARN"))))
 	l.Add(1)
 	return len(b), nil
 }
@@ -66,7 +71,7 @@ func testHealthChecks(t *testing.T) {
 		knock(t, c.Replicas[0], "checker").conn.NetConn().Close()
 	}
 	wait.Until(t, "all are refused", func() bool { return c.Replicas[0].Stats().Refused == checks })
-	if n := said.Load(); n < 1 || n > checks/10 {
-		t.Errorf("%d lines about %d checks", n, checks)
+	if n := said.Load(); n < 1 || n > checks/10 || said.warnings.Load() > 0 {
+		t.Errorf("%d lines and %d warnings about %d checks", n, said.warnings.Load(), checks)
 	}
 }
