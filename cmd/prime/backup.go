@@ -27,7 +27,7 @@ type backupTakeCmd struct {
 	Newest  bool          `help:"Use the newest existing checkpoint instead of waiting. Later updates are not included."`
 	Timeout time.Duration `default:"3h" help:"Time limit for the whole backup. Without this flag, the limit applies only to the time without progress."`
 	JSON    bool          `name:"json" help:"Print the result as JSON."`
-	File    string        `arg:"" help:"File to create. It must not exist."`
+	File    string        `arg:"" help:"File to create. It must not exist. - is a file name, not standard output."`
 }
 
 // Help is shown below the flags.

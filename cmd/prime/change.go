@@ -54,7 +54,7 @@ type changeMakeCmd struct {
 	OperatorKey    string        `placeholder:"FILE" help:"Your operator private key."`
 	Out            string        `placeholder:"FILE" help:"Write the signed change to a new file for other operators, instead of submitting it."`
 	Valid          time.Duration `help:"How long the signed change stays valid. Default: 15m, or 72h with --out."`
-	Timeout        time.Duration `default:"10m" help:"How long to wait for the next epoch to start."`
+	Timeout        time.Duration `default:"10m" help:"How long to wait for the next epoch to start. Collecting the votes, and finding out why a change failed, take extra time."`
 	DryRun         bool          `help:"Show what would change, without changing anything."`
 	Survivors      bool          `help:"Force a reconfiguration with the surviving replicas after permanent quorum loss."`
 	From           string        `placeholder:"rN" help:"With --survivors: continue from this replica's state, even if too few others confirm it."`

@@ -278,3 +278,13 @@ func TestVersion(t *testing.T) {
 		t.Error(text)
 	}
 }
+
+func TestLongFlagWithOneDash(t *testing.T) {
+	t.Parallel()
+	for line, want := range map[string]string{"status -dir demo": "write --dir", "backup -dir=demo file": "write --dir",
+		"status -x": "unknown flag -x,", "status --dri demo": "unknown flag --dri"} {
+		if r := command(strings.Fields(line)...); r.code != exitUsage || !strings.Contains(r.err, want) {
+			t.Errorf("%s: exit %d: %s", line, r.code, r.err)
+		}
+	}
+}

@@ -242,7 +242,7 @@ func printApplication(row func(name, format string, args ...any), s *prime.Statu
 func printStatus(out io.Writer, s *prime.Status) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	row := func(name, format string, args ...any) { fmt.Fprintf(w, "%s\t%s\n", name, fmt.Sprintf(format, args...)) }
-	row("replica", "r%d, %s, up %s%s", s.Replica, s.State,
+	row("replica", "r%d, %s, up %s in this epoch%s", s.Replica, s.State,
 		time.Duration(s.UptimeS*float64(time.Second)).Round(time.Second), running.ExcludedText(s))
 	if h := &s.Health; h.Condition != "" { // earlier releases do not report it
 		row("health", "%s; %s", h.Condition, monitor.MayFailText(h.MayFail))

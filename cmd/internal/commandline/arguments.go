@@ -1,6 +1,7 @@
 package commandline
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -29,4 +30,24 @@ func gatherArguments(parser *kong.Kong, args []string) []string {
 		args = slices.Concat(args[:end], args[stray:stray+1], args[end:stray], args[stray+1:])
 	}
 	return args
+}
+
+// explainSingleDash replaces the error for a long flag with one dash, which the parser reads as several short flags.
+func explainSingleDash(parser *kong.Kong, args []string, err error) error {
+	if !strings.HasPrefix(err.Error(), "unknown flag -") || strings.HasPrefix(err.Error(), "unknown flag --") {
+		return err
+	}
+	long := map[string]bool{}
+	_ = kong.Visit(parser.Model, func(node kong.Visitable, next kong.Next) error {
+		if f, ok := node.(*kong.Flag); ok && len(f.Name) > 1 {
+			long["-"+f.Name] = true
+		}
+		return next(nil)
+	})
+	for _, arg := range args {
+		if name, _, _ := strings.Cut(arg, "="); long[name] {
+			return fmt.Errorf("unknown flag %s; write -%[1]s, with two dashes", name)
+		}
+	}
+	return err
 }

@@ -73,7 +73,7 @@ func (on *Invocation) Run(commands any, args []string, others ...any) int {
 	}
 	if err != nil {
 		fmt.Fprintf(on.Err, "%s: %v\n%[1]s: see %[1]s --help, or %[1]s COMMAND --help for an example\n",
-			on.Program.Name, err)
+			on.Program.Name, explainSingleDash(parser, args, err))
 		return ExitUsage
 	}
 	return on.report(command.Run(others...))

@@ -128,7 +128,7 @@ func (s *runState) failStorage(cause error) {
 	}
 	err := fmt.Errorf("%w: %w", ErrStorage, cause)
 	s.fail(failure{err, err.Error()}, "the write-ahead log cannot be used, so this replica is stopping rather than lose "+
-		"track of what it signs; the other replicas continue without it. "+remedy, "error", cause)
+		"track of what it signs. "+remedy, "error", cause)
 }
 
 // failApplication stops the node because its application broke its contract, or its database failed.

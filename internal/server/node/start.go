@@ -251,8 +251,8 @@ func (l *loop) fetchState() (phase, error) {
 func (l *loop) finish(panicked any, clean bool) {
 	if panicked != nil {
 		what := fmt.Sprint(panicked)
-		l.state.fail(crash(what), "internal error: this replica is stopping, and the other replicas continue without it; "+
-			"please report this bug", "what", what, "last_input", describeInput(l.current),
+		l.state.fail(crash(what), "internal error: this replica is stopping; please report this bug",
+			"what", what, "last_input", describeInput(l.current),
 			"events", l.monitor.RecentEvents(), "stack", string(debug.Stack()))
 	}
 	l.published.readIndex.Store(0)
