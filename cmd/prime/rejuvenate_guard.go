@@ -22,10 +22,10 @@ if read -r _; then
 	exec cat <&3 >&2
 fi
 exec 2>/dev/null
-kill -s TERM -- "-$group"
+kill -TERM "-$group"
 left=$1
-while kill -s 0 -- "-$group"; do
-	[ "$left" -gt 0 ] || { kill -s KILL -- "-$group"; exit; }
+while kill -0 "-$group"; do
+	[ "$left" -gt 0 ] || { kill -KILL "-$group"; exit; }
 	left=$((left - 1))
 	sleep 0.1
 done`
