@@ -28,7 +28,7 @@ type rejuvenateCmd struct {
 	Command string        `placeholder:"TEXT" help:"Shell command that rejuvenates one replica. It receives PRIME_REPLICA (such as r3), PRIME_HOST, PRIME_CONFIG_DIR and, if the replica's directory is in --dir, PRIME_DIR."`
 	Every   time.Duration `placeholder:"TIME" help:"Rejuvenate one replica per interval, indefinitely: 24h is one replica a day."`
 	Once    bool          `help:"Rejuvenate each replica once, then exit."`
-	Timeout time.Duration `default:"15m" help:"Time limit for the command, and again for the replica to rejoin."`
+	Timeout time.Duration `default:"15m" help:"Time limit for the command, and again for each wait for replicas."`
 	DryRun  bool          `help:"Only show the replicas' health and which is next. Exits with 1 if none can be taken down now."`
 	JSON    bool          `name:"json" help:"Print one JSON object per event, or a single object with --dry-run."`
 }
@@ -40,9 +40,9 @@ rebuild the data directory from trusted files, and succeed only when the replica
 examples/rejuvenation/clean-replica, and keep the identity keys in hardware devices. PRIME_CONFIG_DIR contains the
 current cluster.toml and operators.toml.
 
-The next replica follows once the previous one has rejoined with a new session key and all others are healthy. If
-that does not happen, the schedule stops and reports the reason. After a restart, it resumes where it stopped. It
-does not listen on any port.
+A turn is complete once the replica has rejoined with a new session key and all others have entered that epoch. A
+replica that stays behind is rejuvenated too. The next turn starts when all replicas are healthy. If any of this fails,
+the schedule stops and reports the reason. After a restart, it resumes where it stopped. It does not listen on any port.
 
 Examples:
   prime rejuvenate --dir demo --dry-run
@@ -162,6 +162,8 @@ type turnReplica struct {
 	Cleaned time.Time `json:"cleaned,omitzero"` // by the schedule
 	Leads   bool      `json:"leads"`
 	Problem string    `json:"problem,omitempty"`
+	// Incomplete says that the scheduler has not seen all replicas enter the epoch of this one's turn.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // look is --dry-run.
@@ -180,7 +182,7 @@ func (c *rejuvenateCmd) look(g *globals, w *rejuvenate.Fleet) error {
 	v := turnView{Cluster: w.Name(), Epoch: now.Epoch, Why: now.Trouble(), Next: next.ID}
 	v.Safe = v.Why == ""
 	for _, r := range now.Replicas {
-		v.Replicas = append(v.Replicas, turnReplica{r.ID, memory.When(r), r.Leads, r.Problem})
+		v.Replicas = append(v.Replicas, turnReplica{r.ID, memory.When(r), r.Leads, r.Problem, memory.IsIncomplete(r)})
 	}
 	if c.JSON {
 		err = g.printJSON(v)
@@ -201,6 +203,9 @@ func (v turnView) print(g *globals) error {
 		cleaned, now := "never", "healthy"
 		if !r.Cleaned.IsZero() {
 			cleaned = r.Cleaned.Local().Format(time.DateTime)
+		}
+		if r.Incomplete {
+			cleaned += " (incomplete)"
 		}
 		if r.Leads {
 			now = "healthy, leader"

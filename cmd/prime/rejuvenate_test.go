@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -66,6 +67,30 @@ func TestRejuvenateDryRun(t *testing.T) {
 	}
 	if _, err := os.Stat(c.path(rejuvenate.Folder)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("it has kept something: %v", err)
+	}
+}
+
+func TestRejuvenateDryRunShowsIncompleteTurn(t *testing.T) {
+	t.Parallel()
+	c := rejuvenable(t)
+	cluster, err := config.LoadCluster(c.path(config.ClusterFile))
+	if err != nil {
+		t.Fatal(err)
+	}
+	memory, err := rejuvenate.Open(c.dir, cluster)
+	if err != nil {
+		t.Fatal(err)
+	}
+	state := fmt.Appendf(nil, `{"incomplete": [{"replica": 3, "permanent": "%x"}]}`, cluster.Replicas[2].Permanent())
+	if err := errors.Join(memory.Write("schedule.json", state), memory.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if out := command("rejuvenate", "--dir", c.dir, "--dry-run").out; strings.Count(out, "(incomplete)") != 1 {
+		t.Errorf("want one incomplete turn: %s", out)
+	}
+	out := command("rejuvenate", "--dir", c.dir, "--dry-run", "--json").out
+	if !decode[turnView](t, out).Replicas[2].Incomplete {
+		t.Errorf("want an incomplete turn of r3: %s", out)
 	}
 }
 

@@ -28,6 +28,7 @@ type Replica struct {
 	config.Replica
 	Problem string // why it cannot be counted on; empty: it can
 	Faulty  bool   // that is proven: it will not come right by itself
+	Behind  bool   // it does not report the running configuration, so it may still trust retired keys
 	Leads   bool
 	spared  bool // it leads, or is to lead the next epoch: better to clean another one now
 }
@@ -70,7 +71,7 @@ func Judge(c config.Cluster, said []Answer) (Cluster, error) {
 		leads := j.say(func(s Answer) bool { return s.Leader == r.ID })
 		faulty := j.say(func(s Answer) bool { return slices.Contains(s.Faulty, r.ID) })
 		now.Replicas = append(now.Replicas, Replica{Replica: r, Problem: j.problem(r.ID, said[i], faulty),
-			Faulty: faulty, Leads: leads, spared: leads || r.ID == then})
+			Faulty: faulty, Behind: said[i].Err != nil || !j.current(said[i]), Leads: leads, spared: leads || r.ID == then})
 	}
 	return now, nil
 }
@@ -108,6 +109,9 @@ func (j judge) reached() uint64 {
 	return executed[j.sizes.F()]
 }
 
+// current reports whether an answer names the running configuration.
+func (j judge) current(s Answer) bool { return s.Epoch == j.Epoch && s.Config == j.Digest() }
+
 // problem is why a replica cannot be counted on.
 func (j judge) problem(id int, s Answer, faulty bool) string {
 	reached := j.reached()
@@ -117,7 +121,7 @@ func (j judge) problem(id int, s Answer, faulty bool) string {
 		return "other replicas have proof that it is faulty"
 	case s.Err != nil:
 		return s.Err.Error()
-	case s.Epoch != j.Epoch || s.Config != j.Digest():
+	case !j.current(s):
 		return fmt.Sprintf("it is in epoch %d, and the cluster in epoch %d", s.Epoch, j.Epoch)
 	case s.Doing == "":
 		return "its version is too old to report its status: upgrade it"

@@ -36,6 +36,8 @@ type Memory struct {
 	Under   *Cleaning            `json:"under,omitempty"` // the one that has begun and is not over
 	// Added is when the scheduler first saw each replica. It is zero for the members at the first turn.
 	Added map[string]time.Time `json:"added,omitempty"`
+	// Incomplete lists the turns whose replicas are back, while others may have missed their epochs; oldest first.
+	Incomplete []Turn `json:"incomplete,omitempty"`
 
 	folder *dirlock.Folder // nil: nothing can be kept
 }

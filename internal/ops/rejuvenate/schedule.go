@@ -24,7 +24,7 @@ type World interface {
 type Plan struct {
 	Every    time.Duration // between two regular turns
 	Once     bool          // end when each replica was cleaned once
-	Patience time.Duration // for a replica to come back, cleaned or by itself
+	Patience time.Duration // for a replica to come back, cleaned or by itself, or to enter an epoch
 	Pause    time.Duration // before one replica can be cleaned again
 }
 
@@ -33,7 +33,7 @@ const (
 	EventWaits    = "waits"    // for replicas that cannot be counted on
 	EventRests    = "rests"    // until the next replica is due
 	EventCleans   = "cleans"   // a replica
-	EventReturned = "returned" // it did, with a new key
+	EventReturned = "returned" // it did, with a new key, and all replicas have entered that epoch
 	EventDone     = "done"     // each replica was cleaned once
 )
 
@@ -54,12 +54,21 @@ type Schedule struct {
 	Memory *Memory
 	Tell   func(Event)
 
-	seen *Cluster // when the last replica was back
+	seen     *Cluster        // when the last turn was complete
+	hadExtra map[string]bool // by permanent key: the replicas with an extra turn before or after this regular one
 }
 
 // Run cleans one replica after the other until something is wrong, ctx ends or, if that is the plan, each was
 // cleaned once.
 func (s *Schedule) Run(ctx context.Context) error {
+	err := s.run(ctx)
+	if err != nil && !errors.Is(err, ctx.Err()) && len(s.Memory.Incomplete) > 0 {
+		return s.Memory.incomplete(err)
+	}
+	return err
+}
+
+func (s *Schedule) run(ctx context.Context) error {
 	m := s.Memory
 	m.clamp(time.Now())
 	if !s.Once {
@@ -67,10 +76,8 @@ func (s *Schedule) Run(ctx context.Context) error {
 	} else if m.Cycle.IsZero() {
 		m.Cycle = time.Now()
 	}
-	if m.Under != nil {
-		if err := s.resume(ctx); err != nil {
-			return err
-		}
+	if err := s.resume(ctx); err != nil {
+		return err
 	}
 	for s.seen == nil || !s.over(*s.seen) {
 		if err := s.rest(ctx, after(m.Last, s.Every), "the next replica"); err != nil {
@@ -86,7 +93,8 @@ func (s *Schedule) Run(ctx context.Context) error {
 // regularTurn cleans the replica that was cleaned longest ago, unless the plan is complete. Unhealthy replicas get an
 // extra turn first, but only one each: an intruder could otherwise avoid its own turn by disturbing them.
 func (s *Schedule) regularTurn(ctx context.Context) error {
-	m, began, hadExtra := s.Memory, time.Now(), map[string]bool{}
+	m, began := s.Memory, time.Now()
+	s.hadExtra = map[string]bool{}
 	for {
 		c, err := s.calm(ctx)
 		if err != nil {
@@ -98,7 +106,7 @@ func (s *Schedule) regularTurn(ctx context.Context) error {
 			s.seen = &c
 			return nil
 		}
-		if hadExtra[next.permanent()] {
+		if s.hadExtra[next.permanent()] {
 			return fmt.Errorf("cannot rejuvenate r%d: r%d is unhealthy again after an extra turn: %s; repair or replace "+
 				"r%[2]d, and restart the schedule", s.due(c).ID, next.ID, next.Problem)
 		}
@@ -110,13 +118,21 @@ func (s *Schedule) regularTurn(ctx context.Context) error {
 		}
 		if !s.cleaned(next) && m.waitsSince(next).Equal(m.waitsSince(s.due(c))) {
 			m.Last = began // so that the waits do not delay later turns
-			return s.clean(ctx, next)
+			return s.turn(ctx, next)
 		}
-		hadExtra[next.permanent()] = true
-		if err := s.clean(ctx, next); err != nil {
+		s.hadExtra[next.permanent()] = true
+		if err := s.turn(ctx, next); err != nil {
 			return err
 		}
 	}
+}
+
+// turn cleans a replica, and then any that stay behind.
+func (s *Schedule) turn(ctx context.Context, r Replica) error {
+	if err := s.clean(ctx, r); err != nil {
+		return err
+	}
+	return s.finish(ctx)
 }
 
 // Next returns the replica whose turn it is: an unhealthy one, one whose turn has failed, or else the one that was
@@ -271,7 +287,7 @@ func (s *Schedule) teller(what string, first time.Duration) func(why string) {
 	}
 }
 
-// clean cleans one replica.
+// clean runs the command for one replica.
 func (s *Schedule) clean(ctx context.Context, r Replica) error {
 	s.Memory.Under = &Cleaning{Replica: fmt.Sprintf("r%d", r.ID), Permanent: r.permanent(),
 		Session: r.session(), Since: time.Now()}
@@ -284,14 +300,14 @@ func (s *Schedule) clean(ctx context.Context, r Replica) error {
 	}
 	s.tell(Event{Event: EventCleans, Replica: r.ID, Text: text})
 	// What has begun is not left half done because somebody wants the schedule to end.
-	cleaning, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), s.Patience,
+	limited, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), s.Patience,
 		fmt.Errorf("it did not finish within %s", s.Patience))
 	defer cancel()
-	if err := s.World.Clean(cleaning, r); err != nil {
+	if err := s.World.Clean(limited, r); err != nil {
 		return fmt.Errorf("cannot rejuvenate r%d: the command failed: %w; the schedule begins with r%d when you restart it",
 			r.ID, err, r.ID)
 	}
-	return errors.Join(s.ended(true), s.returns(ctx))
+	return s.ended(true)
 }
 
 // ended notes whether the command need not run again for the replica that is being cleaned.
@@ -303,8 +319,15 @@ func (s *Schedule) ended(well bool) error {
 // resume continues the turn that an earlier run began. Only the command's success counts as a cleaning, because an
 // intruder can rotate the replica's key, too.
 func (s *Schedule) resume(ctx context.Context) error {
+	s.hadExtra = map[string]bool{}
 	under := s.Memory.Under
+	if under == nil {
+		return s.finish(ctx)
+	}
 	c, err := s.settled(ctx)
+	if err == nil {
+		err = s.confirm(c)
+	}
 	if err != nil {
 		return err
 	}
@@ -313,16 +336,20 @@ func (s *Schedule) resume(ctx context.Context) error {
 	case !ok: // operators have replaced it
 		s.Memory.Under = nil
 	case under.Ended:
-		return s.returns(ctx)
+		return s.finish(ctx)
 	case r.Problem != "" && c.bearable():
-		return s.clean(ctx, r)
-	case r.session() != under.Session: // it would otherwise be down until its peers accept another rotation
-		if err := s.rest(ctx, time.Now().Add(s.Pause), under.Replica); err != nil {
-			return err
-		}
+		s.hadExtra[r.permanent()] = len(s.Memory.Incomplete) > 0 // then this is no regular turn
+		return s.turn(ctx, r)
 	}
 	s.Memory.Last = time.Time{}
-	return s.Memory.save()
+	if err := s.Memory.save(); err != nil {
+		return err
+	}
+	if err := s.finish(ctx); err != nil || !s.failed(r) || r.session() == under.Session {
+		return err
+	}
+	// The replica would otherwise be down until its peers accept another rotation.
+	return s.rest(ctx, time.Now().Add(s.Pause), under.Replica)
 }
 
 // settled is the cluster as soon as it can be told how it is.
@@ -352,6 +379,11 @@ func (s *Schedule) returns(ctx context.Context) error {
 	tell := s.teller("waiting for "+under.Replica, slow)
 	for end := time.Now().Add(s.Patience); ; {
 		c, err := s.World.Look(ctx)
+		if err == nil {
+			if err := s.confirm(c); err != nil {
+				return err
+			}
+		}
 		r, ok := c.find(under.Permanent)
 		switch {
 		case ctx.Err() != nil:
@@ -379,16 +411,16 @@ func (s *Schedule) returns(ctx context.Context) error {
 	}
 }
 
-// returned notes that a replica is back.
+// returned notes that a replica is back. Its turn is complete at once if no replica is behind.
 func (s *Schedule) returned(c Cluster, r Replica) error {
 	took, back := time.Since(s.Memory.Under.Since), time.Now()
 	if s.Memory.Under.Since.Before(s.Memory.Cycle) { // the turn of an earlier schedule does not count for this cycle
 		back = s.Memory.Cycle.Add(-time.Nanosecond)
 	}
-	s.Memory.Cleaned[r.permanent()], s.Memory.Under, s.seen = back, nil, &c
-	s.tell(Event{Event: EventReturned, Replica: r.ID, Epoch: c.Epoch, Seconds: took.Seconds(),
-		Text: fmt.Sprintf("r%d is back after %.1f s, with a new key; epoch %d", r.ID, took.Seconds(), c.Epoch)})
-	return s.Memory.save()
+	s.Memory.Cleaned[r.permanent()], s.Memory.Under = back, nil
+	s.Memory.Incomplete = append(s.Memory.Incomplete,
+		Turn{Replica: r.ID, Permanent: r.permanent(), Epoch: c.Epoch, Seconds: took.Seconds()})
+	return errors.Join(s.Memory.save(), s.confirm(c))
 }
 
 func (s *Schedule) tell(e Event) {

@@ -30,6 +30,8 @@ type world struct {
 	fails   map[int]error // what the command says, by replica
 	hangs   bool          // the command runs until its context ends
 	renews  bool          // the command gets replicas new keys
+	stuck   map[int]bool  // the replicas that enter no epoch until they are cleaned
+	blind   error         // why the scheduler reaches no replica
 	order   []int         // who was cleaned
 	at      []time.Duration
 	begun   time.Time
@@ -45,7 +47,7 @@ type happening struct {
 func newWorld(t *testing.T, f, k int) *world {
 	sizes := group.MustNew(f, k)
 	w := &world{t: t, dir: t.TempDir(), away: 5 * time.Second, fails: map[int]error{}, renews: true,
-		begun: time.Now()}
+		stuck: map[int]bool{}, begun: time.Now()}
 	w.cluster = config.Cluster{Name: "test", ID: [32]byte{7}, Epoch: 1, F: f, K: k, Rules: config.NewestRules,
 		Limits: config.DefaultLimits()}
 	var all []int
@@ -73,6 +75,9 @@ func (w *world) begins(epoch uint32) {
 	w.cluster.Epoch = epoch
 	sizes, _ := w.cluster.Group()
 	for i := range w.said {
+		if w.stuck[i+1] {
+			continue
+		}
 		w.said[i].Epoch, w.said[i].Config = epoch, w.cluster.Digest()
 		w.said[i].Leader = int(sizes.Leader(group.FirstView(epoch)))
 	}
@@ -91,6 +96,9 @@ func (w *world) Look(context.Context) (Cluster, error) {
 			i = -1
 		}
 	}
+	if w.blind != nil {
+		return Cluster{}, w.blind
+	}
 	return Judge(w.cluster, w.said)
 }
 
@@ -106,17 +114,21 @@ func (w *world) Clean(ctx context.Context, r Replica) error {
 	if err := w.fails[r.ID]; err != nil {
 		return err
 	}
+	var down []int
 	for i, s := range w.said {
-		if s.Err != nil && i+1 != r.ID {
-			w.t.Errorf("r%d is taken away while r%d is", r.ID, i+1)
+		if s.Err != nil || s.Epoch != w.cluster.Epoch {
+			down = append(down, i+1)
 		}
 	}
-	if w.said[r.ID-1].Err == nil && w.said[r.ID-1].Leader == r.ID {
+	if len(down) > 0 && !slices.Contains(down, r.ID) || len(down) > max(w.cluster.K, 1) {
+		w.t.Errorf("r%d is taken away while %v are down", r.ID, down)
+	}
+	if len(down) == 0 && w.said[r.ID-1].Leader == r.ID {
 		w.t.Errorf("r%d is taken away while it leads", r.ID)
 	}
 	w.said[r.ID-1].Err = errAway
 	w.in(w.away, func() {
-		w.said[r.ID-1].Err = nil
+		w.said[r.ID-1].Err, w.stuck[r.ID] = nil, false
 		if w.renews {
 			w.cluster.Replicas = slices.Clone(w.cluster.Replicas)
 			w.cluster.Replicas[r.ID-1].PublicKey = w.key()

@@ -1,0 +1,171 @@
+package rejuvenate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// state is the phase of a schedule; see the package comment.
+type state int
+
+const (
+	idle state = iota
+	cleaning
+	returning
+	completing
+)
+
+// state returns the phase in which a schedule continues. Incomplete turns go before a cleaning that must be repeated.
+func (m *Memory) state() state {
+	switch {
+	case m.Under != nil && m.Under.Ended:
+		return returning
+	case len(m.Incomplete) > 0:
+		return completing
+	case m.Under != nil:
+		return cleaning
+	}
+	return idle
+}
+
+// Turn is a successful cleaning whose epoch some replicas may not have entered.
+type Turn struct {
+	Replica   int     `json:"replica"`
+	Permanent string  `json:"permanent"`
+	Epoch     uint32  `json:"epoch"`   // in which the replica was back
+	Seconds   float64 `json:"seconds"` // that the cleaning took
+
+	// A restarted schedule asks all replicas again, and allows them the whole timeout.
+	deadline time.Time
+	session  string          // the replica's listed key at the last check
+	entered  map[string]bool // by permanent key: the replicas that have reported a configuration with session
+	behind   []Replica       // the others, at the last check
+}
+
+// IsIncomplete reports whether a turn of r is waiting for other replicas.
+func (m *Memory) IsIncomplete(r Replica) bool {
+	return slices.ContainsFunc(m.Incomplete, func(t Turn) bool { return t.Permanent == r.permanent() })
+}
+
+// observe records which replicas have entered the turn's epoch. It compares no epoch numbers, because a misled replica
+// reports a higher one.
+//
+// The count restarts when the cleaned replica's key changes. An intruder can show the scheduler an epoch that has
+// ended, with a key of its own, and the replicas that it keeps in that epoch have not retired this key.
+func (t *Turn) observe(c Cluster, patience time.Duration) {
+	if t.deadline.IsZero() {
+		t.deadline = time.Now().Add(patience)
+	}
+	if r, _ := c.find(t.Permanent); t.entered == nil || r.session() != t.session {
+		t.session, t.entered = r.session(), map[string]bool{}
+	}
+	t.behind = nil
+	for _, r := range c.Replicas {
+		if !r.Behind {
+			t.entered[r.permanent()] = true
+		} else if !t.entered[r.permanent()] {
+			t.behind = append(t.behind, r)
+		}
+	}
+}
+
+// finish continues until every successful cleaning is a complete turn.
+func (s *Schedule) finish(ctx context.Context) (err error) {
+	for err == nil {
+		switch s.Memory.state() {
+		case returning:
+			err = s.returns(ctx)
+		case completing:
+			err = s.complete(ctx)
+		case idle, cleaning:
+			return nil
+		}
+	}
+	return err
+}
+
+// confirm updates the incomplete turns, and reports those that are now complete.
+func (s *Schedule) confirm(c Cluster) error {
+	m := s.Memory
+	for i := range m.Incomplete {
+		m.Incomplete[i].observe(c, s.Patience)
+	}
+	for len(m.Incomplete) > 0 && len(m.Incomplete[0].behind) == 0 {
+		t := m.Incomplete[0]
+		if r, ok := c.find(t.Permanent); ok {
+			t.Replica = r.ID
+		}
+		m.Incomplete, s.seen = m.Incomplete[1:], &c
+		s.tell(Event{Event: EventReturned, Replica: t.Replica, Epoch: c.Epoch, Seconds: t.Seconds,
+			Text: fmt.Sprintf("r%d is back after %.1f s, with a new key; epoch %d", t.Replica, t.Seconds, c.Epoch)})
+		if err := m.save(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// complete waits until all turns are complete, or cleans one replica that stays behind.
+func (s *Schedule) complete(ctx context.Context) error {
+	tell := s.teller("waiting for all replicas to enter the new epoch", slow)
+	rostersDue := time.Now().Add(min(rosterTime, s.Patience))
+	for end := time.Now().Add(s.Patience); ; {
+		c, err := s.World.Look(ctx)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		bearable := err == nil && c.bearable()
+		if err == nil {
+			if err := s.confirm(c); err != nil || s.Memory.state() != completing {
+				return err
+			}
+			err = errors.New(c.Trouble())
+		}
+		next, overdue := s.overdue()
+		switch ready := overdue && bearable; {
+		case !ready && time.Now().After(end):
+			return fmt.Errorf("no replica can be taken offline: %w", err)
+		case !ready, c.Collecting && time.Now().Before(rostersDue): // as in calm
+		case s.hadExtra[next.permanent()]:
+			return fmt.Errorf("r%d is unhealthy again after an extra turn: %s", next.ID, next.Problem)
+		case !time.Now().Before(after(s.Memory.When(next), s.Pause)):
+			s.hadExtra[next.permanent()] = true
+			return s.clean(ctx, next)
+		}
+		tell(err.Error())
+		if err := pause(ctx, look); err != nil {
+			return err
+		}
+	}
+}
+
+// overdue returns a replica that holds up the oldest incomplete turn, and for which waiting is no longer useful.
+func (s *Schedule) overdue() (Replica, bool) {
+	t := s.Memory.Incomplete[0]
+	late := slices.DeleteFunc(slices.Clone(t.behind), func(r Replica) bool {
+		return !r.Faulty && time.Now().Before(t.deadline)
+	})
+	if len(late) == 0 {
+		return Replica{}, false
+	}
+	return s.oldest(late), true
+}
+
+// incomplete adds the replicas that the operator must stop to an error that ends the schedule.
+func (m *Memory) incomplete(cause error) error {
+	t := m.Incomplete[len(m.Incomplete)-1] // a replica that has missed any turn's epoch has missed this one
+	var names []string
+	for _, r := range t.behind {
+		names = append(names, fmt.Sprint("r", r.ID))
+	}
+	who := strings.Join(names, " and ")
+	if who == "" { // no check has succeeded since the restart
+		who = "any replica in an earlier epoch"
+	}
+	return fmt.Errorf("cannot complete the turn of r%d, because %s may have missed epoch %d and still trust a retired "+
+		"key: %w; stop %[2]s now, and do not restart from the old data directory", t.Replica, who, t.Epoch, cause)
+}
