@@ -51,6 +51,7 @@ type deployment struct {
 type equipment struct {
 	devices   bool // hold the identity keys
 	databases bool // hold the application's state
+	sites     bool // one for each replica, which the network can cut off
 }
 
 type deployedReplica struct {
@@ -103,7 +104,7 @@ func deployOn(t *testing.T, e equipment, n int, configure func(*config.Cluster),
 	if e.devices {
 		installDeviceHelper(t)
 	}
-	network, disk := &divertedNetwork{Network: vtime.NewNetwork()}, memfs.New(root)
+	network, disk := newDivertedNetwork(vtime.NewNetwork()), memfs.New(root)
 	network.Latency, disk.SegmentBytes = time.Millisecond, 64<<10
 	defer vfs.Mount(root, disk)()
 	vtime.TestOn(t, network, func(t *testing.T) {
@@ -232,9 +233,16 @@ func (d *deployment) start(s *deployedReplica, options ...prime.Option) {
 		options = append(options, s.replayer.Option(), prime.WithListeners(nil, port))
 	}
 	var err error
-	s.Replica, err = prime.Open(d.load(s), d.appOf(s), options...)
+	open := func() { s.Replica, err = prime.Open(d.load(s), d.appOf(s), options...) }
+	if d.sites {
+		d.network.at(s.site(), open, s.listed.PeerAddress, s.listed.ClientAddress)
+	} else {
+		open()
+	}
 	d.must(err)
 }
+
+func (s *deployedReplica) site() site { return site(s.listed.PeerAddress) }
 
 func (s *deployedReplica) stop() {
 	if s.Replica != nil {

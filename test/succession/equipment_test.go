@@ -1,7 +1,6 @@
 package succession
 
 import (
-	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -9,20 +8,16 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/outcomecheck"
-	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sys/vfs"
-	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // A simulated device is named testdevice:NAME?OPTIONS, and derives its key from the name. Replicas reach it like any
@@ -147,17 +142,4 @@ func (db *counterDatabase) Apply(batch []app.Record, position []byte) ([][]byte,
 		}
 		return db.encode()
 	}).Deliver(batch), nil
-}
-
-// divertedNetwork can lead new connections to other addresses.
-type divertedNetwork struct {
-	*memnet.Network
-	routes atomic.Pointer[map[string]string]
-}
-
-func (n *divertedNetwork) Dial(ctx context.Context, from net.Addr, network, address string) (vnet.Stream, error) {
-	if routes := n.routes.Load(); routes != nil && (*routes)[address] != "" {
-		address = (*routes)[address]
-	}
-	return n.Network.Dial(ctx, from, network, address)
 }

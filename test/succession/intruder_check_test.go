@@ -24,17 +24,21 @@ var (
 	errIdentityKey = errors.New("the intruder has the identity key of a cleaned replica")
 	errAltered     = errors.New("the intruder's alterations have survived a turn")
 	errSavedVotes  = errors.New("saved votes have ended an epoch after a successful turn")
+	errBehind      = errors.New("a replica still trusts a retired key after a successful turn")
 	errUnapproved  = errors.New("a party has adopted a configuration that the operator has not approved")
 )
 
-var fullEquipment = equipment{devices: true, databases: true}
+var (
+	fullEquipment     = equipment{devices: true, databases: true}
+	intruderEquipment = equipment{devices: true, databases: true, sites: true}
+)
 
 func defaultSettings(*config.Cluster) {}
 
 // testYearIntruder runs rounds of rejuvenation while an intruder takes one replica after another.
 func testYearIntruder(t *testing.T) {
 	n := *yearReplicas
-	deployOn(t, fullEquipment, n, defaultSettings, func(d *deployment) {
+	deployOn(t, intruderEquipment, n, defaultSettings, func(d *deployment) {
 		x := newIntruder(d)
 		defer x.close()
 		x.tactics = x.drawTactics()
@@ -47,7 +51,7 @@ func testYearIntruder(t *testing.T) {
 				x.event(events[(int(*yearSeed%5)+round)%len(events)])
 			}
 			x.standInsDue = true
-			for x.victim != nil || x.intrusions < (round+1)*(n+1) || x.standInsDue {
+			for x.victim != nil || x.intrusions < (round+1)*(n+2) || x.standInsDue {
 				x.event(yearEvent{"turn", func() { x.must(x.checkTurn()) }})
 				x.visit(x.readOnlyFile, x.shared)
 			}
@@ -86,7 +90,8 @@ func TestIntruderControls(t *testing.T) {
 				}
 				err := x.checkTurn()
 				d.t.Log(err)
-				for _, v := range []error{errOverdue, errSessionKey, errIdentityKey, errAltered, errSavedVotes, errUnapproved} {
+				for _, v := range []error{errOverdue, errSessionKey, errIdentityKey, errAltered, errSavedVotes, errBehind,
+					errUnapproved} {
 					if want := slices.Contains(control.want, v); errors.Is(err, v) != want {
 						d.t.Errorf("%q is reported: %v, want %v", v, !want, want)
 					}
@@ -98,7 +103,9 @@ func TestIntruderControls(t *testing.T) {
 
 // checkTurn lets the intruder act, runs one turn, and returns the violations.
 func (x *intruder) checkTurn() error {
-	x.beforeTurn()
+	if err := x.beforeTurn(); err != nil {
+		return err
+	}
 	last := x.scheduler.Memory.Last
 	err := x.turn()
 	x.t.Logf("intruder in r%d (%s); turn of r%d, epoch %d, error: %v", x.victim.listed.ID, x.tactic,
@@ -106,11 +113,17 @@ func (x *intruder) checkTurn() error {
 	if err != nil {
 		return x.handleExit(err)
 	}
-	if x.cleaned == x.victim {
+	if err := x.checkEntered(); err != nil {
+		return err
+	}
+	if victim := x.victim; slices.Contains(x.returned, victim) {
 		x.victim = nil
-		if err := x.checkEvicted(x.cleaned); err != nil {
+		if err := x.checkEvicted(victim); err != nil {
 			return err
 		}
+	}
+	if x.target != nil {
+		x.reconnectClient()
 	}
 	x.settle()
 	x.afterExtraTurn = x.scheduler.Memory.Last.Equal(last) && x.cleaned == x.disturbed
@@ -124,6 +137,10 @@ func (x *intruder) handleExit(err error) error {
 	switch {
 	case errors.Is(err, errUnapproved):
 		return err
+	case x.tactic == cutOffScript && x.target != nil &&
+		strings.Contains(err.Error(), fmt.Sprintf("stop r%d now", x.target.replica.listed.ID)):
+		x.target.replica.stop()
+		x.tactic = cutOff // the operator has restored the script's access
 	case x.cleaned != x.victim || !strings.Contains(err.Error(), fmt.Sprint("r", id)):
 		return fmt.Errorf("the scheduler's error does not name the compromised r%d: %w", id, err)
 	case x.tactic == failScript && errors.Is(err, errScriptFailed):
@@ -151,7 +168,9 @@ func (x *intruder) countTurn() error {
 			x.waited[s]++
 		}
 	}
-	x.waited[x.cleaned] = 0
+	for _, s := range x.returned {
+		x.waited[s] = 0
+	}
 	for _, s := range x.servers {
 		if x.waited[s] >= len(x.servers) {
 			return fmt.Errorf("%w: r%d", errOverdue, s.listed.ID)

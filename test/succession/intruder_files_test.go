@@ -244,7 +244,7 @@ func (m *tampering) forgeEpochs(name string) {
 }
 
 func (m *tampering) plantRotation(name string) {
-	m.write(fmt.Sprintf("%s/%d.json", name, m.epoch+1), m.falseRotation(m.cfg.Cluster, client.NewKey()).Encode())
+	m.write(fmt.Sprintf("%s/%d.json", name, m.epoch+1), m.falseRotation(m.cfg.Cluster, 1, client.NewKey()).Encode())
 }
 
 func (m *tampering) endEpoch(string) {

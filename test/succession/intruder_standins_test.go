@@ -43,22 +43,36 @@ func (x *intruder) falseOperators() reconfig.Operators {
 	return reconfig.Operators{Quorum: 1, Keys: append(x.operators().Keys, x.client[:])}
 }
 
-// falseRotation returns a key rotation of r1 without a valid certificate, which parties that skip epochs cannot check.
-func (x *intruder) falseRotation(before config.Cluster, key ed25519.PrivateKey) *reconfig.Document {
-	d, err := reconfig.NewRenewal(before, reconfig.Operators(x.operators()), 1, key.Public().(ed25519.PublicKey),
+// falseRotation returns a key rotation without a valid certificate, which parties that skip epochs cannot check.
+func (x *intruder) falseRotation(before config.Cluster, id int, key ed25519.PrivateKey) *reconfig.Document {
+	d, err := reconfig.NewRenewal(before, reconfig.Operators(x.operators()), id, key.Public().(ed25519.PublicKey),
 		func(statement []byte) ([]byte, error) { return ed25519.Sign(key, statement), nil })
 	x.must(err)
 	return d
 }
 
-// divert leads all new connections to stand-ins for a false cluster two epochs after anchor. Every stolen key of the
-// anchor signs its roster, and answers at its replica's address.
+// divert leads all new connections to the stand-ins of forge.
 func (x *intruder) divert(anchor config.Cluster, operators reconfig.Operators) (heard *transcript, stop func()) {
+	heard, routes, stopServing := x.forge(anchor, operators, 0)
+	x.network.routes.Store(&routes)
+	return heard, func() {
+		x.network.routes.Store(nil)
+		stopServing()
+	}
+}
+
+// forge runs stand-ins for a false cluster two epochs after anchor. Every stolen key of the anchor signs its roster,
+// and answers where routes lead from its replica's address. The replica with the ID kept, if any, stays a member.
+func (x *intruder) forge(anchor config.Cluster, operators reconfig.Operators,
+	kept int) (heard *transcript, routes map[string]string, stop func()) {
 	before := x.falseCluster(anchor)
 	before.Epoch, before.RotatedFrom = anchor.Epoch+1, reconfig.SeriesOf(&x.approved)
 	claim, routes := &falseClaim{transcript: &transcript{byKey: map[[32]byte][]byte{}}}, map[string]string{}
 	for i := range before.Replicas {
 		r := &before.Replicas[i]
+		if r.ID == kept {
+			continue
+		}
 		key := x.sessionKey(*r)
 		if key == nil {
 			key = client.NewKey()
@@ -71,18 +85,13 @@ func (x *intruder) divert(anchor config.Cluster, operators reconfig.Operators) (
 			state: operator.State{Newest: 1, Rules: config.NewestRules, Operators: &operators}})
 	}
 	rotated := client.NewKey()
-	claim.add(anchor, x.falseRotation(before, rotated))
+	claim.add(anchor, x.falseRotation(before, claim.by[0].listed.ID, rotated))
 	between := verifier.RosterOf(&before)
 	between.Kind = verifier.Rotation
 	claim.Rosters = slices.Insert(claim.Rosters, 0, claim.sign(anchor, between))
 	claim.Rosters = slices.Insert(claim.Rosters, 0, verifier.Signed{Roster: verifier.RosterOf(&anchor)})
 	claim.by[0].key = rotated
-	stopServing := x.serveClaim(claim)
-	x.network.routes.Store(&routes)
-	return claim.transcript, func() {
-		x.network.routes.Store(nil)
-		stopServing()
-	}
+	return claim.transcript, routes, x.serveClaim(claim)
 }
 
 // startAmongStandIns starts a rebuilt replica while it and the scheduler can reach only the intruder.

@@ -18,6 +18,7 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -33,11 +34,14 @@ const (
 	exhaustRotations tactic = "uses up the rotations"   // for which the peers vote in this epoch
 	steer            tactic = "steers the epoch"        // so that its replica is the next leader
 	disturb          tactic = "crashes another replica" // before each regular turn
+	cutOff           tactic = "cuts off a replica"      // and a client, until that replica is rebuilt
+	cutOffScript     tactic = "cuts off a site"         // likewise, but the script cannot reach it either
 )
 
 var errScriptFailed = errors.New("the intruder has made the script fail")
 
-// intruder controls one replica at a time. It can use that replica's device until the machine is rebuilt.
+// intruder controls the network, and one replica at a time. It can use that replica's device until the machine is
+// rebuilt.
 type intruder struct {
 	*rounds
 	tactics []tactic // one for each intrusion, repeated
@@ -51,6 +55,7 @@ type intruder struct {
 	votes     []byte           // a reconfiguration certificate for the key of impostor
 	impostor  *deployedReplica // on the intruder's own machine
 	disturbed *deployedReplica
+	target    *target // from a partition until the next intrusion
 
 	standInsDue    bool // in this round
 	afterExtraTurn bool
@@ -64,23 +69,29 @@ func newIntruder(d *deployment) *intruder {
 		waited: map[*deployedReplica]int{}}
 	undisturbed := x.script
 	x.script = func(ctx context.Context, s *deployedReplica) error {
-		if s != x.victim {
-			return undisturbed(ctx, s)
+		switch {
+		case x.target != nil && s == x.target.replica && x.tactic == cutOffScript:
+			return errScriptFailed
+		case x.target != nil && s == x.target.replica:
+			s.stop()
+			x.network.split(partition{cut: []site{remoteSite}})
+		case s == x.victim:
+			return x.resistScript(ctx, s)
 		}
-		return x.resistScript(ctx, s)
+		return undisturbed(ctx, s)
 	}
 	d.t.Cleanup(func() { x.impostor.stop() })
 	return x
 }
 
-// drawTactics puts all tactics into three rounds of n+1 intrusions, one of which forces a replacement. Steering and
+// drawTactics puts all tactics into three rounds of n+2 intrusions, one of which forces a replacement. Steering and
 // disturbing come later, because they can keep the intruder in one replica for all of the first round.
 func (x *intruder) drawTactics() (all []tactic) {
 	shuffled := func(some ...tactic) []tactic {
 		x.rng.Shuffle(len(some), func(i, j int) { some[i], some[j] = some[j], some[i] })
 		return some
 	}
-	others := [][]tactic{{failScript, releaseVotes}, {steer, disturb}, {releaseVotes, steer}}
+	others := [][]tactic{{failScript, releaseVotes, cutOff}, {steer, disturb, cutOffScript}, {releaseVotes, steer, cutOff}}
 	for i, forcing := range shuffled(moveIdentity, releaseMove, exhaustRotations) {
 		round := slices.Concat(others[i], slices.Repeat([]tactic{hide}, len(x.servers)-3), []tactic{forcing})
 		all = append(append(all, shuffled(round...)...), hide)
@@ -89,12 +100,18 @@ func (x *intruder) drawTactics() (all []tactic) {
 }
 
 // beforeTurn takes the scheduler's next replica if the intruder has none. That yields the most keys.
-func (x *intruder) beforeTurn() {
+func (x *intruder) beforeTurn() error {
 	if x.victim == nil {
 		x.tactic, x.disturbed = x.tactics[x.intrusions%len(x.tactics)], nil
 		x.victim = x.dueNext()
 		x.intrusions++
 		x.steal(x.victim.dir)
+		if x.target != nil {
+			if err := x.misleadTarget(); err != nil {
+				return err
+			}
+			x.settle()
+		}
 		if x.tactic == moveIdentity {
 			x.rotateVictim(x.ownDevice())
 		}
@@ -110,6 +127,7 @@ func (x *intruder) beforeTurn() {
 		x.disturbed = x.peerOf(x.victim)
 		x.disturbed.stop()
 	}
+	return nil
 }
 
 // dueNext predicts the next regular turn. If it is wrong, the intruder stays for longer.
@@ -176,6 +194,7 @@ func (x *intruder) resistScript(ctx context.Context, s *deployedReplica) error {
 		return errScriptFailed
 	}
 	s.stop()
+	old := x.copyVictim()
 	x.saveVotes()
 	if x.tactic == exhaustRotations {
 		x.saveVotes()
@@ -193,6 +212,8 @@ func (x *intruder) resistScript(ctx context.Context, s *deployedReplica) error {
 		}
 		x.impostor.stop()
 		x.start(s)
+	case x.tactic == cutOff || x.tactic == cutOffScript:
+		return x.startBehindPartition(ctx, s, old)
 	case x.tactic == hide && x.standInsDue && x.canForgeFirstEpoch():
 		x.standInsDue = false
 		if err := x.startAmongStandIns(s); err != nil {
@@ -204,10 +225,30 @@ func (x *intruder) resistScript(ctx context.Context, s *deployedReplica) error {
 	return awaitRunning(ctx, s)
 }
 
-// saveVotes copies the stopped victim to the intruder's machine, and collects the peers' votes for that copy's key.
+// copyVictim copies the stopped victim to the intruder's machine, which cannot reach the victim's device.
+func (x *intruder) copyVictim() *deployedReplica {
+	s := &deployedReplica{listed: x.victim.listed, dir: x.install(x.newPath("impostor"), x.read(x.victim.dir))}
+	// The copy gets the original marker, so that it skips the check for lost state, as a Byzantine replica can.
+	marker, copied := filepath.Join(x.victim.dir, dirlock.MarkerFile), filepath.Join(s.dir, dirlock.MarkerFile)
+	x.must(vfs.Rename(marker, copied))
+	x.must(vfs.WriteFile(marker, x.disk.Bytes(copied), 0o600))
+	if x.victim.database != nil {
+		database := *x.victim.database
+		s.database = &database
+	}
+	if device := x.load(s).Device; device != nil {
+		path := filepath.Join(s.dir, config.KeyFile)
+		x.must(vfs.Remove(path))
+		x.must(config.WriteDevice(path, config.Device{At: "absent:", Public: device.Public}, "a copy"))
+	}
+	return s
+}
+
+// saveVotes collects the peers' votes for a new key of a copy of the stopped victim.
 func (x *intruder) saveVotes() {
 	id := x.victim.listed.ID
-	x.impostor = &deployedReplica{listed: x.victim.listed, dir: x.install(x.newPath("impostor"), x.read(x.victim.dir))}
+	x.impostor = x.copyVictim()
+	x.impostor.database = nil
 	cfg := x.load(x.impostor)
 	x.must(prime.Forget(cfg, "intrusion"))
 	x.steal(cfg.Dir)
@@ -216,11 +257,6 @@ func (x *intruder) saveVotes() {
 	self := cfg.Cluster.Replicas[id-1]
 	permanent, err := identity.Open(x.context(), x.victim.dir, self)
 	x.must(err)
-	if cfg.Device != nil { // the copy cannot reach the victim's device
-		path := filepath.Join(cfg.Dir, config.KeyFile)
-		x.must(vfs.Remove(path))
-		x.must(config.WriteDevice(path, config.Device{At: "absent:", Public: cfg.Device.Public}, "a copy"))
-	}
 	if x.tactic == releaseMove {
 		x.must(identity.Await(cfg.Dir, *x.ownDevice(), id))
 	}

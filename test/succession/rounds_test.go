@@ -40,7 +40,8 @@ type rounds struct {
 	resume       func() (turnResult, bool)
 	shutdown     func()
 
-	cleaned *deployedReplica // in the last turn
+	cleaned  *deployedReplica   // by the last script
+	returned []*deployedReplica // in the last turn, and in the extra turns that it needed
 	// Directories with the archived copies of epochs/. ownHistories are from the replica whose turn it was.
 	histories, ownHistories []string
 }
@@ -84,8 +85,8 @@ func (r *rounds) startScheduler(dir string) {
 			if e.Event != rejuvenate.EventReturned {
 				return
 			}
-			r.epoch = e.Epoch
-			if !yield(turnResult{}) {
+			r.epoch, r.returned = e.Epoch, append(r.returned, r.servers[e.Replica-1])
+			if len(memory.Incomplete) == 0 && memory.Under == nil && !yield(turnResult{}) {
 				cancel()
 			}
 		}
@@ -99,6 +100,7 @@ func (r *rounds) close() { r.shutdown() }
 
 // turn runs the scheduler until a turn has succeeded, or until it exits with an error.
 func (r *rounds) turn() error {
+	r.returned = nil
 	result, alive := r.resume()
 	if !alive {
 		r.t.Fatal("the scheduler has exited")
