@@ -104,10 +104,14 @@ func (c *rejuvenateCmd) run(g *globals) error {
 	}
 	s := &rejuvenate.Schedule{Plan: c.plan(), World: w, Memory: memory, Tell: c.teller(g)}
 	err = s.Run(g.ctx)
-	switch {
-	case !errors.Is(err, context.Canceled):
+	if !errors.Is(err, context.Canceled) {
 		return err
-	case c.Once:
+	}
+	for _, t := range memory.Incomplete {
+		w.Warn(fmt.Sprintf("the turn of r%d is incomplete, so a replica may still trust its retired key; restart the "+
+			"schedule to complete it", t.Replica))
+	}
+	if c.Once {
 		return errors.New("interrupted before all replicas were rejuvenated; repeat the command to resume")
 	}
 	return nil

@@ -90,8 +90,8 @@ func TestIntruderControls(t *testing.T) {
 				}
 				err := x.checkTurn()
 				d.t.Log(err)
-				for _, v := range []error{errOverdue, errSessionKey, errIdentityKey, errAltered, errSavedVotes, errBehind,
-					errUnapproved} {
+				for _, v := range []error{errOverdue, errSessionKey, errIdentityKey, errAltered, errSavedVotes,
+					errBehind, errUnapproved} {
 					if want := slices.Contains(control.want, v); errors.Is(err, v) != want {
 						d.t.Errorf("%q is reported: %v, want %v", v, !want, want)
 					}

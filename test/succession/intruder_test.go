@@ -91,7 +91,8 @@ func (x *intruder) drawTactics() (all []tactic) {
 		x.rng.Shuffle(len(some), func(i, j int) { some[i], some[j] = some[j], some[i] })
 		return some
 	}
-	others := [][]tactic{{failScript, releaseVotes, cutOff}, {steer, disturb, cutOffScript}, {releaseVotes, steer, cutOff}}
+	others := [][]tactic{{failScript, releaseVotes, cutOff}, {steer, disturb, cutOffScript},
+		{releaseVotes, steer, cutOff}}
 	for i, forcing := range shuffled(moveIdentity, releaseMove, exhaustRotations) {
 		round := slices.Concat(others[i], slices.Repeat([]tactic{hide}, len(x.servers)-3), []tactic{forcing})
 		all = append(append(all, shuffled(round...)...), hide)

@@ -26,7 +26,7 @@ import (
 // TestPartitionOutlastsTurn has six replicas, and an intruder that holds one at a time. If the scheduler accepted a
 // turn while a replica is behind, this attack would succeed:
 //
-//  1. The intruder holds the replica "first". When that replica's turn has begun, it cuts off the correct replica "cut".
+//  1. The intruder holds the replica "first". When its turn has begun, the intruder cuts off the correct "cut".
 //  2. It takes the replica "second". Both stolen keys count in the old epoch, so "cut" follows it to a false cluster.
 //  3. "cut" and "second" are f+1 members of the current epoch, so a client with the current file follows them. Nothing
 //     interferes with that client's network.
@@ -35,7 +35,9 @@ import (
 func TestPartitionOutlastsTurn(t *testing.T) {
 	for name, duringTurn := range map[string]bool{"control": false, "during the turn": true} {
 		t.Run(name, func(t *testing.T) {
-			deployOn(t, intruderEquipment, 6, defaultSettings, func(d *deployment) { partitionAroundTurn(d, duringTurn) })
+			deployOn(t, intruderEquipment, 6, defaultSettings, func(d *deployment) {
+				partitionAroundTurn(d, duringTurn)
+			})
 		})
 	}
 }

@@ -71,7 +71,7 @@ func Judge(c config.Cluster, said []Answer) (Cluster, error) {
 		leads := j.say(func(s Answer) bool { return s.Leader == r.ID })
 		faulty := j.say(func(s Answer) bool { return slices.Contains(s.Faulty, r.ID) })
 		now.Replicas = append(now.Replicas, Replica{Replica: r, Problem: j.problem(r.ID, said[i], faulty),
-			Faulty: faulty, Behind: said[i].Err != nil || !j.current(said[i]), Leads: leads, spared: leads || r.ID == then})
+			Faulty: faulty, Behind: !j.current(said[i]), Leads: leads, spared: leads || r.ID == then})
 	}
 	return now, nil
 }
@@ -110,7 +110,7 @@ func (j judge) reached() uint64 {
 }
 
 // current reports whether an answer names the running configuration.
-func (j judge) current(s Answer) bool { return s.Epoch == j.Epoch && s.Config == j.Digest() }
+func (j judge) current(s Answer) bool { return s.Err == nil && s.Epoch == j.Epoch && s.Config == j.Digest() }
 
 // problem is why a replica cannot be counted on.
 func (j judge) problem(id int, s Answer, faulty bool) string {
