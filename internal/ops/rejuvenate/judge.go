@@ -110,7 +110,9 @@ func (j judge) reached() uint64 {
 }
 
 // current reports whether an answer names the running configuration.
-func (j judge) current(s Answer) bool { return s.Err == nil && s.Epoch == j.Epoch && s.Config == j.Digest() }
+func (j judge) current(s Answer) bool {
+	return s.Err == nil && s.Epoch == j.Epoch && s.Config == j.Digest()
+}
 
 // problem is why a replica cannot be counted on.
 func (j judge) problem(id int, s Answer, faulty bool) string {
