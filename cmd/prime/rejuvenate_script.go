@@ -7,9 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -37,32 +35,16 @@ func (s *turnScript) run(ctx context.Context, r rejuvenate.Replica) error {
 	if err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, "sh", "-c", s.command)
-	host, _, _ := net.SplitHostPort(r.PeerAddress)
-	cmd.Env = append(os.Environ(), fmt.Sprintf("PRIME_REPLICA=r%d", r.ID), "PRIME_HOST="+host,
-		"PRIME_DIR="+s.folder(r.Replica), "PRIME_CONFIG_DIR="+current)
 	guard, err := startGuard(s.output, s.grace)
 	if err != nil {
 		return err
 	}
 	defer guard.release()
-	cmd.Stdout, cmd.Stderr = guard.output, guard.output
-	// In its own session, the command and its children can be ended together, an interrupt at the terminal does not
-	// leave a machine half cleaned, and a password prompt fails at once instead of waiting in the background.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	watched := make(chan struct{})
-	cmd.Cancel = func() error {
-		<-watched
-		guard.end(cmd.Process.Pid)
-		return nil
-	}
-	if err = cmd.Start(); err == nil {
-		guard.watch(cmd.Process.Pid)
-		close(watched)
-		err = cmd.Wait()
-	} else {
-		_ = guard.control.Close()
-	}
+	cmd := guard.command(ctx, s.command)
+	host, _, _ := net.SplitHostPort(r.PeerAddress)
+	cmd.Env = append(os.Environ(), fmt.Sprintf("PRIME_REPLICA=r%d", r.ID), "PRIME_HOST="+host,
+		"PRIME_DIR="+s.folder(r.Replica), "PRIME_CONFIG_DIR="+current)
+	err = cmd.Run()
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return context.Cause(ctx)
