@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/proto/widearea"
 )
 
 // Rates limit the work that one replica can cause per second (docs/adr/0069-rates.md). The zero value means no limits,
@@ -98,7 +99,7 @@ func (c Cluster) checkRates() (problems []*Problem) {
 // adoptRates gives the rates of PresetWAN to a wide-area cluster that changes to rules 7 without naming its own. The
 // preset is a local setting, so the value of limits.named_bytes is its only trace in cluster.toml.
 func (c *Cluster) adoptRates(before Cluster, settings []string) {
-	if feature.Rates.In(before.Rules) || !feature.Rates.In(c.Rules) || c.Limits.NamedBytes != WANNamedBytes {
+	if feature.Rates.In(before.Rules) || !feature.Rates.In(c.Rules) || !widearea.Limits(0, c.Limits.NamedBytes) {
 		return
 	}
 	wan := PresetWAN.Limits(len(c.Replicas))

@@ -72,7 +72,7 @@ func (p pacing) load(c config.Cluster, u capacity.Uplink) string {
 	if load.Bytes == 0 {
 		return "none, because the send rates in node.toml are too low for the cluster's rate limits"
 	}
-	installed := func(n config.Node) bool { return capacity.CheckedNode(n, u) }
+	installed := func(n config.Node) bool { return capacity.CheckedNode(n, c, u) }
 	if capacity.Checked(c, u) && p.all(installed) {
 		basis = "tested at 90 %: the latency bound holds"
 	}

@@ -61,6 +61,7 @@ func (c *configCheckCmd) Run(g *globals) error {
 			network.printCapacity(g.out, cluster, uplink)
 			network.adviseTimers(g.out, cluster, uplink)
 			network.advise(g.out, cluster, uplink)
+			network.adviseGeo(g.out, cluster, uplink)
 			_, err = fmt.Fprintf(g.out, "%s: no fault\n", c.Dir)
 		}
 		return err

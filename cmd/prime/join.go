@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/etcdconf"
+	"github.com/primebft/prime/internal/proto/widearea"
 )
 
 // joinCmd is prime join.
@@ -23,12 +24,12 @@ type joinCmd struct {
 	Cluster string `default:"prime" help:"Name of the cluster."`
 	F       int    `default:"1" help:"Number of Byzantine replicas to tolerate."`
 	K       int    `default:"0" help:"Number of additional unavailable replicas to tolerate."`
-	Preset  string `enum:"local,lan,wan" default:"lan" help:"Network type: local, lan or wan."`
+	Preset  string `enum:"local,lan,geo,wan" default:"lan" help:"Network type: local, lan, geo (several sites; needs --uplink-mbit) or wan (the timers for 10 Mbit/s)."`
 	JSON    bool   `name:"json" help:"Print the result as JSON."`
 	App     string `enum:"echo,digest,store,socket,etcd,classic," default:"" help:"Application (app.kind in node.toml). etcd also applies the cluster settings of prime-etcd. Default: etcd if --running has those settings, otherwise echo."`
 	Running string `placeholder:"FILE" help:"Join a running cluster, given its new cluster.toml or the change file that adds this replica. Omit the public key files."`
 
-	Limits string `enum:"lan,wan," default:"" help:"Network type for the cluster's rate limits: lan (default) or wan."`
+	Limits string `enum:"lan,wan," default:"" help:"Network type for the cluster's rate limits: lan (default) or wan. Not needed with --preset geo."`
 
 	Operator []string `sep:"none" placeholder:"KEY|FILE" help:"Public key of an operator, or a file with one key per line. Operators sign reconfigurations."`
 	Quorum   int      `default:"1" help:"Number of operator signatures that a change requires."`
@@ -42,14 +43,14 @@ type joinCmd struct {
 // Help is shown below the flags.
 func (*joinCmd) Help() string {
 	return `Writes DIR/cluster.toml and DIR/node.toml. Run it on every machine with the same files and flags (except
---dir and --preset), so that every cluster.toml is identical. Compare the printed digests before you start the
+--dir), so that every cluster.toml is identical. Compare the printed digests before you start the
 replicas. With --proof bls, also specify the dealings that prime deal created on every machine; the command then
 writes this replica's key share to DIR/share.key.
 
 Use --operator to allow later reconfiguration (prime operators keygen creates operator keys), and --clients to allow
 clients to submit updates. Without --clients, no external client is allowed, whatever the preset.
-If the replicas are at several sites, use --limits wan as well as --preset wan. Use --uplink-mbit to adapt the
-rate limits to the slowest replica's link, and to pace this replica's traffic. With --running, it only does the latter.
+If the replicas are at several sites, use --preset geo on every machine. Use --uplink-mbit to adapt the rate
+limits to the slowest replica's link, and to pace this replica's traffic. With --running, it only does the latter.
 
 For prime-etcd, use --app etcd, and concatenate the frontends' front.pub files for --clients. Every key in that
 file gets full access to the store.
@@ -84,9 +85,9 @@ func (c *joinCmd) Run(g *globals) error {
 		fmt.Fprintln(g.err, "warning: the change has expired; unless it was committed in time, the cluster admits this "+
 			"replica only after operators have signed it again")
 	}
-	if c.Running == "" && c.Limits == "" && joined.Node.Preset == config.PresetWAN {
+	if c.Running == "" && c.Limits == "" && widearea.Timers(joined.Node.Timing.Propose) {
 		fmt.Fprintln(g.err, "warning: the cluster has the rate limits of one site, which do not protect slower links; "+
-			"join with --limits wan on every machine, or lower them with prime change")
+			"join with --preset geo on every machine, or lower them with prime change")
 	}
 	if c.App == "" && joined.Node.App.Kind == config.AppEtcd {
 		fmt.Fprintln(g.err, `the cluster has the settings of prime-etcd, so node.toml has app.kind = "etcd"; `+
@@ -166,7 +167,15 @@ func (c *joinCmd) running() (config.Cluster, error) {
 
 // join writes the replica's folder.
 func (c *joinCmd) join() (config.Config, error) {
-	preset := config.Preset(c.Preset)
+	preset, err := c.choosePreset(c.Preset)
+	if c.geo && c.Limits == string(config.PresetLAN) {
+		err = usageError(errors.New("--limits: --preset geo selects the limits; omit --limits"))
+	} else if c.geo {
+		c.Limits = string(config.PresetWAN)
+	}
+	if err != nil {
+		return config.Config{}, err
+	}
 	node := c.node(preset, 0) // a single replica's settings are not scaled to the size of the cluster
 	node.App.Kind = cmp.Or(c.App, node.App.Kind)
 	if c.Running != "" {
@@ -185,7 +194,7 @@ func (c *joinCmd) join() (config.Config, error) {
 		if c.App == "" && etcdconf.LooksLikeEtcd(cluster) {
 			node.App.Kind = config.AppEtcd
 		}
-		return config.JoinRunning(c.Dir, cluster, node)
+		return config.JoinRunning(c.Dir, cluster, c.tune(node, cluster))
 	}
 	if len(c.Files) == 0 {
 		return config.Config{}, usageError(errors.New(
@@ -211,5 +220,5 @@ func (c *joinCmd) join() (config.Config, error) {
 		return config.Config{}, usageError(fmt.Errorf(
 			"%s: dealings require --proof bls; add that flag on every machine, or omit the dealings", dealt[0]))
 	}
-	return config.JoinWith(c.Dir, cluster, node, public, finishing(dealt))
+	return config.JoinWith(c.Dir, cluster, c.tune(node, cluster), public, finishing(dealt))
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/capacity"
 	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/proto/widearea"
 )
 
 // warnUnpaced explains why --uplink-mbit does not write network.uplink_bits together with --rules: every protocol
@@ -112,17 +113,21 @@ func pacingAdvice(c config.Cluster, u capacity.Uplink, node config.Node) string 
 		set = fmt.Sprintf("set uplink_bits = %d under [network]", u.PacedBits())
 	}
 	needed := cmp.Or(u, capacity.Sufficient(c))
-	switch lower := capacity.UnpacedRate(c, n); {
-	case n.Overlay != "" && lower != 0:
+	known := n
+	known.UplinkBits = cmp.Or(n.UplinkBits, u.PacedBits())
+	switch a := capacity.Assess(c, known); {
+	case n.Overlay != "" && a.NeedsPacing && a.Pacing == capacity.Unset:
+		return "limits.origin_rate may be too high for an overlay; repeat this check with --uplink-mbit"
+	case n.Overlay != "" && a.NeedsPacing:
 		return fmt.Sprintf("limits.origin_rate is too high for an overlay, which network.uplink_bits does not pace; "+
-			"run prime change limits.origin_rate=%dKiB", lower>>10)
+			"run prime change limits.origin_rate=%dKiB", a.BaseRate>>10)
 	case n.Overlay != "" && n.UplinkBits != 0:
 		return "network.uplink_bits paces only direct links; set rate_bits for the overlay's links in the topology"
 	case n.Overlay != "" && !n.Direct:
 		return ""
 	case n.RateBits != 0 && n.RateBits < needed.PacedBits():
 		return "network.rate_bits lowers the load under attack; if the links share an uplink, remove it and " + set
-	case n.UplinkBits == 0 && (u != 0 || node.Preset == config.PresetWAN):
+	case n.UplinkBits == 0 && (u != 0 || widearea.Timers(node.Timing.Propose)):
 		return "behind a router, the latency bound needs a paced uplink; " + set
 	case n.UplinkBits != 0 && n.UplinkBits < needed.PacedBits():
 		return fmt.Sprintf("network.uplink_bits is too low to use %d Mbit/s; %s", needed.Mbits(), set)

@@ -51,10 +51,10 @@ func TestCheckFollowsTheSendRates(t *testing.T) {
 	must(t, "init", "--dir", dir, "--preset=wan", "--uplink-mbit=10")
 	for _, c := range []struct{ setting, load, note string }{
 		{"uplink_bits = 9500000", "116.6 KiB/s", ""},
-		{"", "14.2 KiB/s", "of r2: behind a router"},
+		{"", "48.6 KiB/s", "of r2: behind a router"},
 		{"uplink_bits = 20000000", "116.6 KiB/s", "too high"},
 		{"uplink_bits = 5000000", "none", "too low to use"},
-		{"rate_bits = 3000000", "7.1 KiB/s", "remove it and set uplink_bits = 9500000 under [network]"},
+		{"rate_bits = 3000000", "24.3 KiB/s", "remove it and set uplink_bits = 9500000 under [network]"},
 		{"rate_bits = 1000000", "none", "remove it"},
 	} {
 		text := fmt.Appendf(nil, "id = 2\npreset = 'wan'\n[network]\n%s\n", c.setting)

@@ -51,7 +51,7 @@ func TestJoinSelectsTheRates(t *testing.T) {
 		files = append(files, decode[map[string]any](t, out)["public_file"].(string))
 	}
 	r := command(append([]string{"join", "--dir", filepath.Join(root, "1"), "--preset", "wan"}, files...)...)
-	if !strings.Contains(r.out, "80,000 updates/s") || !strings.Contains(r.err, "--limits wan") {
+	if !strings.Contains(r.out, "80,000 updates/s") || !strings.Contains(r.err, "--preset geo") {
 		t.Errorf("--preset wan: exit %d\n%s%s", r.code, r.out, r.err)
 	}
 	out := must(t, append([]string{"join", "--dir", filepath.Join(root, "2"), "--limits", "wan"}, files...)...)

@@ -39,13 +39,17 @@ func (f clusterFlags) fitLimits(c *config.Cluster) error {
 	if created.Rules = cmp.Or(c.Rules, config.NewestRules); created.Rates() == (config.Rates{}) {
 		return usageError(fmt.Errorf("--uplink-mbit: rules %d has no rate limits; omit it or --rules", c.Rules))
 	}
-	if u < capacity.SlowestLAN && c.Limits.NamedBytes != config.WANNamedBytes {
-		return usageError(fmt.Errorf("--uplink-mbit: links below %d Mbit/s need longer timers; add --preset wan, and "+
-			"for prime join also --limits wan", capacity.SlowestLAN.Mbits()))
+	if u < capacity.SlowestLAN && !capacity.WideArea(created) {
+		return usageError(fmt.Errorf("--uplink-mbit: links below %d Mbit/s need longer timers; use --preset geo",
+			capacity.SlowestLAN.Mbits()))
 	}
-	c.Limits = capacity.Fit(created, u)
-	if f.Rules != nil { // see warnUnpaced
+	switch {
+	case f.geo:
+		c.Limits = capacity.FitGeo(created, u)
+	case f.Rules != nil: // see warnUnpaced
 		c.Limits = capacity.FitCompatible(created, u)
+	default:
+		c.Limits = capacity.Fit(created, u)
 	}
 	return nil
 }

@@ -24,7 +24,8 @@ func TestManualHasThePublishedLoads(t *testing.T) {
 		t.Fatal(err)
 	}
 	load := regexp.MustCompile(`uplinks of (\d+) Mbit/s: (.+/s), or ([\d,]+) updates`)
-	for _, links := range []string{"lan", "lan --uplink-mbit 1000", "wan", "wan --uplink-mbit 10"} {
+	for _, links := range []string{"lan", "lan --uplink-mbit 1000", "wan", "geo --uplink-mbit 10",
+		"geo --uplink-mbit 100", "geo --uplink-mbit 1000"} {
 		for n, size := range map[int]string{4: "--f=1", 6: "--k=1", 7: "--f=2"} {
 			check := func(secure bool) []string {
 				dir, flags := filepath.Join(t.TempDir(), "c"), strings.Fields(links)
@@ -66,7 +67,7 @@ func TestCheckGivesTheRatesOfInit(t *testing.T) {
 
 func TestInvalidUplink(t *testing.T) {
 	t.Parallel()
-	for _, line := range []string{"init --uplink-mbit=0", "init --uplink-mbit=1000000000", "config check --uplink-mbit=9",
+	for _, line := range []string{"init --uplink-mbit=0", "init --uplink-mbit=1000000000", "config check --uplink-mbit=8",
 		"init --uplink-mbit=99", "init --uplink-mbit=100 --rules=6", "join --uplink-mbit=100 --running=cluster.toml"} {
 		r := command(append(strings.Fields(line), "--dir", filepath.Join(t.TempDir(), "c"))...)
 		if r.code != 2 || !strings.Contains(r.err, "--uplink-mbit: ") {

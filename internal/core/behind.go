@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/trace"
+	"github.com/primebft/prime/internal/proto/widearea"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -193,7 +194,7 @@ func (r *Replica) votesQueued(now clock.Instant, ordinal uint64) bool {
 }
 
 // BetweenSites reports whether the replica has the timers of a wide-area network.
-func (r *Replica) BetweenSites() bool { return r.cfg.Timing.Propose > clock.Patience }
+func (r *Replica) BetweenSites() bool { return widearea.Timers(r.cfg.Timing.Propose) }
 
 // noteProgress notes that the sender has said something, and from a vote for an ordinal that is too far ahead how far
 // it is at least.

@@ -8,17 +8,16 @@ const LargestSimulated = 7
 // Checked reports whether the wide-area check (docs/internals/wide-area.md) attacks whole replicas with this size,
 // these limits, signed updates and this uplink. All other loads are estimates.
 func Checked(c config.Cluster, u Uplink) bool {
-	if c.F > 1 && u == 10*Mbit { // that page describes a known violation of the bound
-		return false
-	}
 	installed := config.Cluster{F: c.F, K: c.K, Rules: config.NewestRules, Limits: config.PresetWAN.Limits(peers(c) + 1)}
-	return c.F > 0 && peers(c) < LargestSimulated && (u == 10*Mbit || u == 50*Mbit) && c.Rules == installed.Rules &&
-		c.Auth == config.AuthClient && c.Proof != config.ProofBLS && c.Limits == Fit(installed, u)
+	tested := u == 10*Mbit || u == 50*Mbit || u == 100*Mbit || u == 1000*Mbit
+	return c.F > 0 && peers(c) < LargestSimulated && tested && c.Rules == installed.Rules &&
+		c.Auth == config.AuthClient && c.Proof != config.ProofBLS && c.Limits == FitGeo(installed, u)
 }
 
 // CheckedNode reports whether a replica has the timers, links and queues that the wide-area check uses on this uplink.
-func CheckedNode(n config.Node, u Uplink) bool {
+func CheckedNode(n config.Node, c config.Cluster, u Uplink) bool {
 	want := config.WAN()
+	TuneGeo(&want, c)
 	want.Network.UplinkBits = u.PacedBits()
 	return n.Timing == want.Timing && n.Suspect == want.Suspect && n.Network == want.Network && n.Queues == want.Queues
 }

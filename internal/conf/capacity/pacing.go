@@ -27,55 +27,67 @@ func Paces(n config.Network) bool {
 
 // Paced is UnderAttack for replicas with the given settings.
 func Paced(c config.Cluster, u Uplink, n config.Network) Load {
-	sufficient := Ample(c)
+	safeShare := fittedRate
 	if Paces(n) {
-		sufficient = Sufficient(c)
+		safeShare = pacedRate(c)
 	}
-	load := underAttack(c, Usable(c, u, n), sufficient)
+	load := underAttack(c, Usable(c, u, n), safeShare)
 	if n.RateBits > 0 && n.RateBits < min(u, Ample(c)).PacedBits() {
 		load.Bytes = load.Bytes * linkLoad / 100
 	}
 	return load
 }
 
-// BaseRate returns bound.Settings.BaseRate: the origin rate that FitUnpaced selects for a replica's uplink. It is 0
-// if that uplink is unknown, or if the cluster's requests are not fitted to it.
-func BaseRate(c config.Cluster, n config.Network) int {
-	u := Uplink(n.UplinkBits * 100 / pacedShare / 8)
-	if u == 0 {
-		u = impliedUplink(c)
-	}
-	l := FitUnpaced(c, u)
-	if u == 0 || !wideArea(c) || l.RequestBytes != c.Limits.RequestBytes {
-		return 0
-	}
-	return l.OriginRate
+// Pacing says whether a replica paces its uplink.
+type Pacing int
+
+// The kinds of Pacing.
+const (
+	Unset    Pacing = iota // network.uplink_bits is not set, so the uplink is unknown
+	Bypassed               // it is set, but an overlay or network.rate_bits decides the rates
+	Shared                 // see Paces
+)
+
+// Assessment is what follows for one replica from the cluster's limits and its own network settings.
+type Assessment struct {
+	Pacing Pacing
+	// BaseRate is bound.Settings.BaseRate: the origin rate that FitUnpaced selects for the replica's uplink, or for the
+	// slowest sufficient one if that is unknown. It is 0 unless the limits are fitted to uplinks between sites.
+	BaseRate int
+	// NeedsPacing reports that the origin rate exceeds BaseRate, and the replica lacks the pacing that allows this.
+	NeedsPacing bool
+	// Assured is the load that the replica always admits: the highest that is published for its settings.
+	Assured Load
 }
 
-// impliedUplink returns the uplink, in whole Mbit/s, for which Fit selects the cluster's origin rate. It is 0 if there
-// is none, or if FitUnpaced selects the same rate for another uplink.
-func impliedUplink(c config.Cluster) Uplink {
-	paced, unpaced := Uplink(Sufficient(c).Mbits())*Mbit, Uplink(Ample(c).Mbits())*Mbit
-	if rate := c.Limits.OriginRate; Fit(c, paced).OriginRate != rate || FitUnpaced(c, unpaced).OriginRate == rate {
-		return 0
+// Assess evaluates a replica's settings.
+func Assess(c config.Cluster, n config.Network) (a Assessment) {
+	u := UplinkOf(n)
+	switch {
+	case Paces(n):
+		a.Pacing = Shared
+	case u != 0:
+		a.Pacing = Bypassed
+	default:
+		u = max(Reference, Uplink(Sufficient(c).Mbits())*Mbit)
 	}
-	return paced
+	if WideArea(c) && fittedRequests(c, u) {
+		a.BaseRate = FitUnpaced(c, u).OriginRate
+		a.NeedsPacing = a.Pacing != Shared && a.BaseRate < c.Rates().Origin && pacedRate(c) > fittedRate
+	}
+	if a.NeedsPacing && a.Pacing == Bypassed { // a rate that relies on pacing does not lower the load
+		c.Limits.OriginRate = a.BaseRate
+	}
+	a.Assured = Paced(c, Ample(c), n)
+	return a
 }
 
-// UnpacedRate returns the origin rate to change to if the cluster's rate relies on pacing that a replica with the given
-// settings lacks. Otherwise, it returns 0.
-func UnpacedRate(c config.Cluster, n config.Network) int {
-	if rate := BaseRate(c, n); !Paces(n) && rate < c.Rates().Origin {
-		return rate
-	}
-	return 0
-}
+// UplinkOf returns the uplink for which network.uplink_bits is set, or 0.
+func UplinkOf(n config.Network) Uplink { return Uplink(n.UplinkBits * 100 / pacedShare / 8) }
 
-// Assured returns the load that a replica always admits: the highest that is published for its settings. A rate that
-// relies on pacing does not lower it.
-func Assured(c config.Cluster, n config.Network) Load {
-	if rate := UnpacedRate(c, n); rate != 0 {
-		c.Limits.OriginRate = rate
-	}
-	return Paced(c, Ample(c), n)
+// fittedRequests reports whether limits.request_bytes is near the two updates that Fit allows on slow uplinks, and not
+// near the default of four. With the default, the published load is so low that it does not rely on pacing.
+func fittedRequests(c config.Cluster, u Uplink) bool {
+	return FitUnpaced(c, u).OriginRate >= slowRate ||
+		c.Limits.RequestBytes < 3*max(c.Limits.UpdateBytes, config.DefaultLimits().UpdateBytes)
 }

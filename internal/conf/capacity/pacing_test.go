@@ -1,9 +1,12 @@
 package capacity
 
 import (
+	"fmt"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/proto/widearea"
 )
 
 func TestFittedRates(t *testing.T) {
@@ -15,8 +18,8 @@ func TestFittedRates(t *testing.T) {
 		paced, unpaced, proposals int
 		checked                   bool
 	}{
-		{wan, 1, 0, 10, 284, 162, 17, true}, {wan, 1, 1, 10, 134, 97, 17, true}, {wan, 2, 0, 10, 111, 81, 17, false},
-		{wan, 1, 0, 50, 1424, 813, 17, true}, {wan, 1, 0, 20, 569, 325, 17, false}, {wan, 0, 1, 10, 244, 244, 17, false},
+		{wan, 1, 0, 10, 284, 162, 17, true}, {wan, 1, 1, 10, 134, 97, 17, true}, {wan, 2, 0, 10, 111, 81, 17, true},
+		{wan, 1, 0, 50, 1424, 813, 17, false}, {wan, 1, 0, 20, 569, 325, 17, false}, {wan, 0, 1, 10, 244, 244, 17, false},
 		{wan, 3, 0, 10, 54, 54, 17, false}, {wan, 4, 0, 10, 40, 40, 11, false}, {wan, 5, 0, 10, 32, 32, 7, false},
 		{wan, 21, 0, 10, 16, 16, 1, false},
 		{lan, 2, 0, 100, 813, 813, 190, false}, // gets the named_bytes of wan
@@ -54,29 +57,94 @@ func TestHigherRateKeepsThePublishedLoad(t *testing.T) {
 
 func TestReplicaWithoutPacingKeepsItsLoadAndBaseRate(t *testing.T) {
 	low := cluster(config.PresetWAN, 1, 0)
-	high, bits := low, Slowest.PacedBits()
-	low.Limits, high.Limits = FitCompatible(low, Slowest), Fit(high, Slowest)
-	for _, n := range []config.Network{{}, {Overlay: "t"}, {Overlay: "t", UplinkBits: bits},
-		{RateBits: 3e6, UplinkBits: bits}} {
-		want := Paced(low, Ample(low), config.Network{RateBits: n.RateBits})
-		if got := Assured(high, n); got != want || BaseRate(high, n) != 162*kib || UnpacedRate(high, n) != 162*kib {
-			t.Errorf("%+v: load %v, want %v; rates %d and %d", n, got, want, BaseRate(high, n), UnpacedRate(high, n))
+	high, bits := low, Reference.PacedBits()
+	low.Limits, high.Limits = FitCompatible(low, Reference), Fit(high, Reference)
+	for _, n := range []config.Network{{Overlay: "t", UplinkBits: bits}, {RateBits: 3e6, UplinkBits: bits}} {
+		want := Assessment{Bypassed, 162 * kib, true, Paced(low, Ample(low), config.Network{RateBits: n.RateBits})}
+		if got := Assess(high, n); got != want {
+			t.Errorf("%+v: got %+v, want %+v", n, got, want)
 		}
 	}
-	if rate := UnpacedRate(high, config.Network{UplinkBits: bits}); rate != 0 {
-		t.Errorf("a paced replica asks for a rate of %d", rate)
+	// The uplink is unknown: the bound assumes the slowest one, and admission the fastest one that helps.
+	for _, n := range []config.Network{{}, {Overlay: "t"}} {
+		if got, want := Assess(high, n), (Assessment{Unset, 162 * kib, true, Paced(high, Ample(high), n)}); got != want {
+			t.Errorf("%+v: got %+v, want %+v", n, got, want)
+		}
+	}
+	if got := Assess(high, config.Network{UplinkBits: bits}); got.NeedsPacing || got.Pacing != Shared {
+		t.Errorf("a paced replica: got %+v", got)
 	}
 }
 
 func TestCompatibleRatesDoNotRelyOnPacing(t *testing.T) {
 	for _, size := range [][2]int{{1, 0}, {1, 1}, {2, 0}, {5, 0}} {
-		for u := Slowest; u <= 300*Mbit; u += Mbit {
+		for u := Reference; u <= 300*Mbit; u += Mbit {
 			c := cluster(config.PresetWAN, size[0], size[1])
 			c.Limits = FitCompatible(c, u)
-			overlay := config.Network{Overlay: "t", UplinkBits: u.PacedBits()}
-			if BaseRate(c, config.Network{}) != 0 || UnpacedRate(c, overlay) != 0 {
+			if Assess(c, config.Network{Overlay: "t", UplinkBits: u.PacedBits()}).NeedsPacing {
 				t.Fatalf("f, k = %v, %d Mbit/s: the rate is mistaken for that of paced uplinks", size, u.Mbits())
 			}
+			if got, want := Assess(c, config.Network{}).Assured, UnderAttack(c, u); got.Bytes < want.Bytes {
+				t.Fatalf("f, k = %v, %d Mbit/s: %v is assured, but %v published", size, u.Mbits(), got, want)
+			}
+		}
+	}
+}
+
+// A setting that changes by a tenth must neither halve the published load, nor remove the warning of a replica without
+// pacing, nor shorten the bound by dropping its base rate.
+func TestSmallChangesHaveSmallEffects(t *testing.T) {
+	settings := map[string]func(*config.Limits) *int{
+		"origin_rate":   func(l *config.Limits) *int { return &l.OriginRate },
+		"proposal_rate": func(l *config.Limits) *int { return &l.ProposalRate },
+		"named_bytes":   func(l *config.Limits) *int { return &l.NamedBytes },
+		"request_bytes": func(l *config.Limits) *int { return &l.RequestBytes },
+		"update_bytes":  func(l *config.Limits) *int { return &l.UpdateBytes },
+	}
+	for _, size := range [][2]int{{1, 0}, {1, 1}, {2, 0}} {
+		for _, u := range []Uplink{10 * Mbit, 20 * Mbit, 50 * Mbit, 99 * Mbit, 100 * Mbit, 1000 * Mbit} {
+			c, paced := cluster(config.PresetWAN, size[0], size[1]), config.Network{UplinkBits: u.PacedBits()}
+			c.Limits = FitGeo(c, u)
+			load, unpaced := Paced(c, u, paced).Bytes, Assess(c, config.Network{})
+			check := func(name string, c config.Cluster, n config.Network) {
+				got, a := Paced(c, u, n).Bytes, Assess(c, config.Network{})
+				if got < load/2 || got > 2*load || unpaced.NeedsPacing && (!a.NeedsPacing || a.BaseRate == 0) {
+					t.Errorf("f, k = %v, %d Mbit/s, %s: load %d, before %d; %+v, before %+v", size, u.Mbits(), name, got,
+						load, a, unpaced)
+				}
+			}
+			for _, percent := range []int{90, 99, 101, 110} {
+				check(fmt.Sprint("uplink_bits ", percent), c, config.Network{UplinkBits: paced.UplinkBits / 100 * int64(percent)})
+				for name, field := range settings {
+					changed := c
+					*field(&changed.Limits) = *field(&c.Limits) * percent / 100
+					check(fmt.Sprint(name, " ", percent), changed, paced)
+				}
+			}
+		}
+	}
+}
+
+func TestGeo(t *testing.T) {
+	for _, x := range []struct {
+		f                           int
+		mbit                        Uplink
+		originKiB, proposals, named int
+		propose                     time.Duration
+	}{
+		{1, 10, 284, 17, 8, 60}, {1, 50, 1424, 17, 23, 60}, {1, 100, 2848, 50, 16, 20}, {1, 1000, 4800, 50, 128, 20},
+		{2, 100, 1118, 50, 8, 20}, {2, 1000, 4800, 50, 81, 20}, {3, 1000, 1632, 17, 8, 60},
+	} {
+		c, n, u := cluster(config.PresetWAN, x.f, 0), config.WAN(), x.mbit*Mbit
+		wan := c
+		wan.Limits, c.Limits = Fit(c, u), FitGeo(c, u)
+		TuneGeo(&n, c)
+		if l := c.Limits; l.OriginRate != x.originKiB*kib || l.ProposalRate != x.proposals || l.NamedBytes != x.named*kib ||
+			n.Timing.Propose != x.propose*time.Millisecond || n.Queues.RequestBytes != 2*l.NamedBytes {
+			t.Errorf("%+v: got %+v and %+v", x, l, n.Timing)
+		}
+		if !WideArea(c) || !widearea.Timers(n.Timing.Propose) || UnderAttack(c, u) != UnderAttack(wan, u) {
+			t.Errorf("%+v: want a wide-area cluster with the published load of the preset wan", x)
 		}
 	}
 }
@@ -93,10 +161,10 @@ func TestOtherSettingsAreNotChecked(t *testing.T) {
 		"tcp":       func(c *config.Config) { c.Node.Network.Datagrams = config.DatagramsOff },
 	} {
 		c := config.Config{Cluster: cluster(config.PresetWAN, 1, 0), Node: config.WAN()}
-		c.Cluster.Auth, c.Cluster.Limits = config.AuthClient, Fit(c.Cluster, Slowest)
-		c.Node.Network.UplinkBits = Slowest.PacedBits()
+		c.Cluster.Auth, c.Cluster.Limits = config.AuthClient, Fit(c.Cluster, Reference)
+		c.Node.Network.UplinkBits = Reference.PacedBits()
 		change(&c)
-		if got := Checked(c.Cluster, Slowest) && CheckedNode(c.Node, Slowest); got != (name == "") {
+		if got := Checked(c.Cluster, Reference) && CheckedNode(c.Node, c.Cluster, Reference); got != (name == "") {
 			t.Errorf("change %q: checked is %t", name, got)
 		}
 	}

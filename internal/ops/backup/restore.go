@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/proto/widearea"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sys/dirlock"
@@ -67,7 +68,7 @@ func (f *File) Change(made config.Cluster, operators reconfig.Operators, ownSett
 // wide-area cluster gets those of config.PresetWAN, as it would from prime change rules=7.
 func addRates(l *config.Limits, made config.Cluster) {
 	var preset config.Limits
-	if l.NamedBytes == config.WANNamedBytes {
+	if widearea.Limits(0, l.NamedBytes) {
 		preset = config.PresetWAN.Limits(len(made.Replicas))
 	}
 	l.OriginRate = cmp.Or(made.Limits.OriginRate, preset.OriginRate)

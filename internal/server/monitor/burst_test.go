@@ -25,7 +25,10 @@ func TestHigherRateKeepsTheBound(t *testing.T) {
 			}
 			low, high := capacity.FitUnpaced(c, u), capacity.Fit(c, u)
 			for _, change := range [][2]config.Limits{{low, high}, {low, low}, {c.Limits, c.Limits}} {
-				if before, after := view(change[0], 0), view(change[1], u.PacedBits()); after != before {
+				// Without the setting, a replica assumes the slowest uplink that its rate allows, from 10 Mbit/s on.
+				before, after := view(change[0], u.PacedBits()), view(change[1], u.PacedBits())
+				if unknown := view(change[0], 0); after != before || unknown < before || unknown > before*103/100 ||
+					u == capacity.Reference && unknown != before {
 					t.Errorf("n = %d, %d Mbit/s: pacing and a rate of %d change the bound from %v to %v",
 						n, u.Mbits(), change[1].OriginRate, before, after)
 				}

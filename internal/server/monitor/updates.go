@@ -168,7 +168,7 @@ func Bound(shared *host.Shared, cfg *config.Config, j *Judgement) bound.Terms {
 	}
 	s := bound.SettingsOf(shared.CoreConfig(host.LocalOf(cfg.Node, cfg.Cluster)))
 	s.ReconRate = int64(float64(cfg.Node.Network.RateBits) / 8 * cfg.Node.Network.ReconShare)
-	s.BaseRate = capacity.BaseRate(cfg.Cluster, cfg.Node.Network)
+	s.BaseRate = capacity.Assess(cfg.Cluster, cfg.Node.Network).BaseRate
 	return bound.Published(s, roundTrip)
 }
 

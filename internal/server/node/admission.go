@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/admission"
 	"github.com/primebft/prime/internal/server/monitor"
+	"github.com/primebft/prime/internal/sys/choice"
 	"github.com/primebft/prime/transport"
 )
 
@@ -23,7 +24,7 @@ func (n *Node) Admission() *admission.Queue { return n.pipeline.queue }
 // connectAdmission gives the queue the application's measurements, and the highest load that is published for the
 // cluster's rates and this replica's pacing.
 func (n *Node) connectAdmission() {
-	q, published := n.pipeline.queue, capacity.Assured(n.cfg.Cluster, n.cfg.Node.Network)
+	q, published := n.pipeline.queue, capacity.Assess(n.cfg.Cluster, n.cfg.Node.Network).Assured
 	n.pipeline.deliver, q.Floor = n.deliver, n.deliver.FairShare
 	q.Assured = admission.Assured{Updates: published.Updates, Bytes: published.Bytes,
 		Overhead: wire.UpdateCharge(0, false), Application: n.deliver.Pace}
@@ -32,9 +33,13 @@ func (n *Node) connectAdmission() {
 
 // warnUnpaced logs a warning if the cluster's origin rate relies on pacing that this replica lacks.
 func (n *Node) warnUnpaced() {
-	if rate := capacity.UnpacedRate(n.cfg.Cluster, n.cfg.Node.Network); rate != 0 {
+	a, remedy := capacity.Assess(n.cfg.Cluster, n.cfg.Node.Network), "set uplink_bits under [network] in node.toml"
+	if a.Pacing == capacity.Bypassed {
+		remedy = fmt.Sprintf("prime change limits.origin_rate=%dKiB", a.BaseRate>>10)
+	}
+	if a.NeedsPacing {
 		n.log.Warn("the latency bound may not hold under attack: limits.origin_rate needs network.uplink_bits, without "+
-			"an overlay or network.rate_bits", "remedy", fmt.Sprintf("prime change limits.origin_rate=%dKiB", rate>>10))
+			"an overlay or network.rate_bits", "remedy", remedy)
 	}
 }
 
@@ -86,13 +91,10 @@ func longestRoundTrip(peers []transport.Peer) (longest time.Duration) {
 	return longest
 }
 
-// presetFloor is the highest suspect.floor of a preset. Up to that value, a floor allows for pauses and not for distance.
-const presetFloor = 100 * time.Millisecond
-
 func admissionBound(shared *host.Shared, cfg *config.Config, roundTrip time.Duration) admission.Bound {
 	judgement := monitor.JudgementOf(core.Judgement{Acceptable: roundTrip})
 	terms := monitor.Bound(shared, cfg, &judgement)
-	if roundTrip <= min(cfg.Node.Suspect.Floor, presetFloor) {
+	if !choice.Distant(roundTrip, cfg.Node.Suspect.Floor) {
 		roundTrip = 0
 	}
 	return admission.Bound{View: terms.View, ViewChange: terms.ViewChange, Turnaround: terms.Turnaround,

@@ -21,7 +21,7 @@ type limits struct {
 func newLimits(p *plan, s *driver.Setup) limits {
 	c := s.Shared.CoreConfig(driver.LocalSettings(1, p.node, s.Cluster))
 	settings := bound.SettingsOf(c)
-	settings.BaseRate = capacity.BaseRate(s.Cluster, p.node.Network)
+	settings.BaseRate = capacity.Assess(s.Cluster, p.node.Network).BaseRate
 	t := bound.Published(settings, 2*p.links.Slowest(p.group.N())+bound.DiskWait(p.commit))
 	l := limits{inView: t.View, change: t.ViewChange, abstention: t.Abstention, most: t.Across(t.MaxViews)}
 	if p.outage.kind != noOutage {

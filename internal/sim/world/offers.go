@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/widearea"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/attack"
 	"github.com/primebft/prime/internal/sim/kernel"
@@ -19,7 +20,7 @@ import (
 // floodBytes returns the most bytes of offers with which a proposal must be flooded, or -1 if none must be.
 func (p *plan) floodBytes() int {
 	for i := range p.replicas {
-		if p.pacing.Flood == 0 && feature.Offers.In(p.rules) && p.replicas[i].timing.Propose > clock.Patience {
+		if p.pacing.Flood == 0 && feature.Offers.In(p.rules) && widearea.Timers(p.replicas[i].timing.Propose) {
 			return -1
 		}
 	}

@@ -22,3 +22,12 @@ func Stretch(timer, roundTrip time.Duration) time.Duration {
 func slowLeaderLatency(roundTrip time.Duration) time.Duration {
 	return min(40*roundTrip.Truncate(roundTripStep), Stretch(12*baseRoundTrip, roundTrip))
 }
+
+// presetFloor is the highest suspect.floor of a preset. Up to that value, a floor allows for pauses, not for distance.
+const presetFloor = 100 * time.Millisecond
+
+// Distant reports whether a round trip is one between sites. If the value is never reported below a floor, it must also
+// exceed that floor; otherwise, floor is 0.
+func Distant(roundTrip, floor time.Duration) bool {
+	return roundTrip >= roundTripStep && roundTrip > min(floor, presetFloor)
+}
