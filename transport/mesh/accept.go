@@ -159,6 +159,7 @@ func (m *Mesh) onClientHello(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		if !m.gate.ask(v, time.Now()) {
 			return nil, errAskedTooOften
 		}
+		m.Charge(0, handshakeBytes)
 		return m.o.Questions.TLS, nil
 	}
 	for _, protocol := range hello.SupportedProtos {
@@ -172,6 +173,7 @@ func (m *Mesh) onClientHello(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 				if !m.gate.promote(v, id, time.Now()) {
 					return nil, errTooOften
 				}
+				m.Charge(id, handshakeBytes)
 				return nil, nil
 			}
 		}
@@ -180,6 +182,7 @@ func (m *Mesh) onClientHello(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	if !m.gate.anonymous(v, time.Now()) {
 		return nil, errCrowded
 	}
+	m.Charge(0, handshakeBytes)
 	return nil, nil
 }
 

@@ -84,6 +84,7 @@ func (l *lane) dial() (*link, error) {
 	if err != nil {
 		return nil, err
 	}
+	m.Charge(p.ID, handshakeBytes)
 	stop := context.AfterFunc(ctx, func() { address.GiveUp(ctx, raw) })
 	conn, err := l.introduce(ctx, raw)
 	if !stop() && err == nil {

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -56,6 +57,21 @@ const perPeer = 2 * wire.Classes
 
 // perAsker is how many handshakes of those who ask may be under way for each peer at their address.
 const perAsker = 4
+
+// handshakeBytes is about what each side sends in a handshake.
+const handshakeBytes = 3 << 10
+
+// leastLinkRate is the lowest rate that pacing leaves to the handshakes of links, so that a peer can reconnect.
+const leastLinkRate = 1
+
+// handshakeRate returns network.handshake_rate, lowered so that each kind of handshake of one peer takes at most
+// 1/32 of a link's share of a paced uplink.
+func handshakeRate(n config.Network, links int) float64 {
+	if n.UplinkBits <= 0 {
+		return n.HandshakeRate
+	}
+	return min(n.HandshakeRate, float64(n.UplinkBits)/8/float64(max(1, links))/32/handshakeBytes/wire.Classes)
+}
 
 // newGate makes a gate for the given peers; perSecond is the handshakes that each may start, per class.
 func newGate(peers []int, perSecond float64) *gate {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/internal/net/datagram"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/widearea"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/transport"
@@ -34,8 +35,9 @@ type peer struct {
 	apart  bool             // datagrams that leave in one call get lost, and that was said
 }
 
-// wideAreaBits is the total rate below which a cluster needs the timers of the preset wan, which tolerate long bursts.
-const wideAreaBits = 95e6
+// slowBits is the total rate below which a cluster needs long timers, which tolerate long bursts. A paced uplink has
+// 95 % of its nominal rate.
+const slowBits = widearea.FastUplinkBits * 95 / 100
 
 func newPeer(m *Mesh, configured Peer, s secret, sources int) *peer {
 	o := schedule.Options{
@@ -49,7 +51,7 @@ func newPeer(m *Mesh, configured Peer, s secret, sources int) *peer {
 	if configured.RateBits > 0 {
 		o.RateBits = configured.RateBits
 	} else {
-		o.LongBurst = o.RateBits*int64(sources-1) < wideAreaBits
+		o.LongBurst = o.RateBits*int64(sources-1) < slowBits
 	}
 	if m.o.Supply != nil {
 		o.Supply = supply{m.o.Supply, configured.ID}
@@ -246,7 +248,7 @@ func (p *peer) state() transport.Peer {
 	s.Queued = p.queue.Queued()
 	now := p.mesh.clock.Now()
 	p.describe(now, &s)
-	s.QueueAge = p.queueAges(now)
+	s.QueueAge, s.UplinkFull = p.queueAges(now), p.mesh.uplink.Scarce(now)
 	for _, l := range p.lanes {
 		s.Queued += l.unwritten()
 		if l.class != transport.Bulk && !l.connected(now) {

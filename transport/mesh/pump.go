@@ -255,6 +255,9 @@ func (w *pump) emit(now clock.Instant, s *session, loaded bool) bool {
 	if s.yields {
 		p.limitRequests(now, s.link)
 	}
+	if l.class == transport.Timely {
+		p.shared.SendOnce(p.mesh.uplink.Scarce(now))
+	}
 	w.body = s.link.Next(now, w.body[:0], loaded)
 	if len(w.body) == 0 {
 		return false

@@ -17,6 +17,7 @@ type Shared struct {
 	repair   clock.Budget
 	rate     clock.ByteRate // of repair
 	lossy    clock.Instant  // until when it counts as a link that loses packets
+	single   bool           // see SendOnce
 	adaptive bool           // the link has no configured rate
 	joining  joining
 	narrowed clock.Instant // when a link last found that only small datagrams arrive
@@ -32,6 +33,9 @@ func NewShared(rateBits int64) *Shared {
 	s.rate = fairqueue.Contract{Rate: perSecond, Burst: max(4*Payload, perSecond/20)}.ByteRate()
 	return s
 }
+
+// SendOnce stops or resumes the second copies that a link with losses sends.
+func (s *Shared) SendOnce(once bool) { s.single = once }
 
 // nextRepair returns the instant from which the budget allows a retransmission.
 func (s *Shared) nextRepair() clock.Instant { return s.repair.Next(s.rate) }

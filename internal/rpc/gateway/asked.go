@@ -8,6 +8,7 @@ import (
 
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/preauth"
+	"github.com/primebft/prime/internal/sys/quota"
 	"github.com/primebft/prime/internal/sys/throttle"
 )
 
@@ -38,6 +39,27 @@ type Stranger struct {
 	Gone <-chan struct{}
 
 	place *preauth.Conn
+	pacer *quota.Pacer // nil if writes are not limited
+	party quota.Party
+}
+
+// Pace limits all later writes, or for a nil pacer ends that. No write may be in progress.
+func (s *Stranger) Pace(pacer *quota.Pacer, party quota.Party) { s.pacer, s.party = pacer, party }
+
+// Rate returns the most bytes per second that Write sends, or 0 if there is no limit.
+func (s *Stranger) Rate() int {
+	if s.pacer == nil {
+		return 0
+	}
+	return s.pacer.Rate()
+}
+
+// Write implements net.Conn.
+func (s *Stranger) Write(b []byte) (int, error) {
+	if s.pacer == nil {
+		return s.Conn.Write(b)
+	}
+	return s.pacer.Write(s.Gone, s.party, s.Conn, b)
 }
 
 // SetActive says whether a request is being answered. Idle connections are evicted first.
@@ -77,7 +99,7 @@ func (a *Asked) serve(raw net.Conn, conn *tls.Conn, conns *preauth.List) {
 	}
 	select {
 	case <-a.begun:
-		a.answer(&Stranger{conn, func() { conns.Remove(h) }, h.Gone, h})
+		a.answer(&Stranger{Conn: conn, Known: func() { conns.Remove(h) }, Gone: h.Gone, place: h})
 	case <-h.Gone:
 	}
 }

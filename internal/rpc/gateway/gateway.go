@@ -72,6 +72,11 @@ type Config struct {
 	Votes         func(payload []byte) bool // whether an update has to have signatures of replicas in it; nil: none has
 	Verify        func(wire.Batch) bool     // whether all are valid; nil: the client's, by the standard library's rule
 
+	// Pacer limits the bytes of handshakes, and of the sessions of keys for which Paced returns true. A handshake is
+	// refunded if it proves another key. nil: nothing is limited.
+	Pacer *quota.Pacer
+	Paced func(wire.ClientID) bool
+
 	// Keeps reports whether this is the one replica at which a client's updates wait for keepFor. It applies to
 	// clients without clientwire.OutcomeALPN, which give up when all replicas refuse. nil: it never is.
 	Keeps func(wire.ClientID) bool

@@ -4,6 +4,7 @@ import (
 	"net"
 
 	"github.com/primebft/prime/internal/sys/preauth"
+	"github.com/primebft/prime/internal/sys/quota"
 )
 
 // meter stands between a stranger and the handshake: it lets the stranger send only so many bytes, so that it cannot make the
@@ -17,6 +18,38 @@ type meter struct {
 	compute   chan struct{} // as many tokens as may compute
 	computing bool
 	offered   []string // protocol names in the ClientHello
+
+	pacer    *quota.Pacer // nil if writes are not limited
+	party    quota.Party
+	proved   bool // the handshake has proved a key
+	reserved int  // at pacer, for the handshake
+}
+
+// Write implements net.Conn.
+func (m *meter) Write(b []byte) (int, error) {
+	if m.pacer == nil {
+		return m.Conn.Write(b)
+	}
+	if m.left >= 0 { // the goroutine of the handshake must not hold a CPU while it waits
+		m.rest()
+	}
+	if m.proved {
+		return m.pacer.Write(m.h.Gone, m.party, m.Conn, b)
+	}
+	cost := m.pacer.Reserve(m.h.Gone, m.party, len(b))
+	if m.reserved += cost; cost == 0 {
+		return 0, net.ErrClosed
+	}
+	return m.Conn.Write(b)
+}
+
+// settle ends the handshake. If its key is not paced, the handshake and all later writes are free.
+func (m *meter) settle(party quota.Party, paced bool) {
+	if m.pacer != nil && !paced {
+		m.pacer.Refund(m.reserved)
+		m.pacer = nil
+	}
+	m.party, m.proved = party, true
 }
 
 // Read implements net.Conn.

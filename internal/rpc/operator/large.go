@@ -14,7 +14,7 @@ const (
 	// ones. A party has one at most.
 	mostLarge = 4
 	// A frame may take holdTime on the network, and a second more for each holdRate bytes, while another party waits
-	// for its slot.
+	// for its slot. A paced answer has the pacer's rate instead, if that is lower.
 	holdTime     = 5 * time.Second
 	holdRate     = 1 << 20
 	preemptCheck = time.Second // how often a waiter looks for a holder that is overdue
@@ -95,14 +95,14 @@ func (l *largeSlots) preempt(s *slot) {
 }
 
 // transferring notes that the holder reads or writes a frame of size bytes; 0: it has finished. s may be nil.
-func (l *largeSlots) transferring(s *slot, size int) {
+func (l *largeSlots) transferring(s *slot, size, rate int) {
 	if s == nil {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if s.due = (time.Time{}); size > 0 {
-		s.due = time.Now().Add(holdTime + time.Duration(size)*time.Second/holdRate)
+		s.due = time.Now().Add(holdTime + time.Duration(size)*time.Second/time.Duration(rate))
 	}
 }
 

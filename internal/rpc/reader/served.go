@@ -172,29 +172,34 @@ func (c *served) writeCharged(frame []byte) {
 // headerShare is the part of a TCP stream that its headers add.
 const headerShare = 20
 
+// packetBytes is the headers of TCP and TLS that even the smallest frame needs.
+const packetBytes = 80
+
 // write writes a frame, and ends the connection if the reader does not take it in time.
 func (c *served) write(frame []byte) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	deadline := stall.Deadline{Set: c.conn.SetWriteDeadline, Timeout: writeTime}
-	p := c.server.readers
-	if c.member {
+	var p *pace
+	if topic := follower.Topic(frame[4]); c.member {
 		p = c.server.members
+	} else if topic == follower.Records || topic == follower.Blocks {
+		p = c.server.readers
 	}
-	if topic := follower.Topic(frame[4]); p == nil || topic != follower.Records && topic != follower.Blocks {
+	if p == nil {
 		if deadline.Write(c.conn, frame) != nil {
 			c.end()
 		}
 		return
 	}
 	for piece := range slices.Chunk(frame, p.piece) {
-		if !p.Wait(c.life.Done(), c.party, len(piece)) || deadline.Write(c.conn, piece) != nil {
+		if !p.Wait(c.life.Done(), c.party, len(piece)+packetBytes) || deadline.Write(c.conn, piece) != nil {
 			c.end()
 			return
 		}
 		if c.member && c.server.uplink != nil {
 			select {
-			case <-time.After(c.server.uplink.Charge(c.id, len(piece)+len(piece)/headerShare)):
+			case <-time.After(c.server.uplink.Charge(c.id, len(piece)+len(piece)/headerShare+packetBytes)):
 			case <-c.life.Done():
 			}
 		}

@@ -66,10 +66,11 @@ type ServerOptions struct {
 // Uplink is a transport that paces the links to the other replicas together.
 type Uplink interface {
 	// Charge counts bytes that went to a peer on another connection, and returns how long the next ones must wait.
+	// Peer 0 stands for all other parties.
 	Charge(peer, bytes int) time.Duration
 }
 
-// memberShare is the part of a paced uplink that the records for recovering replicas may use.
+// memberShare is the part of a paced uplink that the answers to other replicas may use.
 const memberShare = 3
 
 // NewServer returns the server of a replica, which has no connection yet.

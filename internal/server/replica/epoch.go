@@ -53,8 +53,8 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 	if err != nil {
 		return nil, fmt.Errorf("r%d cannot run epoch %d: %w", cfg.Node.ID, cfg.Cluster.Epoch, err)
 	}
-	t := &epochRuntime{cfg: cfg, plan: plan, asked: gateway.NewAsked(o.Log), ports: newPorts(cfg.Cluster, &r.programs),
-		since: cfg.Cluster.Epoch, aborted: make(chan error, 1)}
+	t := &epochRuntime{cfg: cfg, plan: plan, asked: gateway.NewAsked(o.Log), since: cfg.Cluster.Epoch,
+		aborted: make(chan error, 1)}
 	if t.group, err = cfg.Cluster.Group(); err == nil && cfg.Cluster.Auth == config.AuthClient {
 		t.scheme, err = sign.ForRule(cfg.Cluster.Verification)
 	}
@@ -90,6 +90,7 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 		t.node.Admission().Inherit(previous.node.Admission())
 	}
 	r.changes.Archive(cfg.Cluster.Epoch)
+	t.ports = newPorts(cfg, &r.programs, o.uplink)
 	t.readers = reader.NewServer(cfg.Cluster, t.node,
 		reader.ServerOptions{Network: cfg.Node.Network, Pins: &r.pins, Uplink: o.uplink})
 	return t, nil
@@ -137,7 +138,7 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 		Cluster: t.cfg.Cluster.ID, Epoch: t.cfg.Cluster.Epoch, Replica: self, Group: t.group, Key: t.cfg.Key,
 		Admit:         func(c wire.ClientID) bool { return keyring.Admits(&c, self) && !t.node.Silences(c) && !t.retired(c) },
 		AdmitReader:   func(c wire.ClientID) bool { return t.cfg.Cluster.AdmitsReader(c) },
-		Listed:        func(c wire.ClientID) bool { return t.ports.listed[c] },
+		Listed:        func(c wire.ClientID) bool { return t.ports.listed[c] != unlistedKey },
 		SignedUpdates: t.cfg.Cluster.Auth == config.AuthClient,
 		Votes:         ballot.Claims,
 		Verify: func(batch wire.Batch) bool {
@@ -151,6 +152,7 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 		UpdateBytes:  t.cfg.Cluster.Limits.UpdateBytes, Window: t.cfg.Cluster.Limits.SessionWindow,
 		RefuseOversized: t.node.RefuseOversized, Since: t.since, KeyRuns: t.node.KeyRuns(), Keeps: t.node.Keeps,
 		Conns: conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake, RoundTrip: t.node.RoundTrip,
+		Pacer: t.ports.pacer, Paced: t.ports.paced,
 		Log: r.opening.Log, Operator: member{t, r}.serveClientPort, Connected: t.ports.operators.ClientConnected,
 	}
 }

@@ -2,32 +2,63 @@ package replica
 
 import (
 	"net"
+	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/sys/quota"
 )
 
 // ports is what the connections to a replica's client and peer ports share in one epoch.
 type ports struct {
 	operators *operator.Server
-	listed    map[[32]byte]bool // the keys of replicas, clients and readers in the configuration
+	listed    map[[32]byte]role // the keys in the configuration
+	open      bool              // every key is a client or a reader
 	digest    [32]byte          // of the configuration, which takes too long to compute for each request
+	pacer     *quota.Pacer      // nil without network.uplink_bits
 }
 
-func newPorts(cluster config.Cluster, programs *operator.Programs) ports {
-	p := ports{operators: operator.NewServer(cluster, programs), listed: map[[32]byte]bool{}, digest: cluster.Digest()}
+// role is why the configuration lists a key.
+type role uint8
+
+const (
+	unlistedKey role = iota
+	peerKey
+	admittedKey // of a client, a reader or this replica
+)
+
+// newPorts returns the ports of an epoch. uplink may be nil.
+func newPorts(cfg config.Config, programs *operator.Programs, uplink reader.Uplink) ports {
+	cluster := cfg.Cluster
+	p := ports{operators: operator.NewServer(cluster, programs), listed: map[[32]byte]role{}, digest: cluster.Digest(),
+		open: cluster.AnyClient || cluster.AnyReader}
 	for _, r := range cluster.Replicas {
-		p.listed[[32]byte(r.PublicKey)] = true
+		p.listed[[32]byte(r.PublicKey)] = peerKey
+		if r.ID == cfg.Node.ID {
+			p.listed[[32]byte(r.PublicKey)] = admittedKey
+		}
 	}
 	for _, keys := range [][][32]byte{cluster.Clients, cluster.Readers} {
 		for _, key := range keys {
-			p.listed[key] = true
+			p.listed[key] = admittedKey
 		}
 	}
+	p.pacer = quota.NewPacer(cfg.Node.Network.UplinkBits, func(bytes int) time.Duration {
+		if uplink == nil {
+			return 0
+		}
+		return uplink.Charge(0, bytes)
+	})
 	return p
+}
+
+// paced reports whether the answers to a key count against the uplink. Admitted keys may be on the local network.
+func (p ports) paced(key wire.ClientID) bool {
+	return p.listed[key] == peerKey || p.listed[key] == unlistedKey && !p.open
 }
 
 // serveClientPort answers an operator connection at the client port.
@@ -40,8 +71,12 @@ func (m member) servePeerPort(conn net.Conn) { m.serve(conn, quota.ListedAddress
 // serve answers a connection of gateway.Asked. unlisted returns the party to charge if its key is not listed.
 func (m member) serve(conn net.Conn, unlisted func(net.Addr) quota.Party) {
 	stranger, party := conn.(*gateway.Stranger), unlisted(conn.RemoteAddr())
-	if key, err := clientwire.PeerKey(stranger.ConnectionState()); err == nil && m.ports.listed[key] {
+	key, err := clientwire.PeerKey(stranger.ConnectionState())
+	if err == nil && m.ports.listed[key] != unlistedKey {
 		party = quota.Key(key)
+	}
+	if err != nil || m.ports.paced(key) {
+		stranger.Pace(m.ports.pacer, party)
 	}
 	if err := m.ports.operators.Serve(conn, m, party, stranger.Gone); err != nil {
 		m.replica.opening.Log.Debug("operator connection closed", "address", conn.RemoteAddr(), "why", err)

@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/quota"
 )
 
 // Admit implements operator.Readers.
@@ -28,6 +29,7 @@ func (m member) Admit(conn net.Conn, config [32]byte) (operator.Admission, func(
 	a, serve := m.readers.Admit(conn, func() { stranger.NetConn().Close() }, key, config)
 	if serve != nil {
 		stranger.Known()
+		stranger.Pace(nil, quota.Party{}) // package reader paces its own connections
 	}
 	return a, serve
 }

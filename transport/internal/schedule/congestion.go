@@ -44,7 +44,7 @@ func (u *Uplink) reportCongestion(now clock.Instant, link int) {
 			reports++
 		}
 	}
-	if 2*reports > len(u.congested) {
+	if links := len(u.congested) - 1; 2*reports > links {
 		u.recovered = now.Add(congestionRecovery)
 	}
 }

@@ -42,6 +42,9 @@ type Options struct {
 	Supply      Supply   // nil: there is none
 }
 
+// ackBytes exceeds the packets that only acknowledge or probe a lane.
+const ackBytes = 512
+
 // floorShare is the share of a link that BULK is certain of, and the least that RECON may have.
 const floorShare = 0.05
 
@@ -334,6 +337,9 @@ func (s *Scheduler) charge(now clock.Instant, c transport.Class, n int) {
 	s.link.spend(now, n)
 	if s.uplink != nil {
 		s.uplink.spend(now, s.account, n)
+		if c == transport.Recon && n > ackBytes {
+			s.uplink.reconcile(now)
+		}
 	}
 	if floor := &s.floor[index(c)]; repair(c) && now >= floor.next() { // using spare capacity does not cost the floor
 		floor.spend(now, n)

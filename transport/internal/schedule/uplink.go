@@ -3,6 +3,7 @@ package schedule
 import (
 	"math"
 	"sync"
+	"time"
 
 	"github.com/primebft/prime/internal/proto/clock"
 )
@@ -21,6 +22,10 @@ type Uplink struct {
 
 	congested []clock.Instant // by link: until when its last report of congestion counts
 	recovered clock.Instant   // when the limit of RequestRate ends
+
+	reconciling clock.Instant // until when the account others yields
+	spare       clock.Instant // when the links last left some of the rate unused
+	scarce      clock.Instant // until when Scarce is true
 }
 
 // NewUplink returns an uplink of the given bits per second for a number of links, or nil if the rate is unlimited.
@@ -29,7 +34,34 @@ func NewUplink(bits int64, links int) *Uplink {
 		return nil
 	}
 	rate := float64(bits) / 8
-	return &Uplink{rate: rate, share: rate / float64(max(1, links))}
+	return &Uplink{rate: rate, share: rate / float64(max(1, links)), debts: []float64{others: 0},
+		waiting: []bool{others: false}, congested: []clock.Instant{others: 0}}
+}
+
+// others is the account of traffic that belongs to no link. While it is in debt, it has the share of one more link.
+// The latency bound leaves no such share during withholding, so for yieldTime after each RECON frame the account has
+// only yieldingShare of the rate, and what the links do not use.
+const (
+	others        = 0
+	yieldTime     = time.Second
+	yieldingShare = 0.04
+)
+
+// fullTime is how long the links must need the whole rate until it is scarce. Ordinary bursts are shorter.
+const fullTime = 200 * time.Millisecond
+
+// Charge is Scheduler.Charge for traffic that belongs to no link. While that traffic yields, the time may be too early,
+// so the caller must ask again with 0 bytes. u may be nil.
+func (u *Uplink) Charge(now clock.Instant, bytes int) clock.Instant {
+	return u.charge(now, others, bytes)
+}
+
+func (u *Uplink) charge(now clock.Instant, account, bytes int) clock.Instant {
+	if u == nil {
+		return now
+	}
+	u.spend(now, account, bytes)
+	return u.next(now, account, -int(u.burst()))
 }
 
 // burst returns the debt up to which a link may send.
@@ -43,11 +75,37 @@ func (u *Uplink) join() int {
 	return len(u.debts) - 1
 }
 
+// reconcile records that a link has sent a RECON frame.
+func (u *Uplink) reconcile(now clock.Instant) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.pay(now)
+	if now >= u.reconciling {
+		u.spare = now
+	}
+	if u.reconciling = now.Add(yieldTime); now.Sub(u.spare) > fullTime {
+		u.scarce = u.reconciling
+	}
+}
+
+// Scarce reports whether the links have recently needed the whole uplink, and have carried RECON meanwhile. They should
+// then send nothing redundant. u may be nil.
+func (u *Uplink) Scarce(now clock.Instant) bool {
+	if u == nil {
+		return false
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return now < u.scarce
+}
+
 func (u *Uplink) spend(now clock.Instant, link, bytes int) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.pay(now)
-	u.debts[link] += float64(bytes)
+	if u.debts[link] += float64(bytes); link == others { // a refund earns no credit
+		u.debts[link] = max(0, u.debts[link])
+	}
 }
 
 // next returns when a link's debt will be at most the burst plus overdraft. Other links can postpone that by sending,
@@ -64,8 +122,10 @@ func (u *Uplink) next(now clock.Instant, link, overdraft int) clock.Instant {
 		return now
 	}
 	var bytes float64
-	for _, debt := range u.debts {
-		bytes += min(max(0, debt), excess)
+	for i, debt := range u.debts {
+		if i != others || link == others || now >= u.reconciling {
+			bytes += min(max(0, debt), excess)
+		}
 	}
 	return u.paid + clock.Instant(math.Ceil(bytes/u.rate*1e9))
 }
@@ -76,27 +136,40 @@ func (u *Uplink) pay(now clock.Instant) {
 		return
 	}
 	bytes := now.Sub(u.paid).Seconds() * u.rate
-	u.paid = now
+	if u.paid = now; now < u.reconciling {
+		floor := bytes * yieldingShare
+		bytes += divide(u.debts[:others+1], floor) - floor
+		if bytes = divide(u.debts[others+1:], bytes); bytes > 0 {
+			u.spare = now
+		}
+	}
+	if unused := divide(u.debts, bytes); unused > 0 {
+		u.credit(unused)
+	}
+}
+
+// divide pays equal parts of bytes to all debts, and returns what is left.
+func divide(debts []float64, bytes float64) (left float64) {
 	for bytes > 0 { // each pass but the last clears a debt
 		debtors := 0
-		for _, debt := range u.debts {
+		for _, debt := range debts {
 			if debt > 0 {
 				debtors++
 			}
 		}
 		if debtors == 0 {
-			u.credit(bytes)
-			return
+			break
 		}
 		part := bytes / float64(debtors)
 		bytes = 0
-		for i, debt := range u.debts {
+		for i, debt := range debts {
 			if debt > 0 {
-				u.debts[i] = max(0, debt-part)
+				debts[i] = max(0, debt-part)
 				bytes += max(0, part-debt)
 			}
 		}
 	}
+	return bytes
 }
 
 // credit gives each waiting link its share of bytes that no link has used, up to a second burst. A link waits without
@@ -112,9 +185,5 @@ func (u *Uplink) credit(bytes float64) {
 // Charge adds bytes that bypassed the scheduler to its link's debt, and returns when all of that will be paid. Queued
 // frames may leave a burst earlier, so the bypass cannot starve them. Any goroutine may call it.
 func (s *Scheduler) Charge(now clock.Instant, bytes int) clock.Instant {
-	if s.uplink == nil {
-		return now
-	}
-	s.uplink.spend(now, s.account, bytes)
-	return s.uplink.next(now, s.account, -int(s.uplink.burst()))
+	return s.uplink.charge(now, s.account, bytes)
 }

@@ -81,3 +81,40 @@ func TestLateTimersKeepTheRate(t *testing.T) {
 		}
 	}
 }
+
+// Other traffic gets the share of a link, except while links reconcile. Only then can the uplink be scarce.
+func TestOtherTrafficYieldsToReconciliation(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		class       transport.Class
+		linkPercent int // that each of two links wants
+		wantPercent float64
+		scarce      bool
+	}{
+		"full without RECON": {bounded, 100, 33.3, false},
+		"full with RECON":    {recon, 100, 4, true},
+		"RECON with room":    {recon, 30, 40, false},
+	} {
+		const rate, step, seconds = 1_000_000, time.Millisecond, 5
+		u := NewUplink(8*rate, 2)
+		links := []*Scheduler{New(Options{Uplink: u}), New(Options{Uplink: u})}
+		now, got := clock.Instant(0), 0
+		for i := 0; now < seconds*1e9; i, now = i+1, now.Add(step) {
+			for _, link := range links {
+				if i%10 < c.linkPercent/10 && link.Permit(now, c.class) <= now {
+					link.Spend(now, c.class, 1000)
+				}
+			}
+			if u.Charge(now, 0).Sub(now) < 5*time.Millisecond {
+				u.Charge(now, 1000)
+				got += 1000
+			}
+		}
+		if percent := 100 * float64(got) / rate / seconds; math.Abs(percent-c.wantPercent) > 1 || u.Scarce(now) != c.scarce {
+			t.Errorf("%s: other traffic got %.1f%%, want %.1f%%; scarce: %t", name, percent, c.wantPercent, u.Scarce(now))
+		}
+		if u.Scarce(now.Add(yieldTime)) {
+			t.Errorf("%s: the uplink stays scarce", name)
+		}
+	}
+}

@@ -1,0 +1,49 @@
+package gateway_test
+
+import (
+	"crypto/ed25519"
+	"io"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/gateway"
+	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/quota"
+)
+
+// The handshake and the whole session of a peer's key count against the uplink, and nothing of a client's.
+func TestOnlyPacedKeysAreCharged(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		var charged atomic.Int64
+		peer := wire.ClientID(gatewaytest.Key("peer").Public().(ed25519.PublicKey))
+		c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
+			cfg.Paced = func(key wire.ClientID) bool { return key == peer }
+			cfg.Pacer = quota.NewPacer(10e6, func(bytes int) time.Duration {
+				charged.Add(int64(bytes))
+				return 0
+			})
+		})
+		const replyBytes = 10_000
+		for _, name := range []string{"client", "peer"} {
+			conn, err := offer(t, c.Replicas[0], name, clientwire.ALPN)
+			frames := clientwire.AppendHello(nil, clientwire.Hello{Version: clientwire.Version, Cluster: c.ID})
+			for i := range 1000 {
+				frames = clientwire.AppendPing(frames, clientwire.KindPing, uint64(i+1))
+			}
+			if err == nil {
+				_, err = conn.Write(frames)
+			}
+			if err == nil {
+				_, err = io.CopyN(io.Discard, conn, replyBytes)
+			}
+			if got := charged.Load(); err != nil || name == "client" && got != 0 || name == "peer" && got < replyBytes+1000 {
+				t.Errorf("%s: charged %d bytes; error: %v", name, got, err)
+			}
+		}
+	})
+}

@@ -1,0 +1,121 @@
+package quota
+
+import (
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+const testUplinkBits, testRate = 8_000_000, 300_000
+
+func freeUplink(int) time.Duration { return 0 }
+
+type counter struct{ atomic.Int64 }
+
+func (c *counter) Write(b []byte) (int, error) {
+	c.Add(int64(len(b)))
+	return len(b), nil
+}
+
+// flood writes without pause for the parties, on four connections each, until stop is called.
+func flood(p *Pacer, w io.Writer, parties ...Party) (stop func()) {
+	var writers sync.WaitGroup
+	gone := make(chan struct{})
+	for _, party := range parties {
+		for range 4 {
+			writers.Go(func() {
+				for err := error(nil); err == nil; {
+					_, err = p.Write(gone, party, w, make([]byte, 1<<20))
+				}
+			})
+		}
+	}
+	return func() {
+		close(gone)
+		writers.Wait()
+	}
+}
+
+func subnets(count int) (parties []Party) {
+	for i := range count {
+		parties = append(parties, subnet(i))
+	}
+	return parties
+}
+
+func TestPacerLimitsAnyNumberOfParties(t *testing.T) {
+	for _, count := range []int{1, 500} {
+		synctest.Test(t, func(t *testing.T) {
+			var unlisted, listed counter
+			p := NewPacer(testUplinkBits, freeUplink)
+			defer flood(p, &unlisted, subnets(count)...)()
+			<-time.After(time.Second)
+			if got := unlisted.Swap(0); got < testRate || got > testRate*12/10 {
+				t.Errorf("%d parties got %d bytes in the first second, want the rate and at most one burst", count, got)
+			}
+			defer flood(p, &listed, Key([32]byte{1}))()
+			<-time.After(time.Second)
+			if got, others := listed.Load(), unlisted.Load(); got < testRate*4/10 || got+others > testRate {
+				t.Errorf("a listed party got %d bytes, and %d others %d; want half of the rate each", got, count, others)
+			}
+			if len(p.lines[0].parties) != count {
+				t.Errorf("%d parties wait, want %d", len(p.lines[0].parties), count)
+			}
+		})
+	}
+}
+
+func TestPacerServesANewPartyWithinOneRound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPacer(testUplinkBits, freeUplink)
+		stop := flood(p, io.Discard, subnets(8)...)
+		<-time.After(time.Second)
+		began := time.Now()
+		if p.Reserve(nil, address("192.0.2.1"), 1000); time.Since(began) > 110*time.Millisecond {
+			t.Errorf("waited %v, want at most the time of nine pieces", time.Since(began))
+		}
+		if stop(); len(p.lines[0].parties)+len(p.lines[0].waiters) != 0 {
+			t.Error("closed connections are still in the line")
+		}
+	})
+}
+
+func TestPacerWaitsForTheUplink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		free, charged := time.Now().Add(time.Second), 0
+		p := NewPacer(testUplinkBits, func(bytes int) time.Duration {
+			charged += bytes
+			return min(time.Until(free), 100*time.Millisecond) // too short, as while answers yield
+		})
+		gone := make(chan struct{})
+		close(gone)
+		if _, err := p.Write(gone, Party{}, io.Discard, []byte{1}); !errors.Is(err, net.ErrClosed) || charged != 0 {
+			t.Errorf("a closed connection got %v, and was charged %d bytes", err, charged)
+		}
+		cost := p.Reserve(nil, Party{}, 1000)
+		if left := time.Until(free); left > uplinkSlack || left < 0 || charged != cost || cost <= 1000 {
+			t.Errorf("granted %v early, at a cost of %d bytes, of which %d were charged", left, cost, charged)
+		}
+	})
+}
+
+func TestRefundedBytesAreFree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began, charged := time.Now(), 0
+		p := NewPacer(testUplinkBits, func(bytes int) time.Duration {
+			charged += bytes
+			return 0
+		})
+		for range 1024 {
+			p.Refund(p.Reserve(nil, Party{}, 3000))
+		}
+		if time.Since(began) != 0 || charged != 0 {
+			t.Errorf("1,024 handshakes took %v and %d bytes, want none", time.Since(began), charged)
+		}
+	})
+}
