@@ -248,13 +248,14 @@ overload-variants: ## Overload one replica, offer ten times the capacity, and le
 	$(MAKE) overload CELLS=n4-wan-unsigned-link OVERLOAD=-slow=4
 	CGO_ENABLED=0 $(GO) test -C test/overload -vet=off -cpu 1 -v -run '^TestFloodingOrigins$$' -matrix
 
+WIDE_AREA = $(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -v -matrix -run
 wide-area: ## Check the caller's latency bound between sites, in virtual time (docs/internals/wide-area.md)
-	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -v -matrix -seeds 1-36 \
-		-run '^Test(CallersBound|Withholding|SlowLeader|OffersDoNotFillTheLeadersUplink|BoundDuringTransfers)$$'
-	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -v -matrix \
-		-run '^Test(Capacity|LightLoad|SixteenReplicas|LargeUpdatesBehindRouters)$$'
-	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -v -matrix \
-		-run '^Test(WipedReplica|LongBackup|NewFollower|JoiningReplica|AnySize|InterruptedTransfers|MemoryDoesNotGrow)'
+	status=0; for seeds in 1-12 13-24 25-36 37-42; do \
+		$(WIDE_AREA) '^TestCallersBound$$' -seeds $$seeds || status=1; \
+	done; exit $$status
+	$(WIDE_AREA) '^Test(Withholding|SlowLeader|OffersDoNotFillTheLeadersUplink|BoundDuringTransfers|UnpacedAnswers)$$'
+	$(WIDE_AREA) '^Test(Capacity|LightLoad|Latency|SixteenReplicas|LargeUpdatesBehindRouters)$$'
+	$(WIDE_AREA) '^Test(WipedReplica|LongBackup|NewFollower|JoiningReplica|AnySize|InterruptedTransfers|MemoryDoesNotGrow)'
 
 ##@ Measurements
 .PHONY: etcd-speed etcd-scale etcd-large etcd-compaction etcd-kubernetes bench-table peers hosts

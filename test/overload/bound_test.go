@@ -84,9 +84,6 @@ func TestSlowLeader(t *testing.T) {
 func TestOffersDoNotFillTheLeadersUplink(t *testing.T) {
 	for _, a := range offerAttacks {
 		check := func(name string, plan scenario) {
-			if a.withholds && plan.n == 7 && plan.mbit == 10 {
-				plan.load = 0.5 // the bound is known to fail at 0.7; see docs/internals/wide-area.md
-			}
 			t.Run(name, func(t *testing.T) { checkScenario(t, plan) })
 		}
 		plan := paperNetwork(7, a.name)
@@ -183,6 +180,10 @@ func (c *sites) readBound(v *verdict) {
 func (c *sites) attackUnderLoad(v *verdict) period {
 	const interval = 200 * time.Millisecond
 	c.beginAttack()
+	if c.attack.askers != (askers{}) {
+		defer c.beginAsking(c.attack.askers)()
+		defer func(began time.Time) { c.checkAsking(time.Since(began)) }(time.Now())
+	}
 	judged := period{time.Now(), time.Now().Add(c.plan.duration)}
 	c.running.Go(func() { c.offer(c.plan.load*c.published, c.plan.duration) })
 	c.sampleViews(v)

@@ -2,23 +2,38 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/primebft/prime/internal/lab/bench/stall"
+	"github.com/primebft/prime/internal/lab/regions"
 )
 
 // network is an emulated wide-area network with one replica at each site. The zero value means loopback.
 type network struct {
 	Sites int
 	Mbit  int           // per second out of each site, including IP headers
-	Delay time.Duration // one way
+	Delay time.Duration // one way, unless Regions is set
+	// Regions names the places of the sites in package regions; empty: all delays are equal.
+	Regions string
+}
+
+// delay returns the one-way delay between two sites.
+func (n network) delay(from, to int) time.Duration {
+	if n.Regions == "" {
+		return n.Delay
+	}
+	return regions.Delay(n.Regions, from, to)
 }
 
 func (n network) emulated() bool { return n.Sites > 0 }
 
 func (n network) String() string {
+	if n.Regions != "" {
+		return fmt.Sprintf("n = %d, %d Mbit/s, %s", n.Sites, n.Mbit, n.Regions)
+	}
 	return fmt.Sprintf("n = %d, %d Mbit/s, %d ms", n.Sites, n.Mbit, n.Delay.Milliseconds())
 }
 
@@ -53,8 +68,9 @@ type traffic struct {
 type uplink struct {
 	network
 	traffic
-	idle     int64 // when the queue will be empty
-	inFlight []packet
+	site     int
+	idle     int64    // when the queue will be empty
+	inFlight []packet // in the order of their arrival
 }
 
 type packet struct {
@@ -74,7 +90,12 @@ func (u *uplink) send(now int64, data []byte) {
 		return
 	}
 	u.idle = max(u.idle, now) + int64(len(data)*8000/u.Mbit)
-	u.inFlight = append(u.inFlight, packet{u.idle + int64(u.Delay), int(data[header-1]), append([]byte(nil), data...)})
+	to, at := int(data[header-1]), len(u.inFlight)
+	p := packet{u.idle + int64(u.delay(u.site, to)), to, slices.Clone(data)}
+	for at > 0 && u.inFlight[at-1].due > p.due {
+		at--
+	}
+	u.inFlight = slices.Insert(u.inFlight, at, p)
 }
 
 // arrivals removes and returns the packets that are due.
@@ -110,7 +131,7 @@ func newRouter(n network, congestion string) (*router, error) {
 			r.close()
 			return nil, err
 		}
-		r.sites, r.uplinks = append(r.sites, s), append(r.uplinks, uplink{network: n})
+		r.sites, r.uplinks = append(r.sites, s), append(r.uplinks, uplink{network: n, site: id})
 	}
 	r.running.Go(r.run)
 	return r, nil

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/primebft/prime/internal/lab/bench/latency"
 	"github.com/primebft/prime/internal/lab/bench/stall"
+	"github.com/primebft/prime/internal/lab/regions"
 )
 
 // condition distinguishes a scenario from a correct cluster with clients at all replicas.
@@ -59,20 +61,27 @@ func (s scenario) name() string {
 }
 
 func (s scenario) part(engine string) part {
-	name := fmt.Sprintf("n%d/%dmbit/%s/%s", s.Network.Sites, s.Network.Mbit, s.name(), engine)
+	links := cmp.Or(s.Network.Regions, fmt.Sprint(s.Network.Mbit, "mbit"))
+	name := fmt.Sprintf("n%d/%s/%s/%s", s.Network.Sites, links, s.name(), engine)
 	return part{name: name, engine: engine, scenario: s}
 }
 
 var (
 	wanEngines = []string{primeName, secureName, smartName, smartSecureName, raftName}
 	networks   = []network{
-		{4, 10, 50 * time.Millisecond}, {7, 10, 50 * time.Millisecond},
-		{4, 50, 25 * time.Millisecond}, {7, 50, 25 * time.Millisecond},
+		{4, 10, 50 * time.Millisecond, ""}, {7, 10, 50 * time.Millisecond, ""},
+		{4, 50, 25 * time.Millisecond, ""}, {7, 50, 25 * time.Millisecond, ""},
+		{4, 1000, 0, regions.Continent}, {4, 1000, 0, regions.World},
 	}
 )
 
 // scenarios are in the order of the tables.
 func (n network) scenarios() []scenario {
+	const light = 30
+	if n.Regions != "" { // a peak would measure the machine's CPUs
+		return []scenario{{n, normal, light, 0}, {n, normal, 200, 0}, {n, normal, 800, 0},
+			{n, oldLeader, 800, 0}, {n, newLeader, 800, 0}}
+	}
 	// A leader's uplink needs about a second for so many updates of 300 bytes at 10 Mbit/s, and 0.4 s at 50.
 	busy := 100 * n.Sites
 	if n.Sites == replicas {
@@ -81,7 +90,6 @@ func (n network) scenarios() []scenario {
 	if n.Mbit > 10 {
 		busy *= 2
 	}
-	const light = 30
 	all := []scenario{
 		{n, normal, light, 0}, {n, normal, 200, 0}, {n, normal, 0, busy}, {n, normal, 0, 3 * busy},
 		{n, oneReplica, 0, busy}, {n, slowLeader, light, 0}, {n, killedLeader, light, 0},
@@ -151,7 +159,7 @@ func (b *bench) measureWAN(ctx context.Context, p part) (_ run, err error) {
 	defer cancel()
 	defer func() { err = errors.Join(context.Cause(ctx), err) }()
 	s, cond := setup{Durable: true, WAN: p.scenario, Prime: b.prime}, p.scenario.Condition
-	if cond.mixed() {
+	if cond.mixed() && p.scenario.Network.Regions == "" {
 		s.Prime = filepath.Join(b.previous, "prime") // as in an upgrade, the older release has created the cluster
 	}
 	c, err := start(ctx, b.self, e, s, func(s *setup) {
