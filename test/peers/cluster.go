@@ -49,6 +49,9 @@ func start(ctx context.Context, self string, e engine, s setup, change func(*set
 	s.Engine, s.Dir = e.name, dir
 	s.Addresses, err = s.WAN.Network.addresses()
 	if err == nil && s.WAN.Network.emulated() {
+		if s.WAN.Network.Regions != "" { // these links have no queues, and BBR's pacing would only delay a batch
+			e.congestion = "cubic"
+		}
 		c.router, err = newRouter(s.WAN.Network, e.congestion)
 	}
 	if err == nil {
