@@ -36,7 +36,7 @@ func (m *Memory) state() state {
 type Turn struct {
 	Replica   int     `json:"replica"`
 	Permanent string  `json:"permanent"`
-	Epoch     uint32  `json:"epoch"`   // in which the replica was back
+	Epoch     uint32  `json:"epoch"`   // of the cluster, at the last check
 	Seconds   float64 `json:"seconds"` // that the cleaning took
 
 	// A restarted schedule asks all replicas again, and allows them the whole timeout.
@@ -56,14 +56,18 @@ func (m *Memory) IsIncomplete(r Replica) bool {
 //
 // The count restarts when the cleaned replica's key changes. An intruder can show the scheduler an epoch that has
 // ended, with a key of its own, and the replicas that it keeps in that epoch have not retired this key.
-func (t *Turn) observe(c Cluster, patience time.Duration) {
-	if t.deadline.IsZero() {
-		t.deadline = time.Now().Add(patience)
-	}
-	if r, _ := c.find(t.Permanent); t.entered == nil || r.session() != t.session {
+//
+// It also restarts when operators remove a replica that is behind. That replica can still be misled, and its key counts
+// for each replica that has missed the removal.
+func (t *Turn) observe(c Cluster) {
+	removed := slices.ContainsFunc(t.behind, func(r Replica) bool {
+		_, ok := c.find(r.permanent())
+		return !ok
+	})
+	if r, _ := c.find(t.Permanent); t.entered == nil || r.session() != t.session || removed {
 		t.session, t.entered = r.session(), map[string]bool{}
 	}
-	t.behind = nil
+	t.Epoch, t.behind = c.Epoch, nil
 	for _, r := range c.Replicas {
 		if !r.Behind {
 			t.entered[r.permanent()] = true
@@ -91,8 +95,14 @@ func (s *Schedule) finish(ctx context.Context) (err error) {
 // confirm updates the incomplete turns, and reports those that are now complete.
 func (s *Schedule) confirm(c Cluster) error {
 	m := s.Memory
+	newEpoch := slices.ContainsFunc(m.Incomplete, func(t Turn) bool { return t.Epoch != c.Epoch })
 	for i := range m.Incomplete {
-		m.Incomplete[i].observe(c, s.Patience)
+		m.Incomplete[i].observe(c)
+	}
+	if newEpoch {
+		if err := m.save(); err != nil {
+			return err
+		}
 	}
 	for len(m.Incomplete) > 0 && len(m.Incomplete[0].behind) == 0 {
 		t := m.Incomplete[0]
@@ -125,9 +135,10 @@ func (s *Schedule) complete(ctx context.Context) error {
 			}
 			err = errors.New(c.Trouble())
 		}
-		next, overdue := s.overdue()
+		now := time.Now()
+		next, overdue := s.overdue(now)
 		switch ready := overdue && bearable; {
-		case !ready && time.Now().After(end):
+		case !ready && now.After(end):
 			return fmt.Errorf("no replica can be taken offline: %w", err)
 		case !ready, c.Collecting && time.Now().Before(rostersDue): // as in calm
 		case s.hadExtra[next.permanent()]:
@@ -144,10 +155,10 @@ func (s *Schedule) complete(ctx context.Context) error {
 }
 
 // overdue returns a replica that holds up the oldest incomplete turn, and for which waiting is no longer useful.
-func (s *Schedule) overdue() (Replica, bool) {
+func (s *Schedule) overdue(now time.Time) (Replica, bool) {
 	t := s.Memory.Incomplete[0]
 	late := slices.DeleteFunc(slices.Clone(t.behind), func(r Replica) bool {
-		return !r.Faulty && time.Now().Before(t.deadline)
+		return !r.Faulty && now.Before(t.deadline)
 	})
 	if len(late) == 0 {
 		return Replica{}, false
@@ -155,17 +166,26 @@ func (s *Schedule) overdue() (Replica, bool) {
 	return s.oldest(late), true
 }
 
-// incomplete adds the replicas that the operator must stop to an error that ends the schedule.
+// incomplete adds the replicas that the operator must stop to an error that ends the schedule. The operator has to
+// check them first: if only the scheduler is cut off, they can be a quorum of healthy replicas.
 func (m *Memory) incomplete(cause error) error {
-	t := m.Incomplete[len(m.Incomplete)-1] // a replica that has missed any turn's epoch has missed this one
+	var ids []int
+	for _, t := range m.Incomplete {
+		for _, r := range t.behind {
+			ids = append(ids, r.ID)
+		}
+	}
+	slices.Sort(ids)
 	var names []string
-	for _, r := range t.behind {
-		names = append(names, fmt.Sprint("r", r.ID))
+	for _, id := range slices.Compact(ids) {
+		names = append(names, fmt.Sprint("r", id))
 	}
 	who := strings.Join(names, " and ")
 	if who == "" { // no check has succeeded since the restart
 		who = "any replica in an earlier epoch"
 	}
+	t := m.Incomplete[0]
 	return fmt.Errorf("cannot complete the turn of r%d, because %s may have missed epoch %d and still trust a retired "+
-		"key: %w; stop %[2]s now, and do not restart from the old data directory", t.Replica, who, t.Epoch, cause)
+		"key: %w; stop %[2]s now, unless prime status on its machine shows epoch %[3]d, and do not restart a stopped "+
+		"replica from its old data directory", t.Replica, who, t.Epoch, cause)
 }

@@ -256,3 +256,70 @@ func TestTurnOfEarlierReleaseIsCompleted(t *testing.T) {
 		w.wantTurns([]int{5}, []int{3, 5})
 	})
 }
+
+// A query takes seconds if a replica drops packets. That must not turn its extra turn into an exit.
+func TestRestartWithSlowQueries(t *testing.T) {
+	t.Parallel()
+	for name, delay := range map[string]func(*world){
+		"slow queries": func(w *world) { w.latency = 4500 * time.Millisecond },
+		"the first queries fail": func(w *world) {
+			w.blind = errAway
+			w.in(time.Minute, func() { w.blind = nil })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, 1, 1, func(w *world) {
+				w.cutOff(5)
+				w.runFor(daily, time.Minute)
+				delay(w)
+				w.runFor(daily, time.Hour)
+				w.wantTurns([]int{3, 5}, []int{3, 5})
+			})
+		})
+	}
+}
+
+// Operators replace r5, which has missed the turn's epoch, and r6 misses that change. With r3's retired key and one
+// more intrusion, an intruder could mislead the old r5, which still counts for r6.
+func TestReplacedReplicaCompletesNoTurn(t *testing.T) {
+	inWorld(t, 1, 1, func(w *world) {
+		w.cutOff(5)
+		w.in(time.Minute, func() {
+			w.stuck[6], w.cluster.Replicas[4].Identity = true, w.key()
+			rotatesItself(w, 5)
+			w.reconnect(5)
+		})
+		w.in(timeout, func() { w.wantTurns([]int{3}, nil) })
+		w.runFor(daily, timeout+time.Minute)
+		w.wantTurns([]int{3, 6}, []int{3, 6})
+	})
+}
+
+// The operator compares the error's epoch with the replica's, so it must not be the one in which the intruder keeps r5.
+func TestErrorNamesTheNewestEpoch(t *testing.T) {
+	inWorld(t, 1, 1, func(w *world) {
+		w.cutOff(6)
+		w.in(time.Minute, func() {
+			w.stuck[5] = true
+			rotatesItself(w, 3)
+			w.reconnect(6)
+		})
+		w.in(2*time.Minute, func() { w.blind = errAway })
+		w.wantExit(daily, "r5 may have missed epoch 3", "unless prime status on its machine shows epoch 3")
+		w.wantExit(daily, "missed epoch 3")
+	})
+}
+
+// r7 enters the epoch of r5's extra turn, but misses a later key of r3. Only the turn of r3 waits for it.
+func TestErrorNamesReplicasOfAllTurns(t *testing.T) {
+	inWorld(t, 1, 2, func(w *world) {
+		w.cutOff(5, 6)
+		w.fails[6] = errors.New("exit status 255")
+		w.wantExit(daily, "stop r6 now")
+		w.in(time.Minute, func() { w.stuck[7] = true; rotatesItself(w, 3) })
+		w.in(2*time.Minute, func() { w.blind = errAway })
+		clear(w.fails)
+		w.away = time.Hour
+		w.wantExit(daily, "stop r6 and r7 now")
+	})
+}

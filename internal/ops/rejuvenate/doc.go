@@ -21,12 +21,13 @@
 //
 // # Invariants
 //
-//  1. Each successful cleaning is in Memory.Incomplete until its turn is complete. Only then is EventReturned emitted;
-//     a crash can repeat the event, but not lose it.
+//  1. Each successful cleaning is in Memory.Incomplete until its turn is complete. Only then is EventReturned emitted,
+//     and the turn removed. A crash can therefore repeat the event, or lose it if Schedule.Tell only queues it.
 //  2. No regular turn begins, and no cycle ends, while a turn is incomplete.
 //  3. A replica has at most one extra turn for each regular turn, before or after it, so a Byzantine replica can end
 //     the schedule but cannot postpone a turn indefinitely. A restart renews this allowance.
 //  4. One script runs at a time, either in a healthy cluster or for one of at most max(k, 1) unhealthy replicas.
 //  5. Only a replica's own report, under its listed key, shows that it has entered an epoch. A false report conceals
 //     only the state of a replica that is Byzantine anyway.
+//  6. If operators remove a replica that is behind, all others must enter an epoch without it.
 package rejuvenate

@@ -320,6 +320,9 @@ func (s *Schedule) ended(well bool) error {
 // intruder can rotate the replica's key, too.
 func (s *Schedule) resume(ctx context.Context) error {
 	s.hadExtra = map[string]bool{}
+	for i := range s.Memory.Incomplete { // before the first query, so that they expire before complete gives up
+		s.Memory.Incomplete[i].deadline = time.Now().Add(s.Patience)
+	}
 	under := s.Memory.Under
 	if under == nil {
 		return s.finish(ctx)
@@ -418,8 +421,8 @@ func (s *Schedule) returned(c Cluster, r Replica) error {
 		back = s.Memory.Cycle.Add(-time.Nanosecond)
 	}
 	s.Memory.Cleaned[r.permanent()], s.Memory.Under = back, nil
-	s.Memory.Incomplete = append(s.Memory.Incomplete,
-		Turn{Replica: r.ID, Permanent: r.permanent(), Epoch: c.Epoch, Seconds: took.Seconds()})
+	s.Memory.Incomplete = append(s.Memory.Incomplete, Turn{Replica: r.ID, Permanent: r.permanent(), Epoch: c.Epoch,
+		Seconds: took.Seconds(), deadline: time.Now().Add(s.Patience)})
 	return errors.Join(s.Memory.save(), s.confirm(c))
 }
 

@@ -32,6 +32,7 @@ type world struct {
 	renews  bool          // the command gets replicas new keys
 	stuck   map[int]bool  // the replicas that enter no epoch until they are cleaned
 	blind   error         // why the scheduler reaches no replica
+	latency time.Duration // of each query of the cluster
 	order   []int         // who was cleaned
 	at      []time.Duration
 	begun   time.Time
@@ -88,7 +89,10 @@ func (w *world) in(d time.Duration, do func()) {
 }
 
 // Look implements World.
-func (w *world) Look(context.Context) (Cluster, error) {
+func (w *world) Look(ctx context.Context) (Cluster, error) {
+	if w.latency > 0 {
+		_ = pause(ctx, w.latency) // in virtual time; the schedule checks ctx itself
+	}
 	for i := 0; i < len(w.later); i++ {
 		if h := w.later[i]; !time.Now().Before(h.at) {
 			w.later = slices.Delete(w.later, i, i+1)
