@@ -107,14 +107,23 @@ func (c *rejuvenateCmd) run(g *globals) error {
 	if !errors.Is(err, context.Canceled) {
 		return err
 	}
-	for _, t := range memory.Incomplete {
-		w.Warn(fmt.Sprintf("the turn of r%d is incomplete, so a replica may still trust its retired key; restart the "+
-			"schedule to complete it", t.Replica))
-	}
+	warnOfIncompleteTurns(w, memory)
 	if c.Once {
 		return errors.New("interrupted before all replicas were rejuvenated; repeat the command to resume")
 	}
 	return nil
+}
+
+// warnOfIncompleteTurns reports the turns that a stopped schedule has begun and not completed.
+func warnOfIncompleteTurns(w *rejuvenate.Fleet, memory *rejuvenate.Memory) {
+	const text = "the turn of %s is incomplete, so a replica may still trust its retired key; restart the schedule to " +
+		"complete it"
+	for _, t := range memory.Incomplete {
+		w.Warn(fmt.Sprintf(text, fmt.Sprint("r", t.Replica)))
+	}
+	if memory.Under != nil {
+		w.Warn(fmt.Sprintf(text, memory.Under.Replica))
+	}
 }
 
 // check judges the flags.

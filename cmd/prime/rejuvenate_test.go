@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -70,9 +71,9 @@ func TestRejuvenateDryRun(t *testing.T) {
 	}
 }
 
-func TestRejuvenateDryRunShowsIncompleteTurn(t *testing.T) {
-	t.Parallel()
-	c := rejuvenable(t)
+// saveSchedule writes the scheduler's schedule.json.
+func saveSchedule(t *testing.T, c *changeable, state func(config.Cluster) string) {
+	t.Helper()
 	cluster, err := config.LoadCluster(c.path(config.ClusterFile))
 	if err != nil {
 		t.Fatal(err)
@@ -81,16 +82,53 @@ func TestRejuvenateDryRunShowsIncompleteTurn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	state := fmt.Appendf(nil, `{"incomplete": [{"replica": 3, "permanent": "%x"}]}`, cluster.Replicas[2].Permanent())
-	if err := errors.Join(memory.Write("schedule.json", state), memory.Close()); err != nil {
+	if err := errors.Join(memory.Write("schedule.json", []byte(state(cluster))), memory.Close()); err != nil {
 		t.Fatal(err)
 	}
+}
+
+func TestRejuvenateDryRunShowsIncompleteTurn(t *testing.T) {
+	t.Parallel()
+	c := rejuvenable(t)
+	saveSchedule(t, c, func(cluster config.Cluster) string {
+		return fmt.Sprintf(`{"incomplete": [{"replica": 3, "permanent": "%x"}]}`, cluster.Replicas[2].Permanent())
+	})
 	if out := command("rejuvenate", "--dir", c.dir, "--dry-run").out; strings.Count(out, "(incomplete)") != 1 {
 		t.Errorf("want one incomplete turn: %s", out)
 	}
 	out := command("rejuvenate", "--dir", c.dir, "--dry-run", "--json").out
 	if !decode[turnView](t, out).Replicas[2].Incomplete {
 		t.Errorf("want an incomplete turn of r3: %s", out)
+	}
+}
+
+// With --every, a signal ends the command with 0, so only the warning shows that an intrusion still counts.
+func TestRejuvenateWarnsOfIncompleteTurn(t *testing.T) {
+	t.Parallel()
+	const completing = `{"incomplete": [{"replica": 3}]}`
+	for name, test := range map[string]struct {
+		state, plan    string
+		code, warnings int
+	}{
+		"between turns":           {`{}`, "--every=24h", exitDone, 0},
+		"after the script":        {`{"under": {"replica": "r3", "ended": true}}`, "--every=24h", exitDone, 1},
+		"a replica is behind":     {completing, "--every=24h", exitDone, 1},
+		"behind, in a single run": {completing, "--once", exitFailed, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := rejuvenable(t)
+			saveSchedule(t, c, func(config.Cluster) string { return test.state })
+			ctx, stop := context.WithCancel(t.Context())
+			stop()
+			var out, log strings.Builder
+			code := runContext(ctx, []string{"rejuvenate", "--dir", c.dir, "--command", "false", test.plan},
+				strings.NewReader(""), &out, &log)
+			warnings := strings.Count(log.String(), "warning: the turn of r3 is incomplete")
+			if code != test.code || warnings != test.warnings {
+				t.Errorf("exit %d with %d warnings, want %d with %d: %s%s", code, warnings, test.code, test.warnings,
+					&out, &log)
+			}
+		})
 	}
 }
 
