@@ -38,3 +38,17 @@ func TestInitScalesLocalDelta(t *testing.T) {
 		must(t, "config", "check", "--dir", filepath.Join(dir, "r2"))
 	}
 }
+
+func TestInitApp(t *testing.T) {
+	t.Parallel()
+	for want, flags := range map[string][]string{"echo": nil, "socket": {"--app", "socket"}} {
+		dir := filepath.Join(t.TempDir(), "demo")
+		must(t, append([]string{"init", "--dir", dir}, flags...)...)
+		for _, replica := range []string{"r1", "r2", "r3", "r4"} {
+			if cfg, err := config.Load(filepath.Join(dir, replica)); err != nil || cfg.Node.App.Kind != want {
+				t.Errorf("%s with %q: app.kind is %q, %v", replica, flags, cfg.Node.App.Kind, err)
+			}
+		}
+	}
+	wantResult(t, command("init", "--dir", filepath.Join(t.TempDir(), "demo"), "--app", "etcd"), exitUsage, "--app")
+}

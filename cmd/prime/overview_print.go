@@ -119,6 +119,20 @@ func (o *overview) notes() (lines []string) {
 	if o.MayFail < 0 && !resets && slices.ContainsFunc(o.Replicas, mayLackData) {
 		lines = append(lines, "a replica that has lost its data is renewing or has another key, and needs a quorum to "+
 			"rejoin; start any stopped replicas, or, if too few still have their data, "+reconfig.QuorumLossRemedy)
+	} else if !resets && o.quorumUnreachable() {
+		lines = append(lines, "too few replicas are reachable for a quorum; check the network and start the others, or, "+
+			"if their data is lost for good, "+reconfig.QuorumLossRemedy)
 	}
 	return lines
+}
+
+// quorumUnreachable reports whether some replicas respond, but a quorum needs machines that do not.
+func (o *overview) quorumUnreachable() bool {
+	reachable := o.members
+	for i := range o.Replicas {
+		if s := &o.Replicas[i]; s.Replica != 0 && s.State == stateAway {
+			reachable--
+		}
+	}
+	return o.Answering > 0 && reachable < o.Quorum
 }

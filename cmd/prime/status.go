@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -28,6 +29,9 @@ const statusTimeout = 5 * time.Second
 type statusCmd struct {
 	Dir  string `required:"" placeholder:"DIR" help:"Replica directory (such as demo/r1) or cluster directory (demo)."`
 	JSON bool   `name:"json" help:"Print the full status as JSON."`
+	Wait bool   `help:"First wait until the replica or the whole cluster is healthy."`
+
+	Timeout *time.Duration `placeholder:"2m" help:"How long --wait waits."`
 }
 
 // Help is shown below the flags.
@@ -39,14 +43,28 @@ Given a cluster directory, shows all replicas in one table, with the reason why 
 directories are on other machines are queried at their client addresses. Exits with 0 if all replicas respond, and
 with 1 otherwise. prime top shows the same table continuously.
 
+--wait waits until a replica has the health ok and has caught up. In a cluster, all replicas must also be in one epoch
+and connected to each other. Health warnings do not count. After the timeout, it shows the status and exits with 1.
+
 Example:
-  prime status --dir demo
+  prime status --dir demo --wait
   prime status --dir demo/r1
   prime status --dir demo/r1 --json`
 }
 
 // Run shows the status.
 func (c *statusCmd) Run(g *globals) error {
+	switch {
+	case c.Wait:
+		return c.wait(g)
+	case c.Timeout != nil:
+		return usageError(errors.New("--timeout: limits the wait for a healthy cluster; add --wait"))
+	}
+	return c.show(g)
+}
+
+// show shows the status as it is now.
+func (c *statusCmd) show(g *globals) error {
 	if isCluster(c.Dir) {
 		return c.cluster(g)
 	}

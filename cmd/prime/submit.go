@@ -29,19 +29,24 @@ type submitCmd struct {
 	Dir     string        `required:"" placeholder:"DIR" help:"Directory of a running replica. With --key or --receipt, also a cluster directory or cluster.toml."`
 	Text    string        `arg:"" help:"The update, or - to read one update per line from standard input. Put -- before text that starts with a dash."`
 	JSON    bool          `name:"json" help:"Print one JSON object per update, with the result in base64."`
+	Result  bool          `help:"Print the application's result instead of the update's position."`
 	Timeout time.Duration `default:"30s" help:"How long to wait for each result."`
 	Number  *updateNumber `placeholder:"N@rI" help:"Resubmit the update with this number at the same replica, without executing it twice. 0: a new update."`
 	Receipt string        `placeholder:"FILE" help:"Write a receipt, signed by f+1 replicas, to this new file. See prime verify."`
 	Compact bool          `help:"With --receipt, write a small receipt that names the update and omits the configurations."`
 	Key     string        `placeholder:"FILE" help:"Submit as the client with this private key. Required in a secure cluster."`
 
-	line int // of standard input, if Text came from there
+	line     int  // of standard input, if Text came from there
+	terminal bool // standard output is one
 }
 
 // Help is shown below the flags.
 func (*submitCmd) Help() string {
 	return `Submits through the replica's built-in client, waits for the results, and prints ordinal.index for each
 update in input order. Exits with 0 only if every update was executed. After a failure, no further updates are sent.
+
+--result prints each result and a line break, with control characters escaped if the output is a terminal. It exits
+with 1 if an executed update's result is no longer available.
 
 If the replica is killed or the result does not arrive in time, the update may still be executed. The error message
 then contains the update's number. Resubmitting with that number executes the update at most once. A script passes
@@ -56,7 +61,7 @@ replicas agree. A number then belongs to the key and is valid at all replicas. B
 same key file take turns, and no other program may use the key meanwhile.
 
 Example:
-  prime submit --dir demo --key demo/client.key "open breaker 7"
+  prime submit --dir demo --key demo/client.key --result "open breaker 7"
   prime submit --dir demo/r1 "open breaker 7"
   prime submit --dir demo --key client.key --receipt breaker-7.json "open breaker 7"
   seq 1000 | prime submit --dir demo/r1 --json -
@@ -86,17 +91,27 @@ type submitted struct {
 	Result  []byte `json:"result"` // base64
 }
 
+// check refuses flags that contradict each other.
+func (c *submitCmd) check() error {
+	switch {
+	case c.Timeout <= 0:
+		return errors.New("--timeout: must be a positive duration, such as 30s")
+	case c.repeated() != 0 && c.Text == "-":
+		return errors.New("--number: applies to a single update; specify that update instead of -")
+	case c.Compact && c.Receipt == "":
+		return errors.New("--compact: applies to a receipt; specify its file with --receipt")
+	case c.Result && c.JSON:
+		return errors.New("--result: the output of --json already contains the result; omit one of the flags")
+	}
+	return nil
+}
+
 // Run submits.
 func (c *submitCmd) Run(g *globals) error {
-	if c.Timeout <= 0 {
-		return usageError(errors.New("--timeout: must be a positive duration, such as 30s"))
+	if err := c.check(); err != nil {
+		return usageError(err)
 	}
-	if c.repeated() != 0 && c.Text == "-" {
-		return usageError(errors.New("--number: applies to a single update; specify that update instead of -"))
-	}
-	if c.Compact && c.Receipt == "" {
-		return usageError(errors.New("--compact: applies to a receipt; specify its file with --receipt"))
-	}
+	c.terminal = isTerminal(g.out)
 	if c.Receipt != "" || c.Key != "" {
 		return c.runAsClient(g)
 	}
@@ -263,6 +278,9 @@ func (c *submitCmd) wait(ctx context.Context, s *submission, out *bufio.Writer) 
 }
 
 func (c *submitCmd) print(out *bufio.Writer, r control.Result) error {
+	if c.Result {
+		return c.printResult(out, r.Result)
+	}
 	if !c.JSON {
 		_, err := fmt.Fprintf(out, "%d.%d\n", r.Ordinal, r.Index)
 		return err

@@ -100,6 +100,9 @@ const mostShown = 200
 // again is the command that submits an update again under its number.
 func (c *submitCmd) again(number updateNumber, payload []byte, flags ...string) string {
 	words := append([]string{"prime", "submit", "--dir", shell.Name(c.Dir), "--number", number.String()}, flags...)
+	if c.Result {
+		words = append(words, "--result")
+	}
 	if len(payload) > mostShown {
 		return shell.Command(words...) + " followed by the update"
 	}
@@ -124,6 +127,9 @@ type undecided struct {
 func (c *submitCmd) printExecuted(g *globals, out *bufio.Writer, number updateNumber) error {
 	if c.repeated() != 0 {
 		number = *c.Number
+	}
+	if c.Result {
+		return fmt.Errorf("update %d was %w", number.seq, errExecuted)
 	}
 	if c.JSON {
 		return json.NewEncoder(out).Encode(undecided{Outcome: "executed", Seq: number.seq, Number: number.String()})

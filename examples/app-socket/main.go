@@ -1,10 +1,10 @@
 // Command app-socket is an application in a process of its own: a counter for each word. An update is a word; its result is
 // how often the word has been ordered. It attaches to a replica that was configured with app.kind = "socket":
 //
-//	prime init --secure --dir demo && sed -i 's/#kind = "echo"/kind = "socket"/' demo/r?/node.toml
+//	prime init --secure --dir demo --app socket
 //	prime run --dir demo/r1 &  # and the others
 //	go run ./examples/app-socket demo/r1/app.sock demo/r1/words.json
-//	prime submit --dir demo --key demo/client.key --json hello
+//	prime submit --dir demo --key demo/client.key --result hello
 //
 // The state is a file that is replaced whole after every batch, together with the position that it is of. So the program may be
 // killed at any moment: when it is started again, it goes on with the record that it has not seen.

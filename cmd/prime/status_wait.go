@@ -1,0 +1,118 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/primebft/prime/internal/server/monitor"
+	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/figures"
+)
+
+const (
+	defaultWait = 2 * time.Minute        // of prime status --wait
+	waitPoll    = 200 * time.Millisecond // between its rounds of questions
+)
+
+// wait shows the status once the replica or the cluster is healthy, or once the timeout has passed.
+func (c *statusCmd) wait(g *globals) error {
+	timeout := defaultWait
+	if c.Timeout != nil {
+		timeout = *c.Timeout
+	}
+	if timeout <= 0 {
+		return usageError(errors.New("--timeout: must be a positive duration, such as 30s"))
+	}
+	if _, err := os.Stat(c.Dir); err != nil {
+		return cmp.Or(c.show(g), err) // show has the remedy
+	}
+	probe := c.replicaProblems
+	if isCluster(c.Dir) {
+		probe = c.clusterProblems()
+	}
+	problems, err := awaitHealth(g.ctx, timeout, probe)
+	if err != nil {
+		return err
+	}
+	if err = c.show(g); len(problems) == 0 {
+		return err
+	}
+	if err != nil && !errors.Is(err, errReported) {
+		return fmt.Errorf("not healthy after %s: %w", timeout, err)
+	}
+	return fmt.Errorf("not healthy after %s: %s; see docs/operate/troubleshooting.md, or raise --timeout", timeout,
+		strings.Join(problems, ", "))
+}
+
+// healthProbe returns the reasons why its subject is not healthy. An error ends the wait.
+type healthProbe func(context.Context) (problems []string, err error)
+
+// awaitHealth probes until no problem remains or the timeout has passed, and returns the last problems.
+func awaitHealth(ctx context.Context, timeout time.Duration, probe healthProbe) ([]string, error) {
+	for end := time.Now().Add(timeout); ; {
+		problems, err := probe(ctx)
+		if err != nil || len(problems) == 0 || !time.Now().Before(end) {
+			return problems, err
+		}
+		if err := pause(ctx, min(waitPoll, time.Until(end))); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// replicaProblems is the probe of a replica directory.
+func (c *statusCmd) replicaProblems(ctx context.Context) ([]string, error) {
+	s := (&place{dir: c.Dir}).ask(ctx, statusTimeout)
+	if problem := s.problem(); problem != "" {
+		return []string{"the replica " + problem}, nil
+	}
+	return nil, nil
+}
+
+// clusterProblems returns the probe of a cluster directory.
+func (c *statusCmd) clusterProblems() healthProbe {
+	last := new(overview)
+	return func(ctx context.Context) ([]string, error) {
+		o, err := last.refresh(ctx, c.Dir, statusTimeout)
+		if err != nil {
+			return nil, err
+		}
+		last = o
+		return o.problems(), nil
+	}
+}
+
+// problems names each member that is not healthy, in the newest epoch and connected to all others.
+func (o *overview) problems() (problems []string) {
+	for i := range o.Replicas {
+		s := &o.Replicas[i]
+		switch problem := s.problem(); {
+		case s.Replica == 0: // the directory of a removed replica
+		case problem != "":
+			problems = append(problems, s.name()+" "+problem)
+		case s.Epoch < o.Epoch:
+			problems = append(problems, fmt.Sprintf("%s is still in epoch %d", s.name(), s.Epoch))
+		case s.Connected < o.members:
+			problems = append(problems, fmt.Sprintf("%s is connected to %d of %d", s.name(), s.Connected, o.members))
+		}
+	}
+	return problems
+}
+
+// problem says why a replica is not healthy; it is empty if the replica is.
+func (s *standing) problem() string {
+	switch {
+	case !s.Answers, s.State != "" && s.word() != node.StateRunning: // release 2 reports no state to other machines
+		return "is " + s.word()
+	case s.Health != "" && s.Health != monitor.OK:
+		return "is " + figures.Printable(string(s.Health))
+	case s.Behind > 0:
+		return fmt.Sprintf("is %d ordinals behind", s.Behind)
+	}
+	return ""
+}

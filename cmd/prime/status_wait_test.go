@@ -1,0 +1,124 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/server/monitor"
+)
+
+func TestStatusWait(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "demo")
+	mustWithoutTolerance(t, "init", "--dir", dir, "--f", "0", "--base-port", strconv.Itoa(freePorts(t, 2)))
+	r1 := filepath.Join(dir, "r1")
+	stopped := command("status", "--dir", dir, "--wait", "--timeout", "1ns")
+	wantResult(t, stopped, exitFailed, "not healthy after 1ns: r1 is stopped; ")
+	if !strings.Contains(stopped.out, "r1: start it with") {
+		t.Errorf("the status is missing after the timeout:\n%s", stopped.out)
+	}
+	wantResult(t, command("status", "--dir", dir, "--timeout", "1s"), exitUsage, "add --wait")
+	wantResult(t, command("status", "--dir", dir, "--wait", "--timeout", "0s"), exitUsage, "positive duration")
+	wantResult(t, command("status", "--dir", filepath.Join(dir, "r9"), "--wait"), exitUsage, "does not exist")
+
+	cluster, replica := make(chan result, 1), make(chan result, 1)
+	go func() { cluster <- command("status", "--dir", dir, "--wait", "--json") }()
+	go func() { replica <- command("status", "--dir", r1, "--wait", "--json") }()
+	openReplica(t, r1)
+	if r := <-cluster; r.code != exitDone || decode[overview](t, r.out).Replicas[0].Health != monitor.OK {
+		t.Errorf("cluster: exit %d\n%s%s", r.code, r.out, r.err)
+	}
+	if r := <-replica; r.code != exitDone || decode[prime.Status](t, r.out).Health.Condition != monitor.OK {
+		t.Errorf("replica: exit %d\n%s%s", r.code, r.out, r.err)
+	}
+}
+
+// TestStatusWaitWithoutQuorum: a replica that responds is not healthy for that alone.
+func TestStatusWaitWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "demo")
+	must(t, "init", "--dir", dir, "--base-port", strconv.Itoa(freePorts(t, 8)))
+	r1 := filepath.Join(dir, "r1")
+	openReplica(t, r1)
+	must(t, "status", "--dir", r1)
+	wantResult(t, command("status", "--dir", r1, "--wait", "--timeout", "1ns"), exitFailed, "1ns: the replica is ")
+}
+
+func TestAwaitHealth(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		probe := func(context.Context) ([]string, error) {
+			if time.Since(start) < time.Minute {
+				return []string{"r2 is starting"}, nil
+			}
+			return nil, nil
+		}
+		problems, err := awaitHealth(t.Context(), time.Second, probe)
+		if len(problems) != 1 || err != nil || time.Since(start) != time.Second {
+			t.Errorf("timeout: %q, %v after %s", problems, err, time.Since(start))
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if _, err := awaitHealth(ctx, time.Hour, probe); !errors.Is(err, context.Canceled) {
+			t.Errorf("interrupted: %v", err)
+		}
+		problems, err = awaitHealth(t.Context(), time.Hour, probe)
+		if problems != nil || err != nil || time.Since(start) != time.Minute {
+			t.Errorf("recovery: %q, %v after %s", problems, err, time.Since(start))
+		}
+	})
+}
+
+func TestClusterProblems(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		change func(*standing)
+		want   string
+	}{
+		{func(*standing) {}, ""},
+		{func(s *standing) { s.Health = "" }, ""},                      // an earlier release
+		{func(s *standing) { *s = standing{State: stateStopped} }, ""}, // a removed replica
+		{func(s *standing) { s.Answers, s.State = false, stateAway }, "r2 is away"},
+		{func(s *standing) { s.State, s.Health = "renewing: waits for r3", "" }, "r2 is renewing"},
+		{func(s *standing) { s.Health = monitor.Busy }, "r2 is busy"},
+		{func(s *standing) { s.Behind = 70 }, "r2 is 70 ordinals behind"},
+		{func(s *standing) { s.Epoch = 1 }, "r2 is still in epoch 1"},
+		{func(s *standing) { s.Connected = 3 }, "r2 is connected to 3 of 4"},
+	} {
+		s := standing{Replica: 2, Answers: true, State: "running", Health: monitor.OK, Epoch: 2, Connected: 4}
+		c.change(&s)
+		o := overview{Epoch: 2, members: 4, Replicas: []standing{s}}
+		if got := strings.Join(o.problems(), ", "); got != c.want {
+			t.Errorf("%+v: %q, want %q", s, got, c.want)
+		}
+	}
+}
+
+// TestQuorumLossWithUnreachableMachines: the remedy appears only if starting local replicas cannot restore the quorum.
+func TestQuorumLossWithUnreachableMachines(t *testing.T) {
+	t.Parallel()
+	for states, want := range map[string]bool{
+		"disconnected disconnected away away":    true,
+		"disconnected disconnected stopped away": false,
+		"away away away away":                    false,
+	} {
+		o := overview{Quorum: 3, MayFail: -1, members: 4}
+		for i, state := range strings.Fields(states) {
+			o.Replicas = append(o.Replicas, standing{Replica: i + 1, State: state})
+			if state == "disconnected" {
+				o.Answering++
+			}
+		}
+		if notes := strings.Join(o.notes(), "\n"); strings.Contains(notes, "--survivors") != want {
+			t.Errorf("%s:\n%s", states, notes)
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package main
+
+import (
+	"bufio"
+	"errors"
+	"io"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// echoCluster starts one replica that returns each update, and returns the flags of both ways to submit.
+func echoCluster(t *testing.T) (local, asClient []string) {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "demo")
+	key := filepath.Join(t.TempDir(), "client.key")
+	mustWithoutTolerance(t, "init", "--dir", dir, "--f", "0", "--base-port", strconv.Itoa(freePorts(t, 2)))
+	wantResult(t, command("clients", "keygen", key), exitDone, "")
+	if err := openReplica(t, filepath.Join(dir, "r1")).Ready(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return []string{"submit", "--dir", filepath.Join(dir, "r1")}, []string{"submit", "--dir", dir, "--key", key}
+}
+
+func TestSubmitResult(t *testing.T) {
+	t.Parallel()
+	local, asClient := echoCluster(t)
+	for _, submit := range [][]string{local, asClient} {
+		if out := must(t, append(submit, "a")...); !regexp.MustCompile(`^\d+\.\d+\n$`).MatchString(out) {
+			t.Errorf("%q without --result: %q", submit, out)
+		}
+		const lines = "a\x1b[2J\xff\n\nb\n"
+		var out, errOut strings.Builder
+		code := run(append(submit, "--result", "-"), strings.NewReader(lines), &out, &errOut)
+		if code != exitDone || out.String() != lines {
+			t.Errorf("%q: exit %d, %q, want %q\n%s", submit, code, out.String(), lines, errOut.String())
+		}
+		wantResult(t, command(append(submit, "--result", "--json", "a")...), exitUsage, "--result: ")
+	}
+}
+
+// TestSubmitResultUnavailable: a script must not take a lost result for an empty one.
+func TestSubmitResultUnavailable(t *testing.T) {
+	t.Parallel()
+	c := submitCmd{Dir: "r1", Result: true}
+	number := updateNumber{7, 1}
+	if err := c.printExecuted(&globals{err: io.Discard}, bufio.NewWriter(io.Discard), number); !errors.Is(err, errExecuted) {
+		t.Errorf("got %v, want %v", err, errExecuted)
+	}
+	if got, want := c.again(number, []byte("a")), "--result a"; !strings.HasSuffix(got, want) {
+		t.Errorf("the command to retry is %q, want %q at its end", got, want)
+	}
+}
+
+func TestEscapeControls(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		`{"a": "b\"c"} é 日本`: `{"a": "b\"c"} é 日本`,
+		"\x1b]0;title\a":     `\x1b]0;title\a`,
+		"a\r\nb\t\x00\x7f":   `a\r\nb\t\x00\x7f`,
+		"\u009b2J \u202e":    `\u009b2J \u202e`,
+		"\x9b\xff\ufffd":     `\x9b\xff` + "\ufffd",
+	} {
+		if got := string(escapeControls([]byte(text))); got != want {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}
