@@ -60,5 +60,5 @@ func TestMigrationFromC(t *testing.T) {
 			t.Errorf("%s does not run %q", page, command)
 		}
 	}
-	checkOutput(t, page, blocks, runScript(t, realMake+script+classicChecks, ""))
+	checkOutput(t, blocks, runScript(t, realMake+script+classicChecks, ""))
 }

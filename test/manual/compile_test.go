@@ -21,7 +21,7 @@ var importable = []string{"context", "encoding/json", "errors", "fmt", "io", "lo
 	module, module + "/admin", module + "/app", module + "/client", module + "/config", module + "/follow",
 	module + "/receipt", module + "/manage", "crypto"}
 
-// TestGoBlocksCompile builds the Go blocks of the README, the tutorial, the install page and docs/develop.
+// TestGoBlocksCompile builds the Go blocks of the README, the install page and docs/develop.
 func TestGoBlocksCompile(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs the compiler")
@@ -35,7 +35,7 @@ func TestGoBlocksCompile(t *testing.T) {
 		pages[i], _ = filepath.Rel(root, pages[i])
 	}
 	clone, found := copySource(t), 0
-	for i, page := range append(pages, "README.md", "docs/tutorial.md", "docs/operate/install.md") {
+	for i, page := range append(pages, "README.md", "docs/operate/install.md") {
 		for _, b := range readBlocks(t, page) {
 			if b.info != "go" {
 				continue
@@ -60,6 +60,30 @@ func TestGoBlocksCompile(t *testing.T) {
 		t.Errorf("only %d Go blocks found", found)
 	}
 	runGo(t, clone, "build", "./blocks/...")
+}
+
+// TestTutorialCompiles vets each state of the tutorial's programs, also on systems where its script cannot run.
+func TestTutorialCompiles(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs the compiler")
+	}
+	t.Parallel()
+	clone, changed, states := copySource(t), false, 0
+	for _, b := range tutorial(t) {
+		if name, saved := b.savedAs(); saved {
+			writeFile(t, filepath.Join(clone, "tutorial", name), b.text)
+			changed = true
+		} else if b.info == "go" {
+			t.Errorf("%s:%d: the block names no file", b.page, b.line)
+		} else if changed {
+			runGo(t, clone, "vet", "./tutorial/...")
+			changed = false
+			states++
+		}
+	}
+	if states < 3 {
+		t.Errorf("only %d states of the programs found", states)
+	}
 }
 
 // importsFor returns the import declarations that top-level declarations need.

@@ -4,7 +4,7 @@
 // A page controls the tests with its code fences:
 //
 //   - "sh": the block is run. All blocks of a page form one bash script, which stops at the first failing command, and
-//     must stop the processes that it starts.
+//     must stop the processes that it starts. The tutorial's two pages form one script.
 //   - "sh norun": the block is not run.
 //   - "text output": lines that the previous shell block must print, in this order. "..." matches any text.
 //   - "go": the block is compiled. It is a whole file, or top-level declarations whose imports the test adds; the

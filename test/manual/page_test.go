@@ -15,10 +15,24 @@ var root = filepath.Join("..", "..")
 
 // block is a fenced code block.
 type block struct {
+	page    string // relative to the root of the repository
 	info    string // the text after the opening fence
 	section string // the last heading of level two before it
 	line    int    // of the opening fence
 	text    string
+}
+
+// savedAs returns the file into which the reader saves a Go block, if the block names one.
+func (b block) savedAs() (name string, saved bool) {
+	first, _, _ := strings.Cut(b.text, "\n")
+	name, saved = strings.CutPrefix(first, "// Save as ")
+	return name, saved && b.info == "go"
+}
+
+// tutorial returns the blocks of the tutorial's pages, which a reader follows in one shell.
+func tutorial(t *testing.T) []block {
+	t.Helper()
+	return append(readBlocks(t, "docs/tutorial.md"), readBlocks(t, "docs/tutorial-upgrade.md")...)
 }
 
 // readBlocks returns the code blocks of a page, whose path is relative to the root of the repository.
@@ -35,7 +49,7 @@ func readBlocks(t *testing.T, page string) (blocks []block) {
 		switch {
 		case fence && open == nil:
 			indent, _, _ = strings.Cut(line, "```")
-			open = &block{info: info, section: section, line: i + 1}
+			open = &block{page: page, info: info, section: section, line: i + 1}
 		case fence:
 			blocks, open = append(blocks, *open), nil
 		case open != nil:

@@ -55,7 +55,6 @@ func TestShellBlocksRun(t *testing.T) {
 		preinstalled   string // a directory for PATH; the other pages must build prime themselves
 	}{
 		{path: "README.md", blocks: 1},
-		{path: "docs/tutorial.md", blocks: 8},
 		{path: "docs/operate/install.md", sections: "(?i)(one|single).machine", blocks: 1, preinstalled: installed},
 		{path: "docs/develop/other-languages.md", blocks: 6, preinstalled: installed},
 	} {
@@ -71,23 +70,41 @@ func TestShellBlocksRun(t *testing.T) {
 			if count < page.blocks {
 				t.Fatalf("%s has %d shell blocks to run, want at least %d", page.path, count, page.blocks)
 			}
-			checkOutput(t, page.path, blocks, runScript(t, script, page.preinstalled))
+			checkOutput(t, blocks, runScript(t, script, page.preinstalled))
 		})
 	}
 }
 
+// TestTutorialRuns follows both pages of the tutorial, in a module of their own. The second page compares the results
+// that its clients got during a rolling upgrade with the sequence 1, 2, 3 and so on.
+func TestTutorialRuns(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs real clusters")
+	}
+	t.Parallel()
+	runGo(t, root, "mod", "tidy", "-diff") // downloads the modules that the tutorial's go mod tidy reads
+	blocks := tutorial(t)
+	script, _ := makeScript(blocks)
+	output := runScript(t, script, "")
+	checkOutput(t, blocks, output)
+	const want = "go: creating new go.mod: module example.com/kv\n" +
+		"ok ...example.com/kv/kvserver...\nok ...example.com/kv/kvserver...\nno update was lost or repeated"
+	if line := missingLine(output, want); line != "" {
+		t.Errorf("the tutorial did not print %q", line)
+	}
+}
+
 // marker is printed before each shell block.
-func marker(line int) string { return fmt.Sprintf("=== block at line %d\n", line) }
+func marker(b block) string { return fmt.Sprintf("=== block at line %d of %s\n", b.line, b.page) }
 
 // makeScript joins the blocks of a page, and counts its shell blocks.
 func makeScript(blocks []block) (script string, count int) {
 	script = "set -euo pipefail\ntrap 'echo \"failed: $BASH_COMMAND\" >&2' ERR\n"
 	for _, b := range blocks {
-		first, _, _ := strings.Cut(b.text, "\n")
-		if name, save := strings.CutPrefix(first, "// Save as "); save && b.info == "go" {
+		if name, saved := b.savedAs(); saved {
 			script += fmt.Sprintf("cat >%s <<'END_OF_BLOCK'\n%sEND_OF_BLOCK\n", name, b.text)
 		} else if b.info == "sh" {
-			script += fmt.Sprintf("printf %q\n%s", marker(b.line), b.text)
+			script += fmt.Sprintf("printf %q\n%s", marker(b), b.text)
 			count++
 		}
 	}
@@ -95,20 +112,20 @@ func makeScript(blocks []block) (script string, count int) {
 }
 
 // checkOutput compares each "text output" block with the output of the shell block before it.
-func checkOutput(t *testing.T, page string, blocks []block, output string) {
+func checkOutput(t *testing.T, blocks []block, output string) {
 	t.Helper()
 	printed := ""
 	for _, b := range blocks {
 		switch b.info {
 		case "sh":
-			_, rest, ran := strings.Cut(output, marker(b.line))
+			_, rest, ran := strings.Cut(output, marker(b))
 			if !ran {
-				t.Fatalf("%s:%d: the script ended before this block:\n%s", page, b.line, output)
+				t.Fatalf("%s:%d: the script ended before this block:\n%s", b.page, b.line, output)
 			}
 			printed, _, _ = strings.Cut(rest, "=== block at line")
 		case "text output":
 			if line := missingLine(printed, b.text); line != "" {
-				t.Errorf("%s:%d: the commands did not print %q, but:\n%s", page, b.line, line, printed)
+				t.Errorf("%s:%d: the commands did not print %q, but:\n%s", b.page, b.line, line, printed)
 			}
 		}
 	}
@@ -128,7 +145,7 @@ func runScript(t *testing.T, script, preinstalled string) string {
 	c := exec.CommandContext(ctx, "/proc/self/exe")
 	c.Dir = clone
 	c.Env = append(goEnv(), scriptVariable+"="+filepath.Join(work, "script"), "PATH="+path, "TMPDIR="+work,
-		"GOBIN="+filepath.Join(work, "gobin"))
+		"GOBIN="+filepath.Join(work, "gobin"), "GOPROXY=off", "GOSUMDB=off") // only the module cache is reachable
 	c.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags:  unix.CLONE_NEWUSER | unix.CLONE_NEWPID | unix.CLONE_NEWNS | unix.CLONE_NEWNET,
 		UidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getuid(), Size: 1}},
