@@ -6,13 +6,16 @@ import (
 	"testing"
 )
 
-// TestClientPartsAreGivenTheTime checks that the packages that decide for the Go client use no goroutines, clocks or
-// I/O. The layers keep them from importing the client.
+// TestClientPartsAreGivenTheTime checks that the packages that decide for the Go client, and the controller of
+// admission, use no goroutines, clocks or I/O. The layers keep them from importing the client.
 func TestClientPartsAreGivenTheTime(t *testing.T) {
 	t.Parallel()
 	parts := []string{"internal/rpc/limiter", "internal/rpc/numbering", "internal/rpc/router", "internal/rpc/outcome"}
+	for _, name := range []string{"assured", "controller", "held", "load", "overload", "trips", "window"} {
+		parts = append(parts, "internal/rpc/admission/"+name+".go")
+	}
 	for _, s := range tree(t) {
-		if s.test() || !within(s.dir, parts...) {
+		if s.test() || !within(s.path, parts...) {
 			continue
 		}
 		_, others := s.imports()

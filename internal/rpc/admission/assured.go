@@ -2,69 +2,43 @@ package admission
 
 import "time"
 
-// maxSuspension is for how long an overload prolongs a suspension, because the suspension may be its cause.
-const maxSuspension = 30 * time.Second
-
-// Bound is what admission needs to know of the time that ordering takes without a queue.
-type Bound struct {
-	View, ViewChange time.Duration // see bound.Terms
-	Turnaround       time.Duration // the leader's limit
-	RoundTrip        time.Duration // as the replicas have agreed on it; may be 0 if it is short
-	OwnRoundTrip     time.Duration // between this replica and a quorum
-	Write            time.Duration // of a few records to this replica's write-ahead log
-}
-
-// target exceeds the latency of ordering under a leader that uses its whole allowance. The factors are empirical.
-func (b *Bound) target() time.Duration {
-	return min(max(15*b.RoundTrip, 2*b.Turnaround, 5*b.OwnRoundTrip, 8*b.Write), maxTarget)
-}
-
-// Assured describes the load for which the latency bound is published. The window alone would throttle that load,
-// because it needs several rounds to grow, and because the bound allows a latency above the target.
+// Assured is the load for which the latency bound is published. The window alone would throttle that load, because it
+// needs several rounds to grow, and because the bound allows a latency above the target.
 type Assured struct {
 	Updates, Bytes int // per second; 0 if no load is published
 	Overhead       int // what an update counts in Bytes besides its payload
-	// Application returns the age of the application's backlog, and its time for one update. The queue is locked.
-	Application func() (backlog, perUpdate time.Duration)
 }
 
-// SetBound reports the current latency bound.
-func (q *Queue) SetBound(b Bound) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.window.bound = b
+// Pace is the application's progress at this moment. Unlike Speed, it is also measured while no batch finishes.
+type Pace struct {
+	Backlog   time.Duration // the age of its backlog
+	PerUpdate time.Duration // its time for one update
 }
 
-// SetView reports the current view.
-func (q *Queue) SetView(view uint64) { q.view.Store(view) }
-
-// assures reports whether the assured load would have more than the given work in flight. It suspends that rule if the
-// bound is exceeded or the application falls behind, because the load then does not fit this cluster.
-func (q *Queue) assures(inFlight load, now time.Time) bool {
-	a, b := &q.Assured, &q.window.bound
-	if a.Updates == 0 || len(q.flights) == 0 {
-		return false
-	}
-	backlog, perUpdate := a.Application()
-	age, views := now.Sub(q.flights[0].admitted), q.view.Load()-q.flights[0].view
-	if backlog > q.window.target()/2 || age-backlog > b.View+time.Duration(views)*b.ViewChange {
-		q.suspended = now
-	}
-	if !q.suspended.IsZero() {
-		return false
-	}
-	ordering := age - backlog
-	inFlight.bytes += inFlight.updates * a.Overhead
-	return inFlight.below(load{a.Updates, a.Bytes}.times(ordering.Seconds())) &&
-		time.Duration(inFlight.updates)*perUpdate < ordering
+// assuredApplies reports whether a load is published, and a batch in flight shows how long ordering takes.
+func (c *controller) assuredApplies(m *measurements) bool {
+	return c.assured.Updates != 0 && !m.oldest.IsZero()
 }
 
-// resume ends a suspension once its cause and the overload have ended.
-func (q *Queue) resume(now time.Time) {
-	if q.suspended.IsZero() {
-		return
+// orderingTime is the age of the oldest batch in flight, without the part that the application's backlog explains.
+func (m *measurements) orderingTime(now time.Time) time.Duration {
+	return now.Sub(m.oldest) - m.pace.Backlog
+}
+
+// assuredFits reports whether the cluster carries the assured load: the application keeps up, and ordering stays within
+// the latency bound.
+func (c *controller) assuredFits(now time.Time, m *measurements) bool {
+	bound := m.bound.View + time.Duration(m.viewChanges)*m.bound.ViewChange
+	return m.pace.Backlog <= c.target(m)/2 && m.orderingTime(now) <= bound
+}
+
+// assuredLimit returns the assured load of the ordering time, but no more than the application finishes in that time.
+func (c *controller) assuredLimit(now time.Time, m *measurements) limit {
+	ordering := max(0, m.orderingTime(now))
+	most := load{c.assured.Updates, c.assured.Bytes}.times(ordering.Seconds())
+	most.bytes -= m.inFlight.updates * c.assured.Overhead
+	if each := m.pace.PerUpdate; each > 0 {
+		most.updates = int(min(int64(most.updates), int64((ordering+each-1)/each)))
 	}
-	if since := now.Sub(q.suspended); since >= maxSuspension || min(since, now.Sub(q.meter.last)) >= calmAfter {
-		q.suspended = time.Time{}
-	}
+	return limit{most, assuredLoad}
 }

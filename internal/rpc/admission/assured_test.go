@@ -9,13 +9,24 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
+// fakeReplica returns the measurements that a test has set.
+type fakeReplica struct {
+	view  uint64
+	pace  Pace
+	share int
+	bound Bound
+}
+
+func (r *fakeReplica) View() uint64                { return r.view }
+func (r *fakeReplica) Pace() Pace                  { return r.pace }
+func (r *fakeReplica) FairShare(time.Duration) int { return r.share }
+func (r *fakeReplica) Bound(RoundTrips) Bound      { return r.bound }
+
 // assuredQueue has a target of 1 s, a bound of 3 s, and an assured load of 1,000 updates or 1 MB per second.
-func assuredQueue(backlog, perUpdate time.Duration) *Queue {
-	q := New(time.Second)
-	q.Assured = Assured{Updates: 1000, Bytes: 1e6, Overhead: 64,
-		Application: func() (time.Duration, time.Duration) { return backlog, perUpdate }}
-	q.SetBound(Bound{View: 3 * time.Second, ViewChange: 2 * time.Second})
-	return q
+func assuredQueue(pace Pace) (*Queue, *fakeReplica) {
+	q, r := New(time.Second), &fakeReplica{pace: pace, bound: testBound}
+	q.Connect(r, testAssured)
+	return q, r
 }
 
 // admitAll admits as many updates of a size as possible, and returns how many are then in flight.
@@ -43,11 +54,11 @@ func TestAssuredLoadIgnoresTheWindow(t *testing.T) {
 		"costly updates":       {stall: 2000 * ms, perUpdate: 10 * ms, want: 200},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			q := assuredQueue(x.backlog, x.perUpdate)
-			q.SetView(7)
+			q, replica := assuredQueue(Pace{x.backlog, x.perUpdate})
+			replica.view = 7
 			admitAll(q, x.size)
 			<-time.After(x.stall)
-			q.SetView(7 + x.views)
+			replica.view += x.views
 			if got := admitAll(q, x.size); got != x.want {
 				t.Errorf("%s: %d updates are in flight, want %d", name, got, x.want)
 			}
@@ -58,7 +69,7 @@ func TestAssuredLoadIgnoresTheWindow(t *testing.T) {
 func TestSuspensionEnds(t *testing.T) {
 	for overloaded, want := range map[int]int{0: 3, 10: 13, 100: 30} { // seconds
 		synctest.Test(t, func(t *testing.T) {
-			q := assuredQueue(0, 0)
+			q, _ := assuredQueue(Pace{})
 			admitAll(q, 0)
 			<-time.After(4 * time.Second)
 			admitAll(q, 0)
@@ -67,7 +78,7 @@ func TestSuspensionEnds(t *testing.T) {
 				admitAll(q, 0)
 				<-time.After(time.Second)
 				if second <= overloaded {
-					q.meter.observe(longWait, time.Now())
+					q.controller.overload.observeWait(time.Now(), longWait)
 				}
 				if got := admitAll(q, 0); (got == 1000) != (second == want) {
 					t.Errorf("overload of %d s: %d updates are in flight after %d s", overloaded, got, second)
@@ -90,8 +101,8 @@ func TestWindowReturnsAfterAnOverload(t *testing.T) {
 			}
 			<-time.After(time.Second)
 		}
-		<-time.After(agePeriod - time.Second)
-		if s := q.Status(); (load{s.Window, s.WindowBytes}) != firstWindow {
+		<-time.After(overAfter - time.Second)
+		if s := q.Status(); (load{s.Window, s.WindowBytes}) != initialWindow {
 			t.Errorf("after the overload: %+v", s)
 		}
 	})

@@ -15,9 +15,6 @@ const (
 	sweepInterval = 50 * time.Millisecond
 	// memory is for how many targets a lane is remembered. A refused client first tries all other replicas.
 	memory = 10
-	// heldShare is the largest part of the window that is held for refused callers. Behind a saturated application, the
-	// window opens less often than a client's update waits, so a light client could otherwise miss every opening.
-	heldShare = 1.0 / 3
 )
 
 // Run submits entries as the window allows, until stop is closed. It then refuses the rest.
@@ -81,18 +78,14 @@ func (q *Queue) remove(chosen func(*Entry) bool) (removed []*Entry) {
 func (q *Queue) sweep() []*Entry {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	now, remembered := time.Now(), memory*q.window.target()
+	now, remembered := time.Now(), memory*q.controller.target(&q.measured)
 	if now.Sub(q.swept) < sweepInterval {
 		return nil
 	}
 	q.swept = now
-	if q.Floor != nil {
-		q.window.age(now)
-		q.floor = load{q.window.justified(q.Floor(q.window.base * 4 / 5)), firstWindow.bytes}
-	}
 	q.fair.forget(now.Add(-remembered))
 	q.held = q.fair.held()
-	q.meter.observe(q.longestWait(now), now)
+	q.observeSweep(now)
 	return q.remove(func(e *Entry) bool {
 		waited := now.Sub(e.since)
 		if waited < sweepInterval || e.Caller.Waits(waited) {
@@ -101,7 +94,7 @@ func (q *Queue) sweep() []*Entry {
 		if !e.Local { // a local caller does not retry
 			e.lane.refused = e.load
 		}
-		q.meter.refused += uint64(e.load.updates)
+		q.refused += uint64(e.load.updates)
 		return true
 	})
 }
@@ -116,14 +109,14 @@ func (q *Queue) nextRound(round []*Entry) (_, late []*Entry) {
 		most = 0 // the replica accepts nothing at present
 	}
 	round, q.ready = append(round, q.ready...), nil
-	finished := now.Add(min(slices.Max(q.window.latencies[:]), q.window.target()) * 3 / 2)
+	finished := now.Add(q.controller.expectedLatency(&q.measured))
 	for len(round) < most && len(q.fair.turns) > 0 && q.open(taken, now) {
 		l := q.fair.turns[0]
 		e := l.entries[0]
 		if len(l.entries) > 1 && now.Sub(e.since) >= sweepInterval && !e.Deadline.IsZero() &&
 			e.Deadline.Before(finished) {
 			l.entries[0], l.entries, late = nil, l.entries[1:], append(late, e) // the lane keeps its turn
-			q.meter.refused += uint64(e.load.updates)
+			q.refused += uint64(e.load.updates)
 			continue
 		}
 		round, taken = append(round, q.fair.pop()), taken.plus(e.load)

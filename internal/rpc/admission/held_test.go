@@ -57,7 +57,7 @@ func TestHeldPlaces(t *testing.T) {
 func TestKeyThatTheReserveServesHoldsNoPlace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := New(time.Second)
-		q.inFlight, q.reserved = firstWindow, reserve
+		q.inFlight, q.reserved = initialWindow, reserve
 		fill(q, 1, 1, 0)
 		<-time.After(5 * time.Second)
 		q.sweep()

@@ -62,7 +62,7 @@ func withFullWindow(t *testing.T, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{Queue: New(time.Second), t: t, verdict: func() Verdict { return Accepted }}
 		go r.Run(t.Context().Done())
-		r.Push(r.entry(0, 0, firstWindow.bytes))
+		r.Push(r.entry(0, 0, initialWindow.bytes))
 		r.want(0)
 		test(r)
 	})
@@ -98,7 +98,7 @@ func TestReserveDependsOnDemand(t *testing.T) {
 			for range 100 {
 				q.fair.pop()
 			}
-			q.inFlight = firstWindow
+			q.inFlight = initialWindow
 			<-time.After(c.within)
 			e := new(rig).entry(1, 0, 0)
 			e.Executed = c.elsewhere
@@ -292,7 +292,7 @@ func TestDrainKeepsTheWindow(t *testing.T) {
 	for _, results := range []uint64{3, 4} {
 		withFullWindow(t, func(r *rig) {
 			for seq := range uint64(5) {
-				e := r.entry(0, seq+1, firstWindow.bytes)
+				e := r.entry(0, seq+1, initialWindow.bytes)
 				e.Local = seq < 4
 				r.Push(e)
 			}
@@ -319,7 +319,7 @@ func TestDrainKeepsTheWindow(t *testing.T) {
 func TestCheapUpdatesOfOthersDoNotOpenTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{Queue: New(time.Second), t: t, verdict: func() Verdict { return Accepted }}
-		r.Floor = func(time.Duration) int { return 5000 }
+		r.Connect(&fakeReplica{share: 5000}, Assured{})
 		go r.Run(t.Context().Done())
 		for round := range 8 {
 			for range 200 {

@@ -2,13 +2,6 @@ package admission
 
 import "time"
 
-const (
-	// An overload begins when an entry has waited for longWait, and ends when none has for calmAfter. Clients that are
-	// refused pause for up to two seconds.
-	longWait  = 250 * time.Millisecond
-	calmAfter = 3 * time.Second
-)
-
 // Status describes admission control. The totals begin with the epoch.
 type Status struct {
 	Waiting     int     `json:"waiting"`      // updates
@@ -28,23 +21,6 @@ type Status struct {
 	Refused  uint64  `json:"refused"`  // updates that were refused or dropped after waiting
 }
 
-// meter has the measurements that only Status needs.
-type meter struct {
-	first, last time.Time // long waits of the latest overload
-	waited      float64
-	refused     uint64
-}
-
-func (m *meter) observe(wait time.Duration, now time.Time) {
-	if wait < longWait {
-		return
-	}
-	if now.Sub(m.last) >= calmAfter {
-		m.first = now.Add(-wait)
-	}
-	m.last = now
-}
-
 func (q *Queue) longestWait(now time.Time) (wait time.Duration) {
 	for _, e := range q.ready {
 		wait = max(wait, now.Sub(e.since))
@@ -59,16 +35,14 @@ func (q *Queue) longestWait(now time.Time) (wait time.Duration) {
 func (q *Queue) Status() Status {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	now, w, m := time.Now(), &q.window, &q.meter
-	w.age(now)
-	s := Status{WaitS: q.longestWait(now).Seconds(), InFlight: q.inFlight.plus(q.reserved).updates,
-		Window: w.limit.updates, WindowBytes: w.limit.bytes, TargetS: w.target().Seconds(),
-		LatencyS: w.latencies[0].Seconds(), Admitted: q.accepted, WaitedS: m.waited, Refused: m.refused}
-	if now.Sub(m.last) < calmAfter {
-		s.OverloadedS = m.last.Sub(m.first).Seconds()
+	now, c := time.Now(), &q.controller
+	c.expire(now)
+	return Status{
+		Waiting: q.waiting(), WaitS: q.longestWait(now).Seconds(), OverloadedS: c.overload.duration(now).Seconds(),
+		InFlight: q.inFlight.plus(q.reserved).updates, Window: c.window.size.updates, WindowBytes: c.window.size.bytes,
+		TargetS: c.target(&q.measured).Seconds(), LatencyS: c.window.rounds.latest().Seconds(),
+		Admitted: q.accepted, WaitedS: q.waited, Refused: q.refused,
 	}
-	s.Waiting = q.waiting()
-	return s
 }
 
 func (q *Queue) waiting() (updates int) {

@@ -21,17 +21,17 @@ func TestQueuesDoNotRaiseTheRoundTrip(t *testing.T) {
 		"rerouted":          {known: 20 * ms, measured: 900 * ms, route: 200 * ms, overloaded: true, want: 200 * ms},
 		"no queue":          {known: 20 * ms, measured: 900 * ms, overloaded: true, lateRounds: 5, want: 900 * ms},
 	} {
-		previous, q, now := New(time.Second), New(time.Second), time.Now()
-		previous.Confirm(RoundTrips{x.known, x.known}, 0, time.Hour)
-		q.Inherit(previous)
+		previous, c := newDriver(), newDriver()
+		previous.measureDelays(Delays{RoundTrips{x.known, x.known}, 0, time.Hour})
+		c.inherit(&previous.controller)
 		if x.overloaded {
-			q.meter.observe(longWait, now)
+			c.sweep(longWait, 0)
 		}
 		for range x.lateRounds {
-			q.window.finish(leastWindow, load{}, now, now.Add(2*time.Second))
-			now = now.Add(2 * time.Second)
+			c.runBatch(minWindow, 2*time.Second)
 		}
-		if got := q.Confirm(RoundTrips{x.measured, x.measured}, x.route, 300*ms); got != (RoundTrips{x.want, x.want}) {
+		c.measureDelays(Delays{RoundTrips{x.measured, x.measured}, x.route, 300 * ms})
+		if got := c.trips; got != (RoundTrips{x.want, x.want}) {
 			t.Errorf("%s: %v, want %v", name, got, x.want)
 		}
 	}

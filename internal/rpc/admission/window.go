@@ -6,161 +6,119 @@ import (
 	"time"
 )
 
-// load is an amount of work. Updates or bytes of payload can be the bottleneck, so each has a limit.
-type load struct{ updates, bytes int }
-
-func (a load) plus(b load) load   { return load{a.updates + b.updates, a.bytes + b.bytes} }
-func (a load) minus(b load) load  { return load{a.updates - b.updates, a.bytes - b.bytes} }
-func (a load) max(b load) load    { return load{max(a.updates, b.updates), max(a.bytes, b.bytes)} }
-func (a load) min(b load) load    { return load{min(a.updates, b.updates), min(a.bytes, b.bytes)} }
-func (a load) below(b load) bool  { return a.updates < b.updates && a.bytes < b.bytes }
-func (a load) within(b load) bool { return a.updates <= b.updates && a.bytes <= b.bytes }
-
-func (a load) times(factor float64) load {
-	const most = 1 << 29 // sums fit 32 bits
-	return load{int(min(float64(a.updates)*factor+0.5, most)), int(min(float64(a.bytes)*factor, most))}
-}
-
 var (
-	// firstWindow applies until something has been measured, and again after an overload.
-	firstWindow = load{64, 256 << 10}
-	// leastWindow guarantees progress.
-	leastWindow = load{2, 4 << 10}
+	// initialWindow applies until something has been measured, and again after an overload.
+	initialWindow = load{64, 256 << 10}
+	// minWindow guarantees progress.
+	minWindow = load{2, 4 << 10}
 )
 
 const (
 	// maxGrowth is the factor by which the window may exceed the work that has been seen to finish in time.
 	maxGrowth = 4
-	// callsPerTarget lets an application spend three quarters of its time on records, however slow its calls are. An
-	// update waits for two calls.
-	callsPerTarget = 8
-	// shortQueue is for how many updates a batch may wait without a sign of overload. Repeated pauses of an almost idle
-	// application look like single costly updates.
-	shortQueue = 4
+	// decayPeriod is the period in which the window's use is measured. An unused window lasts for up to two periods.
+	decayPeriod = 30 * time.Second
 	// keptRounds is for how many rounds measurements are kept.
 	keptRounds = 5
-	// maxTarget is a third of the default timeout of clients.
-	maxTarget = 10 * time.Second
-	// agePeriod is how long a reduced window outlasts an overload. A large, unused one is kept for up to two periods.
-	agePeriod = 30 * time.Second
 )
 
-// Target returns the least time within which admitted updates should have their results, for a value of
-// timing.retransmit. With the presets, it ends before clients retry.
-func Target(retransmit time.Duration) time.Duration { return 550*time.Millisecond + retransmit/2 }
-
-// Speed is the application's recent speed, with the updates of all origins.
-type Speed struct {
-	PerCall   time.Duration // the time that a call takes regardless of its records
-	PerUpdate time.Duration // the other time, for one update
+// sample describes the admission of a batch.
+type sample struct {
+	admitted time.Time
+	inFlight load // at that time, including the batch
+	unused   load // at that time; see window.unusedPlaces
 }
 
-// window decides how much work may be in flight. It is deterministic, and not safe for concurrent use.
+// window is the load that finishes within the target.
 //
-// Every replica that shares a queue reduces its window while that queue is too long. The latency then falls, and the
-// throughput stays.
+// Every replica that shares a bottleneck shrinks its window while the queue there is too long. The latency then falls,
+// and the throughput stays.
 type window struct {
-	limit  load
-	base   time.Duration // see Target
-	bound  Bound
-	speed  Speed
-	needed time.Time // when there was last a reason for a limit below firstWindow
-	period time.Time // the start of the current agePeriod
-	used   load      // the most that was in flight with a batch that finished in it
-
-	// A round ends when a batch that was admitted in it finishes.
-	began     time.Time
-	sum       time.Duration // of its latencies
-	count     int
-	latencies [keptRounds]time.Duration // the means of the last rounds, the newest first
-	proven    [keptRounds]int           // the most own updates that finished per base, in this round and the last
+	size   load
+	period time.Time // the start of the current decayPeriod
+	used   load      // the highest sample.inFlight of the batches that finished in that period
+	rounds rounds
 }
 
-// target covers the delays that admitting less would not shorten: the leader's allowance, and slow calls.
-func (w *window) target() time.Duration {
-	usual := max(w.base, w.bound.target())
-	return max(usual, min(usual/2+callsPerTarget*w.speed.PerCall, maxTarget))
+func (w *window) inherit(previous *window) {
+	w.size, w.period, w.used, w.rounds.proven = previous.size, previous.period, previous.used, previous.rounds.proven
 }
 
-// admits reports whether there is space beyond the work in flight, whose oldest batch has the given age. An overdue
-// batch closes the window, whose size may date from much faster times.
-func (w *window) admits(inFlight load, oldest time.Duration, now time.Time) bool {
-	w.age(now)
-	full, overdue := !inFlight.below(w.limit), oldest >= 2*w.target()
-	if full || overdue && !firstWindow.within(w.limit) {
-		w.needed = now
-	}
-	return !full && !overdue
-}
+func (w *window) reduced() bool { return !initialWindow.within(w.size) }
 
-// age lets old measurements expire. A reduced window returns to firstWindow after a whole period without overload. A
-// shorter silence does not show that the overload has ended, because its callers back off and try other replicas.
-// A large window loses the part that a whole period has not confirmed, because later updates may cost much more.
-func (w *window) age(now time.Time) {
-	if now.Sub(w.needed) >= agePeriod {
-		w.limit = w.limit.max(firstWindow)
-	}
-	switch elapsed := now.Sub(w.period); {
-	case elapsed < agePeriod:
+// restore ends a reduction.
+func (w *window) restore() { w.size = w.size.max(initialWindow) }
+
+// adapt resizes the window for a finished batch. If the load k was in flight with it, and it took d, then this replica
+// finishes at least k × target/d within the target.
+func (w *window) adapt(s sample, took, target time.Duration) {
+	w.used = w.used.max(s.inFlight)
+	if took > target {
+		w.size = s.inFlight.plus(s.unused).times(float64(target) / float64(took)).max(minWindow)
 		return
-	case elapsed < 2*agePeriod:
-		w.period = w.period.Add(agePeriod)
-	default:
+	}
+	// One quick batch among slow ones must not cause a burst.
+	factor := max(1, min(maxGrowth, float64(target)/float64(max(took, w.rounds.latest()))))
+	grown := s.inFlight.times(factor).plus(s.unused).plus(load{1, minWindow.bytes})
+	w.size = w.size.max(grown) // a smaller result only shows that little was submitted
+}
+
+// limitByCost shrinks a large window to the updates that the application finishes in twice the target. A few costly
+// updates are in time, but a window of them would not be.
+func (w *window) limitByCost(perUpdate, target time.Duration) {
+	if perUpdate > 0 {
+		affordable := int(min(2*target/perUpdate, math.MaxInt32))
+		w.size.updates = min(w.size.updates, max(initialWindow.updates, affordable))
+	}
+}
+
+// decay shrinks a large window to what its use in the last period justifies, because later updates may cost much more.
+func (w *window) decay(now time.Time) {
+	switch elapsed := now.Sub(w.period); {
+	case elapsed < decayPeriod:
+		return
+	case elapsed < 2*decayPeriod:
+		w.period = w.period.Add(decayPeriod)
+	default: // no batch has finished in the last period
 		w.period, w.used = now, load{}
 	}
-	most := w.used.times(maxGrowth + 1).max(firstWindow) // at least what finish derives from that work
-	w.limit, w.used = w.limit.min(most), load{}
-	for i := range w.proven {
-		w.proven[i] = min(w.proven[i], most.updates)
+	most := w.used.times(maxGrowth + 1).max(initialWindow) // at least what adapt derives from that use
+	w.size, w.used = w.size.min(most), load{}
+	for i, proven := range w.rounds.proven {
+		w.rounds.proven[i] = min(proven, most.updates)
 	}
 }
 
-// justified limits a number of updates that derives from the work of all origins. Their updates may be much cheaper
-// than this replica's, and a Byzantine origin chooses how many there are.
-func (w *window) justified(updates int) int {
-	return min(updates, maxGrowth*max(slices.Max(w.proven[:]), leastWindow.updates))
+// rounds has the results of the last rounds, the newest first. A round ends when a batch finishes that was admitted in
+// that round.
+type rounds struct {
+	began time.Time     // of the current round
+	sum   time.Duration // of its latencies
+	count int
+
+	latencies [keptRounds]time.Duration // the means of completed rounds
+	proven    [keptRounds]int           // the most own updates that finished per minTarget; includes the current round
 }
 
-// finish records a batch that has its results. If work k was in flight with it, and it took d, then this replica
-// finishes at least k/d per unit of time. unused is the part of the window that was held, and therefore empty.
-func (w *window) finish(inFlight, unused load, admitted, now time.Time) {
-	w.age(now)
-	w.used = w.used.max(inFlight)
-	took := max(now.Sub(admitted), time.Microsecond)
+func (r *rounds) latest() time.Duration  { return r.latencies[0] }
+func (r *rounds) fastest() time.Duration { return slices.Min(r.latencies[:]) }
+func (r *rounds) slowest() time.Duration { return slices.Max(r.latencies[:]) }
+
+// add records a finished batch.
+func (r *rounds) add(now time.Time, s sample, took, minTarget time.Duration) {
 	// A few quick updates show a rate too. Without it, a lightly loaded replica would lose its share to a sudden flood.
-	rate := inFlight.times(float64(w.base) / float64(max(took, w.latencies[0])))
-	w.proven[0] = max(w.proven[0], rate.min(inFlight.max(firstWindow)).updates)
-	target := w.target()
-	if took <= target { // the window does not shrink, because little may have been submitted
-		// One quick batch among slow ones must not cause a burst.
-		factor := max(1, min(maxGrowth, float64(target)/float64(max(took, w.latencies[0]))))
-		w.limit = w.limit.max(inFlight.times(factor).plus(unused).plus(load{1, leastWindow.bytes}))
-	} else {
-		w.limit = inFlight.plus(unused).times(float64(target) / float64(took)).max(leastWindow)
-		if w.showsOverload(inFlight, took) {
-			w.needed = now
-		}
+	rate := s.inFlight.times(float64(minTarget) / float64(max(took, r.latest())))
+	r.proven[0] = max(r.proven[0], rate.min(s.inFlight.max(initialWindow)).updates)
+	r.sum, r.count = r.sum+took, r.count+1
+	if s.admitted.Before(r.began) {
+		return
 	}
-	if each := w.speed.PerUpdate; each > 0 { // a few costly updates are in time, but a window of them would not be
-		w.limit.updates = min(w.limit.updates, max(firstWindow.updates, int(min(2*target/each, math.MaxInt32))))
-	}
-	w.sum, w.count = w.sum+took, w.count+1
-	if !admitted.Before(w.began) {
-		w.endRound(now)
-	}
+	copy(r.proven[1:], r.proven[:])
+	copy(r.latencies[1:], r.latencies[:])
+	r.proven[0], r.latencies[0] = 0, r.sum/time.Duration(r.count)
+	r.began, r.sum, r.count = now, 0, 0
 }
 
-// showsOverload reports whether a late batch has waited in a queue, and not just for a pause. The queue is either this
-// replica's own work, or updates of any origin that are so costly that firstWindow would not finish in time.
-func (w *window) showsOverload(inFlight load, took time.Duration) bool {
-	each := w.speed.PerUpdate
-	costly := each > w.target()/time.Duration(firstWindow.updates)
-	return !inFlight.times(maxGrowth).within(firstWindow) || costly && took > shortQueue*each
-}
-
-func (w *window) endRound(now time.Time) {
-	copy(w.proven[1:], w.proven[:])
-	copy(w.latencies[1:], w.latencies[:])
-	w.proven[0], w.latencies[0] = 0, w.sum/time.Duration(w.count)
-	w.began, w.sum, w.count = now, 0, 0
-}
+// maxShare limits the fair share, which derives from the updates of all origins. Those may be much cheaper than this
+// replica's, and a Byzantine origin chooses how many there are.
+func (r *rounds) maxShare() int { return maxGrowth * max(slices.Max(r.proven[:]), minWindow.updates) }

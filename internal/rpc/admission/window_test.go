@@ -27,10 +27,16 @@ type model struct {
 }
 
 type origin struct {
-	window
+	controller
+	measured measurements
 	waiting  float64
 	inFlight load
 	finished int
+}
+
+func (o *origin) admits(now time.Time) bool {
+	o.measured.inFlight = o.inFlight
+	return o.decide(now, &o.measured).admits(o.inFlight)
 }
 
 type modelUpdate struct {
@@ -43,7 +49,7 @@ var modelLoad = load{1, 100}
 
 func newModel(replicas int, capacity float64, batches bool) *model {
 	m := &model{capacity: capacity, batches: batches, delay: 30 * ms, rng: rand.New(rand.NewPCG(1, 2))}
-	m.origins = slices.Repeat([]origin{{window: window{base: Target(500 * ms), limit: firstWindow}}}, replicas)
+	m.origins = slices.Repeat([]origin{{controller: newController(Target(500 * ms))}}, replicas)
 	return m
 }
 
@@ -60,7 +66,7 @@ func (m *model) run(offered float64, seconds int) (finished float64, median time
 		for j := range m.origins {
 			o := &m.origins[j]
 			o.waiting = min(o.waiting+each*step.Seconds(), each)
-			for o.waiting >= 1 && o.admits(o.inFlight, 0, m.now) {
+			for o.waiting >= 1 && o.admits(m.now) {
 				o.waiting, o.inFlight = o.waiting-1, o.inFlight.plus(modelLoad)
 				m.queue = append(m.queue, modelUpdate{o, o.inFlight, m.now, m.now.Add(m.delay + m.extra)})
 			}
@@ -75,9 +81,9 @@ func (m *model) serve(latencies []time.Duration) []time.Duration {
 	for !m.busy.After(m.now) {
 		for _, u := range m.queue[:m.serving] {
 			o := u.from
-			o.speed.PerCall = m.perCall
+			o.measured.speed.PerCall, o.measured.finished = m.perCall, sample{admitted: u.admitted, inFlight: u.inFlight}
 			o.inFlight, o.finished = o.inFlight.minus(modelLoad), o.finished+1
-			o.finish(u.inFlight, load{}, u.admitted, m.now)
+			o.observe(m.now, batchFinished, &o.measured)
 			latencies = append(latencies, m.now.Sub(u.admitted))
 		}
 		m.queue, m.serving = m.queue[m.serving:], 0
@@ -132,7 +138,7 @@ func TestTargetFollowsTheRoundTrip(t *testing.T) {
 	for _, trip := range []time.Duration{30 * ms, 100 * ms, 300 * ms} {
 		eachModel(t, func(t *testing.T, m *model) {
 			for i := range m.origins {
-				m.origins[i].bound.RoundTrip = trip
+				m.origins[i].measured.bound.RoundTrip = trip
 			}
 			m.delay = 3 * trip
 			m.run(0.5, 10)
@@ -159,20 +165,20 @@ func TestWindowAfterACheapBurst(t *testing.T) {
 	}{
 		"repeated bursts": {29 * time.Second, 0, burst, grown},
 		"short pauses":    {time.Second, 0, modelLoad, grown},
-		"light load":      {20 * time.Second, 0, modelLoad, firstWindow},
-		"idle":            {time.Minute, 0, burst, firstWindow},
+		"light load":      {20 * time.Second, 0, modelLoad, initialWindow},
+		"idle":            {time.Minute, 0, burst, initialWindow},
 		"costlier":        {0, 10 * ms, modelLoad, load{200, grown.bytes}},
-		"much costlier":   {0, 100 * ms, modelLoad, load{firstWindow.updates, grown.bytes}},
+		"much costlier":   {0, 100 * ms, modelLoad, load{initialWindow.updates, grown.bytes}},
 	} {
-		w, now := window{base: time.Second, limit: firstWindow}, time.Unix(1, 0)
-		w.finish(burst, load{}, now, now)
-		w.speed.PerUpdate = x.cost
+		c := newDriver()
+		c.runBatch(burst, 0)
+		c.m.speed.PerUpdate = x.cost
 		for range 5 {
-			w.finish(x.next, load{}, now, now.Add(x.cost))
-			now = now.Add(x.cost + x.pause)
+			c.runBatch(x.next, x.cost)
+			c.wait(x.pause)
 		}
-		if w.age(now); w.limit != x.want {
-			t.Errorf("%s: the window is %v, want %v", name, w.limit, x.want)
+		if c.window.size != x.want {
+			t.Errorf("%s: the window is %v, want %v", name, c.window.size, x.want)
 		}
 	}
 }
@@ -183,30 +189,31 @@ func TestWindowAfterALateBatch(t *testing.T) {
 		cost     time.Duration
 		want     load
 	}{
-		"pause":           {modelLoad, ms, firstWindow},
-		"repeated pauses": {modelLoad, 3 * time.Second, firstWindow},
-		"own updates":     {load{40, 4000}, ms, load{10, leastWindow.bytes}},
+		"pause":           {modelLoad, ms, initialWindow},
+		"repeated pauses": {modelLoad, 3 * time.Second, initialWindow},
+		"own updates":     {load{40, 4000}, ms, load{10, minWindow.bytes}},
 		"own bytes":       {load{8, 256 << 10}, ms, load{2, 64 << 10}},
-		"other origins":   {modelLoad, 100 * ms, leastWindow},
+		"other origins":   {modelLoad, 100 * ms, minWindow},
 	} {
-		w, now := window{base: time.Second, limit: firstWindow, speed: Speed{PerUpdate: x.cost}}, time.Unix(10, 0)
-		w.finish(x.inFlight, load{}, now.Add(-4*time.Second), now)
-		if w.age(now.Add(29 * time.Second)); w.limit != x.want {
-			t.Errorf("%s: after 29 s the window is %v, want %v", name, w.limit, x.want)
+		c := newDriver()
+		c.m.speed.PerUpdate = x.cost
+		c.runBatch(x.inFlight, 4*time.Second)
+		if c.wait(29 * time.Second); c.window.size != x.want {
+			t.Errorf("%s: after 29 s the window is %v, want %v", name, c.window.size, x.want)
 		}
-		if w.age(now.Add(30 * time.Second)); w.limit != firstWindow {
-			t.Errorf("%s: after 30 s the window is %v, want %v", name, w.limit, firstWindow)
+		if c.wait(time.Second); c.window.size != initialWindow {
+			t.Errorf("%s: after 30 s the window is %v, want %v", name, c.window.size, initialWindow)
 		}
 	}
 }
 
 func TestQuickUpdatesJustifyAShareForFiveRounds(t *testing.T) {
-	w, now := window{base: time.Second}, time.Unix(1, 0)
-	took := ms
+	c, took := newDriver(), ms
 	for round, want := range []int{256, 256, 256, 256, 8} {
-		if w.finish(modelLoad, load{}, now, now.Add(took)); w.justified(1000) != want {
-			t.Errorf("round %d justifies %d updates, want %d", round, w.justified(1000), want)
+		c.runBatch(modelLoad, took)
+		if c.sweep(0, 1000); c.share.updates != want {
+			t.Errorf("round %d justifies %d updates, want %d", round, c.share.updates, want)
 		}
-		now, took = now.Add(took), time.Second
+		took = time.Second
 	}
 }

@@ -21,14 +21,43 @@ import (
 // Admission returns the queue through which all entry points call SubmitBatch.
 func (n *Node) Admission() *admission.Queue { return n.pipeline.queue }
 
-// connectAdmission gives the queue the application's measurements, and the highest load that is published for the
-// cluster's rates and this replica's pacing.
+// connectAdmission gives the queue its measurements, and the highest load that is published for the cluster's rates and
+// this replica's pacing.
 func (n *Node) connectAdmission() {
-	q, published := n.pipeline.queue, capacity.Assess(n.cfg.Cluster, n.cfg.Node.Network).Assured
-	n.pipeline.deliver, q.Floor = n.deliver, n.deliver.FairShare
-	q.Assured = admission.Assured{Updates: published.Updates, Bytes: published.Bytes,
-		Overhead: wire.UpdateCharge(0, false), Application: n.deliver.Pace}
-	q.SetBound(admissionBound(n.shared, &n.cfg, 0))
+	published := capacity.Assess(n.cfg.Cluster, n.cfg.Node.Network).Assured
+	n.pipeline.deliver = n.deliver
+	n.pipeline.queue.Connect(admissionSource{n.pipeline, n.shared, &n.cfg},
+		admission.Assured{Updates: published.Updates, Bytes: published.Bytes, Overhead: wire.UpdateCharge(0, false)})
+}
+
+// admissionSource implements admission.Replica.
+type admissionSource struct {
+	pipeline *pipeline
+	shared   *host.Shared
+	cfg      *config.Config
+}
+
+func (s admissionSource) View() uint64 { return s.pipeline.view.Load() }
+
+func (s admissionSource) FairShare(within time.Duration) int {
+	return s.pipeline.deliver.FairShare(within)
+}
+
+func (s admissionSource) Pace() admission.Pace {
+	backlog, perUpdate := s.pipeline.deliver.Pace()
+	return admission.Pace{Backlog: backlog, PerUpdate: perUpdate}
+}
+
+// Bound runs before the loop starts, and then only on the loop, which owns smallWrite.
+func (s admissionSource) Bound(trips admission.RoundTrips) admission.Bound {
+	judgement := monitor.JudgementOf(core.Judgement{Acceptable: trips.Agreed})
+	terms := monitor.Bound(s.shared, s.cfg, &judgement)
+	b := admission.Bound{View: terms.View, ViewChange: terms.ViewChange, Turnaround: terms.Turnaround,
+		OwnRoundTrip: trips.Own, Write: s.pipeline.smallWrite.lower()}
+	if choice.Distant(trips.Agreed, s.cfg.Node.Suspect.Floor) {
+		b.RoundTrip = trips.Agreed
+	}
+	return b
 }
 
 // warnUnpaced logs a warning if the cluster's origin rate relies on pacing that this replica lacks.
@@ -55,12 +84,12 @@ func (l *loop) followDelays() {
 	if r, ok := l.host.Core().(*core.Replica); ok && r.OwnRoundTrip() < time.Minute {
 		p.ownRoundTrip.add(r.OwnRoundTrip())
 	}
-	trips := p.queue.Confirm(admission.RoundTrips{Agreed: l.monitor.Acceptable(), Own: p.ownRoundTrip.lower()},
-		routeRoundTrip(l.cfg, peers), max(l.cfg.Node.Suspect.Floor, longestRoundTrip(peers)+p.smallWrite.lower()))
+	trips := p.queue.ObserveDelays(admission.Delays{
+		Measured:  admission.RoundTrips{Agreed: l.monitor.Acceptable(), Own: p.ownRoundTrip.lower()},
+		Route:     routeRoundTrip(l.cfg, peers),
+		Plausible: max(l.cfg.Node.Suspect.Floor, longestRoundTrip(peers)+p.smallWrite.lower()),
+	})
 	p.roundTrip.Store(int64(trips.Agreed))
-	b := admissionBound(l.shared, l.cfg, trips.Agreed)
-	b.OwnRoundTrip, b.Write = trips.Own, p.smallWrite.lower()
-	p.queue.SetBound(b)
 }
 
 // routeRoundTrip returns the transport's (f+1)-th longest round trip, which f Byzantine peers cannot raise. It returns 0
@@ -89,16 +118,6 @@ func longestRoundTrip(peers []transport.Peer) (longest time.Duration) {
 		}
 	}
 	return longest
-}
-
-func admissionBound(shared *host.Shared, cfg *config.Config, roundTrip time.Duration) admission.Bound {
-	judgement := monitor.JudgementOf(core.Judgement{Acceptable: roundTrip})
-	terms := monitor.Bound(shared, cfg, &judgement)
-	if !choice.Distant(roundTrip, cfg.Node.Suspect.Floor) {
-		roundTrip = 0
-	}
-	return admission.Bound{View: terms.View, ViewChange: terms.ViewChange, Turnaround: terms.Turnaround,
-		RoundTrip: roundTrip}
 }
 
 // Keeps is gateway.Config.Keeps. It chooses the first connected replica, beginning at the client's default home.

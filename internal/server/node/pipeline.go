@@ -32,6 +32,7 @@ type pipeline struct {
 
 	ownRoundTrip, smallWrite lastTwo // see admission.Bound
 
+	view      atomic.Uint64 // of the core
 	roundTrip atomic.Int64  // the agreed one as admission has confirmed it, in nanoseconds
 	finished  atomic.Uint64 // updates that have passed all stages
 	writeTime atomic.Int64  // moving average of the writes to the write-ahead log, in nanoseconds
@@ -76,7 +77,7 @@ func ownRequests(c rules.Core, self group.ID) (sent, executed uint64) {
 // observeCore is called by the loop after each flush.
 func (p *pipeline) observeCore(c rules.Core, self group.ID) {
 	if r, ok := c.(*core.Replica); ok { // frozen cores have no assured load
-		p.queue.SetView(r.View())
+		p.view.Store(r.View())
 	}
 	if p.introduced == p.taken && len(p.ordering) == 0 {
 		return
