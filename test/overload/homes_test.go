@@ -1,9 +1,11 @@
 package overload_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
@@ -58,4 +60,44 @@ func TestBusyClientsLeaveAFaultyHome(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestClientLeavesASlowDistantHome delays a home by too little to make updates late, so only trials move the client.
+func TestClientLeavesASlowDistantHome(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-virtual runs it")
+	}
+	runSites(t, faultFree(t, "clients=1"), func(c *sites) {
+		median := func(conn *client.Client) time.Duration {
+			times := make([]time.Duration, 20)
+			for i := range times {
+				began := time.Now()
+				if _, err := conn.Submit(c.ctx, c.heavy.payload); err != nil {
+					c.t.Fatal(err)
+				}
+				times[i] = time.Since(began)
+			}
+			slices.Sort(times)
+			return times[len(times)/2]
+		}
+		healthy := median(c.heavy.clients[0])
+
+		cfg := client.FromCluster(c.files.Config, c.keys[maxClientKeys-1])
+		cfg.Home = c.heavy.clients[0].Replicas()[0].ID
+		c.host(cfg.Home).ChangePath(c.host(0), func(p *memnet.Path) { p.Delay += 500 * time.Millisecond })
+		conn, err := client.Dial(c.ctx, cfg) // only a new connection gets the delay
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		defer conn.Close()
+		vtime.Elapse(10 * time.Second)
+		if !conn.Replicas()[0].Connected {
+			c.t.Fatal("the client is not connected to its home")
+		}
+		medians := []time.Duration{median(conn), median(conn), median(conn), median(conn)}
+		c.t.Logf("median of 20 calls: %v with a healthy home, and then %v with a slow one", healthy, medians)
+		if medians[3] > healthy*3/2 {
+			c.t.Error("want the last median within 1.5 times that of a healthy home")
+		}
+	})
 }
