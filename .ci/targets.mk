@@ -236,8 +236,8 @@ latency: build ## Check the latency bound under the default limits, and search f
 
 # docs/internals/overload.md lists the cells and flags. CELLS is a regular expression.
 CELLS ?= .
-overload overload-baseline wide-area: export CGO_ENABLED := 0
-overload overload-baseline wide-area: export GOGC := 400
+overload wide-area: export CGO_ENABLED := 0
+overload wide-area: export GOGC := 400
 overload: ## Overload each resource of a cluster in virtual time (CELLS=n4-wan OVERLOAD='-load=10 -slow=1')
 	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -run '^Test(Overload|LoadsThatFit)$$/($(CELLS))' \
 		-matrix $(OVERLOAD)
@@ -258,7 +258,7 @@ wide-area: ## Check the caller's latency bound between sites, in virtual time (d
 	$(WIDE_AREA) '^Test(WipedReplica|LongBackup|NewFollower|JoiningReplica|AnySize|InterruptedTransfers|MemoryDoesNotGrow)'
 
 ##@ Measurements
-.PHONY: etcd-speed etcd-scale etcd-large etcd-compaction etcd-kubernetes bench-table peers hosts
+.PHONY: etcd-speed etcd-scale etcd-large etcd-compaction etcd-kubernetes peers hosts
 
 # Latency, throughput and the cost of doing nothing, beside three members of etcd; a round takes 12 seconds.
 etcd-speed: ## Compare latency and throughput of prime-etcd and etcd (ROUNDS=9)
@@ -286,10 +286,6 @@ etcd-kubernetes: ## Time a Kubernetes workload on etcd and on prime-etcd (SCRIPT
 	PRIME_ETCD_SCRIPT=$(abspath $(SCRIPT)) PRIME_ETCD_ATTACKS=$(ATTACKS) K8S=$(abspath $(K8S)) \
 		$(ETCDLONG) TestControlPlanes
 
-# The table of docs/reference/performance.md, about a quarter of an hour on an idle machine.
-bench-table: build ## Measure the table in docs/reference/performance.md
-	bin/prime bench --table --through port
-
 # The same updates on Prime and on other engines, in half an hour; PEERS has flags of the comparison. It prints
 # the tables of docs/reference/performance.md and draws bin/peers.svg.
 peers: build ## Compare performance with other replication engines
@@ -302,7 +298,7 @@ hosts: ## Measure the effect of a hostile router, with and without an overlay ne
 	PRIME_SIDE_BY_SIDE=$(CLIENTS) $(GO) test -count=1 -v -timeout 30m -run TestSideBySide ./test/hosts
 
 ##@ Regeneration and releases
-.PHONY: tags figures seeds overload-baseline prices prices-baseline
+.PHONY: tags figures seeds prices
 
 # cmd/dist/README.md has the release procedure.
 tags: ## Create the git tags of a release, also for the nested modules; pushes nothing
@@ -315,20 +311,5 @@ SEEDS ?= 10000
 seeds: ## Replace the regression seeds that no longer find their planted bugs (SEEDS=10000)
 	$(GO) test -count=1 -v -timeout 0 ./internal/sim -run TestRegressionSeedsFindTheirBugs -reseed $(SEEDS)
 
-overload-baseline: ## Measure release 5 for make overload; needs the git history (CELLS=n4-wan)
-	GO='$(GO)' test/overload/testdata/release5.sh test/overload -v -cpu 1 -timeout 0 -run '^TestBaseline$$/($(CELLS))' \
-		-record '$(CURDIR)/test/overload/testdata/release5.txt'
-
-PRICES = -v -run '^TestClusterPrices$$/($(LOADS))$$' -rewrite
 prices: ## Record the work per update of whole replicas and clients as the new limits (LOADS=secure-100)
-	$(GO) test -C internal/sim/experiment -vet=off -timeout 0 $(PRICES)
-
-prices-baseline: ## Measure release 5 for make prices; needs the git history (LOADS=secure-100)
-	GO='$(GO)' test/overload/testdata/release5.sh internal/sim/experiment -timeout 0 $(PRICES) \
-		-prices '$(CURDIR)/internal/sim/testdata/prices-release5.txt'
-
-##@ Former names
-.PHONY: gates years
-
-gates: test-long ## The same as test-long
-years: soak ## The same as soak
+	$(GO) test -C internal/sim/experiment -vet=off -timeout 0 -v -run '^TestClusterPrices$$/($(LOADS))$$' -rewrite

@@ -33,7 +33,8 @@ func TestReleasedLinks(t *testing.T) {
 	}
 }
 
-// TestReleasedMakeTargets checks that the targets of all releases still have a prerequisite or a recipe.
+// TestReleasedMakeTargets checks that the targets which `make help` has shown in a release still have a prerequisite
+// or a recipe. The other targets may change.
 func TestReleasedMakeTargets(t *testing.T) {
 	t.Parallel()
 	text := makefiles(t)

@@ -37,7 +37,7 @@ func findRow(t *testing.T, path string, c cell) ([]string, int) {
 func baselineOf(t *testing.T, c cell) (b baseline) {
 	lines, i := findRow(t, "testdata/release5.txt", c)
 	if _, err := fmt.Sscan(lines[i], new(string), &b.capacity, &b.high, &b.delayed); err != nil {
-		t.Fatalf("release 5 is not measured in this cell: run make overload-baseline CELLS=%s", c)
+		t.Fatalf("%s has no baseline: measure it with TestBaseline", c)
 	}
 	if b.capacity < 100 || b.capacity > 1000 {
 		t.Fatalf("the capacity is %.1f/s, want 100 to 1,000: change the cell's resources", b.capacity)
@@ -47,10 +47,10 @@ func baselineOf(t *testing.T, c cell) (b baseline) {
 	return b
 }
 
-// TestBaseline measures the rows of testdata/release5.txt, which describes the method.
+// TestBaseline measures the current code for a cell that is new or has changed. testdata/release5.txt has the method.
 func TestBaseline(t *testing.T) {
 	if *record == "" {
-		t.Skip("only in make overload-baseline")
+		t.Skip("only with -record; see docs/internals/overload.md")
 	}
 	for _, of := range matrix() {
 		t.Run(of.String(), func(t *testing.T) {

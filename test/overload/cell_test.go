@@ -1,7 +1,4 @@
 // Package overload_test overloads whole replicas with real clients, in virtual time. See docs/internals/overload.md.
-//
-// testdata/release5.sh compiles the files that it lists with the source of release 5, so they may use only names that
-// exist there or that the script copies.
 package overload_test
 
 import (
@@ -63,7 +60,7 @@ type resources struct {
 }
 
 // resources returns a machine of the cell, with a multiple of its speed. The capacities are little above 100 updates
-// per second, because a run's real time grows with them. After a change here, measure release 5 again.
+// per second, because a run's real time grows with them. After a change here, run TestBaseline.
 func (c cell) resources(speed int) resources {
 	r, divisor := resources{payloadBytes: 100}, time.Duration(speed)
 	switch c.bottleneck {

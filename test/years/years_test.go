@@ -22,7 +22,7 @@ import (
 	"github.com/primebft/prime/internal/lab/wait"
 )
 
-// What make years says. Without a duration a few events are tried that every change of the project has to pass.
+// The settings of make soak. Without a duration, the test tries a few events that every change has to pass.
 var (
 	duration = os.Getenv("PRIME_YEARS")      // "1h"
 	seed     = os.Getenv("PRIME_YEARS_SEED") // "1"
@@ -43,7 +43,7 @@ func TestYears(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	if duration == "" {
-		t.Skip("only with PRIME_YEARS, the time that it takes: make years")
+		t.Skip("only with PRIME_YEARS, the time that it takes: make soak")
 	}
 	long, err := time.ParseDuration(duration)
 	if err != nil {

@@ -1,7 +1,7 @@
 //go:build !race
 
 // The clusters of these tests have one goroutine and virtual time, and under the race detector they take ten times as
-// long: `make gates` runs them without it.
+// long: `make test-long` runs them without it.
 
 package rules_test
 

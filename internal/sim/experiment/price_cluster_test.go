@@ -1,7 +1,7 @@
 package experiment_test
 
 // The prices of whole replicas and clients; see docs/internals/prices.md. This is an external test, because package
-// machine imports package experiment. It must also compile with the source of release 5.
+// machine imports package experiment.
 
 import (
 	"bytes"
@@ -19,9 +19,8 @@ import (
 	"github.com/primebft/prime/internal/sim/simtest"
 )
 
-var clusterPrices = flag.String("prices", "../testdata/prices-cluster.txt", "the recorded prices of whole replicas")
-
 const (
+	clusterPrices  = "../testdata/prices-cluster.txt"
 	release5Prices = "../testdata/prices-release5.txt"
 
 	// A mean may rise or fall by these fractions, and by so many standard errors in addition.
@@ -45,7 +44,7 @@ var loads = []load{
 // TestClusterPrices compares the work per update with the recorded prices, or records it with -rewrite.
 func TestClusterPrices(t *testing.T) {
 	simtest.NotUnderRace(t)
-	recorded, release5 := readBills(t, *clusterPrices), readBills(t, release5Prices)
+	recorded, release5 := readBills(t, clusterPrices), readBills(t, release5Prices)
 	for _, l := range loads {
 		t.Run(l.name, func(t *testing.T) {
 			now := bill{}
@@ -59,7 +58,7 @@ func TestClusterPrices(t *testing.T) {
 				}
 				defer func() {
 					recorded[l.name] = now
-					writeBills(t, *clusterPrices, recorded)
+					writeBills(t, clusterPrices, recorded)
 				}()
 			default:
 				var changes []string
@@ -109,7 +108,7 @@ func TestClusterPricesFindWaste(t *testing.T) {
 	} {
 		l := loads[slices.IndexFunc(loads, func(l load) bool { return l.name == c.load })]
 		l.wrap = func(conn api.Conn) api.Conn { return wasteful{conn, c.waste.copies, c.waste.repeats} }
-		_, changes := l.check(t, readBills(t, *clusterPrices)[l.name], minRuns)
+		_, changes := l.check(t, readBills(t, clusterPrices)[l.name], minRuns)
 		t.Logf("%s: %q", l.name, changes)
 		for name := range strings.FieldsSeq(c.want) {
 			if !strings.Contains(strings.Join(changes, "\n"), name+" rose") {

@@ -8,7 +8,7 @@ import (
 
 // TestPricesAgainstRelease5 limits the prices that may be recorded. TestClusterPrices checks that they are current.
 func TestPricesAgainstRelease5(t *testing.T) {
-	today, release5 := readBills(t, *clusterPrices), readBills(t, release5Prices)
+	today, release5 := readBills(t, clusterPrices), readBills(t, release5Prices)
 	now, old := today["unsigned-100"]["allocations"].mean, release5["unsigned-100"]["allocations"].mean
 	if now == 0 || now > 0.8*old {
 		t.Errorf("unsigned-100: %.5g allocations, want at most 0.8 of release 5's %.5g", now, old)

@@ -10,6 +10,6 @@ func NotUnderRace(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	if UnderRace {
-		t.Skip("make gates runs it, without the race detector")
+		t.Skip("make test-long runs it, without the race detector")
 	}
 }
