@@ -28,14 +28,18 @@
 // # The end of an overload
 //
 // The controller remembers when it last saw each of three signs: a long wait in the queue, pressure on the window, and
-// an assured load that does not fit. Each sign passes through the same phases:
+// a misfit, which is an assured load that the cluster does not carry. Each sign passes through the same phases:
 //
 //	acute       seen in the last 3 s
 //	recovering  seen in the last 30 s; callers may only be backing off or trying other replicas
 //	over        not seen for 30 s
 //
-// Status reports an overload while long waits are acute. The precautions last longer, and overload.go has the condition
-// that ends each of them.
+// An overload has four effects, and overload.go has the condition that ends each of them:
+//
+//	Status reports it                     until long waits are no longer acute
+//	the assured load is suspended         until neither the misfit nor long waits are acute, or the misfit is over
+//	a reduced window grows only by adapt  until the pressure is over; it then returns to initialWindow
+//	longer round trips are distrusted     until long waits are over (trips.go has the exceptions)
 //
 // # Invariants
 //
@@ -43,7 +47,7 @@
 //   - The window is never below minWindow, so a replica with nothing in flight always admits a batch.
 //   - A batch is admitted whole if the load in flight is below the limit, so the last batch may exceed the limit.
 //   - Held places reduce only the window, because the latency bound depends on the assured load.
-//   - The reserve for light callers, Queue.Expedite and retries after the verdict Later do not ask the controller.
+//   - The reserve for light callers, Queue.Expedite and retries after the verdict Later are exempt from the limit.
 //   - Entries of one lane are submitted in order, except by Queue.Expedite. Queue.turn is locked before Queue.mu.
 //
 // # Where to start

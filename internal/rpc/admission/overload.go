@@ -41,7 +41,7 @@ func (s *sign) phase(now time.Time) phase {
 // overload decides when an overload and each precaution against it end.
 //
 // The signs occur independently. A window can be full while no entry waits for long, because callers limit themselves.
-// A pause causes long waits without pressure, and an overload that the window controls causes no misfit.
+// A pause causes long waits without pressure, and a burst can fill the window while the assured load fits.
 type overload struct {
 	// waits: an entry has waited for longWait.
 	waits sign
