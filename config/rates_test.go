@@ -49,8 +49,7 @@ func TestChangeToRates(t *testing.T) {
 	}{
 		{0, "rules=7", 64 * mib, 1000},
 		{WANNamedBytes, "rules=7", 406 * kib, 17},
-		{7 * kib, "rules=7", 406 * kib, 17},
-		{64 * kib, "rules=7", 64 * mib, 1000},
+		{12 * kib, "rules=7", 64 * mib, 1000},
 		{WANNamedBytes, "rules=7 limits.origin_rate=4MiB", 4 * mib, 17},
 		{WANNamedBytes, "rules=7 limits.origin_rate=0 limits.proposal_rate=0", 64 * mib, 1000},
 		{0, "limits.origin_rate=4MiB", 0, 0},

@@ -22,7 +22,7 @@ func (p pacing) printCapacity(w io.Writer, c config.Cluster, u capacity.Uplink) 
 		}
 	default:
 		p.printLoads(w, c, u)
-		if note := p.rateAdvice(c, u); note != "" {
+		if note := p.rateAdvice(c, u); note != "" && p.geoSteps(c, u) == nil {
 			fmt.Fprintln(w, "note:", note)
 		}
 	}
@@ -33,7 +33,7 @@ func (p pacing) printLoads(w io.Writer, c config.Cluster, u capacity.Uplink) {
 	line := func(u capacity.Uplink) { fmt.Fprintf(w, "  on uplinks of %d Mbit/s: %s\n", u.Mbits(), p.load(c, u)) }
 	fmt.Fprintln(w, "load through each replica under attack:")
 	if u == 0 {
-		if slow := capacity.Required(c); slow < p.assumedUplink(c) {
+		if slow := capacity.Required(c); slow.Mbits() < p.assumedUplink(c).Mbits() {
 			line(slow)
 		}
 		line(p.assumedUplink(c))

@@ -38,53 +38,79 @@ func (f clusterFlags) tune(node config.Node, c config.Cluster) config.Node {
 	return node
 }
 
-// adviseGeo says how a cluster that spans sites gets the settings of the preset geo, unless its own are close to them.
-// Without the flag, u is 0, and the replicas' network.uplink_bits tell the uplink.
-func (p pacing) adviseGeo(w io.Writer, c config.Cluster, u capacity.Uplink) {
+// geoUplink returns the uplink for advice about the preset geo: the flag's, or else that of network.uplink_bits. It is
+// 0 if both are unknown, or if the cluster does not span sites.
+func (p pacing) geoUplink(c config.Cluster, flag capacity.Uplink) capacity.Uplink {
 	wideTimers := p.all(func(n config.Node) bool { return widearea.Timers(n.Timing.Propose) })
-	if c.Rates() == (config.Rates{}) || !capacity.WideArea(c) && !wideTimers {
+	u := cmp.Or(flag, capacity.UplinkOf(p.lowest))
+	if c.Rates() == (config.Rates{}) || !capacity.WideArea(c) && !wideTimers || u < capacity.Slowest {
+		return 0
+	}
+	return u
+}
+
+// adviseGeo warns of settings that are too fast for the uplink, and says how to get those of the preset geo.
+func (p pacing) adviseGeo(w io.Writer, c config.Cluster, flag capacity.Uplink) {
+	u := p.geoUplink(c, flag)
+	if u == 0 {
 		return
 	}
-	if u = cmp.Or(u, capacity.UplinkOf(p.lowest)); u < capacity.Slowest {
-		return
-	}
-	geo, tuned := c, config.WAN()
-	geo.Limits = capacity.FitGeo(c, u)
-	capacity.TuneGeo(&tuned, geo)
-	if most := capacity.NamedBytes(c, u); capacity.WideArea(c) && c.Limits.NamedBytes > most*3/2 {
+	if most := capacity.NamedBytes(c, u); c.Limits.NamedBytes > most*3/2 {
 		fmt.Fprintf(w, "warning: limits.named_bytes lets an attack overload a leader's uplink of %d Mbit/s, and exceed "+
 			"the latency bound; run prime change limits.named_bytes=%dKiB\n", u.Mbits(), most>>10)
 	}
-	if len(p.nodes) > 0 && !p.paced() || len(c.Replicas) > capacity.LargestSimulated { // see pacingAdvice
-		return
+	short := func(n config.Node) bool { return 2*n.Timing.Propose <= config.WAN().Timing.Propose }
+	if needsLongTimers(u) && slices.ContainsFunc(p.nodes, short) {
+		fmt.Fprintf(w, "warning: below %d Mbit/s, the latency bound needs longer timers than node.toml has\n",
+			capacity.SlowestLAN.Mbits())
 	}
-	var steps []string
-	if slices.ContainsFunc(p.nodes, func(n config.Node) bool { return !nearTimers(n, tuned) }) ||
-		len(p.nodes) == 0 && !nearLimits(c, geo) {
-		t := tuned.Timing
-		steps = append(steps, fmt.Sprintf("in each node.toml, under [timing], set propose = %q, request = %q, ack = %q "+
-			"and summary = %q", t.Propose, t.Request, t.Ack, t.Summary),
-			fmt.Sprintf("under [queues], set request_bytes = \"%dKiB\"", tuned.Queues.RequestBytes>>10),
-			"restart the replicas one at a time")
-	}
-	if !nearLimits(c, geo) {
-		steps = append(steps, "once every replica runs with network.uplink_bits, run "+changeCommand(c, geo.Limits))
-	}
-	if steps != nil {
-		fmt.Fprintf(w, "note: --preset geo has the lowest latency that uplinks of %d Mbit/s allow; to get its settings:\n",
-			u.Mbits())
-	}
-	for i, step := range steps {
+	for i, step := range p.geoSteps(c, flag) {
+		if i == 0 {
+			fmt.Fprintf(w, "note: to get the settings of --preset geo, which fit the latency to uplinks of %d Mbit/s:\n",
+				u.Mbits())
+		}
 		fmt.Fprintf(w, "  %d. %s\n", i+1, step)
 	}
 }
 
-func nearLimits(c, geo config.Cluster) bool {
-	return near(c.Rates().Proposals, geo.Rates().Proposals) && near(c.Limits.NamedBytes, geo.Limits.NamedBytes)
+// geoSteps returns the steps to the settings of the preset geo, or none if the cluster's are close to them.
+func (p pacing) geoSteps(c config.Cluster, flag capacity.Uplink) (steps []string) {
+	u := p.geoUplink(c, flag)
+	some := func(meets func(config.Node) bool) bool { return slices.ContainsFunc(p.nodes, meets) }
+	if u == 0 || len(c.Replicas) > capacity.LargestSimulated ||
+		some(func(n config.Node) bool { return n.Network.Overlay != "" || n.Network.RateBits != 0 }) {
+		return nil
+	}
+	geo, want := c, config.WAN()
+	geo.Limits = capacity.FitGeo(c, u)
+	capacity.TuneGeo(&want, geo)
+	unknown := len(p.nodes) == 0 && !nearLimits(c, geo)
+	if t := want.Timing; unknown || some(func(n config.Node) bool { return !near(n.Timing.Propose, t.Propose) }) {
+		steps = append(steps, fmt.Sprintf("in each node.toml, under [timing], set propose = %q, request = %q, ack = %q "+
+			"and summary = %q", t.Propose, t.Request, t.Ack, t.Summary))
+	}
+	if size := want.Queues.RequestBytes; unknown ||
+		some(func(n config.Node) bool { return !near(n.Queues.RequestBytes, size) }) {
+		steps = append(steps, fmt.Sprintf(`in each node.toml, under [queues], set request_bytes = "%dKiB"`, size>>10))
+	}
+	if steps == nil && nearLimits(c, geo) {
+		return nil
+	}
+	if !p.pacedFor(u) {
+		steps = append(steps, fmt.Sprintf("in each node.toml, under [network], set uplink_bits = %d, or more for a "+
+			"faster uplink", u.PacedBits()))
+	}
+	if steps != nil {
+		steps = append(steps, "restart the replicas one at a time")
+	}
+	if geo.Limits != c.Limits {
+		steps = append(steps, "once every replica paces its uplink, run "+changeCommand(c, geo.Limits))
+	}
+	return steps
 }
 
-func nearTimers(n, geo config.Node) bool {
-	return near(n.Timing.Propose, geo.Timing.Propose) && near(n.Queues.RequestBytes, geo.Queues.RequestBytes)
+func nearLimits(c, geo config.Cluster) bool {
+	return near(c.Rates().Proposals, geo.Rates().Proposals) && near(c.Limits.NamedBytes, geo.Limits.NamedBytes)
 }
 
 // near reports whether two settings differ by less than a factor of two.

@@ -78,6 +78,8 @@ func TestCheckLeadsToGeo(t *testing.T) {
 	for _, c := range []struct{ from, mbit, timers, change string }{
 		{"--preset=wan --uplink-mbit=1000", "1000", `propose = "20ms", request = "10ms", ack = "10ms" and summary = "10ms"`,
 			"limits.origin_rate=4800KiB limits.proposal_rate=50 limits.named_bytes=131072\n"},
+		{"--preset=wan", "1000", "  3. in each node.toml, under [network], set uplink_bits = 950000000", "proposal_rate=50"},
+		{"--preset=geo --uplink-mbit=100", "99", "the latency bound needs longer timers", "proposal_rate=17"},
 		{"--preset=geo --uplink-mbit=100", "99", `propose = "60ms"`, "limits.proposal_rate=17 limits.named_bytes=48128"},
 	} {
 		dir := filepath.Join(t.TempDir(), "c")

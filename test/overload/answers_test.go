@@ -2,6 +2,7 @@ package overload_test
 
 import (
 	"context"
+	"crypto"
 	"crypto/ed25519"
 	"crypto/tls"
 	"encoding/binary"
@@ -15,6 +16,7 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/machine"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/operator"
@@ -68,9 +70,11 @@ func TestUnpacedAnswers(t *testing.T) {
 func TestOperatorDuringFlood(t *testing.T) {
 	for name, who := range map[string]askers{"requests": {outsiders: 8}, "handshakes": {outsiders: 8, handshakes: true}} {
 		t.Run(name, func(t *testing.T) {
+			if who.handshakes && !*everyCell {
+				t.Skip("long test: make wide-area runs it")
+			}
 			runSites(t, faultFree(t, "clients=4 replies=true"), func(c *sites) {
-				stop := c.beginAsking(who)
-				defer stop()
+				defer c.beginAsking(who)()
 				c.running.Go(func() { c.offer(400, 10*time.Second) })
 				vtime.Elapse(5 * time.Second)
 				c.checkAsking(5 * time.Second)
@@ -79,7 +83,7 @@ func TestOperatorDuringFlood(t *testing.T) {
 					c.must(m.Err)
 				}
 				c.t.Logf("the status took %v", time.Since(began))
-				c.change(config.Edits{AddClients: [][32]byte{publicKey(client.NewKey())}})
+				c.change(manage.Change{Edits: config.Edits{AddClients: [][32]byte{publicKey(client.NewKey())}}})
 				c.t.Logf("the change ended after %v", time.Since(began))
 			})
 		})
@@ -87,18 +91,22 @@ func TestOperatorDuringFlood(t *testing.T) {
 }
 
 // TestLargeConfigurationArrives checks that the limit on answers leaves time for a cluster.toml of almost 4 MiB on the
-// slowest uplink, and that an admitted key is not limited.
+// slowest uplink, that a replica that has missed the change follows it during a flood, and that an admitted key is not
+// limited.
 func TestLargeConfigurationArrives(t *testing.T) {
-	const callersWait = 20 * time.Second // succession.Search, for one document
+	if !*everyCell {
+		t.Skip("long test: make wide-area runs it")
+	}
+	const callersWait, replicasWait = 20 * time.Second, 5 * time.Second // of 1.7.0, for one document
 	runSites(t, faultFree(t, "clients=4"), func(c *sites) {
-		var edits config.Edits
+		change := manage.Change{Absent: []int{4}}
 		for i := range 57_000 {
-			edits.AddClients = append(edits.AddClients, publicKey(ed25519.NewKeyFromSeed(fmt.Appendf(nil, "%32d", i))))
+			change.AddClients = append(change.AddClients, publicKey(ed25519.NewKeyFromSeed(fmt.Appendf(nil, "%32d", i))))
 		}
-		c.change(edits)
+		c.must(c.replicas[3].Close())
+		c.change(change)
 		vtime.Elapse(10 * time.Second)
-		c.running.Go(func() { c.offer(4*278, callersWait) }) // the published load
-		fetch := func(key ed25519.PrivateKey) time.Duration {
+		fetch := func(key crypto.Signer) time.Duration {
 			r, began := c.files.Config.Replicas[1], time.Now()
 			conn, err := operator.Dial(c.ctx, r.ClientAddress, r.PublicKey, key)
 			c.must(err)
@@ -109,17 +117,56 @@ func TestLargeConfigurationArrives(t *testing.T) {
 			}
 			return time.Since(began)
 		}
+		peer := fetch(c.files.Load(4).Key)
+		c.running.Go(func() { c.offer(3*278, callersWait) }) // the published load
 		unlisted, admitted := fetch(client.NewKey()), fetch(c.keys[0])
-		c.t.Logf("%v for an unlisted key, %v for a client's", unlisted, admitted)
-		if unlisted > callersWait || admitted > unlisted/4 {
-			c.t.Errorf("want at most %v, and a quarter of that time for the client", callersWait)
+		c.t.Logf("%v for a replica; under load, %v for an unlisted key, and %v for a client's", peer, unlisted, admitted)
+		if peer > replicasWait || unlisted > callersWait || admitted > unlisted/4 {
+			c.t.Errorf("want at most %v, %v, and a quarter of the unlisted key's time", replicasWait, callersWait)
+		}
+
+		c.correct = c.correct[:3]
+		for _, id := range c.correct { // each of these takes half of the turns of the listed parties
+			ctx, stop := context.WithCancel(c.ctx)
+			defer stop()
+			c.running.Go(func() { c.ask(ctx, machine.Host(id%3+1), id, ":7100", false) })
+		}
+		c.replicas[3] = testcluster.Open(c.t, c.files.Load(4), c.openSite)
+		for end := time.Now().Add(time.Minute); c.replicas[3].Status().Epoch != 2; vtime.Elapse(time.Second) {
+			if time.Now().After(end) {
+				c.t.Fatal("r4 has not followed the change")
+			}
+		}
+	})
+}
+
+// TestKnownClientConnectsDuringFlood checks that hundreds of addresses do not delay the handshake of an address from
+// which a client has connected before, even in an earlier epoch.
+func TestKnownClientConnectsDuringFlood(t *testing.T) {
+	runSites(t, faultFree(t, "clients=1"), func(c *sites) {
+		c.change(manage.Change{Edits: config.Edits{AddClients: [][32]byte{publicKey(client.NewKey())}}})
+		ctx, stop := context.WithCancel(c.ctx)
+		defer stop()
+		for i := range 250 {
+			c.running.Go(func() {
+				for ; ctx.Err() == nil; vtime.Elapse(20 * time.Millisecond) {
+					c.ask(ctx, outsider(1+i), 2, ":7101", true)
+				}
+			})
+		}
+		vtime.Elapse(3 * time.Second)
+		r, began := c.files.Config.Replicas[1], time.Now()
+		conn, err := operator.Dial(c.ctx, r.ClientAddress, r.PublicKey, c.keys[0])
+		c.must(err)
+		if conn.Close(); time.Since(began) > 3*c.plan.roundTrip {
+			c.t.Errorf("the handshake took %v, want at most three round trips", time.Since(began))
 		}
 	})
 }
 
 // change reconfigures the cluster as prime change does.
-func (c *sites) change(edits config.Edits) {
-	_, err := manage.Cluster{Dir: c.files.Dir}.Reconfigure(c.ctx, manage.Change{Edits: edits}, c.keys[0])
+func (c *sites) change(change manage.Change) {
+	_, err := manage.Cluster{Dir: c.files.Dir}.Reconfigure(c.ctx, change, c.keys[0])
 	c.must(err)
 }
 
@@ -194,8 +241,11 @@ func (c *sites) ask(ctx context.Context, from string, id int, port string, onlyH
 
 // checkAsking fails unless the answers have taken a noticeable part of the uplinks, and at most their limit.
 func (c *sites) checkAsking(during time.Duration) {
-	share := float64(c.answered.Load()) / during.Seconds() / float64(len(c.correct)) / float64(c.plan.uplink())
-	if c.t.Logf("answers took %.0f%% of the uplinks", 100*share); share < 0.02 || share > 0.35 {
-		c.t.Error("want 2% to 35%")
+	share, most := float64(c.answered.Load())/during.Seconds()/float64(len(c.correct))/float64(c.plan.uplink()), 0.35
+	if c.attack.askers.faulty { // replicas may use what the links leave
+		most = 0.95
+	}
+	if c.t.Logf("answers took %.0f%% of the uplinks", 100*share); share < 0.02 || share > most {
+		c.t.Errorf("want 2%% to %.0f%%", 100*most)
 	}
 }

@@ -155,8 +155,9 @@ func (m *Mesh) identify(conn *tls.Conn) (peer int, l *lane, err error) {
 // onClientHello decides, before the first costly operation, whether a handshake may go on.
 func (m *Mesh) onClientHello(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	v := hello.Conn.(*guarded).visitor
+	allowed := func() bool { return m.resolver.allows(addrPort(v.conn.RemoteAddr()).Addr(), time.Now()) }
 	if m.o.Questions.asked(hello.SupportedProtos...) {
-		if !m.gate.ask(v, time.Now()) {
+		if !m.gate.ask(v, time.Now()) || !allowed() {
 			return nil, errAskedTooOften
 		}
 		m.Charge(0, handshakeBytes)
@@ -179,7 +180,7 @@ func (m *Mesh) onClientHello(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		}
 		break // one attempt is enough
 	}
-	if !m.gate.anonymous(v, time.Now()) {
+	if !m.gate.anonymous(v, time.Now()) || !allowed() {
 		return nil, errCrowded
 	}
 	m.Charge(0, handshakeBytes)

@@ -6,8 +6,11 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/throttle"
@@ -35,6 +38,8 @@ type peerName struct {
 	host  string
 	stale chan struct{} // has a token if the addresses may have changed
 	addrs []netip.Addr  // from the last lookup that succeeded, also in an earlier epoch
+	// handshakes limits those without a valid knock from all its addresses together; nil if the uplink is not paced.
+	handshakes *rate.Limiter
 }
 
 // hurry has all names resolved soon. It does not block.
@@ -42,6 +47,17 @@ func (r *resolver) hurry() {
 	for _, n := range r.names {
 		signal(n.stale)
 	}
+}
+
+// allows reports whether a handshake without a valid knock may begin. A peer may control its name, and must not get
+// more of the uplink by giving it more addresses.
+func (r *resolver) allows(addr netip.Addr, now time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.fixed[addr] > 0 || slices.ContainsFunc(r.names, func(n *peerName) bool {
+		has := func(a netip.Addr) bool { return a.Unmap().WithZone("") == addr }
+		return n.handshakes == nil || slices.ContainsFunc(n.addrs, has) && n.handshakes.AllowN(now, 1)
+	})
 }
 
 // watchAddresses tells the gate where the peers are, and keeps that up to date for peers that have a host name.
@@ -56,7 +72,11 @@ func (m *Mesh) watchAddresses() {
 		if addr, err := netip.ParseAddr(host); err == nil {
 			r.fixed[addr.Unmap().WithZone("")]++
 		} else {
-			r.names = append(r.names, &peerName{host: host, stale: make(chan struct{}, 1), addrs: address.Last(host)})
+			name := &peerName{host: host, stale: make(chan struct{}, 1), addrs: address.Last(host)}
+			if m.uplink != nil {
+				name.handshakes = limiter(m.o.Network.HandshakeRate, 2) // for links, and for requests
+			}
+			r.names = append(r.names, name)
 		}
 	}
 	m.admitAddresses()

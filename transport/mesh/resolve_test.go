@@ -50,3 +50,21 @@ func TestPeerAtNewAddress(t *testing.T) {
 		}
 	})
 }
+
+func TestAddressesOfANameShareItsHandshakes(t *testing.T) {
+	t.Parallel()
+	at := func(i int) netip.Addr { return netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}) }
+	faulty, correct := &peerName{handshakes: limiter(1, 2)}, &peerName{handshakes: limiter(1, 2), addrs: []netip.Addr{at(0)}}
+	for i := range 100 { // including the addresses of the other peers
+		faulty.addrs = append(faulty.addrs, at(i))
+	}
+	r, now, allowed := resolver{fixed: map[netip.Addr]int{at(1): 1}, names: []*peerName{faulty, correct}}, time.Now(), 0
+	for _, addr := range faulty.addrs[2:] {
+		if r.allows(addr, now) {
+			allowed++
+		}
+	}
+	if allowed != faulty.handshakes.Burst() || !r.allows(at(0), now) || !r.allows(at(1), now) {
+		t.Errorf("one name got %d handshakes, want its burst; and other peers must keep theirs", allowed)
+	}
+}

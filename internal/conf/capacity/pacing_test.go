@@ -169,3 +169,15 @@ func TestOtherSettingsAreNotChecked(t *testing.T) {
 		}
 	}
 }
+
+func TestLoadRisesGraduallyWithTheProposals(t *testing.T) {
+	c, u, before := cluster(config.PresetWAN, 1, 0), 1000*Mbit, 0
+	c.Limits = FitGeo(c, u)
+	for ; c.Limits.ProposalRate < 300; c.Limits.ProposalRate++ {
+		load := UnderAttack(c, u).Bytes
+		if before != 0 && (load < before || load > before*11/10) {
+			t.Fatalf("%d proposals per second change the load from %d to %d", c.Limits.ProposalRate, before, load)
+		}
+		before = load
+	}
+}

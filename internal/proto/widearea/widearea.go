@@ -17,15 +17,15 @@ const FastUplinkBits = 100_000_000
 const (
 	// mostProposals lies between the 50 per second of the preset geo and the 190 that the preset lan has at least.
 	mostProposals = 100
-	// These surround the 8 KiB of the preset wan.
-	leastNamedBytes, mostNamedBytes = 4 << 10, 12 << 10
+	wanNamedBytes = 8 << 10
 )
 
 // Limits reports whether the limits of cluster.toml are for several sites. proposalRate is the effective rate. It is 0
-// before protocol version 7, where limits.named_bytes is the only trace of the preset.
+// before protocol version 7, where limits.named_bytes is the only trace of the preset. That comparison is exact,
+// because it selects the rates of an upgrade, and a cluster at one site may have a similar value.
 func Limits(proposalRate, namedBytes int) bool {
 	if proposalRate == 0 {
-		return namedBytes >= leastNamedBytes && namedBytes <= mostNamedBytes
+		return namedBytes == wanNamedBytes
 	}
 	return proposalRate <= mostProposals
 }

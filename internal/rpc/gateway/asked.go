@@ -51,7 +51,7 @@ func (s *Stranger) Rate() int {
 	if s.pacer == nil {
 		return 0
 	}
-	return s.pacer.Rate()
+	return s.pacer.Rate(s.party)
 }
 
 // Write implements net.Conn.

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"net"
 
 	"github.com/primebft/prime/internal/sys/preauth"
@@ -21,8 +22,26 @@ type meter struct {
 
 	pacer    *quota.Pacer // nil if writes are not limited
 	party    quota.Party
-	proved   bool // the handshake has proved a key
-	reserved int  // at pacer, for the handshake
+	gone     <-chan struct{} // closed when the handshake or the session has ended
+	proved   bool            // the handshake has proved a key
+	reserved int             // at pacer, for the handshake
+}
+
+// newMeter returns the meter of a handshake that lasts until ctx ends. It calls cancel if the handshake is evicted.
+func (g *Gateway) newMeter(ctx context.Context, cancel func(), raw net.Conn, h *preauth.Conn) *meter {
+	m := &meter{Conn: raw, h: h, left: strangerBytes, compute: g.compute, pacer: g.cfg.Pacer, gone: ctx.Done()}
+	if m.pacer == nil {
+		return m
+	}
+	m.party = g.cfg.Known.Party(raw.RemoteAddr())
+	g.serving.Go(func() {
+		select {
+		case <-h.Gone:
+			cancel()
+		case <-ctx.Done():
+		}
+	})
+	return m
 }
 
 // Write implements net.Conn.
@@ -34,9 +53,9 @@ func (m *meter) Write(b []byte) (int, error) {
 		m.rest()
 	}
 	if m.proved {
-		return m.pacer.Write(m.h.Gone, m.party, m.Conn, b)
+		return m.pacer.Write(m.gone, m.party, m.Conn, b)
 	}
-	cost := m.pacer.Reserve(m.h.Gone, m.party, len(b))
+	cost := m.pacer.Reserve(m.gone, m.party, len(b))
 	if m.reserved += cost; cost == 0 {
 		return 0, net.ErrClosed
 	}
@@ -46,7 +65,7 @@ func (m *meter) Write(b []byte) (int, error) {
 // settle ends the handshake. If its key is not paced, the handshake and all later writes are free.
 func (m *meter) settle(party quota.Party, paced bool) {
 	if m.pacer != nil && !paced {
-		m.pacer.Refund(m.reserved)
+		m.pacer.Refund(m.party, m.reserved)
 		m.pacer = nil
 	}
 	m.party, m.proved = party, true

@@ -23,7 +23,7 @@ func TestOnlyPacedKeysAreCharged(t *testing.T) {
 		peer := wire.ClientID(gatewaytest.Key("peer").Public().(ed25519.PublicKey))
 		c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
 			cfg.Paced = func(key wire.ClientID) bool { return key == peer }
-			cfg.Pacer = quota.NewPacer(10e6, func(bytes int) time.Duration {
+			cfg.Known, cfg.Pacer = new(quota.Known), quota.NewPacer(10e6, func(bytes int) time.Duration {
 				charged.Add(int64(bytes))
 				return 0
 			})
@@ -44,6 +44,35 @@ func TestOnlyPacedKeysAreCharged(t *testing.T) {
 			if got := charged.Load(); err != nil || name == "client" && got != 0 || name == "peer" && got < replyBytes+1000 {
 				t.Errorf("%s: charged %d bytes; error: %v", name, got, err)
 			}
+		}
+	})
+}
+
+// A session that waits for the pacer ends with its connection, and a handshake at its deadline.
+func TestWaitingConnectionsEnd(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		var busy, open atomic.Int64
+		c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
+			cfg.Paced, cfg.Known = func(wire.ClientID) bool { return true }, new(quota.Known)
+			cfg.Pacer = quota.NewPacer(10e6, func(int) time.Duration { return time.Duration(busy.Load()) })
+			cfg.Connected = func([32]byte, []string) func() {
+				open.Add(1)
+				return func() { open.Add(-1) }
+			}
+		})
+		conn, err := offer(t, c.Replicas[0], "peer", clientwire.ALPN)
+		busy.Store(int64(time.Hour))
+		if err == nil {
+			_, err = conn.Write(clientwire.AppendHello(nil, clientwire.Hello{Version: clientwire.Version, Cluster: c.ID}))
+		}
+		if vtime.Elapse(time.Second); err != nil || open.Load() != 1 {
+			t.Fatalf("%d sessions; error: %v", open.Load(), err)
+		}
+		conn.Close()
+		_, err = offer(t, c.Replicas[0], "peer", clientwire.ALPN)
+		vtime.Elapse(time.Second)
+		if handshakes := c.Replicas[0].Stats().HalfOpen; err == nil || open.Load() != 0 || handshakes != 0 {
+			t.Errorf("%d sessions and %d handshakes remain; error: %v", open.Load(), handshakes, err)
 		}
 	})
 }

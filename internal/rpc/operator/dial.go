@@ -8,7 +8,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"strings"
 	"sync"
@@ -189,13 +188,13 @@ func (c *Conn) ask(ctx context.Context, q *question, limit int) (*answer, error)
 	stop := context.AfterFunc(ctx, func() { c.raw.Close() })
 	defer stop()
 	q.Version = version
-	a, err := c.exchange(q, limit)
+	a, err := c.exchange(ctx, q, limit)
 	switch {
 	case err != nil:
 		c.broken = true
 		c.raw.Close()
 		if ctx.Err() != nil {
-			return nil, ctx.Err()
+			return nil, contextError(ctx)
 		}
 		return nil, err
 	case a.Unknown:
@@ -208,7 +207,7 @@ func (c *Conn) ask(ctx context.Context, q *question, limit int) (*answer, error)
 	return a, nil
 }
 
-func (c *Conn) exchange(q *question, limit int) (*answer, error) {
+func (c *Conn) exchange(ctx context.Context, q *question, limit int) (*answer, error) {
 	if err := write(c.conn, q); err != nil {
 		return nil, err
 	}
@@ -223,7 +222,7 @@ func (c *Conn) exchange(q *question, limit int) (*answer, error) {
 		return nil, fmt.Errorf("the replica's response has %d bytes: the limit is %d", size, limit)
 	}
 	text := make([]byte, size)
-	if _, err = io.ReadFull(c.in, text); err != nil {
+	if err = readAnswer(ctx, c.in, text); err != nil {
 		return nil, err
 	}
 	var a answer

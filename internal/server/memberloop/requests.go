@@ -36,8 +36,8 @@ func (q *Requests) SignWith(sign func([]byte) ([]byte, error)) {
 
 // Ask asks one question, and returns the answer, or why there is none.
 func (q *Requests) Ask(ctx context.Context, r *membership.Request) (a membership.Answer) {
-	if r.Topic == membership.AskChain {
-		return q.askChain(ctx, r)
+	if r.Topic == membership.AskChain || r.Topic == membership.AskNext || r.Topic == membership.AskFind {
+		return q.askDocuments(ctx, r)
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.Patience)
 	defer cancel()
@@ -51,24 +51,29 @@ func (q *Requests) Ask(ctx context.Context, r *membership.Request) (a membership
 	return a
 }
 
-// chainTime limits the transfer of a whole chain. The 32 MiB that a replica keeps take under four minutes.
+// chainTime limits the transfer of a whole chain. The 32 MiB that a replica keeps need 56 KiB/s for that.
 const chainTime = 10 * time.Minute
 
 // errGap ends the transfer of a chain that the replica wants to trace, but that starts too late for that.
 var errGap = errors.New("the peer lacks the next change")
 
-// askChain allows the request's patience for each document, because a peer sends only 50 a second.
-func (q *Requests) askChain(ctx context.Context, r *membership.Request) (a membership.Answer) {
+// askDocuments allows the request's patience for each document, because a peer sends only 50 a second, and for each
+// part of a large one.
+func (q *Requests) askDocuments(ctx context.Context, r *membership.Request) (a membership.Answer) {
 	dialing, cancel := context.WithTimeout(ctx, r.Patience)
 	defer cancel()
 	a.Err = q.with(dialing, &r.To, func(c *operator.Conn) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, chainTime)
 		defer cancel()
-		stalled := time.AfterFunc(r.Patience, cancel)
-		defer stalled.Stop()
+		ctx, renew, stop := operator.WithPatience(ctx, r.Patience)
+		defer stop()
+		if r.Topic != membership.AskChain {
+			a = request(ctx, c, r, nil)
+			return a.Err
+		}
 		var first *reconfig.Document
 		a.Changes, err = c.ChainWith(ctx, r.Epoch, func(text []byte) (*reconfig.Document, error) {
-			defer stalled.Reset(r.Patience)
+			defer renew()
 			d, err := reconfig.ParseDocument(text)
 			if first = cmp.Or(first, d); err == nil && r.To.Key == "" && first.Change.Epoch > r.Epoch+1 {
 				return nil, errGap

@@ -152,7 +152,7 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 		UpdateBytes:  t.cfg.Cluster.Limits.UpdateBytes, Window: t.cfg.Cluster.Limits.SessionWindow,
 		RefuseOversized: t.node.RefuseOversized, Since: t.since, KeyRuns: t.node.KeyRuns(), Keeps: t.node.Keeps,
 		Conns: conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake, RoundTrip: t.node.RoundTrip,
-		Pacer: t.ports.pacer, Paced: t.ports.paced,
+		Pacer: t.ports.pacer, Paced: t.ports.paced, Known: &r.known,
 		Log: r.opening.Log, Operator: member{t, r}.serveClientPort, Connected: t.ports.operators.ClientConnected,
 	}
 }

@@ -31,6 +31,7 @@ import (
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/lastrun"
+	"github.com/primebft/prime/internal/sys/quota"
 )
 
 // Replica is a running replica. Its methods are safe for concurrent use.
@@ -56,6 +57,7 @@ type Replica struct {
 	control  atomic.Pointer[control.Server] // nil if the replica serves no control socket
 	renewals renewals
 	programs operator.Programs
+	known    quota.Known
 
 	epoch     atomic.Pointer[epochRuntime] // never nil after Open; during a change, the epoch that has ended
 	epochLock chan struct{}                // full during an epoch change, and from Close's handover or a stop onwards

@@ -9,9 +9,10 @@ import (
 )
 
 const (
-	// answerShare is the percentage of the uplink that a Pacer may use. At 10 Mbit/s, a configuration of 4 MiB then
-	// arrives within the 20 s that callers wait for one answer.
-	answerShare = 30
+	// unlistedShare is the percentage of the uplink that unlisted parties may use. At 10 Mbit/s, a configuration of 4 MiB
+	// then arrives within the 20 s that they wait for one answer. Replicas of 1.7.0 wait only 5 s, so listed parties may
+	// use all of it.
+	unlistedShare = 30
 	// burstTime is how much of its rate a Pacer can save up. It bounds the handshakes in flight.
 	burstTime = 200 * time.Millisecond
 	// uplinkSlack is how far ahead of the uplink a Pacer may send, so that small writes do not each wait for a timer.
@@ -24,13 +25,13 @@ const (
 
 // Pacer limits the bytes that a replica sends to peers and unadmitted parties outside its links. Unlike a Limiter, it
 // has no burst for each party, so any number of parties together stay within the rate. Waiting parties take turns, one
-// piece at a time, and every second turn belongs to the listed ones. It is safe for concurrent use.
+// piece at a time. If the uplink is busy, every second turn belongs to the listed ones.
+// It is safe for concurrent use.
 type Pacer struct {
-	rate, piece int
-	charge      func(bytes int) time.Duration
+	piece  int
+	charge func(bytes int) time.Duration
 
 	mu    sync.Mutex
-	next  time.Time   // from when the rate allows the next piece
 	lines [2]line     // of unlisted and listed parties
 	turn  int         // index of the line that is served next
 	timer *time.Timer // calls dispatch; nil until a party has waited
@@ -38,6 +39,8 @@ type Pacer struct {
 
 // line is the waiting parties of one class, in the order of their turns.
 type line struct {
+	rate    int       // bytes per second
+	next    time.Time // from when that rate allows the next piece
 	parties []Party
 	waiters map[Party][]*waiter
 }
@@ -54,12 +57,21 @@ func NewPacer(uplinkBits int64, charge func(bytes int) time.Duration) *Pacer {
 	if uplinkBits <= 0 {
 		return nil
 	}
-	rate := int(min(max(1, uplinkBits/8*answerShare/100), 1<<30))
-	return &Pacer{rate: rate, piece: min(max(rate/100, leastPiece), mostPiece), charge: charge}
+	rate := int(min(max(100, uplinkBits/8), 1<<30))
+	unlisted := rate / 100 * unlistedShare
+	return &Pacer{piece: min(max(unlisted/100, leastPiece), mostPiece), charge: charge,
+		lines: [2]line{{rate: unlisted}, {rate: rate}}}
 }
 
-// Rate returns the bytes per second of all parties together.
-func (p *Pacer) Rate() int { return p.rate }
+// Rate returns the bytes per second of all parties of one party's class together.
+func (p *Pacer) Rate(party Party) int { return p.lineOf(party).rate }
+
+func (p *Pacer) lineOf(party Party) *line {
+	if party.listed {
+		return &p.lines[1]
+	}
+	return &p.lines[0]
+}
 
 // Write writes b in pieces, each in the party's turn. It returns net.ErrClosed if gone is closed first.
 func (p *Pacer) Write(gone <-chan struct{}, party Party, w io.Writer, b []byte) (written int, err error) {
@@ -77,9 +89,9 @@ func (p *Pacer) Write(gone <-chan struct{}, party Party, w io.Writer, b []byte) 
 
 // Reserve waits for the party's turn to write a few bytes. It returns their cost, or 0 if gone is closed first.
 func (p *Pacer) Reserve(gone <-chan struct{}, party Party, bytes int) (cost int) {
-	w, l := &waiter{bytes + bytes/headerShare + headerBytes, make(chan struct{})}, &p.lines[0]
-	if party.listed {
-		l = &p.lines[1]
+	w, l := &waiter{bytes + bytes/headerShare + headerBytes, make(chan struct{})}, p.lineOf(party)
+	if !party.listed && party.origin.Addr().Is6() { // one customer of a provider can have 65,536 networks of /64
+		party.origin, _ = party.origin.Addr().Prefix(48)
 	}
 	p.mu.Lock()
 	l.add(party, w)
@@ -92,38 +104,45 @@ func (p *Pacer) Reserve(gone <-chan struct{}, party Party, bytes int) (cost int)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	l.remove(party, w)
-	return 0
+	select {
+	case <-w.granted:
+		return w.bytes
+	default:
+		l.remove(party, w)
+		return 0
+	}
 }
 
 // Refund returns reserved bytes, because their receiver has turned out to be admitted.
-func (p *Pacer) Refund(cost int) {
+func (p *Pacer) Refund(party Party, cost int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.next = p.next.Add(-p.duration(cost))
+	p.lineOf(party).spend(time.Now(), -cost)
 	p.charge(-cost)
 	p.dispatch()
 }
 
-func (p *Pacer) duration(bytes int) time.Duration {
-	return time.Duration(bytes) * time.Second / time.Duration(p.rate)
-}
-
 // dispatch grants the turns that are due, and sets the timer for the next one. The caller holds p.mu.
 func (p *Pacer) dispatch() {
-	for now := time.Now(); len(p.lines[0].parties)+len(p.lines[1].parties) > 0; p.turn ^= 1 {
-		if wait := max(p.next.Sub(now), p.charge(0)-uplinkSlack); wait > 0 {
+	for now := time.Now(); ; {
+		first, second := &p.lines[p.turn], &p.lines[1-p.turn]
+		if len(first.parties) == 0 || len(second.parties) > 0 && first.next.After(now) && second.next.Before(first.next) {
+			first = second
+		}
+		if len(first.parties) == 0 {
+			return
+		}
+		if wait := max(first.next.Sub(now), p.charge(0)-uplinkSlack); wait > 0 {
 			p.wakeAfter(max(wait, uplinkSlack/2))
 			return
 		}
-		if w := p.lines[p.turn].pop(); w != nil {
-			if earliest := now.Add(-burstTime); p.next.Before(earliest) {
-				p.next = earliest
-			}
-			p.next = p.next.Add(p.duration(w.bytes))
-			p.charge(w.bytes)
-			close(w.granted)
+		if first != second {
+			p.turn = 1 - p.turn
 		}
+		w := first.pop()
+		first.spend(now, w.bytes)
+		p.charge(w.bytes)
+		close(w.granted)
 	}
 }
 
@@ -139,6 +158,13 @@ func (p *Pacer) wakeAfter(wait time.Duration) {
 	})
 }
 
+func (l *line) spend(now time.Time, bytes int) {
+	if earliest := now.Add(-burstTime); l.next.Before(earliest) {
+		l.next = earliest
+	}
+	l.next = l.next.Add(time.Duration(bytes) * time.Second / time.Duration(l.rate))
+}
+
 func (l *line) add(party Party, w *waiter) {
 	if l.waiters == nil {
 		l.waiters = map[Party][]*waiter{}
@@ -149,11 +175,8 @@ func (l *line) add(party Party, w *waiter) {
 	l.waiters[party] = append(l.waiters[party], w)
 }
 
-// pop removes the first party's oldest waiter, and moves that party to the end. It returns nil if the line is empty.
+// pop removes the first party's oldest waiter, and moves that party to the end.
 func (l *line) pop() *waiter {
-	if len(l.parties) == 0 {
-		return nil
-	}
 	party := l.parties[0]
 	w, rest := l.waiters[party][0], l.waiters[party][1:]
 	l.parties = l.parties[1:]
@@ -163,7 +186,6 @@ func (l *line) pop() *waiter {
 	return w
 }
 
-// remove does nothing if the waiter has had its turn.
 func (l *line) remove(party Party, w *waiter) {
 	if rest := slices.DeleteFunc(l.waiters[party], func(other *waiter) bool { return other == w }); len(rest) > 0 {
 		l.waiters[party] = rest

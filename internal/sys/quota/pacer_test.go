@@ -2,6 +2,7 @@ package quota
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"sync"
@@ -41,9 +42,10 @@ func flood(p *Pacer, w io.Writer, parties ...Party) (stop func()) {
 	}
 }
 
+// subnets returns parties in different networks of /48.
 func subnets(count int) (parties []Party) {
 	for i := range count {
-		parties = append(parties, subnet(i))
+		parties = append(parties, address(fmt.Sprintf("2001:db8:%x::1", i)))
 	}
 	return parties
 }
@@ -60,8 +62,8 @@ func TestPacerLimitsAnyNumberOfParties(t *testing.T) {
 			}
 			defer flood(p, &listed, Key([32]byte{1}))()
 			<-time.After(time.Second)
-			if got, others := listed.Load(), unlisted.Load(); got < testRate*4/10 || got+others > testRate {
-				t.Errorf("a listed party got %d bytes, and %d others %d; want half of the rate each", got, count, others)
+			if got, others := listed.Load(), unlisted.Load(); got < 900_000 || got > 1_200_000 || others < testRate*9/10 {
+				t.Errorf("a listed party got %d bytes, and %d others %d; want the rate of each class", got, count, others)
 			}
 			if len(p.lines[0].parties) != count {
 				t.Errorf("%d parties wait, want %d", len(p.lines[0].parties), count)
@@ -112,10 +114,40 @@ func TestRefundedBytesAreFree(t *testing.T) {
 			return 0
 		})
 		for range 1024 {
-			p.Refund(p.Reserve(nil, Party{}, 3000))
+			p.Refund(Party{}, p.Reserve(nil, Party{}, 3000))
 		}
 		if time.Since(began) != 0 || charged != 0 {
 			t.Errorf("1,024 handshakes took %v and %d bytes, want none", time.Since(began), charged)
 		}
 	})
+}
+
+// On a busy uplink, the classes alternate, and one /48 gets one turn however many addresses it uses.
+func TestPacerAlternatesOnABusyUplink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		free := time.Now()
+		p := NewPacer(testUplinkBits, func(bytes int) time.Duration {
+			free = free.Add(time.Duration(bytes) * time.Second / 100_000)
+			return time.Until(free)
+		})
+		var site, single, listed counter
+		defer flood(p, &site, subnet(1), subnet(2), subnet(3))()
+		defer flood(p, &single, address("192.0.2.1"))()
+		defer flood(p, &listed, Key([32]byte{1}))()
+		<-time.After(10 * time.Second)
+		if a, b, c := site.Load()/10_000, single.Load()/10_000, listed.Load()/10_000; a < 21 || b < 21 || c < 44 {
+			t.Errorf("got %d, %d and %d %% of the uplink, want a quarter, a quarter and half, less headers", a, b, c)
+		}
+	})
+}
+
+func TestKnownAddressesAreLimited(t *testing.T) {
+	var k Known
+	at := func(i int) net.Addr { return &net.TCPAddr{IP: net.IP{10, 0, byte(i >> 8), byte(i)}} }
+	for i := range 2 * (maxKnown + 1) {
+		k.Add(at(i / 2))
+	}
+	if k.Party(at(0)).Listed() || !k.Party(at(1)).Listed() || !k.Party(at(maxKnown)).Listed() || len(k.has) != maxKnown {
+		t.Errorf("want the newest %d addresses, have %d", maxKnown, len(k.has))
+	}
 }
