@@ -48,9 +48,15 @@ type Config struct {
 	BufferBytes int           // total payload of pending updates; further ones wait (16 MiB)
 
 	// ClusterFile, which Load sets, is replaced atomically after each reconfiguration, so that the next start finds the
-	// cluster. Several processes may share it. If it cannot be written, the client logs a warning and continues. The
-	// cluster.toml in a replica's or an operator's directory is never written. Empty means that nothing is saved.
-	// The file keeps the client's own addresses for the replicas, such as forwarded ports.
+	// cluster. It never returns to an earlier epoch, and several processes may share it. Close waits up to 2 s for it
+	// to be saved. It keeps the client's own addresses for the replicas, such as forwarded ports, and the settings and
+	// protocol versions of later releases, which Load ignores but config.LoadCluster and followers refuse.
+	//
+	// The client logs a warning and continues without saving if the file cannot be written, is damaged, describes
+	// another cluster, or is beside a node.toml, operators.toml or topology.toml.
+	//
+	// Empty means that nothing is saved. Use that if the file is also the trust anchor for receipts, which should not
+	// advance on the reports of replicas.
 	ClusterFile string
 	// OnChange, if not nil, is called with each new configuration, in order, when ClusterFile has that epoch or a later
 	// one. The client fetches the epochs that it has missed in the background. It omits those that the replicas no
@@ -59,7 +65,8 @@ type Config struct {
 	// argument, but not from ClusterFile. Only Close waits for OnChange, which therefore must not call it.
 	// The argument has the addresses that the cluster announces; behind forwarded ports, restart from ClusterFile.
 	OnChange func(config.Cluster)
-	// SkipEpochs is for an OnChange that needs only the newest configuration. Missed epochs are then not fetched.
+	// SkipEpochs is for an OnChange that needs only the newest configuration. Missed epochs are then not fetched;
+	// otherwise each is downloaded from every replica.
 	SkipEpochs bool
 
 	Log *slog.Logger // receives connection events; nil disables logging

@@ -75,7 +75,8 @@ type Config struct {
 	// The follower waits for the call before it enters the epoch. If missed epochs must be reported first, it stops
 	// waiting after 2 s without progress. OnChange must not call Close, or wait for the follower.
 	OnChange func(config.Cluster)
-	// SkipEpochs is for an OnChange that needs only the newest configuration. Missed epochs are then not fetched.
+	// SkipEpochs is for an OnChange that needs only the newest configuration. Missed epochs are then not fetched,
+	// and the call always precedes the epoch's records.
 	SkipEpochs bool
 
 	Log *slog.Logger // nil disables logging

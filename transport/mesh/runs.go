@@ -81,6 +81,7 @@ func (p *peer) tellApart() {
 	was := p.apart
 	if p.apart = p.shared.LosesJoined(); p.apart && !was {
 		p.mesh.warn(p.ID, "batched datagrams (UDP segmentation offload) were lost while single ones arrived; "+
-			"sending them one by one for an hour")
+			"sending them one by one for an hour, which costs CPU time; if this recurs without a network outage, "+
+			"upgrade the kernel (Linux 7.0 to 7.1.4 loses them with some network cards)")
 	}
 }
