@@ -46,7 +46,8 @@ func TestSubmitResultUnavailable(t *testing.T) {
 	t.Parallel()
 	c := submitCmd{Dir: "r1", Result: true}
 	number := updateNumber{7, 1}
-	if err := c.printExecuted(&globals{err: io.Discard}, bufio.NewWriter(io.Discard), number); !errors.Is(err, errExecuted) {
+	err := c.printExecuted(&globals{err: io.Discard}, bufio.NewWriter(io.Discard), number)
+	if !errors.Is(err, errExecuted) {
 		t.Errorf("got %v, want %v", err, errExecuted)
 	}
 	if got, want := c.again(number, []byte("a")), "--result a"; !strings.HasSuffix(got, want) {
