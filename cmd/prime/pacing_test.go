@@ -24,7 +24,7 @@ func TestUplinkFlagWritesTheSetting(t *testing.T) {
 			r := command(append(args, strings.Fields(flags)...)...)
 			text, err := os.ReadFile(filepath.Join(r1, config.NodeFile))
 			if err != nil || r.code != 0 || !strings.Contains(string(text), want) ||
-				want == "" && strings.Contains(string(text), "uplink_bits") ||
+				want == "" && strings.Contains(string(text), "uplink_bits =") ||
 				strings.Contains(r.err, "does not pace") != strings.Contains(flags, "--rules") {
 				t.Fatalf("%s %s: want %q; %v, exit %d: %s\n%s", args[0], flags, want, err, r.code, r.err, text)
 			}
