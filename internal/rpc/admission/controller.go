@@ -12,8 +12,8 @@ const (
 	shareLifetime = 2 * sweepInterval
 )
 
-// Target returns the least time within which admitted updates should have their results, for a value of
-// timing.retransmit. With the presets, it ends before clients retry.
+// Target returns the lower bound of the target, for a value of timing.retransmit. With the presets, that time ends
+// before clients retry.
 func Target(retransmit time.Duration) time.Duration { return 550*time.Millisecond + retransmit/2 }
 
 // Bound describes the time that ordering takes without a queue.
@@ -172,7 +172,7 @@ func (c *controller) decide(now time.Time, m *measurements) limit {
 }
 
 // windowLimit returns the limit of the window alone. A very old batch closes the window, whose size may date from much
-// faster times.
+// faster times. If the window is both closed and full, the limit is zero and the reason is windowFull.
 func (c *controller) windowLimit(now time.Time, m *measurements) limit {
 	usable, closed := c.window.size.minus(m.held), !m.oldest.IsZero() && now.Sub(m.oldest) >= 2*c.target(m)
 	l := limit{usable, windowOpen}

@@ -13,8 +13,8 @@ const (
 	roundPerCPU = 16
 	// sweepInterval is how often waiting entries are asked whether they still wait, and the verdict Later is retried.
 	sweepInterval = 50 * time.Millisecond
-	// memory is for how many targets a lane is remembered. A refused client first tries all other replicas.
-	memory = 10
+	// laneLifetime is for how many targets a lane is remembered. A refused client first tries all other replicas.
+	laneLifetime = 10
 )
 
 // Run submits entries as the window allows, until stop is closed. It then refuses the rest.
@@ -78,13 +78,13 @@ func (q *Queue) remove(chosen func(*Entry) bool) (removed []*Entry) {
 func (q *Queue) sweep() []*Entry {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	now, remembered := time.Now(), memory*q.controller.target(&q.measured)
+	now, remembered := time.Now(), laneLifetime*q.controller.target(&q.measured)
 	if now.Sub(q.swept) < sweepInterval {
 		return nil
 	}
 	q.swept = now
 	q.fair.forget(now.Add(-remembered))
-	q.held = q.fair.held()
+	q.wanted = q.fair.held()
 	q.observeSweep(now)
 	return q.remove(func(e *Entry) bool {
 		waited := now.Sub(e.since)

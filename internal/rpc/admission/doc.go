@@ -9,7 +9,8 @@
 //
 // A batch is in flight from its admission until the application has finished it. A load counts updates and bytes, and
 // both must be below a limit. The target is the time within which a batch should finish; a batch that takes longer is
-// late. The window is the load that finishes within the target. It is reduced while it is below initialWindow.
+// late. The window is the load that finishes within the target. It is reduced while its updates or its bytes are
+// below those of initialWindow.
 //
 // # The limit
 //
@@ -21,20 +22,23 @@
 //	windowFull    no space: the window is used up
 //	windowClosed  no space: a batch has been in flight for twice the target; the window keeps its size
 //
-// A batch that finishes within the target can enlarge the window. The window shrinks in three cases: a batch finishes
-// late (window.adapt), the application would need more than twice the target for it (window.limitByCost), or most of it
-// was unused for a whole period (window.decay). Only the first can leave it reduced.
+// A batch that finishes within the target can enlarge the window. The window shrinks in three cases:
+//
+//   - A batch finishes late (window.adapt). The new size follows from the load at that batch's admission, so it can
+//     also be larger than a window that has shrunk since. Only this case can leave the window reduced.
+//   - The application would need more than twice the target for a full window (window.limitByCost).
+//   - Most of the window was unused for a whole period (window.decay).
 //
 // # The end of an overload
 //
-// The controller remembers when it last saw each of three signs: a long wait in the queue, pressure on the window, and
-// a misfit, which is an assured load that the cluster does not carry. Each sign passes through the same phases:
+// The controller remembers when it last saw each of three signs: a wait of 250 ms in the queue, pressure on the window,
+// and a misfit, which is an assured load that the cluster does not carry. Each sign passes through the same phases:
 //
 //	acute       seen in the last 3 s
 //	recovering  seen in the last 30 s; callers may only be backing off or trying other replicas
 //	over        not seen for 30 s
 //
-// An overload has four effects, and overload.go has the condition that ends each of them:
+// An overload has four effects, which begin and end independently. overload.go has their conditions:
 //
 //	Status reports it                     until long waits are no longer acute
 //	the assured load is suspended         until neither the misfit nor long waits are acute, or the misfit is over

@@ -74,7 +74,7 @@ func TestKeyThatTheReserveServesHoldsNoPlace(t *testing.T) {
 func TestUnusedPlacesDoNotShrinkTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := New(time.Second)
-		q.held = load{1000, 0}
+		q.wanted = load{1000, 0}
 		for round := range 12 {
 			admitted := 0
 			for q.TrySubmit(wire.Batch{{}}, func(wire.Batch) Verdict { return Accepted }) == Accepted {

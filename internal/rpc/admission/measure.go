@@ -78,12 +78,12 @@ func (q *Queue) observeSweep(now time.Time) {
 
 // sample describes the admission of a batch that inFlight already includes.
 func (q *Queue) sample(now time.Time) sample {
-	return sample{now, q.inFlight, q.controller.window.unusedPlaces(q.inFlight, q.held)}
+	return sample{now, q.inFlight, q.controller.window.unusedPlaces(q.inFlight, q.wanted)}
 }
 
 // open reports whether an entry can be admitted after the load taken, without using the held places.
 func (q *Queue) open(taken load, now time.Time) bool {
-	return q.fits(taken, q.controller.window.heldPlaces(q.held), now)
+	return q.fits(taken, q.controller.window.heldPlaces(q.wanted), now)
 }
 
 // fits asks the controller whether an entry can be admitted after the load taken, if it may not use the places held.

@@ -41,7 +41,8 @@ func (s *sign) phase(now time.Time) phase {
 // overload decides when an overload and each precaution against it end.
 //
 // The signs occur independently. A window can be full while no entry waits for long, because callers limit themselves.
-// A pause causes long waits without pressure, and a burst can fill the window while the assured load fits.
+// A pause under a light load causes long waits without pressure, and a burst can fill the window while the assured load
+// fits.
 type overload struct {
 	// waits: an entry has waited for longWait.
 	waits sign
@@ -54,7 +55,8 @@ type overload struct {
 	suspended bool      // the assured load is not admitted
 }
 
-// inherit keeps the precautions of the previous epoch, but not the waits in its queue.
+// inherit keeps the pressure and the suspension of the previous epoch. It drops the waits in that epoch's queue, so
+// round trips are trusted again.
 func (o *overload) inherit(previous *overload) {
 	o.pressure, o.misfit, o.suspended = previous.pressure, previous.misfit, previous.suspended
 }
@@ -78,7 +80,7 @@ func (o *overload) duration(now time.Time) time.Duration {
 }
 
 // restoresWindow reports whether a reduced window returns to initialWindow. Until then, it grows only by window.adapt.
-// After a mere pause there is no pressure, so the window returns at once.
+// A pause under a light load causes no pressure, so the window returns at once.
 func (o *overload) restoresWindow(now time.Time) bool { return o.pressure.phase(now) == over }
 
 // trustsRoundTrips reports whether the queues of an overload can no longer be part of a measured round trip.
@@ -100,8 +102,9 @@ func (o *overload) resumeAssured(now time.Time) {
 	}
 }
 
-// wasQueued reports whether a late batch has waited in a queue, and not just for a pause. The queue is either this
-// replica's own work, or updates of any origin that are so costly that initialWindow would not finish in time.
+// wasQueued reports whether a late batch has probably waited in a queue. Either more than a quarter of initialWindow
+// was in flight with it, or it waited behind updates of any origin that are so costly that initialWindow would not
+// finish in time. A pause under such a load counts too.
 func wasQueued(s sample, took, target, perUpdate time.Duration) bool {
 	costly := perUpdate > target/time.Duration(initialWindow.updates)
 	return !s.inFlight.times(maxGrowth).within(initialWindow) || costly && took > shortQueue*perUpdate

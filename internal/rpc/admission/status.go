@@ -11,7 +11,7 @@ type Status struct {
 	Bottleneck string `json:"bottleneck,omitempty"`
 
 	InFlight    int     `json:"in_flight"`    // admitted updates without a result
-	Window      int     `json:"window"`       // their limit
+	Window      int     `json:"window"`       // their usual limit; the assured load can exceed it
 	WindowBytes int     `json:"window_bytes"` // that of their payloads
 	TargetS     float64 `json:"target_s"`     // the time that they should take
 	LatencyS    float64 `json:"latency_s"`    // the time that they took recently

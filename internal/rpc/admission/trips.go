@@ -19,7 +19,7 @@ type Delays struct {
 //
 // A view that begins during an overload measures the queues too. A target that followed would lengthen those queues
 // without end. An increase beyond Delays.Route therefore waits until the overload is over, or until admitting almost
-// nothing has not helped.
+// nothing has not helped. The first measurement, and an increase after an overload, are capped at Delays.Plausible.
 func (c *controller) confirmRoundTrips(now time.Time, m *measurements) {
 	d, trusted := &m.delays, c.overload.trustsRoundTrips(now)
 	starved := c.window.size.updates <= 2*minWindow.updates && c.window.rounds.fastest() > c.target(m)

@@ -7,7 +7,7 @@ import (
 )
 
 var (
-	// initialWindow applies until something has been measured, and again after an overload.
+	// initialWindow is the size at the start, and the lower bound once the pressure is over.
 	initialWindow = load{64, 256 << 10}
 	// minWindow guarantees progress.
 	minWindow = load{2, 4 << 10}
