@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -124,6 +125,11 @@ func TestLargeConfigurationArrives(t *testing.T) {
 		if peer > replicasWait || unlisted > callersWait || admitted > unlisted/4 {
 			c.t.Errorf("want at most %v, %v, and a quarter of the unlisted key's time", replicasWait, callersWait)
 		}
+
+		var second sync.WaitGroup // from the same address: it must not preempt a transfer that only waits for the pacer
+		second.Go(func() { fetch(client.NewKey()) })
+		fetch(client.NewKey())
+		second.Wait()
 
 		c.correct = c.correct[:3]
 		for _, id := range c.correct { // each of these takes half of the turns of the listed parties

@@ -57,7 +57,7 @@ type Question struct {
 // Request is a question that has to be asked now, and what goes with it.
 type Request struct {
 	Question
-	Patience time.Duration // after that without an answer, the owner says that there is none
+	Patience time.Duration // for an answer; for a document, that of the connection and of each part
 	Renewal  *reconfig.Document
 	Decision []byte
 	Notice   reconfig.Notice

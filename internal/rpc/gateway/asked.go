@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/preauth"
@@ -41,25 +43,33 @@ type Stranger struct {
 	place *preauth.Conn
 	pacer *quota.Pacer // nil if writes are not limited
 	party quota.Party
+	paced atomic.Int64 // see Paced
 }
 
 // Pace limits all later writes, or for a nil pacer ends that. No write may be in progress.
 func (s *Stranger) Pace(pacer *quota.Pacer, party quota.Party) { s.pacer, s.party = pacer, party }
 
-// Rate returns the most bytes per second that Write sends, or 0 if there is no limit.
-func (s *Stranger) Rate() int {
-	if s.pacer == nil {
-		return 0
-	}
-	return s.pacer.Rate(s.party)
-}
+// Paced returns the total time that Write has waited for the pacer. Any goroutine may call it.
+func (s *Stranger) Paced() time.Duration { return time.Duration(s.paced.Load()) }
 
 // Write implements net.Conn.
 func (s *Stranger) Write(b []byte) (int, error) {
 	if s.pacer == nil {
 		return s.Conn.Write(b)
 	}
-	return s.pacer.Write(s.Gone, s.party, s.Conn, b)
+	return s.pacer.Write(s.Gone, s.party, &timedWriter{s, time.Now()}, b)
+}
+
+// timedWriter counts the pauses between its writes as waits for the pacer.
+type timedWriter struct {
+	*Stranger
+	idle time.Time // since when
+}
+
+func (w *timedWriter) Write(b []byte) (int, error) {
+	w.paced.Add(int64(time.Since(w.idle)))
+	defer func() { w.idle = time.Now() }()
+	return w.Conn.Write(b)
 }
 
 // SetActive says whether a request is being answered. Idle connections are evicted first.

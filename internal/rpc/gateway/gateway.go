@@ -76,7 +76,7 @@ type Config struct {
 	// refunded if it proves another key. nil: nothing is limited.
 	Pacer *quota.Pacer
 	Paced func(wire.ClientID) bool
-	Known *quota.Known // addresses of such other keys, which should outlast the epoch; required with Pacer
+	Known *quota.Known // addresses of listed keys, which should outlast the epoch; Pacer needs it and Listed
 
 	// Keeps reports whether this is the one replica at which a client's updates wait for keepFor. It applies to
 	// clients without clientwire.OutcomeALPN, which give up when all replicas refuse. nil: it never is.

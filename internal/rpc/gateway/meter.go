@@ -33,7 +33,10 @@ func (g *Gateway) newMeter(ctx context.Context, cancel func(), raw net.Conn, h *
 	if m.pacer == nil {
 		return m
 	}
-	m.party = g.cfg.Known.Party(raw.RemoteAddr())
+	m.party = quota.Address(raw.RemoteAddr())
+	if key, ok := g.cfg.Known.Key(raw.RemoteAddr()); ok && g.cfg.Listed(key) { // operators may have removed it
+		m.party = quota.Key(key)
+	}
 	g.serving.Go(func() {
 		select {
 		case <-h.Gone:

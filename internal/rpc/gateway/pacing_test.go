@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"io"
 	"sync/atomic"
@@ -23,6 +24,7 @@ func TestOnlyPacedKeysAreCharged(t *testing.T) {
 		peer := wire.ClientID(gatewaytest.Key("peer").Public().(ed25519.PublicKey))
 		c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
 			cfg.Paced = func(key wire.ClientID) bool { return key == peer }
+			cfg.Listed = func(wire.ClientID) bool { return true }
 			cfg.Known, cfg.Pacer = new(quota.Known), quota.NewPacer(10e6, func(bytes int) time.Duration {
 				charged.Add(int64(bytes))
 				return 0
@@ -54,6 +56,7 @@ func TestWaitingConnectionsEnd(t *testing.T) {
 		var busy, open atomic.Int64
 		c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
 			cfg.Paced, cfg.Known = func(wire.ClientID) bool { return true }, new(quota.Known)
+			cfg.Listed = cfg.Paced
 			cfg.Pacer = quota.NewPacer(10e6, func(int) time.Duration { return time.Duration(busy.Load()) })
 			cfg.Connected = func([32]byte, []string) func() {
 				open.Add(1)
@@ -73,6 +76,30 @@ func TestWaitingConnectionsEnd(t *testing.T) {
 		vtime.Elapse(time.Second)
 		if handshakes := c.Replicas[0].Stats().HalfOpen; err == nil || open.Load() != 0 || handshakes != 0 {
 			t.Errorf("%d sessions and %d handshakes remain; error: %v", open.Load(), handshakes, err)
+		}
+	})
+}
+
+// A paced session gets its goodbye, even if that has to wait for a moment.
+func TestPacedSessionGetsItsGoodbye(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		var free atomic.Int64
+		c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
+			cfg.Paced, cfg.Known = func(wire.ClientID) bool { return true }, new(quota.Known)
+			cfg.Listed = cfg.Paced
+			cfg.Pacer = quota.NewPacer(10e6, func(int) time.Duration { return time.Until(time.Unix(0, free.Load())) })
+		})
+		conn, err := offer(t, c.Replicas[0], "peer", clientwire.ALPN)
+		if err == nil {
+			_, err = conn.Write(clientwire.AppendHello(nil, clientwire.Hello{Version: clientwire.Version, Cluster: c.ID}))
+		}
+		if vtime.Elapse(time.Second); err != nil {
+			t.Fatal(err)
+		}
+		free.Store(time.Now().Add(300 * time.Millisecond).UnixNano())
+		go c.Replicas[0].Close()
+		if got, _ := io.ReadAll(conn); !bytes.Contains(got, []byte("the replica is stopping")) {
+			t.Errorf("got %q", got)
 		}
 	})
 }

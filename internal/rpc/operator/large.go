@@ -14,7 +14,7 @@ const (
 	// ones. A party has one at most.
 	mostLarge = 4
 	// A frame may take holdTime on the network, and a second more for each holdRate bytes, while another party waits
-	// for its slot. A paced answer has the pacer's rate instead, if that is lower.
+	// for its slot. The time that it waits for the pacer of the uplink does not count.
 	holdTime     = 5 * time.Second
 	holdRate     = 1 << 20
 	preemptCheck = time.Second // how often a waiter looks for a holder that is overdue
@@ -32,7 +32,17 @@ type slot struct {
 	party   quota.Party
 	conn    net.Conn
 	granted chan struct{}
-	due     time.Time // from when it may be preempted; zero while the replica works on the request
+	// due is from when it may be preempted, less the connection's waits for the pacer. It is zero while the replica works
+	// on the request.
+	due time.Time
+}
+
+// clock returns the time, less the connection's waits for the pacer.
+func (s *slot) clock() time.Time {
+	if conn, ok := s.conn.(interface{ Paced() time.Duration }); ok { // see gateway.Stranger
+		return time.Now().Add(-conn.Paced())
+	}
+	return time.Now()
 }
 
 // acquire waits for a slot. It returns nil if gone is closed first.
@@ -87,7 +97,7 @@ func (l *largeSlots) preempt(s *slot) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, h := range l.blockers(s) {
-		if now := time.Now(); h != s && !h.due.IsZero() && !now.Before(h.due) {
+		if now := time.Now(); h != s && !h.due.IsZero() && !h.clock().Before(h.due) {
 			_ = h.conn.SetDeadline(now) // fails only if the connection is closed already
 			return
 		}
@@ -95,14 +105,14 @@ func (l *largeSlots) preempt(s *slot) {
 }
 
 // transferring notes that the holder reads or writes a frame of size bytes; 0: it has finished. s may be nil.
-func (l *largeSlots) transferring(s *slot, size, rate int) {
+func (l *largeSlots) transferring(s *slot, size int) {
 	if s == nil {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if s.due = (time.Time{}); size > 0 {
-		s.due = time.Now().Add(holdTime + time.Duration(size)*time.Second/time.Duration(rate))
+		s.due = s.clock().Add(holdTime + time.Duration(size)*time.Second/holdRate)
 	}
 }
 

@@ -160,11 +160,7 @@ func (c *conversation) reply(a *answer) error {
 		return err
 	}
 	c.server.work.Charge(c.party, len(frame))
-	rate := holdRate
-	if conn, ok := c.conn.(interface{ Rate() int }); ok && conn.Rate() > 0 { // see gateway.Stranger
-		rate = min(rate, conn.Rate())
-	}
-	c.server.large.transferring(c.slot, len(frame), rate)
+	c.server.large.transferring(c.slot, len(frame))
 	return send(c.conn, frame)
 }
 
@@ -186,11 +182,11 @@ func (c *conversation) read() (*question, error) {
 		return nil, err
 	}
 	text := make([]byte, size)
-	c.server.large.transferring(c.slot, size, holdRate)
+	c.server.large.transferring(c.slot, size)
 	if _, err = io.ReadFull(c.in, text); err != nil {
 		return nil, err
 	}
-	c.server.large.transferring(c.slot, 0, holdRate)
+	c.server.large.transferring(c.slot, 0)
 	var q question
 	if err = textfile.LenientJSON(text, &q); err != nil {
 		return nil, fmt.Errorf("malformed request: %w", err)

@@ -63,9 +63,6 @@ func NewPacer(uplinkBits int64, charge func(bytes int) time.Duration) *Pacer {
 		lines: [2]line{{rate: unlisted}, {rate: rate}}}
 }
 
-// Rate returns the bytes per second of all parties of one party's class together.
-func (p *Pacer) Rate(party Party) int { return p.lineOf(party).rate }
-
 func (p *Pacer) lineOf(party Party) *line {
 	if party.listed {
 		return &p.lines[1]

@@ -144,10 +144,18 @@ func TestPacerAlternatesOnABusyUplink(t *testing.T) {
 func TestKnownAddressesAreLimited(t *testing.T) {
 	var k Known
 	at := func(i int) net.Addr { return &net.TCPAddr{IP: net.IP{10, 0, byte(i >> 8), byte(i)}} }
-	for i := range 2 * (maxKnown + 1) {
-		k.Add(at(i / 2))
+	k.Add(at(0), [32]byte{1})
+	for i := range 4 * maxKnown {
+		k.Add(at(1+i/2), [32]byte{2})
 	}
-	if k.Party(at(0)).Listed() || !k.Party(at(1)).Listed() || !k.Party(at(maxKnown)).Listed() || len(k.has) != maxKnown {
-		t.Errorf("want the newest %d addresses, have %d", maxKnown, len(k.has))
+	first, _ := k.Key(at(0))
+	if last, _ := k.Key(at(2 * maxKnown)); first != [32]byte{1} || last != [32]byte{2} || len(k.keys) != 1+knownPerKey {
+		t.Errorf("one key has displaced another, or has more than its newest addresses: %d in all", len(k.keys))
+	}
+	for i := range 2 * maxKnown {
+		k.Add(at(i), [32]byte{3, byte(i >> 8), byte(i)})
+	}
+	if len(k.keys) != maxKnown || len(k.origins) > maxKnown {
+		t.Errorf("%d addresses of %d keys, want %d", len(k.keys), len(k.origins), maxKnown)
 	}
 }
