@@ -47,8 +47,12 @@ const (
 	yieldingShare = 0.04
 )
 
-// fullTime is how long the links must need the whole rate until it is scarce. Ordinary bursts are shorter.
-const fullTime = 200 * time.Millisecond
+// The uplink is scarce once the links have needed its whole rate for fullTime, which exceeds ordinary bursts. It stays
+// so for scarceTime, in which the peers that lack requests catch up.
+const (
+	fullTime   = 200 * time.Millisecond
+	scarceTime = 10 * time.Second
+)
 
 // Charge is Scheduler.Charge for traffic that belongs to no link. While that traffic yields, the time may be too early,
 // so the caller must ask again with 0 bytes. u may be nil.
@@ -84,7 +88,7 @@ func (u *Uplink) reconcile(now clock.Instant) {
 		u.spare = now
 	}
 	if u.reconciling = now.Add(yieldTime); now.Sub(u.spare) > fullTime {
-		u.scarce = u.reconciling
+		u.scarce = now.Add(scarceTime)
 	}
 }
 
