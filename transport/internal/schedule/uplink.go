@@ -47,12 +47,8 @@ const (
 	yieldingShare = 0.04
 )
 
-// The uplink is scarce once the links have needed its whole rate for fullTime, which exceeds ordinary bursts. It stays
-// so for scarceTime, in which the peers that lack requests catch up.
-const (
-	fullTime   = 200 * time.Millisecond
-	scarceTime = 10 * time.Second
-)
+// fullTime is how long the links must need the whole rate until it is scarce. Ordinary bursts are shorter.
+const fullTime = 200 * time.Millisecond
 
 // Charge is Scheduler.Charge for traffic that belongs to no link. While that traffic yields, the time may be too early,
 // so the caller must ask again with 0 bytes. u may be nil.
@@ -88,7 +84,7 @@ func (u *Uplink) reconcile(now clock.Instant) {
 		u.spare = now
 	}
 	if u.reconciling = now.Add(yieldTime); now.Sub(u.spare) > fullTime {
-		u.scarce = now.Add(scarceTime)
+		u.scarce = u.reconciling
 	}
 }
 

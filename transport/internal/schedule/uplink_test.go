@@ -113,7 +113,7 @@ func TestOtherTrafficYieldsToReconciliation(t *testing.T) {
 		if percent := 100 * float64(got) / rate / seconds; math.Abs(percent-c.wantPercent) > 1 || u.Scarce(now) != c.scarce {
 			t.Errorf("%s: other traffic got %.1f%%, want %.1f%%; scarce: %t", name, percent, c.wantPercent, u.Scarce(now))
 		}
-		if u.Scarce(now.Add(scarceTime)) {
+		if u.Scarce(now.Add(yieldTime)) {
 			t.Errorf("%s: the uplink stays scarce", name)
 		}
 	}
