@@ -8,6 +8,9 @@ const LargestSimulated = 7
 // Checked reports whether the wide-area check (docs/internals/wide-area.md) attacks whole replicas with this size,
 // these limits, signed updates and this uplink. All other loads are estimates.
 func Checked(c config.Cluster, u Uplink) bool {
+	if c.F > 1 && u == 10*Mbit { // that page describes a known violation of the bound
+		return false
+	}
 	installed := config.Cluster{F: c.F, K: c.K, Rules: config.NewestRules, Limits: config.PresetWAN.Limits(peers(c) + 1)}
 	tested := u == 10*Mbit || u == 50*Mbit || u == 100*Mbit || u == 1000*Mbit
 	return c.F > 0 && peers(c) < LargestSimulated && tested && c.Rules == installed.Rules &&

@@ -18,7 +18,7 @@ func TestFittedRates(t *testing.T) {
 		paced, unpaced, proposals int
 		checked                   bool
 	}{
-		{wan, 1, 0, 10, 284, 162, 17, true}, {wan, 1, 1, 10, 134, 97, 17, true}, {wan, 2, 0, 10, 111, 81, 17, true},
+		{wan, 1, 0, 10, 284, 162, 17, true}, {wan, 1, 1, 10, 134, 97, 17, true}, {wan, 2, 0, 10, 111, 81, 17, false},
 		{wan, 1, 0, 50, 1424, 813, 17, false}, {wan, 1, 0, 20, 569, 325, 17, false}, {wan, 0, 1, 10, 244, 244, 17, false},
 		{wan, 3, 0, 10, 54, 54, 17, false}, {wan, 4, 0, 10, 40, 40, 11, false}, {wan, 5, 0, 10, 32, 32, 7, false},
 		{wan, 21, 0, 10, 16, 16, 1, false},
