@@ -33,6 +33,9 @@ func TestOnlyPacedKeysAreCharged(t *testing.T) {
 		const replyBytes = 10_000
 		for _, name := range []string{"client", "peer"} {
 			conn, err := offer(t, c.Replicas[0], name, clientwire.ALPN)
+			if vtime.Elapse(time.Millisecond); name == "peer" && charged.Load() < 500 {
+				t.Errorf("the peer's handshake was charged %d bytes", charged.Load())
+			}
 			frames := clientwire.AppendHello(nil, clientwire.Hello{Version: clientwire.Version, Cluster: c.ID})
 			for i := range 1000 {
 				frames = clientwire.AppendPing(frames, clientwire.KindPing, uint64(i+1))
