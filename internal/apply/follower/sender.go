@@ -18,6 +18,16 @@ const (
 	mostPatience  = 10 * time.Second
 )
 
+// slowestRate is the lowest rate in bytes per second at which a follower makes progress. A reader's connection times
+// out at about the same rate.
+const slowestRate = 4000
+
+// patienceLimit returns the longest time that a sender may get. That is mostPatience, unless an answer with the missing
+// records needs longer at slowestRate, as it can if many readers share a replica's network.reader_bits.
+func (s *State) patienceLimit() time.Duration {
+	return max(mostPatience, time.Duration(min(s.Missing(), BatchBytes))*time.Second/slowestRate)
+}
+
 // slowAnswer is a time after which the next sender takes over although this one was in time. Patience shrinks slowly
 // after a pause of the network, and a liar could use all of it for minutes; see wasSlow.
 const slowAnswer = 250 * time.Millisecond
@@ -76,7 +86,7 @@ func (s *State) askRecords(now clock.Instant) (due clock.Instant) {
 	if late := from.owes != 0 && now >= from.deadline(); late && from.attempt.Trial {
 		from.spent = true
 	} else if late {
-		from.spent, from.patience = true, min(2*from.patience, mostPatience)
+		from.spent, from.patience = true, min(2*from.patience, s.patienceLimit())
 	}
 	if !s.chooseSender(now) {
 		return clock.Never
@@ -99,6 +109,9 @@ func (s *State) askRecords(now clock.Instant) (due clock.Instant) {
 	}
 	if from.owes == 0 {
 		from.owes, from.since, from.had, from.sent = t.top(), now, t.verifiedTo(), 0
+		if from.patience > mostPatience {
+			from.patience = min(from.patience, s.patienceLimit())
+		}
 	}
 	return from.deadline()
 }

@@ -99,6 +99,21 @@ func TestPatienceGrowsUntilAnOrdinalComes(t *testing.T) {
 	}
 }
 
+// TestAnswerThatTakesAMinute checks a follower that gets 10 kB/s from each replica. Afterwards, a silent sender must
+// not delay a small ordinal for longer than it would have before.
+func TestAnswerThatTakesAMinute(t *testing.T) {
+	t.Parallel()
+	s := connected(FromBeginning)
+	if takenIn(s, 200_000, 1, 1, by(60_000, 60_000, 60_000, 60_000)) == 0 {
+		t.Fatal("the ordinal has not arrived after 200 s")
+	}
+	now := clock.Instant(200 * time.Second)
+	s.stream.certified = append(s.stream.certified, Digest{Bytes: 1000})
+	if due := s.askRecords(now); due != now.Add(mostPatience) {
+		t.Errorf("the sender gets %v for 1,000 bytes, want %v", due.Sub(now), mostPatience)
+	}
+}
+
 // TestBarelyTimelySenderIsReplaced: r1 answers just within the least patience, and the others at once.
 func TestBarelyTimelySenderIsReplaced(t *testing.T) {
 	t.Parallel()
