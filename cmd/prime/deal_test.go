@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -134,7 +135,8 @@ func TestDealRefuses(t *testing.T) {
 func TestInitShares(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "c")
-	if v := decode[clusterView](t, must(t, "init", "--dir", dir, "--proof", "bls", "--json")); v.Proof != "bls" {
+	created := must(t, "init", "--dir", dir, "--proof", "bls", "--base-port", strconv.Itoa(freePorts(t, 8)), "--json")
+	if v := decode[clusterView](t, created); v.Proof != "bls" {
 		t.Errorf("%+v", v)
 	}
 	must(t, "config", "check", "--dir", dir)
