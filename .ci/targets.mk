@@ -254,7 +254,7 @@ wide-area: ## Check the caller's latency bound between sites, in virtual time (d
 		$(WIDE_AREA) '^TestCallersBound$$' -seeds $$seeds || status=1; \
 	done; exit $$status
 	$(WIDE_AREA) '^Test(Withholding|SlowLeader|OffersDoNotFillTheLeadersUplink|BoundDuringTransfers|UnpacedAnswers)$$'
-	$(WIDE_AREA) '^Test(OperatorDuringFlood|KnownClientConnectsDuringFlood|LargeConfigurationArrives)$$'
+	$(WIDE_AREA) '^Test(OperatorDuringFlood|KnownClientConnects|HandshakesFromKnown|LargeConfigurationArrives)'
 	$(WIDE_AREA) '^Test(Capacity|LightLoad|Latency|SixteenReplicas|LargeUpdatesBehindRouters)$$'
 	$(WIDE_AREA) '^Test(WipedReplica|LongBackup|NewFollower|JoiningReplica|AnySize|InterruptedTransfers|MemoryDoesNotGrow)'
 

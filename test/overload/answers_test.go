@@ -170,6 +170,37 @@ func TestKnownClientConnectsDuringFlood(t *testing.T) {
 	})
 }
 
+// TestHandshakesFromKnownAddress checks an unlisted party that shares its address with a listed client, as behind a
+// NAT. Its bursts of handshakes must neither overrun a router nor have a correct leader replaced.
+func TestHandshakesFromKnownAddress(t *testing.T) {
+	if !*everyCell {
+		t.Skip("long test: make wide-area runs it")
+	}
+	runSites(t, faultFree(t, "clients=4"), func(c *sites) {
+		for id := 1; id <= c.n; id++ {
+			c.askAs(c.ctx, c.keys[40], outsider(1), id, ":7101", true)
+		}
+		vtime.Elapse(3 * time.Second)
+		view := c.view()
+		c.running.Go(func() { c.offer(750, 24*time.Second) })
+		vtime.Elapse(time.Second)
+		for range 3 {
+			var burst sync.WaitGroup
+			for i := range 128 * c.n {
+				burst.Go(func() { c.ask(c.ctx, outsider(1), 1+i%c.n, ":7101", true) })
+			}
+			vtime.Elapse(11 * time.Second)
+			burst.Wait()
+		}
+		if dropped := c.host(1).Traffic().Dropped; dropped > 0 {
+			c.t.Errorf("the router of r1 dropped %d bytes, want none", dropped)
+		}
+		if replaced := c.view() - view; replaced > 0 {
+			c.t.Errorf("%d correct leaders were replaced, want none", replaced)
+		}
+	})
+}
+
 // change reconfigures the cluster as prime change does.
 func (c *sites) change(change manage.Change) {
 	_, err := manage.Cluster{Dir: c.files.Dir}.Reconfigure(c.ctx, change, c.keys[0])
@@ -220,13 +251,18 @@ func (c countedConn) Read(b []byte) (int, error) {
 
 // ask requests the configuration 50 times per second on one connection, until ctx ends or the replica closes it.
 func (c *sites) ask(ctx context.Context, from string, id int, port string, onlyHandshake bool) {
+	c.askAs(ctx, client.NewKey(), from, id, port, onlyHandshake)
+}
+
+func (c *sites) askAs(ctx context.Context, key ed25519.PrivateKey, from string, id int, port string,
+	onlyHandshake bool) {
 	raw, err := vnet.Dial(ctx, &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}, "tcp", machine.Host(id)+port)
 	if err != nil {
 		return
 	}
 	defer raw.Close()
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
-	certificate, err := clientwire.Certificate(client.NewKey())
+	certificate, err := clientwire.Certificate(key)
 	if err != nil {
 		c.t.Error(err)
 		return

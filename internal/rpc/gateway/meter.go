@@ -25,7 +25,6 @@ type meter struct {
 	gone     <-chan struct{} // closed when the handshake or the session has ended
 	proved   bool            // the handshake has proved a key
 	reserved int             // at pacer, for the handshake
-	advanced int             // likewise, without a turn
 }
 
 // newMeter returns the meter of a handshake that lasts until ctx ends. It calls cancel if the handshake is evicted.
@@ -59,10 +58,6 @@ func (m *meter) Write(b []byte) (int, error) {
 	if m.proved {
 		return m.pacer.Write(m.gone, m.party, m.Conn, b)
 	}
-	if m.party.Listed() && m.pacer.Advance(len(b)) { // a client's links to busy and idle replicas come up together
-		m.advanced += len(b)
-		return m.Conn.Write(b)
-	}
 	cost := m.pacer.Reserve(m.gone, m.party, len(b))
 	if m.reserved += cost; cost == 0 {
 		return 0, net.ErrClosed
@@ -74,7 +69,6 @@ func (m *meter) Write(b []byte) (int, error) {
 func (m *meter) settle(party quota.Party, paced bool) {
 	if m.pacer != nil && !paced {
 		m.pacer.Refund(m.party, m.reserved)
-		m.pacer.Repay(m.advanced)
 		m.pacer = nil
 	}
 	m.party, m.proved = party, true

@@ -24,7 +24,7 @@ func TestOnlyPacedKeysAreCharged(t *testing.T) {
 		peer := wire.ClientID(gatewaytest.Key("peer").Public().(ed25519.PublicKey))
 		c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
 			cfg.Paced = func(key wire.ClientID) bool { return key == peer }
-			cfg.Listed = cfg.Paced // so that the client does not make the address known
+			cfg.Listed = func(wire.ClientID) bool { return true }
 			cfg.Known, cfg.Pacer = new(quota.Known), quota.NewPacer(10e6, func(bytes int) time.Duration {
 				charged.Add(int64(bytes))
 				return 0

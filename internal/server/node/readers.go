@@ -42,5 +42,5 @@ func (n *Node) Applied() (ordinal uint64, change <-chan struct{}) { return n.del
 // Joining reports whether the replica has yet to get the state with which a later epoch begins. That may take hours.
 func (n *Node) Joining() bool {
 	phase := n.state.phase()
-	return phase == joining || phase < joining && n.plan.Blank && n.cfg.Cluster.Epoch > n.loop.start.firstEpoch
+	return phase == joining || phase < joining && n.loop.start.lacksState
 }

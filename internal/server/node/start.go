@@ -27,6 +27,7 @@ type startup struct {
 	past       *host.Past // the log to replay; nil if it is new, or the replica is ephemeral
 	check      membership.Check
 	firstEpoch uint32 // in which the cluster began with an empty state
+	lacksState bool   // neither the log nor a checkpoint has the state with which this later epoch begins
 	timing     core.Timing
 	wrap       func(core.Machine) core.Machine // may be nil
 
@@ -35,14 +36,18 @@ type startup struct {
 	certainty *host.Certainty  // set when a full check has passed
 }
 
+// emptyLog reports whether the log has no input to replay. Its first record only describes the core.
+func (s *startup) emptyLog() bool {
+	if s.past == nil {
+		return true
+	}
+	extent := s.past.Log.Extent()
+	return s.past.Start.Ordinal == 0 && extent.Next-extent.First <= 1
+}
+
 // chooseFirstPhase sets the check for lost state, and returns the first phase that has work.
 func (s *startup) chooseFirstPhase() phase {
-	empty := s.past == nil
-	if !empty { // the first record only describes the core
-		extent := s.past.Log.Extent()
-		empty = s.past.Start.Ordinal == 0 && extent.Next-extent.First <= 1
-	}
-	if s.check = s.plan.CheckFor(empty); s.plan.Role != membership.Signs {
+	if s.check = s.plan.CheckFor(s.emptyLog()); s.plan.Role != membership.Signs {
 		s.check = membership.FullCheck
 	}
 	if s.past != nil {

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -59,6 +60,32 @@ func testCopyOfKeysStaysOne(t *testing.T) {
 		return true
 	}
 	c.open(1, echo, Options{})
+}
+
+// TestJoiningWhileAsking checks that a replica without the state of a later epoch counts as joining from its start, so
+// that it refuses updates instead of holding them during the transfer. In the first epoch, no state is missing.
+func TestJoiningWhileAsking(t *testing.T) {
+	for _, later := range []bool{false, true} {
+		vtime.Run(t, fmt.Sprint("later=", later), func(t *testing.T) {
+			c := durableCluster(t)
+			c.hooks.CheckState = func(ctx context.Context, _ host.Memory) bool {
+				<-ctx.Done()
+				return true
+			}
+			cfg := c.config(1)
+			if later {
+				cfg.Cluster.Epoch, cfg.Cluster.Survivors = 2, [32]byte{1}
+			}
+			n, err := startNode(cfg, echo, Options{Transport: c.net.Endpoint(1)}, c.hooks)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer n.CloseNow()
+			if phase := n.state.phase(); phase != asking || n.Joining() != later {
+				t.Errorf("phase %d, joining %t; want phase %d, joining %t", phase, n.Joining(), asking, later)
+			}
+		})
+	}
 }
 
 // TestTransitions: no phase is entered twice, and the core cannot run before the start is recorded.

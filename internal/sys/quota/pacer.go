@@ -17,8 +17,6 @@ const (
 	burstTime = 200 * time.Millisecond
 	// uplinkSlack is how far ahead of the uplink a Pacer may send, so that small writes do not each wait for a timer.
 	uplinkSlack = 5 * time.Millisecond
-	// Advance allows advanceShare percent of the uplink for handshakes that are not refunded, and a debt of advanceTime.
-	advanceShare, advanceTime = 2, 10 * time.Second
 	// leastPiece holds the server's part of a TLS handshake, so that a handshake waits for only one turn.
 	leastPiece, mostPiece = 3 << 10, 64 << 10
 	// A write also costs the headers of TCP and TLS, and an acknowledgement.
@@ -33,11 +31,10 @@ type Pacer struct {
 	piece  int
 	charge func(bytes int) time.Duration
 
-	mu       sync.Mutex
-	lines    [2]line     // of unlisted and listed parties
-	advances line        // has no waiters
-	turn     int         // index of the line that is served next
-	timer    *time.Timer // calls dispatch; nil until a party has waited
+	mu    sync.Mutex
+	lines [2]line     // of unlisted and listed parties
+	turn  int         // index of the line that is served next
+	timer *time.Timer // calls dispatch; nil until a party has waited
 }
 
 // line is the waiting parties of one class, in the order of their turns.
@@ -63,7 +60,7 @@ func NewPacer(uplinkBits int64, charge func(bytes int) time.Duration) *Pacer {
 	rate := int(min(max(100, uplinkBits/8), 1<<30))
 	unlisted := rate / 100 * unlistedShare
 	return &Pacer{piece: min(max(unlisted/100, leastPiece), mostPiece), charge: charge,
-		lines: [2]line{{rate: unlisted}, {rate: rate}}, advances: line{rate: rate / 100 * advanceShare}}
+		lines: [2]line{{rate: unlisted}, {rate: rate}}}
 }
 
 func (p *Pacer) lineOf(party Party) *line {
@@ -120,26 +117,6 @@ func (p *Pacer) Refund(party Party, cost int) {
 	p.lineOf(party).spend(time.Now(), -cost)
 	p.charge(-cost)
 	p.dispatch()
-}
-
-// Advance lets a handshake that will probably prove an admitted key go without a turn, even if the uplink is busy. It
-// reports false if too many of these have not been repaid.
-func (p *Pacer) Advance(bytes int) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	now := time.Now()
-	if p.advances.next.After(now.Add(advanceTime)) {
-		return false
-	}
-	p.advances.spend(now, bytes)
-	return true
-}
-
-// Repay returns the bytes of Advance, because their receiver has turned out to be admitted.
-func (p *Pacer) Repay(bytes int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.advances.spend(time.Now(), -bytes)
 }
 
 // dispatch grants the turns that are due, and sets the timer for the next one. The caller holds p.mu.

@@ -159,21 +159,3 @@ func TestKnownAddressesAreLimited(t *testing.T) {
 		t.Errorf("%d addresses of %d keys, want %d", len(k.keys), len(k.origins), maxKnown)
 	}
 }
-
-func TestAdvancesAreLimitedUnlessRepaid(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p, unpaid := NewPacer(testUplinkBits, freeUplink), 0
-		for i := range 1024 {
-			if !p.Advance(2000) {
-				t.Fatalf("handshake %d must wait, although all earlier ones were repaid", i)
-			}
-			p.Repay(2000)
-		}
-		for unpaid < 1e6 && p.Advance(2000) {
-			unpaid += 2000
-		}
-		if unpaid < 200_000 || unpaid > 210_000 {
-			t.Errorf("%d bytes were advanced, want 2 %% of the uplink for ten seconds", unpaid)
-		}
-	})
-}
