@@ -1,6 +1,7 @@
 package checkpoints
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"path/filepath"
@@ -161,7 +162,7 @@ func (s *Service) spoolOver(status *reader.SpoolStatus, request transfer.Target,
 	case time.Since(l.checked) < time.Second:
 		return false, nil
 	}
-	a, known := s.application.Standing(), l.known
+	a, known := s.application.Standing(), cmp.Or(l.known, status.Known) // a resumed spool has no previous check
 	l.known, l.checked = status.Known, time.Now()
 	if l.unable++; !stored || s.application.CanReplay() {
 		l.unable = 0
