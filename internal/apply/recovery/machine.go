@@ -59,7 +59,8 @@ const (
 	Quorum
 	// RolledBack: the checkpoints after Ordinal are removed, because a forced reconfiguration has discarded them.
 	RolledBack
-	// Forced: operators have named the checkpoint of Ordinal. Digest is the replica's own, if that differs.
+	// Forced: operators have named the checkpoint of Ordinal, or an earlier one in an epoch that the replica has missed.
+	// Digest is the replica's own, if that differs.
 	Forced
 	// TooSlow: the records that the application needs next are no longer held.
 	TooSlow

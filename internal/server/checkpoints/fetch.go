@@ -3,6 +3,7 @@ package checkpoints
 import (
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/conf/capacity"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/keeper"
 	"github.com/primebft/prime/internal/proto/clock"
@@ -115,11 +117,12 @@ func (s *Service) fetchFailed(t transfer.Target, err error) {
 }
 
 // Seek fetches the state with which the replica joins its epoch. It returns when the core has a state, or after Stop.
-func (s *Service) Seek() {
+// snapshots says whether the application has them.
+func (s *Service) Seek(snapshots bool) {
 	var first sync.Once
 	for joined := false; !joined; {
 		if t, ok := s.o.Newest(s.ctx); ok {
-			first.Do(func() { s.removeRolledBack(t) })
+			first.Do(func() { s.removeRolledBack(t, snapshots) })
 			s.step(func(k *keeper.Keeper) { k.Join(t) })
 		}
 		if !s.pause(keeper.RetryInterval) {
@@ -131,14 +134,28 @@ func (s *Service) Seek() {
 
 // removeRolledBack removes the checkpoints that conflict with the state with which the replica joins. A forced
 // reconfiguration in a missed epoch leaves such checkpoints, and they would keep the replica from writing its own.
-func (s *Service) removeRolledBack(joinAt transfer.Target) {
+//
+// The application may have kept the discarded updates too, even if the data directory is new. So after any forced
+// reconfiguration, it must install the fetched state whatever position it reports. Initial handles one of this epoch.
+func (s *Service) removeRolledBack(joinAt transfer.Target, snapshots bool) {
 	keep := joinAt.Ordinal
 	if s.At(keep) != joinAt {
 		keep--
 	}
-	if err := s.rollBack(keep); err != nil {
+	err := s.rollBack(keep)
+	if err == nil && snapshots && s.forced() == nil && s.everForced() {
+		s.o.Records.Step(recovery.Event{Kind: recovery.Forced, Ordinal: joinAt.Ordinal})
+		err = s.o.Records.SaveRecovery()
+	}
+	if err != nil {
 		s.o.Fail(fmt.Errorf("cannot remove a checkpoint that a forced reconfiguration rolled back: %w", err))
 	}
+}
+
+// everForced reports whether the stored reconfigurations include a forced one.
+func (s *Service) everForced() bool {
+	return s.o.Changes != nil &&
+		slices.ContainsFunc(s.o.Changes.After(0), func(d *reconfig.Document) bool { return d.Change.Survivors != nil })
 }
 
 // rollBack removes the checkpoints after an ordinal, and then the record of a divergence there. In the opposite order,

@@ -145,7 +145,7 @@ func TestFailedFetchIsNeverRetried(t *testing.T) {
 			asked++
 			return peer.At(7), asked == 1
 		}
-		go s.Seek()
+		go s.Seek(true)
 		if <-time.After(time.Minute); s.Has(7) || s.CheckRoom() == nil {
 			t.Fatalf("without room: stored %v, %v", s.Has(7), s.CheckRoom())
 		}

@@ -234,7 +234,8 @@ func (l *loop) enterEpoch() (next phase, err error) {
 
 // fetchState waits until the checkpoint service has given the core a state from the peers.
 func (l *loop) fetchState() (phase, error) {
-	l.seeker.Go(l.checkpoints.Seek)
+	snapshots := l.usage.snapshots(l.app.deliver.Kind())
+	l.seeker.Go(func() { l.checkpoints.Seek(snapshots) })
 	for l.executedOrdinal() == 0 {
 		if l.answerDrains(); !l.await(l.inputs.queue.Ready()) {
 			return stopped, nil
