@@ -118,6 +118,20 @@ func (f forwarded) wantSaved(want []string, dirs ...string) {
 	}
 }
 
+// wantTunnelsInComments checks that files name the given tunnels as second addresses.
+func (f forwarded) wantTunnelsInComments(tunnels []string, dirs ...string) {
+	f.t.Helper()
+	for _, dir := range dirs {
+		text, err := vfs.ReadFile(clusterdir.File(dir))
+		f.must(err)
+		for _, at := range tunnels {
+			if !strings.Contains(string(text), fmt.Sprintf("also try %q", at)) {
+				f.t.Errorf("%s lacks %s:\n%s", dir, at, text)
+			}
+		}
+	}
+}
+
 func (f forwarded) wantNoTunnel(file string) {
 	f.t.Helper()
 	if text, err := vfs.ReadFile(file); err != nil || strings.Contains(string(text), tunnelHost) {
@@ -194,7 +208,9 @@ func TestForwardedPartiesOutlastRotationOfAllKeys(t *testing.T) {
 		f.must(err)
 		f.change(settingChange("name=second"))
 		f.runParties()
-		f.wantSaved(f.tunnels, clientDir, followerDir, operatorDir)
+		f.wantSaved(f.tunnels, operatorDir)
+		f.wantSaved(f.announced, clientDir, followerDir) // to them, the first change may have moved the replicas
+		f.wantTunnelsInComments(f.tunnels, clientDir, followerDir)
 	})
 }
 
@@ -233,7 +249,8 @@ func TestForwardedPartiesFollowMovedReplicas(t *testing.T) {
 		}
 		f.change(change)
 		use()
-		f.wantSaved(f.tunnels, clientDir, followerDir, operatorDir)
+		f.wantSaved(moved, clientDir, followerDir, operatorDir)
+		f.wantTunnelsInComments(f.tunnels[:3], clientDir, followerDir, operatorDir)
 		stop()
 		f.routes.Store(f.tunnels[0], route{})
 		f.routes.Store(f.tunnels[1], blackHole)
@@ -337,6 +354,7 @@ func TestForwardedCommentEntersNoChange(t *testing.T) {
 		f.must(vfs.WriteFile(clusterdir.File(operatorDir), []byte(text), 0o644))
 		f.change(settingChange("name=other"))
 		f.wantSaved(f.announced, f.Dir(1))
-		f.wantSaved(f.tunnels, operatorDir)
+		f.wantSaved(slices.Concat(f.announced[:1], f.tunnels[1:]), operatorDir) // the comment implies a move
+		f.wantTunnelsInComments(f.tunnels[:1], operatorDir)
 	})
 }

@@ -21,27 +21,23 @@ const (
 	direct      state = "direct"    // they are equal
 	former      state = "former"    // they were equal until the member moved
 	local       state = "local"     // they differ, although no operator has moved the member
-	kept        state = "kept"      // they differ, and the member may have moved
-	displaced   state = "displaced" // like kept, but the member last authenticated at the announced address
+	displaced   state = "displaced" // they differ, and the member may have moved
 )
-
-// maxSwitches is how often one member can cause a call of OnSwitch in an epoch, and so a write of the party's file.
-const maxSwitches = 4
 
 type entry struct {
 	config.Replica // with the announced address
 	own            string
 	state          state
-	atAnnounced    bool // the member last authenticated there
-	switches       int  // of the preferred address in this epoch
+	atAnnounced    bool // the member last authenticated there, or a saved file names it first
 }
 
 // hasOwn reports whether the entry has an address that the cluster may never have announced.
-func (e *entry) hasOwn() bool { return e.state == local || e.state == kept || e.state == displaced }
+func (e *entry) hasOwn() bool { return e.state == local || e.state == displaced }
 
-// preferred returns the address for a saved file.
+// preferred returns the address for a saved file, which is the only one that earlier releases read. A handshake cannot
+// show that a displaced address will last, because a moved replica also listens at its old one until it restarts.
 func (e *entry) preferred() string {
-	if e.state == local || e.state == kept {
+	if e.state == local {
 		return e.own
 	}
 	return e.ClientAddress
@@ -50,7 +46,8 @@ func (e *entry) preferred() string {
 // Book has one party's addresses for the members of the newest epoch that it knows. It is safe for concurrent use. A
 // nil Book leaves all addresses as they are given.
 type Book struct {
-	// OnSwitch, if set before the first use, is called when a connection has changed the result of Rewrite.
+	// OnSwitch, if set before the first use, is called when a connection has changed the result of Rewrite. A member
+	// can cause that only once after a move.
 	OnSwitch func()
 
 	mu      sync.Mutex
@@ -114,11 +111,11 @@ func (b *Book) Enter(next config.Cluster, unmoved bool) {
 		case e.state == unconfirmed && unmoved:
 			e.state = local
 		case e.state == unconfirmed || e.state == local:
-			e.state = kept
+			e.state = displaced
 		case e.state == direct:
 			e.state = former
 		}
-		e.Replica, e.switches, e.atAnnounced = r, 0, e.atAnnounced && e.ClientAddress == r.ClientAddress
+		e.Replica, e.atAnnounced = r, e.atAnnounced && e.ClientAddress == r.ClientAddress
 	}
 	b.epoch, b.entries = next.Epoch, entries
 }
@@ -190,29 +187,23 @@ func (b *Book) authenticated(key ed25519.PublicKey, address string) (switched bo
 		return false
 	}
 	e := &b.entries[at]
-	before := e.preferred()
 	switch e.atAnnounced = address == e.ClientAddress; {
-	case e.atAnnounced && e.state == former:
+	case e.state == former && e.atAnnounced:
 		e.own, e.state = address, direct
-	case e.atAnnounced && e.state == kept:
+	case e.state == former && address == e.own:
 		e.state = displaced
-	case address == e.own && (e.state == former || e.state == displaced):
-		e.state = kept
+		return true
 	}
-	if e.preferred() == before || e.switches == maxSwitches {
-		return false
-	}
-	e.switches++
-	return true
+	return false
 }
 
 // Current returns the address at which a member is most likely to answer.
 func (b *Book) Current(key ed25519.PublicKey, address string) string {
 	e := b.lookup(key, address)
-	if e.atAnnounced {
-		return e.ClientAddress
+	if e.hasOwn() && !e.atAnnounced {
+		return e.own
 	}
-	return e.preferred()
+	return e.ClientAddress
 }
 
 // Reachable returns c with the Current addresses, for code that dials without the book. It returns c itself if no

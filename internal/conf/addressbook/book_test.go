@@ -63,26 +63,34 @@ func (n network) dial(b *Book) {
 	}, func(string) {})
 }
 
-func TestSavedAddressFollowsHandshakes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b, next := New(cluster("own"), nil), cluster("real")
-		b.Enter(next, false)
-		for _, step := range []struct {
-			network
-			want string
-		}{
-			{nil, "own:1"},
-			{network{"own:1": time.Second, "real:1": 0}, "own:1"},
-			{network{"own:1": time.Minute}, "own:1"},
-			{network{"own:1": time.Minute, "real:1": 0}, "real:1"},
-			{nil, "real:1"},
-			{network{"own:1": 0, "real:1": 0}, "own:1"},
-		} {
-			step.dial(b)
-			wantSaved(t, b, next, step.want+" own:2 own:3 own:4")
-			b = parse(b.Rewrite(next.Encode()))
-		}
-	})
+// Earlier releases read only the value, and the old address may answer only until the replica restarts.
+func TestMovedMemberIsSavedWithAnnouncedAddress(t *testing.T) {
+	for name, before := range map[string]string{"unconfirmed": "", "direct": "own", "local": "old"} {
+		synctest.Test(t, func(t *testing.T) {
+			b, next := New(cluster("own"), nil), cluster("real")
+			if before != "" {
+				b.Enter(cluster(before), true)
+			}
+			b.Enter(next, false)
+			for _, step := range []struct {
+				network
+				current string
+			}{
+				{network{"own:1": 0}, "own:1"},
+				{network{"own:1": 0, "real:1": 0}, "own:1"},
+				{network{"own:1": time.Minute, "real:1": 0}, "real:1"},
+				{nil, "real:1"},
+				{network{"own:1": time.Minute}, "own:1"},
+			} {
+				step.dial(b)
+				wantSaved(t, b, next, "real:1 real:2 real:3 real:4")
+				if got := b.Current(key(1), "real:1"); got != step.current {
+					t.Errorf("%s, %v: the current address is %s, want %s", name, step.network, got, step.current)
+				}
+				b = parse(b.Rewrite(next.Encode()))
+			}
+		})
+	}
 }
 
 func TestFormerAddressLastsOnlyIfNeeded(t *testing.T) {
@@ -91,23 +99,24 @@ func TestFormerAddressLastsOnlyIfNeeded(t *testing.T) {
 		b.Enter(cluster("old"), true)
 		b.Enter(next, false)
 		network{at: 0}.dial(b)
-		wantSaved(t, b, next, at+" real:2 real:3 real:4")
+		wantSaved(t, b, next, "real:1 real:2 real:3 real:4")
 		if got := b.Candidates(key(1), "real:1"); len(got) != candidates {
 			t.Errorf("after a handshake at %s, the addresses are %v", at, got)
 		}
 	}
 }
 
-func TestAlternatingMemberCausesFewWrites(t *testing.T) {
+func TestAlternatingMemberCausesOneWrite(t *testing.T) {
 	b, writes := New(cluster("own"), nil), 0
 	b.OnSwitch = func() { writes++ }
+	b.Enter(cluster("own"), true)
 	b.Enter(cluster("real"), false)
 	for range 100 {
-		network{"real:1": 0}.dial(b)
 		network{"own:1": 0}.dial(b)
+		network{"real:1": 0}.dial(b)
 	}
-	if writes != maxSwitches {
-		t.Errorf("%d writes, want %d", writes, maxSwitches)
+	if writes != 1 {
+		t.Errorf("%d writes, want 1", writes)
 	}
 }
 
@@ -121,6 +130,7 @@ func TestAddressesFollowMembers(t *testing.T) {
 		"real:1 own:2 own:3 own:1": func(r []config.Replica) { r[3] = newcomer("own:1") },
 	} {
 		b, next := New(cluster("own"), nil), cluster("real")
+		b.Enter(next, true)
 		edit(next.Replicas)
 		b.Enter(next, false)
 		wantSaved(t, b, next, want)

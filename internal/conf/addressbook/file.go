@@ -48,10 +48,10 @@ func parse(text []byte) *Book {
 		_, err := fmt.Sscanf(line, ownFormat, &read.own, &read.state, &read.ClientAddress)
 		if err != nil {
 			var value string
-			read.state = displaced
+			read.state, read.atAnnounced = displaced, true
 			_, err = fmt.Sscanf(line, displacedFormat, &value, &read.ClientAddress, &read.own)
 			if value != read.ClientAddress { // the user has entered a new address
-				read.own, read.state = value, kept
+				read.own, read.state, read.atAnnounced = value, local, false
 			}
 		}
 		valid := err == nil && address.Check(read.own) == nil && address.Check(read.ClientAddress) == nil

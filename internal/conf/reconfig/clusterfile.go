@@ -42,7 +42,7 @@ func (c *Configuration) KeepCurrent(file string, book *addressbook.Book, log *sl
 }
 
 // OpenBook returns the address book of a client or follower that starts with c. It continues known, or else the book
-// in the party's file, which may be empty. It updates that file when a member answers at its other address.
+// in the party's file, which may be empty. It updates that file when a moved member answers at its old address.
 func OpenBook(c config.Cluster, known *addressbook.Book, file string, log *slog.Logger) *addressbook.Book {
 	book := addressbook.New(c, cmp.Or(known, addressbook.Load(file)))
 	if file != "" {
