@@ -11,19 +11,32 @@ import (
 	"time"
 )
 
-// guardScript reads the command's process group, and then a line if the command has ended by itself. If its input ends
-// before that line, the turn has timed out or the scheduler is gone: it sends SIGTERM, so that the command can remove
-// its copies of keys, and SIGKILL after $1 tenths of a second.
+// guardScript reads the command's process group, and "ended" or "timeout" from the scheduler. If its input ends without
+// either word, the scheduler is gone, and the command may run until the Unix time $2. To end the command, the guard
+// sends SIGTERM, so that the command can remove its copies of keys, and SIGKILL after $1 tenths of a second. A command
+// that a terminal prompt has stopped handles SIGTERM only after SIGCONT.
 //
-// Descriptor 3 is the command's output. When the scheduler stops reading it, the guard takes over, so that a daemon
-// that the command has started can still write its log.
-const guardScript = `read -r group && [ -n "$group" ] || exit
-if read -r _; then
-	read -r _
-	exec cat <&3 >&2
-fi
+// Descriptor 3 is the command's output. When the scheduler stops reading it, the guard takes over, so that the command
+// and its daemons can still write their log. The guard closes the other descriptors, which may hold the caller's locks.
+const guardScript = `exec 4>&- 5>&- 6>&- 7>&- 8>&- 9>&-
+group= timeout=
+while read -r line; do
+	case $line in
+	ended) read -r _; exec cat <&3 >&2 ;;
+	timeout) timeout=yes ;;
+	*) group=$line ;;
+	esac
+done
+[ -n "$group" ] || exit
+[ -n "$timeout" ] || cat <&3 >&2 &
 exec 2>/dev/null
+until [ -n "$timeout" ]; do
+	kill -0 "$group" || exit
+	[ "$(date +%s)" -le "$2" ] || break
+	sleep 1
+done
 kill -TERM "-$group"
+kill -CONT "-$group"
 left=$1
 while kill -0 "-$group"; do
 	[ "$left" -gt 0 ] || { kill -KILL "-$group"; exit; }
@@ -32,10 +45,11 @@ while kill -0 "-$group"; do
 done`
 
 // announceScript tells the guard its process group, and then becomes the command. If the scheduler told the guard, it
-// could be killed before that, with the command already running.
-const announceScript = `echo $$ >&3 && exec sh -c "$1" 3>&-`
+// could be killed before that, with the command already running. The pipe to the guard is standard input, because any
+// descriptor above 2 could replace one that the command inherits.
+const announceScript = `echo $$ >&0 && exec sh -c "$1" </dev/null`
 
-// guard is a process that ends the command of a turn, even if the scheduler has been killed.
+// guard is a process that ends the command of a turn at its deadline, even if the scheduler has been killed.
 type guard struct {
 	output  *os.File      // for the command to write to
 	control *os.File      // the guard's input
@@ -44,7 +58,7 @@ type guard struct {
 }
 
 // startGuard starts a guard, and copies the command's output to log.
-func startGuard(log io.Writer, grace time.Duration) (*guard, error) {
+func startGuard(log io.Writer, deadline time.Time, grace time.Duration) (*guard, error) {
 	from, output, err := os.Pipe()
 	if err != nil {
 		return nil, err
@@ -54,7 +68,8 @@ func startGuard(log io.Writer, grace time.Duration) (*guard, error) {
 		return nil, errors.Join(err, from.Close(), output.Close())
 	}
 	defer input.Close()
-	cmd := exec.Command("sh", "-c", guardScript, "prime-rejuvenate-guard", fmt.Sprint(grace.Milliseconds()/100))
+	cmd := exec.Command("sh", "-c", guardScript, "prime-rejuvenate-guard",
+		fmt.Sprint(grace.Milliseconds()/100), fmt.Sprint(deadline.Unix()))
 	cmd.Stdin, cmd.Stderr, cmd.ExtraFiles = input, os.Stderr, []*os.File{from}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // signals for the scheduler must not reach it
 	if err := cmd.Start(); err != nil {
@@ -75,13 +90,14 @@ func startGuard(log io.Writer, grace time.Duration) (*guard, error) {
 
 // command prepares a shell command that the guard ends when ctx ends.
 //
-// In its own session, the command and its children can be ended together, an interrupt at the terminal does not leave a
-// machine half cleaned, and a password prompt fails at once instead of waiting in the background.
+// In its own process group, the command and its children can be ended together, and an interrupt at the terminal does
+// not leave a machine half cleaned. It stays in the scheduler's session, which /dev/tty and sudo's cache depend on.
 func (g *guard) command(ctx context.Context, text string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "sh", "-c", announceScript, "sh", text)
-	cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = g.output, g.output, []*os.File{g.control}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = g.control, g.output, g.output
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error {
+		fmt.Fprintln(g.control, "timeout")
 		_ = g.control.Close()
 		<-g.exited
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // if the guard itself was killed
@@ -92,7 +108,7 @@ func (g *guard) command(ctx context.Context, text string) *exec.Cmd {
 
 // release leaves the processes that remain in the group running, and waits briefly for the last output.
 func (g *guard) release() {
-	fmt.Fprintln(g.control)
+	fmt.Fprintln(g.control, "ended")
 	_ = g.output.Close()
 	select {
 	case <-g.copied:

@@ -35,7 +35,8 @@ func (s *turnScript) run(ctx context.Context, r rejuvenate.Replica) error {
 	if err != nil {
 		return err
 	}
-	guard, err := startGuard(s.output, s.grace)
+	deadline, _ := ctx.Deadline()
+	guard, err := startGuard(s.output, deadline, s.grace)
 	if err != nil {
 		return err
 	}
@@ -47,7 +48,7 @@ func (s *turnScript) run(ctx context.Context, r rejuvenate.Replica) error {
 	err = cmd.Run()
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return context.Cause(ctx)
+		return fmt.Errorf("%w (too slow, or stopped by a prompt at the terminal)", context.Cause(ctx))
 	case err != nil:
 		return errors.New(err.Error()) // its exit code is not that of prime
 	}

@@ -34,6 +34,8 @@ func timedOut(t *testing.T, command string, grace time.Duration) string {
 	script := turnScript{command: command, dir: t.TempDir(), output: input, grace: grace}
 	if err := script.run(ctx, rejuvenate.Replica{}); !errors.Is(err, timeout) {
 		t.Errorf("got %v, want the cause of the timeout", err)
+	} else if !strings.Contains(err.Error(), "prompt at the terminal") {
+		t.Errorf("%q does not name a prompt as a possible cause", err)
 	}
 	input.Close()
 	return string(<-rest)
@@ -44,6 +46,32 @@ func TestTimeoutLetsTheCommandCleanUp(t *testing.T) {
 	rest := timedOut(t, "trap 'echo cleaned; exit' TERM; sh -c 'echo; exec sleep 60'", time.Minute)
 	if !strings.Contains(rest, "cleaned") {
 		t.Errorf("the trap has not run: %q", rest)
+	}
+}
+
+// A prompt at the terminal stops the command in the same way.
+func TestTimeoutLetsAStoppedCommandCleanUp(t *testing.T) {
+	t.Parallel()
+	rest := timedOut(t, "trap 'echo cleaned; exit' TERM; sh -c 'kill -STOP $PPID; echo; exec sleep 60'", 20*time.Second)
+	if !strings.Contains(rest, "cleaned") {
+		t.Errorf("the trap has not run: %q", rest)
+	}
+}
+
+// The guard's input ends without a word, as it does when the scheduler is killed, and the deadline has passed.
+func TestDeadlineHoldsWithoutTheScheduler(t *testing.T) {
+	t.Parallel()
+	g, err := startGuard(io.Discard, time.Now().Add(-time.Second), time.Minute)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer g.release()
+	cmd := g.command(t.Context(), "exec sleep 60")
+	if err := errors.Join(cmd.Start(), g.control.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Wait(); cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGTERM {
+		t.Errorf("got %v, want an end by SIGTERM", err)
 	}
 }
 

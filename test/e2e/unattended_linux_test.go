@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // background starts prime with the given outputs. It is killed when the test ends, or takes too long.
@@ -89,36 +90,49 @@ func TestBlockedLogStopsNoCommand(t *testing.T) {
 	}
 }
 
-// Without the scheduler, no time limit would apply to its command.
-func TestCommandEndsWithTheScheduler(t *testing.T) {
+// A second signal or a crash does not leave a machine half cleaned, and the command keeps its log.
+func TestCommandOutlivesTheScheduler(t *testing.T) {
 	c := runningCluster(t)
-	for _, signal := range []syscall.Signal{syscall.SIGINT, syscall.SIGKILL} {
+	c.sh("mkfifo resume")
+	for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
 		log, w := newPipe(t)
-		scheduler := background(t, w, w, "rejuvenate", "--dir", c.dir, "--once", "--command",
-			`trap 'touch "$PRIME_DIR/../cleaned"; exit' TERM; sh -c 'echo begun; exec sleep 600'`)
-		readUntil(t, bufio.NewScanner(log), "begun")
+		lines := bufio.NewScanner(log)
+		scheduler := background(t, w, w, "rejuvenate", "--dir", c.dir, "--once", "--timeout", "2m", "--command",
+			`echo begun; read -r word <"$PRIME_DIR/../resume"; echo "$word"`)
+		readUntil(t, lines, "begun")
 		ended := make(chan error, 1)
 		go func() { ended <- scheduler.Wait() }()
-		wait.Until(t, "the scheduler has ended", func() bool { // the first SIGINT waits for the turn
+		wait.Until(t, "the scheduler has ended", func() bool { // the first SIGTERM waits for the turn
 			_ = scheduler.Process.Signal(signal)
 			return len(ended) > 0
 		})
-		wait.Until(t, "the command has cleaned up", func() bool { return os.Remove(filepath.Join(c.dir, "cleaned")) == nil })
+		c.sh("timeout 60 sh -c 'echo finished >resume'")
+		readUntil(t, lines, "finished")
 	}
 }
 
-// A daemon that the command starts keeps its log after the scheduler's end. The command leads a session, so it has no
-// terminal at which it could wait for a password.
+// The command leads a process group in the scheduler's session, so it has the same terminal. It also has the
+// scheduler's descriptors, and an empty input.
+func TestCommandInheritsSessionAndDescriptors(t *testing.T) {
+	c := runningCluster(t)
+	const command = `cut -d ' ' -f 6 /proc/$$/stat >&3; readlink /proc/$$/fd/0 >&9; ` +
+		`[ "$(cut -d ' ' -f 5 /proc/$$/stat)" = $$ ] && echo leader >&4; exit 7`
+	c.sh(shell.Command(program(t, "prime"), "rejuvenate", "--dir", c.dir, "--once", "--command", command) +
+		` 3>session 4>group 9>input || true`)
+	c.sh(`cut -d ' ' -f 6 /proc/$$/stat | cmp - session && grep -x leader group && grep -x /dev/null input`)
+}
+
+// A daemon that the command starts keeps its log after the scheduler's end.
 func TestCommandMayLeaveADaemon(t *testing.T) {
 	c := runningCluster(t)
 	c.sh("mkfifo resume")
 	log, w := newPipe(t)
 	scheduler := background(t, w, w, "rejuvenate", "--dir", c.dir, "--once", "--command",
-		`[ "$(cut -d ' ' -f 6 /proc/$$/stat)" = $$ ] && echo own session; timeout 120 cat "$PRIME_DIR/../resume" & exit 7`)
+		`timeout 120 cat "$PRIME_DIR/../resume" & exit 7`)
 	_, _ = scheduler.Wait(), w.Close()
 	c.sh("timeout 60 sh -c 'echo still running >resume'")
 	text, err := io.ReadAll(log)
-	if err != nil || !strings.Contains(string(text), "own session\n") || !strings.Contains(string(text), "still running") {
+	if err != nil || !strings.Contains(string(text), "still running") {
 		t.Errorf("%v\n%s", err, text)
 	}
 }
