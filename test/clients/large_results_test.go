@@ -230,3 +230,22 @@ func TestSteadyCallsBesideABurst(t *testing.T) {
 		})
 	}
 }
+
+// TestBurstWithDefaultTimeouts checks that no call fails if all can finish within the default timeout in the order of
+// their arrival, as with version 1.7.0. The burst needs the link for 12 s, and the steady calls take two thirds of it.
+func TestBurstWithDefaultTimeouts(t *testing.T) {
+	runLimited(t, 10, func(t *testing.T, c limitedCluster) {
+		conn := c.dial(false)
+		var all sync.WaitGroup
+		defer all.Wait()
+		all.Go(func() { c.burst(conn, 150, 100e3, 150, 22*time.Second) })
+		for range 8 * 30 {
+			vtime.Elapse(time.Second / 8)
+			all.Go(func() {
+				if _, err := conn.Submit(t.Context(), binary.AppendUvarint(nil, 100e3)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+	})
+}

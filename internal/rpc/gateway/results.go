@@ -34,17 +34,26 @@ const (
 //
 // All other frames overtake the queue. It is guarded by outbox.mu.
 type resultQueue struct {
-	entries []queuedResult  // the oldest first
-	numbers map[uint64]bool // of the entries and the current round
-	bytes   int             // the part of outbox.charged that is for these
+	entries []queuedResult       // the oldest first
+	numbers map[uint64]time.Time // of the entries and the current round, with the time of their arrival
+	bytes   int                  // the part of outbox.charged that is for these
 	shares  resultShares
 }
 
 // queuedResult is a reply whose Result is nil if it is a reference.
 type queuedResult struct {
 	reply.Reply
-	size  int // of the result
-	since time.Time
+	size    int // of the result
+	since   time.Time
+	retried bool // the client has asked for it again, so its caller was still waiting
+}
+
+// stale reports whether the caller has probably given up.
+func (e *queuedResult) stale(now time.Time) bool {
+	if e.retried {
+		return now.Sub(e.since) > retriedStaleAfter
+	}
+	return now.Sub(e.since) > staleAfter
 }
 
 func (e *queuedResult) cost() int { return entryBytes + len(e.Result) }
@@ -54,11 +63,24 @@ func (o *outbox) chargeResults(n int) {
 	o.charge(n)
 }
 
-// hasResult reports whether the result for a number is queued or being written.
+// hasResult reports whether the result that a retry asks for is queued or being written.
 func (o *outbox) hasResult(seq uint64) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.results.numbers[seq]
+	return o.results.noteRetry(seq)
+}
+
+// noteRetry records that the client has asked for a result again, and reports whether that is queued or being written.
+func (q *resultQueue) noteRetry(seq uint64) bool {
+	since, queued := q.numbers[seq]
+	if age := time.Since(since); !queued || age < earliestRetry || age > latestRetry {
+		return queued
+	}
+	first := sort.Search(len(q.entries), func(i int) bool { return !q.entries[i].since.Before(since) })
+	for i := first; i < len(q.entries) && q.entries[i].since.Equal(since); i++ {
+		q.entries[i].retried = q.entries[i].retried || q.entries[i].Seq == seq
+	}
+	return true
 }
 
 // queueResult queues a result once, however often the client retries. It returns false if the connection is keeping up,
@@ -68,12 +90,12 @@ func (o *outbox) queueResult(r reply.Reply) bool {
 	defer o.mu.Unlock()
 	q, e := &o.results, queuedResult{Reply: r, size: len(r.Result)}
 	switch {
-	case o.state != outboxOpen || q.numbers[r.Seq]:
+	case o.state != outboxOpen || q.noteRetry(r.Seq):
 		return true
 	case o.frameBytes()+e.size <= roundBytes:
 		return false
 	case q.numbers == nil:
-		q.numbers = map[uint64]bool{}
+		q.numbers = map[uint64]time.Time{}
 	case len(q.entries) >= max(minEntries, 2*o.s.g.cfg.Window): // a client that still waits will retry
 		oldest := q.remove(0)
 		delete(q.numbers, oldest.Seq)
@@ -83,7 +105,7 @@ func (o *outbox) queueResult(r reply.Reply) bool {
 	if o.shared.hasSpace(q.bytes, e.size) {
 		e.Result = bytes.Clone(r.Result) // the original may be part of a larger allocation
 	}
-	q.entries, q.numbers[r.Seq] = append(q.entries, e), true
+	q.entries, q.numbers[r.Seq] = append(q.entries, e), e.since
 	q.shares.arrived += e.size
 	o.chargeResults(e.cost())
 	o.signal()
@@ -107,7 +129,10 @@ func (q *resultQueue) remove(i int) queuedResult {
 // next returns the index of the entry to send, and whether stale and recent results compete. Each kind keeps its order.
 // The last entry always counts as recent, because one result can occupy a slow link for longer than staleAfter.
 func (q *resultQueue) next(now time.Time) (index int, shared bool) {
-	recent := sort.Search(len(q.entries)-1, func(i int) bool { return now.Sub(q.entries[i].since) <= staleAfter })
+	recent := 0
+	for recent < len(q.entries)-1 && q.entries[recent].stale(now) {
+		recent++
+	}
 	if q.shares.staleIsNext() {
 		return 0, recent > 0
 	}

@@ -5,6 +5,12 @@ import "time"
 const (
 	// staleAfter is the Go client's default retry interval. The caller of an older result may have given up.
 	staleAfter = 2 * time.Second
+	// retriedStaleAfter replaces it after a retry, and is the Go client's default timeout.
+	retriedStaleAfter = 30 * time.Second
+	// A retry counts only between these ages of the result. An earlier request may be the first copy. By latestRetry,
+	// the Go client's retries have reached f+1 replicas if f is at most 2. These send the old results in time, and the
+	// other replicas can still answer new calls that have short deadlines.
+	earliestRetry, latestRetry = staleAfter / 2, 6 * staleAfter
 	// recentPerStale is how many bytes of recent results may overtake the stale ones for each byte of those.
 	recentPerStale = 4
 	// A connection is saturated if its queue has hardly shrunk in each of saturatedPeriods consecutive periods. One
