@@ -117,7 +117,7 @@ func (s *Service) fetchFailed(t transfer.Target, err error) {
 }
 
 // Seek fetches the state with which the replica joins its epoch. It returns when the core has a state, or after Stop.
-// snapshots says whether the application has them.
+// snapshots says whether the application may have them.
 func (s *Service) Seek(snapshots bool) {
 	var first sync.Once
 	for joined := false; !joined; {

@@ -20,7 +20,7 @@ var errNoCheckpoint = errors.New("a checkpoint that the write-ahead log depends 
 	Directory + "\"")
 
 // Initial returns the arguments of host.Fetched with which a new core begins a later epoch. The state is nil if that
-// checkpoint is missing or damaged; the caller then runs Seek. snapshots says whether the application has them.
+// checkpoint is missing or damaged; the caller then runs Seek. snapshots says whether the application may have them.
 // Initial waits for the disk.
 func (s *Service) Initial(snapshots bool) (*effect.State, wire.Digest, error) {
 	t := s.Attested(s.o.Began)

@@ -219,7 +219,7 @@ func (l *loop) enterEpoch() (next phase, err error) {
 	}
 	var state *effect.State
 	var digest wire.Digest
-	snapshots := l.usage.snapshots(l.app.deliver.Kind())
+	snapshots := l.mayHaveSnapshots()
 	if l.offload(func() { state, digest, err = l.checkpoints.Initial(snapshots) }); err != nil {
 		return stopped, err
 	}
@@ -232,9 +232,15 @@ func (l *loop) enterEpoch() (next phase, err error) {
 	return running, nil
 }
 
+// mayHaveSnapshots reports whether the application has snapshots, or is a process that has not attached yet.
+func (l *loop) mayHaveSnapshots() bool {
+	kind := l.app.deliver.Kind()
+	return kind == "" || l.usage.snapshots(kind)
+}
+
 // fetchState waits until the checkpoint service has given the core a state from the peers.
 func (l *loop) fetchState() (phase, error) {
-	snapshots := l.usage.snapshots(l.app.deliver.Kind())
+	snapshots := l.mayHaveSnapshots()
 	l.seeker.Go(func() { l.checkpoints.Seek(snapshots) })
 	for l.executedOrdinal() == 0 {
 		if l.answerDrains(); !l.await(l.inputs.queue.Ready()) {
