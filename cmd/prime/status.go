@@ -44,7 +44,8 @@ directories are on other machines are queried at their client addresses. Exits w
 with 1 otherwise. prime top shows the same table continuously.
 
 --wait waits until a replica has the health ok and has caught up. In a cluster, all replicas must also be in one epoch
-and connected to each other. Health warnings do not count. After the timeout, it shows the status and exits with 1.
+and connected to each other. Of the health warnings, only states-differ and checkpoint-overdue count. After the timeout,
+it shows the status and exits with 1.
 
 Example:
   prime status --dir demo --wait

@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/figures"
+	"github.com/primebft/prime/internal/sys/health"
 )
 
 const (
@@ -113,6 +114,11 @@ func (s *standing) problem() string {
 		return "is " + figures.Printable(string(s.Health))
 	case s.Behind > 0:
 		return fmt.Sprintf("is %d ordinals behind", s.Behind)
+	}
+	for _, t := range s.Troubles {
+		if t.Name == health.StatesDiffer || t.Name == health.CheckpointOverdue { // backups and changes would fail
+			return "has the warning " + t.Name
+		}
 	}
 	return ""
 }

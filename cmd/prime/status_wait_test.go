@@ -79,6 +79,9 @@ func TestAwaitHealth(t *testing.T) {
 
 func TestClusterProblems(t *testing.T) {
 	t.Parallel()
+	warn := func(name string) func(*standing) {
+		return func(s *standing) { s.Troubles = []prime.Trouble{{Name: name}} }
+	}
 	for _, c := range []struct {
 		change func(*standing)
 		want   string
@@ -90,6 +93,9 @@ func TestClusterProblems(t *testing.T) {
 		{func(s *standing) { s.State, s.Health = "renewing: waits for r3", "" }, "r2 is renewing"},
 		{func(s *standing) { s.Health = monitor.Busy }, "r2 is busy"},
 		{func(s *standing) { s.Behind = 70 }, "r2 is 70 ordinals behind"},
+		{warn("disk-space"), ""},
+		{warn("states-differ"), "r2 has the warning states-differ"},
+		{warn("checkpoint-overdue"), "r2 has the warning checkpoint-overdue"},
 		{func(s *standing) { s.Epoch = 1 }, "r2 is still in epoch 1"},
 		{func(s *standing) { s.Connected = 3 }, "r2 is connected to 3 of 4"},
 	} {
