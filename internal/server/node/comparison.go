@@ -59,7 +59,8 @@ func (l *loop) failDiverged(d *effect.Divergence) {
 	l.app.replies.Withhold(math.MaxUint64)
 	what := fmt.Sprintf("its checkpoint of ordinal %d is %s, but a quorum of replicas has %s: %s. Check that all "+
 		"replicas run the same application and version, with the same [app] section in node.toml; this replica runs %s. "+
-		"If they do, the application is not deterministic (equal records must give equal snapshots), or this machine "+
+		"A new binary must write the old snapshot bytes until the version switch. "+
+		"Otherwise the application is not deterministic (equal records must give equal snapshots), or this machine "+
 		"is faulty. See %s", d.Ordinal, d.Own, d.Others, remedy, l.app.deliver.Name(), recovery.Procedure)
 	l.state.fail(crash(what), "this replica's state has diverged, so it is stopping; the other replicas continue "+
 		"without it", "what", what)
