@@ -107,6 +107,13 @@ func (c *Chain) removeFiles(old []entry) {
 	}
 }
 
+// Shortened reports whether the chain has removed or skipped changes.
+func (c *Chain) Shortened() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.gone.Before > 0
+}
+
 // first is the epoch before the first change that was ever kept here; false if there was none.
 func (c *Chain) first() (epoch uint32, any bool) {
 	c.mu.Lock()

@@ -114,6 +114,7 @@ func Open(o Options) (*Service, error) {
 		pruning: make(chan struct{}, 1), flush: make(chan struct{}, 1)}
 	options := storeOptions(o.Config)
 	options.Once, options.Note = s.formerOwners(), func(what string) { o.Log.Warn("checkpoints: " + what) }
+	options.OwnersForgotten = o.Changes != nil && o.Changes.Shortened()
 	if !s.durable() {
 		options.Disk = o.Memory
 	}

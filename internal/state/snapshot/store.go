@@ -46,6 +46,9 @@ type Options struct {
 	Once  func([32]byte) bool // accepts the owners whose checkpoints this one has inherited; may be nil
 	Disk  file.Disk           // nil: file.System
 	Note  func(string)        // is told, for the log, what was removed because it was damaged; nil: nobody is
+	// OwnersForgotten says that Once no longer knows the oldest owners. Their files are then removed instead of refused,
+	// if they precede an accepted checkpoint. A fetcher can keep a checkpoint pinned for any number of epochs.
+	OwnersForgotten bool
 	// BlockSize is the size of the blocks of new checkpoints, bytes; 0 is merkle.Size. It has to be the same at all
 	// replicas.
 	BlockSize int
@@ -107,13 +110,10 @@ func Open(o Options) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("snapshot: %w", err)
 	}
-	for _, name := range names {
-		if err := s.find(name, names); err != nil {
-			s.Close()
-			return nil, err
-		}
+	if err = s.findAll(names); err == nil {
+		err = s.settle()
 	}
-	if err := s.settle(); err != nil {
+	if err != nil {
 		s.Close()
 		return nil, err
 	}
@@ -123,6 +123,34 @@ func Open(o Options) (*Store, error) {
 		s.discard(s.partial[0])
 	}
 	return s, nil
+}
+
+// findAll opens the files of the directory, and applies Options.OwnersForgotten.
+func (s *Store) findAll(names []string) error {
+	var foreign []string
+	var refusal error
+	for _, name := range names {
+		if err := s.find(name, names); s.o.OwnersForgotten && errors.Is(err, ErrForeign) {
+			foreign, refusal = append(foreign, name), err
+		} else if err != nil {
+			return err
+		}
+	}
+	if len(foreign) == 0 {
+		return nil
+	}
+	newest := slices.Max(foreign) // a name begins with its ordinal
+	if !slices.ContainsFunc(s.kept, func(c *Checkpoint) bool { return filepath.Base(c.path) > newest }) {
+		return refusal
+	}
+	for _, name := range foreign {
+		path := filepath.Join(s.o.Dir, strings.TrimSuffix(name, endReplaced))
+		s.o.Note(fmt.Sprintf("removed %s: it is older than all stored reconfigurations", path))
+		if err := s.remove(path); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // settle makes durable which checkpoints were found. The one that was finished last may have its name in the system's
