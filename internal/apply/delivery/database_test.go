@@ -230,7 +230,8 @@ func TestDatabaseIsRebuilt(t *testing.T) {
 		}
 	}
 	l := ledgerUpTo(4) // an ordinary reconfiguration
-	if startRun(l, func(o *Options) { o.Running = 2 }).from(at4); len(l.calls) > 0 {
+	startRun(l, func(o *Options) { o.Running = 2 }).from(at4)
+	if len(l.calls) != 1 || l.calls[0] != "version 0 from 5" {
 		t.Errorf("at the end of an epoch: %q", l.calls)
 	}
 

@@ -108,8 +108,20 @@ func (a *Adapter) Deliver(batch []app.Record, version int) (applied bool, err er
 	return err == nil, nil
 }
 
-// Snapshot captures a follower's state. The error is app.ErrNoSnapshot if checkpoints of that application version have
-// no snapshot. WriteTo returns within Grace after stop is closed.
+// SetVersion tells the application its version after it has installed a checkpoint, unless it knows or cannot
+// be called now.
+func (a *Adapter) SetVersion(version int, from uint64) error {
+	if a.interrupted.Load() || a.kind.condition() != current {
+		return nil
+	}
+	if err := a.checkVersion(version); err != nil {
+		return err
+	}
+	return Guarded(func() error { return a.setVersion(version, from) })
+}
+
+// Snapshot captures a follower's state. The application has been told its version. The error is app.ErrNoSnapshot if
+// checkpoints of that version have no snapshot. WriteTo returns within Grace after stop is closed.
 func (a *Adapter) Snapshot(version int, stop <-chan struct{}) (taken app.Snapshot, err error) {
 	if a.stop = stop; a.kind.way(version) == app.EnginesWay {
 		taken, _, err = a.kind.capture(&Due{State: &effect.State{}}, version)

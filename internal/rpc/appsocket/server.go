@@ -69,6 +69,7 @@ type Server struct {
 	restart  func()        // asks for that
 	newest   int           // version of itself that the process knows that attached last
 	version  int           // of the application, for the next records
+	hasRole  bool          // version has been set since the last jump
 
 	admits func(way app.Way, since int) error // checks a process that attaches; nil: all pass
 }

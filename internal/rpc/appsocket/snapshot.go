@@ -40,9 +40,17 @@ func (s *Server) Snapshot() (app.Snapshot, error) {
 		s.mu.Unlock()
 		return nil, fmt.Errorf("%w: the application is still writing the snapshot of %s", app.ErrNoSnapshot, before.at)
 	}
+	var role []byte
+	if s.hasRole { // the format may depend on the version
+		var err error
+		if role, err = o.act(nil, &app.Record{Ordinal: s.last.Ordinal + 1}); err != nil {
+			s.mu.Unlock()
+			return nil, fmt.Errorf("%w: %w", app.ErrNoSnapshot, err)
+		}
+	}
 	sn := &snapshot{owner: o, at: s.last, pieces: make(chan Piece, 1)}
 	o.snapshot = sn
-	frame := At{s.last}.Append(nil, KindSnapshot)
+	frame := At{s.last}.Append(role, KindSnapshot)
 	s.mu.Unlock()
 	if err := o.write(frame); err != nil {
 		return nil, app.ErrNoSnapshot

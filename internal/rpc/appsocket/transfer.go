@@ -78,7 +78,7 @@ func (s *Server) Replace(at Position, open func() (io.ReadCloser, error)) error 
 func (s *Server) await(j *jump) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.jump = j
+	s.jump, s.hasRole = j, false
 	s.wake()
 	for s.jump == j && s.wait(s.closed) {
 	}

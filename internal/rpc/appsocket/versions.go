@@ -20,7 +20,7 @@ func (s *Server) NewestVersion() int {
 func (s *Server) Version(version int, _ uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.version = version
+	s.version, s.hasRole = version, true
 	return nil
 }
 

@@ -54,13 +54,13 @@ type comparer struct {
 
 // calibrate checks that the application writes the snapshot that it has just restored. One that does not keeps another
 // form of the state, such as an index, and cannot be compared.
-func (f *Follower) calibrate(e *epoch, restored *snapshot.Checkpoint) {
+func (f *Follower) calibrate(e *epoch, restored *snapshot.Checkpoint, version int) {
 	o := &transfer.Outline{Manifest: restored.Manifest()}
 	for i := range merkle.Chunks(o.Manifest.Count()) {
 		leaves, _ := restored.Chunk(i)
 		o.Leaves = append(o.Leaves, leaves...)
 	}
-	if h := f.snapshot(o.Manifest.Ordinal, e.cluster.ApplicationVersion, false); h != nil {
+	if h := f.snapshot(o.Manifest.Ordinal, version, false); h != nil {
 		f.comparer.waiting = &comparison{hashed: h, local: o, epoch: e}
 	}
 }

@@ -341,7 +341,7 @@ func (f *Follower) deliver(batch []app.Record, due []uint64, version int, sum [3
 }
 
 // jump lets the application go on after a checkpoint; here is nil if it needs no state of it.
-func (f *Follower) jump(e *epoch, c follower.Checkpoint, here *snapshot.Checkpoint) (err error) {
+func (f *Follower) jump(e *epoch, c follower.Checkpoint, here *snapshot.Checkpoint, calibrate bool) (err error) {
 	var open func() (io.ReadCloser, error)
 	if here != nil {
 		open = func() (io.ReadCloser, error) { return here.Application(), nil }
@@ -353,6 +353,9 @@ func (f *Follower) jump(e *epoch, c follower.Checkpoint, here *snapshot.Checkpoi
 	}
 	if err == nil && f.dir != nil { // its blocks need not come again with the next one
 		err = f.dir.store.Only(c.Ordinal)
+	}
+	if err == nil && here != nil {
+		err = f.restored(e, here, calibrate)
 	}
 	if err != nil {
 		return err

@@ -108,11 +108,46 @@ func (f *Follower) install(e *epoch, c follower.Checkpoint, here *snapshot.Check
 	if !jumped {
 		return nil
 	}
-	err := f.jump(e, c, here)
-	if err == nil && calibrate {
-		f.calibrate(e, here)
+	return f.jump(e, c, here, calibrate)
+}
+
+// restored tells the application its version after a checkpoint, before any read. If calibrate is set, it first takes a
+// snapshot under the version that wrote the checkpoint, which is the old one at the ordinal of a switch.
+func (f *Follower) restored(e *epoch, here *snapshot.Checkpoint, calibrate bool) error {
+	ordinal, version := here.Manifest().Ordinal, e.cluster.ApplicationVersion
+	writer, known := f.versionOf(e, here)
+	switch {
+	case !calibrate:
+	case known && writer == version:
+		if err := f.adapter.SetVersion(version, ordinal+1); err != nil {
+			return err
+		}
+		f.calibrate(e, here, version)
+	case known && f.suspect.Load() != 0: // the application was following the stream, so it needs that version anyway
+		if err := f.adapter.SetVersion(writer, ordinal); err != nil {
+			return err
+		}
+		f.calibrate(e, here, writer)
+	default:
+		// The binary may have dropped the old version. The first checkpoint that differs is restored and calibrates.
+		f.suspect.Store(0)
 	}
-	return err
+	return f.adapter.SetVersion(version, ordinal+1)
+}
+
+// versionOf returns the application version that wrote a checkpoint which was named in an epoch.
+func (f *Follower) versionOf(e *epoch, c *snapshot.Checkpoint) (version int, known bool) {
+	head, err := c.Head()
+	if err != nil {
+		return 0, false
+	}
+	begins, err := delivery.Begins(head)
+	if err != nil || begins == 0 {
+		return e.cluster.ApplicationVersion, err == nil
+	}
+	f.Session.mu.Lock()
+	defer f.Session.mu.Unlock()
+	return f.versionAt(begins - 1)
 }
 
 // invalidateDiverged keeps the next start from resuming a database whose state was found to be wrong.
