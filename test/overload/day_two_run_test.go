@@ -54,6 +54,7 @@ type dayTwoResult struct {
 	share                    float64 // of the state that was fetched
 	estimated, tooSlow       bool    // the last replica has shown the time left; has warned
 	stalled                  bool    // it has reported that the cluster executes nothing
+	disputed, confirmed      bool    // it has warned that the states differ; that warning has ended
 	history                  uint64  // most ordinals whose records r1 has held
 }
 
@@ -339,8 +340,12 @@ func (d *dayTwo) watch() (r dayTwoResult) {
 		s := d.replicas[d.n-1].Status()
 		r.estimated = r.estimated || s.Transfer.LeftS > 0 && s.Transfer.Stored > 0
 		r.stalled = r.stalled || s.Work.Assess().Condition == prime.HealthStalled
+		r.confirmed = r.disputed
 		for _, warning := range s.Troubles {
 			r.tooSlow = r.tooSlow || warning.Name == health.TransferTooSlow
+			if warning.Name == health.StatesDiffer {
+				r.disputed, r.confirmed = true, false
+			}
 		}
 		s = d.replicas[0].Status()
 		if r.history = max(r.history, s.Ordinal+1-s.Oldest); time.Since(logged) >= d.every || time.Since(began) >= end {

@@ -51,7 +51,7 @@ const (
 	Stable
 	// Fetched: the checkpoint of Ordinal has come from peers.
 	Fetched
-	// Dissent: more than f votes differ from the replica's own, which is Digest.
+	// Dissent: more than f votes differ from the replica's own, which is Digest; zero if a replay has computed it.
 	Dissent
 	// Confirmed: a quorum has voted for the checkpoint of Ordinal that this process has written.
 	Confirmed

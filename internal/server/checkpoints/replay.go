@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/engine/keeper"
 	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/state/merkle"
@@ -205,6 +206,9 @@ func (r *replay) assemble(ctx context.Context, m merkle.Manifest, sum [32]byte) 
 		err = to.flush()
 	}
 	if errors.Is(to.err, transfer.ErrDiffers) || err == nil && to.next != m.Count() {
+		// The next checkpoint is loaded by the same Restore, so the state stays in doubt until a quorum confirms it.
+		r.s.o.Records.Step(recovery.Event{Kind: recovery.Dissent, Ordinal: m.Ordinal})
+		r.s.SaveRecovery()
 		return errors.Join(transfer.ErrDiffers, r.call(ctx, delivery.Replayer.Differed))
 	} else if err != nil {
 		return err
