@@ -1,6 +1,7 @@
 package succession
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -266,6 +267,29 @@ func TestAgeOfStableCheckpointOutlastsRestart(t *testing.T) {
 		c.WaitConverged()
 		if after := c.Replica(1).Status().Ages.Stable; after < before-5 || after > before {
 			t.Errorf("stable since %.1f, and after a restart since %.1f", before, after)
+		}
+	})
+}
+
+// TestSplitIsNoOverload checks that replicas which refuse updates because of a split do not advise to reduce the load.
+func TestSplitIsNoOverload(t *testing.T) {
+	runMixed(t, []program{{}, {}, {encoding: 1}, {encoding: 1}}, func(c *mixedCluster) {
+		c.submit("add")
+		_ = c.backup(5 * time.Second) // it only makes a checkpoint due
+		for range 100 {
+			_, err := c.conn.SubmitAsync(c.limit(time.Second), []byte("add"))
+			if err != nil && !errors.Is(err, context.DeadlineExceeded) {
+				c.t.Fatal(err)
+			}
+			vtime.Elapse(200 * time.Millisecond)
+			for id := 1; id <= 4; id++ {
+				if text := c.warning(id, health.Overloaded); text != "" || c.warning(id, health.StatesDiffer) == "" {
+					c.t.Fatalf("r%d warns of an overload (%q), or not of the split", id, text)
+				}
+			}
+		}
+		for id := 1; id <= 4; id++ { // the states still differ
+			c.Kill(id)
 		}
 	})
 }

@@ -131,7 +131,7 @@ func (s *Store) Distrust(why string) error {
 
 // Doubt has the next checkpoint replace the state, even at an equal or later position, unless their snapshots are equal.
 func (s *Store) Doubt() {
-	if s.why = "its state differs from the checkpoint that replaces it"; s.Resuming() {
+	if s.why = "its state is not known to equal the checkpoint that replaces it"; s.Resuming() {
 		s.stored = Point{}
 	}
 }

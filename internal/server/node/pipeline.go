@@ -118,7 +118,7 @@ func (p *pipeline) observeApplication() {
 // tick is called once a second. An overload is only a warning: it affects all replicas, which must stay ready.
 func (p *pipeline) tick() {
 	switch p.observeApplication(); {
-	case p.queue.Status().OverloadedS >= overloadedAfter:
+	case p.queue.Status().OverloadedS >= overloadedAfter && !p.deliver.Standing().Withheld: // that refuses any load
 		p.warnings.Begin(health.Overloaded, "more updates arrive than finish in time, so they wait for admission; "+
 			"reduce the load, or relieve the bottleneck that prime status shows")
 	case p.deliver.QueryOverload().Seconds() >= overloadedAfter:
