@@ -249,3 +249,34 @@ func TestBurstWithDefaultTimeouts(t *testing.T) {
 		}
 	})
 }
+
+// TestCallsAfterARetriedBurst checks new calls with one replica unreachable. The callers of a burst have retried at two
+// of the other three before they gave up, so one of these must answer.
+func TestCallsAfterARetriedBurst(t *testing.T) {
+	runLimited(t, 10, func(t *testing.T, c limitedCluster) {
+		cfg := client.FromCluster(c.files.Config, client.NewKey())
+		cfg.Replicas[3].Address = "127.0.0.1:1" // in the simulated network
+		conn, err := client.Dial(t.Context(), cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		c.burst(conn, 160, 1, 160, time.Minute) // claims numbers, and opens the admission window
+		var all sync.WaitGroup
+		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
+		defer cancel()
+		for range 160 {
+			all.Go(func() { _, _ = conn.Submit(ctx, binary.AppendUvarint(nil, 250e3)) })
+		}
+		all.Wait()
+		for at := range 25 {
+			all.Go(func() {
+				if err := c.call(conn, 100e3); err != nil {
+					t.Errorf("a call %d s after the burst: %v", at, err)
+				}
+			})
+			vtime.Elapse(time.Second)
+		}
+		all.Wait()
+	})
+}

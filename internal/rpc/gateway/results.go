@@ -38,6 +38,8 @@ type resultQueue struct {
 	numbers map[uint64]time.Time // of the entries and the current round, with the time of their arrival
 	bytes   int                  // the part of outbox.charged that is for these
 	shares  resultShares
+
+	retriedLead int // the bytes by which retried results are ahead of new ones
 }
 
 // queuedResult is a reply whose Result is nil if it is a reference.
@@ -136,7 +138,26 @@ func (q *resultQueue) next(now time.Time) (index int, shared bool) {
 	if q.shares.staleIsNext() {
 		return 0, recent > 0
 	}
+	if q.retriedLead > 0 {
+		return q.firstNew(now), recent > 0
+	}
 	return recent, recent > 0
+}
+
+// firstNew returns the index of the first entry that is recent without a retry.
+func (q *resultQueue) firstNew(now time.Time) int {
+	return sort.Search(len(q.entries)-1, func(i int) bool { return now.Sub(q.entries[i].since) <= staleAfter })
+}
+
+// chargeRetried records an entry that leaves the queue. Retried results leave a fifth of their share to new ones,
+// because a new call needs this replica's reply if another replica is down.
+func (q *resultQueue) chargeRetried(i int, now time.Time) {
+	switch e, isNew := &q.entries[i], i >= q.firstNew(now); {
+	case isNew && q.retriedLead > 0:
+		q.retriedLead -= recentPerStale * e.size
+	case !isNew && !e.stale(now):
+		q.retriedLead += e.size
+	}
 }
 
 // mayLoad reports whether a reference may take its bytes now. The queue waits for space only until its oldest entry has
@@ -181,6 +202,7 @@ func (o *outbox) takeRound() (round []queuedResult, cost int) {
 		} else {
 			q.shares = resultShares{}
 		}
+		q.chargeRetried(i, now)
 		cost += q.entries[i].cost()
 		round = append(round, q.remove(i))
 	}
