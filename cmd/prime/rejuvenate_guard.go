@@ -28,7 +28,7 @@ while read -r line; do
 	esac
 done
 [ -n "$group" ] || exit
-[ -n "$timeout" ] || cat <&3 >&2 &
+[ -n "$timeout" ] || { cat <&3 >&2; cat <&3 >/dev/null; } &
 exec 2>/dev/null
 until [ -n "$timeout" ]; do
 	kill -0 "$group" || exit
