@@ -12,6 +12,7 @@ import (
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/fsutil"
 )
@@ -157,6 +158,19 @@ func (f frontFlag) newerCluster(provided config.Cluster, file string) (config.Cl
 		return provided, nil
 	}
 	return saved, store.CheckCluster(saved, source)
+}
+
+// copyForwardedAddresses copies the provided cluster.toml if its comments have addresses, because the follower reads
+// those only from the file that it updates.
+func copyForwardedAddresses(provided, saved string) error {
+	text := addressbook.CommentedText(provided)
+	if text == nil {
+		return nil
+	}
+	if err := os.Remove(saved); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return fsutil.WriteNew(saved, text, 0o644)
 }
 
 // readSaved checks and reads a saved configuration through one descriptor, so that it cannot be replaced in between.

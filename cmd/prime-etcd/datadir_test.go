@@ -108,6 +108,35 @@ func TestDataDirectory(t *testing.T) {
 	}
 }
 
+// TestForwardedAddressesAreCopied checks that keygen and --data-dir keep the addresses in a file's comments.
+func TestForwardedAddressesAreCopied(t *testing.T) {
+	const comment = ` # replicas need "127.0.0.1:2"; also try "127.0.0.1:3"`
+	provided := filepath.Join(frontendDirectory(t), config.ClusterFile)
+	text, err := os.ReadFile(provided)
+	if err == nil {
+		err = os.WriteFile(provided, []byte(strings.Replace(string(text), `:2"`, `:2"`+comment, 1)), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	flags := frontFlag{Dir: filepath.Join(t.TempDir(), "front"), DataDir: t.TempDir()}
+	var out strings.Builder
+	keygen := []string{"keygen", "--dir", flags.Dir, "--cluster", provided}
+	if code := run(t.Context(), keygen, nil, &out, &out); code != 0 {
+		t.Fatalf("exit %d: %s", code, &out)
+	}
+	for range 2 {
+		f, err := flags.open(slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		f.close()
+		if saved, err := os.ReadFile(f.cfg.ClusterFile); !strings.Contains(string(saved), comment) {
+			t.Fatalf("the follower's file lacks the forwarded address: %v\n%s", err, saved)
+		}
+	}
+}
+
 // A command that lacks the --data-dir of a running frontend names that flag.
 func TestQuotaWithoutTheDataDirectory(t *testing.T) {
 	flags := frontFlag{Dir: frontendDirectory(t), DataDir: filepath.Join(t.TempDir(), "data")}

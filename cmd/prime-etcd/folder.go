@@ -67,7 +67,12 @@ func (f frontFlag) open(log *slog.Logger) (*folder, error) {
 	}
 	if separate {
 		cfg.ClusterFile = filepath.Join(data, config.ClusterFile)
-		if cfg.Cluster, err = f.newerCluster(cfg.Cluster, cfg.ClusterFile); err != nil {
+		provided := cfg.Cluster.Epoch
+		cfg.Cluster, err = f.newerCluster(cfg.Cluster, cfg.ClusterFile)
+		if err == nil && cfg.Cluster.Epoch == provided {
+			err = copyForwardedAddresses(clusterFile, cfg.ClusterFile)
+		}
+		if err != nil {
 			release()
 			return nil, err
 		}

@@ -118,7 +118,7 @@ func (c *initCmd) create() (made, error) {
 		m.Replicas = append(m.Replicas, madeReplica{r.ID, replicaFolder(c.Dir, r.ID), r.PeerAddress, r.ClientAddress})
 	}
 	for i, key := range keys {
-		front, err := makeFront(frontFolder(c.Dir, i+1), names[i].Name, &cluster, key)
+		front, err := makeFront(frontFolder(c.Dir, i+1), names[i].Name, cluster.Encode(), key)
 		if err != nil {
 			return made{}, errors.Join(err, fsutil.DiscardFolder(c.Dir))
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
@@ -45,7 +46,7 @@ func (c *keygenCmd) Run(on *commandline.Invocation) error {
 	} else if c.Name != "" && !etcdconf.ValidName(c.Name) {
 		return usage("--name %q: must be %s", c.Name, etcdconf.NameRule)
 	}
-	var cluster *config.Cluster
+	var cluster []byte
 	if c.Cluster != "" {
 		loaded, err := config.LoadCluster(c.Cluster)
 		if err == nil {
@@ -54,7 +55,9 @@ func (c *keygenCmd) Run(on *commandline.Invocation) error {
 		if err != nil {
 			return err
 		}
-		cluster = &loaded
+		if cluster = addressbook.CommentedText(c.Cluster); cluster == nil {
+			cluster = loaded.Encode()
+		}
 	}
 	front, err := makeFront(c.Dir, c.Name, cluster, client.NewKey())
 	if err != nil {
@@ -76,8 +79,8 @@ func (c *keygenCmd) Run(on *commandline.Invocation) error {
 	return err
 }
 
-// makeFront creates the directory of a frontend. cluster is nil if the cluster does not exist yet.
-func makeFront(dir, frontName string, cluster *config.Cluster, key ed25519.PrivateKey) (madeFront, error) {
+// makeFront creates the directory of a frontend. cluster is its cluster.toml, or nil if there is none yet.
+func makeFront(dir, frontName string, cluster []byte, key ed25519.PrivateKey) (madeFront, error) {
 	err := fsutil.NewFolder(dir, 0o700, func(tmp string) error {
 		line := etcdconf.EncodeFrontends(etcdconf.Frontend{Key: client.PublicKey(key), Name: frontName})
 		err := errors.Join(config.WriteKey(filepath.Join(tmp, keyFile), key, "a front of "+name),
@@ -85,7 +88,7 @@ func makeFront(dir, frontName string, cluster *config.Cluster, key ed25519.Priva
 		if err != nil || cluster == nil {
 			return err
 		}
-		return fsutil.WriteNew(filepath.Join(tmp, config.ClusterFile), cluster.Encode(), 0o644)
+		return fsutil.WriteNew(filepath.Join(tmp, config.ClusterFile), cluster, 0o644)
 	})
 	if fault, ok := errors.AsType[*fsutil.Fault](err); ok {
 		if fault.Remedy == "" {

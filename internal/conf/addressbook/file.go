@@ -80,6 +80,16 @@ func (b *Book) lines(text []byte) iter.Seq2[string, *entry] {
 	}
 }
 
+// CommentedText returns the text of a cluster.toml whose comments have addresses that its values lack, or else nil.
+func CommentedText(file string) []byte {
+	b := Load(file)
+	if b == nil || !slices.ContainsFunc(b.entries, func(e entry) bool { return e.hasOwn() }) {
+		return nil
+	}
+	text, _ := fsutil.Read(file) // like Load, it leaves the error to the caller's own read
+	return text
+}
+
 // Strip removes a party's own addresses from a file that it has saved, so that a replica can use the file.
 func Strip(file string) error {
 	b := Load(file)
