@@ -44,6 +44,7 @@ type Kind uint8
 // The kinds of events. Ordinal and Digest are those of Event.
 const (
 	// Started: the process begins. Its log continues from Ordinal, and its newest checkpoint is at Event.Newest.
+	// Digest is that of its stored checkpoint at Machine.OverruledAt.
 	Started Kind = iota
 	// Entered: an epoch begins after Ordinal, which is 0 if it is not known.
 	Entered
@@ -186,6 +187,9 @@ func (d dispute) state() State {
 }
 
 func (m *Machine) start(e Event) {
+	if m.verdict.ordinal != 0 && e.Digest == m.verdict.others {
+		m.verdict.quorum = true // an earlier release has replaced the replica's own checkpoint, so only this one is left
+	}
 	if m.state.Stops() {
 		m.state, m.wrong, m.onTrial = Condemned, max(e.Newest, m.verdict.ordinal), true
 	}
@@ -252,6 +256,9 @@ func (m *Machine) WithheldThrough() uint64 {
 
 // Evidence returns the replica's own checkpoint of which it keeps a copy; zero if there is none.
 func (m *Machine) Evidence() transfer.Target { return m.evidence }
+
+// OverruledAt returns the ordinal at which the replica was last overruled, or 0.
+func (m *Machine) OverruledAt() uint64 { return m.verdict.ordinal }
 
 // Verdict reports whether the replica was last overruled at an ordinal, and returns the quorum's checkpoint there. That
 // is zero if only f+1 votes are known.

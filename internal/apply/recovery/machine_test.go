@@ -250,3 +250,16 @@ func TestReadErrorIsNoDivergence(t *testing.T) {
 		}
 	})
 }
+
+// TestCheckpointThatAnEarlierReleaseInstalled checks a replica that release 7 has given its peers' checkpoint. If those
+// peers have stopped too, that checkpoint never becomes stable, and the replica must still be able to offer its state.
+func TestCheckpointThatAnEarlierReleaseInstalled(t *testing.T) {
+	own, others := wire.Digest{1}, wire.Digest{2}
+	for stored, want := range map[wire.Digest]wire.Digest{own: {}, others: others, {}: {}} {
+		m := record{Trust: replaced, Wrong: 10, Ordinal: 10, Own: encode(own), Others: encode(others)}.machine()
+		m.Step(Event{Kind: Started, Ordinal: 10, Digest: stored, Newest: 10})
+		if awaited, _ := m.Awaited(); awaited.Digest != want {
+			t.Errorf("with the stored checkpoint %v, the replica awaits %v, want %v", stored, awaited.Digest, want)
+		}
+	}
+}
