@@ -155,7 +155,7 @@ func (q *resultQueue) chargeRetried(i int, now time.Time) {
 	switch e, isNew := &q.entries[i], i >= q.firstNew(now); {
 	case isNew && q.retriedLead > 0:
 		q.retriedLead -= recentPerStale * e.size
-	case !isNew && !e.stale(now):
+	case !isNew && !e.stale(now) && q.retriedLead <= 0: // a lack of buffer space must not build up a lead
 		q.retriedLead += e.size
 	}
 }
