@@ -13,7 +13,8 @@ type Versioned interface {
 	NewestVersion() int
 	// Version sets the version for the records from an ordinal on. It is called by the goroutine that calls Deliver:
 	// before the first record after a start, after each Restore, and before the first record or query of another
-	// version. An error marks the application as failed.
+	// version. After a Restore, a follower may first set the version that wrote the snapshot, and then the next one for
+	// the same ordinal. An error marks the application as failed.
 	Version(version int, from uint64) error
 }
 

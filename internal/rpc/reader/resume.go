@@ -124,7 +124,7 @@ func (f *Follower) restored(e *epoch, here *snapshot.Checkpoint, calibrate bool)
 		}
 		f.calibrate(e, here, version)
 	case known && f.suspect.Load() != 0: // the application was following the stream, so it needs that version anyway
-		if err := f.adapter.SetVersion(writer, ordinal); err != nil {
+		if err := f.adapter.SetVersion(writer, ordinal+1); err != nil {
 			return err
 		}
 		f.calibrate(e, here, writer)
@@ -138,7 +138,7 @@ func (f *Follower) restored(e *epoch, here *snapshot.Checkpoint, calibrate bool)
 // versionOf returns the application version that wrote a checkpoint which was named in an epoch.
 func (f *Follower) versionOf(e *epoch, c *snapshot.Checkpoint) (version int, known bool) {
 	head, err := c.Head()
-	if err != nil {
+	if err != nil || c.Digest() == e.cluster.Survivors { // survivors write it before a forced change sets the version
 		return 0, false
 	}
 	begins, err := delivery.Begins(head)

@@ -1,0 +1,53 @@
+package cluster
+
+import (
+	"bytes"
+	"io"
+	"testing"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/sim/vtime"
+)
+
+// rememberingTape restores its version from the snapshot, as prime-etcd does.
+type rememberingTape struct{ versionedTape }
+
+func (a *rememberingTape) Restore(from io.Reader) error {
+	data, err := io.ReadAll(from)
+	if err != nil {
+		return err
+	}
+	if err := a.Version(int(data[0]), 0); err != nil {
+		return err
+	}
+	return a.tape.Restore(bytes.NewReader(data[1:]))
+}
+
+// TestFollowerComparesAfterAForcedSwitch checks a follower that starts with a checkpoint which survivors wrote under
+// the previous application version.
+func TestFollowerComparesAfterAForcedSwitch(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		p, cfg := planForReader(t, 0, func(c *config.Cluster) {
+			c.Limits.UpdateBytes, c.ApplicationVersion = tapedUpdate, 1
+		})
+		o, c := p.newOperators(t), &taped{cfg: cfg}
+		c.Replica = p.open(t, 1, &rememberingTape{})
+		c.submit(t)
+		from := o.seal(t, cfg.Cluster, 1)
+		d := o.emergency(t, cfg.Cluster, from, from.Ordinal, config.Edits{Settings: []string{"application_version=2"}})
+		if err := o.survive(t, cfg.Cluster, 1, d); err != nil {
+			t.Fatal(err)
+		}
+		c.cfg.Cluster = d.Change.Next
+		wait.Until(t, "the replica has switched", func() bool { return c.Status().Epoch == 2 })
+		wrong := &rememberingTape{}
+		f := openFollower(t, c.cfg, wrong)
+		wrong.damage()
+		for range 40 {
+			c.submit(t)
+		}
+		wantEnd(t, f, follow.ErrDiverged)
+	})
+}
