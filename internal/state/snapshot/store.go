@@ -84,7 +84,8 @@ const (
 var ownName = regexp.MustCompile(`^(\d{20}(\.ckpt(\.old)?|\.writing|-[0-9a-f]{16}\.(part|have))|names\.writing)$`)
 
 // Open opens the checkpoints in a folder. Files of other replicas or versions are refused, damaged ones removed, and so
-// is what was being written when the replica crashed. Files with foreign names are ignored.
+// is what was being written when the replica crashed. Files with foreign names are ignored. Options.OwnersForgotten
+// makes an exception.
 func Open(o Options) (*Store, error) {
 	if o.Disk == nil {
 		o.Disk = file.System{}
@@ -145,7 +146,7 @@ func (s *Store) findAll(names []string) error {
 	}
 	for _, name := range foreign {
 		path := filepath.Join(s.o.Dir, strings.TrimSuffix(name, endReplaced))
-		s.o.Note(fmt.Sprintf("removed %s: it is older than all stored reconfigurations", path))
+		s.o.Note(fmt.Sprintf("removed %s: no stored reconfiguration names its owner, and it is outdated", path))
 		if err := s.remove(path); err != nil {
 			return err
 		}
