@@ -83,7 +83,8 @@ func (p pacedReaders) catchUp(t *testing.T) {
 	for i, f := range followers {
 		for ; f.Status().Applied < last; vtime.Elapse(time.Second) {
 			if c.must(f.Err()); time.Since(began) > 5*fromOneReplica {
-				t.Fatalf("follower %d is at ordinal %d after %v, want %d", i, f.Status().Applied, time.Since(began), last)
+				t.Fatalf("follower %d is at ordinal %d after %v, want %d", i, f.Status().Applied,
+					time.Since(began), last)
 			}
 		}
 	}

@@ -36,7 +36,7 @@ func TestDisputedResultAfterMissedRepair(t *testing.T) {
 				c.wantHealed(1)
 				r, err := c.Replica(4).Resume(c.limit(5*time.Second), first.Seq, []byte("add"))
 				if !errors.Is(err, prime.ErrResultLost) {
-					c.t.Errorf("r4 returns %q with the error %v; the repaired cluster has computed \"2 1\"", r.Result, err)
+					c.t.Errorf("r4 returns %q with the error %v, want ErrResultLost", r.Result, err)
 				}
 			})
 		})
