@@ -21,7 +21,9 @@ func (*upgradedHeadcount) Version(int, uint64) error { return nil }
 // know whether the process has snapshots until it attaches.
 func TestSocketAfterMissedRollback(t *testing.T) {
 	for _, edit := range []string{"limits.sessions=20000", "application_version=1"} {
-		vtime.Run(t, edit, func(t *testing.T) { checkMissedRollback(t, edit) })
+		t.Run(edit, func(t *testing.T) {
+			vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) { checkMissedRollback(t, edit) })
+		})
 	}
 }
 
