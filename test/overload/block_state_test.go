@@ -16,6 +16,7 @@ import (
 type blockState struct {
 	restore   time.Duration
 	execute   time.Duration // for each update
+	stopping  atomic.Bool   // the remaining updates take no time
 	restores  atomic.Int32
 	forgetful bool // its first Restore leaves a wrong state
 	writes    string
@@ -31,7 +32,9 @@ func newBlockState(mib int, writes string, restore time.Duration) *blockState {
 
 func (s *blockState) Deliver(batch []app.Record) [][]byte {
 	return app.Func(func(r app.Record) []byte {
-		vtime.Elapse(s.execute)
+		if !s.stopping.Load() {
+			vtime.Elapse(s.execute)
+		}
 		s.position += uint64(len(r.Payload))
 		at := s.position * 0x9e3779b97f4a7c15 >> 32
 		switch s.writes {

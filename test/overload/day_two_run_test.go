@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/conf/capacity"
 	"github.com/primebft/prime/internal/lab/machine"
 	"github.com/primebft/prime/internal/lab/testcluster"
@@ -314,7 +315,10 @@ func (d *dayTwo) injectFaults(elapsed time.Duration) {
 		d.must(d.replicas[2].Close())
 	}
 	if due(&d.restart) {
+		state := d.state // Close abandons a slow batch after the grace period, so the application finishes it in time
+		hurry := time.AfterFunc(delivery.Grace/2, func() { state.stopping.Store(true) })
 		d.must(d.replicas[d.n-1].Close())
+		hurry.Stop()
 		d.replicas[d.n-1] = testcluster.Open(d.t, d.files.Load(d.n), d.openReplica)
 	}
 	if due(&d.damage) {
