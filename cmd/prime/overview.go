@@ -73,6 +73,8 @@ type standing struct {
 
 	otherKey bool     // another key answers at its address
 	notes    []string // what else is wrong, for people
+
+	votes *prime.CheckpointVotes // unlike Troubles, also known for a replica on another machine; may be nil
 }
 
 // place is where a replica can be asked.
@@ -251,6 +253,7 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 			s.Answers, s.State, s.Version, s.Epoch, s.Leader = true, state.Doing, state.Version, state.Epoch, state.Leader
 			s.Ordinal, s.Connected = state.Executed, len(state.Connected)+1
 			s.Health, s.notes = monitor.Condition(state.Health), voteNotes(state.Votes)
+			s.votes = state.Votes
 			return s
 		}
 	}
@@ -314,7 +317,7 @@ func (s *standing) askFolder(ctx context.Context) error {
 	if said.Updates.Times != nil { // earlier releases do not say it
 		s.PerS, s.MeanMS, s.CallMS = &said.Updates.PerS, said.Updates.MeanMS, said.Updates.Calls.MeanMS
 	}
-	s.Troubles = append(s.Troubles, said.Troubles...)
+	s.Troubles, s.votes = append(s.Troubles, said.Troubles...), said.Votes
 	s.Health, s.notes = said.Health.Condition, append(said.Work.Assess().Reasons, wrongs(&said)...)
 	return nil
 }

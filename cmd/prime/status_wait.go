@@ -114,11 +114,10 @@ func (s *standing) problem() string {
 		return "is " + figures.Printable(string(s.Health))
 	case s.Behind > 0:
 		return fmt.Sprintf("is %d ordinals behind", s.Behind)
-	}
-	for _, t := range s.Troubles {
-		if t.Name == health.StatesDiffer || t.Name == health.CheckpointOverdue { // backups and changes would fail
-			return "has the warning " + t.Name
-		}
+	case s.votes != nil && s.votes.Differ: // with either warning, backups and changes would fail
+		return "has the warning " + health.StatesDiffer
+	case s.votes != nil && s.votes.Overdue:
+		return "has the warning " + health.CheckpointOverdue
 	}
 	return ""
 }

@@ -80,7 +80,10 @@ func TestAwaitHealth(t *testing.T) {
 func TestClusterProblems(t *testing.T) {
 	t.Parallel()
 	warn := func(name string) func(*standing) {
-		return func(s *standing) { s.Troubles = []prime.Trouble{{Name: name}} }
+		return func(s *standing) {
+			s.Troubles = []prime.Trouble{{Name: name}}
+			s.votes = &prime.CheckpointVotes{Differ: name == "states-differ", Overdue: name == "checkpoint-overdue"}
+		}
 	}
 	for _, c := range []struct {
 		change func(*standing)
