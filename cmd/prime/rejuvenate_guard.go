@@ -22,7 +22,7 @@ const guardScript = `exec 4>&- 5>&- 6>&- 7>&- 8>&- 9>&-
 group= timeout=
 while read -r line; do
 	case $line in
-	ended) read -r _; exec cat <&3 >&2 ;;
+	ended) read -r _; cat <&3 >&2; exec cat <&3 >/dev/null ;;
 	timeout) timeout=yes ;;
 	*) group=$line ;;
 	esac
