@@ -70,7 +70,9 @@ func (f frontFlag) open(log *slog.Logger) (*folder, error) {
 		provided := cfg.Cluster.Epoch
 		cfg.Cluster, err = f.newerCluster(cfg.Cluster, cfg.ClusterFile)
 		if err == nil && cfg.Cluster.Epoch == provided {
-			err = copyForwardedAddresses(clusterFile, cfg.ClusterFile)
+			if err := copyForwardedAddresses(clusterFile, cfg.ClusterFile); err != nil {
+				log.Warn("cannot copy cluster.toml, so the addresses in its comments may not be used", "error", err)
+			}
 		}
 		if err != nil {
 			release()
