@@ -53,12 +53,12 @@ type Checkpoint struct {
 	Refill bool
 }
 
-// streamHead is how many bytes of a checkpoint's head precede the core's state. Package checkpoints writes them.
-const streamHead = 2 + 8 + 4 + 32
+// StreamHead is how many bytes of a checkpoint's head precede the core's state. Package checkpoints writes them.
+const StreamHead = 2 + 8 + 4 + 32
 
 // Begins returns the epoch that begins after the checkpoint with a head, or 0 if none does.
 func Begins(head []byte) (uint32, error) {
-	state, err := effect.ParseState(head[min(streamHead, len(head)):], 0)
+	state, err := effect.ParseState(head[min(StreamHead, len(head)):], 0)
 	if err != nil {
 		return 0, err
 	}

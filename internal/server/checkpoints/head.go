@@ -46,7 +46,7 @@ func parseHead(b []byte, n int) (d *delivery.Due, snapshot bool, err error) {
 }
 
 // streamHead is how many bytes of a head come before the core's state.
-const streamHead = 2 + 8 + 4 + 32
+const streamHead = delivery.StreamHead
 
 // parseStreamHead reads these.
 func parseStreamHead(b []byte) (d *delivery.Due, snapshot bool, err error) {
