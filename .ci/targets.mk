@@ -2,7 +2,7 @@
 
 # Packages whose tests run clusters, clients and gateways in virtual time.
 VIRTUAL := ./test/cluster ./primetest ./internal/server/node ./manage ./client ./internal/rpc/gateway \
-	./test/clients ./test/health ./test/leaks ./test/oldclients ./test/overload ./test/succession
+	./test/clients ./test/health ./test/leaks ./test/overload ./test/succession
 
 # Packages whose long tests run clusters in real time, mostly as processes.
 REALTIME := ./cmd/... ./internal/lab/bench/bulk $(addprefix ./test/,e2e hosts manual matrix reads releases years)

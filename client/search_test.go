@@ -51,7 +51,7 @@ func (c meteredConn) Write(b []byte) (int, error) {
 func (c *changing) runEpoch(t *testing.T, current config.Cluster, k *rosterKeeper) []atomic.Int64 {
 	sent := make([]atomic.Int64, len(c.Replicas))
 	for i, r := range c.Replicas {
-		server := operator.NewServer(current, new(operator.Programs))
+		server := operator.NewServer(current)
 		r.Again(t, func(cfg *gateway.Config) {
 			cfg.Epoch, cfg.AdmitReader = current.Epoch, anybody
 			cfg.Operator = func(conn net.Conn) {

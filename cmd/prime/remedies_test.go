@@ -21,7 +21,7 @@ func TestClusterDirectoryIsNotStarted(t *testing.T) {
 func TestDirMayBeTheClusterFile(t *testing.T) {
 	t.Parallel()
 	c := serveChangeable(t, group.MustNew(1, 0))
-	for _, line := range []string{"config export --rules=7 --dir", "config show --dir", "status --dir"} {
+	for _, line := range []string{"config show --dir", "status --dir"} {
 		want := must(t, append(strings.Fields(line), c.dir)...)
 		wantResult(t, command(append(strings.Fields(line), c.path(config.ClusterFile))...), exitDone, want)
 	}

@@ -122,7 +122,7 @@ func (d *deployment) serve(machines []standIn) (stop func()) {
 		context.AfterFunc(ctx, func() { _ = l.Close() })
 		certificate, err := clientwire.Certificate(m.key)
 		d.must(err)
-		settings, server := clientwire.ServerTLS(certificate), operator.NewServer(m.cluster, new(operator.Programs))
+		settings, server := clientwire.ServerTLS(certificate), operator.NewServer(m.cluster)
 		settings.NextProtos = append(settings.NextProtos, clientwire.OperatorALPN)
 		accepting.Go(func() {
 			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {

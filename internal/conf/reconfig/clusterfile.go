@@ -29,15 +29,14 @@ var errManaged = errors.New("load a copy in another directory to have it kept cu
 // needs the original's digest to detect after a restart that its epoch was discarded.
 func KeepCurrent(file string, next config.Cluster, book *addressbook.Book, log *slog.Logger) {
 	if file != "" {
-		warnUnsaved(file, next.Epoch, saveCluster(file, next, next.Encode(), book, false, lockWait), log)
+		warnUnsaved(file, next.Epoch, saveCluster(file, next, next.Encode(), book, lockWait), log)
 	}
 }
 
-// KeepCurrent is the function of that name for a client, whose configuration may be from a later version. An export or
-// a translation keeps its protocol version, because an older client uses it too.
+// KeepCurrent is the function of that name for a client, whose configuration may be from a later version.
 func (c *Configuration) KeepCurrent(file string, book *addressbook.Book, log *slog.Logger) {
 	if file != "" {
-		warnUnsaved(file, c.Cluster.Epoch, saveCluster(file, c.Cluster, c.Encode(), book, true, lockWait), log)
+		warnUnsaved(file, c.Cluster.Epoch, saveCluster(file, c.Cluster, c.Encode(), book, lockWait), log)
 	}
 }
 
@@ -123,9 +122,8 @@ func saveTarget(file string) (string, error) {
 }
 
 // saveCluster atomically replaces a file that has an earlier epoch of the same cluster or a translation of next, or
-// creates a missing one. With keepShared, an export or a translation stays readable for older clients.
-func saveCluster(file string, next config.Cluster, text []byte, book *addressbook.Book, keepShared bool,
-	wait time.Duration) error {
+// creates a missing one.
+func saveCluster(file string, next config.Cluster, text []byte, book *addressbook.Book, wait time.Duration) error {
 	file, err := saveTarget(file)
 	if err != nil {
 		return err
@@ -151,15 +149,8 @@ func saveCluster(file string, next config.Cluster, text []byte, book *addressboo
 		if err != nil || LastOriginal(&saved) >= next.Epoch {
 			return err
 		}
-		var exported int
-		if past, exported, err = readSpans(file); err != nil {
+		if past, err = readSpans(file); err != nil {
 			return err
-		}
-		if rules := sharedRules(&saved, exported); keepShared && rules > 0 {
-			if text, err = encodeShared(file, next, rules); err != nil || saved.Epoch == next.Epoch {
-				return err
-			}
-			text = appendExportMark(text, exported)
 		}
 		if saved.Epoch < next.Epoch {
 			past = past.with(&saved, &next)

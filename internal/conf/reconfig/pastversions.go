@@ -29,25 +29,20 @@ func ReadPastVersions(file string, cluster [32]byte) PastVersions {
 	if saved, err := config.LoadCluster(file); err != nil || saved.ID != cluster {
 		return nil
 	}
-	past, _, _ := readSpans(file) // the follower reports a version that it needs and lacks
+	past, _ := readSpans(file) // the follower reports a version that it needs and lacks
 	return past
 }
 
-// readSpans also returns the protocol version in the mark of an export, or 0.
-func readSpans(file string) (past PastVersions, exported int, err error) {
+// readSpans ignores a span with a negative version, with which 1.8.0 marked an export.
+func readSpans(file string) (past PastVersions, err error) {
 	text, err := fsutil.Read(file)
 	for line := range strings.Lines(string(textfile.Text(text))) {
 		var s versionSpan
-		if _, err := fmt.Sscanf(line, spanFormat, &s.first, &s.last, &s.version); err != nil {
-			continue
-		}
-		if s.version < 0 {
-			exported = -s.version
-		} else {
+		if _, err := fmt.Sscanf(line, spanFormat, &s.first, &s.last, &s.version); err == nil && s.version >= 0 {
 			past = append(past, s)
 		}
 	}
-	return past, exported, err
+	return past, err
 }
 
 // At returns the version of an epoch before that of start. If no version is on record and start has version 0, the

@@ -124,8 +124,8 @@ func TestRebaseRefusals(t *testing.T) {
 	earlier := base
 	earlier.Rules = 7
 	resetsKey := changeFile(t, running, func(r []config.Replica) { r[1] = base.Replicas[1] })
-	for _, text := range [][]byte{resetsKey.Encode(), changeFile(t, earlier, nil).Encode(), good.Translate(7).Encode(),
-		rotated(t, earlier, 1).Encode(), reconfig.TranslateCluster(running, 7).Encode()} {
+	for _, text := range [][]byte{resetsKey.Encode(), changeFile(t, earlier, nil).Encode(),
+		rotated(t, earlier, 1).Encode()} {
 		for _, word := range []string{`"series"`, `"original"`, `"version": 4`, "rotated_from"} {
 			if bytes.Contains(text, []byte(word)) {
 				t.Errorf("%s in\n%s", word, text)

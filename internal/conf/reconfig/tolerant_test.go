@@ -43,35 +43,6 @@ func TestLaterSettingsAreToleratedAndSaved(t *testing.T) {
 	}
 }
 
-// An export stays loadable and current, from before the rules are raised until they are those of a later version.
-func TestExportStaysLoadable(t *testing.T) {
-	c := inEpoch(t, 1)
-	c.Rules = 6
-	file := clusterFile(t, reconfig.Export(c, 7))
-	if past := reconfig.ReadPastVersions(file, c.ID); past != nil {
-		t.Errorf("the mark counts as past versions %v", past)
-	}
-	for _, rules := range []int{6, 7, config.NewestRules, config.NewestRules + 1} {
-		c.Epoch, c.Rules = c.Epoch+1, rules
-		c.Replicas[0].PublicKey, c.Replicas[1].PublicKey = c.Replicas[1].PublicKey, c.Replicas[0].PublicKey
-		text := string(c.Encode())
-		if rules > config.NewestRules {
-			c.Limits.SessionWindow *= 2
-			text = ofLaterVersion(c)
-		}
-		next, err := reconfig.ParseTolerant(file, []byte(text))
-		if err != nil {
-			t.Fatal(err)
-		}
-		next.KeepCurrent(file, nil, slog.Default())
-		saved, err := config.LoadCluster(file)
-		if err != nil || saved.Epoch != c.Epoch || saved.Rules != min(rules, 7) ||
-			!saved.Replicas[0].PublicKey.Equal(c.Replicas[0].PublicKey) || rules <= 7 && saved.Digest() != c.Digest() {
-			t.Fatalf("rules %d were saved as epoch %d with rules %d: %v", rules, saved.Epoch, saved.Rules, err)
-		}
-	}
-}
-
 func FuzzParseTolerant(f *testing.F) {
 	f.Add(ofLaterVersion(inEpoch(f, 2)))
 	f.Fuzz(func(t *testing.T, text string) {

@@ -108,9 +108,6 @@ type Config struct {
 	// Operator serves a connection whose TLS handshake chose clientwire.OperatorALPN, until it ends. The gateway closes it
 	// in Close, and when there are too many. nil: the handshake refuses that protocol.
 	Operator func(net.Conn)
-	// Connected is called for each client connection that has proved its key, before Welcome or Reject, with the protocol
-	// names that it offered in TLS. The gateway calls end when the connection has ended. It may be nil.
-	Connected func(key [32]byte, offered []string) (end func())
 
 	Log *slog.Logger // nil: none
 }
@@ -142,9 +139,6 @@ func (c *Config) fill() error {
 	c.QueueBytes = max(c.QueueBytes, 2*clientwire.MaxResultFrame)
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
-	}
-	if c.Connected == nil {
-		c.Connected = func([32]byte, []string) func() { return func() {} }
 	}
 	if c.Verify == nil {
 		cluster, keys := c.Cluster, new(edtable.Cache)
@@ -214,7 +208,6 @@ func Start(ln net.Listener, cfg Config, backend Backend) (*Gateway, error) {
 	g.tls.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		if m, ok := hello.Conn.(*meter); ok {
 			m.h.Spoke.Store(true)
-			m.offered = hello.SupportedProtos
 		}
 		return nil, nil // no other configuration
 	}
@@ -346,7 +339,6 @@ func (g *Gateway) serve(raw net.Conn) {
 		g.asked.serve(raw, s.conn, g.placesFor(s.conn))
 		return
 	}
-	defer s.disconnected()
 	defer g.clients.remove(s)
 	s.run()
 }

@@ -18,7 +18,6 @@ type meter struct {
 	left      int           // -1: as many as it likes
 	compute   chan struct{} // as many tokens as may compute
 	computing bool
-	offered   []string // protocol names in the ClientHello
 
 	pacer    *quota.Pacer // nil if writes are not limited
 	party    quota.Party

@@ -56,29 +56,25 @@ func TestOnlyPacedKeysAreCharged(t *testing.T) {
 // A session that waits for the pacer ends with its connection, and a handshake at its deadline.
 func TestWaitingConnectionsEnd(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
-		var busy, open atomic.Int64
+		var busy atomic.Int64
 		c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
 			cfg.Paced, cfg.Known = func(wire.ClientID) bool { return true }, new(quota.Known)
 			cfg.Listed = cfg.Paced
 			cfg.Pacer = quota.NewPacer(10e6, func(int) time.Duration { return time.Duration(busy.Load()) })
-			cfg.Connected = func([32]byte, []string) func() {
-				open.Add(1)
-				return func() { open.Add(-1) }
-			}
 		})
 		conn, err := offer(t, c.Replicas[0], "peer", clientwire.ALPN)
 		busy.Store(int64(time.Hour))
 		if err == nil {
 			_, err = conn.Write(clientwire.AppendHello(nil, clientwire.Hello{Version: clientwire.Version, Cluster: c.ID}))
 		}
-		if vtime.Elapse(time.Second); err != nil || open.Load() != 1 {
-			t.Fatalf("%d sessions; error: %v", open.Load(), err)
+		if vtime.Elapse(time.Second); err != nil || c.Replicas[0].Stats().Connections != 1 {
+			t.Fatalf("%d sessions; error: %v", c.Replicas[0].Stats().Connections, err)
 		}
 		conn.Close()
 		_, err = offer(t, c.Replicas[0], "peer", clientwire.ALPN)
 		vtime.Elapse(time.Second)
-		if handshakes := c.Replicas[0].Stats().HalfOpen; err == nil || open.Load() != 0 || handshakes != 0 {
-			t.Errorf("%d sessions and %d handshakes remain; error: %v", open.Load(), handshakes, err)
+		if s := c.Replicas[0].Stats(); err == nil || s.Connections != 0 || s.HalfOpen != 0 {
+			t.Errorf("%d sessions and %d handshakes remain; error: %v", s.Connections, s.HalfOpen, err)
 		}
 	})
 }

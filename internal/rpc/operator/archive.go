@@ -8,19 +8,19 @@ type Archive interface {
 	FindArchived(change [32]byte) *reconfig.Archived
 }
 
-// showNext answers with the first change after an epoch, translated if it needs a later version than rules. It looks in
-// memory first, so that it cannot miss a change that is being archived.
-func (c *conversation) showNext(after uint32, rules int, a *answer) error {
+// showNext answers with the first change after an epoch. It looks in memory first, so that it cannot miss a change that
+// is being archived.
+func (c *conversation) showNext(after uint32, a *answer) error {
 	recent := c.member.Chain(after)
 	if archive, ok := c.member.(Archive); ok {
 		if old := archive.ArchivedAfter(after); old != nil {
-			return c.showArchivedTranslated(old, rules, a)
+			return c.showArchived(old, a)
 		}
 	}
 	if len(recent) == 0 {
 		return nil
 	}
-	return c.showTranslated(recent[0], rules, a)
+	return c.show(recent[0], a)
 }
 
 // showFound answers with the change that has a digest.

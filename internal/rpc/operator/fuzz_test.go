@@ -122,7 +122,7 @@ func FuzzQuestions(f *testing.F) {
 	challenge := framed(body(f, question{Ask: askChallenge}))
 	f.Fuzz(func(t *testing.T, text, rest []byte) {
 		synctest.Test(t, func(t *testing.T) { // the server's timeouts end the conversation
-			s := NewServer(c.cluster, new(Programs))
+			s := NewServer(c.cluster)
 			here, there := net.Pipe()
 			defer here.Close()
 			go func() { _ = s.Serve(there, c, quota.Party{}, nil) }()

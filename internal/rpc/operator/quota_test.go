@@ -29,7 +29,7 @@ type pipes struct {
 // inVirtualTime runs a test with a new server.
 func inVirtualTime(t *testing.T, m *member, test func(*testing.T, *pipes)) {
 	synctest.Test(t, func(t *testing.T) {
-		server := operator.NewServer(config.Cluster{}, new(operator.Programs))
+		server := operator.NewServer(config.Cluster{})
 		p := &pipes{t: t, server: server, member: m, gone: make(chan struct{})}
 		t.Cleanup(func() {
 			close(p.gone)

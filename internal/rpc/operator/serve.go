@@ -3,6 +3,7 @@ package operator
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/quota"
 	"github.com/primebft/prime/internal/sys/textfile"
 )
@@ -32,6 +34,7 @@ const (
 	maxSignatures  = 128
 	// listedKeyCost is charged for each client and reader in the configuration, for questions that may hash it.
 	listedKeyCost = 256
+	encodeCost    = 4 // for each byte of a configuration
 )
 
 // cost is what a question of size bytes is charged before it is read.
@@ -45,14 +48,13 @@ type Server struct {
 	large      largeSlots
 	configCost int
 	cluster    config.Cluster
-	programs   *Programs
 
 	descriptions descriptions
 }
 
-// NewServer returns the server of a replica in one epoch. The servers of all its epochs share programs.
-func NewServer(cluster config.Cluster, programs *Programs) *Server {
-	return &Server{work: quota.New(workRate, workBurst), cluster: cluster, programs: programs,
+// NewServer returns the server of a replica in one epoch.
+func NewServer(cluster config.Cluster) *Server {
+	return &Server{work: quota.New(workRate, workBurst), cluster: cluster,
 		configCost: listedKeyCost * (len(cluster.Clients) + len(cluster.Readers))}
 }
 
@@ -72,14 +74,12 @@ type conversation struct {
 	// challenge is what a replica has to sign that wants to be renewed; nil: none was asked for.
 	challenge *[32]byte
 	reader    func(*bufio.Reader) // takes the connection over after this answer; nil: nobody does
-	// askedToRead shows that the peer is a follower, even if it was not admitted.
-	askedToRead bool
-	offered     reconfig.Challenge // for the acceptance of a forced reconfiguration
+	offered   reconfig.Challenge  // for the acceptance of a forced reconfiguration
 }
 
 // Serve is Server.Serve for a connection that shares its limits with no other.
 func Serve(conn net.Conn, m Member) error {
-	return NewServer(config.Cluster{}, new(Programs)).Serve(conn, m, quota.Party{}, nil)
+	return NewServer(config.Cluster{}).Serve(conn, m, quota.Party{}, nil)
 }
 
 // Serve answers the questions on a connection, whose TLS handshake is done, until the other side ends it or breaks a
@@ -96,9 +96,7 @@ func (s *Server) Serve(conn net.Conn, m Member, party quota.Party, gone <-chan s
 			err = <-c.next
 		}
 		if c.reader != nil {
-			end := s.currentConnected(c.key())
 			c.reader(c.in)
-			end()
 			return nil
 		}
 	}
@@ -231,13 +229,12 @@ func (c *conversation) answerTo(ctx context.Context, q *question) (a *answer, er
 		if q.Current && c.server.cluster.Epoch != 0 { // the function Serve has no configuration
 			return a, c.showCurrent(q.After, a)
 		}
-		err = c.showNext(q.After, c.supportedRules(q), a)
+		err = c.showNext(q.After, a)
 	case askConfiguration:
 		err = c.showConfiguration(q.After, a)
 	case askRosters, askStoredRosters:
 		err = c.showRosters(q, a)
 	case askRead:
-		c.askedToRead = true
 		err = c.admit(q, a)
 	case askCheckpoint:
 		err = c.requestCheckpoint(a)
@@ -283,4 +280,12 @@ func vote(text []byte, m Member) (reconfig.Vote, error) {
 		return reconfig.Vote{}, err
 	}
 	return m.Vote(d)
+}
+
+// key returns the key that the peer has proved, or zero on a connection without TLS.
+func (c *conversation) key() (key [32]byte) {
+	if conn, ok := c.conn.(interface{ ConnectionState() tls.ConnectionState }); ok {
+		key, _ = clientwire.PeerKey(conn.ConnectionState()) // the handshake has checked it
+	}
+	return key
 }

@@ -90,7 +90,7 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 		t.node.Admission().Inherit(previous.node.Admission())
 	}
 	r.changes.Archive(cfg.Cluster.Epoch)
-	t.ports = newPorts(cfg, &r.programs, o.uplink)
+	t.ports = newPorts(cfg, o.uplink)
 	t.readers = reader.NewServer(cfg.Cluster, t.node,
 		reader.ServerOptions{Network: cfg.Node.Network, Pins: &r.pins, Uplink: o.uplink})
 	return t, nil
@@ -153,7 +153,7 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 		RefuseOversized: t.node.RefuseOversized, Since: t.since, KeyRuns: t.node.KeyRuns(), Keeps: t.node.Keeps,
 		Conns: conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake, RoundTrip: t.node.RoundTrip,
 		Pacer: t.ports.pacer, Paced: t.ports.paced, Known: &r.known,
-		Log: r.opening.Log, Operator: member{t, r}.serveClientPort, Connected: t.ports.operators.ClientConnected,
+		Log: r.opening.Log, Operator: member{t, r}.serveClientPort,
 	}
 }
 

@@ -32,9 +32,9 @@ const (
 )
 
 // newPorts returns the ports of an epoch. uplink may be nil.
-func newPorts(cfg config.Config, programs *operator.Programs, uplink reader.Uplink) ports {
+func newPorts(cfg config.Config, uplink reader.Uplink) ports {
 	cluster := cfg.Cluster
-	p := ports{operators: operator.NewServer(cluster, programs), listed: map[[32]byte]role{}, digest: cluster.Digest(),
+	p := ports{operators: operator.NewServer(cluster), listed: map[[32]byte]role{}, digest: cluster.Digest(),
 		open: cluster.AnyClient || cluster.AnyReader}
 	for _, r := range cluster.Replicas {
 		p.listed[[32]byte(r.PublicKey)] = peerKey

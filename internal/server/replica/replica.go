@@ -21,7 +21,6 @@ import (
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/control"
-	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/events"
 	"github.com/primebft/prime/internal/server/memberloop"
@@ -56,7 +55,6 @@ type Replica struct {
 	events   *events.Feed
 	control  atomic.Pointer[control.Server] // nil if the replica serves no control socket
 	renewals renewals
-	programs operator.Programs
 	known    quota.Known
 
 	epoch     atomic.Pointer[epochRuntime] // never nil after Open; during a change, the epoch that has ended
