@@ -38,7 +38,18 @@ func setNetwork(t *testing.T, dir string, id int, settings string) {
 func TestCheckRecommendsHigherRatesOnlyWithPacing(t *testing.T) {
 	t.Parallel()
 	const flag, change = "--uplink-mbit=10", "run prime change limits.origin_rate=284KiB\n"
-	dir := wideAreaDir(t, flag+" --rules=8")
+	dir := wideAreaDir(t, flag)
+	for id := range 5 { // as 1.6.0 created it
+		file := filepath.Join(dir, config.ClusterFile)
+		if id > 0 {
+			file = filepath.Join(dir, fmt.Sprint("r", id), config.ClusterFile)
+			setNetwork(t, dir, id, "")
+		}
+		c, err := config.LoadCluster(file)
+		if c.Limits.OriginRate = 162 << 10; err != nil || os.WriteFile(file, c.Encode(), 0o644) != nil {
+			t.Fatal("cannot edit", file, err)
+		}
+	}
 	wantCheck(t, dir, "", "repeat this check with --uplink-mbit", change)
 	wantCheck(t, dir, flag, "116.6 KiB/s, or 327 updates/s of 300 bytes (estimate)", "bound holds")
 	for id := 1; id <= 4; id++ {
@@ -83,14 +94,6 @@ func TestJoinWarnsOfTheRunningRates(t *testing.T) {
 		if r.code != exitDone || !strings.Contains(r.err, want) || want == "" && strings.Contains(r.err, "uplink") {
 			t.Errorf("%s: want %q: %+v", flag, want, r)
 		}
-	}
-}
-
-func TestRulesFlagKeepsTheLimitsOfRelease6(t *testing.T) {
-	t.Parallel()
-	c, err := newestCopy(wideAreaDir(t, "--f=4 --uplink-mbit=10 --rules=8"))
-	if err != nil || c.Limits.OriginRate != 40<<10 || c.Limits.ProposalRate != 17 {
-		t.Errorf("got %+v, %v; want 40 KiB/s and 17 proposals/s", c.Limits, err)
 	}
 }
 

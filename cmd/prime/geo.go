@@ -23,9 +23,6 @@ func (f *clusterFlags) choosePreset(name string) (config.Preset, error) {
 	case f.UplinkMbit == nil:
 		return "", usageError(errors.New("--preset geo: its settings depend on the slowest replica's uplink; " +
 			"add --uplink-mbit, such as 1000 for 1 Gbit/s"))
-	case f.Rules != nil:
-		return "", usageError(errors.New("--preset geo: it needs paced uplinks, which --rules omits; " +
-			"omit --rules, or use --preset wan"))
 	}
 	return config.PresetWAN, nil
 }

@@ -62,7 +62,6 @@ func TestGeoRefusesOtherFlags(t *testing.T) {
 	for line, want := range map[string]string{
 		"init":                                "add --uplink-mbit",
 		"join":                                "add --uplink-mbit",
-		"init --uplink-mbit=100 --rules=8":    "omit --rules",
 		"join --uplink-mbit=100 --limits=lan": "omit --limits",
 	} {
 		r := command(append(strings.Fields(line), "--preset=geo", "--dir", filepath.Join(t.TempDir(), "c"))...)

@@ -13,15 +13,6 @@ import (
 	"github.com/primebft/prime/internal/proto/widearea"
 )
 
-// warnUnpaced explains why --uplink-mbit does not write network.uplink_bits together with --rules: every protocol
-// version is also that of a release that rejects the key.
-func (f clusterFlags) warnUnpaced(w io.Writer) {
-	if u, _ := f.uplink(); u != 0 && f.Rules != nil {
-		fmt.Fprintf(w, "warning: with --rules, node.toml does not pace the uplink, so that older releases can read it; "+
-			"at replicas of 1.7.0 or later, set uplink_bits = %d under [network]\n", u.PacedBits())
-	}
-}
-
 // checkRunningRates refuses an uplink that is too slow for the rate limits of the running cluster.
 func (c *joinCmd) checkRunningRates() error {
 	u, err := c.uplink()

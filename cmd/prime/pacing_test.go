@@ -14,7 +14,7 @@ func TestUplinkFlagWritesTheSetting(t *testing.T) {
 	t.Parallel()
 	for flags, want := range map[string]string{
 		"--uplink-mbit=10 --preset=wan": "uplink_bits = 9500000\n", "--uplink-mbit=1000": "uplink_bits = 950000000\n",
-		"--uplink-mbit=1000 --rules=7": "", "--uplink-mbit=1000 --rules=8": "", "--preset=wan": "",
+		"--preset=wan": "",
 	} {
 		dir := filepath.Join(t.TempDir(), "c")
 		r1 := filepath.Join(dir, "r1")
@@ -24,8 +24,7 @@ func TestUplinkFlagWritesTheSetting(t *testing.T) {
 			r := command(append(args, strings.Fields(flags)...)...)
 			text, err := os.ReadFile(filepath.Join(r1, config.NodeFile))
 			if err != nil || r.code != 0 || !strings.Contains(string(text), want) ||
-				want == "" && strings.Contains(string(text), "uplink_bits =") ||
-				strings.Contains(r.err, "does not pace") != strings.Contains(flags, "--rules") {
+				want == "" && strings.Contains(string(text), "uplink_bits =") {
 				t.Fatalf("%s %s: want %q; %v, exit %d: %s\n%s", args[0], flags, want, err, r.code, r.err, text)
 			}
 			for _, name := range []string{config.NodeFile, config.ClusterFile, "operators.toml"} {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -36,9 +35,7 @@ func (f clusterFlags) fitLimits(c *config.Cluster) error {
 		return err
 	}
 	created := *c
-	if created.Rules = cmp.Or(c.Rules, config.NewestRules); created.Rates() == (config.Rates{}) {
-		return usageError(fmt.Errorf("--uplink-mbit: rules %d has no rate limits; omit it or --rules", c.Rules))
-	}
+	created.Rules = config.NewestRules
 	if u < capacity.SlowestLAN && !capacity.WideArea(created) {
 		return usageError(fmt.Errorf("--uplink-mbit: links below %d Mbit/s need longer timers; use --preset geo",
 			capacity.SlowestLAN.Mbits()))
@@ -46,8 +43,6 @@ func (f clusterFlags) fitLimits(c *config.Cluster) error {
 	switch {
 	case f.geo:
 		c.Limits = capacity.FitGeo(created, u)
-	case f.Rules != nil: // see warnUnpaced
-		c.Limits = capacity.FitCompatible(created, u)
 	default:
 		c.Limits = capacity.Fit(created, u)
 	}

@@ -68,7 +68,7 @@ func TestCheckGivesTheRatesOfInit(t *testing.T) {
 func TestInvalidUplink(t *testing.T) {
 	t.Parallel()
 	for _, line := range []string{"init --uplink-mbit=0", "init --uplink-mbit=1000000000", "config check --uplink-mbit=8",
-		"init --uplink-mbit=99", "init --uplink-mbit=100 --rules=6", "join --uplink-mbit=100 --running=cluster.toml"} {
+		"init --uplink-mbit=99", "join --uplink-mbit=100 --running=cluster.toml"} {
 		r := command(append(strings.Fields(line), "--dir", filepath.Join(t.TempDir(), "c"))...)
 		if r.code != 2 || !strings.Contains(r.err, "--uplink-mbit: ") {
 			t.Errorf("%s: exit %d: %s", line, r.code, r.err)

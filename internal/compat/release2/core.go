@@ -190,6 +190,3 @@ func (c *Core) Status() core.Status {
 		CatchUp: catchup.Counters(s.CatchUp), Collected: s.Collected, HistoryBytes: s.HistoryBytes,
 		OrdinalSlots: s.OrdinalSlots, Heard: s.Heard})
 }
-
-// LoggedResumed is what release 2 logs of r: what its core is given.
-func LoggedResumed(r *core.Resumed) *frozen.Resumed { return input(core.Input{Resumed: r}).Resumed }

@@ -2,7 +2,6 @@ package reconfig
 
 import (
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/proto/feature"
 )
 
 // translatedName is the cluster's name in a translation. The mark must be a setting, because clients drop comments when
@@ -11,17 +10,6 @@ const translatedName = "translated-for-an-older-client"
 
 // newestTranslation is the protocol version of the last release whose clients refuse later versions.
 const newestTranslation = 7
-
-// SupportedLimits returns the limits without those that the given protocol version lacks.
-func SupportedLimits(limits config.Limits, rules int) config.Limits {
-	if !feature.Rates.In(rules) {
-		limits.OriginRate, limits.UpdateRate, limits.ProposalRate, limits.CheckpointInterval = 0, 0, 0, 0
-	}
-	if !feature.Offers.In(rules) {
-		limits.NamedBytes = 0
-	}
-	return limits
-}
 
 // IsTranslation reports whether a client has saved a translation, as 1.8.0 sent it. Its replicas and client settings are correct, but
 // its digest is not the cluster's. The name alone does not decide, because an operator may have copied it.

@@ -74,7 +74,7 @@ func (i *Image) Parts(most int) []storage.Record {
 	if i.Needs < i.From {
 		begins.Needs = i.Needs
 	}
-	text := begins.text()
+	text := marshal(begins)
 	var parts []storage.Record
 	var last []byte // of parts, which is being filled
 	fill := func(piece []byte) bool {

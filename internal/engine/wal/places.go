@@ -85,7 +85,7 @@ func (w *Writer) Image(i *Image) {
 	i.From = p.next + uint64(w.Cut())
 	i.Needs = i.From
 	i.taken.Refer(func(e *wire.Envelope) (image.Place, bool) {
-		if !large(e) || writtenForRelease1(i.Began.Behaviour) { // which knows no names
+		if !large(e) {
 			return image.Place{}, false
 		}
 		at, ok := p.known[weak.Make(e)]

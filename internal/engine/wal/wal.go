@@ -65,7 +65,7 @@ type Began struct {
 
 // Record is b as the first record of a log.
 func (b Began) Record() storage.Record {
-	return storage.Record{Kind: kindBegan, Data: opening{Began: b}.text()}
+	return storage.Record{Kind: kindBegan, Data: marshal(opening{Began: b})}
 }
 
 // errBad says that a record, whose checksum is right, is not one of ours.
@@ -88,9 +88,6 @@ func Binding(k wire.Kind) bool {
 
 // Writer collects inputs until somebody takes them to commit them. The zero Writer is empty.
 type Writer struct {
-	// Behaviour is that of the log, see Began. Without it inputs are written as release 1 reads them.
-	Behaviour uint32
-
 	ready []storage.Record
 	buf   []byte        // of the record in hand
 	last  clock.Instant // of the last input in it
@@ -110,7 +107,7 @@ func (w *Writer) Input(now clock.Instant, in core.Input, known, own bool) {
 	case in.Resumed != nil:
 		w.cut()
 		b := binary.LittleEndian.AppendUint64(nil, uint64(now))
-		w.ready = append(w.ready, storage.Record{Kind: kindResumed, Data: append(b, w.resumedText(in.Resumed)...)})
+		w.ready = append(w.ready, storage.Record{Kind: kindResumed, Data: append(b, marshal(in.Resumed)...)})
 	case in.Message != nil && own:
 		w.message(now, inputOwn, in.Message)
 	case in.Message != nil && !known:
@@ -367,4 +364,9 @@ func (r *reader) update() (u wire.Update) {
 	copy(u.Sig[:], r.bytes(uint64(len(u.Sig))))
 	u.Payload = bytes.Clone(r.bytes(r.varint()))
 	return u
+}
+
+func marshal(numbers any) []byte {
+	text, _ := json.Marshal(numbers) // cannot fail
+	return text
 }

@@ -15,7 +15,7 @@ type Feature int
 const Newest = 8
 
 // Version 1 is the protocol of release 1 and has none of these features. Its replicas run the frozen core in
-// internal/compat/release1, and their files must stay readable by release 1.
+// internal/compat/release1.
 
 // Features of version 2.
 const (
@@ -35,8 +35,6 @@ const (
 	DeviceKeys Feature = 2
 	// Resets: a cluster that has lost its state can start again in a new epoch (setting reset).
 	Resets Feature = 2
-	// SaltedLogs: the checksums of the write-ahead log have a random salt.
-	SaltedLogs Feature = 2
 	// ImageReferences: an image refers to large requests in the write-ahead log instead of repeating them.
 	ImageReferences Feature = 2
 )
@@ -96,9 +94,6 @@ const (
 	// Rejoining: a restarted ephemeral replica rotates its key, also in a cluster that allows resets
 	// (docs/adr/0084-rejoining.md).
 	Rejoining Feature = 7
-	// PromptTruncation: the log of an application without snapshots is truncated like any other. Earlier releases cannot
-	// open such a log, so under their versions it stays whole up to a quarter of its limit.
-	PromptTruncation Feature = 7
 	// SignedBatches: one signature of a client can cover several updates (docs/adr/0088-signed-batches.md).
 	SignedBatches Feature = 7
 )

@@ -13,14 +13,14 @@ func TestVersions(t *testing.T) {
 	t.Parallel()
 	for since, features := range map[int][]feature.Feature{
 		2: {feature.VersionSetting, feature.UnsignedMessages, feature.FlowControl, feature.OverdueLeaders,
-			feature.StateLossCheck, feature.KeyRotation, feature.DeviceKeys, feature.Resets, feature.SaltedLogs,
+			feature.StateLossCheck, feature.KeyRotation, feature.DeviceKeys, feature.Resets,
 			feature.ImageReferences},
 		3: {feature.SessionAging},
 		4: {feature.Offers, feature.IdleReplicas, feature.Readers, feature.NoReplicaUpdates},
 		5: {feature.EarlyVotes},
 		6: {feature.CheckpointContent, feature.TransfersAtTimeZero, feature.SequencedReports, feature.OneExecutionRule,
 			feature.RequestedCheckpoints, feature.LateVotes},
-		7: {feature.Rates, feature.CheckpointSchedule, feature.PredecessorDigests, feature.PromptTruncation,
+		7: {feature.Rates, feature.CheckpointSchedule, feature.PredecessorDigests,
 			feature.Rejoining, feature.SignedBatches},
 		8: {feature.RebasedChanges, feature.SharedKeys, feature.ProvenMembers, feature.ChargedWork},
 	} {

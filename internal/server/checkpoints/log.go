@@ -6,7 +6,6 @@ import (
 
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/wal"
-	"github.com/primebft/prime/internal/proto/feature"
 )
 
 // leastCeiling is enough for the images of a core with the default limits; see host.Log.Ceiling.
@@ -21,9 +20,6 @@ func (s *Service) LogOptions() *host.Log {
 	l.Usable = func(ordinal uint64) bool { return s.Has(ordinal) && s.history.Covers(ordinal) }
 	// A replay of the whole log rewrites the history, which an earlier release may not have kept; see CheckLog.
 	l.WholeBytes = 1
-	if !feature.PromptTruncation.In(s.o.Config.Cluster.Rules) {
-		l.WholeBytes = l.MaxBytes / 4
-	}
 	return l
 }
 

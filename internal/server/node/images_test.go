@@ -3,16 +3,11 @@ package node
 import (
 	"errors"
 	"fmt"
-	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/engine/wal"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sim/vtime"
-	"github.com/primebft/prime/storage"
-	"github.com/primebft/prime/storage/file"
 )
 
 // TestRestartFromImage: replicas whose application has snapshots shorten their logs, and start again from an image of
@@ -76,47 +71,4 @@ func testRestartFromImage(t *testing.T) {
 			t.Errorf("r%d: %v; its log is %+v", id+1, n.Err(), x)
 		}
 	}
-}
-
-// TestNoSnapshotsNoImages: under released protocol versions, the small log of an application without snapshots stays
-// whole, so that a downgrade remains possible.
-func TestNoSnapshotsNoImages(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	vtime.Test(t, testNoSnapshotsNoImages)
-}
-
-func testNoSnapshotsNoImages(t *testing.T) {
-	c := newCluster(t, 1, 0, func(cl *config.Cluster, n *config.Node) {
-		cl.Rules = 6
-		n.Storage.Mode = config.StorageDurable
-		cl.Limits.OrdinalWindow, cl.Limits.CheckpointOrdinals, cl.Limits.CheckpointBytes = 4, 8, 1<<20
-	})
-	c.openAll()
-	for range 6 {
-		c.runAll(20, 1, 2, 3, 4)
-	}
-	c.nodes[0].CloseNow()
-	start, _, err := wal.Find(c.nodes[0].shared.Rules(), mustOpenLog(t, c.nodes[0]), func(uint64) bool { return true })
-	if err != nil || start.Ordinal != 0 {
-		t.Errorf("an image was written that is of no use: %+v, %v", start.Began, err)
-	}
-	c.reopen(1)
-	c.runAll(10, 1, 2, 3, 4)
-	c.settle(1, 1, 2, 3, 4)
-	if from := c.nodes[0].loop.start.past.Start.Ordinal; from != 0 || strings.Contains(c.logs[0].String(), "level=ERROR") {
-		t.Errorf("it goes on from ordinal %d; it logged %s", from, c.logs[0])
-	}
-}
-
-// mustOpenLog opens the log of a replica that has ended.
-func mustOpenLog(t *testing.T, n *Node) storage.Log {
-	t.Helper()
-	log, err := file.Open(filepath.Join(n.cfg.Dir, LogFolder), file.Options{Owner: n.logOwner()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = log.Close() })
-	return log
 }

@@ -41,7 +41,7 @@ func (n *Node) openLog(o *Options, local host.Local, past host.Past) (*host.Past
 	opened, err := open(dir, file.Options{
 		Owner: n.logOwner(), MaxBytes: local.Log.Ceiling, Disk: o.Disk, Mark: end,
 		SegmentBytes: cmp.Or(o.SegmentBytes, vfs.SegmentBytes(dir, local.Log.SegmentBytes())),
-		Spare:        o.SpareSegment, Salt: newSalt(n.shared.Rules().Number),
+		Spare:        o.SpareSegment, Salt: newSalt(),
 		Prepare: func(work func()) { go work() }, // Close waits for it
 		Note: func(cut file.Cut) {
 			log.Warn("truncated an incomplete write at the end of the write-ahead log; no message that depends on it had "+
@@ -70,11 +70,8 @@ func (n *Node) openLog(o *Options, local host.Local, past host.Past) (*host.Past
 	return &past, nil
 }
 
-// newSalt returns the secret of a new log's checksums. Clusters of release 1 have none, so that they can downgrade.
-func newSalt(rules int) uint32 {
-	if !feature.SaltedLogs.In(rules) {
-		return 0
-	}
+// newSalt returns the secret of a new log's checksums.
+func newSalt() uint32 {
 	var b [4]byte
 	_, _ = rand.Read(b[:]) // never fails
 	return binary.LittleEndian.Uint32(b[:]) | 1
