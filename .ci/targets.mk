@@ -204,7 +204,7 @@ etcd-histories: ## Check histories and watches of prime-etcd under faults (HISTO
 	PRIME_ETCD_HISTORIES=$(HISTORIES) $(ETCDLONG) TestHistories
 
 # This target and etcd-compaction build earlier releases from the repository's history.
-etcd-upgrade: ## Check histories during rolling upgrades of prime-etcd from releases 3 to 7
+etcd-upgrade: ## Check histories during rolling upgrades of prime-etcd from the latest release
 	PRIME_ETCD_UPGRADE=1 $(ETCDLONG) TestUpgradeFromRelease
 
 # From etcd to prime-etcd and back, with so many changes in each.

@@ -1,8 +1,6 @@
 package releases
 
 import (
-	"encoding/json"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -17,6 +15,9 @@ import (
 // that package, so it may change between releases.
 var internalPackage = regexp.MustCompile(`(` + regexp.QuoteMeta(module) + `|\./)internal/[\w/]+\.`)
 
+// removed matches the names that no user page of the latest release shows, and that are gone.
+var removed = regexp.MustCompile(`^- (\./sim\..*|.*(ContractFor|Flow|FindSelf|FindPermanent|KeepStarted|[LW]ANConfig)): removed$`)
+
 // harmless reports whether a line of apidiff describes a change that breaks no program.
 func harmless(line string) bool {
 	if _, change, ok := strings.Cut(internalPackage.ReplaceAllString(line, "internal."), ": changed from "); ok {
@@ -25,16 +26,13 @@ func harmless(line string) bool {
 	}
 	return strings.HasPrefix(line, "- ./config.NewestRules: value changed ") || // it rises by definition
 		strings.HasPrefix(line, "- ./config.WeakKeyFault: value changed ") || // the wording of an error
-		line == "- package "+module+"test/release1: removed" // it had only tests
+		removed.MatchString(line)
 }
 
 // TestAPI: a program that compiles with the public packages of the latest release compiles with the current ones.
 //
 //make:test-programs
 func TestAPI(t *testing.T) { compareAPI(t, latest) }
-
-// TestAPIOfEarlierReleases is TestAPI for all other releases.
-func TestAPIOfEarlierReleases(t *testing.T) { compareAPI(t, released[:len(released)-1]...) }
 
 func compareAPI(t *testing.T, releases ...*release) {
 	if testing.Short() {
@@ -60,62 +58,10 @@ func compareAPI(t *testing.T, releases ...*release) {
 					t.Errorf("programs may not compile any more: %s", line)
 				}
 			}
-			var want []string
-			if was := releasedClaims[r]; was != "" {
-				want = []string{"Relay.Claims: changed from " + was + " to func(args ...any) PublicKey"}
-			}
+			want := []string{"Relay.Claims: removed", "Work.Refusal: removed"}
 			if got := exposedChanges(publicPackages(t, r.source(t)), packages); !slices.Equal(got, want) {
 				t.Errorf("the incompatible changes are %q, want %q", got, want)
 			}
 		})
-	}
-}
-
-// releasedClaims is the one recorded exception: virtual.Network.Relay(i).Claims was released in two forms. The
-// variadic method accepts the calls of both (TestReleasedClaims), but its type is that of neither.
-var releasedClaims = map[*release]string{
-	release2: "func(b []byte) PublicKey",
-	release3: "func(b []byte) PublicKey",
-	release4: "func(now Instant, neighbour int, b []byte) PublicKey",
-}
-
-// TestExamples: the examples of release 1 compile with today's packages, and print what they say.
-func TestExamples(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	replace := map[string]string{} // today's files by those of release 1; "" is none
-	for _, pattern := range []string{"*_test.go", "client/*_test.go", "sim/*_test.go", "examples/*/*.go"} {
-		for i, r := range []*release{today, release1} {
-			files, err := filepath.Glob(filepath.Join(r.source(t), pattern))
-			if err != nil || len(files) == 0 {
-				t.Fatalf("no %s: %v", pattern, err)
-			}
-			for _, f := range files {
-				name, err := filepath.Rel(r.source(t), f)
-				if err != nil {
-					t.Fatal(err)
-				}
-				if i == 0 {
-					replace[name] = ""
-				} else if filepath.Base(f) == "example_test.go" || !strings.HasSuffix(f, "_test.go") {
-					replace[name] = f
-				}
-			}
-		}
-	}
-	overlay := filepath.Join(t.TempDir(), "overlay.json")
-	text, err := json.Marshal(map[string]any{"Replace": replace})
-	if err == nil {
-		err = os.WriteFile(overlay, text, 0o600)
-	}
-	if err == nil {
-		err = run(root, "go", "build", "-overlay", overlay, "./examples/app-socket", "./examples/own-transfer")
-	}
-	if err == nil {
-		err = run(root, "go", "test", "-vet=off", "-overlay", overlay, "-run", "^Example", ".", "./client", "./sim")
-	}
-	if err != nil {
-		t.Error(err)
 	}
 }

@@ -33,20 +33,11 @@ type release struct {
 // Releases, the next one last, and today's sources.
 var (
 	release1 = &release{name: "release 1", rules: 1, commit: "ea8039abfb5a71611a8b64083f647e94c9aa1b80"}
-	release2 = &release{name: "release 2", rules: 2, commit: "9becc7550992fcb0dd0cca132c87e72982e9cfc5"}
 	release3 = &release{name: "release 3", rules: 5, commit: "5dac647c8bfbb275dd752bf8d4d88cd2c2ab2fce"}
-	release4 = &release{name: "release 4", rules: 6, commit: "33281785ef8903ff16f519a9727dd6ec2f376970"}
-	release5 = &release{name: "release 5", rules: 7, commit: "c437ab510f83e8c4d1d5f69c5eb0ab74777a60a9"}
-	release6 = &release{name: "release 6", rules: 8, commit: "c24f30fe2013fffcb0c28a98b68fd62704e2c390"}
 	release7 = &release{name: "release 7", rules: 8, commit: "adb1f0ece0225a986feb9d12f3fbb4e27026091a"}
+	latest   = &release{name: "release 8", rules: 8, commit: "fc56d8674f7850c4d4cae3b55abfce9946735e74"}
 	today    = &release{name: "today", rules: config.NewestRules}
 )
-
-// released lists all releases, the oldest first.
-var released = []*release{release1, release2, release3, release4, release5, release6, release7}
-
-// latest is the newest release. Tests marked for make test-programs build no other one.
-var latest = released[len(released)-1]
 
 const onlyEvery = "only in make upgrades, which sets PRIME_EVERY_UPGRADE"
 
@@ -60,8 +51,6 @@ var programs = map[string]string{
 	"prime":      "./cmd/prime",
 	"app-socket": "./examples/app-socket",
 	"client":     "./test/releases/testdata/client",
-	"load":       "./test/releases/testdata/load",
-	"querier":    "./test/releases/testdata/querier",
 	"replica":    "./test/releases/testdata/replica",
 }
 
@@ -124,7 +113,7 @@ func unpack(commit, archive, dir string) error {
 	if err := os.CopyFS(dir, files); err != nil {
 		return err
 	}
-	for _, program := range []string{"client", "load", "querier", "replica"} {
+	for _, program := range []string{"client", "replica"} {
 		to := filepath.Join(dir, "test", "releases", "testdata", program)
 		if err := os.RemoveAll(to); err != nil {
 			return err

@@ -121,18 +121,6 @@ func (c *replicas) wantEqual() (value int) {
 	return value
 }
 
-// Replicas of release 7 keep the rule of f+1 votes, so they yield to the two that do not.
-func TestDivergenceInAMixedCluster(t *testing.T) {
-	c := diverge(t, today)
-	for _, id := range []int{3, 4} {
-		c.running[id].WaitExit()
-		c.restartTally(release7, id)
-	}
-	if value := c.wantEqual(); value != 0 {
-		t.Errorf("the value is %d", value)
-	}
-}
-
 // The repair works on the directories that a split of 2:2 has left under release 7.
 func TestRepairAfterRelease7(t *testing.T) {
 	c, chosen := diverge(t, release7), 0

@@ -37,17 +37,16 @@ func (c *replicas) startOverlay(r *release) {
 	c.set("direct", "false")
 }
 
-// TestUpgradeFromRelease3WithOverlay: a rolling upgrade under load loses no acknowledged update if the overlay is the
-// only path. Replicas of both versions exchange reports, since every quorum needs both while one replica is down. The
-// nodes stay on release 3 and keep running while the change of the rules switches the format of reports.
-func TestUpgradeFromRelease3WithOverlay(t *testing.T) {
+// TestUpgradeWithOverlay: a rolling upgrade under load loses no acknowledged update if the overlay is the
+// only path. Replicas of both versions exchange reports, since every quorum needs both while one replica is down.
+func TestUpgradeWithOverlay(t *testing.T) {
 	if !every() {
 		t.Skip(onlyEvery)
 	}
-	c := newRelease3Cluster(t)
-	c.startOverlay(release3)
-	c.start(release3, c.all...)
-	client := c.client(release3, 4, 100)
+	c := newCluster(t, latest)
+	c.startOverlay(latest)
+	c.start(latest, c.all...)
+	client := c.client(latest, 4, 100)
 	client.more(50)
 	c.roll(client, c.all...)
 	c.finishUpgrade(client)

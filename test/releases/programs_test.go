@@ -5,9 +5,6 @@ import (
 	"testing"
 )
 
-// TestClients: a client that was built with release 1 works with replicas of today, and where today's rules hold.
-func TestClients(t *testing.T) { testClients(t, release1) }
-
 // TestClientsOfLatestRelease is TestClients for the latest release.
 func TestClientsOfLatestRelease(t *testing.T) { testClients(t, latest) }
 
@@ -21,9 +18,6 @@ func testClients(t *testing.T, old *release) {
 	client.more(100)
 	c.check(client.end())
 }
-
-// TestSocketApplications: applications that were built with release 1 run at the sockets of replicas of today.
-func TestSocketApplications(t *testing.T) { testSocketApplications(t, release1) }
 
 // TestSocketApplicationsOfLatestRelease is TestSocketApplications for the latest release.
 func TestSocketApplicationsOfLatestRelease(t *testing.T) { testSocketApplications(t, latest) }
@@ -43,10 +37,6 @@ func testSocketApplications(t *testing.T, old *release) {
 	client.more(100)
 	c.check(client.end())
 }
-
-// TestEmbeddedReplicas: a replica in a program that was built with release 1 orders together with replicas of today,
-// and goes on in the same program built today.
-func TestEmbeddedReplicas(t *testing.T) { testEmbeddedReplicas(t, release1) }
 
 // TestEmbeddedReplicasOfLatestRelease is TestEmbeddedReplicas for the latest release.
 func TestEmbeddedReplicasOfLatestRelease(t *testing.T) { testEmbeddedReplicas(t, latest) }

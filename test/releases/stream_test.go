@@ -4,14 +4,18 @@ import (
 	"bytes"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/proctest"
 )
 
@@ -34,7 +38,11 @@ type submitter struct {
 func (c *replicas) client(r *release, atOnce, bytes int) *submitter {
 	c.t.Helper()
 	today.need(c.t) // before there is load
-	file := c.export(c.dir, r)
+	file := filepath.Join(c.t.TempDir(), config.ClusterFile)
+	text, err := os.ReadFile(filepath.Join(c.dir, config.ClusterFile))
+	if err = errors.Join(err, os.WriteFile(file, text, 0o600)); err != nil {
+		c.t.Fatal(err)
+	}
 	return &submitter{spawn(c.t, r.program(c.t, "client"), file, fmt.Sprint(atOnce), fmt.Sprint(bytes)), c.t}
 }
 
@@ -43,16 +51,6 @@ func (p *submitter) more(count int) {
 	p.t.Helper()
 	count += len(p.Lines())
 	p.WaitLines(fmt.Sprint(count, " acknowledged updates"), func(lines []string) bool { return len(lines) >= count })
-}
-
-// submitters are clients that run at the same time.
-type submitters []*submitter
-
-// more waits until each client has had so many more updates acknowledged.
-func (all submitters) more(count int) {
-	for _, p := range all {
-		p.more(count)
-	}
 }
 
 // end lets a client end, and returns what was acknowledged.

@@ -31,7 +31,7 @@ func awayFor(t *testing.T, senders *release) *replicas {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, release7, "--readers", "any")
+	c := newCluster(t, latest, "--readers", "any")
 	c.application("socket")
 	for name, value := range map[string]string{"ordinal_window": "16", "history": "16", "checkpoint_ordinals": "128",
 		"deliver_bytes": `"4MiB"`, "watch_bytes": `"1MiB"`} {
@@ -50,9 +50,9 @@ func awayFor(t *testing.T, senders *release) *replicas {
 	return c
 }
 
-func TestTransferToRelease7(t *testing.T) {
+func TestTransferToLatestRelease(t *testing.T) {
 	c := awayFor(t, today)
-	c.startTally(release7, 4, 0)
+	c.startTally(latest, 4, 0)
 	c.running[4].WaitOutput("a transfer", func(log string) bool { return strings.Contains(log, "checkpoint fetched") })
 	c.ready(4)
 	wait.Until(t, "r4 to catch up", func() bool { return c.state(4) == "running" && c.status(4).Ordinal >= 300 })
@@ -60,8 +60,8 @@ func TestTransferToRelease7(t *testing.T) {
 }
 
 // The application at the socket restores for so long that its backlog overflows. It then executes the spool.
-func TestSlowRestoreFromRelease7(t *testing.T) {
-	c := awayFor(t, release7)
+func TestSlowRestoreFromLatestRelease(t *testing.T) {
+	c := awayFor(t, latest)
 	a := &slowTally{gate: make(chan struct{})}
 	c.running[4] = spawn(t, today.program(t, "prime"), "run", "--dir", c.folder(4))
 	go func() { _ = remote.Serve(t.Context(), filepath.Join(c.folder(4), "app.sock"), a, remote.Options{}) }()

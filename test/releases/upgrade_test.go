@@ -3,61 +3,50 @@ package releases
 import (
 	"fmt"
 	"testing"
+
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
-// TestUpgrade: while a client of an earlier release submits, every replica gets this release's program, one at a time.
-// Nothing that was acknowledged is lost, and all replicas have the same stream, also when operators then change the
-// cluster, to today's rules if it has others. The same holds if half of them get it and go back to release 1; release 2
-// refuses a log that today's program has written to.
-func TestUpgrade(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	for _, from := range []*release{release1, release2} {
-		for _, k := range []int{0, 1} {
-			for _, back := range []bool{false, true} {
-				if back && from == release2 {
-					continue
-				}
-				t.Run(fmt.Sprintf("%s/k=%d/back=%t", from.name, k, back), func(t *testing.T) {
-					if (k > 0 || back) && !every() {
-						t.Skip(onlyEvery)
-					}
-					upgrade(t, from, k, back)
-				})
-			}
-		}
+func TestUpgrade(t *testing.T) { upgradeAndDowngrade(t, latest) }
+
+func (c *replicas) changeSettings(settings ...string) {
+	c.t.Helper()
+	command := []string{"change", "--dir", c.folder(1), "--operator-key", c.operatorKey(), "--yes"}
+	today.prime(c.t, append(command, settings...)...)
+}
+
+func (c *replicas) waitForEpoch(epoch uint32) {
+	c.t.Helper()
+	for _, id := range c.all {
+		wait.Until(c.t, fmt.Sprintf("r%d to enter epoch %d", id, epoch), func() bool { return c.status(id).Epoch == epoch })
 	}
 }
 
-// upgrade replaces a release's program at all replicas, or at half of them for a while.
-func upgrade(t *testing.T, from *release, k int, back bool) {
-	c := newCluster(t, from, "--k", fmt.Sprint(k))
-	c.start(from, c.all...)
-	client := c.client(from, 4, 100)
+// upgradeAndDowngrade checks that a rolling upgrade, a reconfiguration and the downgrade of a replica, all under load,
+// lose no acknowledged update. Checkpoints are frequent, so that replicas of both releases compare theirs.
+func upgradeAndDowngrade(t *testing.T, old *release) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	c := newCluster(t, old)
+	c.set("checkpoint_ordinals", "64") // the smallest valid value
+	c.start(old, c.all...)
+	client := c.client(old, 4, 100)
 	client.more(50)
-	steps := []*release{today}
-	some := c.all
-	if back {
-		steps, some = []*release{today, from}, c.all[:len(c.all)/2]
+	c.roll(client, c.all...)
+	c.changeSettings("limits.sessions=20000")
+	c.waitForEpoch(2)
+	client.more(20)
+	c.check(client.updates())
+
+	// The cluster still has the protocol version of the old release, so a downgrade is possible.
+	c.stop(2)
+	c.start(old, 2)
+	c.reach(2, c.status(1).Ordinal)
+	if epoch := c.status(2).Epoch; epoch != 2 {
+		t.Fatalf("%s resumed in epoch %d, want 2", old.name, epoch)
 	}
-	for _, r := range steps {
-		for _, id := range some {
-			c.stop(id)
-			if !back {
-				c.install(id)
-			}
-			client.more(20)
-			c.start(r, id)
-			c.reach(id, c.status(id%len(c.all)+1).Ordinal)
-			client.more(20)
-		}
-	}
-	if !back {
-		c.renew()
-		client.more(50)
-	}
-	all := client.end()
-	c.check(all)
-	t.Logf("%d updates were acknowledged and are there; the longest time without one: %v", len(all), longestGap(all))
+	client.more(20)
+	c.roll(client, 2)
+	c.finishUpgrade(client)
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/app/remote"
-	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // words is the application of many stored clusters, and counts how often each update was executed. It keeps nothing
@@ -41,42 +40,6 @@ func attach(t *testing.T, folder string, pad int) *words {
 	w.detach = func() { cancel(); <-ended }
 	t.Cleanup(w.detach)
 	return w
-}
-
-// readableWords also answers the query "?WORD" with the word's count.
-type readableWords struct{ *words }
-
-// Deliver implements app.Application. A client may submit a query as an update.
-func (w readableWords) Deliver(batch []app.Record) [][]byte {
-	return app.Func(func(r app.Record) []byte {
-		if count, ok := w.Query(r.Payload); ok {
-			return count
-		}
-		return w.words.Deliver([]app.Record{r})[0]
-	}).Deliver(batch)
-}
-
-// Query implements app.Querier.
-func (w readableWords) Query(payload []byte) ([]byte, bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	word, ok := strings.CutPrefix(string(payload), "?")
-	return fmt.Append(nil, w.count[word]), ok
-}
-
-// serveReadableWords gives every replica an application, which restarts without state whenever the replica stops.
-func (c *replicas) serveReadableWords() {
-	c.application("socket")
-	var running sync.WaitGroup
-	c.t.Cleanup(running.Wait)
-	for _, id := range c.all {
-		running.Go(func() {
-			_ = wait.Poll(c.t.Context(), func() error { // until the test ends
-				w := readableWords{&words{count: map[string]int{}}}
-				return remote.Serve(c.t.Context(), filepath.Join(c.folder(id), "app.sock"), w, remote.Options{})
-			})
-		})
-	}
 }
 
 // Deliver implements app.Application.

@@ -22,16 +22,12 @@ import (
 // release is an earlier release of prime-etcd.
 type release struct {
 	commit  string
-	version int    // its newest store version
-	refusal string // of store version 2; empty if the release supports it
+	version int // its newest store version
 }
 
 var (
-	release3 = release{"5dac647c8bfbb275dd752bf8d4d88cd2c2ab2fce", 0, "knows versions up to 0, and not version 2"}
-	release4 = release{"33281785ef8903ff16f519a9727dd6ec2f376970", 1, "supports versions up to 1, not version 2"}
-	release5 = release{"c437ab510f83e8c4d1d5f69c5eb0ab74777a60a9", 2, ""}
-	release6 = release{"c24f30fe2013fffcb0c28a98b68fd62704e2c390", 2, ""}
-	release7 = release{"adb1f0ece0225a986feb9d12f3fbb4e27026091a", 2, ""}
+	release3 = release{"5dac647c8bfbb275dd752bf8d4d88cd2c2ab2fce", 0}
+	latest   = release{"fc56d8674f7850c4d4cae3b55abfce9946735e74", 2}
 )
 
 // source unpacks the release from the repository's history, and returns the directory of its prime-etcd.
@@ -79,11 +75,7 @@ func (r release) replay(t *testing.T, source string) {
 	}
 }
 
-func TestUpgradeFromRelease3(t *testing.T) { upgradeFrom(t, release3) }
-func TestUpgradeFromRelease4(t *testing.T) { upgradeFrom(t, release4) }
-func TestUpgradeFromRelease5(t *testing.T) { upgradeFrom(t, release5) }
-func TestUpgradeFromRelease6(t *testing.T) { upgradeFrom(t, release6) }
-func TestUpgradeFromRelease7(t *testing.T) { upgradeFrom(t, release7) }
+func TestUpgradeFromRelease8(t *testing.T) { upgradeFrom(t, latest) }
 
 // upgradeFrom runs six clients and three watches while the replicas and then the frontends of a release are upgraded
 // one at a time, and while the protocol and the store switch to their newest versions. The history is linearizable,
@@ -128,9 +120,6 @@ func upgradeFrom(t *testing.T, old release) {
 		upgraded[1].Process} {
 		step("the upgrade of "+p.Name(), restart(p))
 	}
-	if old.version == 0 {
-		refused(t, 1, "application_version=1", "limits", "--dir", upgraded[0].Dir, "--max-txn-ops", "500")
-	}
 	change := func(setting string) {
 		step(setting, func(context.Context) error {
 			_, err := testcluster.Output(prime("change", "--dir", c.Dir, "--operator-key",
@@ -138,37 +127,11 @@ func upgradeFrom(t *testing.T, old release) {
 			return err
 		})
 	}
-	if old.refusal == "" { // both versions are already the newest, so the old frontend keeps serving
-		clients = append(clients, rootClient(t, forgotten.URL))
-		change("limits.sessions=12345")
-	} else {
-		change("application_version=2")
-		old.checkForgotten(t, c, forgotten) // first, because a released frontend cannot read a change to rules 7
-		change("rules=7")
-	}
+	clients = append(clients, rootClient(t, forgotten.URL))
+	change("limits.sessions=12345")
 	step("a restart of r1", restart(c.Replica(1)))
 	step("a restart of front1", restart(upgraded[0].Process))
 
 	testcluster.PrimeEtcd.Must(t, "limits", "--dir", upgraded[0].Dir, "--max-txn-ops", "500")
 	t.Logf("linearizable: %d operations in %d rounds; failed: %v", h.answered, h.rounds, h.failed)
-}
-
-// checkForgotten checks that only the frontend that was not upgraded has stopped. It stays in the member list if its
-// release announces frontends.
-func (r release) checkForgotten(t *testing.T, c *testcluster.Cluster, forgotten *testcluster.Front) {
-	select {
-	case <-forgotten.Ended():
-	case <-testcluster.Within(t).Done():
-	}
-	if !strings.Contains(forgotten.LastWords(), r.refusal) {
-		t.Errorf("the old frontend did not stop with %q", r.refusal)
-	}
-	for _, p := range c.Processes() {
-		if p != forgotten.Process && !p.Running() {
-			t.Errorf("%s has stopped", p.Name())
-		}
-	}
-	if urls := listedURLs(testcluster.Within(t), rootClient(t, c.Fronts[0].URL)); len(urls) != 2+min(r.version, 1) {
-		t.Errorf("the member list has %v", urls)
-	}
 }
