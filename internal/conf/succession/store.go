@@ -23,7 +23,10 @@ import (
 // starts with the cluster ID, so a reader skips damage, and the remains of a failed write, by searching for that.
 const File = "epochs/rosters.bin"
 
-const checksumSize = 16 // the first bytes of SHA-256
+const (
+	checksumSize = 16      // the first bytes of SHA-256
+	maxFile      = 4 << 30 // bytes of File: millions of epochs
+)
 
 // Store is a ledger with its file. It is safe for concurrent use.
 type Store struct {
@@ -36,7 +39,7 @@ type Store struct {
 // OpenStore reads the rosters of a cluster in a data directory. It writes nothing, so a replica may be running there.
 func OpenStore(dir string, cluster [32]byte) (*Store, error) {
 	s := &Store{path: filepath.Join(dir, File)}
-	b, err := fsutil.Read(s.path)
+	b, err := fsutil.ReadUpTo(s.path, maxFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("cannot read the signed rosters: %w; check the disk and the owner of the file", err)
 	}

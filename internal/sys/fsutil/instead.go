@@ -35,14 +35,17 @@ func Open(path string) (vfs.File, error) {
 	return vfs.Open(cmp.Or(other, path))
 }
 
-// Read returns the text of a file, or of the one that stands in for it.
-func Read(path string) ([]byte, error) {
+// Read is ReadUpTo with the general limit, vfs.MaxFile.
+func Read(path string) ([]byte, error) { return ReadUpTo(path, vfs.MaxFile) }
+
+// ReadUpTo returns the content of a file, or of its stand-in. Like vfs.ReadAll, it refuses more than limit bytes.
+func ReadUpTo(path string, limit int64) ([]byte, error) {
 	f, err := Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
-	return io.ReadAll(f)
+	return vfs.ReadAll(f, limit)
 }
 
 // Instead returns the file that is known to stand in for another one. It is for messages only: readers use Open.

@@ -3,7 +3,6 @@ package vfs
 import (
 	"cmp"
 	"errors"
-	"io"
 	"io/fs"
 	"math/rand/v2"
 	"os"
@@ -14,19 +13,6 @@ import (
 )
 
 // The functions of this file consist of several calls of an FS, so a test can fail each step.
-
-// ReadFile is os.ReadFile.
-func ReadFile(path string) ([]byte, error) {
-	if native(path) {
-		return os.ReadFile(path)
-	}
-	f, err := Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return io.ReadAll(f)
-}
 
 // WriteFile is os.WriteFile. It does not sync.
 func WriteFile(path string, data []byte, perm fs.FileMode) error {
