@@ -20,7 +20,7 @@ spec:
       initContainers:
         - name: proxy
           restartPolicy: Always # a sidecar starts before the caller and stops after it (Kubernetes 1.29 or later)
-          image: prime:1.8.0
+          image: prime:1.9.0
           command: [/usr/bin/prime]
           args: [proxy, --dir=/settings, --key=/settings/client.key, --socket=/run/prime/proxy.sock, "--admin=:8300"]
           ports:

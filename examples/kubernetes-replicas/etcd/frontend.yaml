@@ -41,7 +41,7 @@ spec:
                   matchLabels: {app: prime-etcd-frontend}
       containers:
         - name: frontend
-          image: prime:1.8.0
+          image: prime:1.9.0
           command: [/usr/bin/prime-etcd]
           args:
             - serve
