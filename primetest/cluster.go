@@ -100,7 +100,7 @@ func (c *Cluster[A]) Dir(id int) string {
 }
 
 // Config returns the configuration of the newest epoch that a replica has entered. Use it to verify receipts, or with
-// [client.FromCluster] for a client that needs its own key or settings.
+// [Cluster.ClientKey] and [client.FromCluster] for a client that needs its own settings.
 func (c *Cluster[A]) Config() config.Cluster {
 	c.t.Helper()
 	for _, m := range *c.members.Load() {
@@ -113,12 +113,15 @@ func (c *Cluster[A]) Config() config.Cluster {
 	return c.config
 }
 
-// Client returns a new connected client with its own key, which may submit and query, and whose results can be turned
-// into receipts. It is closed when the test ends. In a cluster that lists its clients or readers, a reconfiguration
-// admits the key first, unless [WithSecure] has listed it.
+// Client returns a new connected client with a key from [Cluster.ClientKey]. It may submit and query, and its results
+// can be turned into receipts. It is closed when the test ends.
 func (c *Cluster[A]) Client() *client.Client {
 	c.t.Helper()
-	key := c.admittedKey()
+	return c.dial(c.ClientKey())
+}
+
+func (c *Cluster[A]) dial(key ed25519.PrivateKey) *client.Client {
+	c.t.Helper()
 	cfg := client.FromCluster(c.Config(), key)
 	c.clients++
 	cfg.Receipts, cfg.Timeout, cfg.Log = true, c.settings.timeout, c.log.logger(fmt.Sprint("client", c.clients))
@@ -137,14 +140,15 @@ func (c *Cluster[A]) Operator() (manage.Cluster, ed25519.PrivateKey) {
 	return c.manager(), slices.Clone(c.operator)
 }
 
-// admittedKey returns a new key that may submit and read.
-func (c *Cluster[A]) admittedKey() ed25519.PrivateKey {
+// ClientKey returns a new key that may submit and read. The first 128 keys are listed as clients from the start. A
+// further key, or any key in a cluster that lists its readers, is admitted by a reconfiguration, which needs a quorum.
+func (c *Cluster[A]) ClientKey() ed25519.PrivateKey {
 	c.t.Helper()
 	key, cfg := c.newKey(), c.Config()
 	if listed := c.settings.keys; len(listed) > 0 {
 		key, c.settings.keys = listed[0], listed[1:]
 	}
-	public := [][32]byte{[32]byte(key.Public().(ed25519.PublicKey))}
+	public := [][32]byte{client.PublicKey(key)}
 	var edits config.Edits
 	if !cfg.AnyClient && !slices.Contains(cfg.Clients, public[0]) {
 		edits.AddClients = public

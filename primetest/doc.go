@@ -14,6 +14,9 @@
 // The replicas are real: [prime.Open] starts each one with its own keys, data directory and loopback sockets. The
 // cluster stops when the test ends, and prints its log if the test has failed. Parallel tests can each have a cluster.
 //
+// As in a cluster from prime init, only listed clients may submit: use [Cluster.Client], [Cluster.Follower] or
+// [Cluster.ClientKey]. A replica's own Submit needs [WithReplicasSubmit]. Unlike there, any key may read.
+//
 // Methods return no errors. They fail the test that was passed to [New], with the state of each replica, so call them
 // from that test's goroutine, like t.Fatal. The accessors [Cluster.IDs], [Cluster.Replica], [Cluster.App] and
 // [Cluster.String] may be called from any goroutine. Each wait is limited to one minute; see [WithTimeout].

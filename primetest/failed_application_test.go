@@ -30,7 +30,7 @@ func testWaitingCallsEndWithTheFailure(t *testing.T) {
 			close(a.outcome)
 		}
 		return a, nil
-	})
+	}, primetest.WithReplicasSubmit())
 	r, errs := c.Replica(1), make(chan error, 3)
 	go func() { _, err := r.Submit(t.Context(), []byte("update")); errs <- err }()
 	c.Wait("the update", func() bool { return c.Replica(2).Status().Application.Ordinal > 0 })

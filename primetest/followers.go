@@ -22,7 +22,7 @@ type follower struct {
 // update. Both are closed when the test ends.
 func (c *Cluster[A]) Follower() (*follow.Follower, A) {
 	c.t.Helper()
-	key := c.admittedKey()
+	key := c.ClientKey()
 	c.clients++
 	name := fmt.Sprint("follower", c.clients)
 	f := &follower{name: name, cfg: follow.Config{Cluster: c.Config(), Key: key, Strict: true, Receipts: true,

@@ -55,7 +55,7 @@ func runResumers(t *testing.T, state keptCounter, test func(*resumers)) {
 		copies := make(chan keptCounter, 1)
 		c.Cluster = primetest.New(t, func(id int, _ string) (gatedCounter, error) {
 			return gatedCounter{&c.apps[id], id, opened, copies}, nil
-		})
+		}, primetest.WithReplicasSubmit())
 		close(opened)
 		test(c)
 	})

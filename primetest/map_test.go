@@ -12,6 +12,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
@@ -66,15 +67,16 @@ func testMapIsStable(t *testing.T) {
 		c.Limits.OrdinalWindow, c.Limits.CheckpointOrdinals, c.Limits.History = 16, 24, 64
 	}))
 	c.Wait("r4 is ready", func() bool { return c.Replica(4).Status().Health.Condition == prime.HealthOK })
+	conn := c.Client()
 	c.Isolate(4)
 	for n := range keys {
-		if _, err := c.Replica(1).Submit(t.Context(), fmt.Append(nil, n)); err != nil {
+		if _, err := conn.Submit(t.Context(), fmt.Append(nil, n), client.Via(1)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	c.Heal()
 	c.Wait("r4 restores a checkpoint", func() bool { return c.App(4).restores.Load() > 0 })
-	if r, err := c.Client().Submit(t.Context(), []byte("get 7")); err != nil || string(r.Value) != "set" {
+	if r, err := conn.Submit(t.Context(), []byte("get 7")); err != nil || string(r.Value) != "set" {
 		t.Errorf("a read as an update: %q, %v", r.Value, err)
 	}
 	if a, err := c.Replica(4).Query(t.Context(), []byte("get 7")); err != nil || string(a.Value) != "set" {

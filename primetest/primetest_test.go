@@ -143,7 +143,7 @@ func testCutLinks(t *testing.T) {
 	conn, old := c.Client(), c.Leader()
 	c.Isolate(old)
 	leader := c.WaitNewLeader(old)
-	if result, err := c.Replica(leader).Submit(t.Context(), []byte("1")); err != nil || leader == old {
+	if result, err := conn.Submit(t.Context(), []byte("1"), client.Via(leader)); err != nil || leader == old {
 		t.Fatalf("at r%d: %+v, %v", leader, result, err)
 	}
 	wantTotal(t, c, 1, leader)
@@ -202,7 +202,7 @@ func TestReconfigure(t *testing.T) { vtime.Test(t, testReconfigure) }
 func testReconfigure(t *testing.T) {
 	long(t)
 	c := primetest.New(t, newCounter, primetest.WithConfig(func(c *config.Cluster, _ *config.Node) {
-		c.AnyClient, c.AnyReader = false, false
+		c.AnyReader = false
 	}))
 	conn := c.Client()
 	add(t, conn, 1)
@@ -310,7 +310,7 @@ func TestStoppedReplica(t *testing.T) {
 	} {
 		vtime.Run(t, name, func(t *testing.T) {
 			output, failed := record(func(t testing.TB) {
-				test.do(primetest.New(t, newCounter, primetest.WithSize(test.f, 0)))
+				test.do(primetest.New(t, newCounter, primetest.WithSize(test.f, 0), primetest.WithReplicasSubmit()))
 			})
 			if wantOutput(t, output, test.want); failed != (test.want != "") {
 				t.Errorf("failed: %v\n%s", failed, output)

@@ -21,7 +21,7 @@ func TestRestartBeforeTheEpochHasAQuorum(t *testing.T) {
 		c := New(t, func(int, string) (app.Application, error) {
 			return app.WithMap(map[string]string{}, func(app.Record) []byte { return []byte("done") }), nil
 		})
-		_, err := c.Replica(1).Submit(t.Context(), nil)
+		_, err := c.Client().Submit(t.Context(), nil)
 		c.check(err, "submit")
 		c.Kill(4)
 		edits := config.Edits{Settings: []string{"f=2"}}

@@ -32,7 +32,7 @@ func TestNumbersRiseAcrossDials(t *testing.T) {
 		vtime.Run(t, fmt.Sprint("rules", rules), func(t *testing.T) {
 			c := primetest.New(t, newest, primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Rules = rules }))
 			const commands = 100
-			key, stale := client.NewKey(), 0
+			key, stale := c.ClientKey(), 0
 			for range commands {
 				conn, err := client.Dial(t.Context(), client.FromCluster(c.Config(), key))
 				if err != nil {

@@ -110,7 +110,7 @@ func newSeedCluster(t *testing.T, process bool) *seedCluster {
 		err := s.Listen(dir, "")
 		serving.Go(func() { _ = remote.Serve(ctx, filepath.Join(dir, appsocket.SocketName), a, remote.Options{}) })
 		return s, err
-	})
+	}, WithReplicasSubmit())
 	return c
 }
 

@@ -42,7 +42,7 @@ func TestTransferrerAfterRestarts(t *testing.T) {
 func testTransferrerAfterRestarts(t *testing.T) {
 	var apps [5]keptCounter
 	c := primetest.New(t, func(id int, _ string) (*keptCounter, error) { return &apps[id], nil },
-		primetest.WithConfig(func(c *config.Cluster, _ *config.Node) {
+		primetest.WithReplicasSubmit(), primetest.WithConfig(func(c *config.Cluster, _ *config.Node) {
 			c.Limits.OrdinalWindow, c.Limits.CheckpointOrdinals = 16, 24
 		}))
 	count := 0

@@ -59,15 +59,16 @@ func (c *Cluster[A]) Leader() int {
 // that leader.
 //
 // Replicas judge a leader by how it orders requests, so WaitNewLeader keeps submitting requests that applications see
-// as no-op records. That needs the default settings for rules, clients and checkpoints, or one of the keys of
-// [WithSecure]. Otherwise the test must keep submitting updates itself.
+// as no-op records. If the test has chosen an old protocol version, disabled checkpoints or removed all clients, it
+// must keep submitting updates itself.
 func (c *Cluster[A]) WaitNewLeader(old int) int {
 	c.t.Helper()
 	c.member(old)
 	probe := func() {}
-	if cfg := c.Config(); (cfg.AnyClient || len(c.settings.keys) > 0) && feature.RequestedCheckpoints.In(cfg.Rules) &&
-		cfg.Limits.CheckpointOrdinals > 0 {
-		conn := c.Client()
+	cfg := c.Config()
+	admitted := cfg.AnyClient || slices.Contains(cfg.Clients, client.PublicKey(c.settings.probe))
+	if admitted && feature.RequestedCheckpoints.In(cfg.Rules) && cfg.Limits.CheckpointOrdinals > 0 {
+		conn := c.dial(c.settings.probe)
 		defer conn.Close()
 		probe = c.prober(conn)
 	}
