@@ -66,7 +66,7 @@ const ErrNoLog logError = "no write-ahead log"
 // begun earlier, in which case the caller must call Host.Restore. An empty log gets its first record, unless used says
 // that the replica has run in this epoch before: then the error is ErrNoLog.
 func (s *Shared) OpenLog(log storage.Log, l Local, used bool) (replay bool, err error) {
-	whole := l.Log.WholeBytes > 0 && log.Extent().First == 1
+	whole := l.Log.ReplayWhole && log.Extent().First == 1
 	usable := func(ordinal uint64) bool { return !whole && l.Log.Usable(ordinal) }
 	if l.Log.Start, replay, err = wal.Find(s.rules, log, usable); err != nil || replay {
 		return replay, err

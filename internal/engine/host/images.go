@@ -64,7 +64,7 @@ func (j *journal) wantsImage() bool {
 func (h *Host) image(ordinal uint64) {
 	j := h.journal
 	m := &j.images
-	if executed, _, _ := h.core.Progress(); m.taken != nil || m.useless || j.staysWhole() || executed != ordinal {
+	if executed, _, _ := h.core.Progress(); m.taken != nil || m.useless || executed != ordinal {
 		return
 	}
 	var jobs []effect.Job

@@ -65,8 +65,8 @@ func TimingOf(n config.Node, c config.Cluster) core.Timing {
 // empty updates is bounded too.
 const UpdateOverhead = 256
 
-// suspectOf returns how the replica monitors the leader. Release 1 has no limit on the leader's usual turnaround time,
-// and refuses logs that record one. Clusters with rules 1 therefore have none, so that they can be downgraded.
+// suspectOf returns how the replica monitors the leader. The frozen core of rules 1 has no limit on the leader's usual
+// turnaround time.
 func suspectOf(n config.Node, c config.Cluster) core.Suspect {
 	s := &n.Suspect
 	suspect := core.Suspect{

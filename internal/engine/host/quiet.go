@@ -26,7 +26,7 @@ func (h *Host) relieve() {
 		return
 	}
 	m := &j.images
-	if m.useless || j.staysWhole() || m.taken != nil || m.newest != (whole{}) || h.unconfirmed() {
+	if m.useless || m.taken != nil || m.newest != (whole{}) || h.unconfirmed() {
 		return
 	}
 	if m.since < max(quietLeast, 2*m.size, j.log.MaxBytes/quietShare) && !j.triesAgain(h.now) {

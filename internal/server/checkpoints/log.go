@@ -19,7 +19,7 @@ func (s *Service) LogOptions() *host.Log {
 	}
 	l.Usable = func(ordinal uint64) bool { return s.Has(ordinal) && s.history.Covers(ordinal) }
 	// A replay of the whole log rewrites the history, which an earlier release may not have kept; see CheckLog.
-	l.WholeBytes = 1
+	l.ReplayWhole = true
 	return l
 }
 
