@@ -25,8 +25,7 @@ var managers = []string{config.NodeFile, OperatorsFile, "topology.toml"}
 var errManaged = errors.New("load a copy in another directory to have it kept current")
 
 // KeepCurrent saves a configuration that a follower has accepted in the file from which it was loaded, unless file is
-// empty. A failure is only logged, because the process can continue. It replaces a translation, because a follower
-// needs the original's digest to detect after a restart that its epoch was discarded.
+// empty. A failure is only logged, because the process can continue.
 func KeepCurrent(file string, next config.Cluster, book *addressbook.Book, log *slog.Logger) {
 	if file != "" {
 		warnUnsaved(file, next.Epoch, saveCluster(file, next, next.Encode(), book, lockWait), log)

@@ -33,7 +33,7 @@ func ReadPastVersions(file string, cluster [32]byte) PastVersions {
 	return past
 }
 
-// readSpans ignores a span with a negative version, with which 1.8.0 marked an export.
+// readSpans ignores a span with a negative version, with which releases 6 to 8 marked an exported file.
 func readSpans(file string) (past PastVersions, err error) {
 	text, err := fsutil.Read(file)
 	for line := range strings.Lines(string(textfile.Text(text))) {

@@ -1,18 +1,16 @@
 package reconfig
 
-import (
-	"github.com/primebft/prime/config"
-)
+import "github.com/primebft/prime/config"
 
-// translatedName is the cluster's name in a translation. The mark must be a setting, because clients drop comments when
-// they save a configuration. It is stored in their files, and must never change.
+// translatedName marks a translation: a configuration that releases 6 to 8 rewrote for an earlier protocol version, in
+// prime config export or for an old client. Clients have saved such files, so the name must never change.
 const translatedName = "translated-for-an-older-client"
 
-// newestTranslation is the protocol version of the last release whose clients refuse later versions.
+// newestTranslation is the highest protocol version in a translation.
 const newestTranslation = 7
 
-// IsTranslation reports whether a client has saved a translation, as 1.8.0 sent it. Its replicas and client settings are correct, but
-// its digest is not the cluster's. The name alone does not decide, because an operator may have copied it.
+// IsTranslation reports whether c is a translation that the original can replace. Its replicas and client settings are
+// correct, but its digest is not the cluster's. The name alone does not decide, because an operator may have copied it.
 func IsTranslation(c *config.Cluster) bool {
 	return c.Name == translatedName && c.Epoch > 1 && c.Rules <= newestTranslation
 }

@@ -1,6 +1,8 @@
 package reconfig_test
 
 import (
+	"bytes"
+	"os"
 	"testing"
 	"time"
 
@@ -29,5 +31,23 @@ func TestOriginalReplacesSavedTranslation(t *testing.T) {
 		if version, known := past.At(1, &original); version != 0 || !known || len(past) != 1 {
 			t.Errorf("step %d: past versions are %v", i, past)
 		}
+	}
+}
+
+// TestExportMarkIsIgnored: the mark of an exported file is no past version, and is dropped with the next epoch.
+func TestExportMarkIsIgnored(t *testing.T) {
+	t.Parallel()
+	const mark = "# Kept for followers: epochs 0 to 0 ran application version -7.\n"
+	first := inEpoch(t, 1)
+	file := clusterFile(t, append(first.Encode(), mark...))
+	if past := reconfig.ReadPastVersions(file, first.ID); past != nil {
+		t.Errorf("the mark counts as past versions %v", past)
+	}
+	next := inEpoch(t, 2)
+	if err := reconfig.SaveCluster(file, next, time.Second); err != nil {
+		t.Fatal(err)
+	}
+	if text, err := os.ReadFile(file); err != nil || !bytes.Equal(text, next.Encode()) {
+		t.Errorf("saved %s: %v", text, err)
 	}
 }
