@@ -40,10 +40,9 @@ func (f clusterFlags) fitLimits(c *config.Cluster) error {
 		return usageError(fmt.Errorf("--uplink-mbit: links below %d Mbit/s need longer timers; use --preset geo",
 			capacity.SlowestLAN.Mbits()))
 	}
-	switch {
-	case f.geo:
+	if f.geo {
 		c.Limits = capacity.FitGeo(created, u)
-	default:
+	} else {
 		c.Limits = capacity.Fit(created, u)
 	}
 	return nil

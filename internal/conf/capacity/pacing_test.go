@@ -58,7 +58,7 @@ func TestHigherRateKeepsThePublishedLoad(t *testing.T) {
 func TestReplicaWithoutPacingKeepsItsLoadAndBaseRate(t *testing.T) {
 	low := cluster(config.PresetWAN, 1, 0)
 	high, bits := low, Reference.PacedBits()
-	low.Limits, high.Limits = fit(low, Reference, fittedRate, leastProposalBytes), Fit(high, Reference)
+	low.Limits, high.Limits = FitUnpaced(low, Reference), Fit(high, Reference)
 	for _, n := range []config.Network{{Overlay: "t", UplinkBits: bits}, {RateBits: 3e6, UplinkBits: bits}} {
 		want := Assessment{Bypassed, 162 * kib, true, Paced(low, Ample(low), config.Network{RateBits: n.RateBits})}
 		if got := Assess(high, n); got != want {
@@ -80,7 +80,7 @@ func TestCompatibleRatesDoNotRelyOnPacing(t *testing.T) {
 	for _, size := range [][2]int{{1, 0}, {1, 1}, {2, 0}, {5, 0}} {
 		for u := Reference; u <= 300*Mbit; u += Mbit {
 			c := cluster(config.PresetWAN, size[0], size[1])
-			c.Limits = fit(c, u, fittedRate, leastProposalBytes)
+			c.Limits = FitUnpaced(c, u)
 			if Assess(c, config.Network{Overlay: "t", UplinkBits: u.PacedBits()}).NeedsPacing {
 				t.Fatalf("f, k = %v, %d Mbit/s: the rate is mistaken for that of paced uplinks", size, u.Mbits())
 			}

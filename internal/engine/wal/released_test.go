@@ -5,11 +5,9 @@ import (
 	"testing"
 )
 
-// What release 1 writes if every number is 1. It reads no other field.
-var (
-	timingOfRelease1 = `{"Request":1,"Ack":1,"Summary":1,"Matrix":1,"Propose":1,"Retransmit":1,"Fetch":1,"Recon":1,` +
-		`"Suspect":{"KLat":1,"Delta":1,"Floor":1,"Ping":1,"Check":1,"Window":1,"MaxStall":1}}`
-)
+// timingOfRelease1 is the timing that release 1 logs if every number is 1.
+const timingOfRelease1 = `{"Request":1,"Ack":1,"Summary":1,"Matrix":1,"Propose":1,"Retransmit":1,"Fetch":1,"Recon":1,` +
+	`"Suspect":{"KLat":1,"Delta":1,"Floor":1,"Ping":1,"Check":1,"Window":1,"MaxStall":1}}`
 
 // TestStartsWithLaterFields: release 2, and builds after it, have logged starts under rules 1 with fields that release
 // 1 does not know. Those logs are read.

@@ -366,6 +366,7 @@ func (r *reader) update() (u wire.Update) {
 	return u
 }
 
+// marshal encodes a struct of numbers as JSON.
 func marshal(numbers any) []byte {
 	text, _ := json.Marshal(numbers) // cannot fail
 	return text
