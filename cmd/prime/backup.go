@@ -11,6 +11,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/manage"
 )
 
@@ -23,7 +24,7 @@ type backupCmd struct {
 // backupTakeCmd is prime backup take.
 type backupTakeCmd struct {
 	Dir     string        `required:"" placeholder:"DIR" help:"Cluster directory, or a copy of cluster.toml."`
-	Key     string        `placeholder:"FILE" help:"Private key of a reader. Not needed if any key may read."`
+	Key     string        `placeholder:"FILE" help:"Private key of a reader. Default: DIR/client.key. Not needed if any key may read."`
 	Newest  bool          `help:"Use the newest existing checkpoint instead of waiting. Later updates are not included."`
 	Timeout time.Duration `default:"3h" help:"Time limit for the whole backup. Without this flag, the limit applies only to the time without progress."`
 	JSON    bool          `name:"json" help:"Print the result as JSON."`
@@ -42,7 +43,7 @@ take a checkpoint for this, which they do at most every 5 seconds. A cluster wit
 request, so the command waits for the next one: up to an hour under light load. --newest does not wait.
 
 Example:
-  prime backup --dir plant-7 --key reader.key monday.backup
+  prime backup --dir demo monday.backup
   prime backup take --dir plant-7/cluster.toml --key reader.key --newest monday.backup`
 }
 
@@ -61,8 +62,8 @@ func (c *backupTakeCmd) Run(g *globals, line *kong.Context) error {
 		return usageError(errors.New("--timeout: must be a positive duration, such as 30m"))
 	}
 	options := manage.BackupOptions{Newest: c.Newest}
-	if c.Key != "" {
-		key, err := config.ReadKey(c.Key)
+	if file := clusterdir.ClientKey(c.Key, c.Dir); file != "" {
+		key, err := config.ReadKey(file)
 		if err != nil {
 			return err
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/addressbook"
+	"github.com/primebft/prime/internal/conf/forgery"
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/survey"
@@ -38,6 +39,8 @@ type overview struct {
 	Quorum    int        `json:"quorum"`   // replicas that are needed for anything to be ordered
 	MayFail   int        `json:"may_fail"` // further replicas; -1 if too few are available for a quorum
 	Replicas  []standing `json:"replicas"`
+
+	Warning forgery.Warning `json:"warning,omitzero"` // about the settings; known even if no replica reports it
 
 	members int
 	config  config.Cluster // of the replicas that were asked
@@ -190,7 +193,7 @@ func lookAt(ctx context.Context, dir string, cluster config.Cluster, limit time.
 		return nil, err
 	}
 	o := &overview{Cluster: cluster.Name, Epoch: cluster.Epoch, Quorum: sizes.Quorum(), members: sizes.N(),
-		config: cluster}
+		config: cluster, Warning: forgeryWarning(cluster, dir)}
 	names := make([]string, len(all))
 	for i, p := range all {
 		names[i] = p.dir + p.member.ClientAddress

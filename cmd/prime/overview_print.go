@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
-	"time"
 
+	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
@@ -108,11 +108,16 @@ func (o *overview) notes() (lines []string) {
 			add("it was removed from the cluster")
 		}
 		for _, t := range s.Troubles {
-			add("%s %s, since %s", troubleLabel(t), t.Text, t.Since.Local().Format(time.DateTime))
+			if !isForgery(t) || o.Warning.Text == "" {
+				add("%s %s", troubleLabel(t), troubleText(t))
+			}
 		}
 		for _, note := range s.notes {
 			add("%s", note)
 		}
+	}
+	if w := o.Warning; w.Text != "" {
+		lines = append(lines, "all: "+troubleLabel(prime.Trouble{Name: w.Name})+" "+w.Text)
 	}
 	mayLackData := func(s standing) bool { return s.otherKey || s.word() == node.StateRenewing }
 	resets := o.config.Reset == config.ResetAutomatic || o.config.Reset == config.ResetOperator

@@ -19,7 +19,7 @@ import (
 // proxyCmd is prime proxy.
 type proxyCmd struct {
 	Dir string `required:"" placeholder:"DIR" help:"Directory with a copy of the cluster's cluster.toml."`
-	Key string `required:"" placeholder:"FILE" help:"Private key of a client. For queries, it must also be a reader."`
+	Key string `placeholder:"FILE" help:"Private key of a client. For queries, it must also be a reader. Default: DIR/client.key."`
 	proxy.Endpoint
 	Receipts bool `help:"Have the replicas sign all results, so that callers can ask for receipts."`
 
@@ -35,7 +35,7 @@ caller acts with the proxy's key, so run it beside the caller, and never on a re
 "ready" on standard error when it has connected. See docs/develop/other-languages.md.
 
 Example:
-  prime proxy --dir demo --key demo/client.key --socket proxy.sock &
+  prime proxy --dir demo --socket proxy.sock &
   curl --unix-socket proxy.sock --data-binary hello http://localhost/v1/updates`
 }
 
@@ -44,7 +44,11 @@ func (c *proxyCmd) Run(on *commandline.Invocation) error {
 	if c.StartWait < 0 {
 		return commandline.UsageError(fmt.Errorf("--start-wait=%v is negative; use 0 for no wait", c.StartWait))
 	}
-	cfg, err := client.Load(clusterdir.File(c.Dir), c.Key)
+	key := clusterdir.ClientKey(c.Key, c.Dir)
+	if key == "" {
+		return missingKey(c.Dir, "client")
+	}
+	cfg, err := client.Load(clusterdir.File(c.Dir), key)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/running"
+	"github.com/primebft/prime/internal/conf/forgery"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/backup"
 	"github.com/primebft/prime/internal/server/monitor"
@@ -89,7 +90,10 @@ func (c *statusCmd) show(g *globals) error {
 		return fmt.Errorf("cannot parse the replica's response: %w; use the same version of prime as the replica", err)
 	}
 	err = printStatus(g.out, &s)
-	printForgeryNoteOf(g.out, c.Dir)
+	// A replica of an earlier release does not report the warning.
+	if cluster, unread := newestCopy(c.Dir); unread == nil && !slices.ContainsFunc(s.Troubles, isForgery) {
+		printForgery(g.out, cluster, c.Dir)
+	}
 	return err
 }
 
@@ -111,7 +115,6 @@ func (c *statusCmd) cluster(g *globals) error {
 			lines = slices.Insert(lines, 1, "restored "+backup.RestoredText(restored))
 		}
 		_, err = fmt.Fprintln(g.out, strings.Join(lines, "\n"))
-		printForgeryNoteOf(g.out, c.Dir)
 	}
 	if err == nil && o.Answering < o.members {
 		return fmt.Errorf("%w: a replica does not respond", errReported)
@@ -139,9 +142,22 @@ func troubleLabel(t prime.Trouble) string {
 	switch t.Name {
 	case health.PeerAddresses, health.PeerOperators, health.PeerApplication, health.StatesDiffer:
 		return "DIFFERS"
+	case health.Forgeable, health.ReplicasSubmit:
+		return "INSECURE"
 	}
 	return "LACKS"
 }
+
+// troubleText is the text after the label. A warning about the settings ends with a command, which must stay intact.
+func troubleText(t prime.Trouble) string {
+	if isForgery(t) {
+		return t.Text
+	}
+	return t.Text + ", since " + t.Since.Local().Format(time.DateTime)
+}
+
+// isForgery reports whether a health warning is about the cluster's settings, and so the same at every replica.
+func isForgery(t prime.Trouble) bool { return forgery.IsWarning(t.Name) }
 
 // changing says that a view is not installed.
 func changing(s *prime.Status) string {
@@ -273,7 +289,7 @@ func printStatus(out io.Writer, s *prime.Status) error {
 		row("unavailable", "%s", strings.Join(figures.Replicas(s.UnavailablePeers), " "))
 	}
 	for _, t := range s.Troubles {
-		row(troubleLabel(t), "%s, since %s", t.Text, t.Since.Local().Format(time.DateTime))
+		row(troubleLabel(t), "%s", troubleText(t))
 	}
 	row("view", "%d, led by r%d%s, %d view changes", s.View, s.Leader, changing(s), s.ViewChanges)
 	row("leader", "%s", leaderText(s))

@@ -27,6 +27,19 @@ func File(path string) string {
 	return filepath.Join(path, config.ClusterFile)
 }
 
+// ClientKey returns the file of the key with which a command acts as a client or reader: given, unless that is empty,
+// and otherwise the client.key of a directory or beside a cluster.toml. It returns "" if there is no such file.
+func ClientKey(given, path string) string {
+	if given != "" {
+		return given
+	}
+	file := filepath.Join(filepath.Dir(File(path)), config.ClientKeyFile)
+	if _, err := vfs.Stat(file); errors.Is(err, fs.ErrNotExist) {
+		return ""
+	}
+	return file // the caller reports a file that cannot be read
+}
+
 // Load reads a cluster.toml and the operators next to it, which are nil if the directory has none.
 func Load(file string) (config.Cluster, *reconfig.Operators, error) {
 	cluster, err := config.LoadCluster(file)

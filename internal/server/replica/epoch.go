@@ -90,6 +90,7 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 		t.node.Admission().Inherit(previous.node.Admission())
 	}
 	r.changes.Archive(cfg.Cluster.Epoch)
+	o.checkForgery(cfg)
 	t.ports = newPorts(cfg, o.uplink)
 	t.readers = reader.NewServer(cfg.Cluster, t.node,
 		reader.ServerOptions{Network: cfg.Node.Network, Pins: &r.pins, Uplink: o.uplink})

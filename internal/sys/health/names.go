@@ -34,6 +34,9 @@ const (
 	CheckpointWrites  = "checkpoint-writes"  // checkpoints write far more than the log
 	TransferTooSlow   = "transfer-too-slow"  // a state transfer cannot keep up with the load
 
+	Forgeable      = "forgeable"       // one compromised replica can have updates executed in a client's name
+	ReplicasSubmit = "replicas-submit" // one compromised replica can have updates executed, but only in its own name
+
 	// ClassicState says that the application of prime-classic cannot serve. It makes the replica unavailable.
 	ClassicState = "classic-state"
 )
