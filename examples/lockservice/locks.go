@@ -76,10 +76,10 @@ func (t *table) execute(r app.Record) reply {
 	if !ok {
 		return reply{Status: "invalid"}
 	}
-	if q.verb == "get" { // a client may submit its query as an update, which must then have no effect either
+	t.Now = time.Unix(0, r.Time).UTC() // the replicas' clocks and time zones may differ
+	if q.verb == "get" {
 		return t.get(q.name)
 	}
-	t.Now = time.Unix(0, r.Time).UTC() // the replicas' clocks and time zones may differ
 	t.sweep()
 	l, client, expires := t.get(q.name), hex.EncodeToString(r.Client[:]), t.Now.Add(q.ttl)
 	switch {
@@ -104,7 +104,7 @@ func (t *table) execute(r app.Record) reply {
 	return reply{"ok", l.lease}
 }
 
-// get reads a lock. A query has no agreed time, so expiry is judged by the time of the last write.
+// get reads a lock. It is an update and not a query, because only an update has an agreed time to judge expiry by.
 func (t *table) get(name string) reply {
 	var l lease
 	if t.read(lockPrefix+name, &l) && t.Now.Before(l.Expires) {

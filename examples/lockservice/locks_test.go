@@ -20,8 +20,8 @@ func TestChecker(t *testing.T) {
 		Updates: []string{
 			"acquire a 1h", "renew a 1 1h", "release a 1", "acquire b 1ms", "acquire c 20s", "renew c 3 1m",
 			"release b 2", "acquire \xff 1h", "acquire a -1s", "", "acquire d 1m a <note>\n", "acquire e 1s \xff",
+			"get a", "get b", "get c", "get d",
 		},
-		Queries: []string{"get a", "get b", "get c", "get d"},
 		Clients: [][32]byte{{1}}, // with one owner, the renewals and releases succeed
 	})
 }
@@ -80,9 +80,9 @@ func TestLeaseRules(t *testing.T) {
 		{9, alice, "renew a 1 10ns", "ok", 1},
 		{9, alice, "renew a 1 1ns", "ok", 1}, // does not shorten the lease
 		{18, bob, "acquire a 10ns", "busy", 1},
-		{19, bob, "get a", "held", 1}, // a read does not see the time
+		{18, bob, "get a", "held", 1},
+		{19, bob, "get a", "free", 0}, // without a write since the expiry
 		{19, alice, "renew a 1 10ns", "not-holder", 0},
-		{19, bob, "get a", "free", 0},
 		{20, alice, "acquire a 10ns", "ok", 2},
 		{21, alice, "release a 1", "not-holder", 0}, // the token of her earlier lease
 		{22, alice, "release a 2", "ok", 0},

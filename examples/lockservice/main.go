@@ -49,9 +49,6 @@ func call(clusterFile, keyFile, payload string) []byte {
 	_, _ = client.CreateKey(keyFile) // fails if the key exists; after any other failure, Load fails too
 	c := must(client.Dial(ctx, must(client.Load(clusterFile, keyFile))))
 	defer c.Close()
-	if strings.HasPrefix(payload, "get ") { // a read needs no ordering
-		return must(c.Query(ctx, []byte(payload))).Value
-	}
 	if err := c.Renumber(ctx); err != nil { // in case this machine's clock is wrong
 		log.Fatal(err)
 	}

@@ -26,7 +26,7 @@ func expiryKey(at time.Time, name string) []byte {
 
 // table is the state within one transaction. Its exported fields are stored under countersKey.
 type table struct {
-	Now       time.Time // the agreed time of the last write
+	Now       time.Time // the agreed time of the last update
 	LastToken uint64    // shared by all locks, so tokens keep rising after a lease is removed
 	Locks     int       // stored leases, including expired ones
 	bucket    *bolt.Bucket
@@ -118,19 +118,6 @@ func (s store) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 		}
 		return errors.Join(t.err, t.bucket.Put([]byte(countersKey), encode(t)))
 	})
-}
-
-// Query answers "get NAME" without ordering it. Prime makes the read linearizable.
-func (s store) Query(payload []byte) (result []byte, ok bool) {
-	if q, valid := parse(payload); valid && q.verb == "get" {
-		err := s.View(func(tx *bolt.Tx) error {
-			t := openTable(tx)
-			result = encode(t.get(q.name))
-			return t.err
-		})
-		ok = err == nil
-	}
-	return result, ok
 }
 
 // Clear creates the initial state.
