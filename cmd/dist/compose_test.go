@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"net"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -25,6 +26,7 @@ type composeService struct {
 	Environment                         map[string]string
 	Secrets                             []struct{ Source, Target string }
 	Healthcheck                         struct{ Test []string }
+	Networks                            map[string]struct{ Aliases []string }
 }
 
 // composeUser is PRIME_USER.
@@ -57,17 +59,50 @@ func TestComposeEtcd(t *testing.T) {
 		containers[name] = file.container(t, dir, name)
 		e.connect(containers[name])
 	}
+	first := "http://" + joinClients(e, containers["front1"], file.Services["front1"], 1)
+	second := "http://" + joinClients(e, containers["front2"], file.Services["front2"], 2)
 	for _, c := range containers {
 		e.start(c)
 	}
-	first, second := "http://"+containers["front1"].address, "http://"+containers["front2"].address
 	request(t, nil, first+":2381/readyz", "")
 	servesPut(t, nil, first+":2379", second+":2379")
+	if c, err := net.Dial("tcp", containers["front1"].address+":2379"); err == nil {
+		c.Close()
+		t.Error("a frontend listens in the replicas' network")
+	}
 	wait.For(t, func() error {
 		_, err := output(e.exec(containers["r1"], file.Services["r1"].Healthcheck.Test[1:]...))
 		return err
 	})
 	hasMonitoredMetrics(t, request(t, nil, first+":2381/metrics", ""))
+}
+
+// joinClients gives the nth frontend a link to the network "clients", makes its aliases resolve, and returns its
+// address there.
+func joinClients(e *engine, c *container, s composeService, n int) string {
+	host, address := fmt.Sprint("198.51.100.", 4*n+1), fmt.Sprint("198.51.100.", 4*n+2)
+	must(e.t, "sh", "-ec", `ip link add $2 type veth peer name eth1 netns $1; ip address add $3/30 dev $2
+		ip link set $2 up; ip -n $1 address add $4/30 dev eth1; ip -n $1 link set eth1 up; echo $4 $5 >>"$6"`,
+		"sh", c.address, c.name, host, address, strings.Join(s.Networks["clients"].Aliases, " "), e.hosts)
+	return address
+}
+
+// The example's frontends have no authentication, so a replica that could reach one would have full access.
+func TestComposeIsolatesFrontends(t *testing.T) {
+	var file composeFile
+	if err := yaml.Unmarshal([]byte(read(t, "../../examples/compose/etcd/compose.yaml")), &file); err != nil {
+		t.Fatal(err)
+	}
+	for name, s := range file.Services {
+		clients, joined := s.Networks["clients"]
+		if joined != (s.Command[0] == "serve") || len(s.Networks) == 0 {
+			t.Errorf("%s is in the networks %v", name, s.Networks)
+		}
+		if joined && (len(clients.Aliases) != 1 ||
+			s.Environment["ETCD_LISTEN_CLIENT_URLS"] != "http://"+clients.Aliases[0]+":2379") {
+			t.Errorf("%s does not listen only at its alias in the clients' network", name)
+		}
+	}
 }
 
 // container translates a service whose paths are relative to dir.

@@ -18,6 +18,7 @@ import (
 	policy "k8s.io/api/policy/v1"
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"sigs.k8s.io/yaml"
 
 	"github.com/primebft/prime/internal/lab/wait"
 )
@@ -67,8 +68,39 @@ func TestKubernetesPods(t *testing.T) {
 	secure := &tls.Config{Certificates: []tls.Certificate{client}, RootCAs: x509.NewCertPool()}
 	secure.RootCAs.AppendCertsFromPEM([]byte(read(t, dir+"/etcd/ca.crt")))
 	first, second := containers["etcd-front1-0"], containers["etcd-front2-0"]
-	for _, secure.ServerName = range []string{"prime-etcd" + domain, second.name} {
-		servesPut(t, secure, "https://"+first.address+":2379", "https://"+second.address+":2379")
+	secure.ServerName = "prime-etcd" + domain
+	servesPut(t, secure, "https://"+first.address+":2379", "https://"+second.address+":2379")
+	for _, c := range []*container{first, second} {
+		secure.ServerName = c.name
+		request(t, secure, "https://"+c.address+":2379/readyz", "")
+	}
+}
+
+// A compromised node must not have both a replica and a frontend's keys, or the keys of frontends on other nodes.
+func TestKubernetesIsolatesFrontends(t *testing.T) {
+	var frontend, replica apps.StatefulSet
+	for file, set := range map[string]*apps.StatefulSet{"frontend.yaml": &frontend, "replica.yaml": &replica} {
+		if err := yaml.Unmarshal([]byte(read(t, "../../examples/kubernetes-replicas/etcd/"+file)), set); err != nil {
+			t.Fatal(err)
+		}
+	}
+	pod := frontend.Spec.Template.Spec
+	if !slices.ContainsFunc(pod.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution,
+		func(term core.PodAffinityTerm) bool {
+			return term.TopologyKey == core.LabelHostname &&
+				labels.SelectorFromSet(term.LabelSelector.MatchLabels).Matches(labels.Set(replica.Spec.Template.Labels))
+		}) {
+		t.Error("a frontend can be scheduled on a replica's node")
+	}
+	for _, volume := range pod.Volumes {
+		if volume.Projected == nil {
+			continue
+		}
+		for _, source := range volume.Projected.Sources {
+			if source.Secret != nil && !strings.Contains(source.Secret.Name, "front1") {
+				t.Errorf("the frontends share the secret %s", source.Secret.Name)
+			}
+		}
 	}
 }
 

@@ -13,6 +13,7 @@ x-container: &container
 # Keys and configuration are read-only secrets in /run/secrets. Each container gets only its own key.
 x-replica: &replica
   <<: *container
+  networks: {replicas: {}}
   command: [replica, --dir, /var/lib/prime, --settings, /run/secrets]
   healthcheck:
     test: [CMD, /usr/bin/prime, status, --dir, /var/lib/prime]
@@ -20,10 +21,11 @@ x-replica: &replica
     timeout: 10s
     start_period: 1h # loading a large store takes time
 
+# A frontend has no authentication here, so it listens only at its alias in the network "clients", which has no replica.
 x-frontend: &frontend
   <<: *container
   # Without compaction, the history grows until it fills the quota.
-  command: [serve, --dir, /run/secrets, --data-dir, /var/lib/prime, --listen, ":2379", --listen-metrics, ":2381",
+  command: [serve, --dir, /run/secrets, --data-dir, /var/lib/prime, --allow-unauthenticated-clients,
     --auto-compaction-retention, 1h]
 
 services:
@@ -61,7 +63,12 @@ services:
       - {source: operators, target: operators.toml}
   front1:
     <<: *frontend
-    environment: {ETCD_NAME: front1, ETCD_ADVERTISE_CLIENT_URLS: "http://127.0.0.1:2379"}
+    networks: {replicas: {}, clients: {aliases: [etcd-front1]}}
+    environment:
+      ETCD_NAME: front1
+      ETCD_LISTEN_CLIENT_URLS: http://etcd-front1:2379
+      ETCD_LISTEN_METRICS_URLS: http://etcd-front1:2381
+      ETCD_ADVERTISE_CLIENT_URLS: http://127.0.0.1:2379
     volumes: ["./data/front1:/var/lib/prime"]
     ports: ["127.0.0.1:2379:2379", "127.0.0.1:2381:2381"]
     secrets:
@@ -69,12 +76,21 @@ services:
       - {source: cluster, target: cluster.toml}
   front2:
     <<: *frontend
-    environment: {ETCD_NAME: front2, ETCD_ADVERTISE_CLIENT_URLS: "http://127.0.0.1:22379"}
+    networks: {replicas: {}, clients: {aliases: [etcd-front2]}}
+    environment:
+      ETCD_NAME: front2
+      ETCD_LISTEN_CLIENT_URLS: http://etcd-front2:2379
+      ETCD_LISTEN_METRICS_URLS: http://etcd-front2:2381
+      ETCD_ADVERTISE_CLIENT_URLS: http://127.0.0.1:22379
     volumes: ["./data/front2:/var/lib/prime"]
     ports: ["127.0.0.1:22379:2379", "127.0.0.1:22381:2381"]
     secrets:
       - {source: front2-key, target: front.key}
       - {source: cluster, target: cluster.toml}
+
+networks:
+  replicas: {internal: true}
+  clients: {}
 
 secrets:
   cluster: {file: ./cluster/cluster.toml}

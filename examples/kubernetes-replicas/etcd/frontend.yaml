@@ -26,14 +26,13 @@ spec:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-      affinity: # if there are enough nodes, avoid those of replicas and of other frontends
+      affinity:
         podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution: # a replica's node must not have a frontend's key
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: prime-etcd-replica}
           preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels: {app: prime-etcd-replica}
             - weight: 50
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
@@ -97,7 +96,7 @@ spec:
           projected:
             defaultMode: 0440
             sources:
-              - secret: {name: etcd-tls}
+              - secret: {name: etcd-front1-tls}
   volumeClaimTemplates:
     - metadata:
         name: data
