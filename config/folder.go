@@ -6,7 +6,6 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"path/filepath"
 
@@ -85,16 +84,11 @@ func loadFile[T any](file string, parse func(string, []byte) (T, error)) (T, err
 	return parse(file, data)
 }
 
-// readFile reads a file that may be too large by one byte, so that its parser refuses it.
+// readFile reads a configuration file.
 func readFile(file string) ([]byte, error) {
-	f, err := fsutil.Open(file)
+	data, err := fsutil.ReadUpTo(file, maxFile)
 	if err != nil {
 		return nil, unreadable(file, err, "use a directory created by prime init or prime join")
-	}
-	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
-	if err != nil {
-		return nil, unreadable(file, err, "")
 	}
 	return data, nil
 }
@@ -107,6 +101,8 @@ func unreadable(file string, err error, remedy string) *Problem {
 		p.What, p.Remedy = "it does not exist", remedy
 	case errors.Is(err, fs.ErrPermission):
 		p.What, p.Remedy = "permission denied", "run as its owner"
+	case vfs.IsTooLarge(err):
+		p.What, p.Remedy = fsutil.Reason(err), "check that it is the right file"
 	}
 	return p
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 
 	"github.com/primebft/prime/internal/sys/fsutil"
@@ -86,8 +85,10 @@ func loadKey(path string) (p Permanent, invalid, err error) {
 	if info, err = f.Stat(); err != nil {
 		return p, nil, err
 	}
-	data, err := io.ReadAll(io.LimitReader(f, 16*kib))
-	if err != nil {
+	data, err := vfs.ReadAll(f, vfs.MaxSecret)
+	if vfs.IsTooLarge(err) {
+		return p, unreadable(path, err, ""), nil
+	} else if err != nil {
 		return p, nil, err
 	}
 	p, invalid = parseKeyFile(path, data, info)

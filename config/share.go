@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"encoding/pem"
 	"fmt"
-	"io"
 
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/textfile"
@@ -76,7 +75,7 @@ func ReadShare(path string) (Share, error) {
 	if p := private(path, f); p != nil {
 		return Share{}, p
 	}
-	data, err := io.ReadAll(io.LimitReader(f, 16*kib))
+	data, err := vfs.ReadAll(f, vfs.MaxSecret)
 	if err != nil {
 		return Share{}, unreadable(path, err, "")
 	}

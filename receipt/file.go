@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/sys/textfile"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 const (
@@ -148,12 +149,11 @@ func (r *Receipt) Encode() []byte {
 // Read parses a receipt file, which may be untrusted. It verifies no signature. The error is [ErrFormat] or that of the
 // reader.
 func Read(from io.Reader) (*Receipt, error) {
-	text, err := io.ReadAll(io.LimitReader(from, MaxSize+1))
-	if err != nil {
+	text, err := vfs.ReadAll(from, MaxSize)
+	if tooLarge, ok := errors.AsType[*vfs.TooLargeError](err); ok {
+		return nil, fmt.Errorf("%w: %v", ErrFormat, tooLarge)
+	} else if err != nil {
 		return nil, err
-	}
-	if len(text) > MaxSize {
-		return nil, fmt.Errorf("%w: it is larger than %d MiB", ErrFormat, MaxSize>>20)
 	}
 	r, err := parse(textfile.Text(text))
 	if err != nil {

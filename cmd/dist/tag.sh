@@ -31,23 +31,22 @@ for setting in user.name user.email user.signingKey gpg.format tag.gpgSign; do
 	if value=$(git config "$setting"); then git -C "$clone" config "$setting" "$value"; fi
 done
 git -C "$clone" tag -a -m "Prime $version" "v$version"
-git -C "$clone" tag -a -m "prime-pkcs11 $version" "cmd/prime-pkcs11/v$version"
 
-# `go install` refuses a module with a replace directive. So the tag of prime-etcd is on an extra commit, outside any
-# branch, in which it requires this release. The go command computes the checksums from the clone, with an empty module
-# cache: the user's cache must not keep a version that may never be published.
+# `go install` refuses a module with a replace directive. So the tag of a nested module is on an extra commit, outside
+# any branch, in which it requires this release. The go command computes the checksums from the clone, with an empty
+# module cache: the user's cache must not keep a version that may never be published.
 download=$(cd "$work" && GOMODCACHE=$work/modules GOFLAGS=-modcacherw GOPROXY=direct GOSUMDB=off GOWORK=off \
 	GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.file://$clone.insteadOf" \
 	GIT_CONFIG_VALUE_0="https://$module" go mod download -json "$module@v$version") ||
 	fail "the go command does not accept $module@v$version: $download"
 field() { sed -n "s/^[[:space:]]*\"$1\": \"\([^\"]*\)\".*/\1/p" <<<"$download"; }
-go -C "$clone/cmd/prime-etcd" mod edit -dropreplace "$module" -require "$module@v$version"
-cat >>"$clone/cmd/prime-etcd/go.sum" <<END
-$module v$version $(field Sum)
-$module v$version/go.mod $(field GoModSum)
-END
-git -C "$clone" commit -q -a -m "prime-etcd: require Prime $version"
-git -C "$clone" tag -a -m "prime-etcd $version" "cmd/prime-etcd/v$version"
+for nested in prime-pkcs11 prime-etcd; do
+	go -C "$clone/cmd/$nested" mod edit -dropreplace "$module" -require "$module@v$version"
+	printf '%s\n' "$module v$version $(field Sum)" "$module v$version/go.mod $(field GoModSum)" \
+		>>"$clone/cmd/$nested/go.sum"
+	git -C "$clone" commit -q -a -m "$nested: require Prime $version"
+	git -C "$clone" tag -a -m "$nested $version" "cmd/$nested/v$version"
+done
 
 git fetch -q --atomic "$clone" 'refs/tags/*:refs/tags/*'
 echo "Tagged. To publish the release, run:"

@@ -121,13 +121,15 @@ func TestTags(t *testing.T) {
 	if err := json.Unmarshal([]byte(run("go", "mod", "download", "-json", module+"@latest")), &root); err != nil {
 		t.Fatal(err)
 	}
-	etcd := "cmd/prime-etcd/v" + testVersion + ":cmd/prime-etcd/"
 	required := module + " v" + testVersion
-	if text := c.git("show", etcd+"go.mod"); strings.Contains(text, "replace ") || !strings.Contains(text, required) {
-		t.Errorf("prime-etcd must require %s, and replace nothing:\n%s", required, text)
-	}
-	if !strings.Contains(c.git("show", etcd+"go.sum"), required+" "+root.Sum+"\n") {
-		t.Errorf("go.sum of prime-etcd lacks %s %s", required, root.Sum)
+	for _, nested := range []string{"cmd/prime-etcd", "cmd/prime-pkcs11"} {
+		at := nested + "/v" + testVersion + ":" + nested + "/"
+		if text := c.git("show", at+"go.mod"); strings.Contains(text, "replace ") || !strings.Contains(text, required) {
+			t.Errorf("%s must require %s, and replace nothing:\n%s", nested, required, text)
+		}
+		if !strings.Contains(c.git("show", at+"go.sum"), required+" "+root.Sum+"\n") {
+			t.Errorf("go.sum of %s lacks %s %s", nested, required, root.Sum)
+		}
 	}
 }
 

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -15,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // followerDirectory is what package follow keeps in a data directory. It also marks the directory as a frontend's.
@@ -189,7 +189,7 @@ func (f frontFlag) readSaved(file string) ([]byte, error) {
 	if err := f.checkWriters(file, info); err != nil {
 		return nil, err
 	}
-	text, err := io.ReadAll(io.LimitReader(opened, maxClusterBytes))
+	text, err := vfs.ReadAll(opened, maxClusterBytes)
 	if err != nil {
 		return nil, unusableSaved(err)
 	}

@@ -11,6 +11,8 @@ import (
 	"io"
 	"os"
 	"strings"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 const usage = `prime runs this helper to use a PKCS #11 token. You can also run it to test a token:
@@ -64,15 +66,14 @@ func provide(t *token, _ io.Reader, out io.Writer) error {
 	return pem.Encode(out, &pem.Block{Type: "PUBLIC KEY", Bytes: der})
 }
 
+// maxStatement is the size limit of the input to sign, in bytes. The statements of prime are much shorter.
+const maxStatement = 64 << 10
+
 // sign prints the signature of what it reads.
 func sign(t *token, in io.Reader, out io.Writer) error {
-	const most = 64 << 10 // prime's statements are much shorter
-	statement, err := io.ReadAll(io.LimitReader(in, most+1))
+	statement, err := vfs.ReadAll(in, maxStatement)
 	if err != nil {
-		return err
-	}
-	if len(statement) > most {
-		return fmt.Errorf("there are more than %d bytes to sign", most)
+		return fmt.Errorf("cannot sign standard input: %w", err)
 	}
 	key, err := t.key()
 	if err != nil {

@@ -5,10 +5,13 @@ import (
 	"crypto/elliptic"
 	"errors"
 	"fmt"
+	"net/url"
+	"path/filepath"
 	"strconv"
 	"strings"
 
 	"github.com/ThalesGroup/crypto11"
+	"github.com/primebft/prime/internal/sys/vfs"
 	pkcs11uri "github.com/stefanberger/go-pkcs11uri"
 )
 
@@ -37,10 +40,9 @@ func open(text string) (*token, error) {
 	}
 	c := &crypto11.Config{Path: path, LoginNotSupported: !uri.HasPIN()}
 	if uri.HasPIN() {
-		if c.Pin, err = uri.GetPIN(); err != nil {
+		if c.Pin, err = readPIN(uri); err != nil {
 			return nil, fmt.Errorf("pin-source: %w", err)
 		}
-		c.Pin = strings.TrimRight(c.Pin, "\r\n") // as editors save it
 	}
 	if err := which(uri, c); err != nil {
 		return nil, err
@@ -59,6 +61,22 @@ func open(text string) (*token, error) {
 		return nil, fmt.Errorf("cannot open the token (check its name and PIN): %w", err)
 	}
 	return t, nil
+}
+
+// readPIN reads the file that pin-source names. The URI's own method GetPIN has no size limit.
+func readPIN(uri *pkcs11uri.Pkcs11URI) (string, error) {
+	source, _ := uri.GetQueryAttribute("pin-source", false)
+	file, err := url.ParseRequestURI(source)
+	if err != nil || file.Scheme != "" && file.Scheme != "file" || !filepath.IsAbs(file.Path) {
+		return "", fmt.Errorf("%q is not an absolute path; write pin-source=file:/path", source)
+	}
+	f, err := vfs.Open(file.Path)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	pin, err := vfs.ReadAll(f, vfs.MaxSecret)
+	return strings.TrimRight(string(pin), "\r\n"), err // editors add a line break
 }
 
 // which says which of the library's tokens is meant.

@@ -89,8 +89,8 @@ func (c askFlags) confirm(g *globals, question string) error {
 func answered(ctx context.Context, in io.Reader) (bool, error) {
 	lines := make(chan string, 1)
 	go func() {
-		line, _ := bufio.NewReader(in).ReadString('\n') // an end is a no
-		lines <- strings.ToLower(strings.TrimSpace(line))
+		line, _ := bufio.NewReader(in).ReadSlice('\n') // at most one buffer; the end of input means no
+		lines <- strings.ToLower(strings.TrimSpace(string(line)))
 	}()
 	select {
 	case line := <-lines:

@@ -4,7 +4,6 @@ import (
 	"crypto/ed25519"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // topologySignCmd is prime topology sign.
@@ -90,8 +90,10 @@ func (c *topologySignCmd) Run(g *globals) error {
 func acquaint(dir string, t *topology.Topology, keys map[int]ed25519.PrivateKey) error {
 	file := func(id int) string { return filepath.Join(dir, fmt.Sprintf("n%d", id), config.ClusterFile) }
 	for _, n := range t.Nodes {
-		text, err := os.ReadFile(file(n.ID))
-		if err != nil {
+		text, err := vfs.ReadFile(file(n.ID))
+		if vfs.IsTooLarge(err) {
+			return err
+		} else if err != nil {
 			continue // this one has none, or its folder is elsewhere
 		}
 		for id := range keys {

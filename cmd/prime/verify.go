@@ -5,12 +5,12 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"strings"
 
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/receipt"
 )
 
@@ -128,9 +128,9 @@ func (c *verifyCmd) readPayload(g *globals) ([]byte, error) {
 	if *c.Payload != "-" {
 		return []byte(*c.Payload), nil
 	}
-	payload, err := io.ReadAll(io.LimitReader(g.in, maxPayload+1))
-	if len(payload) > maxPayload {
-		err = errors.New("the input is larger than any update (1 MiB); pass only the submitted bytes")
+	payload, err := vfs.ReadAll(g.in, maxPayload)
+	if vfs.IsTooLarge(err) {
+		err = errors.New("standard input is larger than any update (1 MiB); pass only the submitted bytes")
 	}
 	return payload, err
 }

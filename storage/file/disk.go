@@ -1,7 +1,6 @@
 package file
 
 import (
-	"bytes"
 	"errors"
 	"io"
 	"io/fs"
@@ -67,7 +66,12 @@ type LargeFile interface {
 }
 
 // System is the disk of the machine.
-type System struct{}
+type System struct {
+	extraBytes int64 // raises maxSegment for a log with very large segments
+}
+
+// maxSegment is the size limit of a segment file, in bytes. A file exceeds Options.SegmentBytes by one commit.
+const maxSegment = 4 << 30
 
 var _ Disk = System{}
 
@@ -205,20 +209,13 @@ func (System) Reserve(path string, size int64) error {
 func (System) Rename(from, to string) error { return vfs.Rename(from, to) }
 
 // Read implements Disk.
-func (System) Read(path string, into []byte) ([]byte, error) {
+func (s System) Read(path string, into []byte) ([]byte, error) {
 	f, err := vfs.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
-	info, err := f.Stat()
-	if err != nil {
-		return nil, err
-	}
-	b := bytes.NewBuffer(into[:0])
-	b.Grow(int(info.Size()) + bytes.MinRead) // room to see the end of the file in
-	_, err = b.ReadFrom(f)
-	return b.Bytes(), err
+	return vfs.ReadInto(into, f, maxSegment+s.extraBytes)
 }
 
 // Cut implements Disk.

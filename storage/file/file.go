@@ -113,7 +113,7 @@ func Open(dir string, o Options) (*Log, error) {
 		o.SegmentBytes = vfs.SegmentBytes(dir, 16<<20)
 	}
 	if o.Disk == nil {
-		o.Disk = System{}
+		o.Disk = System{extraBytes: min(o.SegmentBytes, 1<<60) &^ (1<<30 - 1)} // whole GiB
 	}
 	if o.Note == nil {
 		o.Note = func(Cut) {}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"path/filepath"
 	"runtime"
@@ -90,10 +89,12 @@ func OpenChain(dir string) (*Chain, error) {
 		}
 		path := filepath.Join(c.dir, e.Name())
 		text, written, err := readDocument(path)
-		if isProposed && errors.Is(err, fs.ErrNotExist) {
-			continue // a running replica has just dropped it
+		if isProposed && (errors.Is(err, fs.ErrNotExist) || vfs.IsTooLarge(err)) {
+			continue // a running replica has just dropped it, or it is damaged
 		}
-		if err != nil {
+		if vfs.IsTooLarge(err) {
+			return nil, fmt.Errorf("%w; %s", err, historyRemedy)
+		} else if err != nil {
 			return nil, fmt.Errorf("cannot read a reconfiguration: %w; check the disk and the owner of the file", err)
 		}
 		switch d, err := parseStored(text); {
@@ -168,7 +169,7 @@ func readDocument(path string) (text []byte, written time.Time, err error) {
 	if err != nil {
 		return nil, written, err
 	}
-	text, err = io.ReadAll(io.LimitReader(f, MaxDocument+1))
+	text, err = vfs.ReadAll(f, MaxDocument)
 	return text, info.ModTime(), err
 }
 

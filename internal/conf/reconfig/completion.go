@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // A completion is the submission key's statement that all responding survivors have accepted a forced reconfiguration.
@@ -72,7 +74,7 @@ func (c *Chain) readCompletions() error {
 			continue
 		}
 		completion, _, err := readDocument(filepath.Join(c.dir, completionFile(e.epoch)))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err != nil && !errors.Is(err, fs.ErrNotExist) && !vfs.IsTooLarge(err) { // a damaged one is ignored
 			return fmt.Errorf("cannot read a reconfiguration: %w; check the disk and the owner of the file", err)
 		}
 		e.document = e.document.WithCompletion(completion)

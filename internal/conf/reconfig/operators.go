@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
 
 	"github.com/BurntSushi/toml"
@@ -15,6 +14,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/textfile"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // OperatorsFile is the file in a replica's folder that says who may sign changes.
@@ -120,13 +120,10 @@ func (o Operators) Encode() []byte {
 // none.
 func ReadOperators(dir string) (Operators, error) {
 	path := filepath.Join(dir, OperatorsFile)
-	f, err := fsutil.Open(path)
-	if err != nil {
-		return Operators{}, fmt.Errorf("cannot read the operator keys: %w", err)
-	}
-	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxOperatorsFile+1))
-	if err != nil {
+	data, err := fsutil.ReadUpTo(path, maxOperatorsFile)
+	if vfs.IsTooLarge(err) {
+		return Operators{}, &config.Problem{File: path, What: fsutil.Reason(err), Remedy: operatorsForm}
+	} else if err != nil {
 		return Operators{}, fmt.Errorf("cannot read the operator keys: %w", err)
 	}
 	o, err := parseOperators(data)
@@ -138,9 +135,6 @@ func ReadOperators(dir string) (Operators, error) {
 
 // parseOperators reads the text of an operators.toml.
 func parseOperators(data []byte) (Operators, error) {
-	if len(data) > maxOperatorsFile {
-		return Operators{}, fault("", operatorsForm, "it is larger than %d KiB", maxOperatorsFile>>10)
-	}
 	data = textfile.Settings(data)
 	if textfile.TooComplex(data) > 0 {
 		return Operators{}, fault("", operatorsForm, "its tables or lists nest too deep")

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"regexp"
 	"slices"
 
@@ -55,12 +54,7 @@ func LoadTolerant(file string) (config.Cluster, error) {
 	if strict == nil || len(c.Replicas) == 0 {
 		return c, strict
 	}
-	f, err := fsutil.Open(file)
-	if err != nil {
-		return c, err
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, maxCluster+1))
+	text, err := fsutil.ReadUpTo(file, maxCluster)
 	if err != nil {
 		return c, err
 	}

@@ -5,7 +5,6 @@ package tomlfile
 import (
 	"errors"
 	"fmt"
-	"io"
 	"reflect"
 	"regexp"
 	"strconv"
@@ -35,12 +34,7 @@ type File struct {
 // Read returns the text of a file that Decode can read: its size is limited. remedy says what to do if it cannot
 // be read.
 func Read(name, remedy string) ([]byte, error) {
-	f, err := fsutil.Open(name)
-	var text []byte
-	if err == nil {
-		defer f.Close()
-		text, err = io.ReadAll(io.LimitReader(f, maxFile+1))
-	}
+	text, err := fsutil.ReadUpTo(name, maxFile)
 	if err != nil {
 		return nil, &config.Problem{File: name, What: "it cannot be read: " + fsutil.Reason(err), Remedy: remedy}
 	}

@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/primebft/prime/internal/lab/bench/latency"
 	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Idle is a measurement of a cluster that nobody uses.
@@ -55,7 +55,7 @@ func takenBy(c *procs.Cluster) (taken, error) {
 			return t, err
 		}
 		t.cpu += u.CPU
-		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/io", r.Pid())) // not every system has it
+		text, _ := vfs.ReadFile(fmt.Sprintf("/proc/%d/io", r.Pid())) // not every system has it
 		if n, ok := writeBytes(string(text)); ok {
 			t.written[r.ID] = n
 		}

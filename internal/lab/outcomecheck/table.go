@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/api"
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // manualPage has the table of errors.
@@ -71,7 +72,7 @@ type table []row
 var manualTable = sync.OnceValues(func() (table, error) {
 	dir, err := os.Getwd()
 	for ; err == nil; dir = filepath.Dir(dir) {
-		page, unread := os.ReadFile(filepath.Join(dir, manualPage))
+		page, unread := vfs.ReadFile(filepath.Join(dir, manualPage))
 		if unread == nil {
 			return parseTable(string(page))
 		}

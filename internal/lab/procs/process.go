@@ -20,6 +20,7 @@ import (
 
 	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // LogFile is where the standard error of a replica goes, in its folder.
@@ -227,7 +228,7 @@ func (r *Replica) LastWords() string {
 
 // lockHolder is the process that says it holds the lock of a folder; 0 if nobody says so.
 func lockHolder(folder string) int {
-	text, err := os.ReadFile(filepath.Join(folder, dirlock.LockFile))
+	text, err := vfs.ReadFile(filepath.Join(folder, dirlock.LockFile))
 	if err != nil {
 		return 0
 	}

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // clockTick is the unit of times in /proc/PID/stat: 100 a second on every system that Go runs on.
@@ -14,7 +16,7 @@ const clockTick = 10 * time.Millisecond
 
 // usage reads /proc.
 func usage(pid int) (Usage, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	text, err := vfs.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return Usage{}, err
 	}

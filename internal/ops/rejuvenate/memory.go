@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"path/filepath"
@@ -23,9 +22,6 @@ const Folder = "rejuvenation"
 
 // memoryFile, in it, is Memory.
 const memoryFile = "schedule.json"
-
-// maxMemoryFile is how much of that file is read: enough for tens of thousands of replaced replicas.
-const maxMemoryFile = 16 << 20
 
 // Memory is what a schedule knows when it is started again.
 type Memory struct {
@@ -55,17 +51,13 @@ type Cleaning struct {
 func Read(dir string, c config.Cluster) (*Memory, error) {
 	path := filepath.Join(dir, Folder, memoryFile)
 	m := &Memory{Cluster: hex.EncodeToString(c.ID[:]), Cleaned: map[string]time.Time{}}
-	f, err := vfs.Open(path)
+	text, err := vfs.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return m, nil
 	}
 	was := *m
 	if err == nil {
-		defer f.Close()
-		var text []byte
-		if text, err = io.ReadAll(io.LimitReader(f, maxMemoryFile)); err == nil {
-			err = json.Unmarshal(text, &was)
-		}
+		err = json.Unmarshal(text, &was)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot read %s, which records when replicas were rejuvenated: %w; remove it, and all "+

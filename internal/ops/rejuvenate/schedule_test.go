@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // world is a cluster in virtual time, whose replicas come back a while after they were cleaned.
@@ -309,7 +310,7 @@ func TestMemory(t *testing.T) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
-	huge := fmt.Sprintf(`{"cluster": %q%s}`, m.Cluster, strings.Repeat(" ", maxMemoryFile))
+	huge := fmt.Sprintf(`{"cluster": %q%s}`, m.Cluster, strings.Repeat(" ", vfs.MaxFile))
 	if err := os.WriteFile(filepath.Join(dir, Folder, memoryFile), []byte(huge), 0o600); err != nil {
 		t.Fatal(err)
 	}

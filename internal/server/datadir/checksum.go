@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 
 	"github.com/primebft/prime/internal/sys/vfs"
 )
@@ -24,6 +23,9 @@ var (
 	errChecksum = errors.New("its checksum does not match")
 )
 
+// oversized replaces the content of a state file that exceeds maxStateFile, so that it is repaired like other damage.
+const oversized = "oversized"
+
 // readState returns the content and the birth time of a state file.
 func readState(path string) (text []byte, born int64, err error) {
 	f, err := vfs.Open(path)
@@ -34,7 +36,10 @@ func readState(path string) (text []byte, born int64, err error) {
 	if born, err = vfs.Born(f); err != nil {
 		return nil, 0, err
 	}
-	text, err = io.ReadAll(io.LimitReader(f, maxStateFile))
+	text, err = vfs.ReadAll(f, maxStateFile)
+	if vfs.IsTooLarge(err) {
+		return []byte(oversized), born, nil
+	}
 	return text, born, err
 }
 
@@ -82,6 +87,9 @@ func (d *Dir) decode(name string, v any) (exists bool, err error) {
 	text, exists := d.text(name)
 	if !exists {
 		return false, nil
+	}
+	if string(text) == oversized {
+		return true, &vfs.TooLargeError{Limit: maxStateFile}
 	}
 	if err := json.Unmarshal(text, v); err != nil {
 		return true, err

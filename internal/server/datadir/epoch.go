@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // The directory enters an epoch when its chain stores the reconfiguration. The configuration files follow from that.
@@ -142,7 +143,7 @@ func (d *Dir) KeepStarted(cfg config.Config) error {
 // readFormer reads the previous configuration. It only helps to find peers, so a damaged one is ignored.
 func (d *Dir) readFormer() error {
 	text, err := fsutil.Read(d.join(formerFile))
-	if err != nil {
+	if err != nil && !vfs.IsTooLarge(err) {
 		return err
 	}
 	if c, err := config.ParseCluster(formerFile, text); err == nil {

@@ -115,7 +115,7 @@ func Read(dir string) (Run, error) {
 }
 
 func read(f vfs.File) (r Run, err error) {
-	text, err := io.ReadAll(io.NewSectionReader(f, 0, room))
+	text, err := vfs.ReadAll(io.NewSectionReader(f, 0, room), room)
 	if err == nil {
 		err = json.Unmarshal(text, &r)
 	}

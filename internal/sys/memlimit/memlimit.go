@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Available returns the machine's memory, or the cgroup's limit if that is lower.
@@ -19,7 +21,7 @@ func Used(root fs.FS) uint64 { return sum(root, "proc/self/status", "RssAnon:", 
 
 // Cgroup returns the lowest limit at which the process's cgroup, or one above it, is killed or throttled.
 func Cgroup(root fs.FS) (limit uint64) {
-	text, _ := fs.ReadFile(root, "proc/self/cgroup")
+	text := read(root, "proc/self/cgroup")
 	for line := range strings.Lines(string(text)) {
 		hierarchy, rest, _ := strings.Cut(strings.TrimSpace(line), ":")
 		controllers, group, _ := strings.Cut(rest, ":")
@@ -39,7 +41,7 @@ func Cgroup(root fs.FS) (limit uint64) {
 func groupLimit(root fs.FS, mount, group string, files ...string) (limit uint64) {
 	for ; ; group = path.Dir(group) {
 		for _, file := range files {
-			text, _ := fs.ReadFile(root, path.Join(mount, group, file))
+			text := read(root, path.Join(mount, group, file))
 			if file == "memory.stat" { // its limit includes the ancestors that a container cannot see
 				_, text, _ = bytes.Cut(text, []byte("hierarchical_memory_limit "))
 				text, _, _ = bytes.Cut(text, []byte("\n"))
@@ -55,9 +57,20 @@ func groupLimit(root fs.FS, mount, group string, files ...string) (limit uint64)
 	}
 }
 
+// read returns the content of a kernel file, or nothing if it cannot be read.
+func read(root fs.FS, name string) []byte {
+	f, err := root.Open(name)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	text, _ := vfs.ReadAll(f, vfs.MaxFile)
+	return text
+}
+
 // sum adds up the named lines of the form "Name: 123 kB".
 func sum(root fs.FS, file string, names ...string) (total uint64) {
-	text, _ := fs.ReadFile(root, file)
+	text := read(root, file)
 	for line := range strings.Lines(string(text)) {
 		if f := strings.Fields(line); len(f) == 3 && slices.Contains(names, f[0]) && f[2] == "kB" {
 			kib, err := strconv.ParseUint(f[1], 10, 50)

@@ -2,14 +2,18 @@ package vfs
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 )
 
-// MaxFile is the size limit, in bytes, of a file that has no limit of its own. docs/reference/file-sizes.md lists all
-// limits.
-const MaxFile = 16 << 20
+// Size limits in bytes. docs/reference/file-sizes.md lists the limits of all files.
+const (
+	MaxFile   = 16 << 20  // a file that has no limit of its own
+	MaxSecret = 64 << 10  // a private key, a key share, a token or a PIN
+	maxStream = 128 << 20 // a pipe or a device, which shows its size only by filling memory
+)
 
 // TooLargeError reports that a file or a stream exceeds its size limit.
 type TooLargeError struct {
@@ -27,6 +31,9 @@ func (e *TooLargeError) Error() string {
 	return fmt.Sprintf("it is larger than %d %s, its size limit", size, unit)
 }
 
+// IsTooLarge reports whether err is or wraps a *TooLargeError.
+func IsTooLarge(err error) bool { return errors.As(err, new(*TooLargeError)) }
+
 // ReadFile reads a whole file of at most MaxFile bytes.
 func ReadFile(path string) ([]byte, error) {
 	f, err := Open(path)
@@ -43,9 +50,9 @@ func ReadAll(from io.Reader, limit int64) ([]byte, error) { return ReadInto(nil,
 
 // ReadInto is ReadAll, and reuses the memory of buffer for a regular file.
 func ReadInto(buffer []byte, from io.Reader, limit int64) (data []byte, err error) {
-	var tooLarge error = &TooLargeError{limit}
-	var size int64
-	if f, ok := from.(File); ok {
+	var size int64 // 0 if unknown
+	f, isFile := from.(File)
+	if isFile {
 		info, err := f.Stat()
 		if err != nil {
 			return nil, err
@@ -53,6 +60,12 @@ func ReadInto(buffer []byte, from io.Reader, limit int64) (data []byte, err erro
 		if info.Mode().IsRegular() {
 			size = info.Size()
 		}
+	}
+	if size == 0 {
+		limit = min(limit, maxStream)
+	}
+	var tooLarge error = &TooLargeError{limit}
+	if isFile {
 		tooLarge = &fs.PathError{Op: "read", Path: f.Name(), Err: tooLarge}
 	}
 	from = io.LimitReader(from, limit+1)
@@ -64,7 +77,7 @@ func ReadInto(buffer []byte, from io.Reader, limit int64) (data []byte, err erro
 		b.Grow(int(size) + bytes.MinRead) // enough to reach the end of the file without growing
 		_, err = b.ReadFrom(from)
 		data = b.Bytes()
-	default: // the size is unknown
+	default:
 		data, err = io.ReadAll(from)
 	}
 	if int64(len(data)) > limit {

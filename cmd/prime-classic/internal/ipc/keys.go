@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/textfile"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Limits that are compiled into the C programs.
@@ -101,7 +102,7 @@ func (o Owner) ReadPrivate(dir string) (*rsa.PrivateKey, error) {
 
 // readKey reads a file of count hexadecimal numbers, which start with the modulus and the public exponent.
 func readKey(file string, count int) (key *rsa.PublicKey, rest []*big.Int, err error) {
-	text, err := fsutil.Read(file)
+	text, err := fsutil.ReadUpTo(file, vfs.MaxSecret)
 	if err != nil {
 		return nil, nil, badKey(file, "cannot be read: "+fsutil.Reason(err))
 	}

@@ -8,12 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Options are the settings of TLS. Only CertFile and KeyFile are required.
@@ -94,9 +94,11 @@ func (f *Files) renew(expiry time.Time) error {
 	return f.reload()
 }
 
-func read(flag, file string) ([]byte, error) {
-	text, err := os.ReadFile(file)
-	if err != nil {
+func read(flag, file string, limit int64) ([]byte, error) {
+	text, err := fsutil.ReadUpTo(file, limit)
+	if vfs.IsTooLarge(err) {
+		return nil, fmt.Errorf("%s %s: %s; check that it is the right file", flag, file, fsutil.Reason(err))
+	} else if err != nil {
 		return nil, fmt.Errorf("%s %s: %s; specify a file that this user can read", flag, file, fsutil.Reason(err))
 	}
 	return text, nil
@@ -110,7 +112,7 @@ func (f *Files) reload() error {
 	}
 	texts, unreadable := make([][]byte, len(files)), make([]error, len(files))
 	for i, file := range files {
-		texts[i], unreadable[i] = read(file[0], file[1])
+		texts[i], unreadable[i] = read(file[0], file[1], vfs.MaxFile)
 	}
 	if err := errors.Join(unreadable...); err != nil {
 		return err

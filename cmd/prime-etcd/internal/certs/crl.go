@@ -8,6 +8,9 @@ import (
 	"sync"
 )
 
+// maxCRL is the size limit of a revocation list, in bytes: more than a million certificates.
+const maxCRL = 64 << 20
+
 // revocations follows a file of certificate revocation lists. As in etcd, the file is trusted without checking its
 // signature, and a serial number is revoked for every issuer.
 type revocations struct {
@@ -26,7 +29,7 @@ func (r *revocations) check(certificates []*x509.Certificate) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	text, err := read("--client-crl-file", r.file)
+	text, err := read("--client-crl-file", r.file, maxCRL)
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // announceEvery lets a frontend miss one announcement and stay in the member list of store version 1.
@@ -25,7 +26,7 @@ const announceEvery = store.FrontendLifetime / 3
 // hostID is equal for processes that share a loopback interface: on Linux, those in one network namespace of one
 // kernel, and elsewhere those with one host name.
 var hostID = sync.OnceValue(func() string {
-	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	boot, _ := vfs.ReadFile("/proc/sys/kernel/random/boot_id")
 	namespace, _ := os.Readlink("/proc/self/ns/net")
 	if len(boot) == 0 || namespace == "" {
 		namespace, _ = os.Hostname()

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -16,6 +15,7 @@ import (
 
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/textfile"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // sections are the nested parts of a configuration file, with the prefix that makes a key in them a flag.
@@ -35,11 +35,16 @@ type fileReader struct {
 	problems []error
 }
 
+// maxFile is the size limit of a configuration file, in bytes.
+const maxFile = 1 << 20
+
 // readFile reads a configuration file in etcd's YAML format. Unlike etcd, it refuses unknown keys, because one may be
 // a misspelled security setting.
 func readFile(path string) ([]given, []error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
+	text, err := fsutil.ReadUpTo(path, maxFile)
+	if vfs.IsTooLarge(err) {
+		return nil, []error{fmt.Errorf("--config-file %s: %s; check that it is the right file", path, fsutil.Reason(err))}
+	} else if err != nil {
 		return nil, []error{fmt.Errorf("--config-file %s: %s; specify a file that this user can read", path,
 			fsutil.Reason(err))}
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/attack"
 	"github.com/primebft/prime/internal/sys/textfile"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Command is prime lab.
@@ -196,7 +197,7 @@ func (c *Command) events(sizes group.Group) ([]scenario.Event, error) {
 		events, faults = append(events, list...), append(faults, err)
 	}
 	if c.Script != "" {
-		text, err := os.ReadFile(c.Script)
+		text, err := vfs.ReadFile(c.Script)
 		if err != nil {
 			return nil, commandline.UsageError(fmt.Errorf("--script: %w", err))
 		}

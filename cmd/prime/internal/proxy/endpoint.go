@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/textfile"
 	"github.com/primebft/prime/internal/sys/unixsock"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Endpoint holds the flags that say where a proxy listens, and who may use it.
@@ -127,7 +128,7 @@ func readToken(file string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%s: %s; %s", file, fsutil.Reason(err), createToken)
 	}
-	text, err := fsutil.Read(file)
+	text, err := fsutil.ReadUpTo(file, vfs.MaxSecret)
 	token := strings.TrimSpace(string(textfile.Text(text)))
 	unusable := func(r rune) bool { return r <= ' ' || r > '~' }
 	switch {
