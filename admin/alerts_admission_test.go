@@ -21,7 +21,8 @@ func queuedImport(t *testing.T) (during, after prime.Status) {
 			<-time.After(50 * time.Millisecond)
 			return nil
 		}
-		r := primetest.New(t, func(int, string) (app.Func, error) { return slow, nil }).Replica(1)
+		r := primetest.New(t, func(int, string) (app.Func, error) { return slow, nil },
+			primetest.WithReplicasSubmit()).Replica(1)
 		var calls sync.WaitGroup
 		for range 300 {
 			calls.Go(func() {

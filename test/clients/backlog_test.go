@@ -18,7 +18,7 @@ func TestSubmitAsyncWithoutAQuorum(t *testing.T) {
 	run(t, "new client", func(t *testing.T, c *cluster) {
 		c.Kill(3)
 		c.Kill(4)
-		key := client.NewKey()
+		key := c.ClientKey()
 		conn, closing := c.dialAt(key, time.Now()), c.dial(1, 0)
 		limit := func(d time.Duration) context.Context {
 			ctx, cancel := context.WithTimeout(t.Context(), d)

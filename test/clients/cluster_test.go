@@ -98,7 +98,7 @@ func (c *cluster) breakPort(id int, f portFault) {
 
 // dial returns a client that is connected to all replicas.
 func (c *cluster) dial(home int, retry time.Duration) *client.Client {
-	cfg := client.FromCluster(c.Config(), client.NewKey())
+	cfg := client.FromCluster(c.Config(), c.ClientKey())
 	cfg.Home, cfg.Retry = home, retry
 	conn, err := client.Dial(c.t.Context(), cfg)
 	c.must(err)

@@ -28,7 +28,7 @@ func testExpiredNumber(t *testing.T, name string, aged bool) {
 		change := func() {
 			c.Reconfigure(config.Edits{Settings: []string{fmt.Sprint("limits.update_bytes=", 4096+c.Config().Epoch)}})
 		}
-		key, began := client.NewKey(), time.Now()
+		key, began := c.ClientKey(), time.Now()
 		change()
 		step := time.Since(began) / clients
 		if aged {

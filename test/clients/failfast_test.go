@@ -29,7 +29,7 @@ func TestFailFastReportsOverloadBeforeDeadline(t *testing.T) {
 		c := primetest.New(inMemory{t}, func(int, string) (*failFastApp, error) { return new(failFastApp), nil })
 		var conns []*client.Client
 		for range 40 {
-			conn, err := client.Dial(t.Context(), client.FromCluster(c.Config(), client.NewKey()))
+			conn, err := client.Dial(t.Context(), client.FromCluster(c.Config(), c.ClientKey()))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -22,6 +22,7 @@ import (
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
+	"github.com/primebft/prime/primetest"
 )
 
 const ms = time.Millisecond
@@ -284,5 +285,5 @@ func TestInterruptedCloseReportsUnfinishedUpdates(t *testing.T) {
 		if err := r.Close(); !errors.Is(err, prime.ErrClosed) {
 			t.Errorf("Close returns %v", err)
 		}
-	})
+	}, primetest.WithReplicasSubmit())
 }

@@ -64,7 +64,7 @@ func TestRepeatedClockGivesNoResultOfAnotherUpdate(t *testing.T) {
 		others, want int
 	}{"other payload": {"open", 0, 1}, "equal payload": {"close", 0, 2}, "evicted result": {"close", 4200, 2}} {
 		runBoth(t, name, func(t *testing.T, c *cluster) {
-			key, boot := client.NewKey(), time.Now()
+			key, boot := c.ClientKey(), time.Now()
 			_, err := c.dialAt(key, boot).Submit(t.Context(), []byte("close"))
 			c.must(err)
 			c.must(increment(t.Context(), c.dial(1, 0), x.others, 500))
@@ -83,7 +83,7 @@ func TestConcurrentUpdatesWithOneNumber(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	run(t, "clock", func(t *testing.T, c *cluster) {
-		key, boot := client.NewKey(), time.Now()
+		key, boot := c.ClientKey(), time.Now()
 		var all sync.WaitGroup
 		for payload, conn := range map[string]*client.Client{"a": c.dialAt(key, boot), "b": c.dialAt(key, boot)} {
 			all.Go(func() {
@@ -114,7 +114,7 @@ func TestExpiredUpdateIsNeverExecutedLater(t *testing.T) {
 		}
 	})
 	runBoth(t, "fast", func(t *testing.T, c *cluster) {
-		c.submit(c.dialAt(client.NewKey(), time.Now().Add(11*time.Minute)), 1)
+		c.submit(c.dialAt(c.ClientKey(), time.Now().Add(11*time.Minute)), 1)
 	})
 }
 
@@ -133,7 +133,7 @@ func TestNotAdmittedUpdateIsNeverExecutedLater(t *testing.T) {
 		c.Reconfigure(config.Edits{AddClients: public})
 		vtime.Elapse(5 * time.Second)
 		c.submit(conn, 1)
-	}, primetest.WithSecure())
+	})
 }
 
 // r1 and r2 miss a raised limit, and refuse an update that another replica can introduce.
@@ -175,5 +175,5 @@ func TestExcludedUpdateIsNotExecuted(t *testing.T) {
 				t.Fatalf("%q was executed: %v", payload, err)
 			}
 		}
-	})
+	}, primetest.WithReplicasSubmit())
 }

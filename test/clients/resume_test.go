@@ -7,6 +7,7 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/primetest"
 )
 
 // TestResumeAfterTheLimitWasLowered checks that an executed update is never reported as refused.
@@ -40,5 +41,5 @@ func TestResumeAfterTheLimitWasLowered(t *testing.T) {
 		if _, err := c.Replica(1).Resume(t.Context(), own.Seq, payload); !errors.Is(err, client.ErrOutcomeUnknown) {
 			t.Errorf("a replica's own update, without the result: %v", err)
 		}
-	})
+	}, primetest.WithReplicasSubmit())
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/primebft/prime/api"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/primetest"
 )
 
 func TestResumeComparesThePayload(t *testing.T) {
@@ -35,6 +36,6 @@ func TestResumeComparesThePayload(t *testing.T) {
 			check("within the size limit")
 			c.Reconfigure(config.Edits{Settings: []string{"limits.update_bytes=8192"}})
 			check("above the size limit")
-		})
+		}, primetest.WithReplicasSubmit())
 	}
 }

@@ -102,9 +102,9 @@ func TestLongLivedClientAmongShortLivedOnes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	workers, each, key := sized(2, 50), sized(50, 400), client.NewKey()
+	workers, each := sized(2, 50), sized(50, 400)
 	run(t, "churn", func(t *testing.T, c *cluster) {
-		check, began := c.count(), time.Now()
+		key, check, began := c.ClientKey(), c.count(), time.Now()
 		cfg := client.FromCluster(c.Config(), key)
 		cfg.KeepAlive = 55 * time.Second // so it learns too late that its block is old
 		idle, err := client.Dial(t.Context(), cfg)
@@ -143,7 +143,7 @@ func TestSharedKeyNeverYieldsAnotherUpdatesResult(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	runBoth(t, "instances", func(t *testing.T, c *cluster) {
-		key, boot := client.NewKey(), time.Now()
+		key, boot := c.ClientKey(), time.Now()
 		instances := []*client.Client{c.dialAt(key, boot), c.dialAt(key, boot.Add(3*time.Millisecond))}
 		outcomes := map[string]error{}
 		for round := range 18 {
@@ -174,7 +174,7 @@ func TestSharedKeyWarning(t *testing.T) {
 	runBoth(t, "log", func(t *testing.T, c *cluster) {
 		for others := range 2 {
 			var log bytes.Buffer
-			key := client.NewKey()
+			key := c.ClientKey()
 			cfg := client.FromCluster(c.Config(), key)
 			cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
 			conn, err := client.Dial(t.Context(), cfg)
@@ -198,7 +198,7 @@ func TestReservedNumberWorksInAnotherProcess(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	runBoth(t, "ticket", func(t *testing.T, c *cluster) {
-		key, check := client.NewKey(), c.count()
+		key, check := c.ClientKey(), c.count()
 		first := c.dialAt(key, time.Now())
 		number, err := first.Reserve(t.Context())
 		if !feature.SharedKeys.In(c.Config().Rules) {
@@ -221,7 +221,7 @@ func TestReservedNumberWorksInAnotherProcess(t *testing.T) {
 // Earlier users of the key have left a number in each block of the near future.
 func TestClaimAvoidsUsedNumbers(t *testing.T) {
 	run(t, "blocks", func(t *testing.T, c *cluster) {
-		key, start := client.NewKey(), time.Now().Add(2*time.Second)
+		key, start := c.ClientKey(), time.Now().Add(2*time.Second)
 		earlier := c.dialAt(key, start).Conn()
 		for i := range uint64(16) {
 			_, err := earlier.Resume(t.Context(), claim.First(uint64(start.UnixMicro()))+i*claim.Block+2, nil)

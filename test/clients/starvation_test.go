@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -63,7 +62,7 @@ func runCostly(t *testing.T, query time.Duration, test func(*testing.T, *primete
 	defer vfs.Mount("/m", memfs.New("/m"))()
 	vtime.TestOn(t, memnet.New(), func(t *testing.T) {
 		test(t, primetest.New(inMemory{t}, func(int, string) (*costly, error) { return &costly{query: query}, nil },
-			primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.AnyReader = true })))
+			primetest.WithReplicasSubmit()))
 	})
 }
 

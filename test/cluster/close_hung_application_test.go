@@ -42,7 +42,7 @@ func testCloseNowWithAHungApplicationAfterAnEpochEnds(t *testing.T) {
 	for _, hangs := range []bool{false, true} {
 		c.WaitConverged()
 		c.App(4).hangs.Store(hangs)
-		if _, err := c.Replica(1).Submit(t.Context(), []byte("update")); err != nil {
+		if _, err := c.Client().Submit(t.Context(), []byte("update")); err != nil {
 			t.Fatal(err)
 		}
 	}

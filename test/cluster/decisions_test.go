@@ -23,7 +23,7 @@ func testFalseDecisionsAreRefused(t *testing.T) {
 	}
 	cluster := primetest.New(t, func(int, string) (app.Func, error) { return echo, nil },
 		primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthReplica }),
-		primetest.WithReplicaOptions(prime.WithChecks()))
+		primetest.WithReplicasSubmit(), primetest.WithReplicaOptions(prime.WithChecks()))
 	running, r, c := cluster.Config(), cluster.Replica(2), cluster.Client()
 	untrue := reconfig.Decision{Epoch: running.Epoch + 1, Until: reconfig.Forever,
 		Votes: []reconfig.Vote{{Replica: 1}, {Replica: 2}, {Replica: 3}}}.Payload()

@@ -62,7 +62,7 @@ func TestOwnUpdatesKeepTheirOrderAcrossEpochs(t *testing.T) {
 				}
 			}}
 			c := primetest.New(t, func(int, string) (pausingApp, error) { return a, nil }, primetest.WithSize(0, 0),
-				primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Auth = auth }),
+				primetest.WithReplicasSubmit(), primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Auth = auth }),
 				primetest.WithReplicaOptions(prime.WithLogger(slog.New(slog.NewTextHandler(entering, nil)))))
 			for change := 1; change <= 10; change++ {
 				var all sync.WaitGroup

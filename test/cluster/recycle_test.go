@@ -27,7 +27,7 @@ func TestLargeOrdinalsKeepTheirUpdates(t *testing.T) {
 				}
 				return r.Payload
 			}, nil
-		})
+		}, primetest.WithReplicasSubmit())
 		var callers sync.WaitGroup
 		for caller := range 400 {
 			replica := c.Replica(caller%2 + 1)

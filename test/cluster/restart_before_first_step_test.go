@@ -26,7 +26,8 @@ func TestRestartBeforeTheFirstStepOfAnEpoch(t *testing.T) {
 	plain := app.Func(func(app.Record) []byte { return nil })
 	for name, a := range map[string]app.Application{"control": firstStepSnapshots{plain}, "without snapshots": plain} {
 		vtime.Run(t, name, func(t *testing.T) {
-			c := primetest.New(t, func(int, string) (app.Application, error) { return a, nil })
+			c := primetest.New(t, func(int, string) (app.Application, error) { return a, nil },
+				primetest.WithReplicasSubmit())
 			if _, err := c.Replica(4).Submit(t.Context(), []byte("first")); err != nil {
 				t.Fatal(err)
 			}

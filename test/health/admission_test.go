@@ -72,7 +72,7 @@ func TestProgramOverloadsItsReplica(t *testing.T) {
 
 func TestHungApplicationUnderLoad(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := primetest.New(t, newStickyApp)
+		c := primetest.New(t, newStickyApp, primetest.WithReplicasSubmit())
 		c.App(4).perRecord.Store(int64(time.Second))
 		submitMany(t, c.Replica(4), 1)
 		c.App(4).blocked.Store(true)

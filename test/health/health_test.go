@@ -71,7 +71,7 @@ func hangingDisk(t *testing.T, c *primetest.Cluster[*stickyApp], id int, match s
 
 func TestHungDiskLooksUnhealthy(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := primetest.New(t, newStickyApp)
+		c := primetest.New(t, newStickyApp, primetest.WithReplicasSubmit())
 		hung := hangingDisk(t, c, 2, "")
 		want(t, c.Replica(1), "ok", 1)
 		hung.Store(true)
@@ -100,7 +100,7 @@ func TestHungDiskLooksUnhealthy(t *testing.T) {
 
 func TestHungCheckpointIsALocalFault(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := primetest.New(t, newStickyApp, frequentCheckpoints)
+		c := primetest.New(t, newStickyApp, primetest.WithReplicasSubmit(), frequentCheckpoints)
 		hangingDisk(t, c, 2, "/checkpoints").Store(true)
 		submitMany(t, c.Replica(1), 70)
 		<-time.After(150 * time.Second)

@@ -22,7 +22,7 @@ func patientCluster(t *testing.T) (*primetest.Cluster[app.Func], context.Context
 			<-time.After(d)
 			return nil
 		}, nil
-	}, primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Rules = 6 }))
+	}, primetest.WithReplicasSubmit(), primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Rules = 6 }))
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
 	return c, ctx

@@ -15,7 +15,7 @@ func TestRateLimitExcludesNoReplica(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := primetest.New(t, func(int, string) (app.Func, error) {
 			return func(app.Record) []byte { return nil }, nil
-		}, primetest.WithConfig(func(c *config.Cluster, _ *config.Node) {
+		}, primetest.WithReplicasSubmit(), primetest.WithConfig(func(c *config.Cluster, _ *config.Node) {
 			c.Limits.OriginRate, c.Limits.UpdateBytes, c.Limits.RequestBytes = 16<<10, 320<<10, 512<<10
 		}))
 		leader, began := c.Replica(1), time.Now()

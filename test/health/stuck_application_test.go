@@ -70,7 +70,7 @@ func TestNotReadyDuringRestore(t *testing.T) {
 			a := new(stickyApp)
 			a.blocked.Store(restarted)
 			return a, nil
-		}, frequentCheckpoints)
+		}, primetest.WithReplicasSubmit(), frequentCheckpoints)
 		c.Kill(4)
 		submitMany(t, c.Replica(1), 300) // more than the peers keep
 		c.Checkpoint()
@@ -89,7 +89,7 @@ func TestNotReadyDuringRestore(t *testing.T) {
 
 func TestNotReadyWithAHungApplication(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := primetest.New(t, newStickyApp)
+		c := primetest.New(t, newStickyApp, primetest.WithReplicasSubmit())
 		c.App(4).blocked.Store(true)
 		submitMany(t, c.Replica(1), 3)
 		<-time.After(11 * time.Second)

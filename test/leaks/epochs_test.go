@@ -98,7 +98,7 @@ func TestEpochsLevelOff(t *testing.T) {
 	var samples []usage
 	vtime.TestOn(t, network, func(t *testing.T) {
 		c := primetest.New(inMemory{t}, func(int, string) (*counter, error) { return &counter{}, nil },
-			primetest.WithReplicaOptions(prime.WithLogger(slog.New(slog.DiscardHandler))))
+			primetest.WithReplicasSubmit(), primetest.WithReplicaOptions(prime.WithLogger(slog.New(slog.DiscardHandler))))
 		client := c.Client()
 		follower, _ := c.Follower()
 		for change := 1; change <= changes; change++ {

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/manage"
+	"github.com/primebft/prime/primetest"
 	"github.com/primebft/prime/receipt"
 )
 
@@ -97,5 +98,5 @@ func TestOneReplicaCannotForgeBackup(t *testing.T) {
 		if b, err := manage.CheckBackup(t.Context(), "/m/forged", manager.Dir); !errors.Is(err, backup.ErrUntrusted) {
 			t.Errorf("a state that only r1 has is trusted; backup %v, error %v", b, err)
 		}
-	})
+	}, primetest.WithReplicasSubmit())
 }

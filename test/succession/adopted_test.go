@@ -18,7 +18,6 @@ import (
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
-	"github.com/primebft/prime/primetest"
 )
 
 // operatorFiles returns the names and contents of the files in a directory.
@@ -250,5 +249,5 @@ func TestRetryReportsNewDifferences(t *testing.T) {
 		if text, err := vfs.ReadFile(clusterdir.File(m.Dir)); string(text) != saved {
 			t.Errorf("the saved configuration is not the confirmed one: %v", err)
 		}
-	}, primetest.WithSecure())
+	})
 }

@@ -82,7 +82,7 @@ func TestOldQuorumFollowsCompletion(t *testing.T) {
 		}
 		c.Restart(2)
 		c.wantCount(c.Client(), kept)
-	})
+	}, primetest.WithReplicasSubmit())
 }
 
 // A command without --out fails at a write of r2. The survivor's own file finishes it, also after the deadline.

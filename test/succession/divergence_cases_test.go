@@ -218,7 +218,7 @@ func TestStoredResultIsWithheld(t *testing.T) {
 		if r, err := c.Replica(1).Resume(c.limit(time.Second), first.Seq, []byte("add")); string(r.Result) != "1 0" {
 			t.Fatalf("after the dispute: %q, %v", r.Result, err)
 		}
-	})
+	}, primetest.WithReplicasSubmit())
 }
 
 // A disputed replica without snapshots does not keep its peers writing checkpoints.

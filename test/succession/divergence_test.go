@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
+	"github.com/primebft/prime/primetest"
 )
 
 var everySplit = flag.Bool("every-split", false, "let states differ also among six and seven replicas")
@@ -73,7 +74,7 @@ func TestSplits(t *testing.T) {
 					s := split{groups, encoding, event}
 					name := strings.ReplaceAll(strings.Trim(fmt.Sprint(groups), "[]"), " ", ":")
 					t.Run(fmt.Sprintf("%s,encoding=%v,%s", name, encoding, event), func(t *testing.T) {
-						runMixed(t, s.programs(n), s.run)
+						runMixed(t, s.programs(n), s.run, primetest.WithReplicasSubmit())
 					})
 				}
 			}

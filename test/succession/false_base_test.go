@@ -18,7 +18,6 @@ import (
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
-	"github.com/primebft/prime/primetest"
 )
 
 // An operator reviews a change as a difference from its base, but signs the whole next configuration. A signature that
@@ -43,7 +42,7 @@ func TestFalseBaseFromOneReplicaIsNotRebased(t *testing.T) {
 		if b.haveSigned(c, manager, key, nil) {
 			b.wantRefused(c)
 		}
-	}, primetest.WithSecure())
+	})
 }
 
 // r1 and r2 were compromised one after the other, and each was rejuvenated before the next. Only their retired session
@@ -72,7 +71,7 @@ func TestFalseBaseFromRetiredKeysIsNotRebased(t *testing.T) {
 		if c.WaitConverged(); signed {
 			b.wantRefused(c)
 		}
-	}, primetest.WithSecure())
+	})
 }
 
 // falseBaseRotate rejuvenates a replica, and returns its retired session key.

@@ -147,7 +147,7 @@ func (f forwarded) change(change manage.Change) *manage.Result {
 
 // startParties starts a client and a follower from their files. use checks that both work.
 func (f forwarded) startParties() (use, stop func()) {
-	cfg := client.FromCluster(f.saved(clientDir), client.NewKey())
+	cfg := client.FromCluster(f.saved(clientDir), f.ClientKey())
 	cfg.ClusterFile, cfg.Receipts = clusterdir.File(clientDir), true
 	conn, err := client.Dial(f.limit(time.Minute), cfg)
 	f.must(err)

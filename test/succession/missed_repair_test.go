@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/manage"
+	"github.com/primebft/prime/primetest"
 )
 
 // TestDisputedResultAfterMissedRepair checks that a disputed result stays withheld after the repair, whether the
@@ -38,7 +39,7 @@ func TestDisputedResultAfterMissedRepair(t *testing.T) {
 				if !errors.Is(err, prime.ErrResultLost) {
 					c.t.Errorf("r4 returns %q with the error %v, want ErrResultLost", r.Result, err)
 				}
-			})
+			}, primetest.WithReplicasSubmit())
 		})
 	}
 }

@@ -42,7 +42,7 @@ func settingChange(text string) manage.Change {
 func secureUnder(t *testing.T, test func(*testing.T, cluster)) {
 	for _, rules := range []int{7, 8} {
 		t.Run(fmt.Sprint("rules", rules), func(t *testing.T) {
-			run(t, test, primetest.WithSecure(),
+			run(t, test,
 				primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Rules, c.AnyReader = rules, false }))
 		})
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/primetest"
 )
 
 // prime recover evicts an intruder by giving the replica a session key that the intruder has not seen. So it must not
@@ -31,5 +30,5 @@ func TestRecoveryUsesNoKeyFromBefore(t *testing.T) {
 				t.Errorf("after prime recover, the cluster has certified %s from before the cleaning", name)
 			}
 		}
-	}, primetest.WithSecure())
+	})
 }

@@ -57,7 +57,7 @@ func TestRolledBackCheckpointOfMissedEpoch(t *testing.T) {
 		changeWithout(2, "limits.sessions=3000")
 		c.Wait("r3 to enter epoch 4", func() bool { return c.Replica(3).Status().Epoch == 4 })
 		c.wantCount(c.Client(), 3)
-	}, primetest.WithConfig(func(c *config.Cluster, _ *config.Node) {
+	}, primetest.WithReplicasSubmit(), primetest.WithConfig(func(c *config.Cluster, _ *config.Node) {
 		c.Limits.OrdinalWindow, c.Limits.CheckpointOrdinals = 4, 8
 	}))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
+	"github.com/primebft/prime/primetest"
 )
 
 // r3 has the record of a divergence at an ordinal that a forced change rolls back. It must write checkpoints again,
@@ -18,7 +19,7 @@ import (
 func TestRolledBackDivergence(t *testing.T) {
 	for missed := range 2 {
 		t.Run(fmt.Sprint("later changes=", missed), func(t *testing.T) {
-			run(t, func(t *testing.T, c cluster) { rollBackDivergence(c, missed) })
+			run(t, func(t *testing.T, c cluster) { rollBackDivergence(c, missed) }, primetest.WithReplicasSubmit())
 		})
 	}
 }

@@ -60,7 +60,7 @@ func TestFirstQueryAfterThirtyAddedClients(t *testing.T) {
 		defer conn.Close()
 		_, err = conn.Query(ctx, nil)
 		c.must(err)
-	}, primetest.WithSecure(), withListed(key))
+	}, withListed(key))
 }
 
 func TestShortLivedClientFollowsKeyRotations(t *testing.T) {
@@ -106,7 +106,7 @@ func TestManyClientsQueryAfterAChange(t *testing.T) {
 			})
 		}
 		querying.Wait()
-	}, primetest.WithSecure(), withListed(keys...))
+	}, withListed(keys...))
 }
 
 // pausedFollower returns a follower that stops following epochs after the next change, until resume is called.
