@@ -28,7 +28,7 @@ type primeLeg struct {
 func (b *bench) primeSlowLeader(ctx context.Context, p part) ([]run, error) {
 	cmd := exec.CommandContext(ctx, b.prime, "bench", "--attack", "leader "+patient, "--rounds", "1", "--json",
 		"--storage", "ephemeral", "--outstanding", strconv.Itoa(p.outstanding), "--payload", strconv.Itoa(b.payload),
-		"--duration", b.duration.String())
+		"--duration", b.duration.String(), "--auth", "replica")
 	var said bytes.Buffer
 	cmd.Stderr = &said
 	out, err := cmd.Output()

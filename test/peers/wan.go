@@ -159,9 +159,6 @@ func (b *bench) measureWAN(ctx context.Context, p part) (_ run, err error) {
 	defer cancel()
 	defer func() { err = errors.Join(context.Cause(ctx), err) }()
 	s, cond := setup{Durable: true, WAN: p.scenario, Prime: b.prime}, p.scenario.Condition
-	if cond.mixed() && p.scenario.Network.Regions == "" {
-		s.Prime = filepath.Join(b.previous, "prime") // as in an upgrade, the older release has created the cluster
-	}
 	c, err := start(ctx, b.self, e, s, func(s *setup) {
 		s.Late = cond == slowLeader && s.ID == 1
 		if cond == oldLeader && s.ID <= 2 || cond == newLeader && s.ID > 2 {
