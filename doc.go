@@ -11,7 +11,8 @@
 // A cluster has n = 3f + 2k + 1 replicas. While at most f are Byzantine, and at most k others are down or unreachable:
 //
 //   - Agreement: correct replicas deliver the same records in the same order. One may lag behind another.
-//   - Validity: only updates of admitted clients are ordered. With auth = "client", no replica can forge one.
+//   - Validity: applications get only updates that a listed client has signed, unless the cluster's settings opt out
+//     of that; see [config.Cluster.Secure].
 //   - At most once: an update, identified by its client and sequence number, has at most one record.
 //   - Bounded latency: while the network is stable, the updates of correct replicas are ordered within a known bound.
 //     A leader that is slower than a correct one could be is replaced.
@@ -30,8 +31,8 @@
 //
 // # Clients and reads
 //
-// [Replica.Submit] returns the result of one replica, which the embedding program trusts. Remote clients use package
-// client, which accepts a result when f+1 replicas agree on it.
+// Programs submit with package client, which accepts a result when f+1 replicas agree on it. In a cluster from
+// prime init --replicas-submit, [Replica.Submit] submits in one replica's name, and returns that replica's result.
 //
 // [Replica.Query] is a linearizable read, and so is a direct read of the application's state after [Replica.Barrier].
 // Package follow offers the same outside the cluster, and client.Client.Query to a program without an application.

@@ -23,8 +23,8 @@ var (
 	// ErrFalseDecision means that the payload is reserved for the protocol, for example because it looks like a
 	// reconfiguration certificate but lacks the votes. It was not executed. Use prime change to reconfigure a cluster.
 	ErrFalseDecision = node.ErrFalseDecision
-	// ErrReplicaUpdates means that the cluster has replicas_submit = false. The update was not accepted; submit it with
-	// a client's key.
+	// ErrReplicaUpdates means that the cluster has replicas_submit = false, as a new cluster does. The update was not
+	// accepted; submit it with a client's key, or create the cluster with --replicas-submit.
 	ErrReplicaUpdates = node.ErrReplicaUpdates
 	// ErrApplication means that this replica's application has failed or is too far behind. The update was not
 	// accepted; submit it to another replica.

@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/api"
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/config"
 )
 
 // Query makes counter an app.Querier. Deliver returns the same for this payload, as that interface requires.
@@ -19,7 +20,7 @@ func (c *counter) Query(payload []byte) ([]byte, bool) {
 	return strconv.AppendInt(nil, int64(c.total), 10), string(payload) == "total"
 }
 
-// The same code submits through an embedded replica and through a remote client. A query at another replica sees each
+// The same code submits through a remote client and through an embedded replica. A query at another replica sees each
 // update as soon as it has been acknowledged.
 func ExampleReplica_Conn() {
 	dir, err := os.MkdirTemp("", "prime-example")
@@ -31,8 +32,8 @@ func ExampleReplica_Conn() {
 	defer cancel()
 
 	key := client.NewKey()
-	settings := secureSettings(key)
-	settings.NoReplicaUpdates = false // a secure cluster refuses the updates of an embedded replica's Conn
+	settings := settingsFor(key)
+	settings.Auth, settings.NoReplicaUpdates = config.AuthClient, false // like prime init --replicas-submit
 	cluster, members := makeCluster(filepath.Join(dir, "cluster"), settings)
 
 	var replicas []*prime.Replica
@@ -54,7 +55,7 @@ func ExampleReplica_Conn() {
 	}
 	defer remote.Close()
 
-	for _, conn := range []api.Conn{replicas[0].Conn(), remote.Conn()} {
+	for _, conn := range []api.Conn{remote.Conn(), replicas[0].Conn()} {
 		if _, err := conn.Submit(ctx, []byte("21")); err != nil {
 			log.Fatal(err)
 		}

@@ -19,7 +19,7 @@ func ExampleReplica_Events() {
 		log.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	_, members := makeCluster(filepath.Join(dir, "cluster"), secureSettings(client.NewKey()))
+	_, members := makeCluster(filepath.Join(dir, "cluster"), settingsFor(client.NewKey()))
 	start := func(m member) *prime.Replica {
 		cfg, err := prime.LoadConfig(m.dir)
 		if err != nil {

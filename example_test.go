@@ -44,7 +44,7 @@ func Example() {
 	}
 	defer os.RemoveAll(dir)
 	key := client.NewKey()
-	cluster, members := makeCluster(filepath.Join(dir, "cluster"), secureSettings(key))
+	cluster, members := makeCluster(filepath.Join(dir, "cluster"), settingsFor(key))
 
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -105,11 +105,10 @@ type member struct {
 	peers, clients net.Listener
 }
 
-// secureSettings returns what `prime init --secure` selects for four replicas and one client.
-func secureSettings(clientKey ed25519.PrivateKey) config.Cluster {
-	c := config.Cluster{Name: "example", F: 1, Limits: config.PresetLocal.Limits(4)}
-	c.Secure(client.PublicKey(clientKey))
-	return c
+// settingsFor returns the settings of four replicas and one client.
+func settingsFor(clientKey ed25519.PrivateKey) config.Cluster {
+	return config.Cluster{Name: "example", F: 1, Limits: config.PresetLocal.Limits(4),
+		Clients: [][32]byte{client.PublicKey(clientKey)}}
 }
 
 // makeCluster does what `prime init` does, for four replicas on free ports of the loopback interface.

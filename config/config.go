@@ -41,7 +41,7 @@ type Cluster struct {
 	Epoch        uint32     // number of this configuration, from 1
 	Rules        int        // what replicas do; 0 is ReleaseRules, and NewestRules in a new cluster
 	F, K         int        // f compromised, k unavailable
-	Auth         Auth       //
+	Auth         Auth       // leave it empty for Create and Join, which then also set NoReplicaUpdates
 	Verification string     // VerificationRule
 	Proof        Proof      // what challenges a new leader; empty is ProofList
 	AnyClient    bool       // any key may be a client; otherwise only those listed

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 )
 
@@ -17,7 +18,8 @@ func Example() {
 	}
 	defer os.RemoveAll(dir)
 
-	cluster := config.Cluster{Name: "example", F: 1, Auth: config.AuthReplica, Limits: config.DefaultLimits()}
+	cluster := config.Cluster{Name: "example", F: 1, Limits: config.DefaultLimits()}
+	cluster.Clients = append(cluster.Clients, client.PublicKey(client.NewKey())) // client.CreateKey also stores the key
 	for id := 1; id <= 4; id++ {
 		cluster.Replicas = append(cluster.Replicas, config.Replica{
 			ID:            id,
@@ -35,5 +37,8 @@ func Example() {
 		log.Fatal(err)
 	}
 	fmt.Println(len(cfg.Cluster.Replicas), "replicas, updates of up to", cfg.Cluster.Limits.UpdateBytes, "bytes")
-	// Output: 4 replicas, updates of up to 65536 bytes
+	fmt.Println("secure:", cfg.Cluster.IsSecure())
+	// Output:
+	// 4 replicas, updates of up to 65536 bytes
+	// secure: true
 }

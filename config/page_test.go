@@ -45,8 +45,9 @@ func configurationPage(t *testing.T) []byte {
 func clusterTable() string {
 	var b strings.Builder
 	b.WriteString("| setting | in a new cluster | meaning |\n|---|---|---|\n")
-	c := Cluster{Name: DefaultName, Epoch: 1, Rules: NewestRules, F: 1, Auth: AuthReplica,
-		Verification: VerificationRule, Limits: DefaultLimits()}
+	c := Cluster{Name: DefaultName, Epoch: 1, Rules: NewestRules, F: 1, Verification: VerificationRule,
+		Limits: DefaultLimits()}
+	c.secureByDefault()
 	for _, s := range clusterSettings {
 		value := "`" + s.at(&c).literal() + "`"
 		if s.path() == "id" {
@@ -54,10 +55,9 @@ func clusterTable() string {
 		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.path(), value, flat(s.doc))
 	}
-	b.WriteString("| `clients` | `[]`; `\"any\"` on one machine | Public keys that may submit updates, or " +
-		"`\"any\"`. |\n" +
-		"| `readers` | `[]` | Public keys that may read every update, or `\"any\"`. Replicas always may. " +
-		"Requires rules 4 or later. |\n" +
+	b.WriteString("| `clients` | the key of `client.key` | Public keys that may submit updates, or `\"any\"`. |\n" +
+		"| `readers` | the key of `client.key` | Public keys that may read every update, or `\"any\"`. " +
+		"Replicas always may. Requires rules 4 or later. |\n" +
 		"| `[[replica]]` | | One table per replica, by ascending `id`: its addresses `peers` and `clients`, and its " +
 		"`public_key`. Prime adds `share_key`, `identity` and `device_key` where needed. |\n")
 	return b.String()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/manage"
 )
@@ -51,10 +52,11 @@ func ExampleCluster_Restore() {
 	defer os.RemoveAll(dir)
 	oldDir, newDir, file := filepath.Join(dir, "old"), filepath.Join(dir, "new"), filepath.Join(dir, "backup")
 	operator := newKey()
-	replica := create(oldDir, 0, 1, operator).start(1)
-	must(replica.Submit(ctx, []byte("saved")))
+	old := create(oldDir, 0, 1, operator)
+	replica := old.start(1)
+	old.submit(ctx, "saved")
 
-	if _, err := (manage.Cluster{Dir: oldDir}).Backup(ctx, file, manage.BackupOptions{}); err != nil {
+	if _, err := (manage.Cluster{Dir: oldDir}).Backup(ctx, file, manage.BackupOptions{Key: old.key}); err != nil {
 		log.Fatal(err)
 	}
 	replica.CloseNow()
@@ -67,7 +69,7 @@ func ExampleCluster_Restore() {
 	replica = fresh.start(1)
 	defer replica.CloseNow()
 	fmt.Println(restored.Outcome, "in epoch", restored.Next.Epoch)
-	fmt.Printf("%s\n", must(replica.Submit(ctx, []byte(" and restored"))).Result)
+	fmt.Printf("%s\n", fresh.submit(ctx, " and restored"))
 	// Output:
 	// restored in epoch 2
 	// saved and restored
@@ -98,14 +100,15 @@ func (a *text) Restore(from io.Reader) error {
 // local is a cluster on free loopback ports.
 type local struct {
 	dir            string
+	key            ed25519.PrivateKey // of the only client and reader
 	peers, clients []net.Listener
 }
 
 // create does what prime init does, for 3f+1 replicas and the given operators.
 func create(dir string, f, quorum int, keys ...ed25519.PrivateKey) *local {
-	l := &local{dir: dir}
-	c := config.Cluster{Name: "example", F: f, Auth: config.AuthReplica, AnyClient: true, AnyReader: true,
-		Limits: config.DefaultLimits()}
+	l := &local{dir: dir, key: client.NewKey()}
+	listed := [][32]byte{client.PublicKey(l.key)}
+	c := config.Cluster{Name: "example", F: f, Clients: listed, Readers: listed, Limits: config.DefaultLimits()}
 	for id := 1; id <= 3*f+1; id++ {
 		c.Replicas = append(c.Replicas, l.listen(id))
 	}
@@ -131,6 +134,14 @@ func (l *local) listen(id int) config.Replica {
 func (l *local) start(n int) *prime.Replica {
 	cfg := must(prime.LoadConfig(filepath.Join(l.dir, fmt.Sprint("r", n))))
 	return must(prime.Open(cfg, new(text), prime.WithListeners(l.peers[n-1], l.clients[n-1])))
+}
+
+// submit returns the result of one update of the cluster's client.
+func (l *local) submit(ctx context.Context, update string) []byte {
+	cluster := must(config.LoadCluster(filepath.Join(l.dir, config.ClusterFile)))
+	conn := must(client.Dial(ctx, client.FromCluster(cluster, l.key)))
+	defer conn.Close()
+	return must(conn.Submit(ctx, []byte(update))).Value
 }
 
 func newKey() ed25519.PrivateKey {
