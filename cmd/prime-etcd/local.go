@@ -24,6 +24,7 @@ type localCmd struct {
 	Dir      string `required:"" placeholder:"DIR" help:"Cluster directory. It is created if it does not exist."`
 	Listen   string `default:"127.0.0.1:2379" placeholder:"HOST:PORT" help:"Address to listen on for etcd clients. Default: 127.0.0.1:2379."`
 	BasePort int    `default:"7100" help:"First of the eight ports that the replicas of a new cluster use."`
+	unauthenticatedFlag
 }
 
 // Help is shown below the flags.
@@ -108,7 +109,8 @@ func (c *localCmd) start(made config.Cluster) (processes []*procs.Replica, err e
 			return processes, err
 		}
 	}
-	err = launch(frontFolder(c.Dir, 1), "serve", "--listen", c.Listen)
+	err = launch(frontFolder(c.Dir, 1), "serve", "--listen", c.Listen,
+		fmt.Sprint("--allow-unauthenticated-clients=", c.AllowUnauthenticated))
 	return processes, err
 }
 
@@ -151,6 +153,10 @@ func (c *localCmd) announce(on *commandline.Invocation, processes []*procs.Repli
 	}
 	if !isLoopback(c.Listen) {
 		on.Log.Warn(plainWarning, "at", c.Listen)
+		if !c.AllowUnauthenticated {
+			on.Log.Warn("clients at a non-loopback address are refused while authentication is disabled; through " +
+				"127.0.0.1, run etcdctl user add root and etcdctl auth enable, or add --allow-unauthenticated-clients")
+		}
 	}
 	fmt.Fprintln(on.Out, "try:", shell.Command("etcdctl", "--endpoints", c.Listen, "put", "greeting", "hello"))
 	fmt.Fprintln(on.Err, "ready")

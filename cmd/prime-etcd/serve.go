@@ -49,6 +49,8 @@ it, so run it on their machine and not on a replica's. It resumes from its own c
 on standard error when it has caught up, and runs until SIGINT or SIGTERM. It follows reconfigurations, and starts
 over if the cluster discards state that the frontend has already applied.
 
+Clients at a non-loopback address need a certificate (--trusted-ca-file) or a login (etcdctl auth enable).
+
 Flags with etcd's names can also be set as ETCD_* variables or in --config-file (docs/etcd/configuration.md).
 
 Example:
@@ -199,6 +201,8 @@ func (c *serveCmd) serve(on *commandline.Invocation, folder *folder, endpoints [
 	o.Advertise = advertised(on.Log, c.Advertise, ports.urls(), func() string {
 		return ownAddress(o.Store.Status().Cluster)
 	})
+	o.OwnNames, o.AllowUnauthenticated = ports.ownNames(o.Advertise), c.AllowUnauthenticated
+	o.Exposed = ports.exposed(c.TrustedCAFile != "")
 	o.CatchingUp = true // an empty copy has no keys, and no users who could be asked for a password
 	server, err := front.New(o)
 	if err != nil {
@@ -228,6 +232,9 @@ func (c *serveCmd) serve(on *commandline.Invocation, folder *folder, endpoints [
 	}
 	server.Ready()
 	on.Log.Info("serving etcd clients", "at", ports.urls())
+	if o.Exposed && !o.AllowUnauthenticated && !o.Store.View().Auth.IsAuthEnabled() {
+		on.Log.Warn(front.AnonymousRefusal)
+	}
 	fmt.Fprintln(on.Err, "ready")
 	select {
 	case <-o.Store.Done():

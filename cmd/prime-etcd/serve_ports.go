@@ -25,8 +25,14 @@ const plainWarning = "serving clients without TLS on a non-loopback address: an 
 // defaultListen is where a frontend serves clients if no flag names an address.
 const defaultListen = "127.0.0.1:2379"
 
+// unauthenticatedFlag is shared by serve and local.
+type unauthenticatedFlag struct {
+	AllowUnauthenticated bool `name:"allow-unauthenticated-clients" help:"Give anyone who reaches a non-loopback address full access while authentication is disabled."`
+}
+
 // listenFlags say where a frontend listens.
 type listenFlags struct {
+	unauthenticatedFlag
 	Listen        []string `placeholder:"HOST:PORT" help:"Address to listen on for etcd clients, with TLS if there is a certificate. Default: 127.0.0.1:2379."`
 	ClientURLs    []string `name:"listen-client-urls" placeholder:"URL" help:"Listen for clients at these http, https, unix or unixs URLs, instead of --listen."`
 	HTTPURLs      []string `name:"listen-client-http-urls" placeholder:"URL" help:"Serve HTTP at these URLs, and only gRPC at the other client addresses."`
@@ -179,6 +185,29 @@ func (p ports) close() {
 	for _, e := range p {
 		_ = e.listener.Close()
 	}
+}
+
+// exposed reports whether other machines can connect as clients without a certificate. verifies says whether TLS
+// requires one.
+func (p ports) exposed(verifies bool) bool {
+	return slices.ContainsFunc(p, func(e endpoint) bool {
+		return e.forClients() && (e.Plain || !verifies) && e.network == "tcp" && !isLoopback(e.listener.Addr().String())
+	})
+}
+
+// ownNames returns the hosts in the client addresses and in the advertised URLs.
+func (p ports) ownNames(advertised []string) (names []string) {
+	for _, e := range p {
+		if host, _, err := net.SplitHostPort(e.address); err == nil && e.forClients() && e.network == "tcp" {
+			names = append(names, host)
+		}
+	}
+	for _, text := range advertised {
+		if u, err := url.Parse(text); err == nil && !isSocketURL(text) {
+			names = append(names, u.Hostname())
+		}
+	}
+	return names
 }
 
 // urls returns the URLs at which gRPC is served.

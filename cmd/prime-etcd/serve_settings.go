@@ -51,7 +51,7 @@ type transportFlags struct {
 	PingInterval time.Duration `name:"grpc-keepalive-interval" default:"2h" help:"Ping a client after this long without traffic; 0 disables it."`
 	PingTimeout  time.Duration `name:"grpc-keepalive-timeout" default:"20s" help:"Close a connection that does not answer a ping in this time; 0 disables pings."`
 	CORS         []string      `name:"cors" placeholder:"ORIGIN" help:"Origins that browsers may call from, or *. Default: none for the JSON gateway."`
-	Hosts        []string      `name:"host-whitelist" placeholder:"HOST" help:"Host names accepted in HTTP requests without TLS. Default: all."`
+	Hosts        []string      `name:"host-whitelist" placeholder:"HOST" help:"Host names accepted in HTTP requests without TLS. Default: localhost, IP addresses, and the names in listen and advertised URLs."`
 	Gateway      bool          `name:"enable-grpc-gateway" default:"true" help:"Serve the JSON gateway at /v3/. Disable it with --enable-grpc-gateway=false."`
 	Pprof        bool          `name:"enable-pprof" help:"Serve profiles at /debug/pprof/."`
 }

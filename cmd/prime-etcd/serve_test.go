@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"log/slog"
 	"net"
+	"net/netip"
 	"os"
 	"regexp"
 	"strings"
@@ -63,6 +64,36 @@ func TestAdvertisedURLsAreReachable(t *testing.T) {
 			func() string { return "192.0.2.7" })
 		if strings.Join(got, " ") != test.want {
 			t.Errorf("%+v: %v", test, got)
+		}
+	}
+}
+
+// boundTo is a listener that only has an address.
+type boundTo struct {
+	net.Listener
+	address string
+}
+
+func (b boundTo) Addr() net.Addr { return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(b.address)) }
+
+func TestExposedPortsAndOwnNames(t *testing.T) {
+	for _, test := range []struct {
+		url, bound        string
+		verifies, exposed bool
+	}{
+		{"http://front:1", "127.0.0.1:1", false, false},
+		{"http://front:1", "[::]:1", true, true},
+		{"https://front:1", "192.0.2.7:1", false, true},
+		{"https://front:1", "192.0.2.7:1", true, false},
+	} {
+		all, err := listenFlags{ClientURLs: []string{test.url}, ListenMetrics: "metrics:2"}.endpoints(true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all[0].listener, all[1].listener = boundTo{address: "192.0.2.7:2"}, boundTo{address: test.bound}
+		names := strings.Join(ports(all).ownNames([]string{"http://etcd.example:3", "unix://socket:4"}), " ")
+		if got := ports(all).exposed(test.verifies); got != test.exposed || names != "front etcd.example" {
+			t.Errorf("%+v: exposed: %v, names: %s", test, got, names)
 		}
 	}
 }

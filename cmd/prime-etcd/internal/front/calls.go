@@ -73,6 +73,9 @@ func (s *Server) admit(ctx context.Context, method string) (needsLeader bool, er
 	case needsLeader:
 		err = s.standing.awaitLeader(ctx)
 	}
+	if err == nil && !strings.HasPrefix(method, healthService) {
+		err = s.admitAnonymous(ctx)
+	}
 	return needsLeader, err
 }
 

@@ -9,6 +9,8 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -58,8 +60,8 @@ func (s *Server) newHandler() (http.Handler, error) {
 		mux.Handle("/v3beta/", gateway)
 	}
 	if s.o.Profiling {
-		for path, h := range debugutil.PProfHandlers() {
-			mux.Handle(path, h)
+		for pattern, h := range debugutil.PProfHandlers() {
+			mux.Handle(pattern, h)
 		}
 	}
 	s.handleProbes(mux)
@@ -77,9 +79,11 @@ func (s *Server) newHandler() (http.Handler, error) {
 		info := r.Context().Value(connKey{}).(oneport.Info)
 		r = r.WithContext(r.Context()) // a copy that may be modified
 		r.TLS = info.TLS
-		if info.Port.GRPC && r.ProtoMajor == 2 && strings.Contains(r.Header.Get("Content-Type"), "application/grpc") {
+		switch {
+		case !s.controlAccess(w, r): // with TLS, a browser can send gRPC, too
+		case info.Port.GRPC && r.ProtoMajor == 2 && strings.Contains(r.Header.Get("Content-Type"), "application/grpc"):
 			s.serveGRPC(w, r)
-		} else if s.controlAccess(w, r) {
+		default:
 			mux.ServeHTTP(w, r)
 		}
 	}), nil
@@ -92,9 +96,30 @@ func listed(list []string, value string) bool {
 
 var sameOrigin = http.NewCrossOriginProtection()
 
+// isProbe reports whether a request is for one of the paths that reveal nothing of the store.
+func isProbe(r *http.Request) bool {
+	first, _, _ := strings.Cut(strings.TrimPrefix(path.Clean(r.URL.Path), "/"), "/")
+	return r.URL.RawPath == "" && slices.Contains([]string{"health", "livez", "readyz", "metrics", "version"}, first)
+}
+
+// acceptsHost reports whether a request without TLS is safe from DNS rebinding, by which a web page makes its own name
+// resolve to the frontend.
+func (s *Server) acceptsHost(r *http.Request) bool {
+	host := httputil.GetHostname(r)
+	if len(s.o.Hosts) > 0 {
+		return listed(s.o.Hosts, host)
+	}
+	_, tcp := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	_, notIP := netip.ParseAddr(strings.Trim(host, "[]"))
+	matches := func(name string) bool { return strings.EqualFold(name, host) }
+	return !tcp || isProbe(r) || notIP == nil || host == "" || matches("localhost") ||
+		slices.ContainsFunc(s.o.OwnNames, matches)
+}
+
 // controlAccess applies the host whitelist and CORS. It returns false if it has answered the request.
 func (s *Server) controlAccess(w http.ResponseWriter, r *http.Request) bool {
-	if host := httputil.GetHostname(r); r.TLS == nil && len(s.o.Hosts) > 0 && !listed(s.o.Hosts, host) {
+	if r.TLS == nil && !s.acceptsHost(r) {
+		host := httputil.GetHostname(r)
 		s.refusals.log("host", "refused an HTTP request whose Host is not in --host-whitelist",
 			"host", fmt.Sprintf("%.100s", host), "client", r.RemoteAddr)
 		http.Error(w, fmt.Sprintf("the Host header %q is not allowed, to prevent DNS rebinding; use TLS, or add the name "+
@@ -102,13 +127,13 @@ func (s *Server) controlAccess(w http.ResponseWriter, r *http.Request) bool {
 		return false
 	}
 	// A frontend runs on the machine of its clients, where the pages in a browser can reach it.
-	gateway, origin := strings.HasPrefix(r.URL.Path, "/v3"), r.Header.Get("Origin")
+	probe, origin := isProbe(r), r.Header.Get("Origin")
 	switch {
-	case slices.Contains(s.o.CORS, "*"), len(s.o.CORS) == 0 && !gateway:
+	case slices.Contains(s.o.CORS, "*"), len(s.o.CORS) == 0 && probe:
 		allowOrigin(w.Header(), "*")
 	case slices.Contains(s.o.CORS, origin):
 		allowOrigin(w.Header(), origin)
-	case gateway && r.Method != http.MethodOptions:
+	case !probe && r.Method != http.MethodOptions:
 		write := *r
 		write.Method = http.MethodPost // a WebSocket starts with GET, and can write
 		if sameOrigin.Check(&write) != nil {

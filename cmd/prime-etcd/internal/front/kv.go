@@ -2,6 +2,7 @@ package front
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -30,6 +31,9 @@ type response interface {
 // submit has a request ordered and executed in the caller's name.
 func submit[R response](ctx context.Context, s *Server, r *pb.InternalRaftRequest) (answer R, err error) {
 	user, err := s.writer(ctx)
+	if r.AuthStatus != nil && errors.Is(err, auth.ErrUserEmpty) { // a client asks this before it logs in
+		err = nil
+	}
 	if err != nil {
 		return answer, err
 	}

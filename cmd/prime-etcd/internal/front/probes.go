@@ -62,12 +62,19 @@ func (s *Server) readOwnCopy(ctx context.Context) error {
 	return err
 }
 
-// readLatest fails at once while the frontend is catching up or draining, so that load balancers avoid it.
+// readLatest fails at once while the frontend is catching up or draining, so that load balancers avoid it. It also
+// fails for a remote caller while the frontend refuses remote clients.
 func (s *Server) readLatest(ctx context.Context) error {
 	if err := s.notServing(); err != nil {
 		return errors.New(status.Convert(err).Message())
 	}
-	return s.barrier(ctx)
+	if err := s.barrier(ctx); err != nil {
+		return err
+	}
+	if s.o.Exposed && s.anonymous(ctx) && !s.store.View().Auth.IsAuthEnabled() {
+		return errors.New(AnonymousRefusal)
+	}
+	return nil
 }
 
 func (s *Server) noCorruption(context.Context) error {
@@ -87,7 +94,7 @@ func (s *Server) serveProbes(kind string, probes ...probe) http.Handler {
 			if slices.Contains(r.URL.Query()["exclude"], p.name) {
 				continue
 			}
-			err := p.run(r.Context())
+			err := p.run(withPeer(r))
 			s.metrics.checked(kind, p.name, err)
 			if err != nil {
 				failed = true
@@ -110,7 +117,7 @@ func (s *Server) serveProbes(kind string, probes ...probe) http.Handler {
 }
 
 func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
-	reason := s.illness(r.Context(), r.URL.Query()["exclude"], r.URL.Query().Get("serializable") != "true")
+	reason := s.illness(withPeer(r), r.URL.Query()["exclude"], r.URL.Query().Get("serializable") != "true")
 	answer := map[string]string{"health": fmt.Sprint(reason == ""), "reason": reason}
 	if warning := s.store.ClockWarning(); warning != "" { // no failure: all frontends may have it at once, for years
 		answer["warning"] = warning

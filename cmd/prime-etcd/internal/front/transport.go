@@ -23,7 +23,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/oneport"
 )
 
-// Transport has the settings of gRPC and HTTP. The zero value gives etcd's defaults, except for CORS.
+// Transport has the settings of gRPC and HTTP. The zero value gives etcd's defaults, except for access control.
 type Transport struct {
 	MaxStreams   uint32        // per connection; 0: as many as the frontend serves in total
 	PingMinTime  time.Duration // shortest interval between a client's pings; 0: 5 s
@@ -31,11 +31,18 @@ type Transport struct {
 	PingTimeout  time.Duration // for the answer to that ping; 0: 20 s
 
 	// CORS lists the origins that browsers may call from, or "*". If it is empty, any origin may read the probes and
-	// none may call the JSON gateway.
+	// none may call anything else.
 	CORS      []string
-	Hosts     []string // accepted in HTTP requests without TLS; empty or "*": all
-	NoGateway bool     // do not serve /v3/
-	Profiling bool     // serve /debug/pprof/
+	NoGateway bool // do not serve /v3/
+	Profiling bool // serve /debug/pprof/
+
+	// Hosts lists the host names that HTTP requests without TLS may have, or "*". If it is empty, probes may have any,
+	// and other requests localhost, an IP address, or one of OwnNames.
+	Hosts    []string
+	OwnNames []string
+
+	AllowUnauthenticated bool // serve other machines without a certificate, also while authentication is disabled
+	Exposed              bool // a client port admits other machines without a certificate; affects only readiness
 
 	CertificateExpiry func() time.Time // of the frontend's certificate, for a metric; may be nil
 	Tracing           stats.Handler    // sees each gRPC call; may be nil

@@ -176,7 +176,7 @@ func TestSeparatePortsForGRPCAndHTTP(t *testing.T) {
 func TestHTTPAccessControl(t *testing.T) {
 	s, ctx := longStore(t)
 	const key, site = `{"key":"aw=="}`, "https://ui.example"
-	usual := serve(t, Options{Store: s})
+	usual := serve(t, Options{Store: s, Transport: Transport{OwnNames: []string{"front.example"}}})
 	strict := serve(t, Options{Store: s, Transport: Transport{CORS: []string{site}, Hosts: []string{"127.0.0.1"}}})
 	open := serve(t, Options{Store: s, Transport: Transport{CORS: []string{"*"}, Profiling: true}})
 	for _, test := range []struct {
@@ -188,8 +188,24 @@ func TestHTTPAccessControl(t *testing.T) {
 		{usual, "GET", "/version", "any.example", site, 200, "*"},
 		{usual, "POST", "/v3/kv/range", "", site, 403, ""},
 		{usual, "GET", "/v3/watch", "", site, 403, ""},
-		{usual, "GET", "/debug/vars", "", "", 200, "*"},
-		{usual, "GET", "/debug/pprof/", "", "", 404, "*"},
+		{usual, "GET", "/debug/vars", "", "", 200, ""},
+		{usual, "GET", "/debug/vars", "", site, 403, ""},
+		{usual, "GET", "/debug/pprof/", "", "", 404, ""},
+		{usual, "OPTIONS", "/etcdserverpb.KV/Put", "", site, 200, ""},
+		{usual, "POST", "/v3/kv/range", "page.example:2379", "http://page.example:2379", 421, ""},
+		{usual, "POST", "/v3beta/kv/range", "127.0.0.1.page.example", "", 421, ""},
+		{usual, "GET", "/v3/watch", "localhost.page.example", "", 421, ""},
+		{usual, "GET", "/debug/vars", "page.example", "", 421, ""},
+		{usual, "POST", "/health/../v3/kv/range", "page.example", "", 421, ""},
+		{usual, "POST", "/v3/%2e%2e/health", "page.example", "", 421, ""},
+		{usual, "POST", "/v3/kv/range", "LOCALHOST:2379", "", 200, ""},
+		{usual, "POST", "/v3/kv/range", "192.0.2.7", "", 200, ""},
+		{usual, "POST", "/v3/kv/range", "[::1]", "", 200, ""},
+		{usual, "POST", "/v3/kv/range", "[::1]:2379", "", 200, ""},
+		{usual, "POST", "/v3/kv/range", "front.example:2379", "", 200, ""},
+		{usual, "GET", "/metrics", "any.example", "", 200, "*"},
+		{usual, "GET", "/readyz/linearizable_read", "any.example", "", 200, "*"},
+		{open, "POST", "/v3/kv/range", "page.example", "", 421, ""},
 		{open, "GET", "/debug/pprof/", "", "", 200, "*"},
 		{open, "POST", "/v3/kv/range", "", site, 200, "*"},
 		{strict, "OPTIONS", "/v3/kv/range", "", site, 200, site},

@@ -76,15 +76,23 @@ func (s *Server) userBarrier(ctx context.Context) error {
 }
 
 // writer says in whose name a request is submitted. The state machine knows no tokens, so that of a password which
-// was just changed at another front must be found out here.
+// was just changed at another front must be found out here. An anonymous request needs a user: authentication may be
+// disabled before the request is ordered.
 func (s *Server) writer(ctx context.Context) (string, error) {
-	if tokenOf(ctx) == "" {
-		return s.certified(ctx), nil
+	if tokenOf(ctx) != "" {
+		if err := s.userBarrier(ctx); err != nil {
+			return "", err
+		}
 	}
-	if err := s.userBarrier(ctx); err != nil {
-		return "", err
+	v := s.store.View()
+	name, err := s.user(ctx, v)
+	switch {
+	case err != nil || name != "" || !s.anonymous(ctx):
+		return name, err
+	case v.Auth.IsAuthEnabled():
+		return "", auth.ErrUserEmpty
 	}
-	return s.user(ctx, s.store.View())
+	return "", errAnonymous
 }
 
 // rule says why a user may not do something. It is asked only while auth is enabled.
@@ -105,6 +113,9 @@ func mayRead(key, end []byte) rule {
 
 func (s *Server) check(ctx context.Context, v *store.View, may rule) error {
 	if !v.Auth.IsAuthEnabled() {
+		if s.anonymous(ctx) {
+			return errAnonymous
+		}
 		return nil
 	}
 	var who auth.AuthInfo
