@@ -50,7 +50,7 @@ func (m *machine) install(deb string) {
 	if units := m.run("systemctl", "list-units", "--plain", "--no-legend", "prime*"); units != "" {
 		m.t.Errorf("the package has started something: %s", units)
 	}
-	m.run("prime", "init", "--dir", "/srv/c")
+	m.run("prime", "init", "--dir", "/srv/c", "--replicas-submit") // for works
 	for _, r := range []string{"r1", "r2", "r3", "r4"} {
 		m.run("mv", "/srv/c/"+r, "/var/lib/prime/"+r) // which root owns
 	}

@@ -15,7 +15,7 @@ const (
 // runsProxy installs the proxy's unit as the manual does, for a cluster of one replica.
 func (m *machine) runsProxy() {
 	m.t.Helper()
-	m.run("prime", "init", "--dir", "/srv/p", "--f", "0", "--k", "0", "--secure", "--base-port", "7400")
+	m.run("prime", "init", "--dir", "/srv/p", "--f", "0", "--k", "0", "--base-port", "7400")
 	m.run("mv", "/srv/p/r1", "/var/lib/prime/p1")
 	m.run("useradd", "--system", "web")
 	m.run("cp", documents+"/examples/proxy/prime-proxy@.service", "/etc/systemd/system")
@@ -70,7 +70,7 @@ func (m *machine) wantHTTP(status, user, address, request string) {
 func (m *machine) runsClassic() {
 	m.t.Helper()
 	const programs, dir = libraryDir + "/classic", "/var/lib/prime/classic"
-	m.run("sh", "-ec", `cp -a "$1" /srv/classic; cd /srv/classic; ./gen_keys --secure
+	m.run("sh", "-ec", `cp -a "$1" /srv/classic; cd /srv/classic; ./gen_keys
 		mkdir -p "$2/cluster"; cp -a address.config keys "$2"; cp -a cluster/r? "$2/cluster"
 		chown -R prime: "$2"`, "sh", programs, dir)
 	servers := []string{"prime-classic@1", "prime-classic@2", "prime-classic@3", "prime-classic@4"}

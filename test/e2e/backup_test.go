@@ -104,7 +104,7 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 	safe := t.TempDir() // a machine that is no replica
 	file := filepath.Join(safe, "monday.backup")
-	old := newCluster(t, filepath.Join(t.TempDir(), "old"), "--readers", "any")
+	old := newCluster(t, filepath.Join(t.TempDir(), "old"), "--readers", "any", replicasSubmit)
 	old.set("cluster.toml", "checkpoint_ordinals", "64")
 	old.stores()
 	copyInto(t, safe, old.folder(1), "cluster.toml")
@@ -116,7 +116,7 @@ func TestBackupAndRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	c := newCluster(t, filepath.Join(t.TempDir(), "new"))
+	c := newCluster(t, filepath.Join(t.TempDir(), "new"), replicasSubmit)
 	c.stores()
 	decoded[struct{}](t, "restore", "--dir", c.dir, "--operator-key", filepath.Join(c.dir, "operator.key"),
 		"--trust", safe, "--yes", file)
@@ -144,7 +144,8 @@ func separateMachines(t *testing.T, file string) *cluster {
 	t.Helper()
 	c := &cluster{t: t, dir: t.TempDir(), base: freePorts(t, 8), run: make([]*proctest.Process, 5)}
 	desk := t.TempDir()
-	signed, join := filepath.Join(desk, "restore.json"), []string{"join", "--preset", "local", "--quorum", "2"}
+	signed := filepath.Join(desk, "restore.json")
+	join := []string{"join", "--preset", "local", "--quorum", "2", replicasSubmit}
 	keys := []string{filepath.Join(desk, "anna.key"), filepath.Join(desk, "bert.key")}
 	for _, key := range keys {
 		join = append(join, "--operator", strings.TrimSpace(must(t, "operators", "keygen", key)))

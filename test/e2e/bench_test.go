@@ -15,7 +15,7 @@ func TestBenchOfDistributedCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	for _, flags := range [][]string{nil, {"--secure"}} {
+	for _, flags := range [][]string{nil, {"--auth", "replica", "--clients", "any"}} {
 		c, outside := newCluster(t, filepath.Join(t.TempDir(), "c"), flags...), t.TempDir()
 		if err := os.Link(filepath.Join(c.dir, config.ClusterFile), filepath.Join(outside, config.ClusterFile)); err != nil {
 			t.Fatal(err)
@@ -23,7 +23,7 @@ func TestBenchOfDistributedCluster(t *testing.T) {
 		args := []string{"bench", "--duration", "200ms", "--outstanding", "1", "--json"}
 		refuse(t, 1, append(args, "--dir", outside), "too few answer")
 		c.start(1, 2, 3, 4)
-		if flags != nil {
+		if flags == nil {
 			refuse(t, 2, append(args, "--dir", outside), "only listed clients", "--key")
 			args = append(args, "--key", filepath.Join(c.dir, config.ClientKeyFile))
 		}

@@ -31,7 +31,7 @@ func numbered(name string, count int) string {
 //
 //make:test-programs
 func TestCluster(t *testing.T) {
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--storage", "ephemeral")
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--storage", "ephemeral", replicasSubmit)
 	c.start(1, 2, 3, 4)
 	if out := must(t, "submit", "--dir", c.folder(1), "hello world"); !regexp.MustCompile(`^[1-9][0-9]*\.[1-9][0-9]*\n$`).MatchString(out) {
 		t.Fatalf("submit printed %q", out)
@@ -180,7 +180,7 @@ func TestUpdatesUnderWayAtTheEnd(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"), replicasSubmit)
 	c.start(1, 2, 3, 4)
 	in, write, err := os.Pipe()
 	if err != nil {
@@ -213,7 +213,7 @@ func TestSecondSignal(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"), replicasSubmit)
 	c.start(1, 2, 3, 4)
 	for _, i := range []int{1, 3} {
 		c.run[i].Kill()
@@ -241,7 +241,7 @@ func TestLongPath(t *testing.T) {
 	if err := os.MkdirAll(deep, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	c := newCluster(t, filepath.Join(deep, "c"))
+	c := newCluster(t, filepath.Join(deep, "c"), replicasSubmit)
 	c.start(1, 2, 3, 4)
 	must(t, "submit", "--dir", c.folder(1), "x")
 	c.agree(1, 1, 2, 3, 4)
@@ -258,7 +258,7 @@ func TestWatchIntoClosedPipe(t *testing.T) {
 	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	c.start(1, 2, 3)
-	must(t, "submit", "--dir", c.folder(1), "x")
+	must(t, "submit", "--dir", c.dir, "x")
 	in, out, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)

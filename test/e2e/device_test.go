@@ -89,7 +89,7 @@ func softToken(t *testing.T, dir string) string {
 // the device has certified.
 func lostWithDevice(t *testing.T, device string) *cluster {
 	t.Helper()
-	c := joined(t, 4, map[int]string{2: device})
+	c := joined(t, 4, map[int]string{2: device}, replicasSubmit)
 	c.start(1, 2, 3, 4)
 	must(t, "submit", "--dir", c.folder(2), "before")
 	first := c.keys(2)

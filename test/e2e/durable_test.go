@@ -8,15 +8,12 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // durable makes the folder of a cluster of four replicas that keep logs.
 func durable(t *testing.T) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 8), run: make([]*proctest.Process, 5)}
-	must(t, "init", "--dir", c.dir, "--base-port", fmt.Sprint(c.base), "--storage", "durable")
-	return c
+	return newCluster(t, filepath.Join(t.TempDir(), "c"), replicasSubmit)
 }
 
 // kill ends replicas in the middle of what they do.

@@ -44,7 +44,7 @@ func TestFloodIsNotLogged(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newGroup(t, 1, 0)
+	c := newGroup(t, 1, 0, replicasSubmit)
 	c.compromise(4, "flood:PO-ACK")
 	c.start(1, 2, 3)
 	r2 := c.control(2)
@@ -95,7 +95,7 @@ func TestFloodingOriginIsRationed(t *testing.T) {
 	}
 	// A ration allows a backlog of a few seconds, at 500 updates/s. A slower machine only lowers that number.
 	const flood, maxBacklog, perRecord = 30_000, 6000, 2 * time.Millisecond
-	c := newGroup(t, 1, 0)
+	c := newGroup(t, 1, 0, replicasSubmit)
 	c.set("node.toml", "kind", `"socket"`)
 	var served sync.WaitGroup
 	t.Cleanup(served.Wait)

@@ -59,7 +59,8 @@ func exampleAt(t *testing.T, commit, file string) string {
 
 func checkLargeResults(t *testing.T, l language, script string) {
 	dir := filepath.Join(t.TempDir(), "c")
-	s := &proxyService{cluster: newCluster(t, dir, "--f", "0", "--clients", "any", "--readers", "any"), language: l}
+	s := &proxyService{cluster: newCluster(t, dir, "--f", "0", "--clients", "any", "--readers", "any", replicasSubmit),
+		language: l}
 	settings, socket := filepath.Join(s.folder(1), "node.toml"), filepath.Join(s.folder(1), "app.sock")
 	s.copyFile(settings, settings, `#kind = "echo"`, `kind = "socket"`)
 	start := func() *proctest.Process {

@@ -60,7 +60,7 @@ func TestDeadLeader(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"), replicasSubmit)
 	c.start(1, 2, 3, 4)
 	streams := []*stream{c.stream(2), c.stream(3), c.stream(4)}
 	for _, s := range streams {

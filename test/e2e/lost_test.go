@@ -20,7 +20,7 @@ func TestMemoryIsLost(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	t.Parallel()
-	c := newGroup(t, 1, 0)
+	c := newGroup(t, 1, 0, replicasSubmit)
 	c.set("node.toml", "kind", `"store"`)
 	c.set("node.toml", "store_bytes", `"8MiB"`)
 	c.start(1, 2, 3, 4)
@@ -34,7 +34,7 @@ func TestMemoryIsLostBesideLiar(t *testing.T) {
 	if !every {
 		t.Skip("only with PRIME_EVERY_RENEWAL: six replicas with 1 GiB of state each")
 	}
-	c := newGroup(t, 1, 1)
+	c := newGroup(t, 1, 1, replicasSubmit)
 	c.set("node.toml", "kind", `"store"`)
 	c.set("node.toml", "store_bytes", `"1GiB"`)
 	c.compromise(2, "false-measures+selective")

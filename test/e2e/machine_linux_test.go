@@ -117,7 +117,7 @@ func TestMountedClusterFile(t *testing.T) {
 			c.inEpoch(i, 2)
 			c.untilLacks(i, "cluster-file", true)
 		}
-		must(t, "submit", "--dir", c.folder(1), "x")
+		must(t, "submit", "--dir", c.dir, "x")
 		for i := 1; i <= 4; i++ {
 			c.run[i].Signal(syscall.SIGTERM)
 			c.run[i].WaitExit()

@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sys/ports"
@@ -125,6 +127,9 @@ type cluster struct {
 	run  []*proctest.Process // by replica, from 1; nil: it was not started
 }
 
+// replicasSubmit is the flag for tests that submit in a replica's name, mostly to see that this replica takes part.
+const replicasSubmit = "--replicas-submit"
+
 // newCluster makes the folder of a cluster of four.
 func newCluster(t *testing.T, dir string, flags ...string) *cluster {
 	t.Helper()
@@ -134,6 +139,17 @@ func newCluster(t *testing.T, dir string, flags ...string) *cluster {
 }
 
 func (c *cluster) folder(i int) string { return filepath.Join(c.dir, fmt.Sprintf("r%d", i)) }
+
+// clientConfig returns the configuration of the cluster's first client.
+func (c *cluster) clientConfig() client.Config {
+	c.t.Helper()
+	cfg, err := client.Load(filepath.Join(c.dir, config.ClusterFile), filepath.Join(c.dir, config.ClientKeyFile))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	cfg.ClusterFile = "" // the test's commands use that file
+	return cfg
+}
 
 // start starts replicas, and waits until all of them run.
 func (c *cluster) start(ids ...int) {

@@ -69,7 +69,7 @@ func TestProxyHome(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	t.Parallel()
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--secure")
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	c.start(1, 2, 3, 4)
 	for home := 1; home <= 3; home++ {
 		p := c.spawnProxy(fmt.Sprint("--home=", home))
@@ -100,7 +100,7 @@ func TestProxyStartWait(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	t.Parallel()
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--secure")
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	p := c.spawnProxy("--start-wait=0")
 	body, sender := io.Pipe()
 	defer sender.Close()
@@ -112,7 +112,7 @@ func TestProxyStartWait(t *testing.T) {
 
 func TestProxyRefusesWrongFlags(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--secure")
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	for flag, remedy := range map[string]string{
 		"--home=5": "from 1 to 4", "--home=-1": "from 1 to 4", "--start-wait=-1s": "use 0",
 	} {

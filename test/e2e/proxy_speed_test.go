@@ -23,7 +23,7 @@ func TestProxySpeed(t *testing.T) {
 	if os.Getenv("PRIME_PROXY_SPEED") == "" {
 		t.Skip("a measurement: set PRIME_PROXY_SPEED=1 on a quiet machine")
 	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--secure")
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	c.start(1, 2, 3, 4)
 	key, socket := filepath.Join(c.dir, "client.key"), filepath.Join(c.dir, "proxy.sock")
 	spawn(t, "prime", "proxy", "--dir", c.dir, "--key", key, "--socket", socket).WaitLine("ready")

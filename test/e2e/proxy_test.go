@@ -58,7 +58,7 @@ func TestProxyExamples(t *testing.T) {
 }
 
 func newProxyService(t *testing.T, l language) *proxyService {
-	s := &proxyService{cluster: newCluster(t, filepath.Join(t.TempDir(), "c"), "--secure"), language: l}
+	s := &proxyService{cluster: newCluster(t, filepath.Join(t.TempDir(), "c")), language: l}
 	for id := 1; id <= 4; id++ {
 		settings := filepath.Join(s.folder(id), "node.toml")
 		s.copyFile(settings, settings, `#kind = "echo"`, `kind = "socket"`)

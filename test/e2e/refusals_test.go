@@ -80,7 +80,7 @@ func TestStartsThatAreRefused(t *testing.T) {
 	}
 
 	c.start(1, 2, 3) // none of this has used the folder up
-	must(t, "submit", "--dir", c.folder(1), "x")
+	must(t, "submit", "--dir", c.dir, "x")
 }
 
 // TestApplicationSocket runs the example application as a process: it is killed and comes back, a second one is refused, and
@@ -89,7 +89,7 @@ func TestApplicationSocket(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"), replicasSubmit)
 	for i := 1; i <= 2; i++ {
 		toml := filepath.Join(c.folder(i), "node.toml")
 		text, err := os.ReadFile(toml)

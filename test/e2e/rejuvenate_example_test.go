@@ -47,7 +47,12 @@ func TestExampleScriptWithTPMs(t *testing.T) {
 	key, receipt := filepath.Join(office, "alice.key"), filepath.Join(office, "receipt.json")
 	alice := strings.TrimSpace(must(t, "operators", "keygen", key))
 	bob := strings.TrimSpace(must(t, "operators", "keygen", filepath.Join(office, "bob.key")))
-	c := joined(t, 7, devices, "--f", "2", "--clients", "any", "--operator", alice)
+	client, clients := filepath.Join(office, "client.key"), filepath.Join(office, "clients.txt")
+	if err := os.WriteFile(clients, []byte(must(t, "clients", "keygen", client)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c := joined(t, 7, devices, "--f", "2", "--clients", clients, "--operator", alice)
+	copyInto(t, c.dir, office, "client.key")
 	script := c.exampleScript()
 	c.sh("cp r1/cluster.toml r1/operators.toml .; " + shell.Command("cp", "cluster.toml", "operators.toml", office))
 	c.start(1, 2, 3, 4, 5, 6, 7)
@@ -58,9 +63,7 @@ func TestExampleScriptWithTPMs(t *testing.T) {
 	}
 	c.run[2].WaitExit()
 	c.inEpoch(1, 2)
-	client := filepath.Join(office, "client.key")
-	must(t, "clients", "keygen", client)
-	must(t, "submit", "--dir", office, "--key", client, "--receipt", receipt, "first")
+	must(t, "submit", "--dir", office, "--receipt", receipt, "first")
 	c.sh(`rm -r r2; touch r7/planted r7/epochs/planted; echo '# planted' >>r7/node.toml
 		sed -i 's/^Device: .*/&.planted/' r7/replica.key; grep planted r7/replica.key`)
 
@@ -72,7 +75,7 @@ func TestExampleScriptWithTPMs(t *testing.T) {
 		for r in r?; do rm -f archive/host-$r/untrusted-epochs-*-$r.tar; done; rm archive/host-r7/untrusted-*
 		for t in archive/*/untrusted-epochs-*.tar; do mkdir $t.d; tar -C $t.d -xf $t; done`)
 	recent := filepath.Join(office, "recent.json")
-	must(t, "submit", "--dir", office, "--key", client, "--receipt", recent, "last")
+	must(t, "submit", "--dir", office, "--receipt", recent, "last")
 	verify := []string{"verify", "--dir", filepath.Join(c.dir, "rejuvenation"), receipt}
 	histories, _ := filepath.Glob(filepath.Join(c.dir, "archive", "*", "*.d"))
 	for _, dir := range append(histories, recent) {

@@ -3,7 +3,6 @@ package e2e
 import (
 	"bufio"
 	"context"
-	"crypto/ed25519"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -19,7 +18,6 @@ import (
 	"time"
 
 	"github.com/primebft/prime/client"
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 )
@@ -78,13 +76,13 @@ func (c *cluster) variants() {
 }
 
 // newGroup makes the folder of a cluster for so many faults.
-func newGroup(t *testing.T, f, k int) *cluster {
+func newGroup(t *testing.T, f, k int, flags ...string) *cluster {
 	t.Helper()
 	n := 3*f + 2*k + 1
 	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 2*n),
 		run: make([]*proctest.Process, n+1)}
-	must(t, "init", "--dir", c.dir, "--base-port", fmt.Sprint(c.base), "--f", fmt.Sprint(f), "--k",
-		fmt.Sprint(k))
+	must(t, append([]string{"init", "--dir", c.dir, "--base-port", fmt.Sprint(c.base), "--f", fmt.Sprint(f), "--k",
+		fmt.Sprint(k)}, flags...)...)
 	return c
 }
 
@@ -243,20 +241,12 @@ type submitted struct {
 // submitAll begins to submit.
 func submitAll(t *testing.T, c *cluster, clients int) *load {
 	t.Helper()
-	cluster, err := config.LoadCluster(filepath.Join(c.dir, config.ClusterFile))
-	if err != nil {
-		t.Fatal(err)
-	}
 	l := &load{t: t}
 	ctx, stop := context.WithCancel(context.Background())
 	l.stop = stop
 	t.Cleanup(func() { stop(); l.running.Wait() })
 	for i := range clients {
-		_, key, err := ed25519.GenerateKey(nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		cfg := client.FromCluster(cluster, key)
+		cfg := c.clientConfig()
 		cfg.Timeout = patience
 		dialing, cancel := context.WithTimeout(ctx, patience)
 		sender, err := client.Dial(dialing, cfg)

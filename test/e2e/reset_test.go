@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"context"
-	"crypto/ed25519"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -27,13 +26,9 @@ type customer struct {
 func (c *cluster) serve() *customer {
 	t := c.t
 	t.Helper()
-	cluster, err := config.LoadCluster(filepath.Join(c.dir, config.ClusterFile))
-	if err != nil {
-		t.Fatal(err)
-	}
 	ctx, end := context.WithCancel(context.Background())
 	s := &customer{results: make(chan uint32), end: end, ended: make(chan struct{})}
-	at, err := client.Dial(ctx, client.FromCluster(cluster, ed25519.NewKeyFromSeed(make([]byte, 32))))
+	at, err := client.Dial(ctx, c.clientConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +115,8 @@ func TestEphemeralReplicaRejoins(t *testing.T) {
 	}
 	for _, policy := range []string{"forbidden", "automatic"} {
 		t.Run(policy, func(t *testing.T) {
-			c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--storage", "ephemeral", "--reset", policy)
+			c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--storage", "ephemeral", "--reset", policy,
+				replicasSubmit)
 			c.start(1, 2, 3, 4)
 			for i := 1; i <= 4; i++ {
 				must(t, "submit", "--dir", c.folder(i), "kept")
@@ -148,7 +144,7 @@ func TestForgottenCluster(t *testing.T) {
 	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--storage", "ephemeral")
 	c.start(1, 2, 3, 4)
-	must(t, "submit", "--dir", c.folder(1), "forgotten")
+	must(t, "submit", "--dir", c.dir, "forgotten")
 	c.kill(1, 2, 3, 4)
 	for i := 1; i <= 4; i++ {
 		c.run[i] = spawn(t, "prime", "run", "--dir", c.folder(i))
@@ -184,7 +180,7 @@ func TestForgottenCluster(t *testing.T) {
 	if r := prime(t, nil, change...); r.code != 1 || !strings.Contains(r.err, "epoch 2 may still be able to continue") {
 		t.Errorf("a cluster that runs: exit %d\n%s%s", r.code, r.out, r.err)
 	}
-	must(t, "submit", "--dir", c.folder(1), "new")
+	must(t, "submit", "--dir", c.dir, "new")
 	place := c.agree(1, 1, 2, 3, 4)
 	text := must(t, "watch", "--dir", c.folder(1), "--from", "1", "--count", fmt.Sprint(place.Delivered))
 	if place.Epoch != 2 || strings.Contains(text, "forgotten") {

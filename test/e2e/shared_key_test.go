@@ -14,7 +14,7 @@ func TestProcessesShareAKey(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	const processes, each = 20, 100
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--secure")
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	c.start(1, 2, 3, 4)
 	var all sync.WaitGroup
 	results := make([]result, processes)

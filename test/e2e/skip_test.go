@@ -12,7 +12,7 @@ func TestSkipsDroppedChanges(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := joined(t, 4, nil)
+	c := joined(t, 4, nil, replicasSubmit)
 	write := func(id int, name string, text []byte) {
 		if err := os.WriteFile(filepath.Join(c.folder(id), name), text, 0o644); err != nil {
 			t.Fatal(err)

@@ -16,7 +16,7 @@ func TestThresholdLeader(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--proof", "bls")
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--proof", "bls", replicasSubmit)
 	must(t, "config", "check", "--dir", c.dir)
 	c.losesLeader()
 }
@@ -39,7 +39,8 @@ func TestCeremony(t *testing.T) {
 		both = append(both, filepath.Join(c.folder(i), fmt.Sprintf("r%d.dealing.pem", i)))
 	}
 	for _, i := range all {
-		must(t, append([]string{"join", "--dir", c.folder(i), "--preset", "local", "--proof", "bls"}, both...)...)
+		must(t, append([]string{"join", "--dir", c.folder(i), "--preset", "local", "--proof", "bls",
+			replicasSubmit}, both...)...)
 	}
 	c.losesLeader()
 }

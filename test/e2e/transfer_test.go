@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 )
 
@@ -34,8 +33,7 @@ func (c *cluster) set(file, name, value string) {
 // forgetful makes a cluster whose replicas keep the history of few ordinals and make checkpoints often.
 func forgetful(t *testing.T, mode, application string) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 8), run: make([]*proctest.Process, 5)}
-	must(t, "init", "--dir", c.dir, "--base-port", fmt.Sprint(c.base), "--storage", mode)
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--storage", mode, replicasSubmit)
 	c.set("cluster.toml", "ordinal_window", "16")
 	c.set("cluster.toml", "history", "16")
 	c.set("cluster.toml", "checkpoint_ordinals", "32")

@@ -56,7 +56,7 @@ func runningCluster(t *testing.T) *cluster {
 		t.Skip("long test: make test-all runs it")
 	}
 	t.Parallel()
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--readers", "any")
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	c.start(1, 2, 3, 4)
 	return c
 }
@@ -67,12 +67,10 @@ func TestBlockedLogStopsNoCommand(t *testing.T) {
 	_, full := newPipe(t)
 	fill(t, full)
 
-	key := filepath.Join(t.TempDir(), "reader.key")
-	must(t, "clients", "keygen", key)
 	stream, out := newPipe(t)
 	follower := background(t, out, full, "follow", "--log-level=debug", "--cluster", filepath.Join(c.dir, "cluster.toml"),
-		"--key", key)
-	must(t, "submit", "--dir", c.folder(1), "an update")
+		"--key", filepath.Join(c.dir, "client.key"))
+	must(t, "submit", "--dir", c.dir, "an update")
 	readUntil(t, bufio.NewScanner(stream), "an update")
 	_ = follower.Process.Signal(syscall.SIGTERM)
 	if err := follower.Wait(); err != nil {

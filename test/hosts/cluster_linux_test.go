@@ -47,7 +47,8 @@ func (n *internet) start(t *testing.T, l links, edits ...func(*cluster)) *cluste
 		fmt.Fprintln(&addresses, i+1, m.address)
 	}
 	c.write("hosts", addresses.String())
-	c.prime("init", "--dir", c.file("c"), "--preset", "wan", "--hosts", c.file("hosts"))
+	c.prime("init", "--dir", c.file("c"), "--preset", "wan", "--hosts", c.file("hosts"),
+		"--auth", "replica", "--replicas-submit") // the load enters at the control sockets, so clients need no route
 	if l == overTLS {
 		c.set("[network]", "datagrams = \"off\"\n")
 	} else if l != direct {

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -143,7 +144,9 @@ func (c *testCluster) submitRemotely() {
 	if len(open) < 2 {
 		return
 	}
-	cfg := client.FromCluster(c.currentConfig(), newKey())
+	key, err := config.ReadKey(filepath.Join(c.dir, config.ClientKeyFile))
+	must(c.t, err)
+	cfg := client.FromCluster(c.currentConfig(), key)
 	cfg.Home = open[0].id
 	conn, err := client.Dial(within(c.t), cfg)
 	must(c.t, err)

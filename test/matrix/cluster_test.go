@@ -54,7 +54,8 @@ func newCluster(t *testing.T, setups ...setup) *testCluster {
 	program(t, "member") // build it before any process runs
 	base, err := ports.Reserve(2 * len(setups))
 	must(t, err)
-	must(t, tryPrime(t, "init", "--dir", c.dir, "--k", fmt.Sprint((len(setups)-4)/2), "--base-port", fmt.Sprint(base)))
+	must(t, tryPrime(t, "init", "--dir", c.dir, "--k", fmt.Sprint((len(setups)-4)/2), "--base-port", fmt.Sprint(base),
+		"--replicas-submit")) // the test compares the results of each replica's own application
 	c.began = time.Now()
 	shared := c.config()
 	shared.Limits.CheckpointOrdinals = checkpointOrdinals

@@ -95,7 +95,7 @@ func parseDayTwo(t *testing.T, settings string) *dayTwo {
 	return d
 }
 
-// runDayTwo installs with --secure --preset wan --uplink-mbit, offers a constant load, and times one operation.
+// runDayTwo installs with --preset wan --uplink-mbit, offers a constant load, and times one operation.
 func runDayTwo(t *testing.T, settings string) (result dayTwoResult) {
 	d := parseDayTwo(t, settings)
 	network, disks := memnet.New(), memfs.New("/virtual")

@@ -32,7 +32,7 @@ const (
 	variantTLS       = "tls"       // no datagrams, and clients sign their updates
 	variantLogDisk   = "logdisk"   // the write-ahead log has its own disk
 	variantNames     = "names"     // the directories' names consist of special characters
-	variantSecure    = "secure"    // prime init --secure: one listed client signs all updates
+	variantSecure    = "secure"    // as after prime init: one listed client signs all updates
 )
 
 var (

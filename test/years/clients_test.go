@@ -2,7 +2,6 @@ package years
 
 import (
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -44,11 +43,11 @@ func newLoad(w *world) *load {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &load{w: w, stop: stop, last: time.Now()}
 	w.t.Cleanup(l.end)
+	key, err := config.ReadKey(filepath.Join(w.dir, config.ClientKeyFile))
+	if err != nil {
+		w.t.Fatal(err)
+	}
 	for i := range clients {
-		_, key, err := ed25519.GenerateKey(nil)
-		if err != nil {
-			w.t.Fatal(err)
-		}
 		cfg := client.FromCluster(cluster, key)
 		cfg.Timeout, cfg.Home = resultIn, i%len(cluster.Replicas)+1
 		dialing, cancel := context.WithTimeout(ctx, patience)
