@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/primebft/prime/internal/sys/defaultlog"
 	"github.com/primebft/prime/internal/sys/preauth"
 )
 
@@ -26,8 +27,9 @@ type Server struct {
 	served   chan struct{}
 }
 
-// Serve begins to answer at a listener, which it closes in the end.
+// Serve begins to answer at a listener, which it closes in the end. If log is nil, warnings go to slog.Default().
 func Serve(l net.Listener, r Replica, log *slog.Logger) *Server {
+	log = defaultlog.Or(log)
 	callers := &listener{Listener: l, callers: preauth.List{Limit: mostConns, Share: mostConns / 2}}
 	source := newSource(r)
 	source.callers = &callers.callers

@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/choice"
+	"github.com/primebft/prime/internal/sys/defaultlog"
 )
 
 // Config configures a client. [FromCluster] and [Load] derive it from a cluster's configuration. A zero number or
@@ -69,7 +70,7 @@ type Config struct {
 	// otherwise each is downloaded from every replica.
 	SkipEpochs bool
 
-	Log *slog.Logger // receives connection events; nil disables logging
+	Log *slog.Logger // receives connection events; nil: warnings and errors go to slog.Default()
 
 	source         *config.Cluster   // what the rest was taken from; nil if it was written by hand
 	book           *addressbook.Book // set by Dial
@@ -179,9 +180,7 @@ func (c *Config) fill() error {
 	span(&c.BackoffMin, 50*time.Millisecond)
 	span(&c.BackoffMax, 2*time.Second)
 	c.SignedReplies = c.SignedReplies || c.Receipts
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
+	c.Log = defaultlog.Or(c.Log)
 	return c.check()
 }
 

@@ -25,6 +25,7 @@ import (
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sys/defaultlog"
 	"github.com/primebft/prime/internal/sys/unixsock"
 	"github.com/primebft/prime/internal/sys/vnet"
 )
@@ -62,7 +63,7 @@ type Options struct {
 	// Transfer asks for a transfer point whenever it has a value, if the application is an app.Transferrer; see there. May be nil.
 	Transfer <-chan struct{}
 	// Log gets a line when the application is attached or cut off, blocks during a snapshot, or has its database cleared;
-	// nil for none.
+	// nil: warnings and errors go to slog.Default().
 	Log *slog.Logger
 }
 
@@ -79,9 +80,7 @@ const resultTimeout = 5 * time.Second
 // ends, the replica stops or refuses, or the application's results are wrong: it always returns an error. It waits for a
 // replica that does not run yet, and connects again when the connection breaks.
 func Serve(ctx context.Context, socket string, a app.Application, o Options) error {
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = defaultlog.Or(o.Log)
 	s := &session{app: a, options: o, last: o.After}
 	var err error
 	if s.options.Epoch, s.last, err = s.lastRecord(); err != nil {

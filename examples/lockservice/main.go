@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"log"
-	"log/slog"
 	"os"
 	"strings"
 	"time"
@@ -37,7 +36,7 @@ func must[T any](value T, err error) T {
 // serve runs one replica until it stops by itself or is killed.
 func serve(dir, file string) {
 	cfg, db := must(prime.LoadConfig(dir)), must(openStore(file))
-	replica := must(prime.Open(cfg, app.Durable(db), prime.WithLogger(slog.Default())))
+	replica := must(prime.Open(cfg, app.Durable(db)))
 	<-replica.Done()
 	log.Fatal(replica.Err())
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/defaultlog"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/schedule"
@@ -83,7 +84,7 @@ type Options struct {
 	Key            ed25519.PrivateKey        // of this replica
 	Network        config.Network            //
 	MaxFrame       func(transport.Class) int // largest frame, bytes; larger ones are neither sent nor accepted
-	Logger         *slog.Logger              // nil: nothing is logged
+	Logger         *slog.Logger              // nil: warnings and errors go to slog.Default()
 	Troubles       *health.List              // where it is noted that a way drops large packets; nil: nowhere
 	TimelyContract Contract                  // per source and link
 	Supply         Supply                    // nil: all frames come by Send
@@ -113,9 +114,7 @@ func (o *Options) setDefaults() {
 	setDefault(&n.Handshake, defaultHandshake)
 	setDefault(&n.HandshakeRate, defaultHandshakeRate)
 	setDefault(&o.WriteTimeout, defaultWriteTimeout)
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = defaultlog.Or(o.Logger)
 }
 
 func setDefault[T int | float64 | time.Duration](v *T, d T) {

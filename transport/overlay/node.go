@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/defaultlog"
 	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/mesh"
@@ -42,7 +43,7 @@ type NodeOptions struct {
 	Listener net.Listener              // instead of Listen; the node closes it
 	Attach   net.Listener              // for the replicas of the site; the node closes it
 	Replicas map[int]ed25519.PublicKey // who may attach; see Admit
-	Logger   *slog.Logger              // nil: nothing is logged
+	Logger   *slog.Logger              // nil: warnings and errors go to slog.Default()
 
 	// Renew is told of a newer topology that the operators have signed, whenever a neighbour has sent it; it must
 	// not wait. A node keeps the one that it has: whoever owns it makes another node. Nil: what neighbours send is
@@ -100,9 +101,7 @@ func NewNode(o NodeOptions) (*Node, error) {
 	if o.Attach == nil {
 		return nil, errors.New("overlay: Attach is missing: replicas could not use this node")
 	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = defaultlog.Or(o.Logger)
 	if o.Knock == nil {
 		o.Knock = func() {}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/defaultlog"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/identity"
 	"github.com/primebft/prime/transport/internal/schedule"
@@ -97,9 +98,7 @@ func New(o Options) (*Transport, error) {
 	if err := o.check(); err != nil {
 		return nil, err
 	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = defaultlog.Or(o.Logger)
 	t := &Transport{o: o, life: draw(), clock: clock.NewReal(), wake: make(chan struct{}, 1)}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	var err error

@@ -5,7 +5,6 @@ package clusterdir
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -15,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sys/errkind"
+	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
@@ -64,14 +64,12 @@ func ReadChange(file string) (*reconfig.Document, error) {
 
 // ReadChangeWithKey is ReadChange, and also returns the submission key if the file contains one.
 func ReadChangeWithKey(file string) (*reconfig.Document, *reconfig.SubmissionKey, error) {
-	f, err := vfs.Open(file)
-	if err != nil {
+	text, err := fsutil.ReadUpTo(file, reconfig.MaxDocument)
+	if vfs.IsTooLarge(err) {
+		return nil, nil, &config.Problem{File: file, What: fsutil.Reason(err),
+			Remedy: "pass the file that prime change wrote"}
+	} else if err != nil {
 		return nil, nil, errkind.Invalid(err)
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, reconfig.MaxDocument+1))
-	if err != nil {
-		return nil, nil, err
 	}
 	d, key, err := reconfig.ParseWithKey(text)
 	for _, p := range config.Problems(err) {

@@ -23,6 +23,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/defaultlog"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
@@ -113,9 +114,7 @@ func newSession(o Options, news chan struct{}) (*Session, error) {
 	if !feature.Readers.In(o.Cluster.Rules) && o.Member != nil {
 		return nil, fmt.Errorf("rules %d do not support reads: change to rules=%d", o.Cluster.Rules, config.NewestRules)
 	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = defaultlog.Or(o.Log)
 	if reconfig.IsTranslation(&o.Cluster) {
 		o.Log.Warn("the configuration was saved by an older client; fetching the original; if that does not complete, "+
 			"restart with the "+config.ClusterFile+" of the running cluster", "epoch", o.Cluster.Epoch)

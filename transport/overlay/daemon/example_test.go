@@ -3,7 +3,6 @@ package daemon_test
 import (
 	"context"
 	"log"
-	"log/slog"
 	"os"
 	"os/signal"
 
@@ -14,7 +13,7 @@ import (
 func Example() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	if err := daemon.Run(ctx, daemon.Options{Dir: "net/n1", Logger: slog.Default()}); err != nil {
+	if err := daemon.Run(ctx, daemon.Options{Dir: "net/n1"}); err != nil {
 		log.Print(err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/sys/address"
+	"github.com/primebft/prime/internal/sys/defaultlog"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/unixsock"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -31,7 +32,7 @@ type Options struct {
 	Listen string       // host:port for neighbours; "": the address in the topology
 	Attach string       // host:port for replicas; "": 100 ports above that address
 	Paths  int          // how many without a common node every message takes, at most MaxPaths; 0: all ways there are
-	Logger *slog.Logger // nil: nothing is logged
+	Logger *slog.Logger // nil: warnings and errors go to slog.Default()
 
 	// Prepare may change what the node is made with, each time that it starts; nil: it stays as it is.
 	Prepare func(*overlay.NodeOptions) error
@@ -41,9 +42,7 @@ type Options struct {
 
 // Run runs the node until ctx ends.
 func Run(ctx context.Context, o Options) error {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = defaultlog.Or(o.Logger)
 	if o.Paths < 0 || o.Paths > MaxPaths {
 		return fmt.Errorf("overlay: Paths is %d: it must be 0..%d", o.Paths, MaxPaths)
 	}
