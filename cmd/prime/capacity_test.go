@@ -51,7 +51,7 @@ func TestCheckRecommendsHigherRatesOnlyWithPacing(t *testing.T) {
 		}
 	}
 	wantCheck(t, dir, "", "repeat this check with --uplink-mbit", change)
-	wantCheck(t, dir, flag, "116.6 KiB/s, or 327 updates/s of 300 bytes (estimate)", "bound holds")
+	wantCheck(t, dir, flag, "116.6 KiB/s, or 278 updates/s of 300 bytes (estimate)", "bound holds")
 	for id := 1; id <= 4; id++ {
 		wantCheck(t, dir, flag, "set uplink_bits = 9500000 under [network] at every replica", change)
 		setNetwork(t, dir, id, "uplink_bits = 9500000")
@@ -66,8 +66,8 @@ func TestCheckRecommendsHigherRatesOnlyWithPacing(t *testing.T) {
 func TestCheckVouchesOnlyForTestedClusters(t *testing.T) {
 	t.Parallel()
 	const flag, holds = "--uplink-mbit=10", "(tested at 90 %: the latency bound holds"
-	wantCheck(t, wideAreaDir(t, flag), flag, "(estimate)", holds)
-	dir := wideAreaDir(t, flag+" --secure")
+	wantCheck(t, wideAreaDir(t, flag+" --auth=replica"), flag, "(estimate)", holds)
+	dir := wideAreaDir(t, flag)
 	wantCheck(t, dir, flag, holds+")", "prime change limits")
 	wantCheck(t, dir, "", "10 Mbit/s: 116.6 KiB/s, or 278 updates/s of 300 bytes "+holds, "uplink_bits")
 	wantCheck(t, filepath.Join(dir, "r1"), flag, holds+", if every replica paces", "estimate")
@@ -75,8 +75,8 @@ func TestCheckVouchesOnlyForTestedClusters(t *testing.T) {
 	wantCheck(t, dir, flag, "(estimate)", holds)
 	setNetwork(t, dir, 2, "")
 	wantCheck(t, dir, flag, "after prime change limits.origin_rate=162KiB: 116.6 KiB/s", holds)
-	wantCheck(t, wideAreaDir(t, "--secure --uplink-mbit=20"), "--uplink-mbit=20", "(estimate)", holds)
-	wantCheck(t, wideAreaDir(t, flag+" --secure --f=2"), flag, "(estimate; above half of it", holds)
+	wantCheck(t, wideAreaDir(t, "--uplink-mbit=20"), "--uplink-mbit=20", "(estimate)", holds)
+	wantCheck(t, wideAreaDir(t, flag+" --f=2"), flag, "(estimate; above half of it", holds)
 	wantCheck(t, wideAreaDir(t, "--f=5"), flag, "limits.origin_rate=32KiB limits.proposal_rate=7", "updates/s")
 }
 

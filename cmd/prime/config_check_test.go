@@ -57,7 +57,7 @@ func TestConfigCheckReadsWhatAStartReads(t *testing.T) {
 func TestConfigCheckOfFrontend(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "c")
-	must(t, "init", "--dir", dir)
+	must(t, "init", "--dir", dir, "--replicas-submit")
 	frontend := filepath.Join(dir, "front1")
 	key := filepath.Join(frontend, config.FrontendKeyFile)
 	_, private, err := ed25519.GenerateKey(nil)

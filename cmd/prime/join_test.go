@@ -20,11 +20,11 @@ func TestWhoMayUseANewCluster(t *testing.T) {
 		return command(append(append([]string{"join", "--dir", filepath.Join(dir, "r"+id)}, more...), public...)...)
 	}
 	r := join("1")
-	for _, says := range []string{"only the replicas may submit", "this cluster has no operators"} {
-		if r.code != exitDone || !strings.Contains(r.out, says) {
-			t.Errorf("exit %d, no %q in\n%s%s", r.code, says, r.out, r.err)
-		}
-	}
+	wantResult(t, r, exitDone, "warning: this cluster can execute no update", "--operator", "--replicas-submit")
+	r = join("3", "--replicas-submit")
+	wantResult(t, r, exitDone, "only the replicas may submit", "this cluster has no operators", "prime operators install")
+	wantResult(t, join("4", "--replicas-submit", "--app", "etcd"), exitUsage, "omit --replicas-submit")
+	wantResult(t, join("4", "--json"), exitDone, `"warning": "this cluster can execute no update`)
 	keys := filepath.Join(dir, "keys")
 	if err := os.WriteFile(keys, []byte("# nobody yet\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -40,8 +40,8 @@ func TestWhoMayUseANewCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	r = join("2", "--clients", keys, "--operator", keys)
-	if r.code != exitDone || !strings.Contains(r.out, "besides the replicas: 1\n") ||
-		strings.Contains(r.out, "only the replicas") || strings.Contains(r.out, "no operators") {
+	if r.code != exitDone || !strings.Contains(r.out, "may submit: 1; the replicas may not\n") ||
+		strings.Contains(r.out, "warning") || strings.Contains(r.out, "no operators") {
 		t.Errorf("exit %d\n%s%s", r.code, r.out, r.err)
 	}
 }

@@ -113,7 +113,7 @@ func TestInitMakesWhatScriptsExpect(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	entries, err := os.ReadDir(dir)
-	if err != nil || len(entries) != 9 { // six replicas, cluster.toml, operators.toml and operator.key
+	if err != nil || len(entries) != 10 { // six replicas, cluster.toml, operators.toml and two keys
 		t.Errorf("%v %v", entries, err)
 	}
 	if out := must(t, "config", "check", "--dir", dir); !strings.Contains(out, "no fault") {
@@ -192,7 +192,8 @@ func TestWhoMayBeAClient(t *testing.T) {
 		want string
 		args []string
 	}{
-		{`clients = "any"`, nil}, {`clients = []`, []string{"--preset", "lan"}}, {`clients = []`, []string{"--clients", "none"}},
+		{"clients = [\n", nil}, {"clients = [\n", []string{"--preset", "lan"}},
+		{`clients = []`, []string{"--clients", "none"}},
 		{`clients = "any"`, []string{"--preset", "wan", "--clients", "any"}}, {`"abababab`, []string{"--clients", list}},
 	} {
 		dir := filepath.Join(t.TempDir(), "c")

@@ -11,10 +11,10 @@ import (
 func TestInitPrintsTheThroughput(t *testing.T) {
 	t.Parallel()
 	for flags, want := range map[string]string{
-		"--preset lan":               "80,000 updates/s",
-		"--preset lan --f 2":         "40,000 updates/s",
-		"--preset wan":               "1,142 updates/s",
-		"--preset wan --auth client": "971 updates/s",
+		"--preset lan":                "80,000 updates/s",
+		"--preset lan --f 2":          "40,000 updates/s",
+		"--preset wan":                "971 updates/s",
+		"--preset wan --auth replica": "1,142 updates/s",
 	} {
 		out := must(t, append([]string{"init", "--dir", filepath.Join(t.TempDir(), "c")}, strings.Fields(flags)...)...)
 		if !strings.Contains(out, want) {
@@ -55,7 +55,7 @@ func TestJoinSelectsTheRates(t *testing.T) {
 		t.Errorf("--preset wan: exit %d\n%s%s", r.code, r.out, r.err)
 	}
 	out := must(t, append([]string{"join", "--dir", filepath.Join(root, "2"), "--limits", "wan"}, files...)...)
-	if !strings.Contains(out, "1,142 updates/s") {
+	if !strings.Contains(out, "971 updates/s") {
 		t.Errorf("--limits wan:\n%s", out)
 	}
 }

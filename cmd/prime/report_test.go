@@ -118,7 +118,8 @@ func (c *reported) examine(t *testing.T, archive string, want ...string) {
 func TestReport(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "demo")
-	mustWithoutTolerance(t, "init", "--dir", dir, "--f", "0", "--base-port", strconv.Itoa(freePorts(t, 2)))
+	mustWithoutTolerance(t, "init", "--dir", dir, "--f", "0", "--replicas-submit",
+		"--base-port", strconv.Itoa(freePorts(t, 2)))
 	c := plantSecrets(t, dir)
 	r := openReplica(t, c.folder)
 	if _, err := r.Submit(t.Context(), []byte(c.secrets[0])); err != nil {

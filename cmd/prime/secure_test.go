@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/bench"
@@ -33,7 +35,7 @@ func clientList(t *testing.T) (public, file string) {
 func TestInitSecure(t *testing.T) {
 	t.Parallel()
 	create := func(flags ...string) clusterView {
-		args := append([]string{"init", "--secure", "--json", "--dir", t.TempDir() + "/c"}, flags...)
+		args := append([]string{"init", "--json", "--dir", t.TempDir() + "/c"}, flags...)
 		v := decode[clusterView](t, must(t, args...))
 		if !v.Secure || v.Auth != "client" || v.Any || !v.NoReplicasSubmit {
 			t.Errorf("%v: %+v", flags, v)
@@ -49,7 +51,7 @@ func TestInitSecure(t *testing.T) {
 	if !slices.Equal(v.Clients, want) || !slices.Equal(v.Readers, want) {
 		t.Errorf("clients %v and readers %v, want %v", v.Clients, v.Readers, want)
 	}
-	if v := create("--readers", "none", "--auth", "client"); len(v.Clients) != 1 || len(v.Readers) != 0 {
+	if v := create("--readers", "none", "--secure", "--auth", "client", "--no-replicas-submit"); len(v.Clients) != 1 || len(v.Readers) != 0 {
 		t.Errorf("--readers none: %+v", v)
 	}
 	public, file := clientList(t)
@@ -70,11 +72,11 @@ func TestJoinSecure(t *testing.T) {
 	join := func(flags ...string) clusterView {
 		return decode[clusterView](t, must(t, slices.Concat([]string{"join", "--json", "--clients", file}, flags, files)...))
 	}
-	short, long := join("--dir", dir+"/r1", "--secure"), join("--dir", dir+"/r2", "--auth=client", "--no-replicas-submit")
+	short, long := join("--dir", dir+"/r1"), join("--dir", dir+"/r2", "--secure", "--auth=client", "--no-replicas-submit")
 	if short.Digest != long.Digest || !short.Secure || !slices.Equal(short.Clients, []string{public}) {
-		t.Errorf("with --secure %+v, with its settings %+v", short, long)
+		t.Errorf("by default %+v, with the flags %+v", short, long)
 	}
-	must(t, "init", "--dir", dir+"/open")
+	must(t, "init", "--dir", dir+"/open", "--replicas-submit")
 	r := command("join", "--secure", "--dir", dir+"/r3", "--running", dir+"/open/cluster.toml")
 	if r.code != exitUsage || !strings.Contains(r.err, "can forge updates") {
 		t.Errorf("joining a cluster that is not secure: %+v", r)
@@ -83,40 +85,175 @@ func TestJoinSecure(t *testing.T) {
 
 func TestSecureRefusesContradictions(t *testing.T) {
 	t.Parallel()
-	for _, line := range []string{"init --auth replica", "init --clients any", "join --auth replica", "join --clients any",
-		"demo --auth replica", "bench --auth replica", "bench --through socket", "bench --transfer 1MiB"} {
-		r := command(append(strings.Fields(line), "--secure", "--dir", t.TempDir()+"/c")...)
-		if r.code != exitUsage || !strings.Contains(r.err, "--secure: ") {
+	lines := []string{"demo --auth replica", "bench --auth replica", "lab --auth replica", "bench --through socket"}
+	for _, name := range []string{"init", "join", "config import --address a"} {
+		for _, optOut := range []string{"--auth replica", "--clients any", "--replicas-submit"} {
+			lines = append(lines, name+" "+optOut)
+		}
+	}
+	for _, line := range lines {
+		dir := t.TempDir() + "/c"
+		r := command(append(strings.Fields(line), "--secure", "--dir", dir)...)
+		if r.code != exitUsage || !strings.Contains(r.err, "--secure") || !strings.Contains(r.err, "omit --") ||
+			exists(dir, "") {
 			t.Errorf("%s: %+v", line, r)
 		}
 	}
 }
 
-// TestForgeryNote: each of the three settings is reported when it alone is missing.
+func TestHelpShowsOnlyTheOptOuts(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"init", "join", "config import", "demo", "bench", "lab"} {
+		help := must(t, append(strings.Fields(name), "--help")...)
+		creates := !slices.Contains([]string{"demo", "bench", "lab"}, name)
+		if strings.Contains(help, "--secure") || strings.Contains(help, "--[no-]replicas-submit") != creates {
+			t.Errorf("%s:\n%s", name, help)
+		}
+	}
+}
+
+// TestEveryNewClusterIsSecure covers the commands that write a cluster's files, except join.
+func TestEveryNewClusterIsSecure(t *testing.T) {
+	t.Parallel()
+	hosts := filepath.Join(t.TempDir(), "hosts")
+	if err := os.WriteFile(hosts, []byte("1 192.0.2.1\n2 192.0.2.2\n3 192.0.2.3\n4 192.0.2.4\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range [][]string{{"init"}, {"init", "--hosts", hosts}, {"init", "--hosts", hosts, "--preset", "local"},
+		{"config", "import", "--address", hosts}} {
+		dir := t.TempDir() + "/c"
+		must(t, append(args, "--dir", dir)...)
+		c, err := config.Load(dir + "/r4")
+		if err != nil || !c.Cluster.IsSecure() || len(c.Cluster.Clients) != 1 || !exists(dir, config.ClientKeyFile) {
+			t.Errorf("%v: %v, %s", args, err, c.Cluster.ForgeryWarning())
+		}
+	}
+}
+
+// TestOptOuts: each flag changes one setting, and init and config check name that setting and its remedy.
 //
 //make:test-slow
-func TestForgeryNote(t *testing.T) {
+func TestOptOuts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
 	t.Parallel()
-	for flags, want := range map[string]string{
-		"":                                    `(auth = "replica", clients = "any", replicas_submit = true)`,
-		"--clients none --no-replicas-submit": `(auth = "replica")`,
-		"--auth client --no-replicas-submit":  `(clients = "any")`,
-		"--auth client --clients none":        "(replicas_submit = true)",
-		"--secure --f 0":                      "(f = 0)",
-		"--secure":                            "",
+	for flags, want := range map[string]struct{ name, cause, change string }{
+		"--auth replica":    {"forgeable", `(auth = "replica")`, "auth=client"},
+		"--clients any":     {"forgeable", `(clients = "any")`, "clients=none --add-client clients.txt"},
+		"--replicas-submit": {"replicas-submit", "(replicas_submit = true) in its own name", "replicas_submit=false"},
+		"--f 0":             {cause: "(f = 0)"},
+		"":                  {},
 	} {
 		dir := t.TempDir() + "/c"
+		remedy := "run: prime change --dir " + dir + " --operator-key " + dir + "/operator.key " + want.change
 		for _, args := range [][]string{append([]string{"init", "--dir", dir}, strings.Fields(flags)...),
 			{"config", "check", "--dir", dir}, {"config", "check", "--dir", dir + "/r1"}} {
 			r := command(args...)
 			_, got, _ := strings.Cut(r.out, "can forge updates ")
-			if got, _, _ = strings.Cut(got, ";"); got != want || r.code != exitDone {
-				t.Errorf("%q, %v: %+v, want %s", flags, args, r, want)
+			if got, _, _ = strings.Cut(got, ";"); got != want.cause || r.code != exitDone ||
+				strings.Contains(r.out, remedy+"\n") != (want.name != "") {
+				t.Errorf("%q, %v: %+v, want %+v", flags, args, r, want)
 			}
 		}
+		found := decode[[]struct{ Warning, Remedy string }](t, must(t, "config", "check", "--dir", dir, "--json"))
+		if want.name == "" && len(found) != 0 ||
+			want.name != "" && (len(found) != 1 || found[0].Warning != want.name || !strings.HasSuffix(found[0].Remedy, remedy)) {
+			t.Errorf("%q: %+v", flags, found)
+		}
+	}
+}
+
+// singleReplica creates and starts a cluster of one replica, and returns its directory.
+func singleReplica(t *testing.T, flags ...string) (string, *prime.Replica) {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "demo")
+	mustWithoutTolerance(t, append([]string{"init", "--dir", dir, "--f", "0", "--base-port", fmt.Sprint(freePorts(t, 2))},
+		flags...)...)
+	cfg, err := prime.LoadConfig(filepath.Join(dir, "r1"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	echo := app.NewMap(func(_ map[string]string, r app.Record) []byte { return r.Payload }, nil)
+	r, err := prime.Open(cfg, echo, prime.WithControlSocket())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = r.CloseNow() })
+	if err := r.Ready(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return dir, r
+}
+
+func TestNewClusterRefusesForgedUpdates(t *testing.T) {
+	t.Parallel()
+	dir, r := singleReplica(t)
+	wantResult(t, command("submit", "--dir", dir+"/r1", "x"), exitFailed, "replicas may not submit",
+		"use prime submit --dir "+dir+"\n")
+	_, unlisted := clientList(t)
+	wantResult(t, command("submit", "--dir", dir, "--key", unlisted+".key", "x"), exitFailed, "does not allow client")
+	wantResult(t, command("submit", "--dir", dir, "--result", "listed"), exitDone, "listed")
+	if s := r.Status(); slices.ContainsFunc(s.Troubles, isForgery) {
+		t.Errorf("warnings: %+v", s.Troubles)
+	}
+}
+
+// TestWarningNamesTheChange: a forgeable cluster is ready, and the command in its warning secures it.
+func TestWarningNamesTheChange(t *testing.T) {
+	t.Parallel()
+	dir, r := singleReplica(t, "--auth", "replica", "--clients", "any", "--replicas-submit")
+	warning := func() prime.Trouble {
+		all := r.Status().Troubles
+		if i := slices.IndexFunc(all, isForgery); i >= 0 {
+			return all[i]
+		}
+		return prime.Trouble{}
+	}
+	w := warning()
+	for _, asked := range []string{dir, dir + "/r1"} {
+		if out := must(t, "status", "--dir", asked, "--wait"); w.Name != "forgeable" || strings.Count(out, w.Text+"\n") != 1 {
+			t.Fatalf("warning %+v, status:\n%s", w, out)
+		}
+	}
+	if o := decode[overview](t, must(t, "status", "--dir", dir, "--json")); o.Warning.Text != w.Text {
+		t.Errorf("JSON has %+v", o.Warning)
+	}
+	_, list := clientList(t)
+	_, line, _ := strings.Cut(strings.Replace(w.Text, "--add-client clients.txt", "--add-client "+list, 1), "run: prime ")
+	wantResult(t, command(append(strings.Fields(line), "--yes")...), exitDone, "epoch 2 is running")
+	if out := must(t, "status", "--dir", dir, "--wait"); warning().Name != "" || strings.Contains(out, "INSECURE") {
+		t.Errorf("after the change: %+v\n%s", warning(), out)
+	}
+	wantResult(t, command("submit", "--dir", dir+"/r1", "x"), exitFailed, "replicas may not submit", "--key FILE")
+	must(t, "submit", "--dir", dir, "--key", list+".key", "x")
+}
+
+func TestCommandsUseTheClientKeyOfDir(t *testing.T) {
+	t.Parallel()
+	dir, _ := singleReplica(t)
+	file := filepath.Join(dir, config.ClusterFile)
+	for _, path := range []string{dir, file} {
+		must(t, "submit", "--dir", path, "x")
+		wantResult(t, command("follow", "--cluster", path, "--once"), exitDone)
+	}
+	wantResult(t, command("backup", "--dir", dir, filepath.Join(t.TempDir(), "backup")), exitDone)
+
+	key := filepath.Join(dir, config.ClientKeyFile)
+	commands := [][]string{{"submit", "--dir", file, "x"}, {"follow", "--cluster", dir, "--once"},
+		{"proxy", "--dir", dir, "--socket", filepath.Join(t.TempDir(), "s")},
+		{"backup", "--dir", dir, filepath.Join(t.TempDir(), "backup")}}
+	if err := os.WriteFile(key, []byte("damaged"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range commands {
+		wantResult(t, command(args...), exitUsage, key)
+	}
+	if err := os.Remove(key); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range commands[:3] {
+		wantResult(t, command(args...), exitUsage, "--key: there is no "+key)
 	}
 }
 
@@ -161,8 +298,8 @@ func TestDemoAndBenchSecure(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	t.Setenv("TMPDIR", t.TempDir())
-	for _, name := range []string{"demo", "bench"} {
-		r := command(name, "--secure", "--duration", "1s", "--outstanding", "2", "--json")
+	for _, name := range []string{"demo", "bench", "lab"} {
+		r := command(name, "--duration", "1s", "--outstanding", "2", "--json")
 		if r.code != exitDone {
 			t.Fatalf("%s: %+v", name, r)
 		}

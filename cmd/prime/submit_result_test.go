@@ -15,13 +15,12 @@ import (
 func echoCluster(t *testing.T) (local, asClient []string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "demo")
-	key := filepath.Join(t.TempDir(), "client.key")
-	mustWithoutTolerance(t, "init", "--dir", dir, "--f", "0", "--base-port", strconv.Itoa(freePorts(t, 2)))
-	wantResult(t, command("clients", "keygen", key), exitDone, "")
+	mustWithoutTolerance(t, "init", "--dir", dir, "--f", "0", "--replicas-submit",
+		"--base-port", strconv.Itoa(freePorts(t, 2)))
 	if err := openReplica(t, filepath.Join(dir, "r1")).Ready(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	return []string{"submit", "--dir", filepath.Join(dir, "r1")}, []string{"submit", "--dir", dir, "--key", key}
+	return []string{"submit", "--dir", filepath.Join(dir, "r1")}, []string{"submit", "--dir", dir}
 }
 
 func TestSubmitResult(t *testing.T) {

@@ -27,12 +27,13 @@ func TestManualHasThePublishedLoads(t *testing.T) {
 	for _, links := range []string{"lan", "lan --uplink-mbit 1000", "wan", "geo --uplink-mbit 10",
 		"geo --uplink-mbit 100", "geo --uplink-mbit 1000"} {
 		for n, size := range map[int]string{4: "--f=1", 6: "--k=1", 7: "--f=2"} {
-			check := func(secure bool) []string {
+			check := func(auth string) []string {
 				dir, flags := filepath.Join(t.TempDir(), "c"), strings.Fields(links)
-				must(t, append([]string{"init", "--dir", dir, size, fmt.Sprint("--secure=", secure), "--preset"}, flags...)...)
+				must(t, append([]string{"init", "--dir", dir, size, "--auth=" + auth, "--preset"}, flags...)...)
 				return load.FindStringSubmatch(must(t, append([]string{"config", "check", "--dir", dir}, flags[1:]...)...))
 			}
-			row := fmt.Sprintf("| `%s` | %d | %s | %s |", links, n, strings.Join(check(false)[1:], " | "), check(true)[3])
+			row := fmt.Sprintf("| `%s` | %d | %s | %s |", links, n, strings.Join(check("client")[1:], " | "),
+				check("replica")[3])
 			if !strings.Contains(string(page), row) {
 				t.Errorf("the manual lacks the row\n%s", row)
 			}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -74,14 +75,17 @@ func TestReceipt(t *testing.T) {
 func TestReceiptUsage(t *testing.T) {
 	t.Parallel()
 	c := serveForReceipts(t)
-	file := c.path("receipt.json")
+	file, keyless := c.path("receipt.json"), t.TempDir()
+	if err := os.Link(c.path(config.ClusterFile), filepath.Join(keyless, config.ClusterFile)); err != nil {
+		t.Fatal(err)
+	}
 	for says, r := range map[string]result{
 		"already exists":               c.submitWithReceipt("client.key", "x"),
 		"cannot be written":            c.submitWithReceipt("none/receipt.json", "x"),
 		"a single update":              c.submitWithReceipt("receipt.json", "-"),
 		"r1 assigned this number":      c.submitWithReceipt("receipt.json", "--number", "7@r1", "x"),
-		"--add-client":                 command("submit", "--dir", c.dir, "--receipt", file, "x"),
-		"that client's --key":          command("submit", "--dir", c.dir, "--receipt", file, "--number", "0", "x"),
+		"--add-client":                 command("submit", "--dir", keyless, "--receipt", file, "x"),
+		"that client's --key":          command("submit", "--dir", keyless, "--receipt", file, "--number", "0", "x"),
 		"the key of r1":                command("submit", "--dir", c.dir, "--receipt", file, "--key", c.path("r1.key"), "x"),
 		"applies to a receipt":         command("submit", "--dir", c.dir, "--compact", "x"),
 		"its own keys":                 command("verify", file),

@@ -48,6 +48,8 @@ type Options struct {
 	AnyReader bool
 	// SecureClients, if not 0, makes the cluster secure, with that many listed clients.
 	SecureClients int
+	// FirstClientReads makes the first of them a reader, as prime init does.
+	FirstClientReads bool
 }
 
 // Cluster is the replicas of one cluster on this machine.
@@ -111,6 +113,9 @@ func (o *Options) create(dir string) (*Cluster, error) {
 		}
 		plan.Secure([32]byte(public))
 		keys = append(keys, key)
+	}
+	if o.FirstClientReads && len(keys) > 0 {
+		plan.Readers = [][32]byte{plan.Clients[0]}
 	}
 	var secrets [][]byte
 	if o.Shares != nil {

@@ -27,7 +27,7 @@ type plan struct {
 	outage    outage
 	load      loadKind
 	payload   int  // of the small updates
-	secure    bool // the cluster has the settings of prime init --secure
+	secure    bool // the cluster has the default settings of prime init
 }
 
 // site is a preset, its network, and a light load.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime/internal/load"
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/bench"
 	"github.com/primebft/prime/internal/sys/figures"
 )
@@ -37,7 +36,7 @@ func (c *Command) overload(on *commandline.Invocation) error {
 	var failed error
 	for _, n := range sizes {
 		one := *c
-		one.Replicas, one.Auth = n, string(config.AuthClient)
+		one.Replicas = n
 		r, why, err := one.overloadCluster(on)
 		if err != nil {
 			return err

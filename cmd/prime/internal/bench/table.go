@@ -24,28 +24,22 @@ func (c *Command) table(on *commandline.Invocation) error {
 	if c.Replicas != 0 {
 		sizes = []int{c.Replicas}
 	}
-	auths := []string{"replica", "client"}
-	if c.Secure {
-		auths = auths[1:]
-	}
 	var failed error
 	var rows []*bench.Report
 	for _, n := range sizes {
-		for _, auth := range auths {
-			for _, outstanding := range []int{1, 10, 100, 1000} {
-				leg := *c
-				leg.Replicas, leg.Auth, leg.Outstanding, leg.Floor, leg.Clients = n, auth, outstanding, true, 0
-				if leg.Duration == 0 {
-					leg.Duration = tableDuration
-				}
-				fmt.Fprintf(on.Err, "%d replicas, auth %s, %d outstanding\n", n, auth, outstanding)
-				report, why, err := leg.bench(on)
-				if err != nil {
-					return err
-				}
-				failed = errors.Join(failed, load.Verdict(report, why))
-				rows = append(rows, report)
+		for _, outstanding := range []int{1, 10, 100, 1000} {
+			leg := *c
+			leg.Replicas, leg.Outstanding, leg.Floor, leg.Clients = n, outstanding, true, 0
+			if leg.Duration == 0 {
+				leg.Duration = tableDuration
 			}
+			fmt.Fprintf(on.Err, "%d replicas, auth %s, %d outstanding\n", n, c.Auth, outstanding)
+			report, why, err := leg.bench(on)
+			if err != nil {
+				return err
+			}
+			failed = errors.Join(failed, load.Verdict(report, why))
+			rows = append(rows, report)
 		}
 	}
 	printTable(on, rows)
@@ -68,12 +62,12 @@ func printTable(on *commandline.Invocation, rows []*bench.Report) {
 	fmt.Fprintln(on.Out, "\n| n | auth | lone update p50 ms | six rounds ms | ratio |")
 	fmt.Fprintln(on.Out, "|--:|---|--:|--:|--:|")
 	for i, r := range rows {
-		if i > 0 && rows[i-1].Replicas == r.Replicas && rows[i-1].Auth == r.Auth {
+		if i > 0 && rows[i-1].Replicas == r.Replicas {
 			continue
 		}
-		var lone, six, ratios []float64 // all rows of one size and mode measure the same here
+		var lone, six, ratios []float64 // all rows of one size measure the same here
 		for _, same := range rows {
-			if same.Replicas == r.Replicas && same.Auth == r.Auth {
+			if same.Replicas == r.Replicas {
 				lone, six = append(lone, same.LoneMS), append(six, same.RoundMS)
 				ratios = append(ratios, same.LatencyRatio)
 			}
