@@ -7,7 +7,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-
 )
 
 // durable makes the folder of a cluster of four replicas that keep logs.

@@ -152,7 +152,7 @@ func (f forwarded) startParties() (use, stop func()) {
 	conn, err := client.Dial(f.limit(time.Minute), cfg)
 	f.must(err)
 	f.t.Cleanup(func() { conn.Close() })
-	follower, err := follow.Open(f.limit(time.Minute), follow.Config{Cluster: f.saved(followerDir), Key: client.NewKey(),
+	follower, err := follow.Open(f.limit(time.Minute), follow.Config{Cluster: f.saved(followerDir), Key: f.ClientKey(),
 		Dir: root, ClusterFile: clusterdir.File(followerDir)}, new(counter))
 	f.must(err)
 	f.t.Cleanup(func() { follower.Close() })
@@ -199,7 +199,7 @@ func TestForwardedPartiesOutlastRotationOfAllKeys(t *testing.T) {
 		f.change(settingChange("name=first"))
 		f.runParties()
 		f.renewKeys(1, 2, 3, 4)
-		cfg := client.FromCluster(f.saved(clientDir), client.NewKey())
+		cfg := client.FromCluster(f.saved(clientDir), f.ClientKey())
 		cfg.ClusterFile = clusterdir.File(clientDir)
 		conn, err := client.Dial(f.limit(5*time.Second), cfg)
 		f.must(err)

@@ -30,7 +30,7 @@ func TestOnChangeGetsEveryEpoch(t *testing.T) {
 			}
 		}
 		dial := func(epochs *[]uint32) *client.Client {
-			cfg := client.FromCluster(first, client.NewKey())
+			cfg := client.FromCluster(first, c.ClientKey())
 			cfg.OnChange = record(epochs)
 			conn, err := client.Dial(c.limit(time.Second), cfg)
 			c.must(err)
@@ -38,7 +38,7 @@ func TestOnChangeGetsEveryEpoch(t *testing.T) {
 			return conn
 		}
 		open := func(epochs *[]uint32, skip bool) *follow.Follower {
-			f, err := follow.Open(c.limit(time.Minute), follow.Config{Cluster: first, Key: client.NewKey(), Dir: root,
+			f, err := follow.Open(c.limit(time.Minute), follow.Config{Cluster: first, Key: c.ClientKey(), Dir: root,
 				OnChange: record(epochs), SkipEpochs: skip}, new(counter))
 			c.must(err)
 			t.Cleanup(func() { f.Close() })
@@ -113,7 +113,7 @@ func TestOnChangePrecedesRecordsOfItsEpoch(t *testing.T) {
 				n.routes.Store(first.Replicas[0].ClientAddress, blackHole)
 			}
 			a := new(epochChecker)
-			f, err := follow.Open(c.limit(time.Minute), follow.Config{Cluster: first, Key: client.NewKey(), Dir: root,
+			f, err := follow.Open(c.limit(time.Minute), follow.Config{Cluster: first, Key: c.ClientKey(), Dir: root,
 				OnChange: func(next config.Cluster) { a.epoch.Store(next.Epoch) }}, a)
 			c.must(err)
 			if got, want := a.epoch.Load(), c.Config().Epoch; got != want || a.early.Load() > 0 {

@@ -69,7 +69,7 @@ func TestShortLivedClientFollowsKeyRotations(t *testing.T) {
 		saved := c.Config()
 		for id := 1; id <= 4; id++ {
 			c.wipe(id)
-			cfg := client.FromCluster(saved, client.NewKey())
+			cfg := client.FromCluster(saved, c.ClientKey())
 			cfg.ClusterFile = file
 			conn, err := client.Dial(c.limit(time.Second), cfg)
 			c.must(err)
@@ -112,7 +112,7 @@ func TestManyClientsQueryAfterAChange(t *testing.T) {
 // pausedFollower returns a follower that stops following epochs after the next change, until resume is called.
 func (c cluster) pausedFollower() (f *follow.Follower, resume func()) {
 	resumed := make(chan struct{})
-	f, err := follow.Open(c.limit(time.Minute), follow.Config{Cluster: c.Config(), Key: client.NewKey(), Dir: root,
+	f, err := follow.Open(c.limit(time.Minute), follow.Config{Cluster: c.Config(), Key: c.ClientKey(), Dir: root,
 		OnChange: func(config.Cluster) { <-resumed }}, app.Func(func(app.Record) []byte { return nil }))
 	c.must(err)
 	resume = sync.OnceFunc(func() { close(resumed) })
@@ -131,7 +131,7 @@ func TestFirstFilesOutlastTheirKeys(t *testing.T) {
 			text, err := vfs.ReadFile(manager.Dir + "/" + name)
 			c.must(errors.Join(err, vfs.WriteFile(first.Dir+"/"+name, text, 0o644)))
 		}
-		cfg := follow.Config{Cluster: c.Config(), Key: client.NewKey(), DataDir: root + "/follower"}
+		cfg := follow.Config{Cluster: c.Config(), Key: c.ClientKey(), DataDir: root + "/follower"}
 		catchUp := func() {
 			state := new(counter)
 			f, err := follow.Open(c.limit(time.Minute), cfg, state)
