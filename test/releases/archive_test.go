@@ -69,8 +69,12 @@ func move(t *testing.T, dir string) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no replicas in %s: %v", dir, err)
 	}
+	nodes, err := filepath.Glob(filepath.Join(dir, "r*", "node.toml")) // with forwarded ports, they have others
+	if err != nil {
+		t.Fatal(err)
+	}
 	moved := map[string]string{}
-	for _, file := range append(files, filepath.Join(dir, "cluster.toml")) {
+	for _, file := range append(append(files, nodes...), filepath.Join(dir, "cluster.toml")) {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

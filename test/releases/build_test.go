@@ -1,5 +1,5 @@
-// Package releases holds two promises about every release: what it stored opens, and what was written against it runs.
-// It builds releases from the project's history, and lets their programs and today's meet as real processes.
+// Package releases checks that the data of every release opens, and that programs of the latest release keep working.
+// It builds releases from the project's history, and runs their programs and today's as real processes.
 package releases
 
 import (
@@ -11,7 +11,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/proctest"
 )
 
@@ -22,7 +21,6 @@ var root = filepath.Join("..", "..")
 type release struct {
 	name   string
 	commit string   // the last one of it; "": the sources that are here
-	rules  int      // its newest protocol version
 	flags  []string // of go build
 	once   sync.Once
 	dir    string // of its unpacked source
@@ -30,13 +28,17 @@ type release struct {
 	err    error
 }
 
-// Releases, the next one last, and today's sources.
+// Programs of the latest release must keep working. The earlier ones only write the data that today's programs open.
 var (
-	release1 = &release{name: "release 1", rules: 1, commit: "ea8039abfb5a71611a8b64083f647e94c9aa1b80"}
-	release3 = &release{name: "release 3", rules: 5, commit: "5dac647c8bfbb275dd752bf8d4d88cd2c2ab2fce"}
-	release7 = &release{name: "release 7", rules: 8, commit: "adb1f0ece0225a986feb9d12f3fbb4e27026091a"}
-	latest   = &release{name: "release 8", rules: 8, commit: "fc56d8674f7850c4d4cae3b55abfce9946735e74"}
-	today    = &release{name: "today", rules: config.NewestRules}
+	release1 = &release{name: "release 1", commit: "ea8039abfb5a71611a8b64083f647e94c9aa1b80"}
+	release2 = &release{name: "release 2", commit: "9becc7550992fcb0dd0cca132c87e72982e9cfc5"}
+	release3 = &release{name: "release 3", commit: "5dac647c8bfbb275dd752bf8d4d88cd2c2ab2fce"}
+	release4 = &release{name: "release 4", commit: "33281785ef8903ff16f519a9727dd6ec2f376970"}
+	release5 = &release{name: "release 5", commit: "c437ab510f83e8c4d1d5f69c5eb0ab74777a60a9"}
+	release6 = &release{name: "release 6", commit: "c24f30fe2013fffcb0c28a98b68fd62704e2c390"}
+	release7 = &release{name: "release 7", commit: "adb1f0ece0225a986feb9d12f3fbb4e27026091a"}
+	latest   = &release{name: "release 8", commit: "fc56d8674f7850c4d4cae3b55abfce9946735e74"}
+	today    = &release{name: "today"}
 )
 
 const onlyEvery = "only in make upgrades, which sets PRIME_EVERY_UPGRADE"
@@ -51,6 +53,8 @@ var programs = map[string]string{
 	"prime":      "./cmd/prime",
 	"app-socket": "./examples/app-socket",
 	"client":     "./test/releases/testdata/client",
+	"mapped":     "./test/releases/testdata/mapped",
+	"querier":    "./test/releases/testdata/querier",
 	"replica":    "./test/releases/testdata/replica",
 }
 
@@ -113,7 +117,7 @@ func unpack(commit, archive, dir string) error {
 	if err := os.CopyFS(dir, files); err != nil {
 		return err
 	}
-	for _, program := range []string{"client", "replica"} {
+	for _, program := range []string{"client", "querier", "replica"} {
 		to := filepath.Join(dir, "test", "releases", "testdata", program)
 		if err := os.RemoveAll(to); err != nil {
 			return err

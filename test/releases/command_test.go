@@ -1,6 +1,7 @@
 package releases
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,23 +17,29 @@ import (
 
 var (
 	commandLine = regexp.MustCompile(`(?m)^  ([a-z]+(?: [a-z]+)?)  +[A-Z]`)
-	flagLine    = regexp.MustCompile(`(?m)^ +(?:-\w, )?--([a-z-]+(?:=\S+)?)`)
+	flagLine    = regexp.MustCompile(`(?m)^  (?:-\w, |    )?--(\[no-\])?([a-z-]+(?:=\S+)?)`)
 	// placeholder is help text that stands for a value without a default. Defaults are quoted or numeric.
 	placeholder = regexp.MustCompile(`=[^"\d].*$`)
 )
 
-// TestFlagsOfLatestRelease is TestFlags for the latest release.
+// The changelog has an upgrade step for each of these differences from the latest release.
+var (
+	removedCommands = []string{"config export"}
+	changedDefaults = map[string]string{`auth="replica"`: `auth="client"`}
+	// hiddenFlags are missing from the help, but must still be accepted in this form.
+	hiddenFlags = map[string]string{"secure": "--secure", "rules=VALUE": "--rules=8"}
+)
+
+// TestFlags: prime has every command and flag of the latest release, with the same default.
 //
 //make:test-programs
-func TestFlagsOfLatestRelease(t *testing.T) { testFlags(t, latest) }
-
-func testFlags(t *testing.T, old *release) {
+func TestFlags(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
 	commands := [][]string{nil}
-	for _, m := range commandLine.FindAllStringSubmatch(old.prime(t, "--help"), -1) {
-		if m[1] != "config export" {
+	for _, m := range commandLine.FindAllStringSubmatch(latest.prime(t, "--help"), -1) {
+		if !slices.Contains(removedCommands, m[1]) {
 			commands = append(commands, strings.Fields(m[1]))
 		}
 	}
@@ -41,8 +48,10 @@ func testFlags(t *testing.T, old *release) {
 	}
 	for _, command := range commands {
 		has := flags(today.prime(t, append(command, "--help")...))
-		for flag := range flags(old.prime(t, append(command, "--help")...)) {
-			if !has[flag] && flag != "rules=VALUE" {
+		for flag := range flags(latest.prime(t, append(command, "--help")...)) {
+			if given, hidden := hiddenFlags[flag]; hidden {
+				today.prime(t, append(command, given, "--help")...)
+			} else if !has[cmp.Or(changedDefaults[flag], flag)] {
 				t.Errorf("prime %s had the flag --%s, and has %v", strings.Join(command, " "), flag, slices.Sorted(maps.Keys(has)))
 			}
 		}
@@ -52,17 +61,18 @@ func testFlags(t *testing.T, old *release) {
 func flags(help string) map[string]bool {
 	found := map[string]bool{}
 	for _, m := range flagLine.FindAllStringSubmatch(help, -1) {
-		found[placeholder.ReplaceAllString(m[1], "=VALUE")] = true
+		found[placeholder.ReplaceAllString(m[2], "=VALUE")] = true
+		if m[1] != "" {
+			found["no-"+m[2]] = true
+		}
 	}
 	return found
 }
 
-// TestExitCodesOfLatestRelease is TestExitCodes for the latest release.
+// TestExitCodes: scripts see the same codes as from the latest release.
 //
 //make:test-programs
-func TestExitCodesOfLatestRelease(t *testing.T) { testExitCodes(t, latest) }
-
-func testExitCodes(t *testing.T, old *release) {
+func TestExitCodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
@@ -71,7 +81,7 @@ func testExitCodes(t *testing.T, old *release) {
 		"config check --dir DIR/new", "run --dir DIR", "status", "status --dir DIR/new",
 		"submit --dir DIR --timeout 0s x", "submit --dir DIR --timeout 1ms x",
 	} {
-		if was, is := old.code(t, command), today.code(t, command); was != is {
+		if was, is := latest.code(t, command), today.code(t, command); was != is {
 			t.Errorf("prime %s ended with exit code %d, and ends with %d", command, was, is)
 		}
 	}
@@ -89,33 +99,32 @@ func (r *release) code(t *testing.T, command string) int {
 	return c.ProcessState.ExitCode()
 }
 
-// TestJSONOfLatestRelease is TestJSON for the latest release.
-//
-//make:test-programs
-func TestJSONOfLatestRelease(t *testing.T) { testJSON(t, latest) }
-
 // incidental matches the fields that a status has only during or after some event, such as a file operation. A second
 // run need not have the same events. TestAPI compares the names and types of these fields.
 var incidental = regexp.MustCompile(`^status\.(` +
 	`(troubles|unavailable_peers|health\.reasons|counters\.(ignored|refused))\[\]|` +
 	`(work\.(file|call)|peers\[\]\.why(_tls)?)\b)`)
 
-func testJSON(t *testing.T, old *release) {
+// TestJSON: the JSON of the latest release has the same fields with values of the same kind, whichever release's
+// command asks whichever release's replica.
+//
+//make:test-programs
+func TestJSON(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, old)
-	c.start(old, c.all...)
-	was := c.fields(old)
+	c := newCluster(t, latest)
+	c.start(latest, c.all...)
+	was := c.fields(latest)
 	maps.DeleteFunc(was, func(field string, _ bool) bool { return incidental.MatchString(field) })
 	if len(was) < 50 {
 		t.Fatalf("only %d fields found: %v", len(was), was)
 	}
-	c.demand(was, today, "today's command at a replica of "+old.name)
+	c.demand(was, today, "today's command at a replica of "+latest.name)
 	c.stop(c.all...)
 	c.start(today, c.all...)
 	c.demand(was, today, "today's command")
-	c.demand(was, old, "the command of "+old.name+" at a replica of today")
+	c.demand(was, latest, "the command of "+latest.name+" at a replica of today")
 }
 
 // demand waits until a release's command prints some fields: a replica says some things only once it has measured them.

@@ -72,15 +72,15 @@ func (c *replicas) state(id int) string {
 }
 
 // diverge gives r3 and r4 another state than r1 and r2, and waits until a replica of release 7 has stopped for that.
-func diverge(t *testing.T, firstPair *release) *replicas {
+func diverge(t *testing.T) *replicas {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
 	c := newCluster(t, release7, "--readers", "any")
 	c.application("socket")
 	c.detach = map[int]context.CancelFunc{}
-	for i, r := range []*release{firstPair, firstPair, release7, release7} {
-		c.startTally(r, i+1, i/2)
+	for i, id := range c.all {
+		c.startTally(release7, id, i/2)
 	}
 	for _, id := range c.all {
 		c.ready(id)
@@ -123,7 +123,7 @@ func (c *replicas) wantEqual() (value int) {
 
 // The repair works on the directories that a split of 2:2 has left under release 7.
 func TestRepairAfterRelease7(t *testing.T) {
-	c, chosen := diverge(t, release7), 0
+	c, chosen := diverge(t), 0
 	wait.Until(t, "all replicas to respond, and one application to run", func() bool {
 		var states []string
 		for _, id := range c.all {

@@ -1,6 +1,7 @@
 package releases
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -40,5 +41,6 @@ func (c *replicas) renew() {
 	if max(cluster.Rules, config.ReleaseRules) < config.NewestRules {
 		change = fmt.Sprint("rules=", config.NewestRules)
 	}
-	today.prime(c.t, "change", "--dir", c.folder(c.all[0]), "--operator-key", c.operatorKey(), "--yes", change)
+	dir := cmp.Or(c.manager, c.folder(c.all[0]))
+	today.prime(c.t, "change", "--dir", dir, "--operator-key", c.operatorKey(), "--yes", change)
 }

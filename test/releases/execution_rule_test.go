@@ -10,7 +10,7 @@ import (
 
 // TestRelease3LogKeepsItsExecutionRule: with prime.WithTransport, release 3 executed an update that looks like a
 // reconfiguration certificate, which other durable replicas turn into a no-op. Every later start delivers that update
-// again, with and without the option.
+// again, with and without the option. Without it, the cluster can then change to the newest rules.
 func TestRelease3LogKeepsItsExecutionRule(t *testing.T) {
 	c := newRelease3Cluster(t)
 	c.embed(true)
@@ -21,7 +21,7 @@ func TestRelease3LogKeepsItsExecutionRule(t *testing.T) {
 		c.submit(2, "after"),
 	}
 	c.check(acknowledged)
-	for _, ownTransport := range []bool{true, false, true} {
+	for _, ownTransport := range []bool{true, false, true, false} {
 		c.stop(c.all...)
 		c.embed(ownTransport)
 		c.start(today, c.all...)
@@ -31,6 +31,7 @@ func TestRelease3LogKeepsItsExecutionRule(t *testing.T) {
 			c.checkDelivered(id, acknowledged)
 		}
 	}
+	c.finishUpgrade(c.client(today, 4, 100), acknowledged...)
 }
 
 // submit submits an update at a replica's control socket.

@@ -10,9 +10,9 @@ import (
 	"github.com/primebft/prime/internal/sys/ports"
 )
 
-// startOverlay lets a release create and run an overlay network of two sites with one node each, and makes it the only
-// path between the replicas.
-func (c *replicas) startOverlay(r *release) {
+// createOverlay lets a release create an overlay network of two sites with one node each, and makes it the only path
+// between the replicas.
+func (c *replicas) createOverlay(r *release) {
 	c.t.Helper()
 	const attachOffset = 100 // replicas attach so many ports above a node's address
 	base, err := ports.Reserve(attachOffset + 2)
@@ -29,21 +29,28 @@ func (c *replicas) startOverlay(r *release) {
 		c.t.Fatal(err)
 	}
 	r.prime(c.t, "topology", "make", "--dir", network, "--cluster", c.dir, file)
-	for _, name := range []string{"n1", "n2"} {
-		node := spawn(c.t, r.program(c.t, "prime"), "overlay", "--dir", filepath.Join(network, name))
-		proctest.WaitReady(node)
-	}
 	c.set("overlay", `"../net/topology.toml"`)
 	c.set("direct", "false")
 }
 
-// TestUpgradeWithOverlay: a rolling upgrade under load loses no acknowledged update if the overlay is the
-// only path. Replicas of both versions exchange reports, since every quorum needs both while one replica is down.
+// startOverlay runs the nodes of createOverlay.
+func (c *replicas) startOverlay(r *release) (nodes []*proctest.Process) {
+	c.t.Helper()
+	for _, name := range []string{"n1", "n2"} {
+		nodes = append(nodes, spawn(c.t, r.program(c.t, "prime"), "overlay", "--dir", filepath.Join(c.dir, "net", name)))
+	}
+	proctest.WaitReady(nodes...)
+	return nodes
+}
+
+// TestUpgradeWithOverlay: a rolling upgrade under load loses no acknowledged update if the overlay is the only path.
+// Replicas of both versions exchange reports, since every quorum needs both while one replica is down.
 func TestUpgradeWithOverlay(t *testing.T) {
 	if !every() {
 		t.Skip(onlyEvery)
 	}
 	c := newCluster(t, latest)
+	c.createOverlay(latest)
 	c.startOverlay(latest)
 	c.start(latest, c.all...)
 	client := c.client(latest, 4, 100)

@@ -5,24 +5,20 @@ import (
 	"testing"
 )
 
-// TestClientsOfLatestRelease is TestClients for the latest release.
-func TestClientsOfLatestRelease(t *testing.T) { testClients(t, latest) }
-
-func testClients(t *testing.T, old *release) {
+// TestClients: a client of the latest release works with a new cluster of today.
+func TestClients(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
 	c := newCluster(t, today)
 	c.start(today, c.all...)
-	client := c.client(old, 4, 100)
+	client := c.client(latest, 4, 100)
 	client.more(100)
 	c.check(client.end())
 }
 
-// TestSocketApplicationsOfLatestRelease is TestSocketApplications for the latest release.
-func TestSocketApplicationsOfLatestRelease(t *testing.T) { testSocketApplications(t, latest) }
-
-func testSocketApplications(t *testing.T, old *release) {
+// TestSocketApplications: applications of the latest release run at the sockets of today's replicas.
+func TestSocketApplications(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
@@ -31,26 +27,25 @@ func testSocketApplications(t *testing.T, old *release) {
 	c.start(today, c.all...)
 	for _, id := range c.all {
 		folder := c.folder(id)
-		spawn(t, old.program(t, "app-socket"), filepath.Join(folder, "app.sock"), filepath.Join(folder, "words"))
+		spawn(t, latest.program(t, "app-socket"), filepath.Join(folder, "app.sock"), filepath.Join(folder, "words"))
 	}
-	client := c.client(old, 4, 100)
+	client := c.client(latest, 4, 100)
 	client.more(100)
 	c.check(client.end())
 }
 
-// TestEmbeddedReplicasOfLatestRelease is TestEmbeddedReplicas for the latest release.
-func TestEmbeddedReplicasOfLatestRelease(t *testing.T) { testEmbeddedReplicas(t, latest) }
-
-func testEmbeddedReplicas(t *testing.T, old *release) {
+// TestEmbeddedReplicas: a replica that is embedded in a program of the latest release runs beside today's replicas,
+// and continues when that program is rebuilt.
+func TestEmbeddedReplicas(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, old)
+	c := newCluster(t, latest)
 	c.application("echo")
 	c.start(today, c.all[1:]...)
 	c.program = []string{"replica"}
-	c.start(old, 1)
-	client := c.client(old, 4, 100)
+	c.start(latest, 1)
+	client := c.client(latest, 4, 100)
 	client.more(100)
 	c.stop(1)
 	c.start(today, 1)

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// TestPythonClient: the Python client of release 5, which users have copied, submits signed updates to a secure
-// cluster, also after a replica has stopped. Package client tests its unsigned updates.
+// TestPythonClient: an independent implementation of the client protocol submits signed updates to a new cluster, also
+// after a replica has stopped. Package client tests its unsigned updates.
 func TestPythonClient(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
@@ -22,7 +22,7 @@ func TestPythonClient(t *testing.T) {
 	if exec.Command(interpreter, "-c", "import cryptography, ssl, tomllib; assert ssl.HAS_TLSv1_3").Run() != nil {
 		t.Skip("python3 lacks TLS 1.3, tomllib or the package cryptography")
 	}
-	c := newCluster(t, today, "--secure")
+	c := newCluster(t, today)
 	c.application("echo")
 	c.start(today, c.all...)
 	cert, key := filepath.Join(c.dir, "client.crt"), filepath.Join(c.dir, "client.key")

@@ -1,6 +1,7 @@
 package releases
 
 import (
+	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -27,7 +28,7 @@ func TestStored(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	archives, err := filepath.Glob(filepath.Join("testdata", "stored", "*", "*.tar.gz"))
-	if err != nil || len(archives) < 16 {
+	if err != nil || len(archives) < 20 {
 		t.Fatalf("only %d archives are there: %v", len(archives), err)
 	}
 	for _, archive := range archives {
@@ -49,6 +50,7 @@ func TestStored(t *testing.T) {
 			s.fall()
 			s.live()
 			s.goOn()
+			s.checkCopies()
 		})
 	}
 }
@@ -72,6 +74,10 @@ type archived struct {
 		Stream       status            `json:"stream"` // how far it was, at least
 		Status       map[string]status `json:"status"` // of each replica, if all were stopped
 		Acknowledged []kept            `json:"acknowledged"`
+
+		Kind   string                `json:"kind"`
+		Copies map[string]string     `json:"copies"` // SHA-256 of each copy of a disputed checkpoint
+		Spool  struct{ Replica int } `json:"spool"`  // it has a fetched checkpoint, and the later records in its spool
 	}
 	build *release // that runs the replicas
 	lives int
@@ -108,6 +114,11 @@ func openArchived(t *testing.T, dir string) *archived {
 		s.kind = "socket"
 	case "plain":
 		s.kind, s.program = "echo", []string{"replica"}
+	case "newmap":
+		s.kind, s.program = "mapped", []string{"mapped"}
+	}
+	if s.told.Kind == "forwarded" { // nothing listens at the announced client addresses
+		s.manager = dir
 	}
 	move(t, dir)
 	for _, f := range folders {
@@ -148,6 +159,20 @@ func (s *archived) opened() {
 		was, stopped := s.told.Status[fmt.Sprint("r", id)]
 		if stopped && (is.Ordinal != was.Ordinal || is.Delivered != was.Delivered || is.Digest != was.Digest) {
 			s.t.Fatalf("r%d was stopped with %+v, and has %+v", id, was, is)
+		}
+	}
+	if id := s.told.Spool.Replica; id != 0 {
+		s.running[id].WaitOutput("a replay", func(log string) bool { return strings.Contains(log, "computed a recent") })
+		s.watch(s.all[0]) // the other's stream has a gap
+	}
+}
+
+// checkCopies checks that the copies of disputed checkpoints are unchanged. One may be the only correct state.
+func (s *archived) checkCopies() {
+	s.t.Helper()
+	for file, want := range s.told.Copies {
+		if content, err := os.ReadFile(filepath.Join(s.dir, file)); fmt.Sprintf("%x", sha256.Sum256(content)) != want {
+			s.t.Errorf("%s has changed: %v", file, err)
 		}
 	}
 }
@@ -203,6 +228,9 @@ func (s *archived) goOn() {
 		last, u.Value = u.Ordinal, got.Result
 		s.more = append(s.more, u)
 		all := int64(len(s.told.Acknowledged) + len(s.more))
+		if n, _ := strconv.ParseInt(string(u.Value), 10, 64); s.kind == "mapped" && n < all {
+			s.t.Errorf("%d updates were acknowledged, and the application has %s", all, u.Value)
+		}
 		if s.kind == "store" && new(big.Int).SetBytes(u.Value).Cmp(big.NewInt(all)) < 0 {
 			s.t.Errorf("%d updates were acknowledged, and the application has %x", all, u.Value)
 		}

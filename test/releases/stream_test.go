@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -34,16 +33,23 @@ type submitter struct {
 	t *testing.T
 }
 
-// client begins to submit, with a program of a release.
+// client begins to submit, with a program of a release. It uses the cluster's client.key, or else a new key.
 func (c *replicas) client(r *release, atOnce, bytes int) *submitter {
 	c.t.Helper()
 	today.need(c.t) // before there is load
-	file := filepath.Join(c.t.TempDir(), config.ClusterFile)
-	text, err := os.ReadFile(filepath.Join(c.dir, config.ClusterFile))
-	if err = errors.Join(err, os.WriteFile(file, text, 0o600)); err != nil {
-		c.t.Fatal(err)
+	args := []string{r.program(c.t, "client"), filepath.Join(c.dir, config.ClusterFile), fmt.Sprint(atOnce),
+		fmt.Sprint(bytes)}
+	if c.hasClientKey() {
+		args = append(args, c.clientKey())
 	}
-	return &submitter{spawn(c.t, r.program(c.t, "client"), file, fmt.Sprint(atOnce), fmt.Sprint(bytes)), c.t}
+	return &submitter{spawn(c.t, args...), c.t}
+}
+
+func (c *replicas) clientKey() string { return filepath.Join(c.dir, config.ClientKeyFile) }
+
+func (c *replicas) hasClientKey() bool {
+	_, err := os.Stat(c.clientKey())
+	return err == nil
 }
 
 // more waits until so many more updates were acknowledged.
@@ -126,7 +132,12 @@ func (c *replicas) check(acknowledged []update) {
 	}
 	ids := slices.Sorted(maps.Keys(c.running))
 	var last update
-	text := today.prime(c.t, "submit", "--dir", c.folder(ids[0]), "--json", "--timeout", patience.String(), "the last one")
+	args := []string{"submit", "--dir", c.folder(ids[0]), "--json", "--timeout", patience.String(),
+		fmt.Sprint("the last one, after ", len(all))}
+	if c.hasClientKey() { // the replicas may not submit
+		args = append(args, "--key", c.clientKey())
+	}
+	text := today.prime(c.t, args...)
 	if err := json.Unmarshal([]byte(text), &last); err != nil {
 		c.t.Fatalf("%v in %s", err, text)
 	}

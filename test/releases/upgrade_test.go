@@ -1,13 +1,175 @@
 package releases
 
 import (
+	"encoding/json"
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/sys/health"
 )
 
-func TestUpgrade(t *testing.T) { upgradeAndDowngrade(t, latest) }
+// TestUpgrade: a rolling upgrade from the latest release, a reconfiguration and the downgrade of a replica, all under
+// load, lose no acknowledged update. Checkpoints are frequent, so that replicas of both releases compare theirs.
+func TestUpgrade(t *testing.T) {
+	for name, x := range map[string]struct {
+		flags       []string
+		client      *release
+		reconfigure bool // under rules 1, every reconfiguration raises the rules
+	}{
+		"default": {nil, latest, true},
+		"secure":  {[]string{"--secure"}, today, true},
+		"rules 1": {[]string{"--rules", "1"}, latest, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			upgradeAndDowngrade(t, newCluster(t, latest, x.flags...), x.client, x.reconfigure)
+		})
+	}
+}
+
+func upgradeAndDowngrade(t *testing.T, c *replicas, submitting *release, reconfigure bool) {
+	c.set("checkpoint_ordinals", "64") // the smallest valid value
+	c.start(latest, c.all...)
+	client := c.client(submitting, 4, 100)
+	client.more(50)
+	c.roll(client, c.all...)
+	if reconfigure {
+		c.changeSettings("limits.sessions=20000")
+		c.waitForEpoch(2)
+	}
+	client.more(20)
+	c.check(client.updates())
+
+	// The cluster still has the protocol version of the old release, so a downgrade is possible.
+	c.stop(2)
+	c.start(latest, 2)
+	c.reach(2, c.status(1).Ordinal)
+	if epoch, want := c.status(2).Epoch, c.status(1).Epoch; epoch != want {
+		t.Fatalf("%s resumed in epoch %d, want %d", latest.name, epoch, want)
+	}
+	client.more(20)
+	c.roll(client, 2)
+	c.finishUpgrade(client)
+}
+
+// TestSecureAfterUpgrade: after a rolling upgrade, a default cluster of the latest release warns that a replica can
+// forge updates, and stays ready. The command in the warning secures it. A client of that release submits all the time,
+// and none of its updates is lost or repeated.
+//
+//make:test-programs
+func TestSecureAfterUpgrade(t *testing.T) {
+	c := newCluster(t, latest)
+	c.start(latest, c.all...)
+	operator := t.TempDir()
+	public := latest.prime(t, "clients", "keygen", c.clientKey())
+	if err := os.WriteFile(filepath.Join(operator, "clients.txt"), []byte(public), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	client := c.client(latest, 4, 100)
+	client.more(50)
+	for _, id := range c.all {
+		c.roll(client, id)
+		c.waitForWarning(id, true)
+		today.prime(t, "status", "--dir", c.dir, "--wait", "--timeout", patience.String())
+	}
+	unlisted := filepath.Join(operator, "unlisted.key")
+	today.prime(t, "clients", "keygen", unlisted)
+	forgeries := []string{"submit --dir " + c.folder(1) + " x", "submit --dir " + c.dir + " --key " + unlisted + " x"}
+	for _, command := range forgeries {
+		today.prime(t, strings.Fields(command)...)
+	}
+
+	warning := c.waitForWarning(1, true)
+	_, command, found := strings.Cut(warning, "run: prime ")
+	if !found {
+		t.Fatalf("the warning names no command: %s", warning)
+	}
+	secure := exec.CommandContext(t.Context(), "sh", "-c", `"$0" `+command+" --yes", today.program(t, "prime"))
+	secure.Dir = operator
+	if out, err := secure.CombinedOutput(); err != nil {
+		t.Fatalf("prime %s: %v\n%s", command, err, out)
+	}
+	c.waitForEpoch(2)
+	client.more(50)
+	for _, id := range c.all {
+		c.waitForWarning(id, false)
+		if cfg, err := config.Load(c.folder(id)); err != nil || !cfg.Cluster.IsSecure() {
+			t.Errorf("r%d is not secure: %v", id, err)
+		}
+	}
+	for _, command := range forgeries {
+		if code := today.code(t, command); code != 1 {
+			t.Errorf("prime %s: exit code %d, want a refusal", command, code)
+		}
+	}
+	acknowledged := client.end()
+	c.check(acknowledged)
+	t.Logf("%d updates were acknowledged and checked; longest pause: %v", len(acknowledged), longestGap(acknowledged))
+}
+
+// waitForWarning waits until a replica is ready, and has or lacks a warning about forged updates. It returns the text.
+func (c *replicas) waitForWarning(id int, want bool) (text string) {
+	c.t.Helper()
+	wait.For(c.t, func() error {
+		type trouble struct{ Name, Text string }
+		var s struct {
+			Health   struct{ Condition string }
+			Troubles []trouble
+		}
+		if err := json.Unmarshal([]byte(today.prime(c.t, "status", "--dir", c.folder(id), "--json")), &s); err != nil {
+			return err
+		}
+		i := slices.IndexFunc(s.Troubles, func(w trouble) bool {
+			return w.Name == health.Forgeable || w.Name == health.ReplicasSubmit
+		})
+		if s.Health.Condition != "ok" || (i >= 0) != want {
+			return fmt.Errorf("r%d has %+v; want it ready, with a warning: %t", id, s, want)
+		}
+		if want {
+			text = s.Troubles[i].Text
+		}
+		return nil
+	})
+	return text
+}
+
+// roll restarts replicas with the current version, one at a time, while a client submits updates.
+func (c *replicas) roll(client *submitter, ids ...int) {
+	c.t.Helper()
+	for _, id := range ids {
+		c.stop(id)
+		client.more(20)
+		c.start(today, id)
+		c.reach(id, c.status(id%len(c.all)+1).Ordinal)
+		client.more(20)
+	}
+}
+
+// finishUpgrade changes the cluster to the newest rules under load, and checks every acknowledged update,
+// including the earlier ones of other clients.
+func (c *replicas) finishUpgrade(client *submitter, earlier ...update) {
+	c.t.Helper()
+	c.renew()
+	client.more(50)
+	acknowledged := client.end()
+	c.check(append(earlier, acknowledged...))
+	for _, id := range c.all {
+		cfg, err := config.Load(c.folder(id))
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		if cfg.Cluster.Rules != config.NewestRules {
+			c.t.Errorf("r%d has rules %d, want %d", id, cfg.Cluster.Rules, config.NewestRules)
+		}
+	}
+	c.t.Logf("%d updates were acknowledged and checked; longest pause: %v", len(acknowledged), longestGap(acknowledged))
+}
 
 func (c *replicas) changeSettings(settings ...string) {
 	c.t.Helper()
@@ -20,33 +182,4 @@ func (c *replicas) waitForEpoch(epoch uint32) {
 	for _, id := range c.all {
 		wait.Until(c.t, fmt.Sprintf("r%d to enter epoch %d", id, epoch), func() bool { return c.status(id).Epoch == epoch })
 	}
-}
-
-// upgradeAndDowngrade checks that a rolling upgrade, a reconfiguration and the downgrade of a replica, all under load,
-// lose no acknowledged update. Checkpoints are frequent, so that replicas of both releases compare theirs.
-func upgradeAndDowngrade(t *testing.T, old *release) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, old)
-	c.set("checkpoint_ordinals", "64") // the smallest valid value
-	c.start(old, c.all...)
-	client := c.client(old, 4, 100)
-	client.more(50)
-	c.roll(client, c.all...)
-	c.changeSettings("limits.sessions=20000")
-	c.waitForEpoch(2)
-	client.more(20)
-	c.check(client.updates())
-
-	// The cluster still has the protocol version of the old release, so a downgrade is possible.
-	c.stop(2)
-	c.start(old, 2)
-	c.reach(2, c.status(1).Ordinal)
-	if epoch := c.status(2).Epoch; epoch != 2 {
-		t.Fatalf("%s resumed in epoch %d, want 2", old.name, epoch)
-	}
-	client.more(20)
-	c.roll(client, 2)
-	c.finishUpgrade(client)
 }

@@ -1,13 +1,15 @@
 // Command client is a program as somebody wrote it for release 1, with nothing that release 1 does not have. It submits
 // updates until its standard input ends, and prints each that was acknowledged as a line of JSON.
 //
-//	client CLUSTER.toml UPDATES-AT-ONCE BYTES-OF-EACH [no-retry]
+//	client CLUSTER.toml UPDATES-AT-ONCE BYTES-OF-EACH [KEY]
 package main
 
 import (
 	"context"
 	"crypto/ed25519"
+	"crypto/x509"
 	"encoding/json"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -33,7 +35,7 @@ type acknowledged struct {
 
 func main() {
 	if len(os.Args) < 4 {
-		log.Fatal("usage: client CLUSTER.toml UPDATES-AT-ONCE BYTES-OF-EACH")
+		log.Fatal("usage: client CLUSTER.toml UPDATES-AT-ONCE BYTES-OF-EACH [KEY]")
 	}
 	cluster, err := config.LoadCluster(os.Args[1])
 	if err != nil {
@@ -54,7 +56,7 @@ func main() {
 
 // load submits until standard input ends.
 func load(cluster config.Cluster, atOnce, size int) error {
-	_, key, err := ed25519.GenerateKey(nil)
+	key, err := loadKey(os.Args[4:])
 	if err != nil {
 		return err
 	}
@@ -91,6 +93,24 @@ func load(cluster config.Cluster, atOnce, size int) error {
 	return nil
 }
 
+// loadKey reads the first of some PEM files. Without one, it generates a key.
+func loadKey(files []string) (ed25519.PrivateKey, error) {
+	if len(files) == 0 {
+		_, key, err := ed25519.GenerateKey(nil)
+		return key, err
+	}
+	text, err := os.ReadFile(files[0])
+	if err != nil {
+		return nil, err
+	}
+	block, _ := pem.Decode(text)
+	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
+	if err != nil {
+		return nil, err
+	}
+	return key.(ed25519.PrivateKey), nil
+}
+
 // submit submits an update until a replica takes it.
 func submit(c *client.Client, payload string) client.Result {
 	for {
@@ -98,7 +118,7 @@ func submit(c *client.Client, payload string) client.Result {
 		if err == nil {
 			return r
 		}
-		if !errors.Is(err, client.ErrOverloaded) || len(os.Args) > 4 {
+		if !errors.Is(err, client.ErrOverloaded) {
 			log.Fatal(err)
 		}
 	}
