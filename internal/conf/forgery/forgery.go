@@ -60,7 +60,7 @@ func Check(c config.Cluster, dir string, classic bool) Warning {
 		w.Remedy, change = secure(c)
 	}
 	if _, err := reconfig.ReadOperators(dir); errors.Is(err, fs.ErrNotExist) {
-		w.Remedy += "install an operator's key at every replica with prime operators install and restart it, "
+		w.Remedy += "use prime operators install at each replica that has no operators and restart it, "
 	}
 	if w.Remedy != "" {
 		w.Remedy += "then "
