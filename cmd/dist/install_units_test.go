@@ -71,7 +71,7 @@ func (m *machine) runsClassic() {
 	m.t.Helper()
 	const programs, dir = libraryDir + "/classic", "/var/lib/prime/classic"
 	m.run("sh", "-ec", `cp -a "$1" /srv/classic; cd /srv/classic; ./gen_keys
-		mkdir -p "$2/cluster"; cp -a address.config keys "$2"; cp -a cluster/r? "$2/cluster"
+		mkdir -p "$2"; for i in 1 2 3 4; do cp -a cluster/server$i/. "$2"; done; cp keys/private_client_32.key "$2/keys"
 		chown -R prime: "$2"`, "sh", programs, dir)
 	servers := []string{"prime-classic@1", "prime-classic@2", "prime-classic@3", "prime-classic@4"}
 	for _, unit := range servers {

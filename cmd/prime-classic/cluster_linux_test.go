@@ -62,7 +62,7 @@ func (in installation) succeeds(p *proctest.Process, text string) {
 func TestClassicCluster(t *testing.T) {
 	in := newInstallation(t)
 	start, succeeds := in.start, in.succeeds
-	succeeds(start("gen_keys --secure"), "f=1, k=0")
+	succeeds(start("gen_keys"), "f=1, k=0")
 
 	var daemons []*proctest.Process
 	for id := 1; id <= 4; id++ {

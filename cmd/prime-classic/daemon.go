@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/cmd/internal/classic"
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/cmd/prime-classic/internal/bridge"
@@ -26,7 +25,7 @@ type daemonCmd struct {
 	GlobalID *int   `short:"g" placeholder:"ID" help:"Number in the names of the sockets. Default: the server ID."`
 	Admin    string `placeholder:"HOST:PORT" help:"Address for metrics and health checks, or \"off\"."`
 
-	NoRefresh bool `help:"Turn off the periodic state transfers to Spire's master. Set it on all servers."`
+	refreshFlags
 	ipcFlags
 	attackFlags
 }
@@ -37,10 +36,9 @@ func (*daemonCmd) Help() string {
 /tmp/prime_replicaID, and delivers events to /tmp/prime_clientID. Run the application as the same user.
 Socket paths and attack settings come from def.h or ../src/def.h, if present.
 
-By default, Spire's masters get a state transfer in turn, so that they answer again after a failure of Spines.
-After a command that masters do not answer, as for a tripped switch in the JHU scenario, a transfer stops the service.
---no-refresh keeps only the transfers for recovery, as after a restart or a partition of the daemons.
-You must then restart the masters, one at a time, after a failure of Spines.
+Spire's masters get a state transfer after a restart or a partition of the daemons. After a failure of Spines, restart
+them one at a time. With --refresh they also get one in turn, and so recover by themselves; use it only if your masters
+answer every command, which those of the JHU scenario do not (docs/operate/from-c.md).
 
 Example:
   ./prime -i 1`
@@ -62,7 +60,8 @@ func (c *daemonCmd) Run(on *commandline.Invocation) error {
 	flags := running.Flags{Dir: replicaDir(c.ID)}
 	flags.Admin = c.Admin
 	if _, err := os.Stat(flags.Dir); errors.Is(err, fs.ErrNotExist) {
-		return usagef("%s does not exist; run ./gen_keys on one machine, and copy that directory from there", flags.Dir)
+		return usagef("%s does not exist; run ./gen_keys on one machine, and copy the contents of its %s here",
+			flags.Dir, serverDir(c.ID))
 	}
 	notes := new(strings.Builder)
 	first, err := applyAddresses(notes, flags.Dir, hosts)
@@ -73,7 +72,6 @@ func (c *daemonCmd) Run(on *commandline.Invocation) error {
 	if first.Epoch == 1 {
 		_, _ = applyAddresses(io.Discard, clusterDir, hosts) // the operator's copy exists on at most one machine
 	}
-	warnInsecure(notes, first)
 	d := readDefs("")
 	explainDefs(notes, d, first)
 	c.locate(notes, d, *c.GlobalID)
@@ -81,12 +79,6 @@ func (c *daemonCmd) Run(on *commandline.Invocation) error {
 	explainSpines(notes)
 	check := func(cfg config.Config) error { return checkConfig(cfg, first, c.ID) }
 	return running.Replica(on, flags, running.Program{Check: check, Open: c.open, Attack: attack, Notes: notes.String()})
-}
-
-func warnInsecure(to io.Writer, c config.Cluster) {
-	if warning := classic.Warning(c.ApplicationVersion); warning != "" {
-		fmt.Fprintln(to, "warning:", warning)
-	}
 }
 
 // checkConfig refuses a configuration, or a reconfiguration of first, that the bridge or the applications cannot run.
@@ -138,8 +130,12 @@ func (c *daemonCmd) open(cfg config.Config, log *slog.Logger) (running.Applicati
 	if err != nil {
 		return running.Application{}, err
 	}
+	refresh, err := c.refreshes(cfg.Dir, log)
+	if err != nil {
+		return running.Application{}, err
+	}
 	b := bridge.New(bridge.Config{Self: c.ID, Group: g, Layout: c.layout(), Keys: keys, Log: log,
-		NoRefresh: c.NoRefresh,
+		NoRefresh: !refresh,
 		Activity:  func() ipc.Activity { return ipc.WatchActivity(c.masterPath) },
 		Dial:      func() (ipc.Sender, error) { return ipc.Dial(c.applicationPath) }})
 	serve := func(r *prime.Replica) error {

@@ -2,7 +2,10 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"io"
+	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +14,7 @@ import (
 
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/server/datadir"
 )
 
 const fourServers = "1 127.0.0.1\n2 127.0.0.1\n3 127.0.0.1\n4 127.0.0.1\n"
@@ -55,7 +59,8 @@ func TestGenKeysNamesTheChoices(t *testing.T) {
 	expect(t, "./gen_keys --f 1", 2, "--f 2 --k 0")
 	expect(t, "./gen_keys --f 10 --k 0", 2, "at most 30")
 	expect(t, "./gen_keys --k 0", 0, "f=2, k=0", "created 1 RSA key pairs, kept 180", "not using spines_address.config",
-		"server 7 (127.0.0.1:7212): cluster/r7, and keys/private_07.key")
+		"server 7 (127.0.0.1:7212): copy only the contents of cluster/server7",
+		"cluster/server7 lacks keys/private_07.key")
 	expect(t, "./gen_keys", 0, "kept 7 servers", "kept 181")
 	expect(t, "./gen_keys --f 0", 2, "has f=2, k=0, unlike the flags")
 }
@@ -81,18 +86,81 @@ func TestAddressesAfterKeys(t *testing.T) {
 	}
 }
 
+func TestServerDirectoriesHaveOnlyTheirOwnKeys(t *testing.T) {
+	install(t, fourServers)
+	for _, owner := range ipc.Owners()[1:] {
+		write(t, owner.PrivateFile(keysDir), "key of "+string(owner))
+	}
+	write(t, "../src/def.h", "#define NUM_F 1\n#define NUM_K 0\n")
+	expect(t, "./gen_keys", 0)
+	moved := strings.ReplaceAll(fourServers, "127.0.0.1", "127.0.0.2")
+	write(t, addressFile, moved)
+	// A data directory that has been used must not be copied again.
+	if err := errors.Join(os.RemoveAll(serverDir(4)), os.Remove("cluster/r4/new")); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, "./gen_keys", 0, "cluster/server4 lacks cluster/r4")
+	for id, want := range map[int]string{2: "cluster/r2/replica.key keys/private_02.key", 4: "keys/private_04.key"} {
+		var private []string
+		dir := os.DirFS(serverDir(id))
+		err := fs.WalkDir(dir, ".", func(path string, _ fs.DirEntry, err error) error {
+			if strings.HasSuffix(path, ".key") && !strings.HasPrefix(path, "keys/public_") {
+				private = append(private, path)
+				if info, err := fs.Stat(dir, path); err != nil || info.Mode().Perm() != 0o600 {
+					t.Errorf("%s: %v, %v; want mode 0600", path, info, err)
+				}
+			}
+			return err
+		})
+		_, noDefs := fs.Stat(dir, "def.h")
+		addresses, noAddresses := fs.ReadFile(dir, addressFile)
+		_, noKeys := ipc.ReadKeys(filepath.Join(serverDir(id), keysDir), 4)
+		err = errors.Join(err, noDefs, noAddresses, noKeys)
+		if err != nil || strings.Join(private, " ") != want || string(addresses) != moved {
+			t.Errorf("server %d has the private keys %q and the addresses %q: %v", id, private, addresses, err)
+		}
+	}
+}
+
+func TestRefreshDefault(t *testing.T) {
+	// Each history lists the starts in one directory, and whether they refresh.
+	for _, history := range []string{
+		"plain:false plain:false", "refresh:true plain:false", "no-refresh:false plain:false refresh:true",
+		"1.8.0 plain:true plain:true", "1.8.0 no-refresh:false plain:false", "1.8.0 refresh:true lose-log plain:true",
+		"plain:false damage plain:error no-refresh:false plain:false",
+	} {
+		dir := t.TempDir()
+		for step := range strings.FieldsSeq(history) {
+			flag, want, starts := strings.Cut(step, ":")
+			if starts {
+				on, err := refreshFlags{flag == "refresh", flag == "no-refresh"}.refreshes(dir, slog.New(slog.DiscardHandler))
+				if (err != nil) != (want == "error") || on != (want == "true") {
+					t.Errorf("%s: at %s: %v, %v", history, step, on, err)
+				}
+			}
+			write(t, filepath.Join(dir, datadir.LogDir), "")
+			if step == "damage" {
+				write(t, filepath.Join(dir, datadir.RefreshFile), "o")
+			} else if step == "lose-log" && os.Remove(filepath.Join(dir, datadir.LogDir)) != nil {
+				t.Fatal("cannot remove the log")
+			}
+		}
+	}
+}
+
 func TestBadInput(t *testing.T) {
 	install(t, fourServers)
 	for line, text := range map[string]string{
-		"./prime -i 5":                 "use 1 to 4",
-		"./prime -i 1 -g 0":            "-g: 0",
-		"prime-classic prime -i 2":     "run ./gen_keys",
-		"./prime --protocol 3.0":       "3.1",
-		"./client -i 120 -s 1":         "use 1 to 119",
-		"./client -l 1.2.3 -i 1 -s 1":  "--local",
-		"./client -i 1 -s 1 -n 0":      "--outstanding",
-		"./client -i 1 -s 1":           "keys/private_client_32.key",
-		"./gen_keys --def elsewhere.h": "correct --def",
+		"./prime -i 5":                   "use 1 to 4",
+		"./prime -i 1 -g 0":              "-g: 0",
+		"prime-classic prime -i 2":       "run ./gen_keys",
+		"./prime --refresh --no-refresh": "can't be used together",
+		"./prime --protocol 3.0":         "3.1",
+		"./client -i 120 -s 1":           "use 1 to 119",
+		"./client -l 1.2.3 -i 1 -s 1":    "--local",
+		"./client -i 1 -s 1 -n 0":        "--outstanding",
+		"./client -i 1 -s 1":             "keys/private_client_32.key",
+		"./gen_keys --def elsewhere.h":   "correct --def",
 	} {
 		expect(t, line, 2, text)
 	}

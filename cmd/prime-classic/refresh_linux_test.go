@@ -46,10 +46,10 @@ func (in installation) startMaster(id int) *atomic.Int64 {
 	return transfers
 }
 
-// TestNoRefreshFlag gives the flag to three of four real daemons. Each has a turn between two refreshes of the fourth.
+// TestRefreshFlag gives the flag to one of four real daemons. Each other one has a turn between two of its refreshes.
 //
 //make:test-programs
-func TestNoRefreshFlag(t *testing.T) {
+func TestRefreshFlag(t *testing.T) {
 	in := newInstallation(t)
 	var mount unix.Statfs_t
 	in.must(unix.Statfs(in.dir, &mount))
@@ -57,10 +57,9 @@ func TestNoRefreshFlag(t *testing.T) {
 		t.Skip("needs access times")
 	}
 	writePublicKeys(t, filepath.Join(in.dir, keysDir))
-	in.succeeds(in.start("gen_keys --secure"), "f=1, k=0")
-	in.succeeds(in.start("prime --help"), "--no-refresh")
+	in.succeeds(in.start("gen_keys"), "f=1, k=0")
 	var daemons []*proctest.Process
-	for i, flag := range []string{"--no-refresh", "--no-refresh", "--no-refresh", ""} {
+	for i, flag := range []string{"", "", "--no-refresh", "--refresh"} {
 		daemons = append(daemons, in.start("prime -i %d %s --sockets . --admin 127.0.0.1:%d", i+1, flag, in.admin+i+1))
 	}
 	proctest.WaitReady(daemons...)

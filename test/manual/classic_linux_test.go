@@ -11,12 +11,13 @@ const realMake = `make() { command -p make "$@"; mount --bind "$PWD" /tmp; cd /t
 `
 
 // classicChecks continues after the page, with its keys. It follows the checklist of the C implementation's manual,
-// which edits address.config after gen_keys, and gives the client no count.
+// which edits address.config after gen_keys, and gives the client no count. It then runs each server from its own
+// directory.
 const classicChecks = `
 refused() { local text=$1; shift; if "$@" >refusal 2>&1; then return 1; fi; cat refusal; grep -q -e "$text" refusal; }
 metrics() { exec 3<>/dev/tcp/127.0.0.1/8202; printf 'GET /metrics HTTP/1.0\r\n\r\n' >&3; cat <&3; }
 rm -r cluster
-./gen_keys
+./gen_keys --servers-submit
 for i in 1 2 3 4; do echo "$i 127.0.0.1$i"; done >address.config
 start() { ./prime -i $1 -g 1$1 --protocol 3.3 & pid[$1]=$!; }
 for i in 1 2 3 4; do start $i; done
@@ -38,6 +39,12 @@ refused 'admit no clients' ../prime change --dir cluster clients=any --operator-
 grep -q 'application_version=2' shown
 ../prime change --dir cluster application_version=2 --operator-key cluster/operator.key --yes
 ./client -i 3 -s 12 -c 20 --protocol 3.3
+kill ${pid[@]}
+for p in ${pid[@]}; do wait $p; done
+rm -r cluster
+./gen_keys
+for i in 1 2 3 4; do cp -a cluster/server$i machine$i; env -C machine$i "$PWD/prime" -i $i & pid[$i]=$!; done
+./client -i 1 -s 1 -c 20
 kill ${pid[@]}
 for p in ${pid[@]}; do wait $p; done
 `

@@ -22,6 +22,7 @@ const (
 	EmbeddedFile    = "application.embedded"
 	GivenUpFile     = "given-up.json"
 	MovedFile       = "moved"
+	RefreshFile     = "classic-refresh"
 	firstUseFile    = "application.unchecked"
 	formerFile      = "cluster.former.toml"
 )
@@ -87,6 +88,8 @@ var Files = []File{
 	{Names: []string{ApplicationFile}, Content: "how the application transfers state", state: true, Repair: ByReplica,
 		Remedy: "the replica rebuilds it when it starts"},
 	{Names: []string{EmbeddedFile}, Content: "that a program with an embedded application ran the replica last"},
+	{Names: []string{RefreshFile}, Content: "whether prime-classic requests periodic transfers by default",
+		Repair: ByOperator, Remedy: "write on or off into it"},
 	{Names: []string{firstUseFile}, Content: "that a new replica has not yet seen its `app.Resumer` empty"},
 	{Names: []string{recovery.RecordFile}, Content: "the application states that diverged", state: true,
 		Repair: ByOperator, Remedy: recovery.RecordRemedy},
