@@ -55,8 +55,8 @@ func withoutArguments(stack []byte) []byte { return arguments.ReplaceAll(stack, 
 // maxStacks limits the memory for the stacks of all goroutines.
 const maxStacks = 16 << 20
 
-// goroutineID returns the number by which stack traces name the calling goroutine.
-func goroutineID() (id uint64) {
+// GoroutineID returns the number by which stack traces name the calling goroutine.
+func GoroutineID() (id uint64) {
 	header := make([]byte, 64)
 	_, _ = fmt.Sscanf(string(header[:runtime.Stack(header, false)]), "goroutine %d", &id) // 0 matches no stack
 	return id

@@ -70,7 +70,7 @@ func (s *snapshot) WriteTo(w io.Writer) (n int64, err error) {
 	s.ended = make(chan struct{})
 	go func() {
 		var o outcome
-		s.writer.Store(goroutineID())
+		s.writer.Store(GoroutineID())
 		o.err = Guarded(func() (err error) {
 			o.n, err = s.Snapshot.WriteTo(to)
 			return err

@@ -74,7 +74,7 @@ func (c *caller) Refuse(_ wire.Batch, why admission.Reason) {
 	}
 }
 
-// fail needs its own goroutine, because the program may submit again from its callback, and wait.
+// fail needs its own goroutine, because done may submit again, and the admission queue is calling.
 func (c *caller) fail(err error) {
 	if !c.ended.Load() { // or a resumed call may have its number
 		c.client.finish(c.seq, Result{}, err)
