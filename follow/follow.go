@@ -39,9 +39,10 @@ var (
 	ErrGivenUp error = reader.ErrGivenUp
 	// ErrDiverged means that the application's snapshot differs from a checkpoint that f+1 replicas attest to, so reads
 	// since the previous checkpoint may have been wrong. An application that keeps another form of the state, such as
-	// an index, should return app.ErrNoSnapshot from Snapshot; it is then not compared.
+	// an index, should return app.ErrNoSnapshot from Snapshot.
 	ErrDiverged error = reader.ErrDiverged
-	// ErrRecordsGone means that the replicas no longer have records that an application without snapshots needs.
+	// ErrRecordsGone means that the replicas no longer have records that an application without snapshots, or a
+	// Stateless one, needs.
 	ErrRecordsGone error = delivery.ErrRecordsGone
 )
 
@@ -56,13 +57,10 @@ type Config struct {
 	// instead of in a temporary directory. The next start verifies them against f+1 replicas, and fetches only the rest.
 	// One follower at a time may use it. It has no effect on an application without snapshots, or with Stateless.
 	DataDir string
-	// Stateless is for applications that only observe the stream. They start after the newest stable checkpoint,
-	// receive no state, and skip records that the replicas no longer have. Other applications without snapshots start
-	// at ordinal 1.
+	// Stateless is for applications that only observe the stream. They start after the newest stable checkpoint, and
+	// receive no state. Other applications without snapshots start at ordinal 1.
 	Stateless bool
-	// Strict says that the application is the replicas' own, so that every difference from a checkpoint is ErrDiverged.
-	// Otherwise, an application is not compared if its snapshot is empty or differs from the one that it has just
-	// restored.
+	// Strict has no effect: every difference from a checkpoint is ErrDiverged.
 	Strict bool
 	// Receipts keeps the replicas' signatures in the results of Submit and Resume, for receipt.Get.
 	Receipts bool
@@ -70,6 +68,8 @@ type Config struct {
 	ClusterFile string
 
 	// OnJump, if not nil, is called by the goroutine that calls Deliver when the stream skips to a checkpoint.
+	// With it, a Stateless follower skips records that the replicas have discarded. Without it, a gap after the first
+	// record or barrier is ErrRecordsGone.
 	OnJump func(ordinal uint64)
 	// OnChange, if not nil, is called with each new configuration, like the function of that name in [client.Config].
 	// The follower waits for the call before it enters the epoch. If missed epochs must be reported first, it stops
@@ -127,7 +127,7 @@ func Start(cfg Config, a app.Application) (*Follower, error) {
 	}
 	book := reconfig.OpenBook(cfg.Cluster, nil, cfg.ClusterFile, cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)))
 	running, err := reader.Follow(reader.FollowerOptions{App: a, Dir: cfg.Dir, Stateless: cfg.Stateless,
-		DataDir: cfg.DataDir, Strict: cfg.Strict, OnJump: cfg.OnJump,
+		DataDir: cfg.DataDir, OnJump: cfg.OnJump,
 		Options: reader.Options{Cluster: cfg.Cluster, Key: cfg.Key, OnChange: cfg.OnChange, Log: cfg.Log,
 			ClusterFile: cfg.ClusterFile, SkipEpochs: cfg.SkipEpochs, Book: book}})
 	if err != nil {

@@ -25,7 +25,7 @@ func (c *Cluster[A]) Follower() (*follow.Follower, A) {
 	key := c.ClientKey()
 	c.clients++
 	name := fmt.Sprint("follower", c.clients)
-	f := &follower{name: name, cfg: follow.Config{Cluster: c.Config(), Key: key, Strict: true, Receipts: true,
+	f := &follower{name: name, cfg: follow.Config{Cluster: c.Config(), Key: key, Receipts: true,
 		DataDir: filepath.Join(c.root, name+"-data")}}
 	c.followers = append(c.followers, f)
 	return c.startFollower(f)

@@ -126,7 +126,7 @@ func (e *endpoints) loadFollower(t *testing.T) follow.Config {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg.Dir, cfg.Receipts, cfg.Strict = t.TempDir(), true, true
+	cfg.Dir, cfg.Receipts = t.TempDir(), true
 	return cfg
 }
 

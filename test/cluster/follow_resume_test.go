@@ -219,7 +219,7 @@ type indexed struct {
 func (a *indexed) Snapshot() (app.Snapshot, error) { return a.snapshot() }
 
 // TestFollowerComparesItsState checks that one wrong bit stops a follower at the next checkpoint, even if the stream
-// has continued, and that applications with other snapshots keep running unless the follower is strict.
+// has continued, and that only applications without snapshots keep running uncompared.
 func TestFollowerComparesItsState(t *testing.T) { vtime.Test(t, testFollowerComparesItsState) }
 
 func testFollowerComparesItsState(t *testing.T) {
@@ -232,12 +232,14 @@ func testFollowerComparesItsState(t *testing.T) {
 	wrongAtOnce := openFollower(t, c.cfg, &tape{bytes: []byte("wrong")})
 	c.checkpoint(t)
 	wantEnd(t, wrongAtOnce, follow.ErrDiverged)
-	tolerated := []*follow.Follower{stub, early, openFollower(t, c.cfg, &indexed{snapshot: own}),
+	wantEnd(t, stub, follow.ErrDiverged)
+	wantEnd(t, early, follow.ErrDiverged)
+	none := func() (app.Snapshot, error) { return nil, app.ErrNoSnapshot }
+	tolerated := []*follow.Follower{openFollower(t, c.cfg, &indexed{snapshot: none}),
 		openFollower(t, c.cfg, &indexed{snapshot: func() (app.Snapshot, error) { panic("not implemented") }})}
 	wrong := &tape{}
 	right, diverged := openFollower(t, c.cfg, &tape{}), openFollower(t, c.cfg, wrong)
-	c.cfg.Strict = true
-	strict := openFollower(t, c.cfg, &indexed{snapshot: own})
+	late := openFollower(t, c.cfg, &indexed{snapshot: own})
 	c.submit(t)
 	if err := diverged.Barrier(within(t)); err != nil {
 		t.Fatal(err)
@@ -248,12 +250,12 @@ func testFollowerComparesItsState(t *testing.T) {
 	c.checkpoint(t)
 	c.submit(t)
 	wantEnd(t, diverged, follow.ErrDiverged)
-	wantEnd(t, strict, follow.ErrDiverged)
+	wantEnd(t, late, follow.ErrDiverged)
 	last := c.checkpoint(t)
 	wantVerified(t, right, last)
 	for i, f := range tolerated {
 		if err := f.Barrier(within(t)); err != nil || f.Status().Verified != 0 {
-			t.Errorf("follower %d with other snapshots: %v, verified %d", i, err, f.Status().Verified)
+			t.Errorf("follower %d without snapshots: %v, verified %d", i, err, f.Status().Verified)
 		}
 	}
 }

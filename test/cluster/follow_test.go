@@ -4,12 +4,15 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"os"
+	"sync"
 	"sync/atomic"
 	"testing"
 
+	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
 
@@ -142,6 +145,39 @@ func testFollowersWithoutState(t *testing.T) {
 	_, cfg.Key, _ = ed25519.GenerateKey(nil)
 	if _, err := follow.Open(within(t), cfg, whole); !errors.Is(err, follow.ErrNotReader) {
 		t.Errorf("a stranger follows: %v", err)
+	}
+}
+
+// TestStatelessFollowerReportsGap checks that a slow observer stops at a gap, unless it has set OnJump.
+func TestStatelessFollowerReportsGap(t *testing.T) { vtime.Test(t, testStatelessFollowerReportsGap) }
+
+func testStatelessFollowerReportsGap(t *testing.T) {
+	often(t)
+	p, cfg := planForReader(t, 0, func(c *config.Cluster) { c.Limits.UpdateBytes = tapedUpdate })
+	settings := p.config(t, 1)
+	settings.Node.Queues.WatchBytes = 2 * settings.Cluster.Limits.UpdateBytes
+	r := openReplica(t, settings, app.WithMap(map[string]string{}, func(app.Record) []byte { return nil }),
+		prime.WithListeners(p.peers[0], p.clients[0]))
+	cfg.Stateless = true
+	gate := make(chan struct{})
+	complete := openFollower(t, cfg, gated{&ledger{}, gate})
+	var jumped atomic.Uint64
+	cfg.OnJump = jumped.Store
+	skipping := openFollower(t, cfg, gated{&ledger{}, gate})
+	release := sync.OnceFunc(func() { close(gate) })
+	defer release()
+	for r.Status().Checkpoints.Stable < 96 { // more than a follower buffers
+		if _, err := r.Submit(within(t), make([]byte, settings.Cluster.Limits.UpdateBytes)); err != nil {
+			t.Fatal(err)
+		}
+		wait.Until(t, "the followers have a record", func() bool {
+			return complete.Status().Received > 0 && skipping.Status().Received > 0
+		})
+	}
+	release()
+	wantEnd(t, complete, follow.ErrRecordsGone)
+	if err := skipping.Barrier(within(t)); err != nil || jumped.Load() == 0 {
+		t.Errorf("with OnJump: %v, after a jump to %d", err, jumped.Load())
 	}
 }
 

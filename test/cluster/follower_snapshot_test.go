@@ -82,7 +82,6 @@ func TestFollowerOfApplicationThatReusesItsBuffer(t *testing.T) {
 func testFollowerOfApplicationThatReusesItsBuffer(t *testing.T) {
 	often(t)
 	c, a := newTaped(t), &bufferedTape{}
-	c.cfg.Strict = true
 	f := openFollower(t, c.cfg, a)
 	a.slow.Lock()
 	for range 2 {

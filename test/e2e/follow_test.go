@@ -63,3 +63,37 @@ func TestFollow(t *testing.T) {
 		t.Errorf("%+v; the replicas are at %d, with the digest %s", r, place.Ordinal, place.Digest)
 	}
 }
+
+// TestFollowFailsAtGap checks that prime follow does not skip the records that it missed in a pause, except with --skip.
+func TestFollowFailsAtGap(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
+	c.set("node.toml", "watch_bytes", `"256 KiB"`)
+	c.start(1, 2, 3, 4)
+	key := filepath.Join(c.dir, "client.key")
+	submit := func(lines string) {
+		if r := prime(t, strings.NewReader(lines), "submit", "--dir", c.dir, "--key", key, "-"); r.code != 0 {
+			t.Fatal(r.err)
+		}
+	}
+	follow := []string{"follow", "--cluster", filepath.Join(c.dir, "cluster.toml"), "--key", key}
+	complete, skipping := spawn(t, "prime", follow...), spawn(t, "prime", append(follow, "--skip")...)
+	for _, p := range []*proctest.Process{complete, skipping} {
+		proctest.WaitReady(p)
+		p.Signal(syscall.SIGSTOP)
+	}
+	submit(strings.Repeat(strings.Repeat("x", 60000)+"\n", 40))
+	if r := prime(t, nil, "change", "--dir", c.dir, "--operator-key", filepath.Join(c.dir, "operator.key"), "--yes",
+		"limits.sessions=20000"); r.code != 0 { // for a checkpoint
+		t.Fatalf("%+v", r)
+	}
+	submit("last\n")
+	complete.Signal(syscall.SIGCONT)
+	skipping.Signal(syscall.SIGCONT)
+	if code := complete.WaitExit(); code != 1 || !strings.Contains(complete.Output(), "--skip") {
+		t.Errorf("exit code %d: %s", code, complete.Output())
+	}
+	skipping.WaitOutput("the last update", func(text string) bool { return strings.Contains(text, " last\n") })
+}

@@ -56,15 +56,6 @@ type Checkpoint struct {
 // StreamHead is how many bytes of a checkpoint's head precede the core's state. Package checkpoints writes them.
 const StreamHead = 2 + 8 + 4 + 32
 
-// Begins returns the epoch that begins after the checkpoint with a head, or 0 if none does.
-func Begins(head []byte) (uint32, error) {
-	state, err := effect.ParseState(head[min(StreamHead, len(head)):], 0)
-	if err != nil {
-		return 0, err
-	}
-	return state.Begins, nil
-}
-
 // jump is what the application has to follow: where the stream goes on although what was before was not delivered.
 type jump struct {
 	at      app.Position

@@ -36,7 +36,7 @@ type hashed struct {
 // capture hashes the state that the application has now, after an ordinal.
 func (f *Follower) capture(ordinal uint64) {
 	c := &f.comparer
-	if f.dir == nil || c.lastEpoch == 0 || f.incomparable.Load() || ordinal == f.verified.Load() ||
+	if f.dir == nil || c.lastEpoch == 0 || ordinal == f.verified.Load() ||
 		len(c.held) > 0 && c.held[len(c.held)-1].ordinal == ordinal || !c.awaitWriter() {
 		return
 	}

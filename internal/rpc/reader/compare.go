@@ -9,7 +9,6 @@ import (
 
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/state/merkle"
-	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
 )
 
@@ -31,7 +30,6 @@ const (
 type comparison struct {
 	*hashed
 	with  follower.Checkpoint
-	local *transfer.Outline // of the checkpoint that the application has just restored; nil for any other
 	epoch *epoch
 	skip  context.CancelFunc // ends it unless it has the checkpoint's hashes already
 	done  chan struct{}
@@ -50,19 +48,6 @@ type comparer struct {
 	lastVersion int
 	warned      bool
 	missed      int // stable checkpoints in a row for which no snapshot was held; negative if the application gives none
-}
-
-// calibrate checks that the application writes the snapshot that it has just restored. One that does not keeps another
-// form of the state, such as an index, and cannot be compared.
-func (f *Follower) calibrate(e *epoch, restored *snapshot.Checkpoint, version int) {
-	o := &transfer.Outline{Manifest: restored.Manifest()}
-	for i := range merkle.Chunks(o.Manifest.Count()) {
-		leaves, _ := restored.Chunk(i)
-		o.Leaves = append(o.Leaves, leaves...)
-	}
-	if h := f.snapshot(o.Manifest.Ordinal, version, false); h != nil {
-		f.comparer.waiting = &comparison{hashed: h, local: o, epoch: e}
-	}
 }
 
 // dropIf forgets the hashed snapshots whose index is unwanted.
@@ -97,7 +82,7 @@ func (f *Follower) stable(named follower.Checkpoint, e *epoch) {
 		}
 		c.waiting, c.missed = &comparison{hashed: c.held[i], with: named, epoch: e}, 0
 		c.held = slices.Delete(c.held, i, i+1)
-	} else if named.Snapshot && c.missed >= 0 && !f.incomparable.Load() {
+	} else if named.Snapshot && c.missed >= 0 {
 		if c.missed++; c.missed == mostMissed {
 			f.o.Log.Warn("the follower's state was not compared with the last checkpoints, because it could not tell "+
 				"their ordinals in advance or was still hashing; upgrade the replicas, or make snapshots faster",
@@ -133,10 +118,8 @@ func (f *Follower) tend() {
 		defer context.AfterFunc(next.epoch.life, skip)()
 		defer skip()
 		target := transfer.Target{Ordinal: next.ordinal, Digest: next.with.Digest}
-		if next.local != nil {
-			f.compare(next.hashed, next.local, true)
-		} else if o, ok := next.epoch.agent.Outline(asking, target); ok && !f.incomparable.Load() {
-			f.compare(next.hashed, &o, false)
+		if o, ok := next.epoch.agent.Outline(asking, target); ok {
+			f.compare(next.hashed, &o)
 		}
 	}()
 }
@@ -158,43 +141,23 @@ func (c *comparer) abandon() {
 }
 
 // compare ends the follower if a snapshot differs from the application's part of a checkpoint. Otherwise its saved
-// copy replaces the older ones. restored says that it is a calibration.
-func (f *Follower) compare(h *hashed, theirs *transfer.Outline, restored bool) {
+// copy replaces the older ones.
+func (f *Follower) compare(h *hashed, theirs *transfer.Outline) {
 	<-h.written
 	if h.err != nil || h.life.Err() != nil || theirs.Manifest.BlockSize != merkle.Size {
 		return
 	}
-	own := h.leaves
-	switch equal := slices.Equal(own, theirs.Leaves[theirs.Manifest.HeadBlocks():]); {
-	case !equal && !f.o.Strict && (restored || own == nil && !f.comparable.Load()):
-		f.incomparable.Store(true)
-		f.suspect.Store(0)
-		f.o.Log.Warn("not comparing the follower's state with checkpoints: the application does not write snapshots as "+
-			"the replicas' application does", "ordinal", h.ordinal)
-	case !equal && !f.o.Strict && !f.comparable.Load():
-		// Either the state or the form of the snapshots differs. Barriers wait until a checkpoint is restored, and the
-		// calibration after that tells which.
-		f.suspect.Store(h.ordinal)
-		f.restarted.Store(true)
-	case !equal:
-		f.end(diverged(h.ordinal))
-	case restored && f.suspect.Load() != 0:
-		f.end(diverged(f.suspect.Load()))
-	case restored:
-		f.comparable.Store(true)
-	default:
-		f.comparable.Store(true)
-		if err := f.dir.store.Keep(h.ordinal); err != nil {
-			f.o.Log.Warn("cannot remove an old checkpoint", "error", err)
-		}
-		f.verified.Store(h.ordinal)
+	if !slices.Equal(h.leaves, theirs.Leaves[theirs.Manifest.HeadBlocks():]) {
+		f.end(fmt.Errorf("%w: the checkpoint of ordinal %d, which f+1 replicas attest to, has another state; run the "+
+			"same application build as the replicas and check this machine's disk and memory, then restart to load the "+
+			"cluster's state; an application that keeps another form of the state must return app.ErrNoSnapshot from "+
+			"Snapshot", ErrDiverged, h.ordinal))
+		return
 	}
-}
-
-func diverged(ordinal uint64) error {
-	return fmt.Errorf("%w: the checkpoint of ordinal %d, which f+1 replicas attest to, has another state; run the same "+
-		"application build as the replicas and check this machine's disk and memory, then restart to load the cluster's "+
-		"state", ErrDiverged, ordinal)
+	if err := f.dir.store.Keep(h.ordinal); err != nil {
+		f.o.Log.Warn("cannot remove an old checkpoint", "error", err)
+	}
+	f.verified.Store(h.ordinal)
 }
 
 // Verified is the ordinal of the last checkpoint that the application's state was found equal to; 0 if there is none.

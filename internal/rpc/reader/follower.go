@@ -25,9 +25,8 @@ type FollowerOptions struct {
 	App       app.Application
 	Dir       string               // in which a folder for checkpoints is made; empty: the system's for temporary files
 	DataDir   string               // in which the copy is kept between runs, instead; empty: it is not kept
-	Strict    bool                 // an application whose snapshots have another form has diverged, too
 	Stateless bool                 // the application is given no state, and misses what is before a checkpoint
-	OnJump    func(ordinal uint64) // is told when the stream goes on after a checkpoint; may be nil
+	OnJump    func(ordinal uint64) // is told when the stream continues after a checkpoint; nil forbids gaps
 }
 
 // Follower runs an application with the stream that f+1 replicas vouch for.
@@ -37,7 +36,8 @@ type Follower struct {
 	adapter   *delivery.Adapter
 	dir       *directory // nil if the application is given no checkpoints
 	applied   atomic.Uint64
-	restarted atomic.Bool // the application has started again without a state, or its state is suspect
+	restarted atomic.Bool // the application has started again without a state
+	begun     atomic.Bool // it has applied a record or passed a barrier, so a later checkpoint leaves a gap
 	ended     chan struct{}
 	closing   sync.Once
 	past      reconfig.PastVersions // of the epochs before the first configuration
@@ -49,10 +49,7 @@ type Follower struct {
 	comparer
 	resumption
 	spooling
-	verified     atomic.Uint64 // see Verified
-	comparable   atomic.Bool   // a snapshot of the application was equal to a checkpoint
-	suspect      atomic.Uint64 // ordinal of a checkpoint that differed before that was known; 0 if there is none
-	incomparable atomic.Bool   // the application's snapshots have another form than the replicas'
+	verified atomic.Uint64 // see Verified
 
 	mu      sync.Mutex
 	changed chan struct{} // closed when applied has risen; nil: nobody waits
@@ -76,7 +73,6 @@ func Follow(o FollowerOptions) (*Follower, error) {
 	if o.Stateless && f.adapter.Persistent() {
 		return nil, errors.New("an app.Database needs every record, so it cannot be used with Stateless; unset Stateless")
 	}
-	f.o.Strict = o.Strict || f.adapter.Persistent() // a resumed database has no Restore to calibrate with
 	o.Wants, o.Applied = follower.FromCheckpoint, f.Applied
 	if o.Dir != "" || o.DataDir == "" {
 		removeAbandoned(o.Dir, o.Log)
@@ -129,8 +125,12 @@ func (f *Follower) Position() (ordinal uint64, sum [32]byte) {
 // Barrier is Session.Barrier. In a cluster without records, it also waits until the stream has replaced or
 // refuted what the application's database contains.
 func (f *Follower) Barrier(ctx context.Context) error {
-	if err := f.Session.Barrier(ctx); err != nil || !f.adapter.Unconfirmed() {
+	if err := f.Session.Barrier(ctx); err != nil {
 		return err
+	}
+	f.begun.Store(true)
+	if !f.adapter.Unconfirmed() {
+		return nil
 	}
 	return f.awaitUntil(ctx, func() bool { return !f.adapter.Unconfirmed() })
 }
@@ -279,6 +279,9 @@ func (f *Follower) nextCheckpoint() (work func() error, then func()) {
 	c, lacks := s.state.Lacks()
 	badVersion := delivery.CheckVersion(f.o.App, s.epoch.cluster.ApplicationVersion, false)
 	switch {
+	case lacks && f.o.Stateless && f.o.OnJump == nil && f.begun.Load() && c.Ordinal > f.Applied():
+		return fail("%w: the replicas have discarded ordinal %d; consume the records faster, or accept gaps with "+
+			"Config.OnJump (prime follow --skip)", delivery.ErrRecordsGone, f.Applied()+1), then
 	case lacks && (c.Ordinal == 0 || f.o.Stateless):
 	case s.o.Store == nil && lacks:
 		return fail("%w: the replicas no longer hold ordinal %d, and the application has no snapshots from which to "+
@@ -321,6 +324,7 @@ func (f *Follower) deliver(batch []app.Record, due []uint64, version int, sum [3
 		f.capture(f.applied.Load()) // every epoch ends with a checkpoint
 	}
 	f.lastEpoch, f.lastVersion = epoch, version
+	f.begun.Store(true)
 	for len(batch) > 0 {
 		end := len(batch)
 		if len(due) > 0 && due[0] != last {
@@ -341,7 +345,7 @@ func (f *Follower) deliver(batch []app.Record, due []uint64, version int, sum [3
 }
 
 // jump lets the application go on after a checkpoint; here is nil if it needs no state of it.
-func (f *Follower) jump(e *epoch, c follower.Checkpoint, here *snapshot.Checkpoint, calibrate bool) (err error) {
+func (f *Follower) jump(e *epoch, c follower.Checkpoint, here *snapshot.Checkpoint) (err error) {
 	var open func() (io.ReadCloser, error)
 	if here != nil {
 		open = func() (io.ReadCloser, error) { return here.Application(), nil }
@@ -355,7 +359,7 @@ func (f *Follower) jump(e *epoch, c follower.Checkpoint, here *snapshot.Checkpoi
 		err = f.dir.store.Only(c.Ordinal)
 	}
 	if err == nil && here != nil {
-		err = f.restored(e, here, calibrate)
+		err = f.adapter.SetVersion(e.cluster.ApplicationVersion, c.Ordinal+1) // before any read
 	}
 	if err != nil {
 		return err

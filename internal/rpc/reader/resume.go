@@ -83,14 +83,6 @@ func (f *Follower) install(e *epoch, c follower.Checkpoint, here *snapshot.Check
 		}
 		f.damaged = 0
 	}
-	calibrate := false
-	if here != nil && !f.o.Strict && !f.incomparable.Load() && !f.comparable.Load() {
-		content, _ := delivery.Identify(here.Application(), c.Sum)
-		calibrate = content == delivery.Snapshot
-	}
-	if suspect := f.suspect.Load(); suspect != 0 && !calibrate { // only a snapshot can replace the application's state
-		return diverged(suspect)
-	}
 	s := f.Session
 	s.mu.Lock()
 	jumped := s.epoch == e && s.state.Jump(c)
@@ -108,46 +100,7 @@ func (f *Follower) install(e *epoch, c follower.Checkpoint, here *snapshot.Check
 	if !jumped {
 		return nil
 	}
-	return f.jump(e, c, here, calibrate)
-}
-
-// restored tells the application its version after a checkpoint, before any read. If calibrate is set, it first takes a
-// snapshot under the version that wrote the checkpoint, which is the old one at the ordinal of a switch.
-func (f *Follower) restored(e *epoch, here *snapshot.Checkpoint, calibrate bool) error {
-	ordinal, version := here.Manifest().Ordinal, e.cluster.ApplicationVersion
-	writer, known := f.versionOf(e, here)
-	switch {
-	case !calibrate:
-	case known && writer == version:
-		if err := f.adapter.SetVersion(version, ordinal+1); err != nil {
-			return err
-		}
-		f.calibrate(e, here, version)
-	case known && f.suspect.Load() != 0: // the application was following the stream, so it needs that version anyway
-		if err := f.adapter.SetVersion(writer, ordinal+1); err != nil {
-			return err
-		}
-		f.calibrate(e, here, writer)
-	default:
-		// The binary may have dropped the old version. The first checkpoint that differs is restored and calibrates.
-		f.suspect.Store(0)
-	}
-	return f.adapter.SetVersion(version, ordinal+1)
-}
-
-// versionOf returns the application version that wrote a checkpoint which was named in an epoch.
-func (f *Follower) versionOf(e *epoch, c *snapshot.Checkpoint) (version int, known bool) {
-	head, err := c.Head()
-	if err != nil || c.Digest() == e.cluster.Survivors { // survivors write it before a forced change sets the version
-		return 0, false
-	}
-	begins, err := delivery.Begins(head)
-	if err != nil || begins == 0 {
-		return e.cluster.ApplicationVersion, err == nil
-	}
-	f.Session.mu.Lock()
-	defer f.Session.mu.Unlock()
-	return f.versionAt(begins - 1)
+	return f.jump(e, c, here)
 }
 
 // invalidateDiverged keeps the next start from resuming a database whose state was found to be wrong.

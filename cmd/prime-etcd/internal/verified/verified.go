@@ -74,7 +74,7 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
 	s.clock = &calendar{wall: wall, ordered: s.store.Time, monotonic: clock.NewReal()}
-	cfg.Dir, cfg.OnChange, cfg.Strict = dir, s.changed, true
+	cfg.Dir, cfg.OnChange = dir, s.changed
 	cfg.SkipEpochs = true // changed must run before the follower enters the epoch
 	if s.follower, err = follow.Start(cfg, s.store); err != nil {
 		return nil, errors.Join(err, s.store.Close(), os.RemoveAll(dir))
