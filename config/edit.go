@@ -14,6 +14,10 @@ import (
 )
 
 // Edits are what the next configuration of a running cluster has that the running one does not.
+//
+// A key that RemoveClients, RemoveReaders or clients=none removes is revoked: it leaves both lists. AddClients and
+// AddReaders apply afterwards, so they can grant it one right again. readers=none is refused if it removes a key that
+// is a client, unless that key is in RemoveClients or AddClients.
 type Edits struct {
 	Settings      []string   // "limits.sessions=20000", as cluster.toml names them; clients=any; r2.peers=host:port
 	AddClients    [][32]byte // public keys
@@ -36,8 +40,7 @@ func (c Cluster) Edit(e Edits) (Cluster, error) {
 	for _, text := range e.Settings {
 		problems = append(problems, c.change(text)...)
 	}
-	problems = append(problems, c.clients().edit(e.AddClients, e.RemoveClients)...)
-	problems = append(problems, c.readers().edit(e.AddReaders, e.RemoveReaders)...)
+	problems = append(problems, c.editRights(&before, e)...)
 	problems = append(problems, c.editReplicas(e)...)
 	if len(problems) > 0 {
 		return Cluster{}, join(problems)
@@ -50,13 +53,25 @@ func (c Cluster) Edit(e Edits) (Cluster, error) {
 		return Cluster{}, fault("limits.checkpoint_ordinals", "write a number of ordinals",
 			"reconfiguration requires checkpoints, so no later change would be possible")
 	}
-	if err := cmp.Or(c.Validate(), CheckNewKeys(c.PublicKeys(), before.PublicKeys())); err != nil {
+	err := cmp.Or(c.Validate(), before.CheckApplicationVersion(c), CheckNewKeys(c.PublicKeys(), before.PublicKeys()))
+	if err != nil {
 		return Cluster{}, err
 	}
 	if p := c.cutOff(); p != nil {
 		return Cluster{}, p
 	}
 	return c, nil
+}
+
+// CheckApplicationVersion returns a *Problem if next has a lower ApplicationVersion than c. The state may contain data
+// that an earlier version does not know, so replicas that returned to an earlier binary would diverge.
+func (c Cluster) CheckApplicationVersion(next Cluster) error {
+	if next.ApplicationVersion >= c.ApplicationVersion {
+		return nil
+	}
+	return fault("application_version", "release the earlier behavior as a higher version, or restore an earlier backup",
+		"it cannot be lowered from %d to %d, because the state may contain data of version %[1]d",
+		c.ApplicationVersion, next.ApplicationVersion)
 }
 
 // fixedSettings are those that no edit can change, and what there is to do instead.

@@ -41,7 +41,8 @@ func TestLongLists(t *testing.T) {
 	const count = 200000
 	keys := manyKeys(2 * count)
 	before, after := Cluster{Clients: keys[:count+1]}, Cluster{Clients: slices.Clone(keys[:count+1])}
-	if p := after.clients().edit(keys[count:], keys[:count]); p != nil || !slices.Equal(after.Clients, keys[count:]) {
+	p := after.editRights(&before, Edits{AddClients: keys[count:], RemoveClients: keys[:count]})
+	if p != nil || !slices.Equal(after.Clients, keys[count:]) {
 		t.Fatalf("%d keys, %v", len(after.Clients), p)
 	}
 	if got := len(before.clients().differences(after.clients())); got != 2*count-1 {

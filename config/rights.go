@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/bits"
 	"slices"
+	"strings"
 
 	"github.com/primebft/prime/internal/proto/feature"
 )
@@ -125,33 +126,86 @@ func (r right) set(written string) []*Problem {
 	return nil
 }
 
-// edit gives the right to keys, and takes it from others.
-func (r right) edit(add, remove [][32]byte) (problems []*Problem) {
-	if *r.anyKey && len(add)+len(remove) > 0 {
-		return []*Problem{fault(r.name, "set "+r.name+"=none as well, and add each permitted key",
-			"any client may %s, whether it is listed or not", r.may)}
-	}
-	listed := r.listed()
-	for _, key := range remove {
-		if !listed[key] {
-			problems = append(problems, fault(r.name, "prime config show lists the current keys",
-				"%x is not listed", key))
-		}
-		delete(listed, key)
-	}
-	*r.keys = slices.DeleteFunc(*r.keys, func(key [32]byte) bool { return !listed[key] })
-	for _, key := range add {
-		if !listed[key] {
-			listed[key], *r.keys = true, append(*r.keys, key)
+// editRights applies the edits of keys to c, which has the new settings already.
+func (c *Cluster) editRights(before *Cluster, e Edits) []*Problem {
+	clients, readers := c.clients(), c.readers()
+	named := slices.Concat(e.RemoveClients, e.RemoveReaders)
+	known := keySet(slices.Concat(before.Clients, before.Readers, e.AddClients, e.AddReaders))
+	revoked := keySet(slices.Concat(named, clients.dropped(before.clients(), e.AddClients)))
+	// A client can read by submitting a query, so it cannot stay unnoticed. To revoke it could stop the service.
+	undecided := slices.DeleteFunc(readers.dropped(before.readers(), e.AddReaders),
+		func(key [32]byte) bool { return revoked[key] })
+	return slices.Concat(
+		before.clients().checkKnown(e.RemoveClients, known), before.readers().checkKnown(e.RemoveReaders, known),
+		clients.checkOpen(named, e.AddClients), readers.checkOpen(e.RemoveReaders, e.AddReaders),
+		c.checkNoClient(undecided, e.AddClients),
+		clients.edit(revoked, e.AddClients), readers.edit(revoked, e.AddReaders))
+}
+
+// checkKnown finds keys that have no right to lose, such as mistyped ones.
+func (r right) checkKnown(removed [][32]byte, known map[[32]byte]bool) (problems []*Problem) {
+	for _, key := range removed {
+		if !*r.anyKey && !known[key] {
+			problems = append(problems, fault(r.name, "prime config show lists the current keys", "%x is not listed", key))
 		}
 	}
 	return problems
 }
 
-// listed returns the keys as a set. Searching the list for each of its keys would take seconds with 10,000.
-func (r right) listed() map[[32]byte]bool {
-	set := make(map[[32]byte]bool, len(*r.keys))
-	for _, key := range *r.keys {
+// checkNoClient refuses former readers that are listed clients, unless they are granted that right again.
+func (c *Cluster) checkNoClient(former, granted [][32]byte) []*Problem {
+	listed, again := keySet(c.Clients), keySet(granted)
+	if i := slices.IndexFunc(former, func(key [32]byte) bool { return listed[key] && !again[key] }); i >= 0 {
+		return []*Problem{fault("readers", "pass each such key to --remove-client to revoke it, or to --add-client to "+
+			"keep it", "%x would remain a client, which can read the results of its updates", former[i])}
+	}
+	return nil
+}
+
+// dropped returns the listed keys from which the value "none" has taken the right, and that are not added again.
+func (r right) dropped(before right, add [][32]byte) [][32]byte {
+	if *r.anyKey || len(*r.keys) > 0 {
+		return nil
+	}
+	again := keySet(add)
+	return slices.DeleteFunc(slices.Clone(*before.keys), func(key [32]byte) bool { return again[key] })
+}
+
+// checkOpen refuses a revocation that has no effect because any key has the right, unless it is granted again.
+func (r right) checkOpen(revoked, granted [][32]byte) []*Problem {
+	again := keySet(granted)
+	if i := slices.IndexFunc(revoked, func(key [32]byte) bool { return !again[key] }); *r.anyKey && i >= 0 {
+		return []*Problem{fault(r.name, fmt.Sprintf("set %s=none as well, and add each permitted key; or pass this key "+
+			"to --add-%s to let it %s", r.name, strings.TrimSuffix(r.name, "s"), r.may),
+			"%x cannot be revoked while any key may %s", revoked[i], r.may)}
+	}
+	return nil
+}
+
+// edit takes the right from the revoked keys, and then gives it to others.
+func (r right) edit(revoked map[[32]byte]bool, add [][32]byte) []*Problem {
+	if *r.anyKey {
+		if !slices.ContainsFunc(add, func(key [32]byte) bool { return !revoked[key] }) {
+			return nil
+		}
+		return []*Problem{fault(r.name, "set "+r.name+"=none as well, and add each permitted key",
+			"any client may %s, whether it is listed or not", r.may)}
+	}
+	granted := keySet(add) // such a key keeps its place, so that a repeated edit gives the same file
+	*r.keys = slices.DeleteFunc(*r.keys, func(key [32]byte) bool { return revoked[key] && !granted[key] })
+	listed := keySet(*r.keys)
+	for _, key := range add {
+		if !listed[key] {
+			listed[key], *r.keys = true, append(*r.keys, key)
+		}
+	}
+	return nil
+}
+
+// keySet returns the keys as a set. Searching a list for each of its keys would take seconds with 10,000.
+func keySet(keys [][32]byte) map[[32]byte]bool {
+	set := make(map[[32]byte]bool, len(keys))
+	for _, key := range keys {
 		set[key] = true
 	}
 	return set
@@ -166,7 +220,7 @@ func (r right) differences(next right) (found []Difference) {
 	if *r.anyKey != *next.anyKey {
 		found = append(found, Difference{r.name, r.whoMay(), next.whoMay()})
 	}
-	before, after := r.listed(), next.listed()
+	before, after := keySet(*r.keys), keySet(*next.keys)
 	for _, key := range *r.keys {
 		if !after[key] {
 			found = append(found, Difference{Setting: r.name, From: hex.EncodeToString(key[:])})

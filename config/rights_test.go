@@ -47,3 +47,57 @@ func TestReaders(t *testing.T) {
 		t.Errorf("readers under rules 3: %v", err)
 	}
 }
+
+func TestRevocationTakesBothRights(t *testing.T) {
+	keys := func(names string) (all [][32]byte) {
+		for _, name := range []byte(names) {
+			key := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{name}, ed25519.SeedSize))
+			all = append(all, [32]byte(key.Public().(ed25519.PublicKey)))
+		}
+		return all
+	}
+	replicas, _ := Layout(group.MustNew(1, 0), BasePort, nil, "")
+	base, err := Create(filepath.Join(t.TempDir(), "c"), Cluster{Name: "c", F: 1, Limits: DefaultLimits(),
+		Replicas: replicas, Clients: keys("bc"), Readers: keys("br")}, Local()) // b has both rights
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, c := range []struct {
+		before           string // a setting
+		edits            Edits
+		clients, readers string
+		refusal          string
+	}{
+		{"", Edits{RemoveClients: keys("b")}, "c", "r", ""},
+		{"", Edits{RemoveReaders: keys("b")}, "c", "r", ""},
+		{"", Edits{RemoveClients: keys("rr"), RemoveReaders: keys("c")}, "b", "b", ""},
+		{"", Edits{RemoveClients: keys("b"), AddReaders: keys("b")}, "c", "br", ""},
+		{"", Edits{RemoveReaders: keys("b"), AddClients: keys("b")}, "bc", "r", ""},
+		{"", Edits{RemoveReaders: keys("x")}, "", "", "is not listed"},
+		{"", Edits{Settings: []string{"clients=none"}, AddClients: keys("x")}, "x", "r", ""},
+		{"", Edits{Settings: []string{"clients=none"}, AddClients: keys("b")}, "b", "br", ""},
+		{"", Edits{Settings: []string{"clients=any"}}, "", "br", ""},
+		{"", Edits{Settings: []string{"readers=none"}}, "", "", "would remain a client"},
+		{"", Edits{Settings: []string{"readers=none"}, AddClients: keys("b")}, "bc", "", ""},
+		{"", Edits{Settings: []string{"readers=none"}, RemoveClients: keys("b")}, "c", "", ""},
+		{"", Edits{Settings: []string{"readers=none", "clients=none"}}, "", "", ""},
+		{"clients=any", Edits{RemoveClients: keys("b")}, "", "", "while any key may submit"},
+		{"clients=any", Edits{RemoveReaders: keys("b")}, "", "", "--add-client"},
+		{"clients=any", Edits{RemoveReaders: keys("b"), AddClients: keys("b")}, "", "r", ""},
+		{"clients=any", Edits{Settings: []string{"clients=none"}, AddClients: keys("c")}, "c", "br", ""},
+		{"clients=any", Edits{Settings: []string{"clients=none"}, RemoveClients: keys("bx")}, "", "r", ""},
+		{"readers=any", Edits{RemoveReaders: keys("b")}, "", "", "while any key may read"},
+		{"readers=any", Edits{RemoveClients: keys("b")}, "c", "", ""},
+		{"readers=any", Edits{RemoveClients: keys("x")}, "", "", "is not listed"},
+	} {
+		before, err := base.Edit(Edits{Settings: strings.Fields(c.before)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := before.Edit(c.edits)
+		if (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) ||
+			!slices.Equal(got.Clients, keys(c.clients)) || !slices.Equal(got.Readers, keys(c.readers)) {
+			t.Errorf("case %d: clients %.2x, readers %.2x, %v", i, got.Clients, got.Readers, err)
+		}
+	}
+}

@@ -107,7 +107,7 @@ func (p *plan) compareAgain(earlier *runningCluster) {
 		p.unproven = now.ProveOperators(p.ctx, earlier.Cluster, earlier.Operators)
 	}
 	p.reportAdopted()
-	if p.review == accepted && p.options.Confirm != nil && !now.SignedSince(p.ctx, earlier.Running) {
+	if p.review == accepted && !now.SignedSince(p.ctx, earlier.Running) {
 		p.review = unreviewed
 	}
 }
@@ -173,14 +173,30 @@ func (p *plan) reportAdopted() {
 
 // present has the caller confirm the plan together with the differences, and records the decision.
 func (p *plan) present(question string) error {
+	unsigned := p.checkUnattended()
+	if unsigned != nil && len(p.signers) > 0 {
+		p.review = declined
+		return unsigned
+	}
 	shown := p.public()
 	shown.Text = strings.Trim(p.describeAdopted()+"\n"+shown.Text, "\n")
 	err := p.ask(question, shown)
 	p.review = accepted
-	if err != nil {
+	if err != nil || unsigned != nil {
 		p.review = declined
 	}
+	if err == nil && unsigned != nil {
+		p.warn("%s is not updated: %v", p.file, unsigned)
+	}
 	return err
+}
+
+// checkUnattended refuses differences that neither a person reviews nor known operators have signed.
+func (p *plan) checkUnattended() error {
+	if p.options.Confirm != nil && !p.options.Unattended || p.running.Matches(p.known) {
+		return nil
+	}
+	return p.running.ProveConfiguration(p.ctx, p.known, p.knownOperators(), p.earlierSeries())
 }
 
 // maySave reports whether the call may write to the operator's directory. If operators.toml cannot be updated,
@@ -217,6 +233,9 @@ func (p *plan) save(c config.Cluster, operators *reconfig.Operators) bool {
 	var err error
 	if p.review == unreviewed && len(p.adopted()) > 0 {
 		err = p.present("save these differences in your files?")
+	}
+	if err == nil && p.review == declined {
+		return false
 	}
 	if err == nil {
 		err = p.keep(c, operators)

@@ -61,8 +61,7 @@ type Change struct {
 // retries until Cluster.Timeout, without another call of Cluster.Confirm. Any other change causes ErrConflict.
 // Confirm is called again only for a new difference that no known operator signed, such as a moved identity key.
 //
-// A change that is already in effect succeeds with OutcomeUnchanged, so most calls can be repeated after ErrPending.
-// Removals cannot: check with DryRun whether they took effect, because a replica's ID passes to another replica.
+// A change that is already in effect succeeds with OutcomeUnchanged, so a call can be repeated after ErrPending.
 func (c Cluster) Reconfigure(ctx context.Context, change Change, keys ...crypto.Signer) (*Result, error) {
 	return run(ctx, c, func(call *call) (*Result, error) {
 		return change.make(&plan{call: call, emergency: change.Survivors, dryRun: change.DryRun}, keys)
@@ -133,13 +132,13 @@ func (c *Change) adjust(p *plan) error {
 
 // edit applies an ordinary change to the running configuration and operators.
 func (c *Change) edit(p *plan) (err error) {
-	if p.next, err = p.running.edit(p.running.without(c.Edits)); err != nil {
+	if p.next, err = p.running.Edit(p.withoutMembersInPlace(p.withoutRevoked(c.Edits))); err != nil {
 		return err
 	}
 	if err := cmp.Or(p.returning(), etcdconf.CheckLastFrontend(p.running.Cluster, p.next)); err != nil {
 		return err
 	}
-	p.then, err = c.operators(p.running.Operators)
+	p.then, err = c.operators(p)
 	return err
 }
 
@@ -211,7 +210,8 @@ func (c *Change) changesOperators() bool {
 }
 
 // operators returns the operators after the change.
-func (c *Change) operators(now *reconfig.Operators) (*reconfig.Operators, error) {
+func (c *Change) operators(p *plan) (*reconfig.Operators, error) {
+	now := p.running.Operators
 	if now == nil {
 		return nil, nil
 	}
@@ -220,11 +220,11 @@ func (c *Change) operators(now *reconfig.Operators) (*reconfig.Operators, error)
 		return slices.IndexFunc(then.Keys, func(k ed25519.PublicKey) bool { return k.Equal(key) })
 	}
 	for _, key := range c.RemoveOperators {
-		i := index(key)
-		if i < 0 {
+		if i := index(key); i >= 0 {
+			then.Keys = slices.Delete(then.Keys, i, i+1)
+		} else if !slices.ContainsFunc(p.past().operators, func(k ed25519.PublicKey) bool { return k.Equal(key) }) {
 			return nil, errkind.Invalid(fmt.Errorf("--remove-operator: %x is not an operator of this cluster", []byte(key)))
 		}
-		then.Keys = slices.Delete(then.Keys, i, i+1)
 	}
 	for _, key := range c.AddOperators {
 		if index(key) < 0 {

@@ -68,12 +68,15 @@ type Cluster struct {
 	// By default, a backup's time begins again whenever its transfer gains.
 	Timeout time.Duration
 	// Confirm is called after all checks, before a change or a restore is signed or a change file is submitted. If it
-	// returns an error, the call ends with that error. question is the prompt of the commands. Nil accepts a plan, except
-	// one that can lose or forge data: a forced reconfiguration, a reset, and a restore without RestoreOptions.Trust.
+	// returns an error, the call ends with that error. question is the prompt of the commands. Nil accepts a plan, and
+	// implies Unattended. Sign, a forced reconfiguration and a reset can forge or lose data, and require Confirm.
 	//
 	// A call that finds its change in effect calls Confirm before it saves Plan.Adopted. An error then only leaves the
 	// files in Dir unchanged.
 	Confirm func(question string, plan Plan) error
+	// Unattended says that Confirm does not review Plan.Adopted. It is --yes. Such differences are then accepted only if
+	// a replica shows that known operators have signed them. Otherwise a call that signs fails, and others save nothing.
+	Unattended bool
 	// Progress receives the steps of a call, one at a time, and never after the call has returned. It may be nil.
 	Progress func(Progress)
 	// Log receives diagnostics from backups and checkpoints. It may be nil.

@@ -1,10 +1,8 @@
 package manage
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -136,19 +134,6 @@ func (c *runningCluster) newcomers(ctx context.Context, next config.Cluster, nee
 	return count
 }
 
-// without leaves out the replicas that are where they are wanted already: a command that was stopped after the decision
-// can be given again.
-func (c *runningCluster) without(e config.Edits) config.Edits {
-	there := func(r config.Replica) bool {
-		now, ok := c.Replica(r.ID)
-		return ok && bytes.Equal(now.Permanent(), r.Permanent()) && now.PeerAddress == r.PeerAddress &&
-			now.ClientAddress == r.ClientAddress
-	}
-	e.Add = slices.DeleteFunc(slices.Clone(e.Add), there)
-	e.Replace = slices.DeleteFunc(slices.Clone(e.Replace), there)
-	return e
-}
-
 // returning refuses to add a removed replica again with its old keys. Its data directory has the votes and state of its
 // earlier membership and cannot be resumed, which would be noticed only after the replica counts as a member.
 func (p *plan) returning() error {
@@ -156,17 +141,7 @@ func (p *plan) returning() error {
 	if len(fresh) == 0 {
 		return nil
 	}
-	var before []config.Cluster
-	for _, file := range slices.Sorted(maps.Values(archived(p.file))) { // the replicas are asked, too
-		if was, err := config.LoadCluster(file); err == nil && was.ID == p.running.ID {
-			before = append(before, was)
-		}
-	}
-	for _, chain := range p.running.Histories(p.ctx) { // one replica might hide something
-		for _, d := range chain {
-			before = append(before, d.Change.Next)
-		}
-	}
+	before := p.past().configurations
 	for _, r := range fresh {
 		for _, was := range before {
 			if placeOf(r, p.running.Cluster) == 0 && placeOf(r, was) > 0 {

@@ -40,6 +40,7 @@ type plan struct {
 	trusted  *reconfig.Operators // the operator's operators.toml as it was at first; nil if there was none
 	unproven error               // why running.Operators may be neither signed nor saved
 	review   review
+	earlier  *past // nil until past has read it
 
 	unconfirmed bool // running is the operator's copy, which fewer than f+1 replicas confirm
 

@@ -95,7 +95,7 @@ func (p *plan) remainingRights() (lines []string) {
 				kept = append(kept, text)
 			}
 		}
-		note(c.to&asClient, "submit updates (revoke with --remove-client)")
+		note(c.to&asClient, "submit updates and read their results (revoke with --remove-client)")
 		note(c.to&asReader, "read all updates and take backups (revoke with --remove-reader)")
 		note(c.to&asOperator, "sign changes (revoke with --remove-operator)")
 		note(c.to&asReplica, "act as a replica (revoke with --replace-replica)")
@@ -108,17 +108,4 @@ func (p *plan) remainingRights() (lines []string) {
 		}
 	}
 	return lines
-}
-
-// edit is Edit, except that a key that is removed from both the clients and the readers needs to be in only one list.
-func (c *runningCluster) edit(e config.Edits) (config.Cluster, error) {
-	listed, public := listedRights(&c.Cluster), publicRights(&c.Cluster)
-	revoked := listedRights(&config.Cluster{Clients: e.RemoveClients, Readers: e.RemoveReaders})
-	holders := func(keys [][32]byte, right rights) [][32]byte {
-		return slices.DeleteFunc(slices.Clone(keys), func(key [32]byte) bool {
-			return (listed[key]|public)&right == 0 && listed[key]&revoked[key] != 0
-		})
-	}
-	e.RemoveClients, e.RemoveReaders = holders(e.RemoveClients, asClient), holders(e.RemoveReaders, asReader)
-	return c.Edit(e)
 }

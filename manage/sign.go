@@ -16,10 +16,13 @@ import (
 )
 
 // Sign adds the signatures of the keys to a change file from Change.Out or prime change --out. It is prime change sign.
-// The file may come from an untrusted source, so set Cluster.Confirm to review it: without that, Sign signs any change
-// that fits the running configuration.
+// The file may come from an untrusted source, so Sign requires Cluster.Confirm, which must review the plan.
 func (c Cluster) Sign(ctx context.Context, file string, keys ...crypto.Signer) (*Result, error) {
 	return run(ctx, c, func(call *call) (*Result, error) {
+		if c.Confirm == nil {
+			return nil, errkind.Invalid(errors.New("cannot sign a change file unreviewed: it may contain any change; " +
+				"set Cluster.Confirm to review the plan"))
+		}
 		signers, err := newSigners(keys)
 		if err != nil {
 			return nil, err
@@ -164,7 +167,7 @@ func (p *plan) fits(file string) error {
 	case time.Now().After(d.Until), d.Survivors == nil && p.running.Now().After(d.Until):
 		return p.expired(file)
 	}
-	return nil
+	return p.running.CheckApplicationVersion(d.Next)
 }
 
 // newSigners checks the operators' keys, and removes duplicates.

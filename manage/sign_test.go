@@ -50,6 +50,8 @@ func testFilesThatChangeDuringACall(t *testing.T) {
 	first.Out, second.Out = file, file+".second"
 	ends(t, manage.OutcomeWritten, 2)(c.Reconfigure(ctx, first, anna))
 	ends(t, manage.OutcomeWritten, 2)(c.Reconfigure(ctx, second, anna))
+	fails(t, manage.ErrInvalid)(c.Sign(ctx, file, ben)) // without Confirm
+	c.Confirm = accept
 	other := must(os.ReadFile(second.Out))
 	fails(t, manage.ErrConflict)(meanwhile(l.Dir, func() { must(0, os.Rename(second.Out, file)) }).Sign(ctx, file, ben))
 	if !bytes.Equal(must(os.ReadFile(file)), other) {

@@ -73,7 +73,7 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p.next, err = p.running.edit(edits); err != nil {
+	if p.next, err = p.running.Edit(p.withoutRevoked(edits)); err != nil {
 		return nil, err
 	}
 	if err := p.checkAbsentKeys(); err != nil {

@@ -41,9 +41,9 @@ type changeMakeCmd struct {
 	changeFlags
 	Settings       []string      `arg:"" optional:"" name:"setting=value" help:"Settings of cluster.toml, for example limits.sessions=20000, clients=any or clients=none."`
 	AddClient      []string      `sep:"none" placeholder:"KEY|FILE" help:"Add a client's public key, or a file with one key per line, to the allowlist."`
-	RemoveClient   []string      `sep:"none" placeholder:"KEY|FILE" help:"Remove a client's public key from the allowlist."`
+	RemoveClient   []string      `sep:"none" placeholder:"KEY|FILE" help:"Revoke a public key, both as a client and as a reader. With --add-reader, it stays a reader."`
 	AddReader      []string      `sep:"none" placeholder:"KEY|FILE" help:"Authorize a public key to read every update."`
-	RemoveReader   []string      `sep:"none" placeholder:"KEY|FILE" help:"Revoke a public key's read access."`
+	RemoveReader   []string      `sep:"none" placeholder:"KEY|FILE" help:"Revoke a public key, both as a reader and as a client. With --add-client, it stays a client."`
 	AddReplica     []string      `sep:"none" placeholder:"FILE" help:"Add a replica, given its public key file from prime keygen."`
 	ReplaceReplica []string      `sep:"none" placeholder:"FILE" help:"Replace the replica that has the same ID as this public key file."`
 	RemoveReplica  []string      `placeholder:"rN" help:"Remove a replica. The highest-numbered replica takes over its ID."`

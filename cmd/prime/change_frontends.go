@@ -50,7 +50,7 @@ func (c *frontendEdit) adjust(running config.Cluster, e *config.Edits) error {
 	}
 	stays := func(key [32]byte) bool {
 		return slices.Contains(e.AddReaders, key) ||
-			slices.Contains(running.Readers, key) && !slices.Contains(e.RemoveReaders, key)
+			slices.Contains(running.Readers, key) && !slices.Contains(slices.Concat(e.RemoveClients, e.RemoveReaders), key)
 	}
 	for _, f := range slices.DeleteFunc(added, func(f etcdconf.Frontend) bool { return f.Name == "" }) {
 		known = withFrontend(known, f)
@@ -136,7 +136,7 @@ func isKey(word string) bool {
 	return err == nil && len(b) == 32
 }
 
-// remove adds to the edits the removal of each right that a frontend has.
+// remove adds to the edits the revocation of a frontend.
 func (c *frontendEdit) remove(running config.Cluster, known []etcdconf.Frontend, word string,
 	e *config.Edits) (err error) {
 	var keys [][32]byte
@@ -163,18 +163,9 @@ func (c *frontendEdit) remove(running config.Cluster, known []etcdconf.Frontend,
 			"prime-etcd frontends lists the authorized keys\n", word, etcdconf.FrontendsFile)
 	}
 	for _, key := range keys {
-		client, reader := slices.Contains(running.Clients, key), slices.Contains(running.Readers, key)
-		switch {
-		case named && slices.Contains(e.AddClients, key): // the replacement, which has the same name
-			continue
-		case !named && !client && !reader:
-			return usageError(fmt.Errorf("--remove-frontend: %x is not authorized; prime-etcd frontends lists the keys", key))
-		}
-		if client {
-			e.RemoveClients = etcdconf.Union(e.RemoveClients, [][32]byte{key})
-		}
-		if reader {
-			e.RemoveReaders = etcdconf.Union(e.RemoveReaders, [][32]byte{key})
+		// A name also stands for revoked and pending keys, and for the frontend that replaces it.
+		if !named || hasAccess(key) && !slices.Contains(e.AddClients, key) {
+			e.RemoveReaders = append(e.RemoveReaders, key)
 		}
 	}
 	return nil

@@ -102,7 +102,7 @@ func answered(ctx context.Context, in io.Reader) (bool, error) {
 
 // cluster returns the cluster of --dir. It prints the plan to standard output and progress to standard error.
 func (c changeFlags) cluster(g *globals, timeout time.Duration) manage.Cluster {
-	return manage.Cluster{Dir: c.Dir, Timeout: timeout,
+	return manage.Cluster{Dir: c.Dir, Timeout: timeout, Unattended: c.Yes,
 		Confirm: func(question string, _ manage.Plan) error { return c.confirm(g, question) },
 		Progress: func(p manage.Progress) {
 			switch {

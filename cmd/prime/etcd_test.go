@@ -128,7 +128,7 @@ func TestFrontendsByName(t *testing.T) {
 	wantResult(t, c.change(rules, "--add-frontend", first, "limits.sessions=20000"), exitDone)
 	wantResult(t, c.change("--add-frontend", second), exitUsage, "another frontend is named web")
 	wantResult(t, c.change("--remove-frontend", "db"), exitUsage, "is not a name")
-	wantResult(t, c.change("--remove-frontend", second), exitUsage, "is not authorized")
+	wantResult(t, c.change("--remove-frontend", second), exitUsage, "is not listed")
 	want(etcdconf.Frontend{Key: firstKey, Name: "web"})
 	for range 2 {
 		wantResult(t, c.change("--add-frontend", second, "--remove-frontend", "web"), exitDone)

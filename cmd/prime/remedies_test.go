@@ -34,14 +34,14 @@ func TestCompleteRevocation(t *testing.T) {
 	key := fmt.Sprintf("%x", public)
 	for _, flags := range [][2]string{{"--add-client", "--remove-reader"}, {"--add-reader", "--remove-client"}} {
 		wantResult(t, c.change("rules=8", flags[0], key), exitDone)
-		wantResult(t, c.change(flags[1], key), exitUsage, "is not listed")
-		wantResult(t, c.change("--remove-client", key, "--remove-reader", key), exitDone)
+		wantResult(t, c.change(flags[1], key), exitDone)
 		left, err := config.LoadCluster(c.path(config.ClusterFile))
 		if err != nil || len(left.Clients)+len(left.Readers) != 0 {
 			t.Errorf("clients %x and readers %x remain: %v", left.Clients, left.Readers, err)
 		}
 	}
-	wantResult(t, c.change("--remove-client", key, "--remove-reader", key), exitUsage, "is not listed")
+	wantResult(t, c.change("--remove-client", key, "--remove-reader", key), exitDone, "nothing to change")
+	wantResult(t, c.change("--remove-client", strings.Repeat("ab", 32)), exitUsage, "is not listed")
 }
 
 func TestPublicCopyOfForcedChange(t *testing.T) {

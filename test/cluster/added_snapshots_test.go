@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/ops/backup"
 	"github.com/primebft/prime/internal/server/datadir"
@@ -219,9 +220,15 @@ func TestSnapshotsAreAddedAfterAChange(t *testing.T) {
 			return a.restores.Load() == 1
 		})
 		running := c.config(t, 1).Cluster
-		_, err := o.vote(t, running, 1, o.draft(t, running, "application_version=0"))
-		if err == nil || !strings.Contains(err.Error(), "application version 0 has no snapshots") {
-			t.Errorf("vote for a version without snapshots: %v", err)
+		change := o.draft(t, running, "name=other").Change // as an earlier release would sign it
+		change.Next.ApplicationVersion = 0
+		lowered, err := reconfig.NewDocument(change)
+		if err != nil {
+			t.Fatal(err)
+		}
+		lowered.Sign(o.key)
+		if _, err = o.vote(t, running, 1, lowered); err == nil || !strings.Contains(err.Error(), "cannot be lowered") {
+			t.Errorf("vote for a lower version: %v", err)
 		}
 	})
 }

@@ -128,6 +128,86 @@ func TestOperatorsNeedSignedChanges(t *testing.T) {
 	})
 }
 
+// The stand-ins report a configuration that the caller's files lack, with several histories.
+func TestUnattendedCallsNeedSignedDifferences(t *testing.T) {
+	run(t, func(t *testing.T, c cluster) {
+		c.add(c.Client(), 1)
+		_, anna := c.Operator()
+		ctx, dir, change := t.Context(), c.saveAnchor(), settingChange("limits.sessions=20000")
+		c.Reconfigure(config.Edits{AddClients: keyList("a")})
+		c.Reconfigure(config.Edits{AddClients: keyList("b")})
+		c.sign(change)
+		earlier, err := clusterdir.ReadChange(c.Dir(1) + "/epochs/2.json")
+		c.must(err)
+		genuine, err := clusterdir.ReadChange(c.Dir(1) + "/epochs/3.json")
+		c.must(err)
+		forged, err := reconfig.NewDocument(genuine.Change)
+		c.must(err)
+		forged.Sign(client.NewKey())
+		machines := c.impersonate(&genuine.Change.Operators)
+		machines[0].changes, machines[1].changes = []*reconfig.Document{earlier}, []*reconfig.Document{earlier, forged}
+		stop := (&deployment{t: t}).serve(machines)
+		accept := func(string, manage.Plan) error { return nil }
+		before, key, yes := c.operatorFiles(dir), unusedKey{anna, t}, manage.Cluster{Dir: dir, Confirm: accept}
+		yes.Unattended, change.Out = true, root+"/out.json"
+		refused := func(_ *manage.Result, err error) {
+			t.Helper()
+			if !errors.Is(err, survey.ErrUnsigned) || !errors.Is(err, manage.ErrInvalid) {
+				t.Errorf("got %v", err)
+			}
+		}
+		refused(yes.Sign(ctx, changeFile, key))
+		for _, m := range []manage.Cluster{{Dir: dir}, yes} {
+			refused(m.Reconfigure(ctx, change, key))
+			c.succeeds(m.Reconfigure(ctx, manage.Change{}, key))
+		}
+		if c.operatorFiles(dir) != before {
+			t.Fatal("the files were updated")
+		}
+		c.succeeds(manage.Cluster{Dir: c.copyAnchor(dir), Confirm: accept}.Reconfigure(ctx, change, anna))
+		stop()
+		machines[3].changes, change.Out = []*reconfig.Document{genuine}, root+"/again.json"
+		defer (&deployment{t: t}).serve(machines)()
+		if r := c.succeeds(yes.Reconfigure(ctx, change, anna)); len(r.Adopted) != 2 || c.operatorFiles(dir) == before {
+			t.Errorf("with the signed change, %v was adopted", r.Adopted)
+		}
+	})
+}
+
+// copyAnchor returns a second directory with an operator's files.
+func (c cluster) copyAnchor(dir string) string {
+	c.must(vfs.MkdirAll(dir+"-copy", 0o700))
+	for _, name := range []string{config.ClusterFile, reconfig.OperatorsFile} {
+		text, err := vfs.ReadFile(dir + "/" + name)
+		c.must(err)
+		c.must(vfs.WriteFile(dir+"-copy/"+name, text, 0o600))
+	}
+	return dir + "-copy"
+}
+
+func TestUnattendedCallsFollowSignedChanges(t *testing.T) {
+	run(t, func(t *testing.T, c cluster) {
+		c.add(c.Client(), 1)
+		current, key := c.Operator()
+		ctx, m := t.Context(), manage.Cluster{Dir: c.saveAnchor()}
+		c.sign(settingChange("name=rebased"))
+		c.renewKeys(1)
+		c.succeeds(current.Submit(ctx, changeFile))
+		c.renewKeys(2)
+		c.succeeds(m.Reconfigure(ctx, settingChange("name=second"), key))
+		c.WaitConverged()
+		current, _ = c.Operator()
+		current.Confirm = func(string, manage.Plan) error { return nil }
+		c.Kill(3)
+		c.Kill(4)
+		c.succeeds(current.Reconfigure(ctx, manage.Change{Survivors: true, Absent: []int{3, 4}}, key))
+		c.Restart(3)
+		c.Restart(4)
+		c.WaitConverged()
+		c.succeeds(m.Reconfigure(ctx, settingChange("name=third"), key))
+	})
+}
+
 // unusedKey fails the test if it signs anything.
 type unusedKey struct {
 	ed25519.PrivateKey

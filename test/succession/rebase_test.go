@@ -88,6 +88,7 @@ func TestSignedChangeSurvivesRotations(t *testing.T) {
 				c.renewKeys(1)
 				vtime.Elapse(5 * time.Second) // in an epoch with the number that the new machine expects
 				c.renewKeys(2, 3)
+				manager.Confirm = func(string, manage.Plan) error { return nil }
 				_, err = manager.Sign(t.Context(), changeFile, gatewaytest.Key("second"))
 				c.must(err)
 				manager.Confirm = func(_ string, p manage.Plan) error {

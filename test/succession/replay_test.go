@@ -40,9 +40,10 @@ func TestReplayReinstatesNoOperator(t *testing.T) {
 		machines := c.impersonate(&added.Change.Operators, added)
 		after, running := c.currentFiles(), machines[0].cluster
 		change := manage.Change{Edits: settingChange("name=other").Edits, Out: root + "/out.json"}
+		accept := func(string, manage.Plan) error { return nil }
 		refused := func(name string, files dirFiles) {
 			defer d.serve(machines)()
-			m := manage.Cluster{Dir: d.install(root+"/"+name, files)}
+			m := manage.Cluster{Dir: d.install(root+"/"+name, files), Confirm: accept}
 			was := c.operatorFiles(m.Dir)
 			c.succeeds(m.Reconfigure(ctx, manage.Change{}, anna))
 			_, err := m.Reconfigure(ctx, change, unusedKey{anna, t})
@@ -54,7 +55,7 @@ func TestReplayReinstatesNoOperator(t *testing.T) {
 
 		// These files list the removed operator, so the change must be void once the stand-ins' keys are retired.
 		stop := d.serve(machines)
-		c.succeeds(manage.Cluster{Dir: d.install(root+"/between", between)}.Reconfigure(ctx, change, anna))
+		c.succeeds(manage.Cluster{Dir: d.install(root+"/between", between), Confirm: accept}.Reconfigure(ctx, change, anna))
 		stop()
 		signed, err := clusterdir.ReadChange(change.Out)
 		if err != nil || signed.Change.Series != [32]byte{} {

@@ -96,14 +96,5 @@ func CheckVersion(a app.Application, version int, asked bool) error {
 	return nil
 }
 
-// CheckSnapshotsStay returns an error if a change of the application version would turn snapshots off.
-func CheckSnapshotsStay(a app.Application, from, to int) error {
-	if since := SnapshotsSince(a); from >= since && to < since {
-		return fmt.Errorf("application version %d has no snapshots, and the records that it needs instead are no longer "+
-			"kept; choose version %d or later", to, since)
-	}
-	return nil
-}
-
 // IsProcess reports whether an application is a separate process. Its way is known only once it has attached.
 func IsProcess(a app.Application) bool { _, ok := a.(socket); return ok }

@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"sync/atomic"
 
@@ -57,6 +58,60 @@ func (c *Running) ProveOperatorsAfter(ctx context.Context, known config.Cluster,
 	return errkind.Invalid(fmt.Errorf("%w: they differ from %s, and no replica shows a signed change that leads to "+
 		"them; %s", ErrUnproven, reconfig.OperatorsFile, reconfig.TrustedFilesRemedy))
 }
+
+// ErrUnsigned is the kind of error for a configuration that only the replicas attest to.
+var ErrUnsigned = errors.New("cannot verify the configuration that the replicas report")
+
+// ProveConfiguration returns nil if changes that the trusted operators or their successors have signed lead from known
+// to the running configuration. It ignores changes that were signed for an epoch up to past. trusted may be nil.
+//
+// Unless the context has ended, the error matches ErrUnsigned, and either errkind.ErrInvalid or ErrUnavailable.
+func (c *Running) ProveConfiguration(ctx context.Context, known config.Cluster, trusted *reconfig.Operators,
+	past uint32) error {
+	found, answers := c.anyHistory(ctx, known.Epoch-1, func(chain []*reconfig.Document) bool {
+		chain = slices.DeleteFunc(chain, func(d *reconfig.Document) bool { return d.Original().Change.Epoch <= past })
+		signed, series := known, reconfig.SeriesOf(&known)
+		if d := lastSigned(&known, trusted, chain); d != nil {
+			signed, series = d.Original().Change.Next, reconfig.SeriesOf(&d.Change.Next)
+		}
+		signed.Replicas = slices.Clone(signed.Replicas)
+		for _, d := range chain { // an identity key certifies its own move to a device
+			for i, r := range signed.Replicas {
+				signed.Replicas[i] = d.RotatedKeys(r)
+			}
+		}
+		return c.matches(signed, series)
+	})
+	const remedy = "review the differences and confirm them without --yes, or "
+	switch {
+	case found:
+		return nil
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case answers <= c.F:
+		return errkind.Mark(fmt.Errorf("%w: it differs from your files, and too few replicas sent their history; repeat "+
+			"the command, or %s", ErrUnsigned, reconfig.TrustedFilesRemedy), ErrUnavailable)
+	}
+	return errkind.Invalid(fmt.Errorf("%w: it differs from your files, and no replica shows a change by known operators "+
+		"that leads to it; %s", ErrUnsigned, remedy+reconfig.TrustedFilesRemedy))
+}
+
+// Matches reports whether the running configuration needs no proof for a caller that trusts known: it differs only in
+// session keys, and in client addresses, which the caller may reach through forwarded ports.
+func (c *Running) Matches(known config.Cluster) bool {
+	return c.matches(known, reconfig.SeriesOf(&known))
+}
+
+func (c *Running) matches(trusted config.Cluster, series [32]byte) bool {
+	if trusted.Reset == config.ResetForbidden && series != reconfig.SeriesOf(&c.Cluster) {
+		return false
+	}
+	return !slices.ContainsFunc(clusterdir.Differences(trusted, c.Cluster), func(d config.Difference) bool {
+		return !clientAddress.MatchString(d.Setting)
+	})
+}
+
+var clientAddress = regexp.MustCompile(`^r\d+\.clients$`)
 
 // NamesOperators reports whether the digest of the running configuration covers its operators, through BegunBy.
 func (c *Running) NamesOperators() bool {
@@ -139,16 +194,25 @@ func (c *Running) anyHistory(ctx context.Context, after uint32, proves func([]*r
 	return found, int(answers.Load())
 }
 
-// operatorsAfter returns the operators to which an untrusted list of changes leads from the trusted ones. The list may
-// have gaps, because a rebuilt replica has no earlier changes.
+// operatorsAfter returns the operators to which an untrusted list of changes leads from the trusted ones.
 func operatorsAfter(known *config.Cluster, trusted *reconfig.Operators,
 	chain []*reconfig.Document) *reconfig.Operators {
-	for _, d := range chain {
-		if (began(d, known) || follows(d, known)) && signedBy(d, known.ID, trusted) {
-			known, trusted = &d.Change.Next, &d.Change.Operators
-		}
+	if d := lastSigned(known, trusted, chain); d != nil {
+		return &d.Change.Operators
 	}
 	return trusted
+}
+
+// lastSigned returns the last change of an untrusted list that the trusted operators or their successors have signed,
+// or nil. The list may have gaps, because a rebuilt replica has no earlier changes.
+func lastSigned(known *config.Cluster, trusted *reconfig.Operators,
+	chain []*reconfig.Document) (last *reconfig.Document) {
+	for _, d := range chain {
+		if (began(d, known) || follows(d, known)) && signedBy(d, known.ID, trusted) {
+			known, trusted, last = &d.Change.Next, &d.Change.Operators, d
+		}
+	}
+	return last
 }
 
 // began reports whether a change was signed with exactly this result. It proves the operators for a cluster.toml that
