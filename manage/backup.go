@@ -259,16 +259,18 @@ func (p *backupProgress) report(text string) {
 }
 
 // CheckBackup reads every block of a backup and verifies the signatures. It is prime backup check, and needs no running
-// cluster. trust is a cluster.toml of the cluster from which the backup must come, or its directory. If trust is empty,
-// CheckBackup detects damage, but not a backup that an attacker took from another cluster.
+// cluster. trust is a cluster.toml of the cluster from which the backup must come, or its directory, or [TrustNone].
 func CheckBackup(ctx context.Context, file, trust string) (*Backup, error) {
 	return run(ctx, Cluster{}, func(*call) (*Backup, error) {
+		if trust == "" {
+			return nil, errNoTrust
+		}
 		f, _, err := openBackup(ctx, file, anchors{current: trust})
 		if err != nil {
 			return nil, err
 		}
 		defer f.Close()
-		return describeBackup(file, f, trust != ""), nil
+		return describeBackup(file, f, trust != TrustNone), nil
 	})
 }
 
@@ -281,7 +283,7 @@ func openBackup(ctx context.Context, file string, trust anchors) (f *backup.File
 	if err != nil {
 		return nil, trusted, markBadBackup(err)
 	}
-	if trust.current != "" {
+	if trust.current != TrustNone {
 		trusted, err = trust.verify(f)
 	}
 	if err == nil {

@@ -15,6 +15,13 @@ import (
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
+// TrustNone, in place of a trusted configuration, accepts a backup of any origin, including a forged one. Only damage
+// is detected. It is --trust none.
+const TrustNone = "none"
+
+var errNoTrust = errkind.Invalid(errors.New("--trust: a backup cannot be verified against its own keys; specify the " +
+	"current cluster.toml of the cluster that was backed up, or --trust none to accept a backup of any origin"))
+
 // anchors are the paths of the configurations that the caller trusts. The history beside them is no anchor: operators
 // renew their files so that retired keys can no longer forge a backup.
 type anchors struct {

@@ -55,7 +55,7 @@ func testRestoreWithRetiredKeys(t *testing.T) {
 		t.Errorf("with the configuration of another cluster: %v", err)
 	}
 	fails(t, manage.ErrInvalid)(restore(earlier, current))
-	fails(t, manage.ErrInvalid)(restore("", earlier))
+	fails(t, manage.ErrInvalid)(restore(manage.TrustNone, earlier))
 	for _, anchor := range []string{earlier, current + ".epoch-1"} {
 		must(manage.CheckBackup(ctx, file, anchor))
 		if got := must(restore(old.Dir, anchor)).Next.Clients; !slices.Equal(got, successor) {

@@ -315,7 +315,8 @@ func testBackupAndRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	fails(t, manage.ErrInvalid, fs.ErrExist)(manage.Cluster{Dir: old.Dir}.Backup(ctx, file, manage.BackupOptions{}))
-	if b, err := manage.CheckBackup(ctx, file, ""); err != nil || b.Trusted || b.Digest != taken.Digest {
+	fails(t, manage.ErrInvalid)(manage.CheckBackup(ctx, file, ""))
+	if b, err := manage.CheckBackup(ctx, file, manage.TrustNone); err != nil || b.Trusted || b.Digest != taken.Digest {
 		t.Errorf("%+v, %v", b, err)
 	}
 	fresh := newCluster(t, 1, 2, anna, ben.key)
@@ -326,13 +327,14 @@ func testBackupAndRestore(t *testing.T) {
 	}
 	fails(t, manage.ErrBadBackup)(manage.CheckBackup(ctx, file+".damaged", old.Dir))
 	fails(t, manage.ErrUntrusted)(manage.CheckBackup(ctx, file, fresh.Dir))
-	fails(t, manage.ErrInvalid, fs.ErrNotExist)(manage.CheckBackup(ctx, file+".missing", ""))
+	fails(t, manage.ErrInvalid, fs.ErrNotExist)(manage.CheckBackup(ctx, file+".missing", old.Dir))
 
 	c := manage.Cluster{Dir: filepath.Join(fresh.Dir, "r1")}
 	options := manage.RestoreOptions{Signed: file + ".json"}
-	fails(t, manage.ErrInvalid)(c.Restore(ctx, file, options, anna)) // neither Trust nor Confirm
-	fails(t, manage.ErrInvalid, manage.ErrSignatures)(c.Restore(ctx, file, manage.RestoreOptions{Trust: old.Dir}, anna))
 	c.Confirm = accept
+	fails(t, manage.ErrInvalid)(c.Restore(ctx, file, options, anna)) // without Trust
+	fails(t, manage.ErrInvalid, manage.ErrSignatures)(c.Restore(ctx, file, manage.RestoreOptions{Trust: old.Dir}, anna))
+	options.Trust = manage.TrustNone
 	if r, err := c.Restore(ctx, file, options, anna); err != nil || r.Outcome != manage.OutcomeSigned {
 		t.Fatalf("%+v, %v", r, err)
 	}
@@ -341,6 +343,7 @@ func testBackupAndRestore(t *testing.T) {
 		t.Fatalf("%+v, %v", r, err)
 	}
 	first := start(t, fresh, 1)
+	options.Trust = ""
 	for n := 2; n <= 4; n++ {
 		r, err := manage.Cluster{Dir: filepath.Join(fresh.Dir, fmt.Sprint("r", n))}.Restore(ctx, "", options)
 		if err != nil || r.Ordinal != taken.Ordinal || r.SourceID != taken.Cluster.ID {

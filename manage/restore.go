@@ -23,9 +23,9 @@ import (
 
 // RestoreOptions are the flags of prime restore.
 type RestoreOptions struct {
-	// Trust is a cluster.toml of the cluster from which the backup must come, or its directory. If it is empty, a backup
-	// of any cluster is accepted, and signing requires Cluster.Confirm. If it is newer than the backup, its clients and
-	// readers replace the backup's, and a restore that would list a key revoked in between is refused.
+	// Trust is a cluster.toml of the cluster from which the backup must come, or its directory, or [TrustNone]. It is
+	// required with keys. If it is newer than the backup, its clients and readers replace the backup's, and a restore
+	// that would list a key revoked in between is refused.
 	Trust string
 	// Signed names the authorization file for other operators and machines. With keys, their signatures are added to it,
 	// and it is created if necessary. Without keys, it is only read.
@@ -64,6 +64,9 @@ func (c Cluster) Restore(ctx context.Context, file string, options RestoreOption
 	keys ...crypto.Signer) (*Restored, error) {
 	return run(ctx, c, func(call *call) (*Restored, error) {
 		r := &restorer{call: call, RestoreOptions: options, file: file}
+		if len(keys) == 0 { // the operators' authorization names the backup
+			r.Trust = cmp.Or(r.Trust, TrustNone)
+		}
 		if err := r.check(keys); err != nil {
 			return nil, err
 		}
@@ -87,16 +90,15 @@ func (c *restorer) check(keys []crypto.Signer) (err error) {
 	case !signs && c.Signed == "":
 		return errkind.Invalid(errors.New("--operator-key: specify your operator private key for the new cluster, or use " +
 			"--signed with a file that the operators have signed"))
-	case c.file == "" && (signs || c.Trust != ""):
+	case c.file == "" && (signs || c.Trust != TrustNone):
 		return errkind.Invalid(errors.New("specify a file created by prime backup"))
-	case c.TrustEarlier != "" && c.Trust == "":
+	case c.Trust == "":
+		return errNoTrust
+	case c.TrustEarlier != "" && c.Trust == TrustNone:
 		return errkind.Invalid(errors.New("--trust-earlier: requires --trust with the newest configuration"))
 	case c.OwnSettings && !signs:
 		return errkind.Invalid(errors.New(
 			"--own-settings: requires --operator-key; the signed file already determines the settings"))
-	case signs && c.Trust == "" && c.options.Confirm == nil:
-		return errkind.Invalid(errors.New("the backup could come from any cluster; set RestoreOptions.Trust, or set " +
-			"Cluster.Confirm to review the plan"))
 	case signs:
 		c.signers, err = newSigners(keys)
 	}
@@ -195,11 +197,15 @@ func (c *restorer) sign(folders []*backup.Folder, from *backup.File) (*reconfig.
 	if err := maySign(&made.Operators, c.signers); err != nil {
 		return nil, err
 	}
-	d, err := from.Change(made.Cluster, made.Operators, c.OwnSettings, c.access(made.Cluster, from))
+	d, err := from.Change(made.Cluster, made.Operators, c.OwnSettings, c.access(made.Cluster, from),
+		classicVersion(folders))
 	if err != nil {
 		return nil, err
 	}
 	if err := cmp.Or(fitsAll(folders, d), c.checkEtcd(d.Change.Next), c.checkRevoked(&d.Change.Next, from)); err != nil {
+		return nil, err
+	}
+	if err := checkStrict(folders, d); err != nil {
 		return nil, err
 	}
 	if c.Signed == "" && (made.Operators.Quorum > len(c.signers) || len(elsewhere(made.Cluster, folders)) > 0) {
@@ -232,7 +238,7 @@ func (c *restorer) plan(made config.Cluster, d *reconfig.Document, from *backup.
 		Differences: restoreDifferences(made, d)}
 	var lines []string
 	if from != nil {
-		p.Backup = describeBackup(c.file, from, c.Trust != "")
+		p.Backup = describeBackup(c.file, from, c.Trust != TrustNone)
 		lines = append(lines, p.Backup.String(), backup.Verdict(p.Backup.Trusted))
 	}
 	for _, difference := range p.Differences {
@@ -240,7 +246,7 @@ func (c *restorer) plan(made config.Cluster, d *reconfig.Document, from *backup.
 	}
 	lines = append(lines, "later updates of the original cluster are not in the backup; "+
 		"if that cluster is still running, the two will diverge")
-	p.Text = strings.Join(append(lines, c.accessNote(from)...), "\n")
+	p.Text = strings.Join(slices.Concat(lines, c.accessNote(from), c.restrictionNote(&d.Change.Next, from)), "\n")
 	return p
 }
 
@@ -277,7 +283,10 @@ func (c *restorer) read(folders []*backup.Folder, from *backup.File) (*reconfig.
 			"%s is not the backup that the operators authorized; they authorized a restore %s",
 			c.file, backup.RestoredText(d.Restored())))
 	}
-	return d, cmp.Or(err, c.checkEtcd(d.Change.Next), c.checkRevoked(&d.Change.Next, from))
+	if err == nil && from != nil {
+		err = from.Cluster.CheckApplicationVersion(d.Change.Next)
+	}
+	return d, cmp.Or(err, c.checkEtcd(d.Change.Next), c.checkRevoked(&d.Change.Next, from), checkStrict(folders, d))
 }
 
 // restoreDifferences is what a change makes different in a new cluster, but for the checkpoint that it names.

@@ -49,7 +49,7 @@ func (c *restorer) updateFrontends(next config.Cluster) (dirs []string, err erro
 
 // keepNames copies the names of the old cluster's frontends that stay authorized into the operator's new directory.
 func (c *restorer) keepNames(next config.Cluster) error {
-	if c.Trust == "" {
+	if c.Trust == TrustNone {
 		return nil
 	}
 	old, err := etcdconf.KnownFrontends(filepath.Dir(clusterdir.File(c.Trust)))

@@ -26,8 +26,8 @@ func testRevocationIsWhole(t *testing.T) {
 		AddClients: stolen, AddReaders: stolen}}, key))
 	must(c.Backup(ctx, file, manage.BackupOptions{Key: thief}))
 	for want, edits := range map[string]config.Edits{
-		"read all updates and take backups": {RemoveClients: stolen},
-		"submit updates":                    {RemoveReaders: stolen},
+		"read all updates and take backups": {RemoveClients: stolen, AddReaders: stolen},
+		"submit updates":                    {RemoveReaders: stolen, AddClients: stolen},
 		"read all updates, as any key can":  {RemoveClients: stolen, Settings: []string{"readers=any"}},
 	} {
 		r := must(c.Reconfigure(ctx, manage.Change{Edits: edits, DryRun: true}))
@@ -35,10 +35,11 @@ func testRevocationIsWhole(t *testing.T) {
 			t.Errorf("want %q:\n%s", want, r.Text)
 		}
 	}
-	if r := must(c.Reconfigure(ctx, manage.Change{Edits: config.Edits{RemoveClients: stolen, RemoveReaders: stolen,
+	if r := must(c.Reconfigure(ctx, manage.Change{Edits: config.Edits{RemoveClients: stolen,
 		AddClients: successor, Settings: []string{"auth=client"}}}, key)); strings.Contains(r.Text, "can still") {
 		t.Error(r.Text)
 	}
+	fails(t, manage.ErrInvalid)(c.Backup(ctx, file+".later", manage.BackupOptions{Key: thief}))
 
 	fresh := manage.Cluster{Dir: newCluster(t, 0, 1, key).Dir}
 	next := must(fresh.Restore(ctx, file, manage.RestoreOptions{Trust: old.Dir}, key)).Next
@@ -47,7 +48,7 @@ func testRevocationIsWhole(t *testing.T) {
 	}
 	// An authorization that was signed without the newer configuration has the backup's lists.
 	fresh = manage.Cluster{Dir: newCluster(t, 0, 1, key).Dir, Confirm: accept}
-	must(fresh.Restore(ctx, file, manage.RestoreOptions{Signed: file + ".json"}, key))
+	must(fresh.Restore(ctx, file, manage.RestoreOptions{Signed: file + ".json", Trust: manage.TrustNone}, key))
 	_, err := fresh.Restore(ctx, file, manage.RestoreOptions{Signed: file + ".json", Trust: old.Dir})
 	if err == nil || !strings.Contains(err.Error(), "was revoked after the backup") {
 		t.Errorf("signed restore: %v", err)

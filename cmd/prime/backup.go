@@ -96,7 +96,7 @@ func (c *backupTakeCmd) Run(g *globals, line *kong.Context) error {
 
 // trustFlag is how somebody says which cluster a backup has to be of.
 type trustFlag struct {
-	Trust string `placeholder:"FILE" help:"A trusted cluster.toml, or its directory. The backup must come from that cluster."`
+	Trust string `placeholder:"FILE|none" help:"The current cluster.toml of the cluster that was backed up, or its directory. none accepts a backup of any origin."`
 }
 
 // backupCheckCmd is prime backup check.
@@ -109,8 +109,7 @@ type backupCheckCmd struct {
 // Help is shown below the flags.
 func (*backupCheckCmd) Help() string {
 	return `Reads every block and verifies the signatures. It does not need a running cluster. Exits with 1 if the
-backup is damaged or cannot be verified. Without --trust, it detects damage, but not a backup that an attacker took
-from another cluster.
+backup is damaged or cannot be verified. --trust is required; with --trust none, the command detects only damage.
 
 Example:
   prime backup check --trust plant-7/cluster.toml monday.backup`

@@ -24,10 +24,12 @@ type restoreCmd struct {
 // Help is shown below the flags.
 func (*restoreCmd) Help() string {
 	return `Create the new cluster as usual, with any number of replicas, but do not start it. It takes the state,
-clients, readers and limits from the backup, and continues with the next epoch and the next ordinal. It has a new
-cluster ID and new keys, so it cannot be confused with the cluster that was backed up. Give clients the cluster.toml
-that this command writes. With a backup of prime-etcd, the new cluster's frontends are authorized in addition to the
-old cluster's (docs/etcd/recovery.md).
+clients, readers and limits from the backup, and continues with the next epoch and the next ordinal. It keeps its own
+clients and readers, and those of its access settings that are stricter. It has a new cluster ID and new keys, so it
+cannot be confused with the cluster that was backed up. Give clients the cluster.toml that this command writes. For
+prime-etcd, see docs/etcd/recovery.md.
+
+--trust is required with --operator-key.
 
 Example, on one machine:
   prime init --dir again

@@ -45,10 +45,13 @@ func (f *File) Change(made config.Cluster, operators reconfig.Operators, ownSett
 			addRates(&next.Limits, made)
 		}
 	}
+	next.Epoch, next.ApplicationVersion, next.FormerF = f.Cluster.Epoch+1, f.Cluster.ApplicationVersion, 0
 	for _, edit := range edits {
 		edit(&next)
 	}
-	next.Epoch, next.ApplicationVersion, next.FormerF = f.Cluster.Epoch+1, f.Cluster.ApplicationVersion, 0
+	if err := f.Cluster.CheckApplicationVersion(next); err != nil {
+		return nil, err
+	}
 	d, err := reconfig.NewDocument(reconfig.Change{
 		Cluster: next.ID, Epoch: next.Epoch, Before: f.Cluster.Digest(), Next: next, Until: reconfig.Forever,
 		Operators: operators,
@@ -116,6 +119,9 @@ func ReadFolder(dir string) (*Folder, error) {
 	}
 	return f, err
 }
+
+// RunsClassic reports whether the directory is that of a prime-classic daemon.
+func (f *Folder) RunsClassic() bool { return f.cfg.Node.App.Kind == config.AppClassic }
 
 // Fits says why the folder cannot begin with the backup that a change names. It changes nothing.
 func (f *Folder) Fits(d *reconfig.Document) error {

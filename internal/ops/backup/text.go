@@ -17,7 +17,7 @@ func RestoredText(r *reconfig.Restored) string {
 func Verdict(trusted bool) string {
 	if !trusted {
 		return "all blocks match the signatures, but the signers' keys come from the backup itself; " +
-			"use --trust to verify them"
+			"pass the cluster's cluster.toml to --trust to verify them"
 	}
 	return "all blocks match the signatures of replicas of the trusted cluster"
 }
