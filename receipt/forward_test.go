@@ -184,7 +184,9 @@ func TestStoredRosters(t *testing.T) {
 	must(0, store.Save())
 	for epoch, want := range map[int]error{1: receipt.ErrUndone, 2: nil} {
 		r := withEvidence(h.receipt(uint32(epoch), epoch, "r1", "r2"), nil)
-		if v, err := r.Verify(must(receipt.LoadTrust(dir))); !errors.Is(err, want) || v.Basis != receipt.Trusted {
+		trust := must(receipt.LoadTrust(dir))
+		trust.AcceptRetiredKeys = true
+		if v, err := r.Verify(trust); !errors.Is(err, want) || v.Basis != receipt.Trusted {
 			t.Errorf("epoch %d: %+v, %v", epoch, v, err)
 		}
 	}

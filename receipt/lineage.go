@@ -39,6 +39,10 @@ type lineage struct {
 	// begun are the rosters after changes that are known to have taken effect, and doubtful those after changes that
 	// the backward derivation uses without such proof.
 	begun, doubtful []succession.Roster
+	// newest is the latest trusted epoch, and anchor that from which later ones are derived. They differ if the Trust
+	// has only the roster of the former.
+	newest succession.Roster
+	anchor uint32
 	// Why there are no earlier epochs, and no later ones.
 	noEarlier, noLater error
 
@@ -90,6 +94,7 @@ func newLineage(t *Trust, r *Receipt) (*lineage, error) {
 			l.add(succession.Trusted(s.Roster), Trusted)
 		}
 	}
+	l.newest = slices.MaxFunc(l.epochs, func(a, b derived) int { return cmp.Compare(a.Epoch, b.Epoch) }).Roster
 	l.backward(slices.MinFunc(known, byEpoch), r.Epoch, operators)
 	l.forward(slices.MaxFunc(known, byEpoch), shown, newestOperators)
 	slices.SortStableFunc(l.epochs, func(a, b derived) int { return cmp.Compare(a.Epoch, b.Epoch) })
@@ -104,6 +109,17 @@ func (l *lineage) add(c succession.Candidate, basis Basis) {
 	}
 }
 
+// current returns how many of an epoch's signers have their keys in the newest trusted epoch, and whether that excludes
+// a forgery with retired keys. So do signers that suffice in an epoch that is derived from the newest one.
+func (l *lineage) current(c *derived, signers []int) (count int, enough bool) {
+	for _, id := range signers {
+		if l.newest.ID(c.Keys[id-1]) != 0 {
+			count++
+		}
+	}
+	return count, count > l.newest.F || c.basis == Forward && l.anchor == l.newest.Epoch
+}
+
 func untrusted(epoch uint32, why error) error {
 	return fmt.Errorf("the change to epoch %d is not trusted: %s", epoch, line(why))
 }
@@ -112,6 +128,7 @@ func untrusted(epoch uint32, why error) error {
 func (l *lineage) forward(from *config.Cluster, shown succession.Evidence, operators *reconfig.Operators) {
 	later, stop := shown.Candidates(from, operators)
 	last := from.Epoch
+	l.anchor = from.Epoch
 	for _, c := range later {
 		l.add(c, Forward)
 		last = c.Epoch

@@ -119,9 +119,11 @@ func (h *history) all() (changes []receipt.Change) {
 	return changes
 }
 
-// trust is the cluster.toml and the operators.toml of an epoch.
+// trust is the cluster.toml and the operators.toml of an epoch. It accepts retired keys, which would otherwise hide
+// the other checks.
 func (h *history) trust(epoch int) receipt.Trust {
-	return receipt.Trust{Cluster: h.epochs[epoch-1], Operators: operators(h.operators[epoch-1]).Keys, Quorum: 1}
+	return receipt.Trust{Cluster: h.epochs[epoch-1], Operators: operators(h.operators[epoch-1]).Keys, Quorum: 1,
+		AcceptRetiredKeys: true}
 }
 
 // receipt is of ordinal 12 in an epoch, with the configuration of another one, and signed by r1, r2, … with these keys.

@@ -13,7 +13,7 @@ import (
 
 // Trust is the verifier's trust anchor. It must not come from the party that presents the receipt.
 type Trust struct {
-	Cluster config.Cluster // of any epoch
+	Cluster config.Cluster // of any epoch; a newer one retires more keys
 
 	// Operators are the keys that may sign reconfigurations in that epoch, and Quorum is the number of signatures
 	// required. Without them, only key rotations and automatic resets can link to other epochs.
@@ -23,6 +23,10 @@ type Trust struct {
 	// Changes are reconfigurations that are known to have taken effect, such as those on the verifier's own replica.
 	// The configurations before and after each are trusted like Cluster.
 	Changes []Change
+
+	// AcceptRetiredKeys accepts a receipt whose signing keys have since been rotated or replaced. An attacker who has
+	// ever collected f+1 keys of one epoch can forge such a receipt. It is prime verify --accept-retired-keys.
+	AcceptRetiredKeys bool
 }
 
 // LoadTrust reads a cluster.toml, given its path or directory. It also reads operators.toml and the epochs directory

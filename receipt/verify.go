@@ -29,6 +29,9 @@ var (
 	ErrChain = errors.New("its signing keys cannot be traced to the trusted configuration")
 	// ErrUndone means that the update was executed, but a reset or a forced reconfiguration has since rolled it back.
 	ErrUndone = errors.New("the update was executed, but the cluster has since rolled it back")
+	// ErrRetired means that the receipt is valid in all other respects, but fewer than f+1 of its signing keys are in
+	// the newest trusted configuration. See Trust.AcceptRetiredKeys.
+	ErrRetired = errors.New("its signing keys are retired")
 )
 
 // ErrPayload is the error of [Receipt.CheckPayload].
@@ -46,10 +49,11 @@ type Verdict struct {
 
 // Verify checks a receipt offline. It succeeds if f+1 replicas of one configuration have signed the receipt, and that
 // configuration can be derived from t. The configuration may be from the receipt's epoch or a later one, because
-// replicas keep results across epochs and sign with their current keys.
+// replicas keep results across epochs and sign with their current keys. Unless t accepts retired keys, f+1 of the
+// signing keys must be in the newest configuration of t, or be from a later one.
 //
-// The error is [ErrCluster], [ErrSignatures], [ErrChain], [ErrUndone], or reports an invalid Trust. Among these, only
-// ErrUndone comes with a Verdict.
+// The error is [ErrCluster], [ErrSignatures], [ErrChain], [ErrUndone], [ErrRetired], or reports an invalid Trust. Among
+// these, only ErrUndone comes with a Verdict.
 func (r *Receipt) Verify(t Trust) (Verdict, error) {
 	if err := t.Cluster.Validate(); err != nil {
 		return Verdict{}, fmt.Errorf("the trusted configuration: %w", err)
@@ -66,17 +70,7 @@ func (r *Receipt) Verify(t Trust) (Verdict, error) {
 	if err != nil {
 		return Verdict{}, err
 	}
-	var v Verdict
-	for _, c := range l.epochs {
-		if c.Epoch < r.Epoch || v.Signers != nil && c.basis != Trusted {
-			continue
-		}
-		if signers, enough := s.by(&c.Candidate); enough {
-			if v = (Verdict{Signers: signers, Epoch: c.Epoch, F: c.F, Basis: c.basis}); v.Basis == Trusted {
-				break
-			}
-		}
-	}
+	v, retired := s.verdict(l, t.AcceptRetiredKeys)
 	if v.Signers == nil {
 		return Verdict{}, s.explain(l)
 	}
@@ -84,6 +78,9 @@ func (r *Receipt) Verify(t Trust) (Verdict, error) {
 	case c == nil:
 		if doubt := l.unprovenRollback(&t, r); doubt != nil {
 			return Verdict{}, errUnproven(doubt)
+		}
+		if retired != nil {
+			return Verdict{}, retired
 		}
 		return v, nil
 	case c.Kind == succession.Reset:
@@ -93,6 +90,29 @@ func (r *Receipt) Verify(t Trust) (Verdict, error) {
 			ErrUndone, c.Epoch, c.Rollback)
 	}
 	return v, err
+}
+
+// verdict returns the best epoch whose members have signed the receipt, if there is one. retired is not nil if that
+// epoch's keys are refused.
+func (s *signed) verdict(l *lineage, acceptRetired bool) (v Verdict, retired error) {
+	for _, c := range l.epochs {
+		if c.Epoch < s.r.Epoch || v.Signers != nil && retired == nil && (v.Basis == Trusted || c.basis != Trusted) {
+			continue
+		}
+		signers, enough := s.by(&c.Candidate)
+		if !enough {
+			continue
+		}
+		found := Verdict{Signers: signers, Epoch: c.Epoch, F: c.F, Basis: c.basis}
+		if count, current := l.current(&c, signers); current || acceptRetired {
+			v, retired = found, nil
+		} else if v.Signers == nil {
+			v, retired = found, fmt.Errorf("%w: the trusted epoch %d has %d of them, %d required; if the receipt is from "+
+				"before the keys could have been stolen, pass --accept-retired-keys (in Go, Trust.AcceptRetiredKeys)",
+				ErrRetired, l.newest.Epoch, count, l.newest.F+1)
+		}
+	}
+	return v, retired
 }
 
 func errUnproven(rollback *succession.Roster) error {

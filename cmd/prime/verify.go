@@ -16,11 +16,12 @@ import (
 
 // verifyCmd is prime verify.
 type verifyCmd struct {
-	File    string   `arg:"" help:"Receipt created by prime submit --receipt."`
-	Dir     string   `placeholder:"DIR" help:"Trusted configuration of any epoch: a cluster or replica directory, or your own copy of cluster.toml."`
-	Changes []string `sep:"none" placeholder:"PATH" help:"Untrusted source of further reconfigurations: a later receipt, or a replica directory."`
-	Payload *string  `placeholder:"TEXT" help:"Also verify that the receipt answers this update. - reads its exact bytes from standard input."`
-	JSON    bool     `name:"json" help:"Print JSON, with the application's result in base64."`
+	File              string   `arg:"" help:"Receipt created by prime submit --receipt."`
+	Dir               string   `placeholder:"DIR" help:"Trusted configuration of any epoch: a cluster or replica directory, or your own copy of cluster.toml."`
+	Changes           []string `sep:"none" placeholder:"PATH" help:"Untrusted source of further reconfigurations: a later receipt, or a replica directory."`
+	Payload           *string  `placeholder:"TEXT" help:"Also verify that the receipt answers this update. - reads its exact bytes from standard input."`
+	AcceptRetiredKeys bool     `help:"Accept signing keys that were since rotated or replaced. An attacker who has stolen such keys can forge the receipt."`
+	JSON              bool     `name:"json" help:"Print JSON, with the application's result in base64."`
 }
 
 // Help is shown below the flags.
@@ -31,6 +32,7 @@ content of the update. It does not prove when the update was executed.
 
 The signers' keys must be derivable from files that you trust: the cluster.toml in --dir and, if present, the
 operators.toml and the epochs directory next to it. Never take these files from the party that presents the receipt.
+f+1 of the keys must be in the newest of these files, or be from a later epoch.
 
 Exits with 0 if the receipt is valid, with 1 if it is invalid or the cluster has discarded the update, and with 2 if
 a file is missing.
@@ -44,7 +46,7 @@ Example:
 // verified is a verdict as scripts see it.
 type verified struct {
 	Holds  bool        `json:"holds"`
-	Reason string      `json:"reason,omitempty"` // why not: format, cluster, signatures, chain, payload or undone
+	Reason string      `json:"reason,omitempty"` // why not: format, cluster, signatures, chain, payload, undone or retired
 	Error  string      `json:"error,omitempty"`
 	Signed *signedView `json:"signed,omitempty"` // only if the signatures prove it
 }
@@ -73,7 +75,7 @@ const (
 // whyNot names for scripts why a receipt does not hold.
 var whyNot = map[error]string{receipt.ErrFormat: "format", receipt.ErrCluster: "cluster",
 	receipt.ErrSignatures: "signatures", receipt.ErrChain: "chain", receipt.ErrUndone: "undone",
-	receipt.ErrPayload: "payload"}
+	receipt.ErrPayload: "payload", receipt.ErrRetired: "retired"}
 
 // Run checks the receipt.
 func (c *verifyCmd) Run(g *globals) error {
@@ -85,6 +87,7 @@ func (c *verifyCmd) Run(g *globals) error {
 	if err != nil {
 		return usageError(err)
 	}
+	trust.AcceptRetiredKeys = c.AcceptRetiredKeys
 	more, err := c.moreChanges()
 	if err != nil {
 		return usageError(fmt.Errorf("--changes: %w", err))
@@ -99,7 +102,7 @@ func (c *verifyCmd) Run(g *globals) error {
 		r.Changes = append(r.Changes, more...)
 		verdict, err = r.Verify(trust)
 	}
-	if c.Payload != nil && verdict.Signers != nil {
+	if c.Payload != nil && (verdict.Signers != nil || errors.Is(err, receipt.ErrRetired)) {
 		if mismatch := r.CheckPayload(payload); mismatch != nil {
 			verdict, err = receipt.Verdict{}, mismatch
 		}

@@ -28,6 +28,7 @@ func (e *enumeration) showToVerifiers(c *falseClaim) map[string]bool {
 	dir := e.install(root+"/trusted", e.trusted)
 	trust, err := receipt.LoadTrust(dir)
 	e.must(err)
+	trust.AcceptRetiredKeys = true // the subject is the derivation of keys
 	verify := func(r *receipt.Receipt, fields map[string]any) error {
 		read, err := receipt.Read(bytes.NewReader(e.withFields(r.Encode(), fields)))
 		if err == nil {
@@ -114,7 +115,7 @@ func (e *enumeration) forgeBackup(c *falseClaim, shown verifier.Evidence) string
 	head := slices.Concat(genuine[:lengthAt], binary.LittleEndian.AppendUint32(nil, uint32(len(text))), text)
 	sum := sha256.Sum256(head)
 	e.must(vfs.WriteFile(file, slices.Concat(head, sum[:], genuine[end+sha256.Size:]), 0o600))
-	if _, err := manage.CheckBackup(e.t.Context(), file, ""); err != nil && len(signatures) > c.last.F {
+	if _, err := manage.CheckBackup(e.t.Context(), file, manage.TrustNone); err != nil && len(signatures) > c.last.F {
 		e.t.Errorf("the forgery is invalid even without a trusted configuration: %v", err)
 	}
 	return file

@@ -47,6 +47,7 @@ func (d *deployment) verifyOffline(want error) {
 	d.must(err)
 	trust, err := receipt.LoadTrust(anchor)
 	d.must(err)
+	trust.AcceptRetiredKeys = true // the subject is the derivation of keys
 	for _, r := range []*receipt.Receipt{full, compact} {
 		r, err = receipt.Read(bytes.NewReader(r.Encode()))
 		d.must(err)

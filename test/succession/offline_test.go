@@ -32,6 +32,7 @@ func (c cluster) saveAnchor() string {
 func (c cluster) verifyReceipt(r *receipt.Receipt, anchor string) error {
 	trust, err := receipt.LoadTrust(anchor)
 	c.must(err)
+	trust.AcceptRetiredKeys = true // the subject is the derivation of keys
 	r, err = receipt.Read(bytes.NewReader(r.Encode()))
 	c.must(err)
 	_, err = r.Verify(trust)

@@ -80,6 +80,7 @@ func (r *rounds) wantVerdict(want error, receipts [][]byte, dir string, changes 
 	r.t.Helper()
 	trust, err := receipt.LoadTrust(dir)
 	r.must(err)
+	trust.AcceptRetiredKeys = true // the subject is the derivation of keys
 	for i, text := range receipts {
 		read, err := receipt.Read(bytes.NewReader(text))
 		r.must(err)

@@ -189,6 +189,7 @@ func (y *secureYear) audit() {
 	anchor, file := y.managerWith(y.first).Dir, y.newPath("backup")
 	trust, err := receipt.LoadTrust(anchor)
 	y.must(err)
+	trust.AcceptRetiredKeys = true // the subject is the derivation of keys
 	for _, text := range y.receipts {
 		r, err := receipt.Read(bytes.NewReader(text))
 		y.must(err)

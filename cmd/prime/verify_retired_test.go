@@ -1,0 +1,47 @@
+package main
+
+import (
+	"crypto/ed25519"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+)
+
+func TestVerifyWithRetiredKeys(t *testing.T) {
+	t.Parallel()
+	c := serveForReceipts(t)
+	wantResult(t, c.submitWithReceipt("receipt.json", "x"), exitDone)
+	running := c.now()
+	next, err := running.Edit(config.Edits{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	next.Epoch++
+	for i := range next.Replicas {
+		next.Replicas[i].PublicKey = gatewaytest.Key(strings.Repeat("n", i+1)).Public().(ed25519.PublicKey)
+	}
+	d, err := reconfig.NewDocument(reconfig.Change{Cluster: next.ID, Epoch: next.Epoch, Before: running.Digest(),
+		Next: next, Until: reconfig.Forever, Operators: *c.seats[0].operators})
+	if err == nil {
+		err = os.Mkdir(c.path("epochs"), 0o700)
+	}
+	if err == nil {
+		err = os.WriteFile(c.path("epochs/2.json"), d.Encode(), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	args := []string{"verify", "--dir", c.dir, c.path("receipt.json")}
+	wantResult(t, command(args...), exitFailed, "--accept-retired-keys")
+	must(t, append(args, "--accept-retired-keys")...)
+	for payload, reason := range map[string]string{"x": "retired", "y": "payload"} {
+		r := command(append(args, "--json", "--payload", payload)...)
+		if v := decode[verified](t, r.out); r.code != exitFailed || v.Reason != reason || v.Signed != nil {
+			t.Errorf("%s: %+v", payload, r)
+		}
+	}
+}
