@@ -17,8 +17,15 @@ const NewFile = "new"
 const newText = "This replica has never run. Its first start removes this file.\n" +
 	"Do not copy it into a folder that you put back.\n"
 
-// MarkNew says in a replica's folder that the replica has never run with the keys that are there.
+// MarkNew states that the replica in dir has never run with its key, and creates dir if it is missing. [Create] and
+// [Join] call it. A program that keeps its configuration elsewhere calls it once, when it sets up the replica.
+//
+// Never call it at every start, or because the directory is empty: after the loss of a disk, the replica could
+// contradict its votes, and a cluster could restart with an empty state.
 func MarkNew(dir string) error {
+	if err := vfs.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
 	err := fsutil.WriteNew(filepath.Join(dir, NewFile), []byte(newText), 0o644)
 	if errors.Is(err, fs.ErrExist) {
 		return nil
@@ -26,12 +33,10 @@ func MarkNew(dir string) error {
 	return err
 }
 
-// New reports whether somebody vouches for it that the replica has never run. Programs that keep the configuration
-// elsewhere, and have no files in its folder, do so by opening it.
+// New reports whether the replica's directory is marked as new: see [MarkNew].
 func (c Config) New() bool {
-	_, vouched := vfs.Lstat(filepath.Join(c.Dir, NewFile))
-	_, made := vfs.Lstat(filepath.Join(c.Dir, ClusterFile))
-	return vouched == nil || errors.Is(made, fs.ErrNotExist)
+	_, err := vfs.Lstat(filepath.Join(c.Dir, NewFile))
+	return err == nil
 }
 
 // Begun takes that word back: the replica signs from now on.

@@ -64,6 +64,7 @@ func TestComposeEtcd(t *testing.T) {
 	for _, c := range containers {
 		e.start(c)
 	}
+	confirmFirstStart(e, readme, containers, "%s")
 	request(t, nil, first+":2381/readyz", "")
 	servesPut(t, nil, first+":2379", second+":2379")
 	if c, err := net.Dial("tcp", containers["front1"].address+":2379"); err == nil {
@@ -75,6 +76,21 @@ func TestComposeEtcd(t *testing.T) {
 		return err
 	})
 	hasMonitoredMetrics(t, request(t, nil, first+":2381/metrics", ""))
+}
+
+// confirmFirstStart runs the README's prime first-start in the replicas' containers, whose names have a format.
+func confirmFirstStart(e *engine, readme string, containers map[string]*container, format string) {
+	e.t.Helper()
+	command := strings.Fields(regexp.MustCompile(`/usr/bin/prime first-start [^;]*`).FindString(readme))
+	if len(command) == 0 {
+		e.t.Fatal("the README does not confirm the first start")
+	}
+	for _, r := range []string{"r1", "r2", "r3", "r4"} {
+		wait.For(e.t, func() error {
+			_, err := output(e.exec(containers[fmt.Sprintf(format, r)], command...))
+			return err
+		})
+	}
 }
 
 // joinClients gives the nth frontend a link to the network "clients", makes its aliases resolve, and returns its

@@ -58,6 +58,8 @@ func TestKubernetesPods(t *testing.T) {
 	for _, c := range containers {
 		e.start(c)
 	}
+	confirmFirstStart(e, plain, containers, "%s-0")
+	confirmFirstStart(e, etcd, containers, "etcd-%s-0")
 	for _, pod := range pods {
 		passesProbes(t, pod, containers[pod.Name].address)
 	}

@@ -31,12 +31,13 @@ type cli struct {
 	Clients   clientsCmd   `cmd:"" group:"Setup commands:" help:"Generate client keys."`
 	Config    configCmd    `cmd:"" group:"Setup commands:" help:"Validate, show or import a configuration."`
 
-	Run     runCmd     `cmd:"" group:"Operation commands:" help:"Run one replica."`
-	Status  statusCmd  `cmd:"" group:"Operation commands:" help:"Show the status of a replica or a cluster."`
-	Top     topCmd     `cmd:"" group:"Operation commands:" help:"Show the status of all replicas, refreshed continuously."`
-	Change  changeCmd  `cmd:"" group:"Operation commands:" help:"Reconfigure a running cluster."`
-	Report  reportCmd  `cmd:"" group:"Operation commands:" help:"Create a support bundle (no keys or payloads)."`
-	Version versionCmd `cmd:"" group:"Operation commands:" help:"Show the version, revision and wire version."`
+	Run        runCmd        `cmd:"" group:"Operation commands:" help:"Run one replica."`
+	FirstStart firstStartCmd `cmd:"" group:"Operation commands:" help:"Confirm that a waiting replica has never run."`
+	Status     statusCmd     `cmd:"" group:"Operation commands:" help:"Show the status of a replica or a cluster."`
+	Top        topCmd        `cmd:"" group:"Operation commands:" help:"Show the status of all replicas, refreshed continuously."`
+	Change     changeCmd     `cmd:"" group:"Operation commands:" help:"Reconfigure a running cluster."`
+	Report     reportCmd     `cmd:"" group:"Operation commands:" help:"Create a support bundle (no keys or payloads)."`
+	Version    versionCmd    `cmd:"" group:"Operation commands:" help:"Show the version, revision and wire version."`
 
 	Submit submitCmd `cmd:"" group:"Client commands:" help:"Submit updates and wait for their results."`
 	Verify verifyCmd `cmd:"" group:"Client commands:" help:"Verify an update's receipt offline."`

@@ -2,16 +2,19 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sys/lastrun"
 	"github.com/primebft/prime/internal/sys/ports"
 )
@@ -112,4 +115,48 @@ func TestAdviceForEmbeddedReplica(t *testing.T) {
 		}
 	}
 	wantResult(t, runOnce(t, dir, "echo"), exitUsage, "start the program") // prime recover keeps the marker
+}
+
+// TestFirstStartWithSettings: the command needs a running replica, and the marker of the settings does not count.
+func TestFirstStartWithSettings(t *testing.T) {
+	t.Parallel()
+	settings, dir := newStoppedReplica(t), t.TempDir()
+	wantResult(t, command("first-start", "--dir", dir), exitFailed, "start it with")
+
+	ctx, cancel := context.WithCancel(t.Context())
+	var log locked
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	running.Go(func() {
+		runContext(ctx, []string{"run", "--dir", dir, "--settings", settings, "--admin", "off"}, nil, &log, &log)
+	})
+	wait.For(t, func() error {
+		if text := command("status", "--dir", dir).out; !strings.Contains(text, "prime first-start") {
+			return fmt.Errorf("the status names no remedy: %s", text)
+		}
+		return nil
+	})
+	cfg := config.Config{Dir: dir}
+	if cfg.New() {
+		t.Error("the directory is new before the confirmation")
+	}
+	if text := must(t, "first-start", "--dir", dir); text != "r1 starts as a new replica\n" || !cfg.New() {
+		t.Errorf("marked as new: %t; %s", cfg.New(), text)
+	}
+	wait.For(t, func() error {
+		if !strings.Contains(log.String(), "prime first-start") {
+			return fmt.Errorf("the log names no remedy: %s", log.String())
+		}
+		return nil
+	})
+}
+
+// TestMissingDisk: the only replica of a cluster has no peer to ask, and its disk may not be mounted.
+func TestMissingDisk(t *testing.T) {
+	t.Parallel()
+	cluster, dir := filepath.Join(t.TempDir(), "c"), t.TempDir()
+	mustWithoutTolerance(t, "init", "--dir", cluster, "--f", "0")
+	wantResult(t, command("run", "--dir", dir, "--settings", filepath.Join(cluster, "r1"), "--admin", "off"), exitFailed,
+		"mount", filepath.Join(dir, config.NewFile))
 }

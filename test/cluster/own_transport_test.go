@@ -150,7 +150,9 @@ func testConfigurationInCodeWithOwnTransport(t *testing.T) {
 	}
 	for i := range 4 {
 		e.all = append(e.all, &resident{name: fmt.Sprint("r", i+1), ledger: &ledger{}})
-		e.all[i].openWith(t, inCode(i+1), e.all[i].ledger, e.options(i)...)
+		cfg := inCode(i + 1)
+		touch(t, cfg.Dir, config.NewFile)
+		e.all[i].openWith(t, cfg, e.all[i].ledger, e.options(i)...)
 	}
 	testcluster.WaitRunning(t, e.all...)
 	submitRounds(t, e.all[1], "before", 3)
@@ -160,6 +162,7 @@ func testConfigurationInCodeWithOwnTransport(t *testing.T) {
 	for range 2 { // the first start must not make the directory look used
 		e.all[1].openWith(t, cfg, &ledger{}, append(e.options(1), patientSurvey())...)
 		wantEnded(t, e.all[1].Replica, prime.ErrStateLoss)
+		wantRefusal(t, e.all[1].Err(), "config.MarkNew")
 	}
 }
 

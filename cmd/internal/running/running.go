@@ -111,15 +111,12 @@ func (c *runner) start(on *commandline.Invocation) error {
 	}
 	RestoreKeyModes(c.Dir, on.Log)
 	cfg, err := c.load()
-	if err == nil {
-		if err := node.CheckBuild(cfg); err != nil {
-			return err // not recorded: the data directory stays as the full build left it
-		}
-		err = c.settingsFlag.lost(cfg)
-	}
 	if err != nil {
 		noteRefusal(c.Dir, err)
 		return err
+	}
+	if err := node.CheckBuild(cfg); err != nil {
+		return err // not recorded: the data directory stays as the full build left it
 	}
 	return c.run(on, cfg)
 }

@@ -2,17 +2,13 @@ package running
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/proto/feature"
-	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/fsutil"
-	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // settingsFlag is for machines that mount a replica's settings and keys read-only, apart from where it may write.
@@ -54,24 +50,6 @@ func (f settingsFlag) link(dir string) error {
 		}
 	}
 	return nil
-}
-
-// lost refuses a folder that has nothing but links, where it cannot be told whether its disk is missing: a replica that
-// has run would sign anew what it signed before. Clusters of release 1 cannot tell a replica, and one that is alone has
-// nobody to ask.
-func (f settingsFlag) lost(cfg config.Config) error {
-	_, err := os.Lstat(filepath.Join(cfg.Dir, dirlock.MarkerFile))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	told := feature.StateLossCheck.In(cfg.Cluster.Rules) && len(cfg.Cluster.Replicas) > 1
-	if f.Settings == "" || told || cfg.New() || err == nil {
-		return nil
-	}
-	// No fault of the configuration: service managers start the replica again, and the disk may come.
-	return fmt.Errorf("%s: cannot determine whether this replica has run before, from its directory or from other "+
-		"replicas; if it has run, mount its data disk; if it is new, run: %s", cfg.Dir,
-		shell.Command("touch", shell.Name(filepath.Join(cfg.Dir, config.NewFile))))
 }
 
 // RestoreKeyModes undoes what Kubernetes' fsGroup does to the private keys in a directory, and logs that. Call it

@@ -1,16 +1,13 @@
 package running
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
@@ -66,40 +63,5 @@ func TestSettingsElsewhere(t *testing.T) {
 	err = settingsFlag{filepath.Join(top, "nowhere")}.link(dir)
 	if err == nil || !strings.Contains(err.Error(), "--settings") {
 		t.Errorf("a folder that is not there: %v", err)
-	}
-}
-
-// TestMissingDisk: where nobody else could tell a replica that it has run before, it does not begin anew in a folder
-// that has nothing but links to its settings. Its disk may not be mounted.
-func TestMissingDisk(t *testing.T) {
-	t.Parallel()
-	top := t.TempDir()
-	for f, alone := range map[int]bool{0: true, 1: false} {
-		name := strconv.Itoa(f)
-		create(t, filepath.Join(top, name), f)
-		settings, dir := settingsFlag{filepath.Join(top, name, "r1")}, filepath.Join(top, "data", name)
-		if err := settings.link(dir); err != nil {
-			t.Fatal(err)
-		}
-		cfg, err := config.Load(dir)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := settings.lost(cfg); alone != (err != nil) {
-			t.Errorf("f = %d: %v", f, err)
-		}
-		cfg.Cluster.Rules = config.ReleaseRules
-		if err := settings.lost(cfg); err == nil || !strings.Contains(err.Error(), "touch") {
-			t.Errorf("f = %d, in a cluster of release 1: %v", f, err)
-		}
-		if err := config.MarkNew(dir); err != nil || settings.lost(cfg) != nil {
-			t.Errorf("f = %d: somebody says that it has never run: %v, %v", f, err, settings.lost(cfg))
-		}
-		if err := errors.Join(cfg.Begun(), os.WriteFile(filepath.Join(dir, dirlock.MarkerFile), nil, 0o600)); err != nil {
-			t.Fatal(err)
-		}
-		if err := settings.lost(cfg); err != nil {
-			t.Errorf("f = %d: it has run here: %v", f, err)
-		}
 	}
 }

@@ -104,6 +104,8 @@ type Memory struct {
 	// New says that its folder has been made for a first start, and that there has been none. Otherwise it may have been
 	// put back from a copy of the keys.
 	New bool
+	// Blank says that the directory has no write-ahead log and is not marked as new. Its key must not sign again.
+	Blank bool
 	// Intact says that the directory shows no sign of a loss. Package membership then applies only the rule Heard.
 	Intact bool
 }
@@ -137,13 +139,17 @@ const (
 // although f+k replicas are missing, as long as nobody has heard a quorum. Without somebody's word that it is new, a
 // replica that remembers nothing begins only if all others are there, and at most f of them know better: more than f+k
 // replicas may have lost their disks.
+//
+// A blank replica never begins. Peers that have lost their disks too cannot be told from those of a new cluster.
 func (m Memory) Judge(all []Witness) (v Verdict, by group.ID) {
 	t := m.tally(all)
 	f, q := m.Group.F(), m.Group.Quorum()
 	renewable := t.count-t.doubtful >= q
 	switch {
-	case t.heard > f || renewable && (t.ahead > f || m.copied()):
+	case t.heard > f || renewable && (t.ahead > f || m.copied() || m.Blank):
 		return Forgotten, t.by
+	case m.Blank:
+		return Undecided, 0
 	case m.copied() && m.Group.N()-1-t.doubtful >= q:
 		return Undecided, 0 // who has not answered yet may be needed to give it a new key: liars must not come first
 	case m.Said == 0 && !m.New && t.count < m.Group.N()-1:

@@ -401,3 +401,35 @@ func TestSureOfItself(t *testing.T) {
 		}
 	}
 }
+
+// TestBlankNeverSigns: whatever its peers answer, a blank replica waits or gets a new key. It gets one as soon as a
+// quorum of them is certain, and f peers cannot make it ask for one.
+func TestBlankNeverSigns(t *testing.T) {
+	t.Parallel()
+	for _, g := range []group.Group{group.MustNew(1, 0), group.MustNew(1, 1), group.MustNew(2, 0)} {
+		m := Memory{Self: group.ID(g.N()), Group: g, Blank: true}
+		for answers := range g.N() {
+			for certain := range answers + 1 {
+				for knowing := range answers + 1 {
+					var all []Witness
+					for i := range answers {
+						w := Witness{Replica: group.FromIndex(i), Heard: make([]uint64, g.N()), At: &Position{},
+							Doubts: i >= certain}
+						if i < knowing {
+							w.Heard = heard(g, g.All())
+						}
+						all = append(all, w)
+					}
+					want := Undecided
+					if certain >= g.Quorum() || knowing > g.F() {
+						want = Forgotten
+					}
+					if v, _ := m.Judge(all); v != want {
+						t.Errorf("%s, %d answers, %d certain, %d have heard of it: verdict %d, want %d", g, answers,
+							certain, knowing, v, want)
+					}
+				}
+			}
+		}
+	}
+}

@@ -120,6 +120,7 @@ type Output struct {
 	// after it. The replica needs a newer cluster.toml, unless it can still fetch or skip the missing changes.
 	Outdated bool
 	// Memory is whether a replica that doubted that has forgotten something. By shows it.
+	// While a blank replica has no verdict, By is a peer which shows that it has run; 0 if there is none.
 	Memory host.Verdict
 	By     group.ID
 	// Fetch is the checkpoint with which a replica begins that lacks the state of its epoch; zero: nobody has said.
@@ -138,7 +139,7 @@ type Member struct {
 	lookAt     clock.Instant        // when the next look is due
 	incomplete []*reconfig.Document // stored forced changes whose completions are being requested
 
-	deadline clock.Instant // of the bounded check; 0 until that begins
+	deadline clock.Instant // of the bounded check, or of firstStartTime; 0 until that begins
 	overAt   clock.Instant // when Self.Grace began; Never until then
 	grace    time.Duration // the longest Self.Grace since overAt
 	released bool          // operators have asked it to go on without those that are lost

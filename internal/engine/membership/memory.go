@@ -11,6 +11,15 @@ import (
 // StaleCheckTime is how long a BoundedCheck waits for answers.
 const StaleCheckTime = 3 * time.Second
 
+// firstStartTime is how long a blank replica that may be new delays its key rotation. An operator confirms a first
+// start at one replica after another, and a quorum runs before the last ones are reached.
+const firstStartTime = 10 * time.Second
+
+// BlankRemedy is what an operator can do for a replica that has no write-ahead log and is not marked as new.
+const BlankRemedy = "If it has lost its data, it needs a quorum of peers that have theirs; without one, see " +
+	`"Recover from quorum loss" in docs/operate/disaster-recovery.md. Only if it has never run, confirm that with ` +
+	"prime first-start (in Go, call config.MarkNew once before the first Open)"
+
 // checkingDirectory is the status of a replica during a BoundedCheck.
 const checkingDirectory = "it is asking its peers whether its data directory is up to date"
 
@@ -87,6 +96,41 @@ func (m *Member) confirmsMemory() {
 	} else {
 		m.out.Why += "their answers are not conclusive yet"
 	}
+	if m.self.Memory.Blank {
+		m.awaitFirstStart()
+	}
+}
+
+// awaitFirstStart completes the check of a blank replica, which an operator may still declare to be new.
+func (m *Member) awaitFirstStart() {
+	m.out.Why += ". " + BlankRemedy
+	witness := m.witnessOfEarlierRun()
+	switch {
+	case m.out.Memory == host.Undecided:
+		m.out.By = witness
+	case witness == 0 && m.cfg.Cluster.Epoch == 1:
+		if m.deadline == 0 {
+			m.deadline = m.now.Add(firstStartTime)
+		}
+		if m.now < m.deadline {
+			m.out.Memory, m.out.By, m.out.Wake = host.Undecided, 0, min(m.out.Wake, m.deadline)
+		}
+	}
+}
+
+// witnessOfEarlierRun returns a peer that has heard of the replica or is in a later epoch; 0 if there is none.
+func (m *Member) witnessOfEarlierRun() group.ID {
+	for _, p := range m.others {
+		r := m.report(p)
+		if r == nil {
+			continue
+		}
+		heard := WitnessOf(r, group.ID(p.ID)).Heard
+		if r.Epoch > m.cfg.Cluster.Epoch || m.inEpoch(r) && len(heard) == m.group.N() && heard[m.cfg.Self-1] > 0 {
+			return group.ID(p.ID)
+		}
+	}
+	return 0
 }
 
 // joins finds the checkpoint with which a replica begins that lacks the state of its epoch: the newest that f+1 others

@@ -24,13 +24,15 @@ type Plan struct {
 	// MarkEarly says to write the marker as soon as the log is open. Otherwise it is written after the check, so that
 	// every start repeats the check until the peers have answered.
 	MarkEarly bool
-	// Withdraw says to remove the record of the loss once the log is open.
+	// Withdraw says to remove the record of the loss once the log is open. In a Blank directory the record must stay
+	// until the marker is written, because it alone shows that the loss preceded this epoch.
 	Withdraw bool
 
 	withLog, withoutLog Check // see CheckFor
 	fresh               bool  // the directory shows that the replica has signed nothing but what its log has
 	unproven            bool  // the log may be from an earlier start whose check did not finish
 	restored            bool  // see Handoff
+	needsLog            bool  // without a log, the replica must not sign with its key
 	tracked             bool  // see Setup
 }
 
@@ -39,9 +41,8 @@ type Survey int
 
 // The surveys.
 const (
-	NoSurvey       Survey = iota
-	SurveyHeard           // a peer objects unless it shows that it has heard nothing of the replica in this epoch
-	SurveyExecuted        // a peer objects if it has executed updates or is in a later epoch
+	NoSurvey    Survey = iota
+	SurveyHeard        // a peer objects unless it shows that it has heard nothing of the replica in this epoch
 )
 
 // Cause is why a start records a state loss.
@@ -61,17 +62,17 @@ type Refusal int
 
 // The refusals.
 const (
-	NotRefused        Refusal = iota
-	WasDurable                // an ephemeral replica in the directory of a durable one
-	WasEphemeral              // it may have signed without a log, and cannot get a new key
-	CannotAwaitReset          // it must wait for a reset, and has no port
-	CopyWithoutPort           // the directory is a copy, and the replica cannot ask
-	BlankAlone                // the directory is blank, and there are no peers
-	BlankWithoutPort          // the directory is blank, and the replica cannot ask
-	BlankAfterUpdates         // the directory is blank, and a cluster with rules 1 has executed updates
-	CannotConfirm             // state may be lost for another reason, and the replica cannot ask
-	CannotRotate              // it needs a new key, and has the program's transport
-	LogRequired               // the log is lost, and the replica cannot get a new key
+	NotRefused       Refusal = iota
+	WasDurable               // an ephemeral replica in the directory of a durable one
+	WasEphemeral             // it may have signed without a log, and cannot get a new key
+	CannotAwaitReset         // it must wait for a reset, and has no port
+	CopyWithoutPort          // the directory is a copy, and the replica cannot ask
+	BlankAlone               // the directory is blank, and there are no peers
+	BlankWithoutPort         // the directory is blank, and the replica cannot ask
+	BlankUntracked           // the directory is blank, and under rules 1 no peer knows what the replica has signed
+	CannotConfirm            // state may be lost for another reason, and the replica cannot ask
+	CannotRotate             // it needs a new key, and has the program's transport
+	LogRequired              // the log is lost, and the replica cannot get a new key
 )
 
 // Role is a replica's part in an epoch.
@@ -105,9 +106,9 @@ func (p Plan) CheckFor(emptyLog bool) Check {
 	return p.withLog
 }
 
-// Memory completes the state that the replica has replayed, for a check.
+// Memory completes the state that the replica has replayed, for a check. m.Blank must say whether its log is empty.
 func (p Plan) Memory(c Check, m host.Memory) host.Memory {
-	m.New, m.Intact = p.fresh, c == BoundedCheck
+	m.New, m.Intact, m.Blank = p.fresh, c == BoundedCheck, m.Blank && p.needsLog
 	if p.unproven {
 		m.Said = 0
 	}

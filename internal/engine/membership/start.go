@@ -119,10 +119,10 @@ func (d *decision) evidenceForBlank() evidence {
 		d.Refusal = BlankAlone
 	case s.NoPort:
 		d.Refusal = BlankWithoutPort
-	case d.objects(SurveyExecuted):
-		d.Refusal = BlankAfterUpdates
+	default:
+		d.Refusal = BlankUntracked
 	}
-	return accept // rules 1: release 1 does not mark a directory as new, and its replicas answer no questions
+	return directoryOnly
 }
 
 // objects reports whether a peer has objected in a survey, and requests the survey if there has been none.
@@ -206,6 +206,8 @@ func (d *decision) chooseCheck(e evidence) {
 	// With the program's transport a marked directory is checked less strictly, so a new one is marked afterwards.
 	d.unproven = s.blank() || s.OwnTransport && !s.used()
 	d.restored = s.blank() || s.Copied
+	// A cluster that allows resets accepts the loss of its state. An earlier loss has taken no vote of this epoch.
+	d.needsLog = s.blank() && !s.Resets && !s.lostEarlier()
 	doubtful := d.restored && e != accept
 	if !s.first() {
 		if from == missedUntracked {

@@ -127,8 +127,8 @@ func (r *release4) chooseStateCheck() (evidence, Refusal) {
 		return directoryOnly, BlankAlone
 	case r.NoPort:
 		return directoryOnly, BlankWithoutPort
-	case r.survey(SurveyExecuted):
-		return directoryOnly, BlankAfterUpdates
+	case r.Answer == Objection: // a peer has executed updates
+		return directoryOnly, BlankUntracked
 	}
 	return accept, NotRefused
 }

@@ -77,9 +77,13 @@ func effectsOf(p Plan, emptyLog bool) effects {
 	return e
 }
 
-// recorded returns the decision of release 4, with one correction: a replica that waits for a new key which its
-// directory lacks creates another one, and keeps the extent of the recorded loss.
+// recorded returns the decision of release 4, with two corrections. A blank directory under rules 1 is refused whatever
+// the peers say. A replica that waits for a new key which its directory lacks creates another one, and keeps the extent
+// of the recorded loss.
 func recorded(s Situation, emptyLog bool) effects {
+	if !s.Tracked {
+		s.Answer = Objection
+	}
 	if s.Rotation != RotationKeyless {
 		return startRelease4(s, emptyLog)
 	}
@@ -112,6 +116,9 @@ func violation(s Situation, p Plan, emptyLog bool) string {
 		return "it waits for answers that it does not need or cannot get"
 	case check == BoundedCheck && !p.Memory(check, host.Memory{}).Intact:
 		return "its check is not bounded"
+	case s.blank() && emptyLog && !s.Resets && s.Rotation == NoRotation && (from == noExit || from == unconfirmed) &&
+		(check != FullCheck || !p.Memory(check, host.Memory{Blank: true}).Blank):
+		return "it may sign with its old key after the loss of its disk"
 	case p.LegacyRule != s.OwnTransport:
 		return "it replays an old log with the wrong execution rule"
 	}
@@ -178,20 +185,21 @@ func TestRejoiningForEveryInput(t *testing.T) {
 func TestHandoff(t *testing.T) {
 	t.Parallel()
 	intact := Directory{Marker: DurableMarker, Marked: 1}
+	copied := Directory{Marker: DurableMarker, Marked: 1, Copied: true}
 	for name, c := range map[string]struct {
 		first                     Directory
 		tracked, uncertain, ended bool
 		want                      Check
 		isNew                     bool
 	}{
-		"took part in the end":     {intact, true, false, true, NoCheck, true},
-		"missed the end":           {intact, true, false, false, BoundedCheck, true},
-		"waited for a key":         {Directory{Rotation: RotationPending}, true, true, false, BoundedCheck, true},
-		"left during its check":    {Directory{New: true}, true, true, false, FullCheck, true},
-		"blank, left during it":    {Directory{}, true, true, false, FullCheck, false},
-		"rules 1, took part":       {Directory{}, false, false, true, NoCheck, true},
-		"rules 1, missed the end":  {Directory{New: true}, false, false, false, FullCheck, true},
-		"rules 1, blank, and late": {Directory{}, false, false, false, FullCheck, false},
+		"took part in the end":      {intact, true, false, true, NoCheck, true},
+		"missed the end":            {intact, true, false, false, BoundedCheck, true},
+		"waited for a key":          {Directory{Rotation: RotationPending}, true, true, false, BoundedCheck, true},
+		"left during its check":     {Directory{New: true}, true, true, false, FullCheck, true},
+		"blank, left during it":     {Directory{}, true, true, false, FullCheck, false},
+		"rules 1, took part":        {intact, false, false, true, NoCheck, true},
+		"rules 1, missed the end":   {Directory{New: true}, false, false, false, FullCheck, true},
+		"rules 1, a copy, and late": {copied, false, false, false, FullCheck, false},
 	} {
 		setup := Setup{Epoch: 1, Durable: true, Tracked: c.tracked, HasKey: true}
 		h := Start(Situation{Setup: setup, Directory: c.first, Answer: NoObjection}).Handoff(c.uncertain, c.ended)

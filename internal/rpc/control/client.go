@@ -202,6 +202,19 @@ func (c *Client) Status(ctx context.Context) (json.RawMessage, error) {
 	return o.report, o.Err
 }
 
+// FirstStart confirms that the replica has never run, and returns its message.
+func (c *Client) FirstStart(ctx context.Context) (message string, err error) {
+	outcome, err := c.send(request{kind: kindFirstStart}, nil)
+	if err != nil {
+		return "", err
+	}
+	o := wait(ctx, outcome)
+	if o.Err == nil {
+		o.Err = json.Unmarshal(o.report, &message)
+	}
+	return message, o.Err
+}
+
 func wait(ctx context.Context, outcome <-chan Outcome) Outcome {
 	select {
 	case o := <-outcome:

@@ -155,7 +155,7 @@ func (c *conn) requests(ctx context.Context) (watch *request, err error) {
 		if err != nil {
 			return nil, &Failure{Code: Protocol, Text: err.Error()}
 		}
-		switch {
+		switch starter, starts := c.server.replica.(Starter); {
 		case q.kind == kindSubmit:
 			c.submit(ctx, q.number, Update{Payload: bytes.Clone(q.payload)})
 		case q.kind == kindRepeatable:
@@ -163,7 +163,9 @@ func (c *conn) requests(ctx context.Context) (watch *request, err error) {
 				return c.note(q.number, seq)
 			}})
 		case q.kind == kindStatus:
-			c.status(q.number)
+			c.report(q.number, c.server.replica.Status)
+		case q.kind == kindFirstStart && starts:
+			c.report(q.number, func() (any, error) { return starter.FirstStart() })
 		case (q.kind == kindWatch || q.kind == kindFollow) && first:
 			return &q, nil
 		default:
@@ -267,9 +269,10 @@ func Oversize(size, limit int) *Failure {
 	return &Failure{Code: Oversized, Text: text + ": make it smaller, or raise limits.update_bytes with prime change"}
 }
 
-func (c *conn) status(number uint64) {
+// report answers a request with the result of produce, as JSON.
+func (c *conn) report(number uint64, produce func() (any, error)) {
 	c.begin(0)
-	report, err := c.server.replica.Status()
+	report, err := produce()
 	var text []byte
 	if err == nil {
 		text, err = json.Marshal(report)

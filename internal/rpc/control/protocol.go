@@ -48,6 +48,7 @@ const (
 	kindFollow     = 5 // the same, but the records come without their payloads
 	kindRepeatable = 6 // u64 number, u64 number of the update or 0 for a new one, payload
 	kindNoted      = 7 // after a Number: u64 number
+	kindFirstStart = 8 // u64 number; the answer is a Report with a JSON string
 	kindWelcome    = 65
 	kindResult     = 66
 	kindReport     = 67
@@ -146,7 +147,7 @@ func parseRequest(kind byte, body []byte) (request, error) {
 	case kindRepeatable:
 		q.number, q.seq = c.U64(), c.U64()
 		q.payload = c.Rest()
-	case kindStatus, kindWatch, kindFollow, kindNoted:
+	case kindStatus, kindWatch, kindFollow, kindNoted, kindFirstStart:
 		q.number = c.U64()
 	default:
 		return request{}, fmt.Errorf("unknown request %d", kind)
@@ -167,7 +168,7 @@ func (q request) append(b []byte) []byte {
 		b = binary.LittleEndian.AppendUint64(b, q.number)
 		b = binary.LittleEndian.AppendUint64(b, q.seq)
 		b = append(b, q.payload...)
-	case kindStatus, kindWatch, kindFollow, kindNoted:
+	case kindStatus, kindWatch, kindFollow, kindNoted, kindFirstStart:
 		b = binary.LittleEndian.AppendUint64(b, q.number)
 	}
 	return frame.End(b, start)

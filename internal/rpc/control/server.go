@@ -30,6 +30,12 @@ type Replica interface {
 	Status() (any, error)
 }
 
+// Starter is a Replica whose first start an operator can confirm.
+type Starter interface {
+	// FirstStart lets a replica that waits for this statement start as a new one. It returns a message for the operator.
+	FirstStart() (string, error)
+}
+
 // Update is what Submit hands in.
 type Update struct {
 	Payload []byte // belongs to the replica

@@ -130,8 +130,7 @@ func (d *Dir) Situation(cfg config.Config) (membership.Situation, error) {
 	if err != nil {
 		return s, err
 	}
-	// A program that keeps its configuration elsewhere states by opening the replica that the directory is new.
-	s.New, s.Moved = d.has(config.NewFile) || !d.has(config.ClusterFile), d.has(MovedFile)
+	s.New, s.Moved = d.has(config.NewFile), d.has(MovedFile)
 	loss, err := d.Loss()
 	if loss != nil {
 		s.Rotation, s.Loss = d.rotation(cfg, loss), loss.extent()

@@ -30,6 +30,11 @@ type Loss struct {
 
 func (l *Loss) extent() membership.Loss { return membership.Loss{OnlyLog: l.OnlyLog, Epoch: l.Epoch} }
 
+// Precedes reports whether the loss concerns only an epoch before that of cfg. l may be nil.
+func (l *Loss) Precedes(cfg config.Config) bool {
+	return l != nil && l.Epoch != 0 && l.Epoch < cfg.Cluster.Epoch
+}
+
 // Loss returns the recorded loss; nil if there is none.
 func (d *Dir) Loss() (*Loss, error) {
 	l := &Loss{}
@@ -203,7 +208,7 @@ func (d *Dir) Prepare(cfg config.Config, p membership.Plan, why string, log *slo
 		return err
 	}
 	// The record goes last, so that an interrupted start repeats these steps.
-	if err := d.create(config.NewFile, func() error { return config.MarkNew(d.path) }); err != nil {
+	if err := d.MarkNew(); err != nil {
 		return fmt.Errorf("cannot finish the key rotation: %w; the data directory must be writable and have free space", err)
 	}
 	if err := d.removeOldKeys(cfg); err != nil {

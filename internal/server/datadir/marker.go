@@ -116,7 +116,15 @@ func (d *Dir) Admit(cfg config.Config, incarnation uint32) error {
 	if err := d.Mark(cfg, incarnation); err != nil {
 		return err
 	}
+	if loss, _ := d.Loss(); loss.Precedes(cfg) { // see membership.Plan.Withdraw
+		_ = d.WithdrawLoss() // otherwise the next start does
+	}
 	return d.remove(config.NewFile)
+}
+
+// MarkNew durably states that the replica has never run with its key.
+func (d *Dir) MarkNew() error {
+	return d.create(config.NewFile, func() error { return config.MarkNew(d.path) })
 }
 
 func (d *Dir) writeMarker(m marker) error {

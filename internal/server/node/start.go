@@ -180,7 +180,7 @@ func (l *loop) askPeers() phase {
 		return stopped
 	}
 	r := l.makeReport()
-	m := host.Memory{Self: l.self(), Group: l.shared.Group(), At: r.position}
+	m := host.Memory{Self: l.self(), Group: l.shared.Group(), At: r.position, Blank: l.start.emptyLog()}
 	if l.start.past != nil && len(r.Heard) > 0 {
 		m.Said = r.Heard[m.Self.Index()]
 	}

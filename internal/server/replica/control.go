@@ -100,6 +100,9 @@ func (c controlBackend) Watch(ctx context.Context, from uint64, emit func([]app.
 // Status implements control.Replica.
 func (c controlBackend) Status() (any, error) { return c.replica.Status(), nil }
 
+// FirstStart implements control.Starter.
+func (c controlBackend) FirstStart() (string, error) { return c.replica.confirmFirstStart() }
+
 // failure makes an error one that the other side of the socket can tell apart. again says that it is of an update that
 // may have been submitted before.
 func (c controlBackend) failure(err error, again bool) error {

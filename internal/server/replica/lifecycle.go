@@ -36,6 +36,8 @@ type lifecycle struct {
 
 	memory  atomic.Pointer[host.Memory] // the question of checkState; nil if none is open
 	verdict chan bool                   // its answer
+	// earlierRun is a peer which shows that a waiting blank replica has run before; 0 if there is none.
+	earlierRun atomic.Int32
 
 	needsState atomic.Bool                     // the question of findCheckpoint
 	checkpoint atomic.Pointer[transfer.Target] // its latest answer
@@ -46,6 +48,7 @@ type lifecycle struct {
 	cannotRotate string      // why a replica that has lost state stays silent; owned by applyDecision
 	warned       bool        // warnUnwitnessed has logged; owned by applyDecision
 	outdated     sync.Once   // for warnOutdated
+	blank        sync.Once   // for noteBlank
 	handingOver  bool        // handOverRoster has started; owned by applyDecision
 }
 
@@ -194,8 +197,9 @@ func (r *Replica) applyDecision(ctx context.Context, t *epochRuntime, out *membe
 	case memory != nil && out.Memory == host.Forgotten:
 		l.memory.Store(nil) // without a verdict, the node never signs
 		defer l.Wake()
-		return r.handleStateLoss(t,
-			fmt.Sprintf("%s has heard more of this replica, or of the epoch, than its data directory records", out.By))
+		return r.handleStateLoss(t, memory, out.By)
+	case memory != nil && memory.Blank:
+		r.noteBlank(t, out.By)
 	case out.Fetch.Ordinal > 0:
 		if l.checkpoint.Swap(&transfer.Target{Ordinal: out.Fetch.Ordinal, Digest: out.Fetch.Digest}) == nil {
 			close(l.found)
@@ -205,6 +209,18 @@ func (r *Replica) applyDecision(ctx context.Context, t *epochRuntime, out *membe
 		t.workers.Go(func() { r.proposeRotation(ctx, t, operators) })
 	}
 	return nil
+}
+
+// blankDirectory describes the directory of a replica with host.Memory.Blank.
+const blankDirectory = "its data directory has no write-ahead log and is not marked as new"
+
+// noteBlank records that a blank replica waits. witness shows that it has run before, unless it is 0.
+func (r *Replica) noteBlank(t *epochRuntime, witness group.ID) {
+	t.lifecycle.earlierRun.Store(int32(witness))
+	t.lifecycle.blank.Do(func() {
+		r.opening.Log.Warn("this replica does not sign with its current key", "why", blankDirectory,
+			"directory", t.cfg.Dir, "remedy", membership.BlankRemedy)
+	})
 }
 
 func (r *Replica) warnOutdated(t *epochRuntime) {
@@ -227,9 +243,15 @@ func (r *Replica) warnUnwitnessed(t *epochRuntime) {
 }
 
 // handleStateLoss begins a key rotation after the peers have shown that the replica has lost state.
-func (r *Replica) handleStateLoss(t *epochRuntime, why string) error {
+func (r *Replica) handleStateLoss(t *epochRuntime, m *host.Memory, by group.ID) error {
 	o := r.opening
+	why := fmt.Sprintf("%s has heard more of this replica, or of the epoch, than its data directory records", by)
+	if m.Blank {
+		why = blankDirectory
+	}
 	switch {
+	case o.Transport != nil && m.Blank:
+		return fmt.Errorf("%w; or, %s", errNoRotation(t.cfg, why), ifNew(t.cfg))
 	case o.Transport != nil && o.dir.Copied(): // a replica that only lags cannot be told from one that has lost state
 		return fmt.Errorf("%w; or, %s", errNoRotation(t.cfg, why), ifMoved(t.cfg))
 	case o.Transport != nil:

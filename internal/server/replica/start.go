@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime/app"
@@ -72,14 +72,8 @@ func (o *opening) planStart(cfg config.Config, a attempt) (p membership.Plan, er
 		return p, err
 	}
 	s.Setup, s.Previous, s.Log = o.setup(cfg), a.previous, a.log
-	var objectors []int
 	if p = membership.Start(s); p.Survey != membership.NoSurvey {
-		if s.Answer, objectors = membership.NoObjection, o.survey(cfg, p.Survey); len(objectors) > 0 {
-			s.Answer = membership.Objection
-		} else if p.Survey == membership.SurveyExecuted {
-			o.Log.Warn("under rules 1 this replica cannot verify that it has never run, and starts as a new one; if it has "+
-				"lost its disk, stop it and replace it", "directory", cfg.Dir)
-		}
+		s.Answer = o.survey(cfg)
 		p = membership.Start(s)
 	}
 	why := o.describeLoss(&s, p.Record, a)
@@ -92,7 +86,7 @@ func (o *opening) planStart(cfg config.Config, a attempt) (p membership.Plan, er
 	case p.Refusal == membership.CannotRotate:
 		return p, errNoRotation(cfg, why)
 	case p.Refusal != membership.NotRefused:
-		return p, o.errRefused(cfg, p.Refusal, objectors)
+		return p, o.errRefused(cfg, p.Refusal)
 	case p.Role != membership.Signs && loss != nil:
 		o.Log.Warn("this replica takes part in nothing until its peers have certified a new session key",
 			"why", why, "since", loss.Since)
@@ -136,26 +130,22 @@ func (o *opening) retry(p membership.Plan, err error) (attempt, bool) {
 	return attempt{}, false
 }
 
-// survey asks each peer once for its state. It returns, ascending, those that object.
-func (o *opening) survey(cfg config.Config, kind membership.Survey) (ids []int) {
+// survey asks each peer once whether it has heard of this replica.
+func (o *opening) survey(cfg config.Config) membership.Outcome {
 	peers := slices.DeleteFunc(membership.PeersOf(&cfg.Cluster), func(p membership.Peer) bool {
 		return p.ID == cfg.Node.ID
 	})
-	var mu sync.Mutex
+	var objection atomic.Bool
 	timeout := cmp.Or(o.Survey, surveyTime)
-	o.fetchReports(context.Background(), cfg, peers, timeout, func(from membership.Peer, r *membership.Report) {
-		objects := r.Epoch > cfg.Cluster.Epoch || r.Epoch == cfg.Cluster.Epoch && r.Executed > 0
-		if kind == membership.SurveyHeard {
-			objects = !confirmsNew(cfg, r)
-		}
-		if objects {
-			mu.Lock()
-			defer mu.Unlock()
-			ids = append(ids, from.ID)
+	o.fetchReports(context.Background(), cfg, peers, timeout, func(_ membership.Peer, r *membership.Report) {
+		if !confirmsNew(cfg, r) {
+			objection.Store(true)
 		}
 	})
-	slices.Sort(ids)
-	return ids
+	if objection.Load() {
+		return membership.Objection
+	}
+	return membership.NoObjection
 }
 
 // confirmsNew reports whether a peer shows that it has heard nothing of this replica in this epoch. A peer that is in
@@ -165,12 +155,11 @@ func confirmsNew(cfg config.Config, r *membership.Report) bool {
 	return r.Epoch == cfg.Cluster.Epoch && len(heard) == len(cfg.Cluster.Replicas) && heard[cfg.Node.ID-1] == 0
 }
 
-// errRefused explains a refusal. objectors are those of the survey.
-func (o *opening) errRefused(cfg config.Config, r membership.Refusal, objectors []int) error {
+// errRefused explains a refusal.
+func (o *opening) errRefused(cfg config.Config, r membership.Refusal) error {
 	blank := func(why, remedy string) error {
-		return fmt.Errorf("%w: nothing in %s shows whether r%d has run before, and %s; if it has never "+
-			"run, create the file %s; if it has, restore its whole data directory, or %s",
-			ErrStateLoss, cfg.Dir, cfg.Node.ID, why, filepath.Join(cfg.Dir, config.NewFile), remedy)
+		return fmt.Errorf("%w: nothing in %s shows whether r%d has run before, and %s; %s; if it has, mount or "+
+			"restore its whole data directory, or %s", ErrStateLoss, cfg.Dir, cfg.Node.ID, why, ifNew(cfg), remedy)
 	}
 	switch r {
 	case membership.WasDurable, membership.WasEphemeral, membership.CannotAwaitReset:
@@ -182,9 +171,8 @@ func (o *opening) errRefused(cfg config.Config, r membership.Refusal, objectors 
 		return blank("it has no peer to ask", "restore a backup")
 	case membership.BlankWithoutPort:
 		return blank("it cannot ask its peers: "+o.noPort(), "open the replicas with their own links or client ports")
-	case membership.BlankAfterUpdates:
-		return blank(fmt.Sprintf("r%d has executed updates, and under rules 1 cannot tell whether this replica voted",
-			objectors[0]), "replace the replica with prime change --replace-replica")
+	case membership.BlankUntracked:
+		return blank("under rules 1 its peers cannot tell", "replace the replica with prime change --replace-replica")
 	}
 	return fmt.Errorf("%w: %s does not show what r%d has signed, and the replica cannot ask its peers; open it with its "+
 		"own links, or replace it", ErrStateLoss, cfg.Dir, cfg.Node.ID)
@@ -209,6 +197,11 @@ func (o *opening) errMarker(cfg config.Config, r membership.Refusal) error {
 func errNoRotation(cfg config.Config, why string) error {
 	return fmt.Errorf("%w: %s, and with WithTransport r%d cannot get a new key; restore its whole data directory, or "+
 		"open the replicas without WithTransport until it has a new key", ErrStateLoss, why, cfg.Node.ID)
+}
+
+func ifNew(cfg config.Config) string {
+	return "if it has never run, create the file " + filepath.Join(cfg.Dir, config.NewFile) +
+		" (in Go, call config.MarkNew once)"
 }
 
 func ifMoved(cfg config.Config) string {

@@ -3,6 +3,7 @@ package replica
 import (
 	"cmp"
 	"errors"
+	"fmt"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
@@ -39,6 +40,33 @@ func Forget(cfg config.Config, why string) error {
 	return errors.Join(err, dir.Close())
 }
 
+// confirmFirstStart carries out prime first-start, and returns the message for the operator.
+func (r *Replica) confirmFirstStart() (string, error) {
+	t := r.epoch.Load()
+	l, self := t.lifecycle, t.cfg.Node.ID
+	question := l.memory.Load()
+	switch witness := l.earlierRun.Load(); {
+	case question == nil && t.plan.Blank && !l.stateLost.Load() && t.node.Uncertain():
+		return "", fmt.Errorf("r%d has not begun to ask its peers yet; repeat the command", self)
+	case question == nil || !question.Blank:
+		return fmt.Sprintf("r%d does not wait for a first start, so nothing was changed; it is %s", self,
+			t.node.State()), nil
+	case witness != 0:
+		return "", fmt.Errorf("cannot start r%d as a new replica: r%d reports that it has run before; see \"Recover "+
+			"from quorum loss\" in docs/operate/disaster-recovery.md, or, if the cluster is new, stop the faulty r%[2]d",
+			self, witness)
+	}
+	if err := r.opening.dir.MarkNew(); err != nil {
+		return "", fmt.Errorf("cannot mark r%d as new: %w; the data directory must be writable", self, err)
+	}
+	confirmed := *question
+	confirmed.New, confirmed.Blank = true, false
+	l.memory.CompareAndSwap(question, &confirmed) // otherwise the check has just ended
+	l.Wake()
+	r.opening.Log.Info("an operator confirmed that this replica has never run")
+	return fmt.Sprintf("r%d starts as a new replica", self), nil
+}
+
 // uncertain reports whether a replica that was to sign in this epoch still suspects state loss, or has detected it.
 func (t *epochRuntime) uncertain() bool { return t.node.Uncertain() || t.lifecycle.stateLost.Load() }
 
@@ -54,7 +82,7 @@ func (o *opening) noteLossInDoubt(t *epochRuntime, d *reconfig.Document) error {
 
 // finishStart makes the writes of a plan that follow the opening of the log. The next start repeats any that fail.
 func (o *opening) finishStart(cfg config.Config, p membership.Plan, a attempt) {
-	if loss, _ := o.dir.Loss(); p.Withdraw {
+	if loss, _ := o.dir.Loss(); p.Withdraw && !(p.Blank && loss.Precedes(cfg)) {
 		if loss.Epoch == 0 || loss.Epoch >= cfg.Cluster.Epoch {
 			o.Log.Info("the write-ahead log is available again; this replica has lost no state")
 		} else if o.setup(cfg).Rejoins() {

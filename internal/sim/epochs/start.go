@@ -119,7 +119,7 @@ func (r *replica) start(log membership.Log) error {
 	if p.MarkEarly && !r.sim.write(m, r.writeMarker) {
 		return nil
 	}
-	if p.Withdraw {
+	if p.Withdraw && !p.Blank {
 		m.dir.loss = nil
 	}
 	r.beginCheck()
@@ -192,6 +192,12 @@ func (r *replica) activate() {
 	admit := func() {
 		r.writeMarker()
 		m.dir.blank, m.dir.admitted = false, true
+		if r.startup.plan.Withdraw {
+			m.dir.loss = nil
+		}
+	}
+	if m.dir.blank && m.dir.loss == nil && s.resets == nil {
+		s.Fatalf("%s has lost its disk, and signs with its old key", r)
 	}
 	if (!r.startup.plan.MarkEarly || !m.dir.admitted) && !s.write(m, admit) {
 		return
@@ -206,7 +212,7 @@ func (r *replica) activate() {
 // memory returns the input of the check for lost state.
 func (r *replica) memory() host.Memory {
 	status := r.Host.Core().Status()
-	memory := host.Memory{Self: r.ID, Group: r.epoch.Group, At: r.Host.Position(&status)}
+	memory := host.Memory{Self: r.ID, Group: r.epoch.Group, At: r.Host.Position(&status), Blank: r.emptyLog()}
 	if r.Last != clock.Never {
 		memory.Said = status.Heard[r.ID.Index()]
 	}
