@@ -124,7 +124,7 @@ func TestOverlayCommand(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	dir := filepath.Join(t.TempDir(), "c")
-	must(t, "init", "--dir", dir, "--base-port", strconv.Itoa(freePorts(t, 8)))
+	must(t, "init", "--dir", dir, "--replicas-submit", "--base-port", strconv.Itoa(freePorts(t, 8)))
 	nodes := overlayFolders(t, dir)
 	var stop, stopReplica func()
 	for i := 1; i <= 4; i++ {
@@ -168,7 +168,7 @@ func TestOverlayTakesTopology(t *testing.T) {
 	}
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "c")
-	must(t, "init", "--dir", dir, "--base-port", strconv.Itoa(freePorts(t, 8)))
+	must(t, "init", "--dir", dir, "--replicas-submit", "--base-port", strconv.Itoa(freePorts(t, 8)))
 	nodes := overlayFolders(t, dir)
 	folder := func(i int) string { return filepath.Join(nodes, fmt.Sprintf("n%d", i)) }
 	for i := 1; i <= 4; i++ {

@@ -55,7 +55,10 @@ func Check(c config.Cluster, dir string, classic bool) Warning {
 	default:
 		w.Risk = c.ForgeryWarning()
 		if c.Auth == config.AuthClient && !c.AnyClient {
-			w.Name, w.Risk = health.ReplicasSubmit, w.Risk+" in its own name"
+			w.Name = health.ReplicasSubmit
+		}
+		if w.Name == health.ReplicasSubmit && c.F > 0 {
+			w.Risk += " in its own name"
 		}
 		w.Remedy, change = secure(c)
 	}

@@ -21,7 +21,7 @@ func TestReadinessFollowsTheRoundTrip(t *testing.T) {
 	vtime.TestOn(t, network, func(t *testing.T) {
 		cluster := primetest.New(t, func(int, string) (*counter, error) { return &counter{}, nil },
 			primetest.WithConfig(func(_ *config.Cluster, n *config.Node) { *n = config.WAN() }))
-		f := &fixture{cluster, t, client.FromCluster(cluster.Config(), client.NewKey()), readSpecification(t)}
+		f := &fixture{cluster, t, client.FromCluster(cluster.Config(), cluster.ClientKey()), readSpecification(t)}
 		c := f.start()
 		c.send("POST /v1/updates?timeout=22", "28s")
 		c.ok("GET /readyz", "")
