@@ -18,7 +18,8 @@ import (
 // Command is prime model.
 type Command struct {
 	Strength      *chance  `placeholder:"P" help:"Assumed probability that one replica stays correct for a year, such as 0.9 or 90%."`
-	Rejuvenations *float64 `placeholder:"N" help:"Replicas rejuvenated per day; 0 for none. Default: 1, or solved for."`
+	Rejuvenations *float64 `placeholder:"N" help:"Replicas rejuvenated per day; 0 for none. Default: 0; with --devices 1, or solved for."`
+	Devices       bool     `help:"Assume identity keys in hardware devices, and a script that rebuilds each machine."`
 	F             *int     `placeholder:"N" help:"Byzantine replicas to tolerate. Default: 1, or solved for."`
 	K             *int     `placeholder:"N" help:"Additional unavailable replicas to tolerate. Default: 0."`
 	Replicas      int      `placeholder:"N" help:"Instead of --f and --k: number of replicas, with the largest possible f."`
@@ -29,24 +30,25 @@ type Command struct {
 	JSON          bool     `name:"json" help:"Print one JSON object."`
 }
 
-const assumesDevices = `The model assumes identity keys in hardware devices, and a script that rebuilds each machine.
-With key files, an intruder keeps the replica's identity: use --rejuvenations 0.`
+const assumesDevices = `Rejuvenation evicts an intruder only with identity keys in hardware devices, and a script that
+rebuilds each machine. The rates above 0 assume both; with key files, the rate is 0.`
 
 // Help is shown below the flags.
 func (*Command) Help() string {
-	return `Calculates the probability that a cluster never has more than f compromised replicas when they are
-rejuvenated in turn. Replicas are assumed to be compromised independently. The command solves for the first of these
-that you omit: replica strength, probability, rejuvenation rate, cluster size, lifetime.
+	return `Calculates the probability that a cluster never has more than f compromised replicas. Replicas are assumed
+to be compromised independently. The command solves for the first of these that you omit: replica strength,
+probability, rejuvenation rate (with --devices), cluster size, lifetime.
 
-` + assumesDevices + `
+With key files, rejuvenation evicts no intruder. The model therefore includes it only with --devices or
+--rejuvenations.
 
 With --sites, it shows how to place replicas so that the cluster keeps ordering updates while one site is lost, f
 replicas are compromised and one is recovering.
 
 Example:
   prime model
-  prime model --strength 0.8 --f 2
-  prime model --strength 0.8 --f 2 --probability 99% --plot strength.svg
+  prime model --devices --strength 0.8 --f 2
+  prime model --devices --strength 0.8 --f 2 --probability 99% --plot strength.svg
   prime model --sites 4 --f 1
   prime model --sites 4,4,4`
 }
@@ -87,7 +89,7 @@ func (c *Command) unknown() (unknown, error) {
 		return byStrength, nil
 	case c.Probability == nil:
 		return byProbability, nil
-	case c.Rejuvenations == nil:
+	case c.Rejuvenations == nil && c.Devices:
 		return byRejuvenations, nil
 	case c.F == nil && c.Replicas == 0:
 		return byF, nil
@@ -116,7 +118,7 @@ func (c *Command) Run(on *commandline.Invocation) error {
 	}
 	q := question{unknown: what, correct: float64(or(c.Probability, 0.95))}
 	s := planner.System{
-		Strength: float64(or(c.Strength, 0.5)), PerDay: or(c.Rejuvenations, 1), Years: or(c.Lifetime, 30),
+		Strength: float64(or(c.Strength, 0.5)), PerDay: c.perDay(), Years: or(c.Lifetime, 30),
 	}
 	switch {
 	case s.PerDay != 0 && !(s.PerDay >= planner.FewPerDay && s.PerDay <= planner.MostPerDay):
@@ -143,6 +145,14 @@ func (c *Command) Run(on *commandline.Invocation) error {
 		return on.PrintJSON(report{Computed: what, Answer: answer, Table: slices.Concat(t.answers...)})
 	}
 	return errors.Join(c.describe(on.Out, what, &answer), t.print(on.Out))
+}
+
+// perDay returns the rejuvenation rate, unless that is computed.
+func (c *Command) perDay() float64 {
+	if c.Devices {
+		return or(c.Rejuvenations, 1)
+	}
+	return or(c.Rejuvenations, 0)
 }
 
 // or is what was given, or a default.
@@ -213,8 +223,9 @@ func (q question) hopeless(s planner.System) string {
 		}
 		return "even one rejuvenation a second is not enough; use a larger --f or a lower --probability"
 	case byF, byK:
-		return fmt.Sprintf("no group of up to %d replicas is enough; use more --rejuvenations or a higher --strength",
+		return fmt.Sprintf("no group of up to %d replicas is enough; use more --rejuvenations with --devices, or a "+
+			"higher --strength",
 			group.MaxReplicas)
 	}
-	return "the lifetime is less than a day; use more --rejuvenations, a larger --f or a higher --strength"
+	return "the lifetime is less than a day; use more --rejuvenations with --devices, a larger --f or a higher --strength"
 }

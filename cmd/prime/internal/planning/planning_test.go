@@ -39,7 +39,7 @@ func TestModelComputesWhatIsLeftOut(t *testing.T) {
 		{[]unknown{byStrength, byProbability, byRejuvenations, byK, byLifetime}, strength, 0.6115},
 		{[]unknown{byProbability, byRejuvenations, byK, byLifetime}, probability, 0.9046},
 	} {
-		args := []string{"model"}
+		args := []string{"model", "--devices"}
 		for flag, value := range all {
 			if !slices.Contains(c.left, flag) {
 				args = append(args, "--"+string(flag), value)
@@ -61,11 +61,28 @@ func TestModelComputesWhatIsLeftOut(t *testing.T) {
 	}
 }
 
-// TestModelTable: prime model alone prints the strengths of the paper's first figure, with the answer
+// Keys are files by default, and then rejuvenation evicts no intruder.
+func TestModelAssumesKeyFiles(t *testing.T) {
+	t.Parallel()
+	for args, want := range map[string]system{
+		"--strength 0.9":                             {Rejuvenations: 0, Probability: 0.0003},
+		"--strength 0.9 --devices":                   {Rejuvenations: 1, Probability: 0.9686},
+		"--strength 0.9 --devices --rejuvenations 0": {Rejuvenations: 0, Probability: 0.0003},
+		"--strength 0.9 --rejuvenations 1":           {Rejuvenations: 1, Probability: 0.9686},
+		"--strength 0.999 --probability 0.99":        {Rejuvenations: 0, Probability: 0.99}, // solves for f
+	} {
+		got := commandtest.Decode[report](t, prime.Must(t, strings.Fields("model --json "+args)...)).Answer
+		if got.Rejuvenations != want.Rejuvenations || math.Abs(got.Probability-want.Probability) > 0.0001 {
+			t.Errorf("%s: %+v, want %+v", args, got, want)
+		}
+	}
+}
+
+// TestModelTable: prime model --devices prints the strengths of the paper's first figure, with the answer
 // before them.
 func TestModelTable(t *testing.T) {
 	t.Parallel()
-	text := prime.Must(t, "model")
+	text := prime.Must(t, "model", "--devices")
 	if first, _, _ := strings.Cut(text, "\n"); !strings.Contains(first, "0.8749") {
 		t.Errorf("the answer is not in the first line: %s", first)
 	}
@@ -178,12 +195,12 @@ func TestModelRefuses(t *testing.T) {
 	}
 	// These are good questions without an answer.
 	for args, want := range map[string]string{
-		"--strength .9 --probability .99 --f 0":                                     "use a larger --f",
+		"--devices --strength .9 --probability .99 --f 0":                           "use a larger --f",
 		"--strength .0001 --probability .99 --rejuvenations .1":                     "no group",
 		"--strength .0001 --probability .99 --rejuvenations .1 --f 1":               "less than a day",
 		"--strength .0001 --probability .99 --rejuvenations .1 --f 1 --lifetime 30": "no group",
 		"--probability 0.99999999999999 --f 0 --lifetime 1e6":                       "no replica strength is sufficient",
-		"--strength 1e-300 --probability .99 --f 1":                                 "even one rejuvenation a second",
+		"--devices --strength 1e-300 --probability .99 --f 1":                       "even one rejuvenation a second",
 	} {
 		r := prime.Run(append([]string{"model"}, strings.Fields(args)...)...)
 		if r.Code != commandline.ExitFailed || r.Out != "" || !strings.Contains(r.Err, want) ||

@@ -72,7 +72,7 @@ func viewSites(g group.Group, l planner.Layout) sitesView {
 // spread spreads replicas over sites, or judges how they are spread.
 func (c *Command) spread(on *commandline.Invocation) error {
 	if c.Strength != nil || c.Rejuvenations != nil || c.Lifetime != nil || c.Probability != nil ||
-		c.Replicas != 0 || c.Plot != "" {
+		c.Devices || c.Replicas != 0 || c.Plot != "" {
 		return commandline.UsageError(errors.New("--sites: can be combined only with --f, --k and --json"))
 	}
 	sizes, layout, err := c.layout()

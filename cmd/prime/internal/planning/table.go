@@ -37,7 +37,7 @@ func (c *Command) describe(w io.Writer, what unknown, a *system) error {
 		fmt.Fprintf(w, "The system stays correct for %s years.\n\n", a.show(what))
 	}
 	turn := "a day"
-	if a.Rejuvenations > 0 {
+	if !c.Devices {
 		turn = fmt.Sprintf("a day, so each replica every %s days", amount(float64(a.N)/a.Rejuvenations))
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
