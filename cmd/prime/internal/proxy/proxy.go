@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -32,9 +31,8 @@ type Proxy struct {
 	metrics *metrics
 	open    *connections
 
-	starting           context.Context // ends when Connect has succeeded, with Close, or after New's startWait
-	endStart           context.CancelFunc
-	idempotencyWarning sync.Once
+	starting context.Context // ends when Connect has succeeded, with Close, or after New's startWait
+	endStart context.CancelFunc
 
 	client   atomic.Pointer[client.Client]
 	current  atomic.Pointer[epochSettings]

@@ -125,8 +125,8 @@ func (p *Proxy) serve(w http.ResponseWriter, r *http.Request, to route) error {
 	if to.handle == nil {
 		return p.report(w, r, to.operation)
 	}
-	if to.operation == opUpdate {
-		p.warnOfIdempotencyKey(r.Header)
+	if to.operation == opUpdate && (r.Header["Idempotency-Key"] != nil || r.Header["X-Idempotency-Key"] != nil) {
+		return errIdempotencyKey
 	}
 	return p.forward(w, r, to)
 }
@@ -139,17 +139,11 @@ func (to route) checkMethod(w http.ResponseWriter, r *http.Request) error {
 	return fmt.Errorf("%w; use %s", errMethod, to.method)
 }
 
-// warnOfIdempotencyKey warns once about the headers with which HTTP libraries repeat a POST by themselves. Refusing
-// them would break existing callers.
-func (p *Proxy) warnOfIdempotencyKey(h http.Header) {
-	if p.config.Log == nil || h["Idempotency-Key"] == nil && h["X-Idempotency-Key"] == nil {
-		return
-	}
-	p.idempotencyWarning.Do(func() {
-		p.config.Log.Warn("the header Idempotency-Key is ignored: a repeated POST /v1/updates is executed again; " +
-			"use tickets (docs/develop/other-languages.md#execute-an-update-exactly-once)")
-	})
-}
+// errIdempotencyKey refuses the headers with which HTTP libraries repeat a POST by themselves. On the other routes a
+// repetition is harmless.
+var errIdempotencyKey = fmt.Errorf("%w: Idempotency-Key and X-Idempotency-Key cannot prevent a second execution; "+
+	"remove the header and use tickets: POST /v1/tickets, then PUT /v1/updates/TICKET "+
+	"(docs/develop/other-languages.md#execute-an-update-exactly-once)", errBadRequest)
 
 func (p *Proxy) authenticate(r *http.Request) bool {
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")

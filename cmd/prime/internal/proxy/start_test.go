@@ -1,8 +1,6 @@
 package proxy
 
 import (
-	"bytes"
-	"log/slog"
 	"strings"
 	"sync"
 	"testing"
@@ -65,19 +63,20 @@ func TestNoStartWait(t *testing.T) {
 	})
 }
 
-func TestIdempotencyKeyIsWarnedOfOnce(t *testing.T) {
+// The header would make an HTTP library repeat an update, so it is refused wherever a repetition is executed again.
+func TestIdempotencyKeyIsRefused(t *testing.T) {
 	runWithoutCluster(t, func(t *testing.T, f *fixture) {
-		for header, want := range map[string]int{"Idempotency-Key": 1, "X-Idempotency-Key": 1, "X-Request-Id": 0} {
-			var log bytes.Buffer
-			f.config.Log = slog.New(slog.NewTextHandler(&log, nil))
-			c := f.startUnconnected()
-			for range 2 {
-				c.fails("503 unavailable no", "POST /v1/updates", "add", header, "1")
+		c := f.startUnconnected()
+		defer c.stop()
+		for _, header := range []string{"Idempotency-Key", "X-Idempotency-Key", "idempotency-key"} {
+			for _, value := range []string{"order-17", ""} {
+				c.fails("400 bad-request no", "POST /v1/updates", "add", header, value)
 			}
-			c.stop()
-			if strings.Count(log.String(), "use tickets") != want {
-				t.Errorf("%s: want %d warnings, got %q", header, want, &log)
-			}
+			c.fails("503 unavailable no", "POST /v1/tickets", "add", header, "1")
+		}
+		c.fails("503 unavailable no", "POST /v1/updates", "add", "X-Request-Id", "1")
+		if !strings.Contains(errIdempotencyKey.Error(), "POST /v1/tickets") {
+			t.Errorf("the error does not name tickets: %v", errIdempotencyKey)
 		}
 	})
 }
