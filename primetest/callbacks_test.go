@@ -16,7 +16,9 @@ import (
 
 // submittingReplica returns the only replica of a cluster in which replicas may submit.
 func submittingReplica(t *testing.T) *prime.Replica {
-	return primetest.New(t, newCounter, primetest.WithSize(0, 0), primetest.WithReplicasSubmit()).Replica(1)
+	c := primetest.New(t, newCounter, primetest.WithSize(0, 0), primetest.WithReplicasSubmit())
+	t.Cleanup(func() { c.Kill(1) }) // the test may close it
+	return c.Replica(1)
 }
 
 // Each callback submits the next update, while the session window is full.
@@ -73,7 +75,7 @@ func TestBlockedCallback(t *testing.T) {
 					return
 				}
 				<-release
-				time.Sleep(10 * time.Millisecond)
+				time.Sleep(time.Millisecond)
 				order = append(order, result.Seq)
 			})
 		}
