@@ -53,7 +53,7 @@ func ExampleGet() {
 	if r == nil {
 		log.Fatal(err)
 	}
-	if err := os.WriteFile("breaker-7.json", r.Encode(), 0o644); err != nil {
+	if err := os.WriteFile("breaker-7.json", r.Encode(), 0o600); err != nil {
 		log.Fatal(err)
 	}
 }

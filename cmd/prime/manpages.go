@@ -11,6 +11,6 @@ type manpagesCmd struct{ manual.Files }
 
 // Run writes the manual pages and the completion scripts.
 func (c *manpagesCmd) Run(k *kong.Kong) error {
-	return c.Write(k.Model.Node, "prime submit --number only: the outcome is unknown, and the update may still be "+
+	return c.Write(k.Model.Node, "prime submit: the outcome is unknown, and the update may still be "+
 		"executed.")
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -110,8 +111,8 @@ func (c *submitCmd) submitAsClient(g *globals, cl *client.Client, ballot *reconf
 	}
 	result, err := c.submitOutside(g.ctx, cl)
 	out := bufio.NewWriter(g.out)
-	if c.Receipt == "" && c.repeated() != 0 && errors.Is(err, client.ErrResultLost) {
-		return errors.Join(c.printExecuted(g, out, *c.Number), out.Flush())
+	if c.Receipt == "" && errors.Is(err, client.ErrResultLost) && !errors.Is(err, client.ErrOutcomeUnknown) {
+		return errors.Join(c.printExecuted(g, out, updateNumber{seq: result.Seq}), out.Flush())
 	}
 	if err != nil {
 		return c.failedOutside(g, result.Seq, err)
@@ -121,6 +122,6 @@ func (c *submitCmd) submitAsClient(g *globals, cl *client.Client, ballot *reconf
 			return c.failedOutside(g, result.Seq, &unreceipted{err, c.againOutside(result.Seq)})
 		}
 	}
-	return errors.Join(c.print(out, control.Result{Epoch: result.Epoch, Ordinal: result.Ordinal, Index: result.Index,
-		Client: cl.ID(), Seq: result.Seq, Result: result.Value}), out.Flush())
+	return unprinted(cmp.Or(c.print(out, control.Result{Epoch: result.Epoch, Ordinal: result.Ordinal, Index: result.Index,
+		Client: cl.ID(), Seq: result.Seq, Result: result.Value}), out.Flush()))
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/rpc/evidence"
 	"github.com/primebft/prime/internal/rpc/outcome"
+	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 	"github.com/primebft/prime/receipt"
@@ -71,7 +72,7 @@ func (c *submitCmd) outsider() (none client.Config, cluster config.Cluster, err 
 
 // checkReceiptFile demands that the receipt's file can be made.
 func (c *submitCmd) checkReceiptFile() error {
-	switch err := fsutil.WriteNew(c.Receipt, nil, 0o644); {
+	switch err := fsutil.WriteNew(c.Receipt, nil, 0o600); {
 	case errors.Is(err, fs.ErrExist):
 		return usageError(fmt.Errorf("--receipt: %s already exists, so nothing was submitted; choose another name",
 			c.Receipt))
@@ -122,7 +123,7 @@ func (c *submitCmd) writeReceipt(g *globals, result client.Result) error {
 		fmt.Fprintf(g.err, "prime: %s does not name the update, because a signer's version is too old; upgrade the "+
 			"replicas\n", c.Receipt)
 	}
-	if err := fsutil.WriteNew(c.Receipt, r.Encode(), 0o644); err != nil {
+	if err := fsutil.WriteNew(c.Receipt, r.Encode(), 0o600); err != nil {
 		return err
 	}
 	return fsutil.SyncFolder(filepath.Dir(c.Receipt))
@@ -160,7 +161,7 @@ func (c *submitCmd) againOutside(seq uint64) string {
 
 // failedOutside says what became of an update without a receipt, as of any other without a result.
 func (c *submitCmd) failedOutside(g *globals, seq uint64, err error) error {
-	word, end := "refused", errReported
+	word, number := "refused", updateNumber{seq: seq}.String()
 	switch verdict := outcome.Of(err, c.repeated() != 0); {
 	case errors.As(err, new(*unreceipted)):
 		word = "executed"
@@ -169,17 +170,15 @@ func (c *submitCmd) failedOutside(g *globals, seq uint64, err error) error {
 			err = &unreceipted{why: err}
 		}
 	case c.repeated() != 0 && errors.Is(err, client.ErrSessionExpired):
-		word = "expired"
+		word, number, err = "expired", "", errkind.Mark(err, errExpired)
 	case verdict == outcome.Unknown:
 		why := err.Error()
 		if errors.Is(err, client.ErrOutcomeUnknown) && errors.Is(err, context.DeadlineExceeded) {
 			why = fmt.Sprintf("no result within %s", c.Timeout)
 		}
 		word, err = "unknown", &unknownError{why: why, again: c.againOutside(seq)}
-		if c.Number != nil {
-			end = errUnknown
-		}
 	}
+	end := exitFor(err)
 	if c.line > 0 {
 		err = fmt.Errorf("line %d: %w", c.line, err)
 	}
@@ -187,6 +186,6 @@ func (c *submitCmd) failedOutside(g *globals, seq uint64, err error) error {
 	if !c.JSON || c.Number == nil {
 		return end
 	}
-	u := undecided{Outcome: word, Seq: seq, Number: updateNumber{seq: seq}.String(), Error: err.Error()}
+	u := undecided{Outcome: word, Seq: seq, Number: number, Error: err.Error()}
 	return errors.Join(json.NewEncoder(g.out).Encode(u), end)
 }

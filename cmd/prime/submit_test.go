@@ -1,10 +1,15 @@
 package main
 
 import (
+	"context"
 	"encoding/binary"
+	"fmt"
+	"io"
+	"log/slog"
 	"net"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/primebft/prime"
@@ -25,7 +30,8 @@ func TestUnknownOutcome(t *testing.T) {
 	dir := serveStandIn(t, &standIn{})
 	again := shell.Command("prime", "submit", "--dir", dir, "--number", "7@r3", "never")
 	r := command("submit", "--dir", dir, "--timeout", "1s", "never")
-	if r.code != exitFailed || !strings.Contains(r.err, "may still be executed") || !strings.HasSuffix(r.err, again+"\n") {
+	if r.code != exitUnknown || !strings.Contains(r.err, "may still be executed") ||
+		!strings.HasSuffix(r.err, again+"\n") {
 		t.Errorf("exit %d: %s", r.code, r.err)
 	}
 	r = command("submit", "--dir", dir, "--timeout", "1s", "--json", "--number", "0", "never")
@@ -45,11 +51,13 @@ func TestUnknownOutcome(t *testing.T) {
 	if u := decode[undecided](t, r.out); r.code != exitDone || u.Outcome != "executed" {
 		t.Errorf("exit %d: %s%s", r.code, r.out, r.err)
 	}
-	for number, want := range map[string]string{"0": "refused", "7": "expired"} { // a new one was certainly not executed
-		r = command("submit", "--dir", dir, "--json", "--number", number, "forgotten")
-		if u := decode[undecided](t, r.out); r.code != exitFailed || u.Outcome != want {
-			t.Errorf("number %s: exit %d: %s%s", number, r.code, r.out, r.err)
-		}
+	r = command("submit", "--dir", dir, "--json", "--number", "0", "forgotten") // a new one was certainly not executed
+	if u := decode[undecided](t, r.out); r.code != exitFailed || u.Outcome != "refused" {
+		t.Errorf("exit %d: %s%s", r.code, r.out, r.err)
+	}
+	r = command("submit", "--dir", dir, "--json", "--number", "7", "forgotten")
+	if u := decode[undecided](t, r.out); r.code != exitUnknown || u.Outcome != "expired" || u.Number != "" {
+		t.Errorf("exit %d: %s%s", r.code, r.out, r.err)
 	}
 	r = command("submit", "--dir", dir, "--json", "--number", "7", "full") // refused now, but what of the first time?
 	if u := decode[undecided](t, r.out); r.code != exitUnknown || u.Outcome != "unknown" || u.Seq != 7 {
@@ -122,7 +130,7 @@ func TestKilledReplica(t *testing.T) {
 				_, _ = conn.Write(frame.End(binary.LittleEndian.AppendUint64(number, 7), at))
 			}
 		}()
-		r := command("submit", "--dir", dir, "--number", "0", "x")
+		r := command("submit", "--dir", dir, "x")
 		if r.code != c.code || !strings.Contains(r.err, c.says) {
 			t.Errorf("%s: exit %d: %s", c.name, r.code, r.err)
 		}
@@ -179,4 +187,68 @@ func anyPort(t *testing.T) net.Listener {
 		t.Fatal(err)
 	}
 	return l
+}
+
+// brokenWriter is a standard output whose reader has exited.
+type brokenWriter struct{}
+
+func (brokenWriter) Write([]byte) (int, error) { return 0, syscall.EPIPE }
+
+// signalWriter ends a context at the first result, as a signal would.
+type signalWriter struct{ signal func() }
+
+func (w signalWriter) Write(b []byte) (int, error) {
+	w.signal()
+	return len(b), nil
+}
+
+// numbering is a replica that reports each update for which the command has got a number.
+type numbering struct {
+	standIn
+	numbered func()
+}
+
+func (n *numbering) Submit(ctx context.Context, u control.Update, done func(control.Result, error)) {
+	n.standIn.Submit(ctx, u, done)
+	if string(u.Payload) == "never" {
+		n.numbered()
+	}
+}
+
+// An unknown outcome decides the exit code, whatever else fails.
+func TestUnknownOutcomeAmongOtherFailures(t *testing.T) {
+	t.Parallel()
+	for _, first := range []string{"full", "a"} {
+		ctx, signal := context.WithCancel(t.Context())
+		defer signal()
+		dir, numbered := t.TempDir(), make(chan struct{})
+		server, err := control.Serve(dir, &numbering{numbered: func() { close(numbered) }}, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer server.Close()
+		go func() { <-numbered; signal() }()
+		in, typed := io.Pipe() // stays open
+		defer typed.Close()
+		go fmt.Fprintf(typed, "never\n%s\n", first)
+		var errs strings.Builder
+		code := runContext(ctx, []string{"submit", "--dir", dir, "-"}, in, brokenWriter{}, &errs)
+		if code != exitUnknown || !strings.Contains(errs.String(), "line 1: the update may still be executed: interrupted") {
+			t.Errorf("with %q: exit %d: %s", first, code, &errs)
+		}
+	}
+}
+
+// A signal ends a command that waits for input. No outcome is unknown then.
+func TestSignalBetweenUpdates(t *testing.T) {
+	t.Parallel()
+	ctx, signal := context.WithCancel(t.Context())
+	defer signal()
+	in, typed := io.Pipe()
+	defer typed.Close()
+	go fmt.Fprintln(typed, "a")
+	args := []string{"submit", "--dir", serveStandIn(t, &standIn{}), "-"}
+	if code := runContext(ctx, args, in, signalWriter{signal}, io.Discard); code != exitFailed {
+		t.Errorf("exit %d, want %d", code, exitFailed)
+	}
 }

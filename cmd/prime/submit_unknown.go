@@ -8,6 +8,7 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/rpc/control"
+	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/shell"
 )
 
@@ -38,6 +39,32 @@ type unknownOutcome struct{ error }
 func (unknownOutcome) ExitCode() int   { return exitUnknown }
 func (u unknownOutcome) Unwrap() error { return u.error }
 
+// errExpired marks the outcome of a resubmitted update whose number the replicas have forgotten.
+var errExpired = errors.New("the number has expired")
+
+// isUnknownOutcome reports whether the update that failed with err may have been executed, or may still be.
+func isUnknownOutcome(err error) bool {
+	return errors.As(err, new(*unknownError)) || errors.Is(err, errExpired)
+}
+
+// exitFor returns the error that ends the command after err has been reported.
+func exitFor(err error) error {
+	if isUnknownOutcome(err) {
+		return errUnknown
+	}
+	return errReported
+}
+
+var errUnprinted = errors.New("the update was executed, but its result cannot be printed")
+
+// unprinted explains an error in printing a result. It returns nil for nil.
+func unprinted(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", errUnprinted, err)
+}
+
 // errExecuted is what is left to say of an update that was executed long ago, or whose result is too large.
 var errExecuted = errors.New("already executed; its position and result are no longer available, " +
 	"or the result is too large")
@@ -67,8 +94,8 @@ func (c *submitCmd) judge(client *control.Client, s *submission, err error) erro
 	switch {
 	case isFailure && f.Code == control.Lost:
 		return errExecuted
-	case isFailure && f.Code == control.Expired: // that is all that anybody will ever know
-		return err
+	case isFailure && f.Code == control.Expired && c.repeated() != 0:
+		return errkind.Mark(err, errExpired)
 	case isUnknown:
 	case c.repeated() != 0: // whatever became of it this time
 		unknown = &unknownError{why: err.Error()}
@@ -118,7 +145,7 @@ type undecided struct {
 	// only the ordered stream can tell whether it was.
 	Outcome string `json:"outcome"`
 	Seq     uint64 `json:"seq"`    // its number; 0 if it has none
-	Number  string `json:"number"` // with the replica that gave it, as --number takes it
+	Number  string `json:"number"` // with the replica that gave it, as --number takes it; empty if it has expired
 	Line    int    `json:"line"`   // of standard input; 0 if it was an argument
 	Error   string `json:"error,omitempty"`
 }
@@ -145,12 +172,11 @@ func (c *submitCmd) printFailure(out *bufio.Writer, s *submission, replica int, 
 	}
 	u := undecided{Outcome: "refused", Seq: max(s.number.Load(), c.repeated()), Line: s.line, Error: err.Error()}
 	u.Number = updateNumber{u.Seq, replica}.String()
-	var f *control.Failure
 	switch {
 	case errors.As(err, new(*unknownError)):
 		u.Outcome = "unknown"
-	case c.repeated() != 0 && errors.As(err, &f) && f.Code == control.Expired:
-		u.Outcome = "expired"
+	case errors.Is(err, errExpired):
+		u.Outcome, u.Number = "expired", ""
 	}
 	return json.NewEncoder(out).Encode(u)
 }
