@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"io"
 	"testing"
@@ -41,7 +40,7 @@ func TestResumeWhenOneReplicaHasTheResult(t *testing.T) {
 			c := resumeCluster(t)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			_, key, _ := ed25519.GenerateKey(nil)
+			key := c.ClientKey()
 			cfg := client.FromCluster(c.Config(), key)
 			cfg.Retry = 100 * time.Millisecond
 			conn, err := client.Dial(ctx, cfg)
