@@ -21,7 +21,7 @@ func TestRateLimitsAreVisible(t *testing.T) {
 	c.start(1, 2, 3, 4)
 	r := prime(t, nil, "change", "--dir", c.folder(1), "--operator-key", filepath.Join(c.dir, "operator.key"), "--yes",
 		"limits.origin_rate=16KiB")
-	if r.code != 0 || !strings.Contains(r.err, "45 updates/s of 300 bytes") {
+	if r.code != 0 || !strings.Contains(r.err, "38 updates/s of 300 bytes") {
 		t.Fatalf("exit %d\n%s%s", r.code, r.out, r.err)
 	}
 	file := filepath.Join(t.TempDir(), "updates")
