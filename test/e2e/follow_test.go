@@ -69,25 +69,28 @@ func TestFollowFailsAtGap(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
+	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 2), run: make([]*proctest.Process, 2)}
+	must(t, "init", "--dir", c.dir, "--base-port", fmt.Sprint(c.base), "--f", "0")
+	c.set("cluster.toml", "ordinal_window", "4")
+	c.set("cluster.toml", "checkpoint_ordinals", "4")
 	c.set("node.toml", "watch_bytes", `"256 KiB"`)
-	c.start(1, 2, 3, 4)
+	c.start(1)
 	key := filepath.Join(c.dir, "client.key")
 	submit := func(lines string) {
-		if r := prime(t, strings.NewReader(lines), "submit", "--dir", c.dir, "--key", key, "-"); r.code != 0 {
+		if r := prime(t, strings.NewReader(lines), "submit", "--dir", c.folder(1), "--key", key, "-"); r.code != 0 {
 			t.Fatal(r.err)
 		}
 	}
-	follow := []string{"follow", "--cluster", filepath.Join(c.dir, "cluster.toml"), "--key", key}
+	follow := []string{"follow", "--cluster", filepath.Join(c.folder(1), "cluster.toml"), "--key", key}
 	complete, skipping := spawn(t, "prime", follow...), spawn(t, "prime", append(follow, "--skip")...)
 	for _, p := range []*proctest.Process{complete, skipping} {
 		proctest.WaitReady(p)
 		p.Signal(syscall.SIGSTOP)
 	}
-	submit(strings.Repeat(strings.Repeat("x", 60000)+"\n", 40))
-	if r := prime(t, nil, "change", "--dir", c.dir, "--operator-key", filepath.Join(c.dir, "operator.key"), "--yes",
-		"limits.sessions=20000"); r.code != 0 { // for a checkpoint
-		t.Fatalf("%+v", r)
+	// The followers may have requested the first ordinals already.
+	held := []string{"watch", "--dir", c.folder(1), "--from", "16", "--count", "1"}
+	for c.status(1).Ordinal < 24 || prime(t, nil, held...).code == 0 {
+		submit(strings.Repeat(strings.Repeat("x", 60000)+"\n", 8))
 	}
 	submit("last\n")
 	complete.Signal(syscall.SIGCONT)
