@@ -5,7 +5,7 @@ package app
 // cluster.toml, all replicas switch at the same ordinal.
 //
 // Versions start at 0, which is the version of a cluster without that setting, and of an Application that is not
-// Versioned.
+// Versioned. A cluster's version cannot be lowered.
 type Versioned interface {
 	Application
 	// NewestVersion returns the newest version that this binary supports. The replica refuses to vote for a newer

@@ -164,7 +164,7 @@ func separateMachines(t *testing.T, file string) *cluster {
 			refuse(t, 2, []string{"restore", "--dir", c.folder(1), "--signed", signed}, "1 operators have signed")
 		}
 		got := decoded[struct{ Outcome string }](t, "restore", "--dir", desk, "--operator-key", keys[i], "--signed", signed,
-			"--yes", file)
+			"--trust", "none", "--yes", file)
 		if got.Outcome != want {
 			t.Fatalf("after %d signatures: %s", i+1, got.Outcome)
 		}

@@ -76,7 +76,7 @@ func TestExampleScriptWithTPMs(t *testing.T) {
 		for t in archive/*/untrusted-epochs-*.tar; do mkdir $t.d; tar -C $t.d -xf $t; done`)
 	recent := filepath.Join(office, "recent.json")
 	must(t, "submit", "--dir", office, "--receipt", recent, "last")
-	verify := []string{"verify", "--dir", filepath.Join(c.dir, "rejuvenation"), receipt}
+	verify := []string{"verify", "--dir", filepath.Join(c.dir, "rejuvenation"), "--accept-retired-keys", receipt}
 	histories, _ := filepath.Glob(filepath.Join(c.dir, "archive", "*", "*.d"))
 	for _, dir := range append(histories, recent) {
 		verify = append(verify, "--changes", dir)
