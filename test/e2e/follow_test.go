@@ -47,7 +47,7 @@ func TestFollow(t *testing.T) {
 	}
 	stream := spawn(t, "prime", follow...)
 	proctest.WaitReady(stream)
-	must(t, "submit", "--dir", c.folder(2), "open breaker 7")
+	must(t, "submit", "--dir", c.dir, "open breaker 7")
 	stream.WaitOutput("the update", func(text string) bool { return strings.Contains(text, " open breaker 7\n") })
 	if stream.Signal(syscall.SIGINT); stream.WaitExit() != 0 {
 		t.Errorf("after SIGINT: %s", stream.Output())
