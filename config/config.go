@@ -146,6 +146,9 @@ const AppEtcd = "etcd"
 // AppClassic is the App.Kind of replicas that prime-classic runs for an application of the C implementation.
 const AppClassic = "classic"
 
+// AppEmbedded is the App.Kind of replicas that a Go program embeds. prime run refuses to start them.
+const AppEmbedded = "embedded"
+
 // App says where the application runs.
 type App struct {
 	Kind       string // "echo", "digest" or "store", which are built in; or "socket": a process that owns the application socket

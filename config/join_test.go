@@ -85,7 +85,13 @@ func TestJoinBindsItsInput(t *testing.T) {
 		t.Fatal(err)
 	}
 	base := Cluster{Name: "a", Auth: AuthReplica, Limits: DefaultLimits(), Replicas: []Replica{r}}
-	seen := map[[32]byte]bool{joinID(base): true}
+	seen := map[[32]byte]bool{}
+	for _, kind := range []string{"echo", "digest", "store", "socket", AppEmbedded} {
+		if seen[joinID(base, kind)] {
+			t.Errorf("the application %s does not change the id", kind)
+		}
+		seen[joinID(base, kind)] = true
+	}
 	for what, change := range map[string]func(*Cluster){
 		"name": func(c *Cluster) { c.Name = "b" },
 		"auth": func(c *Cluster) { c.Auth = AuthClient },
@@ -98,7 +104,7 @@ func TestJoinBindsItsInput(t *testing.T) {
 	} {
 		c := base
 		change(&c)
-		if id := joinID(c); seen[id] {
+		if id := joinID(c, "echo"); seen[id] {
 			t.Errorf("another %s does not change the id", what)
 		} else {
 			seen[id] = true

@@ -43,7 +43,7 @@ func (c *runCmd) Run(on *commandline.Invocation) error {
 func hasApplication(cfg config.Config) error {
 	p := &config.Problem{File: filepath.Join(cfg.Dir, config.NodeFile), Field: "app.kind"}
 	switch kind := cfg.Node.App.Kind; {
-	case kind == config.AppEtcd || kind == config.AppClassic:
+	case kind == config.AppEtcd || kind == config.AppClassic || kind == config.AppEmbedded:
 		p.What = fmt.Sprintf("%q is not built into this binary", kind)
 		p.Remedy = "start the replica with " + clusterdir.CommandFor(cfg.Dir, cfg.Node)
 	case kind != "socket" && cfg.Cluster.ApplicationVersion > 0 && etcdconf.LooksLikeEtcd(cfg.Cluster):

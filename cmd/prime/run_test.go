@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -159,4 +160,34 @@ func TestMissingDisk(t *testing.T) {
 	mustWithoutTolerance(t, "init", "--dir", cluster, "--f", "0")
 	wantResult(t, command("run", "--dir", dir, "--settings", filepath.Join(cluster, "r1"), "--admin", "off"), exitFailed,
 		"mount", filepath.Join(dir, config.NewFile))
+}
+
+// TestRunRefusesNewEmbeddedReplica: no command advises or starts prime run, also before the program's first start.
+func TestRunRefusesNewEmbeddedReplica(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "c")
+	if text := must(t, "init", "--dir", dir, "--app", "embedded"); strings.Contains(text, "prime run") ||
+		!strings.Contains(text, "the program that embeds the replica") {
+		t.Errorf("prime init:\n%s", text)
+	}
+	wantResult(t, command("run", "--dir", filepath.Join(dir, "r1"), "--admin", "off"), exitUsage,
+		"start the replica with the program that embeds")
+}
+
+// TestJoinBindsTheApplication: a machine that omits --app prints another digest.
+func TestJoinBindsTheApplication(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	var files, digests []string
+	for _, id := range []string{"1", "2", "3", "4"} {
+		must(t, "keygen", "--dir", filepath.Join(root, id), "--id", id)
+		files = append(files, filepath.Join(root, id, "r"+id+".public.toml"))
+	}
+	for i, flags := range [][]string{nil, {"--app=echo"}, {"--app=socket"}, {"--app=socket"}} {
+		args := slices.Concat([]string{"join", "--json", "--dir", filepath.Dir(files[i])}, flags, files)
+		digests = append(digests, decode[struct{ Digest string }](t, must(t, args...)).Digest)
+	}
+	if digests[0] != digests[1] || digests[1] == digests[2] || digests[2] != digests[3] {
+		t.Errorf("digests with the default, echo, socket and socket: %q", digests)
+	}
 }

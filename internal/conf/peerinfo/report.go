@@ -52,6 +52,9 @@ type Report struct {
 	Addresses []AddressHashes `json:"addresses,omitempty"`
 	// Application is the delivery.Kind of its application, or "unattached". Release 3 does not send it.
 	Application string `json:"application,omitempty"`
+	// BuiltIn is its app.kind if its application is built into prime run, and otherwise "none". Release 8 does not
+	// send it.
+	BuiltIn string `json:"builtin,omitempty"`
 	// Time is its last ordered time, carried forward as by clock.Ordered, in Unix nanoseconds. Release 3 does not send it.
 	Time int64 `json:"time,omitempty"`
 	// Health is its monitor.Condition. Release 4 does not send it.

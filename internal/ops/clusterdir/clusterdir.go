@@ -118,7 +118,8 @@ func RunCommand(dir string) string { return CommandFor(dir, settings(dir)) }
 // CommandFor is RunCommand for settings that have been read.
 func CommandFor(dir string, node config.Node) string {
 	embedded, _ := vfs.Exists(filepath.Join(dir, datadir.EmbeddedFile)) // prime run reports an unreadable directory
-	if embedded && node.App.Kind != config.AppEtcd && node.App.Kind != config.AppClassic {
+	kind := node.App.Kind
+	if kind == config.AppEmbedded || embedded && kind != config.AppEtcd && kind != config.AppClassic {
 		return "the program that embeds the replica"
 	}
 	return machine{root: "/", user: os.Geteuid()}.startCommand(dir, node)

@@ -7,6 +7,7 @@
 package gateway
 
 import (
+	"context"
 	"crypto"
 	"crypto/tls"
 	"errors"
@@ -105,6 +106,9 @@ type Config struct {
 	// RoundTrip returns the round-trip time that the replicas have agreed on, with which the default of Patience grows.
 	// It must not block, and may be nil.
 	RoundTrip func() time.Duration
+	// Serves returns why the replica gives clients no results, or else a context that ends when it stops doing so. It
+	// may wait until its argument ends. nil: the replica always serves them.
+	Serves func(context.Context) (context.Context, error)
 	// Operator serves a connection whose TLS handshake chose clientwire.OperatorALPN, until it ends. The gateway closes it
 	// in Close, and when there are too many. nil: the handshake refuses that protocol.
 	Operator func(net.Conn)
@@ -139,6 +143,9 @@ func (c *Config) fill() error {
 	c.QueueBytes = max(c.QueueBytes, 2*clientwire.MaxResultFrame)
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
+	}
+	if c.Serves == nil {
+		c.Serves = func(context.Context) (context.Context, error) { return context.Background(), nil }
 	}
 	if c.Verify == nil {
 		cluster, keys := c.Cluster, new(edtable.Cache)
@@ -340,5 +347,8 @@ func (g *Gateway) serve(raw net.Conn) {
 		return
 	}
 	defer g.clients.remove(s)
+	defer context.AfterFunc(s.served, func() {
+		s.end(clientwire.Stopping, "the replica withholds its results", g.cfg.Flush)
+	})()
 	s.run()
 }

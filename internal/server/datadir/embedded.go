@@ -15,14 +15,15 @@ type BuiltIn struct{}
 
 func (BuiltIn) builtIn() {}
 
-func isBuiltIn(a app.Application) bool {
+// IsBuiltIn reports whether a is an application of prime run.
+func IsBuiltIn(a app.Application) bool {
 	_, ok := a.(interface{ builtIn() })
 	return ok
 }
 
 // CheckEmbedded refuses a built-in application if an embedding program ran the directory last.
 func (d *Dir) CheckEmbedded(a app.Application) error {
-	if !isBuiltIn(a) || !d.has(EmbeddedFile) {
+	if !IsBuiltIn(a) || !d.has(EmbeddedFile) {
 		return nil
 	}
 	return &config.Problem{File: d.join(config.NodeFile), Field: "app.kind",
@@ -34,7 +35,7 @@ func (d *Dir) CheckEmbedded(a app.Application) error {
 // RecordEmbedded records whether the application that is about to run belongs to an embedding program.
 func (d *Dir) RecordEmbedded(a app.Application) error {
 	switch {
-	case isBuiltIn(a) || delivery.IsProcess(a):
+	case IsBuiltIn(a) || delivery.IsProcess(a):
 		return d.remove(EmbeddedFile)
 	case d.has(EmbeddedFile):
 		return nil

@@ -14,8 +14,8 @@ import (
 // unattached is what a replica reports in place of a kind until the process at its socket has attached.
 const unattached = "unattached"
 
-const applicationRemedy = "Their checkpoints differ, so the epoch might never end: run the same application at all " +
-	"replicas and, if it has no snapshots, in the same place (the replica's process, or the socket)"
+const applicationRemedy = "Their results or checkpoints differ, so the epoch might never end: run the same " +
+	"application at all replicas and, if it has no snapshots, in the same place (the replica's process, or the socket)"
 
 // otherApplication describes a peer's kind of application, if that is known to conflict with the replica's own.
 func (c *comparison) otherApplication(theirs delivery.Kind) string {

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -72,8 +73,26 @@ func (c controlBackend) Submit(ctx context.Context, u control.Update, done func(
 			done(control.Result{}, c.failure(err, u.Seq != 0))
 			return
 		}
-		done(control.Result(r), nil)
+		c.release(ctx, control.Result(r), done)
 	})
+}
+
+// release passes a result on, unless the replica withholds it. It does not block.
+func (c controlBackend) release(ctx context.Context, r control.Result, done func(control.Result, error)) {
+	gate := c.replica.opening.results
+	if _, err := gate.check(); err == nil {
+		done(r, nil)
+		return
+	}
+	r.Result = bytes.Clone(r.Result)
+	go func() { // the socket limits how many requests wait
+		if _, err := gate.await(ctx); err != nil {
+			text := fmt.Sprintf("executed as %d.%d, but %v", r.Ordinal, r.Index, err)
+			done(control.Result{}, &control.Failure{Code: control.Lost, Text: text})
+			return
+		}
+		done(r, nil)
+	}()
 }
 
 // Watch implements control.Replica.

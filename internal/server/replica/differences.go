@@ -60,6 +60,7 @@ type comparedPeer struct {
 	unconfirmed          string        // a difference of operators in the last report
 	kind                 delivery.Kind // of its application
 	application          string        // how that conflicts
+	builtIn              string        // see otherBuiltIn
 	down                 bool          // it is not connected
 	unavailable          bool          // by its own report
 
@@ -71,8 +72,10 @@ func newComparison(o *opening, cfg *config.Config) *comparison {
 	o.lacks.End(health.PeerAddresses) // a new epoch replaces both files
 	o.lacks.End(health.PeerOperators)
 	o.lacks.End(health.PeerApplication)
-	return &comparison{opening: o, cfg: cfg, digest: cfg.Cluster.Digest(), hashes: peerinfo.HashAddresses(&cfg.Cluster),
+	c := &comparison{opening: o, cfg: cfg, digest: cfg.Cluster.Digest(), hashes: peerinfo.HashAddresses(&cfg.Cluster),
 		peers: make([]comparedPeer, len(cfg.Cluster.Replicas))}
+	c.countBuiltIns() // the replica alone may be a quorum
+	return c
 }
 
 // comparePeers returns the function that compares the replica with its peers until ctx ends. The reports that the
@@ -88,6 +91,9 @@ func (r *Replica) comparePeers(ctx context.Context, t *epochRuntime) func() {
 	t.lifecycle.Observe = func(p membership.Peer, report *membership.Report) { c.observe(time.Now(), p, report) }
 	return func() {
 		for wait := compareSoon; ; wait = min(2*wait, lookEvery) {
+			if r.opening.results.undecided() { // clients may be waiting
+				wait = compareSoon
+			}
 			select {
 			case <-time.After(wait):
 				c.ask(ctx, c.due(time.Now(), t.node.Peers()))
@@ -167,6 +173,10 @@ func (c *comparison) observe(now time.Time, from membership.Peer, report *member
 	if kind := delivery.Kind(report.Application); kind.Describe() != "" {
 		p.kind, p.application = kind, c.otherApplication(kind)
 	}
+	if p.builtIn = c.otherBuiltIn(report); p.builtIn != "" {
+		p.application = p.builtIn
+	}
+	c.countBuiltIns()
 	if p.application != was.application {
 		c.warn(health.PeerApplication, applicationRemedy, func(p *comparedPeer) string { return p.application })
 	}

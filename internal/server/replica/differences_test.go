@@ -12,11 +12,13 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/transport"
 )
 
@@ -191,4 +193,49 @@ func TestQuorumOfOneApplicationVotes(t *testing.T) {
 			t.Errorf("peers %s: got %v, want a refusal: %t", peers, err, refuses)
 		}
 	}
+}
+
+// TestBuiltInNeedsAQuorum: each case is a sequence of reports to a replica with the built-in application echo.
+func TestBuiltInNeedsAQuorum(t *testing.T) {
+	t.Parallel()
+	same, other := membership.Report{BuiltIn: "echo"}, membership.Report{BuiltIn: notBuiltIn}
+	release8 := func(kind string) membership.Report { return membership.Report{Application: kind} }
+	type from = map[int]membership.Report
+	for name, x := range map[string]struct {
+		rounds []from
+		want   error
+	}{
+		"no reports":           {nil, errUnconfirmed},
+		"f+1 are equal":        {[]from{{2: same}}, errUnconfirmed},
+		"one peer repeats":     {[]from{{2: same}, {2: same}}, errUnconfirmed},
+		"a quorum":             {[]from{{2: same, 3: same}}, nil},
+		"f contradict first":   {[]from{{4: other}, {2: same, 3: same}}, nil},
+		"f change their word":  {[]from{{2: same, 3: same}, {3: other}}, nil},
+		"two against two":      {[]from{{2: same, 3: other, 4: {BuiltIn: "digest"}}}, errOutvoted},
+		"edited later":         {[]from{{2: same, 3: same, 4: same}, {3: other, 4: other}}, errOutvoted},
+		"corrected":            {[]from{{2: same, 3: other, 4: other}, {3: same}}, nil},
+		"half corrected":       {[]from{{3: other, 4: other}, {3: same}}, errUnconfirmed},
+		"beside release 8":     {[]from{{2: release8("snapshots"), 3: release8("snapshots")}}, nil},
+		"sockets of release 8": {[]from{{2: same, 3: release8(unattached), 4: release8("none-socket")}}, errOutvoted},
+	} {
+		c := newComparing(t)
+		c.opening.noteApplication(config.Config{Node: config.Local()}, builtInApplication{})
+		for _, round := range x.rounds {
+			for id, r := range round {
+				c.hear(compareGap, id, func(to *membership.Report) { to.BuiltIn, to.Application = r.BuiltIn, r.Application })
+			}
+		}
+		if _, err := c.opening.results.check(); err != x.want {
+			t.Errorf("%s: %v, want %v", name, err, x.want)
+		}
+		newComparison(c.opening, c.cfg) // the next epoch
+		if _, err := c.opening.results.check(); (err == nil) != (x.want == nil) {
+			t.Errorf("%s, in the next epoch: %v", name, err)
+		}
+	}
+}
+
+type builtInApplication struct {
+	app.Func
+	datadir.BuiltIn
 }

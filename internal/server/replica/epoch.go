@@ -154,7 +154,7 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 		RefuseOversized: t.node.RefuseOversized, Since: t.since, KeyRuns: t.node.KeyRuns(), Keeps: t.node.Keeps,
 		Conns: conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake, RoundTrip: t.node.RoundTrip,
 		Pacer: t.ports.pacer, Paced: t.ports.paced, Known: &r.known,
-		Log: r.opening.Log, Operator: member{t, r}.serveClientPort,
+		Log: r.opening.Log, Operator: member{t, r}.serveClientPort, Serves: r.opening.results.await,
 	}
 }
 

@@ -23,8 +23,17 @@ func (r *Replica) Status() node.Status {
 		s.Connections = append(s.Connections, control.Connections())
 	}
 	s.UnavailablePeers = t.comparison.Load().unavailablePeers()
-	s.Health = node.Assess(&s)
+	s.Health = r.assess(&s)
 	return s
+}
+
+// assess returns the health of a status. Missing reports are not a reason of their own if the replica is down anyway.
+func (r *Replica) assess(s *node.Status) monitor.Health {
+	h := node.Assess(s)
+	if _, err := r.opening.results.check(); err == errOutvoted || err != nil && !h.Condition.Down() {
+		h.Add(monitor.Unavailable, "%v", err)
+	}
+	return h
 }
 
 // nodeStatus adds the program's own health warnings to a node's status.
@@ -32,8 +41,8 @@ func (r *Replica) nodeStatus(n *node.Node) node.Status {
 	s := n.Status()
 	if own := r.opening.Troubles; own != nil {
 		s.Troubles = append(s.Troubles, own()...)
-		s.Health = node.Assess(&s)
 	}
+	s.Health = r.assess(&s)
 	return s
 }
 

@@ -86,6 +86,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 		return nil, errors.Join(err, o.close())
 	}
 	cfg = o.safeSettings(cfg)
+	o.noteApplication(cfg, a)
 	// The lock precedes the listeners, so that a second process for this replica reports the real conflict.
 	err := o.openDir(cfg, a)
 	if err != nil {
@@ -210,7 +211,7 @@ func (r *Replica) Ready(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		t := r.epoch.Load()
-		if t.node.Connected() >= t.group.Quorum() && t.node.Running() {
+		if t.node.Connected() >= t.group.Quorum() && t.node.Running() && !r.opening.results.undecided() {
 			return nil
 		}
 		select {

@@ -1,0 +1,137 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/server/datadir"
+)
+
+// A replica runs a built-in application if nothing else was configured, so one mistake can give f+1 replicas the same
+// wrong results, which clients accept. Such a replica therefore serves clients only after a quorum has reported the
+// same application, and not while f+1 peers report another. f Byzantine replicas can prevent neither.
+
+// notBuiltIn is Report.BuiltIn for every other application.
+const notBuiltIn = "none"
+
+var (
+	errUnconfirmed = errors.New("too few peers have reported that they run the same built-in application, so this " +
+		"replica withholds its results; start them, and compare app.kind in their node.toml")
+	errOutvoted = errors.New("f+1 other replicas run another application, so this replica withholds its results; " +
+		"correct app.kind in node.toml, or start the program that embeds the replica")
+)
+
+// gateState is what the peers' reports show about the replica's application.
+type gateState int
+
+const (
+	unconfirmed gateState = iota
+	confirmed
+	outvoted
+)
+
+// resultGate decides whether clients get the results of a built-in application. It outlasts the epochs, and is safe
+// for concurrent use. A nil gate belongs to another application, and is always open.
+type resultGate struct {
+	mu      sync.Mutex
+	state   gateState
+	current context.Context // ends when the state changes
+	change  context.CancelFunc
+}
+
+// noteApplication prepares the comparison of the replica's application with those of its peers.
+func (o *opening) noteApplication(cfg config.Config, a app.Application) {
+	if !datadir.IsBuiltIn(a) {
+		return
+	}
+	o.builtIn = cfg.Node.App.Kind
+	if o.answers(cfg) && o.Transport == nil {
+		o.results = &resultGate{}
+		o.results.current, o.results.change = context.WithCancel(context.Background())
+	}
+}
+
+// count applies the reports of one epoch: whether a quorum has the same application, and whether f+1 have another.
+func (g *resultGate) count(quorum, contradicted bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	was := g.state
+	switch {
+	case contradicted:
+		g.state = outvoted
+	case quorum:
+		g.state = confirmed
+	case was == outvoted:
+		g.state = unconfirmed
+	}
+	if g.state != was {
+		g.change()
+		g.current, g.change = context.WithCancel(context.Background())
+	}
+}
+
+// check returns why results are withheld, or nil, and a context that ends when that changes.
+func (g *resultGate) check() (context.Context, error) {
+	if g == nil {
+		return context.Background(), nil
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.current, [...]error{unconfirmed: errUnconfirmed, outvoted: errOutvoted}[g.state]
+}
+
+// await is check, but waits for the peers' reports until ctx ends.
+func (g *resultGate) await(ctx context.Context) (context.Context, error) {
+	for {
+		current, err := g.check()
+		if err != errUnconfirmed {
+			return current, err
+		}
+		select {
+		case <-current.Done():
+		case <-ctx.Done():
+			return current, err
+		}
+	}
+}
+
+// undecided reports whether the gate waits for reports.
+func (g *resultGate) undecided() bool {
+	_, err := g.check()
+	return err == errUnconfirmed
+}
+
+// otherBuiltIn describes a peer's application if its report shows that exactly one of the two is built in, or that they
+// are different built-in ones. Release 8 reports only the kind, and every built-in application has snapshots.
+func (c *comparison) otherBuiltIn(r *membership.Report) string {
+	own, kind := c.opening.builtIn, delivery.Kind(r.Application)
+	switch {
+	case r.BuiltIn == own, r.BuiltIn == "" && (own == notBuiltIn || kind == "" || kind == delivery.WithSnapshots):
+		return ""
+	case own == notBuiltIn:
+		return "a built-in application of prime run"
+	}
+	return "another application than the built-in " + own
+}
+
+// countBuiltIns updates the gate. The caller holds mu.
+func (c *comparison) countBuiltIns() {
+	g, err := c.cfg.Cluster.Group()
+	if c.opening.results == nil || err != nil {
+		return
+	}
+	same, other := 1, 0
+	for i := range c.peers {
+		if p := &c.peers[i]; p.builtIn != "" {
+			other++
+		} else if !p.comparedAt.IsZero() {
+			same++
+		}
+	}
+	c.opening.results.count(same >= g.Quorum(), other > g.F())
+}
