@@ -14,8 +14,9 @@ import (
 func TestClusterDirectoryIsNotStarted(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "c")
-	must(t, "init", "--dir", dir)
-	wantResult(t, command("submit", "--dir", dir, "--timeout=100ms", "x"), exitFailed, "is a cluster directory", "--key")
+	must(t, "init", "--dir", dir, "--clients", "any")
+	wantResult(t, command("submit", "--dir", dir, "x"), exitUsage, "--key: there is no", "prime clients keygen")
+	wantResult(t, command("watch", "--dir", dir), exitFailed, "is a cluster directory", "prime follow")
 }
 
 func TestDirMayBeTheClusterFile(t *testing.T) {

@@ -144,7 +144,7 @@ func TestEmbedded(t *testing.T) {
 	}
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "plant 7")
-	mustWithoutTolerance(t, "init", "--dir", dir, "--f", "0")
+	mustWithoutTolerance(t, "init", "--dir", dir, "--f", "0", "--replicas-submit")
 	dir = filepath.Join(dir, "r1")
 	wantResult(t, command("status", "--dir", dir), exitFailed,
 		"start it with "+shell.Command("prime", "run", "--dir", dir))
