@@ -239,6 +239,8 @@ func TestCommandsUseTheClientKeyOfDir(t *testing.T) {
 	}
 	wantResult(t, command("backup", "--dir", dir, filepath.Join(t.TempDir(), "backup")), exitDone)
 
+	wantResult(t, command("submit", "--dir", dir, "--number", "7@r1", "x"), exitUsage, "r1 assigned this number")
+
 	key := filepath.Join(dir, config.ClientKeyFile)
 	commands := [][]string{{"submit", "--dir", file, "x"}, {"follow", "--cluster", dir, "--once"},
 		{"proxy", "--dir", dir, "--socket", filepath.Join(t.TempDir(), "s")},
