@@ -35,6 +35,9 @@ type RestoreOptions struct {
 	// TrustEarlier is an older cluster.toml, or its directory, for a backup whose signing keys were retired before the
 	// epoch of Trust. It only verifies the backup: the clients and readers still come from Trust, which is required.
 	TrustEarlier string
+	// KeepRevisions keeps the revisions and history of a backup of prime-etcd, so that watchers can miss writes. It
+	// covers the frontends in Cluster.Dir; Restored.Left has the step for others.
+	KeepRevisions bool
 }
 
 // Restored is the result of a restore.
@@ -122,6 +125,9 @@ func (c *restorer) restore() (*Restored, error) {
 	if c.etcd, err = c.isEtcd(folders, from); err != nil {
 		return nil, err
 	}
+	if c.KeepRevisions && !c.etcd {
+		return nil, errkind.Invalid(errors.New("--keep-revisions: the backup is not of prime-etcd; remove the flag"))
+	}
 	authorize := c.read
 	if len(c.signers) > 0 {
 		authorize = c.sign
@@ -198,7 +204,7 @@ func (c *restorer) sign(folders []*backup.Folder, from *backup.File) (*reconfig.
 		return nil, err
 	}
 	d, err := from.Change(made.Cluster, made.Operators, c.OwnSettings, c.access(made.Cluster, from),
-		classicVersion(folders))
+		classicVersion(folders), c.etcdVersion)
 	if err != nil {
 		return nil, err
 	}

@@ -25,6 +25,13 @@ func (c *restorer) isEtcd(folders []*backup.Folder, from *backup.File) (bool, er
 	return is, err
 }
 
+// etcdVersion is the edit that raises store version 0, in which frontends cannot raise the revision.
+func (c *restorer) etcdVersion(next *config.Cluster) {
+	if c.etcd && !c.KeepRevisions {
+		next.ApplicationVersion = max(next.ApplicationVersion, 1)
+	}
+}
+
 // updateFrontends gives the restored configuration to the new cluster's frontends that are in its directory.
 func (c *restorer) updateFrontends(next config.Cluster) (dirs []string, err error) {
 	entries, err := vfs.ReadDir(c.options.Dir)
@@ -38,6 +45,9 @@ func (c *restorer) updateFrontends(next config.Cluster) (dirs []string, err erro
 		has, noCluster := config.LoadCluster(file)
 		if errors.Join(noKey, noCluster) != nil || has.ID != next.ID || has.Epoch > next.Epoch {
 			continue
+		}
+		if err := etcdconf.KeepRevisions(dir, next, c.KeepRevisions); err != nil {
+			return nil, err
 		}
 		if err := fsutil.Replace(file, next.Encode()); err != nil {
 			return nil, err
@@ -90,14 +100,16 @@ func (c *restorer) finishEtcd(d *reconfig.Document, v *Restored) (left []string,
 	left = append(left, fmt.Sprintf("copy the updated %s into the directory of every other frontend, and restart it; "+
 		"review the authorized keys with: %s", filepath.Join(c.options.Dir, config.ClusterFile),
 		shell.Command("prime-etcd", "frontends", "--dir", shell.Name(c.options.Dir))))
-	if next.ApplicationVersion > 0 {
-		return append(left, "before it serves, the first frontend raises the revision and marks it compacted, "+
-			"so that watchers list again"), nil
+	const kept = "the revisions and history are kept, so watchers that saw later revisions can miss writes"
+	switch {
+	case next.ApplicationVersion == 0:
+		return append(left, kept), nil
+	case c.KeepRevisions:
+		return append(left, kept+"; if the first frontend to start is not in this directory, run before it: "+
+			shell.Command("prime-etcd", "bump-revision", "--skip", "--dir", "FRONTEND")), nil
 	}
-	return append(left, fmt.Sprintf("warning: a backup of store version 0 keeps its revisions and history, so watchers "+
-		"that saw later revisions miss writes; to raise the revision, start the replicas and, before any frontend, run "+
-		"%s and then %s", shell.Command("prime", "change", "--dir", "CLUSTER", "--operator-key", "KEY",
-		"application_version=1"), shell.Command("prime-etcd", "bump-revision", "--dir", "FRONTEND"))), nil
+	return append(left, "before it serves, the first frontend raises the revision and marks it compacted, "+
+		"so that watchers list again (--keep-revisions prevents this)"), nil
 }
 
 // checkEtcd refuses to restore prime-etcd with settings under which its replicas would not start.

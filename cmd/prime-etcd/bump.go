@@ -18,8 +18,8 @@ type bumpCmd struct {
 func (*bumpCmd) Help() string {
 	return `Raises the revision to a number derived from the clock and marks it compacted, like etcdutl snapshot
 restore --bump-revision --mark-compacted. Keys and values are unchanged, the history is discarded, and watchers list
-again. Use it after restoring a backup of store version 0, or after importing a database that lacks recent writes.
-After the restore of a newer backup, the first frontend does this automatically.
+again. Use it after importing a snapshot if etcd accepted writes after it was saved. A restore, and the import of a
+member's database, raise the revision automatically.
 
 The cluster must have store version 1 or later. The replicas must be running, and no frontend may be running in this
 directory.
@@ -37,7 +37,7 @@ type bumped struct {
 // Run raises the revision.
 func (c *bumpCmd) Run(on *commandline.Invocation) error {
 	var result bumped
-	c.keepRevisions = c.Skip
+	c.skipRaise = c.Skip
 	err := c.act(on, func(ctx context.Context, s *verified.Store) (err error) {
 		if !c.Skip {
 			err = s.BumpRevision(ctx)

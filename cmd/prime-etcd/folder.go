@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/ops/etcdconf"
 )
 
 // What is in a front's folder, besides cluster.toml and the lock.
@@ -33,6 +34,7 @@ type frontFlag struct {
 type folder struct {
 	dir   string
 	cfg   follow.Config
+	keep  uint32 // the epoch of a restore whose revisions are kept, or 0
 	close func() // releases the locks
 	log   *slog.Logger
 }
@@ -51,6 +53,10 @@ func (f frontFlag) open(log *slog.Logger) (*folder, error) {
 	if err == nil {
 		err = store.CheckCluster(cfg.Cluster, clusterFile)
 	}
+	if err != nil {
+		return nil, err
+	}
+	keep, err := etcdconf.KeptRestore(f.Dir, cfg.Cluster.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +86,7 @@ func (f frontFlag) open(log *slog.Logger) (*folder, error) {
 		}
 	}
 	cfg.Dir, cfg.DataDir, cfg.Log = filepath.Join(data, copyFolder), data, log
-	return &folder{dir: f.Dir, cfg: cfg, close: release, log: log}, nil
+	return &folder{dir: f.Dir, cfg: cfg, keep: keep, close: release, log: log}, nil
 }
 
 // follow runs use with a copy of the store, which resumes from the data directory.
@@ -93,6 +99,7 @@ func (f *folder) follow(use func(*verified.Store) error) error {
 	if err != nil {
 		return f.explain(err)
 	}
+	s.KeepRevisions(f.keep)
 	err = use(s)
 	f.cfg.Cluster = s.Status().Cluster
 	if closing := errors.Join(s.Close(), os.RemoveAll(f.cfg.Dir)); err == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"time"
@@ -12,7 +13,6 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/internal/sys/fsutil"
-	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // rootFlags are those of commands that act on the store with a front's key.
@@ -21,7 +21,7 @@ type rootFlags struct {
 	Timeout time.Duration `help:"Time limit for the whole command. Default: none."`
 	JSON    bool          `name:"json" help:"Print the result as JSON."`
 
-	keepRevisions bool // see verified.Store.KeepRevisions
+	skipRaise bool // see verified.Store.KeepRevisions
 }
 
 // act does something with a copy of the store that has caught up.
@@ -42,8 +42,8 @@ func (f rootFlags) act(on *commandline.Invocation, do func(context.Context, *ver
 	}
 	defer folder.close()
 	return folder.follow(func(s *verified.Store) error {
-		if f.keepRevisions {
-			s.KeepRevisions()
+		if f.skipRaise {
+			s.KeepRevisions(math.MaxUint32)
 		}
 		err := folder.catchUp(ctx, s)
 		if err == nil {
@@ -62,6 +62,7 @@ func (f rootFlags) act(on *commandline.Invocation, do func(context.Context, *ver
 type importCmd struct {
 	Snapshot string `arg:"" help:"File created by etcdctl snapshot save, or the data directory or member/snap/db of a stopped etcd."`
 	rootFlags
+	KeepRevisions bool `help:"Keep the revisions and history of a member's database. Watchers can then miss writes."`
 }
 
 // Help is shown below the flags.
@@ -70,7 +71,8 @@ func (*importCmd) Help() string {
 empty, and no frontend may be running in this directory. To restart an interrupted import, repeat the command.
 The request size limit is raised if an imported value needs that.
 
-If etcd has lost its quorum, stop a surviving member and import its database (docs/etcd/recovery.md).
+If etcd has lost its quorum, stop a surviving member and import its database (docs/etcd/recovery.md). That file
+has no checksum and may lack the newest writes, so the import raises the revision and discards the history.
 
 Examples:
   etcdctl --endpoints old:2379 snapshot save old.db
@@ -84,6 +86,7 @@ type imported struct {
 	Keys     int64 `json:"keys"`
 	Leases   int64 `json:"leases"`
 	Users    int64 `json:"users"`
+	Raised   int64 `json:"raised_revision,omitempty"`
 
 	MaxRequestBytes int `json:"max_request_bytes"`
 }
@@ -104,7 +107,7 @@ func (c *importCmd) Run(on *commandline.Invocation) error {
 	err = c.act(on, func(ctx context.Context, s *verified.Store) (err error) {
 		before = s.View().Limits()
 		noted := time.Now()
-		result, err = s.Import(ctx, c.Snapshot, func(done, total int64) {
+		result, err = s.Import(ctx, c.Snapshot, c.KeepRevisions, func(done, total int64) {
 			if total > 0 && time.Since(noted) >= commandline.NoteEvery {
 				noted = time.Now()
 				on.Log.Info("import in progress", "done", fmt.Sprintf("%d %%", 100*done/total))
@@ -116,16 +119,16 @@ func (c *importCmd) Run(on *commandline.Invocation) error {
 	if err != nil {
 		return err
 	}
-	if result.Unhashed {
-		fmt.Fprintln(on.Err, "warning: the file has no checksum, and a member's database may lack the newest writes; "+
-			"so that watchers list again, run this before you start a frontend:",
-			shell.Command(name, "bump-revision", "--dir", shell.Name(c.Dir)))
-	}
 	if c.JSON {
-		return on.PrintJSON(imported{result.Revision, result.Keys, result.Leases, result.Users, after.RequestBytes})
+		return on.PrintJSON(imported{result.Revision, result.Keys, result.Leases, result.Users, result.Raised,
+			after.RequestBytes})
 	}
 	if after != before {
 		fmt.Fprintf(on.Out, "raised the request size limit to %d MiB, to fit the largest value\n", after.RequestBytes>>20)
+	}
+	if result.Raised > 0 {
+		fmt.Fprintf(on.Out, "raised the revision to %d and discarded the history, so that watchers list again: the file "+
+			"has no checksum, and may lack the newest writes (--keep-revisions prevents this)\n", result.Raised)
 	}
 	_, err = fmt.Fprintf(on.Out, "imported up to revision %d; keys: %d, leases: %d, users: %d\n", result.Revision,
 		result.Keys, result.Leases, result.Users)

@@ -16,7 +16,8 @@ type restoreCmd struct {
 	Signed      string `placeholder:"FILE" help:"Authorization file for other operators and machines. With --operator-key your signature is added; otherwise it is only read."`
 	OwnSettings bool   `help:"Keep the new cluster's clients, readers and limits instead of the backup's."`
 	trustFlag
-	TrustEarlier string `placeholder:"FILE" help:"An older cluster.toml, to verify a backup signed with retired keys."`
+	TrustEarlier  string `placeholder:"FILE" help:"An older cluster.toml, to verify a backup signed with retired keys."`
+	KeepRevisions bool   `help:"For prime-etcd: keep the revisions and history. Watchers can then miss writes."`
 	askFlags
 	File string `arg:"" optional:"" help:"File created by prime backup. If omitted, the replica fetches the state from one that was given the file."`
 }
@@ -82,7 +83,7 @@ func (c *restoreCmd) Run(g *globals) error {
 			return c.confirm(g, question)
 		}}
 	r, err := cluster.Restore(g.ctx, c.File, manage.RestoreOptions{Trust: c.Trust, TrustEarlier: c.TrustEarlier,
-		Signed: c.Signed, OwnSettings: c.OwnSettings}, keys...)
+		Signed: c.Signed, OwnSettings: c.OwnSettings, KeepRevisions: c.KeepRevisions}, keys...)
 	if err != nil {
 		return err
 	}

@@ -115,7 +115,7 @@ func TestExportDuringACompaction(t *testing.T) {
 	if !from.front.Compacting() {
 		t.Fatal("the compaction is complete")
 	}
-	_, err := ReadSnapshot(export(t, from.front), 5, 600_000, func(r Request, _, _ int64) error {
+	_, err := ReadSnapshot(export(t, from.front), 5, 600_000, nil, func(r Request, _, _ int64) error {
 		return to.execute(r).Err
 	})
 	if err != nil || to.hash(0) != from.hash(0) {

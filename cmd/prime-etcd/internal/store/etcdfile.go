@@ -108,14 +108,16 @@ type Imported struct {
 	Keys     int64 `json:"keys"` // that exist at that revision
 	Leases   int64 `json:"leases"`
 	Users    int64 `json:"users"`
-	// Unhashed means that the file had no checksum: it is a member's database, which may lack the newest writes.
-	Unhashed bool `json:"unhashed,omitempty"`
+	Raised   int64 `json:"raised,omitempty"` // the revision of the store, if it is not the file's
 }
 
 // ReadSnapshot makes the requests that import a snapshot of etcd, or the database of a stopped member. It passes each
 // to execute, with the number of revisions read so far and in total. Loads have about size bytes.
-func ReadSnapshot(path string, id uint64, size int, execute func(r Request, done, total int64) error) (
-	result Imported, err error) {
+//
+// A file without a checksum is a member's database, which may lack revisions that clients have seen. Unless raise is
+// nil, the last request then also raises the revision to the result of raise, and marks it compacted.
+func ReadSnapshot(path string, id uint64, size int, raise func(revision int64) (int64, error),
+	execute func(r Request, done, total int64) error) (result Imported, err error) {
 	fileSize, hashed, err := checkSum(path)
 	if err != nil {
 		return result, err
@@ -133,7 +135,8 @@ func ReadSnapshot(path string, id uint64, size int, execute func(r Request, done
 		if tx.Size() > fileSize {
 			return errTruncated(path)
 		}
-		i := importer{id: int64(id), size: size, hashed: hashed, execute: execute, live: map[string]struct{}{}}
+		i := importer{id: int64(id), size: size, hashed: hashed, raise: raise, execute: execute,
+			live: map[string]struct{}{}}
 		result, err = i.run(tx)
 		return err
 	})
@@ -176,6 +179,7 @@ type importer struct {
 	id          int64
 	size        int
 	hashed      bool // the file has a valid checksum
+	raise       func(revision int64) (int64, error)
 	execute     func(r Request, done, total int64) error
 	done, total int64
 	live        map[string]struct{}
@@ -206,12 +210,19 @@ func (i *importer) run(tx *bbolt.Tx) (result Imported, err error) {
 	if err != nil {
 		return result, err
 	}
+	result = Imported{Revision: max(last, m.compacted, 1), Keys: int64(len(i.live)), Leases: int64(len(m.leases)),
+		Users: int64(len(m.users))}
+	if !i.hashed && i.raise != nil {
+		if result.Raised, err = i.raise(result.Revision); err != nil {
+			return result, err
+		}
+		m.compacted = result.Raised
+	}
 	end := i.request(endKind)
 	if m.encode(&end); len(end) > wholeBytes {
 		return result, fmt.Errorf("its %d leases, with users and roles, take more than 8 MiB", len(m.leases))
 	}
-	return Imported{Revision: max(last, m.compacted, 1), Keys: int64(len(i.live)), Leases: int64(len(m.leases)),
-		Users: int64(len(m.users)), Unhashed: !i.hashed}, i.send(end)
+	return result, i.send(end)
 }
 
 // loads sends all revisions, and returns the last.

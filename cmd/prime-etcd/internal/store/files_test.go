@@ -171,7 +171,7 @@ func export(t *testing.T, s *Store) string {
 }
 
 func (g *group) importFile(path string) (Imported, error) {
-	return ReadSnapshot(path, 5, 600_000, func(r Request, _, _ int64) error {
+	return ReadSnapshot(path, 5, 600_000, nil, func(r Request, _, _ int64) error {
 		defer g.same()
 		return g.execute(r).Err
 	})

@@ -124,6 +124,27 @@ func (s *Store) raise(c call, r *codec.Reader) Outcome {
 	return Outcome{}
 }
 
+// raised returns the revision that follows old after a raise. clock is in Unix microseconds.
+func (s *Store) raised(old, clock int64) (int64, error) {
+	revision := clock
+	if s.CurrentVersion() >= 2 && old < longRevision { // a store that version 1 has raised keeps counting microseconds
+		revision = (max(clock, firstTick) - firstTick) / tickMicroseconds
+	}
+	if revision <= old+1 { // a watcher that has seen old resumes at old+1, which must be compacted
+		revision = old + fallbackStep
+	}
+	if revision > math.MaxInt64/4 || revision < old {
+		return 0, errRevisionLimit
+	}
+	return revision, nil
+}
+
+// RaisedImport returns the revision that an import continues with, if its file may lack the revisions after old. As
+// for Raise, ordered time limits the clock.
+func (s *Store) RaisedImport(old int64, clock time.Time) (int64, error) {
+	return s.raised(old, min(clock.UnixMicro(), (s.Time()+mostAhead)*1000))
+}
+
 // raiseTo replaces the view, so that open watches find their revisions compacted. clock is in Unix microseconds.
 func (s *Store) raiseTo(clock int64) error {
 	v := s.View()
@@ -131,15 +152,10 @@ func (s *Store) raiseTo(clock int64) error {
 	if err != nil {
 		return err
 	}
-	old, revision := v.kv.Rev(), clock
-	if s.CurrentVersion() >= 2 && old < longRevision { // a store that version 1 has raised keeps counting microseconds
-		revision = (max(clock, firstTick) - firstTick) / tickMicroseconds
-	}
-	if revision <= old+1 { // a watcher that has seen old resumes at old+1, which must be compacted
-		revision = old + fallbackStep
-	}
-	if revision > math.MaxInt64/4 {
-		return errRevisionLimit
+	old := v.kv.Rev()
+	revision, err := s.raised(old, clock)
+	if err != nil {
+		return err
 	}
 	m.compacted = revision
 	s.installCompacted(v.backend.Revisions(), &m)

@@ -195,12 +195,54 @@ func TestImportMemberDatabase(t *testing.T) {
 		return errors.Join(keys.Put(revisionKey(1005), nil), meta.Put(schema.ScheduledCompactKeyName, revisionKey(1005)))
 	})
 	got, err := g.importFile(bumped)
-	if want := (Imported{Revision: 1005, Keys: 3, Unhashed: true}); err != nil || got != want {
+	if want := (Imported{Revision: 1005, Keys: 3}); err != nil || got != want {
 		t.Fatalf("%+v, %v; want %+v", got, err, want)
 	}
 	g.must(put("d", nil, 0))
 	if g.has("abcd"); g.revision() != 1006 || !errors.Is(g.readAt(5), mvcc.ErrCompacted) {
 		t.Errorf("revision %d; a read at 5: %v", g.revision(), g.readAt(5))
+	}
+}
+
+// A member's database may lack revisions that clients have seen. The import raises the revision in its last request, so
+// that an interruption leaves either an empty store or a raised one.
+func TestImportRaisesRevisionWithoutChecksum(t *testing.T) {
+	from := newGroup(t, 0)
+	for _, key := range "abca" {
+		from.must(put(string(key), nil, 0))
+	}
+	member := memberDatabase(t, from.front, func(_, _ *bbolt.Bucket) error { return nil })
+	errInterrupted := errors.New("interrupted")
+	for version := range NewestVersion + 1 {
+		var g *group
+		load := func(path string, interrupt bool) (Imported, error) {
+			raise := func(old int64) (int64, error) { return g.front.RaisedImport(old, g.now.AddDate(10, 0, 0)) }
+			return ReadSnapshot(path, 5, 600_000, raise, func(r Request, _, _ int64) error {
+				if interrupt && r[0] == endKind {
+					return errInterrupted
+				}
+				defer g.same()
+				return g.execute(r).Err
+			})
+		}
+		g = newGroup(t, 1)
+		g.version = version
+		if _, err := load(member, true); !errors.Is(err, errInterrupted) || g.revision() != 1 {
+			t.Fatalf("version %d: an interrupted import: %v, revision %d", version, err, g.revision())
+		}
+		got, err := load(member, false)
+		if err != nil || got.Revision != 5 || got.Raised < fallbackStep || got.Raised > g.now.Add(time.Minute).UnixMicro() {
+			t.Fatalf("version %d: %+v, %v", version, got, err)
+		}
+		g.must(put("d", nil, 0))
+		if g.has("abcd"); g.revision() != got.Raised+1 || !errors.Is(g.readAt(6), mvcc.ErrCompacted) {
+			t.Errorf("version %d: revision %d; a read at 6: %v", version, g.revision(), g.readAt(6))
+		}
+		g = newGroup(t, 1)
+		g.version = version
+		if got, err = load(export(t, from.front), false); err != nil || g.revision() != 5 || g.readAt(2) != nil {
+			t.Errorf("version %d: a snapshot with a checksum loses its revisions: %+v, %v", version, got, err)
+		}
 	}
 }
 

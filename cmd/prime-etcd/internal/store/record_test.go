@@ -56,7 +56,7 @@ func (g *group) recordImport() {
 	from.must(compact(5))
 	from.must(grantLease(3, 6))
 	from.must(put("leased", nil, 3))
-	_, err := ReadSnapshot(export(g.t.(*testing.T), from.front), 5, 100_000, func(r Request, _, _ int64) error {
+	_, err := ReadSnapshot(export(g.t.(*testing.T), from.front), 5, 100_000, nil, func(r Request, _, _ int64) error {
 		return g.execute(r).Err
 	})
 	if err != nil {

@@ -26,7 +26,7 @@ const historyPause = 5 * time.Second
 type rollback struct {
 	forced atomic.Uint32 // the newest known epoch that began with a checkpoint chosen by operators
 	newest atomic.Uint32 // the newest epoch that forced accounts for; 0 in store version 0
-	keep   atomic.Bool   // see KeepRevisions
+	keep   atomic.Uint32 // see KeepRevisions; 0: no epoch
 	served atomic.Bool   // a barrier has completed
 
 	wake chan struct{} // makes checkEpochs check the newest epoch
@@ -155,8 +155,10 @@ func (s *Store) searchGaps() {
 // forcedBefore returns the newest unchecked epoch before the given one that may have discarded writes, or 0.
 func (s *Store) forcedBefore(epoch uint32) (uint32, error) {
 	checked, known := s.store.CheckedEpoch()
-	if !known {
-		return 0, nil
+	if !known { // a raise is due anyway, unless the revisions of a restore are kept
+		if checked = s.rollback.keep.Load(); checked == 0 || checked >= epoch {
+			return 0, nil
+		}
 	}
 	first := max(checked, 1) + 1
 	search := succession.Search{Dialer: operator.Dialer{Key: s.cfg.Key}, Anchor: s.Status().Cluster}
@@ -204,7 +206,7 @@ func (s *Store) raiseIfRolledBack(ctx context.Context) error {
 	}
 	for s.store.RolledBack(s.rollback.forced.Load()) {
 		mode := store.RaiseIfRolledBack
-		if s.rollback.keep.Load() {
+		if keep := s.rollback.keep.Load(); keep > 0 && s.rollback.forced.Load() <= keep {
 			mode = store.RaiseNever
 		}
 		switch err := s.raise(ctx, mode); {
@@ -235,5 +237,6 @@ func (s *Store) raise(ctx context.Context, mode store.RaiseMode) error {
 // BumpRevision raises the revision and marks it compacted, so that all watchers list again.
 func (s *Store) BumpRevision(ctx context.Context) error { return s.raise(ctx, store.RaiseAlways) }
 
-// KeepRevisions makes the first barrier after a restore accept the backup's revisions and history, for all frontends.
-func (s *Store) KeepRevisions() { s.rollback.keep.Store(true) }
+// KeepRevisions accepts the revisions and history that remain after a restore or a forced reconfiguration, for all
+// frontends, if it began the given epoch or an earlier one. Call it before the first barrier.
+func (s *Store) KeepRevisions(epoch uint32) { s.rollback.keep.Store(epoch) }

@@ -181,9 +181,16 @@ func (s *Store) SetQuota(ctx context.Context, user string, bytes int64) error {
 	return err
 }
 
-// Import brings what etcdctl snapshot save wrote into a store that is empty. progress may be nil.
-func (s *Store) Import(ctx context.Context, path string, progress func(done, total int64)) (store.Imported, error) {
-	return store.ReadSnapshot(path, rand.Uint64(), s.sender.room(), func(r store.Request, done, total int64) error {
+// Import brings what etcdctl snapshot save wrote into a store that is empty. It raises the revision of a
+// file without a checksum, unless keepRevisions is set. progress may be nil.
+func (s *Store) Import(ctx context.Context, path string, keepRevisions bool,
+	progress func(done, total int64)) (store.Imported, error) {
+	raise := func(old int64) (int64, error) { return s.store.RaisedImport(old, s.clock.wall()) }
+	if keepRevisions {
+		raise = nil
+	}
+	room := s.sender.room()
+	return store.ReadSnapshot(path, rand.Uint64(), room, raise, func(r store.Request, done, total int64) error {
 		_, err := s.execute(ctx, r, ordinary)
 		if err == nil && progress != nil {
 			progress(done, total)
