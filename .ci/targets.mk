@@ -150,7 +150,7 @@ bugs: ## Check that the simulator or the tests find every planted bug
 explore: ## Explore all runs with few faults around view changes and early votes
 	PRIME_EXPLORE=1 $(GO) test -count=1 -v -timeout 90m $(call marked,explore)
 
-# Upgrades every kind of data directory and cluster of earlier releases; `make test-all` runs a few of these cases.
+# Opens every kind of data directory of earlier releases; `make test-all` runs a few of these cases.
 # It needs the project's whole history.
 upgrades: ## Test every upgrade from earlier releases; needs the full git history
 	PRIME_EVERY_UPGRADE=1 $(GO) test -count=1 -v -timeout 60m ./test/releases
@@ -204,7 +204,7 @@ etcd-histories: ## Check histories and watches of prime-etcd under faults (HISTO
 	PRIME_ETCD_HISTORIES=$(HISTORIES) $(ETCDLONG) TestHistories
 
 # This target and etcd-compaction build earlier releases from the repository's history.
-etcd-upgrade: ## Check histories during rolling upgrades of prime-etcd from the latest release
+etcd-upgrade: ## Check histories during a rolling upgrade of prime-etcd from the latest release
 	PRIME_ETCD_UPGRADE=1 $(ETCDLONG) TestUpgradeFromRelease
 
 # From etcd to prime-etcd and back, with so many changes in each.

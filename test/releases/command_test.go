@@ -1,7 +1,6 @@
 package releases
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -51,7 +50,7 @@ func TestFlags(t *testing.T) {
 		for flag := range flags(latest.prime(t, append(command, "--help")...)) {
 			if given, hidden := hiddenFlags[flag]; hidden {
 				today.prime(t, append(command, given, "--help")...)
-			} else if !has[cmp.Or(changedDefaults[flag], flag)] {
+			} else if !has[flag] && !has[changedDefaults[flag]] {
 				t.Errorf("prime %s had the flag --%s, and has %v", strings.Join(command, " "), flag, slices.Sorted(maps.Keys(has)))
 			}
 		}

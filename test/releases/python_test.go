@@ -2,6 +2,7 @@ package releases
 
 import (
 	"context"
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -47,5 +48,25 @@ func TestPythonClient(t *testing.T) {
 	c.stop(4)
 	if out := submit("once more"); !strings.Contains(out, "once more") {
 		t.Errorf("the result is missing:\n%s", out)
+	}
+}
+
+// TestProxyClient: the latest release's Python client, which users have copied, works with today's proxy and a new
+// cluster.
+func TestProxyClient(t *testing.T) {
+	script := filepath.Join(latest.source(t), "examples", "python", "proxy_client.py")
+	if _, err := exec.LookPath("python3"); err != nil {
+		t.Skip("python3 is not here")
+	}
+	c := newCluster(t, today)
+	c.application("echo")
+	c.start(today, c.all...)
+	socket := filepath.Join(t.TempDir(), "s")
+	proxy := spawn(t, today.program(t, "prime"), "proxy", "--dir", c.dir, "--socket", socket, "--key", c.clientKey())
+	proxy.WaitLine("ready")
+	for _, verb := range []string{"submit", "query"} {
+		client := spawn(t, "python3", script, verb, socket)
+		fmt.Fprintln(client.Stdin, "hello")
+		client.WaitLine("hello")
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/codec"
 )
 
-// This file also compiles in releases 3 to 7, where the upgrade tests in test/e2e run it.
+// This file also compiles in earlier releases, where the upgrade tests in test/e2e run it.
 
 var (
 	// replayed are the options of the store that replays.

@@ -4,7 +4,6 @@ import (
 	"archive/zip"
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,22 +18,19 @@ import (
 	"github.com/primebft/prime/internal/lab/proctest"
 )
 
-// release is an earlier release of prime-etcd.
-type release struct {
-	commit  string
-	version int // its newest store version
-}
+// release is the commit of an earlier release of prime-etcd.
+type release string
 
-var (
-	release3 = release{"5dac647c8bfbb275dd752bf8d4d88cd2c2ab2fce", 0}
-	latest   = release{"fc56d8674f7850c4d4cae3b55abfce9946735e74", 2}
+const (
+	release3 release = "5dac647c8bfbb275dd752bf8d4d88cd2c2ab2fce" // the baseline of TestCompactionCost
+	latest   release = "fc56d8674f7850c4d4cae3b55abfce9946735e74"
 )
 
 // source unpacks the release from the repository's history, and returns the directory of its prime-etcd.
 func (r release) source(t *testing.T) string {
 	dir := t.TempDir()
 	archive := filepath.Join(dir, "source.zip")
-	git := exec.Command("git", "archive", "--format=zip", "--output="+archive, r.commit)
+	git := exec.Command("git", "archive", "--format=zip", "--output="+archive, string(r))
 	git.Dir = filepath.Join("..", "..", "..", "..")
 	if _, err := testcluster.Output(git); err != nil {
 		t.Fatalf("cannot read the release; get the whole history with git fetch --unshallow: %v", err)
@@ -60,12 +56,14 @@ func buildRelease(t *testing.T, source string) string {
 	return proctest.Build(t, proctest.Program{Package: ".", Dir: source, Flags: []string{"-trimpath"}})
 }
 
-// replay checks the recorded digests of the release's store version against its code.
-func (r release) replay(t *testing.T, source string) {
+// replayIn checks today's recorded digests of all store versions against the code of a release.
+func replayIn(t *testing.T, source string) {
 	const store = "internal/store"
-	check(t, os.MkdirAll(filepath.Join(source, store, "testdata"), 0o755))
-	recorded := fmt.Sprint("testdata/version", r.version)
-	for _, name := range []string{"replay_test.go", recorded + ".history.gz", recorded + ".digests"} {
+	names := []string{"replay_test.go"}
+	for _, file := range must(filepath.Glob(filepath.Join("..", "..", store, "testdata", "version*"))) {
+		names = append(names, filepath.Join("testdata", filepath.Base(file)))
+	}
+	for _, name := range names {
 		content := must(os.ReadFile(filepath.Join("..", "..", store, name)))
 		check(t, os.WriteFile(filepath.Join(source, store, name), content, 0o644))
 	}
@@ -75,17 +73,15 @@ func (r release) replay(t *testing.T, source string) {
 	}
 }
 
-func TestUpgradeFromRelease8(t *testing.T) { upgradeFrom(t, latest) }
-
-// upgradeFrom runs six clients and three watches while the replicas and then the frontends of a release are upgraded
-// one at a time, and while the protocol and the store switch to their newest versions. The history is linearizable,
-// also across compactions, checkpoints and later restarts, and a token of the release stays valid.
-func upgradeFrom(t *testing.T, old release) {
+// TestUpgradeFromRelease runs six clients and three watches while the replicas and then two of three frontends of the
+// latest release are upgraded one at a time, and during a reconfiguration. The history is linearizable, also across
+// compactions, checkpoints and later restarts, and a token of the release stays valid.
+func TestUpgradeFromRelease(t *testing.T) {
 	if os.Getenv("PRIME_ETCD_UPGRADE") == "" {
 		t.Skip("only in make etcd-upgrade, which sets PRIME_ETCD_UPGRADE")
 	}
-	source, prime, installed := old.source(t), buildPrime(t), filepath.Join(t.TempDir(), "prime-etcd")
-	old.replay(t, source)
+	source, prime, installed := latest.source(t), buildPrime(t), filepath.Join(t.TempDir(), "prime-etcd")
+	replayIn(t, source)
 	check(t, os.Symlink(buildRelease(t, source), installed))
 	c := testcluster.Start(t, testcluster.Options{Fronts: 3, Program: installed,
 		ServeFlags: []string{"--bcrypt-cost", "4", "--auth-token-ttl", "86400"},
@@ -120,15 +116,12 @@ func upgradeFrom(t *testing.T, old release) {
 		upgraded[1].Process} {
 		step("the upgrade of "+p.Name(), restart(p))
 	}
-	change := func(setting string) {
-		step(setting, func(context.Context) error {
-			_, err := testcluster.Output(prime("change", "--dir", c.Dir, "--operator-key",
-				filepath.Join(c.Dir, "operator.key"), "--yes", setting))
-			return err
-		})
-	}
 	clients = append(clients, rootClient(t, forgotten.URL))
-	change("limits.sessions=12345")
+	step("a reconfiguration", func(context.Context) error {
+		_, err := testcluster.Output(prime("change", "--dir", c.Dir, "--operator-key",
+			filepath.Join(c.Dir, "operator.key"), "--yes", "limits.sessions=12345"))
+		return err
+	})
 	step("a restart of r1", restart(c.Replica(1)))
 	step("a restart of front1", restart(upgraded[0].Process))
 
