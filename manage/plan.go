@@ -172,10 +172,8 @@ func (p *plan) show() {
 			"lower limits.origin_rate in the same change (docs/operate/capacity.md)", len(p.next.Replicas), after, before)
 	}
 	if p.next.Rules > max(p.running.Rules, config.ReleaseRules) {
-		p.say("rules = %d cannot be undone. Binaries whose release lacks this protocol version can no longer run a "+
-			"replica, follower or frontend, take backups, fetch or verify receipts, or load the new %s; their clients "+
-			"can still submit updates. Upgrade or rebuild them first (docs/operate/upgrade.md, \"Old binaries\").",
-			p.next.Rules, config.ClusterFile)
+		p.say("rules = %d cannot be undone. Programs of 1.5.0 or earlier may stop working; upgrade or rebuild them first "+
+			"(docs/operate/upgrade.md, \"Old binaries\").", p.next.Rules)
 	}
 }
 
