@@ -15,6 +15,12 @@ import (
 // replica or follower, whose Err method then wraps that error. Return errors only for local faults, such as a full
 // disk. An invalid update must get an error result instead, or it would stop every replica.
 //
+// Prime refuses a database that has content but no position, and leaves the content in it. The optional method
+//
+//	Empty() (bool, error)
+//
+// reports whether such a database has no content. Without it, Prime compares its snapshots before and after Clear.
+//
 // A Database may also have the methods that [Querier], [Versioned] and [Interrupter] add to Application. See
 // docs/develop/database.md for an example with bbolt.
 type Database interface {
@@ -22,15 +28,14 @@ type Database interface {
 	Position() ([]byte, error)
 	// Apply executes the batch and stores the position, both in one atomic transaction. Like [Application]'s Deliver,
 	// it must be deterministic, and returns one result for each record, even if [Record.Update] is false. With an empty
-	// batch, it must only store the position. That is the first call for a new database, before Clear.
+	// batch, it must only store the position. In a new database, that precedes Clear.
 	Apply(batch []Record, position []byte) (results [][]byte, err error)
 	// Snapshot captures the state after the last Apply, typically by starting a read-only transaction. Apply
 	// may run before the snapshot is written, and must not change it. The same records must yield the same
 	// bytes on every replica, so write the keys and values in order, and not the database's file. See [Snapshotter].
 	Snapshot() (Snapshot, error)
 	// Clear returns the database to its initial state. It is called before the first record and before each Restore,
-	// always with a log line, and only once the cluster has answered or has supplied committed records or a checkpoint
-	// (docs/develop/database.md). Data without a position is then erased.
+	// and only once the cluster has answered or has supplied committed records or a checkpoint.
 	Clear() error
 	// Restore loads a snapshot into the cleared database, and must read until io.EOF. It is called only if the records
 	// that the database lacks are no longer available, or if its state has diverged or cannot be trusted.
@@ -90,10 +95,15 @@ type durable struct {
 func noPosition() []byte { return []byte{0} }
 
 func (d *durable) clear() error {
+	cleared, err := d.Claim("")
+	d.cleared = cleared && err == nil
+	if cleared || err != nil {
+		return err
+	}
 	if _, err := d.db.Apply(nil, noPosition()); err != nil {
 		return err
 	}
-	err := d.db.Clear()
+	err = d.db.Clear()
 	d.cleared = err == nil
 	return err
 }

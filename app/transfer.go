@@ -136,8 +136,8 @@ func (p Position) Less(q Position) bool {
 // String formats the position as ordinal.index.
 func (p Position) String() string { return fmt.Sprintf("%d.%d", p.Ordinal, p.Index) }
 
-// Bytes returns a Snapshot of a state that is already serialized. It suits small states.
-func Bytes(state []byte) Snapshot { return written{state} }
+// Bytes returns a Snapshot of a state that is already serialized. It copies the bytes, so it suits small states.
+func Bytes(state []byte) Snapshot { return written{bytes.Clone(state)} }
 
 type written struct{ state []byte }
 

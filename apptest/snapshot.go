@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"hash/maphash"
 	"io"
+	"reflect"
+	"sync"
 
 	"github.com/primebft/prime/app"
 )
@@ -35,9 +37,27 @@ type writer struct {
 	failed    bool
 	unaligned bool
 	changed   string // describes the first page that has changed
+
+	mu       sync.Mutex // for a goroutine that writes after WriteTo
+	returned bool
+	late     bool
+}
+
+// end marks the return of WriteTo. It reports whether a write has followed an earlier call.
+func (w *writer) end() (late bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.returned = true
+	return w.late
 }
 
 func (w *writer) Write(b []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.returned {
+		w.late = w.late || len(b) > 0 && !w.failed
+		return 0, errInjected
+	}
 	if w.failed = w.failed || len(w.data)+len(b) > w.limit; w.failed {
 		return 0, errInjected
 	}
@@ -115,6 +135,7 @@ func (p *pendingSnapshot) write(taken app.Snapshot, stalled <-chan struct{}) {
 	if !omit {
 		_, p.err = taken.WriteTo(&p.writer)
 	}
+	p.end()
 	during.name = "Release"
 	taken.Release()
 	returned = true
@@ -127,6 +148,8 @@ func (s *session) snapshot(a *instance, n int) {
 	s.call("Snapshot", func() (err error) {
 		if taken, err = a.Application.(app.Snapshotter).Snapshot(); errors.Is(err, app.ErrNoSnapshot) {
 			taken, err = nil, nil
+		} else if v := reflect.ValueOf(taken); err == nil && (taken == nil || v.Kind() == reflect.Pointer && v.IsNil()) {
+			err = errors.New("it returned neither a snapshot nor an error; return app.Bytes(nil) for an empty state")
 		}
 		return err
 	})
@@ -176,6 +199,8 @@ func (s *session) finishSnapshot() {
 	switch {
 	case p.fault != nil:
 		panic(p.fault)
+	case p.end():
+		s.fail(Failure, "the snapshot was written after WriteTo had returned")
 	case p.changed != "":
 		panic(&finding{cause: PageChanged, at: point{records: p.records}, what: p.changed})
 	case p.failed && p.limit == maxSnapshot:

@@ -8,11 +8,12 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/database"
+	"github.com/primebft/prime/internal/apply/guard"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 )
 
 // openDatabase takes the position from the application's database, if it has one.
-func (s *session) openDatabase() error {
+func (s *session) openDatabase(dir string) error {
 	db := app.DatabaseOf(s.app)
 	if db == nil {
 		return nil
@@ -22,6 +23,7 @@ func (s *session) openDatabase() error {
 		return errors.New("remote: an app.Database reports its own position; do not set Options.After, AnyPosition or Epoch")
 	}
 	s.db = database.New(db)
+	s.db.Dir, s.guard = dir, &s.db.Guard
 	if err := s.db.Open(o.Cluster, o.Log); err != nil {
 		return fmt.Errorf("%w: %w", ErrState, err)
 	}
@@ -46,15 +48,31 @@ func (s *session) lastRecord() (epoch uint32, at Position, err error) {
 	return epoch, at, nil
 }
 
-// prepareDatabase clears a database without a valid position when a frame needs the initial state. The replica sends
-// no such frame before the cluster has answered.
-func (s *session) prepareDatabase(kind byte) error {
+// noteState tells the guards which state the application starts with.
+func (s *session) noteState() {
+	s.guard.RealTime = true
+	resumes := s.last != (Position{}) || s.options.AnyPosition
+	if resumes || s.use.Reused() {
+		s.guard.Changed()
+	}
+	if _, resumer := s.app.(app.Resumer); resumes || resumer || s.db != nil {
+		s.use.Replaced()
+	}
+}
+
+// prepareState precedes a frame that needs the initial state. It clears a database without a valid position, and refuses
+// an application with the state of an earlier Serve. The replica sends no such frame before the cluster has answered.
+func (s *session) prepareState(kind byte) error {
 	needed := kind == appsocket.KindRecords || kind == appsocket.KindRole || kind == appsocket.KindQuery ||
 		kind == appsocket.KindSnapshot
-	if !needed || s.db == nil || !s.db.Ahead() || s.last != (Position{}) {
+	if !needed || s.last != (Position{}) {
 		return nil
 	}
-	if err := s.db.Begin(); err != nil {
+	err := s.use.CheckStart()
+	if s.db != nil && s.db.Ahead() {
+		err = s.db.Begin()
+	}
+	if err != nil {
 		return fmt.Errorf("%w: %w", ErrState, err)
 	}
 	return nil
@@ -62,7 +80,9 @@ func (s *session) prepareDatabase(kind byte) error {
 
 // apply gives the application records that it has not seen.
 func (s *session) apply(w *wire, records []app.Record) ([][]byte, error) {
+	s.use.Begin()
 	if s.db == nil {
+		s.guard.Executes(records)
 		return s.app.Deliver(slices.Clone(records)), nil // it may modify its batch
 	}
 	// The socket has no digests. If the epoch changed at the very record after which the replica resumed the stream, a
@@ -85,15 +105,18 @@ func (s *session) apply(w *wire, records []app.Record) ([][]byte, error) {
 
 // load replaces the application's state with a snapshot.
 func (s *session) load(w *wire, a app.Snapshotter, at Position, from *pieces) error {
+	s.use.Begin()
+	s.use.Replaced()
 	whole := func(restore func(io.Reader) error) error {
-		if err := restore(from); err != nil {
-			return err
-		}
-		_, err := io.Copy(io.Discard, from) // the rest of the snapshot
-		return err
+		return recovered(func() error {
+			return restore(&guard.Source{Reader: from, Comparable: func() bool {
+				v, ok := s.app.(app.Versioned)
+				return !ok || v.NewestVersion() == 0
+			}})
+		})
 	}
 	if s.db == nil {
-		return whole(a.Restore)
+		return whole(func(from io.Reader) error { return s.guard.Restore(a, from) })
 	}
 	w.applied, s.epoch = true, max(s.epoch, s.options.Epoch)
 	p := database.Point{At: at, Epoch: s.epoch, Time: database.UnknownTime}

@@ -63,7 +63,7 @@ func (j *journal) Snapshot() (app.Snapshot, error) {
 func journalUpTo3(t *testing.T) *journal {
 	t.Helper()
 	s, socket := startReplaying(t)
-	j := &journal{state: []byte("no position")}
+	j := new(journal)
 	stop := serve(t, socket, app.Durable(j), Options{})
 	want(t, s.Deliver(batch(1, 3)), 1, 3)
 	_ = stop()
@@ -179,4 +179,34 @@ func blockedSnapshot(t *testing.T, a app.Application, started func()) (bool, err
 	var got strings.Builder
 	_, err = snapshot.WriteTo(&got)
 	return got.String() == large, err
+}
+
+// refusal returns the error with which Serve ends when a new replica delivers its first record.
+func refusal(t *testing.T, a app.Application) error {
+	s, socket := startReplaying(t)
+	var replica sync.WaitGroup
+	replica.Go(func() { s.Deliver(batch(1, 1)) })
+	defer replica.Wait()
+	defer s.Interrupt()
+	return Serve(t.Context(), socket, a, Options{})
+}
+
+func TestExistingDatabaseIsNotErased(t *testing.T) {
+	t.Parallel()
+	j := &journal{state: []byte("the only copy")}
+	if err := refusal(t, app.Durable(j)); !errors.Is(err, ErrState) || string(j.state) != "the only copy" {
+		t.Errorf("the database has %q: %v", j.state, err)
+	}
+}
+
+func TestServedApplicationAppliesNothingTwice(t *testing.T) {
+	t.Parallel()
+	s, socket := start(t)
+	l := &ledger{t: t}
+	stop := serve(t, socket, l, Options{})
+	want(t, s.Deliver(batch(1, 3)), 1, 3)
+	_ = stop()
+	if err := refusal(t, l); !errors.Is(err, ErrState) {
+		t.Error(err)
+	}
 }

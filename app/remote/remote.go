@@ -22,6 +22,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/database"
+	"github.com/primebft/prime/internal/apply/guard"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/rpc/appsocket"
@@ -81,16 +82,18 @@ const resultTimeout = 5 * time.Second
 // replica that does not run yet, and connects again when the connection breaks.
 func Serve(ctx context.Context, socket string, a app.Application, o Options) error {
 	o.Log = defaultlog.Or(o.Log)
-	s := &session{app: a, options: o, last: o.After}
+	s := &session{app: a, options: o, last: o.After, guard: new(guard.Guard), use: guard.NewUse(a)}
+	defer s.use.End()
+	folder, name := filepath.Split(socket)
+	folder = filepath.Clean(folder)
 	var err error
 	if s.options.Epoch, s.last, err = s.lastRecord(); err != nil {
 		return err
 	}
-	if err := s.openDatabase(); err != nil {
+	if err := s.openDatabase(folder); err != nil {
 		return err
 	}
-	folder, name := filepath.Split(socket)
-	folder = filepath.Clean(folder)
+	s.noteState()
 	for pause := firstPause; ; {
 		sock, err := unixsock.Dial(ctx, folder, name)
 		if err == nil {
@@ -138,6 +141,8 @@ type session struct {
 	kept     []kept             // results that may have to be sent again: those of the last frame
 	frames   uint64             // frames of records dealt with
 
+	guard *guard.Guard
+	use   *guard.Use
 	db    *database.Store // nil unless the application is an app.Database
 	epoch uint32          // of the last record in db, at least
 
@@ -172,7 +177,7 @@ func (s *session) converse(ctx context.Context, sock vnet.Stream) error {
 	for welcomed := false; ; {
 		kind, body, err := w.frames.Next()
 		if err == nil && welcomed {
-			if err := s.prepareDatabase(kind); err != nil {
+			if err := s.prepareState(kind); err != nil {
 				return err
 			}
 		}

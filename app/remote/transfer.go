@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/guard"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -53,7 +54,7 @@ func (s *session) event(w *wire, kind byte, body []byte) error {
 		switch kind {
 		case appsocket.KindSnapshot:
 			w.enough()
-			w.writing = newWriting(w, a, s.options.Log)
+			w.writing = newWriting(w, a, s.guard, s.options.Log)
 			return nil
 		case appsocket.KindRestore:
 			return s.restore(w, a, body)
@@ -74,7 +75,7 @@ func (s *session) own(w *wire, a app.Transferrer, kind byte, body []byte) error 
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrRefused, err)
 		}
-		a.Reset(r.Epoch)
+		s.use.Reset(a, r.Epoch)
 		s.last = app.Position{}
 		return nil
 	case appsocket.KindGap:
@@ -189,14 +190,15 @@ type writing struct {
 var errEnough = errors.New("the replica canceled the snapshot")
 
 // newWriting takes hold of the state.
-func newWriting(w *wire, a app.Snapshotter, log *slog.Logger) *writing {
+func newWriting(w *wire, a app.Snapshotter, g *guard.Guard, log *slog.Logger) *writing {
 	t := &writing{wire: w, more: make(chan struct{}, 1), end: make(chan struct{}), ended: make(chan struct{}),
 		buf: make([]byte, 0, appsocket.MaxPiece), yielded: make(chan struct{}, 1), log: log}
-	snapshot, err := a.Snapshot()
+	var snapshot app.Snapshot
+	err := recovered(func() (err error) { snapshot, err = g.Snapshot(a.Snapshot); return err })
 	go func() {
 		defer close(t.ended)
 		if err == nil {
-			_, err = snapshot.WriteTo(t)
+			err = recovered(func() error { _, err := snapshot.WriteTo(t); return err })
 			snapshot.Release()
 		}
 		if t.spool != nil {
@@ -266,4 +268,14 @@ func (w *wire) enough() {
 		<-t.ended
 		w.writing = nil
 	}
+}
+
+// recovered calls f, and returns its panic as an error.
+func recovered(f func() error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("the application panicked: %v", p)
+		}
+	}()
+	return f()
 }

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/guard"
 )
 
 // moveAside is the remedy for a database that cannot be resumed.
@@ -48,6 +49,9 @@ const (
 
 // Store is a database with its position. One goroutine uses it, but any may call Ahead.
 type Store struct {
+	Guard guard.Guard // of the database's Snapshot and Restore
+	Dir   string      // for a copy of content that Prime has not written; may be empty
+
 	db      app.Database
 	log     *slog.Logger
 	cluster [32]byte
@@ -62,10 +66,16 @@ type Store struct {
 // New returns the store of a database. Call Open next.
 func New(db app.Database) *Store { return &Store{db: db, chained: true} }
 
-// Open reads the position, and does not modify the database. A zero cluster accepts any.
+// Open reads the position. It modifies the database only to finish an interrupted claim. A zero cluster accepts any.
 func (s *Store) Open(cluster [32]byte, log *slog.Logger) error {
 	s.cluster, s.log = cluster, log
 	b, err := s.db.Position()
+	if err == nil && len(b) > 0 && b[0] == formatClaim {
+		if _, err := s.claim(); err != nil {
+			return err
+		}
+		b, err = s.db.Position()
+	}
 	if err != nil {
 		return failure("Position: %w", err)
 	}
@@ -74,6 +84,7 @@ func (s *Store) Open(cluster [32]byte, log *slog.Logger) error {
 		s.enter(unused, "it has no position")
 	case isInvalid(b):
 		s.enter(distrusted, "its position was invalidated")
+		s.Guard.Changed()
 	case err != nil:
 		return &Error{err}
 	case cluster != [32]byte{} && p.Cluster != cluster:
@@ -81,6 +92,7 @@ func (s *Store) Open(cluster [32]byte, log *slog.Logger) error {
 			p.Cluster[:4], cluster[:4], moveAside)
 	default:
 		s.enter(resuming, "")
+		s.Guard.Changed()
 		s.cluster, s.stored = p.Cluster, p.Point
 	}
 	return nil
@@ -149,6 +161,7 @@ func (s *Store) Begin() error {
 	if err := s.clear(); err != nil {
 		return err
 	}
+	s.Guard.Cleared()
 	return s.Settle(Point{})
 }
 
@@ -162,12 +175,27 @@ func (s *Store) Settle(p Point) error {
 	return nil
 }
 
-// clear is the only caller of the database's Clear.
-func (s *Store) clear() error {
+// claim returns an error if the database has content that Prime has not written. It may clear an empty database.
+func (s *Store) claim() (cleared bool, err error) {
+	cleared, err = app.Durable(s.db).(interface{ Claim(string) (bool, error) }).Claim(s.Dir)
+	if err != nil {
+		return false, &Error{err}
+	}
+	return cleared, nil
+}
+
+// clear returns the database to its initial state, without a valid position.
+func (s *Store) clear() (err error) {
+	cleared := false
+	if s.state.Load() == unused {
+		if cleared, err = s.claim(); err != nil {
+			return err
+		}
+	}
 	s.log.Warn("clearing the application's database",
 		"why", cmp.Or(s.why, "the records that continue its state are unavailable"))
 	s.enter(distrusted, "a Restore was interrupted")
-	if err := s.Invalidate(); err != nil {
+	if err := s.Invalidate(); err != nil || cleared {
 		return err
 	}
 	if err := s.db.Clear(); err != nil {
@@ -191,8 +219,8 @@ func (s *Store) MayEqual(c Point) bool {
 
 // Equals reports whether the database's snapshot has exactly the given bytes. No other snapshot may be open.
 func (s *Store) Equals(snapshot io.Reader) bool {
-	own, err := s.db.Snapshot()
-	if err != nil || own == nil {
+	own, err := s.Guard.Snapshot(s.db.Snapshot)
+	if err != nil {
 		return false
 	}
 	defer own.Release()
@@ -241,7 +269,7 @@ func (s *Store) load(from io.Reader) error {
 	if err := s.clear(); err != nil {
 		return err
 	}
-	if err := s.db.Restore(from); err != nil {
+	if err := s.Guard.Restore(s.db, from); err != nil {
 		return failure("Restore: %w", err)
 	}
 	b, err := s.db.Position()
@@ -300,6 +328,7 @@ func (s *Store) Apply(batch []app.Record) ([][]byte, error) {
 	if s.Ahead() {
 		return nil, errIncomplete
 	}
+	s.Guard.Executes(batch)
 	last := &batch[len(batch)-1]
 	p := Point{At: last.Position(), Epoch: last.Epoch, Time: last.Time}
 	if s.chained {
@@ -345,7 +374,7 @@ func (s *Store) Snapshot() (app.Snapshot, error) {
 	if s.Ahead() {
 		return nil, fmt.Errorf("%w: the database already has later records, up to %s", app.ErrNoSnapshot, s.stored.At)
 	}
-	taken, err := s.db.Snapshot()
+	taken, err := s.Guard.Snapshot(s.db.Snapshot)
 	if err != nil && !errors.Is(err, app.ErrNoSnapshot) {
 		return nil, failure("Snapshot: %w", err)
 	}

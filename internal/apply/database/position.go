@@ -31,6 +31,7 @@ type position struct {
 const (
 	formatInvalid = 0 // the whole value; package app writes it too
 	formatFirst   = 1 // the fields of position in order, little-endian, followed by their CRC-32 (IEEE)
+	formatClaim   = 2 // package app writes it when it finds content in a database without a position
 )
 
 func invalid() []byte { return []byte{formatInvalid} }

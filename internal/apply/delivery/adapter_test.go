@@ -87,7 +87,7 @@ func TestEpochZeroDoesNotResetApplication(t *testing.T) {
 
 func TestLogDoesNotClearDatabaseWithoutPeers(t *testing.T) {
 	t.Parallel()
-	l := &ledger{state: []byte("the only copy")}
+	l := &ledger{state: []byte("the only copy"), position: []byte{0}}
 	r := startRun(l, isolated).step(1, 2)
 	if l.writes > 0 {
 		t.Fatalf("%d writes without a peer", l.writes)
@@ -147,5 +147,24 @@ func TestReadErrorInRestore(t *testing.T) {
 		if lasting := failures == mostReads; errors.Is(r.broke, errKilled) != lasting || (len(a.state) == 0) != lasting {
 			t.Errorf("%d failures: state %q, error %v", failures, a.state, r.broke)
 		}
+	}
+}
+
+// nilWhenEmpty returns no snapshot while it has no state.
+type nilWhenEmpty struct{ saved }
+
+func (a *nilWhenEmpty) Snapshot() (app.Snapshot, error) {
+	if len(a.state) == 0 {
+		return nil, nil
+	}
+	return a.saved.Snapshot()
+}
+
+// TestCheckpointOfNilSnapshot opens the checkpoint without data that release 1.8.0 stored for a nil snapshot.
+func TestCheckpointOfNilSnapshot(t *testing.T) {
+	t.Parallel()
+	a := &nilWhenEmpty{saved{state: []byte("older")}}
+	if err := directOf(a, 1).jump(app.Position{Ordinal: 4, Index: 1}, nil); err != nil || len(a.state) > 0 {
+		t.Errorf("the state is %q: %v", a.state, err)
 	}
 }

@@ -275,7 +275,7 @@ func TestDatabaseIsRefused(t *testing.T) {
 // TestUnusedDatabaseAnswers: a database that has received no record answers queries, also after a restart.
 func TestUnusedDatabaseAnswers(t *testing.T) {
 	t.Parallel()
-	l := &ledger{state: []byte("without a position")}
+	l := new(ledger)
 	for range 2 {
 		r := startRun(l, isolated)
 		answer := put(r.Deliverer, 0, "state")

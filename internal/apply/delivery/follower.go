@@ -17,15 +17,21 @@ import (
 var errOwnWay = errors.New("the application receives state at transfer points, which a follower does not have")
 
 // NewFollowerAdapter returns the adapter of a follower's application. Any goroutine calls restart when the application
-// is a separate process that has restarted without its state.
-func NewFollowerAdapter(application app.Application, cluster [32]byte, log *slog.Logger,
+// is a separate process that has restarted without its state. dir is Options.Dir.
+func NewFollowerAdapter(application app.Application, cluster [32]byte, dir string, log *slog.Logger,
 	restart func()) (*Adapter, error) {
 	if _, ok := application.(app.Resumer); ok && app.WayOf(application) == app.OwnWay {
 		return nil, errors.New("a follower cannot run an app.Resumer: it has no transfer points; implement app.Database")
 	}
 	a := newAdapter(application, restart)
-	return a, a.enter(&Options{Cluster: cluster, Log: log, Owner: NopOwner{}, Clock: a.clock})
+	return a, a.enter(&Options{Cluster: cluster, Dir: dir, Log: log, Owner: NopOwner{}, Clock: a.clock})
 }
+
+// Observe says that the application only observes the stream, so that its earlier records do not matter.
+func (a *Adapter) Observe() { a.use.Replaced() }
+
+// End says that the follower has stopped.
+func (a *Adapter) End() { a.use.End() }
 
 // Wants returns where a follower's stream begins, in a cluster that has an application version.
 func (a *Adapter) Wants(version int) follower.Wants { return a.kind.wants(version) }
@@ -40,7 +46,8 @@ func (a *Adapter) Stored() database.Point { p, _ := a.kind.stored(); return p }
 func (a *Adapter) Invalidate() error { return Guarded(a.kind.invalidate) }
 
 // Install continues a follower's stream, which is at has, after a checkpoint that was named in an epoch with an
-// application version. open is nil at the start of the stream and at the position that Stored returned.
+// application version. open is nil at the start of the stream, at the position that Stored returned, and for a
+// checkpoint without data.
 func (a *Adapter) Install(has Position, c follower.Checkpoint, epoch uint32, version int,
 	open func() (io.ReadCloser, error)) error {
 	a.o.Running, a.o.Version, a.version = epoch, version, noVersion

@@ -47,6 +47,9 @@ func (t *transferrer) confirm() (err error) {
 			return fmt.Errorf("the application cannot report its last record: %w", err)
 		}
 	}
+	if t.resumer != nil { // it has reported what it has
+		t.use.Replaced()
+	}
 	empty := t.has.Ordinal == 0 || t.epoch != 0 && t.epoch < t.o.Epoch
 	// Peers report a lost directory only if the replica has signed in their epoch. After the first epoch, an unexpected
 	// state may therefore be this replica's own, and the peers have one that can replace it.
@@ -54,7 +57,7 @@ func (t *transferrer) confirm() (err error) {
 	switch {
 	case empty:
 		t.has = app.Position{}
-		t.target.Reset(t.o.Epoch)
+		t.use.Reset(t.target, t.o.Epoch)
 		t.state.Store(int32(current))
 	case lost:
 		// The state may be as compromised as the replica was. With LostLog it is kept, because no checkpoint has a copy.

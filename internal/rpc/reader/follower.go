@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/apply/guard"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/state/snapshot"
 )
@@ -63,7 +64,7 @@ func Follow(o FollowerOptions) (*Follower, error) {
 	f.past = reconfig.ReadPastVersions(o.ClusterFile, o.Cluster.ID)
 	news := make(chan struct{}, 1)
 	var err error
-	f.adapter, err = delivery.NewFollowerAdapter(o.App, o.Cluster.ID, o.Log, func() {
+	f.adapter, err = delivery.NewFollowerAdapter(o.App, o.Cluster.ID, o.DataDir, o.Log, func() {
 		f.restarted.Store(true)
 		signal(news)
 	})
@@ -77,7 +78,9 @@ func Follow(o FollowerOptions) (*Follower, error) {
 	if o.Dir != "" || o.DataDir == "" {
 		removeAbandoned(o.Dir, o.Log)
 	}
-	if !o.Stateless {
+	if o.Stateless {
+		f.adapter.Observe()
+	} else {
 		o.Wants = f.adapter.Wants(o.Cluster.ApplicationVersion)
 	}
 	if !o.Stateless && o.Wants != follower.FromBeginning {
@@ -91,7 +94,10 @@ func Follow(o FollowerOptions) (*Follower, error) {
 	}
 	go func() {
 		defer close(f.ended)
-		if f.end(f.run()); f.spool != nil {
+		err := f.run()
+		f.adapter.End()
+		f.end(err)
+		if f.spool != nil {
 			f.spool.Discard()
 		}
 		f.abandon()
@@ -290,9 +296,6 @@ func (f *Follower) nextCheckpoint() (work func() error, then func()) {
 		return nil, then
 	case lacks && badVersion != nil:
 		return fail("the follower cannot continue in epoch %d: %w", s.epoch.cluster.Epoch, badVersion), then
-	case lacks && !c.Snapshot:
-		return fail("this application needs a snapshot to restore, but the replicas' application writes none: run the " +
-			"same application"), then
 	default:
 		if here, c, then = s.fetch(); here == nil {
 			f.spoolFor(e.target())
@@ -347,8 +350,12 @@ func (f *Follower) deliver(batch []app.Record, due []uint64, version int, sum [3
 // jump lets the application go on after a checkpoint; here is nil if it needs no state of it.
 func (f *Follower) jump(e *epoch, c follower.Checkpoint, here *snapshot.Checkpoint) (err error) {
 	var open func() (io.ReadCloser, error)
-	if here != nil {
+	if here != nil && c.Snapshot {
 		open = func() (io.ReadCloser, error) { return here.Application(), nil }
+	} else if here != nil { // only a checkpoint without data can stand for a nil snapshot
+		if _, size := snapshot.ApplicationExtent(new(here.Manifest())); size > 0 {
+			return guard.ErrNoState
+		}
 	}
 	if here != nil || c.Ordinal == 0 {
 		var has delivery.Position

@@ -96,6 +96,8 @@ var Files = []File{
 	{Names: []string{recovery.DownFile}, Content: "why a replica whose application diverged twice does not start"},
 	{Names: []string{"disputed-*"},
 		Content: "a copy of a [disputed checkpoint](../operate/divergence.md), with user data; you may remove it"},
+	{Names: []string{"database-*"},
+		Content: "a copy of a [refused database](../develop/database.md#importing-existing-data), with user data"},
 	{Names: []string{config.StartedFile}, Content: "the configuration that the WAL belongs to", Repair: ByOperator,
 		Remedy: "remove it"},
 	{Names: []string{formerFile}, Content: "the configuration of the previous epoch"},

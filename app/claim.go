@@ -1,0 +1,232 @@
+package app
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+
+	"github.com/primebft/prime/internal/sys/vfs"
+)
+
+// A database without a position may have content that exists nowhere else. Only Clear reveals the snapshot of an empty
+// database, so the content is saved first, and restored if it differs. docs/spec/checkpoints.md has the rules.
+
+// The prefixes of the positions during and after that check. They are stored data.
+const (
+	copyInline = "\x02copy" // followed by the compressed snapshot
+	copyInFile = "\x02file" // followed by the snapshot's name
+	hasContent = "\x02full" // followed by the name of the snapshot that was restored
+
+	maxPosition = 128
+)
+
+var errNotEmpty = errors.New("it has content that Prime has not written; start with an empty database, and import " +
+	"the content with updates (docs/develop/database.md)")
+
+func undecided(cause error) error {
+	return fmt.Errorf("it has no position, and may have content: %w; if it is empty, add the method Empty() (bool, "+
+		"error) to it; otherwise start with an empty database", cause)
+}
+
+// Claim precedes Clear, and returns an error if the database has content that Prime has not written. It reports whether
+// it has cleared the database itself. dir may be empty; it is the preferred place for a copy of the content. Package
+// internal/apply/database calls Claim.
+func (d *durable) Claim(dir string) (cleared bool, err error) {
+	position, err := d.db.Position()
+	if err != nil {
+		return false, fmt.Errorf("Position: %w", err)
+	}
+	c := &claim{db: d.db, dirs: []string{dir, "/var/tmp"}} // unlike /tmp, it survives a reboot
+	n := min(len(position), len(copyInline))
+	switch kind, rest := string(position[:n]), bytes.Clone(position[n:]); kind {
+	case "", hasContent:
+		err = c.examine(string(rest))
+	case copyInline, copyInFile:
+		err = c.resume(kind, rest)
+	default:
+		return false, nil
+	}
+	if err == nil && (len(position) > 0 || c.cleared) {
+		err = c.finish(noPosition())
+	}
+	return c.cleared, err
+}
+
+// claim is one check of a database.
+type claim struct {
+	db      Database
+	dirs    []string
+	file    string // of the copy; empty if that is in the position
+	cleared bool
+}
+
+// examine returns nil if the database is empty. refused names the content that an earlier check has found, if any.
+func (c *claim) examine(refused string) error {
+	if e, ok := c.db.(interface{ Empty() (bool, error) }); ok {
+		empty, err := e.Empty()
+		if err != nil {
+			return fmt.Errorf("Empty: %w", err)
+		} else if !empty {
+			return errNotEmpty
+		}
+		return nil
+	}
+	content, err := imageOf(c.db)
+	switch {
+	case err != nil && !content.lacksState(err):
+		return undecided(fmt.Errorf("its snapshot failed: %w", err))
+	case content.size == 0:
+		return nil
+	case content.name() == refused:
+		return errNotEmpty
+	}
+	position := append([]byte(copyInline), content.packed.Bytes()...)
+	if len(position) > maxPosition {
+		if c.file, err = c.save(content); err != nil {
+			return undecided(err)
+		}
+		position = []byte(copyInFile + content.name())
+	}
+	if err := c.store(position); err != nil {
+		return err
+	}
+	return c.compare(content)
+}
+
+// resume repeats a check that was interrupted.
+func (c *claim) resume(kind string, packed []byte) (err error) {
+	if kind == copyInFile {
+		packed, err = c.load(string(packed))
+	}
+	var content *image
+	if err == nil {
+		content, err = unpack(packed)
+	}
+	if err != nil {
+		return fmt.Errorf("its first start was interrupted, and the copy of its content cannot be read: %w; put that "+
+			"file back, or start with an empty database", err)
+	}
+	// Another program may have used the database since the interruption.
+	current, _ := imageOf(c.db)
+	if current.partOf(content) {
+		return c.compare(content)
+	}
+	extra, err := c.save(current)
+	if err != nil {
+		return undecided(err)
+	}
+	if err := c.compare(content); err != nil {
+		return fmt.Errorf("%w; that content is from before an interrupted start, and %s has the one from after it", err, extra)
+	}
+	return nil
+}
+
+// compare clears the database, and restores the saved content unless the initial state has it.
+func (c *claim) compare(content *image) error {
+	err := c.db.Clear()
+	if err == nil {
+		initial, failure := imageOf(c.db)
+		if c.cleared = failure == nil && content.partOf(initial); c.cleared {
+			return nil
+		}
+		err = content.restore(c.db)
+	}
+	if err == nil {
+		return errors.Join(errNotEmpty, c.finish([]byte(hasContent+content.name())))
+	}
+	if c.file == "" {
+		c.file, _ = c.save(content) // the position has a copy, too
+	}
+	return fmt.Errorf("cannot restore the content that it had before its first start: %w; correct that and restart; "+
+		"its snapshot is kept in %s", err, cmp.Or(c.file, "the position"))
+}
+
+// store sets the position.
+func (c *claim) store(position []byte) error {
+	if _, err := c.db.Apply(nil, bytes.Clone(position)); err != nil {
+		return fmt.Errorf("Apply: %w", err)
+	}
+	stored, err := c.db.Position()
+	if err == nil && !bytes.Equal(stored, position) {
+		err = errors.New("it does not return the position of the last Apply; store it in every call of Apply, even if " +
+			"the batch is empty")
+	}
+	if err != nil {
+		return fmt.Errorf("Position: %w", err)
+	}
+	return nil
+}
+
+// finish sets a position that needs no copy. The file stays unless the database was empty: a database may lose its last
+// transactions in a power failure.
+func (c *claim) finish(position []byte) error {
+	err := c.store(position)
+	if err == nil && c.file != "" && c.cleared {
+		_ = vfs.Remove(c.file) // it has only the initial state
+	} else if err == nil && c.file != "" {
+		err = fmt.Errorf("the content was restored from %s, which you can remove", c.file)
+	}
+	return err
+}
+
+func copyPath(dir, name string) string {
+	return filepath.Join(dir, "database-"+filepath.Base(name)+".gz")
+}
+
+// save writes a durable copy to the first directory that takes it.
+func (c *claim) save(content *image) (path string, err error) {
+	for _, dir := range c.dirs {
+		if dir == "" {
+			continue
+		}
+		path = copyPath(dir, content.name())
+		if err = writeDurably(path, content.packed.Bytes()); err == nil {
+			return path, nil
+		}
+	}
+	return "", fmt.Errorf("cannot save a copy: %w", err)
+}
+
+// load reads the copy that save has written.
+func (c *claim) load(name string) ([]byte, error) {
+	for _, dir := range c.dirs {
+		if dir == "" {
+			continue
+		}
+		packed, err := vfs.ReadFile(copyPath(dir, name))
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if c.file = copyPath(dir, name); err != nil {
+			return nil, err
+		}
+		if content, err := unpack(packed); err != nil || content.name() != name {
+			return nil, fmt.Errorf("%s is damaged", c.file)
+		}
+		return packed, nil
+	}
+	return nil, fmt.Errorf("%s is missing", copyPath(cmp.Or(c.dirs...), name))
+}
+
+func writeDurably(path string, data []byte) error {
+	f, err := vfs.CreateTemp(filepath.Dir(path), filepath.Base(path))
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(f, bytes.NewReader(data))
+	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
+		err = vfs.Rename(f.Name(), path)
+	}
+	if err != nil {
+		return errors.Join(err, vfs.Remove(f.Name()))
+	}
+	dir, err := vfs.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}

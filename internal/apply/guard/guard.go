@@ -1,0 +1,204 @@
+// Package guard keeps the mistakes of an application's Snapshot and Restore from becoming a stored or served state.
+// Replicas, followers and app/remote call these methods only through a Guard. Package app states the contract.
+package guard
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/primebft/prime/app"
+)
+
+const (
+	// A WriteTo that may have left the work to a goroutine is watched for lateWait, at most mostWaits times.
+	lateWait, mostWaits = 50 * time.Millisecond, 3
+	// bufferUnit divides the usual sizes of a bufio.Writer.
+	bufferUnit = 4096
+)
+
+var (
+	errNil = fmt.Errorf("%w: Snapshot returned neither a snapshot nor an error; return app.Bytes(nil) for an empty state",
+		app.ErrNoSnapshot)
+	errLate = errors.New("the application wrote a snapshot after its WriteTo had returned; write and flush everything " +
+		"in WriteTo")
+)
+
+// state is what a nil snapshot can mean.
+type state int
+
+const (
+	blank    state = iota // the state is the initial one, or that of an empty snapshot
+	captured              // the state is that of a snapshot which was not nil
+	changed               // updates may have emptied it, but nil might also mean "unchanged" or "not implemented"
+)
+
+// Guard belongs to one application. The goroutine that calls the application uses it.
+type Guard struct {
+	// RealTime permits short waits. The simulator does not set it.
+	RealTime bool
+
+	// Final says that the next snapshot ends an epoch. It cannot be skipped, so nil counts as empty if it can be.
+	Final bool
+
+	state state
+	late  atomic.Bool  // a write came too late, so no snapshot is known to be complete
+	waits atomic.Int32 // see lateWait
+}
+
+// Cleared says that the application has its initial state.
+func (g *Guard) Cleared() { g.state = blank }
+
+// Changed says that the application may have any state.
+func (g *Guard) Changed() { g.state = changed }
+
+// Executes precedes the delivery of a batch.
+func (g *Guard) Executes(batch []app.Record) {
+	if g.state != changed && slices.ContainsFunc(batch, app.Record.Update) {
+		g.state = changed
+	}
+}
+
+func isNil(s app.Snapshot) bool {
+	v := reflect.ValueOf(s)
+	return s == nil || v.Kind() == reflect.Pointer && v.IsNil()
+}
+
+// Snapshot calls take, and returns either a snapshot or an error.
+func (g *Guard) Snapshot(take func() (app.Snapshot, error)) (app.Snapshot, error) {
+	if g.late.Load() {
+		return nil, fmt.Errorf("%w: %w", app.ErrNoSnapshot, errLate)
+	}
+	taken, err := take()
+	switch {
+	case err != nil:
+		return nil, err
+	case isNil(taken) && (g.state == blank || g.state == changed && g.Final):
+		taken = app.Bytes(nil)
+	case isNil(taken):
+		return nil, errNil
+	case g.state == changed:
+		g.state = captured
+	}
+	return &snapshot{taken: taken, guard: g, watched: g.RealTime && !isBuiltIn(taken)}, nil
+}
+
+func isBuiltIn(s app.Snapshot) bool {
+	t := reflect.TypeOf(s)
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return t.PkgPath() == reflect.TypeFor[app.Record]().PkgPath()
+}
+
+// snapshot succeeds only if its writer has taken all of the application's bytes.
+type snapshot struct {
+	taken   app.Snapshot // nil after the release
+	guard   *Guard
+	watched bool // see lateWait
+}
+
+// WriteTo implements app.Snapshot. It also releases the application's snapshot, which must not write there. The caller
+// recovers from panics.
+func (s *snapshot) WriteTo(to io.Writer) (int64, error) {
+	w := &writer{to: to, late: &s.guard.late}
+	defer w.close()
+	count, err := s.taken.WriteTo(w)
+	w.close()
+	s.release()
+	switch {
+	case w.err != nil:
+		return w.written, w.err
+	case err != nil:
+		return w.written, fmt.Errorf("the application's WriteTo failed: %w", err)
+	}
+	if s.watched && (w.written == 0 || count != w.written) && s.guard.waits.Add(1) <= mostWaits {
+		time.Sleep(lateWait)
+	}
+	switch {
+	case s.guard.late.Load():
+		return w.written, errLate
+	case count > w.written && w.last%bufferUnit == 0: // other wrong counts are harmless, as those before compression
+		return w.written, fmt.Errorf("the application's WriteTo counted %d bytes, but wrote %d; flush its buffer before "+
+			"it returns", count, w.written)
+	}
+	return w.written, nil
+}
+
+func (s *snapshot) release() {
+	if taken := s.taken; taken != nil {
+		s.taken = nil
+		taken.Release()
+	}
+}
+
+// Release implements app.Snapshot. If the application's snapshot is still open, it is being discarded, so a panic
+// changes nothing.
+func (s *snapshot) Release() {
+	defer func() { _ = recover() }()
+	s.release()
+}
+
+// pageWriter is the writer that app.Page looks for.
+type pageWriter interface {
+	WritePage(known *[32]byte, load func() ([]byte, error)) (digest *[32]byte, err error)
+}
+
+// writer keeps its first error, and fails after close.
+type writer struct {
+	mu      sync.Mutex
+	to      io.Writer // nil after close
+	late    *atomic.Bool
+	err     error
+	written int64
+	last    int // bytes of the last Write; -1 after a page
+}
+
+func (w *writer) close() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.to = nil
+}
+
+// check returns the reason why nothing can be written, if any. The caller holds the lock.
+func (w *writer) check() error {
+	if w.to == nil && w.err == nil {
+		w.late.Store(true)
+		return errLate
+	}
+	return w.err
+}
+
+// Write implements io.Writer.
+func (w *writer) Write(b []byte) (n int, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(b) == 0 {
+		return 0, w.err
+	}
+	if err := w.check(); err != nil {
+		return 0, err
+	}
+	n, w.err = w.to.Write(b)
+	w.written, w.last = w.written+int64(n), n
+	return n, w.err
+}
+
+// WritePage implements pageWriter.
+func (w *writer) WritePage(known *[32]byte, load func() ([]byte, error)) (digest *[32]byte, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	pages, ok := w.to.(pageWriter)
+	if err := w.check(); err != nil || !ok {
+		return nil, err
+	}
+	if digest, w.err = pages.WritePage(known, load); digest != nil {
+		w.written, w.last = w.written+app.PageBytes, -1
+	}
+	return digest, w.err
+}
