@@ -55,7 +55,8 @@ type Snapshotter interface {
 	Application
 	// Snapshot captures the state after the last Deliver, or the initial state before the first. It is called by the
 	// goroutine that calls Deliver, so it should be fast: copy a small state, use copy-on-write for a large one, and
-	// serialize in WriteTo. An error other than ErrNoSnapshot marks the application as failed.
+	// serialize in WriteTo. An error other than ErrNoSnapshot marks the application as failed. A snapshot that is
+	// returned with an error is neither written nor released. For an empty state, return Bytes(nil), not nil.
 	Snapshot() (Snapshot, error)
 	// Restore replaces the whole state with a snapshot that a correct replica wrote. It must read until io.EOF. It is
 	// called by the goroutine that calls Deliver, and the next record is the first after the snapshot. An error marks
@@ -65,8 +66,8 @@ type Snapshotter interface {
 
 // Snapshot is a consistent view of the state, which another goroutine writes while delivery continues.
 type Snapshot interface {
-	// WriteTo is called at most once, and must write deterministic bytes. It must return the writer's errors unchanged;
-	// the snapshot is then discarded.
+	// WriteTo is called at most once, and must write and flush deterministic bytes before it returns. It should return
+	// the writer's errors; the snapshot is then discarded.
 	io.WriterTo
 	// Release is called exactly once when the snapshot is no longer needed, after WriteTo or instead of it.
 	Release()
@@ -92,7 +93,7 @@ type Transferrer interface {
 	// transfer point. A later transfer point supersedes an earlier one.
 	TransferPoint(at Position, requester int) error
 	// Reset reports the epoch whose stream the replica starts to deliver. Discard the state of any other epoch. Reset
-	// is the first call, and is followed by record 1.1 or by Gap.
+	// is the first call, and is followed by record 1.1 or by Gap. A reused application first gets Reset(0).
 	Reset(epoch uint32)
 }
 

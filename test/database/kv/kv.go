@@ -83,6 +83,18 @@ func (s Store) Query(payload []byte) (value []byte, ok bool) {
 	return value, err == nil
 }
 
+// Empty reports whether the file has no bucket except for the position.
+func (s Store) Empty() (empty bool, err error) {
+	empty = true
+	err = s.View(func(tx *bolt.Tx) error {
+		return tx.ForEach(func(name []byte, _ *bolt.Bucket) error {
+			empty = empty && bytes.Equal(name, meta)
+			return nil
+		})
+	})
+	return empty, err
+}
+
 // Clear creates the initial state.
 func (s Store) Clear() error {
 	return s.Update(func(tx *bolt.Tx) error {
