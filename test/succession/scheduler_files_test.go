@@ -31,7 +31,8 @@ func TestSchedulerRefusesUnconfirmedFile(t *testing.T) {
 		x.must(x.checkTurn())
 		saved := x.read(x.currentDir())[config.ClusterFile]
 		_, stop := x.divert(x.firstCluster(), reconfig.Operators(x.operators()))
-		_, err := manage.Cluster{Dir: x.schedulerDir}.Reconfigure(x.context(), manage.Change{}, x.operator)
+		misled := manage.Cluster{Dir: x.schedulerDir, Confirm: func(string, manage.Plan) error { return nil }}
+		_, err := misled.Reconfigure(x.context(), manage.Change{}, x.operator)
 		x.must(err)
 		err = x.restartScheduler()
 		stop()
