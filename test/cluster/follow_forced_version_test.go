@@ -2,12 +2,16 @@ package cluster
 
 import (
 	"bytes"
+	"context"
 	"io"
+	"strings"
 	"testing"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
 
@@ -49,5 +53,30 @@ func TestFollowerComparesAfterAForcedSwitch(t *testing.T) {
 			c.submit(t)
 		}
 		wantEnd(t, f, follow.ErrDiverged)
+	})
+}
+
+func TestForcedChangeCannotLowerVersion(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		p, cfg := planForReader(t, 0, func(c *config.Cluster) {
+			c.Limits.UpdateBytes, c.ApplicationVersion = tapedUpdate, 1
+		})
+		o, c := p.newOperators(t), &taped{cfg: cfg}
+		c.Replica = p.open(t, 1, &rememberingTape{})
+		c.submit(t)
+		from := o.seal(t, cfg.Cluster, 1)
+		change := o.emergency(t, cfg.Cluster, from, from.Ordinal, config.Edits{}).Change
+		change.Next.ApplicationVersion = 0 // as an earlier release would sign it
+		d, err := reconfig.NewDocument(change)
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.Sign(o.key)
+		_, err = askReplica(t, o, cfg.Cluster, 1, func(ctx context.Context, c *operator.Conn) (struct{}, error) {
+			return struct{}{}, c.Offer(ctx, d)
+		})
+		if err == nil || !strings.Contains(err.Error(), "cannot be lowered") {
+			t.Errorf("offer: %v", err)
+		}
 	})
 }

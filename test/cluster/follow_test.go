@@ -111,7 +111,7 @@ func testFollower(t *testing.T) {
 		t.Errorf("%+v; a replica has the digest %x", s, digest)
 	}
 
-	o.change(t, running, config.Edits{RemoveReaders: running.Readers}, sender)
+	o.change(t, running, config.Edits{RemoveReaders: running.Readers, AddClients: running.Readers}, sender)
 	wantEnd(t, f, follow.ErrNotReader)
 	if left, _ := os.ReadDir(cfg.Dir); f.Close() != nil || len(left) != 1 {
 		t.Errorf("the follower had %v in its folder, or cannot be closed", left)
