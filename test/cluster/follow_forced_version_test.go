@@ -72,8 +72,8 @@ func TestForcedChangeCannotLowerVersion(t *testing.T) {
 			t.Fatal(err)
 		}
 		d.Sign(o.key)
-		_, err = askReplica(t, o, cfg.Cluster, 1, func(ctx context.Context, c *operator.Conn) (struct{}, error) {
-			return struct{}{}, c.Offer(ctx, d)
+		_, err = askReplica(t, o, cfg.Cluster, 1, func(ctx context.Context, c *operator.Conn) ([32]byte, error) {
+			return c.Offer(ctx, d)
 		})
 		if err == nil || !strings.Contains(err.Error(), "cannot be lowered") {
 			t.Errorf("offer: %v", err)
