@@ -10,7 +10,6 @@
 package follow
 
 import (
-	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -26,6 +25,7 @@ import (
 	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/reader"
+	"github.com/primebft/prime/internal/sys/defaultlog"
 )
 
 // Reasons why a follower stops. errors.Is also matches the errors of the same name in api, prime and client.
@@ -79,7 +79,7 @@ type Config struct {
 	// and the call always precedes the epoch's records.
 	SkipEpochs bool
 
-	Log *slog.Logger // nil disables logging
+	Log *slog.Logger // nil: warnings and errors go to slog.Default()
 }
 
 // Load reads a cluster.toml, and a file with the reader's private key, such as one from [client.CreateKey]. The
@@ -125,7 +125,7 @@ func Start(cfg Config, a app.Application) (*Follower, error) {
 	if len(cfg.Key) != ed25519.PrivateKeySize {
 		return nil, errors.New("follow: no key: an Ed25519 key is needed")
 	}
-	book := reconfig.OpenBook(cfg.Cluster, nil, cfg.ClusterFile, cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)))
+	book := reconfig.OpenBook(cfg.Cluster, nil, cfg.ClusterFile, defaultlog.Or(cfg.Log))
 	running, err := reader.Follow(reader.FollowerOptions{App: a, Dir: cfg.Dir, Stateless: cfg.Stateless,
 		DataDir: cfg.DataDir, OnJump: cfg.OnJump,
 		Options: reader.Options{Cluster: cfg.Cluster, Key: cfg.Key, OnChange: cfg.OnChange, Log: cfg.Log,

@@ -1,14 +1,12 @@
 package manage
 
 import (
-	"cmp"
 	"context"
 	"crypto"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -22,6 +20,7 @@ import (
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/defaultlog"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/figures"
 )
@@ -168,7 +167,7 @@ func (c *call) findAsReader(given crypto.Signer) (o backup.Options, err error) {
 		return o, errkind.Invalid(fmt.Errorf(
 			"--key: %x may not read this cluster; authorize it with prime change --add-reader", public))
 	}
-	log := cmp.Or(c.options.Log, slog.New(slog.DiscardHandler))
+	log := defaultlog.Or(c.options.Log)
 	return backup.Options{Cluster: running.Cluster, Since: known.Epoch, Key: key, Log: log}, nil
 }
 

@@ -79,7 +79,7 @@ type Cluster struct {
 	Unattended bool
 	// Progress receives the steps of a call, one at a time, and never after the call has returned. It may be nil.
 	Progress func(Progress)
-	// Log receives diagnostics from backups and checkpoints. It may be nil.
+	// Log receives diagnostics from backups and checkpoints. If it is nil, warnings and errors go to slog.Default().
 	Log *slog.Logger
 }
 
