@@ -66,7 +66,7 @@ func Write(ctx context.Context, out io.Writer, o *Options) (*Contents, error) {
 	zip := gzip.NewWriter(out)
 	a := &archive{tar: tar.NewWriter(zip), folder: o.Name, now: time.Now(), filter: newFilter(o)}
 	a.Missing = []string{}
-	a.text("overview.txt", o.Overview)
+	a.text("overview.txt", redactLines(o.Overview))
 	a.text("machine.txt", machine(o.Dirs))
 	for i := range o.Replicas {
 		a.replica(ctx, &o.Replicas[i])
@@ -114,7 +114,8 @@ func (a *archive) readme(o *Options) []byte {
 	var text strings.Builder
 	fmt.Fprintf(&text, "Support bundle created by prime report, version %s, at %s.\n\n",
 		o.Version, a.now.UTC().Format(time.RFC3339))
-	text.WriteString("Left out: private keys, updates and their results, the application's state.\n")
+	text.WriteString("Left out: private keys, updates and their results, the application's state, and the\n" +
+		"texts of panics and of the application's errors, which are marked " + removed + ".\n")
 	if !o.Clients {
 		text.WriteString("Addresses that are not those of replicas are replaced by address-1, address-2 and so on.\n")
 	}

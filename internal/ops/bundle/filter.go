@@ -65,7 +65,7 @@ func (f *filter) learn(path string) {
 		return
 	}
 	defer file.Close()
-	text, err := io.ReadAll(io.LimitReader(file, mostKey))
+	text, err := vfs.ReadAll(io.LimitReader(file, mostKey), mostKey)
 	if err != nil {
 		return
 	}

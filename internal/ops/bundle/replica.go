@@ -10,21 +10,13 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"time"
 
+	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
-
-// packed are the files of a replica's folder that have no keys, no updates and no state. Everything else stays. Files
-// that stand in for mounted ones begin with the name of these.
-var packed = []string{"cluster.toml*", "cluster.started.toml", "cluster.former.toml", "node.toml*", "operators.toml*",
-	"last-run.json", "renewal.json", "ending.json", "given-up.json", "removed.json", "epochs/*.json",
-	"application.json"}
-
-// crashes are what a program printed when it crashed.
-var crashes = []string{"crash.txt", "crash.former.txt"}
 
 const (
 	mostChanges = 50              // newest files of each kind
@@ -36,35 +28,55 @@ const (
 // replica packs what there is of one replica.
 func (a *archive) replica(ctx context.Context, r *Replica) {
 	if len(r.Status) > 0 {
-		a.text(path.Join(r.Name, "status.json"), r.Status)
+		a.text(path.Join(r.Name, "status.json"), redactJSON(r.Status))
 		if r.NoMetrics != nil {
 			a.lacks(r.Name+": metrics", r.NoMetrics)
 		} else {
 			a.text(path.Join(r.Name, "metrics.txt"), r.Metrics)
 		}
 	}
-	for _, pattern := range packed {
-		files, _ := vfs.Match(filepath.Join(r.Dir, path.Dir(pattern)), path.Base(pattern)) // a bundle is best effort
-		for _, file := range files[max(0, len(files)-mostChanges):] {
-			if text, err := read(file); err != nil {
-				a.lacks(r.Name+": "+filepath.Base(file), err)
-			} else {
-				a.add(path.Join(r.Name, path.Dir(pattern), filepath.Base(file)), text)
+	entries, _ := vfs.ReadDir(r.Dir) // files.txt reports the error
+	for _, e := range entries {
+		f, _ := datadir.Lookup(e.Name()) // an unknown file counts as user data
+		switch {
+		case f.Holds != datadir.Metadata && f.Holds != datadir.Messages:
+		case e.IsDir():
+			files, _ := vfs.Match(filepath.Join(r.Dir, e.Name()), "*.json")
+			for _, file := range files[max(0, len(files)-mostChanges):] {
+				a.file(r, path.Join(e.Name(), filepath.Base(file)), f.Holds)
 			}
-		}
-	}
-	for _, name := range crashes {
-		if text, err := read(filepath.Join(r.Dir, name)); err == nil && len(text) > 0 {
-			a.text(path.Join(r.Name, name), withoutArguments(text))
-		} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			a.lacks(r.Name+": "+name, err)
+		case e.Type()&fs.ModeSocket == 0:
+			a.file(r, e.Name(), f.Holds)
 		}
 	}
 	a.add(path.Join(r.Name, "files.txt"), list(r.Dir))
 	if text, err := logOf(ctx, r); err != nil {
 		a.lacks(r.Name+": log", err)
 	} else {
-		a.text(path.Join(r.Name, "log.txt"), text)
+		a.text(path.Join(r.Name, "log.txt"), redactLog(text, !runsBuiltIn(r.Dir)))
+	}
+}
+
+// runsBuiltIn reports whether it is certain that prime run, and no embedding program, last ran a replica.
+func runsBuiltIn(dir string) bool {
+	embedded, err := vfs.Exists(filepath.Join(dir, datadir.EmbeddedFile))
+	started, _ := vfs.Exists(filepath.Join(dir, dirlock.MarkerFile))
+	return started && !embedded && err == nil
+}
+
+// file packs a file of a data directory, unless it is empty.
+func (a *archive) file(r *Replica, name string, holds datadir.Holding) {
+	packed := path.Join(r.Name, name)
+	switch text, err := read(filepath.Join(r.Dir, name)); {
+	case err != nil:
+		a.lacks(r.Name+": "+name, err)
+	case len(text) == 0:
+	case holds == datadir.Metadata:
+		a.add(packed, text)
+	case path.Ext(name) == ".json":
+		a.text(packed, redactJSON(text))
+	default:
+		a.text(packed, redactLog(text, true))
 	}
 }
 
@@ -85,14 +97,8 @@ func read(file string) ([]byte, error) {
 	if _, err := f.Seek(max(0, info.Size()-mostText), io.SeekStart); err != nil {
 		return nil, err
 	}
-	return io.ReadAll(io.LimitReader(f, mostText))
+	return vfs.ReadAll(io.LimitReader(f, mostText), mostText)
 }
-
-// arguments are those of a function in the list of what goroutines did. Keys are among them, byte for byte.
-var arguments = regexp.MustCompile(`(?m)^(\S.*)\(([^()]*)\)$`)
-
-// withoutArguments is what a program printed when it crashed, without the arguments of functions.
-func withoutArguments(text []byte) []byte { return arguments.ReplaceAll(text, []byte("$1(…)")) }
 
 // logOf is the end of a replica's log.
 func logOf(ctx context.Context, r *Replica) ([]byte, error) {
@@ -133,6 +139,9 @@ func list(dir string) []byte {
 			info.ModTime().UTC().Format(time.RFC3339), name))
 		if len(rows) > mostEntries {
 			return fs.SkipAll
+		}
+		if _, known := datadir.Lookup(name); !known && e.IsDir() && filepath.Dir(name) == "." && name != "." {
+			return fs.SkipDir // an application may name its files after its data
 		}
 		return nil
 	})

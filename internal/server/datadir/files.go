@@ -37,10 +37,22 @@ const (
 	ByOperator               // the replica does not start, and names the file and the remedy
 )
 
+// Holding classifies the content of a file. A support bundle contains only Metadata and Messages.
+type Holding int
+
+// The kinds of content. The zero value is the one that never leaves the machine.
+const (
+	UserData Holding = iota // payloads, results or the application's state
+	Secrets                 // private keys
+	Messages                // error texts and stack traces, which can quote user data
+	Metadata                // none of these
+)
+
 // File describes files of one kind.
 type File struct {
 	Names   []string // N stands for a number, and a final * for any text
 	Content string
+	Holds   Holding
 	Backup  bool // it belongs in an archive of the replica's keys and configuration
 	Repair  Repair
 	Remedy  string // for damage
@@ -55,63 +67,74 @@ const (
 
 // Files lists the entries of a data directory. docs/reference/data-directory.md is generated from it.
 var Files = []File{
-	{Names: []string{config.ClusterFile, reconfig.OperatorsFile}, Backup: true, Repair: ByOperator,
+	{Names: []string{config.ClusterFile, reconfig.OperatorsFile}, Holds: Metadata, Backup: true, Repair: ByOperator,
 		Content: "the cluster's configuration, and the operators' public keys", Remedy: "get it from an operator"},
-	{Names: []string{config.NodeFile}, Content: "local settings", Backup: true, Repair: ByOperator, Remedy: restore},
+	{Names: []string{config.NodeFile}, Content: "local settings", Backup: true, Repair: ByOperator, Remedy: restore,
+		Holds: Metadata},
 	{Names: []string{config.KeyFile, config.ShareFile}, Content: "[private keys](../operate/keys.md)", Backup: true,
-		Repair: ByOperator, Remedy: restore},
+		Repair: ByOperator, Remedy: restore, Holds: Secrets},
 	{Names: []string{config.NextKeyFile}, Content: "the identity key that the next key rotation installs", Backup: true,
-		Repair: ByOperator, Remedy: restore},
-	{Names: []string{UnusedKeyPrefix + "N"}, Content: "an uncertified identity key that `prime recover` has set aside"},
+		Repair: ByOperator, Remedy: restore, Holds: Secrets},
+	{Names: []string{UnusedKeyPrefix + "N"}, Content: "an uncertified identity key that `prime recover` has set aside",
+		Holds: Secrets},
 	{Names: []string{"session-N.key"}, Content: "the session key, after a key rotation", Repair: ByReplica,
-		Remedy: newKey},
+		Remedy: newKey, Holds: Secrets},
 	{Names: []string{LogDir, LogDir + "-N"}, Content: "the WAL of the first epoch, or of epoch N", Repair: ByReplica,
-		Remedy: newKey},
-	{Names: []string{LogDir + endSuffix, LogDir + "-N" + endSuffix}, Repair: ByReplica, Remedy: newKey,
+		Remedy: newKey, Holds: UserData},
+	{Names: []string{LogDir + endSuffix, LogDir + "-N" + endSuffix}, Holds: Metadata, Repair: ByReplica, Remedy: newKey,
 		Content: "how far the WAL was synced"},
 	{Names: []string{LogDir + ruleSuffix, LogDir + "-N" + ruleSuffix}, Content: "the execution rule of the log",
-		state: true, Repair: ByOperator, Remedy: "restore it from a copy of the data directory, or run prime recover"},
+		state: true, Repair: ByOperator, Remedy: "restore it from a copy of the data directory, or run prime recover",
+		Holds: Metadata},
 	{Names: []string{"checkpoints"}, Content: "checkpoints, and the spool of a long transfer", Repair: ByReplica,
-		Remedy: "the replica fetches the state from its peers"},
+		Remedy: "the replica fetches the state from its peers", Holds: UserData},
 	{Names: []string{"history", "history-N"}, Content: "all records, for an embedded application without snapshots",
-		Repair: ByReplica, Remedy: "the replica rebuilds or fetches the records"},
-	{Names: []string{"epochs"}, Repair: ByOperator,
+		Repair: ByReplica, Remedy: "the replica rebuilds or fetches the records", Holds: UserData},
+	{Names: []string{"epochs"}, Holds: Metadata, Repair: ByOperator,
 		Content: "past and proposed reconfigurations, completions of forced ones, and signed rosters",
 		Remedy:  "use a copy that is identical on f+1 other replicas, or recover as after a lost disk"},
 	{Names: []string{dirlock.MarkerFile}, Content: "the storage mode and the epoch of the last start", state: true,
-		Repair: ByReplica, Remedy: newKey},
+		Repair: ByReplica, Remedy: newKey, Holds: Metadata},
 	{Names: []string{RenewalFile}, Content: "that this replica needs a new key", state: true, Repair: ByReplica,
-		Remedy: newKey},
-	{Names: []string{EndingFile}, Content: "where an epoch ends", state: true, Repair: ByReplica, Remedy: newKey},
+		Remedy: newKey, Holds: Messages},
+	{Names: []string{EndingFile}, Content: "where an epoch ends", state: true, Repair: ByReplica, Remedy: newKey,
+		Holds: Metadata},
 	{Names: []string{PledgeFile}, Content: "the last key rotation that was to exclude a cluster reset", state: true,
-		Repair: ByOperator, Remedy: "remove it once the other replicas run a later epoch"},
+		Repair: ByOperator, Remedy: "remove it once the other replicas run a later epoch", Holds: Metadata},
 	{Names: []string{ApplicationFile}, Content: "how the application transfers state", state: true, Repair: ByReplica,
-		Remedy: "the replica rebuilds it when it starts"},
-	{Names: []string{EmbeddedFile}, Content: "that a program with an embedded application ran the replica last"},
+		Remedy: "the replica rebuilds it when it starts", Holds: Metadata},
+	{Names: []string{EmbeddedFile}, Content: "that a program with an embedded application ran the replica last",
+		Holds: Metadata},
 	{Names: []string{RefreshFile}, Content: "whether prime-classic requests periodic transfers by default",
-		Repair: ByOperator, Remedy: "write on or off into it"},
-	{Names: []string{firstUseFile}, Content: "that a new replica has not yet seen its `app.Resumer` empty"},
+		Repair: ByOperator, Remedy: "write on or off into it", Holds: Metadata},
+	{Names: []string{firstUseFile}, Content: "that a new replica has not yet seen its `app.Resumer` empty",
+		Holds: Metadata},
 	{Names: []string{recovery.RecordFile}, Content: "the application states that diverged", state: true,
-		Repair: ByOperator, Remedy: recovery.RecordRemedy},
-	{Names: []string{recovery.DownFile}, Content: "why a replica whose application diverged twice does not start"},
-	{Names: []string{"disputed-*"},
+		Repair: ByOperator, Remedy: recovery.RecordRemedy, Holds: Metadata},
+	{Names: []string{recovery.DownFile}, Content: "why a replica whose application diverged twice does not start",
+		Holds: Metadata},
+	{Names: []string{"disputed-*"}, Holds: UserData,
 		Content: "a copy of a [disputed checkpoint](../operate/divergence.md), with user data; you may remove it"},
-	{Names: []string{"database-*"},
+	{Names: []string{"database-*"}, Holds: UserData,
 		Content: "a copy of a [refused database](../develop/database.md#importing-existing-data), with user data"},
 	{Names: []string{config.StartedFile}, Content: "the configuration that the WAL belongs to", Repair: ByOperator,
-		Remedy: "remove it"},
-	{Names: []string{formerFile}, Content: "the configuration of the previous epoch"},
-	{Names: []string{config.ClusterFile + ".instead-of-*", reconfig.OperatorsFile + ".instead-of-*"},
+		Remedy: "remove it", Holds: Metadata},
+	{Names: []string{formerFile}, Holds: Metadata, Content: "the configuration of the previous epoch"},
+	{Names: []string{config.ClusterFile + ".instead-of-*", reconfig.OperatorsFile + ".instead-of-*"}, Holds: Metadata,
 		Content: "the substitute for a [mounted file](#mounts)", Repair: ByOperator, Remedy: "update the mounted file"},
-	{Names: []string{config.NewFile, MovedFile},
+	{Names: []string{config.NewFile, MovedFile}, Holds: Metadata,
 		Content: "statements for the [state-loss check](#the-check-for-lost-state); never copy them"},
-	{Names: []string{config.JoinedFile}, Content: "that the replica was added to a running cluster, or restored"},
-	{Names: []string{"epochs.before-reset"}, Content: "the reconfigurations from before resets were enabled"},
-	{Names: []string{GivenUpFile},
+	{Names: []string{config.JoinedFile}, Content: "that the replica was added to a running cluster, or restored",
+		Holds: Metadata},
+	{Names: []string{"epochs.before-reset"}, Content: "the reconfigurations from before resets were enabled",
+		Holds: Metadata},
+	{Names: []string{GivenUpFile}, Holds: UserData,
 		Content: "updates discarded by a [forced reconfiguration](../operate/disaster-recovery.md)"},
-	{Names: []string{lastrun.File, lastrun.CrashFile}, Content: "exit reason and stack traces, without keys or updates"},
-	{Names: []string{dirlock.LockFile}, Content: "the ID of the process that has locked the directory"},
-	{Names: []string{"control.sock", "app.sock"}, Content: "sockets for local programs"},
+	{Names: []string{lastrun.File, lastrun.CrashFile, lastrun.FormerCrashFile}, Content: "exit reason and stack traces",
+		Holds: Messages},
+	{Names: []string{dirlock.LockFile}, Content: "the ID of the process that has locked the directory",
+		Holds: Metadata},
+	{Names: []string{"control.sock", "app.sock"}, Holds: Metadata, Content: "sockets for local programs"},
 }
 
 var number = regexp.MustCompile(`-[0-9]+`)

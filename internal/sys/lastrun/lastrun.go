@@ -154,15 +154,15 @@ func line(text string) string {
 // what each goroutine did.
 const CrashFile = "crash.txt"
 
-// formerCrash is the crash before, which stays for whoever looks into it.
-const formerCrash = "crash.former.txt"
+// FormerCrashFile is the crash before, which stays for whoever looks into it.
+const FormerCrashFile = "crash.former.txt"
 
 // OpenCrashFile returns the file in a folder that is to have a crash, for debug.SetCrashOutput.
 func OpenCrashFile(dir string) (*os.File, error) {
 	path := filepath.Join(dir, CrashFile)
 	info, err := vfs.Stat(path)
 	if err == nil && info.Size() > 0 {
-		err = vfs.Rename(path, filepath.Join(dir, formerCrash))
+		err = vfs.Rename(path, filepath.Join(dir, FormerCrashFile))
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -194,7 +194,7 @@ func crash(dir string) (string, error) {
 		return "", err
 	}
 	defer func() { _ = f.Close() }()
-	text, err := io.ReadAll(io.LimitReader(f, room/4))
+	text, err := vfs.ReadAll(io.LimitReader(f, room/4), room)
 	first, _, _ := strings.Cut(string(text), "\n")
 	return strings.ToValidUTF8(first, ""), err
 }
