@@ -72,7 +72,7 @@ const (
 	exitFailed = commandline.ExitFailed
 	exitUsage  = commandline.ExitUsage
 
-	exitUnknown = 3 // of prime submit --number: an update may still be executed
+	exitUnknown = 3 // of prime submit: an update may still be executed
 )
 
 // globals is what every command gets.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,6 +17,7 @@ import (
 	"github.com/primebft/prime/internal/apply/guard"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/sys/defaultlog"
 )
 
 // FollowerOptions are what a Follower is made with. Of Options it sets Wants, Applied and Store itself.
@@ -59,7 +59,7 @@ type Follower struct {
 
 // Follow starts a follower, and returns at once.
 func Follow(o FollowerOptions) (*Follower, error) {
-	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	o.Log = defaultlog.Or(o.Log)
 	f := &Follower{o: o, ended: make(chan struct{}), queries: make(chan query)}
 	f.past = reconfig.ReadPastVersions(o.ClusterFile, o.Cluster.ID)
 	news := make(chan struct{}, 1)
