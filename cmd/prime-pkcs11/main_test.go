@@ -104,3 +104,13 @@ func fails(t *testing.T, says string, args ...string) {
 		t.Errorf("%q: %v, want %q\n%s", args, err, says, out.String())
 	}
 }
+
+// An endless PIN file is refused before the token's library is loaded.
+func TestOversizedPIN(t *testing.T) {
+	library, err := os.Executable() // any file
+	if err != nil {
+		t.Fatal(err)
+	}
+	fails(t, "/dev/zero: it is larger than 64 KiB", "make",
+		"pkcs11:token=prime;object=r2?module-path="+library+"&pin-source=file:/dev/zero")
+}

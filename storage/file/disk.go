@@ -2,6 +2,7 @@ package file
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -215,7 +216,11 @@ func (s System) Read(path string, into []byte) ([]byte, error) {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
-	return vfs.ReadInto(into, f, maxSegment+s.extraBytes)
+	content, err := vfs.ReadInto(into, f, maxSegment+s.extraBytes)
+	if vfs.IsTooLarge(err) {
+		err = fmt.Errorf("%w; restore the file, or run prime recover", err)
+	}
+	return content, err
 }
 
 // Cut implements Disk.

@@ -28,8 +28,8 @@ var bypassing = regexp.MustCompile(`^(` + strings.Join([]string{
 	`(syscall|golang.org/x/sys/unix)\.(` + systemCalls + `)`,
 }, "|") + `)$`)
 
-// bypasses returns the names in a file that bypass a seam. A net.Dialer may only be an argument of vnet.Dial.
-func bypasses(file *ast.File) (names []string) {
+// qualifier returns a function that gives the import path and the name of a selector in file, or "" for other nodes.
+func qualifier(file *ast.File) func(ast.Node) string {
 	imports := map[string]string{}
 	for _, i := range file.Imports {
 		p := strings.Trim(i.Path.Value, `"`)
@@ -39,7 +39,7 @@ func bypasses(file *ast.File) (names []string) {
 			imports[path.Base(p)] = p
 		}
 	}
-	qualified := func(n ast.Node) string {
+	return func(n ast.Node) string {
 		if s, ok := n.(*ast.SelectorExpr); ok {
 			if x, ok := s.X.(*ast.Ident); ok {
 				return imports[x.Name] + "." + s.Sel.Name
@@ -47,6 +47,11 @@ func bypasses(file *ast.File) (names []string) {
 		}
 		return ""
 	}
+}
+
+// bypasses returns the names in a file that bypass a seam. A net.Dialer may only be an argument of vnet.Dial.
+func bypasses(file *ast.File) (names []string) {
+	qualified := qualifier(file)
 	var dialEnd token.Pos
 	ast.Inspect(file, func(n ast.Node) bool {
 		if call, ok := n.(*ast.CallExpr); ok && qualified(call.Fun) == module+"/internal/sys/vnet.Dial" {
