@@ -120,7 +120,7 @@ func (c *claim) resume(kind string, packed []byte) (err error) {
 		return undecided(err)
 	}
 	if err := c.compare(content); err != nil {
-		return fmt.Errorf("%w; that content is from before an interrupted start, and %s has the one from after it", err, extra)
+		return fmt.Errorf("%w; that content is from before an interrupted start, and %s has the later one", err, extra)
 	}
 	return nil
 }

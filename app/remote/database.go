@@ -60,8 +60,8 @@ func (s *session) noteState() {
 	}
 }
 
-// prepareState precedes a frame that needs the initial state. It clears a database without a valid position, and refuses
-// an application with the state of an earlier Serve. The replica sends no such frame before the cluster has answered.
+// prepareState precedes a frame that needs the initial state. It clears a database without a valid position, and
+// refuses an application with the state of an earlier Serve. No such frame comes before the cluster has answered.
 func (s *session) prepareState(kind byte) error {
 	needed := kind == appsocket.KindRecords || kind == appsocket.KindRole || kind == appsocket.KindQuery ||
 		kind == appsocket.KindSnapshot

@@ -120,6 +120,18 @@ func (s store) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 	})
 }
 
+// Empty reports whether the file has no bucket except for the position.
+func (s store) Empty() (empty bool, err error) {
+	empty = true
+	err = s.View(func(tx *bolt.Tx) error {
+		return tx.ForEach(func(name []byte, _ *bolt.Bucket) error {
+			empty = empty && bytes.Equal(name, meta)
+			return nil
+		})
+	})
+	return empty, err
+}
+
 // Clear creates the initial state.
 func (s store) Clear() error {
 	return s.Update(func(tx *bolt.Tx) error {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -17,11 +18,11 @@ import (
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/manage"
 )
 
 // TestSnapshotMistakes runs each mistake in each host, which then restarts. No query may return a wrong state, and a
-// correct application must get the right one from whatever the host has stored. Backups and transfers copy the same
-// checkpoints.
+// correct application must get the right one from whatever the host has stored.
 func TestSnapshotMistakes(t *testing.T) {
 	often(t)
 	for _, m := range mistakes {
@@ -156,6 +157,21 @@ func (h *diaryHost) stored() bool {
 	return h.replica.Status().Checkpoints.Stable > 0
 }
 
+// backUp reports whether a backup succeeds, and fails the test if that has a wrong state.
+func (h *diaryHost) backUp(want []byte, m mistake) bool {
+	ctx, cancel := context.WithTimeout(h.t.Context(), 5*time.Second)
+	defer cancel()
+	file := filepath.Join(h.t.TempDir(), "backup")
+	cluster := manage.Cluster{Dir: h.plan.config(h.t, 1).Dir}
+	if _, err := cluster.Backup(ctx, file, manage.BackupOptions{Key: h.cfg.Key}); err != nil {
+		return false
+	}
+	if data, err := os.ReadFile(file); err != nil || !m.encodes && !bytes.Contains(data, want) {
+		h.t.Errorf("the backup lacks the state: %v", err)
+	}
+	return true
+}
+
 func runMistake(t *testing.T, m mistake, kind string) {
 	var correct mistake
 	if m.encodes {
@@ -166,6 +182,9 @@ func runMistake(t *testing.T, m mistake, kind string) {
 	h.query(nil)
 	text := h.fill()
 	worked := h.stored()
+	if kind == "replica" && h.backUp(text, m) != worked {
+		t.Errorf("a checkpoint is stable: %v, but the outcome of a backup differs", worked)
+	}
 	if slices.ContainsFunc(restoreMistakes, func(r mistake) bool { return r.name == m.name }) {
 		wait.Until(t, "a snapshot is stored", h.stored)
 		h.start(d)

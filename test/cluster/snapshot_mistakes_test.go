@@ -210,7 +210,7 @@ var restoreMistakes = []mistake{
 		return text[:n], err
 	}},
 	{name: "Restore reads nothing", checked: true, restore: func(io.Reader, []byte) ([]byte, error) { return nil, nil }},
-	{name: "Restore swallows errors", harmless: true, checked: true, restore: func(from io.Reader, _ []byte) ([]byte, error) {
+	{name: "swallowed errors", harmless: true, checked: true, restore: func(from io.Reader, _ []byte) ([]byte, error) {
 		text, _ := io.ReadAll(from)
 		return text, nil
 	}},

@@ -64,7 +64,7 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// TestFollowFailsAtGap checks that prime follow does not skip the records that it missed in a pause, except with --skip.
+// TestFollowFailsAtGap checks that prime follow skips the records that it missed in a pause only with --skip.
 func TestFollowFailsAtGap(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
