@@ -88,3 +88,31 @@ func TestAbandonedChangeWithoutQuorum(t *testing.T) {
 		t.Errorf("%d of %d signed epochs have begun, want 0 of 2: %+v", report.Epochs, len(s.epochs)-1, report.Violation)
 	}
 }
+
+// TestLostDisksWait restarts five or all six replicas with only their keys, which is more than seeds ever lose.
+func TestLostDisksWait(t *testing.T) {
+	simtest.NotUnderRace(t)
+	t.Parallel()
+	for _, survivors := range []int{0, 1} {
+		s := stableCluster(0, 0)
+		lost := s.machines[survivors:]
+		s.After(time.Second, func() { s.machines[0].submitOwn(s, []byte("update")) })
+		s.After(2*time.Second, func() {
+			for _, m := range lost {
+				m.Stop()
+				s.wipe(m)
+				m.dir.blank = true
+				s.After(100*time.Millisecond, func() { s.restart(m) })
+			}
+		})
+		s.After(20*time.Second, func() { s.over = true })
+		if s.run(); s.Violation != nil {
+			t.Fatalf("%d survivors: %s", survivors, s.Violation.What)
+		}
+		for _, m := range lost {
+			if m.replica == nil || !m.replica.Passive {
+				t.Errorf("%d survivors: %s does not wait", survivors, m)
+			}
+		}
+	}
+}
