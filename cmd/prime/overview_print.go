@@ -128,6 +128,9 @@ func (o *overview) notes() (lines []string) {
 		lines = append(lines, "too few replicas are reachable for a quorum; check the network and start the others, or, "+
 			"if their data is lost for good, "+reconfig.QuorumLossRemedy)
 	}
+	if o.MayFail < 0 && slices.ContainsFunc(o.Replicas, func(s standing) bool { return s.State == node.StateStarting }) {
+		lines = append(lines, "if a replica stays starting, prime status in its data directory shows the cause and remedy")
+	}
 	return lines
 }
 

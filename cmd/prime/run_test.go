@@ -138,6 +138,16 @@ func TestFirstStartWithSettings(t *testing.T) {
 		}
 		return nil
 	})
+	operator := t.TempDir()
+	if err := os.Symlink(filepath.Join(dir, config.ClusterFile), filepath.Join(operator, config.ClusterFile)); err != nil {
+		t.Fatal(err)
+	}
+	wait.For(t, func() error {
+		if text := command("status", "--dir", operator).out; !strings.Contains(text, "if a replica stays starting") {
+			return fmt.Errorf("the cluster's status does not lead to the remedy: %s", text)
+		}
+		return nil
+	})
 	cfg := config.Config{Dir: dir}
 	if cfg.New() {
 		t.Error("the directory is new before the confirmation")
