@@ -29,7 +29,7 @@ func TestHashedTextsAreStable(t *testing.T) {
 	if text := fullCluster().EncodeSigned(); fmt.Sprintf("%x", sha256.Sum256(text)) != signed {
 		t.Errorf("the text of signed reconfigurations has changed:\n%s", text)
 	}
-	if id := fmt.Sprintf("%x", joinID(fullCluster())); id != joined {
+	if id := fmt.Sprintf("%x", joinID(fullCluster(), "echo")); id != joined {
 		t.Errorf("prime join computes the cluster ID %s, want %s", id, joined)
 	}
 }

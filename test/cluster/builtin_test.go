@@ -117,7 +117,7 @@ func TestBuiltInApplicationBesideAnother(t *testing.T) {
 
 		connected := dialAsNewClient(t, c.config(t, 1).Cluster)
 		c.start(t, constantApp("own"), 3)
-		time.Sleep(time.Minute)
+		vtime.Elapse(time.Minute)
 		c.wantWithheld(t, 1, 2)
 		for _, r := range connected.Replicas()[:2] {
 			if r.Connected {

@@ -27,7 +27,7 @@ func loseDisks(t *testing.T, lost ...*resident) {
 // wantWaiting checks that replicas have signed nothing after a minute of virtual time, and that their state has a text.
 func wantWaiting(t *testing.T, text string, all ...*resident) {
 	t.Helper()
-	time.Sleep(time.Minute)
+	vtime.Elapse(time.Minute)
 	for _, r := range all {
 		if s := r.Status(); s.Counters.Signed > 0 || !strings.Contains(s.State, text) {
 			t.Fatalf("%s has signed %d messages, and is %s; want %q", r.name, s.Counters.Signed, s.State, text)
@@ -108,7 +108,7 @@ func TestFirstStart(t *testing.T) {
 			if text, err := firstStart(t, r); err != nil || text != r.name+" starts as a new replica" {
 				t.Fatalf("%s: %q, %v", r.name, text, err)
 			}
-			time.Sleep(5 * time.Second)
+			vtime.Elapse(5 * time.Second)
 		}
 		for _, r := range all {
 			submitRounds(t, r, "first "+r.name, 1)
