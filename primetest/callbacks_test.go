@@ -75,7 +75,7 @@ func TestBlockedCallback(t *testing.T) {
 					return
 				}
 				<-release
-				time.Sleep(time.Millisecond)
+				vtime.Elapse(time.Millisecond)
 				order = append(order, result.Seq)
 			})
 		}

@@ -88,7 +88,7 @@ func TestOversizedDataDirectory(t *testing.T) {
 	segment := "journal/" + filepath.Base(segments[0])
 	for name, limit := range map[string]string{
 		"cluster.toml": "4 MiB", "node.toml": "4 MiB", "cluster.started.toml": "16 MiB", "replica.key": "64 KiB",
-		"operators.toml": "32 KiB", "journal.rule": "1 MiB", "application-differs.txt": "16 MiB",
+		"operators.toml": "32 KiB", "contradicted": "1 MiB", "application-differs.txt": "16 MiB",
 		"epochs/2.json": "8320 KiB", "epochs/removed.json": "16 MiB", "epochs/rosters.bin": "4 GiB",
 		segment: "4 GiB", "journal.end": "4 GiB",
 	} {
