@@ -69,7 +69,7 @@ func (c *claim) examine(refused string) error {
 	if e, ok := c.db.(interface{ Empty() (bool, error) }); ok {
 		empty, err := e.Empty()
 		if err != nil {
-			return fmt.Errorf("Empty: %w", err)
+			return fmt.Errorf("its method Empty failed: %w", err)
 		} else if !empty {
 			return errNotEmpty
 		}
@@ -148,7 +148,7 @@ func (c *claim) compare(content *image) error {
 // store sets the position.
 func (c *claim) store(position []byte) error {
 	if _, err := c.db.Apply(nil, bytes.Clone(position)); err != nil {
-		return fmt.Errorf("Apply: %w", err)
+		return fmt.Errorf("its method Apply failed: %w", err)
 	}
 	stored, err := c.db.Position()
 	if err == nil && !bytes.Equal(stored, position) {
