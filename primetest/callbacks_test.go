@@ -87,7 +87,8 @@ func TestBlockedCallback(t *testing.T) {
 		}
 		close(release)
 		if err := r.Close(); err != nil || len(order) != accepted || !slices.IsSorted(order) {
-			t.Errorf("Close: %v, after %d of %d callbacks; in order: %v", err, len(order), accepted, slices.IsSorted(order))
+			t.Errorf("Close: %v, after %d of %d callbacks; in order: %v", err, len(order), accepted,
+				slices.IsSorted(order))
 		}
 	})
 }

@@ -54,18 +54,19 @@ func bundleWithoutSecret(t *testing.T, dir, log string) map[string]string {
 func TestReportContainsNoPayloads(t *testing.T) {
 	t.Parallel()
 	dir := newReportedReplica(t)
-	crash := fmt.Sprintf("panic: %s [recovered]\n\ngoroutine 7 [running]:\nmain.f({0x68})\n\t/x/f.go:7 +0x1\nrax 0x68\n",
-		secretPayload)
+	crash := "panic: " + secretPayload + " [recovered]\n\ngoroutine 7 [running]:\n" +
+		"main.f({0x68})\n\t/x/f.go:7 +0x1\nrax 0x68\n"
 	files := map[string]string{"crash.txt": crash, "crash.former.txt": crash, "epochs/2.json": "{}",
 		dirlock.MarkerFile: "{}"}
-	for _, name := range []string{datadir.GivenUpFile, "given-up.json.tmp1", "disputed-7", "disputed-8/a.json", "history/1",
-		"checkpoints/1.json", "journal-2/1.json", "node.toml.db", "app.json", "database-1",
+	for _, name := range []string{datadir.GivenUpFile, "given-up.json.tmp1", "disputed-7", "disputed-8/a.json",
+		"history/1", "checkpoints/1.json", "journal-2/1.json", "node.toml.db", "app.json", "database-1",
 		"db/" + secretWord} {
 		files[name] = secretPayload
 	}
 	for name, text := range files {
 		file := filepath.Join(dir, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(text), 0o600)); err != nil {
+		err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(text), 0o600))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -168,7 +169,7 @@ func TestReportContainsNoApplicationErrors(t *testing.T) {
 			if err != nil && !strings.Contains(err.Error(), secretWord) {
 				t.Fatal(err)
 			} else if err == nil {
-				for n := 0; n < 70 && ctx.Err() == nil; n++ { // enough for a checkpoint; the calls fail in different ways
+				for n := 0; n < 70 && ctx.Err() == nil; n++ { // enough for a checkpoint
 					_, _ = r.Submit(ctx, []byte("x"))
 					_, _ = r.Query(ctx, nil)
 				}

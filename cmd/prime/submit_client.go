@@ -122,6 +122,6 @@ func (c *submitCmd) submitAsClient(g *globals, cl *client.Client, ballot *reconf
 			return c.failedOutside(g, result.Seq, &unreceipted{err, c.againOutside(result.Seq)})
 		}
 	}
-	return unprinted(cmp.Or(c.print(out, control.Result{Epoch: result.Epoch, Ordinal: result.Ordinal, Index: result.Index,
-		Client: cl.ID(), Seq: result.Seq, Result: result.Value}), out.Flush()))
+	return unprinted(cmp.Or(c.print(out, control.Result{Epoch: result.Epoch, Ordinal: result.Ordinal,
+		Index: result.Index, Client: cl.ID(), Seq: result.Seq, Result: result.Value}), out.Flush()))
 }

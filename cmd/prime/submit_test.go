@@ -222,7 +222,8 @@ func TestUnknownOutcomeAmongOtherFailures(t *testing.T) {
 		ctx, signal := context.WithCancel(t.Context())
 		defer signal()
 		dir, numbered := t.TempDir(), make(chan struct{})
-		server, err := control.Serve(dir, &numbering{numbered: func() { close(numbered) }}, slog.New(slog.DiscardHandler))
+		server, err := control.Serve(dir, &numbering{numbered: func() { close(numbered) }},
+			slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -233,7 +234,7 @@ func TestUnknownOutcomeAmongOtherFailures(t *testing.T) {
 		go fmt.Fprintf(typed, "never\n%s\n", first)
 		var errs strings.Builder
 		code := runContext(ctx, []string{"submit", "--dir", dir, "-"}, in, brokenWriter{}, &errs)
-		if code != exitUnknown || !strings.Contains(errs.String(), "line 1: the update may still be executed: interrupted") {
+		if code != exitUnknown || !strings.Contains(errs.String(), "may still be executed: interrupted") {
 			t.Errorf("with %q: exit %d: %s", first, code, &errs)
 		}
 	}

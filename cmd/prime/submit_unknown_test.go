@@ -34,7 +34,8 @@ func TestUnknownOutcomeWithKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer r.CloseNow()
-	wantResult(t, command("submit", "--dir", dir, "--key", filepath.Join(dir, "unlisted.key"), "x"), exitFailed, "allow")
+	wantResult(t, command("submit", "--dir", dir, "--key", filepath.Join(dir, "unlisted.key"), "x"),
+		exitFailed, "allow")
 	wantResult(t, command("submit", "--dir", dir, strings.Repeat("x", 65<<10)), exitFailed, "")
 	for _, args := range [][]string{{"x"}, {"-"}, {"--json", "x"}, {"--receipt", filepath.Join(dir, "receipt"), "x"}} {
 		ctx, signal := context.WithCancel(t.Context())

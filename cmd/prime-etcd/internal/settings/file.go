@@ -43,7 +43,8 @@ const maxFile = 1 << 20
 func readFile(path string) ([]given, []error) {
 	text, err := fsutil.ReadUpTo(path, maxFile)
 	if vfs.IsTooLarge(err) {
-		return nil, []error{fmt.Errorf("--config-file %s: %s; check that it is the right file", path, fsutil.Reason(err))}
+		return nil, []error{fmt.Errorf("--config-file %s: %s; check that it is the right file", path,
+			fsutil.Reason(err))}
 	} else if err != nil {
 		return nil, []error{fmt.Errorf("--config-file %s: %s; specify a file that this user can read", path,
 			fsutil.Reason(err))}

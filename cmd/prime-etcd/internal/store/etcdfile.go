@@ -20,7 +20,6 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/codec"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
 	"github.com/primebft/prime/internal/sys/fsutil"
-	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // storageVersion is what an exported file says of itself. etcd 3.6 and 3.7 both take it.
@@ -164,7 +163,8 @@ func checkSum(path string) (size int64, found bool, err error) {
 	if _, err := io.CopyN(h, file, size-sha256.Size); err != nil {
 		return 0, false, err
 	}
-	if sum, err := vfs.ReadAll(io.LimitReader(file, sha256.Size), sha256.Size); err != nil || !bytes.Equal(sum, h.Sum(nil)) {
+	sum, err := io.ReadAll(io.LimitReader(file, sha256.Size))
+	if err != nil || !bytes.Equal(sum, h.Sum(nil)) {
 		return 0, false, errors.Join(err, fmt.Errorf("%s does not match its checksum: copy or save it again", path))
 	}
 	return size, true, nil

@@ -227,5 +227,6 @@ func (q question) hopeless(s planner.System) string {
 			"higher --strength",
 			group.MaxReplicas)
 	}
-	return "the lifetime is less than a day; use more --rejuvenations with --devices, a larger --f or a higher --strength"
+	return "the lifetime is less than a day; use more --rejuvenations with --devices, a larger --f or a " +
+		"higher --strength"
 }
