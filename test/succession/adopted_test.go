@@ -174,6 +174,27 @@ func TestUnattendedCallsNeedSignedDifferences(t *testing.T) {
 	})
 }
 
+// The digest omits addresses, so the real replicas would accept a change that has a false one.
+func TestUnattendedCallsSignNoFalseAddress(t *testing.T) {
+	run(t, func(t *testing.T, c cluster) {
+		c.add(c.Client(), 1)
+		_, anna := c.Operator()
+		m, change := manage.Cluster{Dir: c.saveAnchor()}, settingChange("limits.sessions=20000")
+		c.renewKeys(1)
+		machines := c.impersonate(&reconfig.Operators{Quorum: 1, Keys: publicKeysOf(anna)})
+		reported := slices.Clone(machines[0].cluster.Replicas)
+		reported[3].ClientAddress = "127.0.0.1:1"
+		for i := range machines {
+			machines[i].cluster.Replicas = reported
+		}
+		defer (&deployment{t: t}).serve(machines)()
+		change.Out, change.Absent = root+"/out.json", []int{4}
+		if _, err := m.Reconfigure(t.Context(), change, unusedKey{anna, t}); !errors.Is(err, survey.ErrUnsigned) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
 // copyAnchor returns a second directory with an operator's files.
 func (c cluster) copyAnchor(dir string) string {
 	c.must(vfs.MkdirAll(dir+"-copy", 0o700))

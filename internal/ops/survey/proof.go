@@ -5,7 +5,6 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"sync/atomic"
 
@@ -97,8 +96,15 @@ func (c *Running) ProveConfiguration(ctx context.Context, known config.Cluster, 
 }
 
 // Matches reports whether the running configuration needs no proof for a caller that trusts known: it differs only in
-// session keys, and in client addresses, which the caller may reach through forwarded ports.
+// session keys. In the epoch of known, the caller may also have forwarded ports in place of the client addresses. In a
+// later epoch, retired keys could have reported those.
 func (c *Running) Matches(known config.Cluster) bool {
+	if known.Digest() == c.Digest() {
+		known.Replicas = slices.Clone(known.Replicas)
+		for i, r := range c.Replicas {
+			known.Replicas[i].ClientAddress = r.ClientAddress
+		}
+	}
 	return c.matches(known, reconfig.SeriesOf(&known))
 }
 
@@ -106,12 +112,8 @@ func (c *Running) matches(trusted config.Cluster, series [32]byte) bool {
 	if trusted.Reset == config.ResetForbidden && series != reconfig.SeriesOf(&c.Cluster) {
 		return false
 	}
-	return !slices.ContainsFunc(clusterdir.Differences(trusted, c.Cluster), func(d config.Difference) bool {
-		return !clientAddress.MatchString(d.Setting)
-	})
+	return len(clusterdir.Differences(trusted, c.Cluster)) == 0
 }
-
-var clientAddress = regexp.MustCompile(`^r\d+\.clients$`)
 
 // NamesOperators reports whether the digest of the running configuration covers its operators, through BegunBy.
 func (c *Running) NamesOperators() bool {
