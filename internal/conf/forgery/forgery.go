@@ -69,6 +69,9 @@ func Check(c config.Cluster, dir string, classic bool) Warning {
 		w.Remedy += "then "
 	}
 	w.Remedy += "run: " + shell.Command(append(changeCommand(dir), change...)...)
+	if c.Reset != config.ResetForbidden || c.Limits.CheckpointOrdinals == 0 {
+		w.Remedy = "create a new cluster, because one that allows resets or has no checkpoints cannot be reconfigured"
+	}
 	w.Text = w.Risk + "; " + w.Remedy
 	return w
 }

@@ -116,6 +116,21 @@ func TestPathsAndOperators(t *testing.T) {
 	check(r1, "--dir "+dir+" --operator-key "+key, false)
 }
 
+func TestClusterThatCannotBeReconfigured(t *testing.T) {
+	t.Parallel()
+	base, dir := create(t)
+	base.NoReplicaUpdates = false
+	manual, automatic, noCheckpoints := base, base, base
+	manual.Reset, automatic.Reset = config.ResetOperator, config.ResetAutomatic
+	noCheckpoints.Limits.CheckpointOrdinals, noCheckpoints.Limits.CheckpointBytes = 0, 0
+	for i, c := range []config.Cluster{manual, automatic, noCheckpoints} {
+		text := Check(c, dir, false).Text
+		if !strings.Contains(text, "create a new cluster") || strings.Contains(text, "prime change") {
+			t.Errorf("case %d: %s", i, text)
+		}
+	}
+}
+
 // The daemons of prime-classic must submit, so only the application version counts.
 func TestClassic(t *testing.T) {
 	t.Parallel()
