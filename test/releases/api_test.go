@@ -20,7 +20,8 @@ func harmless(line string) bool {
 		old := change[:(len(change)-len(" to "))/2]
 		return change == old+" to "+old
 	}
-	return strings.HasPrefix(line, "- ./config.NewestRules: value changed ") // it rises by definition
+	return strings.HasPrefix(line, "- ./config.NewestRules: value changed ") || // it rises by definition
+		strings.HasPrefix(line, "- package "+module+"test/") // it had only tests
 }
 
 // TestAPI: a program that compiles with the public packages of the latest release compiles with the current ones.
