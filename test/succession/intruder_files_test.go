@@ -73,6 +73,7 @@ var alterations = map[string]alteration{
 	"application.unchecked":       plantText,
 	"application-differs.txt":     plantText,
 	"disputed-*":                  plantText,
+	"database-*":                  plantText,
 	"crash.former.txt":            plantText,
 	"crash.txt":                   plantText,
 	"new":                         plantText,
