@@ -39,7 +39,8 @@ type builtIns struct {
 }
 
 func newBuiltIns(t *testing.T) *builtIns {
-	c := &builtIns{plan: newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.AnyClient, c.AnyReader = true, true })}
+	open := func(c *config.Cluster, _ *config.Node) { c.AnyClient, c.AnyReader = true, true }
+	c := &builtIns{plan: newPlan(t, 1, 0, open)}
 	for i := range c.all {
 		_, _ = c.peers[i].Close(), c.clients[i].Close()
 	}
@@ -119,8 +120,8 @@ func TestBuiltInApplicationBesideAnother(t *testing.T) {
 		c.start(t, constantApp("own"), 3)
 		vtime.Elapse(time.Minute)
 		c.wantWithheld(t, 1, 2)
-		for _, r := range connected.Replicas()[:2] {
-			if r.Connected {
+		for _, r := range connected.Replicas() {
+			if r.ID <= 2 && r.Connected {
 				t.Errorf("a client is still connected: %+v", r)
 			}
 		}
