@@ -46,5 +46,5 @@
 // [Replica.Events] reports changes of the leader, the epoch and the quorum, lag, and faulty peers. Package primetest
 // starts a cluster in a test, and injects crashes, partitions and Byzantine replicas.
 //
-// Later releases keep this API compatible.
+// docs/reference/compatibility.md says which names later releases keep.
 package prime

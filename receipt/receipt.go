@@ -1,5 +1,5 @@
-// Package receipt stores the signatures of f+1 replicas on the result of an update, and verifies them offline, even
-// after the cluster's members and keys have changed.
+// Package receipt stores the signatures of f+1 replicas on the result of an update, and verifies them offline. A
+// receipt whose keys the cluster has since retired needs Trust.AcceptRetiredKeys, or a Trust of its time.
 //
 // A receipt proves that the update with a given client and sequence number was executed at a position in the order,
 // with a given result. [Receipt.CheckPayload] adds the payload. A receipt does not prove the time, or that the update
