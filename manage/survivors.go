@@ -14,6 +14,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
@@ -76,7 +77,7 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 	if p.next, err = p.running.Edit(p.withoutRevoked(edits)); err != nil {
 		return nil, err
 	}
-	if err := p.checkAbsentKeys(); err != nil {
+	if err := cmp.Or(p.checkAbsentKeys(), etcdconf.CheckForced(p.next, c.Settings)); err != nil {
 		return nil, err
 	}
 	p.then = p.running.Operators

@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"slices"
+	"strings"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/errkind"
@@ -74,4 +76,21 @@ func CheckLastFrontend(running, next config.Cluster) error {
 	}
 	return errkind.Invalid(errors.New("cannot remove the last frontend at store version 0: older replicas of prime-etcd " +
 		"do not start without one; add another key with --add-frontend, or application_version=1, in the same change"))
+}
+
+// CheckForced refuses a forced reconfiguration that stays at store version 0, which cannot raise the revision, unless
+// settings, the operator's edits, name that version. The operator must choose, because the application is a guess, and
+// a switch cannot be undone.
+func CheckForced(next config.Cluster, settings []string) error {
+	chosen := slices.ContainsFunc(settings, func(s string) bool {
+		name, _, _ := strings.Cut(s, "=")
+		return strings.TrimSpace(name) == "application_version"
+	})
+	if chosen || next.ApplicationVersion > 0 || !LooksLikeEtcd(next) {
+		return nil
+	}
+	return errkind.Invalid(errors.New("--survivors: at store version 0, prime-etcd would reuse the discarded " +
+		"revisions, and watchers would miss writes; add application_version=1, or application_version=0 if the " +
+		"application is not prime-etcd or a replica or frontend lacks store version 1 " +
+		"(docs/reference/older-versions.md#store-versions)"))
 }

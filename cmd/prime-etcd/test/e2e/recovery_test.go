@@ -159,13 +159,13 @@ func (s *site) wantRestored(want map[string]string, seen int64) int64 {
 }
 
 // forceChange destroys two replicas, and replaces them by force.
-func (s *site) forceChange(dir string) {
+func (s *site) forceChange(dir string, settings ...string) {
 	s.t.Helper()
 	s.destroy(s.replicas[2:]...)
 	s.run("prime keygen --dir r3 --id 3 --base-port %d", s.port)
 	s.run("prime keygen --dir r4 --id 4 --base-port %d", s.port)
 	out := s.run("prime change --dir %s --operator-key %[1]s/operator.key --yes --survivors "+
-		"--replace-replica r3/r3.public.toml --replace-replica r4/r4.public.toml", dir)
+		"--replace-replica r3/r3.public.toml --replace-replica r4/r4.public.toml %s", dir, strings.Join(settings, " "))
 	if !strings.Contains(out, "raises the revision") {
 		s.t.Errorf("the forced reconfiguration does not mention the revision:\n%s", out)
 	}

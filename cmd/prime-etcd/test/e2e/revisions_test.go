@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -44,8 +45,8 @@ func (s *site) wantRevisions(dir string, kept bool) {
 	s.destroy(append(s.replicas[:], front)...)
 }
 
-// backUpVersion runs a cluster of a store version, and saves revision 3 as a backup and as a snapshot.
-func (s *site) backUpVersion(version int) {
+// startVersion starts the replicas of a new cluster with a store version, in the directory old.
+func (s *site) startVersion(version int) {
 	s.run("prime-etcd init --dir old --base-port %d", s.port)
 	for _, file := range append(must(filepath.Glob(s.path("old/*/cluster.toml"))), s.path("old/cluster.toml")) {
 		c := must(config.LoadCluster(file))
@@ -53,6 +54,11 @@ func (s *site) backUpVersion(version int) {
 		check(s.t, os.WriteFile(file, c.Encode(), 0o644))
 	}
 	s.startReplicas("old/")
+}
+
+// backUpVersion runs a cluster of a store version, and saves revision 3 as a backup and as a snapshot.
+func (s *site) backUpVersion(version int) {
+	s.startVersion(version)
 	front, client, ctx := s.serve("old/front1", 0), s.client("", 0), testcluster.Within(s.t)
 	must(client.Put(ctx, "app/0", "first"))
 	must(client.Put(ctx, "app/0", "second"))
@@ -92,6 +98,28 @@ func TestKeptRestoreThenQuorumLoss(t *testing.T) {
 	s.startReplicas("c/")
 	s.serve("c/front1", 0)
 	s.loseQuorum("c", 3)
+}
+
+// Store version 0 cannot raise the revision, so its forced reconfiguration must name a version.
+func TestQuorumLossAtVersion0(t *testing.T) {
+	s := newSite(t)
+	s.startVersion(0)
+	s.serve("old/front1", 0)
+	client, ctx := s.client("", 0), testcluster.Within(t)
+	seen := must(client.Put(ctx, "app/0", "first")).Header.Revision
+	watch := client.Watch(ctx, "app/0", clientv3.WithRev(seen))
+	<-watch
+	s.destroy(s.replicas[2:]...)
+	const plan = "change --survivors --dry-run --absent r3,r4"
+	out, err := testcluster.Output(s.prime(append(strings.Fields(plan), "--dir", s.path("old"))...))
+	if !strings.Contains(fmt.Sprint(out, err), "add application_version=1") || err == nil {
+		t.Errorf("without a version: %v\n%s", err, out)
+	}
+	s.run("prime %s --dir old application_version=0", plan)
+	s.forceChange("old", "application_version=1")
+	if r := <-watch; !errors.Is(r.Err(), rpctypes.ErrCompacted) {
+		t.Errorf("after a forced reconfiguration, an open watch gets %+v", r)
+	}
 }
 
 func TestImportRaisesRevisionUnlessKept(t *testing.T) {
