@@ -74,6 +74,7 @@ func TestReportContainsNoPayloads(t *testing.T) {
 	log := ordinary + "\n" + crash + "prime: the application cannot restore a snapshot: " + secretPayload + "\n" +
 		fmt.Sprintf("level=ERROR msg=\"internal error: this replica is stopping\" what=%q\n", secretPayload) +
 		fmt.Sprintf("level=WARN msg=\"cannot write a checkpoint\" error=%q\n", secretPayload+": input/output error")
+	log += "2027/01/05 10:00:00 ERROR the application panicked: " + secretPayload + "\n" // slog's default handler
 	var journal strings.Builder
 	for line := range strings.Lines(log) {
 		journal.WriteString("2027-01-05T10:00:00.000001+00:00 h1 prime[7]: " + line)

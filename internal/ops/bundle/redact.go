@@ -145,6 +145,10 @@ var (
 
 // redact removes all unknown values from a record that is suspect, or may be another program's.
 func (s syntax) redact(record string, embedded bool) string {
+	// The default handler writes the message without a key.
+	if message := s.attribute.Split(record, 2)[0]; quoting.MatchString(message) {
+		return redact(record)
+	}
 	strict := embedded || suspect.MatchString(record)
 	return s.attribute.ReplaceAllStringFunc(record, func(attribute string) string {
 		m := s.attribute.FindStringSubmatch(attribute)
