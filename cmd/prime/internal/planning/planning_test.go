@@ -75,6 +75,11 @@ func TestModelAssumesKeyFiles(t *testing.T) {
 		if got.Rejuvenations != want.Rejuvenations || math.Abs(got.Probability-want.Probability) > 0.0001 {
 			t.Errorf("%s: %+v, want %+v", args, got, want)
 		}
+		text := prime.Must(t, strings.Fields("model "+args)...)
+		if strings.Contains(text, "each replica every") != (want.Rejuvenations > 0) ||
+			strings.Contains(text, assumesDevices) == strings.Contains(args, "--devices") {
+			t.Errorf("%s: a rate above 0 needs its interval, and key files need the note:\n%s", args, text)
+		}
 	}
 }
 

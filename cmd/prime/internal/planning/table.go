@@ -37,7 +37,7 @@ func (c *Command) describe(w io.Writer, what unknown, a *system) error {
 		fmt.Fprintf(w, "The system stays correct for %s years.\n\n", a.show(what))
 	}
 	turn := "a day"
-	if !c.Devices {
+	if a.Rejuvenations > 0 {
 		turn = fmt.Sprintf("a day, so each replica every %s days", amount(float64(a.N)/a.Rejuvenations))
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
@@ -62,7 +62,7 @@ func (c *Command) describe(w io.Writer, what unknown, a *system) error {
 		}
 		fmt.Fprintf(t, "  %s\t%s\t%s\t%s\n", row.flag, from, a.show(row.flag), row.unit)
 	}
-	if a.Rejuvenations > 0 {
+	if !c.Devices {
 		fmt.Fprintf(t, "\n%s\n", assumesDevices)
 	}
 	return t.Flush()
