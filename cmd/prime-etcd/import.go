@@ -102,6 +102,9 @@ func (c *importCmd) Run(on *commandline.Invocation) error {
 		return usage("%s: %s; specify a file created by etcdctl snapshot save, or etcd's data directory", c.Snapshot,
 			fsutil.Reason(err))
 	}
+	if err := store.CheckHeader(c.Snapshot); err != nil { // before waiting for the replicas
+		return err
+	}
 	var result store.Imported
 	var before, after store.Limits
 	err = c.act(on, func(ctx context.Context, s *verified.Store) (err error) {

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"os"
 	"runtime/debug"
 	"time"
 
@@ -123,11 +125,9 @@ func ReadSnapshot(path string, id uint64, size int, raise func(revision int64) (
 	}
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer asError(&err, path+" is damaged, or not an etcd database")
-	db, err := bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
-	if errors.Is(err, bolterrors.ErrTimeout) {
-		return result, fmt.Errorf("%s is in use; stop the etcd member first", path)
-	} else if err != nil {
-		return result, fmt.Errorf("%w (%w)", errTruncated(path), err)
+	db, err := openDatabase(path)
+	if err != nil {
+		return result, err
 	}
 	defer db.Close()
 	err = db.View(func(tx *bbolt.Tx) error {
@@ -140,6 +140,33 @@ func ReadSnapshot(path string, id uint64, size int, raise func(revision int64) (
 		return err
 	})
 	return result, err
+}
+
+// CheckHeader refuses a file that ReadSnapshot cannot open. It reads only the first pages.
+func CheckHeader(path string) error {
+	db, err := openDatabase(path)
+	if err != nil {
+		return err
+	}
+	return db.Close()
+}
+
+func openDatabase(path string) (_ *bbolt.DB, err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer asError(&err, path+" is damaged, or not an etcd database")
+	if info, err := os.Stat(path); err == nil && info.Size() == 0 { // also a pipe or a device
+		return nil, errTruncated(path)
+	}
+	db, err := bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
+	switch {
+	case errors.Is(err, bolterrors.ErrTimeout):
+		return nil, fmt.Errorf("%s is in use; stop the etcd member first", path)
+	case errors.Is(err, fs.ErrPermission):
+		return nil, fmt.Errorf("%w; make this user the owner of the file", err)
+	case err != nil:
+		return nil, fmt.Errorf("%w (%w)", errTruncated(path), err)
+	}
+	return db, nil
 }
 
 // checkSum checks the SHA-256 at the end of a snapshot. A member's own database has none: it ends with a whole page.

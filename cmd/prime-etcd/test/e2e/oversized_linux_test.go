@@ -28,4 +28,7 @@ func TestOversizedFiles(t *testing.T) {
 			proctest.RefusesOversized(t, dir, file, limit, append([]string{program}, args...)...)
 		}
 	}
+	for _, file := range []string{sparse, "/dev/zero"} { // no replica is running
+		refused(t, 1, "not an etcd database", "import", file, "--dir", filepath.Join(dir, "c", "front1"))
+	}
 }
