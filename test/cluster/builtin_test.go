@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
@@ -101,6 +102,13 @@ func TestDefaultApplicationDoesNotAnswer(t *testing.T) {
 			c.start(t, builtInApp{constantApp: "wrong"}, 1, 2)
 			c.wantAnswers(t, "right", false)
 			c.wantWithheld(t, 1, 2)
+			socket, err := control.Dial(within(t), c.config(t, 1).Dir)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, err = socket.Submit(within(t), []byte("local"))
+			socket.Close()
+			wantRefusal(t, err, "executed as", "withholds its results")
 		}
 	})
 }

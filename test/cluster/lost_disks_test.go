@@ -46,6 +46,18 @@ func firstStart(t *testing.T, r *resident) (string, error) {
 	return c.FirstStart(within(t))
 }
 
+// blankResidents starts all replicas as with --settings: they have never run, and nothing says so.
+func (p *plan) blankResidents(t *testing.T) (all []*resident) {
+	t.Helper()
+	for i := range p.group.N() {
+		r := &resident{name: fmt.Sprint("r", i+1), dir: p.config(t, i+1).Dir, peers: p.peers[i], clients: p.clients[i]}
+		r.identityOnly(t)
+		r.open(t)
+		all = append(all, r)
+	}
+	return all
+}
+
 // TestLostDisksDoNotStartEmpty: one replica without its disk gets a new key. If there are more, none of them signs,
 // also after a restart.
 func TestLostDisksDoNotStartEmpty(t *testing.T) {
@@ -95,14 +107,7 @@ func TestLostDiskOfIdleCluster(t *testing.T) {
 func TestFirstStart(t *testing.T) {
 	skipIfShort(t)
 	vtime.Test(t, func(t *testing.T) {
-		p := newPlan(t, 1, 0, quick)
-		var all []*resident
-		for i := range 4 {
-			r := &resident{name: fmt.Sprint("r", i+1), dir: p.config(t, i+1).Dir, peers: p.peers[i], clients: p.clients[i]}
-			r.identityOnly(t)
-			r.open(t)
-			all = append(all, r)
-		}
+		all := newPlan(t, 1, 0, quick).blankResidents(t)
 		wantWaiting(t, "prime first-start", all...)
 		for _, r := range all {
 			if text, err := firstStart(t, r); err != nil || text != r.name+" starts as a new replica" {
@@ -127,6 +132,34 @@ func TestFirstStart(t *testing.T) {
 		}
 		wantWaiting(t, "quorum loss", all[:3]...)
 	})
+}
+
+// TestFirstStartOfAQuorum: a confirmation outlasts a crash that follows it at once. The replicas that the operator
+// leaves out get new keys from the quorum.
+func TestFirstStartOfAQuorum(t *testing.T) {
+	skipIfShort(t)
+	for _, size := range []struct{ f, k int }{{1, 0}, {1, 1}, {2, 0}} {
+		vtime.Run(t, fmt.Sprintf("f=%d,k=%d", size.f, size.k), func(t *testing.T) {
+			p := newPlan(t, size.f, size.k, quick)
+			all, quorum := p.blankResidents(t), p.group.Quorum()
+			for _, r := range all[:quorum] {
+				vtime.Elapse(time.Second)
+				if _, err := firstStart(t, r); err != nil {
+					t.Fatal(err)
+				}
+				lose(t, r)
+				r.open(t)
+			}
+			vtime.Elapse(20 * time.Second)
+			for _, r := range all {
+				submitRounds(t, r, "first "+r.name, 1)
+			}
+			wantExecuted(t, len(all), all...)
+			if epoch := all[0].Status().Epoch; int(epoch) != 1+len(all)-quorum {
+				t.Errorf("epoch %d after the key rotations of %d replicas", epoch, len(all)-quorum)
+			}
+		})
+	}
 }
 
 // TestConfigurationInCodeNeedsMarkNew: an empty directory is new only if the program has marked it.
