@@ -13,11 +13,11 @@ type firstStartCmd struct {
 // Help is shown below the flags.
 func (*firstStartCmd) Help() string {
 	return `A replica cannot tell an empty data directory from a lost disk, so it waits in the state "starting". With
---settings, run this command once at each replica of a new cluster. The directories of prime init and prime join do not
-need it.
+--settings, run this command once at each replica of a new cluster, and at each one that prime change adds or replaces.
+The directories of prime init and prime join do not need it.
 
-Never run it automatically, or after a loss of data: the cluster could restart with an empty state. A replica that has
-lost its disk recovers from its peers without this command.
+Never run it automatically, or for a key that has been used: the cluster could restart with an empty state. A replica
+that has lost its disk recovers from its peers without this command.
 
 Example:
   kubectl exec r1-0 -- /usr/bin/prime first-start --dir /data/replica`
