@@ -183,7 +183,7 @@ func (c *Change) lose(running *runningCluster, edits config.Edits) ([]*survivor,
 	switch {
 	case len(left) == 0:
 		return nil, edits, unavailable("no surviving replica was found (see above)")
-	case len(left)-len(forgetful(left)) >= sizes.Quorum():
+	case voters(left) >= sizes.Quorum():
 		return nil, edits, fmt.Errorf("%d replicas respond, and %d are enough for a normal change; "+
 			"omit --survivors, or use --remove-replica for replicas that respond but must be treated as lost",
 			len(left), sizes.Quorum())
@@ -209,6 +209,17 @@ func (c *Change) lose(running *runningCluster, edits config.Edits) ([]*survivor,
 	}
 	edits.Settings = append(slices.Clone(edits.Settings), fmt.Sprintf("f=%d", then.F()), fmt.Sprintf("k=%d", then.K()))
 	return left, edits, nil
+}
+
+// voters counts the replicas that could vote for a normal change. One that waits in an empty directory cannot.
+func voters(left []*survivor) (count int) {
+	for _, s := range left {
+		empty := s.State.Doing == node.StateStarting && s.State.Executed == 0
+		if !empty && s.State.Doing != node.StateRenewing {
+			count++
+		}
+	}
+	return count
 }
 
 // forgetful are those that are left, but have lost what they signed, or the end of their logs. They can decide nothing.

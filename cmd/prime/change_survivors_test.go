@@ -21,6 +21,9 @@ func (s *seat) Seal(_ context.Context, a reconfig.Appeal) (operator.Sealed, erro
 	if err := a.Check(s.runs, *s.operators); err != nil {
 		return operator.Sealed{}, err
 	}
+	if s.executed == 0 {
+		return operator.Sealed{}, errors.New("it has executed nothing")
+	}
 	return operator.Sealed{Ordinal: s.executed, Digest: sha256.Sum256(fmt.Append(nil, s.executed))}, nil
 }
 
@@ -170,6 +173,20 @@ func TestSurvivorsWithoutTheEndOfTheirLogs(t *testing.T) {
 	r = c.change("--survivors", "--absent", "r4")
 	if r.code != exitUsage || !strings.Contains(r.err, "remove or replace r4") || c.changes() > 0 {
 		t.Errorf("with one that is away: exit %d\n%s", r.code, r.err)
+	}
+}
+
+// TestSurvivorsBesideLostDisks: replicas that wait in empty directories respond, but cannot vote for a normal change.
+func TestSurvivorsBesideLostDisks(t *testing.T) {
+	t.Parallel()
+	c := serveChangeable(t, group.MustNew(1, 0))
+	for _, s := range c.seats[:3] {
+		s.doing, s.executed = "starting", 0
+	}
+	wantResult(t, c.change("--survivors", "--from", "r4"), exitFailed, "r1 has no state", "r3 has no state",
+		"--replace-replica")
+	if c.changes() > 0 {
+		t.Error("the change was sent")
 	}
 }
 
