@@ -27,6 +27,9 @@ const (
 var errNotEmpty = errors.New("it has content that Prime has not written; start with an empty database, and import " +
 	"the content with updates (docs/develop/database.md)")
 
+// errDiffers follows a comparison, which may take a database that Clear has yet to initialize for one with content.
+var errDiffers = fmt.Errorf("%w; if it is empty, add the method Empty() (bool, error) to it", errNotEmpty)
+
 func undecided(cause error) error {
 	return fmt.Errorf("it has no position, and may have content: %w; if it is empty, add the method Empty() (bool, "+
 		"error) to it; otherwise start with an empty database", cause)
@@ -82,7 +85,7 @@ func (c *claim) examine(refused string) error {
 	case content.size == 0:
 		return nil
 	case content.name() == refused:
-		return errNotEmpty
+		return errDiffers
 	}
 	position := append([]byte(copyInline), content.packed.Bytes()...)
 	if len(position) > maxPosition {
@@ -136,7 +139,7 @@ func (c *claim) compare(content *image) error {
 		err = content.restore(c.db)
 	}
 	if err == nil {
-		return errors.Join(errNotEmpty, c.finish([]byte(hasContent+content.name())))
+		return errors.Join(errDiffers, c.finish([]byte(hasContent+content.name())))
 	}
 	if c.file == "" {
 		c.file, _ = c.save(content) // the position has a copy, too

@@ -2,9 +2,11 @@ package app
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -75,7 +77,7 @@ func noise(size int) string {
 func TestClaim(t *testing.T) {
 	t.Parallel()
 	fails := func(err error) func() error { return func() error { return err } }
-	missing, panics := fails(errors.New("no such table")), func() error { panic("no bucket") }
+	missing, panics := fails(errors.New("no such table")), func() error { return **new(*error) }
 	tries := 0
 	transient := func() error {
 		if tries++; tries == 1 {
@@ -100,6 +102,9 @@ func TestClaim(t *testing.T) {
 		"large content":        {blob{content: noise(1 << 17)}, false},
 		"a transient error":    {blob{content: "content", failure: transient}, false},
 		"ErrNoSnapshot":        {blob{content: "content", failure: fails(ErrNoSnapshot)}, false},
+		"a missing file":       {blob{failure: fails(fs.ErrNotExist)}, true},
+		"a missing counter":    {blob{failure: func() error { _ = binary.BigEndian.Uint64(nil); return nil }}, true},
+		"a count in decimal":   {blob{content: "0\n", initial: "1\nadmin\n"}, true},
 		"an error after rows":  {blob{content: "the first rows", failure: missing}, false},
 	} {
 		before, dir := c.content, t.TempDir()
@@ -110,6 +115,19 @@ func TestClaim(t *testing.T) {
 		}
 		if left, _ := os.ReadDir(dir); c.empty && len(left) > 0 {
 			t.Errorf("%s: %v is left", name, left)
+		}
+	}
+}
+
+func TestClaimNeverClearsUnreadableContent(t *testing.T) {
+	t.Parallel()
+	for _, cause := range []string{"database is locked", "read state.db: input/output error", "no such column: owner",
+		`column "owner" does not exist`, "lookup db: no such host", "not implemented"} {
+		for _, failure := range []func() error{func() error { return errors.New(cause) }, func() error { panic(cause) }} {
+			b := &blob{failure: failure}
+			if err := claimOf(b, t.TempDir()); !strings.Contains(fmt.Sprint(err), "Empty()") || b.writes > 0 {
+				t.Errorf("%s: %v, after %d writes", cause, err, b.writes)
+			}
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"hash"
 	"io"
 	"reflect"
+	"regexp"
 
 	"github.com/primebft/prime/internal/sys/vfs"
 )
@@ -26,10 +27,24 @@ const (
 )
 
 var (
-	errPanicked  = errors.New("it panicked")
 	errTooLarge  = fmt.Errorf("it has more than %d MiB after compression", maxPacked>>20)
 	errUnflushed = errors.New("WriteTo counted bytes, but wrote none")
 )
+
+// Databases share no error value for a table that does not exist, so its text decides. Any other failure, such as a lock
+// or an older schema, may hide content.
+var (
+	absent = regexp.MustCompile(`(?i)no such|(not|n't) exist|not ?found|missing|invalid object|\bnil\b|` +
+		`\b(no|unknown|undefined) (table|bucket|rows|data|state|schema)|(length|capacity) 0\b|` +
+		`(un|not (yet )?(been )?)(initiali[sz]ed|created|cleared)`)
+	unrelated = regexp.MustCompile(`(?i)column|such (host|device)`)
+)
+
+// panicked is a panic as an error. It does not show its text, which may quote the content.
+type panicked string
+
+// Error implements error.
+func (panicked) Error() string { return "it panicked" }
 
 // image is a compressed copy of a database's snapshot.
 type image struct {
@@ -93,8 +108,8 @@ func (m *image) capture(db Database) error {
 
 func recovered(f func() error) (err error) {
 	defer func() {
-		if recover() != nil { // its text may quote the content
-			err = errPanicked
+		if p := recover(); p != nil {
+			err = panicked(fmt.Sprint(p))
 		}
 	}()
 	return f()
@@ -128,13 +143,12 @@ func (m *image) restore(db Database) error {
 
 // lacksState reports whether a snapshot has failed like that of a database whose tables Clear has yet to create.
 func (m *image) lacksState(failure error) bool {
-	switch {
-	case errors.Is(failure, ErrNoSnapshot) || failure == errUnflushed:
-		return false
-	case failure == errPanicked:
-		return m.size <= maxHeaderBeforePanic
+	text, header := failure.Error(), int64(maxHeader)
+	if p, ok := failure.(panicked); ok {
+		text, header = string(p), maxHeaderBeforePanic
 	}
-	return m.size <= maxHeader
+	return m.size <= header && absent.MatchString(text) && !unrelated.MatchString(text) &&
+		!errors.Is(failure, ErrNoSnapshot)
 }
 
 // partOf reports whether the other image has all the content of this one. Before its first Clear, a database may write
@@ -147,7 +161,7 @@ func (m *image) partOf(other *image) bool {
 	if json.Unmarshal(m.head, &part) == nil && json.Unmarshal(other.head, &whole) == nil {
 		return valueWithin(part, whole)
 	}
-	return bytes.HasPrefix(other.head, bytes.TrimRight(m.head, "\x00"))
+	return string(bytes.TrimSpace(m.head)) == "0" || bytes.HasPrefix(other.head, bytes.TrimRight(m.head, "\x00"))
 }
 
 // valueWithin is partOf for JSON values.
