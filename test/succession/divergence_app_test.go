@@ -72,7 +72,7 @@ func (a *stamped) Snapshot() (app.Snapshot, error) {
 func (a *stamped) Restore(from io.Reader) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	_, err := fmt.Fscanf(from, "stamped %d %d", &a.count, &a.value)
+	_, err := fmt.Fscanf(from, "stamped %d %d %d\n", &a.count, &a.value, new(int))
 	return err
 }
 
