@@ -47,7 +47,7 @@ func (a *forgettable) Restore(from io.Reader) error {
 	return json.Unmarshal(state, a)
 }
 
-// A follower whose Restore has dropped the state stops at the next checkpoint.
+// A follower whose Restore has dropped the state stops before its first read.
 func TestFollowerWithWrongStateStops(t *testing.T) { vtime.Test(t, testFollowerWithWrongStateStops) }
 
 func testFollowerWithWrongStateStops(t *testing.T) {
@@ -55,22 +55,16 @@ func testFollowerWithWrongStateStops(t *testing.T) {
 	c := primetest.New(t, func(int, string) (*forgettable, error) { return new(forgettable), nil },
 		primetest.WithSize(0, 0))
 	conn := c.Client()
-	add := func() {
-		for range 3 {
-			submitText(t, conn, "add")
-		}
-		c.Checkpoint()
+	for range 3 {
+		submitText(t, conn, "add")
 	}
-	add()
+	c.Checkpoint()
 	f, err := follow.Open(t.Context(), followerConfig(t, c.Config()), &forgettable{forgetful: true})
-	if err != nil {
-		t.Fatal(err)
+	if err == nil {
+		defer f.Close()
 	}
-	defer f.Close()
-	add()
-	c.Wait("the follower has stopped", func() bool { return f.Err() != nil })
-	if answer, err := f.Query(t.Context(), nil); !errors.Is(err, follow.ErrDiverged) {
-		t.Errorf("a linearizable read returns %s, %v", answer.Value, err)
+	if !errors.Is(err, follow.ErrDiverged) {
+		t.Errorf("Open returns %v", err)
 	}
 }
 
@@ -265,5 +259,31 @@ func TestNilSnapshotOfEmptyState(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// A reconfiguration is no gap for an observer.
+func TestStatelessFollowerCrossesEpochs(t *testing.T) {
+	vtime.Test(t, testStatelessFollowerCrossesEpochs)
+}
+
+func testStatelessFollowerCrossesEpochs(t *testing.T) {
+	long(t)
+	c := primetest.New(t, func(int, string) (*app.Map, error) { return newTextMap(), nil })
+	conn, cfg, seen := c.Client(), followerConfig(t, c.Config()), newTextMap()
+	cfg.Stateless = true
+	f, err := follow.Open(t.Context(), cfg, seen)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	for _, setting := range []string{"limits.sessions=20000", "limits.sessions=20001"} {
+		submitText(t, conn, "a")
+		c.Reconfigure(config.Edits{Settings: []string{setting}})
+		submitText(t, conn, "b")
+	}
+	err = f.Barrier(t.Context())
+	if text, _ := seen.Query([]byte("get")); err != nil || string(text) != "abab" {
+		t.Errorf("the follower has %q, %v", text, err)
 	}
 }

@@ -239,7 +239,9 @@ func testFollowerComparesItsState(t *testing.T) {
 		openFollower(t, c.cfg, &indexed{snapshot: func() (app.Snapshot, error) { panic("not implemented") }})}
 	wrong := &tape{}
 	right, diverged := openFollower(t, c.cfg, &tape{}), openFollower(t, c.cfg, wrong)
-	late := openFollower(t, c.cfg, &indexed{snapshot: own})
+	if _, err := follow.Open(within(t), c.cfg, &indexed{snapshot: own}); !errors.Is(err, follow.ErrDiverged) {
+		t.Errorf("a follower whose snapshot is unchanged by Restore: %v", err)
+	}
 	c.submit(t)
 	if err := diverged.Barrier(within(t)); err != nil {
 		t.Fatal(err)
@@ -250,7 +252,6 @@ func testFollowerComparesItsState(t *testing.T) {
 	c.checkpoint(t)
 	c.submit(t)
 	wantEnd(t, diverged, follow.ErrDiverged)
-	wantEnd(t, late, follow.ErrDiverged)
 	last := c.checkpoint(t)
 	wantVerified(t, right, last)
 	for i, f := range tolerated {

@@ -187,6 +187,9 @@ func runMistake(t *testing.T, m mistake, kind string) {
 	}
 	if slices.ContainsFunc(restoreMistakes, func(r mistake) bool { return r.name == m.name }) {
 		wait.Until(t, "a snapshot is stored", h.stored)
+		if m.name == drops { // the state of d would hide the mistake
+			d = &diary{mistake: m}
+		}
 		h.start(d)
 		worked = h.query(text)
 	}

@@ -113,7 +113,7 @@ func (s *scripted) Release() {
 	}
 }
 
-const merges = "Restore merges"
+const merges, drops = "Restore merges", "Restore drops what it has read"
 
 var mistakes = slices.Concat(snapshotMistakes, writeMistakes, restoreMistakes)
 
@@ -173,6 +173,18 @@ var writeMistakes = []mistake{
 	{name: "WriteTo does not flush", checked: true, write: func(to io.Writer, text []byte) (int, error) {
 		return bufio.NewWriterSize(to, 1<<20).Write(text)
 	}},
+	{name: "WriteTo does not flush after a large value", checked: true,
+		write: func(to io.Writer, text []byte) (n int, err error) {
+			buffer := bufio.NewWriter(to)
+			for _, part := range [][]byte{text[:min(1, len(text))], make([]byte, 9000), text[:min(100, len(text))]} {
+				written, _ := buffer.Write(part)
+				n += written
+			}
+			return n, nil
+		}},
+	{name: "WriteTo does not close gzip", checked: true, write: func(to io.Writer, text []byte) (int, error) {
+		return gzip.NewWriter(to).Write(text)
+	}},
 	{name: "WriteTo returns io.EOF", checked: true, write: func(to io.Writer, text []byte) (int, error) {
 		n, _ := to.Write(text[:len(text)/2])
 		return n, io.EOF
@@ -210,6 +222,10 @@ var restoreMistakes = []mistake{
 		return text[:n], err
 	}},
 	{name: "Restore reads nothing", checked: true, restore: func(io.Reader, []byte) ([]byte, error) { return nil, nil }},
+	{name: drops, checked: true, restore: func(from io.Reader, old []byte) ([]byte, error) {
+		_, err := io.ReadAll(from)
+		return old, err
+	}},
 	{name: "swallowed errors", harmless: true, checked: true, restore: func(from io.Reader, _ []byte) ([]byte, error) {
 		text, _ := io.ReadAll(from)
 		return text, nil

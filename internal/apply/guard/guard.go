@@ -3,6 +3,8 @@
 package guard
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -20,12 +22,15 @@ const (
 	lateWait, mostWaits = 50 * time.Millisecond, 3
 	// bufferUnit divides the usual sizes of a bufio.Writer.
 	bufferUnit = 4096
+	// A gzip.Writer begins and ends with writes of these sizes.
+	gzipHeader, gzipTrailer = 10, 8
 )
 
 var (
 	errNil = fmt.Errorf("%w: Snapshot returned neither a snapshot nor an error; return app.Bytes(nil) for an empty state",
 		app.ErrNoSnapshot)
-	errLate = errors.New("the application wrote a snapshot after its WriteTo had returned; write and flush everything " +
+	errPanicked = errors.New("the application's WriteTo panicked")
+	errLate     = errors.New("the application wrote a snapshot after its WriteTo had returned; write and flush everything " +
 		"in WriteTo")
 )
 
@@ -107,15 +112,19 @@ type snapshot struct {
 // recovers from panics.
 func (s *snapshot) WriteTo(to io.Writer) (int64, error) {
 	w := &writer{to: to, late: &s.guard.late}
-	defer w.close()
+	defer func() {
+		if w.to != nil {
+			w.close(errPanicked)
+		}
+	}()
 	count, err := s.taken.WriteTo(w)
-	w.close()
+	if err != nil {
+		err = fmt.Errorf("the application's WriteTo failed: %w", err)
+	}
+	w.close(err)
 	s.release()
-	switch {
-	case w.err != nil:
+	if w.err != nil {
 		return w.written, w.err
-	case err != nil:
-		return w.written, fmt.Errorf("the application's WriteTo failed: %w", err)
 	}
 	if s.watched && (w.written == 0 || count != w.written) && s.guard.waits.Add(1) <= mostWaits {
 		time.Sleep(lateWait)
@@ -123,9 +132,9 @@ func (s *snapshot) WriteTo(to io.Writer) (int64, error) {
 	switch {
 	case s.guard.late.Load():
 		return w.written, errLate
-	case count > w.written && w.last%bufferUnit == 0: // other wrong counts are harmless, as those before compression
-		return w.written, fmt.Errorf("the application's WriteTo counted %d bytes, but wrote %d; flush its buffer before "+
-			"it returns", count, w.written)
+	case w.lacks(count - w.written):
+		return w.written, fmt.Errorf("the application's WriteTo counted %d bytes, but wrote %d; flush or close its "+
+			"writers before it returns", count, w.written)
 	}
 	return w.written, nil
 }
@@ -156,13 +165,23 @@ type writer struct {
 	late    *atomic.Bool
 	err     error
 	written int64
-	last    int // bytes of the last Write; -1 after a page
+	last    int  // bytes of the last Write; -1 after a page
+	buffer  int  // bytes of the first Write that looked like a full buffer; 0 before it
+	gzip    bool // the first Write was the header of a gzip.Writer
 }
 
-func (w *writer) close() {
+// close ends the snapshot. After a failure, which discards it, later writes are harmless.
+func (w *writer) close(failure error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.to = nil
+	w.to, w.err = nil, cmp.Or(w.err, failure)
+}
+
+// lacks reports whether bytes that WriteTo has counted, but not written, are still in a bufio.Writer or gzip.Writer.
+// Other wrong counts are harmless, such as one before compression.
+func (w *writer) lacks(excess int64) bool {
+	buffered := w.last >= w.buffer && excess <= int64(w.buffer)
+	return excess > 0 && (w.written == 0 || buffered || w.gzip && w.last != gzipTrailer)
 }
 
 // check returns the reason why nothing can be written, if any. The caller holds the lock.
@@ -185,6 +204,12 @@ func (w *writer) Write(b []byte) (n int, err error) {
 		return 0, err
 	}
 	n, w.err = w.to.Write(b)
+	if w.written == 0 {
+		w.gzip = n == gzipHeader && bytes.HasPrefix(b, []byte("\x1f\x8b\x08"))
+	}
+	if w.buffer == 0 && n%bufferUnit == 0 {
+		w.buffer = n
+	}
 	w.written, w.last = w.written+int64(n), n
 	return n, w.err
 }

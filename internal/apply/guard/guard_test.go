@@ -71,6 +71,41 @@ func TestWriteAfterReturn(t *testing.T) {
 	})
 }
 
+// abandoned is a snapshot that fails, and keeps its writer like a compressor that is still at work.
+type abandoned struct{ to io.Writer }
+
+func (a *abandoned) Snapshot() (app.Snapshot, error)     { return a, nil }
+func (a *abandoned) WriteTo(to io.Writer) (int64, error) { a.to = to; return 0, errDisk }
+func (a *abandoned) Release()                            { _, _ = a.to.Write([]byte("rest")) }
+
+func TestWriteAfterFailureSkipsOneSnapshot(t *testing.T) {
+	g, a := new(Guard), new(abandoned)
+	for range 2 {
+		taken, err := g.Snapshot(a.Snapshot)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := taken.WriteTo(io.Discard); !errors.Is(err, errDisk) {
+			t.Errorf("WriteTo returns %v", err)
+		}
+	}
+}
+
+// A new build may restore an older format, and write a newer one.
+func TestRestoreConvertsFormat(t *testing.T) {
+	for old, converted := range map[string]string{"3": "count=3", "0": "count=0", "count=0": "count=0"} {
+		state := "count=0"
+		a := &target{write: func(to io.Writer) { _, _ = io.WriteString(to, state) }, restore: func(from io.Reader) error {
+			state = converted
+			_, err := io.ReadAll(from)
+			return err
+		}}
+		if err := new(Guard).Restore(a, strings.NewReader(old)); err != nil {
+			t.Errorf("%s: %v", old, err)
+		}
+	}
+}
+
 func TestReadErrorIsNeverLost(t *testing.T) {
 	for name, restore := range map[string]func(io.Reader) error{
 		"swallowed": func(from io.Reader) error { _, _ = io.ReadAll(from); return nil },
@@ -123,6 +158,11 @@ type total struct{ count int }
 
 func (a *total) Deliver(batch []app.Record) [][]byte { a.count++; return make([][]byte, len(batch)) }
 
+// holder is an application around a map.
+type holder struct{ state *app.Map }
+
+func (h *holder) Deliver(batch []app.Record) [][]byte { return h.state.Deliver(batch) }
+
 func echo(r app.Record) []byte { return r.Payload }
 
 func TestReuse(t *testing.T) {
@@ -133,6 +173,7 @@ func TestReuse(t *testing.T) {
 		app.Record) []byte {
 		return nil
 	}, nil)
+	named := app.NewMap(set, nil)
 	withMap := func() app.Application { return app.WithMap(state, func(r app.Record) []byte { return set(state, r) }) }
 	for name, c := range map[string]struct {
 		open func() app.Application
@@ -142,6 +183,7 @@ func TestReuse(t *testing.T) {
 		"a closure":          {func() app.Application { return closure }, ErrReused},
 		"the map of WithMap": {withMap, ErrReused},
 		"a new wrapper":      {func() app.Application { return &struct{ app.Snapshotter }{inner} }, ErrReused},
+		"a map in a field":   {func() app.Application { return &holder{state: named} }, ErrReused},
 		"a new one":          {func() app.Application { return new(total) }, nil},
 		"a function":         {func() app.Application { return app.Func(echo) }, nil},
 		"an emptied one":     {func() app.Application { *emptied = total{}; return emptied }, nil},

@@ -19,6 +19,10 @@ var (
 	ErrNoState = errors.New("this replica's application needs a snapshot to restore, but the applications of the " +
 		"other replicas write none: run the same application on all replicas")
 
+	// ErrDropped says that Restore has left the initial state.
+	ErrDropped = errors.New("after Restore, the application still has its initial state; Restore must store what it " +
+		"reads (check its receiver, and the errors of its decoder); correct that and restart")
+
 	errReturned = errors.New("the reader of Restore is valid only until Restore returns")
 	errMerged   = errors.New("after Restore, the application writes another snapshot than it has read; Restore must " +
 		"replace the whole state (in a database, Clear must remove it), and snapshots must be deterministic; correct " +
@@ -44,14 +48,18 @@ type Source struct {
 }
 
 // Restore has the application restore a snapshot. If it leaves bytes unread, or had a state that it could have kept, it
-// must reproduce the snapshot. That needs a *Source. A new application that reads everything is not compared, because
-// it may have converted an older format.
+// must reproduce the snapshot. That needs a *Source. A new application that reads everything may have converted an
+// older format, so it must only have left its initial state.
 func (g *Guard) Restore(a Target, from io.Reader) error {
 	source, ok := from.(*Source)
 	if !ok {
 		source = &Source{Reader: from}
 	}
 	had := g.state != blank && !source.Repair
+	dropped := func(*reader) bool { return false }
+	if g.state == blank && !source.Repair {
+		dropped = watchInitialState(a)
+	}
 	g.state = changed
 	r := &reader{from: source.Reader}
 	defer r.close()
@@ -78,7 +86,9 @@ func (g *Guard) Restore(a Target, from io.Reader) error {
 		g.state = blank
 	}
 	partial := rest.text || rest.size > 0 && r.read == 0
-	if !partial && !had {
+	if !partial && dropped(r) {
+		return ErrDropped
+	} else if !partial && !had {
 		return nil
 	}
 	equal, known := false, false
@@ -93,6 +103,24 @@ func (g *Guard) Restore(a Target, from io.Reader) error {
 		return errMerged
 	}
 	return nil
+}
+
+// watchInitialState precedes the Restore of a new application. Its result reports whether that has read another state,
+// but kept the initial one. A shorter input may be the initial state from before a field was added. An application with
+// versions may convert formats in any way.
+func watchInitialState(a Target) (dropped func(*reader) bool) {
+	var initial []byte
+	known := false
+	if v, ok := a.(interface{ NewestVersion() int }); !ok || v.NewestVersion() == 0 {
+		initial, known = shortSnapshot(a)
+	}
+	return func(r *reader) bool {
+		if !known || r.skipped || r.read < int64(len(initial)) || maphash.Bytes(r.hash.Seed(), initial) == r.hash.Sum64() {
+			return false
+		}
+		restored, ok := shortSnapshot(a)
+		return ok && bytes.Equal(restored, initial)
+	}
 }
 
 func returnsNil(a Target) bool {

@@ -3,6 +3,7 @@ package guard
 import (
 	"bytes"
 	"errors"
+	"io"
 	"reflect"
 	"runtime"
 	"slices"
@@ -125,10 +126,11 @@ func (o object) isEmpty() bool {
 
 var (
 	applicationType = reflect.TypeFor[app.Application]()
+	mapType         = reflect.TypeFor[*app.Map]()
 	withMapType     = reflect.TypeOf(app.WithMap(nil, nil))
 )
 
-// objectsOf returns an application's own object, and those of the applications that it embeds.
+// objectsOf returns an application's own object, and those of its app.Maps and embedded applications.
 func objectsOf(v reflect.Value, depth int) (found []object) {
 	switch kind := v.Kind(); {
 	case !v.IsValid() || depth > 8:
@@ -136,7 +138,8 @@ func objectsOf(v reflect.Value, depth int) (found []object) {
 		return objectsOf(v.Elem(), depth)
 	case kind == reflect.Struct:
 		for i := range v.NumField() {
-			if f := v.Type().Field(i); f.Anonymous && f.Type.Implements(applicationType) || depth == 0 && v.NumField() == 1 {
+			f := v.Type().Field(i)
+			if f.Anonymous && f.Type.Implements(applicationType) || f.Type == mapType || depth == 0 && v.NumField() == 1 {
 				found = append(found, objectsOf(v.Field(i), depth+1)...)
 			}
 		}
@@ -163,16 +166,21 @@ func objectAt(address *byte, v reflect.Value) (found []object) {
 }
 
 // writesEmptyState reports whether a snapshot has only zeros, or an empty JSON value.
-func writesEmptyState(a app.Snapshotter) (empty bool) {
+func writesEmptyState(a app.Snapshotter) bool {
+	state, ok := shortSnapshot(a)
+	return ok && slices.Contains([]string{"", "0", "{}", "[]", "null"}, string(bytes.Trim(state, "\x00\n")))
+}
+
+// shortSnapshot returns an application's snapshot, unless that fails or exceeds bufferUnit.
+func shortSnapshot(a Target) (state shortBuffer, ok bool) {
 	defer func() { _ = recover() }()
 	taken, err := new(Guard).Snapshot(a.Snapshot)
 	if err != nil {
-		return false
+		return nil, false
 	}
 	defer taken.Release()
-	var head shortBuffer
-	_, err = taken.WriteTo(&head)
-	return err == nil && slices.Contains([]string{"", "0", "{}", "[]", "null"}, string(bytes.Trim(head, "\x00\n")))
+	_, err = taken.WriteTo(&state)
+	return state, err == nil
 }
 
 // shortBuffer is a writer that takes few bytes.
@@ -180,8 +188,8 @@ type shortBuffer []byte
 
 // Write implements io.Writer.
 func (s *shortBuffer) Write(b []byte) (int, error) {
-	if len(*s)+len(b) > 64 {
-		return 0, ErrReused
+	if len(*s)+len(b) > bufferUnit {
+		return 0, io.ErrShortBuffer
 	}
 	*s = append(*s, b...)
 	return len(b), nil

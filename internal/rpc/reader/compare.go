@@ -140,6 +140,8 @@ func (c *comparer) abandon() {
 	c.running, c.waiting = nil, nil
 }
 
+const otherForm = "an application that keeps another form of the state must return app.ErrNoSnapshot from Snapshot"
+
 // compare ends the follower if a snapshot differs from the application's part of a checkpoint. Otherwise its saved
 // copy replaces the older ones.
 func (f *Follower) compare(h *hashed, theirs *transfer.Outline) {
@@ -150,8 +152,7 @@ func (f *Follower) compare(h *hashed, theirs *transfer.Outline) {
 	if !slices.Equal(h.leaves, theirs.Leaves[theirs.Manifest.HeadBlocks():]) {
 		f.end(fmt.Errorf("%w: the checkpoint of ordinal %d, which f+1 replicas attest to, has another state; run the "+
 			"same application build as the replicas and check this machine's disk and memory, then restart to load the "+
-			"cluster's state; an application that keeps another form of the state must return app.ErrNoSnapshot from "+
-			"Snapshot", ErrDiverged, h.ordinal))
+			"cluster's state; %s", ErrDiverged, h.ordinal, otherForm))
 		return
 	}
 	if err := f.dir.store.Keep(h.ordinal); err != nil {

@@ -362,6 +362,9 @@ func (f *Follower) jump(e *epoch, c follower.Checkpoint, here *snapshot.Checkpoi
 		has.Ordinal, has.Digest = f.Position()
 		err = f.adapter.Install(has, c, e.cluster.Epoch, e.cluster.ApplicationVersion, open)
 	}
+	if errors.Is(err, guard.ErrDropped) {
+		return fmt.Errorf("%w: %w; %s", ErrDiverged, err, otherForm)
+	}
 	if err == nil && f.dir != nil { // its blocks need not come again with the next one
 		err = f.dir.store.Only(c.Ordinal)
 	}
