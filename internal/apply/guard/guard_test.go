@@ -163,6 +163,14 @@ type holder struct{ state *app.Map }
 
 func (h *holder) Deliver(batch []app.Record) [][]byte { return h.state.Deliver(batch) }
 
+// printer has no state.
+type printer struct{ to io.Writer }
+
+func (p printer) Deliver(batch []app.Record) [][]byte {
+	_, _ = io.WriteString(p.to, "delivered")
+	return make([][]byte, len(batch))
+}
+
 func echo(r app.Record) []byte { return r.Payload }
 
 func TestReuse(t *testing.T) {
@@ -173,7 +181,7 @@ func TestReuse(t *testing.T) {
 		app.Record) []byte {
 		return nil
 	}, nil)
-	named := app.NewMap(set, nil)
+	named, output := app.NewMap(set, nil), new(strings.Builder)
 	withMap := func() app.Application { return app.WithMap(state, func(r app.Record) []byte { return set(state, r) }) }
 	for name, c := range map[string]struct {
 		open func() app.Application
@@ -184,6 +192,7 @@ func TestReuse(t *testing.T) {
 		"the map of WithMap": {withMap, ErrReused},
 		"a new wrapper":      {func() app.Application { return &struct{ app.Snapshotter }{inner} }, ErrReused},
 		"a map in a field":   {func() app.Application { return &holder{state: named} }, ErrReused},
+		"a shared output":    {func() app.Application { return printer{output} }, nil},
 		"a new one":          {func() app.Application { return new(total) }, nil},
 		"a function":         {func() app.Application { return app.Func(echo) }, nil},
 		"an emptied one":     {func() app.Application { *emptied = total{}; return emptied }, nil},

@@ -126,6 +126,7 @@ func (o object) isEmpty() bool {
 
 var (
 	applicationType = reflect.TypeFor[app.Application]()
+	targetType      = reflect.TypeFor[Target]()
 	mapType         = reflect.TypeFor[*app.Map]()
 	withMapType     = reflect.TypeOf(app.WithMap(nil, nil))
 )
@@ -137,9 +138,11 @@ func objectsOf(v reflect.Value, depth int) (found []object) {
 	case kind == reflect.Interface:
 		return objectsOf(v.Elem(), depth)
 	case kind == reflect.Struct:
+		// Without snapshots, a pointer in the only field may as well be a shared logger.
+		handle := depth == 0 && v.NumField() == 1 && (v.Field(0).Kind() == reflect.Map || v.Type().Implements(targetType))
 		for i := range v.NumField() {
 			f := v.Type().Field(i)
-			if f.Anonymous && f.Type.Implements(applicationType) || f.Type == mapType || depth == 0 && v.NumField() == 1 {
+			if f.Anonymous && f.Type.Implements(applicationType) || f.Type == mapType || handle {
 				found = append(found, objectsOf(v.Field(i), depth+1)...)
 			}
 		}
