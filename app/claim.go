@@ -38,12 +38,12 @@ func undecided(cause error) error {
 // Claim precedes Clear, and returns an error if the database has content that Prime has not written. It reports whether
 // it has cleared the database itself. dir may be empty; it is the preferred place for a copy of the content. Package
 // internal/apply/database calls Claim.
-func (d *durable) Claim(dir string) (cleared bool, err error) {
+func (d *durable) Claim(dir string, follower bool) (cleared bool, err error) {
 	position, err := d.db.Position()
 	if err != nil {
 		return false, fmt.Errorf("Position: %w", err)
 	}
-	c := &claim{db: d.db, dirs: []string{dir, "/var/tmp"}} // unlike /tmp, it survives a reboot
+	c := &claim{db: d.db, follower: follower, dirs: []string{dir, "/var/tmp"}} // unlike /tmp, it survives a reboot
 	n := min(len(position), len(copyInline))
 	switch kind, rest := string(position[:n]), bytes.Clone(position[n:]); kind {
 	case "", hasContent:
@@ -61,10 +61,11 @@ func (d *durable) Claim(dir string) (cleared bool, err error) {
 
 // claim is one check of a database.
 type claim struct {
-	db      Database
-	dirs    []string
-	file    string // of the copy; empty if that is in the position
-	cleared bool
+	db       Database
+	dirs     []string
+	file     string // of the copy; empty if that is in the position
+	cleared  bool
+	follower bool
 }
 
 // examine returns nil if the database is empty. refused names the content that an earlier check has found, if any.
@@ -80,6 +81,8 @@ func (c *claim) examine(refused string) error {
 	}
 	content, err := imageOf(c.db)
 	switch {
+	case c.follower && refused == "" && content.size == 0 && errors.Is(err, ErrNoSnapshot):
+		return nil // it declares itself another form of the cluster's state, such as an index
 	case err != nil && !content.lacksState(err):
 		return undecided(fmt.Errorf("its snapshot failed: %w", err))
 	case content.size == 0:

@@ -64,7 +64,7 @@ func (b *blob) Restore(from io.Reader) error {
 }
 
 func claimOf(db Database, dir string) error {
-	_, err := (&durable{db: db}).Claim(dir)
+	_, err := (&durable{db: db}).Claim(dir, false)
 	return err
 }
 

@@ -95,7 +95,7 @@ type durable struct {
 func noPosition() []byte { return []byte{0} }
 
 func (d *durable) clear() error {
-	cleared, err := d.Claim("")
+	cleared, err := d.Claim("", false)
 	d.cleared = cleared && err == nil
 	if cleared || err != nil {
 		return err

@@ -170,6 +170,29 @@ func testExistingDatabaseIsNotErased(t *testing.T) {
 	}
 }
 
+// indexRows is a follower's database that keeps another form of the state.
+type indexRows struct{ *rows }
+
+func (indexRows) Snapshot() (app.Snapshot, error) { return nil, app.ErrNoSnapshot }
+
+// A follower starts with a new database that never has a snapshot. A replica cannot tell whether that is empty.
+func TestNewDatabaseWithoutSnapshots(t *testing.T) { vtime.Test(t, testNewDatabaseWithoutSnapshots) }
+
+func testNewDatabaseWithoutSnapshots(t *testing.T) {
+	long(t)
+	c := primetest.New(t, func(int, string) (app.Application, error) {
+		return app.Durable(&rows{data: map[string]string{}}), nil
+	})
+	submitText(t, c.Client(), "x")
+	c.Kill(4)
+	index := func() app.Application { return app.Durable(indexRows{&rows{data: map[string]string{}}}) }
+	readAfterOpen(t, c, index, func(host, _ string, err error) {
+		if (err == nil) != (host == "follower") {
+			t.Errorf("%s: %v", host, err)
+		}
+	})
+}
+
 func newTextMap() *app.Map {
 	return app.NewMap(func(state map[string]string, r app.Record) []byte {
 		state["text"] += string(r.Payload)

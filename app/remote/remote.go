@@ -287,6 +287,7 @@ func (s *session) welcome(conn *wire, body []byte) error {
 	}
 	if s.db != nil {
 		s.db.Attach(w.Cluster)
+		s.db.Follower = w.Replica == 0
 	}
 	conn.replica = w.Replica
 	s.options.Log.Info("attached to the replica", "replica", w.Replica, "after", w.After.String())

@@ -49,8 +49,9 @@ const (
 
 // Store is a database with its position. One goroutine uses it, but any may call Ahead.
 type Store struct {
-	Guard guard.Guard // of the database's Snapshot and Restore
-	Dir   string      // for a copy of content that Prime has not written; may be empty
+	Guard    guard.Guard // of the database's Snapshot and Restore
+	Dir      string      // for a copy of content that Prime has not written; may be empty
+	Follower bool        // the database belongs to a follower
 
 	db      app.Database
 	log     *slog.Logger
@@ -177,7 +178,9 @@ func (s *Store) Settle(p Point) error {
 
 // claim returns an error if the database has content that Prime has not written. It may clear an empty database.
 func (s *Store) claim() (cleared bool, err error) {
-	cleared, err = app.Durable(s.db).(interface{ Claim(string) (bool, error) }).Claim(s.Dir)
+	cleared, err = app.Durable(s.db).(interface {
+		Claim(string, bool) (bool, error)
+	}).Claim(s.Dir, s.Follower)
 	if err != nil {
 		return false, &Error{err}
 	}
