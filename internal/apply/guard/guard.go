@@ -134,7 +134,7 @@ func (s *snapshot) WriteTo(to io.Writer) (int64, error) {
 		return w.written, errLate
 	case w.lacks(count - w.written):
 		return w.written, fmt.Errorf("the application's WriteTo counted %d bytes, but wrote %d; flush or close its "+
-			"writers before it returns", count, w.written)
+			"writers before it returns, and count only the bytes that reach its argument", count, w.written)
 	}
 	return w.written, nil
 }
@@ -167,7 +167,7 @@ type writer struct {
 	written int64
 	last    int  // bytes of the last Write; -1 after a page
 	buffer  int  // bytes of the first Write that looked like a full buffer; 0 before it
-	gzip    bool // the first Write was the header of a gzip.Writer
+	gzip    bool // a gzip.Writer has written its header, but not its trailer
 }
 
 // close ends the snapshot. After a failure, which discards it, later writes are harmless.
@@ -181,7 +181,7 @@ func (w *writer) close(failure error) {
 // Other wrong counts are harmless, such as one before compression.
 func (w *writer) lacks(excess int64) bool {
 	buffered := w.last >= w.buffer && excess <= int64(w.buffer)
-	return excess > 0 && (w.written == 0 || buffered || w.gzip && w.last != gzipTrailer)
+	return excess > 0 && (w.written == 0 || buffered || w.gzip)
 }
 
 // check returns the reason why nothing can be written, if any. The caller holds the lock.
@@ -204,9 +204,7 @@ func (w *writer) Write(b []byte) (n int, err error) {
 		return 0, err
 	}
 	n, w.err = w.to.Write(b)
-	if w.written == 0 {
-		w.gzip = n == gzipHeader && bytes.HasPrefix(b, []byte("\x1f\x8b\x08"))
-	}
+	w.gzip = w.gzip && n != gzipTrailer || n == gzipHeader && bytes.HasPrefix(b, []byte("\x1f\x8b\x08"))
 	if w.buffer == 0 && n%bufferUnit == 0 {
 		w.buffer = n
 	}

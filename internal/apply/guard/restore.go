@@ -21,12 +21,14 @@ var (
 
 	// ErrDropped says that Restore has left the initial state.
 	ErrDropped = errors.New("after Restore, the application still has its initial state; Restore must store what it " +
-		"reads (check its receiver, and the errors of its decoder); correct that and restart")
+		"reads (check its receiver, and the errors of its decoder); correct that and restart, or, if it has " +
+		"converted that state from an earlier format, implement app.Versioned with NewestVersion 1")
 
 	errReturned = errors.New("the reader of Restore is valid only until Restore returns")
 	errMerged   = errors.New("after Restore, the application writes another snapshot than it has read; Restore must " +
 		"replace the whole state (in a database, Clear must remove it), and snapshots must be deterministic; correct " +
-		"that and restart")
+		"that and restart, or, if the snapshot has an earlier format, restart with a new application or an " +
+		"empty database")
 )
 
 // Target is an app.Snapshotter or an app.Database.
