@@ -26,8 +26,8 @@ var bugs = map[string]bug{
 	},
 	"an application that gains snapshots is restored from the record history": {
 		file:     "internal/apply/delivery/embedded.go",
-		old:      "	if c.content == History || c.at.Ordinal == 0 || s.o.Version < s.since && !s.inFollower() {\n",
-		new:      "	if s.o.Version >= s.since && c.open != nil {\n c.content = Snapshot\n } else {\n",
+		old:      "	if c.content == History || c.at.Ordinal == 0 || early {\n",
+		new:      "	if !early && c.open != nil {\n c.content = Snapshot\n } else {\n",
 		test:     "TestApplicationGainsSnapshots",
 		evidence: "wrong result",
 	},
