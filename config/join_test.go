@@ -318,3 +318,24 @@ func TestJoinRunning(t *testing.T) {
 		t.Errorf("joined twice: %v", err)
 	}
 }
+
+// A repeated join gives the same cluster ID. If it marked restored keys as new, replicas that had all lost their disks
+// would restart that cluster with an empty state.
+func TestJoinDoesNotMarkRestoredKeyAsNew(t *testing.T) {
+	t.Parallel()
+	var dirs, files []string
+	for id := 1; id <= 4; id++ {
+		dir, public := keygen(t, id, "127.0.0.1")
+		dirs, files = append(dirs, dir), append(files, public)
+	}
+	restored := t.TempDir()
+	if err := os.Link(filepath.Join(dirs[0], KeyFile), filepath.Join(restored, KeyFile)); err != nil {
+		t.Fatal(err)
+	}
+	for dir, want := range map[string]bool{dirs[0]: true, restored: false} {
+		joined, err := Join(dir, plan(), Local(), files)
+		if err != nil || joined.New() != want {
+			t.Errorf("%s is marked as new: %t, want %t; error: %v", dir, joined.New(), want, err)
+		}
+	}
+}

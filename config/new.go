@@ -18,7 +18,7 @@ const newText = "This replica has never run. Its first start removes this file.\
 	"Do not copy it into a folder that you put back.\n"
 
 // MarkNew states that the replica in dir has never run with its key, and creates dir if it is missing. [Create] and
-// [Join] call it. A program that keeps its configuration elsewhere calls it once, when it sets up the replica.
+// [Keygen] call it. A program that keeps its configuration elsewhere calls it once, when it sets up the replica.
 //
 // Never call it at every start, or because the directory is empty: after the loss of a disk, the replica could
 // contradict its votes, and a cluster could restart with an empty state.

@@ -194,7 +194,7 @@ func TestJoinShared(t *testing.T) {
 		if _, err := JoinWith(dirs[0], want, LAN(), files, shares); err == nil {
 			t.Errorf("%s: joined", name)
 		}
-		if entries, err := os.ReadDir(dirs[0]); err != nil || len(entries) != 2 {
+		if entries, err := os.ReadDir(dirs[0]); err != nil || len(entries) != 3 {
 			t.Errorf("%s: left %v %v", name, entries, err)
 		}
 	}
