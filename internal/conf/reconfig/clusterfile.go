@@ -101,7 +101,10 @@ func probeDirectory(file string) error {
 }
 
 func warnUnsaved(file string, epoch uint32, err error, log *slog.Logger) {
-	if err != nil {
+	switch {
+	case errors.Is(err, errManaged): // the replica, the operator's commands or the overlay node update it
+		log.Info("the new cluster configuration is not saved", "file", file, "epoch", epoch, "reason", err)
+	case err != nil:
 		log.Warn("cannot save the new cluster configuration; the next start may use the old one",
 			"file", file, "epoch", epoch, "error", err)
 	}

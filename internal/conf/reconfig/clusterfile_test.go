@@ -86,6 +86,11 @@ func TestManagedClusterFileIsNotSaved(t *testing.T) {
 				t.Errorf("%s beside %s: %v", name, marker, err)
 			}
 		}
+		var log strings.Builder
+		reconfig.KeepCurrent(file, inEpoch(t, 2), nil, slog.New(slog.NewTextHandler(&log, nil)))
+		if !strings.Contains(log.String(), "level=INFO") || strings.Contains(log.String(), "level=WARN") {
+			t.Errorf("beside %s: %q", marker, &log)
+		}
 		wantEpoch(t, file, 1)
 		own := filepath.Join(dir, "client.toml") // missing, and not managed
 		if err := reconfig.SaveCluster(own, inEpoch(t, 2), 0); err != nil {
