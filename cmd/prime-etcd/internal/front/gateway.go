@@ -106,6 +106,7 @@ func serveDuplex(gateway http.Handler, w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Connection", "close")
 		control := http.NewResponseController(w)
 		_ = control.EnableFullDuplex() // HTTP/1 connections of net/http support both
+		_ = control.SetReadDeadline(time.Time{})
 		defer func() { _ = control.SetReadDeadline(time.Now()) }()
 	}
 	gateway.ServeHTTP(w, r)

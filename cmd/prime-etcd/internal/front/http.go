@@ -79,6 +79,10 @@ func (s *Server) newHandler() (http.Handler, error) {
 		info := r.Context().Value(connKey{}).(oneport.Info)
 		r = r.WithContext(r.Context()) // a copy that may be modified
 		r.TLS = info.TLS
+		if r.ProtoMajor == 1 && r.ContentLength != 0 {
+			// net/http reads the rest of the body even if the request is refused.
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(s.limits.greeting))
+		}
 		switch {
 		case !s.controlAccess(w, r): // with TLS, a browser can send gRPC, too
 		case info.Port.GRPC && r.ProtoMajor == 2 && strings.Contains(r.Header.Get("Content-Type"), "application/grpc"):

@@ -57,8 +57,11 @@ func TestConnectionsAreLimited(t *testing.T) {
 	says(t, f.fetch(t, nil, "/metrics", ""), 200, "prime_etcd_connections_refused_total 1\n")
 
 	impatient := serve(t, Options{Store: f.store}, func(l *limits) { l.greeting = 50 * time.Millisecond })
-	const noBody = "POST /v3/kv/put HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n"
-	for _, sent := range []string{"", "PRI * ", "GET /", noBody} {
+	noBody := func(path, host string) string {
+		return "POST " + path + " HTTP/1.1\r\nHost: " + host + "\r\nContent-Length: 9\r\n\r\n"
+	}
+	for _, sent := range []string{"", "PRI * ", "GET /", noBody("/v3/kv/put", "localhost"),
+		noBody("/v3/kv/put", "refused.example"), noBody("/missing", "localhost")} {
 		silent := must(net.Dial("tcp", impatient.address))
 		defer silent.Close()
 		must(io.WriteString(silent, sent))
