@@ -40,6 +40,7 @@ func (s *Server) newHTTP(handler http.Handler) (http1, http2 *http.Server) {
 	http1, http2 = server(), server()
 	http1.Protocols.SetHTTP1(true)
 	http1.IdleTimeout = 5 * time.Minute
+	http1.ReadTimeout = s.limits.greeting // net/http reads the rest of a body even if the request is refused
 	http2.Protocols.SetUnencryptedHTTP2(true) // the port has removed TLS
 	http2.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: int(s.streamsPerConnection()),
 		SendPingTimeout: cmp.Or(s.o.PingInterval, 2*time.Hour), PingTimeout: cmp.Or(s.o.PingTimeout, 20*time.Second),
@@ -79,10 +80,6 @@ func (s *Server) newHandler() (http.Handler, error) {
 		info := r.Context().Value(connKey{}).(oneport.Info)
 		r = r.WithContext(r.Context()) // a copy that may be modified
 		r.TLS = info.TLS
-		if r.ProtoMajor == 1 && r.ContentLength != 0 {
-			// net/http reads the rest of the body even if the request is refused.
-			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(s.limits.greeting))
-		}
 		switch {
 		case !s.controlAccess(w, r): // with TLS, a browser can send gRPC, too
 		case info.Port.GRPC && r.ProtoMajor == 2 && strings.Contains(r.Header.Get("Content-Type"), "application/grpc"):

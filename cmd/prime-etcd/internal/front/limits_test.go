@@ -61,7 +61,8 @@ func TestConnectionsAreLimited(t *testing.T) {
 		return "POST " + path + " HTTP/1.1\r\nHost: " + host + "\r\nContent-Length: 9\r\n\r\n"
 	}
 	for _, sent := range []string{"", "PRI * ", "GET /", noBody("/v3/kv/put", "localhost"),
-		noBody("/v3/kv/put", "refused.example"), noBody("/missing", "localhost")} {
+		noBody("/v3/kv/put", "refused.example"), noBody("/missing", "localhost"),
+		"OPTIONS * HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\n"} {
 		silent := must(net.Dial("tcp", impatient.address))
 		defer silent.Close()
 		must(io.WriteString(silent, sent))
