@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -336,6 +337,14 @@ func TestJoinDoesNotMarkRestoredKeyAsNew(t *testing.T) {
 		joined, err := Join(dir, plan(), Local(), files)
 		if err != nil || joined.New() != want {
 			t.Errorf("%s is marked as new: %t, want %t; error: %v", dir, joined.New(), want, err)
+		}
+		err = errors.Join(os.Remove(filepath.Join(dir, ClusterFile)), os.Remove(filepath.Join(dir, NodeFile)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		joined, err = JoinRunning(dir, joined.Cluster, Local())
+		if err != nil || joined.New() != want {
+			t.Errorf("after JoinRunning, %s is marked as new: %t, want %t; error: %v", dir, joined.New(), want, err)
 		}
 	}
 }
