@@ -8,7 +8,7 @@ VIRTUAL := ./test/cluster ./primetest ./internal/server/node ./manage ./client .
 REALTIME := ./cmd/... ./internal/lab/bench/bulk $(addprefix ./test/,e2e hosts manual matrix reads releases years)
 
 # Packages whose long tests mostly compute. The race detector would make them ten times slower.
-PLAIN := . ./sim/... ./test/lint ./test/sweep ./config ./storage/file ./threshold/... ./transport/overlay/virtual \
+PLAIN := . ./sim/... ./test/lint ./test/sweep ./config ./storage/file ./threshold/... ./internal/lab/transport/virtual \
 	./internal/apply/follower ./internal/compat/release1/... ./internal/conf/reconfig ./internal/core/... \
 	./internal/engine/host ./internal/engine/rules ./internal/lab/chart \
 	./internal/net/datagram ./internal/net/fairqueue ./internal/net/relay ./internal/ops/planner ./internal/proto/wire \

@@ -12,8 +12,8 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/lab/transport/memory"
 	"github.com/primebft/prime/internal/lab/wait"
-	"github.com/primebft/prime/transport/memory"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/transport/transporttest"
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 )
 
 // TestDashboard: every panel asks for metrics that a replica has, in a language that Prometheus knows.

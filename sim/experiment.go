@@ -4,11 +4,11 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
+	"github.com/primebft/prime/internal/lab/transport/virtual"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/experiment"
-	"github.com/primebft/prime/transport/emulate/wan"
-	"github.com/primebft/prime/transport/overlay/virtual"
 )
 
 // Experiment describes a performance measurement in virtual time. Replicas communicate over emulated links and spend

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/sim/world"
 	"github.com/primebft/prime/threshold"
-	"github.com/primebft/prime/transport/emulate/wan"
 )
 
 // Options configure [Run]. The zero value of every field is valid.

@@ -1,8 +1,7 @@
 // Package storage defines a replica's write-ahead log: a sequence of records that is appended at the end and truncated
 // from the beginning.
 //
-// Package file implements it on disk, and package memory in memory. Package storagetest is the conformance test suite,
-// and package fault is a simulated disk for fault injection.
+// Package file implements it on disk.
 package storage
 
 import "errors"

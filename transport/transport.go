@@ -1,5 +1,5 @@
 // Package transport defines how frames travel between replicas. A [Transport] authenticates peers and prioritizes
-// frames by class, but does not interpret them. Packages mesh, overlay and memory implement it.
+// frames by class, but does not interpret them. Packages mesh and overlay implement it.
 package transport
 
 import (

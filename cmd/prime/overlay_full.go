@@ -8,10 +8,10 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/inject"
 	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/lab/transport/emulate"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/emulate"
-	"github.com/primebft/prime/transport/emulate/wan"
 	"github.com/primebft/prime/transport/overlay"
 	"github.com/primebft/prime/transport/overlay/daemon"
 )

@@ -13,10 +13,10 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/sys/ports"
 	"github.com/primebft/prime/transport/overlay"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // locked is a buffer that several goroutines write to.

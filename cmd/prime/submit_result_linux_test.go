@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/transport/transporttest"
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 )
 
 func TestSubmitResultInATerminal(t *testing.T) {

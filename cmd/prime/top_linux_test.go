@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/primebft/prime/internal/lab/proctest"
-	"github.com/primebft/prime/transport/transporttest"
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 )
 
 // terminal is a pseudo-terminal: what a program writes there, and what somebody types.

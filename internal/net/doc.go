@@ -3,5 +3,5 @@
 //
 // Start at datagram, the reliable link between two replicas over UDP. For overlay networks, start at relay, which is
 // one node; it uses topology (the signed map and its routes) and fairqueue (the sharing of links). Package antireplay
-// detects repeated sequence numbers.
+// detects repeated sequence numbers, and schedule orders the frames that wait for a link.
 package net

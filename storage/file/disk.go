@@ -13,7 +13,7 @@ import (
 )
 
 // Disk is the part of a file system that a replica keeps its memory on: its log, and its checkpoints. System is the
-// real one; package fault has one that fails. A disk that has only logs may have files that are no LargeFile.
+// real one. A disk that has only logs may have files that are no LargeFile.
 type Disk interface {
 	// MakeDir makes a folder, durably, unless it is there.
 	MakeDir(dir string) error

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/storage/fault"
+	"github.com/primebft/prime/internal/lab/storage/storagetest"
 	"github.com/primebft/prime/storage"
-	"github.com/primebft/prime/storage/fault"
 	"github.com/primebft/prime/storage/file"
-	"github.com/primebft/prime/storage/storagetest"
 )
 
 func TestContract(t *testing.T) {

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/storage/fault"
+	"github.com/primebft/prime/internal/lab/storage/storagetest"
 	"github.com/primebft/prime/storage"
-	"github.com/primebft/prime/storage/fault"
 	"github.com/primebft/prime/storage/file"
-	"github.com/primebft/prime/storage/storagetest"
 )
 
 // TestMarkOutlivesPowerLosses: the power goes in one life after the other, soon after the start, and mostly while the

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"unsafe"
 
+	"github.com/primebft/prime/internal/lab/storage/storagetest"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/file"
-	"github.com/primebft/prime/storage/storagetest"
 )
 
 // strict is the disk of the machine, whose files insist on whole pages once they have been told to expect them.

@@ -7,9 +7,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/storage/storagetest"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/file"
-	"github.com/primebft/prime/storage/storagetest"
 )
 
 // filled is a log in files of the machine with the records 1 … count, so many in each commit; and its last file.

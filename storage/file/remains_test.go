@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/storage/storagetest"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/file"
-	"github.com/primebft/prime/storage/storagetest"
 )
 
 // TestRemains: of a log that is refused as damaged, everything before the damage can be read, and nothing is changed.

@@ -4,9 +4,9 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/primebft/prime/storage/fault"
+	"github.com/primebft/prime/internal/lab/storage/fault"
+	"github.com/primebft/prime/internal/lab/storage/storagetest"
 	"github.com/primebft/prime/storage/file"
-	"github.com/primebft/prime/storage/storagetest"
 )
 
 // thrifty is a disk that counts how many segments are filled with zeros.

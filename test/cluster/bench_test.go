@@ -13,7 +13,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/testcluster"
-	"github.com/primebft/prime/transport/memory"
+	"github.com/primebft/prime/internal/lab/transport/memory"
 )
 
 // BenchmarkCluster orders updates of 300 bytes in a cluster of 4 replicas in one process, so many under way at each. An

@@ -18,11 +18,11 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/threshold/bls"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -11,8 +11,8 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/lab/transport/memory"
 	"github.com/primebft/prime/internal/sim/vtime"
-	"github.com/primebft/prime/transport/memory"
 )
 
 // runOverMemory starts a cluster with WithTransport, submits payloads at r2, and closes the cluster. It returns the

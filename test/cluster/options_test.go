@@ -8,12 +8,12 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/lab/transport/emulate"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
+	"github.com/primebft/prime/internal/lab/transport/memory"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/emulate"
-	"github.com/primebft/prime/transport/emulate/wan"
-	"github.com/primebft/prime/transport/memory"
 )
 
 // TestWrappedTransport: replicas whose links are emulated order updates, and their frames have gone through the emulation.

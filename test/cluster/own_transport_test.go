@@ -14,10 +14,10 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/lab/transport/memory"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sim/vtime"
-	"github.com/primebft/prime/transport/memory"
 	"github.com/primebft/prime/transport/mesh"
 )
 

@@ -15,8 +15,8 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/lab/transport/memory"
 	"github.com/primebft/prime/internal/sim/vtime"
-	"github.com/primebft/prime/transport/memory"
 )
 
 // TestCluster: clusters of several sizes order updates of all replicas' own clients into one stream.

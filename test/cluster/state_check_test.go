@@ -11,9 +11,9 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/lab/transport/memory"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sim/vtime"
-	"github.com/primebft/prime/transport/memory"
 )
 
 // wantNoSignature demands that a replica with lost state signs nothing in an epoch, until it has a new key or stops.

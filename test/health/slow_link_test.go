@@ -12,12 +12,12 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/lab/transport/emulate"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/emulate"
-	"github.com/primebft/prime/transport/emulate/wan"
 )
 
 // openWithSlowLink gives a replica an uplink of 10 Mbit/s. The links from and to r4 have half of the bandwidth.

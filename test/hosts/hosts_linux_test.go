@@ -3,7 +3,7 @@ package hosts
 import (
 	"testing"
 
-	"github.com/primebft/prime/transport/emulate/wan"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 )
 
 // TestDirectLinksAreCut: who owns the router between two sites cuts off a replica that has only direct links,

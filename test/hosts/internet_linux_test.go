@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/transport/emulate/wan"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 )
 
 // machine is a host with a replica, whose id is the machine's place in the list plus one.

@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/transport/emulate/wan"
 )
 
 const tunFile = "/dev/net/tun"

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/lab/bench/latency"
-	"github.com/primebft/prime/transport/emulate/wan"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 )
 
 // forger changes every packet, and ends every TCP connection.

@@ -256,8 +256,8 @@ func mayLink(s source, p string) bool {
 		return false
 	case "internal/sim/attack/generate":
 		return s.dir == "internal/sim/world"
-	case "transport/overlay/hostile":
-		return s.dir == "transport/overlay/virtual" || slices.Contains(attacking, s.dir)
+	case "internal/lab/transport/hostile":
+		return s.dir == "internal/lab/transport/virtual" || slices.Contains(attacking, s.dir)
 	case "internal/server/replica":
 		return s.dir == "."
 	case "admin":

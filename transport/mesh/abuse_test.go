@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/identity"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // TestBadFrames: a peer with the right key that sends nonsense loses its connection, is counted, and harms nobody.

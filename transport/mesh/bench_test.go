@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/identity"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // roundBytes is how much goes over the mesh and over plain TLS in turn.

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // TestCall: a replica that is the one to dial, and has given up for an hour, dials when the other calls.

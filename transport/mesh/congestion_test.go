@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/net/schedule"
 	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/internal/schedule"
 )
 
 func TestCongestionIsLoggedOnce(t *testing.T) {

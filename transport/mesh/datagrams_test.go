@@ -11,10 +11,10 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/internal/net/datagram"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/seal"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // withDatagrams are options of a replica that uses them.

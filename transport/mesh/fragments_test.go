@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // TestTinyFragmentsDoNotDelayPeers: all peers of a class share one receiving goroutine. r3 sends r1 a datagram full of

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/identity"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // journal is a log that tests can read.

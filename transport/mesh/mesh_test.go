@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // testKey is the key of a replica in tests.

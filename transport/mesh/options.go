@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/net/schedule"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/defaultlog"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/internal/schedule"
 )
 
 // Contract is how much TIMELY traffic one source may send over one link, in bytes per second and bytes at once; what exceeds

@@ -15,8 +15,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // TestReaderCutsAnyPieces: however a stream arrives in pieces, the same frames come out, and they stay as they are.

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/net/datagram"
+	"github.com/primebft/prime/internal/net/schedule"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/widearea"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/internal/schedule"
 )
 
 // peer is everything about one other replica: what waits for it, and a lane per class.

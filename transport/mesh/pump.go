@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/internal/net/datagram"
+	"github.com/primebft/prime/internal/net/schedule"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/internal/schedule"
 	"github.com/primebft/prime/transport/internal/seal"
 )
 

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/internal/rpc/clientwire"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // questions answers those who ask with what they say.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // TestSiege: strangers who share the peers' address hold hundreds of connections open, at every stage of a handshake, and keep

@@ -8,10 +8,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/seal"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // unread returns a mesh of n replicas whose sockets are open, but not read.

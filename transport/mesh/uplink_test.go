@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
+	"github.com/primebft/prime/internal/net/schedule"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/internal/schedule"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 const (

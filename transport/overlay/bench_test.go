@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // BenchmarkHops is how long a TIMELY message takes from one replica to another on this machine, past one node or more

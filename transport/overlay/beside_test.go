@@ -3,9 +3,9 @@ package overlay
 import (
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/transport/memory"
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/memory"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // TestBeside: frames go directly while that works, over the overlay when it does not, and directly again.

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/internal/net/relay"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/proto/clock"
@@ -17,7 +18,6 @@ import (
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // input is a connection from which some bytes can be read.

@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/internal/net/relay"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // run starts a replica that counts what it gets.

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // nodeKey and replicaKey are the keys of tests.

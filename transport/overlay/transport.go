@@ -13,13 +13,13 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/net/antireplay"
+	"github.com/primebft/prime/internal/net/schedule"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sys/defaultlog"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/identity"
-	"github.com/primebft/prime/transport/internal/schedule"
 )
 
 // Attachment is a node that a replica uses.

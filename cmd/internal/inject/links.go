@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/primebft/prime/internal/lab/scenario"
-	"github.com/primebft/prime/transport/emulate"
-	"github.com/primebft/prime/transport/emulate/wan"
+	"github.com/primebft/prime/internal/lab/transport/emulate"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 )
 
 // links are the emulated links of a replica or node that prime lab pulls the strings of. A change holds until it

@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/lab/transport/emulate"
+	"github.com/primebft/prime/internal/lab/transport/hostile"
 	"github.com/primebft/prime/internal/net/relay"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/emulate"
 	"github.com/primebft/prime/transport/mesh"
 	"github.com/primebft/prime/transport/overlay"
-	"github.com/primebft/prime/transport/overlay/hostile"
 )
 
 // Node injects faults into the node of an overlay network that runs in this process, as Replica does into a replica.

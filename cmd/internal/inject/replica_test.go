@@ -10,14 +10,14 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/lab/transport/emulate"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
+	"github.com/primebft/prime/internal/lab/transport/memory"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/trace"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/server/node"
-	"github.com/primebft/prime/transport/emulate"
-	"github.com/primebft/prime/transport/emulate/wan"
-	"github.com/primebft/prime/transport/memory"
 )
 
 // clockwork is a machine that wants to be called every 10 ms and says and notes what it is told to.

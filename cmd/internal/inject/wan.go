@@ -9,10 +9,10 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/transport/emulate"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/emulate"
-	"github.com/primebft/prime/transport/emulate/wan"
 )
 
 // WANFlag makes the links between replicas those of a wide-area network.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/transport/transporttest"
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 )
 
 // A service survives SIGHUP, and then logs to a new file in place of the one that was rotated.

@@ -11,8 +11,8 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/wal"
+	"github.com/primebft/prime/internal/lab/storage/memory"
 	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/storage/memory"
 )
 
 // certificateShaped has the form of a reconfiguration certificate of epoch 0, without votes.

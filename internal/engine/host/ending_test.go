@@ -7,9 +7,9 @@ import (
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/lab/storage/memory"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/storage/memory"
 )
 
 // succession is one in which an update that says "decided" ends the epoch.

@@ -6,9 +6,9 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/lab/storage/memory"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/storage/memory"
 )
 
 // withoutCheckpoints is a replica that has executed something, and whose checkpoints have all failed. last is its last

@@ -6,10 +6,10 @@ import (
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/lab/storage/memory"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/storage/memory"
 )
 
 // TestPatience: a PONG waits as long as the longest promise had to wait for the disk. Time in which the replica itself

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/lab/storage/memory"
 	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/storage/memory"
 )
 
 // TestSealWithoutTheEnd: a replica remembers that its epoch has a last ordinal, and has lost that with its power. If

@@ -11,10 +11,10 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/engine/wal"
+	"github.com/primebft/prime/internal/lab/storage/memory"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/storage/memory"
 )
 
 // TestReplayIsTheCore: where a core has to decide again, what a log gives is the core that wrote it, in everything,

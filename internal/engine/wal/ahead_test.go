@@ -7,8 +7,8 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/lab/storage/memory"
 	"github.com/primebft/prime/storage"
-	"github.com/primebft/prime/storage/memory"
 )
 
 // countedLog counts the records that have been read.

@@ -10,10 +10,10 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/storage"
-	"github.com/primebft/prime/storage/fault"
 	"github.com/primebft/prime/storage/file"
 )
 

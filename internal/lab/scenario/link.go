@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/primebft/prime/transport/emulate/wan"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 )
 
 // ParseSettings reads what becomes of links: words of down, up, delay=20ms, jitter=2ms, loss=0.01, duplicate=0.001,

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/transport/emulate/wan"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 )
 
 // TestNotes: what is noted is read again, in its order.

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/transport/emulate/wan"
 )
 
 // resting is a rig whose links are up, have their size, and rest or not.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/transport/emulate/wan"
 )
 
 // TestLossDoesNotDelayTimely: with 1 % of all packets lost both ways, 99.9 % of TIMELY

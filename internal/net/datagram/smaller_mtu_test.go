@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/transport/emulate/wan"
 )
 
 // eachPath runs a test for each class and several delays, on links that have reached the largest size.

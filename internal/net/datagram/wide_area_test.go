@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/transport/emulate/wan"
 )
 
 // wideRig returns a rig whose links have reached the largest size.

@@ -18,13 +18,13 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/keeper"
+	"github.com/primebft/prime/internal/lab/transport/memory"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/memory"
 )
 
 // needs is a host whose restart needs these checkpoints.

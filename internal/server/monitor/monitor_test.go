@@ -13,11 +13,11 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/lab/storage/memory"
 	"github.com/primebft/prime/internal/proto/trace"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/storage"
-	"github.com/primebft/prime/storage/memory"
 )
 
 func newMonitor(t *testing.T, log io.Writer) *Monitor {

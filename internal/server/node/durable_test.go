@@ -14,13 +14,13 @@ import (
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/storage"
-	"github.com/primebft/prime/storage/fault"
 	"github.com/primebft/prime/storage/file"
 )
 

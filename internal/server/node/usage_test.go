@@ -8,10 +8,10 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/lab/transport/memory"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sim/vtime"
-	"github.com/primebft/prime/transport/memory"
 )
 
 // TestUsageIsRecordedAtTheStart: a new directory has ApplicationFile before its application has executed anything, so a

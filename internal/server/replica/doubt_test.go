@@ -11,8 +11,8 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // TestDoubtLastsUntilItIsAnswered: a replica that may have forgotten what it signed signs nothing while nobody tells

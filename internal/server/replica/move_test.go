@@ -8,10 +8,10 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/internal/sys/vnet"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // TestMoves: where a replica listens when a change of its cluster gives it other addresses.

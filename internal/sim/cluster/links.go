@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/transport/emulate/wan"
 )
 
 // LinkNetwork has the delays, bandwidths and queues of package wan. It connects the machines of one epoch.

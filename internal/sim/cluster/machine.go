@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/driver"
-	"github.com/primebft/prime/storage/fault"
 )
 
 // Machine is a computer that runs one replica at a time.

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/simtest"
-	"github.com/primebft/prime/transport/emulate/wan"
 )
 
 // comeback is how r4 comes back after it was cut off for so long under a load: what it was behind, how long it took it to execute all

@@ -8,11 +8,11 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/driver"
 	"github.com/primebft/prime/internal/sim/kernel"
-	"github.com/primebft/prime/transport/emulate/wan"
 )
 
 // Experiment corresponds to the public type sim.Experiment, which documents the fields.

@@ -7,12 +7,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/transport/virtual"
 	"github.com/primebft/prime/internal/net/relay"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/transport/overlay/virtual"
 )
 
 // Overlay corresponds to the public type sim.Overlay, which documents the fields.

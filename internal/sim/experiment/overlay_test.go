@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/transport/virtual"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/simtest"
-	"github.com/primebft/prime/transport/overlay/virtual"
 )
 
 // TestOverlay: twelve replicas at four sites with two nodes each, 4 ms apart, and ten updates a second at each

@@ -5,12 +5,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/attack/shape"
 	"github.com/primebft/prime/internal/sim/cluster"
 	"github.com/primebft/prime/internal/sim/simtest"
-	"github.com/primebft/prime/transport/emulate/wan"
 )
 
 func prepare(t *testing.T, seed uint64, length time.Duration, strategy string) *run {

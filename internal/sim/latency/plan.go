@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/attack/shape"
 	"github.com/primebft/prime/internal/sim/cluster"
 	"github.com/primebft/prime/internal/sim/kernel"
-	"github.com/primebft/prime/transport/emulate/wan"
 )
 
 // plan is everything that a seed decides, apart from the adversary's strategy.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/kernel"
-	"github.com/primebft/prime/transport/emulate/wan"
 )
 
 // lossyWorld is a world of leaders that are judged as replicas of --preset wan judge them, with updates for so many seconds, over

@@ -13,13 +13,13 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/wal"
+	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/check"
 	"github.com/primebft/prime/internal/sim/driver"
 	"github.com/primebft/prime/internal/sim/kernel"
-	"github.com/primebft/prime/storage/fault"
 	"github.com/primebft/prime/storage/file"
 )
 

@@ -5,10 +5,10 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/kernel"
-	"github.com/primebft/prime/transport/emulate/wan"
 )
 
 // links are the emulated links of a world, instead of latencies that are drawn: what a message takes depends on its bytes and

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/sim/simtest"
-	"github.com/primebft/prime/transport/emulate/wan"
 )
 
 // TestWideAreaLinks: in a quiet world of 50 ms links a lone update takes four ways and the aggregations on top, with

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/sim/kernel"
-	"github.com/primebft/prime/storage/fault"
 )
 
 // point is an end of a replica that is planned by what it does instead of by the time, so that every place where it can fall can be

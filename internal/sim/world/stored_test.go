@@ -15,12 +15,12 @@ import (
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/engine/wal"
+	"github.com/primebft/prime/internal/lab/storage/memory"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/driver"
 	"github.com/primebft/prime/internal/sim/kernel"
 	"github.com/primebft/prime/storage"
-	"github.com/primebft/prime/storage/memory"
 )
 
 var rewriteStored = flag.Bool("rewrite-stored", false, "regenerate ../testdata/stored.json.gz")

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/primebft/prime/storage/fault"
+	"github.com/primebft/prime/internal/lab/storage/fault"
 )
 
 // TestDiskFailsOnce: whichever write or sync fails, once, while checkpoints are made or fetched: what is reported

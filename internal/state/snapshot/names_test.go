@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/internal/state/merkle"
-	"github.com/primebft/prime/storage/fault"
 )
 
 func TestOpenRemovesOnlyItsOwnFiles(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/primebft/prime/storage/fault"
+	"github.com/primebft/prime/internal/lab/storage/fault"
 )
 
 // TestCheckpointOfForgottenOwner checks a store with a checkpoint that stayed pinned until its configuration was

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/state/merkle"
-	"github.com/primebft/prime/storage/fault"
 	"github.com/primebft/prime/storage/file"
 )
 

@@ -22,11 +22,11 @@ import (
 	"github.com/primebft/prime/internal/conf/tomlfile"
 	"github.com/primebft/prime/internal/lab/procs"
 	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/lab/transport/hostile"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/sys/ports"
 	"github.com/primebft/prime/transport/overlay"
 	"github.com/primebft/prime/transport/overlay/daemon"
-	"github.com/primebft/prime/transport/overlay/hostile"
 )
 
 // network is the overlay network of a lab: every node is a process of its own on this machine, and the links

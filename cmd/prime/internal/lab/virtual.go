@@ -8,11 +8,11 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
+	"github.com/primebft/prime/internal/lab/transport/hostile"
+	"github.com/primebft/prime/internal/lab/transport/virtual"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/sim"
-	"github.com/primebft/prime/transport/emulate/wan"
-	"github.com/primebft/prime/transport/overlay/hostile"
-	"github.com/primebft/prime/transport/overlay/virtual"
 )
 
 // Times of a run in virtual time.
