@@ -34,7 +34,7 @@ type Config struct {
 	SignedReplies bool // require signed replies instead of relying on authenticated connections
 	Receipts      bool // require signed replies, and keep the signatures in Result.Signed
 	// Quiet is for a program that follows the cluster, sees its own updates there, and then cancels their contexts.
-	// Replicas send a result only when the client retries. Replicas of releases 1 and 2 refuse such a client.
+	// Replicas send a result only when the client retries.
 	Quiet bool
 
 	UpdateBytes int           // largest payload (1 MiB); FromCluster sets the cluster's limit, 64 KiB in a new one

@@ -15,7 +15,7 @@ import (
 
 // group describes the replicas for the state machine. The caller holds c.mu.
 func (c *Client) group() outcome.Group {
-	return outcome.Group{N: len(c.links), F: c.config().F, Old: c.reports.old}
+	return outcome.Group{N: len(c.links), F: c.config().F}
 }
 
 // wants reports whether a reply of this replica would count.

@@ -2,12 +2,9 @@ package client_test
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"math"
-	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -23,7 +20,6 @@ import (
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 	"github.com/primebft/prime/internal/sim/vtime"
-	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 type (
@@ -303,57 +299,6 @@ func testQueryGoesAlong(t *testing.T) {
 	}
 	if a, err := alice.Query(t.Context(), []byte("q")); err != nil || a.Epoch != 2 || string(a.Value) != "ok:q" {
 		t.Errorf("%+v, %v", a, err)
-	}
-}
-
-// beforeQueries puts a port in the place of a replica's that welcomes clients, and knows no queries.
-func beforeQueries(t *testing.T, c *gatewaytest.Cluster, r *gatewaytest.Replica) {
-	cert, err := clientwire.Certificate(r.Key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ln, err := vnet.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.Address = ln.Addr().String()
-	var wg sync.WaitGroup
-	t.Cleanup(func() { ln.Close(); wg.Wait() })
-	serve := func(conn net.Conn) {
-		defer conn.Close()
-		_, _ = io.ReadFull(conn, make([]byte, clientwire.MaxHello))
-		_, _ = conn.Write(clientwire.AppendWelcome(nil, clientwire.Welcome{Version: clientwire.Version, Cluster: c.ID,
-			Epoch: 1, Replica: r.ID, Sizes: [2]uint8{1, 0}, Auth: clientwire.AuthReplica, Window: 1024}))
-		for ping := make([]byte, clientwire.HeaderSize+8); ; {
-			if _, err := io.ReadFull(conn, ping); err != nil {
-				return
-			}
-			if ping[4] != byte(clientwire.KindPing) {
-				t.Errorf("%s gets a frame of kind %d", r.ID, ping[4])
-			}
-		}
-	}
-	wg.Go(func() {
-		for conn, err := ln.Accept(); err == nil; conn, err = ln.Accept() {
-			wg.Go(func() { serve(tls.Server(conn, clientwire.ServerTLS(cert))) })
-		}
-	})
-}
-
-// TestQueryAtOldReplicas: replicas that know no queries get none, and if they are too many the error says so.
-func TestQueryAtOldReplicas(t *testing.T) { vtime.Test(t, testQueryAtOldReplicas) }
-
-func testQueryAtOldReplicas(t *testing.T) {
-	cluster := readable(t, four(), true, nil)
-	beforeQueries(t, cluster, cluster.Replicas[0])
-	if a, err := dial(t, configOf(cluster, "alice")).Query(t.Context(), nil); err != nil {
-		t.Errorf("%+v, %v", a, err)
-	}
-	beforeQueries(t, cluster, cluster.Replicas[1])
-	_, err := dial(t, configOf(cluster, "bob")).Query(t.Context(), nil)
-	if !errors.Is(err, client.ErrQueriesUnsupported) ||
-		!strings.Contains(err.Error(), "r2: its version does not support") {
-		t.Error(err)
 	}
 }
 

@@ -151,7 +151,7 @@ func (r *reading) ask() (owed bool) {
 		why, _ := r.unfit(l)
 		if why != 0 {
 			r.tally.Add(l.id, &clientwire.Answer{Epoch: r.epoch, Status: why})
-		} else if l.up && l.connection.queries && l.connection.group == r.group {
+		} else if l.up && l.connection.group == r.group {
 			if r.on[i] != l.connection.number && len(l.buf) <= r.cfg.BufferBytes {
 				q := r.query
 				if !r.tally.Marked().Has(l.id) {
@@ -175,8 +175,6 @@ func (r *reading) unfit(l *link) (clientwire.Status, string) {
 		return clientwire.NotReader, l.why
 	case !l.up || l.epoch != r.epoch:
 		return 0, l.why
-	case !l.connection.queries:
-		return clientwire.NoQuerier, "its version does not support queries: upgrade it"
 	case l.connection.group != r.group:
 		return clientwire.NoQuerier, fmt.Sprintf("its group is %s, and the client needs all replicas", l.connection.group)
 	}
@@ -215,13 +213,12 @@ func (r *reading) said() string {
 
 // connection is what a link's newest one is good for.
 type connection struct {
-	number  uint64      // from 1
-	queries bool        // the replica knows them
-	group   group.Group // as it says; zero if that is none
+	number uint64      // from 1
+	group  group.Group // as it says; zero if that is none
 }
 
-// next is the connection after this one, on which this protocol was chosen and this Welcome came.
-func (c connection) next(protocol string, w *clientwire.Welcome) connection {
+// next is the connection after this one, on which this Welcome came.
+func (c connection) next(w *clientwire.Welcome) connection {
 	g, _ := group.New(int(w.Sizes[0]), int(w.Sizes[1]))
-	return connection{c.number + 1, clientwire.HasQueries(protocol), g}
+	return connection{c.number + 1, g}
 }

@@ -15,7 +15,6 @@ type report struct {
 	clientwire.Progress
 	epoch      uint32    // of its connection
 	at         time.Time // when it arrived; zero if the replica was never connected
-	old        bool      // the replica does not know clientwire.OutcomeALPN, and Progress is zero
 	current    bool      // its connection is still up
 	connection uint64    // identifies that connection among all of this client, from 1
 }
@@ -25,7 +24,6 @@ type reports struct {
 	position    outcome.Position // it has been executed
 	last        outcome.Position // the last position that was not zero
 	readOnly    bool
-	old         int      // number of old replicas
 	connections uint64   // how many have reported
 	baseline    baseline // nil if it is out of date
 }
@@ -82,13 +80,10 @@ func (c *Client) reported(l *link, r report) {
 // summarize derives c.reports and the kind of numbering from the links. The caller holds c.mu.
 func (c *Client) summarize() {
 	var positions []outcome.Position
-	var old, claims, readOnly int
+	var claims, readOnly int
 	c.reports.baseline = nil
 	for _, l := range c.links {
 		r := &l.report
-		if r.old {
-			old++
-		}
 		if !r.current {
 			continue
 		}
@@ -96,11 +91,11 @@ func (c *Client) summarize() {
 		if r.Claims {
 			claims++
 		}
-		if !r.old && !r.Writes {
+		if !r.Writes {
 			readOnly++
 		}
 	}
-	c.reports.old, c.reports.readOnly = old, readOnly >= c.enough()
+	c.reports.readOnly = readOnly >= c.enough()
 	c.locate(positions)
 	c.numbers.Decide(claims, len(positions)-claims, c.clusterTime())
 	c.wake()

@@ -13,7 +13,6 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/core/session"
-	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
@@ -135,7 +134,7 @@ func (c *Change) edit(p *plan) (err error) {
 	if p.next, err = p.running.Edit(p.withoutMembersInPlace(p.withoutRevoked(c.Edits))); err != nil {
 		return err
 	}
-	if err := cmp.Or(p.returning(), etcdconf.CheckLastFrontend(p.running.Cluster, p.next)); err != nil {
+	if err := p.returning(); err != nil {
 		return err
 	}
 	p.then, err = c.operators(p)

@@ -172,8 +172,7 @@ func (p *plan) show() {
 			"lower limits.origin_rate in the same change (docs/operate/capacity.md)", len(p.next.Replicas), after, before)
 	}
 	if p.next.Rules > max(p.running.Rules, config.ReleaseRules) {
-		p.say("rules = %d cannot be undone. Programs of 1.5.0 or earlier may stop working; upgrade or rebuild them first "+
-			"(docs/operate/upgrade.md, \"Old binaries\").", p.next.Rules)
+		p.say("rules = %d cannot be undone.", p.next.Rules)
 	}
 }
 

@@ -174,27 +174,21 @@ func (p *plan) awaitSurvivors(accepted []survey.Member) ([]survey.Member, error)
 	return started, nil
 }
 
-// complete gives the completion to replicas that have begun the next epoch, and then removes the saved key. Replicas of
-// older releases cannot store a completion, so the key then stays until no member needs the change any more.
+// complete gives the completion to replicas that have begun the next epoch, and then removes the saved key.
 func (p *plan) complete(started []survey.Member) error {
 	if p.key == nil {
 		return nil
 	}
 	change, completion := p.document.Digest(), p.key.Complete()
 	send := func(o *operator.Conn, ctx context.Context) error { return o.Complete(ctx, change, completion) }
-	older := false
 	for i, err := range askEach(started, func(m survey.Member) error { return p.request(m, send) }) {
-		if errors.Is(err, operator.ErrOlder) {
-			older = true
-		} else if err != nil {
+		if err != nil {
 			return fmt.Errorf("the change is final and cannot be abandoned, but r%d has not stored its completion: %w; %s",
 				started[i].ID, err, p.submitAgain())
 		}
 	}
-	p.completed = !older
-	if _, absent := p.staying(); p.completed || len(absent) == 0 {
-		p.removePending()
-	}
+	p.completed = true
+	p.removePending()
 	return nil
 }
 
@@ -228,16 +222,14 @@ func (p *plan) request(m survey.Member, send func(*operator.Conn, context.Contex
 	return err
 }
 
-// offer returns why a survivor would refuse the change. One of an older release is judged by its report.
+// offer returns why a survivor would refuse the change.
 func (p *plan) offer(m survey.Member) error {
 	if p.overdue {
 		return p.checkNotBeyond(m)
 	}
 	return p.request(m, func(o *operator.Conn, ctx context.Context) error {
-		if _, err := o.Offer(ctx, p.document); !errors.Is(err, operator.ErrOlder) {
-			return err
-		}
-		return p.checkNotBeyond(m)
+		_, err := o.Offer(ctx, p.document)
+		return err
 	})
 }
 

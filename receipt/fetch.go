@@ -15,8 +15,7 @@ import (
 //
 // It returns when it has all changes, when all replicas have responded or failed, about two seconds after a quorum has
 // responded, or when ctx ends. Replicas drop their oldest changes, and lack those from before they joined. If early
-// changes are missing, it returns the later ones with an error. If signed rosters replace them, the error says that
-// only verifiers before release 1.6.0 are affected, and from rules 8 on there is no error.
+// changes are missing, it returns the later ones, with an error unless signed rosters replace the missing ones.
 func Fetch(ctx context.Context, c config.Cluster) ([]Change, error) {
 	changes, _, err := fetch(ctx, &c, false)
 	return changes, err
@@ -37,8 +36,6 @@ func fetch(ctx context.Context, c *config.Cluster, compact bool) (changes []Chan
 	}
 	e := evidence.Fetch(ctx, c, after, client.NewKey())
 	switch from := e.From(); {
-	case from <= 1 && !compact && e.FailsOldVerifiers(c, 1):
-		err = fmt.Errorf("the changes up to epoch %d are missing: %w", e.ChangesFrom, evidence.ErrOldVerifiers)
 	case from <= 1:
 	case compact:
 		err = fmt.Errorf("signed rosters are missing up to epoch %d: too few replicas have signed or report them", from)

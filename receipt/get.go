@@ -74,7 +74,7 @@ func (h *historyCache) get(ctx context.Context, c *config.Cluster) ([]Change, er
 // and [Fetch], waits at most ten seconds for the replicas, and reuses the changes that the previous call has fetched.
 //
 // If it returns both a receipt and an error, the receipt is valid but lacks early reconfigurations, which only a
-// verifier that trusts an earlier epoch needs. The error says if a verifier of release 1.6.0 or later does not.
+// verifier that trusts an earlier epoch needs.
 func Get(ctx context.Context, result client.Result) (*Receipt, error) {
 	r, err := New(result)
 	if err != nil || r.Configuration == nil {
@@ -85,7 +85,7 @@ func Get(ctx context.Context, result client.Result) (*Receipt, error) {
 }
 
 // GetCompact is like [Get], but the receipt has signed rosters instead of configurations, so its size does not depend
-// on the number of clients. It also names the update: see Receipt.Update. Verifiers need release 1.6.0 or later.
+// on the number of clients. It also names the update: see Receipt.Update.
 func GetCompact(ctx context.Context, result client.Result) (*Receipt, error) {
 	r, err := New(result)
 	if err != nil {

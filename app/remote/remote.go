@@ -133,8 +133,6 @@ type session struct {
 	attached bool               // once at least: positions are our own from then on
 	anywhere bool               // the next record may be any: see Options.AnyPosition
 	last     appsocket.Position // last record that the application has dealt with
-	old      bool               // the replica's program knows nothing of versions of applications
-	mute     bool               // … or of queries: the next Attach says nothing of them
 	panicked bool               // at a query, and that was logged
 	blank    bool               // it has part of a snapshot, or failed to get its state, and so has no state at all
 	forgot   bool               // it was asked for a result that it has not kept
@@ -186,10 +184,6 @@ func (s *session) converse(ctx context.Context, sock vnet.Stream) error {
 			return &lostError{err}
 		case err == nil && kind == appsocket.KindRefused:
 			err := refused(body)
-			if !welcomed && a.Since == 0 && (a.Queries || a.Newest > 0) && errors.Is(err, ErrRefused) {
-				s.mute, s.old = true, s.old || !a.Queries // earlier releases do not know so long an Attach
-				return &lostError{err}
-			}
 			if welcomed && w.replica == 0 && s.db != nil && errors.Is(err, ErrAhead) {
 				s.db.Discard("a follower cannot verify it, and starts at the first record")
 				s.last, s.epoch, s.kept = Position{}, 0, nil
@@ -199,7 +193,7 @@ func (s *session) converse(ctx context.Context, sock vnet.Stream) error {
 		case failed != nil:
 			return failed
 		case kind == appsocket.KindWelcome && !welcomed:
-			welcomed, s.mute = true, false // the replica may be a newer one next time
+			welcomed = true
 			err = s.welcome(w, body)
 		case kind == appsocket.KindRecords && welcomed:
 			if err = s.deliver(w, body); s.forgot {
@@ -224,9 +218,8 @@ func (s *session) attach() appsocket.Attach {
 	if s.blank {
 		a.After = Position{}
 	}
-	_, answers := s.app.(app.Querier)
-	a.Queries = answers && !s.mute
-	if v, ok := s.app.(app.Versioned); ok && (!s.old || a.Queries) {
+	_, a.Queries = s.app.(app.Querier)
+	if v, ok := s.app.(app.Versioned); ok {
 		a.Newest = uint32(v.NewestVersion())
 	}
 	if l, ok := s.app.(app.LateSnapshotter); ok && a.Way == app.EnginesWay {

@@ -1,16 +1,10 @@
 package remote
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"slices"
 	"testing"
-
-	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/proto/frame"
-	"github.com/primebft/prime/internal/rpc/appsocket"
-	"github.com/primebft/prime/internal/sys/unixsock"
 )
 
 // versioned is a ledger that notes as which version of itself it acts, and from where on.
@@ -58,47 +52,5 @@ func TestVersions(t *testing.T) {
 	defer v.mu.Unlock()
 	if !slices.Equal(v.as, []string{"2 from 6", "3 from 10"}) {
 		t.Errorf("it was told %q", v.as)
-	}
-}
-
-// TestVersionsAtOldReplica: a program that knows versions attaches to a replica of release 1, which does not understand
-// that.
-func TestVersionsAtOldReplica(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	l, err := unixsock.Listen(dir, appsocket.SocketName)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	serve(t, dir+"/"+appsocket.SocketName, &versioned{ledger: &ledger{t: t}}, Options{})
-	for _, newest := range []uint32{3, 0} {
-		sock, err := l.Accept()
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer sock.Close()
-		_, body, err := frame.NewReader(bufio.NewReader(sock), appsocket.MaxFrame).Next()
-		if err != nil {
-			t.Fatal(err)
-		}
-		a, err := appsocket.ParseAttach(body)
-		if err != nil || a.Newest != newest {
-			t.Fatalf("it attaches with %+v: %v", a, err)
-		}
-		answer := (&appsocket.Refused{Code: appsocket.Protocol, Text: "2 bytes too many"}).Append(nil)
-		if newest == 0 {
-			answer = (&appsocket.Welcome{Version: appsocket.Version, Replica: 1}).Append(nil)
-			answer = appsocket.AppendRecords(answer, []app.Record{{Ordinal: 1, Index: 1, Total: 1}})
-		}
-		if _, err := sock.Write(answer); err != nil {
-			t.Fatal(err)
-		}
-		if newest == 0 {
-			if kind, _, err := frame.NewReader(bufio.NewReader(sock), appsocket.MaxFrame).Next(); err != nil ||
-				kind != appsocket.KindResults {
-				t.Errorf("it answers with a frame of kind %d: %v", kind, err)
-			}
-		}
 	}
 }

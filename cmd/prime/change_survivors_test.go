@@ -44,6 +44,18 @@ func (s *seat) Survive(d *reconfig.Document) (func(), error) {
 	return func() {}, nil
 }
 
+func (s *seat) Offer(d *reconfig.Document) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.chain) > 0 {
+		return nil // Accept decides
+	}
+	return d.Check(s.runs, *s.operators)
+}
+
+func (s *seat) Accept(d *reconfig.Document, _ reconfig.Response) (func(), error) { return s.Survive(d) }
+func (s *seat) Complete([32]byte, []byte) error                                  { return nil }
+
 // replacements are the arguments that put the ports from the fifth on into the places of replicas.
 func (c *changeable) replacements(t *testing.T, ids ...int) (args []string) {
 	t.Helper()

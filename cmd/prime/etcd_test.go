@@ -151,19 +151,6 @@ func TestRestoreChecksEtcdSettings(t *testing.T) {
 	}
 }
 
-// TestLastFrontend checks that only store version 0 needs a frontend.
-func TestLastFrontend(t *testing.T) {
-	t.Parallel()
-	cluster := config.Cluster{Clients: [][32]byte{{1}}}
-	etcdconf.ForEtcd(&cluster)
-	var next config.Cluster
-	for next.ApplicationVersion = range 2 {
-		if err := etcdconf.CheckLastFrontend(cluster, next); (err != nil) != (next.ApplicationVersion == 0) {
-			t.Errorf("version %d: %v", next.ApplicationVersion, err)
-		}
-	}
-}
-
 // TestFrontendsFile checks that frontends.txt lists a key only while a change has authorized it, and the warnings.
 func TestFrontendsFile(t *testing.T) {
 	if testing.Short() {

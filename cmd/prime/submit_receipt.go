@@ -14,7 +14,6 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
-	"github.com/primebft/prime/internal/rpc/evidence"
 	"github.com/primebft/prime/internal/rpc/outcome"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/fsutil"
@@ -113,9 +112,7 @@ func (c *submitCmd) writeReceipt(g *globals, result client.Result) error {
 	if r == nil {
 		return err
 	}
-	if errors.Is(err, evidence.ErrOldVerifiers) {
-		fmt.Fprintf(g.err, "prime: %s: %v\n", c.Receipt, err)
-	} else if err != nil {
+	if err != nil {
 		fmt.Fprintf(g.err, "prime: %s: %v; a verifier that trusts an earlier epoch needs prime verify --changes\n",
 			c.Receipt, err)
 	}

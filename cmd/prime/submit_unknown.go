@@ -82,7 +82,7 @@ func (c *submitCmd) judge(client *control.Client, s *submission, err error) erro
 	var unknown *unknownError
 	var f *control.Failure
 	isUnknown, isFailure := errors.As(err, &unknown), errors.As(err, &f)
-	if c.repeated() == 0 && client.Repeats() && s.err == nil {
+	if c.repeated() == 0 && s.err == nil {
 		if isUnknown && s.number.Load() == 0 {
 			client.Withdraw()
 			err = errors.New(unknown.why)

@@ -2,47 +2,40 @@ package succession
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
-	"log/slog"
-	"strings"
 	"testing"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/feature"
-	"github.com/primebft/prime/internal/rpc/evidence"
 	"github.com/primebft/prime/manage"
 	"github.com/primebft/prime/receipt"
 )
 
 // TestOfflineWithoutDocuments: after three of four replicas were replaced, too few have the first documents. Receipts
-// and backups still verify with the first files. Released verifiers would refuse them, so there is a warning as long as
-// those can read the rules.
+// and backups still verify with the first files.
 func TestOfflineWithoutDocuments(t *testing.T) {
 	since := feature.ProvenMembers.Since()
 	deploy(t, 4, func(c *config.Cluster) { c.Rules = since - 1 }, func(d *deployment) {
 		d.rotate(d.servers[0])
 		for id := 2; id <= 4; id++ {
 			if id == 4 {
-				d.verifyOffline(nil)
+				d.verifyOffline()
 			}
 			s := d.newMachine(d.servers[id-1].listed)
 			file, plan := d.sign(manage.Change{Absent: []int{id}, Edits: config.Edits{Replace: []config.Replica{s.listed}}})
 			d.commit(file, plan, s)
 		}
-		d.verifyOffline(evidence.ErrOldVerifiers)
+		d.verifyOffline()
 		d.change(d.manager, manage.Change{Edits: config.Edits{Settings: []string{fmt.Sprint("rules=", since)}}})
-		d.verifyOffline(nil)
+		d.verifyOffline()
 	})
 }
 
-// verifyOffline verifies new receipts and a new backup with the first files, and checks their warning.
-func (d *deployment) verifyOffline(want error) {
+// verifyOffline verifies new receipts and a new backup with the first files.
+func (d *deployment) verifyOffline() {
 	anchor, result := d.managerWith(d.first).Dir, d.signedResult(d.clusterFile("client", d.first))
-	full, warning := receipt.Get(d.context(), result)
-	if !errors.Is(warning, want) {
-		d.t.Fatalf("epoch %d: the receipt's warning is %v, want %v", d.epoch, warning, want)
-	}
+	full, err := receipt.Get(d.context(), result)
+	d.must(err)
 	compact, err := receipt.GetCompact(d.context(), result)
 	d.must(err)
 	trust, err := receipt.LoadTrust(anchor)
@@ -54,14 +47,9 @@ func (d *deployment) verifyOffline(want error) {
 		_, err = r.Verify(trust)
 		d.must(err)
 	}
-	var log strings.Builder
 	manager, file := d.managerWith(d.first), d.newPath("backup")
-	manager.Log = slog.New(slog.NewTextHandler(&log, nil))
 	_, err = manager.Backup(d.context(), file, manage.BackupOptions{Key: d.shared})
 	d.must(err)
-	if strings.Contains(log.String(), evidence.ErrOldVerifiers.Error()) != (want != nil) {
-		d.t.Errorf("epoch %d: want the warning %v in the backup's log:\n%s", d.epoch, want, &log)
-	}
 	b, err := manage.CheckBackup(d.context(), file, anchor)
 	if d.must(err); !b.Trusted {
 		d.t.Errorf("epoch %d: the backup is not trusted", d.epoch)

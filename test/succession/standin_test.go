@@ -11,6 +11,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
@@ -123,7 +124,7 @@ func (d *deployment) serve(machines []standIn) (stop func()) {
 		certificate, err := clientwire.Certificate(m.key)
 		d.must(err)
 		settings, server := clientwire.ServerTLS(certificate), operator.NewServer(m.cluster)
-		settings.NextProtos = append(settings.NextProtos, clientwire.OperatorALPN)
+		settings.NextProtos = []string{clientwire.OutcomeALPN, clientwire.OperatorALPN}
 		accepting.Go(func() {
 			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
 				context.AfterFunc(ctx, func() { _ = conn.Close() })
@@ -147,5 +148,7 @@ func (m standIn) answer(ctx context.Context, conn *tls.Conn, server *operator.Se
 	_, _ = conn.Write(clientwire.AppendWelcome(nil, clientwire.Welcome{Version: clientwire.Version, Cluster: c.ID,
 		Epoch: c.Epoch, Replica: group.ID(m.state.Replica), Sizes: [2]uint8{uint8(c.F), uint8(c.K)},
 		Auth: clientwire.AuthClient, Window: uint32(c.Limits.SessionWindow), UpdateBytes: uint32(c.Limits.UpdateBytes)}))
+	now := uint64(time.Now().UnixMicro())
+	_, _ = conn.Write(clientwire.AppendProgress(nil, clientwire.Progress{Time: now, Writes: true}))
 	_, _ = io.Copy(io.Discard, conn)
 }

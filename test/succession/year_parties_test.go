@@ -21,7 +21,6 @@ import (
 	"github.com/primebft/prime/internal/lab/outcomecheck"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/rpc/clientwire"
-	"github.com/primebft/prime/internal/rpc/evidence"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
@@ -209,9 +208,7 @@ func (y *secureYear) audit() {
 func (y *secureYear) collectReceipts() {
 	result := y.signedResult(y.readOnlyFile)
 	full, err := receipt.Get(y.context(), result)
-	if feature.ProvenMembers.In(y.rules) || !errors.Is(err, evidence.ErrOldVerifiers) { // see TestOfflineWithoutDocuments
-		y.must(err)
-	}
+	y.must(err)
 	compact, err := receipt.GetCompact(y.context(), result)
 	y.must(err)
 	y.receipts = append(y.receipts, full.Encode(), compact.Encode())

@@ -13,7 +13,7 @@ import (
 // its ordinal, so the follower must know beforehand where to take snapshots (docs/adr/0062-follower-integrity.md).
 
 const (
-	// AskDue, as the Index of a question for digests, asks for DueBit. Replicas of release 3 ignore it.
+	// AskDue, as the Index of a question for digests, asks for DueBit.
 	AskDue = 1
 	// DueBit is set in Digest.Bytes of an ordinal after which a checkpoint is due. It is not part of what is certified.
 	DueBit = 1 << 63
@@ -26,14 +26,12 @@ const (
 
 // schedule tracks the ordinals of the checkpoints of one epoch.
 type schedule struct {
-	on       bool
-	eager    bool                 // the owner holds a snapshot
-	polled   clock.Instant        // when the replicas were last asked
-	flagged  map[uint64]group.Set // replicas that have set DueBit, by ordinal that is not yet taken
-	flagging group.Set            // replicas that have ever done so
-	claims   []claim              // at most one for each replica
-	stable   []Checkpoint         // certified and not yet returned by Stable, the oldest first
-	forecast forecast
+	on      bool
+	eager   bool                 // the owner holds a snapshot
+	polled  clock.Instant        // when the replicas were last asked
+	flagged map[uint64]group.Set // replicas that have set DueBit, by ordinal that is not yet taken
+	claims  []claim              // at most one for each replica
+	stable  []Checkpoint         // certified and not yet returned by Stable, the oldest first
 }
 
 // claim is an unconfirmed flag that has caused a snapshot. Until it expires, its replicas cannot cause another.
@@ -51,16 +49,12 @@ func (c *schedule) spent() (all group.Set) {
 	return all
 }
 
-// Compare makes the follower track checkpoints for Due and Stable. The arguments are the current epoch's
-// limits.checkpoint_ordinals and limits.checkpoint_bytes. expect says that the owner holds a snapshot.
-func (s *State) Compare(ordinals, bytes int, expect bool) {
-	c := &s.schedule
-	c.on, c.eager, c.forecast.mostOrdinals, c.forecast.mostBytes = true, expect, ordinals, bytes
-}
+// Compare makes the follower track checkpoints for Due and Stable. expect says that the owner holds a snapshot.
+func (s *State) Compare(expect bool) { s.schedule.on, s.schedule.eager = true, expect }
 
 // begin forgets what the replicas of the previous epoch have said.
 func (c *schedule) begin() {
-	c.flagged, c.flagging, c.claims, c.stable = map[uint64]group.Set{}, 0, nil, nil
+	c.flagged, c.claims, c.stable = map[uint64]group.Set{}, nil, nil
 }
 
 // poll asks the replicas for their stable checkpoints when that is due.
@@ -84,9 +78,6 @@ func (s *State) hearFlags(from group.ID, a *Answer) {
 	}
 	for i := range a.Digests {
 		d, ordinal := &a.Digests[i], w.ordinal+uint64(i)
-		if d.Bytes&DueBit != 0 {
-			s.schedule.flagging = s.schedule.flagging.With(from)
-		}
 		if d.Bytes&DueBit != 0 && ordinal > s.stream.taken {
 			s.schedule.flagged[ordinal] = s.schedule.flagged[ordinal].With(from)
 		}
@@ -102,7 +93,6 @@ func (c *schedule) certified(named Checkpoint) {
 			c.claims[i].left--
 		}
 		c.claims = slices.DeleteFunc(c.claims, func(x claim) bool { return x.left == 0 || x.ordinal == named.Ordinal })
-		c.forecast.rebase(named.Ordinal)
 	}
 }
 
@@ -112,20 +102,17 @@ func (c *schedule) certified(named Checkpoint) {
 // can cause one needless snapshot in f+1 stable checkpoints. The owner may have to skip the snapshot that follows a
 // needless one, so a higher rate would let them prevent all comparisons.
 func (s *State) Due(batch []app.Record) (due []uint64) {
-	c, bytes := &s.schedule, 0
+	c := &s.schedule
 	for i := 0; c.on && i < len(batch); i++ {
 		r := &batch[i]
-		if bytes += c.forecast.requestBytes(r); r.Index != r.Total {
+		if r.Index != r.Total {
 			continue
 		}
 		by := c.flagged[r.Ordinal]
 		delete(c.flagged, r.Ordinal)
-		expected := c.forecast.add(r.Ordinal, executed{bytes, r.Time})
-		switch bytes = 0; {
+		switch {
 		case by.Len() >= s.group.OneCorrect(),
 			slices.ContainsFunc(c.stable, func(named Checkpoint) bool { return named.Ordinal == r.Ordinal }):
-			c.forecast.rebase(r.Ordinal)
-		case expected && c.flagging.Len() < s.group.Quorum():
 		case by.Minus(c.spent()) != 0:
 			c.claims = append(c.claims, claim{by.Minus(c.spent()), r.Ordinal, s.group.OneCorrect()})
 		default:

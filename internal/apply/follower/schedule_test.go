@@ -34,7 +34,7 @@ func TestByzantineFlags(t *testing.T) {
 	records, digests := history(20, 1)
 	for _, flagsAll := range []bool{true, false} {
 		s := connected(FromBeginning)
-		s.Compare(0, 0, false)
+		s.Compare(false)
 		s.Replay(true)
 		questions := asked(s, 0, Digests)
 		byzantine, correct := slices.Clone(digests), slices.Clone(digests)
@@ -61,13 +61,12 @@ func TestByzantineFlags(t *testing.T) {
 	}
 }
 
-// TestFalseFlagsSpareSomeCheckpoints checks that a replica cannot cause a snapshot just before every checkpoint, and
-// that a wrong forecast causes none once a quorum sets flags.
+// TestFalseFlagsSpareSomeCheckpoints checks that a replica cannot cause a snapshot just before every checkpoint.
 func TestFalseFlagsSpareSomeCheckpoints(t *testing.T) {
 	t.Parallel()
 	records, digests := history(40, 1)
 	s := connected(FromBeginning)
-	s.Compare(7, 0, false)
+	s.Compare(false)
 	s.Replay(true)
 	questions := asked(s, 0, Digests)
 	for i, ordinals := range [][]int{{9, 19, 29, 39}, {10, 20, 30, 40}, {40}} {
@@ -84,32 +83,6 @@ func TestFalseFlagsSpareSomeCheckpoints(t *testing.T) {
 	}
 	if want := []uint64{9, 10, 20, 29, 30, 40}; !slices.Equal(due, want) {
 		t.Errorf("snapshots after %v, want %v", due, want)
-	}
-}
-
-// TestForecast checks that a follower expects the checkpoints of replicas that flag none.
-func TestForecast(t *testing.T) {
-	t.Parallel()
-	records, _ := history(4000, 1000)
-	for rule, c := range map[string]struct {
-		ordinals, bytes int
-		before, after   []uint64 // the follower learns of a checkpoint at ordinal 1400
-	}{
-		"ordinals": {1000, 0, []uint64{1000}, []uint64{2400, 3400}},
-		"bytes":    {0, 1200 * (1000 + updateOverhead), []uint64{1200}, []uint64{2600, 3800}},
-		"time":     {0, 0, nil, nil},
-	} {
-		s := connected(FromBeginning)
-		s.Compare(c.ordinals, c.bytes, false)
-		before := s.Due(records[:1500])
-		name(s, Checkpoint{Ordinal: 1400}, 1, 2)
-		if after := s.Due(records[1500:]); !slices.Equal(before, c.before) || !slices.Equal(after, c.after) {
-			t.Errorf("by %s: %v and %v, want %v and %v", rule, before, after, c.before, c.after)
-		}
-	}
-	s := connected(FromBeginning)
-	if s.Compare(0, 0, false); !slices.Equal(s.Due(records), []uint64{3601}) {
-		t.Error("no checkpoint is expected after an hour")
 	}
 }
 

@@ -134,7 +134,7 @@ func (s Search) offerOf(ctx context.Context, r config.Replica, epoch uint32) *of
 	default:
 		o.next = max(o.next, documents[0].Change.Epoch)
 	}
-	stored, err := c.StoredRosters(ctx, epoch, epoch, nil) // an older replica has none
+	stored, err := c.StoredRosters(ctx, epoch, epoch, nil)
 	if err != nil && o.failed {
 		return nil
 	}

@@ -115,7 +115,7 @@ func (s Search) historyOf(ctx context.Context, r config.Replica, from uint32, co
 	for i := 0; i < count; i += Window {
 		limited, cancel := s.forAnswer(ctx)
 		stored, _ := c.StoredRosters(limited, from+uint32(i), from+uint32(min(i+Window, count)-1), nil)
-		cancel() // an older replica has none, and a broken connection fails again below
+		cancel() // a broken connection fails again below
 		for _, one := range stored {
 			if at := one.Epoch - from; at < uint32(count) {
 				own[at] = pastOf(one.Roster)

@@ -40,7 +40,7 @@ func (s Search) trace(ctx context.Context, address string, first func(report)) *
 	if s.signedByOperators(chain) {
 		w = WitnessesUnder(&s.Anchor, *s.Operators, chain...)
 		if start, useful := w.ProofStart(); useful {
-			rosters, _ := c.Rosters(ctx, start, last.Change.Epoch) // older replicas have none
+			rosters, _ := c.Rosters(ctx, start, last.Change.Epoch) // the witnesses may suffice
 			w.Prove(rosters)
 		}
 		contacts, confirm = w.Contacts(), w.Confirm

@@ -79,11 +79,9 @@ func (o *Options) possible(ctx context.Context) error {
 	if err := o.enabled(); err != nil {
 		return err
 	}
-	able, older, without := 0, 0, 0
+	able, without := 0, 0
 	for _, s := range o.attest(ctx, 0) {
 		switch {
-		case errors.Is(s.err, operator.ErrOlder):
-			older++
 		case s.err != nil:
 		case s.Snapshots:
 			able++
@@ -95,8 +93,6 @@ func (o *Options) possible(ctx context.Context) error {
 	case able >= g.OneCorrect():
 	case without >= g.OneCorrect():
 		return fmt.Errorf("%w; an application in a separate process must be attached", ErrNoSnapshots)
-	case older >= g.OneCorrect():
-		return errors.New("the replicas' version is too old to sign backups: upgrade them")
 	}
 	return nil
 }
@@ -297,9 +293,6 @@ func (o *Options) addHistory(ctx context.Context, d *description) {
 	if from := e.From(); from > since {
 		o.Log.Warn("the backup lacks the cluster's reconfiguration history: to verify it, trust a cluster.toml of the "+
 			"backup's own epoch", "since", o.Since, "epoch", c.Epoch, "complete_from", from)
-	} else if e.FailsOldVerifiers(c, since) {
-		o.Log.Warn("the backup lacks early reconfigurations: "+evidence.ErrOldVerifiers.Error(),
-			"since", o.Since, "epoch", c.Epoch, "complete_from", e.ChangesFrom)
 	}
 	d.Cluster = e.Annotate(c)
 	for _, change := range e.Changes {

@@ -68,16 +68,6 @@ func CheckRestore(next config.Cluster) error {
 		"create the cluster with prime-etcd init, or with prime join --app etcd"))
 }
 
-// CheckLastFrontend refuses to remove the last frontend while the cluster may have replicas that cannot start without
-// one: those that know only store version 0.
-func CheckLastFrontend(running, next config.Cluster) error {
-	if next.HasReaders() || !running.HasReaders() || next.ApplicationVersion > 0 || !LooksLikeEtcd(running) {
-		return nil
-	}
-	return errkind.Invalid(errors.New("cannot remove the last frontend at store version 0: older replicas of prime-etcd " +
-		"do not start without one; add another key with --add-frontend, or application_version=1, in the same change"))
-}
-
 // CheckForced refuses a forced reconfiguration that stays at store version 0, which cannot raise the revision, unless
 // settings, the operator's edits, name that version. The operator must choose, because the application is a guess, and
 // a switch cannot be undone.

@@ -281,8 +281,6 @@ func (c *Running) Print(out io.Writer) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	for _, m := range c.Members {
 		switch behind := c.Behind(m); {
-		case errors.Is(m.Err, operator.ErrOlder):
-			fmt.Fprintf(w, "r%d\ttoo old\t%v\n", m.ID, m.Err)
 		case m.Err != nil:
 			fmt.Fprintf(w, "r%d\taway\t%v\n", m.ID, m.Err)
 		case behind > 0:

@@ -31,10 +31,9 @@ var errLeft = errors.New("this client closed the connection")
 // Client is a conversation with the replica of a folder. It is safe for concurrent use, except Watch, which has the
 // conversation for itself.
 type Client struct {
-	sock    vnet.Stream
-	frames  *frame.Reader
-	version uint16 // that both sides speak
-	info    Info
+	sock   vnet.Stream
+	frames *frame.Reader
+	info   Info
 
 	order sync.Mutex    // of requests
 	said  chan struct{} // closed when the last repeatable update holds nobody up; guarded by order
@@ -71,15 +70,6 @@ type Outcome struct {
 
 // Dial begins a conversation with the replica that runs in folder.
 func Dial(ctx context.Context, folder string) (*Client, error) {
-	c, err := converse(ctx, folder, version)
-	var f *Failure
-	if errors.As(err, &f) && f.Code == Protocol { // it was started before this program was upgraded
-		return converse(ctx, folder, oldest)
-	}
-	return c, err
-}
-
-func converse(ctx context.Context, folder string, version uint16) (*Client, error) {
 	sock, err := unixsock.Dial(ctx, folder, SocketName)
 	if errors.Is(err, unixsock.ErrNotRunning) {
 		return nil, ErrNotRunning
@@ -87,7 +77,7 @@ func converse(ctx context.Context, folder string, version uint16) (*Client, erro
 	if err != nil {
 		return nil, fmt.Errorf("control socket: %w", err)
 	}
-	c := &Client{sock: sock, frames: frame.NewReader(bufio.NewReaderSize(sock, 64<<10), maxAnswer), version: version,
+	c := &Client{sock: sock, frames: frame.NewReader(bufio.NewReaderSize(sock, 64<<10), maxAnswer),
 		pending: make(map[uint64]waiting), ended: make(chan struct{})}
 	c.out.written.L = &c.out.mu
 	stop := context.AfterFunc(ctx, func() { _ = sock.SetDeadline(time.Now()) })
@@ -107,7 +97,7 @@ func converse(ctx context.Context, folder string, version uint16) (*Client, erro
 
 func (c *Client) greet() error {
 	// A replica that is full says so without reading, which makes the write fail: what it said is looked at first.
-	_, failed := c.sock.Write(request{kind: kindHello, version: c.version}.append(nil))
+	_, failed := c.sock.Write(request{kind: kindHello, version: version}.append(nil))
 	a, err := c.receive(nil)
 	switch {
 	case err != nil && failed != nil:
@@ -118,9 +108,9 @@ func (c *Client) greet() error {
 		return &a.failure
 	case a.kind != kindWelcome:
 		return errors.New("this is not the control socket of a replica")
-	case a.version != c.version:
+	case a.version != version:
 		return fmt.Errorf("the replica speaks version %d of the control socket, this program version %d: use the same release",
-			a.version, c.version)
+			a.version, version)
 	}
 	c.info = a.info
 	return nil
@@ -154,19 +144,12 @@ func (c *Client) Send(payload []byte) (<-chan Outcome, error) {
 	return c.send(request{kind: kindSubmit, payload: payload}, nil)
 }
 
-// ErrOlder means that the replica is of an older release, which cannot execute an update once that is submitted twice.
-var ErrOlder = errors.New("the replica runs an older release, which cannot repeat updates: restart it with this " +
-	"release")
-
 // SendRepeatable is Send for an update that can be submitted again under its number. note is called with that before
 // the update can take effect: if the conversation ends and it was not, the update has not been submitted. seq is 0 the
 // first time, and the number after that. Whatever is sent next waits until the replica has said the number.
 func (c *Client) SendRepeatable(seq uint64, payload []byte, note func(seq uint64)) (<-chan Outcome, error) {
 	if len(payload) > c.info.UpdateBytes && (seq == 0 || len(payload) > maxUpdate) {
 		return nil, Oversize(len(payload), c.info.UpdateBytes)
-	}
-	if !c.Repeats() {
-		return nil, ErrOlder
 	}
 	return c.send(request{kind: kindRepeatable, seq: seq, payload: payload}, note)
 }
@@ -177,9 +160,6 @@ func (c *Client) Withdraw() {
 	_ = c.sock.Close() // without a Noted, which cannot be sent any more, the replica takes none
 	<-c.ended
 }
-
-// Repeats reports whether the replica knows repeatable updates.
-func (c *Client) Repeats() bool { return c.version > oldest }
 
 // Submit submits an update and waits for its result. An error that is no *Failure, such as that of ctx, leaves open whether the
 // update was or will be executed.

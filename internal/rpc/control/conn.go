@@ -116,7 +116,7 @@ func (c *conn) greet() error {
 	if err == nil && q.kind != kindHello {
 		err = errors.New("the first frame must be Hello")
 	}
-	if err == nil && (q.version < oldest || q.version > version) {
+	if err == nil && q.version != version {
 		err = fmt.Errorf("the client speaks version %d of the control socket, the replica version %d: use the same release", q.version, version)
 	}
 	if err != nil {
@@ -124,7 +124,7 @@ func (c *conn) greet() error {
 		_, _ = c.sock.Write(answer{kind: kindFailure, failure: f}.append(nil))
 		return err
 	}
-	welcome := answer{kind: kindWelcome, version: q.version, info: c.server.replica.Info()}
+	welcome := answer{kind: kindWelcome, version: version, info: c.server.replica.Info()}
 	if _, err := c.sock.Write(welcome.append(nil)); err != nil {
 		return err
 	}

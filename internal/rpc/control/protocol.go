@@ -29,12 +29,8 @@ import (
 // SocketName is the name of the control socket in a replica's folder.
 const SocketName = "control.sock"
 
-// version of the conversation. A replica speaks that of its client if it knows it, and a client falls back to what an
-// older replica knows.
-const (
-	version = 2 // has Repeatable
-	oldest  = 1
-)
+// version of the conversation.
+const version = 2
 
 // magic begins every conversation, so that a stray program is told apart from one of another version.
 const magic = "prime"

@@ -3,7 +3,6 @@ package control
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -184,60 +183,6 @@ func TestNumberIsNotTaken(t *testing.T) {
 	}
 	if _, err := io.Copy(io.Discard, sock); errors.Is(err, os.ErrDeadlineExceeded) || len(h.noted) > 0 {
 		t.Errorf("the conversation goes on: %v, %d more numbers", err, len(h.noted))
-	}
-}
-
-// TestOlderClient: a client of release 1 is served as it was.
-func TestOlderClient(t *testing.T) {
-	t.Parallel()
-	_, _, dir := serve(t)
-	c, err := converse(t.Context(), dir, oldest)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	if r, err := c.Submit(t.Context(), []byte("x")); err != nil || string(r.Result) != "x" {
-		t.Errorf("%+v, %v", r, err)
-	}
-}
-
-// TestOlderReplica: a replica that runs since before an upgrade still takes updates; only repeating them it cannot.
-func TestOlderReplica(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	l, err := unixsock.Listen(dir, SocketName)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { l.Close() })
-	go func() { // as release 1 greets
-		for {
-			conn, err := l.Accept()
-			if err != nil {
-				return
-			}
-			kind, body, _ := frame.NewReader(conn, maxRequest).Next()
-			q, _ := parseRequest(kind, body)
-			a := answer{kind: kindWelcome, version: oldest, info: Info{Replica: 1, Epoch: 1, UpdateBytes: 10}}
-			if q.version != oldest {
-				text := fmt.Sprintf("the client speaks version %d", q.version)
-				a = answer{kind: kindFailure, failure: Failure{Code: Protocol, Text: text}}
-			}
-			_, _ = conn.Write(a.append(nil))
-			if q.version != oldest {
-				_ = conn.Close()
-			}
-		}
-	}()
-	c := dial(t, dir)
-	if c.Repeats() || c.Info().UpdateBytes != 10 {
-		t.Errorf("%+v, repeats %v", c.Info(), c.Repeats())
-	}
-	if _, err := c.SendRepeatable(1, nil, nil); !errors.Is(err, ErrOlder) {
-		t.Errorf("%v, want ErrOlder", err)
-	}
-	if _, err := c.Send([]byte("x")); err != nil {
-		t.Error(err)
 	}
 }
 

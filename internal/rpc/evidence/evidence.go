@@ -7,7 +7,6 @@ import (
 	"context"
 	"crypto"
 	"crypto/ed25519"
-	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -15,7 +14,6 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
-	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/choice"
 )
@@ -35,17 +33,8 @@ type Result struct {
 	RostersFrom, ChangesFrom uint32
 }
 
-// ErrOldVerifiers is the warning for a history that is complete only for verifiers that know rosters.
-var ErrOldVerifiers = errors.New("signed rosters replace them, so a verifier that trusts an earlier epoch needs " +
-	"release 1.6.0 or later")
-
 // From returns the first epoch from which the rosters or the changes continue without a gap.
 func (r Result) From() uint32 { return min(r.RostersFrom, r.ChangesFrom) }
-
-// FailsOldVerifiers reports whether releases that know no rosters can read c, but cannot reach it from an epoch.
-func (r Result) FailsOldVerifiers(c *config.Cluster, since uint32) bool {
-	return r.ChangesFrom > since && !feature.ProvenMembers.In(c.Rules)
-}
 
 // fetch is the state of one call of Fetch.
 type fetch struct {
@@ -141,7 +130,7 @@ func (f *fetch) awaitsSignatures() bool {
 func (f *fetch) ask(ctx context.Context, conn *operator.Conn, id int) (responded bool) {
 	epoch := f.running.Epoch
 	page, err := f.askRosters(ctx, conn, id, epoch)
-	responded = err == nil || errors.Is(err, operator.ErrOlder)
+	responded = err == nil
 	oldest := page
 	// Windows overlap, because a roster's signers are in its predecessor.
 	for to := epoch; to > succession.Window && len(page) > 0; {

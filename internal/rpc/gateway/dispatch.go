@@ -12,10 +12,6 @@ import (
 	"github.com/primebft/prime/internal/sys/choice"
 )
 
-// keepFor is how long the update of an older client waits at the replica that keeps it; see Config.Keeps. It is then
-// dropped without a refusal, which could be the last one and end the call. A client that still waits sends it again.
-const keepFor = 15 * time.Second
-
 // defaultPatience exceeds the longest pause of a leader that stays within its allowance, during which a full admission
 // window cannot open. It is a quarter of a client's retry interval.
 const defaultPatience = 500 * time.Millisecond
@@ -49,11 +45,7 @@ func (g *Gateway) withdraw() {
 
 // Waits implements admission.Caller. A client that retries does its waiting itself, because it knows its deadline.
 func (c caller) Waits(waited time.Duration) bool {
-	return waited < c.g.cfg.patience() || waited < c.g.cfg.stretch(keepFor) && c.kept()
-}
-
-func (c caller) kept() bool {
-	return !c.outcomes && !c.left.Load() && c.g.cfg.Keeps != nil && c.g.cfg.Keeps(c.client)
+	return waited < c.g.cfg.patience()
 }
 
 // Check implements admission.Caller. A batch that another replica has introduced meanwhile is only answered.
@@ -88,12 +80,9 @@ func (c caller) Submit(batch wire.Batch) admission.Verdict {
 
 // Refuse implements admission.Caller.
 func (c caller) Refuse(batch wire.Batch, why admission.Reason) {
-	switch {
-	case why == admission.Closing:
+	if why == admission.Closing {
 		c.reject(batch, ErrClosed)
-	case c.kept():
-		c.release(batch, false)
-	default:
+	} else {
 		c.reject(batch, ErrOverloaded)
 	}
 }

@@ -79,9 +79,6 @@ type Config struct {
 	Paced func(wire.ClientID) bool
 	Known *quota.Known // addresses of listed keys, which should outlast the epoch; Pacer needs it and Listed
 
-	// Keeps reports whether this is the one replica at which a client's updates wait for keepFor. It applies to
-	// clients without clientwire.OutcomeALPN, which give up when all replicas refuse. nil: it never is.
-	Keeps func(wire.ClientID) bool
 	// RefuseOversized has the backend refuse an update through Replies, as a duplicate if it was executed under a higher
 	// limit. It returns false if the backend is overloaded. nil: the gateway refuses the update itself.
 	RefuseOversized func(client wire.ClientID, seq uint64) bool

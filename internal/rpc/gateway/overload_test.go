@@ -79,19 +79,3 @@ func testExcessIsRefusedUnverified(t *testing.T) {
 		t.Errorf("%d updates are verified, and these executed: %v", verified.Load(), executed)
 	}
 }
-
-func TestKeptUpdateIsNeverRefused(t *testing.T) {
-	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
-		c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
-			cfg.Keeps = func(wire.ClientID) bool { return true }
-		})
-		c.Replicas[0].OnSubmit = func(wire.Update) error { return gateway.ErrOverloaded }
-		enter(t, c, "alice", false).submit(1, "x")
-		for _, queued := range []bool{true, false} {
-			vtime.Elapse(14 * time.Second)
-			if s := c.Replicas[0].Stats(); s.Turned != 0 || (s.QueuedBytes > 0) != queued {
-				t.Errorf("%+v, want queued: %v", s, queued)
-			}
-		}
-	})
-}

@@ -45,8 +45,6 @@ func (c *Conn) Read(ctx context.Context, config [32]byte) (Admission, net.Conn, 
 	digest := Digest(config)
 	a, err := c.ask(ctx, &question{Ask: askRead, Digest: &digest}, smallFrame)
 	switch {
-	case errors.Is(err, ErrOlder):
-		return Admission{}, nil, nil, errors.New("the replica's version is too old to serve readers: upgrade it")
 	case err != nil:
 		return Admission{}, nil, nil, err
 	case a.Admission == nil:

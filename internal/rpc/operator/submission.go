@@ -61,7 +61,7 @@ func (c *conversation) submission(q *question, a *answer) error {
 }
 
 // Offer asks whether a survivor would accept a forced reconfiguration, and returns its challenge for Accept. The error
-// is ErrOlder for a survivor that knows only Survive, and ErrLater while it replays its log.
+// is ErrLater while it replays its log.
 func (c *Conn) Offer(ctx context.Context, d *reconfig.Document) (nonce [32]byte, err error) {
 	a, err := c.ask(ctx, &question{Ask: askOffer, Change: d.Encode()}, smallFrame)
 	if err != nil {
@@ -79,21 +79,18 @@ func (c *Conn) Accept(ctx context.Context, d *reconfig.Document, response []byte
 	return err
 }
 
-// Force has a survivor of any release accept a forced reconfiguration. survivor is the key with which the connection
-// was dialed. key is nil if the caller has none.
+// Force has a survivor accept a forced reconfiguration. survivor is the key with which the connection was dialed. key
+// is nil if the caller has none.
 func (c *Conn) Force(ctx context.Context, d *reconfig.Document, key *reconfig.SubmissionKey,
 	survivor ed25519.PublicKey) error {
 	if key == nil {
 		return c.Survive(ctx, d)
 	}
-	switch nonce, err := c.Offer(ctx, d); {
-	case errors.Is(err, ErrOlder):
-		return c.Survive(ctx, d)
-	case err != nil:
+	nonce, err := c.Offer(ctx, d)
+	if err != nil {
 		return err
-	default:
-		return c.Accept(ctx, d, key.Respond(survivor, nonce))
 	}
+	return c.Accept(ctx, d, key.Respond(survivor, nonce))
 }
 
 // Complete gives a replica the completion of a change that it has accepted.

@@ -33,7 +33,6 @@ func (s State) Final() bool { return s >= Answered }
 // Group describes the replicas whose statements count.
 type Group struct {
 	N, F int
-	Old  int // how many have chosen a protocol whose replies do not name the update
 }
 
 // Source describes the connection on which a statement arrived.
@@ -132,7 +131,7 @@ func (u *Update) Reply(g Group, source Source, r *clientwire.Reply, content wire
 	by := u.count(from, content)
 	if named := by.Intersect(u.named); named.Len() > g.F {
 		u.state, u.agreed = Answered, named
-	} else if by.Len() > g.F && max(g.Old, u.voted.Minus(u.named).Len()) > g.F {
+	} else if by.Len() > g.F && u.voted.Minus(u.named).Len() > g.F {
 		u.state, u.agreed = Answered, by
 	}
 }

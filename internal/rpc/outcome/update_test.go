@@ -26,29 +26,26 @@ func TestStates(t *testing.T) {
 	twice := func(s statement) []statement { return []statement{s, s} }
 	named, unnamed, unused := reply(mine, 2, 11), reply(wire.Digest{}, 2, 11), refuse(clientwire.Expired, 2, 11)
 	for name, x := range map[string]struct {
-		old        int
 		statements []statement
 		want       State
 	}{
-		"result":                       {0, twice(named), Answered},
-		"another payload":              {0, twice(reply(other, 2, 11)), Excluded},
-		"equal payload, earlier":       {0, twice(reply(mine, 2, 10)), Excluded},
-		"ordinal reused after a reset": {0, twice(reply(mine, 3, 1)), Answered},
-		"false exclusion":              {0, []statement{unused, named, named}, Answered},
-		"f old replicas":               {1, []statement{unnamed, named}, InFlight},
-		"f+1 old replicas":             {2, []statement{unnamed, named}, Answered},
-		"expired unused":               {0, twice(unused), Excluded},
-		"expired, perhaps used":        {0, twice(refuse(clientwire.Expired, 2, 12)), Expired},
-		"expired in a later epoch":     {0, twice(refuse(clientwire.Expired, 3, 1)), Expired},
-		"expired at old replicas":      {4, twice(refuse(clientwire.Expired, 2, 0)), Expired},
-		"false doubt":                  {0, []statement{refuse(clientwire.Expired, 2, 0), unused, unused}, Excluded},
-		"doubts first":                 {0, append(twice(refuse(clientwire.Expired, 2, 12)), unused, unused), Excluded},
-		"evicted earlier":              {0, twice(refuse(clientwire.Duplicate, 2, 11)), Excluded},
-		"evicted since":                {0, twice(refuse(clientwire.Duplicate, 2, 12)), Lost},
-		"too far ahead":                {0, twice(refuse(clientwire.Unavailable, 2, 0)), Rejected},
-		"different results":            {0, []statement{named, reply(mine, 2, 12), reply(mine, 2, 13)}, Disputed},
+		"result":                       {twice(named), Answered},
+		"another payload":              {twice(reply(other, 2, 11)), Excluded},
+		"equal payload, earlier":       {twice(reply(mine, 2, 10)), Excluded},
+		"ordinal reused after a reset": {twice(reply(mine, 3, 1)), Answered},
+		"false exclusion":              {[]statement{unused, named, named}, Answered},
+		"one unnamed reply":            {[]statement{unnamed, named}, InFlight},
+		"expired unused":               {twice(unused), Excluded},
+		"expired, perhaps used":        {twice(refuse(clientwire.Expired, 2, 12)), Expired},
+		"expired in a later epoch":     {twice(refuse(clientwire.Expired, 3, 1)), Expired},
+		"false doubt":                  {[]statement{refuse(clientwire.Expired, 2, 0), unused, unused}, Excluded},
+		"doubts first":                 {append(twice(refuse(clientwire.Expired, 2, 12)), unused, unused), Excluded},
+		"evicted earlier":              {twice(refuse(clientwire.Duplicate, 2, 11)), Excluded},
+		"evicted since":                {twice(refuse(clientwire.Duplicate, 2, 12)), Lost},
+		"too far ahead":                {twice(refuse(clientwire.Unavailable, 2, 0)), Rejected},
+		"different results":            {[]statement{named, reply(mine, 2, 12), reply(mine, 2, 13)}, Disputed},
 	} {
-		u, g := Update{Identity: Identity{mine, Position{2, 10}}}, Group{N: 4, F: 1, Old: x.old}
+		u, g := Update{Identity: Identity{mine, Position{2, 10}}}, Group{N: 4, F: 1}
 		u.Send(1)
 		for i, say := range x.statements {
 			say(&u, g, group.FromIndex(i))

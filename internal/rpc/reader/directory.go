@@ -126,29 +126,9 @@ func removeAbandoned(parent string, log *slog.Logger) {
 		var err error
 		if lock, missing := vfs.Stat(filepath.Join(path, dirlock.LockFile)); missing == nil && lock.Size() > 0 {
 			err = dirlock.Aside(path, remove) // a follower writes its process ID only after it has the lock
-		} else if allClosed(path) {
-			err = remove()
 		}
 		if _, gone := vfs.Lstat(path); err != nil && gone == nil && !errors.Is(err, dirlock.ErrInUse) {
 			log.Warn("cannot remove the files of a follower that has crashed", "directory", path, "error", err)
 		}
 	}
-}
-
-// allClosed reports whether a directory has checkpoints or transfers, and no process has any of them open. A follower
-// of release 3 takes no lock, but keeps these files open while it runs. An empty directory may be that of a running
-// follower, and so may one that changes meanwhile.
-func allClosed(dir string) bool {
-	list := func() []string {
-		entries, _ := vfs.ReadDir(dir)
-		var names []string
-		for _, e := range entries {
-			if filepath.Ext(e.Name()) != ".have" { // the journal of an interrupted transfer is closed
-				names = append(names, filepath.Join(dir, e.Name()))
-			}
-		}
-		return names
-	}
-	files := list()
-	return len(files) > 0 && !slices.ContainsFunc(files, mayBeOpen) && slices.Equal(files, list())
 }

@@ -4,7 +4,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"runtime"
 	"syscall"
 	"testing"
 
@@ -29,18 +28,14 @@ func TestAbandonedDirectories(t *testing.T) {
 		}
 		return d.path
 	}
-	unlocked := func(name string, dead bool, files ...string) string {
+	unlocked := func(name string, files ...string) string {
 		dir := filepath.Join(parent, name)
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		for i, name := range files {
-			f, err := os.Create(filepath.Join(dir, name))
-			if err != nil {
+		for _, name := range files {
+			if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
 				t.Fatal(err)
-			}
-			if t.Cleanup(func() { f.Close() }); dead || i > 0 {
-				f.Close()
 			}
 		}
 		return dir
@@ -48,11 +43,10 @@ func TestAbandonedDirectories(t *testing.T) {
 	stays := map[string]bool{
 		current(false): true,
 		current(true):  false,
-		unlocked("prime-follower-1", false, "1.part", "1.have", "0.ckpt"): true,
-		unlocked("prime-follower-2", true, "1.part", "1.have", "0.ckpt"):  runtime.GOOS != "linux",
-		unlocked("prime-follower-3", false):                               true, // has no checkpoint yet
-		unlocked("prime-follower-4", false, "lock"):                       true, // is about to take its lock
-		unlocked("prime-follower-notes", true, "0.ckpt"):                  true,
+		unlocked("prime-follower-1", "1.part", "1.have", "0.ckpt"): true,
+		unlocked("prime-follower-3"):                               true, // has no checkpoint yet
+		unlocked("prime-follower-4", "lock"):                       true, // is about to take its lock
+		unlocked("prime-follower-notes", "0.ckpt"):                 true,
 	}
 	removeAbandoned(parent, discard)
 	for dir, want := range stays {

@@ -239,7 +239,7 @@ func (f *Follower) next() (work func() error) {
 	}
 	e := s.epoch
 	if f.dir != nil {
-		s.state.Compare(e.cluster.Limits.CheckpointOrdinals, e.cluster.Limits.CheckpointBytes, len(f.held) > 0)
+		s.state.Compare(len(f.held) > 0)
 		f.most = mostSnapshots + e.group.F()
 	}
 	if c, ok := s.state.Stable(f.Applied()); ok {

@@ -3,7 +3,6 @@ package memberloop
 import (
 	"context"
 	"crypto/ed25519"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -27,7 +26,6 @@ type Collector struct {
 	Ledger *succession.Ledger
 
 	finished atomic.Uint32 // see Finished
-	mixed    atomic.Bool   // see Mixed
 
 	// Only repair uses these.
 	newest uint32        // the last incomplete epoch when the current series of passes began
@@ -38,9 +36,6 @@ type Collector struct {
 
 // Finished reports whether the replica has asked each peer of an epoch for all that it lacks.
 func (c *Collector) Finished(epoch uint32) bool { return epoch <= max(1, c.finished.Load()) }
-
-// Mixed reports whether, when last asked, more than f peers ran a release that signs no rosters.
-func (c *Collector) Mixed() bool { return c.mixed.Load() }
 
 // Restart makes the next call of Run ask again without delay. It must not overlap with Run.
 func (c *Collector) Restart() {
@@ -105,7 +100,6 @@ func (x *exchange) round(ctx context.Context, to uint32, all bool) (from uint32)
 	var (
 		mu     sync.Mutex
 		asking sync.WaitGroup
-		older  int
 	)
 	r, offer := x.Ledger.NewRound(x.running, to), x.Ledger.Range(x.running.Epoch, x.running.Epoch)
 	for _, p := range x.peers {
@@ -114,10 +108,6 @@ func (x *exchange) round(ctx context.Context, to uint32, all bool) (from uint32)
 				shown, err := x.requests.storedRosters(limited, p, r.From, r.To, offer)
 				mu.Lock()
 				defer mu.Unlock()
-				if errors.Is(err, operator.ErrOlder) {
-					older++
-					return true
-				}
 				if r.Add(p.ID, shown); !all && r.Complete() {
 					cancel()
 				}
@@ -125,9 +115,7 @@ func (x *exchange) round(ctx context.Context, to uint32, all bool) (from uint32)
 			})
 		})
 	}
-	if asking.Wait(); ctx.Err() == nil {
-		x.mixed.Store(older > x.running.F)
-	}
+	asking.Wait()
 	return r.From
 }
 
@@ -143,8 +131,8 @@ func (c *Collector) HandOver(ctx context.Context, requests *Requests, next *conf
 	for _, p := range membership.PeersOf(next) {
 		offering.Go(func() {
 			retry(ctx, func() bool {
-				shown, err := requests.storedRosters(ctx, p, next.Epoch, next.Epoch, offer)
-				return hasSignature(shown) || errors.Is(err, operator.ErrOlder)
+				shown, _ := requests.storedRosters(ctx, p, next.Epoch, next.Epoch, offer)
+				return hasSignature(shown)
 			})
 		})
 	}

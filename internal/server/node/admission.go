@@ -10,7 +10,6 @@ import (
 	"github.com/primebft/prime/internal/conf/capacity"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/engine/host"
-	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/admission"
 	"github.com/primebft/prime/internal/server/monitor"
@@ -118,16 +117,6 @@ func longestRoundTrip(peers []transport.Peer) (longest time.Duration) {
 		}
 	}
 	return longest
-}
-
-// Keeps is gateway.Config.Keeps. It chooses the first connected replica, beginning at the client's default home.
-func (n *Node) Keeps(client wire.ClientID) bool {
-	linked, count := group.Set(n.intake.linked.Load()), len(n.cfg.Cluster.Replicas)
-	for i := int(client[0]); ; i++ {
-		if id := group.FromIndex(i % count); id == n.self || linked.Has(id) {
-			return id == n.self
-		}
-	}
 }
 
 // CheckBatch returns the error that SubmitBatch would return now, except for a full queue of submitted updates.

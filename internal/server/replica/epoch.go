@@ -151,7 +151,7 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 		},
 		BatchUpdates: t.node.BatchLimits().Updates,
 		UpdateBytes:  t.cfg.Cluster.Limits.UpdateBytes, Window: t.cfg.Cluster.Limits.SessionWindow,
-		RefuseOversized: t.node.RefuseOversized, Since: t.since, KeyRuns: t.node.KeyRuns(), Keeps: t.node.Keeps,
+		RefuseOversized: t.node.RefuseOversized, Since: t.since, KeyRuns: t.node.KeyRuns(),
 		Conns: conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake, RoundTrip: t.node.RoundTrip,
 		Pacer: t.ports.pacer, Paced: t.ports.paced, Known: &r.known,
 		Log: r.opening.Log, Operator: member{t, r}.serveClientPort, Serves: r.opening.results.await,

@@ -114,7 +114,7 @@ func (r *Replica) keepRosters() {
 		case <-check.C:
 			t := r.epoch.Load()
 			running := t.cfg.Cluster.Epoch
-			if r.rosters.Mixed() || o.Transport != nil || !o.answers(t.cfg) { // gaps are expected
+			if o.Transport != nil || !o.answers(t.cfg) { // gaps are expected
 				since = running + 1
 			}
 			r.warnOfGap(r.rosters.Ledger.Gap(since, settled))

@@ -16,21 +16,14 @@ type end struct {
 	s      *Sealer
 	o      *Opener
 	newest clock.Instant
-	old    bool // it is of release 1: it moves on to the next key unheard, and follows one step only
 }
 
 func (e *end) send(now clock.Instant) []byte {
-	if e.old {
-		e.s.Arrived(now)
-	}
 	body := binary.LittleEndian.AppendUint64(nil, uint64(now))
 	return e.s.Seal(now, nil, binary.LittleEndian.AppendUint64(body, uint64(e.newest)))
 }
 
 func (e *end) take(now clock.Instant, packet []byte) error {
-	if e.old {
-		e.o.heard = now
-	}
 	body, err := e.o.Open(now, nil, packet)
 	if err == nil {
 		e.newest = clock.Instant(binary.LittleEndian.Uint64(body))
@@ -40,26 +33,21 @@ func (e *end) take(now clock.Instant, packet []byte) error {
 }
 
 // TestOutages: whatever silence, loss and changes of keys two ends have gone through, together or one way only, the first packet that
-// gets through afterwards is opened; also if one of them is of release 1.
+// gets through afterwards is opened.
 func TestOutages(t *testing.T) {
 	t.Parallel()
-	for name, old := range map[string][2]bool{"new": {}, "release 1 calls": {true, false}, "release 1 is called": {false, true}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			for seed := range uint64(20) {
-				outages(t, seed, old)
-			}
-		})
+	for seed := range uint64(20) {
+		outages(t, seed)
 	}
 }
 
-func outages(t *testing.T, seed uint64, old [2]bool) {
+func outages(t *testing.T, seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 19))
 	exported := make([]byte, SecretSize)
 	var ends [2]*end
 	for i := range ends {
 		s, o := New(0, exported, Lane{Class: wire.Timely}, i+1, 2-i)
-		ends[i] = &end{s: s, o: o, old: old[i]}
+		ends[i] = &end{s: s, o: o}
 	}
 	now, story := clock.Instant(0), ""
 	for range 12 {

@@ -15,8 +15,7 @@
 // RFC 9001, 6.6: a key seals at most 2^23 packets, and a session opens nothing after 2^52 failed attempts.
 //
 // A sender does not move on before its peer is known to have the key in use (RFC 9001, 6.1, has the same rule), so the two are never
-// more than one key apart, however long nothing gets through. Replicas of release 1 move on unheard, once an hour: whoever opens looks
-// for the key that such a sender has by then.
+// more than one key apart, however long nothing gets through.
 package seal
 
 import (
@@ -157,7 +156,7 @@ func New(now clock.Instant, exported []byte, l Lane, self, peer int) (*Sealer, *
 	out, session := direction(exported, l, self, peer)
 	s := &Sealer{keys: newKeys(0, out), lane: l, session: session, since: now}
 	in, session := direction(exported, l, peer, self)
-	o := &Opener{current: newKeys(0, in), session: session, heard: now, seen: antireplay.New(replayWindow)}
+	o := &Opener{current: newKeys(0, in), session: session, seen: antireplay.New(replayWindow)}
 	o.following = o.current.after(1)
 	return s, o
 }
@@ -199,12 +198,10 @@ type Opener struct {
 	session   uint32
 	current   keys
 	following keys
-	last      keys                // of the phase before
-	until     clock.Instant       // when last is no longer accepted
-	heard     clock.Instant       // when a packet was opened last
-	ahead     [phaseMask + 1]keys // that the sender may have reached unheard since then, by mark; phase 0: none
-	seen      antireplay.Window   // counters
-	failed    uint64              // attempts to open a packet
+	last      keys              // of the phase before
+	until     clock.Instant     // when last is no longer accepted
+	seen      antireplay.Window // counters
+	failed    uint64            // attempts to open a packet
 }
 
 // Session is the number in the packets that this opens.
@@ -218,13 +215,9 @@ func (o *Opener) Open(now clock.Instant, dst, packet []byte) ([]byte, error) {
 		return dst, ErrReplayed
 	}
 	mark := uint64(packet[0] & phaseMask)
-	for _, k := range [...]*keys{o.near(now, mark), o.far(now, mark)} {
-		if k == nil || o.failed >= integrityLimit {
-			continue
-		}
+	if k := o.near(now, mark); k != nil && o.failed < integrityLimit {
 		if body, err := k.aead.Open(dst, k.nonce(counter), packet[HeaderSize:], packet[:HeaderSize]); err == nil {
 			o.seen.Add(counter)
-			o.heard = now
 			o.follow(now, k)
 			return body, nil
 		}
@@ -248,34 +241,12 @@ func (o *Opener) near(now clock.Instant, mark uint64) *keys {
 	return nil
 }
 
-// far are the newest keys with a mark that a sender can have who has moved on once in phaseTime since it was heard; nil if near has
-// them. A packet costs no more than one more attempt to open it, however long the silence.
-func (o *Opener) far(now clock.Instant, mark uint64) *keys {
-	newest := o.following.phase + uint64(max(0, now.Sub(o.heard))/phaseTime)
-	older := (newest - mark) & phaseMask
-	if newest-o.following.phase <= older {
-		return nil
-	}
-	k := &o.ahead[mark]
-	if phase := newest - older; k.phase == 0 {
-		*k = o.following.after(phase - o.following.phase)
-	} else if k.phase < phase {
-		*k = k.after(phase - k.phase)
-	}
-	return k
-}
-
 // follow goes on to the phase of a sender that was heard.
 func (o *Opener) follow(now clock.Instant, k *keys) {
 	if k.phase <= o.current.phase {
 		return
 	}
-	if k.phase == o.following.phase {
-		o.last, o.until = o.current, now.Add(overlap)
-	} else {
-		o.until = now // nobody has the keys before these any more
-	}
+	o.last, o.until = o.current, now.Add(overlap)
 	o.current = *k
 	o.following = o.current.after(1)
-	o.ahead = [phaseMask + 1]keys{}
 }
