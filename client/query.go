@@ -18,8 +18,8 @@ var (
 	// ErrNoQuery means that the application does not recognize the payload as a query. Nothing was executed.
 	ErrNoQuery = errkind.NoQuery.New(
 		"client: the application does not accept the payload as a query: submit it as an update")
-	// ErrQueriesUnsupported means that too few replicas answer queries: their version is too old, their application is
-	// not an app.Querier, or Config.Replicas is incomplete. The error names the cause.
+	// ErrQueriesUnsupported means that too few replicas answer queries: their application is not an app.Querier,
+	// or Config.Replicas is incomplete. The error names the cause.
 	ErrQueriesUnsupported = errkind.QueriesUnsupported.New("client: the cluster does not support queries")
 	// ErrNotReader means that the key is not one of the cluster's readers.
 	ErrNotReader = errkind.NotReader.New(

@@ -104,29 +104,7 @@ func addChange(e *succession.Evidence, d *reconfig.Document, annotations string)
 }
 
 // provesMembers reports whether the epoch of a change has rules under which added members count only with proof.
-// Releases that refuse annotations cannot read such a change anyway.
 func provesMembers(d *reconfig.Document) bool { return feature.ProvenMembers.In(d.Change.Next.Rules) }
-
-// needsProof reports whether the documents alone would verify fewer receipts. Before rules 8, that takes a forced
-// reconfiguration or a decrease of f; other histories keep the form that releases before 1.6.0 read.
-func needsProof(e succession.Evidence) bool {
-	if slices.ContainsFunc(e.Changes, func(d *reconfig.Document) bool { return provesMembers(d) || d.Completed() }) {
-		return true
-	}
-	var restored uint32 // the roster of a restore also has the kind Forced
-	if len(e.Changes) > 0 && e.Changes[0].Restored() != nil {
-		restored = e.Changes[0].Change.Epoch
-	}
-	largestF, unguarded := 0, false
-	for _, s := range e.Rosters {
-		largestF = max(largestF, s.F)
-		unguarded = unguarded || s.F < largestF || s.Kind == succession.Forced && s.Epoch > restored
-		if unguarded && len(s.Signatures) > 0 {
-			return true
-		}
-	}
-	return false
-}
 
 // assignShares gives each roster to the first change of its epoch or a later one, and the rest to the last change.
 func assignShares(changes []Change) {

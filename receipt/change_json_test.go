@@ -87,8 +87,11 @@ func TestJSONOfChange(t *testing.T) {
 	t.Parallel()
 	h := historyAt(7).replace(2, "n2", "alice")
 	c := withEvidence(h.receipt(2, 2), h.changes, h.roster(2, "r3", "r4")).Changes[0]
-	if !bytes.Equal(must(c.MarshalJSON()), h.changes[0].Encode()) {
-		t.Error("release 5 cannot read an ordinary change under rules 7")
+	if reconfig.Annotations(must(c.MarshalJSON())) == "" {
+		t.Error("a change under rules 7 lacks its roster")
+	}
+	if err := c.UnmarshalJSON(h.changes[0].Encode()); err != nil || c.Epoch() != 2 {
+		t.Errorf("a change without annotations has epoch %d: %v", c.Epoch(), err)
 	}
 	if err := json.Unmarshal([]byte("null"), &c); err != nil || c != (receipt.Change{}) {
 		t.Errorf("null gives %+v, %v", c, err)

@@ -156,9 +156,7 @@ func changesOf(e succession.Evidence, stored succession.Chain) (all []Change) {
 	if all == nil && shared != nil {
 		return []Change{{rosters: shared, share: allEpochs}}
 	}
-	if needsProof(e) {
-		assignShares(all)
-	}
+	assignShares(all)
 	return all
 }
 

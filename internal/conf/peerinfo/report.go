@@ -39,7 +39,7 @@ type Report struct {
 	// there from rules 2 on, unless the replica asks itself whether it has forgotten something.
 	Heard []uint64 `json:"heard,omitempty"`
 	// Recalls is that of a replica that asks itself; Doubts, whether it does, or has executed nothing since; At, how
-	// far it has come. Release 2 knows none of them.
+	// far it has come.
 	Recalls []uint64  `json:"recalls,omitempty"`
 	Doubts  bool      `json:"doubts,omitempty"`
 	At      *Position `json:"at,omitempty"`
@@ -48,22 +48,22 @@ type Report struct {
 	Doing  string `json:"doing,omitempty"`
 	Leader int    `json:"leader,omitempty"`
 	Faulty []int  `json:"faulty,omitempty"`
-	// Addresses identifies the addresses in its cluster.toml. Release 3 does not send it.
+	// Addresses identifies the addresses in its cluster.toml.
 	Addresses []AddressHashes `json:"addresses,omitempty"`
-	// Application is the delivery.Kind of its application, or "unattached". Release 3 does not send it.
+	// Application is the delivery.Kind of its application, or "unattached".
 	Application string `json:"application,omitempty"`
 	// BuiltIn is its app.kind if its application is built into prime run, and otherwise "none". Release 8 does not
 	// send it.
 	BuiltIn string `json:"builtin,omitempty"`
-	// Time is its last ordered time, carried forward as by clock.Ordered, in Unix nanoseconds. Release 3 does not send it.
+	// Time is its last ordered time, carried forward as by clock.Ordered, in Unix nanoseconds.
 	Time int64 `json:"time,omitempty"`
-	// Health is its monitor.Condition. Release 4 does not send it.
+	// Health is its monitor.Condition.
 	Health string `json:"health,omitempty"`
-	// Collecting says that it has not yet exchanged signed rosters with its peers. Release 5 does not send it.
+	// Collecting says that it has not yet exchanged signed rosters with its peers.
 	Collecting bool `json:"collecting,omitempty"`
-	// Draining says that it is about to stop, whatever Doing says. Release 5 does not send it.
+	// Draining says that it is about to stop, whatever Doing says.
 	Draining bool `json:"draining,omitempty"`
-	// Votes says why its checkpoints do not become stable; nil while they do. Release 7 does not send it.
+	// Votes says why its checkpoints do not become stable; nil while they do.
 	Votes *CheckpointVotes `json:"checkpoint_votes,omitempty"`
 }
 

@@ -150,15 +150,15 @@ func (a *Attach) Append(b []byte) []byte {
 	}
 	b = append(b, resume)
 	b = append(appendPosition(b, a.After), byte(a.Way))
-	if a.Newest > 0 || a.Queries || a.Since > 0 { // replicas of release 1 do not know it
+	if a.Newest > 0 || a.Queries || a.Since > 0 { // trailing fields that are zero are omitted
 		b = binary.LittleEndian.AppendUint32(b, a.Newest)
 	}
-	if a.Queries { // nor do those of release 2 know this
+	if a.Queries {
 		b = append(b, 1)
 	} else if a.Since > 0 {
 		b = append(b, 0)
 	}
-	if a.Since > 0 { // nor those of release 3 this
+	if a.Since > 0 {
 		b = binary.LittleEndian.AppendUint32(b, a.Since)
 	}
 	return frame.End(b, start)

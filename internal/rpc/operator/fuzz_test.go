@@ -64,6 +64,13 @@ func (c *checker) Survive(d *reconfig.Document) (func(), error) {
 	return nil, d.CheckVote(c.cluster, c.operators)
 }
 
+func (c *checker) Offer(d *reconfig.Document) error { return d.CheckVote(c.cluster, c.operators) }
+func (c *checker) Complete([32]byte, []byte) error  { return nil }
+
+func (c *checker) Accept(d *reconfig.Document, _ reconfig.Response) (func(), error) {
+	return c.Survive(d)
+}
+
 func (c *checker) Decide(context.Context, []byte) (uint64, error) {
 	return 0, errors.New("it is no decision") // reconfig.FuzzDecision covers the payload
 }
@@ -115,7 +122,7 @@ func FuzzQuestions(f *testing.F) {
 		{Ask: askFind, Digest: &Digest{1}}, {Ask: askRead, Digest: &Digest{1}}, {Ask: askDecide, Decision: []byte{1}},
 		{Ask: askVote, Change: c.change.Encode()}, {Ask: askSurvive, Change: c.change.Encode()},
 		{Ask: askRenew, Change: c.change.Encode(), Proof: []byte{1}}, {Ask: askReset, Reset: c.notice()},
-		{Ask: askSeal, Appeal: &appeal{signed.Operator, signed.Signature}},
+		{Ask: askSeal, Appeal: &appeal{signed.Operator, signed.Signature}}, {Ask: askOffer, Change: c.change.Encode()},
 	} {
 		f.Add(body(f, q), []byte{0, 0, 2, 0, '{'})
 	}

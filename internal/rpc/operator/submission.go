@@ -17,20 +17,9 @@ const (
 	askComplete = "complete"
 )
 
-// Acceptor is a Survivor that knows submission keys.
-type Acceptor interface {
-	Survivor
-	// Offer returns why the replica would refuse a forced reconfiguration from an operator. It stores nothing.
-	Offer(*reconfig.Document) error
-	// Accept is Survive with the response to a challenge.
-	Accept(*reconfig.Document, reconfig.Response) (follow func(), err error)
-	// Complete durably stores the completion of a change that the replica has accepted.
-	Complete(change [32]byte, completion []byte) error
-}
-
 // submission answers one of the three requests.
 func (c *conversation) submission(q *question, a *answer) error {
-	m, ok := c.member.(Acceptor)
+	m, ok := c.member.(Survivor)
 	if !ok {
 		a.Unknown = true
 		return ErrOlder

@@ -23,6 +23,12 @@ type Survivor interface {
 	// Survive checks a change that survivors begin, and keeps it durably, so that no other one can follow the same epoch
 	// here. follow lets the replica begin the next epoch. It is called when the answer has left.
 	Survive(*reconfig.Document) (follow func(), err error)
+	// Offer returns why the replica would refuse a forced reconfiguration from an operator. It stores nothing.
+	Offer(*reconfig.Document) error
+	// Accept is Survive with the response to a challenge.
+	Accept(*reconfig.Document, reconfig.Response) (follow func(), err error)
+	// Complete durably stores the completion of a change that the replica has accepted.
+	Complete(change [32]byte, completion []byte) error
 }
 
 // Sealed is a checkpoint of everything that a replica has executed.

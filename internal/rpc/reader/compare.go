@@ -85,7 +85,7 @@ func (f *Follower) stable(named follower.Checkpoint, e *epoch) {
 	} else if named.Snapshot && c.missed >= 0 {
 		if c.missed++; c.missed == mostMissed {
 			f.o.Log.Warn("the follower's state was not compared with the last checkpoints, because it could not tell "+
-				"their ordinals in advance or was still hashing; upgrade the replicas, or make snapshots faster",
+				"their ordinals in advance or was still hashing; make snapshots faster",
 				"checkpoints", mostMissed)
 		}
 	}
