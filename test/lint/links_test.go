@@ -34,8 +34,6 @@ func TestLinks(t *testing.T) {
 			}
 			if _, err := os.Stat(filepath.Join("..", "..", target)); err != nil || !filepath.IsLocal(target) {
 				t.Errorf("%s: links to %s, which is not in the project", file, target)
-			} else if moved(pages[target]) {
-				t.Errorf("%s: links to %s, which has moved", file, target)
 			} else if anchored {
 				anchors++
 				if !headings(string(pages[target]))[heading] {
@@ -63,8 +61,6 @@ func TestLinksInMessages(t *testing.T) {
 			found++
 			if page, ok := pages[m[1]]; !ok {
 				t.Errorf("%s: there is no %s", file, m[1])
-			} else if moved(page) {
-				t.Errorf("%s: cites %s, which has moved", file, m[1])
 			} else if m[2] != "" {
 				anchors++
 				if !headings(string(page))[m[2]] {

@@ -15,7 +15,7 @@ func TestIndexIsComplete(t *testing.T) {
 	}
 	for file := range pages {
 		name, inManual := strings.CutPrefix(file, "docs/")
-		if !inManual || name == "README.md" || strings.HasPrefix(name, "adr/") || moved(pages[file]) {
+		if !inManual || name == "README.md" || strings.HasPrefix(name, "adr/") {
 			continue
 		}
 		if !strings.Contains(index, "]("+name+")") {
