@@ -53,6 +53,7 @@ var programs = map[string]string{
 	"prime":      "./cmd/prime",
 	"app-socket": "./examples/app-socket",
 	"client":     "./test/releases/testdata/client",
+	"follower":   "./test/releases/testdata/follower",
 	"mapped":     "./test/releases/testdata/mapped",
 	"querier":    "./test/releases/testdata/querier",
 	"replica":    "./test/releases/testdata/replica",
@@ -117,7 +118,7 @@ func unpack(commit, archive, dir string) error {
 	if err := os.CopyFS(dir, files); err != nil {
 		return err
 	}
-	for _, program := range []string{"client", "querier", "replica"} {
+	for _, program := range []string{"client", "follower", "querier", "replica"} {
 		to := filepath.Join(dir, "test", "releases", "testdata", program)
 		if err := os.RemoveAll(to); err != nil {
 			return err
