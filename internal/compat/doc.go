@@ -5,8 +5,8 @@
 // release 2 wrote. Package image stores snapshots of protocol state, for these cores and for the current one. Start at
 // internal/engine/rules, which selects a core.
 //
-// The two cores share all sub-protocols except session: catchup is below release1/core, and the others are below
-// release2/core. In order, preorder and suspect, Config.Release1 selects the earlier behaviour (ADR 102).
+// Both cores are the one package release2/core, in which Config.Release1 selects the earlier behaviour (ADR 102). Its
+// sub-protocols are below it, except catchup and the session table of release 1, which are below release1/core.
 //
 // Do not edit the packages below release1/core and release2/core: TestFrozen checks their hashes. Protocol changes
 // belong in internal/core.

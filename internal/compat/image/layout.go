@@ -151,7 +151,7 @@ func (p *planner) structure(c *plan) error {
 	flat := true
 	released, _ := p.releasedStruct(c.typ)
 	for _, f := range released {
-		if f.Tag.Get(tag) == tagDerived {
+		if isDerived(f.StructField) {
 			continue // what it holds follows from the other fields: whoever reads the image finds nothing, and makes it
 		}
 		part, err := p.within(f.Name, f.Type)

@@ -2,6 +2,7 @@ package image
 
 import (
 	"reflect"
+	"strings"
 	"unsafe"
 
 	"github.com/primebft/prime/internal/proto/wire"
@@ -10,14 +11,22 @@ import (
 // tag is the key of the struct tags that this package reads.
 const tag = "image"
 
-// The values of the tag. All but the first describe types that releases 1 and 2 share (ADR 102). Release 1's core must
-// keep the data that its images omit at zero; Same compares that data, too.
+// The values of the tag. All but the first describe types that releases 1 and 2 share (ADR 102). A core must keep
+// the fields that only the other release had at zero; Same compares them, too.
 const (
-	tagDerived    = "-"          // not stored, but counted in the fingerprint's sizes and offsets
-	tagAdded      = "added"      // release 1 did not have the field
-	tagExtended   = "extended"   // in release 1, the field had the type of this struct's first field
-	tagIsRelease1 = "isRelease1" // a boolean that neither release had; reading an image of release 1 sets it
+	tagDerived      = "-"          // not stored, but counted in the fingerprint's sizes and offsets
+	tagAdded        = "added"      // release 1 did not have the field
+	tagAddedDerived = "added,-"    // both of the above
+	tagReplaced     = "replaced"   // only release 1 had the field, under its name without the final 1
+	tagExtended     = "extended"   // in release 1, the field had the type of this struct's first field
+	tagIsRelease1   = "isRelease1" // a boolean that neither release had; reading an image of release 1 sets it
 )
+
+// isDerived reports whether no release's images store a field.
+func isDerived(f reflect.StructField) bool {
+	value := f.Tag.Get(tag)
+	return value == tagDerived || value == tagAddedDerived
+}
 
 // releasedField is a field with the type that it had in a release. Its Offset is that in today's memory.
 type releasedField struct {
@@ -31,8 +40,11 @@ func (p *planner) releasedStruct(t reflect.Type) (fields []releasedField, size u
 	for i := range t.NumField() {
 		f := t.Field(i)
 		switch value := f.Tag.Get(tag); {
-		case value == tagIsRelease1, value == tagAdded && p.release1:
+		case value == tagIsRelease1, value == tagReplaced && !p.release1,
+			(value == tagAdded || value == tagAddedDerived) && p.release1:
 			continue
+		case value == tagReplaced:
+			f.Name = strings.TrimSuffix(f.Name, "1")
 		case value == tagExtended && p.release1:
 			f.Type = f.Type.Field(0).Type
 		}

@@ -16,6 +16,8 @@ type extendedPacer struct {
 type sharedState struct {
 	small    uint8
 	added    int64         `image:"added"`
+	added1   int32         `image:"replaced"`
+	derived  *int          `image:"added,-"`
 	release1 bool          `image:"isRelease1"`
 	pace     extendedPacer `image:"extended"`
 	last     uint16
@@ -23,15 +25,17 @@ type sharedState struct {
 
 type stateOf1 struct {
 	small uint8
+	added int32
 	pace  pacer
 	last  uint16
 }
 
 type stateOf2 struct {
-	small uint8
-	added int64
-	pace  extendedPacer
-	last  uint16
+	small   uint8
+	added   int64
+	derived *int `image:"-"`
+	pace    extendedPacer
+	last    uint16
 }
 
 // TestSharedTypes: a tagged type has the fingerprint and the bytes of each type that it replaces, also inside another.
@@ -41,13 +45,13 @@ func TestSharedTypes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	checkShared(t, first, sharedState{1, 0, true, extendedPacer{pacer{3}, 0}, 5}, stateOf1{1, pacer{3}, 5})
+	checkShared(t, first, sharedState{1, 0, 6, nil, true, extendedPacer{pacer{3}, 0}, 5}, stateOf1{1, 6, pacer{3}, 5})
 	later, err := Of[[2]sharedState](1, "sharedState", "stateOf2")
 	if err != nil {
 		t.Fatal(err)
 	}
 	pace := extendedPacer{pacer{3}, 4}
-	checkShared(t, later, sharedState{1, 2, false, pace, 5}, stateOf2{1, 2, pace, 5})
+	checkShared(t, later, sharedState{1, 2, 0, nil, false, pace, 5}, stateOf2{1, 2, nil, pace, 5})
 }
 
 func checkShared[T any](t *testing.T, l *Layout[[2]sharedState], shared sharedState, released T) {

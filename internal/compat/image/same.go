@@ -25,7 +25,7 @@ func (c *comparison) compare(path string, a, b reflect.Value) error {
 	case reflect.Struct:
 		for i := range a.NumField() {
 			f := a.Type().Field(i)
-			if f.Tag.Get(tag) == tagDerived {
+			if isDerived(f) {
 				continue
 			}
 			if err := c.compare(path+"."+f.Name, a.Field(i), b.Field(i)); err != nil {

@@ -2,38 +2,33 @@ package release1
 
 import (
 	"math"
-	"time"
 
-	frozen "github.com/primebft/prime/internal/compat/release1/core"
+	"github.com/primebft/prime/internal/compat/image"
+	"github.com/primebft/prime/internal/compat/release2"
 	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/core/catchup"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/core/recon"
 	"github.com/primebft/prime/internal/proto/clock"
-	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Behaviour is what the logs of release 1 begin with.
-const Behaviour = frozen.Behaviour
+const Behaviour = 5
 
 // Core is a replica of release 1 that takes and gives what one of today does.
-type Core struct{ *frozen.Replica }
-
-var _ core.Machine = (*Core)(nil)
+type Core struct{ release2.Shared }
 
 // New returns a replica that has seen nothing. It is an error if the configuration cannot work.
 func New(cfg core.Config) (*Core, error) {
-	r, err := frozen.New(config(cfg))
+	s, err := release2.NewShared(cfg, true)
 	if err != nil {
 		return nil, err
 	}
-	return &Core{r}, nil
+	return &Core{s}, nil
 }
 
 // Step implements core.Machine.
 func (c *Core) Step(now clock.Instant, in core.Input, out *effect.Output) {
-	c.Replica.Step(now, input(in), out)
+	c.Shared.Step(now, in, out)
 	if in.Message != nil && !exact(in.Message.Kind) {
 		out.Known = false
 	}
@@ -41,8 +36,8 @@ func (c *Core) Step(now clock.Instant, in core.Input, out *effect.Output) {
 
 // exact reports whether release 1 was right when it said of a message of this kind that it was known: nothing changed
 // then. Of others it said so although they change how and when it answers its peers, and by that when it wants to be
-// stepped next, from which it tells whether it stood still. The shared package checkpoint sets Known as release 2 did,
-// so its kinds must not be added here.
+// stepped next, from which it tells whether it stood still. For the other kinds the shared core sets Known as release 2
+// did, so they must not be added here.
 func exact(k wire.Kind) bool {
 	switch k {
 	case wire.KindPreorderRequest, wire.KindPrePrepare, wire.KindPrepare, wire.KindCommit, wire.KindReport:
@@ -51,155 +46,21 @@ func exact(k wire.Kind) bool {
 	return false
 }
 
-// The conversions below name every field of the new types once: they stop compiling when one is added, until somebody
-// has decided what it means under the rules of release 1.
-
-func config(c core.Config) frozen.Config {
-	type fields = struct {
-		Self         group.ID
-		Group        group.Group
-		Epoch        uint32
-		Incarnations []uint32
-		Limits       core.Limits
-		Timing       core.Timing
-		Wall         int64
-		Seed         [32]byte
-		Check        bool
-		Pacing       core.Pacing // it has its own
-		Rules        int         // it knows only its own
-	}
-	f := fields(c)
-	return frozen.Config{Self: f.Self, Group: f.Group, Epoch: f.Epoch, Incarnations: f.Incarnations,
-		Limits: limits(f.Limits),
-		Timing: timing(f.Timing), Wall: f.Wall, Seed: f.Seed, Check: f.Check}
-}
-
-func limits(l core.Limits) frozen.Limits {
-	type fields = struct {
-		UpdateBytes        int
-		RequestBytes       int
-		RequestUpdates     int
-		EagerBytes         int
-		InFlight           int
-		PendingBytes       int
-		Sessions           int
-		SessionWindow      int
-		OrdinalWindow      int
-		History            int
-		HistoryBytes       int
-		CheckpointOrdinals int
-		CheckpointBytes    int
-		CheckpointTime     time.Duration
-		Recon              bool
-		SessionGrace       time.Duration `json:",omitempty"` // the sessions of release 1 have none
-		NamedBytes         int           // its proposals name nothing
-		OriginRate         int           // it has no rates
-		UpdateRate         int
-		ProposalRate       int
-		CheckpointInterval time.Duration
-	}
-	f := fields(l)
-	return frozen.Limits{UpdateBytes: f.UpdateBytes, RequestBytes: f.RequestBytes, RequestUpdates: f.RequestUpdates,
-		EagerBytes: f.EagerBytes, InFlight: f.InFlight, PendingBytes: f.PendingBytes, Sessions: f.Sessions,
-		SessionWindow: f.SessionWindow, OrdinalWindow: f.OrdinalWindow, History: f.History, HistoryBytes: f.HistoryBytes,
-		CheckpointOrdinals: f.CheckpointOrdinals, CheckpointBytes: f.CheckpointBytes, CheckpointTime: f.CheckpointTime,
-		Recon: f.Recon}
-}
-
-func timing(t core.Timing) frozen.Timing {
-	type fields = struct {
-		Request, Ack, Summary, Matrix, Propose time.Duration
-		Retransmit                             time.Duration
-		Fetch                                  time.Duration
-		Recon                                  time.Duration
-		Suspect                                core.Suspect
-	}
-	f := fields(t)
-	return frozen.Timing{Request: f.Request, Ack: f.Ack, Summary: f.Summary, Matrix: f.Matrix, Propose: f.Propose,
-		Retransmit: f.Retransmit,
-		Fetch:      f.Fetch, Recon: f.Recon, Suspect: judgement(f.Suspect)}
-}
-
-func judgement(s core.Suspect) frozen.Suspect {
-	type fields = struct {
-		KLat                                        int
-		Delta, Floor, Ping, Check, Window, MaxStall time.Duration
-		Pace, Overdue                               time.Duration `json:",omitempty"` // release 1 has none
-	}
-	f := fields(s)
-	return frozen.Suspect{KLat: f.KLat, Delta: f.Delta, Floor: f.Floor, Ping: f.Ping, Check: f.Check, Window: f.Window,
-		MaxStall: f.MaxStall}
-}
-
-func judged(j frozen.Judgement) core.Judgement {
-	type fields = struct {
-		Turnaround, Acceptable, Limit, Usual, Overdue, Stalled time.Duration
-		Voted                                                  bool
-	}
-	return core.Judgement(fields{Turnaround: j.Turnaround, Acceptable: j.Acceptable, Limit: j.Limit,
-		Usual: math.MaxInt64, Stalled: j.Stalled, Voted: j.Voted})
-}
-
-func input(in core.Input) frozen.Input {
-	type fields = struct {
-		Message      *wire.Envelope
-		Submit       []wire.Update
-		Resumed      *core.Resumed
-		Done         *effect.Done
-		Transfer     bool
-		Checkpointed *core.Checkpointed
-		Restored     *effect.State
-	}
-	f := fields(in)
-	same := frozen.Input{Message: wire.ClampStatus(f.Message), Submit: f.Submit, Done: f.Done, Transfer: f.Transfer,
-		Checkpointed: (*frozen.Checkpointed)(f.Checkpointed), Restored: f.Restored}
-	if f.Resumed != nil {
-		type fields = struct {
-			Wall    int64
-			Timing  core.Timing
-			Unclean bool // nothing leaves it early
-		}
-		r := fields(*f.Resumed)
-		same.Resumed = &frozen.Resumed{Wall: r.Wall, Timing: timing(r.Timing)}
-	}
-	return same
-}
-
-// Status is where the replica is.
+// Status returns where the replica is. Release 1 has no limit on the leader's usual turnaround time.
 func (c *Core) Status() core.Status {
-	type fields = struct {
-		View         uint64
-		Installed    bool
-		Leader       group.ID
-		Executed     uint64
-		Stable       uint64
-		Ordered      uint64
-		Proposed     uint64
-		Lanes        []core.Lane
-		Pending      int
-		Bytes        int
-		Sessions     int
-		Blacklist    group.Set
-		Paced        group.Set
-		Judgement    core.Judgement
-		Repair       core.Repair
-		Target       uint64
-		CatchUp      catchup.Counters
-		Collected    uint64
-		HistoryBytes int
-		OrdinalSlots int
-		Heard        []uint64 // nobody asks
-	}
-	s := c.Replica.Status()
-	lanes := make([]core.Lane, len(s.Lanes))
-	for i := range s.Lanes {
-		lanes[i] = core.Lane(s.Lanes[i])
-	}
-	return core.Status(fields{View: s.View, Installed: s.Installed, Leader: s.Leader, Executed: s.Executed,
-		Stable:  s.Stable,
-		Ordered: s.Ordered, Proposed: s.Proposed, Lanes: lanes, Pending: s.Pending, Bytes: s.Bytes, Sessions: s.Sessions,
-		Blacklist: s.Blacklist, Judgement: judged(s.Judgement),
-		Repair: core.Repair{Counters: recon.Counters(s.Repair.Counters), Stored: s.Repair.Stored}, Target: s.Target,
-		CatchUp: catchup.Counters(s.CatchUp), Collected: s.Collected, HistoryBytes: s.HistoryBytes,
-		OrdinalSlots: s.OrdinalSlots})
+	s := c.Shared.Status()
+	s.Judgement.Usual = math.MaxInt64
+	return s
+}
+
+// Anchor returns the ordinal of the last checkpoint that was due or installed, from which the core counts to the next.
+func (c *Core) Anchor() uint64 {
+	executed, _, _ := c.Progress()
+	return executed - uint64(c.Uncheckpointed())
+}
+
+// Layout is how release 1 writes images. Types have moved since; release 1 knows them by their old names.
+func Layout() (*image.Layout[release2.Kept], error) {
+	return image.OfRelease1[release2.Kept](Behaviour, "prime/internal/compat/release1/core", "prime/internal/core",
+		"prime/internal/compat/release2/core", "prime/internal/core", "release2.", "record.")
 }

@@ -18,29 +18,44 @@ import (
 const Behaviour = frozen.Behaviour
 
 // Core is a replica of release 2 that takes and gives what one of today does.
-type Core struct{ *frozen.Replica }
+type Core struct{ Shared }
+
+// Shared is the adapter that both releases use. The engine detects features by methods, so those that release 1
+// lacks (EndBy and Save) belong to Core. The frozen replica stays embedded, because the host reads a field by its name.
+type Shared struct{ *frozen.Replica }
 
 var _ core.Machine = (*Core)(nil)
 
 // New returns a replica that has seen nothing. It is an error if the configuration cannot work.
 func New(cfg core.Config) (*Core, error) {
-	r, err := frozen.New(config(cfg))
+	s, err := NewShared(cfg, false)
 	if err != nil {
 		return nil, err
 	}
-	return &Core{r}, nil
+	return &Core{s}, nil
 }
 
+// NewShared is like New, and selects the behaviour of release 1 if release1 is set.
+func NewShared(cfg core.Config, release1 bool) (Shared, error) {
+	c := config(cfg)
+	c.Release1 = release1
+	r, err := frozen.New(c)
+	return Shared{r}, err
+}
+
+// EndBy says which updates end the epoch.
+func (c *Core) EndBy(decides func(payload []byte, ordered int64) bool) { c.SetEnd(decides) }
+
 // Step implements core.Machine.
-func (c *Core) Step(now clock.Instant, in core.Input, out *effect.Output) {
+func (c Shared) Step(now clock.Instant, in core.Input, out *effect.Output) {
 	c.Replica.Step(now, input(in), out)
 }
 
 // Save writes what the replica has to remember, for today's core.
-func (c *Core) Save(w *section.Writer) { c.Replica.Save(w) }
+func (c *Core) Save(w *section.Writer) { c.WriteSections(w) }
 
 // The conversions below name every field of the new types once: they stop compiling when one is added, until somebody
-// has decided what release 2 takes it for.
+// has decided what releases 1 and 2 take it for.
 
 func config(c core.Config) frozen.Config {
 	type fields = struct {
@@ -153,7 +168,7 @@ func input(in core.Input) frozen.Input {
 }
 
 // Status is where the replica is.
-func (c *Core) Status() core.Status {
+func (c Shared) Status() core.Status {
 	type fields = struct {
 		View         uint64
 		Installed    bool

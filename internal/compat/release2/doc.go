@@ -1,8 +1,8 @@
-// Package release2 is the core of release 2, which reads the logs that release 2 wrote: only the core that decided
-// knows what it decided last. It runs in no cluster. Its core is below, in packages of the names that they had then,
-// and its behaviour never changes. The Save methods were added to write its state as sections of version 1.
+// Package release2 replays the write-ahead logs of release 2, which record inputs and not decisions. It runs in no
+// cluster. Its frozen core is below, in packages with their released names, and its behaviour never changes. The Save
+// methods write its state as sections of version 1.
 //
-// Release 1 shares most of these packages (see package compat), so those do run in clusters with rules 1.
+// Package release1 uses the same core and adapter, so those do run in clusters with protocol version 1.
 //
-// No release after it needs such a copy: their logs say what was decided.
+// No later release needs a frozen core: their logs record decisions.
 package release2

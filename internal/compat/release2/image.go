@@ -9,7 +9,7 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
-// Kept is what an image of release 2 has, in the order in which it has it.
+// Kept is what an image of release 1 or 2 has, in the order in which it has it.
 type Kept struct {
 	Core   *frozen.Replica
 	Last   clock.Instant

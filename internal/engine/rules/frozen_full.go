@@ -19,85 +19,53 @@ func sinceRelease2(r *Rules) *Rules {
 	return r
 }
 
-// decidesAgain is the type of images of a core that decides again, and how they are converted from and to Kept.
-type decidesAgain[K any] struct {
-	layout *image.Layout[K]
-	from   func(*Kept) (*K, bool)
-	to     func(*K) *Kept
-}
-
-// fill lets rules take and read such images.
-func (d decidesAgain[K]) fill(r *Rules) *Rules {
-	r.Reads = d.layout.Reads
+// frozenRules adds the functions for images to the rules of a frozen core. wrap and unwrap convert between the
+// release's adapter C and the shared one.
+func frozenRules[C Core](r *Rules, layout *image.Layout[release2.Kept], wrap func(release2.Shared) C,
+	unwrap func(C) release2.Shared) *Rules {
+	r.Reads = layout.Reads
+	r.Same = func(a, b Core) error {
+		return same(a, b, func(a, b C) error { return image.Same(unwrap(a).Replica, unwrap(b).Replica) })
+	}
 	r.Take = func(k *Kept, _ wire.Header) (*image.Image, error) {
-		old, ok := d.from(k)
+		c, ok := k.Core.(C)
 		if !ok {
 			return nil, errOther(k)
 		}
-		return d.layout.Take(old)
+		old := &release2.Kept{Core: unwrap(c).Replica, Last: k.Last, Jobs: k.Jobs}
+		for _, u := range k.Unsaid {
+			old.Unsaid = append(old.Unsaid, release2.Unsaid{To: u.To, Class: u.Class, Message: u.Message})
+		}
+		return layout.Take(old)
 	}
 	r.Read = func(b []byte, limits wire.Limits, _ core.Config) (*Kept, error) {
-		old, err := d.layout.Read(b, limits)
+		old, err := layout.Read(b, limits)
 		if err != nil {
 			return nil, err
 		}
-		return d.to(old), nil
+		k := &Kept{Core: wrap(release2.Shared{Replica: old.Core}), Last: old.Last, Jobs: old.Jobs}
+		for _, u := range old.Unsaid {
+			k.Unsaid = append(k.Unsaid, Unsaid{To: u.To, Class: u.Class, Message: u.Message})
+		}
+		return k, nil
 	}
 	return r
 }
 
 func release1Rules() *Rules {
-	images := decidesAgain[release1.Kept]{layout: must(release1.Layout())}
-	images.from = func(k *Kept) (*release1.Kept, bool) {
-		c, ok := k.Core.(*release1.Core)
-		if !ok {
-			return nil, false
-		}
-		old := &release1.Kept{Core: c.Replica, Last: k.Last, Jobs: k.Jobs}
-		for _, u := range k.Unsaid {
-			old.Unsaid = append(old.Unsaid, release1.Unsaid{To: u.To, Class: u.Class, Message: u.Message})
-		}
-		return old, true
-	}
-	images.to = func(old *release1.Kept) *Kept {
-		k := &Kept{Core: &release1.Core{Replica: old.Core}, Last: old.Last, Jobs: old.Jobs}
-		for _, u := range old.Unsaid {
-			k.Unsaid = append(k.Unsaid, Unsaid{To: u.To, Class: u.Class, Message: u.Message})
-		}
-		return k
-	}
-	return images.fill(&Rules{
-		Number: 1, Behaviour: release1.Behaviour,
-		New:  func(cfg core.Config) (Core, error) { return made(release1.New(cfg)) },
-		Same: func(a, b Core) error { return same[*release1.Core](a, b, image.Same) },
-	})
+	r := &Rules{Number: 1, Behaviour: release1.Behaviour}
+	r.New = func(cfg core.Config) (Core, error) { return made(release1.New(cfg)) }
+	return frozenRules(r, must(release1.Layout()),
+		func(s release2.Shared) *release1.Core { return &release1.Core{Shared: s} },
+		func(c *release1.Core) release2.Shared { return c.Shared })
 }
 
 func release2Rules() *Rules {
-	images := decidesAgain[release2.Kept]{layout: must(release2.Layout())}
-	images.from = func(k *Kept) (*release2.Kept, bool) {
-		c, ok := k.Core.(*release2.Core)
-		if !ok {
-			return nil, false
-		}
-		old := &release2.Kept{Core: c.Replica, Last: k.Last, Jobs: k.Jobs}
-		for _, u := range k.Unsaid {
-			old.Unsaid = append(old.Unsaid, release2.Unsaid{To: u.To, Class: u.Class, Message: u.Message})
-		}
-		return old, true
-	}
-	images.to = func(old *release2.Kept) *Kept {
-		k := &Kept{Core: &release2.Core{Replica: old.Core}, Last: old.Last, Jobs: old.Jobs}
-		for _, u := range old.Unsaid {
-			k.Unsaid = append(k.Unsaid, Unsaid{To: u.To, Class: u.Class, Message: u.Message})
-		}
-		return k
-	}
-	return images.fill(&Rules{
-		Number: 2, Behaviour: release2.Behaviour,
-		New:  func(cfg core.Config) (Core, error) { return made(release2.New(cfg)) },
-		Same: func(a, b Core) error { return same[*release2.Core](a, b, image.Same) },
-	})
+	r := &Rules{Number: 2, Behaviour: release2.Behaviour}
+	r.New = func(cfg core.Config) (Core, error) { return made(release2.New(cfg)) }
+	return frozenRules(r, must(release2.Layout()),
+		func(s release2.Shared) *release2.Core { return &release2.Core{Shared: s} },
+		func(c *release2.Core) release2.Shared { return c.Shared })
 }
 
 // release1Sessions reads the client sessions in a state of protocol version 1.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	frozen "github.com/primebft/prime/internal/compat/release1/core"
 	oldcatchup "github.com/primebft/prime/internal/compat/release1/core/catchup"
+	frozen "github.com/primebft/prime/internal/compat/release2/core"
 	oldpreorder "github.com/primebft/prime/internal/compat/release2/core/preorder"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/catchup"

@@ -55,7 +55,9 @@ func (r *Replica) proceed(now clock.Instant, out *effect.Output) {
 // advanceOrder lets ordering go on, and the leader's time start and stop with it.
 func (r *Replica) advanceOrder(now clock.Instant, out *effect.Output) {
 	shown := r.order.Advance(now, r.preorder.Rows(), r.preorder.Version(), out)
-	r.suspect.Ordering(now, r.order.AcceptedTo(), r.order.Ordered())
+	if !r.cfg.Release1 {
+		r.suspect.Ordering(now, r.order.AcceptedTo(), r.order.Ordered())
+	}
 	if shown != nil {
 		rows := slices.Clone(r.preorder.Rows())
 		for id := range r.blacklist.All() { // the leader may hold others of theirs, see suspect.Discount

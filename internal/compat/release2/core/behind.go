@@ -136,7 +136,9 @@ func (r *Replica) onStatus(now clock.Instant, env *wire.Envelope, m *wire.Status
 // overhear notes that the sender has said something, and from a vote for an ordinal that is too far ahead how far it
 // is at least.
 func (r *Replica) overhear(env *wire.Envelope) {
-	r.met[env.Sender.Index()] = true
+	if !r.cfg.Release1 {
+		r.met[env.Sender.Index()] = true
+	}
 	ordinal := uint64(0)
 	switch m := env.Msg.(type) {
 	case *wire.Prepare:

@@ -1,5 +1,6 @@
-// Package core is the Prime protocol: one replica as a deterministic state machine. Messages and the passage of time go in;
-// what to send and what to deliver comes out. There is no IO in it, no goroutine, no clock and no cryptography.
+// Package core is the frozen Prime protocol of release 2 or, with Config.Release1, of release 1. It is one replica as
+// a deterministic state machine. Messages and the passage of time go in; what to send and what to deliver comes out.
+// There is no IO in it, no goroutine, no clock and no cryptography.
 //
 // A reader should start with step.go, which is the protocol's table of contents, and then follow one update: Submit
 // (preorder/request.go), PO-ACK (preorder/ack.go), PO-SUMMARY (preorder/summary.go), PRE-PREPARE (order/propose.go), PREPARE

@@ -85,7 +85,7 @@ func (r *Replica) deliver(o *ordinal, out *effect.Output) {
 	own := 0 // of these, of own clients
 	for _, request := range o.requests {
 		some := len(request.Msg.(*wire.PreorderRequest).Updates)
-		if updates += some; request.Sender == r.cfg.Self {
+		if updates += some; request.Sender == r.cfg.Self && !r.cfg.Release1 {
 			own += some
 		}
 	}
@@ -96,7 +96,7 @@ func (r *Replica) deliver(o *ordinal, out *effect.Output) {
 		r.since.bytes += len(request.Content)
 		before := len(d.Updates)
 		r.take(request, &d, out)
-		if took := len(d.Updates) - before; took > 0 {
+		if took := len(d.Updates) - before; took > 0 && !r.cfg.Release1 {
 			d.Packs = append(d.Packs, effect.Pack{Updates: took, Bytes: len(request.Content)})
 		}
 	}
@@ -126,9 +126,9 @@ func (r *Replica) deliver(o *ordinal, out *effect.Output) {
 // progress is what was executed since a checkpoint was due.
 type progress struct{ ordinals, bytes int }
 
-// EndBy says which updates end the epoch: a checkpoint is due right after one. The answer depends on nothing but the
+// SetEnd says which updates end the epoch: a checkpoint is due right after one. The answer depends on nothing but the
 // update and the time of its ordinal, and is the same at all replicas.
-func (r *Replica) EndBy(decides func(payload []byte, ordered int64) bool) { r.decides = decides }
+func (r *Replica) SetEnd(decides func(payload []byte, ordered int64) bool) { r.decides = decides }
 
 // ends reports whether the epoch ends by an update of an ordinal.
 func (r *Replica) ends(d *effect.Delivery) bool {
@@ -163,7 +163,13 @@ func (r *Replica) take(request *wire.Envelope, d *effect.Delivery, out *effect.O
 			}
 			continue
 		}
-		if why := r.sessions.Execute(request.Sender, u.Client, u.Seq, r.time); why != 0 {
+		var why effect.Why
+		if r.cfg.Release1 {
+			why = r.sessions1.Execute(u.Client, u.Seq, r.time)
+		} else {
+			why = r.sessions.Execute(request.Sender, u.Client, u.Seq, r.time)
+		}
+		if why != 0 {
 			refusal := effect.Refusal{Client: u.Client, Seq: u.Seq, Why: why}
 			if why != effect.Crowded {
 				d.Dropped = append(d.Dropped, refusal)

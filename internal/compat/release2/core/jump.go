@@ -1,6 +1,7 @@
 package core
 
 import (
+	session1 "github.com/primebft/prime/internal/compat/release1/core/session"
 	"github.com/primebft/prime/internal/compat/release2/core/session"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
@@ -18,13 +19,18 @@ func (r *Replica) jump(now clock.Instant, state *effect.State, out *effect.Outpu
 	if state.Ordinal <= r.executed() {
 		return
 	}
-	sessions, err := session.Parse(state.Sessions, r.cfg.Limits.SessionLimits(r.cfg.Group.N()))
+	sessions, sessions1, err := r.sessions, r.sessions1, error(nil)
+	if r.cfg.Release1 {
+		sessions1, err = session1.Parse(state.Sessions, r.cfg.Limits.Sessions, r.cfg.Limits.SessionWindow)
+	} else {
+		sessions, err = session.Parse(state.Sessions, r.cfg.Limits.SessionLimits(r.cfg.Group.N()))
+	}
 	if err != nil || !r.follows(state) {
 		out.Diverged = &effect.Divergence{Ordinal: state.Ordinal, Own: r.link, Others: state.Chain}
 		out.Emit(trace.Event{Kind: trace.Diverged, Ordinal: state.Ordinal})
 		return
 	}
-	r.sessions = sessions
+	r.sessions, r.sessions1 = sessions, sessions1
 	r.vector, r.time, r.link = state.Vector, state.Time, state.Chain
 	r.transfers.restored(state.Transfers, r.cfg.Self, r.cfg.Wall)
 	r.since, r.checkpointed, r.unsliced = progress{}, state.Time, false

@@ -46,6 +46,3 @@ type Checkpointed struct {
 // Behaviour is the number of what a Replica does: it rises with every change that lets the same inputs have other outputs. What
 // was recorded under another number cannot be given to this Replica again, because it might not remember what it said.
 const Behaviour = 12
-
-// Tick is the input that only lets time pass.
-var Tick = Input{}

@@ -11,8 +11,8 @@ import (
 // version of the section of executed ordinals.
 const version = 1
 
-// Save writes everything that the replica has to remember. It is called between two steps.
-func (r *Replica) Save(w *section.Writer) {
+// WriteSections writes everything that a replica of release 2 has to remember. It is called between two steps.
+func (r *Replica) WriteSections(w *section.Writer) {
 	r.saveExecuted(w)
 	r.preorder.Save(w)
 	r.order.Save(w)

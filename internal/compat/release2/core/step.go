@@ -51,8 +51,10 @@ func (r *Replica) notice(now clock.Instant, out *effect.Output) {
 func (r *Replica) resume(now clock.Instant, m *Resumed) {
 	t := m.Timing
 	r.cfg.Timing, r.cfg.Wall = t, m.Wall
-	r.preorder.Resume(m.Wall, t.Request, t.Ack, t.Summary, t.Propose, t.Fetch)
-	r.order.Resume(t.Matrix, t.Propose, t.Patience())
+	r.cfg.clearAdded()
+	propose, patience := r.cfg.waits()
+	r.preorder.Resume(m.Wall, t.Request, t.Ack, t.Summary, propose, t.Fetch)
+	r.order.Resume(t.Matrix, t.Propose, patience)
 	if r.recon != nil {
 		r.recon.Resume(t.Recon)
 	}
@@ -87,7 +89,7 @@ func (r *Replica) receive(now clock.Instant, env *wire.Envelope, out *effect.Out
 		r.onMatrix(env, m, out)
 	case *wire.PrePrepare:
 		if r.order.OnPrePrepare(now, env, out) {
-			if own := m.Rows[r.cfg.Self.Index()]; own != nil {
+			if own := m.Rows[r.cfg.Self.Index()]; own != nil && !r.cfg.Release1 {
 				r.preorder.Proposed(own.Msg.(*wire.Summary))
 			}
 			r.adopt(m.Rows, out)
@@ -210,12 +212,20 @@ func (r *Replica) adopt(rows wire.Rows, out *effect.Output) {
 
 // submit refuses what can no longer take effect and queues the rest.
 func (r *Replica) submit(updates []wire.Update, out *effect.Output) {
+	var fresh []*wire.Update // release 1 reports the refusals of the session table before those of the queue
 	for i := range updates {
 		u := &updates[i]
-		if why := r.sessions.Executed(u.Client, u.Seq); why != 0 {
+		if why := r.table().Executed(u.Client, u.Seq); why != 0 {
 			out.Refused = append(out.Refused, effect.Refusal{Client: u.Client, Seq: u.Seq, Why: why})
 			continue
 		}
+		if r.cfg.Release1 {
+			fresh = append(fresh, u)
+		} else {
+			r.preorder.Submit(u, out)
+		}
+	}
+	for _, u := range fresh {
 		r.preorder.Submit(u, out)
 	}
 }

@@ -53,9 +53,6 @@ func New(most, window int) *Table { return &Table{window: uint64(window), most: 
 // Len is how many sessions are remembered.
 func (t *Table) Len() int { return len(t.sessions) }
 
-// Floor is the highest number of any forgotten session.
-func (t *Table) Floor() uint64 { return t.floor }
-
 // Executed reports what is known of an update before it is ordered: Duplicate or Expired if it can never take effect, zero if
 // it may.
 func (t *Table) Executed(client wire.ClientID, seq uint64) effect.Why {

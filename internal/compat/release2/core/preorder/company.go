@@ -9,15 +9,6 @@ import (
 // companyWait is how long an update of an own client waits at most for others that are likely to come with it.
 const companyWait = 2 * time.Millisecond
 
-// Gathers is how long an update waits at most to be introduced, if requests have this interval. Without one nothing
-// waits.
-func Gathers(interval time.Duration) time.Duration {
-	if interval == 0 {
-		return 0
-	}
-	return max(interval, companyWait)
-}
-
 // company is how many updates of own clients come together. Many clients send their next update as soon as they have
 // the result of the last. So when an ordinal has executed several, as many come within moments. One request with all of
 // them costs a group as much as one with the first alone.

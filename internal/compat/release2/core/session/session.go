@@ -48,9 +48,6 @@ func (l Limits) Near() int { return max(4, (4*l.Sessions+l.Replicas-1)/l.Replica
 // Far is how many it may have that began later.
 func (l Limits) Far() int { return l.Near() / 4 }
 
-// Most is how many runs there are at most. While one takes the place of another, both are there.
-func (l Limits) Most() int { return l.Replicas*(l.Near()+l.Far()) + 1 }
-
 // grace is in the unit of numbers.
 func (l Limits) grace() uint64 { return uint64(cmp.Or(l.Grace, Grace) / time.Microsecond) }
 
