@@ -22,17 +22,17 @@ type cli struct {
 	ShowVersion versionFlag          `name:"version" help:"Show the version."`
 	LogLevel    commandline.LogLevel `enum:"debug,info,warn,error" default:"info" help:"Log level: debug, info, warn or error. Logs go to standard error."`
 
-	Local        localCmd     `cmd:"" help:"Run a whole cluster and a frontend on this machine."`
-	Init         initCmd      `cmd:"" help:"Create the keys and configuration of a cluster's replicas and frontends."`
-	Replica      replicaCmd   `cmd:"" help:"Run one replica."`
-	Serve        serveCmd     `cmd:"" help:"Run a frontend, which serves the etcd API to clients."`
-	Keygen       keygenCmd    `cmd:"" help:"Create the key and directory of a frontend."`
-	Frontends    frontendsCmd `cmd:"" help:"List the authorized frontends by name."`
-	Import       importCmd    `cmd:"" help:"Import an etcd snapshot into an empty store."`
-	BumpRevision bumpCmd      `cmd:"" help:"Raise the revision and mark it compacted, so that watchers list again."`
-	Quota        quotaCmd     `cmd:"" help:"Set the storage quota."`
-	Limits       limitsCmd    `cmd:"" help:"Show or set the limits of requests and transactions."`
-	Version      versionCmd   `cmd:"" help:"Show the versions of prime-etcd and of the etcd code in it."`
+	Local        localCmd     `cmd:"" group:"Basic commands:" help:"Run a whole cluster and a frontend on this machine."`
+	Init         initCmd      `cmd:"" group:"Basic commands:" help:"Create the keys and configuration of a cluster's replicas and frontends."`
+	Replica      replicaCmd   `cmd:"" group:"Basic commands:" help:"Run one replica."`
+	Serve        serveCmd     `cmd:"" group:"Basic commands:" help:"Run a frontend, which serves the etcd API to clients."`
+	Keygen       keygenCmd    `cmd:"" group:"Frontend commands:" help:"Create the key and directory of a frontend."`
+	Frontends    frontendsCmd `cmd:"" group:"Frontend commands:" help:"List the authorized frontends by name."`
+	Import       importCmd    `cmd:"" group:"Maintenance commands:" help:"Import an etcd snapshot into an empty store."`
+	BumpRevision bumpCmd      `cmd:"" group:"Maintenance commands:" help:"Raise the revision and mark it compacted, so that watchers list again."`
+	Quota        quotaCmd     `cmd:"" group:"Maintenance commands:" help:"Set the storage quota."`
+	Limits       limitsCmd    `cmd:"" group:"Maintenance commands:" help:"Show or set the limits of requests and transactions."`
+	Version      versionCmd   `cmd:"" group:"Maintenance commands:" help:"Show the versions of prime-etcd and of the etcd code in it."`
 
 	Manpages manpagesCmd `cmd:"" hidden:"" help:"Write manual pages and shell completion, for packages."`
 }

@@ -28,9 +28,10 @@ func TestHelpGroupsCommandsByTask(t *testing.T) {
 	}
 	var want []string // a command without a group would add the heading "Commands:"
 	for _, group := range []struct{ heading, command string }{
-		{"Setup commands:", "init"},
+		{"Basic commands:", "init"},
+		{"Setup commands:", "join"},
 		{"Operation commands:", "change sign"},
-		{"Client commands:", "submit"},
+		{"Client commands:", "verify"},
 		{"Recovery commands:", "restore"},
 		{"Overlay network commands:", "topology make"},
 		{"Testing and analysis commands:", "variant"},

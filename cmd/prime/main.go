@@ -23,7 +23,11 @@ type cli struct {
 	ShowVersion versionFlag          `name:"version" help:"Show the version."`
 	LogLevel    commandline.LogLevel `enum:"debug,info,warn,error" default:"info" help:"Log level: debug, info, warn or error. Logs go to standard error."`
 
-	Init      initCmd      `cmd:"" group:"Setup commands:" help:"Create the keys and configuration of a whole cluster."`
+	Init   initCmd   `cmd:"" group:"Basic commands:" help:"Create the keys and configuration of a whole cluster."`
+	Run    runCmd    `cmd:"" group:"Basic commands:" help:"Run one replica."`
+	Submit submitCmd `cmd:"" group:"Basic commands:" help:"Submit updates and wait for their results."`
+	Status statusCmd `cmd:"" group:"Basic commands:" help:"Show the status of a replica or a cluster."`
+
 	Keygen    keygenCmd    `cmd:"" group:"Setup commands:" help:"Generate one replica's key on its own machine."`
 	Deal      dealCmd      `cmd:"" group:"Setup commands:" help:"Generate one replica's contribution to the threshold signature keys."`
 	Join      joinCmd      `cmd:"" group:"Setup commands:" help:"Create the cluster configuration from all replicas' public key files."`
@@ -31,15 +35,12 @@ type cli struct {
 	Clients   clientsCmd   `cmd:"" group:"Setup commands:" help:"Generate client keys."`
 	Config    configCmd    `cmd:"" group:"Setup commands:" help:"Validate, show or import a configuration."`
 
-	Run        runCmd        `cmd:"" group:"Operation commands:" help:"Run one replica."`
 	FirstStart firstStartCmd `cmd:"" group:"Operation commands:" help:"Confirm that a waiting replica has never run."`
-	Status     statusCmd     `cmd:"" group:"Operation commands:" help:"Show the status of a replica or a cluster."`
 	Top        topCmd        `cmd:"" group:"Operation commands:" help:"Show the status of all replicas, refreshed continuously."`
 	Change     changeCmd     `cmd:"" group:"Operation commands:" help:"Reconfigure a running cluster."`
 	Report     reportCmd     `cmd:"" group:"Operation commands:" help:"Create a support bundle (no keys or payloads)."`
 	Version    versionCmd    `cmd:"" group:"Operation commands:" help:"Show the version, revision and wire version."`
 
-	Submit submitCmd `cmd:"" group:"Client commands:" help:"Submit updates and wait for their results."`
 	Verify verifyCmd `cmd:"" group:"Client commands:" help:"Verify an update's receipt offline."`
 	Watch  watchCmd  `cmd:"" group:"Client commands:" help:"Print the ordered stream of a running replica."`
 	Follow followCmd `cmd:"" group:"Client commands:" help:"Follow a cluster without trusting any single replica."`

@@ -76,7 +76,12 @@ func (p *page) whole(n *kong.Node, name string, related []string) {
 // program lists the commands, and the flags that all of them take.
 func (p *page) program(n *kong.Node) {
 	fmt.Fprintf(&p.text, ".SH SYNOPSIS\n.B %s\n.I command\n[\\fIflags\\fR]\n.SH COMMANDS\n", escaped(n.Name))
+	group := ""
 	for _, c := range shown(n) {
+		if c.Group != nil && c.Group.Title != group {
+			group = c.Group.Title
+			fmt.Fprintf(&p.text, ".SS %s\n", quoted(strings.TrimSuffix(group, ":")))
+		}
 		fmt.Fprintf(&p.text, ".TP\n.B %s\n%s\n", escaped(c.Name), escaped(c.Help))
 	}
 	p.text.WriteString(".SH OPTIONS\nEvery command takes these.\n")
