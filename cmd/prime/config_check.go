@@ -9,14 +9,61 @@ import (
 	"strings"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/threshold/bls"
 )
 
-// checkDirectory returns all problems of a replica's, a frontend's or a cluster's directory. That of a cluster includes
-// the directories of replicas and frontends in it.
+// checkWithSettings is checkDirectory for the directory that a start with --settings would have. A start adds links to
+// dir. The check must not change it, so it reads a temporary directory of links instead.
+func checkWithSettings(dir, settings string) error {
+	if settings == "" {
+		return checkDirectory(dir)
+	}
+	files, err := running.Supplied(settings, dir)
+	if err != nil {
+		return err
+	} else if len(files) == 0 {
+		return checkDirectory(dir)
+	}
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return asProblem(dir, err)
+	}
+	for _, e := range entries {
+		files = append(files, filepath.Join(dir, e.Name()))
+	}
+	view, err := os.MkdirTemp("", "prime")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(view)
+	for _, file := range files {
+		target, err := filepath.Abs(file)
+		if err == nil {
+			err = os.Symlink(target, filepath.Join(view, filepath.Base(file)))
+		}
+		if err != nil && !errors.Is(err, fs.ErrExist) { // a supplied file replaces a dangling link
+			return err
+		}
+	}
+	err = checkDirectory(view)
+	for _, p := range config.Problems(err) {
+		if target, err := os.Readlink(p.File); err == nil {
+			p.File = target
+		}
+		for _, text := range []*string{&p.File, &p.What, &p.Remedy} {
+			*text = strings.ReplaceAll(*text, view, dir)
+		}
+	}
+	return err
+}
+
+// checkDirectory returns all problems of a replica's, a frontend's, an overlay node's or a cluster's directory.
+// That of a cluster includes the directories of replicas and frontends in it.
 func checkDirectory(dir string) error {
 	errs := []error{config.Check(dir)}
 	switch {
@@ -24,6 +71,9 @@ func checkDirectory(dir string) error {
 		errs = append(errs, checkReplica(dir))
 	case exists(dir, config.FrontendKeyFile):
 		errs = append(errs, checkFrontend(dir))
+	case exists(dir, topology.KeyFile):
+		_, err := topology.Open(dir)
+		errs = append(errs, asProblem(dir, err))
 	default:
 		errs = append(errs, checkOperators(dir))
 		entries, _ := os.ReadDir(dir) // config.Check reports a directory that cannot be read
@@ -72,13 +122,20 @@ func checkOperators(dir string) error {
 	return nil
 }
 
-// checkReplica reads what prime run or prime-etcd replica reads.
+// classicAddresses is the file that prime-classic reads from its working directory.
+const classicAddresses = "address.config"
+
+// checkReplica reads what prime run, prime-etcd replica or prime-classic reads.
 func checkReplica(dir string) error {
 	cfg, err := config.Load(dir)
 	if err != nil {
 		return errors.Join(err, checkOperators(dir))
 	}
 	var errs []error
+	if cfg.Node.App.Kind == config.AppClassic && exists(".", classicAddresses) {
+		_, err := config.ReadHosts(classicAddresses)
+		errs = append(errs, err)
+	}
 	for _, err := range prime.CheckDirectory(cfg, prime.WithThreshold(bls.Scheme{}), prime.WithControlSocket(),
 		prime.WithConfigCheck(checkApplication)) {
 		errs = append(errs, asProblem(dir, err))

@@ -22,34 +22,43 @@ func (f settingsFlag) link(dir string) error {
 	if f.Settings == "" {
 		return nil
 	}
-	from, err := filepath.Abs(f.Settings)
+	supplied, err := Supplied(f.Settings, dir)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	for _, file := range supplied {
+		link := filepath.Join(dir, filepath.Base(file))
+		if err := os.Remove(link); err != nil && !errors.Is(err, fs.ErrNotExist) { // it led to where the settings were
+			return err
+		}
+		if err := os.Symlink(file, link); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Supplied returns the absolute paths of the files that a start takes from --settings, because dir lacks them.
+func Supplied(settings, dir string) (supplied []string, err error) {
+	from, err := filepath.Abs(settings)
 	var files []fs.DirEntry
 	if err == nil {
 		files, err = os.ReadDir(from)
 	}
 	if err != nil {
-		return &config.Problem{File: f.Settings, What: "cannot be read: " + fsutil.Reason(err),
+		return nil, &config.Problem{File: settings, What: "cannot be read: " + fsutil.Reason(err),
 			Remedy: "correct --settings"}
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
 	for _, file := range files {
-		if kind := filepath.Ext(file.Name()); kind != ".toml" && kind != ".key" {
-			continue
-		}
-		link := filepath.Join(dir, file.Name())
-		if _, err := os.Stat(link); !errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		if err := os.Remove(link); err != nil && !errors.Is(err, fs.ErrNotExist) { // it led to where the settings were
-			return err
-		}
-		if err := os.Symlink(filepath.Join(from, file.Name()), link); err != nil {
-			return err
+		_, err := os.Stat(filepath.Join(dir, file.Name()))
+		if kind := filepath.Ext(file.Name()); (kind == ".toml" || kind == ".key") && errors.Is(err, fs.ErrNotExist) {
+			supplied = append(supplied, filepath.Join(from, file.Name()))
 		}
 	}
-	return nil
+	return supplied, nil
 }
 
 // RestoreKeyModes undoes what Kubernetes' fsGroup does to the private keys in a directory, and logs that. Call it
