@@ -35,7 +35,8 @@ func parseDealing(file string, data []byte) ([]byte, error) {
 	const most = 64 * kib // one of 64 replicas has a fifth of that
 	block, rest := pem.Decode(textfile.Text(data))
 	if len(data) > most || block == nil || block.Type != pemDealing || strings.TrimSpace(string(rest)) != "" {
-		return nil, &Problem{File: file, What: "it is not a dealing", Remedy: "give the file that prime deal wrote"}
+		return nil, explainPEM(&Problem{File: file, What: "it is not a dealing",
+			Remedy: "give the file that prime deal wrote"}, data)
 	}
 	return block.Bytes, nil
 }

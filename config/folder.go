@@ -68,7 +68,7 @@ func lineOf(p *Problem) int {
 	if err != nil {
 		return 0
 	}
-	return textfile.Locate(string(textfile.Settings(data))).Of(p.Field)
+	return textfile.Locate(string(textfile.Text(data))).Of(p.Field)
 }
 
 // LoadCluster reads and checks one cluster.toml.

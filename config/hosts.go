@@ -27,8 +27,12 @@ func ParseHosts(file string, data []byte) ([]Host, error) {
 		return nil, &Problem{File: file, What: "it is larger than " + sizeText(maxFile),
 			Remedy: "check that it is the right file"}
 	}
+	text, bad := textfile.Words(data)
+	if bad != nil {
+		return nil, explain(&Problem{File: file}, bad)
+	}
 	n := 0
-	for line := range strings.Lines(textfile.Words(data)) {
+	for line := range strings.Lines(text) {
 		n++
 		words := strings.FieldsFunc(line, between)
 		if len(words) == 0 {

@@ -107,7 +107,7 @@ func parseKeyFile(path string, data []byte, info fs.FileInfo) (none Permanent, e
 	bad := &Problem{File: path, What: "it is not an Ed25519 private key (PEM, PKCS #8)",
 		Remedy: "restore the original file"}
 	if block == nil || block.Type != pemType {
-		return none, bad
+		return none, explainPEM(bad, data)
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {

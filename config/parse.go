@@ -33,7 +33,7 @@ func parse(file string, data []byte) (*document, error) {
 		return nil, &Problem{File: file, What: fmt.Sprintf("it is larger than %s", sizeText(maxFile)),
 			Remedy: "check that it is the right file"}
 	}
-	data = textfile.Settings(data)
+	data = textfile.Text(data)
 	if line := textfile.TooComplex(data); line > 0 {
 		return nil, &Problem{File: file, Line: line, What: "tables or lists nest too deep, or have too many entries",
 			Remedy: "simplify the file"}
@@ -43,13 +43,23 @@ func parse(file string, data []byte) (*document, error) {
 		if at, ok := errors.AsType[toml.ParseError](err); ok {
 			p.Line, p.Field, p.What = at.Position.Line, short(at.LastKey), short(at.Message)
 		}
-		if strings.Contains(p.What, "UTF-8") { // another encoding, and nothing says which
-			p.Remedy = "save the file as UTF-8"
-		}
-		return nil, p
+		return nil, explain(p, textfile.CheckLine(data, p.Line))
 	}
 	d.lines = textfile.Locate(string(data))
 	return d, nil
+}
+
+// explain replaces a problem by the fault of the file's text, if there is one.
+func explain(p *Problem, f *textfile.Fault) *Problem {
+	if f == nil {
+		return p
+	}
+	return &Problem{File: p.File, Line: f.Line, What: f.What, Remedy: f.Remedy}
+}
+
+// explainPEM is explain for a file that is not the expected PEM block. A file of another kind keeps its problem.
+func explainPEM(p *Problem, data []byte) *Problem {
+	return explain(p, textfile.CheckPEM(textfile.Text(data)))
 }
 
 // element is the name of the i-th table of an array, from 1.

@@ -1,32 +1,16 @@
 package config
 
 import (
-	"encoding/binary"
+	"encoding/pem"
 	"os"
 	"path/filepath"
-	"reflect"
 	"strings"
 	"testing"
-	"unicode/utf16"
+
+	"github.com/primebft/prime/internal/sys/textfile/textfiletest"
 )
 
-// ways are how people and programs save a text.
-var ways = map[string]func(string) []byte{
-	"byte order mark":  func(s string) []byte { return []byte("\ufeff" + s) },
-	"Windows":          func(s string) []byte { return []byte(strings.ReplaceAll(s, "\n", "\r\n")) },
-	"an old Mac":       func(s string) []byte { return []byte(strings.ReplaceAll(s, "\n", "\r")) },
-	"blanks at ends":   func(s string) []byte { return []byte(strings.ReplaceAll(s, "\n", " \t\n")) },
-	"a word processor": func(s string) []byte { return []byte(strings.ReplaceAll(s, `"`, "”")) },
-	"UTF-16": func(s string) []byte {
-		var b []byte
-		for _, u := range utf16.Encode([]rune("\ufeff" + s)) {
-			b = binary.LittleEndian.AppendUint16(b, u)
-		}
-		return b
-	},
-}
-
-// TestSavedFiles: every file that a user may save again is read as it was.
+// TestSavedFiles: every file that a user may save again is read as it was, or refused with the cause.
 func TestSavedFiles(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -46,9 +30,12 @@ func TestSavedFiles(t *testing.T) {
 	if err := WriteKey(private, c.Key, "a test"); err != nil {
 		t.Fatal(err)
 	}
-	pem, err := os.ReadFile(private)
+	keyText, err := os.ReadFile(private)
 	if err != nil {
 		t.Fatal(err)
+	}
+	block := func(kind string, size int, headers map[string]string) string {
+		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Headers: headers, Bytes: make([]byte, size)}))
 	}
 	for name, f := range map[string]struct {
 		text string
@@ -58,18 +45,14 @@ func TestSavedFiles(t *testing.T) {
 		"hosts":        {"1 h1\n2,h2:7100\n3;h3\n\"4\"\t\"h4\"\n", func(p string) (any, error) { return ReadHosts(p) }},
 		"cluster.toml": {string(c.Cluster.Encode()), func(p string) (any, error) { return LoadCluster(p) }},
 		"node.toml":    {string(c.Node.Encode()), func(p string) (any, error) { return loadFile(p, ParseNode) }},
-		"replica.key":  {string(pem), func(p string) (any, error) { return ReadKey(p) }},
+		"replica.key":  {string(keyText), func(p string) (any, error) { return ReadKey(p) }},
+		"public file": {string(c.Cluster.Replicas[0].EncodePublic()),
+			func(p string) (any, error) { return loadFile(p, ParsePublic) }},
+		"share.key": {block(pemShare, secretShare, map[string]string{pemPublic: strings.Repeat("ab", publicShare)}),
+			func(p string) (any, error) { return ReadShare(p) }},
+		"dealing": {block(pemDealing, 100, nil), func(p string) (any, error) { return ReadDealing(p) }},
 	} {
-		want, err := f.read(write(name, []byte(f.text)))
-		if err != nil {
-			t.Errorf("%s: %v", name, err)
-			continue
-		}
-		for way, save := range ways {
-			if got, err := f.read(write(name, save(f.text))); err != nil || !reflect.DeepEqual(got, want) {
-				t.Errorf("%s, saved by %s: %v, %v", name, way, got, err)
-			}
-		}
+		textfiletest.Saved(t, name, f.text, func(data []byte) (any, error) { return f.read(write(name, data)) })
 	}
 	_, err = ReadClients(write("clients", []byte(key+"\nHMI\n")))
 	if p := Problems(err); len(p) != 1 || p[0].Line != 2 || strings.Contains(p[0].Remedy, "quotes") {

@@ -86,12 +86,13 @@ func ReadShare(path string) (Share, error) {
 func parseShare(path string, data []byte) (Share, error) {
 	block, _ := pem.Decode(textfile.Text(data))
 	if block == nil || block.Type != pemShare || len(block.Bytes) != secretShare {
-		return Share{}, &Problem{File: path, What: "it is not a key share", Remedy: "restore the original file"}
+		return Share{}, explainPEM(&Problem{File: path, What: "it is not a key share",
+			Remedy: "restore the original file"}, data)
 	}
 	public, err := hex.DecodeString(block.Headers[pemPublic])
 	if err != nil || len(public) != publicShare {
-		return Share{}, &Problem{File: path, What: "the public key share is missing",
-			Remedy: "restore the original file"}
+		return Share{}, explainPEM(&Problem{File: path, What: "the public key share is missing",
+			Remedy: "restore the original file"}, data)
 	}
 	return Share{Public: public, Secret: block.Bytes}, nil
 }

@@ -170,7 +170,7 @@ func parse(text []byte) (*Receipt, error) {
 		return nil, fmt.Errorf("its version is %d, but this binary supports receipts up to version %d: use a newer "+
 			"version of Prime", t.Version, compactVersion)
 	case err != nil:
-		return nil, err
+		return nil, textfile.ExplainJSON(text, err)
 	case t.Format != format || t.Version < 1:
 		return nil, fmt.Errorf("it lacks \"format\": %q or a version", format)
 	}

@@ -49,6 +49,9 @@ func TestReformattedReceipts(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join("testdata", "version1")
 	text := must(os.ReadFile(filepath.Join(dir, "receipt.json")))
+	textfiletest.Saved(t, "receipt", string(text), func(data []byte) (*receipt.Receipt, error) {
+		return receipt.Read(bytes.NewReader(data))
+	})
 	var values any
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()

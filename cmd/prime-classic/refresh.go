@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/textfile"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -27,7 +28,7 @@ type refreshFlags struct {
 func (f refreshFlags) refreshes(dir string, log *slog.Logger) (bool, error) {
 	file := filepath.Join(dir, datadir.RefreshFile)
 	text, err := fsutil.ReadUpTo(file, vfs.MaxSecret)
-	stored := strings.TrimSpace(string(text))
+	stored := strings.TrimSpace(string(textfile.Text(text)))
 	setting := stored
 	switch {
 	case f.NoRefresh:

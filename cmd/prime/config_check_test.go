@@ -72,3 +72,43 @@ func TestConfigCheckOfFrontend(t *testing.T) {
 		}
 	}
 }
+
+// TestConfigCheckFindsCurlyQuotes: each kind of directory is checked before an upgrade, and none is changed.
+func TestConfigCheckFindsCurlyQuotes(t *testing.T) {
+	t.Chdir(t.TempDir())
+	must(t, "init", "--dir", "c")
+	must(t, "topology", "make", "--dir", "net", "--cluster", "c", "--sites", "2")
+	node, err := os.ReadFile("c/r2/node.toml")
+	node = []byte(strings.Replace(string(node), `#kind = "echo"`, `kind = "classic"`, 1))
+	err = errors.Join(err, os.WriteFile("c/r2/node.toml", node, 0o600), os.Mkdir("data", 0o700),
+		os.WriteFile("address.config", []byte("1 \"127.0.0.1\"\n"), 0o600),
+		os.Link("c/r3/node.toml", "data/node.toml"), os.Symlink("moved", "data/cluster.toml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct{ flags, files string }{
+		{"--dir c/r1", "c/r1/cluster.toml c/r1/node.toml c/r1/operators.toml"},
+		{"--dir new --settings c/r1", "c/r1/cluster.toml c/r1/node.toml c/r1/operators.toml"},
+		{"--dir data --settings c/r3", "c/r3/cluster.toml data/node.toml c/r3/operators.toml"},
+		{"--dir net/n1", "net/n1/cluster.toml net/n1/topology.toml net/n1/operators.toml"},
+		{"--dir c/r2", "address.config"},
+	} {
+		args := strings.Fields("config check " + c.flags)
+		must(t, args...)
+		for file := range strings.FieldsSeq(c.files) {
+			text, err := os.ReadFile(file)
+			curly := strings.ReplaceAll(string(text), `"`, "”")
+			err = errors.Join(err, os.WriteFile(file, []byte(curly), 0o600))
+			r := command(args...)
+			if r.code != exitUsage || !strings.Contains(r.err, file+":") || !strings.Contains(r.err, "curly quote") {
+				t.Errorf("%s, %s: %+v", c.flags, file, r)
+			}
+			if err = errors.Join(err, os.WriteFile(file, text, 0o600)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	if entries, _ := os.ReadDir("data"); len(entries) != 2 || exists(".", "new") {
+		t.Errorf("the check has created files: %v", entries)
+	}
+}

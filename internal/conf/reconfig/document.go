@@ -227,6 +227,9 @@ func parseOutside(text []byte) (*Document, error) {
 }
 
 func notADocument(err error) error {
+	if f, ok := errors.AsType[*textfile.Fault](err); ok {
+		return fault("", f.Remedy, "line %d: %s", f.Line, f.What)
+	}
 	return fault("", "pass the file that prime change wrote", "it is not a reconfiguration document: %s",
 		short(err.Error()))
 }

@@ -135,7 +135,7 @@ func ReadOperators(dir string) (Operators, error) {
 
 // parseOperators reads the text of an operators.toml.
 func parseOperators(data []byte) (Operators, error) {
-	data = textfile.Settings(data)
+	data = textfile.Text(data)
 	if textfile.TooComplex(data) > 0 {
 		return Operators{}, fault("", operatorsForm, "its tables or lists nest too deep")
 	}
@@ -145,6 +145,9 @@ func parseOperators(data []byte) (Operators, error) {
 		p := &config.Problem{What: short(err.Error()), Remedy: operatorsForm}
 		if at, ok := errors.AsType[toml.ParseError](err); ok {
 			p.Line, p.What = at.Position.Line, short(at.Message)
+		}
+		if f := textfile.CheckLine(data, p.Line); f != nil {
+			p.Line, p.What, p.Remedy = f.Line, f.What, f.Remedy
 		}
 		return Operators{}, p
 	}

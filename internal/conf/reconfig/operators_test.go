@@ -12,6 +12,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/sys/textfile/textfiletest"
 )
 
 // TestOperatorsFile: what is written is read, however an editor saved it. Faults are named, and a file that is not
@@ -26,9 +27,8 @@ func TestOperatorsFile(t *testing.T) {
 	want := operators(2, "alice", "bob")
 	text := string(want.Encode())
 	for name, x := range map[string]struct{ text, want string }{
-		"as it is":       {text: text},
-		"on Windows":     {text: "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n")},
-		"in other marks": {text: strings.ReplaceAll(text, `"`, "”")},
+		"as it is":   {text: text},
+		"on Windows": {text: "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n")},
 		"no quorum": {strings.Replace(text, "quorum = 2",
 			"", 1), path + ": quorum: a quorum of 0 is impossible with 2 operators"},
 		"a large quorum": {strings.Replace(text, "quorum = 2", "quorum = 3",
@@ -84,4 +84,20 @@ func TestLargestConfiguration(t *testing.T) {
 	if size := len(document(t, c).Encode()); size < reconfig.MaxCluster {
 		t.Errorf("it has %d bytes only", size)
 	}
+}
+
+func TestSavedFiles(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	textfiletest.Saved(t, "operators", string(operators(2, "alice", "bob").Encode()), func(data []byte) (any, error) {
+		if err := os.WriteFile(filepath.Join(dir, reconfig.OperatorsFile), data, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return reconfig.ReadOperators(dir)
+	})
+	change, err := os.ReadFile(filepath.Join("testdata", "rebased.json"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	textfiletest.Saved(t, "change", string(change), reconfig.ParseDocument)
 }

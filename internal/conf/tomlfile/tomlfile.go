@@ -48,7 +48,7 @@ func Decode(name, page string, data []byte, into any) (File, error) {
 	if len(data) > maxFile {
 		return f, &config.Problem{File: name, What: "it is larger than 1 MiB", Remedy: "is it the right file?"}
 	}
-	data = textfile.Settings(data)
+	data = textfile.Text(data)
 	if textfile.TooComplex(data) > 0 {
 		return f, &config.Problem{File: name, What: "it has too many tables", Remedy: "is it the right file?"}
 	}
@@ -56,7 +56,7 @@ func Decode(name, page string, data []byte, into any) (File, error) {
 	f.lines = textfile.Locate(text)
 	meta, err := toml.Decode(text, into)
 	if err != nil {
-		return f, f.syntax(err, page+" describes the syntax")
+		return f, f.syntax(data, err, page+" describes the syntax")
 	}
 	if key, earlier := textfile.Respelled(meta.Keys()); key != "" { // a signed file must have one meaning
 		return f, &config.Problem{File: name, Line: f.first()[key], Field: fmt.Sprintf("%.80s", key),
@@ -97,11 +97,14 @@ func (f File) Place(err error) error {
 var wrongType = regexp.MustCompile(`^toml: line (\d+) \(last key "([^"]*)"\): (.*)$`)
 
 // syntax is what the parser says about a file.
-func (f File) syntax(err error, remedy string) error {
+func (f File) syntax(text []byte, err error, remedy string) error {
 	p := &config.Problem{File: f.name, What: fmt.Sprintf("%.200s", err), Remedy: remedy}
 	if at, ok := errors.AsType[toml.ParseError](err); ok {
 		p.Line, p.Field = at.Position.Line, fmt.Sprintf("%.80s", at.LastKey)
 		p.What = fmt.Sprintf("%.200s", at.Message)
+		if bad := textfile.CheckLine(text, p.Line); bad != nil {
+			p.Field, p.What, p.Remedy = "", bad.What, bad.Remedy
+		}
 	} else if m := wrongType.FindStringSubmatch(err.Error()); m != nil {
 		p.Field, p.What = fmt.Sprintf("%.80s", m[2]), fmt.Sprintf("%.200s", m[3])
 		p.Line, _ = strconv.Atoi(m[1])

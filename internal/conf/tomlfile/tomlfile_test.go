@@ -28,7 +28,7 @@ type rates struct {
 func TestDecode(t *testing.T) {
 	t.Parallel()
 	var o outer
-	text := "\ufeffname = “a”\r\nrate_bits = 5\r\n[[link]]\r\nleast_weight = \"5ms\""
+	text := "\ufeffname = \"a\"\r\nrate_bits = 5\r\n[[link]]\r\nleast_weight = \"5ms\""
 	f, err := Decode("x.toml", "the manual", []byte(text), &o)
 	if err = errors.Join(err, f.Place(nil)); err != nil || o.Name != "a" || o.Rate != 5 ||
 		o.Link[0].Least.Value() != 5*time.Millisecond {

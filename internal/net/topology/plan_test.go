@@ -12,6 +12,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/sys/textfile/textfiletest"
 )
 
 const plan = `name = "plant"
@@ -183,4 +184,20 @@ func TestImportSpines(t *testing.T) {
 			t.Errorf("%s: %v, want %s", c.new, err, c.want)
 		}
 	}
+}
+
+func TestSavedFiles(t *testing.T) {
+	t.Parallel()
+	var imported *Topology
+	textfiletest.Saved(t, "spines.conf", spinesConf, func(data []byte) ([]Link, error) {
+		top, _, err := ImportSpines("x", data, time.Millisecond, map[string][]int{"192.0.2.2": {1}})
+		if err != nil {
+			return nil, err
+		}
+		imported = top
+		return top.Links, nil
+	})
+	textfiletest.Saved(t, FileName, string(imported.Encode()), func(data []byte) (*Topology, error) {
+		return Parse("x", data)
+	})
 }

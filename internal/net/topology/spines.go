@@ -29,8 +29,12 @@ func ImportSpines(file string, data []byte, cost time.Duration, daemons map[stri
 			Remedy: "is it the right file?"}
 	}
 	s := &spines{topology: Topology{Name: "spines"}, lines: map[string]int{}, hosts: listeners{}}
+	text, bad := textfile.Words(data)
+	if bad != nil {
+		return nil, nil, &config.Problem{File: file, Line: bad.Line, What: bad.What, Remedy: bad.Remedy}
+	}
 	n := 0
-	for line := range strings.Lines(textfile.Words(data)) {
+	for line := range strings.Lines(text) {
 		n++
 		s.line(n, line)
 	}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"reflect"
@@ -25,7 +26,7 @@ import (
 // format instead.
 func JSON(text []byte, v any) error {
 	if !json.Valid(text) {
-		return json.Unmarshal(text, v) // reports the syntax error, and decodes nothing
+		return ExplainJSON(text, json.Unmarshal(text, v)) // reports the syntax error, and decodes nothing
 	}
 	c := keyCheck{json.NewDecoder(bytes.NewReader(text)), map[reflect.Type]map[string]field{}}
 	c.tokens.UseNumber()
@@ -34,6 +35,16 @@ func JSON(text []byte, v any) error {
 		return err
 	}
 	return json.Unmarshal(text, v)
+}
+
+// ExplainJSON replaces a syntax error of json.Unmarshal by the fault of its line, if there is one.
+func ExplainJSON(text []byte, err error) error {
+	if at, ok := errors.AsType[*json.SyntaxError](err); ok {
+		if f := CheckLine(text, 1+bytes.Count(text[:max(at.Offset-1, 0)], []byte("\n"))); f != nil {
+			return f
+		}
+	}
+	return err
 }
 
 // An element of three bytes, "{},", can decode to a hundred, so the size of a text does not bound its memory well.

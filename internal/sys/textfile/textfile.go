@@ -1,132 +1,84 @@
-// Package textfile reads text as people save it: in UTF-16 or with a byte order mark, with the line ends of any system,
-// with quotes and blanks that a word processor put there. Every file that a user writes goes through it. What it
-// returns has the lines of the file, so that messages can name them.
+// Package textfile reads the text files that users write. It guesses no encoding and repairs nothing: a parser's error
+// is reported with the character that caused it.
 package textfile
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding"
-	"golang.org/x/text/encoding/unicode"
+	encoding "golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
 
-// Quotes of word processors and of other languages' keyboards.
-const (
-	double = "“”„‟«»″＂"
-	single = "‘’‚‛′＇"
-)
+var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 
-// Text is a file's text in UTF-8, without a mark at its start, and with line feeds as line ends. Bytes of other
-// encodings stay as they are: nothing says which they are.
+// Text decodes a file as its byte order mark says, or else as UTF-8. The result has the file's lines, which end with
+// line feeds.
 func Text(data []byte) []byte {
-	decoder := unicode.BOMOverride(encoding.Nop.NewDecoder())
-	if len(data) >= 2 && (data[0] == 0) != (data[1] == 0) { // UTF-16 without a mark: text begins with an ASCII character
-		order := unicode.LittleEndian
-		if data[0] == 0 {
-			order = unicode.BigEndian
-		}
-		decoder = unicode.UTF16(order, unicode.IgnoreBOM).NewDecoder()
-	}
-	if decoded, _, err := transform.Bytes(decoder, data); err == nil {
-		data = decoded
-	}
-	data = bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n"))
-	return bytes.ReplaceAll(data, []byte("\r"), []byte("\n"))
+	data, _, _ = transform.Bytes(encoding.BOMOverride(transform.Nop), data) // the decoders replace invalid input
+	return []byte(lineEnds.Replace(string(data)))
 }
 
-// Words is the text of a list or a script, in which neither quotes nor what follows a # mean anything: without them.
-func Words(data []byte) string {
-	var b strings.Builder
-	for line := range strings.Lines(string(Text(data))) {
-		content, _, commented := strings.Cut(line, "#")
-		for _, r := range content {
-			if !strings.ContainsRune(`"'`+double+single, r) {
-				b.WriteRune(blank(r))
-			}
-		}
-		if commented && strings.HasSuffix(line, "\n") {
-			b.WriteByte('\n')
-		}
+// Words returns the text of a list or a script, without quotes, # comments, and the byte order marks of files that
+// were concatenated.
+func Words(data []byte) (string, *Fault) {
+	var b bytes.Buffer
+	for line := range bytes.Lines(Text(data)) {
+		content, _, _ := bytes.Cut(bytes.TrimSuffix(line, []byte("\n")), []byte("#"))
+		b.Write(content)
+		b.WriteByte('\n')
 	}
-	return b.String()
+	text := strings.NewReplacer(`"`, "", "'", "", "\ufeff", " ").Replace(b.String())
+	return text, Check([]byte(text))
 }
 
-// Settings is the text of a TOML file, with straight quotes around its strings and plain blanks between its words. What
-// is inside strings stays as it is, and comments may be in any encoding.
-func Settings(data []byte) []byte {
-	data = Text(data)
-	if bytes.Contains(data, []byte(`"""`)) || bytes.Contains(data, []byte(`'''`)) {
-		return data // strings of many lines: a comment or a quote cannot be told by its line
-	}
-	out := make([]byte, 0, len(data))
-	for line := range bytes.Lines(data) {
-		out = straighten(out, line)
-	}
-	return out
+// Fault is a character that an editor has put into a file, and that is hard to see there.
+type Fault struct {
+	Line         int
+	What, Remedy string
 }
 
-// straighten appends a line of TOML.
-func straighten(out, line []byte) []byte {
-	for len(line) > 0 {
-		r, size := utf8.DecodeRune(line)
-		quote := byte(0)
+func (f *Fault) Error() string { return fmt.Sprintf("line %d: %s; %s", f.Line, f.What, f.Remedy) }
+
+// Check returns the first fault of a decoded text, or nil. After a #, only the encoding counts.
+func Check(text []byte) *Fault { return CheckLine(text, 0) }
+
+// CheckLine is Check for the line that a parser has refused, from 1. Other lines may have such characters in strings.
+func CheckLine(text []byte, only int) *Fault {
+	const save = "save the file as UTF-8"
+	n := 0
+	for line := range bytes.Lines(text) {
+		n++
 		switch {
-		case r == '#':
-			return append(out, bytes.ToValidUTF8(line, []byte("?"))...)
-		case r == '"', strings.ContainsRune(double, r):
-			quote = '"'
-		case r == '\'', strings.ContainsRune(single, r):
-			quote = '\''
-		case r == utf8.RuneError && size == 1:
-			out, line = append(out, line[0]), line[1:]
+		case only > 0 && n != only:
 			continue
-		default:
-			out, line = utf8.AppendRune(out, blank(r)), line[size:]
-			continue
+		case bytes.IndexByte(line, 0) >= 0:
+			return &Fault{n, "it has a NUL byte, as in UTF-16 without a byte order mark", save}
+		case !utf8.Valid(line):
+			return &Fault{n, "it is not valid UTF-8", save}
 		}
-		inside, after := line[size:], 0
-		length := closing(inside, quote, r == rune(quote))
-		if length < 0 { // it is not closed: the parser says so
-			return append(append(out, quote), inside...)
-		}
-		_, after = utf8.DecodeRune(inside[length:])
-		out = append(append(append(out, quote), inside[:length]...), quote)
-		line = inside[length+after:]
-	}
-	return out
-}
-
-// closing is where a string ends: at a straight quote if it began with one and has another, else at the first quote of
-// its sort; -1 if it does not end.
-func closing(inside []byte, quote byte, straight bool) int {
-	end := -1
-	for i := 0; i < len(inside); {
-		r, size := utf8.DecodeRune(inside[i:])
-		switch {
-		case r == '\\' && quote == '"':
-			size++
-		case r == rune(quote):
-			if straight || end < 0 {
-				return i
-			}
-			return end
-		case end < 0 && (quote == '"' && strings.ContainsRune(double, r) || quote == '\'' && strings.ContainsRune(single, r)):
-			if end = i; !straight {
-				return end
+		content, _, _ := bytes.Cut(line, []byte("#"))
+		for _, r := range string(content) {
+			switch {
+			case r < utf8.RuneSelf:
+			case unicode.Is(unicode.Quotation_Mark, r):
+				return &Fault{n, fmt.Sprintf("it has a curly quote (%#U)", r), "use straight quotes"}
+			case unicode.In(r, unicode.Zs, unicode.Cf):
+				return &Fault{n, fmt.Sprintf("it has a no-break space or an invisible character (%U)", r),
+					"remove it, or use a plain space"}
 			}
 		}
-		i += size
 	}
-	return end
+	return nil
 }
 
-// blank is a space for every character that looks like one, or like nothing.
-func blank(r rune) rune {
-	if strings.ContainsRune("\u00a0\u2007\u202f\u3000\u200b\u200c\u200d\u2060\ufeff", r) {
-		return ' '
+// CheckPEM is Check for a text that a PEM parser has refused. It is nil for other formats, such as DER.
+func CheckPEM(text []byte) *Fault {
+	if !bytes.Contains(bytes.ReplaceAll(text, []byte{0}, nil), []byte("--BEGIN")) {
+		return nil
 	}
-	return r
+	return Check(text)
 }

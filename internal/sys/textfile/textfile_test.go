@@ -1,11 +1,9 @@
 package textfile
 
 import (
-	"bytes"
 	"encoding/binary"
 	"testing"
 	"unicode/utf16"
-	"unicode/utf8"
 )
 
 // utf16Of is text as Windows saves it.
@@ -26,8 +24,6 @@ func TestText(t *testing.T) {
 		"byte order mark":           []byte("\ufeff" + want),
 		"UTF-16":                    utf16Of(binary.LittleEndian, "\ufeff"+want),
 		"UTF-16, big-endian":        utf16Of(binary.BigEndian, "\ufeff"+want),
-		"UTF-16 without a mark":     utf16Of(binary.LittleEndian, want),
-		"the same, big-endian":      utf16Of(binary.BigEndian, want),
 		"line ends of Windows":      []byte("id = 1 # Süd\r\nf = 2\r\n"),
 		"line ends of an old Mac":   []byte("id = 1 # Süd\rf = 2\r"),
 		"UTF-16 with these, as all": utf16Of(binary.LittleEndian, "\ufeffid = 1 # Süd\r\nf = 2\r\n"),
@@ -41,53 +37,22 @@ func TestText(t *testing.T) {
 func TestWords(t *testing.T) {
 	t.Parallel()
 	for data, want := range map[string]string{
-		"“ab” # “x”\n'cd'": "ab \ncd", "\"ab\",\n": "ab,\n", "1\u00a0h\n\n#\n": "1 h\n\n\n", "": "", "a#b": "a",
+		"\"ab\" # x\n'cd'": "ab \ncd\n", "\"ab\",\n": "ab,\n", "1 h\n\n#\n": "1 h\n\n\n", "": "", "a#“\xfc": "a\n",
 	} {
-		if got := Words([]byte(data)); got != want {
+		if got, bad := Words([]byte(data)); got != want || bad != nil {
 			t.Errorf("%q: %q, want %q", data, got, want)
 		}
 	}
 }
 
-func TestSettings(t *testing.T) {
+// TestOnlyTheRefusedLineIsBlamed: a curly quote in a string or a comment does not hide another syntax error.
+func TestOnlyTheRefusedLineIsBlamed(t *testing.T) {
 	t.Parallel()
-	for data, want := range map[string]string{
-		"a = “b”\n":                       "a = \"b\"\n",
-		"a = „b“ # „c“\n":                 "a = \"b\" # „c“\n",
-		"a = ‘b’\n":                       "a = 'b'\n",
-		"a = \"b”\n":                      "a = \"b\"\n",
-		"a = \"say “b”\"\n":               "a = \"say “b”\"\n",
-		"a = \"b \\\" “c\"\n":             "a = \"b \\\" “c\"\n",
-		"a = 'it’s'\n":                    "a = 'it’s'\n",
-		"a\u00a0= [“b”, “c”]\n":           "a = [\"b\", \"c\"]\n",
-		"a = 1 # \xfcber\n":               "a = 1 # ?ber\n",
-		"a = \"#\" # x\n":                 "a = \"#\" # x\n",
-		"a = \"\u00a0\"\n":                "a = \"\u00a0\"\n",
-		"a = \"open\nb = 1\n":             "a = \"open\nb = 1\n",
-		"a = \"\"\"\n“x”\n\"\"\"\n":       "a = \"\"\"\n“x”\n\"\"\"\n",
-		"a = \xfc\n":                      "a = \xfc\n",
-		"a = \"\\\\\"\nb = “c”":           "a = \"\\\\\"\nb = \"c\"",
-		"a = \"b\" “c”\n":                 "a = \"b\" \"c\"\n",
-		"share = “it's”, \"x\" # 'quoted": "share = \"it's\", \"x\" # 'quoted",
-	} {
-		if got := Settings([]byte(data)); string(got) != want {
-			t.Errorf("%q: %q, want %q", data, got, want)
-		}
+	text := []byte("a = \"it’s\"\nb = = # “x”\nc = “x”\n")
+	if f := CheckLine(text, 2); f != nil {
+		t.Errorf("line 2: %v", f)
 	}
-}
-
-// FuzzSettings: any bytes keep their lines, and what is clean stays as it is.
-func FuzzSettings(f *testing.F) {
-	f.Add([]byte("a = “b” # c\r\n[d]\ne = 'f'\\"))
-	f.Fuzz(func(t *testing.T, data []byte) {
-		once := Settings(data)
-		if got, want := bytes.Count(once, []byte("\n")), bytes.Count(Text(data), []byte("\n")); got != want {
-			t.Fatalf("%q has %d lines, of %d", once, got, want)
-		}
-		unclean := func(r rune) bool { return r == 0 || r == '\r' || r >= utf8.RuneSelf }
-		if !bytes.ContainsFunc(data, unclean) && !bytes.Equal(once, data) {
-			t.Fatalf("%q has become %q", data, once)
-		}
-		_ = Words(data)
-	})
+	if f := CheckLine(text, 3); f == nil || f.Line != 3 {
+		t.Errorf("line 3: %v", f)
+	}
 }

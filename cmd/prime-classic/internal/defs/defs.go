@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/textfile"
 )
 
 // File is the content of a def.h. The zero value stands for a missing file.
@@ -34,6 +36,12 @@ var (
 // Parse reads the text of the named file. It does not evaluate expressions or conditions.
 func Parse(name, text string) File {
 	f := File{Name: name, DelayTarget: 20 * time.Millisecond}
+	code := stringOrComment.ReplaceAllStringFunc(text, func(s string) string {
+		return strings.Repeat("\n", strings.Count(s, "\n"))
+	})
+	if bad := textfile.Check([]byte(strings.ReplaceAll(code, "#", ""))); bad != nil { // a C compiler refuses it too
+		f.add(&f.Problems, "%v", bad)
+	}
 	names, values := f.scan(text)
 	spire := values["NUM_SM"] != nil
 	for _, name := range names {

@@ -1,12 +1,16 @@
 package defs
 
 import (
+	"errors"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/textfile"
+	"github.com/primebft/prime/internal/sys/textfile/textfiletest"
 )
 
 func parse(text string) File { return Parse("def.h", "#define NUM_F 1\n"+text) }
@@ -91,5 +95,17 @@ func FuzzParse(f *testing.F) {
 		if d := Parse("def.h", text); d.F == nil && len(d.Problems) == 0 || d.DelayTarget < 0 {
 			t.Errorf("got %+v", d)
 		}
+	})
+}
+
+func TestSavedFile(t *testing.T) {
+	const text = "/* a “plant”\n # of two lines */\n#define NUM_F 1\n#define NUM_K 1\n" +
+		"#define CLIENT_IPC_PATH \"/run/c\"\n"
+	textfiletest.Saved(t, "def.h", text, func(data []byte) (File, error) {
+		f := Parse("def.h", string(textfile.Text(data)))
+		if len(f.Problems) > 0 {
+			return f, errors.New(f.Problems[0])
+		}
+		return f, nil
 	})
 }

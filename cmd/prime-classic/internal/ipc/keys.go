@@ -106,8 +106,12 @@ func readKey(file string, count int) (key *rsa.PublicKey, rest []*big.Int, err e
 	if err != nil {
 		return nil, nil, badKey(file, "cannot be read: "+fsutil.Reason(err))
 	}
+	words, bad := textfile.Words(text)
+	if bad != nil {
+		return nil, nil, &config.Problem{File: file, Line: bad.Line, What: bad.What, Remedy: bad.Remedy}
+	}
 	var numbers []*big.Int
-	for word := range strings.FieldsSeq(textfile.Words(text)) {
+	for word := range strings.FieldsSeq(words) {
 		n, ok := new(big.Int).SetString(word, 16)
 		if !ok || n.Sign() <= 0 {
 			return nil, nil, badKey(file, "it contains text that is not a positive hexadecimal number")

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/primebft/prime/internal/sys/textfile/textfiletest"
 )
 
 // The vectors were captured from the C programs on a little-endian machine. [n] stands for n zero bytes.
@@ -150,6 +152,11 @@ func TestKeyFiles(t *testing.T) {
 	if generate(false) != public {
 		t.Error("the public key was replaced")
 	}
+	textfiletest.Saved(t, "public key", public, func(data []byte) (any, error) {
+		must(t, os.WriteFile(owner.PublicFile(dir), data, 0o644))
+		key, _, err := readKey(owner.PublicFile(dir), 2)
+		return key, err
+	})
 	for text, valid := range map[string]bool{"\ufeff" + strings.ReplaceAll(public, "\n", "\r\n"): true, "": false,
 		public[2:]: false, public[:257]: false, public[:257] + "1": false, "-" + public: false, "x y": false} {
 		must(t, os.WriteFile(owner.PublicFile(dir), []byte(text), 0o644))

@@ -15,6 +15,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/textfile/textfiletest"
 )
 
 func must[T any](v T, err error) T {
@@ -157,6 +159,13 @@ func TestNoBlockIsSkipped(t *testing.T) {
 			t.Errorf("%q: %v; want %q for the certificate and for the authorities", test.extra, err, test.refusal)
 		}
 	}
+	textfiletest.Saved(t, "certificates and key", good+good+private, func(data []byte) (string, error) {
+		b, err := readBundle("--cert-file", "crt", data)
+		if err != nil {
+			return "", err
+		}
+		return b.text.String(), nil
+	})
 	saved := "\ufeff" + strings.ReplaceAll(strings.TrimSpace(good), "\n", "\r\n")
 	a.write("crt", []byte(saved+saved+"\nsubject=CA\n# -----BEGIN CERTIFICATE-----\n"+private))
 	if chain := connect(t, load(o), a.client("ada", 1), ""); len(chain.VerifiedChains) == 0 {

@@ -26,6 +26,9 @@ func decodePEM(file []byte) (blocks []*pem.Block, err error) {
 			markers += strings.Count(line, "--BEGIN") + strings.Count(line, "--END")
 		}
 	}
+	if bad := textfile.CheckPEM([]byte(text)); bad != nil && (markers != 2*len(blocks) || len(blocks) == 0) {
+		return nil, bad
+	}
 	if markers != 2*len(blocks) {
 		return nil, errors.New("a PEM block is damaged")
 	}
@@ -47,6 +50,9 @@ type bundle struct {
 func readBundle(flag, file string, text []byte) (*bundle, error) {
 	b := new(bundle)
 	blocks, err := decodePEM(text)
+	if bad, ok := errors.AsType[*textfile.Fault](err); ok {
+		return nil, fmt.Errorf("%s %s: %w", flag, file, bad)
+	}
 	for i := 0; i < len(blocks) && err == nil; i++ {
 		if err = b.add(blocks[i]); err != nil {
 			err = fmt.Errorf("PEM block %d: %w", i+1, err)

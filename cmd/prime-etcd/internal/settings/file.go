@@ -51,6 +51,9 @@ func readFile(path string) ([]given, []error) {
 	}
 	var keys map[string]any
 	text = textfile.Text(text)
+	if bad := textfile.Check(text); bad != nil { // YAML would take a curly quote for a part of the value
+		return nil, []error{fmt.Errorf("--config-file %s: %w", path, bad)}
+	}
 	first, err := yaml.YAMLToJSONStrict(text)
 	if err == nil {
 		d := json.NewDecoder(bytes.NewReader(first))

@@ -1,7 +1,9 @@
 package settings
 
 import (
+	"errors"
 	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +13,8 @@ import (
 	"testing"
 
 	"go.etcd.io/etcd/server/v3/embed"
+
+	"github.com/primebft/prime/internal/sys/textfile/textfiletest"
 )
 
 // removedNames are the flags and keys of etcd 3.5.21 and 3.6.4 that 3.7 lacks.
@@ -194,4 +198,16 @@ func TestNoSettingIsIgnored(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestSavedFile(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "etcd.yaml")
+	const text = "# a frontend\nname: \"front1\"\nclient-transport-security:\n  cert-file: \"Süd.crt\"\n"
+	textfiletest.Saved(t, "--config-file", text, func(data []byte) (string, error) {
+		if err := os.WriteFile(file, data, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		settings, problems := readFile(file)
+		return fmt.Sprint(settings), errors.Join(problems...)
+	})
 }

@@ -201,7 +201,11 @@ func (c *Command) events(sizes group.Group) ([]scenario.Event, error) {
 		if err != nil {
 			return nil, commandline.UsageError(fmt.Errorf("--script: %w", err))
 		}
-		read(c.Script, textfile.Words(text), true)
+		script, bad := textfile.Words(text)
+		if bad != nil {
+			return nil, commandline.UsageError(fmt.Errorf("%s: %w", c.Script, bad))
+		}
+		read(c.Script, script, true)
 	}
 	for _, text := range c.Event {
 		read("--event", text, false)

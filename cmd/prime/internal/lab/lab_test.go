@@ -5,11 +5,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/commandline/commandtest"
 	"github.com/primebft/prime/internal/lab/bench"
 	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/textfile/textfiletest"
 )
 
 // prime has the command that is tested.
@@ -79,4 +82,20 @@ func TestLabUsage(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestSavedScript(t *testing.T) {
+	t.Parallel()
+	c := Command{Script: filepath.Join(t.TempDir(), "s.txt")}
+	c.Duration = time.Minute
+	sizes, err := group.New(1, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	textfiletest.Saved(t, "script", "# a crash\nat 1s kill \"r2\"\nat 3s heal\n", func(data []byte) (any, error) {
+		if err := os.WriteFile(c.Script, data, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return c.events(sizes)
+	})
 }

@@ -115,7 +115,14 @@ func (e Endpoint) readCertificate() (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	pair, err := tls.X509KeyPair(textfile.Text(chain), textfile.Text(key))
+	chain, key = textfile.Text(chain), textfile.Text(key)
+	pair, err := tls.X509KeyPair(chain, key)
+	if bad := textfile.CheckPEM(chain); err != nil && bad != nil {
+		return nil, fmt.Errorf("%s: %w", e.TLSCert, bad)
+	}
+	if bad := textfile.CheckPEM(key); err != nil && bad != nil {
+		return nil, fmt.Errorf("%s: %w", e.TLSKey, bad)
+	}
 	return &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}, err
 }
 
@@ -129,7 +136,8 @@ func readToken(file string) (string, error) {
 		return "", fmt.Errorf("%s: %s; %s", file, fsutil.Reason(err), createToken)
 	}
 	text, err := fsutil.ReadUpTo(file, vfs.MaxSecret)
-	token := strings.TrimSpace(string(textfile.Text(text)))
+	text = textfile.Text(text)
+	token := strings.TrimSpace(string(text))
 	unusable := func(r rune) bool { return r <= ' ' || r > '~' }
 	switch {
 	case err != nil:
@@ -137,6 +145,9 @@ func readToken(file string) (string, error) {
 	case info.Mode()&0o006 != 0:
 		return "", fmt.Errorf("all users can access %s; run chmod o= on it", file)
 	case len(token) < minToken || len(token) > maxToken || strings.ContainsFunc(token, unusable):
+		if bad := textfile.Check(text); bad != nil {
+			return "", fmt.Errorf("%s: %w", file, bad)
+		}
 		return "", fmt.Errorf("%s must contain a token of %d to %d ASCII characters without spaces; %s",
 			file, minToken, maxToken, createToken)
 	}

@@ -8,8 +8,11 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/primebft/prime/internal/sys/textfile/textfiletest"
 )
 
 func writeFile(t *testing.T, text string, mode os.FileMode) string {
@@ -65,6 +68,19 @@ func TestTLSEndpoint(t *testing.T) {
 	defer source.Close()
 	key, err := x509.MarshalPKCS8PrivateKey(source.TLS.Certificates[0].PrivateKey)
 	check(t, err)
+	textfiletest.Saved(t, "token", testToken+"\n", func(data []byte) (string, error) {
+		return readToken(writeFile(t, string(data), 0o600))
+	})
+	both := slices.Concat(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: source.Certificate().Raw}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))
+	textfiletest.Saved(t, "certificate and key", string(both), func(data []byte) ([][]byte, error) {
+		file := writeFile(t, string(data), 0o600)
+		c, err := Endpoint{TLSCert: file, TLSKey: file}.readCertificate()
+		if err != nil {
+			return nil, err
+		}
+		return c.Certificates[0].Certificate, nil
+	})
 	l, token, err := Endpoint{Listen: "127.0.0.1:0", TokenFile: save([]byte(testToken + "\n")),
 		TLSCert: save(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: source.Certificate().Raw})),
 		TLSKey:  save(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))}.Open()

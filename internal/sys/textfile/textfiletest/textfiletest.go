@@ -1,4 +1,4 @@
-// Package textfiletest alters JSON files for the tests of their parsers.
+// Package textfiletest alters text files for the tests of their parsers.
 package textfiletest
 
 import (

@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/textfile/textfiletest"
 )
 
 func TestPresets(t *testing.T) {
@@ -227,5 +228,20 @@ func FuzzParse(f *testing.F) {
 			port.Offer(clock.Instant(i)*1e8, 2+i%3, wire.Class(1+i%4), 100*i, i)
 		}
 		port.Advance(clock.Instant(100 * 24 * time.Hour))
+	})
+}
+
+func TestSavedProfile(t *testing.T) {
+	t.Parallel()
+	textfiletest.Saved(t, "profile", "# a plant"+wholeFile, func(data []byte) (any, error) {
+		p, err := Parse("x", data)
+		changed := make([]Link, len(p.Events))
+		for i := range p.Events { // functions cannot be compared, but their effects can
+			if e := &p.Events[i]; e.Change != nil {
+				e.Change(&changed[i])
+				e.Change = nil
+			}
+		}
+		return []any{p, changed}, err
 	})
 }
