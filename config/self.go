@@ -68,19 +68,6 @@ func (k Keys) FindPermanent(c *Config) bool {
 	return false
 }
 
-// FindSelf is Keys.FindSelf with the keys in c.Dir that can be read. Use ReadKeys to tell an I/O error from a missing
-// key.
-func (c *Config) FindSelf() bool {
-	keys, _ := ReadKeys(c.Dir)
-	return keys.FindSelf(c)
-}
-
-// FindPermanent is Keys.FindPermanent with the keys in c.Dir that can be read.
-func (c *Config) FindPermanent() bool {
-	keys, _ := ReadKeys(c.Dir)
-	return keys.FindPermanent(c)
-}
-
 // NextKeyFile, in a replica's folder, is the permanent key in a device that the replica gets with its next
 // renewal. It then takes the place of KeyFile.
 const NextKeyFile = "replica.next.key"

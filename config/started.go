@@ -8,21 +8,11 @@ import (
 
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
-	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // StartedFile is a copy of cluster.toml in the folder of a durable replica, from its first start: what the replica has
 // signed and remembers belongs to that configuration.
 const StartedFile = "cluster.started.toml"
-
-// KeepStarted makes the copy, unless there is one.
-func (c Config) KeepStarted() error {
-	path := filepath.Join(c.Dir, StartedFile)
-	if _, err := vfs.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return fsutil.Replace(path, c.Cluster.Encode())
-}
 
 // CheckStarted finds a setting that has changed since the replica's first start, and may not. Without the copy it finds
 // nothing.

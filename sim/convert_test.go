@@ -7,8 +7,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/internal/sim/soak"
 	"github.com/primebft/prime/internal/sim/world"
 )
 
@@ -16,8 +14,7 @@ import (
 // field cannot be added on only one side, forgotten in a conversion, or copied to the wrong place.
 func TestConversionsKeepEveryField(t *testing.T) {
 	t.Parallel()
-	for _, convert := range []any{Options.internal, reportOf, epochsReportOf, lifeReportOf, Experiment.internal,
-		experimentOf, measurementOf} {
+	for _, convert := range []any{Options.internal, reportOf} {
 		f := reflect.ValueOf(convert)
 		from, to := f.Type().In(0), f.Type().Out(0)
 		if a, b := exportedFields(from), exportedFields(to); !slices.Equal(a, b) {
@@ -40,7 +37,7 @@ func TestConversionsKeepEveryField(t *testing.T) {
 
 func exportedFields(t reflect.Type) (names []string) {
 	for _, f := range reflect.VisibleFields(t) {
-		if f.IsExported() {
+		if f.IsExported() && f.Name != "WAN" { // its type is internal, so only prime sim sets it
 			names = append(names, f.Name)
 		}
 	}
@@ -52,8 +49,6 @@ func setNonZero(v reflect.Value) bool {
 	switch t := v.Type(); {
 	case !v.CanSet():
 		return false
-	case t == reflect.TypeFor[group.Group]():
-		v.Set(reflect.ValueOf(group.MustNew(1, 0)))
 	case t.Kind() == reflect.Struct:
 		return setNonZero(v.Field(0))
 	case t.Kind() == reflect.Array:
@@ -80,8 +75,8 @@ func setNonZero(v reflect.Value) bool {
 // TestConstants: the public constants, whose values the documentation shows, are those that the simulator uses.
 func TestConstants(t *testing.T) {
 	t.Parallel()
-	got := []any{UpgradePacing, UpgradeDeciding, UpgradeRelease2, Turns}
-	want := []any{world.UpgradePacing, world.UpgradeDeciding, world.UpgradeRelease2, soak.Turns}
+	got := []any{UpgradePacing, UpgradeDeciding, UpgradeRelease2}
+	want := []any{world.UpgradePacing, world.UpgradeDeciding, world.UpgradeRelease2}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

@@ -9,16 +9,6 @@
 // which detects an application that is not deterministic. The package example shows how. Run package apptest first: it
 // finds more kinds of defect in an application, and names their cause.
 //
-// # Kinds of simulation
-//
-//   - [Run] simulates a cluster for some seconds, and checks every signed message against the protocol's invariants.
-//   - [Epochs] simulates a cluster that its operators reconfigure several times while faults occur.
-//   - [Live] is a soak simulation. It lasts for hours of virtual time, and checks what users and operators would see.
-//   - [Experiment.Run] measures throughput and latency with a model of the links and of CPU time.
-//
-// The first three report a failed check as a [Violation] in their report. Runs share no state, so several may execute
-// concurrently.
-//
 // # What Run checks
 //
 // A run has two phases. In the fault phase, the network loses, duplicates and delays messages, the cluster is

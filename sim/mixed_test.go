@@ -3,6 +3,7 @@ package sim
 import (
 	"testing"
 
+	"github.com/primebft/prime/internal/sim/epochs"
 	"github.com/primebft/prime/internal/sim/simtest"
 )
 
@@ -20,12 +21,12 @@ func TestMixed(t *testing.T) {
 		if r.Violation != nil {
 			t.Fatalf("seed %d (%s), disks %v, at %v: %s", seed, r.World, o.Disks, r.Violation.At, r.Violation.What)
 		}
-		changes := EpochsOptions{Seed: seed, Mixed: true}
-		e := Epochs(changes)
+		changes := epochs.Options{Seed: seed, Mixed: true}
+		e := epochs.Run(changes)
 		if e.Violation != nil {
 			t.Fatalf("%s at %v: %s\n%s", e.Cluster, e.Violation.At, e.Violation.What, changes.Replay())
 		}
-		if seed == 1 && (Run(o) != r || Epochs(changes) != e) {
+		if seed == 1 && (Run(o) != r || epochs.Run(changes) != e) {
 			t.Errorf("seed %d does not replay exactly", seed)
 		}
 		restarts, followed = restarts+r.Restarts, followed+e.Ephemeral

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/sim/world"
 	"github.com/primebft/prime/threshold"
 )
@@ -29,9 +28,6 @@ type Options struct {
 	// Threshold creates real key shares for the runs whose view changes use threshold signatures. It takes effect only
 	// with RealSignatures. If it is nil, checksums stand in for threshold signatures.
 	Threshold Shares
-	// WAN replaces the latencies that the seed selects by the links of a profile, and gives the replicas suitable
-	// timers. The faults of the fault phase still occur. The profile must be valid for any number of replicas.
-	WAN *wan.Profile
 	// Disks makes the correct replicas durable. During the fault phase some or all of them crash and restart at
 	// arbitrary points: processes are killed, machines lose power, writes are torn and disks fill up.
 	Disks bool

@@ -4,9 +4,9 @@
 // Five kinds of simulation do not import each other:
 //
 //   - world: runs of some seconds, in which every signed message is checked (sim.Run)
-//   - epochs: reconfiguration, rejuvenation, disaster recovery and followers (sim.Epochs)
-//   - soak: runs of hours, checked by what users and operators would see (sim.Live)
-//   - experiment: throughput and latency under a model of links and CPU time (sim.Experiment)
+//   - epochs: reconfiguration, rejuvenation, disaster recovery and followers
+//   - soak: runs of hours, checked by what users and operators would see
+//   - experiment: throughput and latency under a model of links and CPU time
 //   - latency: the published bound under that model, with the default limits (prime sim --bound)
 //
 // They are built from these packages:

@@ -152,17 +152,6 @@ func TestBackoff(t *testing.T) {
 	}
 }
 
-func TestContractFor(t *testing.T) {
-	t.Parallel()
-	c := ContractFor(Flow{Bytes: 9968, Every: 10 * time.Millisecond}, Flow{Bytes: 968, Every: 20 * time.Millisecond})
-	if c.BytesPerSecond != 2*1_000_000+2*50_000+1 || c.Burst != 88_000+1_050_000 {
-		t.Errorf("%+v", c)
-	}
-	if c := ContractFor(Flow{Bytes: 100}); c != (Contract{}) {
-		t.Errorf("%+v, want no limit", c)
-	}
-}
-
 // TestTimelyContract: what a source sends beyond its contract arrives as BOUNDED and is counted.
 func TestTimelyContract(t *testing.T) {
 	t.Parallel()

@@ -2,7 +2,6 @@ package relay
 
 import (
 	"crypto/ed25519"
-	"reflect"
 
 	"github.com/primebft/prime/internal/net/fairqueue"
 	"github.com/primebft/prime/internal/proto/clock"
@@ -30,49 +29,6 @@ func (r *Relay) Signer(now clock.Instant, neighbour int, b []byte) ed25519.Publi
 		return nil
 	}
 	return r.nodes[x.node].key
-}
-
-// Claims is Signer in its two released forms, which programs reach through virtual.Network.Relay: Claims(frame) and
-// Claims(now, neighbour, frame). The first does not consider the frame's age or its sender. The result is nil for any
-// other arguments.
-//
-// Deprecated: Use Signer.
-func (r *Relay) Claims(args ...any) ed25519.PublicKey {
-	switch len(args) {
-	case 1:
-		frame, _ := argument[[]byte](args[0])
-		return r.signerOfNew(frame)
-	case 3:
-		now, isTime := argument[clock.Instant](args[0])
-		neighbour, isNumber := argument[int](args[1])
-		if frame, _ := argument[[]byte](args[2]); isTime && isNumber {
-			return r.Signer(now, neighbour, frame)
-		}
-	}
-	return nil
-}
-
-// argument converts an argument of Claims, which may have been an untyped constant or a named slice.
-func argument[T any](arg any) (value T, ok bool) {
-	v, to := reflect.ValueOf(arg), reflect.TypeFor[T]()
-	if !v.IsValid() || !v.CanConvert(to) {
-		return value, false
-	}
-	return v.Convert(to).Interface().(T), true
-}
-
-// signerOfNew returns the key of a frame's source if the frame is new; otherwise nil.
-func (r *Relay) signerOfNew(b []byte) ed25519.PublicKey {
-	if len(b) >= agedSize && b[0] == kindAged {
-		if x, err := parse(b[agedSize:]); err == nil && r.lives(x.node, x.epoch) && !r.nodes[x.node].seen.Seen(x.number) {
-			return r.nodes[x.node].key
-		}
-	} else if len(b) > 0 && b[0] == kindSegment {
-		if x := r.unseen(0, b); x != nil { // the link does not matter for a segment
-			return r.nodes[x.node].key
-		}
-	}
-	return nil
 }
 
 // unseen returns the message or segment in a frame if it is new and of use; otherwise nil.

@@ -138,19 +138,3 @@ func (m *Monitor) Hang(a *delivery.Standing) string {
 	}
 	return ""
 }
-
-// Refusal returns why a new update would not be answered promptly; empty if there is no such reason.
-//
-// Deprecated: Updates now wait for admission instead of being refused for these reasons. Use the fields Admission and
-// Health of prime.Status.
-func (w *Work) Refusal() string {
-	switch {
-	case w.LogS >= hungAfter:
-		return fmt.Sprintf("a write to its write-ahead log has not finished for %.0f s", w.LogS)
-	case w.backlogged():
-		return fmt.Sprintf("its application is behind by %.0f s", w.backlog())
-	case w.CallS >= hungAfter:
-		return fmt.Sprintf("its application has not returned from %s for %.0f s", w.Call, w.CallS)
-	}
-	return ""
-}

@@ -1,7 +1,7 @@
-// Package epochs implements sim.Epochs, a mode of package cluster. Operators reconfigure the cluster several times
-// while replicas crash, lose their disks and attack. After the fault phase, all members must reach the last epoch and
-// execute updates within the latency bound. The mode also covers rejuvenation, backups, forced reconfiguration, resets
-// of ephemeral clusters, and followers.
+// Package epochs implements prime sim --epochs, a mode of package cluster. Operators reconfigure the cluster several
+// times while replicas crash, lose their disks and attack. After the fault phase, all members must reach the last epoch
+// and execute updates within the latency bound. The mode also covers rejuvenation, backups, forced reconfiguration,
+// resets of ephemeral clusters, and followers.
 //
 // The schedule of faults is in faults.go, and the mode's checks are in checker.go, probes.go and followers.go. Replicas
 // start, vote and change epochs as package membership decides: see start.go, answers.go, member.go and changes.go.

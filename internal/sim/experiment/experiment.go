@@ -15,53 +15,67 @@ import (
 	"github.com/primebft/prime/internal/sim/kernel"
 )
 
-// Experiment corresponds to the public type sim.Experiment, which documents the fields.
+// Experiment describes a performance measurement in virtual time. Replicas communicate over emulated links and spend
+// simulated CPU time on signatures and bytes. Each client has one update in flight. Messages have their real size,
+// including batch signatures and Merkle paths. The result depends only on these fields, not on the machine.
+//
+// Start from [PaperExperiment], [LANExperiment] or [ScaleExperiment], change fields, and call [Experiment.Run].
 type Experiment struct {
-	Replicas   int
-	Group      group.Group
-	WAN        wan.Profile
-	Node       config.Node
-	Limits     config.Limits
+	Replicas int           // n
+	Group    group.Group   // f and k; the zero value selects the largest f that n allows
+	WAN      wan.Profile   // links between the replicas
+	Node     config.Node   // timers and leader monitoring of every replica, for example config.WAN()
+	Limits   config.Limits // for example config.DefaultLimits()
+	// Clients is the number of clients. They are distributed evenly, and each is colocated with its replica. An update
+	// is complete when that replica has executed it or, with ClientAuth, when f+1 replicas have.
 	Clients    int
-	Every      time.Duration
-	Payload    int
-	ClientAuth bool
-	Attack     bool
-	selective  bool // with Attack, see attack.PatientAndSelective
-	Faults     []string
-	Overlay    *Overlay
-	Datagrams  bool
-	Cores      int
-	Costs      Costs
-	WarmUp     time.Duration
-	Measure    time.Duration
-	Seed       uint64
+	Every      time.Duration // minimum interval between a client's updates; 0 submits the next one at once
+	Payload    int           // size of an update in bytes
+	ClientAuth bool          // clients sign their updates, and all replicas verify them
+	// Attack makes the first leader delay its proposals as long as it can without being replaced, and send them to only
+	// one replica.
+	Attack    bool
+	selective bool // with Attack, see attack.PatientAndSelective
+	// Faults names behaviours from sim.Attacks, such as "reconciliation", for f replicas including the first leader.
+	Faults    []string
+	Overlay   *Overlay      // if not nil, replicas communicate over this overlay network, and WAN is ignored
+	Datagrams bool          // messages travel in datagrams with their real overhead; otherwise each travels alone
+	Cores     int           // CPU cores of each replica; 0 means one, as in the paper
+	Costs     Costs         // CPU time of each operation
+	WarmUp    time.Duration // time before the measurement begins
+	Measure   time.Duration // length of the measurement
+	Seed      uint64
 }
 
-// Measurement corresponds to the public type sim.Measurement, which documents the fields.
+// Measurement is the result of an [Experiment]. It excludes the warm-up. Slices have one element for each replica.
 type Measurement struct {
-	Clients             int
-	ThroughputPerS      float64
-	LatencyMS           Latency
-	BytesPerUpdate      float64
-	BytesByKind         map[string]float64
-	Signatures          float64
-	Verifications       float64
-	ClientVerifications float64
-	Messages            float64
-	OrdinalsPerS        float64
-	PerRequest          float64
-	Uplink              []float64
-	Processor           []float64
-	RepairBytes         []float64
-	RepairMean          float64
-	RepairAnalysis      float64
-	DroppedBytes        uint64
-	Repeated            uint64
-	TurnaroundMS        float64
-	TurnaroundLimit     float64
-	BoundMS             float64
-	Views               uint64
+	Clients        int                `json:"clients"`          // number of clients
+	ThroughputPerS float64            `json:"throughput_per_s"` // updates completed per second
+	LatencyMS      Latency            `json:"latency_ms"`       // as clients observe it
+	BytesPerUpdate float64            `json:"bytes_per_update"` // bytes that all replicas sent, including headers
+	BytesByKind    map[string]float64 `json:"bytes_by_kind"`    // BytesPerUpdate by kind of message
+
+	// The work of all replicas together, per update.
+	Signatures          float64 `json:"signatures_per_update"`           // signatures created
+	Verifications       float64 `json:"verifications_per_update"`        // signatures of replicas verified
+	ClientVerifications float64 `json:"client_verifications_per_update"` // signatures of clients verified
+	Messages            float64 `json:"messages_per_update"`             // messages between replicas
+
+	OrdinalsPerS float64   `json:"ordinals_per_s"`      // ordinals executed per second
+	PerRequest   float64   `json:"updates_per_request"` // mean number of updates in a preorder request
+	Uplink       []float64 `json:"uplink"`              // utilization of the uplink; 0 if its rate is unlimited
+	Processor    []float64 `json:"processor"`           // CPU utilization
+
+	RepairBytes    []float64 `json:"repair_bytes"`          // bytes per update sent to replicas that lacked a request
+	RepairMean     float64   `json:"repair_mean_bytes"`     // mean of RepairBytes
+	RepairAnalysis float64   `json:"repair_analysis_bytes"` // the paper's prediction; 0 if no replica hides requests
+
+	DroppedBytes    uint64  `json:"dropped_bytes"`       // bytes that the links dropped
+	Repeated        uint64  `json:"repeated"`            // messages that replicas retransmitted or forwarded
+	TurnaroundMS    float64 `json:"turnaround_ms"`       // the leader's turnaround time
+	TurnaroundLimit float64 `json:"turnaround_limit_ms"` // limit on TurnaroundMS; 0 while it is unknown
+	BoundMS         float64 `json:"bound_ms"`            // the protocol's latency bound, without queueing
+	Views           uint64  `json:"views"`               // highest view of any replica at the end
 }
 
 // Latency is how long updates took, milliseconds.

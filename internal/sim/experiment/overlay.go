@@ -15,15 +15,22 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
-// Overlay corresponds to the public type sim.Overlay, which documents the fields.
+// Overlay describes an overlay network for an [Experiment]. Replicas are assigned to its sites in turn.
 type Overlay struct {
+	// Sites is the number of sites, and Nodes the number of overlay nodes at each. Between two sites, the first nodes
+	// are linked with each other, the second nodes with each other, and so on.
 	Sites, Nodes int
-	Least        time.Duration
-	Rate         int64
-	Paths        int
-	Topology     *topology.Topology
-	Trouble      func(*virtual.Network)
-	Absent       []int
+	Least        time.Duration // one-way latency between sites
+	Rate         int64         // rate of the links between sites, in bits per second
+	Paths        int           // number of paths on which each message is sent
+
+	// Topology, if not nil, is used instead of Sites, Nodes, Least and Rate.
+	Topology *topology.Topology
+
+	// Trouble, if not nil, is called when the measurement begins, to inject faults into the network.
+	Trouble func(*virtual.Network)
+	// Absent lists the IDs of replicas that stop when the measurement begins.
+	Absent []int
 }
 
 // packetBytes is what overlay packets have beside a message, and rowBytes what they have for each receiver.

@@ -19,14 +19,21 @@ import (
 	"github.com/primebft/prime/internal/sim/kernel"
 )
 
-// Options corresponds to the public type sim.LifeOptions, which documents the fields.
+// Options configure [Run]. The zero value of every field is valid.
 type Options struct {
-	Seed      uint64
-	Rules     int
-	Long      time.Duration
+	// Seed determines the cluster, the workload and the faults.
+	Seed uint64
+	// Rules is the protocol version, like the key "rules" in cluster.toml. 0 selects the newest.
+	Rules int
+	// Long is the length of the run in virtual time. With 0, the run is long enough to reach each limit Turns times, or
+	// lasts 24 hours if Delivered is set.
+	Long time.Duration
+	// Delivered uses Prime's default limits and timers instead of small ones.
 	Delivered bool
-	Trace     io.Writer
-	Timeout   time.Duration
+	// Trace, if not nil, receives one line for each injected fault and for its outcome.
+	Trace io.Writer
+	// Timeout limits the real time that the run may take. Exceeding it is a violation. 0 means no limit.
+	Timeout time.Duration
 }
 
 // Replay returns the command that repeats the run with a trace.
@@ -44,22 +51,27 @@ func (o Options) Replay() string {
 	return text
 }
 
-// Report corresponds to the public type sim.LifeReport, which documents the fields.
+// Report is the result of [Run]. All durations are in virtual time.
 type Report struct {
-	Seed                                      uint64
-	Cluster                                   string
-	Violation                                 *check.Violation
-	Lasted                                    time.Duration
-	Ordinals                                  uint64
-	Updates, Accepted, Judged                 int
-	Slowest                                   time.Duration
-	Bound                                     time.Duration
-	Starts                                    int
-	Images                                    int
-	Views                                     uint64
-	Allowed                                   uint64
+	Seed      uint64
+	Cluster   string           // description of the cluster and its faults, for people
+	Violation *check.Violation // the first failed check, or nil
+	Lasted    time.Duration    // length of the run
+	Ordinals  uint64           // ordinals executed
+	Updates   int              // updates executed and checked against the latency bound
+	Accepted  int              // updates that correct replicas accepted
+	Judged    int              // those of Updates that were in flight while the cluster counted as stable
+	Slowest   time.Duration    // latency of the update that came closest to its bound, without the time without a quorum
+	Bound     time.Duration    // bound of that update
+	Starts    int              // restarts of replicas
+	Images    int              // restarts that began from a snapshot of protocol state
+	Views     uint64           // view changes
+	Allowed   uint64           // view changes that the injected faults justify
+	// These count how often a limit was reached, at the replica with the lowest count: checkpoints made, truncations of
+	// the write-ahead log, turnovers of the client session table, and turnovers of the history kept for catch-up.
 	Checkpoints, Shortened, Sessions, History int
-	LogBytes                                  int64
+	// LogBytes is the size of the largest write-ahead log.
+	LogBytes int64
 }
 
 // Turns is how often a run reaches each of its limits.

@@ -12,7 +12,7 @@ import (
 	"github.com/primebft/prime/internal/lab/transport/hostile"
 	"github.com/primebft/prime/internal/lab/transport/virtual"
 	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/sim"
+	"github.com/primebft/prime/internal/sim/experiment"
 )
 
 // Times of a run in virtual time.
@@ -25,11 +25,11 @@ const (
 // processor for every replica. All events have happened when the measured time begins, and a replica that is
 // started again is away all the time.
 func (c *Command) virtual(sizes group.Group, events []scenario.Event) (*scenario.SteadyReport, error) {
-	e := sim.PaperExperiment(sizes.N(), sizes.N())
+	e := experiment.PaperExperiment(sizes.N(), sizes.N())
 	e.Group, e.Payload = sizes, c.Payload
 	e.Every = time.Duration(float64(sizes.N()) / c.Rate * float64(time.Second))
 	e.WarmUp, e.Measure = virtualWarmUp, virtualMeasure
-	e.Overlay = &sim.Overlay{Topology: c.network.top, Paths: 2}
+	e.Overlay = &experiment.Overlay{Topology: c.network.top, Paths: 2}
 	var trouble []func(*virtual.Network) error
 	for i := range events {
 		absent, do, err := inVirtual(&events[i])

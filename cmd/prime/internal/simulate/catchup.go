@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/primebft/prime/sim"
+	"github.com/primebft/prime/internal/sim/world"
 )
 
 // catchUp is how replicas that were behind came back, in all worlds together.
@@ -18,7 +18,7 @@ type catchUp struct {
 }
 
 // add takes one more world into account.
-func (c *catchUp) add(r *sim.Report) {
+func (c *catchUp) add(r *world.Report) {
 	c.Ordinals += r.CaughtUp
 	if r.Away == 0 {
 		return

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/internal/sim/epochs"
 	"github.com/primebft/prime/internal/sys/figures"
-	"github.com/primebft/prime/sim"
 )
 
 // epochsFlag lets prime sim change clusters, and forget them.
@@ -49,7 +49,7 @@ type epochsSum struct {
 }
 
 // add takes one more cluster into account.
-func (s *epochsSum) add(r *sim.EpochsReport) {
+func (s *epochsSum) add(r *epochs.Report) {
 	s.Clusters++
 	s.count(r.Held, r.Accepted)
 	s.VirtualS += r.Lasted.Seconds()
@@ -75,9 +75,9 @@ func (c *Command) changeClusters(on *commandline.Invocation, first, last uint64)
 	}
 	sum := epochsSum{Violations: violations{}}
 	c.eachSeed(on.Context, first, last, func(seed uint64) func() {
-		o := sim.EpochsOptions{Seed: seed, Timeout: c.SeedTimeout, Resets: c.Resets, Long: c.Life, Mixed: c.Mixed}
+		o := epochs.Options{Seed: seed, Timeout: c.SeedTimeout, Resets: c.Resets, Long: c.Life, Mixed: c.Mixed}
 		o.Trace = c.trace(on)
-		r := sim.Epochs(o)
+		r := epochs.Run(o)
 		return func() {
 			sum.add(&r)
 			sum.Violations.add(on.Err, "cluster", r.Cluster, r.Violation, o.Replay())

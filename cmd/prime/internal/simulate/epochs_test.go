@@ -5,7 +5,7 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/commandline/commandtest"
-	"github.com/primebft/prime/sim"
+	"github.com/primebft/prime/internal/sim/epochs"
 )
 
 // TestSimEpochs: clusters change, and scripts read what became of them.
@@ -33,7 +33,7 @@ func TestSimEpochs(t *testing.T) {
 func TestSimMixed(t *testing.T) {
 	t.Parallel()
 	sum := commandtest.Decode[epochsSum](t, prime.Must(t, "sim", "--epochs", "--mixed", "--seeds", "3", "--json"))
-	want := sim.Epochs(sim.EpochsOptions{Seed: 3, Mixed: true})
+	want := epochs.Run(epochs.Options{Seed: 3, Mixed: true})
 	if sum.Ordinals != want.Ordinals || sum.Updates != want.Updates || sum.Starts != want.Starts ||
 		sum.Ephemeral != want.Ephemeral || len(sum.Violations) != 0 {
 		t.Errorf("got %+v, want %+v", sum, want)

@@ -16,7 +16,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/lab/chart"
 	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/sim"
+	"github.com/primebft/prime/internal/sim/experiment"
 )
 
 // experimentFlags are those of prime sim that belong to experiments.
@@ -34,22 +34,22 @@ type experimentFlags struct {
 
 // curve is one line of the experiment: a group size, and what its leader does.
 type curve struct {
-	Replicas int               `json:"replicas"`
-	Attack   string            `json:"attack"` // "none", "delay", or "delay and" what f replicas do as well
-	KLat     float64           `json:"k_lat"`
-	Points   []sim.Measurement `json:"points"`
+	Replicas int                      `json:"replicas"`
+	Attack   string                   `json:"attack"` // "none", "delay", or "delay and" what f replicas do as well
+	KLat     float64                  `json:"k_lat"`
+	Points   []experiment.Measurement `json:"points"`
 	faults   []string
 }
 
 // laid is an experiment by name.
-func laid(name string, replicas, clients int) sim.Experiment {
+func laid(name string, replicas, clients int) experiment.Experiment {
 	switch name {
 	case "lan":
-		return sim.LANExperiment(replicas, clients)
+		return experiment.LANExperiment(replicas, clients)
 	case "scale":
-		return sim.ScaleExperiment(replicas, clients)
+		return experiment.ScaleExperiment(replicas, clients)
 	}
-	return sim.PaperExperiment(replicas, clients)
+	return experiment.PaperExperiment(replicas, clients)
 }
 
 func (c *curve) name() string {
@@ -61,14 +61,14 @@ func (c *curve) name() string {
 
 // experimentReport is what --experiment --json ends with.
 type experimentReport struct {
-	Experiment   string    `json:"experiment"`
-	WAN          string    `json:"wan"`
-	Auth         string    `json:"auth"`
-	PayloadBytes int       `json:"payload_bytes"`
-	Cores        int       `json:"cores"`
-	Datagrams    bool      `json:"datagrams"`
-	Costs        sim.Costs `json:"costs"`
-	Curves       []curve   `json:"curves"`
+	Experiment   string           `json:"experiment"`
+	WAN          string           `json:"wan"`
+	Auth         string           `json:"auth"`
+	PayloadBytes int              `json:"payload_bytes"`
+	Cores        int              `json:"cores"`
+	Datagrams    bool             `json:"datagrams"`
+	Costs        experiment.Costs `json:"costs"`
+	Curves       []curve          `json:"curves"`
 }
 
 // complete sets what was left out.
@@ -111,10 +111,10 @@ func (c *experimentFlags) run(on *commandline.Invocation, asJSON bool) error {
 	if c.Propose < 0 {
 		return commandline.UsageError(errors.New("--propose: must be a positive duration"))
 	}
-	costs := sim.DefaultCosts()
+	costs := experiment.DefaultCosts()
 	if c.Calibrate {
 		var err error
-		if costs, err = sim.Calibrate(); err != nil {
+		if costs, err = experiment.Calibrate(); err != nil {
 			return err
 		}
 	}
@@ -142,7 +142,8 @@ func (c *experimentFlags) curves() (list []curve) {
 	for _, n := range c.Replicas {
 		usual := laid(c.Experiment, n, 1).Node.Suspect.KLat
 		if c.Experiment == "scale" {
-			list = append(list, curve{Replicas: n, Attack: "none", KLat: usual, Points: make([]sim.Measurement, len(c.Clients))})
+			list = append(list, curve{Replicas: n, Attack: "none", KLat: usual,
+				Points: make([]experiment.Measurement, len(c.Clients))})
 			continue
 		}
 		for _, line := range []curve{
@@ -151,7 +152,7 @@ func (c *experimentFlags) curves() (list []curve) {
 			{Attack: "delay and needy", KLat: usual, faults: []string{"needy"}},
 			{Attack: "delay and flood-parts", KLat: usual, faults: []string{"flood-parts"}},
 		} {
-			line.Replicas, line.Points = n, make([]sim.Measurement, len(c.Clients))
+			line.Replicas, line.Points = n, make([]experiment.Measurement, len(c.Clients))
 			list = append(list, line)
 		}
 	}
@@ -159,7 +160,7 @@ func (c *experimentFlags) curves() (list []curve) {
 }
 
 // measure fills in the points of curves, on all processors.
-func (c *experimentFlags) measure(on *commandline.Invocation, curves []curve, costs sim.Costs) error {
+func (c *experimentFlags) measure(on *commandline.Invocation, curves []curve, costs experiment.Costs) error {
 	type place struct{ curve, point int }
 	places := make(chan place)
 	progress := newProgress(on.Err, len(curves)*len(c.Clients))

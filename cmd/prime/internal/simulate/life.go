@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/internal/sim/soak"
 	"github.com/primebft/prime/internal/sys/figures"
-	"github.com/primebft/prime/sim"
 )
 
 // lifeFlags let prime sim live lives instead of worlds.
@@ -37,7 +37,7 @@ type lifeSum struct {
 }
 
 // add takes one more life into account.
-func (s *lifeSum) add(r *sim.LifeReport) {
+func (s *lifeSum) add(r *soak.Report) {
 	s.Lives++
 	s.count(r.Judged, r.Accepted)
 	s.VirtualS += r.Lasted.Seconds()
@@ -64,9 +64,9 @@ func (c *Command) live(on *commandline.Invocation, first, last uint64) error {
 	}
 	sum := lifeSum{Violations: violations{}}
 	c.eachSeed(on.Context, first, last, func(seed uint64) func() {
-		o := sim.LifeOptions{Seed: seed, Rules: c.Rules, Long: c.Long, Delivered: c.Delivered, Timeout: c.SeedTimeout}
+		o := soak.Options{Seed: seed, Rules: c.Rules, Long: c.Long, Delivered: c.Delivered, Timeout: c.SeedTimeout}
 		o.Trace = c.trace(on)
-		r := sim.Live(o)
+		r := soak.Run(o)
 		return func() {
 			sum.add(&r)
 			sum.Violations.add(on.Err, "soak", r.Cluster, r.Violation, o.Replay())

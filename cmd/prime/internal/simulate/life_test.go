@@ -6,7 +6,7 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/commandline/commandtest"
-	"github.com/primebft/prime/sim"
+	"github.com/primebft/prime/internal/sim/soak"
 )
 
 // TestSimLife: the lives that were asked for are lived, up to the last seed that there is.
@@ -28,7 +28,7 @@ func TestSimLife(t *testing.T) {
 func TestSlowestOfLives(t *testing.T) {
 	t.Parallel()
 	var sum lifeSum
-	for _, r := range []sim.LifeReport{
+	for _, r := range []soak.Report{
 		{},
 		{Slowest: 10 * time.Millisecond, Bound: 100 * time.Millisecond},
 		{Slowest: 8 * time.Millisecond, Bound: 20 * time.Millisecond},

@@ -8,7 +8,7 @@ import (
 
 	"github.com/primebft/prime/internal/lab/chart"
 	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/sim"
+	"github.com/primebft/prime/internal/sim/experiment"
 )
 
 // scaleSizes are the groups that --experiment scale measures by default, up to the largest that there can be.
@@ -17,20 +17,20 @@ var scaleSizes = []int{4, 7, 10, 13, 19, 31, group.MaxReplicas}
 // scaleColumns are what the table of --experiment scale has for each group.
 var scaleColumns = []struct {
 	name, form string
-	of         func(*sim.Measurement) float64
+	of         func(*experiment.Measurement) float64
 }{
-	{"updates/s", "%.0f", func(m *sim.Measurement) float64 { return m.ThroughputPerS }},
-	{"p50 ms", "%.1f", func(m *sim.Measurement) float64 { return m.LatencyMS.P50 }},
-	{"p99 ms", "%.1f", func(m *sim.Measurement) float64 { return m.LatencyMS.P99 }},
-	{"bytes/update", "%.0f", func(m *sim.Measurement) float64 { return m.BytesPerUpdate }},
-	{"messages/update", "%.2f", func(m *sim.Measurement) float64 { return m.Messages }},
-	{"signatures/update", "%.3f", func(m *sim.Measurement) float64 { return m.Signatures }},
+	{"updates/s", "%.0f", func(m *experiment.Measurement) float64 { return m.ThroughputPerS }},
+	{"p50 ms", "%.1f", func(m *experiment.Measurement) float64 { return m.LatencyMS.P50 }},
+	{"p99 ms", "%.1f", func(m *experiment.Measurement) float64 { return m.LatencyMS.P99 }},
+	{"bytes/update", "%.0f", func(m *experiment.Measurement) float64 { return m.BytesPerUpdate }},
+	{"messages/update", "%.2f", func(m *experiment.Measurement) float64 { return m.Messages }},
+	{"signatures/update", "%.3f", func(m *experiment.Measurement) float64 { return m.Signatures }},
 	{"verified/update", "%.2f", verified},
-	{"ordinals/s", "%.0f", func(m *sim.Measurement) float64 { return m.OrdinalsPerS }},
-	{"processor %", "%.0f", func(m *sim.Measurement) float64 { return 100 * slices.Max(m.Processor) }},
+	{"ordinals/s", "%.0f", func(m *experiment.Measurement) float64 { return m.OrdinalsPerS }},
+	{"processor %", "%.0f", func(m *experiment.Measurement) float64 { return 100 * slices.Max(m.Processor) }},
 }
 
-func verified(m *sim.Measurement) float64 { return m.Verifications + m.ClientVerifications }
+func verified(m *experiment.Measurement) float64 { return m.Verifications + m.ClientVerifications }
 
 // printScale writes a table for people, with a row for each group and number of clients.
 func printScale(w io.Writer, curves []curve) error {
@@ -66,7 +66,7 @@ func drawScale(curves []curve) *chart.Chart {
 		},
 	}
 	for k := range curves[0].Points {
-		add := func(panel int, name string, style chart.Style, of func(*sim.Measurement) float64) {
+		add := func(panel int, name string, style chart.Style, of func(*experiment.Measurement) float64) {
 			s := chart.Series{Name: name, Style: style, Colour: k}
 			for i := range curves {
 				s.Points = append(s.Points, chart.Point{X: float64(curves[i].Replicas), Y: of(&curves[i].Points[k])})
@@ -74,11 +74,11 @@ func drawScale(curves []curve) *chart.Chart {
 			c.Panels[panel].Series = append(c.Panels[panel].Series, s)
 		}
 		clients := fmt.Sprintf("%d clients", curves[0].Points[k].Clients)
-		add(0, clients, chart.Dotted, func(m *sim.Measurement) float64 { return m.ThroughputPerS })
-		add(1, "", chart.Dotted, func(m *sim.Measurement) float64 { return m.LatencyMS.P50 })
-		add(2, "", chart.Dotted, func(m *sim.Measurement) float64 { return m.BytesPerUpdate })
+		add(0, clients, chart.Dotted, func(m *experiment.Measurement) float64 { return m.ThroughputPerS })
+		add(1, "", chart.Dotted, func(m *experiment.Measurement) float64 { return m.LatencyMS.P50 })
+		add(2, "", chart.Dotted, func(m *experiment.Measurement) float64 { return m.BytesPerUpdate })
 		add(3, "verified", chart.Dotted, verified)
-		add(3, "made", chart.Dashed, func(m *sim.Measurement) float64 { return m.Signatures })
+		add(3, "made", chart.Dashed, func(m *experiment.Measurement) float64 { return m.Signatures })
 	}
 	return c
 }

@@ -12,7 +12,7 @@ import (
 	"sync"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/sim"
+	"github.com/primebft/prime/internal/sim/check"
 )
 
 // parseSeeds reads A-B or A.
@@ -81,7 +81,7 @@ type violation struct {
 type violations []violation
 
 // add records and prints a violation, unless it is nil.
-func (all *violations) add(w io.Writer, kind, cluster string, v *sim.Violation, replay string) {
+func (all *violations) add(w io.Writer, kind, cluster string, v *check.Violation, replay string) {
 	if v != nil {
 		*all = append(*all, violation{Seed: v.Seed, What: v.What, Replay: replay})
 		fmt.Fprintf(w, "%s %d, %s, at %v: %s\n  replay: %s\n", kind, v.Seed, cluster, v.At, v.What, replay)

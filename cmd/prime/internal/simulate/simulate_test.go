@@ -8,7 +8,7 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/commandline/commandtest"
-	"github.com/primebft/prime/sim"
+	"github.com/primebft/prime/internal/sim/world"
 )
 
 // prime has the command that is tested.
@@ -98,10 +98,10 @@ func TestSimGenerated(t *testing.T) {
 func TestHungRunIsAViolation(t *testing.T) {
 	t.Parallel()
 	hung := make(chan time.Time)
-	r := untilHung(7, hung, func() sim.Report {
+	r := untilHung(7, hung, func() world.Report {
 		close(hung)
 		<-t.Context().Done()
-		return sim.Report{}
+		return world.Report{}
 	})
 	if r.Violation == nil || r.Seed != 7 {
 		t.Errorf("report of a hung run: %+v", r)

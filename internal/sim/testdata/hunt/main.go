@@ -11,26 +11,28 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/sim/epochs"
 	"github.com/primebft/prime/internal/sim/latency"
+	"github.com/primebft/prime/internal/sim/soak"
 	"github.com/primebft/prime/sim"
 )
 
 var (
-	from      = flag.Uint64("from", 1, "first seed")
-	to        = flag.Uint64("to", 500, "last seed")
-	timeout   = flag.Duration("timeout", time.Minute, "real-time limit for one seed; ten times as much with -life")
-	all       = flag.Bool("all", false, "continue after a violation")
-	trace     = flag.Bool("trace", false, "print every event")
-	attack    = flag.String("attack", "", "use this attack instead of random ones")
-	disks     = flag.Bool("disks", false, "replicas are durable, and crash and restart")
-	mixed     = flag.Bool("mixed", false, "every replica has local settings of its own")
-	generated = flag.Bool("generated", false, "Byzantine replicas are generated adversaries")
-	upgrade   = flag.String("upgrade", "", "with -disks, how the software changes at each restart")
-	life      = flag.Bool("life", false, "soak simulations; with -epochs, repeated rejuvenation")
-	epochs    = flag.Bool("epochs", false, "simulate reconfigurations")
-	resets    = flag.Bool("resets", false, "simulate resets of ephemeral clusters")
-	rules     = flag.Int("rules", 0, "protocol version; 0: the newest, and also the last without the fast path")
-	search    = flag.Bool("search", false, "search for an attack that exceeds the latency bound")
+	from         = flag.Uint64("from", 1, "first seed")
+	to           = flag.Uint64("to", 500, "last seed")
+	timeout      = flag.Duration("timeout", time.Minute, "real-time limit for one seed; ten times as much with -life")
+	all          = flag.Bool("all", false, "continue after a violation")
+	trace        = flag.Bool("trace", false, "print every event")
+	attack       = flag.String("attack", "", "use this attack instead of random ones")
+	disks        = flag.Bool("disks", false, "replicas are durable, and crash and restart")
+	mixed        = flag.Bool("mixed", false, "every replica has local settings of its own")
+	generated    = flag.Bool("generated", false, "Byzantine replicas are generated adversaries")
+	upgrade      = flag.String("upgrade", "", "with -disks, how the software changes at each restart")
+	life         = flag.Bool("life", false, "soak simulations; with -epochs, repeated rejuvenation")
+	reconfigured = flag.Bool("epochs", false, "simulate reconfigurations")
+	resets       = flag.Bool("resets", false, "simulate resets of ephemeral clusters")
+	rules        = flag.Int("rules", 0, "protocol version; 0: the newest, and also the last without the fast path")
+	search       = flag.Bool("search", false, "search for an attack that exceeds the latency bound")
 )
 
 func main() {
@@ -64,13 +66,13 @@ func simulate(seed uint64) (cluster string, v *sim.Violation) {
 			v = &sim.Violation{What: fmt.Sprintf("after %d runs, %s\n%s", f.Runs, f.Violation, f.Worst.Replay())}
 		}
 		return f.Cluster, v
-	case *epochs || *resets:
-		r := sim.Epochs(sim.EpochsOptions{Seed: seed, Trace: w, Timeout: *timeout, Resets: *resets, Long: *life,
+	case *reconfigured || *resets:
+		r := epochs.Run(epochs.Options{Seed: seed, Trace: w, Timeout: *timeout, Resets: *resets, Long: *life,
 			Mixed: *mixed})
-		return r.Cluster, r.Violation
+		return r.Cluster, (*sim.Violation)(r.Violation)
 	case *life:
-		r := sim.Live(sim.LifeOptions{Seed: seed, Trace: w, Timeout: 10 * *timeout})
-		return r.Cluster, r.Violation
+		r := soak.Run(soak.Options{Seed: seed, Trace: w, Timeout: 10 * *timeout})
+		return r.Cluster, (*sim.Violation)(r.Violation)
 	}
 	o := sim.Options{Seed: seed, Trace: w, Timeout: *timeout, Disks: *disks, Upgrade: *upgrade, Rules: *rules,
 		Mixed: *mixed, Generated: *generated}
