@@ -3,8 +3,39 @@
 // implements the Prime protocol (Amir, Coan, Kirsch and Lane, "Prime: Byzantine Replication Under Attack", IEEE TDSC
 // 2011) and its extension to recovery (SRDS 2014).
 //
-// Load a data directory with [LoadConfig], and pass it to [Open] with an [app.Application]. The example shows a whole
-// cluster, and docs/develop/go.md is the guide.
+// # Getting started
+//
+// Create a cluster with the command prime init. Then run each replica with your [app.Application]:
+//
+//	cfg, err := prime.LoadConfig("cluster/r1") // the replica's data directory
+//	...
+//	r, err := prime.Open(cfg, application)
+//	...
+//	defer r.Close()
+//	<-r.Done() // r.Err says why the replica stopped
+//
+// Submit updates with package client. docs/tutorial.md builds a whole service, and docs/develop/go.md is the guide.
+//
+// # Packages
+//
+// Most programs need the first four:
+//
+//	prime       run a replica
+//	app         implement the application: begin with Application and Snapshotter
+//	client      submit updates and queries
+//	primetest   start a cluster in a test, with crashes, partitions and Byzantine replicas
+//
+//	app/remote  run the application in a separate process
+//	follow      keep a verified copy of the state outside the cluster
+//	api         use a replica, a client or a follower through one interface
+//	receipt     prove results to third parties
+//	config      create and read configuration files
+//	manage      reconfigure, back up and restore a cluster
+//	admin       serve metrics and health checks
+//	apptest     check that an application is deterministic
+//	sim         run an application in a simulated cluster
+//
+// Packages storage, transport and threshold are for replacing parts of a replica.
 //
 // # Guarantees
 //
@@ -29,22 +60,15 @@
 // A replica without a WAL (config.StorageEphemeral) no longer knows what it signed after a restart. From rules 7 on, it
 // gets a new key and the state from a running quorum; otherwise see [ErrFolderUsed].
 //
-// # Clients and reads
+// # Updates and reads
 //
 // Programs submit with package client, which accepts a result when f+1 replicas agree on it. In a cluster from
 // prime init --replicas-submit, [Replica.Submit] submits in one replica's name, and returns that replica's result.
 //
 // [Replica.Query] is a linearizable read, and so is a direct read of the application's state after [Replica.Barrier].
 // Package follow offers the same outside the cluster, and client.Client.Query to a program without an application.
-// [Replica.Conn] returns the interface of package api, which all three share. Package receipt proves results to third
-// parties.
 //
-// Package manage reconfigures, backs up and restores a cluster.
-//
-// # Events and tests
-//
-// [Replica.Events] reports changes of the leader, the epoch and the quorum, lag, and faulty peers. Package primetest
-// starts a cluster in a test, and injects crashes, partitions and Byzantine replicas.
+// [Replica.Status] and [Replica.Events] report the leader, the epoch, the quorum, lag, and faulty peers.
 //
 // docs/reference/compatibility.md says which names later releases keep.
 package prime

@@ -26,17 +26,17 @@ var (
 	// ErrReplicaUpdates means that the cluster has replicas_submit = false, as a new cluster does. The update was not
 	// accepted; submit it with a client's key, or create the cluster with --replicas-submit.
 	ErrReplicaUpdates = node.ErrReplicaUpdates
-	// ErrApplication means that this replica's application has failed or is too far behind. The update was not
-	// accepted; submit it to another replica.
+	// ErrApplication means that this replica cannot take updates: its application has failed or is too far behind, or
+	// its peers exclude it because it is proven faulty or has lost state. The update was not accepted; submit it to
+	// another replica.
 	ErrApplication = node.ErrApplication
-	// ErrExcluded means that the peers do not order this replica's requests, because it is proven faulty or has lost
-	// state. The update was not accepted; submit it to another replica.
-	ErrExcluded = node.ErrExcluded
+	// ErrExcluded is another name for ErrApplication.
+	ErrExcluded = ErrApplication
 	// ErrClosed means that the replica is closed or closing.
 	ErrClosed = node.ErrClosed
 	// ErrOutcomeUnknown means that an update was accepted, but its result did not arrive in time. It may have been
 	// executed, or may be executed later, but never twice. The error also wraps the cause; see [OutcomeUnknownError].
-	// It never matches [ErrOverloaded], [ErrApplication] or [ErrExcluded].
+	// It never matches [ErrOverloaded] or [ErrApplication].
 	ErrOutcomeUnknown = ownclient.ErrOutcomeUnknown
 	// ErrResultLost means that the update was executed earlier, and this replica no longer has its result.
 	ErrResultLost = ownclient.ErrResultLost
@@ -62,9 +62,11 @@ var (
 	ErrStorage = node.ErrStorage
 	// ErrRemoved means that operators have removed this replica from the cluster.
 	ErrRemoved = replica.ErrRemoved
-	// ErrGivenUp means that the cluster has rolled back updates that this replica executed. Open it again with an empty
-	// application; it then fetches its peers' state.
+	// ErrGivenUp means that a reset or a forced reconfiguration has discarded updates that this replica executed. Load
+	// its configuration again, and open it with an empty application.
 	ErrGivenUp = replica.ErrGivenUp
+	// ErrReset is another name for ErrGivenUp.
+	ErrReset = ErrGivenUp
 	// ErrEpochEnded means that a replica opened with [WithTransport] stopped, or refuses to start, because of a
 	// reconfiguration or key rotation. Load its configuration again, and open it with a transport for the new epoch.
 	ErrEpochEnded = replica.ErrEpochEnded
@@ -74,9 +76,6 @@ var (
 	// ErrNoBarrier means that Barrier cannot reach the client ports of a quorum, which it needs with [WithTransport] or
 	// without direct links.
 	ErrNoBarrier = replica.ErrNoBarrier
-	// ErrReset means that the replica stopped because the cluster was reset to an empty state. Open it again with an
-	// empty application; it then continues in the next epoch.
-	ErrReset = replica.ErrReset
 )
 
 // RecordsGone adds details to [ErrRecordsGone]. The error is a *RecordsGone, with these fields:

@@ -15,6 +15,8 @@ import (
 	"github.com/primebft/prime/api"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // sharedErrors has the values of the errors whose name is in several packages, by package directory and name.
@@ -117,6 +119,22 @@ func TestOutcomeUnknownErrorsMatch(t *testing.T) {
 		if errors.As(wrapped, new(*OutcomeUnknownError)) || errors.As(wrapped, new(*prime.Overloaded)) ||
 			errors.As(wrapped, new(interface{ Temporary() bool })) {
 			t.Errorf("%T is found as an unrelated type", err)
+		}
+	}
+}
+
+// TestErrorsWithOneRemedy checks that both names match both causes, and that the commands can tell the causes apart.
+func TestErrorsWithOneRemedy(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ name, alias, cause error }{
+		{prime.ErrGivenUp, prime.ErrReset, errkind.ErrReset},
+		{prime.ErrApplication, prime.ErrExcluded, node.ErrExcluded},
+	} {
+		if c.name != c.alias || !errors.Is(fmt.Errorf("wrapped: %w", c.cause), c.name) {
+			t.Errorf("%q and %q do not both match %q", c.alias, c.cause, c.name)
+		}
+		if errors.Is(c.name, c.cause) || errors.Is(c.cause, prime.ErrClosed) {
+			t.Errorf("%q matches another cause", c.cause)
 		}
 	}
 }

@@ -120,7 +120,7 @@ func makeCluster(dir string, c config.Cluster) (config.Cluster, []member) {
 		c.Replicas = append(c.Replicas,
 			config.Replica{ID: id, PeerAddress: m.peers.Addr().String(), ClientAddress: m.clients.Addr().String()})
 	}
-	c, err := config.Create(dir, c, prime.LocalConfig())
+	c, err := config.Create(dir, c, config.Local())
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/primebft/prime"
 	"github.com/primebft/prime/internal/server/node"
 )
 
@@ -30,7 +31,7 @@ const (
 
 // sample is what a metric is read from, and where its values go.
 type sample struct {
-	*node.Status
+	*prime.Status
 	machine fs.FS
 	desc    *prometheus.Desc
 	kind    prometheus.ValueType

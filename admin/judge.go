@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/health"
 )
@@ -21,12 +22,14 @@ func state(s *prime.Status) string {
 	return word
 }
 
+func assess(s *prime.Status) monitor.Health { return node.Assess((*node.Status)(s)) }
+
 // unhealthy says why the process does not work; nothing if it does. One that works may still not be ready.
 func unhealthy(s *prime.Status) []string {
 	if word := state(s); word == node.StateCrashed || word == node.StateClosed {
 		return []string{"the replica has stopped: " + s.State}
 	}
-	if h := node.Assess(s); !h.Live {
+	if h := assess(s); !h.Live {
 		return h.Reasons
 	}
 	return nil
@@ -44,7 +47,7 @@ func warnings(s *prime.Status) (all []string) {
 }
 
 // readiness says why updates should go to another replica; nothing if this one is ready.
-func readiness(s *prime.Status) []string { return node.Assess(s).Reasons }
+func readiness(s *prime.Status) []string { return assess(s).Reasons }
 
 // behind is how many ordinals others are known to have executed and this replica has not.
 func behind(s *prime.Status) uint64 { return max(s.CatchUp.Target, s.Executed) - s.Executed }

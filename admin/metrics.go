@@ -16,13 +16,13 @@ var metrics = []metric{
 	{"prime_ready", "1 if /readyz reports the replica as ready.", gauge, nil,
 		func(s *sample) { s.putIf(len(readiness(s.Status)) == 0) }},
 	{"prime_health", "1 for the replica's current condition.", gauge, []string{"condition"}, func(s *sample) {
-		current := node.Assess(s.Status).Condition
+		current := assess(s.Status).Condition
 		for _, c := range monitor.Conditions {
 			s.putIf(c == current, string(c))
 		}
 	}},
 	{"prime_may_fail_replicas", "How many more replicas may fail; -1 without a quorum.", gauge, nil,
-		func(s *sample) { s.put(float64(node.Assess(s.Status).MayFail)) }},
+		func(s *sample) { s.put(float64(assess(s.Status).MayFail)) }},
 	{"prime_unfinished_work_seconds", "Age of the oldest unfinished work of each kind.", gauge, []string{"work"},
 		func(s *sample) {
 			s.put(s.Work.LogS, "log")

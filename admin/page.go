@@ -74,7 +74,7 @@ type peerRow struct {
 
 // newPageView is the page for whoever asks.
 func newPageView(status *prime.Status, r *http.Request) pageView {
-	v := pageView{Status: status, Health: node.Assess(status), Up: time.Duration(status.UptimeS) * time.Second,
+	v := pageView{Status: status, Health: assess(status), Up: time.Duration(status.UptimeS) * time.Second,
 		Behind: behind(status), Size: len(status.Peers) + 1}
 	pages := newPages(status.Address, r)
 	for _, p := range status.Peers {

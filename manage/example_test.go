@@ -112,7 +112,7 @@ func create(dir string, f, quorum int, keys ...ed25519.PrivateKey) *local {
 	for id := 1; id <= 3*f+1; id++ {
 		c.Replicas = append(c.Replicas, l.listen(id))
 	}
-	must(config.Create(dir, c, prime.LocalConfig()))
+	must(config.Create(dir, c, config.Local()))
 	operators := manage.Operators{Quorum: quorum}
 	for _, key := range keys {
 		operators.Keys = append(operators.Keys, key.Public().(ed25519.PublicKey))

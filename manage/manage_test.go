@@ -265,7 +265,7 @@ func testReplaceAndSurvive(t *testing.T) {
 	if r.Replicas[3].Err == nil || !slices.Equal(r.Absent, []int{4}) || !slices.Contains(steps, manage.StepCommitted) {
 		t.Errorf("result %+v, steps %v", r, steps)
 	}
-	must(config.JoinRunning(dir, r.Next, prime.LocalConfig()))
+	must(config.JoinRunning(dir, r.Next, config.Local()))
 	if err := manage.InstallOperators(dir, r.Operators); err != nil {
 		t.Fatal(err)
 	}

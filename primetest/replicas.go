@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/byzantine"
+	"github.com/primebft/prime/internal/lab/intercept"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sim/attack"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -149,8 +150,7 @@ func (c *Cluster[A]) start(m *member, id int) {
 			prime.WithWrappedTransport(func(t transport.Transport) (transport.Transport, error) {
 				return c.network.attach(t, m.peerAddress, &r.killed), nil
 			}),
-			//lint:ignore SA1019 the option exists for fault injection in this module
-			prime.WithMachine(r.behaviour.Wrap),
+			intercept.Core(r.behaviour.Wrap),
 		})
 	r.unhook = vfs.Intercept(m.dir, r.refuseWrites)
 	if r.replica, err = prime.Open(cfg, r.app, options...); err != nil {

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 )
@@ -23,7 +22,7 @@ func frontendDirectory(t *testing.T) string {
 	c := config.Cluster{Name: "test", Auth: config.AuthClient, NoReplicaUpdates: true, Limits: config.DefaultLimits(),
 		Clients: keys, Readers: keys,
 		Replicas: []config.Replica{{ID: 1, PeerAddress: "127.0.0.1:1", ClientAddress: "127.0.0.1:2"}}}
-	c, err := config.Create(root, c, prime.LocalConfig())
+	c, err := config.Create(root, c, config.Local())
 	if err != nil {
 		t.Fatal(err)
 	}

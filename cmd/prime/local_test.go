@@ -13,6 +13,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/server/node"
@@ -68,7 +69,7 @@ func (s *standIn) Watch(ctx context.Context, from uint64, emit func([]app.Record
 }
 
 func (s *standIn) Status() (any, error) {
-	return node.Status{
+	return prime.Status{
 		Replica: 3, State: "running", Excluded: "it contradicted itself",
 		View: 1, Leader: 1, Epoch: 1, Ordinal: 12, Delivered: 40,
 		StreamDigest: strings.Repeat("ab", 32),

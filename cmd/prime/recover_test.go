@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/server/datadir"
 )
 
 // TestRecoverAgain: where the note of a renewal cannot be used, the command that its error names makes a new one.
@@ -15,7 +15,7 @@ func TestRecoverAgain(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "c")
 	must(t, "init", "--dir", dir)
 	replica := filepath.Join(dir, "r1")
-	note := filepath.Join(replica, prime.RenewalFile)
+	note := filepath.Join(replica, datadir.RenewalFile)
 	for _, bad := range []string{"", `{"session":`, `{"why":"nobody knows","session":"ab"}`} {
 		if err := os.WriteFile(note, []byte(bad), 0o600); err != nil {
 			t.Fatal(err)
@@ -52,7 +52,7 @@ func TestRecoverOnlyReplica(t *testing.T) {
 	if r := command("recover", "--dir", replica); r.code != exitUsage || !strings.Contains(r.err, "prime restore") {
 		t.Errorf("exit code %d: %s", r.code, r.err)
 	}
-	if _, err := os.Stat(filepath.Join(replica, prime.RenewalFile)); err == nil {
+	if _, err := os.Stat(filepath.Join(replica, datadir.RenewalFile)); err == nil {
 		t.Error("a key rotation is pending")
 	}
 }

@@ -15,7 +15,9 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 func skipIfShort(t *testing.T) {
@@ -251,7 +253,7 @@ func testEphemeralReplicaStopsBeforeClusterFile(t *testing.T) {
 	lose(t, all...)
 	stale.Node.Storage.Mode = config.StorageDurable
 	all[3].openWith(t, stale, &ledger{})
-	if _, err := os.Stat(filepath.Join(stale.Dir, prime.RenewalFile)); err != nil {
+	if _, err := os.Stat(filepath.Join(stale.Dir, datadir.RenewalFile)); err != nil {
 		t.Fatalf("the replica is %s, and keeps its key: %v", all[3].Status().State, err)
 	}
 }
@@ -311,7 +313,7 @@ func runAfterReset(t *testing.T, all []*resident, epoch uint32, open func(i int)
 		arrived := true
 		for i, r := range all {
 			if r.Err() != nil {
-				wantEnded(t, r.Replica, prime.ErrReset)
+				wantEnded(t, r.Replica, errkind.ErrReset)
 				open(i)
 			}
 			s := r.Status()

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/intercept"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/server/node"
 )
@@ -53,8 +54,7 @@ func (r *resident) open(tb testing.TB) {
 		options = append(options, prime.WithListeners(r.peers, r.clients))
 	}
 	if r.wrap != nil {
-		//lint:ignore SA1019 the option exists for fault injection in this module
-		options = append(options, prime.WithMachine(r.wrap))
+		options = append(options, intercept.Core(r.wrap))
 	}
 	r.peers, r.clients, r.ledger = nil, nil, &ledger{}
 	var a app.Application = r.ledger

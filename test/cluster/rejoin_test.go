@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // resettable starts ephemeral replicas with automatic resets, which have executed one update.
@@ -98,7 +98,7 @@ func testRejoinAfterMissedReset(t *testing.T) {
 		wantExecuted(t, i+1, peers...)
 	}
 	late.open(t)
-	wantEnded(t, late.Replica, prime.ErrReset)
+	wantEnded(t, late.Replica, errkind.ErrReset)
 	restartInto(t, 7, late)
 	wantExecuted(t, len(peers), all...)
 }
@@ -118,7 +118,7 @@ func testRotationWaitsForStartingPeer(t *testing.T) {
 	wantExecuted(t, 1, all[:4]...)
 	for _, r := range all[4:] { // they store the reset
 		r.open(t)
-		wantEnded(t, r.Replica, prime.ErrReset)
+		wantEnded(t, r.Replica, errkind.ErrReset)
 	}
 	lose(t, all[0])
 	all[4].open(t)

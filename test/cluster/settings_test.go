@@ -79,10 +79,8 @@ func TestNilOptions(t *testing.T) { vtime.Test(t, testNilOptions) }
 
 func testNilOptions(t *testing.T) {
 	p := newPlan(t, 0, 0, nil)
-	//lint:ignore SA1019 a deprecated option must keep working
-	noMachine := prime.WithMachine(nil)
 	r := p.open(t, 1, echo, nil, prime.WithLogger(nil), prime.WithTransport(nil), prime.WithWrappedTransport(nil),
-		prime.WithListeners(nil, nil), prime.WithTroubles(nil), prime.WithThreshold(nil), noMachine,
+		prime.WithListeners(nil, nil), prime.WithTroubles(nil), prime.WithThreshold(nil),
 		prime.WithDisk(nil))
 	submitAll(t, []*prime.Replica{r}, 1)
 	if executed := r.Status().Executed; executed == 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/lab/transport/memory"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // wantNoSignature demands that a replica with lost state signs nothing in an epoch, until it has a new key or stops.
@@ -176,7 +177,7 @@ func testResetWithEmptyDirectories(t *testing.T) {
 		r.identityOnly(t)
 		touch(t, r.dir, config.NewFile)
 		r.openWith(t, e.config(t, i+1), &ledger{}, append(e.options(i), patientSurvey())...)
-		wantEnded(t, r.Replica, prime.ErrReset)
+		wantEnded(t, r.Replica, errkind.ErrReset)
 	}
 	e.start(t, 1)
 	e.start(t, 2)

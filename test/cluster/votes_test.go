@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
 
@@ -165,7 +166,7 @@ func testNoVoteForWhatCannotBeOpened(t *testing.T) {
 // prime recover. So does one that still has it, because an intruder may know that key.
 func TestNextKeyIsLost(t *testing.T) {
 	cfg := newPlan(t, 1, 0, quick).config(t, 1)
-	next, renewal := filepath.Join(cfg.Dir, config.SessionKeyFile(2)), filepath.Join(cfg.Dir, prime.RenewalFile)
+	next, renewal := filepath.Join(cfg.Dir, config.SessionKeyFile(2)), filepath.Join(cfg.Dir, datadir.RenewalFile)
 	var said []string
 	for _, lose := range []bool{false, false, true} {
 		if lose {

@@ -259,7 +259,7 @@ func mayLink(s source, p string) bool {
 	case "internal/lab/transport/hostile":
 		return s.dir == "internal/lab/transport/virtual" || slices.Contains(attacking, s.dir)
 	case "internal/server/replica":
-		return s.dir == "."
+		return s.dir == "." || s.dir == "internal/lab/intercept"
 	case "admin":
 		return s.dir == "cmd/internal/running" || within(s.dir, "examples")
 	case "internal/lab/chart":

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/server/node"
 )
 
 // TestAliasesListTheirFields checks the comments of aliases of internal types, for which go doc shows no fields.
@@ -40,7 +41,8 @@ func TestAliasesListTheirFields(t *testing.T) {
 			listed[typ.Name] = append(listed[typ.Name], m[1])
 		}
 	}
-	for _, value := range []any{prime.Status{}, prime.Drop{}, prime.Trouble{}, prime.Overloaded{}, prime.RecordsGone{}} {
+	for _, value := range []any{prime.Drop{}, prime.Trouble{}, prime.Overloaded{}, prime.RecordsGone{},
+		prime.CheckpointVotes{}} {
 		typ := reflect.TypeOf(value)
 		var want []string
 		for field := range typ.Fields() {
@@ -51,6 +53,16 @@ func TestAliasesListTheirFields(t *testing.T) {
 		slices.Sort(want)
 		if got := slices.Sorted(slices.Values(listed[typ.Name()])); !slices.Equal(got, want) {
 			t.Errorf("the comment of prime.%s lists the fields %v, want %v", typ.Name(), got, want)
+		}
+	}
+}
+
+// TestStatusHasTheReplicasJSON compares the struct tags, which the conversion between the two types ignores.
+func TestStatusHasTheReplicasJSON(t *testing.T) {
+	t.Parallel()
+	for want := range reflect.TypeFor[node.Status]().Fields() {
+		if got, _ := reflect.TypeFor[prime.Status]().FieldByName(want.Name); got.Tag != want.Tag {
+			t.Errorf("prime.Status.%s has the tag %s, want %s", want.Name, got.Tag, want.Tag)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/capacity"
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/lab/intercept"
 	"github.com/primebft/prime/internal/lab/machine"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/server/node"
@@ -73,8 +74,7 @@ func (c *cluster) openWrapped(cfg config.Config,
 	instant := machine.New(machine.Speed{}, new(machine.Counts))
 	return prime.Open(cfg, application{machine: instant, delay: &c.appDelay}, prime.WithLogger(nil),
 		prime.WithoutControlSocket(), instant.Scheme(c.files), prime.WithListeners(c.files.Listeners(cfg.Node.ID)),
-		//lint:ignore SA1019 the option exists for the tests of this module
-		prime.WithMachine(wrap))
+		intercept.Core(wrap))
 }
 
 // wantPromptAdmission offers a load to r3. It must admit the load itself, and all calls must end within its bound.

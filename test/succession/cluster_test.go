@@ -21,6 +21,7 @@ import (
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/manage"
@@ -183,7 +184,7 @@ func (c cluster) restartInto(epoch uint32, ids ...int) {
 	}
 	wait.For(c.t, func() (unmet error) {
 		for _, id := range ids {
-			if errors.Is(c.Replica(id).Err(), prime.ErrReset) {
+			if errors.Is(c.Replica(id).Err(), errkind.ErrReset) {
 				c.Restart(id)
 			}
 			if s := c.Replica(id).Status(); s.Epoch != epoch || s.State != "running" {

@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	verifier "github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
 	"github.com/primebft/prime/receipt"
@@ -251,7 +251,7 @@ func (r *rounds) reset() {
 	wait.Until(r.t, "the cluster is reset", func() bool {
 		done := true
 		for _, s := range r.servers {
-			if errors.Is(s.Err(), prime.ErrReset) { // its service manager restarts it
+			if errors.Is(s.Err(), errkind.ErrReset) { // its service manager restarts it
 				s.stop()
 				r.start(s)
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -156,7 +157,7 @@ func (c *cluster) checkExit(p *Process, err error) {
 	m, text := p.machine, err.Error()
 	switch damaged := c.injector.damagedFile(m); {
 	case errors.Is(err, prime.ErrRemoved) && m.removed.Load():
-	case errors.Is(err, prime.ErrGivenUp), errors.Is(err, follow.ErrGivenUp):
+	case errors.Is(err, prime.ErrGivenUp) && !errors.Is(err, errkind.ErrReset): // of a replica or a follower
 		if c.history.lastFork().epoch == 0 {
 			c.fatalf("%s reports a rollback, but there was none: %v", m.name, err)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/lab/byzantine"
+	"github.com/primebft/prime/internal/lab/intercept"
 	"github.com/primebft/prime/internal/lab/scenario"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
@@ -38,8 +39,7 @@ func NewReplica(out io.Writer, n int) *Replica {
 // options make a replica one.
 func (p *Replica) options() []prime.Option {
 	wrap := func(seat node.WrapContext, inner core.Machine) core.Machine { return newMachine(p, seat, inner) }
-	//lint:ignore SA1019 the option exists for fault injection in this module
-	return []prime.Option{prime.WithDisk(&p.disk), prime.WithMachine(wrap)}
+	return []prime.Option{prime.WithDisk(&p.disk), intercept.Core(wrap)}
 }
 
 // Obey carries out commands until there are no more, which is when prime lab has ended.

@@ -3,6 +3,7 @@ package inject
 import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/internal/lab/byzantine"
+	"github.com/primebft/prime/internal/lab/intercept"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/attack"
 )
@@ -18,6 +19,5 @@ func (t Timed) Option(f int) prime.Option {
 	}
 	var control byzantine.Switch
 	control.Set(attack.Behaviour{Wrap: attack.Timed(t).Wrap}, allies)
-	//lint:ignore SA1019 the option exists for fault injection in this module
-	return prime.WithMachine(control.Wrap)
+	return intercept.Core(control.Wrap)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/build"
+	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/hugepages"
 	"github.com/primebft/prime/threshold/bls"
 )
@@ -150,7 +151,7 @@ func (c *runner) run(on *commandline.Invocation, cfg config.Config) error {
 	for {
 		err := c.replica(on, cfg, faults)
 		switch {
-		case errors.Is(err, prime.ErrReset):
+		case errors.Is(err, errkind.ErrReset):
 			on.Log.Info("restarting the replica because the cluster was reset")
 		case c.lasts(err):
 			return err
@@ -167,7 +168,7 @@ func (c *runner) run(on *commandline.Invocation, cfg config.Config) error {
 	}
 }
 
-// replica runs the replica until it ends. prime.ErrReset: it has to start again.
+// replica runs the replica until it ends. errkind.ErrReset: it has to start again.
 func (c *runner) replica(on *commandline.Invocation, cfg config.Config, faults injector) error {
 	options, err := faults.options(cfg, c.program.Attack)
 	if err != nil {
@@ -230,7 +231,7 @@ func (c *runner) serve(on *commandline.Invocation, cfg config.Config, r *prime.R
 	case <-on.Context.Done():
 		on.Log.Info("stopping", "drain", cfg.Node.Timing.Drain)
 	}
-	if !errors.Is(r.Err(), prime.ErrReset) && c.lasts(r.Err()) {
+	if !errors.Is(r.Err(), errkind.ErrReset) && c.lasts(r.Err()) {
 		systemd.Tell("STOPPING=1")
 	}
 	if err := r.Close(); err != nil && r.Err() == nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/lab/intercept"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/server/node"
@@ -60,8 +61,7 @@ func (r *Replayer) Progress() (replayed int, done bool) {
 
 // Option puts a replica's core under the control of the replayer. See also [Replayer.Listen].
 func (r *Replayer) Option() prime.Option {
-	//lint:ignore SA1019 the option exists for fault injection in this module
-	return prime.WithMachine(func(replica node.WrapContext, inner core.Machine) core.Machine {
+	return intercept.Core(func(replica node.WrapContext, inner core.Machine) core.Machine {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.waiting = 0

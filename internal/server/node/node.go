@@ -61,7 +61,7 @@ var (
 	// ErrApplication means that this replica's application has failed or is too far behind.
 	ErrApplication = errors.New("application cannot answer")
 	// ErrExcluded means that the peers order none of this replica's updates: it is proven faulty, or has lost state.
-	ErrExcluded = errors.New("replica is excluded")
+	ErrExcluded = errkind.Mark(errors.New("replica is excluded"), ErrApplication)
 	// ErrRemoved is prime.ErrRemoved.
 	ErrRemoved = datadir.ErrRemoved
 	// ErrClosed means that the replica is stopping or has stopped.

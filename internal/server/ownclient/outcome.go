@@ -44,7 +44,7 @@ func (e *OutcomeUnknown) Unwrap() []error { return []error{ErrOutcomeUnknown, e.
 // unknown returns the error of an accepted update. Of a cause that tells programs to submit the update again, only the
 // text remains.
 func unknown(seq uint64, cause error) error {
-	for _, refusal := range []error{node.ErrExcluded, node.ErrApplication, node.ErrOverloaded, node.ErrReplicaUpdates,
+	for _, refusal := range []error{node.ErrApplication, node.ErrOverloaded, node.ErrReplicaUpdates,
 		node.ErrFalseDecision} {
 		if errors.Is(cause, refusal) {
 			cause = errors.New(cause.Error())

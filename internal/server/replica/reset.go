@@ -9,14 +9,12 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // What an ephemeral replica does that has run before, in a cluster that may begin anew
 // (docs/adr/0040-resets.md). It takes part in nothing, tells the others that it has forgotten their epoch,
 // and hears who else has. The rule by which the next epoch begins is reconfig.Roll's.
-
-// ErrReset is prime.ErrReset.
-var ErrReset = errors.New("the cluster is being reset to an empty state")
 
 // resets reports whether a replica's cluster can be reset.
 func resets(cfg config.Config) bool { return cfg.Cluster.Reset != config.ResetForbidden }
@@ -64,5 +62,5 @@ func (m member) Reset(epoch uint32, heard reconfig.Notice) (known reconfig.Notic
 // errReset is the error with which the replica ends so that it is opened again. Its directory records the epochs in
 // which it must not sign again.
 func (t *epochRuntime) errReset() error {
-	return fmt.Errorf("%w; epoch %d has ended for this replica: restart it", ErrReset, t.cfg.Cluster.Epoch)
+	return fmt.Errorf("%w; epoch %d has ended for this replica: restart it", errkind.ErrReset, t.cfg.Cluster.Epoch)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // A quorum's votes for a change (member.Vote, member.Renew) form a certificate, which member.Decide submits as an
@@ -114,7 +115,7 @@ func (r *Replica) runEpoch(t *epochRuntime) (*reconfig.Document, error) {
 // abortEpoch stops the replica with an error of runEpoch.
 func (r *Replica) abortEpoch(t *epochRuntime, err error) {
 	o := r.opening
-	if r.fail(err); !errors.Is(err, ErrReset) {
+	if r.fail(err); !errors.Is(err, errkind.ErrReset) {
 		o.Log.Error("this replica is stopping", "error", err)
 		return
 	}

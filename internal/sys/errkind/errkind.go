@@ -6,6 +6,10 @@ import "errors"
 // ErrInvalid is the kind of an error in an argument or a configuration. Commands exit with 2 for it.
 var ErrInvalid = errors.New("invalid argument or configuration")
 
+// ErrReset stops a replica whose cluster is reset. It matches the errors of kind GivenUp, but they do not match it: a
+// replica's process restarts the replica after a reset, and exits after a rollback.
+var ErrReset = Mark(errors.New("the cluster is being reset to an empty state"), GivenUp.New("reset"))
+
 // Mark returns an error with the text of err that also matches each of the kinds. It returns nil if err is nil.
 func Mark(err error, kinds ...error) error {
 	if err == nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/lab/intercept"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/server/node"
 )
@@ -111,8 +112,7 @@ func (w withholder) Step(now clock.Instant, in core.Input, out *effect.Output) {
 func TestWithholdingHomeExpiresNoLease(t *testing.T) {
 	var faulty atomic.Int32
 	faulty.Store(-1)
-	//lint:ignore SA1019 the option exists for fault injection in this module
-	withhold := prime.WithMachine(func(c node.WrapContext, m core.Machine) core.Machine {
+	withhold := intercept.Core(func(c node.WrapContext, m core.Machine) core.Machine {
 		return withholder{m, int32(c.Self), &faulty}
 	})
 	betweenSites(t, 100*time.Millisecond, func(s *site) {

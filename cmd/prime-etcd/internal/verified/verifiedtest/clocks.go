@@ -6,6 +6,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/lab/intercept"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/server/node"
@@ -13,8 +14,7 @@ import (
 
 // Ahead is an option for replicas whose clocks are ahead by what the function returns for them at the time.
 func Ahead(by func(replica int) time.Duration) prime.Option {
-	//lint:ignore SA1019 the option exists for fault injection in this module
-	return prime.WithMachine(func(c node.WrapContext, m core.Machine) core.Machine {
+	return intercept.Core(func(c node.WrapContext, m core.Machine) core.Machine {
 		return fast{m, func() time.Duration { return by(int(c.Self)) }}
 	})
 }
