@@ -27,12 +27,12 @@ func TestGoBlocksCompile(t *testing.T) {
 		t.Skip("runs the compiler")
 	}
 	t.Parallel()
-	pages, err := filepath.Glob(filepath.Join(root, "docs", "develop", "*.md"))
+	pages, err := filepath.Glob(filepath.Join(*pagesRoot, "docs", "develop", "*.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range pages {
-		pages[i], _ = filepath.Rel(root, pages[i])
+		pages[i], _ = filepath.Rel(*pagesRoot, pages[i])
 	}
 	clone, found := copySource(t), 0
 	for i, page := range append(pages, "README.md", "docs/operate/install.md") {
@@ -44,7 +44,10 @@ func TestGoBlocksCompile(t *testing.T) {
 			if strings.Contains(b.text, "/internal/") {
 				t.Errorf("%s:%d: imports an internal package, which readers cannot import", page, b.line)
 			}
-			if strings.Contains(b.text, "go.etcd.io/bbolt") { // the module test/database compiles and runs it
+			if strings.Contains(b.text, "go.etcd.io/bbolt") { // only the module test/database requires it
+				file := filepath.Join(t.TempDir(), "block.go")
+				writeFile(t, file, b.text)
+				runGo(t, filepath.Join(root, "test", "database"), "build", "-o", os.DevNull, file)
 				continue
 			}
 			dir, source := fmt.Sprint("page", i), fmt.Sprintf("//line %s:%d\n%s", page, b.line+1, b.text)

@@ -1,6 +1,7 @@
 package manual
 
 import (
+	"flag"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -12,6 +13,8 @@ import (
 )
 
 var root = filepath.Join("..", "..")
+
+var pagesRoot = flag.String("pages", root, "read the README and docs from this `directory`, such as that of a release")
 
 // block is a fenced code block.
 type block struct {
@@ -38,7 +41,7 @@ func tutorial(t *testing.T) []block {
 // readBlocks returns the code blocks of a page, whose path is relative to the root of the repository.
 func readBlocks(t *testing.T, page string) (blocks []block) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(root, page))
+	text, err := os.ReadFile(filepath.Join(*pagesRoot, page))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -99,7 +99,7 @@ func (r *release) code(t *testing.T, command string) int {
 }
 
 // incidental matches the fields that a status has only during or after some event, such as a file operation. A second
-// run need not have the same events. TestAPI compares the names and types of these fields.
+// run need not have the same events. TestAPI compares those that the manual shows.
 var incidental = regexp.MustCompile(`^status\.(` +
 	`(troubles|unavailable_peers|health\.reasons|counters\.(ignored|refused))\[\]|` +
 	`(work\.(file|call)|peers\[\]\.why(_tls)?)\b)`)

@@ -8,10 +8,13 @@ import (
 	"io"
 	"os"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 )
+
+var notPublic = regexp.MustCompile(`/(internal|cmd|test|examples)(/|$)`)
 
 // publicPackages returns the importable packages of a source tree, by import path.
 func publicPackages(t *testing.T, source string) map[string]*types.Package {
@@ -26,7 +29,7 @@ func publicPackages(t *testing.T, source string) map[string]*types.Package {
 		return os.Open(files[path])
 	})
 	for line := range strings.Lines(string(list)) {
-		if path, file, _ := strings.Cut(strings.TrimSpace(line), " "); !strings.Contains(path, "/internal") {
+		if path, file, _ := strings.Cut(strings.TrimSpace(line), " "); !notPublic.MatchString(path) {
 			files[path] = file
 			if packages[path], err = from.Import(path); err != nil {
 				t.Fatal(err)
@@ -36,16 +39,16 @@ func publicPackages(t *testing.T, source string) map[string]*types.Package {
 	return packages
 }
 
-// exposedChanges lists the fields and methods that were removed or changed in any type that a program can reach from
-// the public packages. That includes types of internal packages, which apidiff compares only by name.
-func exposedChanges(old, current map[string]*types.Package) []string {
-	c := typeComparison{seen: map[[2]*types.Named]bool{}}
-	for path, p := range old {
-		for _, name := range p.Scope().Names() {
-			if token.IsExported(name) && current[path] != nil {
-				c.compareObjects(p.Name(), p.Scope().Lookup(name), current[path].Scope().Lookup(name))
-			}
+// brokenNames lists the documented names that were removed or changed, each as "owner.Name: change". It follows types
+// into internal packages.
+func brokenNames(d documented, current map[string]*types.Package) []string {
+	c := typeComparison{documented: d, seen: map[[2]*types.Named]bool{}}
+	for old := range d.objects {
+		var now types.Object
+		if p := current[old.Pkg().Path()]; p != nil {
+			now = p.Scope().Lookup(old.Name())
 		}
+		c.compareObjects(old.Pkg().Name(), old, now)
 	}
 	slices.Sort(c.changes)
 	return slices.Compact(c.changes)
@@ -53,18 +56,33 @@ func exposedChanges(old, current map[string]*types.Package) []string {
 
 // typeComparison walks the types of two releases side by side.
 type typeComparison struct {
+	documented
 	seen    map[[2]*types.Named]bool
 	changes []string
 }
 
+func (c *typeComparison) report(owner, name, format string, args ...any) {
+	c.changes = append(c.changes, owner+"."+name+": "+fmt.Sprintf(format, args...))
+}
+
 func (c *typeComparison) compareObjects(owner string, old, current types.Object) {
-	if current == nil {
-		c.changes = append(c.changes, fmt.Sprintf("%s.%s: removed", owner, old.Name()))
-	} else if !c.matches(old.Type(), current.Type()) {
-		bare := func(*types.Package) string { return "" }
-		c.changes = append(c.changes, fmt.Sprintf("%s.%s: changed from %s to %s", owner, old.Name(),
-			types.TypeString(old.Type(), bare), types.TypeString(current.Type(), bare)))
+	switch bare := func(*types.Package) string { return "" }; {
+	case current == nil:
+		c.report(owner, old.Name(), "removed")
+	case reflect.TypeOf(old) != reflect.TypeOf(current) || !c.matches(old.Type(), current.Type()):
+		c.report(owner, old.Name(), "changed from %s to %s", types.ObjectString(old, bare),
+			types.ObjectString(current, bare))
+	case valueOf(old) != valueOf(current) && old.Name() != "NewestRules": // it rises by definition
+		c.report(owner, old.Name(), "value changed from %s to %s", valueOf(old), valueOf(current))
 	}
+}
+
+// valueOf returns the value of a constant, or "" for any other object.
+func valueOf(o types.Object) string {
+	if constant, ok := o.(*types.Const); ok {
+		return constant.Val().ExactString()
+	}
+	return ""
 }
 
 // matches reports whether two types have the same shape, and compares the members of the module's types in them.
@@ -81,33 +99,49 @@ func (c *typeComparison) matches(old, current types.Type) bool {
 		return true
 	}
 	c.seen[[2]*types.Named{a, b}] = true
-	for _, m := range membersOf(a) {
-		if m.Exported() {
-			found, _, _ := types.LookupFieldOrMethod(b, true, nil, m.Name())
-			c.compareObjects(a.Obj().Name(), m, found)
-		}
-	}
-	keys := jsonKeys(b)
-	for field, key := range jsonKeys(a) {
-		if keys[field] != key {
-			c.changes = append(c.changes, fmt.Sprintf("%s.%s: JSON key changed from %q to %q", a.Obj().Name(), field,
-				key, keys[field]))
+	c.compareMembers(a, b)
+	fields := fieldsByKey(b)
+	for key, old := range fieldsByKey(a) {
+		if c.keys[key] && (fields[key] == nil || !c.matches(old.Type(), fields[key].Type())) {
+			c.report(a.Obj().Name(), key, "JSON field removed or changed")
 		}
 	}
 	return c.matches(a.Underlying(), b.Underlying())
 }
 
-// jsonKeys returns the keys in a struct's JSON tags, by field name.
-func jsonKeys(t types.Type) map[string]string {
-	keys := map[string]string{}
-	if s, ok := t.Underlying().(*types.Struct); ok {
-		for i := range s.NumFields() {
-			if key, _, _ := strings.Cut(reflect.StructTag(s.Tag(i)).Get("json"), ","); key != "" {
-				keys[s.Field(i).Name()] = key
+// compareMembers compares documented fields and methods. Programs implement interfaces, so all their methods count,
+// and so do new ones.
+func (c *typeComparison) compareMembers(old, current *types.Named) {
+	owner, isInterface := old.Obj().Name(), types.IsInterface(old)
+	find := func(t types.Type, addressable bool, name string) types.Object {
+		found, _, _ := types.LookupFieldOrMethod(t, addressable, nil, name)
+		return found
+	}
+	for _, m := range membersOf(old) {
+		if m.Exported() && (isInterface || c.members[m.Name()]) {
+			c.compareObjects(owner, m, find(current, find(old, false, m.Name()) == nil, m.Name()))
+		}
+	}
+	if isInterface && !slices.ContainsFunc(membersOf(old), func(m types.Object) bool { return !m.Exported() }) {
+		for _, m := range membersOf(current) {
+			if find(old, false, m.Name()) == nil {
+				c.report(owner, m.Name(), "added to an interface")
 			}
 		}
 	}
-	return keys
+}
+
+// fieldsByKey returns the fields of a struct by the keys in their JSON tags.
+func fieldsByKey(t types.Type) map[string]*types.Var {
+	fields := map[string]*types.Var{}
+	if s, ok := t.Underlying().(*types.Struct); ok {
+		for i := range s.NumFields() {
+			if key, _, _ := strings.Cut(reflect.StructTag(s.Tag(i)).Get("json"), ","); key != "" {
+				fields[key] = s.Field(i)
+			}
+		}
+	}
+	return fields
 }
 
 func membersOf(t types.Type) (all []types.Object) {
