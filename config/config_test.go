@@ -160,7 +160,7 @@ func TestCommentedSettingsAreTheDefaults(t *testing.T) {
 		n, _ := p.Node()
 		n.ID = 3
 		text := n.Encode()
-		if len(silent.FindAll(text, -1)) != len(nodeSettings)-4 { // uplink_bits and reader_bits are omitted while 0
+		if len(silent.FindAll(text, -1)) != len(nodeSettings)-6 { // two are retired, and two rates are omitted while 0
 			t.Errorf("%s: only id and preset need to be spoken:\n%s", p, text)
 		}
 		loud, err := ParseNode("node.toml", silent.ReplaceAll(text, []byte("$1")))

@@ -105,7 +105,9 @@ func (c *Cluster) change(text string) []*Problem {
 	}
 	known := []string{"clients", "readers"}
 	for _, s := range clusterSettings {
-		known = append(known, s.path())
+		if s.offered() {
+			known = append(known, s.path())
+		}
 		if s.path() != name {
 			continue
 		}

@@ -3,6 +3,7 @@ package config
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -16,31 +17,78 @@ const nodeHeading = `# Local configuration of one replica. Only [app] must be th
 # Check it with: prime config check --dir DIR
 `
 
-// Encode writes c as a commented cluster.toml. ParseCluster reads it back to an equal value if c is valid.
-func (c Cluster) Encode() []byte { return c.encode(clusterHeading, clusterSettings) }
+// retired are the settings that are not offered, with their defaults. Stored files contain them, so they are read, and
+// written if they have another value. Version 1.8.0 requires verification, so that one is always written.
+var retired = map[string]string{
+	"verification":          "",
+	"limits.session_window": "1024",
+	"limits.recon":          "true",
+	"transfer.strategy":     `"bandwidth"`,
+	"transfer.variant":      "1",
+}
 
-// encode writes c with the given heading, and with the comments of settings. The comments that it adds itself are
-// part of EncodeSigned, and must not change.
-func (c Cluster) encode(heading string, settings []setting[Cluster]) []byte {
-	var b bytes.Buffer
-	b.WriteString(heading)
-	for len(settings) > 0 && settings[0].table == "" {
-		writeSetting(&b, &c, settings[0], false)
-		settings = settings[1:]
+// offered reports whether the manual and messages may propose the setting.
+func (s setting[T]) offered() bool {
+	_, is := retired[s.path()]
+	return !is
+}
+
+// written returns the settings that a file for v shows.
+func written[T any](v *T, settings []setting[T]) []setting[T] {
+	return slices.DeleteFunc(slices.Clone(settings), func(s setting[T]) bool {
+		return !s.offered() && s.at(v).literal() == retired[s.path()]
+	})
+}
+
+// The settings of cluster.toml that an operator chooses, and those that few clusters change. Prime maintains the
+// others outside [limits].
+var (
+	chosenSettings = []string{"name", "f", "k", "auth", "replicas_submit"}
+	rareSettings   = []string{"application_version", "reset", "proof"}
+)
+
+// tableNotes are the comments above tables.
+var tableNotes = map[string]string{"timing": forExperts, "suspect": forExperts}
+
+const forExperts = "# For experts. The preset chooses these values, and the latency bound depends on them.\n"
+
+// Encode writes c as a commented cluster.toml. ParseCluster reads it back to an equal value if c is valid.
+func (c Cluster) Encode() []byte {
+	var chosen, rare, maintained, limits bytes.Buffer
+	for _, s := range written(&c, clusterSettings) {
+		to := &maintained
+		switch {
+		case s.table != "":
+			to = &limits
+		case slices.Contains(chosenSettings, s.key):
+			to = &chosen
+		case slices.Contains(rareSettings, s.key):
+			to = &rare
+		}
+		writeSetting(to, &c, s, false)
 	}
-	c.clients().write(&b)
+	c.writeRights(&chosen)
+	b := bytes.NewBufferString(clusterHeading)
+	fmt.Fprintf(b, "%s\n# --- Most clusters keep the defaults of the following settings. ---\n%s", &chosen, &rare)
+	fmt.Fprintf(b, "\n# --- Prime maintains the following settings. Do not edit them. ---\n%s", &maintained)
+	fmt.Fprintf(b, "\n# --- Most clusters keep the default limits. ---\n[limits]\n%s", &limits)
+	return c.finish(b)
+}
+
+// writeRights writes the clients and readers. Its text is part of EncodeSigned, and must not change.
+func (c Cluster) writeRights(b *bytes.Buffer) {
+	c.clients().write(b)
 	if c.HasReaders() { // earlier programs, which may take part, do not know the setting
-		c.readers().write(&b)
+		c.readers().write(b)
 	}
-	table := ""
-	for _, s := range settings {
-		writeTable(&b, &table, s.table)
-		writeSetting(&b, &c, s, false)
-	}
+}
+
+// finish writes the replicas, and returns the file. Its text is part of EncodeSigned, and must not change.
+func (c Cluster) finish(b *bytes.Buffer) []byte {
 	b.WriteString("\n# The replicas, by ascending id: where others find each, where clients find it, and its public key.\n")
 	for i := range c.Replicas {
 		b.WriteString("[[replica]]\n")
-		writeReplica(&b, &c.Replicas[i], replicaSettings)
+		writeReplica(b, &c.Replicas[i], replicaSettings)
 		b.WriteString("\n")
 	}
 	return append(bytes.TrimRight(b.Bytes(), "\n"), '\n')
@@ -55,7 +103,7 @@ func (n Node) Encode() []byte {
 	var b bytes.Buffer
 	b.WriteString(nodeHeading)
 	table := ""
-	for _, s := range nodeSettings {
+	for _, s := range written(&n, nodeSettings) {
 		writeTable(&b, &table, s.table)
 		silent := s.key != "preset" && !s.required && s.at(&n).literal() == s.at(&preset).literal()
 		writeSetting(&b, &n, s, silent)
@@ -66,7 +114,7 @@ func (n Node) Encode() []byte {
 // writeTable begins a table if the next setting is in another one than the last.
 func writeTable(b *bytes.Buffer, current *string, next string) {
 	if next != *current {
-		fmt.Fprintf(b, "\n[%s]\n", next)
+		fmt.Fprintf(b, "\n%s[%s]\n", tableNotes[next], next)
 		*current = next
 	}
 }

@@ -48,7 +48,12 @@ func clusterTable() string {
 	c := Cluster{Name: DefaultName, Epoch: 1, Rules: NewestRules, F: 1, Verification: VerificationRule,
 		Limits: DefaultLimits()}
 	c.secureByDefault()
-	for _, s := range clusterSettings {
+	chosen := func(s setting[Cluster]) bool { return slices.Contains(chosenSettings, s.path()) }
+	first := slices.DeleteFunc(slices.Clone(clusterSettings), func(s setting[Cluster]) bool { return !chosen(s) })
+	for _, s := range slices.Concat(first, slices.DeleteFunc(slices.Clone(clusterSettings), chosen)) {
+		if !s.offered() {
+			continue
+		}
 		value := "`" + s.at(&c).literal() + "`"
 		if s.path() == "id" {
 			value = "random"
@@ -68,6 +73,9 @@ func nodeTable() string {
 	var b strings.Builder
 	b.WriteString("| setting | default (local, lan, wan) | meaning |\n|---|---|---|\n")
 	for _, s := range nodeSettings {
+		if !s.offered() {
+			continue
+		}
 		var values []string
 		for _, p := range Presets() {
 			n, _ := p.Node()

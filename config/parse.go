@@ -133,6 +133,7 @@ func (d *document) unknown(prefix, path string, value any, known []string) {
 		return
 	}
 	remedy := "remove it"
+	known = slices.DeleteFunc(slices.Clone(known), func(name string) bool { return retired[name] != "" })
 	if near := textfile.Nearest(path, known); near != "" {
 		remedy = fmt.Sprintf("did you mean %s?", near)
 	}

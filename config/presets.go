@@ -143,6 +143,9 @@ func Local() Node {
 // cluster.toml it also keeps a lying one from filling the links of those who pass its proposals on.
 const WANNamedBytes = 8 * kib
 
+// sessionWindow is how many sequence numbers a session may have in flight.
+const sessionWindow = 1024
+
 // DefaultLimits are the limits of a new cluster at one site. They are valid under all rules; see Preset.Limits.
 func DefaultLimits() Limits {
 	return Limits{
@@ -151,7 +154,7 @@ func DefaultLimits() Limits {
 		RequestUpdates: 1024,
 		InFlight:       64,
 		Sessions:       65536,
-		SessionWindow:  1024,
+		SessionWindow:  sessionWindow,
 		OrdinalWindow:  64,
 		History:        32768,
 		// A checkpoint costs a pass over the application's state; what was executed since the last one is kept in memory.

@@ -50,7 +50,7 @@ func show[T any](v *T, settings []setting[T]) map[string]any {
 func (n Node) EncodeAll() []byte {
 	var b bytes.Buffer
 	table := ""
-	for _, s := range nodeSettings {
+	for _, s := range written(&n, nodeSettings) {
 		writeTable(&b, &table, s.table)
 		writeSetting(&b, &n, s, false)
 	}

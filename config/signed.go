@@ -1,16 +1,22 @@
 package config
 
-import "slices"
+import "bytes"
 
-// EncodeSigned returns c as the cluster.toml that a signed reconfiguration contains. It differs from Encode only in
-// its comments, which never change: the digest of a reconfiguration covers this text, and replicas and operators
+// EncodeSigned returns c as the cluster.toml that a signed reconfiguration contains. Unlike that of Encode, its layout
+// and comments never change: the digest of a reconfiguration covers this text, and replicas and operators
 // build the documents of a reset or a restore independently, possibly with different releases.
 func (c Cluster) EncodeSigned() []byte {
-	settings := slices.Clone(clusterSettings)
-	for i := range settings {
-		settings[i].doc = signedComments[settings[i].path()]
+	b := bytes.NewBufferString(signedHeading)
+	table := ""
+	for _, s := range clusterSettings {
+		if table == "" && s.table != "" {
+			c.writeRights(b)
+		}
+		writeTable(b, &table, s.table)
+		s.doc = signedComments[s.path()]
+		writeSetting(b, &c, s, false)
 	}
-	return c.encode(signedHeading, settings)
+	return c.finish(b)
 }
 
 // The texts below are those of release 3, and are hashed. Do not edit them.

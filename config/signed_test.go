@@ -4,6 +4,10 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -31,5 +35,50 @@ func TestHashedTextsAreStable(t *testing.T) {
 	}
 	if id := fmt.Sprintf("%x", joinID(fullCluster(), "echo")); id != joined {
 		t.Errorf("prime join computes the cluster ID %s, want %s", id, joined)
+	}
+}
+
+// TestFilesOfTheLastRelease: a cluster.toml and a node.toml that 1.8.0 wrote keep their meaning, also with retired
+// settings, and when they are written again. 1.8.0 computed the digests.
+func TestFilesOfTheLastRelease(t *testing.T) {
+	t.Parallel()
+	text, err := os.ReadFile(filepath.Join("testdata", "cluster-1.8.0.toml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for recon, digest := range map[string]string{
+		"recon = true":  "38c98ea50f3261e7bf5ab9aaa10e001d27b9fd3c74062c995b25a67f13cb3331",
+		"recon = false": "81cd0e7b779f2cdab9116bcd50ab8b96bf8159482f7878814820dec89cd7e080",
+	} {
+		c, err := ParseCluster(ClusterFile, bytes.Replace(text, []byte("recon = true"), []byte(recon), 1))
+		again, failed := ParseCluster(ClusterFile, c.Encode())
+		if err != nil || failed != nil || fmt.Sprintf("%x", c.Digest()) != digest || again.Digest() != c.Digest() {
+			t.Errorf("%s: digests %x and %x, want %s: %v, %v", recon, c.Digest(), again.Digest(), digest, err, failed)
+		}
+	}
+	n, err := ParseNode(NodeFile, []byte("id = 1\n[transfer]\nstrategy = \"latency\"\nvariant = 2\n"))
+	again, failed := ParseNode(NodeFile, n.Encode())
+	if err != nil || failed != nil || again.Transfer != (Transfer{Strategy: StrategyLatency, Variant: 2}) {
+		t.Errorf("%+v: %v, %v", again.Transfer, err, failed)
+	}
+}
+
+// TestLayoutOfNewFiles: the operator's choices come first, and retired settings are absent unless 1.8.0 requires them.
+func TestLayoutOfNewFiles(t *testing.T) {
+	t.Parallel()
+	var keys []string
+	for _, m := range regexp.MustCompile(`(?m)^(\w+) = `).FindAllSubmatch(fullCluster().Encode(), -1) {
+		keys = append(keys, string(m[1]))
+	}
+	if all := strings.Join(keys, " "); !strings.HasPrefix(all, "name f k auth replicas_submit clients readers ") ||
+		!strings.Contains(all, "verification") || strings.Contains(all, "recon") ||
+		strings.Contains(all, "session_window") {
+		t.Errorf("cluster.toml has %s", all)
+	}
+	for _, text := range []string{string(LAN().Encode()), string(LAN().EncodeAll())} {
+		if !strings.Contains(text, forExperts+"[timing]") || !strings.Contains(text, forExperts+"[suspect]") ||
+			strings.Contains(text, "[transfer]") {
+			t.Errorf("node.toml is:\n%s", text)
+		}
 	}
 }

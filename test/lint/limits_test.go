@@ -18,9 +18,6 @@ var rewrite = flag.Bool("rewrite", false, "write the values in docs/internals/li
 // limitName matches a name in the column of limits, and the value that follows it.
 var limitName = regexp.MustCompile("`([^`]+)`" + `(?: \((\d[\d,.]*(?: [A-Za-z/]+)?)\))?`)
 
-// notLimits are settings in the groups of limits that nobody can fill.
-var notLimits = []string{"limits.recon"}
-
 // limitGroups are the settings that limit something, or groups of them.
 var limitGroups = []string{"limits.", "queues.", "network.budget_bytes", "network.handshake", "network.client_", "crypto.cache",
 	"storage.max_bytes"}
@@ -71,7 +68,7 @@ func TestLimitsDocument(t *testing.T) {
 	}
 	for s := range settings {
 		limits := slices.ContainsFunc(limitGroups, func(group string) bool { return strings.HasPrefix(s, group) })
-		if limits && !seen[s] && !slices.Contains(notLimits, s) {
+		if limits && !seen[s] {
 			t.Errorf("%s limits something, and is not in the table", s)
 		}
 	}

@@ -32,7 +32,7 @@ var table = []struct {
 	{applied, "a string", `REPLICA_IPC_PATH="/tmp/prime_replica" CLIENT_IPC_PATH="/tmp/prime_client"`},
 	{refused, "", `CONFIDENTIAL=0 NUM_CLIENTS=150 UPDATE_SIZE=300 USE_IPC_CLIENT=1 CLIENTS_SIGN_UPDATES=1`},
 	{named, cluster("limits.in_flight"), `MAX_PO_IN_FLIGHT=20`},
-	{named, cluster("limits.recon"), `USE_ERASURE_CODES=0`},
+	{named, none("reconciliation always uses erasure codes"), `USE_ERASURE_CODES=0`},
 	{named, cluster("limits.history"), `CATCHUP_HISTORY=10`},
 	{named, cluster("limits.request_bytes"), `PRIME_MAX_PACKET_SIZE=32000 MAX_ACK_PARTS=#5eda3799`},
 	{named, node("network.rate_bits"),
