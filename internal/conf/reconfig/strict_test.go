@@ -2,6 +2,7 @@ package reconfig_test
 
 import (
 	"bytes"
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
@@ -51,5 +52,31 @@ func TestAmbiguousOperatorsFile(t *testing.T) {
 	}
 	if _, err := reconfig.ReadOperators(dir); err == nil || !strings.Contains(err.Error(), "another spelling of quorum") {
 		t.Errorf("got error %v", err)
+	}
+}
+
+// TestSignedTextKeepsItsMeaning: a document that 1.8.0 has accepted, and may have stored, gives the same configuration.
+func TestSignedTextKeepsItsMeaning(t *testing.T) {
+	t.Parallel()
+	running := cluster(t, 1, 0)
+	running.Rules = 6 // later documents name their own text
+	d := document(t, next(running))
+	for name, respell := range map[string]func(string) string{
+		"curly quotes":    func(s string) string { return strings.ReplaceAll(s, `"`, "”") },
+		"no-break spaces": func(s string) string { return strings.ReplaceAll(s, " = ", "\u00a0=\u00a0") },
+		"UTF-16":          func(s string) string { return strings.Join(strings.Split(s, ""), "\x00") + "\x00" },
+	} {
+		var fields map[string]any
+		if err := json.Unmarshal(d.Encode(), &fields); err != nil {
+			t.Fatal(err)
+		}
+		fields["next"] = respell(fields["next"].(string))
+		text, err := json.Marshal(fields)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := reconfig.ParseDocument(text); err != nil || got.Change.Next.Digest() != d.Change.Next.Digest() {
+			t.Errorf("%s: the configuration differs, or the error is %v", name, err)
+		}
 	}
 }
