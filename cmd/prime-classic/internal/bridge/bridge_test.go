@@ -284,6 +284,7 @@ func TestRealReplicas(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 1, 0)
 	c := primetest.New(t, func(id int, _ string) (*Bridge, error) { return s.newBridge(id, io.Discard), nil },
+		primetest.WithReplicasSubmit(),
 		primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.ApplicationVersion = classic.Secure }))
 	ready := func(ids ...int) {
 		t.Helper()
