@@ -151,7 +151,7 @@ func (f *Folder) Fits(d *reconfig.Document) error {
 			Remedy: remedy}
 	case len(all) > 0 || f.Cluster.Epoch > 1 || f.Replica != 0 && (found.Marker != membership.NoMarker || !found.New):
 		return &config.Problem{File: f.Dir,
-			What:   "its cluster has already run, or its key is not marked as new, and a backup does not overwrite existing state",
+			What:   "its cluster has already run, or its key is not marked as new; a backup overwrites no state",
 			Remedy: remedy}
 	case f.Replica != 0 && f.cfg.Node.Storage.Mode != config.StorageDurable:
 		return &config.Problem{File: filepath.Join(f.Dir, config.NodeFile), Field: "storage.mode",

@@ -40,7 +40,7 @@ func (s *Server) newHTTP(handler http.Handler) (http1, http2 *http.Server) {
 	http1, http2 = server(), server()
 	http1.Protocols.SetHTTP1(true)
 	http1.IdleTimeout = 5 * time.Minute
-	http1.ReadTimeout = s.limits.greeting // net/http reads the rest of a body even if the request is refused
+	http1.ReadTimeout = s.limits.greeting     // net/http reads the rest of a body even if the request is refused
 	http2.Protocols.SetUnencryptedHTTP2(true) // the port has removed TLS
 	http2.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: int(s.streamsPerConnection()),
 		SendPingTimeout: cmp.Or(s.o.PingInterval, 2*time.Hour), PingTimeout: cmp.Or(s.o.PingTimeout, 20*time.Second),
