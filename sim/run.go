@@ -34,8 +34,8 @@ type Options struct {
 	// Mixed selects the local settings of each replica separately: durable or ephemeral storage, timers, queue sizes
 	// and, unless App is set, the kind of application. It also submits updates that the execution rules treat specially.
 	Mixed bool
-	// Upgrade changes the software of a durable replica each time it restarts. It is one of the names that [Upgrades]
-	// returns, or empty for no change.
+	// Upgrade changes the software of a durable replica each time it restarts. It is [UpgradePacing],
+	// [UpgradeDeciding], [UpgradeRelease2], or empty for no change.
 	Upgrade string
 	// Attacks replaces the behaviours that the seed selects for the Byzantine replicas; see [Attacks] for the names. If
 	// the seed selects no Byzantine replica, the run gets one, provided that the cluster tolerates any.
@@ -171,9 +171,6 @@ func Attacks() (all []Attack) {
 	return all
 }
 
-// CheckAttacks returns an error that lists the valid names if one of names is not an attack.
-func CheckAttacks(names []string) error { return world.CheckAttacks(names) }
-
 // The values of [Options.Upgrade].
 const (
 	// UpgradePacing gives a replica different timers and batch sizes after each restart.
@@ -184,9 +181,3 @@ const (
 	// UpgradeRelease2 starts each replica with the protocol code of release 2, and restarts it with the current code.
 	UpgradeRelease2 = "release2"
 )
-
-// Upgrades returns the values of [Options.Upgrade].
-func Upgrades() []string { return world.Upgrades() }
-
-// CheckUpgrade returns an error that lists the valid names unless name is one of them or empty.
-func CheckUpgrade(name string) error { return world.CheckUpgrade(name) }

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/sim/epochs"
 	"github.com/primebft/prime/internal/sim/latency"
 	"github.com/primebft/prime/internal/sim/soak"
+	"github.com/primebft/prime/internal/sim/world"
 	"github.com/primebft/prime/sim"
 )
 
@@ -37,7 +38,7 @@ var (
 
 func main() {
 	flag.Parse()
-	if err := sim.CheckUpgrade(*upgrade); err != nil {
+	if err := world.CheckUpgrade(*upgrade); err != nil {
 		panic(err)
 	}
 	code := 0
