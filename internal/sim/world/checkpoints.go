@@ -19,7 +19,6 @@ type checkpoints struct {
 	made      map[uint64]wire.Digest // by correct replicas
 	stable    []uint64               // by replica: the newest that it said is stable
 	transfers int                    // states given to replicas that lacked them
-	lies      int                    // states of attackers that were not given, because their digests differ
 }
 
 // drawCheckpoints lets replicas make checkpoints in half of the worlds, and in most of those forget history soon, so
@@ -113,9 +112,6 @@ func (n *node) Source(lacks *effect.Stable) (c *driver.Checkpoint, retry bool) {
 	}
 	peer := w.nodes[w.checkpoints.rng.IntN(len(w.nodes))]
 	if c = peer.stored.Match(lacks.Ordinal, lacks.Digest); c == nil || !peer.live() {
-		if !peer.correct() {
-			w.checkpoints.lies++
-		}
 		return nil, true
 	}
 	w.checkpoints.transfers++

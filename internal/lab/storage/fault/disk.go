@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/primebft/prime/storage/file"
 )
@@ -51,11 +50,6 @@ type Disk struct {
 	FailsOnceAt int
 	// Room is how many more bytes fit; -1 is no limit.
 	Room int
-	// SyncTakes is the longest that a sync takes; how long one takes is drawn. The disk does not wait: it adds that to
-	// Busy, for whoever lets time pass.
-	SyncTakes time.Duration
-	// Busy is how long all syncs have taken together.
-	Busy time.Duration
 }
 
 var _ file.Disk = (*Disk)(nil)
@@ -82,9 +76,6 @@ func (d *Disk) step() bool {
 func (d *Disk) syncs() error {
 	if !d.step() {
 		return ErrPower
-	}
-	if d.SyncTakes > 0 {
-		d.Busy += time.Duration(d.rng.Int64N(int64(d.SyncTakes) + 1))
 	}
 	if d.SyncFailsAt > 0 && d.Operations >= d.SyncFailsAt || d.Operations == d.FailsOnceAt {
 		return ErrIO

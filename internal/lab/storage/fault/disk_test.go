@@ -5,17 +5,15 @@ import (
 	"errors"
 	"math/rand/v2"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime/internal/lab/storage/fault"
 )
 
 // life writes pages, lets a sync fail, writes them again and syncs, and returns what is seen before and after a loss of
-// power, and how long the disk took.
-func life(t *testing.T, seed uint64) (seen, left []byte, busy time.Duration) {
+// power.
+func life(t *testing.T, seed uint64) (seen, left []byte) {
 	t.Helper()
 	d := fault.New(rand.New(rand.NewPCG(seed, 1)))
-	d.SyncTakes = 500 * time.Millisecond
 	f, err := d.Create("f")
 	if err != nil {
 		t.Fatal(err)
@@ -46,26 +44,23 @@ func life(t *testing.T, seed uint64) (seen, left []byte, busy time.Duration) {
 	if left, err = d.Read("f", nil); err != nil {
 		t.Fatal(err)
 	}
-	return seen, left, d.Busy
+	return seen, left
 }
 
 // TestFailedSync: after a sync that failed, programs see what they wrote, further syncs succeed, and a part is gone
-// when the power was lost; it takes time; and a seed is one history.
+// when the power was lost; and a seed is one history.
 func TestFailedSync(t *testing.T) {
 	t.Parallel()
 	whole := bytes.Repeat([]byte{7}, 20*fault.Page)
 	for seed := range uint64(10) {
-		seen, left, busy := life(t, seed)
+		seen, left := life(t, seed)
 		if !bytes.Equal(seen, whole) {
 			t.Errorf("seed %d: it is not seen", seed)
 		}
 		if n := bytes.Count(left, []byte{7}); n == 0 || n >= len(whole) {
 			t.Errorf("seed %d: %d of %d bytes are left", seed, n, len(whole))
 		}
-		if busy <= 0 || busy > 3*500*time.Millisecond {
-			t.Errorf("seed %d: three syncs took %v", seed, busy)
-		}
-		if _, again, took := life(t, seed); !bytes.Equal(again, left) || took != busy {
+		if _, again := life(t, seed); !bytes.Equal(again, left) {
 			t.Errorf("seed %d is two histories", seed)
 		}
 	}

@@ -142,7 +142,7 @@ func TestChangesAreForWhatComes(t *testing.T) {
 		t.Errorf("%+v", c)
 	}
 	for _, wrong := range []error{
-		r.Set(2, Link{Delay: -1}), r.Set(3, Link{}), r.Set(0, Link{}), r.SetUplink(Rate{Bits: -1}),
+		r.Set(2, Link{Delay: -1}), r.Set(3, Link{}), r.Set(0, Link{}),
 	} {
 		if wrong == nil {
 			t.Error("a wrong change is accepted")

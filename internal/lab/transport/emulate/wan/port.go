@@ -261,15 +261,6 @@ func (p *Port[P]) Set(to int, l Link) error {
 	return nil
 }
 
-// SetUplink changes what all links share, for what is offered from now on.
-func (p *Port[P]) SetUplink(r Rate) error {
-	if err := join(r.Validate("uplink")); err != nil {
-		return err
-	}
-	p.uplink = r
-	return nil
-}
-
 // Link is the link to a replica as it is now.
 func (p *Port[P]) Link(now clock.Instant, to int) Link { return *p.lines[to-1].plan.at(now) }
 
