@@ -13,8 +13,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
-	"unicode"
 
+	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
@@ -130,24 +130,14 @@ func (r Run) Text() string {
 		return fmt.Sprintf("It started at %s, hung, and was terminated by SIGABRT, probably from a service manager's "+
 			"watchdog", at(r.Started))
 	case r.Ended.IsZero() && r.Error != "":
-		return fmt.Sprintf("It started at %s, and crashed: %s", at(r.Started), line(r.Error))
+		return fmt.Sprintf("It started at %s, and crashed: %s", at(r.Started), figures.Printable(r.Error))
 	case r.Ended.IsZero():
 		return fmt.Sprintf("It started at %s, and stopped without recording why: it was killed, or the machine ran out of "+
 			"memory or lost power", at(r.Started))
 	case r.Error == "":
 		return fmt.Sprintf("It was stopped at %s", at(r.Ended))
 	}
-	return fmt.Sprintf("It stopped at %s: %s", at(r.Ended), line(r.Error))
-}
-
-// line is a text without what would do something to a terminal.
-func line(text string) string {
-	return strings.Map(func(r rune) rune {
-		if !unicode.IsPrint(r) {
-			return ' '
-		}
-		return r
-	}, text)
+	return fmt.Sprintf("It stopped at %s: %s", at(r.Ended), figures.Printable(r.Error))
 }
 
 // CrashFile, in a replica's folder, has what the program printed when it found itself wrong, or hung and was ended:
