@@ -135,7 +135,11 @@ func TestEvictedResultIsFreed(t *testing.T) {
 	t.Parallel()
 	s, client := newStepper(&batchCounter{}, nil), [32]byte{1}
 	var first weak.Pointer[byte]
-	s.o.Replies.Wait(reply.Key{Client: client}, func(r reply.Reply) { first = weak.Make(&r.Result[0]) })
+	s.o.Replies.Follow(client, func(r reply.Reply) {
+		if r.Seq == 0 {
+			first = weak.Make(&r.Result[0])
+		}
+	})
 	s.publish(client, slices.Repeat([][]byte{make([]byte, 64<<10)}, 20)...) // the store holds the last 15
 	runtime.GC()
 	if first == (weak.Pointer[byte]{}) || first.Value() != nil {

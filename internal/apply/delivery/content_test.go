@@ -86,7 +86,7 @@ func TestUnknownResult(t *testing.T) {
 	t.Parallel()
 	s, key := newStepper(&gauge{}, nil), reply.Key{Client: [32]byte{1}, Seq: 1}
 	var got reply.Reply
-	s.o.Replies.Wait(key, func(r reply.Reply) { got = r })
+	s.o.Replies.Follow(key.Client, func(r reply.Reply) { got = r })
 	s.reply(nil, []app.Record{{Client: key.Client, Seq: 1, Origin: 1}}, [][]byte{unknown}, nil)
 	if _, held := s.o.Replies.Get(key); held || got.Refused != reply.Unknown {
 		t.Errorf("the client is told %+v; a result is held: %v", got, held)

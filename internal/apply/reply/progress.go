@@ -23,7 +23,7 @@ type Span struct {
 	Revoked  []wire.ClientID  // keys whose replies are missing, although they may have been admitted at the time
 }
 
-// Publish remembers the results of a span, which must not change any more, and notifies their waiters.
+// Publish remembers the results of a span, which must not change any more, and notifies their subscribers.
 func (s *Store) Publish(span Span) {
 	calls := s.calls.Get().(*[]call)
 	s.mu.Lock()

@@ -2,9 +2,6 @@ package reply
 
 import (
 	"fmt"
-	"math/rand/v2"
-	"sync"
-	"sync/atomic"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -78,36 +75,6 @@ func TestAgainstPlainMap(t *testing.T) {
 	})
 }
 
-func TestWait(t *testing.T) {
-	t.Parallel()
-	s := New(1 << 20)
-	got := map[string][]Reply{}
-	note := func(name string) func(Reply) {
-		return func(r Reply) { got[name] = append(got[name], r) }
-	}
-	s.Wait(key(1, 7), note("early"))
-	s.Wait(key(1, 7), note("early too"))
-	s.Wait(key(1, 7), note("cancelled first"))()
-	middle := s.Wait(key(1, 8), note("cancelled middle"))
-	s.Wait(key(1, 8), note("expired"))
-	middle()
-	middle()
-	s.Put([]Reply{result(1, 7, 1), result(2, 7, 1)})
-	s.Wait(key(1, 7), note("late"))
-	s.Refuse([]effect.Refusal{{Client: wire.ClientID{1}, Seq: 7, Why: effect.Duplicate}, {Client: wire.ClientID{1}, Seq: 8, Why: effect.Expired}})
-	s.Wait(key(1, 9), note("duplicate"))
-	s.Refuse([]effect.Refusal{{Client: wire.ClientID{1}, Seq: 9, Why: effect.Duplicate}})
-	s.Put([]Reply{result(1, 7, 1), result(1, 9, 1)})
-	for name, want := range map[string]effect.Why{"early": 0, "early too": 0, "late": 0, "expired": effect.Expired, "duplicate": effect.Duplicate} {
-		if r := got[name]; len(r) != 1 || r[0].Refused != want {
-			t.Errorf("%s: called with %v", name, r)
-		}
-	}
-	if len(got) != 5 || len(s.waiters) != 0 {
-		t.Errorf("called: %v; %d still waited for", got, len(s.waiters))
-	}
-}
-
 func TestFollow(t *testing.T) {
 	t.Parallel()
 	s := New(0)
@@ -132,39 +99,6 @@ func TestFollow(t *testing.T) {
 	}
 	if len(s.followers) != 0 {
 		t.Errorf("%d clients are still followed", len(s.followers))
-	}
-}
-
-// TestEveryWaiterHearsOnce lets waiters, cancels and replies race: with room for every result, each waiter that was not
-// cancelled hears exactly once.
-func TestEveryWaiterHearsOnce(t *testing.T) {
-	t.Parallel()
-	const updates, waiters = 2000, 4
-	s := New(1 << 30)
-	var heard [waiters][updates]atomic.Int32
-	var wg sync.WaitGroup
-	for w := range waiters {
-		wg.Go(func() {
-			for _, i := range rand.Perm(updates) {
-				cancel := s.Wait(key(1, uint64(i)), func(Reply) { heard[w][i].Add(1) })
-				if i%10 == 9 {
-					cancel()
-				}
-			}
-		})
-	}
-	wg.Go(func() {
-		for i := range updates {
-			s.Put([]Reply{result(1, uint64(i), 0)})
-		}
-	})
-	wg.Wait()
-	for w := range waiters {
-		for i := range updates {
-			if n := heard[w][i].Load(); n > 1 || (n == 0 && i%10 != 9) {
-				t.Fatalf("waiter %d of update %d heard %d times", w, i, n)
-			}
-		}
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -30,8 +29,7 @@ func TestCalendarMoves(t *testing.T) {
 			for id, n := range c.nodes {
 				u := wire.Update{Client: wire.ClientID{byte(id + 1)},
 					Seq: uint64(time.Now().Add(jump.Set + jump.Slept).UnixMicro())}
-				outcome := make(chan reply.Reply, 1)
-				n.Replies().Wait(reply.Key{Client: u.Client, Seq: u.Seq}, func(r reply.Reply) { outcome <- r })
+				outcome, _ := outcomeOf(n, u)
 				if err := n.Submit(u); err != nil {
 					t.Fatal(err)
 				}

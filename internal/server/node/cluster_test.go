@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -102,11 +103,24 @@ func (c *cluster) update(id int, payload []byte) wire.Update {
 	return wire.Update{Client: wire.ClientID(key), Seq: c.seqs[id-1], Payload: payload}
 }
 
+// outcomeOf subscribes to the next reply to an update, until that reply arrives or cancel is called.
+func outcomeOf(n *Node, u wire.Update) (outcome chan reply.Reply, cancel func()) {
+	outcome = make(chan reply.Reply, 1)
+	ctx, cancel := context.WithCancel(context.Background())
+	var first sync.Once
+	context.AfterFunc(ctx, n.Replies().Follow(u.Client, func(r reply.Reply) {
+		if r.Seq == u.Seq {
+			first.Do(func() { outcome <- r })
+			cancel()
+		}
+	}))
+	return outcome, cancel
+}
+
 // submit hands an update in at replica id and returns where its outcome will be.
 func (c *cluster) submit(id int, payload []byte) (<-chan reply.Reply, error) {
 	u := c.update(id, payload)
-	outcome := make(chan reply.Reply, 1)
-	cancel := c.nodes[id-1].Replies().Wait(reply.Key{Client: u.Client, Seq: u.Seq}, func(r reply.Reply) { outcome <- r })
+	outcome, cancel := outcomeOf(c.nodes[id-1], u)
 	if err := c.nodes[id-1].Submit(u); err != nil {
 		cancel()
 		return nil, err

@@ -29,20 +29,20 @@ func testLoopVerifiesNoFalseDecisions(t *testing.T) {
 	false1 := reconfig.Decision{Epoch: running.Epoch + 1, Until: reconfig.Forever,
 		Votes: []reconfig.Vote{{Replica: 1}, {Replica: 2}, {Replica: 3}}}
 	const count = 50
-	outcomes := make(chan reply.Reply, count)
+	outcomes := make([]chan reply.Reply, count)
 	for i := range count {
 		false1.Change[0] = byte(i)
 		u := c.update(1, false1.Payload())
 		if err := c.nodes[1].Submit(u); !errors.Is(err, ErrFalseDecision) {
 			t.Fatalf("a correct replica takes it: %v", err)
 		}
-		c.nodes[0].Replies().Wait(reply.Key{Client: u.Client, Seq: u.Seq}, func(r reply.Reply) { outcomes <- r })
+		outcomes[i], _ = outcomeOf(c.nodes[0], u)
 		if added, _ := c.nodes[0].intake.queue.Offer(u, 0, 1<<20); !added {
 			t.Fatal("r1 has no room")
 		}
 	}
-	for range count {
-		if r := <-outcomes; r.Refused != 0 || !bytes.HasPrefix(r.Result, []byte("prime-change-decision")) {
+	for _, outcome := range outcomes {
+		if r := <-outcome; r.Refused != 0 || !bytes.HasPrefix(r.Result, []byte("prime-change-decision")) {
 			t.Fatalf("it is no ordinary update: %+v", r)
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/lab/wait"
@@ -117,8 +116,8 @@ func testRepeatedUpdates(t *testing.T) {
 	n := c.nodes[0]
 	u := c.update(1, make([]byte, 60_000))
 	submit := func() {
-		outcome := make(chan reply.Reply, 1)
-		defer n.Replies().Wait(reply.Key{Client: u.Client, Seq: u.Seq}, func(r reply.Reply) { outcome <- r })()
+		outcome, cancel := outcomeOf(n, u)
+		defer cancel()
 		if err := n.Submit(u); err != nil {
 			t.Fatal(err)
 		}

@@ -70,8 +70,7 @@ func (c *cluster) signed(key ed25519.PrivateKey, seq uint64, payload []byte) wir
 func (c *cluster) force(updates ...wire.Update) (why []effect.Why) {
 	outcomes := make([]chan reply.Reply, len(updates))
 	for i, u := range updates {
-		outcomes[i] = make(chan reply.Reply, 1)
-		c.nodes[0].Replies().Wait(reply.Key{Client: u.Client, Seq: u.Seq}, func(r reply.Reply) { outcomes[i] <- r })
+		outcomes[i], _ = outcomeOf(c.nodes[0], u)
 	}
 	c.nodes[0].intake.queue.Put(0, updates...)
 	for _, outcome := range outcomes {
