@@ -85,16 +85,6 @@ func (c *call) sayMembers(running *survey.Running) {
 	c.say("%s", strings.TrimSuffix(table.String(), "\n"))
 }
 
-// pause waits for a duration, or until the context ends.
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
 // cloneCluster returns a deep copy.
 func cloneCluster(c config.Cluster) config.Cluster {
 	c.Clients, c.Readers, c.Replicas = slices.Clone(c.Clients), slices.Clone(c.Readers), slices.Clone(c.Replicas)

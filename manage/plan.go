@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/fsutil"
@@ -111,7 +112,7 @@ func (p *plan) findFrom(known config.Cluster, operators *reconfig.Operators) (er
 		if !told {
 			p.say("a change has been committed; waiting for epoch %d", running.Epoch+1)
 		}
-		if err = pause(p.ctx, statePoll); err != nil {
+		if err = chans.Sleep(p.ctx, statePoll); err != nil {
 			break
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // A source supplies an ordinary change for each epoch in which a call tries to commit it.
@@ -82,7 +83,7 @@ func (p *plan) afterFailure(t *transition, failure error) (*runningCluster, erro
 	now := p.findAgain()
 	// While further changes follow, the replicas may not agree on an epoch at first.
 	for start := time.Now(); lost && (now == nil || now.Epoch <= t.Epoch); now = p.findAgain() {
-		if time.Since(start) > survey.Timeout || pause(p.ctx, statePoll) != nil {
+		if time.Since(start) > survey.Timeout || chans.Sleep(p.ctx, statePoll) != nil {
 			break
 		}
 	}
@@ -148,7 +149,7 @@ func (p *plan) awaitVoters(s source, patience time.Duration) ([]survey.Member, e
 			patience = survey.Timeout
 		}
 		late := time.Since(since) > patience || time.Since(start) > p.timeout(epochTimeout)
-		if !errors.Is(err, ErrUnavailable) || again && late || pause(p.ctx, statePoll) != nil {
+		if !errors.Is(err, ErrUnavailable) || again && late || chans.Sleep(p.ctx, statePoll) != nil {
 			return voters, err
 		}
 		switch now := p.findAgain(); {

@@ -19,6 +19,7 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/figures"
 )
@@ -251,7 +252,7 @@ func (p *plan) choose(left []*survivor, key reconfig.Signer, from int) (selectio
 		if len(found) == 1 || time.Now().After(limit) || from != 0 {
 			return pick(found, from, sizes.OneCorrect())
 		}
-		if err := pause(p.ctx, statePoll); err != nil {
+		if err := chans.Sleep(p.ctx, statePoll); err != nil {
 			return selection{}, p.stopped(notDecided, err)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // findLeft takes the operator's copy of the configuration for what runs, because too few replicas are left to say so
@@ -214,7 +215,7 @@ func (p *plan) excluded() error {
 func (p *plan) request(m survey.Member, send func(*operator.Conn, context.Context) error) error {
 	_, err := survey.Ask(p.ctx, m.Replica, voteTimeout, func(o *operator.Conn, ctx context.Context) (struct{}, error) {
 		for {
-			if err := send(o, ctx); !errors.Is(err, operator.ErrLater) || pause(ctx, statePoll) != nil {
+			if err := send(o, ctx); !errors.Is(err, operator.ErrLater) || chans.Sleep(ctx, statePoll) != nil {
 				return struct{}{}, err
 			}
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/choice"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
@@ -193,7 +194,7 @@ func await(ctx context.Context, replicas []config.Replica, least int, limit time
 					case <-ctx.Done():
 					}
 				}
-				if pause(ctx, statePoll) != nil {
+				if chans.Sleep(ctx, statePoll) != nil {
 					return
 				}
 			}

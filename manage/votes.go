@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/figures"
 )
 
@@ -109,7 +110,7 @@ func (c *transition) vote(ctx context.Context, m survey.Member, postponed func()
 			return voteAnswer{Member: m, err: fmt.Errorf("it is not ready after %s; check its disk and its application "+
 				"with prime status, or repeat the command with --absent r%d", limit, m.ID)}
 		}
-		if !errors.Is(err, operator.ErrLater) || pause(ctx, statePoll) != nil {
+		if !errors.Is(err, operator.ErrLater) || chans.Sleep(ctx, statePoll) != nil {
 			return voteAnswer{m, v, cmp.Or(err, v.Check(c.Cluster, c.document))}
 		}
 		once.Do(func() {

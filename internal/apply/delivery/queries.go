@@ -5,6 +5,8 @@ import (
 	"sort"
 	"sync"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // Limits of queries that wait.
@@ -123,16 +125,9 @@ func (qs *queries) add(q Query) {
 		qs.noteMiss()
 	}
 	qs.mu.Unlock()
-	qs.signal()
+	chans.Wake(qs.wake)
 	for _, w := range gone {
 		w.Then(Answer{Outcome: Crowded})
-	}
-}
-
-func (qs *queries) signal() {
-	select {
-	case qs.wake <- struct{}{}:
-	default:
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // room is queries that never time out, and what became of those that ended without the application.
@@ -138,7 +139,7 @@ func running(t *testing.T, d *Deliverer) (stop func()) {
 	end := make(chan struct{})
 	go d.Deliver(end)
 	stop = func() {
-		if !ended(end) {
+		if !chans.Closed(end) {
 			close(end)
 		}
 		<-d.Ended()

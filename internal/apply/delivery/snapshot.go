@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // Grace is how long the end of a replica waits for its application to return from a call.
@@ -21,7 +22,7 @@ var (
 )
 
 // snapshotOpen reports whether the application's last snapshot has yet to be released.
-func (a *Adapter) snapshotOpen() bool { return a.released != nil && !ended(a.released) }
+func (a *Adapter) snapshotOpen() bool { return a.released != nil && !chans.Closed(a.released) }
 
 // openSnapshot calls take once the previous snapshot is released. It waits for Grace at most, so that a slow disk does
 // not stop delivery, except at the end of an epoch, where no records follow.
@@ -96,7 +97,7 @@ func (s *snapshot) WriteTo(w io.Writer) (n int64, err error) {
 
 // Release implements app.Snapshot: not before the application has returned.
 func (s *snapshot) Release() {
-	if s.ended != nil && !ended(s.ended) {
+	if s.ended != nil && !chans.Closed(s.ended) {
 		go func() {
 			<-s.ended
 			s.Release()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 const (
@@ -103,16 +104,9 @@ func (n *Notifier) busy() <-chan struct{} {
 }
 
 func (n *Notifier) call(c config.Cluster) {
-	n.noteProgress()
+	chans.Wake(n.progress)
 	n.onChange(c)
-	n.noteProgress()
-}
-
-func (n *Notifier) noteProgress() {
-	select {
-	case n.progress <- struct{}{}:
-	default:
-	}
+	chans.Wake(n.progress)
 }
 
 // Close is Wait, but skips the epochs that it has not fetched by the deadline. No Add may follow.

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // state is the phase of a schedule; see the package comment.
@@ -148,7 +150,7 @@ func (s *Schedule) complete(ctx context.Context) error {
 			return s.clean(ctx, next)
 		}
 		tell(err.Error())
-		if err := pause(ctx, look); err != nil {
+		if err := chans.Sleep(ctx, look); err != nil {
 			return err
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // look is the time between two looks at the cluster, while something is awaited.
@@ -213,7 +215,7 @@ func (s *Schedule) rest(ctx context.Context, due time.Time, who string) error {
 	end := time.Now().Add(left) // unlike due, it does not depend on the wall clock
 	tell := s.teller("cannot update the saved configuration", 0)
 	for time.Until(end) > s.followInterval() {
-		if err := pause(ctx, s.followInterval()); err != nil {
+		if err := chans.Sleep(ctx, s.followInterval()); err != nil {
 			return err
 		}
 		_, err := s.World.Look(ctx)
@@ -221,7 +223,7 @@ func (s *Schedule) rest(ctx context.Context, due time.Time, who string) error {
 			tell(err.Error())
 		}
 	}
-	return pause(ctx, time.Until(end))
+	return chans.Sleep(ctx, time.Until(end))
 }
 
 // after is so long after a time that was noted. A clock may have been put back since then: that holds nothing
@@ -267,7 +269,7 @@ func (s *Schedule) calm(ctx context.Context) (Cluster, error) {
 		if trouble != "" {
 			tell(trouble)
 		}
-		if err := pause(ctx, look); err != nil {
+		if err := chans.Sleep(ctx, look); err != nil {
 			return c, err
 		}
 	}
@@ -362,7 +364,7 @@ func (s *Schedule) settled(ctx context.Context) (Cluster, error) {
 		if err == nil || time.Now().After(end) {
 			return c, err
 		}
-		if err := pause(ctx, look); err != nil {
+		if err := chans.Sleep(ctx, look); err != nil {
 			return c, err
 		}
 	}
@@ -408,7 +410,7 @@ func (s *Schedule) returns(ctx context.Context) error {
 				"restart it", under.Replica, s.Patience, err), s.ended(false))
 		}
 		tell(err.Error())
-		if err := pause(ctx, look); err != nil {
+		if err := chans.Sleep(ctx, look); err != nil {
 			return err
 		}
 	}
@@ -429,16 +431,4 @@ func (s *Schedule) returned(c Cluster, r Replica) error {
 func (s *Schedule) tell(e Event) {
 	e.Time = time.Now()
 	s.Tell(e)
-}
-
-// pause waits, unless ctx ends before.
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

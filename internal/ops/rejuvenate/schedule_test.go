@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -92,7 +93,7 @@ func (w *world) in(d time.Duration, do func()) {
 // Look implements World.
 func (w *world) Look(ctx context.Context) (Cluster, error) {
 	if w.latency > 0 {
-		_ = pause(ctx, w.latency) // in virtual time; the schedule checks ctx itself
+		_ = chans.Sleep(ctx, w.latency) // in virtual time; the schedule checks ctx itself
 	}
 	for i := 0; i < len(w.later); i++ {
 		if h := w.later[i]; !time.Now().Before(h.at) {

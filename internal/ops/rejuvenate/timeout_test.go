@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 func TestTimeoutFollowsTheNetwork(t *testing.T) {
@@ -19,7 +21,7 @@ func TestTimeoutFollowsTheNetwork(t *testing.T) {
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), got)
 				defer cancel()
-				return Cluster{}, pause(ctx, ms.takes*time.Millisecond)
+				return Cluster{}, chans.Sleep(ctx, ms.takes*time.Millisecond)
 			})
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // All updates wait for the last checkpoint of an epoch. A replica therefore writes a sketch of its state before it
@@ -79,7 +80,7 @@ func (s *Service) writeAhead(run ahead) {
 		}
 		switch {
 		case errors.Is(r.err, errAbandoned):
-			s.pause(aheadRetry)
+			_ = chans.Sleep(s.ctx, aheadRetry)
 		case r.err != nil:
 			return
 		case r.differed <= aheadLeft || r.differed > before/2:

@@ -6,8 +6,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/primebft/prime/internal/server/mailbox"
 	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
@@ -30,7 +30,7 @@ func (s *Service) EvidencePath(ordinal uint64) string {
 }
 
 // NoteRecovery has the writer store the recovery machine and copy its evidence. It does not wait.
-func (s *Service) NoteRecovery() { mailbox.Wake(s.pruning) }
+func (s *Service) NoteRecovery() { chans.Wake(s.pruning) }
 
 // keepEvidence copies the checkpoint that the recovery machine names, unless that was tried before. It waits for the
 // disk. A failure does not keep the replica from healing.

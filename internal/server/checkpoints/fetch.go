@@ -17,9 +17,9 @@ import (
 	"github.com/primebft/prime/internal/engine/keeper"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/internal/server/mailbox"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/transport"
 )
 
@@ -80,7 +80,7 @@ func (s *Service) runFetcher() {
 
 // fetched passes a complete checkpoint to its consumers.
 func (s *Service) fetched(t transfer.Target, from *snapshot.Checkpoint) {
-	defer mailbox.Wake(s.flush)
+	defer chans.Wake(s.flush)
 	if s.noteRoom(nil); s.long.inherited().Base.Digest == t.Digest && s.requested() != t {
 		s.o.Log.Info("checkpoint fetched", "ordinal", t.Ordinal, "bytes", from.Manifest().TotalBytes)
 		return // it may be of an earlier epoch, so only the replay uses it
@@ -125,7 +125,7 @@ func (s *Service) Seek(snapshots bool) {
 			first.Do(func() { s.removeRolledBack(t, snapshots) })
 			s.step(func(k *keeper.Keeper) { k.Join(t) })
 		}
-		if !s.pause(keeper.RetryInterval) {
+		if chans.Sleep(s.ctx, keeper.RetryInterval) != nil {
 			return
 		}
 		s.step(func(k *keeper.Keeper) { joined = k.Joined() })
@@ -166,16 +166,6 @@ func (s *Service) rollBack(kept uint64) error {
 	}
 	s.o.Records.Step(recovery.Event{Kind: recovery.RolledBack, Ordinal: kept})
 	return s.o.Records.SaveRecovery()
-}
-
-// pause waits, and returns false after Stop.
-func (s *Service) pause(d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-s.ctx.Done():
-		return false
-	}
 }
 
 // Fetch implements delivery.Checkpoints.

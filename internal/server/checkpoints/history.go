@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/engine/keeper"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
@@ -139,7 +140,7 @@ func (s *Service) refetch(ordinal uint64) (*snapshot.Checkpoint, error) {
 		} else if ok {
 			s.step(func(k *keeper.Keeper) { k.Request(keeper.History, t) })
 		}
-		if !s.pause(keeper.RetryInterval) {
+		if chans.Sleep(s.ctx, keeper.RetryInterval) != nil {
 			return nil, s.ctx.Err()
 		}
 	}

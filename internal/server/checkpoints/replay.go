@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/state/merkle"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 const (
@@ -48,7 +49,7 @@ func (r *replay) run(ctx context.Context) error {
 			}
 			r.s.long.setReplay(nil)
 		}
-		if err := sleep(ctx, keeper.RetryInterval/4); err != nil {
+		if err := chans.Sleep(ctx, keeper.RetryInterval/4); err != nil {
 			return err
 		}
 	}
@@ -186,7 +187,7 @@ func (r *replay) fetchHead(ctx context.Context) (m merkle.Manifest, sum [32]byte
 		case time.Now().After(deadline):
 			return m, sum, errors.New("no replica has sent the newest checkpoint's head")
 		}
-		if err := sleep(ctx, pollInterval); err != nil {
+		if err := chans.Sleep(ctx, pollInterval); err != nil {
 			return m, sum, err
 		}
 	}
@@ -228,7 +229,7 @@ func (r *replay) awaitInstalled(ctx context.Context) error {
 		if p := r.s.agent.Progress(); !p.Active() && r.s.store.Find(r.goal.Digest) == nil {
 			return errors.New("cannot store the computed checkpoint: " + p.Why)
 		}
-		if err := sleep(ctx, pollInterval); err != nil {
+		if err := chans.Sleep(ctx, pollInterval); err != nil {
 			return err
 		}
 	}
@@ -236,20 +237,11 @@ func (r *replay) awaitInstalled(ctx context.Context) error {
 		if r.s.application.Standing().State == delivery.Following {
 			break
 		}
-		if err := sleep(ctx, pollInterval); err != nil {
+		if err := chans.Sleep(ctx, pollInterval); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // snapshot captures the application's state at the goal.

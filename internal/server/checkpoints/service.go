@@ -32,6 +32,7 @@ import (
 	"github.com/primebft/prime/internal/server/mailbox"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/internal/sys/iolock"
 	"github.com/primebft/prime/transport"
@@ -181,7 +182,7 @@ func (s *Service) step(inputs func(*keeper.Keeper)) {
 		s.o.Records.Step(recovery.Event{Kind: recovery.Stable, Ordinal: stable.Ordinal, Digest: stable.Digest})
 	}
 	if s.keeper.Deadline() == 0 {
-		mailbox.Wake(s.flush)
+		chans.Wake(s.flush)
 	}
 }
 
@@ -216,7 +217,7 @@ func (s *Service) Handle(h *host.Host, out *host.Output) {
 	}
 	s.step(func(k *keeper.Keeper) { k.Handle(h, out) })
 	if out.Stable != nil {
-		mailbox.Wake(s.pruning)
+		chans.Wake(s.pruning)
 	}
 }
 

@@ -14,8 +14,8 @@ import (
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/reader"
-	"github.com/primebft/prime/internal/server/mailbox"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/health"
 )
 
@@ -61,7 +61,7 @@ func (s *Service) Connect(application *delivery.Deliverer) { s.application = app
 
 func (s *Service) spoolOptions() reader.SpoolOptions {
 	c := &s.o.Config
-	return reader.SpoolOptions{Dir: filepath.Join(c.Dir, Directory), News: func() { mailbox.Wake(s.flush) },
+	return reader.SpoolOptions{Dir: filepath.Join(c.Dir, Directory), News: func() { chans.Wake(s.flush) },
 		Options: reader.Options{Cluster: c.Cluster, Key: c.Key, Log: s.o.Log,
 			Member: &reader.Member{ID: group.ID(c.Node.ID), Asker: s.o.Asker}}}
 }
@@ -186,7 +186,7 @@ func (s *Service) startReplay(base follower.Checkpoint) {
 	l.stop, l.ended = stop, ended
 	go func() {
 		ended <- r.run(ctx)
-		mailbox.Wake(s.flush)
+		chans.Wake(s.flush)
 	}()
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/server/mailbox"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/transport"
 )
 
@@ -116,7 +117,7 @@ func (e *Egress) Send(sends []effect.Send) {
 			q.staged = q.staged[:0]
 		}
 	}
-	mailbox.Wake(e.ready)
+	chans.Wake(e.ready)
 }
 
 // Run signs and sends until stop is closed.

@@ -6,6 +6,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 const (
@@ -136,9 +138,6 @@ func (f *Feed) publish(old, current state) {
 		default:
 			r.queue = append(r.queue, changes...)
 		}
-		select {
-		case r.wake <- struct{}{}:
-		default:
-		}
+		chans.Wake(r.wake)
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/wal"
-	"github.com/primebft/prime/internal/server/mailbox"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/storage"
 )
 
@@ -74,7 +74,7 @@ func (w *Writer) Run(check func() error, fail func(error)) {
 			extent := w.log.Extent()
 			w.bytes.Store(extent.Bytes)
 			w.results <- Result{extent, bytes, err}
-			mailbox.Wake(w.ready)
+			chans.Wake(w.ready)
 		case <-tick.C:
 			if err := check(); err != nil {
 				fail(err)

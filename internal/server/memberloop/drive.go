@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // Driver runs the membership.Member of a replica: it steps the Member, sends its requests, and passes its output to
@@ -43,12 +44,7 @@ func (d *Driver) Now() clock.Instant { return clock.Instant(time.Since(d.Began))
 func (d *Driver) Config() *membership.Config { return d.member.Config() }
 
 // Wake requests a step because the result of Self has changed. It never blocks.
-func (d *Driver) Wake() {
-	select {
-	case d.news <- struct{}{}:
-	default: // it is about to look
-	}
-}
+func (d *Driver) Wake() { chans.Wake(d.news) }
 
 // With calls use with the Member locked, and then requests a step.
 func (d *Driver) With(use func(now clock.Instant, m *membership.Member)) {

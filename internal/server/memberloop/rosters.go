@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // The pause before a request for rosters is repeated. It doubles.
@@ -64,7 +65,7 @@ func (c *Collector) Run(ctx context.Context, requests *Requests, cluster *config
 	var offering sync.WaitGroup
 	defer offering.Wait()
 	offering.Go(func() { x.round(ctx, cluster.Epoch, true) })
-	for wait, complete := collectSoon, false; !complete && sleep(ctx, wait); wait = time.Until(c.due) {
+	for wait, complete := collectSoon, false; !complete && chans.Sleep(ctx, wait) == nil; wait = time.Until(c.due) {
 		complete = x.repair(ctx)
 		offering.Wait()
 		requests.closeIdle()
@@ -152,16 +153,7 @@ func (q *Requests) storedRosters(ctx context.Context, p membership.Peer, from, t
 
 // retry calls try until it returns true or ctx ends.
 func retry(ctx context.Context, try func() bool) {
-	for pause := collectSoon; !try() && sleep(ctx, pause); {
+	for pause := collectSoon; !try() && chans.Sleep(ctx, pause) == nil; {
 		pause = min(2*pause, collectLate)
 	}
-}
-
-// sleep returns false if ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

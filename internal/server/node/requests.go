@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/server/mailbox"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // Other goroutines reach the loop in three ways: they post an input for the host, send a request that inspects it, or
@@ -37,7 +38,7 @@ func (q *inputQueue) requestTransfer() {
 // notifyProgress wakes the loop if it waits for a part to catch up.
 func (q *inputQueue) notifyProgress() {
 	if q.awaitsProgress.Load() {
-		mailbox.Wake(q.progress)
+		chans.Wake(q.progress)
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"container/list"
 	"context"
 	"fmt"
+
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // numberQueue orders the calls that wait for a number of the session window. The sources take turns, and each source's
@@ -92,9 +94,6 @@ func (c *Client) mustWait() bool {
 // wakeFirst wakes the first waiting call if it can continue. The caller holds mu.
 func (c *Client) wakeFirst() {
 	if call := c.unnumbered.first(); call != nil && !c.mustWait() {
-		select {
-		case call.wake <- struct{}{}:
-		default:
-		}
+		chans.Wake(call.wake)
 	}
 }

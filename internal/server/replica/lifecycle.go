@@ -20,10 +20,10 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
-	"github.com/primebft/prime/internal/server/mailbox"
 	"github.com/primebft/prime/internal/server/memberloop"
 	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/address"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/health"
 )
 
@@ -93,7 +93,7 @@ func (c notifyingChain) Begin(d *reconfig.Document) error {
 func (c notifyingChain) Keep(d *reconfig.Document) error {
 	err := c.Chain.Keep(d)
 	if err == nil {
-		mailbox.Wake(c.stored)
+		chans.Wake(c.stored)
 	}
 	return err
 }

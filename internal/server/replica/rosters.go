@@ -12,8 +12,8 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/rpc/operator"
-	"github.com/primebft/prime/internal/server/mailbox"
 	"github.com/primebft/prime/internal/server/memberloop"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/health"
 )
 
@@ -91,7 +91,7 @@ func (r *Replica) handOverRoster(ctx context.Context, t *epochRuntime, removal *
 func (r *Replica) signCompleted(t *epochRuntime) {
 	if d := reconfig.Origin(r.changes, r.rosters.Ledger.AwaitsCompletion()); d != nil && d.Completed() {
 		r.opening.dir.SignRosters(t.cfg, d)
-		mailbox.Wake(t.lifecycle.signed)
+		chans.Wake(t.lifecycle.signed)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
@@ -66,7 +67,7 @@ func (r *Replica) lockEpoch(t *epochRuntime) bool {
 	case r.epochLock <- struct{}{}:
 	case <-t.node.Stopping():
 	}
-	return !isClosed(t.node.Stopping())
+	return !chans.Closed(t.node.Stopping())
 }
 
 // runEpoch runs the membership machine until the epoch ends. It returns the change that begins the next epoch, or the
@@ -101,7 +102,7 @@ func (r *Replica) runEpoch(t *epochRuntime) (*reconfig.Document, error) {
 		case <-t.lifecycle.stored:
 			t.node.NotifyChange()
 		case <-appDone:
-			if appDone = nil; !isClosed(t.node.Stopping()) { // the replica still orders, but has no more results
+			if appDone = nil; !chans.Closed(t.node.Stopping()) { // the replica still orders, but has no more results
 				r.own.End(fmt.Errorf("%w: %s", node.ErrApplication, t.node.State()))
 			}
 		case err := <-t.aborted:

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 const (
@@ -160,14 +161,11 @@ func (o *outlet) run() {
 		case <-o.ctx.Done():
 			return
 		}
-		select {
-		case o.taken <- struct{}{}:
-		default:
-		}
+		chans.Wake(o.taken)
 		// Events wait here during a transfer, because a master can deadlock on those that it has buffered itself.
 		if o.observed() && cleared > 1 && o.written.Load() == cleared+1 {
 			end := time.Now().Add(refreshGrace)
-			for observe(); o.active.Load() < cleared && time.Now().Before(end) && sleep(o.ctx, tick/20); {
+			for observe(); o.active.Load() < cleared && time.Now().Before(end) && chans.Sleep(o.ctx, tick/20) == nil; {
 				observe()
 			}
 		}
@@ -195,17 +193,8 @@ func (o *outlet) run() {
 
 // drain waits until the application has read everything, and then pauses. It reports false if the outlet was closed.
 func (o *outlet) drain(pause time.Duration) bool {
-	for wait := time.Millisecond; o.conn.Unread() > 0 && sleep(o.ctx, wait); {
+	for wait := time.Millisecond; o.conn.Unread() > 0 && chans.Sleep(o.ctx, wait) == nil; {
 		wait = min(2*wait, tick)
 	}
-	return sleep(o.ctx, pause)
-}
-
-// sleep reports false if ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
+	return chans.Sleep(o.ctx, pause) == nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 const (
@@ -46,7 +47,7 @@ func (b *Bridge) Serve(r Replica, in io.ReadCloser) {
 	b.workers.Go(func() { b.submitNotes(r) })
 	b.workers.Go(func() {
 		defer in.Close()
-		for sleep(b.ctx, 2*tick) {
+		for chans.Sleep(b.ctx, 2*tick) == nil {
 			connected := r.Status().Connected
 			b.mu.Lock()
 			if b.out != nil && b.out.conn.Ended() {
@@ -79,7 +80,7 @@ func (b *Bridge) receive(in io.Reader, updates chan<- *update) {
 			continue
 		case err != nil:
 			b.limited.Warn("cannot read from the application", slog.Any("why", err))
-			sleep(b.ctx, tick)
+			_ = chans.Sleep(b.ctx, tick)
 			continue
 		}
 		datagram = b.Layout.Pad(datagram[:n])
@@ -166,10 +167,10 @@ func (b *Bridge) submitUpdates(r Replica, updates <-chan *update) {
 				inFlight--
 				continue
 			}
-			sleep(b.ctx, u.pause)
+			_ = chans.Sleep(b.ctx, u.pause)
 		}
 		for b.replay.Load() != 0 && b.ctx.Err() == nil { // the update would be ordered, but not delivered here
-			sleep(b.ctx, tick/10)
+			_ = chans.Sleep(b.ctx, tick/10)
 		}
 		payload := b.payload(u)
 		if payload == nil {
@@ -200,7 +201,7 @@ func (b *Bridge) resetCount() uint64 {
 
 // submitNotes submits each note until Deliver has seen it accepted. Duplicates have no effect.
 func (b *Bridge) submitNotes(r Replica) {
-	for ok := true; ok; ok = sleep(b.ctx, tick) {
+	for ok := true; ok; ok = chans.Sleep(b.ctx, tick) == nil {
 		for _, n := range b.dueNotes() {
 			if n.Kind == filler { // without waiting, so that no update is ordered between it and the request
 				r.SubmitAsync(b.ctx, n.encode(), func(prime.Result, error) {})

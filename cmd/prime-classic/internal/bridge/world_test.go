@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/cmd/internal/classic"
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // world runs bridges and masters on an ideal ordering service, in virtual time.
@@ -136,7 +137,7 @@ func (w *world) restartDaemon(id int, log io.Writer) {
 	w.t.Cleanup(func() { _ = d.Close() })
 	w.serve(d.Bridge, d)
 	d.workers.Go(func() {
-		for sleep(d.ctx, time.Duration(20+id)*time.Millisecond) {
+		for chans.Sleep(d.ctx, time.Duration(20+id)*time.Millisecond) == nil {
 			var batch []app.Record
 			w.locked(func() { batch = w.records[d.next.Load():] })
 			if len(batch) > 0 && !d.isolated() {
@@ -180,7 +181,7 @@ func (d *daemon) Submit(ctx context.Context, payload []byte) (prime.Result, erro
 		return prime.Result{}, prime.ErrOverloaded
 	}
 	for end := d.w.orderExactly(d.Self, payload); d.next.Load() < end && ctx.Err() == nil; {
-		sleep(ctx, 10*time.Millisecond)
+		_ = chans.Sleep(ctx, 10*time.Millisecond)
 	}
 	return prime.Result{}, ctx.Err()
 }

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // sent is the first value of one name in a call's metadata.
@@ -21,15 +23,6 @@ func sent(ctx context.Context, name string) string {
 		return values[0]
 	}
 	return ""
-}
-
-func (s *Server) storeHasEnded() bool {
-	select {
-	case <-s.store.Done():
-		return true
-	default:
-		return false
-	}
 }
 
 type arrivalKey struct{}
@@ -64,7 +57,7 @@ func (s *Server) admit(ctx context.Context, method string) (needsLeader bool, er
 	switch {
 	case s.calls.Add(1) > int64(s.limits.calls):
 		err = rpctypes.ErrGRPCRequestTooManyRequests
-	case s.storeHasEnded():
+	case chans.Closed(s.store.Done()):
 		err = rpctypes.ErrGRPCStopped
 	case !s.caughtUp.Load() && !strings.HasPrefix(method, healthService):
 		err = errCatchingUp

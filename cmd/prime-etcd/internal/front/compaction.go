@@ -7,6 +7,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
+
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // Compaction is how much history automatic compaction keeps. Set at most one field. The zero value disables it.
@@ -79,7 +81,7 @@ func (s *Server) compactAutomatically() {
 		return
 	}
 	c := compactor{Compaction: s.o.Compaction, turn: time.Now(), seen: s.store.View().KV.FirstRev()}
-	for running := true; running; running = pause(s.life, max(c.interval()/10, 10*time.Millisecond)) {
+	for running := true; running; running = chans.Sleep(s.life, max(c.interval()/10, 10*time.Millisecond)) == nil {
 		kv := s.store.View().KV
 		revision, compacted := kv.Rev(), kv.FirstRev() // before the clock is read: a sample must not look too old
 		now := time.Now()

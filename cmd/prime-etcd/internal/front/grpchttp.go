@@ -9,6 +9,8 @@ import (
 
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
+
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // serveGRPC serves a gRPC call that arrives through net/http, with the limits that gRPC's own transport has.
@@ -57,12 +59,7 @@ func newPacedBody(body io.ReadCloser) *pacedBody {
 }
 
 // allowMessage lets one more message be read.
-func (b *pacedBody) allowMessage() {
-	select {
-	case b.allowed <- struct{}{}:
-	default:
-	}
-}
+func (b *pacedBody) allowMessage() { chans.Wake(b.allowed) }
 
 func (b *pacedBody) Read(p []byte) (n int, err error) {
 	if len(b.prefix) == 0 && b.left == 0 {

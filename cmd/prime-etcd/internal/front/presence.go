@@ -17,6 +17,7 @@ import (
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -112,7 +113,7 @@ func (s *Server) stayListed() {
 		return
 	}
 	var last time.Time
-	for running := true; running; running = pause(s.life, upkeepEvery) {
+	for running := true; running; running = chans.Sleep(s.life, upkeepEvery) == nil {
 		self, now := s.self(), time.Now()
 		self.URLs = slices.DeleteFunc(self.URLs, func(u string) bool { return !strings.HasPrefix(u, "http") })
 		request := announcement(self, s.store.Frontends(), &s.standing.recent().Cluster, now.Sub(last))

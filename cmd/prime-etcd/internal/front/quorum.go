@@ -12,6 +12,7 @@ import (
 
 	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/rpc/reader"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // statusAge is how old the follower's status may be when a call uses it. Asking takes the follower's lock.
@@ -74,7 +75,7 @@ func (st *standing) awaitLeader(ctx context.Context) error {
 		if st.recent().quorum {
 			return nil
 		}
-		if !pause(ctx, statusAge) {
+		if chans.Sleep(ctx, statusAge) != nil {
 			return status.FromContextError(ctx.Err()).Err()
 		}
 	}
@@ -114,7 +115,7 @@ func (st *standing) stall() {
 // because a silent connection looks like a working one.
 func (s *Server) probeQuorum() {
 	st := &s.standing
-	for active := true; active; active = pause(s.life, s.limits.probe) {
+	for active := true; active; active = chans.Sleep(s.life, s.limits.probe) == nil {
 		if passed := st.passed.Swap(false); st.now().quorum && (passed || !st.needsProbes()) {
 			continue
 		}

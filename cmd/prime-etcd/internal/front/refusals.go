@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // logEvery is how often each kind of refusal or alarm is logged at most.
@@ -121,7 +123,7 @@ func (s *Server) logWatchRefusal(ctx context.Context, err error) {
 // logAlarms logs the state of the store until the frontend is closed, also if no client is refused here.
 func (s *Server) logAlarms() {
 	var active []pb.AlarmType
-	for pause(s.life, upkeepEvery) {
+	for chans.Sleep(s.life, upkeepEvery) == nil {
 		active = s.checkAlarms(active)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/token"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // sessions extends tokens when they are used (docs/adr/0063-etcd-shared-frontend-state.md). This frontend knows the
@@ -59,10 +60,7 @@ func (t *sessions) schedule(uses ...store.TokenUse) {
 			t.pending[use.ID] = struct{}{}
 		}
 	}
-	select {
-	case t.due <- struct{}{}:
-	default:
-	}
+	chans.Wake(t.due)
 }
 
 // take returns the latest use of each scheduled token, if it is valid and later than the one in the store.
@@ -121,7 +119,7 @@ func (s *Server) shareTokens() {
 		select {
 		case <-t.due:
 			s.reportTokens(s.life)
-			if pause(s.life, min(time.Second, t.ttl/20)) { // uses accumulate for the next request
+			if chans.Sleep(s.life, min(time.Second, t.ttl/20)) == nil { // uses accumulate for the next request
 				continue
 			}
 		case <-s.life.Done():

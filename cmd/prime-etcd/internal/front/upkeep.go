@@ -61,12 +61,3 @@ func (s *Server) beforeExit(step func(context.Context)) {
 		step(ctx)
 	}
 }
-
-// pause waits for a time, and reports whether ctx is still active.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
-}

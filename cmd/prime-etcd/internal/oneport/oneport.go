@@ -9,6 +9,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // Options are what a Switch is made with.
@@ -68,13 +70,13 @@ func (s *Switch) Serve(l net.Listener, p Port) error {
 	s.mu.Lock()
 	s.listeners[l] = struct{}{}
 	s.mu.Unlock()
-	for !s.isClosed() {
+	for !chans.Closed(s.closed) {
 		c, err := l.Accept()
 		var passing interface{ Temporary() bool }
 		switch {
 		case err == nil:
 			s.admit(c, p)
-		case s.isClosed():
+		case chans.Closed(s.closed):
 		case errors.As(err, &passing) && passing.Temporary(): // out of descriptors, say
 			select {
 			case <-time.After(50 * time.Millisecond):
@@ -87,20 +89,11 @@ func (s *Switch) Serve(l net.Listener, p Port) error {
 	return nil
 }
 
-func (s *Switch) isClosed() bool {
-	select {
-	case <-s.closed:
-		return true
-	default:
-		return false
-	}
-}
-
 func (s *Switch) admit(raw net.Conn, p Port) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.isClosed() || len(s.open) >= s.o.Connections {
-		if !s.isClosed() {
+	if chans.Closed(s.closed) || len(s.open) >= s.o.Connections {
+		if !chans.Closed(s.closed) {
 			s.o.Refused(raw.RemoteAddr())
 		}
 		raw.Close()
@@ -126,7 +119,7 @@ func (s *Switch) Open() int {
 func (s *Switch) StopAccepting() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.isClosed() {
+	if !chans.Closed(s.closed) {
 		close(s.closed)
 	}
 	for l := range s.listeners {

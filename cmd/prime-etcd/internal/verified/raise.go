@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // historyPause is the pause after too few replicas have answered a request for past epochs.
@@ -56,10 +57,7 @@ func (r *rollback) noteGap(epoch uint32) {
 	if r.gap == nil || epoch > r.last+1 {
 		r.gap.release()
 		r.gap = &gap{epoch, make(chan struct{})}
-		select {
-		case r.skip <- struct{}{}:
-		default:
-		}
+		chans.Wake(r.skip)
 	}
 	r.last = epoch
 }
@@ -94,12 +92,7 @@ func (r *rollback) note(c config.Cluster) {
 	}
 }
 
-func (r *rollback) signal() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
-}
+func (r *rollback) signal() { chans.Wake(r.wake) }
 
 // checkEpochs handles each new epoch at once, because watchers take no barrier. It records the result in the store, so
 // that later starts need not search.

@@ -19,6 +19,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/addressbook"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/choice"
 )
 
@@ -205,12 +206,7 @@ func (d *sender) release(q *queue, requests int) {
 	}
 }
 
-func (q *queue) signal() {
-	select {
-	case q.news <- struct{}{}:
-	default:
-	}
-}
+func (q *queue) signal() { chans.Wake(q.news) }
 
 // take returns the requests of the next update, if it is due.
 func (d *sender) take(q *queue) (calls []*call) {

@@ -22,6 +22,7 @@ import (
 
 	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/transport"
 )
 
@@ -114,7 +115,7 @@ func (t *Transport) Carry(p transport.Parcel) {
 		t.port.Offer(now, p.To, p.Class, p.Size, x)
 	}
 	if t.port.Next() < t.armed {
-		t.rouse()
+		chans.Wake(t.news)
 	}
 }
 
@@ -172,15 +173,7 @@ func (t *Transport) Send(to int, f transport.Frame) {
 	}
 	offer(t.clock.Now(), to, f.Class, len(f.Bytes), parcel{frame: f})
 	if t.port.Next() < t.armed {
-		t.rouse()
-	}
-}
-
-// rouse makes the goroutine look again.
-func (t *Transport) rouse() {
-	select {
-	case t.news <- struct{}{}:
-	default:
+		chans.Wake(t.news)
 	}
 }
 
