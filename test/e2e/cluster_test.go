@@ -227,7 +227,7 @@ func TestSecondSignal(t *testing.T) {
 	if ws := c.run[2].Cmd.ProcessState.Sys().(syscall.WaitStatus); !ws.Signaled() || ws.Signal() != syscall.SIGTERM {
 		t.Errorf("it ended by itself: exit %d\n%s", ws.ExitStatus(), c.run[2].Output())
 	}
-	if code := submit.WaitExit(); code != 1 || !strings.Contains(submit.Output(), "prime: ") {
+	if code := submit.WaitExit(); code != 3 || !strings.Contains(submit.Output(), "may still be executed") {
 		t.Errorf("submit: exit %d: %s", code, submit.Output())
 	}
 }

@@ -121,7 +121,11 @@ func TestApplicationSocket(t *testing.T) {
 	}
 	count("Mw==")
 	application.Kill()
-	must(t, "submit", "--dir", c.folder(3), "without it, the others go on")
+	// r3 still orders, but withholds the result of echo, which no quorum runs.
+	r := prime(t, nil, "submit", "--dir", c.folder(3), "--result", "without it, the others go on")
+	if r.out != "" || !strings.Contains(r.err, "executed") {
+		t.Errorf("submit at r3: exit %d\n%s%s", r.code, r.out, r.err)
+	}
 	application = spawn(t, "app-socket", socket, state)
 	count("NA==")
 	for i := 1; i <= 2; i++ { // the application of r2 never came
