@@ -115,14 +115,17 @@ func (c *replicas) start(r *release, ids ...int) {
 			return
 		}
 	}
-	c.watch(ids[len(ids)-1])
+	if r != release1 { // only its own command speaks version 1 of the control socket
+		r = today
+	}
+	c.watchWith(r, ids[len(ids)-1])
 }
 
-// watch has a replica's stream printed, from the oldest ordinal that it holds.
-func (c *replicas) watch(id int) {
+// watchWith has a replica's stream printed, from the oldest ordinal that it holds.
+func (c *replicas) watchWith(r *release, id int) {
 	c.t.Helper()
-	c.watchers = append(c.watchers, spawn(c.t, today.program(c.t, "prime"), "watch", "--dir", c.folder(id), "--json",
-		"--from", fmt.Sprint(max(1, c.status(id).Oldest))))
+	c.watchers = append(c.watchers, spawn(c.t, r.program(c.t, "prime"), "watch", "--dir", c.folder(id), "--json",
+		"--from", fmt.Sprint(max(1, c.statusWith(r, id).Oldest))))
 }
 
 // ready waits until a replica is ready. That has to be with what is in its folder, and not with the state of others.
@@ -194,9 +197,14 @@ type status struct {
 	Blacklist []int  `json:"blacklist"`
 }
 
-func (c *replicas) status(id int) (s status) {
+func (c *replicas) status(id int) status {
 	c.t.Helper()
-	text := today.prime(c.t, "status", "--dir", c.folder(id), "--json")
+	return c.statusWith(today, id)
+}
+
+func (c *replicas) statusWith(r *release, id int) (s status) {
+	c.t.Helper()
+	text := r.prime(c.t, "status", "--dir", c.folder(id), "--json")
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
 		c.t.Fatalf("%v in %s", err, text)
 	}

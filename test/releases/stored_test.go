@@ -163,7 +163,7 @@ func (s *archived) opened() {
 	}
 	if id := s.told.Spool.Replica; id != 0 {
 		s.running[id].WaitOutput("a replay", func(log string) bool { return strings.Contains(log, "computed a recent") })
-		s.watch(s.all[0]) // the other's stream has a gap
+		s.watchWith(today, s.all[0]) // the other's stream has a gap
 	}
 }
 
