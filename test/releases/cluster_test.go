@@ -96,13 +96,19 @@ func (c *replicas) setIn(dirs, name, value string) {
 	}
 }
 
+// spawn runs a replica in a release's program, and does not wait for it.
+func (c *replicas) spawn(r *release, id int) {
+	c.t.Helper()
+	args := slices.Concat(c.program, []string{c.folder(id)}, c.more[id])
+	args[0] = r.program(c.t, args[0])
+	c.running[id] = spawn(c.t, args...)
+}
+
 // start runs replicas in a release's program, waits until they are ready, and has the last one's stream printed.
 func (c *replicas) start(r *release, ids ...int) {
 	c.t.Helper()
 	for _, id := range ids {
-		args := slices.Concat(c.program, []string{c.folder(id)}, c.more[id])
-		args[0] = r.program(c.t, args[0])
-		c.running[id] = spawn(c.t, args...)
+		c.spawn(r, id)
 	}
 	for _, id := range ids {
 		c.ready(id)

@@ -136,7 +136,19 @@ func (s *archived) live() {
 			s.words[id] = attach(s.t, s.folder(id), s.told.Pad)
 		}
 	}
-	s.start(s.build, s.all...)
+	first := s.told.Spool.Replica
+	if first == 0 || s.lives > 1 {
+		s.start(s.build, s.all...)
+		return
+	}
+	// A replica that hears of a later checkpoint before its application has attached fetches that, and drops its spool.
+	s.spawn(s.build, first)
+	s.running[first].WaitOutput("its application", func(log string) bool {
+		return strings.Contains(log, "application attached")
+	})
+	s.start(s.build, slices.DeleteFunc(slices.Clone(s.all), func(id int) bool { return id == first })...)
+	s.ready(first)
+	s.watchWith(today, first)
 }
 
 // fall ends everything at once.
