@@ -33,15 +33,17 @@ func TestFalseBaseFromOneReplicaIsNotRebased(t *testing.T) {
 		manager, key := c.Operator()
 		b := newFalseBase(c, c.Config(), key)
 		b.cluster.Epoch--
+		b.operators.Keys = b.operators.Keys[:1] // the command itself refuses an unknown operator
 		for i := range b.cluster.Replicas { // ports of the Byzantine machine
 			other, err := testcluster.Addresses(i + 1)
 			c.must(err)
 			b.cluster.Replicas[i].ClientAddress = other.ClientAddress
 		}
 		c.must(vfs.WriteFile(filepath.Join(manager.Dir, config.ClusterFile), b.cluster.Encode(), 0o644))
-		if b.haveSigned(c, manager, key, nil) {
-			b.wantRefused(c)
+		if !b.haveSigned(c, manager, key, nil) {
+			t.Fatal("the operator has not signed, so the replicas' check is not tested")
 		}
+		b.wantRefused(c)
 	})
 }
 
