@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"sync"
@@ -263,7 +264,7 @@ func (l *lastText) Restore(from io.Reader) error {
 func TestNilSnapshotOfEmptyState(t *testing.T) {
 	long(t)
 	for _, updates := range [][]string{nil, {"deleted", ""}} {
-		vtime.Test(t, func(t *testing.T) {
+		vtime.Run(t, fmt.Sprint(len(updates), " updates"), func(t *testing.T) {
 			c := primetest.New(t, func(int, string) (*lastText, error) { return new(lastText), nil })
 			conn := c.Client()
 			for _, payload := range updates {

@@ -32,7 +32,7 @@ func TestDefaultLogger(t *testing.T) {
 	defer log.SetOutput(log.Writer())
 	defer slog.SetDefault(slog.Default())
 	slog.SetDefault(slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelDebug})))
-	vtime.Test(t, func(t *testing.T) {
+	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
 		c := primetest.New(t, newCounter, primetest.WithSize(0, 0), primetest.WithReplicasSubmit(),
 			primetest.WithReplicaOptions(prime.WithLogger(nil)))
 		add(t, c.Client(), 1)

@@ -95,7 +95,7 @@ func (c *builtIns) wantWithheld(t *testing.T, ids ...int) {
 // of its results, also just after their start and restart.
 func TestDefaultApplicationDoesNotAnswer(t *testing.T) {
 	skipIfShort(t)
-	vtime.Test(t, func(t *testing.T) {
+	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
 		c := newBuiltIns(t)
 		c.start(t, constantApp("right"), 3, 4)
 		for range 2 {
@@ -117,7 +117,7 @@ func TestDefaultApplicationDoesNotAnswer(t *testing.T) {
 // have it, the connected clients are dropped.
 func TestBuiltInApplicationBesideAnother(t *testing.T) {
 	skipIfShort(t)
-	vtime.Test(t, func(t *testing.T) {
+	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
 		c := newBuiltIns(t)
 		c.start(t, constantApp("own"), 4)
 		c.start(t, builtInApp{constantApp: "built in"}, 1, 2, 3)

@@ -64,7 +64,7 @@ func TestLostDisksDoNotStartEmpty(t *testing.T) {
 	skipIfShort(t)
 	for _, mode := range []config.StorageMode{config.StorageDurable, config.StorageEphemeral} {
 		for i, state := range []string{"", "renewing: ", "starting: ", "starting: "} {
-			vtime.Run(t, fmt.Sprint(mode, "/", i+1), func(t *testing.T) {
+			runInVirtualTime(t, fmt.Sprint(mode, "/", i+1), func(t *testing.T) {
 				all := newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
 					quick(c, n)
 					n.Storage.Mode = mode
@@ -93,7 +93,7 @@ func TestLostDisksDoNotStartEmpty(t *testing.T) {
 
 // TestLostDiskOfIdleCluster: the replica gets a new key although no peer has heard of it.
 func TestLostDiskOfIdleCluster(t *testing.T) {
-	vtime.Test(t, func(t *testing.T) {
+	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
 		all := newPlan(t, 1, 0, quick).residents(t)
 		loseDisks(t, all[3])
 		wantNoSignature(t, all[3], 1)
@@ -106,7 +106,7 @@ func TestLostDiskOfIdleCluster(t *testing.T) {
 // keys. The confirmation does not outlast the disks, and is refused while a survivor contradicts it.
 func TestFirstStart(t *testing.T) {
 	skipIfShort(t)
-	vtime.Test(t, func(t *testing.T) {
+	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
 		all := newPlan(t, 1, 0, quick).blankResidents(t)
 		wantWaiting(t, "prime first-start", all...)
 		for _, r := range all {
@@ -139,7 +139,7 @@ func TestFirstStart(t *testing.T) {
 func TestFirstStartOfAQuorum(t *testing.T) {
 	skipIfShort(t)
 	for _, size := range []struct{ f, k int }{{1, 0}, {1, 1}, {2, 0}} {
-		vtime.Run(t, fmt.Sprintf("f=%d,k=%d", size.f, size.k), func(t *testing.T) {
+		runInVirtualTime(t, fmt.Sprintf("f=%d,k=%d", size.f, size.k), func(t *testing.T) {
 			p := newPlan(t, size.f, size.k, quick)
 			all, quorum := p.blankResidents(t), p.group.Quorum()
 			for _, r := range all[:quorum] {
@@ -165,7 +165,7 @@ func TestFirstStartOfAQuorum(t *testing.T) {
 // TestConfigurationInCodeNeedsMarkNew: an empty directory is new only if the program has marked it.
 func TestConfigurationInCodeNeedsMarkNew(t *testing.T) {
 	skipIfShort(t)
-	vtime.Test(t, func(t *testing.T) {
+	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
 		p := newPlan(t, 1, 0, quick)
 		all, configs := make([]*resident, 4), make([]prime.Config, 4)
 		start := func(prepare func(cfg *prime.Config)) {
@@ -202,7 +202,7 @@ func TestConfigurationInCodeNeedsMarkNew(t *testing.T) {
 
 // TestAllDisksLostUnderRules1: peers that have executed nothing do not show that a directory is new.
 func TestAllDisksLostUnderRules1(t *testing.T) {
-	vtime.Test(t, func(t *testing.T) {
+	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
 		p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = config.ReleaseRules })
 		all := p.residents(t)
 		lose(t, all...)
@@ -213,4 +213,10 @@ func TestAllDisksLostUnderRules1(t *testing.T) {
 		}
 		wantRefusal(t, err, "under rules 1", filepath.Join(all[0].dir, config.NewFile))
 	})
+}
+
+// runInVirtualTime is vtime.Run for a subtest that lets time pass.
+func runInVirtualTime(t *testing.T, name string, test func(*testing.T)) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) { vtime.TestOn(t, vtime.NewNetwork(), test) })
 }

@@ -28,7 +28,7 @@ func TestSnapshotMistakes(t *testing.T) {
 	for _, m := range mistakes {
 		for _, host := range []string{"replica", "database", "follower", "socket"} {
 			t.Run(m.name+"/"+host, func(t *testing.T) {
-				vtime.Test(t, func(t *testing.T) { runMistake(t, m, host) })
+				vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) { runMistake(t, m, host) })
 			})
 		}
 		if m.checked {
