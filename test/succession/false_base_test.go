@@ -34,7 +34,7 @@ func TestFalseBaseFromOneReplicaIsNotRebased(t *testing.T) {
 		b := newFalseBase(c, c.Config(), key)
 		b.cluster.Epoch--
 		b.operators.Keys = b.operators.Keys[:1] // the command itself refuses an unknown operator
-		for i := range b.cluster.Replicas { // ports of the Byzantine machine
+		for i := range b.cluster.Replicas {     // ports of the Byzantine machine
 			other, err := testcluster.Addresses(i + 1)
 			c.must(err)
 			b.cluster.Replicas[i].ClientAddress = other.ClientAddress
