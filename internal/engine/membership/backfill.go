@@ -105,6 +105,10 @@ func (m *Member) fetchCompletions() {
 	m.incomplete = slices.DeleteFunc(m.incomplete, m.fetchCompletion)
 }
 
+// completionRetries is how often a failed request for a completion is repeated in a probe period. The first request is
+// made when an epoch begins, and fails if the peer enters that epoch just then, because it closes its connections.
+const completionRetries = 3
+
 // fetchCompletion stores the completion of a stored forced change if a peer shows it, and reports whether it did.
 func (m *Member) fetchCompletion(own *reconfig.Document) (stored bool) {
 	completes := func(c *claim) bool {
@@ -112,7 +116,8 @@ func (m *Member) fetchCompletion(own *reconfig.Document) (stored bool) {
 		return d != nil && d.Completed() && c.digest == own.Digest()
 	}
 	for _, p := range m.others {
-		c := m.tracker.probe(Question{Topic: AskNext, To: p, Epoch: own.Change.Epoch - 1}, completes)
+		q := Question{Topic: AskNext, To: p, Epoch: own.Change.Epoch - 1}
+		c := m.tracker.probeWithRetries(q, completionRetries, completes)
 		if c == nil {
 			continue
 		}

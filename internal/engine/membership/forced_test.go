@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 )
 
@@ -201,6 +202,48 @@ func TestFetchesEarlierCompletion(t *testing.T) {
 	s.answers = shows(changesBy{"r2": completed})
 	if s.looks(1, membership.Self{Connected: 4}); !s.changes.Served(1)[0].Completed() {
 		t.Error("it has not fetched the completion")
+	}
+}
+
+// A peer that enters the epoch later closes its connections, and the epoch may end before the next probe period.
+func TestRepeatsFailedRequestForCompletion(t *testing.T) {
+	t.Parallel()
+	accepted, completed := forcedPair(t, cluster(t, 1, 0), "alice")
+	rotation := renewal(t, accepted.Change.Next, 1, "r1 renewed")
+	for name, c := range map[string]struct {
+		failures     int
+		shown        *reconfig.Document
+		wantRequests int
+		wantStored   bool
+	}{
+		"one failure":       {1, completed, 2, true},
+		"three failures":    {3, completed, 4, true},
+		"too many failures": {4, completed, 4, false},
+		"no completion":     {0, accepted, 1, false},
+	} {
+		s := newSubject(t, rotation.Change.Next, func(cfg *membership.Config) {
+			if err := errors.Join(cfg.Changes.Begin(accepted), cfg.Changes.Begin(rotation)); err != nil {
+				t.Fatal(err)
+			}
+		})
+		requests := 0
+		s.answers = func(by string, r *membership.Request) *membership.Answer {
+			if by != "r2" || r.Topic != membership.AskNext || r.Epoch != 1 {
+				return nil
+			}
+			requests++
+			if requests <= c.failures {
+				return nil
+			}
+			return &membership.Answer{Changes: []*reconfig.Document{c.shown}}
+		}
+		for s.now < clock.Instant(14*time.Second) { // the first probe period
+			s.now = s.settle(membership.Self{Connected: 4}).Wake
+		}
+		if stored := s.changes.Served(1)[0].Completed(); stored != c.wantStored || requests != c.wantRequests {
+			t.Errorf("%s: stored = %t after %d requests, want %t after %d", name, stored, requests, c.wantStored,
+				c.wantRequests)
+		}
 	}
 }
 

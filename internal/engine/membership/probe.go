@@ -46,6 +46,11 @@ func (t *epochTracker) probePeers() {
 // probe is ask with a rate limit. It returns a useful answer, or nil. After a failure or a useless answer, the question
 // is marked as probed, and not asked again in this period.
 func (t *epochTracker) probe(q Question, useful func(*claim) bool) *claim {
+	return t.probeWithRetries(q, 0, useful)
+}
+
+// probeWithRetries is probe, but repeats a failed request up to the given number of times.
+func (t *epochTracker) probeWithRetries(q Question, retries int, useful func(*claim) bool) *claim {
 	if t.probed[q] {
 		return nil
 	}
@@ -54,7 +59,7 @@ func (t *epochTracker) probe(q Question, useful func(*claim) bool) *claim {
 	if keep {
 		return c
 	}
-	t.probed[q] = t.known[q].outcomes > 0
+	t.probed[q] = c != nil || t.known[q].outcomes > retries
 	return nil
 }
 
