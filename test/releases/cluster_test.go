@@ -201,6 +201,9 @@ type status struct {
 	Delivered uint64 `json:"delivered"`
 	Digest    string `json:"stream_digest"`
 	Blacklist []int  `json:"blacklist"`
+	Work      struct {
+		Withheld bool `json:"withheld"`
+	} `json:"work"`
 }
 
 func (c *replicas) status(id int) status {

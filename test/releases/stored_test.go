@@ -75,6 +75,8 @@ type archived struct {
 		Status       map[string]status `json:"status"` // of each replica, if all were stopped
 		Acknowledged []kept            `json:"acknowledged"`
 
+		Outvoted []int `json:"outvoted"` // the replicas that withhold their results
+
 		Kind   string                `json:"kind"`
 		Copies map[string]string     `json:"copies"` // SHA-256 of each copy of a disputed checkpoint
 		Spool  struct{ Replica int } `json:"spool"`  // it has a fetched checkpoint, and the later records in its spool
@@ -136,16 +138,52 @@ func (s *archived) live() {
 			s.words[id] = attach(s.t, s.folder(id), s.told.Pad)
 		}
 	}
-	first := s.told.Spool.Replica
-	if first == 0 || s.lives > 1 {
+	switch spooled := s.told.Spool.Replica; {
+	case s.lives == 1 && spooled != 0:
+		// If it hears of a later checkpoint before its application has attached, it fetches that, and drops its spool.
+		s.startAlone(spooled)
+		s.startOthers(spooled)
+	case s.lives == 1 && len(s.told.Outvoted) > 0:
+		outvoted := s.told.Outvoted[0]
+		s.startAlone(outvoted) // with its peers, the dispute may end at once
+		if !s.status(outvoted).Work.Withheld {
+			s.t.Fatalf("r%d has forgotten that it is outvoted", outvoted)
+		}
+		s.startOthers(outvoted)
+	default:
 		s.start(s.build, s.all...)
-		return
 	}
-	// A replica that hears of a later checkpoint before its application has attached fetches that, and drops its spool.
-	s.spawn(s.build, first)
-	s.running[first].WaitOutput("its application", func(log string) bool {
+	s.endDispute()
+}
+
+// endDispute submits updates at another replica until the outvoted ones accept updates again. That takes a new
+// checkpoint, in which the snapshots are equal. An idle cluster may need a minute to make one.
+func (s *archived) endDispute() {
+	s.t.Helper()
+	other := s.all[slices.IndexFunc(s.all, func(id int) bool { return !slices.Contains(s.told.Outvoted, id) })]
+	for _, id := range s.told.Outvoted {
+		wait.For(s.t, func() error {
+			if !s.status(id).Work.Withheld {
+				return nil
+			}
+			s.submit(other, "towards a checkpoint")
+			return fmt.Errorf("r%d withholds its results", id)
+		})
+	}
+}
+
+// startAlone starts a replica before its peers, and waits until its application has attached.
+func (s *archived) startAlone(id int) {
+	s.t.Helper()
+	s.spawn(s.build, id)
+	s.running[id].WaitOutput("its application", func(log string) bool {
 		return strings.Contains(log, "application attached")
 	})
+}
+
+// startOthers starts the peers of a replica after startAlone, and waits until all are ready.
+func (s *archived) startOthers(first int) {
+	s.t.Helper()
 	s.start(s.build, slices.DeleteFunc(slices.Clone(s.all), func(id int) bool { return id == first })...)
 	s.ready(first)
 	s.watchWith(today, first)
