@@ -105,9 +105,9 @@ func (m *Member) fetchCompletions() {
 	m.incomplete = slices.DeleteFunc(m.incomplete, m.fetchCompletion)
 }
 
-// completionRetries is how often a failed request for a completion is repeated in a probe period. The first request is
-// made when an epoch begins, and fails if the peer enters that epoch just then, because it closes its connections.
-const completionRetries = 3
+// completionRetries is the number of retries of a failed request for a completion, per peer and probe period. They span
+// the first 2.5 s of an epoch, in which a peer may close its connections to enter the epoch, or still have its old key.
+const completionRetries = 7
 
 // fetchCompletion stores the completion of a stored forced change if a peer shows it, and reports whether it did.
 func (m *Member) fetchCompletion(own *reconfig.Document) (stored bool) {

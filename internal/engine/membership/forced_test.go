@@ -211,15 +211,16 @@ func TestRepeatsFailedRequestForCompletion(t *testing.T) {
 	accepted, completed := forcedPair(t, cluster(t, 1, 0), "alice")
 	rotation := renewal(t, accepted.Change.Next, 1, "r1 renewed")
 	for name, c := range map[string]struct {
-		failures     int
+		failsUntil   time.Duration
 		shown        *reconfig.Document
 		wantRequests int
 		wantStored   bool
 	}{
-		"one failure":       {1, completed, 2, true},
-		"three failures":    {3, completed, 4, true},
-		"too many failures": {4, completed, 4, false},
-		"no completion":     {0, accepted, 1, false},
+		"a closed connection": {time.Millisecond, completed, 2, true},
+		"a late peer":         {2 * time.Second, completed, 8, true},
+		"the next period":     {10 * time.Second, completed, 9, true},
+		"a dead peer":         {time.Hour, completed, 16, false},
+		"no completion":       {0, accepted, 2, false},
 	} {
 		s := newSubject(t, rotation.Change.Next, func(cfg *membership.Config) {
 			if err := errors.Join(cfg.Changes.Begin(accepted), cfg.Changes.Begin(rotation)); err != nil {
@@ -232,12 +233,12 @@ func TestRepeatsFailedRequestForCompletion(t *testing.T) {
 				return nil
 			}
 			requests++
-			if requests <= c.failures {
+			if s.now < clock.Instant(c.failsUntil) {
 				return nil
 			}
 			return &membership.Answer{Changes: []*reconfig.Document{c.shown}}
 		}
-		for s.now < clock.Instant(14*time.Second) { // the first probe period
+		for s.now < clock.Instant(30*time.Second) { // two probe periods
 			s.now = s.settle(membership.Self{Connected: 4}).Wake
 		}
 		if stored := s.changes.Served(1)[0].Completed(); stored != c.wantStored || requests != c.wantRequests {

@@ -15,7 +15,7 @@ import (
 // probes each peer that is not in its epoch for a forced change: at its start, and then periodically. The probes only
 // determine the phase. The routes find the epoch to go to.
 
-// probeLooks is the length of a probe period in looks. Each probe lets a faulty peer send one large document.
+// probeLooks is the length of a probe period in looks. Each request lets a faulty peer send one large document.
 const probeLooks = 5
 
 // examineTime is how long a start can wait for a chain, and then for its witnesses.
