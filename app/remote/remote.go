@@ -84,18 +84,18 @@ func Serve(ctx context.Context, socket string, a app.Application, o Options) err
 	o.Log = defaultlog.Or(o.Log)
 	s := &session{app: a, options: o, last: o.After, guard: new(guard.Guard), use: guard.NewUse(a)}
 	defer s.use.End()
-	folder, name := filepath.Split(socket)
-	folder = filepath.Clean(folder)
+	dir, name := filepath.Split(socket)
+	dir = filepath.Clean(dir)
 	var err error
 	if s.options.Epoch, s.last, err = s.lastRecord(); err != nil {
 		return err
 	}
-	if err := s.openDatabase(folder); err != nil {
+	if err := s.openDatabase(dir); err != nil {
 		return err
 	}
 	s.noteState()
 	for pause := firstPause; ; {
-		sock, err := unixsock.Dial(ctx, folder, name)
+		sock, err := unixsock.Dial(ctx, dir, name)
 		if err == nil {
 			before := s.frames
 			err = s.converse(ctx, sock)

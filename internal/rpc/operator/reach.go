@@ -14,7 +14,7 @@ import (
 )
 
 // A replica is asked at its port for replicas, and at that for clients. Firewalls may let replicas reach only the
-// first, and everybody else only the second.
+// first, and other parties only the second.
 
 const (
 	// headStart is how long the first way has for itself before the other one is tried as well. It is enough for a

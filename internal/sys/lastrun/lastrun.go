@@ -144,7 +144,7 @@ func (r Run) Text() string {
 // what each goroutine did.
 const CrashFile = "crash.txt"
 
-// FormerCrashFile is the crash before, which stays for whoever looks into it.
+// FormerCrashFile keeps the previous CrashFile for diagnosis.
 const FormerCrashFile = "crash.former.txt"
 
 // OpenCrashFile returns the file in a folder that is to have a crash, for debug.SetCrashOutput.

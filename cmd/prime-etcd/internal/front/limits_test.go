@@ -57,11 +57,11 @@ func TestConnectionsAreLimited(t *testing.T) {
 	says(t, f.fetch(t, nil, "/metrics", ""), 200, "prime_etcd_connections_refused_total 1\n")
 
 	impatient := serve(t, Options{Store: f.store}, func(l *limits) { l.greeting = 50 * time.Millisecond })
-	noBody := func(path, host string) string {
+	headersOnly := func(path, host string) string {
 		return "POST " + path + " HTTP/1.1\r\nHost: " + host + "\r\nContent-Length: 9\r\n\r\n"
 	}
-	for _, sent := range []string{"", "PRI * ", "GET /", noBody("/v3/kv/put", "localhost"),
-		noBody("/v3/kv/put", "refused.example"), noBody("/missing", "localhost"),
+	for _, sent := range []string{"", "PRI * ", "GET /", headersOnly("/v3/kv/put", "localhost"),
+		headersOnly("/v3/kv/put", "refused.example"), headersOnly("/missing", "localhost"),
 		"OPTIONS * HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\n"} {
 		silent := must(net.Dial("tcp", impatient.address))
 		defer silent.Close()

@@ -59,7 +59,7 @@ func (s *epochsSum) add(r *epochs.Report) {
 	s.Lost, s.Restored, s.Ephemeral = s.Lost+r.Lost, s.Restored+r.Restored, s.Ephemeral+r.Ephemeral
 	s.Renewed, s.Cleaned = s.Renewed+r.Renewed, s.Cleaned+r.Cleaned
 	s.Leaders, s.Together, s.Strained = s.Leaders+r.Leaders, s.Together+r.Together, s.Strained+r.Strained
-	s.Held, s.Reads, s.Jumps, s.Anew = s.Held+r.Held, s.Reads+r.Reads, s.Jumps+r.Jumps, s.Anew+r.Anew
+	s.Held, s.Reads, s.Jumps, s.Anew = s.Held+r.Held, s.Reads+r.Reads, s.Jumps+r.Jumps, s.Anew+r.Resyncs
 	if took, bound := figures.Milliseconds(r.Took), figures.Milliseconds(r.Bound); took*s.BoundMS >= s.ClosestMS*bound &&
 		bound > 0 {
 		s.ClosestMS, s.BoundMS = took, bound
