@@ -92,7 +92,8 @@ func (c *claim) examine(refused string) error {
 	}
 	position := append([]byte(copyInline), content.packed.Bytes()...)
 	if len(position) > maxPosition {
-		if c.file, err = c.save(content); err != nil {
+		c.file, err = c.save(content)
+		if err != nil {
 			return undecided(err)
 		}
 		position = []byte(copyInFile + content.name())
@@ -136,7 +137,8 @@ func (c *claim) compare(content *image) error {
 	err := c.db.Clear()
 	if err == nil {
 		initial, failure := imageOf(c.db)
-		if c.cleared = failure == nil && content.partOf(initial); c.cleared {
+		c.cleared = failure == nil && content.partOf(initial)
+		if c.cleared {
 			return nil
 		}
 		err = content.restore(c.db)
@@ -207,7 +209,8 @@ func (c *claim) load(name string) ([]byte, error) {
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		if c.file = copyPath(dir, name); err != nil {
+		c.file = copyPath(dir, name)
+		if err != nil {
 			return nil, err
 		}
 		if content, err := unpack(packed); err != nil || content.name() != name {

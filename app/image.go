@@ -86,7 +86,8 @@ func imageOf(db Database) (m *image, err error) {
 		if m.packed.Len() > maxPacked {
 			err = errTooLarge
 		}
-		if _ = m.packer.Close(); err == nil || err == errTooLarge {
+		_ = m.packer.Close()
+		if err == nil || err == errTooLarge {
 			break
 		}
 	}

@@ -220,7 +220,8 @@ func (w *writer) WritePage(known *[32]byte, load func() ([]byte, error)) (digest
 	if err := w.check(); err != nil || !ok {
 		return nil, err
 	}
-	if digest, w.err = pages.WritePage(known, load); digest != nil {
+	digest, w.err = pages.WritePage(known, load)
+	if digest != nil {
 		w.written, w.last = w.written+app.PageBytes, -1
 	}
 	return digest, w.err

@@ -173,7 +173,8 @@ func (c *comparison) observe(now time.Time, from membership.Peer, report *member
 	if kind := delivery.Kind(report.Application); kind.Describe() != "" {
 		p.kind, p.application = kind, c.otherApplication(kind)
 	}
-	if p.builtIn = c.otherBuiltIn(report); p.builtIn != "" {
+	p.builtIn = c.otherBuiltIn(report)
+	if p.builtIn != "" {
 		p.application = p.builtIn
 	}
 	c.countBuiltIns()

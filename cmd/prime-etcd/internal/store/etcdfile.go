@@ -240,7 +240,8 @@ func (i *importer) run(tx *bbolt.Tx) (result Imported, err error) {
 	result = Imported{Revision: max(last, m.compacted, 1), Keys: int64(len(i.live)), Leases: int64(len(m.leases)),
 		Users: int64(len(m.users))}
 	if !i.hashed && i.raise != nil {
-		if result.Raised, err = i.raise(result.Revision); err != nil {
+		result.Raised, err = i.raise(result.Revision)
+		if err != nil {
 			return result, err
 		}
 		m.compacted = result.Raised
