@@ -27,13 +27,16 @@ type document struct {
 }
 
 // parse reads a file's TOML.
-func parse(file string, data []byte) (*document, error) {
+func parse(file string, data []byte) (*document, error) { return parseWith(file, data, textfile.Text) }
+
+// parseWith is parse with a function that decodes the text.
+func parseWith(file string, data []byte, decode func([]byte) []byte) (*document, error) {
 	d := &document{file: file}
 	if len(data) > maxFile {
 		return nil, &Problem{File: file, What: fmt.Sprintf("it is larger than %s", sizeText(maxFile)),
 			Remedy: "check that it is the right file"}
 	}
-	data = textfile.Text(data)
+	data = decode(data)
 	if line := textfile.TooComplex(data); line > 0 {
 		return nil, &Problem{File: file, Line: line, What: "tables or lists nest too deep, or have too many entries",
 			Remedy: "simplify the file"}
@@ -151,7 +154,11 @@ func (d *document) unknown(prefix, path string, value any, known []string) {
 
 // ParseCluster reads the text of a cluster.toml; file is its name in messages. Every fault is named.
 func ParseCluster(file string, data []byte) (Cluster, error) {
-	d, err := parse(file, data)
+	return parseCluster(file, data, textfile.Text)
+}
+
+func parseCluster(file string, data []byte, decode func([]byte) []byte) (Cluster, error) {
+	d, err := parseWith(file, data, decode)
 	if err != nil {
 		return Cluster{}, err
 	}

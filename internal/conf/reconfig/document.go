@@ -283,7 +283,7 @@ func (d *Document) parseSignatures(text []byte) (err error) {
 // parseNext reads the next configuration.
 func (d *Document) parseNext() error {
 	c := &d.Change
-	next, err := config.ParseCluster("next "+config.ClusterFile, signedTOML(d.next))
+	next, err := config.ParseSigned("next "+config.ClusterFile, []byte(d.next))
 	switch {
 	case err != nil:
 		return err

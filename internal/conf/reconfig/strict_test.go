@@ -55,28 +55,37 @@ func TestAmbiguousOperatorsFile(t *testing.T) {
 	}
 }
 
-// TestSignedTextKeepsItsMeaning: a document that 1.8.0 has accepted, and may have stored, gives the same configuration.
+// TestSignedTextKeepsItsMeaning: a document gives the same configuration as in 1.8.0, or is refused by both releases.
 func TestSignedTextKeepsItsMeaning(t *testing.T) {
 	t.Parallel()
 	running := cluster(t, 1, 0)
 	running.Rules = 6 // later documents name their own text
 	d := document(t, next(running))
-	for name, respell := range map[string]func(string) string{
-		"curly quotes":    func(s string) string { return strings.ReplaceAll(s, `"`, "”") },
-		"no-break spaces": func(s string) string { return strings.ReplaceAll(s, " = ", "\u00a0=\u00a0") },
-		"UTF-16":          func(s string) string { return strings.Join(strings.Split(s, ""), "\x00") + "\x00" },
+	signed := string(d.Change.Next.EncodeSigned())
+	marked := func(marks int) string { return strings.Repeat("\ufeff", marks) + `# """` + "\n" + signed }
+	for name, c := range map[string]struct {
+		next     string
+		accepted bool
+	}{
+		"curly quotes":           {strings.ReplaceAll(signed, `"`, "”"), true},
+		"no-break spaces":        {strings.ReplaceAll(signed, " = ", "\u00a0=\u00a0"), true},
+		"UTF-16":                 {strings.Join(strings.Split(signed, ""), "\x00") + "\x00", true},
+		"two byte order marks":   {marked(2), true},
+		"three byte order marks": {marked(3), false},
+		"too long until decoded": {signed + strings.Repeat("\u3000", reconfig.MaxCluster/3), false},
 	} {
 		var fields map[string]any
 		if err := json.Unmarshal(d.Encode(), &fields); err != nil {
 			t.Fatal(err)
 		}
-		fields["next"] = respell(fields["next"].(string))
+		fields["next"] = c.next
 		text, err := json.Marshal(fields)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := reconfig.ParseDocument(text); err != nil || got.Change.Next.Digest() != d.Change.Next.Digest() {
-			t.Errorf("%s: the configuration differs, or the error is %v", name, err)
+		got, err := reconfig.ParseDocument(text)
+		if (err == nil) != c.accepted || err == nil && got.Change.Next.Digest() != d.Change.Next.Digest() {
+			t.Errorf("%s: error %v; want accepted = %t, and an equal configuration", name, err, c.accepted)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package reconfig
+package config
 
 import (
 	"bytes"
@@ -19,9 +19,13 @@ const (
 	oddBlanks    = "\u00a0\u2007\u202f\u3000\u200b\u200c\u200d\u2060\ufeff"
 )
 
+// ParseSigned is ParseCluster for the text that a signed reconfiguration contains. All releases accept the same texts.
+func ParseSigned(file string, data []byte) (Cluster, error) {
+	return parseCluster(file, data, signedTOML)
+}
+
 // signedTOML returns the TOML that the signed text of a configuration stands for.
-func signedTOML(signed string) (out []byte) {
-	text := []byte(signed)
+func signedTOML(text []byte) (out []byte) {
 	if len(text) >= 2 && (text[0] == 0) != (text[1] == 0) {
 		order := unicode.Endianness(text[0] != 0) // true is little-endian
 		text, _ = unicode.UTF16(order, unicode.IgnoreBOM).NewDecoder().Bytes(text)
