@@ -118,6 +118,23 @@ func TestRevocation(t *testing.T) {
 	}
 }
 
+// A shell may append a list in another encoding than that of the file. Its revocations must not be skipped.
+func TestSavedLists(t *testing.T) {
+	a, _ := newAuthority(t)
+	first, second := string(inPEM("X509 CRL", a.revoke(1))), string(inPEM("X509 CRL", a.revoke(2)))
+	textfiletest.Saved(t, "revocation lists", first+second, parseLists)
+	utf16 := func(ascii string) string { return strings.Join(strings.Split(ascii, ""), "\x00") + "\x00" }
+	const mark = "\xff\xfe"
+	for i, text := range []string{first + mark + utf16(second), first + utf16(second), mark + utf16(first) + second} {
+		if serials, err := parseLists([]byte(text)); err == nil || !strings.Contains(err.Error(), "UTF-8") {
+			t.Errorf("case %d: %v are revoked; error: %v", i, serials, err)
+		}
+	}
+	if serials, err := parseLists([]byte(mark + utf16(first) + mark + utf16(second))); len(serials) != 2 {
+		t.Errorf("two lists in UTF-16: %v are revoked; error: %v", serials, err)
+	}
+}
+
 func TestAllowedNames(t *testing.T) {
 	a, o := newAuthority(t)
 	o.CommonNames, o.Hostnames = []string{"ada", "bob"}, []string{"ada.example", "eve.example"}

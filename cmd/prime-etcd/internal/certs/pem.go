@@ -23,11 +23,16 @@ func decodePEM(file []byte) (blocks []*pem.Block, err error) {
 	markers := 0
 	for line := range strings.Lines(text) {
 		if !strings.HasPrefix(line, "#") {
-			markers += strings.Count(line, "--BEGIN") + strings.Count(line, "--END")
+			markers += countMarkers(line)
 		}
 	}
 	if bad := textfile.CheckPEM([]byte(text)); bad != nil && (markers != 2*len(blocks) || len(blocks) == 0) {
 		return nil, bad
+	}
+	if countMarkers(strings.ReplaceAll(string(file), "\x00", "")) > countMarkers(text) { // decoding has hidden a block
+		readable, _, _ := strings.Cut(text, "\x00")
+		return nil, &textfile.Fault{Line: strings.Count(readable, "\n") + 1, What: "the encoding changes",
+			Remedy: "save each part as UTF-8, and join them again"}
 	}
 	if markers != 2*len(blocks) {
 		return nil, errors.New("a PEM block is damaged")
@@ -37,6 +42,10 @@ func decodePEM(file []byte) (blocks []*pem.Block, err error) {
 		return nil, errors.New("a block in DER format is mixed with PEM")
 	}
 	return blocks, nil
+}
+
+func countMarkers(text string) int {
+	return strings.Count(text, "--BEGIN") + strings.Count(text, "--END")
 }
 
 // bundle is the content of a PEM file. One file may have both a certificate and its key.
