@@ -19,7 +19,8 @@ const (
 	oddBlanks    = "\u00a0\u2007\u202f\u3000\u200b\u200c\u200d\u2060\ufeff"
 )
 
-// ParseSigned is ParseCluster for the text that a signed reconfiguration contains. All releases accept the same texts.
+// ParseSigned is ParseCluster for the text that a signed reconfiguration contains, which is valid UTF-8. It accepts the
+// same texts as 1.8.0.
 func ParseSigned(file string, data []byte) (Cluster, error) {
 	return parseCluster(file, data, signedTOML)
 }

@@ -130,6 +130,10 @@ func TestSavedLists(t *testing.T) {
 			t.Errorf("case %d: %v are revoked; error: %v", i, serials, err)
 		}
 	}
+	withDER := mark + utf16(first) + string(a.revoke(2))
+	if serials, err := parseLists([]byte(withDER)); err == nil || !strings.Contains(err.Error(), "DER") {
+		t.Errorf("DER after UTF-16: %v are revoked; error: %v", serials, err)
+	}
 	if serials, err := parseLists([]byte(mark + utf16(first) + mark + utf16(second))); len(serials) != 2 {
 		t.Errorf("two lists in UTF-16: %v are revoked; error: %v", serials, err)
 	}

@@ -38,7 +38,9 @@ func decodePEM(file []byte) (blocks []*pem.Block, err error) {
 		return nil, errors.New("a PEM block is damaged")
 	}
 	const oidTag = "\x06" // occurs in every certificate and revocation list in DER format, and in no text
-	if len(blocks) > 0 && strings.Contains(text, oidTag) {
+	// Decoding UTF-16 hides that byte, and text in UTF-16 may have it. The OIDs of names have a longer prefix.
+	const nameOID = "\x06\x03\x55\x04"
+	if len(blocks) > 0 && (strings.Contains(text, oidTag) || bytes.Contains(file, []byte(nameOID))) {
 		return nil, errors.New("a block in DER format is mixed with PEM")
 	}
 	return blocks, nil
