@@ -19,6 +19,8 @@ type transferrer struct {
 	has   app.Position // last record whose effect its state has; ahead of the stream while that is unconfirmed
 	epoch uint32       // of that record, as LastRecord reported it at the start; 0 if unknown
 	state atomic.Int32 // a condition
+
+	found atomic.Uint64 // ordinal that LastRecord reported at the start
 }
 
 // failureIsFatal is true for a Resumer: like a database, it recovers from a local fault by a restart.
@@ -49,6 +51,7 @@ func (t *transferrer) confirm() (err error) {
 	}
 	if t.resumer != nil { // it has reported what it has
 		t.use.Replaced()
+		t.found.Store(t.has.Ordinal)
 	}
 	empty := t.has.Ordinal == 0 || t.epoch != 0 && t.epoch < t.o.Epoch
 	// Peers report a lost directory only if the replica has signed in their epoch. After the first epoch, an unexpected

@@ -62,6 +62,13 @@ func (s *Server) Lost() bool {
 	return s.lost
 }
 
+// Skips returns the last record that the process had before this server delivered it; zero if there is none.
+func (s *Server) Skips() Position {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.skip
+}
+
 // Jump goes on after a record although what was before it has not been delivered. It waits for a process that can follow: one that
 // has later records already, restores the snapshot, or goes its own way. Processes that cannot are refused. It returns nil without
 // any if Close is called first.

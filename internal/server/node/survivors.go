@@ -38,7 +38,9 @@ func (n *Node) Seal(ctx context.Context) (transfer.Target, error) {
 		case <-retry:
 			n.loop.call(ctx, func(l *loop) { l.requestSeal(answer) })
 		case r := <-answer:
-			if r.target.Ordinal != 0 || r.err != nil {
+			if r.target.Ordinal != 0 {
+				return r.target, n.deliver.CannotContinue(r.target.Ordinal)
+			} else if r.err != nil {
 				return r.target, r.err
 			}
 			retry = time.After(sealPoll)

@@ -1,0 +1,128 @@
+package succession
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/sim/memfs"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/vfs"
+	"github.com/primebft/prime/manage"
+	"github.com/primebft/prime/primetest"
+)
+
+// storedCount is the durable state of an eagerResumer.
+type storedCount struct {
+	count int
+	epoch uint32
+	last  app.Position
+}
+
+// eagerResumer is an app.Resumer that counts updates, and stores each batch before it returns the results.
+type eagerResumer struct {
+	id   int
+	disk *storedCount
+	sent *sync.Map // the states that peers have sent, by position
+}
+
+func (a eagerResumer) Deliver(batch []app.Record) [][]byte {
+	a.disk.epoch, a.disk.last = batch[0].Epoch, batch[len(batch)-1].Position()
+	return app.Func(func(app.Record) []byte { a.disk.count++; return fmt.Append(nil, a.disk.count) }).Deliver(batch)
+}
+
+func (a eagerResumer) LastRecord() (uint32, app.Position, error) {
+	return a.disk.epoch, a.disk.last, nil
+}
+func (a eagerResumer) Reset(uint32) { *a.disk = storedCount{} }
+
+func (a eagerResumer) Gap(after, _ app.Position) {
+	if after == (app.Position{}) {
+		a.disk.epoch, a.disk.last = 0, after
+	}
+}
+
+func (a eagerResumer) TransferPoint(at app.Position, requester int) error {
+	if requester != a.id {
+		a.sent.Store(at, *a.disk)
+		return nil
+	}
+	time.Sleep(time.Second)
+	if state, ok := a.sent.Load(at); ok {
+		*a.disk = state.(storedCount)
+		return nil
+	}
+	return errors.New("no peer has sent its state")
+}
+
+// TestResumersAheadOfForcedChange: all replicas crash, and only r1 and r2 return. Their applications have stored an
+// update whose execution the write-ahead logs had not recorded yet. A forced change must keep a usable state, or be
+// refused. In the control, the logs were flushed before the crash.
+func TestResumersAheadOfForcedChange(t *testing.T) {
+	for name, idle := range map[string]time.Duration{"control": 2 * time.Second, "ahead": 0} {
+		t.Run(name, func(t *testing.T) {
+			defer vfs.Mount(root, memfs.New(root))()
+			vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) { checkResumersAhead(t, idle) })
+		})
+	}
+}
+
+func checkResumersAhead(t *testing.T, idle time.Duration) {
+	var disks [5]storedCount
+	var sent sync.Map
+	c := primetest.New(inMemory{t}, func(id int, _ string) (eagerResumer, error) {
+		return eagerResumer{id, &disks[id], &sent}, nil
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	conn := c.Client()
+	for range 5 {
+		if _, err := conn.Submit(ctx, []byte("add")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	vtime.Elapse(idle)
+	for _, id := range c.IDs() {
+		c.Kill(id)
+	}
+	c.Restart(1)
+	c.Restart(2)
+	vtime.Elapse(10 * time.Second)
+	ahead := 0
+	for _, id := range []int{1, 2} {
+		executed := c.Replica(id).Status().Executed
+		t.Logf("r%d has executed ordinal %d, and its application has %+v", id, executed, disks[id])
+		if disks[id].last.Ordinal > executed {
+			ahead++
+		}
+	}
+	if idle == 0 && ahead < 2 {
+		t.Skip("the crash has not left both applications ahead")
+	}
+
+	manager, key := c.Operator()
+	manager.Confirm = func(_ string, p manage.Plan) error { t.Logf("the plan: %+v", *p.Survivors); return nil }
+	if _, err := manager.Reconfigure(ctx, manage.Change{Survivors: true, Absent: []int{3, 4}}, key); err != nil {
+		if idle > 0 || !strings.Contains(err.Error(), "application") {
+			t.Fatal(err)
+		}
+		return
+	}
+	for _, id := range []int{3, 4} {
+		c.Restart(id)
+		vtime.Elapse(10 * time.Second)
+	}
+	limited, stop := context.WithTimeout(ctx, time.Minute)
+	defer stop()
+	if r, err := conn.Submit(limited, []byte("add")); err != nil || string(r.Value) != "6" {
+		t.Errorf("after the forced change, the count is %q, want 6; error: %v", r.Value, err)
+		for _, id := range c.IDs() {
+			t.Logf("r%d: %v", id, c.Replica(id).Status().Health.Reasons)
+		}
+	}
+}
