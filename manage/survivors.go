@@ -261,7 +261,7 @@ func (p *plan) choose(left []*survivor, key reconfig.Signer, from int) (selectio
 // sealable omits the survivors whose application waits for a state, if the operator has chosen that of another one.
 func sealable(left []*survivor, from int) []*survivor {
 	return slices.DeleteFunc(slices.Clone(left), func(s *survivor) bool {
-		return from != 0 && s.ID != from && s.State.Doing == node.StateApplicationWaits
+		return from != 0 && s.ID != from && (s.State.AwaitsState || s.State.Doing == node.StateApplicationWaits)
 	})
 }
 

@@ -63,6 +63,8 @@ type Report struct {
 	Collecting bool `json:"collecting,omitempty"`
 	// Draining says that it is about to stop, whatever Doing says.
 	Draining bool `json:"draining,omitempty"`
+	// AwaitsState says that its application waits for a state, whatever Doing says.
+	AwaitsState bool `json:"awaits_state,omitempty"`
 	// Votes says why its checkpoints do not become stable; nil while they do.
 	Votes *CheckpointVotes `json:"checkpoint_votes,omitempty"`
 }

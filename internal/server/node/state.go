@@ -49,16 +49,14 @@ func (n *Node) State() string {
 		return StateLeaving + ": the next epoch begins"
 	case stopping || p == stopped:
 		return StateClosed
+	case m.state == membership.Rekeying, m.state == membership.Resetting: // peers and operators count these replicas
+		return string(m.state) + ": " + m.why
 	case a.State == delivery.Failed:
 		return StateApplicationFailed + ": " + firstLine(a.Why)
-	case a.State == delivery.Behind:
-		return fmt.Sprintf("%s: missed from ordinal %d", StateApplicationBehind, a.MissedFrom)
-	case a.State == delivery.Waiting:
-		return StateApplicationWaits
 	case wanted == draining:
 		return StateDraining
-	case m.state == membership.Rekeying, m.state == membership.Resetting, m.state == membership.Leaving,
-		m.state == membership.Confirming && p == asking, m.state == membership.CutOff && p == running:
+	case m.state == membership.Leaving, m.state == membership.Confirming && p == asking,
+		m.state == membership.CutOff && p == running:
 		return string(m.state) + ": " + m.why
 	case p == replaying:
 		return fmt.Sprintf("%s: %d %% of the log", StateRestoring, n.loop.published.report.Load().percent)
@@ -66,12 +64,19 @@ func (n *Node) State() string {
 		return StateStarting
 	case p == joining:
 		return StateJoining
+	case a.State == delivery.Behind: // last, because these two states say that the replica votes
+		return fmt.Sprintf("%s: missed from ordinal %d", StateApplicationBehind, a.MissedFrom)
+	case a.State == delivery.Waiting:
+		return StateApplicationWaits
 	}
 	return StateRunning
 }
 
 // Draining reports whether Drain has been called, which a more serious State can hide.
 func (n *Node) Draining() bool { return intent(n.state.intent.Load()) == draining }
+
+// AwaitsState reports whether the application waits for a state, which a more serious State can hide.
+func (n *Node) AwaitsState() bool { return n.deliver.Standing().State == delivery.Waiting }
 
 // Restoring reports whether the replica is replaying its log, checking for lost state, or fetching its first state.
 func (n *Node) Restoring() bool { return n.state.restoring() }
