@@ -130,7 +130,7 @@ func (p *plan) findFrom(known config.Cluster, operators *reconfig.Operators) (er
 func (p *plan) differences() []config.Difference {
 	next := p.next
 	next.BegunBy, next.RotatedFrom = p.running.BegunBy, p.running.RotatedFrom // derived from the rest
-	next.FormerF = p.running.FormerF
+	next.FormerF, next.Survivors = p.running.FormerF, p.running.Survivors
 	return append(p.running.Differences(next), clusterdir.OperatorDifferences(p.running.Operators, p.then)...)
 }
 
