@@ -19,15 +19,12 @@ func FirstEpoch(cfg config.Config, c *Chain) uint32 {
 		first, _ := c.first() // only key rotations have followed
 		return min(running, first)
 	}
-	if c != nil && c.joined {
-		return 1
-	}
 	if c != nil {
-		if first, any := c.first(); any {
-			return min(running, first)
+		if first, any := c.first(); c.joined || any && first < running {
+			return 1 // the chain may begin at a cluster.toml of a later epoch
 		}
 	}
-	if cfg.Cluster.Survivors != [32]byte{} { // it began with a state, also if the folder does not say by which change
+	if cfg.Cluster.Survivors != [32]byte{} || cfg.Cluster.BegunBy != [32]byte{} { // the epoch began with a state
 		return 1
 	}
 	return running
