@@ -18,8 +18,7 @@ type bumpCmd struct {
 func (*bumpCmd) Help() string {
 	return `Raises the revision to a number derived from the clock and marks it compacted, like etcdutl snapshot
 restore --bump-revision --mark-compacted. Keys and values are unchanged, the history is discarded, and watchers list
-again. Use it after importing a snapshot if etcd accepted writes after it was saved. A restore, and the import of a
-member's database, raise the revision automatically.
+again. A restore, an import and a forced reconfiguration do this automatically.
 
 The cluster must have store version 1 or later. The replicas must be running, and no frontend may be running in this
 directory.

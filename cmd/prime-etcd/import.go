@@ -62,17 +62,18 @@ func (f rootFlags) act(on *commandline.Invocation, do func(context.Context, *ver
 type importCmd struct {
 	Snapshot string `arg:"" help:"File created by etcdctl snapshot save, or the data directory or member/snap/db of a stopped etcd."`
 	rootFlags
-	KeepRevisions bool `help:"Keep the revisions and history of a member's database. Watchers can then miss writes."`
+	KeepRevisions bool `help:"Keep the revisions and history. Watchers miss writes if the file is outdated."`
 }
 
 // Help is shown below the flags.
 func (*importCmd) Help() string {
-	return `Imports keys with their revisions, leases, users and roles. The replicas must be running, the store must be
+	return `Imports keys with their own revisions, leases, users and roles. The replicas must be running, the store must be
 empty, and no frontend may be running in this directory. To restart an interrupted import, repeat the command.
 The request size limit is raised if an imported value needs that.
 
-If etcd has lost its quorum, stop a surviving member and import its database (docs/etcd/recovery.md). That file
-has no checksum and may lack the newest writes, so the import raises the revision and discards the history.
+The file may lack writes that clients have seen, so the import raises the store's revision and discards the history.
+Watchers then list again. If etcd has lost its quorum, stop a surviving member and import its database
+(docs/etcd/recovery.md).
 
 Examples:
   etcdctl --endpoints old:2379 snapshot save old.db
@@ -130,8 +131,8 @@ func (c *importCmd) Run(on *commandline.Invocation) error {
 		fmt.Fprintf(on.Out, "raised the request size limit to %d MiB, to fit the largest value\n", after.RequestBytes>>20)
 	}
 	if result.Raised > 0 {
-		fmt.Fprintf(on.Out, "raised the revision to %d and discarded the history, so that watchers list again: the file "+
-			"has no checksum, and may lack the newest writes (--keep-revisions prevents this)\n", result.Raised)
+		fmt.Fprintf(on.Out, "raised the revision to %d and discarded the history, so that watchers list again "+
+			"(--keep-revisions prevents this)\n", result.Raised)
 	}
 	_, err = fmt.Fprintf(on.Out, "imported up to revision %d; keys: %d, leases: %d, users: %d\n", result.Revision,
 		result.Keys, result.Leases, result.Users)

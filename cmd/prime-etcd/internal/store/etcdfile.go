@@ -115,8 +115,8 @@ type Imported struct {
 // ReadSnapshot makes the requests that import a snapshot of etcd, or the database of a stopped member. It passes each
 // to execute, with the number of revisions read so far and in total. Loads have about size bytes.
 //
-// A file without a checksum is a member's database, which may lack revisions that clients have seen. Unless raise is
-// nil, the last request then also raises the revision to the result of raise, and marks it compacted.
+// The file may lack revisions that clients have seen. Unless raise is nil, the last request therefore also raises the
+// revision to the result of raise, and marks it compacted.
 func ReadSnapshot(path string, id uint64, size int, raise func(revision int64) (int64, error),
 	execute func(r Request, done, total int64) error) (result Imported, err error) {
 	fileSize, hashed, err := checkSum(path)
@@ -239,7 +239,7 @@ func (i *importer) run(tx *bbolt.Tx) (result Imported, err error) {
 	}
 	result = Imported{Revision: max(last, m.compacted, 1), Keys: int64(len(i.live)), Leases: int64(len(m.leases)),
 		Users: int64(len(m.users))}
-	if !i.hashed && i.raise != nil {
+	if i.raise != nil {
 		result.Raised, err = i.raise(result.Revision)
 		if err != nil {
 			return result, err

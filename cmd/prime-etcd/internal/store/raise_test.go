@@ -204,9 +204,9 @@ func TestImportMemberDatabase(t *testing.T) {
 	}
 }
 
-// A member's database may lack revisions that clients have seen. The import raises the revision in its last request, so
-// that an interruption leaves either an empty store or a raised one.
-func TestImportRaisesRevisionWithoutChecksum(t *testing.T) {
+// Any file may lack revisions that clients have seen. The import raises the revision in its last request, so that
+// an interruption leaves either an empty store or a raised one.
+func TestImportRaisesRevision(t *testing.T) {
 	from := newGroup(t, 0)
 	for _, key := range "abca" {
 		from.must(put(string(key), nil, 0))
@@ -240,8 +240,10 @@ func TestImportRaisesRevisionWithoutChecksum(t *testing.T) {
 		}
 		g = newGroup(t, 1)
 		g.version = version
-		if got, err = load(export(t, from.front), false); err != nil || g.revision() != 5 || g.readAt(2) != nil {
-			t.Errorf("version %d: a snapshot with a checksum loses its revisions: %+v, %v", version, got, err)
+		got, err = load(export(t, from.front), false)
+		if err != nil || got.Raised < fallbackStep || g.revision() != got.Raised ||
+			!errors.Is(g.readAt(6), mvcc.ErrCompacted) {
+			t.Errorf("version %d: a snapshot with a checksum: %+v, %v", version, got, err)
 		}
 	}
 }

@@ -181,8 +181,8 @@ func (s *Store) SetQuota(ctx context.Context, user string, bytes int64) error {
 	return err
 }
 
-// Import brings what etcdctl snapshot save wrote into a store that is empty. It raises the revision of a
-// file without a checksum, unless keepRevisions is set. progress may be nil.
+// Import brings what etcdctl snapshot save wrote into a store that is empty. It raises the revision, unless
+// keepRevisions is set. progress may be nil.
 func (s *Store) Import(ctx context.Context, path string, keepRevisions bool,
 	progress func(done, total int64)) (store.Imported, error) {
 	raise := func(old int64) (int64, error) { return s.store.RaisedImport(old, s.clock.wall()) }

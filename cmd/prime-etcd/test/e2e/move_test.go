@@ -37,7 +37,7 @@ func TestMoveAndBack(t *testing.T) {
 	c := testcluster.Start(t, testcluster.Options{Unserved: true})
 	f := c.Fronts[0]
 	var result struct{ Revision, Keys, Leases, Users int64 }
-	out := testcluster.PrimeEtcd.Must(t, "import", file, "--dir", f.Dir, "--json")
+	out := testcluster.PrimeEtcd.Must(t, "import", file, "--dir", f.Dir, "--json", "--keep-revisions")
 	if err := json.Unmarshal([]byte(out), &result); err != nil || result.Leases != 2 || result.Users != 2 ||
 		want[0] != fmt.Sprintf("revision %d with %d keys", result.Revision, result.Keys) {
 		t.Errorf("import of %s says %s (%v)", want[0], out, err)

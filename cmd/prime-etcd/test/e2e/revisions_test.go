@@ -128,11 +128,11 @@ func TestImportRaisesRevisionUnlessKept(t *testing.T) {
 	snapshot := must(os.ReadFile(s.path("old.db")))
 	check(t, os.WriteFile(s.path("member.db"), snapshot[:len(snapshot)-32], 0o600)) // without the checksum
 	for dir, arguments := range map[string]string{
-		"raised": "member.db", "kept": "member.db --keep-revisions", "snapshot": "old.db",
+		"member": "member.db", "snapshot": "old.db", "kept": "old.db --keep-revisions",
 	} {
 		s.run("prime-etcd init --dir %s --base-port %d", dir, s.port)
 		s.startReplicas(dir + "/")
 		s.run("prime-etcd import --dir %s/front1 %s", dir, arguments)
-		s.wantRevisions(dir, dir != "raised")
+		s.wantRevisions(dir, dir == "kept")
 	}
 }
