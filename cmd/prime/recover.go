@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/primebft/prime"
@@ -18,7 +19,9 @@ type recoverCmd struct {
 	Dir string `required:"" placeholder:"DIR" help:"Replica directory. The replica must be stopped."`
 	Why string `default:"an operator wants it" help:"Reason to show in the replica's status."`
 
-	Device string `placeholder:"DEVICE" help:"Also move the identity key to this device, as in prime keygen."`
+	Device string `xor:"scope" placeholder:"DEVICE" help:"Also move the identity key to this device, as in prime keygen."`
+
+	Application bool `xor:"scope" help:"Replace only the application's state. Keep the session key and write-ahead log."`
 
 	JSON bool `name:"json" help:"Print the result as JSON."`
 }
@@ -42,11 +45,37 @@ Example:
   prime recover --dir /var/lib/prime/r2 --why "restored from a snapshot"
   prime run --dir /var/lib/prime/r2
 
+With --application, the replica keeps its key and its votes, and only installs the other replicas' application state.
+Use this after you have corrected a faulty application, or if the file "contradicted" is damaged.
+
 With --device, the replica also gets a new identity key in a TPM 2.0 or a token, and the old identity key becomes
 useless. replica.key then refers to the device; keep a copy of the new file.
 
 Example with a TPM:
   prime recover --dir /var/lib/prime/r2 --device /dev/tpmrm0 --why "moving the key to the TPM"`
+}
+
+// recovered is the output with --json.
+type recovered struct {
+	Replica     int    `json:"replica"`
+	Why         string `json:"why"`
+	Application bool   `json:"application,omitempty"`
+}
+
+func (c *recoverCmd) replaceApplicationState(g *globals, cfg config.Config) error {
+	dir, err := datadir.Open(c.Dir)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(dir.CondemnApplication(cfg), dir.Close()); err != nil {
+		return err
+	}
+	if c.JSON {
+		return g.printJSON(recovered{cfg.Node.ID, c.Why, true})
+	}
+	fmt.Fprintf(g.out, "r%d will replace its application's state with that of the other replicas at its next start; "+
+		"start it with %s\n%s\n", cfg.Node.ID, clusterdir.RunCommand(c.Dir), recoverInTurn)
+	return nil
 }
 
 // Run notes it in the folder.
@@ -55,6 +84,9 @@ func (c *recoverCmd) Run(g *globals) error {
 	cfg, err := config.Load(c.Dir)
 	if err != nil {
 		return err
+	}
+	if c.Application {
+		return c.replaceApplicationState(g, cfg)
 	}
 	device, err := permanentIn(c.Device)
 	if err != nil {
@@ -81,10 +113,7 @@ func (c *recoverCmd) Run(g *globals) error {
 		}
 	}
 	if c.JSON {
-		return g.printJSON(struct {
-			Replica int    `json:"replica"`
-			Why     string `json:"why"`
-		}{cfg.Node.ID, c.Why})
+		return g.printJSON(recovered{Replica: cfg.Node.ID, Why: c.Why})
 	}
 	fmt.Fprintf(g.out, "r%d will rotate its session key and fetch the state from the other replicas at its "+
 		"next start; start it with %s\n", cfg.Node.ID,

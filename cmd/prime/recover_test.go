@@ -1,11 +1,14 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/server/datadir"
 )
 
@@ -65,6 +68,54 @@ func TestRecoverSaysToWait(t *testing.T) {
 	for _, text := range []string{new(recoverCmd).Help(), must(t, "recover", "--dir", filepath.Join(dir, "r1"))} {
 		if !strings.Contains(text, "one replica at a time") {
 			t.Errorf("no warning in %q", text)
+		}
+	}
+}
+
+// TestRecoverApplicationChecksInput: the command changes nothing unless the replica can get its peers' state.
+func TestRecoverApplicationChecksInput(t *testing.T) {
+	t.Parallel()
+	for want, prepare := range map[string]func(*datadir.Dir, config.Config) error{
+		"no durable replica has run": func(*datadir.Dir, config.Config) error { return nil },
+		"no other replica has it":    func(d *datadir.Dir, cfg config.Config) error { return d.Mark(cfg, 1) },
+		"has no snapshots": func(d *datadir.Dir, cfg config.Config) error {
+			return errors.Join(d.Mark(cfg, 1), d.SetUsage(datadir.Usage{First: 1, Way: "own"}))
+		},
+		"": func(d *datadir.Dir, cfg config.Config) error {
+			return errors.Join(d.Mark(cfg, 1), d.Write(recovery.DownFile, nil))
+		},
+	} {
+		dir, f := filepath.Join(t.TempDir(), "c"), "1"
+		if want == "no other replica has it" {
+			f = "0"
+		}
+		command("init", "--dir", dir, "--f", f)
+		replica := filepath.Join(dir, "r1")
+		cfg, err := config.Load(replica)
+		if err != nil {
+			t.Fatal(err)
+		}
+		d, err := datadir.Open(replica)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r := command("recover", "--dir", replica, "--application"); r.code == exitDone {
+			t.Error("the command has changed a locked directory")
+		}
+		if err := errors.Join(prepare(d, cfg), d.Close()); err != nil {
+			t.Fatal(err)
+		}
+		if r := command("recover", "--dir", replica, "--application", "--device", "/dev/null"); r.code != exitUsage {
+			t.Errorf("with --device: exit code %d", r.code)
+		}
+		r := command("recover", "--dir", replica, "--application", "--json")
+		_, m, err := recovery.Open(replica, nil)
+		if done := want == ""; err != nil || (r.code == exitDone) != done || m.State().Stops() != done ||
+			!strings.Contains(r.err, want) || done && !decode[recovered](t, r.out).Application {
+			t.Errorf("%q: exit code %d, %s; the state is %v, %v", want, r.code, r.err, m.State(), err)
+		}
+		if _, err := os.Stat(filepath.Join(replica, datadir.RenewalFile)); err == nil {
+			t.Errorf("%q: a key rotation is pending", want)
 		}
 	}
 }

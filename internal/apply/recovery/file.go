@@ -1,11 +1,13 @@
 package recovery
 
 import (
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"path/filepath"
 
 	"github.com/primebft/prime/internal/proto/wire"
@@ -17,12 +19,11 @@ import (
 // Files in the data directory of a durable replica.
 const (
 	RecordFile = "contradicted"            // the durable part of the Machine; absent if that is empty
-	DownFile   = "application-differs.txt" // why the replica does not start; an operator removes it
+	DownFile   = "application-differs.txt" // why the replica does not start; see Condemn
 )
 
 // RecordRemedy repairs a damaged RecordFile.
-const RecordRemedy = `write {"trust": "contradicted", "wrong": 18446744073709551615} into it, and the replica will ` +
-	"install its peers' state"
+const RecordRemedy = "run `prime recover --application`, and the replica will install its peers' state"
 
 // Procedure names the manual's procedure for states that differ.
 const Procedure = "docs/operate/divergence.md"
@@ -66,6 +67,19 @@ func (m *Machine) record() record {
 	return r
 }
 
+// check refuses a record that no release has written, because a guess could discard a sound state.
+func (r record) check() error {
+	for _, text := range []string{r.Own, r.Others, r.EvidenceDigest} {
+		if b, err := hex.DecodeString(text); err != nil || len(b) != 0 && len(b) != len(wire.Digest{}) {
+			return errors.New("it has an invalid digest")
+		}
+	}
+	if r.Trust == contradicted && r.Wrong != 0 || (r.Trust == sound || r.Trust == replaced) && r.Wrong != math.MaxUint64 {
+		return nil
+	}
+	return errors.New(`its members "trust" and "wrong" are not a valid verdict`)
+}
+
 func (r record) machine() Machine {
 	m := Machine{wrong: r.Wrong, onTrial: r.Trust == replaced, dispute: dispute{r.Disputed, r.Outvoted && r.Disputed != 0},
 		evidence: transfer.Target{Ordinal: r.EvidenceOrdinal, Digest: decode(r.EvidenceDigest)}}
@@ -89,11 +103,9 @@ func encode(d wire.Digest) string {
 	return hex.EncodeToString(d[:])
 }
 
-// decode returns zero for a text that is no digest, because operators may have edited the file.
 func decode(text string) (d wire.Digest) {
-	if b, err := hex.DecodeString(text); err == nil && len(b) == len(d) {
-		d = wire.Digest(b)
-	}
+	b, _ := hex.DecodeString(text) // see check
+	copy(d[:], b)
 	return d
 }
 
@@ -120,18 +132,27 @@ func Open(path string, dir Directory) (*File, Machine, error) {
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return nil, Machine{}, err
 	}
-	f := &File{path: filepath.Join(path, RecordFile), dir: dir, saved: record{Trust: sound}}
+	f := &File{path: filepath.Join(path, RecordFile), dir: dir}
 	text, err := vfs.ReadFile(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return f, Machine{}, nil
-	} else if err != nil {
-		return nil, Machine{}, err
+		f.saved.Trust, err = sound, nil
+	} else if err == nil {
+		err = json.Unmarshal(text, &f.saved)
 	}
-	if err := json.Unmarshal(text, &f.saved); err != nil {
+	if err := cmp.Or(err, f.saved.check()); err != nil {
 		return nil, Machine{}, fmt.Errorf("cannot read %s, which records the application states that diverged: %w; %s",
 			f.path, err, RecordRemedy)
 	}
 	return f, f.saved.machine(), nil
+}
+
+// Condemn makes a stopped replica replace its application's state at the next start, whatever the files have said.
+func Condemn(dir Directory) error {
+	text, _ := json.Marshal(record{Trust: contradicted, Wrong: math.MaxUint64}) // it cannot fail
+	if err := dir.Write(RecordFile, text); err != nil {
+		return err
+	}
+	return dir.Remove(DownFile)
 }
 
 // Save stores the machine that current returns, unless its durable part is stored already. It calls current under a
@@ -156,8 +177,8 @@ func (f *File) Save(current func() Machine) error {
 	if err == nil && m.state == Faulty {
 		err = f.dir.Write(DownFile, fmt.Appendf(nil, "A quorum of replicas has another checkpoint of ordinal %d, although "+
 			"this replica had installed their state before. So its application is faulty, and not its disk: it is another "+
-			"application or version than theirs, has other settings, or is not deterministic. Correct it, remove this "+
-			"file, and start the replica, which then installs their state. See %s.\n", m.verdict.ordinal, Procedure))
+			"application or version than theirs, has other settings, or is not deterministic. Correct it, and %s. "+
+			"See %s.\n", m.verdict.ordinal, RecordRemedy, Procedure))
 	}
 	if err != nil {
 		return fmt.Errorf("cannot update %s: %w", f.path, err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/recovery"
@@ -73,10 +74,35 @@ func (f firstUse) Remove() error { return f.dir.remove(firstUseFile) }
 
 // OpenRecovery returns the stored machine that decides whether the application's state is right.
 func (d *Dir) OpenRecovery() (*recovery.File, recovery.Machine, error) {
+	if d.trustErr != nil {
+		return nil, recovery.Machine{}, fmt.Errorf("%w; if that does not help, %s", unreadable(d.trustErr),
+			recovery.RecordRemedy)
+	}
 	if _, err := d.decode(recovery.RecordFile, new(struct{})); err != nil {
 		return nil, recovery.Machine{}, d.damaged(recovery.RecordFile, err)
 	}
 	return recovery.Open(d.path, recoveryFiles{d})
+}
+
+// CondemnApplication is prime recover --application.
+func (d *Dir) CondemnApplication(cfg config.Config) error {
+	refuse := func(why, remedy string) error {
+		return &config.Problem{File: d.path, What: "cannot replace the application's state: " + why, Remedy: remedy}
+	}
+	s, err := d.MarkerSituation(cfg)
+	usage, _ := d.Usage() // a damaged record shows nothing
+	_, _, damage := d.OpenRecovery()
+	switch {
+	case err != nil:
+		return err
+	case s.Alone:
+		return refuse("no other replica has it", "restore a backup, or remove the file "+recovery.RecordFile+" to keep it")
+	case !s.Durable || !d.Used():
+		return refuse("no durable replica has run in this directory", "check --dir, or omit --application")
+	case damage == nil && usage.Way != "" && usage.Way != app.EnginesWay.String():
+		return refuse("the application has no snapshots", "omit --application")
+	}
+	return recovery.Condemn(recoveryFiles{d})
 }
 
 // recoveryFiles implements recovery.Directory.

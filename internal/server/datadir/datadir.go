@@ -24,6 +24,7 @@ import (
 	"sync/atomic"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/engine/membership"
@@ -45,6 +46,7 @@ type Dir struct {
 
 	chain    *reconfig.Chain
 	chainErr error
+	trustErr error             // of reading recovery.RecordFile
 	rosters  *succession.Store // nil before Resume
 	pledged  pledge            // by an earlier run
 	saving   iolock.Mutex      // held by SaveConfig
@@ -108,6 +110,9 @@ func (d *Dir) readEntry(name string) (err error) {
 		return nil
 	}
 	d.files[name] = text
+	if name == recovery.RecordFile && !errors.Is(err, fs.ErrPermission) { // prime recover must be able to replace it
+		d.trustErr, err = err, nil
+	}
 	return err
 }
 
