@@ -19,9 +19,9 @@ const (
 	// EventLeader reports the leader of View in Replica. Replica is 0 during a view change and while the replica
 	// restores its state.
 	EventLeader EventKind = "leader"
-	// EventQuorum reports that the replica is connected to a quorum, including itself.
+	// EventQuorum reports that the replica has a quorum of voting replicas, including itself.
 	EventQuorum EventKind = "quorum"
-	// EventQuorumLost reports that the replica is not connected to a quorum.
+	// EventQuorumLost reports that too few replicas are connected and voting.
 	EventQuorumLost EventKind = "quorum-lost"
 	// EventBehind reports that the application's state is known to be stale: the replica is replaying its write-ahead
 	// log or fetching missed ordinals or a checkpoint, or the application lags by more than Status.Ages.BehindOrdinals.

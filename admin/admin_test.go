@@ -180,3 +180,20 @@ func TestMetricsFollowConventions(t *testing.T) {
 		t.Errorf("promtool lets everything pass: %v", err)
 	}
 }
+
+func TestReadinessNeedsVotes(t *testing.T) {
+	t.Parallel()
+	s := inOrder()
+	h := func() http.Handler { return Handler(stub(func() prime.Status { return s })) }
+	s.NonVotingPeers = []int{3}
+	get(t, h(), "/readyz", http.StatusOK)
+	s.NonVotingPeers = []int{3, 4}
+	if text := get(t, h(), "/readyz", http.StatusServiceUnavailable); !strings.Contains(text, "check r3 r4") {
+		t.Errorf("/readyz says %q", text)
+	}
+	get(t, h(), "/healthz", http.StatusOK)
+
+	s = inOrder()
+	s.Health.Add(prime.HealthUnavailable, "a cause that no other field of the status shows")
+	get(t, h(), "/readyz", http.StatusServiceUnavailable)
+}

@@ -22,7 +22,13 @@ func state(s *prime.Status) string {
 	return word
 }
 
-func assess(s *prime.Status) monitor.Health { return node.Assess((*node.Status)(s)) }
+// assess returns the replica's own assessment, which also covers causes that no other field of the status shows.
+func assess(s *prime.Status) monitor.Health {
+	if s.Health.Condition != "" {
+		return s.Health
+	}
+	return node.Assess((*node.Status)(s))
+}
 
 // unhealthy says why the process does not work; nothing if it does. One that works may still not be ready.
 func unhealthy(s *prime.Status) []string {

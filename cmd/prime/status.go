@@ -285,6 +285,9 @@ func printStatus(out io.Writer, s *prime.Status) error {
 			row("", "%s", reason)
 		}
 	}
+	if len(s.NonVotingPeers) > 0 {
+		row("not voting", "%s", strings.Join(figures.Replicas(s.NonVotingPeers), " "))
+	}
 	if len(s.UnavailablePeers) > 0 {
 		row("unavailable", "%s", strings.Join(figures.Replicas(s.UnavailablePeers), " "))
 	}

@@ -101,7 +101,7 @@ func (r *release) code(t *testing.T, command string) int {
 // incidental matches the fields that a status has only during or after some event, such as a file operation. A second
 // run need not have the same events. TestAPI compares those that the manual shows.
 var incidental = regexp.MustCompile(`^status\.(` +
-	`(troubles|unavailable_peers|health\.reasons|counters\.(ignored|refused))\[\]|` +
+	`(troubles|(unavailable|non_voting)_peers|health\.reasons|counters\.(ignored|refused))\[\]|` +
 	`(work\.(file|call)|peers\[\]\.why(_tls)?)\b)`)
 
 // TestJSON: the JSON of the latest release has the same fields with values of the same kind, whichever release's

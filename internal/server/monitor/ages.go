@@ -96,7 +96,7 @@ func (m *Monitor) Ages() Ages {
 	a, cfg := &m.ages, &m.opts.Config
 	s := Ages{
 		Quorum: m.opts.Shared.Group().Quorum(), DeliverBytes: cfg.Node.Queues.DeliverBytes,
-		BehindOrdinals: core.ViewWindow(core.Limits{OrdinalWindow: cfg.Cluster.Limits.OrdinalWindow}),
+		BehindOrdinals: m.behindOrdinals(),
 		Commits:        Commits{Times: a.commits.snapshot(), Nanos: a.commits.total.Load()}, Clocks: a.leads(),
 	}
 	s.OrderedLeadS = a.orderedLead(m.opts.Shared.Group().F()).Seconds()
@@ -104,6 +104,10 @@ func (m *Monitor) Ages() Ages {
 		s.Stable = float64(cmp.Or(a.stable.Load(), m.started.UnixNano())) / float64(time.Second)
 	}
 	return s
+}
+
+func (m *Monitor) behindOrdinals() int {
+	return core.ViewWindow(core.Limits{OrdinalWindow: m.opts.Config.Cluster.Limits.OrdinalWindow})
 }
 
 // clockWindow is for how long the times that a peer says are compared, until it is known how far its clock is ahead.

@@ -37,6 +37,7 @@ type Monitor struct {
 	started time.Time
 
 	ages      ages
+	voters    voters
 	steps     histogram
 	inputs    [inputKinds]atomic.Uint64
 	installed atomic.Uint64 // views
@@ -85,10 +86,16 @@ func (m *Monitor) Step(kind Input, took time.Duration) {
 	m.steps.add(took)
 }
 
-// Heard measures the peers' clocks from verified messages. by names the peer that delivered each message.
+// Heard measures the peers' clocks and finds the voters, from verified messages. by names the peer that delivered each
+// message. Call it whenever the node takes messages, also if there are none.
 func (m *Monitor) Heard(envs []*wire.Envelope, by []group.ID) {
+	m.voters.reading = true
 	for i, env := range envs {
-		if env.Kind == wire.KindSummary && env.Sender == by[i] {
+		if env.Sender != by[i] {
+			continue
+		}
+		m.voters.heard(env, group.ID(m.opts.Config.Node.ID))
+		if env.Kind == wire.KindSummary {
 			m.ages.clocks[env.Sender.Index()].heard(env.Msg.(*wire.Summary), time.Now())
 		}
 	}
@@ -119,6 +126,7 @@ func (m *Monitor) Tick(h *host.Host, queued int) {
 	m.lag.sample(s.Executed, s.Target, m.opts.Warnings)
 	m.opts.Updates.tick()
 	m.sampleRoundTrip(s.Judgement.Acceptable)
+	m.voters.sample(s.Executed-min(s.Executed, uint64(m.behindOrdinals())), m.RoundTrip())
 	own := s.Lanes[m.opts.Config.Node.ID-1]
 	paced := s.Paced.Has(group.ID(m.opts.Config.Node.ID)) // a wait for its own rate limit is not a stall
 	waiting := queued+s.Pending > 0 && !paced || own.Held > own.Executed

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/server/monitor"
+	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/health"
 )
 
@@ -27,6 +28,9 @@ func Assess(s *Status) monitor.Health {
 	if s.Connected < s.Ages.Quorum {
 		h.Add(monitor.Stalled, "no quorum: connected to %d replicas, itself included, and needs %d", s.Connected,
 			s.Ages.Quorum)
+	} else if Voting(s) < s.Ages.Quorum {
+		h.Add(monitor.Stalled, "no quorum: %d replicas vote, itself included, and it needs %d; check %s (connected, "+
+			"but not voting)", Voting(s), s.Ages.Quorum, strings.Join(figures.Replicas(s.NonVotingPeers), " "))
 	}
 	if !s.Installed {
 		h.Add(monitor.Busy, "view %d is being installed", s.View)
@@ -47,6 +51,9 @@ func Assess(s *Status) monitor.Health {
 	return h
 }
 
+// Voting counts the replicas that would vote on an update now, including this one.
+func Voting(s *Status) int { return s.Connected - len(s.NonVotingPeers) }
+
 // StateCondition returns the condition that a state, without its details, implies.
 func StateCondition(word string) monitor.Condition {
 	switch word {
@@ -60,12 +67,13 @@ func StateCondition(word string) monitor.Condition {
 	return monitor.Unavailable
 }
 
-// mayFail counts the available replicas beyond a quorum. The peers' reports affect only this figure, so a Byzantine
-// peer cannot make the replica unready.
+// mayFail counts the available replicas beyond a quorum. A peer that is unavailable or proven faulty may still vote, so
+// it affects only this figure.
 func mayFail(s *Status, own monitor.Condition) int {
-	spare := s.Connected - s.Ages.Quorum
+	spare := Voting(s) - s.Ages.Quorum
 	for _, p := range s.Peers {
-		if p.Connected && (slices.Contains(s.Blacklist, p.ID) || slices.Contains(s.UnavailablePeers, p.ID)) {
+		votes := p.Connected && !slices.Contains(s.NonVotingPeers, p.ID)
+		if votes && (slices.Contains(s.Blacklist, p.ID) || slices.Contains(s.UnavailablePeers, p.ID)) {
 			spare--
 		}
 	}

@@ -3,15 +3,17 @@ package node
 import (
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/server/events"
+	"github.com/primebft/prime/internal/server/monitor"
 )
 
-// Sample observes the node for the replica's events. It returns false once the node has begun to stop.
-func (n *Node) Sample() (events.Sample, bool) {
+// Sample observes the node for the replica's events. assess is the replica's rule for health, which extends Assess.
+// It returns false once the node has begun to stop.
+func (n *Node) Sample(assess func(*Status) monitor.Health) (events.Sample, bool) {
 	restoring := n.Restoring() // first, so that a view from the middle of a replay is not taken for the current one
 	c := n.Status()
 	s := events.Sample{
-		Epoch: c.Epoch, Self: c.Replica, View: c.View, Condition: c.Health.Condition,
-		Quorum: c.Connected >= c.Ages.Quorum, Restoring: restoring || n.Silent() || n.Restoring(),
+		Epoch: c.Epoch, Self: c.Replica, View: c.View, Condition: assess(&c).Condition,
+		Quorum: Voting(&c) >= c.Ages.Quorum, Restoring: restoring || n.Silent() || n.Restoring(),
 		Fetched: c.CatchUp.Ordinals + c.Checkpoints.Jumps, Known: c.CatchUp.Target, Executed: c.Executed,
 		Applied: c.Application.Ordinal, MaxLag: uint64(c.Ages.BehindOrdinals),
 	}

@@ -66,6 +66,8 @@ type Status struct {
 	Admission admission.Status  `json:"admission"`
 
 	Work monitor.Work `json:"work"`
+	// NonVotingPeers are the connected peers that would not vote on an update now.
+	NonVotingPeers []int `json:"non_voting_peers"`
 	// UnavailablePeers are the peers whose last report said that they are unavailable or unhealthy.
 	UnavailablePeers []int          `json:"unavailable_peers"`
 	Health           monitor.Health `json:"health"` // see Assess
@@ -116,7 +118,7 @@ func (n *Node) Status() Status {
 	s.Votes = n.loop.published.votes.Load()
 	s.Queues.SubmitUpdates += c.Pending
 	s.Queues.SubmitBytes += c.Bytes
-	s.Connected = connected(s.Peers)
+	s.Connected, s.NonVotingPeers = connected(s.Peers), n.nonVoting(s.Peers)
 	for i, lane := range c.Lanes {
 		origin := group.FromIndex(i)
 		s.Lanes = append(s.Lanes, Lane{Origin: int(origin), Held: lane.Held, Preordered: lane.Preordered,
@@ -145,6 +147,31 @@ func (n *Node) Peers() []transport.Peer {
 
 // Connected is how many replicas this one is connected to, itself included.
 func (n *Node) Connected() int { return connected(n.net.Peers()) }
+
+// HasQuorum reports whether a quorum would vote on an update now, including this replica.
+func (n *Node) HasQuorum() bool {
+	return n.Running() && n.Linked().Intersect(n.monitor.Voters()).Len()+1 >= n.shared.Group().Quorum()
+}
+
+// NotePeerLinks takes the number of links that a peer has reported, and returns whether it lacks a quorum although this
+// replica has one. Otherwise both wait for the same replicas, and the report would only delay their readiness.
+func (n *Node) NotePeerLinks(peer, links int) (isolated bool) {
+	quorum := n.shared.Group().Quorum()
+	isolated = links+1 < quorum && n.Connected() >= quorum
+	n.monitor.SetIsolated(group.ID(peer), isolated)
+	return isolated
+}
+
+// nonVoting returns Status.NonVotingPeers. A node that is not running reads no messages, and cannot tell.
+func (n *Node) nonVoting(peers []transport.Peer) []int {
+	ids := []int{}
+	if n.Running() {
+		for id := range linked(peers).Minus(n.monitor.Voters()).All() {
+			ids = append(ids, int(id))
+		}
+	}
+	return ids
+}
 
 // Linked returns the connected peers.
 func (n *Node) Linked() group.Set { return linked(n.net.Peers()) }

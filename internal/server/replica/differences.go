@@ -48,7 +48,8 @@ type comparison struct {
 	cfg       *config.Config
 	digest    membership.Digest
 	hashes    []peerinfo.AddressHashes
-	conflicts func(delivery.Kind) bool // see Node.ConflictsWith; nil: no kind does
+	conflicts func(delivery.Kind) bool   // see Node.ConflictsWith; nil: no kind does
+	links     func(peer, links int) bool // see Node.NotePeerLinks; may be nil
 
 	mu    sync.Mutex
 	peers []comparedPeer // in the order of cfg.Cluster.Replicas
@@ -83,7 +84,7 @@ func newComparison(o *opening, cfg *config.Config) *comparison {
 // lifecycle runs.
 func (r *Replica) comparePeers(ctx context.Context, t *epochRuntime) func() {
 	c := newComparison(r.opening, &t.cfg)
-	c.conflicts = t.node.ConflictsWith
+	c.conflicts, c.links = t.node.ConflictsWith, t.node.NotePeerLinks
 	t.comparison.Store(c)
 	if !r.opening.answers(t.cfg) || r.opening.Transport != nil {
 		return func() {}
@@ -155,10 +156,13 @@ func (c *comparison) observe(now time.Time, from membership.Peer, report *member
 		return
 	}
 	operators := c.otherOperators(report.Operators) // reads a file, so not under the lock
+	isolated := c.links != nil && c.links(c.cfg.Cluster.Replicas[i].ID, len(report.Connected))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p := &c.peers[i]
-	if p.unavailable = monitor.Condition(report.Health).Down(); p.unavailable {
+	p.unavailable = monitor.Condition(report.Health).Down()
+	askSoon := p.unavailable || isolated
+	if askSoon {
 		p.askAt = now
 	}
 	if now.Sub(p.comparedAt) < compareGap {
@@ -181,7 +185,7 @@ func (c *comparison) observe(now time.Time, from membership.Peer, report *member
 	if p.application != was.application {
 		c.warn(health.PeerApplication, applicationRemedy, func(p *comparedPeer) string { return p.application })
 	}
-	if p.addresses != "" || operators != "" || p.application != "" || report.Application == unattached || p.unavailable {
+	if p.addresses != "" || operators != "" || p.application != "" || report.Application == unattached || askSoon {
 		p.askAt = now.Add(compareGap)
 	}
 	if p.addresses != was.addresses {

@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,6 +30,7 @@ import (
 	"github.com/primebft/prime/internal/server/ownclient"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/lastrun"
 	"github.com/primebft/prime/internal/sys/quota"
 )
@@ -114,7 +116,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	}
 	r.epoch.Store(t)
 	r.own = ownclient.New(t.node, t.cfg, t.scheme)
-	r.events = events.New(func() (events.Sample, bool) { return r.epoch.Load().node.Sample() }, r.ended)
+	r.events = events.New(func() (events.Sample, bool) { return r.epoch.Load().node.Sample(r.assess) }, r.ended)
 	if err = r.startEpoch(t); err == nil {
 		err = r.serveControl()
 	}
@@ -211,7 +213,7 @@ func (r *Replica) Ready(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		t := r.epoch.Load()
-		if t.node.Connected() >= t.group.Quorum() && t.node.Running() && !r.opening.results.undecided() {
+		if t.node.HasQuorum() && !r.opening.results.undecided() {
 			return nil
 		}
 		select {
@@ -219,8 +221,12 @@ func (r *Replica) Ready(ctx context.Context) error {
 		case <-r.ended:
 			return errors.Join(node.ErrClosed, r.Err())
 		case <-ctx.Done():
-			return fmt.Errorf("%s, connected to %d of %d replicas, itself included: %w", t.node.State(), t.node.Connected(),
-				t.group.Quorum(), ctx.Err())
+			s := t.node.Status()
+			text := fmt.Sprintf("%s, connected to %d of %d replicas, itself included", s.State, s.Connected, s.Ages.Quorum)
+			if len(s.NonVotingPeers) > 0 {
+				text += "; not voting: " + strings.Join(figures.Replicas(s.NonVotingPeers), " ")
+			}
+			return fmt.Errorf("%s: %w", text, ctx.Err())
 		}
 	}
 }
