@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
+var errNotOrdering = errors.New("the replicas report that they cannot order updates; run prime status")
+
 // Probes serves /health, /livez, /readyz and /metrics alone, for a port that asks for no certificate.
 func (s *Server) Probes() http.Handler {
 	mux := http.NewServeMux()
@@ -63,13 +65,16 @@ func (s *Server) readOwnCopy(ctx context.Context) error {
 }
 
 // readLatest fails at once while the frontend is catching up or draining, so that load balancers avoid it. It also
-// fails for a remote caller while the frontend refuses remote clients.
+// fails while the replicas answer reads but cannot order, and for a remote caller while the frontend refuses those.
 func (s *Server) readLatest(ctx context.Context) error {
 	if err := s.notServing(); err != nil {
 		return errors.New(status.Convert(err).Message())
 	}
 	if err := s.barrier(ctx); err != nil {
 		return err
+	}
+	if s.standing.ordering.Stalled(s.life, s.standing.recent().Cluster) {
+		return errNotOrdering
 	}
 	if s.o.Exposed && s.anonymous(ctx) && !s.store.View().Auth.IsAuthEnabled() {
 		return errors.New(AnonymousRefusal)

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/sys/chans"
 )
@@ -27,6 +28,8 @@ type standing struct {
 	passed  atomic.Bool            // a barrier has, since the last probe
 	stalled atomic.Bool            // the last probe's barrier has not, nor any since
 	lagging atomic.Bool            // the last barrier got the answers of a quorum, and then timed out waiting for the store
+
+	ordering survey.Ordering
 
 	mu      sync.Mutex
 	streams map[context.Context]context.CancelCauseFunc // that are to end without a leader

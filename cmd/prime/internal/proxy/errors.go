@@ -22,6 +22,7 @@ var (
 	errNoQuorum   = errors.New("the proxy is not connected to a quorum of replicas; see its log")
 	errRevoked    = errors.New("the cluster no longer admits the proxy's key; ask an operator to add it")
 	errStalled    = errors.New("the cluster returns no results")
+	errNoOrdering = errors.New("the replicas report that they cannot order updates; run prime status")
 	errNoReceipt  = errors.New("the update was executed, but its receipt is not available; retry with the ticket")
 
 	errReceiptsOff = errors.New("this proxy does not collect receipts; start it with --receipts")
@@ -66,6 +67,7 @@ var errorKinds = []errorKind{
 	{errWrongTicket, http.StatusUnprocessableEntity, "wrong-ticket"},
 	{errBusy, http.StatusTooManyRequests, "busy"},
 	{errNoQuorum, http.StatusServiceUnavailable, "unavailable"},
+	{errNoOrdering, http.StatusServiceUnavailable, "unavailable"},
 	{errStalled, http.StatusServiceUnavailable, "unavailable"},
 	{errNoReceipt, http.StatusServiceUnavailable, "no-receipt"},
 	{errReceiptsOff, http.StatusNotImplemented, "unsupported"},

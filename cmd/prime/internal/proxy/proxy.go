@@ -17,6 +17,7 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/outcome"
 	"github.com/primebft/prime/internal/sys/keylock"
@@ -33,16 +34,26 @@ type Proxy struct {
 
 	starting context.Context // ends when Connect has succeeded, with Close, or after New's startWait
 	endStart context.CancelFunc
+	life     context.Context // ends with Close
+	end      context.CancelFunc
 
 	client   atomic.Pointer[client.Client]
 	current  atomic.Pointer[epochSettings]
 	load     load
 	progress progress
+	ordering survey.Ordering
 	resuming keylock.Locks[uint64] // by sequence number
 }
 
 // epochSettings are the cluster's settings that the proxy itself needs.
-type epochSettings struct{ f, updateBytes int }
+type epochSettings struct {
+	f, updateBytes int
+	replicas       []client.Replica
+}
+
+func settingsOf(c client.Config) *epochSettings {
+	return &epochSettings{c.F, c.UpdateBytes, c.Replicas}
+}
 
 // New returns a proxy that requires the bearer token, unless that is empty. It offers receipts if cfg.Receipts is set.
 //
@@ -58,10 +69,11 @@ func New(cfg client.Config, token string, startWait time.Duration) (*Proxy, erro
 		return nil, err
 	}
 	p := &Proxy{config: cfg, token: token, tickets: tickets, open: newConnections(token != "")}
-	p.current.Store(&epochSettings{cfg.F, cfg.UpdateBytes})
-	p.starting, p.endStart = context.WithTimeout(context.Background(), startWait)
+	p.current.Store(settingsOf(cfg))
+	p.life, p.end = context.WithCancel(context.Background())
+	p.starting, p.endStart = context.WithTimeout(p.life, startWait)
 	p.config.SkipEpochs = true
-	p.config.OnChange = func(next config.Cluster) { p.current.Store(&epochSettings{next.F, next.Limits.UpdateBytes}) }
+	p.config.OnChange = func(next config.Cluster) { p.current.Store(settingsOf(client.FromCluster(next, nil))) }
 	p.progress.updates.waiting = map[*time.Time]struct{}{}
 	p.progress.queries.waiting = map[*time.Time]struct{}{}
 	p.metrics = newMetrics(p)
@@ -92,7 +104,7 @@ func (p *Proxy) awaitClient(ctx context.Context) *client.Client {
 
 // Close disconnects from the replicas, which ends the requests that wait for them.
 func (p *Proxy) Close() error {
-	p.endStart()
+	p.end()
 	if c := p.client.Load(); c != nil {
 		return c.Close()
 	}

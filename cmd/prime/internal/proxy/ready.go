@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/primebft/prime/api"
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/rpc/outcome"
 	"github.com/primebft/prime/internal/sys/choice"
 )
@@ -34,8 +36,22 @@ func (p *Proxy) checkReady() error {
 		return errNoQuorum
 	case p.progress.silence() >= p.stretch(stalledAfter):
 		return errStalled
+	case !p.progress.orderedWithin(probeAfter) && p.ordering.Stalled(p.life, p.cluster()):
+		return errNoOrdering
 	}
 	return nil
+}
+
+// cluster returns the sizes and the replicas of the current epoch, at the addresses that the client uses.
+func (p *Proxy) cluster() config.Cluster {
+	settings, links := p.current.Load(), p.client.Load().Replicas()
+	c := config.Cluster{F: settings.f, K: (len(settings.replicas) - 1 - 3*settings.f) / 2}
+	for _, r := range settings.replicas {
+		if i := slices.IndexFunc(links, func(l client.Status) bool { return l.ID == r.ID }); i >= 0 {
+			c.Replicas = append(c.Replicas, config.Replica{ID: r.ID, ClientAddress: links[i].Address, PublicKey: r.PublicKey})
+		}
+	}
+	return c
 }
 
 // stretch scales a limit on the time of ordering with the round trip to the replicas.
@@ -150,6 +166,13 @@ func (g *progress) each(do func(*backlog)) {
 	defer g.mu.Unlock()
 	do(&g.updates)
 	do(&g.queries)
+}
+
+// orderedWithin reports whether a recent result has shown that the cluster orders updates.
+func (g *progress) orderedWithin(limit time.Duration) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return time.Since(g.updates.lastResult) < limit
 }
 
 // silence returns for how long updates or queries have waited or failed without any result.

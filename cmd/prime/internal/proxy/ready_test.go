@@ -147,3 +147,26 @@ func TestOldResultsDoNotHideStall(t *testing.T) {
 		})
 	}
 }
+
+// The proxy reaches all replicas and has no requests, so only their reports can show the stall.
+//
+//make:test-slow
+func TestIdleProxyNoticesStall(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
+		c := f.start()
+		f.Isolate(1)
+		vtime.Elapse(stalledAfter)
+		c.ok("GET /readyz", "")
+		f.Isolate(2)
+		vtime.Elapse(stalledAfter)
+		if e := c.fails("503 unavailable no", "GET /readyz", ""); e.Message != errNoOrdering.Error() {
+			t.Error(e.Message)
+		}
+		f.Heal()
+		vtime.Elapse(stalledAfter)
+		c.ok("GET /readyz", "")
+	})
+}
