@@ -8,8 +8,8 @@ x-replica: &replica
   tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  healthcheck:
-    test: [CMD, /usr/bin/prime, status, --dir, /var/lib/prime]
+  healthcheck: # readiness: it fails without a quorum, so no replica may wait for another to be healthy
+    test: [CMD, /usr/bin/prime, status, --dir, /var/lib/prime, --wait, --timeout, 5s]
     interval: 30s
     timeout: 10s
     start_period: 1h # replaying a long write-ahead log takes time

@@ -15,8 +15,8 @@ x-replica: &replica
   <<: *container
   networks: {replicas: {}}
   command: [replica, --dir, /var/lib/prime, --settings, /run/secrets]
-  healthcheck:
-    test: [CMD, /usr/bin/prime, status, --dir, /var/lib/prime]
+  healthcheck: # readiness: it fails without a quorum, so no replica may wait for another to be healthy
+    test: [CMD, /usr/bin/prime, status, --dir, /var/lib/prime, --wait, --timeout, 5s]
     interval: 30s
     timeout: 10s
     start_period: 1h # loading a large store takes time
