@@ -283,7 +283,7 @@ func testReplaceAndSurvive(t *testing.T) {
 		}
 		return nil
 	}
-	ends(t, manage.OutcomeRunning, 3)(c.Reconfigure(ctx, manage.Change{Survivors: true, From: 1}, &device{key: key}))
+	ends(t, manage.OutcomeRunning, 3)(c.Reconfigure(ctx, shrinking(""), &device{key: key}))
 	wantState(t, replicas[0], "d", "abcd")
 }
 

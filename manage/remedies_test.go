@@ -50,7 +50,7 @@ func testSecondOperatorSignsForcedChange(t *testing.T) {
 	for _, lost := range replicas[1:] {
 		lost.CloseNow()
 	}
-	ends(t, manage.OutcomeWritten, 3)(c.Reconfigure(ctx, manage.Change{Survivors: true, From: 1, Out: file}, anna))
+	ends(t, manage.OutcomeWritten, 3)(c.Reconfigure(ctx, shrinking(file), anna))
 	wantError(t, "update your cluster.toml")(outdated.Sign(ctx, file, ben))
 	copyFiles(l.Dir, outdated.Dir, config.ClusterFile)
 	ends(t, manage.OutcomeSigned, 3)(outdated.Sign(ctx, file, ben))
@@ -88,6 +88,7 @@ func testTwoLostDisksAfterRotations(t *testing.T) {
 	change := manage.Change{Survivors: true, Absent: []int{3, 4}}
 	wantError(t, reconfig.QuorumLossRemedy)(c.Reconfigure(t.Context(), change, key))
 	change.Absent = []int{3} // two of three replicas are a quorum, and can certify the third's key
+	change.Remove, change.Settings = []int{4}, []string{"f=0"}
 	ends(t, manage.OutcomeRunning, 5)(c.Reconfigure(t.Context(), change, key))
 	wantState(t, replicas[0], "c", "abc")
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/ops/survey"
-	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/chans"
@@ -67,18 +66,18 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 		return nil, errkind.Invalid(errors.New(
 			"--survivors: operators cannot be changed in a forced reconfiguration; change them afterwards"))
 	}
-	p.findRotated()
+	responding := p.findOtherEpochs()
 	if err := p.checkCompeting(p.running.Epoch+1, c.givesUp); err != nil {
 		return nil, err
 	}
-	left, edits, err := c.lose(p.running, c.Edits)
+	left, edits, err := c.lose(p.running, responding)
 	if err != nil {
 		return nil, err
 	}
 	if p.next, err = p.running.Edit(p.withoutRevoked(edits)); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(p.checkAbsentKeys(), etcdconf.CheckForced(p.next, c.Settings)); err != nil {
+	if err := cmp.Or(p.checkQuorum(), etcdconf.CheckForced(p.next, c.Settings)); err != nil {
 		return nil, err
 	}
 	p.then = p.running.Operators
@@ -103,6 +102,9 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 	}
 	chosen, err := p.choose(left, p.signers[0], c.From)
 	if err != nil {
+		return nil, err
+	}
+	if err := p.checkQuorum(); err != nil { // again, because a survivor reports no doubt while it replays its log
 		return nil, err
 	}
 	form, err := p.formOf(chosen, left)
@@ -154,75 +156,6 @@ func (p *plan) formOf(chosen selection, left []*survivor) (reconfig.Form, error)
 		p.running.Epoch)
 }
 
-// givesUp reports whether the operator has named a replica for removal or replacement.
-func (c *Change) givesUp(m survey.Member) bool {
-	return slices.Contains(c.Remove, m.ID) ||
-		slices.ContainsFunc(c.Replace, func(r config.Replica) bool { return r.ID == m.ID })
-}
-
-// lose removes the replicas that do not answer, unless they are to stay as members or are replaced, and finds f and k
-// for those that are left. It refuses if the cluster could still decide a change.
-func (c *Change) lose(running *runningCluster, edits config.Edits) ([]*survivor, config.Edits, error) {
-	sizes, err := running.Group()
-	if err != nil {
-		return nil, edits, err
-	}
-	edits.Remove = slices.Clone(edits.Remove)
-	var left []*survivor
-	var kept []int // members that are away
-	for _, m := range running.Members {
-		switch {
-		case c.givesUp(m):
-		case m.Err == nil:
-			left = append(left, &survivor{Member: m})
-		case !slices.Contains(c.Absent, m.ID):
-			edits.Remove = append(edits.Remove, m.ID)
-		default:
-			kept = append(kept, m.ID)
-		}
-	}
-	switch {
-	case len(left) == 0:
-		return nil, edits, unavailable("no surviving replica was found (see above)")
-	case voters(left) >= sizes.Quorum():
-		return nil, edits, fmt.Errorf("%d replicas respond, and %d are enough for a normal change; "+
-			"omit --survivors, or use --remove-replica for replicas that respond but must be treated as lost",
-			len(left), sizes.Quorum())
-	}
-	if doubt := forgetful(left); len(doubt) > 0 && len(kept) > 0 {
-		return nil, edits, errkind.Invalid(fmt.Errorf(
-			"--absent: %s lost part or all of the write-ahead log, and can start the "+
-				"next epoch only if all of its replicas are available; remove or replace %s",
-			strings.Join(figures.Replicas(doubt), " "), strings.Join(figures.Replicas(kept), " ")))
-	}
-	sized := slices.ContainsFunc(edits.Settings, func(s string) bool {
-		name, _, _ := strings.Cut(s, "=")
-		return name == "f" || name == "k"
-	})
-	n := len(running.Replicas) - len(edits.Remove) + len(edits.Add)
-	if sized {
-		return left, edits, nil
-	}
-	then, err := group.ForSize(n)
-	if err != nil {
-		return nil, edits, fmt.Errorf("%d replicas are not a valid cluster size; replace the lost replicas with "+
-			"--replace-replica, or remove one more with --remove-replica r%d", n, left[len(left)-1].ID)
-	}
-	edits.Settings = append(slices.Clone(edits.Settings), fmt.Sprintf("f=%d", then.F()), fmt.Sprintf("k=%d", then.K()))
-	return left, edits, nil
-}
-
-// voters counts the replicas that could vote for a normal change. One that waits in an empty directory cannot.
-func voters(left []*survivor) (count int) {
-	for _, s := range left {
-		empty := s.State.Doing == node.StateStarting && s.State.Executed == 0
-		if !empty && s.State.Doing != node.StateRenewing {
-			count++
-		}
-	}
-	return count
-}
-
 // forgetful are those that are left, but have lost what they signed, or the end of their logs. They can decide nothing.
 func forgetful(left []*survivor) (ids []int) {
 	for _, s := range left {
@@ -265,7 +198,7 @@ func sealable(left []*survivor, from int) []*survivor {
 	})
 }
 
-// seal asks all survivors at once for their checkpoints.
+// seal asks all survivors at once for their checkpoints, and updates their states.
 func (p *plan) seal(left []*survivor, appeal reconfig.Appeal) error {
 	errs := make([]error, len(left))
 	var all sync.WaitGroup
@@ -280,6 +213,10 @@ func (p *plan) seal(left []*survivor, appeal reconfig.Appeal) error {
 				errs[i] = fmt.Errorf("r%d has no state to continue from: %w; if it is lost too, replace it with "+
 					"--replace-replica, or add --remove-replica r%d", s.ID, err, s.ID)
 				return
+			}
+			state, err := survey.Ask(p.ctx, s.Replica, survey.Timeout, (*operator.Conn).State)
+			if err == nil && state.Config == s.State.Config {
+				s.State, p.running.Members[s.ID-1].State = state, state
 			}
 			s.sealed = sealed
 			s.State.Executed = max(s.State.Executed, sealed.Ordinal)

@@ -1,19 +1,17 @@
 package manage
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/survey"
-	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/figures"
@@ -35,22 +33,6 @@ func (p *plan) checkReach() error {
 	return nil
 }
 
-// checkAbsentKeys refuses a forced reconfiguration whose epoch has no quorum without absent replicas that have lost
-// their session keys. They need such a quorum to get new keys.
-func (p *plan) checkAbsentKeys() error {
-	var keyless []int
-	for _, m := range p.running.Members {
-		if !p.removes(m) && errors.As(m.Err, new(*clientwire.OtherKeyError)) {
-			keyless = append(keyless, m.ID)
-		}
-	}
-	if len(keyless) <= p.next.F+p.next.K {
-		return nil
-	}
-	return errkind.Invalid(fmt.Errorf("--absent: another key answers for %s, as after a lost data directory, so the next "+
-		"epoch would have no quorum; %s", strings.Join(figures.Replicas(keyless), " "), reconfig.QuorumLossRemedy))
-}
-
 // staying returns how many members of both epochs respond, and the IDs of the others.
 func (p *plan) staying() (responding int, absent []int) {
 	for _, m := range p.running.Members {
@@ -65,31 +47,44 @@ func (p *plan) staying() (responding int, absent []int) {
 	return responding, absent
 }
 
-// findRotated asks the members that seem lost again, under any key. One that has rotated its key since the running
+// findOtherEpochs returns the members that respond, but not as replicas of the running epoch. Those in an earlier epoch
+// get an Err. Members that seem lost are asked again, under any key. One that has rotated its key since the running
 // epoch then has a State with its later epoch, and keeps its Err.
-func (p *plan) findRotated() {
+func (p *plan) findOtherEpochs() (responding []int) {
 	ctx, cancel := context.WithTimeout(p.ctx, survey.Timeout)
 	defer cancel()
 	_, own, _ := ed25519.GenerateKey(nil) // never fails
-	var all sync.WaitGroup
-	for i := range p.running.Members {
-		m := &p.running.Members[i]
+	members, running := p.running.Members, p.running.Digest()
+	unreachable := askEach(members, func(m survey.Member) error {
 		if m.State.Epoch != 0 {
-			continue
+			return nil
 		}
-		all.Go(func() {
-			at := operator.PeerAddress(nil, "", addressbook.From(ctx).Current(m.PublicKey, m.ClientAddress), nil)
-			conn, err := at.Dial(ctx, own)
-			if err != nil {
-				return
-			}
-			defer conn.Close()
-			if state, err := conn.State(ctx); err == nil && state.Epoch > p.running.Epoch {
-				m.State = state
-			}
-		})
+		at := operator.PeerAddress(nil, "", addressbook.From(ctx).Current(m.PublicKey, m.ClientAddress), nil)
+		conn, err := at.Dial(ctx, own)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		state, err := conn.State(ctx)
+		if err == nil && state.Epoch > p.running.Epoch {
+			members[m.ID-1].State = state
+		}
+		return err
+	})
+	for i := range members {
+		m := &members[i]
+		if m.Err == nil && m.State.Epoch <= p.running.Epoch && m.State.Config != running {
+			m.Err = errOtherEpoch(m.State)
+		}
+		if m.Err != nil && unreachable[i] == nil {
+			responding = append(responding, m.ID)
+		}
 	}
-	all.Wait()
+	return responding
+}
+
+func errOtherEpoch(s operator.State) error {
+	return fmt.Errorf("it is in epoch %d, with a different configuration (%x)", s.Epoch, s.Config[:8])
 }
 
 // shownBy returns the change by which a replica says that an epoch has begun, or nil.
@@ -203,7 +198,7 @@ func (p *plan) checkSubmission(file string) error {
 				missingKeyRemedy))
 		}
 	}
-	p.findRotated()
+	p.findOtherEpochs()
 	for _, m := range p.running.Members {
 		if p.removes(m) && p.isLater(m) { // the file does not record whether the operator named it
 			p.warn("r%d, which the change removes, reports epoch %d, so it may have a newer state", m.ID, m.State.Epoch)
@@ -212,7 +207,10 @@ func (p *plan) checkSubmission(file string) error {
 	if err := p.checkCompeting(p.next.Epoch, p.removes); err != nil {
 		return err
 	}
-	return p.checkReach()
+	if slices.ContainsFunc(p.kept(p.running.Members), p.reached) { // an accepted change can only be finished
+		return p.checkReach()
+	}
+	return cmp.Or(p.checkReach(), p.checkQuorum())
 }
 
 // removes reports whether the change removes or replaces a replica.

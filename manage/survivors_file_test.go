@@ -23,7 +23,7 @@ func testForcedChangeFiles(t *testing.T) {
 	}
 	ctx, c, dir := t.Context(), manage.Cluster{Dir: l.Dir, Confirm: accept}, t.TempDir()
 	file, public := filepath.Join(dir, "change.json"), filepath.Join(dir, "change.public.json")
-	change := manage.Change{Survivors: true, From: 1, Out: file}
+	change := shrinking(file)
 	ends(t, manage.OutcomeWritten, 2)(c.Reconfigure(ctx, change, anna))
 	fails(t, manage.ErrInvalid)(c.Reconfigure(ctx, change, anna))
 	must(0, os.Remove(file)) // abandons the change, and frees both names
@@ -52,7 +52,7 @@ func testForcedChangeWithLostKey(t *testing.T) {
 	for _, absent := range replicas[1:] {
 		absent.CloseNow()
 	}
-	change := manage.Change{Survivors: true, From: 1, Absent: []int{2, 3}}
+	change := shrinking("", 2, 3)
 	_, next := forceAtFirst(t, l, change, key)
 	wait.Until(t, "r1 has loaded its state", func() bool { return replicas[0].Status().Executed > 0 })
 	must(0, os.WriteFile(filepath.Join(l.Dir, config.ClusterFile), next.Encode(), 0o600))

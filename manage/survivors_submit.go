@@ -35,7 +35,7 @@ func (p *plan) findLeft(known config.Cluster, operators *reconfig.Operators) err
 				reported = append(reported, m.State.Operators)
 			}
 		default:
-			m.Err = fmt.Errorf("it is in epoch %d, with a different configuration (%x)", m.State.Epoch, m.State.Config[:8])
+			m.Err = errOtherEpoch(m.State)
 		}
 	}
 	for _, o := range reported { // too few are left to outvote a Byzantine replica

@@ -20,6 +20,11 @@ import (
 	"github.com/primebft/prime/manage"
 )
 
+// shrinking is a forced reconfiguration from the state of r1 that may lower f to 0. out may be empty.
+func shrinking(out string, absent ...int) manage.Change {
+	return manage.Change{Survivors: true, From: 1, Absent: absent, Out: out, Edits: setting("f=0").Edits}
+}
+
 // TestForcedChangeNeedsASurvivor submits a signed forced reconfiguration while its only survivor is stopped.
 func TestForcedChangeNeedsASurvivor(t *testing.T) { vtime.Test(t, testForcedChangeNeedsASurvivor) }
 
@@ -30,7 +35,7 @@ func testForcedChangeNeedsASurvivor(t *testing.T) {
 		lost.CloseNow()
 	}
 	ctx, c, file := t.Context(), manage.Cluster{Dir: l.Dir, Confirm: accept}, filepath.Join(t.TempDir(), "change.json")
-	ends(t, manage.OutcomeWritten, 2)(c.Reconfigure(ctx, manage.Change{Survivors: true, From: 1, Out: file}, key))
+	ends(t, manage.OutcomeWritten, 2)(c.Reconfigure(ctx, shrinking(file), key))
 	replicas[0].CloseNow()
 	fails(t, manage.ErrUnavailable)(c.Submit(ctx, file))
 	if kept := must(config.LoadCluster(filepath.Join(l.Dir, config.ClusterFile))); kept.Epoch != 1 {
@@ -104,7 +109,8 @@ func testCompetingForcedChanges(t *testing.T) {
 	if epoch := epochOf(t, l, 2); epoch != 1 {
 		t.Fatalf("r2 is in epoch %d", epoch)
 	}
-	alone := manage.Change{Edits: config.Edits{Remove: []int{1}}, Survivors: true, From: 2, DryRun: true}
+	alone := shrinking("")
+	alone.Remove, alone.From, alone.DryRun = []int{1}, 2, true
 	ends(t, manage.OutcomePlanned, 2)(c.Reconfigure(ctx, alone, key))
 	fails(t, manage.ErrInvalid)(c.Submit(ctx, filepath.Join(l.Dir, "r1", "epochs", "2.json"))) // no call saved the key
 	ends(t, manage.OutcomeRunning, 2)(c.Submit(ctx, first))

@@ -83,7 +83,7 @@ func TestLowerApplicationVersionIsRefused(t *testing.T) {
 			"cannot be lowered")
 	}
 	c.away(3, 4)
-	wantResult(t, c.change("--survivors", "--remove-replica", "r2", "application_version=1"), exitUsage,
+	wantResult(t, c.change("--survivors", "--remove-replica", "r2", "f=0", "application_version=1"), exitUsage,
 		"cannot be lowered")
 	if c.now().Epoch != running.Epoch {
 		t.Error("the cluster was changed")

@@ -202,6 +202,7 @@ func testSurvivorAlone(t *testing.T) {
 
 	manager := manage.Cluster{Dir: all[0].dir, Confirm: func(string, manage.Plan) error { return nil }}
 	change := manage.Change{Survivors: true, From: 1, Absent: []int{2, 3}}
+	change.Settings = []string{"f=0"}
 	if _, err := manager.Reconfigure(within(t), change, o.key); err != nil {
 		t.Fatal(err)
 	}

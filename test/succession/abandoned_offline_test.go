@@ -26,7 +26,7 @@ func (c cluster) abandonForce(conn *client.Client) (manage.Cluster, *reconfig.Do
 	for id := 2; id <= 4; id++ {
 		c.Kill(id)
 	}
-	manager, d := c.sign(manage.Change{Survivors: true, From: 1, Valid: 10 * time.Second})
+	manager, d := c.sign(manage.Change{Survivors: true, From: 1, Valid: 10 * time.Second, Edits: sized(0, 0)})
 	for id := 2; id <= 4; id++ {
 		c.Restart(id)
 	}

@@ -25,9 +25,9 @@ func abandonChange(t *testing.T, forced bool) {
 		conn, anchor := c.Client(), c.Config()
 		c.add(conn, 5)
 		c.WaitConverged()
-		change := manage.Change{Survivors: forced, Valid: time.Minute}
+		change := manage.Change{Survivors: forced, Valid: time.Minute, Edits: sized(0, 1)}
 		if !forced {
-			change.Remove, change.Settings = []int{4, 5, 6}, []string{"f=0", "k=1"}
+			change.Remove = []int{4, 5, 6}
 		}
 		for id := 4; forced && id <= 6; id++ {
 			c.Kill(id)

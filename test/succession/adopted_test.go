@@ -296,7 +296,8 @@ func TestFalseOperatorsAreNeitherSignedNorSaved(t *testing.T) {
 			}
 			refused(m.Reconfigure(ctx, change, key))
 			refused(m.Reconfigure(ctx, manage.Change{Edits: change.Edits, Out: root + "/out.json"}, key))
-			refused(m.Reconfigure(ctx, manage.Change{Edits: config.Edits{Remove: []int{2, 3, 4}}, Survivors: true}, key))
+			alone := config.Edits{Remove: []int{2, 3, 4}, Settings: []string{"f=0"}}
+			refused(m.Reconfigure(ctx, manage.Change{Edits: alone, Survivors: true}, key))
 			refused(m.Sign(ctx, changeFile, key))
 			c.succeeds(m.Reconfigure(ctx, manage.Change{Edits: change.Edits, DryRun: true}))
 			c.succeeds(m.Reconfigure(ctx, manage.Change{}, key))

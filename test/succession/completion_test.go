@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -64,7 +63,7 @@ func TestOldQuorumFollowsCompletion(t *testing.T) {
 		conn := c.Client()
 		kept := c.add(conn, 5)
 		c.keepOnly(1)
-		c.force(manage.Change{Absent: []int{2, 3}})
+		c.force(manage.Change{Absent: []int{2, 3}, Edits: sized(0, 1)})
 		c.Kill(1)
 		for id := 2; id <= 4; id++ {
 			c.Restart(id)
@@ -103,7 +102,7 @@ func TestInterruptedForcedChange(t *testing.T) {
 				})
 				manager, key := c.Operator()
 				manager.Confirm = func(string, manage.Plan) error { return nil }
-				change := manage.Change{Survivors: true, Absent: []int{3}, Valid: 20 * time.Second}
+				change := manage.Change{Survivors: true, Absent: []int{3}, Valid: 20 * time.Second, Edits: sized(0, 1)}
 				_, err := manager.Reconfigure(t.Context(), change, key)
 				if undo(); !errors.Is(err, manage.ErrPending) || c.keyFiles(manager.Dir) != 1 {
 					t.Fatalf("%v, want ErrPending and a saved key", err)
@@ -131,7 +130,7 @@ func TestForcedChangeWithoutKey(t *testing.T) {
 	runSizes(t, func(t *testing.T, c cluster) {
 		kept := c.add(c.Client(), 5)
 		c.keepOnly(1)
-		manager, keyed := c.sign(manage.Change{Survivors: true, From: 1, Absent: []int{2, 3}})
+		manager, keyed := c.sign(manage.Change{Survivors: true, From: 1, Absent: []int{2, 3}, Edits: sized(0, 1)})
 		d, err := reconfig.NewDocument(keyed.Change)
 		c.must(err)
 		_, key := c.Operator()
@@ -166,12 +165,12 @@ func TestStaleDirectoryKeepsSurvivor(t *testing.T) {
 					c.Kill(id)
 				}
 				c.Restart(1)
-				change := manage.Change{Survivors: true, From: 1}
+				change := manage.Change{Survivors: true, From: 1, Edits: sized(0, 0)}
 				_, err := manager.Reconfigure(t.Context(), change, key)
 				if !errors.Is(err, manage.ErrConflict) || !strings.Contains(err.Error(), fmt.Sprint(survivor, " reports epoch 2")) {
 					t.Fatalf("%v, want ErrConflict", err)
 				}
-				change.Edits, change.DryRun = config.Edits{Remove: []int{survivor}}, true
+				change.Remove, change.DryRun = []int{survivor}, true
 				_, err = manager.Reconfigure(t.Context(), change, key)
 				c.must(err)
 			}, primetest.WithSize(1, 1))

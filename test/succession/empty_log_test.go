@@ -92,8 +92,7 @@ func TestCopiedSurvivorProvesNoCompleteness(t *testing.T) {
 					shown = p.Survivors
 					return errors.New("declined")
 				}
-				change := manage.Change{Survivors: true, From: 1, Absent: []int{3, 4}}
-				_, err := manager.Reconfigure(t.Context(), change, key)
+				_, err := manager.Reconfigure(t.Context(), c.forced(3, 4), key)
 				if emptyLog && !strings.Contains(fmt.Sprint(err), "r1 has no state to continue from") {
 					t.Errorf("r1 was not refused: %v", err)
 				}

@@ -60,7 +60,7 @@ func TestLostDiskAfterIncompleteShrink(t *testing.T) {
 				run(t, func(t *testing.T, c cluster) {
 					kept := c.add(c.Client(), 5)
 					c.keepOnly(n)
-					manager, _ := c.forceIncomplete(manage.Change{})
+					manager, _ := c.forceIncomplete(settingChange(fmt.Sprint("f=", n-3)))
 					c.wantCount(c.Client(), kept)
 					c.LoseDisk(n)
 					c.copyFiles(n, config.ClusterFile)
@@ -93,7 +93,7 @@ func TestIncompleteShrinkWithoutQuorum(t *testing.T) {
 		kept := c.add(c.Client(), 5)
 		c.keepOnly(1)
 		spares := []config.Replica{c.newSpare(2), c.newSpare(3)}
-		_, d := c.forceIncomplete(manage.Change{Edits: config.Edits{Replace: spares}})
+		_, d := c.forceIncomplete(manage.Change{Edits: config.Edits{Replace: spares, Settings: []string{"f=0"}}})
 		added := c.startSpare(2, d)
 		if vtime.Elapse(5 * time.Second); !strings.Contains(added.Status().State, "make another change") {
 			t.Fatalf("its state is %q", added.Status().State)

@@ -32,7 +32,7 @@ func replayRefusedChange(t *testing.T, target int, wiped bool) {
 		conn := c.Client()
 		c.add(conn, 5)
 		c.keepOnly(3)
-		manager, d := c.sign(manage.Change{Survivors: true, Absent: []int{4}})
+		manager, d := c.sign(manage.Change{Survivors: true, Absent: []int{4}, Edits: sized(1, 0)})
 		for id := 4; id <= 6; id++ {
 			if id != target {
 				c.Restart(id)
@@ -71,7 +71,7 @@ func TestRelayedChallengeFails(t *testing.T) {
 	runSizes(t, func(t *testing.T, c cluster) {
 		c.add(c.Client(), 2)
 		c.keepOnly(1)
-		c.sign(manage.Change{Survivors: true, From: 1})
+		c.sign(manage.Change{Survivors: true, From: 1, Edits: sized(0, 0)})
 		d, key, err := clusterdir.ReadChangeWithKey(changeFile)
 		c.must(err)
 		ctx, members, to := t.Context(), c.Config().Replicas, c.operatorConn(1)
@@ -109,7 +109,7 @@ func TestForcedChangeIsOfferedFirst(t *testing.T) {
 				conn := c.Client()
 				c.add(conn, 2)
 				c.keepOnly(1)
-				manager, _ := c.sign(manage.Change{Survivors: true, From: 1, Absent: absent})
+				manager, _ := c.sign(manage.Change{Survivors: true, From: 1, Absent: absent, Edits: sized(0, len(absent)/2)})
 				c.Isolate(1)
 				for id := 2; id <= 4; id++ {
 					c.Restart(id)
