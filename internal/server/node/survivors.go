@@ -121,6 +121,9 @@ func (n *Node) SaveRolledBack(after uint64) (some bool, err error) {
 	return true, nil
 }
 
+// Blank reports whether the replica has started without a log, in a directory that is not marked as new.
+func (n *Node) Blank() bool { return n.plan.Blank }
+
 // Progress returns how far the replica has executed, without waiting for the loop.
 func (n *Node) Progress() membership.Progress {
 	replays := n.state.phase() == replaying // first, because the ordinals grow until the replay ends
