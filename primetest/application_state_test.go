@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"strings"
 	"sync"
@@ -260,30 +259,24 @@ func (l *lastText) Restore(from io.Reader) error {
 	return err
 }
 
-// A cluster is reconfigured while its state is empty: before its first update, or after a deletion.
-func TestNilSnapshotOfEmptyState(t *testing.T) {
+// A cluster is reconfigured before its first update.
+func TestNilSnapshotOfEmptyState(t *testing.T) { vtime.Test(t, testNilSnapshotOfEmptyState) }
+
+func testNilSnapshotOfEmptyState(t *testing.T) {
 	long(t)
-	for _, updates := range [][]string{nil, {"deleted", ""}} {
-		vtime.Run(t, fmt.Sprint(len(updates), " updates"), func(t *testing.T) {
-			c := primetest.New(t, func(int, string) (*lastText, error) { return new(lastText), nil })
-			conn := c.Client()
-			for _, payload := range updates {
-				submitText(t, conn, payload)
-			}
-			c.Reconfigure(config.Edits{Settings: []string{"limits.sessions=20000"}})
-			submitText(t, conn, "acknowledged")
-			c.WaitConverged()
-			for _, id := range c.IDs() {
-				c.Restart(id)
-			}
-			c.Kill(4)
-			readAfterOpen(t, c, func() app.Application { return new(lastText) }, func(host, answer string, err error) {
-				if answer != "acknowledged" || err != nil {
-					t.Errorf("after a restart, a %s answers %q, %v", host, answer, err)
-				}
-			})
-		})
+	c := primetest.New(t, func(int, string) (*lastText, error) { return new(lastText), nil })
+	c.Reconfigure(config.Edits{Settings: []string{"limits.sessions=20000"}})
+	submitText(t, c.Client(), "acknowledged")
+	c.WaitConverged()
+	for _, id := range c.IDs() {
+		c.Restart(id)
 	}
+	c.Kill(4)
+	readAfterOpen(t, c, func() app.Application { return new(lastText) }, func(host, answer string, err error) {
+		if answer != "acknowledged" || err != nil {
+			t.Errorf("after a restart, a %s answers %q, %v", host, answer, err)
+		}
+	})
 }
 
 // A reconfiguration is no gap for an observer.

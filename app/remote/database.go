@@ -111,7 +111,7 @@ func (s *session) load(w *wire, a app.Snapshotter, at Position, from *pieces) er
 		return recovered(func() error {
 			return restore(&guard.Source{Reader: from, Comparable: func() bool {
 				v, ok := s.app.(app.Versioned)
-				return !ok || v.NewestVersion() == 0
+				return !from.faulty && (!ok || v.NewestVersion() == 0)
 			}})
 		})
 	}

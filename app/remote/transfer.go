@@ -140,6 +140,8 @@ type pieces struct {
 	frames *frame.Reader
 	rest   []byte
 	last   bool
+	count  int   // of the pieces so far
+	faulty bool  // the first piece was empty: a faulty build may have written the snapshot
 	broken error // the connection is, or the replica broke a rule
 }
 
@@ -166,7 +168,8 @@ func (p *pieces) Read(b []byte) (int, error) {
 			p.broken = fmt.Errorf("%w: it sent a frame of kind %d in the middle of a snapshot", ErrRefused, kind)
 			continue
 		}
-		p.rest, p.last = piece.Data, piece.Mark == appsocket.Last
+		p.rest, p.last, p.count = piece.Data, piece.Mark == appsocket.Last, p.count+1
+		p.faulty = p.faulty || p.count == 1 && len(p.rest) == 0 && !p.last
 	}
 	n := copy(b, p.rest)
 	p.rest = p.rest[n:]

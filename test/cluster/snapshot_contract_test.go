@@ -187,7 +187,7 @@ func runMistake(t *testing.T, m mistake, kind string) {
 	}
 	if slices.ContainsFunc(restoreMistakes, func(r mistake) bool { return r.name == m.name }) {
 		wait.Until(t, "a snapshot is stored", h.stored)
-		if m.name == drops { // the state of d would hide the mistake
+		if m.name == drops || m.name == loses { // a new application must be checked too
 			d = &diary{mistake: m}
 		}
 		h.start(d)

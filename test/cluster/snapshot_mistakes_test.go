@@ -113,7 +113,7 @@ func (s *scripted) Release() {
 	}
 }
 
-const merges, drops = "Restore merges", "Restore drops what it has read"
+const merges, drops, loses = "Restore merges", "Restore drops what it has read", "Restore loses a part"
 
 var mistakes = slices.Concat(snapshotMistakes, writeMistakes, restoreMistakes)
 
@@ -185,6 +185,17 @@ var writeMistakes = []mistake{
 	{name: "WriteTo does not close gzip", checked: true, write: func(to io.Writer, text []byte) (int, error) {
 		return gzip.NewWriter(to).Write(text)
 	}},
+	{name: "WriteTo neither flushes nor counts", checked: true, write: func(to io.Writer, text []byte) (int, error) {
+		buffer := bufio.NewWriter(to)
+		for _, b := range append(make([]byte, 5000), text...) {
+			_ = buffer.WriteByte(b)
+		}
+		return 0, nil
+	}},
+	{name: "WriteTo neither closes gzip nor counts", checked: true, write: func(to io.Writer, text []byte) (int, error) {
+		_, err := gzip.NewWriter(to).Write(text)
+		return 0, err
+	}},
 	{name: "WriteTo returns io.EOF", checked: true, write: func(to io.Writer, text []byte) (int, error) {
 		n, _ := to.Write(text[:len(text)/2])
 		return n, io.EOF
@@ -226,6 +237,7 @@ var restoreMistakes = []mistake{
 		_, err := io.ReadAll(from)
 		return old, err
 	}},
+	{name: loses, checked: true, restore: lossy.restore},
 	{name: "swallowed errors", harmless: true, checked: true, restore: func(from io.Reader, _ []byte) ([]byte, error) {
 		text, _ := io.ReadAll(from)
 		return text, nil

@@ -51,6 +51,10 @@ func (a *Adapter) Invalidate() error { return Guarded(a.kind.invalidate) }
 func (a *Adapter) Install(has Position, c follower.Checkpoint, epoch uint32, version int,
 	open func() (io.ReadCloser, error)) error {
 	a.o.Running, a.o.Version, a.version = epoch, version, noVersion
+	a.switched = c.Ordinal
+	if c.Inside {
+		a.switched = 0
+	}
 	defer a.beginReplay()
 	to := &jump{at: app.Position{Ordinal: c.Ordinal, Index: c.Records}, open: open, sum: c.Sum, time: database.UnknownTime}
 	release, err := to.identify()

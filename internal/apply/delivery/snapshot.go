@@ -41,8 +41,7 @@ func (a *Adapter) openSnapshot(due *Due, take func() (app.Snapshot, error)) (s a
 	if a.snapshotOpen() {
 		return nil, Nothing, fmt.Errorf("%w: the previous snapshot is still being written", app.ErrNoSnapshot)
 	}
-	a.guard.RealTime, a.guard.Final = a.stop != nil, due.State.Begins != 0
-	defer func() { a.guard.Final = false }()
+	a.guard.RealTime = a.stop != nil
 	if err = Guarded(func() (err error) { s, err = take(); return err }); err != nil || s == nil {
 		return nil, Nothing, err
 	}

@@ -52,6 +52,7 @@ type Checkpoint struct {
 	Sum      [32]byte    // of the stream up to it
 	Records  uint32      // of that ordinal
 	Snapshot bool        // it has one of the application
+	Inside   bool        // it does not begin an epoch; not transmitted, and set only to install it
 }
 
 // Answer is what a replica says. One without digests or records says that the replica has forgotten them.

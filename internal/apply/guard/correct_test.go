@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"bufio"
 	"bytes"
 	"compress/gzip"
 	"compress/zlib"
@@ -8,6 +9,7 @@ import (
 	"encoding/binary"
 	"encoding/gob"
 	"encoding/json"
+	"errors"
 	"io"
 	"math/rand/v2"
 	"strings"
@@ -58,6 +60,18 @@ func readGzip(from io.Reader) ([]byte, error) {
 
 var formats = map[string]format{
 	"raw": {io.Writer.Write, io.ReadAll},
+	"bufio": {func(to io.Writer, state []byte) (int, error) {
+		buffer := bufio.NewWriter(to)
+		for _, b := range state {
+			_ = buffer.WriteByte(b) // Flush returns the error
+		}
+		return 0, buffer.Flush()
+	}, io.ReadAll},
+	"bufio that ReadFrom has emptied": {func(to io.Writer, state []byte) (int, error) {
+		buffer := bufio.NewWriter(to)
+		_, _ = buffer.ReadFrom(bytes.NewReader(state)) // Flush returns the error
+		return 0, buffer.Flush()
+	}, io.ReadAll},
 	"json": {func(to io.Writer, state []byte) (int, error) { return 0, json.NewEncoder(to).Encode(state) },
 		func(from io.Reader) (state []byte, err error) { return state, json.NewDecoder(from).Decode(&state) }},
 	"gob": {func(to io.Writer, state []byte) (int, error) { return len(state), gob.NewEncoder(to).Encode(state) },
@@ -125,30 +139,67 @@ func TestCorrectApplications(t *testing.T) {
 	}
 }
 
-// versioned is an application that may convert formats.
-type versioned struct{ *formatted }
-
-func (versioned) NewestVersion() int { return 1 }
-
-// A conversion from an earlier format can look like a faulty Restore. The errors name remedies that work.
-func TestRemediesForAnEarlierFormat(t *testing.T) {
-	unstamped := format{io.Writer.Write, func(from io.Reader) ([]byte, error) {
+// A conversion from an earlier format looks like a Restore that loses a part. The error names a remedy that works.
+func TestRemedyForAnEarlierFormat(t *testing.T) {
+	a := &formatted{format: format{io.Writer.Write, func(from io.Reader) ([]byte, error) {
 		whole, err := io.ReadAll(from)
 		return bytes.TrimSuffix(whole, []byte(" stamp")), err
-	}}
-	create := func() *formatted { return &formatted{unstamped, []byte("initial")} }
-	source := func(text string) *Source {
-		return &Source{Reader: strings.NewReader(text), Comparable: func() bool { return true }}
+	}}}
+	if err := new(Guard).Restore(a, compared(strings.NewReader("state stamp"))); err != ErrDiffers {
+		t.Errorf("before the remedy: %v", err)
 	}
-	used := &Guard{state: changed}
-	for remedy, c := range map[string]struct{ before, after error }{
-		"app.Versioned": {new(Guard).Restore(create(), source("initial stamp")),
-			new(Guard).Restore(versioned{create()}, source("initial stamp"))},
-		"empty database": {used.Restore(create(), source("other stamp")),
-			new(Guard).Restore(create(), source("other stamp"))},
+	if err := new(Guard).Restore(converting{a}, compared(strings.NewReader("state stamp"))); err != nil {
+		t.Errorf("after the remedy: %v", err)
+	}
+}
+
+func compared(from io.Reader) *Source {
+	return &Source{Reader: from, Comparable: func() bool { return true }}
+}
+
+// converting is an application that has just converted a format.
+type converting struct{ *formatted }
+
+func (converting) Snapshot() (app.Snapshot, error) { return nil, app.ErrNoSnapshot }
+
+// pagedSource is a snapshot whose whole pages have their SHA-256 as digest.
+type pagedSource struct{ *bytes.Buffer }
+
+func (p pagedSource) SkipPage() error { p.Next(app.PageBytes); return nil }
+
+func (p pagedSource) NextPage() *[32]byte {
+	if p.Len() < app.PageBytes {
+		return nil
+	}
+	return new(sha256.Sum256(p.Bytes()[:app.PageBytes]))
+}
+
+// The comparison loads no page that Restore has read or skipped, but notices a wrong page and a wrong rest.
+func TestComparisonOfPages(t *testing.T) {
+	state := append(bytes.Repeat([]byte("a"), app.PageBytes), bytes.Repeat([]byte("b"), app.PageBytes+3)...)
+	for name, c := range map[string]struct {
+		order []int
+		rest  string
+		want  error
+	}{
+		"equal":        {[]int{0, 1}, "bbb", nil},
+		"swapped":      {[]int{1, 0}, "bbb", ErrDiffers},
+		"a page lost":  {[]int{0}, "bbb", ErrDiffers},
+		"another rest": {[]int{0, 1}, "bbc", ErrDiffers},
 	} {
-		if c.before == nil || !strings.Contains(c.before.Error(), remedy) || c.after != nil {
-			t.Errorf("%s: before the remedy: %v; after it: %v", remedy, c.before, c.after)
+		var pages [2]app.Page
+		a := &target{restore: func(from io.Reader) error {
+			err := errors.Join(pages[0].Skip(from), pages[1].Read(from, new([app.PageBytes]byte)))
+			_, _ = io.ReadAll(from)
+			return err
+		}, write: func(to io.Writer) {
+			for _, i := range c.order {
+				_ = pages[i].Write(to, func() ([]byte, error) { t.Errorf("%s: a page is loaded", name); return nil, errDisk })
+			}
+			_, _ = io.WriteString(to, c.rest)
+		}}
+		if err := new(Guard).Restore(a, compared(pagedSource{bytes.NewBuffer(state)})); err != c.want {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

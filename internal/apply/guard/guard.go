@@ -9,7 +9,9 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,44 +36,29 @@ var (
 		"in WriteTo")
 )
 
-// state is what a nil snapshot can mean.
-type state int
-
-const (
-	blank    state = iota // the state is the initial one, or that of an empty snapshot
-	captured              // the state is that of a snapshot which was not nil
-	changed               // updates may have emptied it, but nil might also mean "unchanged" or "not implemented"
-)
-
 // Guard belongs to one application. The goroutine that calls the application uses it.
 type Guard struct {
 	// RealTime permits short waits. The simulator does not set it.
 	RealTime bool
 
-	// Final says that the next snapshot ends an epoch. It cannot be skipped, so nil counts as empty if it can be.
-	Final bool
-
-	state state
+	used  bool         // the state may be neither the initial one nor that of an empty snapshot
 	late  atomic.Bool  // a write came too late, so no snapshot is known to be complete
 	waits atomic.Int32 // see lateWait
 }
 
 // Cleared says that the application has its initial state.
-func (g *Guard) Cleared() { g.state = blank }
+func (g *Guard) Cleared() { g.used = false }
 
 // Changed says that the application may have any state.
-func (g *Guard) Changed() { g.state = changed }
+func (g *Guard) Changed() { g.used = true }
 
 // Executes precedes the delivery of a batch.
 func (g *Guard) Executes(batch []app.Record) {
-	if g.state != changed && slices.ContainsFunc(batch, app.Record.Update) {
-		g.state = changed
-	}
+	g.used = g.used || slices.ContainsFunc(batch, app.Record.Update)
 }
 
 func isNil(s app.Snapshot) bool {
-	v := reflect.ValueOf(s)
-	return s == nil || v.Kind() == reflect.Pointer && v.IsNil()
+	return s == nil || reflect.TypeOf(s).Kind() == reflect.Pointer && reflect.ValueOf(s).IsNil()
 }
 
 // Snapshot calls take, and returns either a snapshot or an error.
@@ -83,12 +70,10 @@ func (g *Guard) Snapshot(take func() (app.Snapshot, error)) (app.Snapshot, error
 	switch {
 	case err != nil:
 		return nil, err
-	case isNil(taken) && (g.state == blank || g.state == changed && g.Final):
-		taken = app.Bytes(nil)
-	case isNil(taken):
+	case isNil(taken) && g.used: // nil might mean "empty", but also "unchanged" or "not implemented"
 		return nil, errNil
-	case g.state == changed:
-		g.state = captured
+	case isNil(taken):
+		taken = app.Bytes(nil)
 	}
 	return &snapshot{taken: taken, guard: g, watched: g.RealTime && !isBuiltIn(taken)}, nil
 }
@@ -133,8 +118,9 @@ func (s *snapshot) WriteTo(to io.Writer) (int64, error) {
 	case s.guard.late.Load():
 		return w.written, errLate
 	case w.lacks(count - w.written):
-		return w.written, fmt.Errorf("the application's WriteTo counted %d bytes, but wrote %d; flush or close its "+
-			"writers before it returns, and count only the bytes that reach its argument", count, w.written)
+		return w.written, fmt.Errorf("the application's WriteTo left bytes in a buffer (it counted %d, and wrote %d); "+
+			"flush or close its writers before it returns, and count only the bytes that reach its argument",
+			count, w.written)
 	}
 	return w.written, nil
 }
@@ -168,6 +154,8 @@ type writer struct {
 	last    int  // bytes of the last Write; -1 after a page
 	buffer  int  // bytes of the first Write that looked like a full buffer; 0 before it
 	gzip    bool // a gzip.Writer has written its header, but not its trailer
+
+	flusher, opener stack // of the last Write that looked like a full buffer, and like a gzip header
 }
 
 // close ends the snapshot. After a failure, which discards it, later writes are harmless.
@@ -177,11 +165,33 @@ func (w *writer) close(failure error) {
 	w.to, w.err = nil, cmp.Or(w.err, failure)
 }
 
-// lacks reports whether bytes that WriteTo has counted, but not written, are still in a bufio.Writer or gzip.Writer.
-// Other wrong counts are harmless, such as one before compression.
+// stack has the callers of a Write.
+type stack [8]uintptr
+
+func callers() (s stack) {
+	runtime.Callers(3, s[:])
+	return s
+}
+
+// has searches their names, innermost first.
+func (s stack) has(text string) bool {
+	names := ""
+	for frames, more := runtime.CallersFrames(s[:]), true; more; {
+		var f runtime.Frame
+		f, more = frames.Next()
+		names += f.Function + " "
+	}
+	return strings.Contains(names, text)
+}
+
+// lacks reports whether bytes are still in a bufio.Writer or gzip.Writer. Either WriteTo has counted them, or the
+// callers show it: a bufio.Writer flushes during a write only if more bytes follow. Other wrong counts are harmless,
+// such as one before compression.
 func (w *writer) lacks(excess int64) bool {
 	buffered := w.last >= w.buffer && excess <= int64(w.buffer)
-	return excess > 0 && (w.written == 0 || buffered || w.gzip)
+	return excess > 0 && (w.written == 0 || buffered || w.gzip) ||
+		w.last%bufferUnit == 0 && w.flusher.has("bufio.(*Writer).Flush bufio.(*Writer).Write") ||
+		w.gzip && w.opener.has("compress/gzip.(*Writer).Write")
 }
 
 // check returns the reason why nothing can be written, if any. The caller holds the lock.
@@ -204,9 +214,13 @@ func (w *writer) Write(b []byte) (n int, err error) {
 		return 0, err
 	}
 	n, w.err = w.to.Write(b)
-	w.gzip = w.gzip && n != gzipTrailer || n == gzipHeader && bytes.HasPrefix(b, []byte("\x1f\x8b\x08"))
-	if w.buffer == 0 && n%bufferUnit == 0 {
-		w.buffer = n
+	switch {
+	case n == gzipTrailer:
+		w.gzip = false
+	case n == gzipHeader && bytes.HasPrefix(b, []byte("\x1f\x8b\x08")):
+		w.gzip, w.opener = true, callers()
+	case n%bufferUnit == 0:
+		w.buffer, w.flusher = cmp.Or(w.buffer, n), callers()
 	}
 	w.written, w.last = w.written+int64(n), n
 	return n, w.err

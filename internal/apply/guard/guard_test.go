@@ -91,21 +91,6 @@ func TestWriteAfterFailureSkipsOneSnapshot(t *testing.T) {
 	}
 }
 
-// A new build may restore an older format, and write a newer one.
-func TestRestoreConvertsFormat(t *testing.T) {
-	for old, converted := range map[string]string{"3": "count=3", "0": "count=0", "count=0": "count=0"} {
-		state := "count=0"
-		a := &target{write: func(to io.Writer) { _, _ = io.WriteString(to, state) }, restore: func(from io.Reader) error {
-			state = converted
-			_, err := io.ReadAll(from)
-			return err
-		}}
-		if err := new(Guard).Restore(a, strings.NewReader(old)); err != nil {
-			t.Errorf("%s: %v", old, err)
-		}
-	}
-}
-
 func TestReadErrorIsNeverLost(t *testing.T) {
 	for name, restore := range map[string]func(io.Reader) error{
 		"swallowed": func(from io.Reader) error { _, _ = io.ReadAll(from); return nil },
@@ -140,16 +125,6 @@ func TestMissingSnapshot(t *testing.T) {
 	a := &target{write: func(io.Writer) {}, restore: func(io.Reader) error { return nil }}
 	if err := new(Guard).Restore(a, missing); err != ErrNoState {
 		t.Errorf("with an empty snapshot: %v", err)
-	}
-}
-
-func TestNilForAnUnchangedState(t *testing.T) {
-	g, a := &Guard{Final: true}, &target{write: func(io.Writer) {}}
-	g.Changed()
-	_, _ = g.Snapshot(a.Snapshot)
-	a.write = nil
-	if _, err := g.Snapshot(a.Snapshot); err != errNil {
-		t.Errorf("the last snapshot of an epoch: %v", err)
 	}
 }
 

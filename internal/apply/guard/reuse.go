@@ -170,20 +170,15 @@ func objectAt(address *byte, v reflect.Value) (found []object) {
 
 // writesEmptyState reports whether a snapshot has only zeros, or an empty JSON value.
 func writesEmptyState(a app.Snapshotter) bool {
-	state, ok := shortSnapshot(a)
-	return ok && slices.Contains([]string{"", "0", "{}", "[]", "null"}, string(bytes.Trim(state, "\x00\n")))
-}
-
-// shortSnapshot returns an application's snapshot, unless that fails or exceeds bufferUnit.
-func shortSnapshot(a Target) (state shortBuffer, ok bool) {
 	defer func() { _ = recover() }()
 	taken, err := new(Guard).Snapshot(a.Snapshot)
 	if err != nil {
-		return nil, false
+		return false
 	}
 	defer taken.Release()
+	var state shortBuffer
 	_, err = taken.WriteTo(&state)
-	return state, err == nil
+	return err == nil && slices.Contains([]string{"", "0", "{}", "[]", "null"}, string(bytes.Trim(state, "\x00\n")))
 }
 
 // shortBuffer is a writer that takes few bytes.

@@ -142,7 +142,11 @@ func (o *owner) restore(j *jump) error {
 		return s.unable(j, err)
 	}
 	defer func() { _ = from.Close() }()
-	if err := o.write(At{j.at}.Append(nil, KindRestore)); err != nil {
+	start := At{j.at}.Append(nil, KindRestore)
+	if _, ok := from.(interface{ MayBeFaulty() }); ok { // an empty first chunk says that
+		start = (&Piece{Mark: Done}).Append(start, KindRestoreData)
+	}
+	if err := o.write(start); err != nil {
 		return err
 	}
 	buf, frame := make([]byte, MaxPiece), []byte(nil)

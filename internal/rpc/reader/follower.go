@@ -352,6 +352,8 @@ func (f *Follower) jump(e *epoch, c follower.Checkpoint, here *snapshot.Checkpoi
 	var open func() (io.ReadCloser, error)
 	if here != nil && c.Snapshot {
 		open = func() (io.ReadCloser, error) { return here.Application(), nil }
+		head, err := here.Head()
+		c.Inside = err == nil && delivery.IsInside(head) && here.Digest() != e.cluster.Survivors
 	} else if here != nil { // only a checkpoint without data can stand for a nil snapshot
 		if _, size := snapshot.ApplicationExtent(new(here.Manifest())); size > 0 {
 			return guard.ErrNoState
@@ -362,8 +364,8 @@ func (f *Follower) jump(e *epoch, c follower.Checkpoint, here *snapshot.Checkpoi
 		has.Ordinal, has.Digest = f.Position()
 		err = f.adapter.Install(has, c, e.cluster.Epoch, e.cluster.ApplicationVersion, open)
 	}
-	if errors.Is(err, guard.ErrDropped) {
-		return fmt.Errorf("%w: %w; %s", ErrDiverged, err, otherForm)
+	if errors.Is(err, guard.ErrDiffers) { // the saved checkpoint may precede a repair, so the next start fetches one
+		return errors.Join(fmt.Errorf("%w: %w; %s", ErrDiverged, err, otherForm), f.dir.store.Undo(0))
 	}
 	if err == nil && f.dir != nil { // its blocks need not come again with the next one
 		err = f.dir.store.Only(c.Ordinal)

@@ -1,0 +1,62 @@
+package delivery
+
+import (
+	"io"
+
+	"github.com/primebft/prime/internal/core/effect"
+)
+
+// After Restore, an application must write the snapshot that it has read (package guard). This file decides when that
+// cannot be expected of a correct application.
+
+// Origin is the checkpoint with which operators have begun an epoch. It is zero for any other epoch.
+type Origin struct {
+	Ordinal uint64
+	Backup  bool // otherwise it is a survivor's
+}
+
+// mayBeFaulty reports whether the checkpoint may come from a faulty build, whose snapshots the corrected one restores
+// but does not write (docs/operate/divergence.md). Followers take no part in a repair.
+func (a *Adapter) mayBeFaulty(c *jump) bool {
+	if a.inFollower() {
+		return false
+	}
+	if c.at.Ordinal == a.o.Origin.Ordinal {
+		return !a.o.Origin.Backup
+	}
+	m := a.o.Records.Recovery()
+	return c.replaces || m.Dispute() != 0 || m.Evidence().Ordinal != 0
+}
+
+// prepareComparison sets the version that wrote a restored checkpoint, and reports whether the application must now
+// reproduce it. The first checkpoint of an epoch may come from a version that the build has dropped.
+func (a *Adapter) prepareComparison(c *jump) bool {
+	version := a.o.Version
+	inside := c.begins == 0 && c.at.Ordinal > max(a.switched, a.o.Origin.Ordinal)
+	return (version == 0 || inside) && !a.mayBeFaulty(c) && a.checkVersion(version) == nil &&
+		a.setVersion(version, c.at.Ordinal+1) == nil
+}
+
+// IsInside reports whether a checkpoint's head shows that no ordinary reconfiguration follows it.
+func IsInside(head []byte) bool {
+	state, err := effect.ParseState(head[min(StreamHead, len(head)):], 0)
+	return err == nil && state.Begins == 0
+}
+
+// faultySnapshot is the reader of a checkpoint for which mayBeFaulty is true.
+type faultySnapshot struct{ io.ReadCloser }
+
+// MayBeFaulty is the method that the application socket looks for.
+func (faultySnapshot) MayBeFaulty() {}
+
+// openMarked returns the function that opens a checkpoint for a separate process.
+func (a *Adapter) openMarked(c *jump) func() (io.ReadCloser, error) {
+	open := c.open
+	if open == nil || !a.mayBeFaulty(c) {
+		return open
+	}
+	return func() (io.ReadCloser, error) {
+		from, err := open()
+		return faultySnapshot{from}, err
+	}
+}
