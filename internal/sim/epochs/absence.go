@@ -314,7 +314,6 @@ func (a *absence) force(survivors, members []*machine) {
 	}
 	next.submitted = true
 	a.Logf("operators force %v to continue after ordinal %d of %d", survivors, from.Ordinal, e.History.Len())
-	e.History.RollBack(e.Epoch, from.Ordinal)
 	a.submitForced(next, survivors, a.Rand)
 	a.await("the completion", func() bool {
 		return !slices.ContainsFunc(survivors, func(m *machine) bool { return m.dir.completions[next] == nil })

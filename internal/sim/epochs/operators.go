@@ -192,6 +192,8 @@ func (s *simulation) began(e *epoch) {
 		s.Fatalf("epoch %d begins by a forced reconfiguration that the operators have withdrawn", e.Cluster.Epoch)
 	case !survivors && e.certificate == nil:
 		s.Fatalf("epoch %d begins by a reconfiguration that was never decided", e.Cluster.Epoch)
+	case survivors:
+		e.before.History.RollBack(e.before.Epoch, e.document.Change.Survivors.Ordinal)
 	}
 	e.before.next, s.newest = e, e
 	s.noteRotation(e)

@@ -28,6 +28,10 @@ func (s *simulation) submitForced(next *epoch, reached []*machine, rng *rand.Ran
 			continue
 		}
 		challenge, err := r.offer(next)
+		if err != nil && r.isBeyond(next) { // by mustFollow, no survivor has accepted the change
+			s.forceAgain(next, rng)
+			return
+		}
 		if err == nil {
 			err = r.accept(next, &challenge, next.respond(m, challenge))
 		}
@@ -45,6 +49,13 @@ func (s *simulation) submitForced(next *epoch, reached []*machine, rng *rand.Ran
 	}
 }
 
+// forceAgain abandons a forced reconfiguration that a survivor has outrun, and creates another, as the refusal advises.
+func (s *simulation) forceAgain(abandoned *epoch, rng *rand.Rand) {
+	s.Logf("a survivor has executed more ordinals; operators abandon their change")
+	abandoned.submitted = false
+	s.rescue(abandoned.before, slices.Clone(abandoned.machines), rng)
+}
+
 // complete gives the completion to the survivors that have accepted the change, and reports whether all have stored it.
 func (e *epoch) complete(reached []*machine) bool {
 	d := e.document.WithCompletion(e.key.Complete())
@@ -59,8 +70,13 @@ func (e *epoch) complete(reached []*machine) bool {
 // mustFollow reports whether a survivor has executed an ordinal that was in flight when the operators signed, after
 // another survivor accepted their change. It has to refuse the change, and the operators complete that without it.
 func (r *replica) mustFollow(next *epoch, left []*machine) bool {
-	return r.progress().Executed > next.document.Change.Survivors.Newest &&
+	return r.isBeyond(next) &&
 		slices.ContainsFunc(left, func(m *machine) bool { return slices.Contains(m.dir.begun, next) })
+}
+
+// isBeyond reports whether a survivor has executed more than a forced reconfiguration allows.
+func (r *replica) isBeyond(next *epoch) bool {
+	return r.progress().Executed > next.document.Change.Survivors.Newest
 }
 
 // respond is the operators' response to a challenge that they have received from a machine.

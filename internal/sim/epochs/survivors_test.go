@@ -116,3 +116,62 @@ func TestLostDisksWait(t *testing.T) {
 		}
 	}
 }
+
+// TestSurvivorsExecuteAfterSigning lets the survivors execute an ordinal between the signing of a forced
+// reconfiguration and its submission. They must refuse it, and the operators must create it again.
+func TestSurvivorsExecuteAfterSigning(t *testing.T) {
+	simtest.NotUnderRace(t)
+	t.Parallel()
+	s := stableCluster(0, 0)
+	left := slices.Clone(s.machines[:3])
+	var first *epoch
+	s.After(time.Second, func() { s.machines[0].submitOwn(s, []byte("update")) })
+	s.After(2*time.Second, func() { s.seal(left) })
+	s.After(3*time.Second, func() {
+		from, newest, ready := s.seal(left)
+		if !ready {
+			t.Fatal("the survivors have no checkpoint")
+		}
+		var err error
+		if first, err = s.forcedEpoch(s.newest, left, 1, from, newest); err != nil {
+			t.Fatal(err)
+		}
+		s.machines[0].submitOwn(s, []byte("late"))
+	})
+	s.After(4*time.Second, func() {
+		for _, m := range s.machines[3:6] {
+			m.destroy()
+		}
+		first.submitted = true
+		s.submitForced(first, left, s.Rand)
+	})
+	s.After(8*time.Second, s.stabilize)
+	s.run()
+	if report := s.result(); report.Violation != nil || report.Epochs != 1 {
+		t.Fatalf("%d epochs have ended, want 1: %+v", report.Epochs, report.Violation)
+	}
+	if kept, signed := s.newest.document.Change.Survivors, first.document.Change.Survivors; kept.Ordinal <= signed.Newest {
+		t.Errorf("the cluster continues after ordinal %d, and has lost the late update", kept.Ordinal)
+	}
+}
+
+// TestMemberRestoresQuorum has a member that is no survivor start late, and complete a quorum. The operators must not
+// force a change meanwhile, because the epoch could continue beside the next one.
+func TestMemberRestoresQuorum(t *testing.T) {
+	simtest.NotUnderRace(t)
+	t.Parallel()
+	s := stableCluster(0, 0)
+	s.After(time.Second, func() { s.machines[0].submitOwn(s, []byte("update")) })
+	s.After(2*time.Second, func() {
+		s.crash(s.machines[3], time.Second)
+		for _, m := range s.machines[4:] {
+			m.destroy()
+		}
+		s.rescue(s.newest, slices.Clone(s.machines[:3]), s.Rand)
+	})
+	s.After(10*time.Second, s.stabilize)
+	s.run()
+	if report := s.result(); report.Violation != nil || report.Epochs != 0 {
+		t.Errorf("%d epochs have ended, want 0: %+v", report.Epochs, report.Violation)
+	}
+}
