@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/oneport"
+	"github.com/primebft/prime/internal/sys/address"
 )
 
 // plainWarning is for ports that others can reach, and that have no TLS.
@@ -141,7 +142,7 @@ type ports []endpoint
 // listen opens all endpoints, or none.
 func (f listenFlags) listen(log *slog.Logger, all []endpoint) (p ports, err error) {
 	for _, e := range all {
-		if e.listener, err = f.bind(e); err != nil {
+		if e.listener, err = f.bind(e, all...); err != nil {
 			p.close()
 			what := "metrics"
 			if e.forClients() {
@@ -157,15 +158,27 @@ func (f listenFlags) listen(log *slog.Logger, all []endpoint) (p ports, err erro
 	return p, nil
 }
 
-func (f listenFlags) bind(e endpoint) (net.Listener, error) {
-	switch {
-	case e.network == "unix":
+// bind opens an endpoint. Of the addresses of a host name, it leaves out those that another endpoint specifies.
+func (f listenFlags) bind(e endpoint, all ...endpoint) (net.Listener, error) {
+	if e.network == "unix" {
 		removeStaleSocket(e.address)
-	case f.ReusePort || f.ReuseAddress:
-		return transport.NewListenerWithOpts(e.address, "http", transport.WithSkipTLSInfoCheck(true),
-			transport.WithSocketOpts(&transport.SocketOpts{ReusePort: f.ReusePort, ReuseAddress: f.ReuseAddress}))
+		return net.Listen(e.network, e.address)
 	}
-	return net.Listen(e.network, e.address)
+	listeners, err := address.ListenAll(e.address, func(network, at string) (net.Listener, error) {
+		specifies := func(o endpoint) bool { return address.Same(o.address) == address.Same(at) }
+		switch {
+		case !specifies(e) && !strings.HasSuffix(at, ":0") && slices.ContainsFunc(all, specifies):
+			return nil, fmt.Errorf("%s is specified twice: %w", at, syscall.EADDRNOTAVAIL)
+		case f.ReusePort || f.ReuseAddress:
+			return transport.NewListenerWithOpts(at, "http", transport.WithSkipTLSInfoCheck(true),
+				transport.WithSocketOpts(&transport.SocketOpts{ReusePort: f.ReusePort, ReuseAddress: f.ReuseAddress}))
+		}
+		return net.Listen(network, at)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return address.Join(listeners), nil
 }
 
 // removeStaleSocket removes the socket of a process that was killed. It keeps other files, and a socket in use.

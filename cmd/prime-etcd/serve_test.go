@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -11,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/settings"
+	"github.com/primebft/prime/internal/sys/address"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 func TestServeHasTheFlagsOfTheTable(t *testing.T) {
@@ -122,4 +125,32 @@ func TestOnlyAStaleSocketIsReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	second.Close()
+}
+
+// twoAddresses resolves every name to two loopback addresses.
+type twoAddresses struct{ vnet.Network }
+
+func (twoAddresses) LookupNetIP(context.Context, string, string) ([]netip.Addr, error) {
+	return []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("::1")}, nil
+}
+
+func TestListensAtEveryAddressOfAName(t *testing.T) {
+	held, err := net.Listen("tcp", "[::1]:0")
+	if err != nil {
+		t.Skipf("this machine has no ::1: %v", err)
+	}
+	defer held.Close()
+	defer vnet.Use(twoAddresses{})()
+	_, port, _ := net.SplitHostPort(held.Addr().String())
+	other := endpoint{network: "tcp", address: held.Addr().String()} // of another flag, which keeps its address
+	for at, want := range map[string]int{"front:0": 2, "front:" + port: 1} {
+		l, err := listenFlags{ReusePort: true}.bind(endpoint{network: "tcp", address: at}, other)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := address.Bound(l); len(got) != want {
+			t.Errorf("%s is bound to %v", at, got)
+		}
+		_ = l.Close()
+	}
 }

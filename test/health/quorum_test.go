@@ -3,10 +3,12 @@ package health_test
 import (
 	"context"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -79,5 +81,30 @@ func TestIdleClusterKeepsItsQuorum(t *testing.T) {
 			}
 		}
 		want(t, c.Replica(2), "ok", 0)
+	})
+}
+
+// A new epoch begins without voters, which is no loss of the quorum.
+func TestReconfigurationIsNoStall(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c := primetest.New(t, newStickyApp)
+		ctx, cancel := context.WithCancel(t.Context())
+		var reading sync.WaitGroup
+		defer reading.Wait()
+		defer cancel()
+		for _, id := range c.IDs() {
+			r := c.Replica(id)
+			reading.Go(func() {
+				for e := range r.Events(ctx) {
+					if e.Kind == prime.EventStalled || e.Kind == prime.EventQuorumLost {
+						t.Errorf("r%d: %+v", id, e)
+					}
+				}
+			})
+		}
+		<-time.After(5 * time.Second)
+		c.Reconfigure(config.Edits{Settings: []string{"limits.sessions=20000"}})
+		<-time.After(15 * time.Second)
+		want(t, c.Replica(1), "ok", 1)
 	})
 }

@@ -86,7 +86,9 @@ func (l *lane) adaptToInterface(datagrams int) {
 }
 
 func (l *lane) setSendBuffer(bytes int) {
-	if conn, ok := l.socket.conn.(interface{ SetWriteBuffer(int) error }); ok {
-		_ = conn.SetWriteBuffer(bytes) // the previous size still works
+	for _, s := range [...]*socket{l.socket, l.otherSocket} {
+		if conn, ok := s.conn.(interface{ SetWriteBuffer(int) error }); ok {
+			_ = conn.SetWriteBuffer(bytes) // the previous size still works
+		}
 	}
 }

@@ -88,7 +88,8 @@ type lane struct {
 	stream   []piece           // what the writer has not taken
 	flowing  int               // bytes of stream
 
-	sendBuffer   int // the full size for its own socket; 0 if it shares one
+	otherSocket  *socket // for the other IP version; socket if the listener has only one
+	sendBuffer   int     // the full size for its own socket; 0 if it shares one
 	backpressure backpressure
 }
 

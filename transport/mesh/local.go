@@ -23,11 +23,11 @@ func (m *Mesh) from() *address.Source {
 
 // source tells the system to let datagrams leave from the local address of a connection; nil if their sockets are
 // bound to it.
-func (m *Mesh) source(conn net.Conn) []byte {
-	at := addrPort(conn.LocalAddr()).Addr()
-	bound := m.sockets.all[0].conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr()
+func (l *lane) source(conn net.Conn) []byte {
+	local := addrPort(conn.LocalAddr())
+	at := local.Addr()
 	switch {
-	case !at.IsValid() || at == bound.Unmap():
+	case !at.IsValid() || at == l.socketFor(local).at:
 		return nil
 	case at.Is4():
 		return (&ipv4.ControlMessage{Src: at.AsSlice()}).Marshal()
@@ -38,11 +38,12 @@ func (m *Mesh) source(conn net.Conn) []byte {
 // write gives a datagram to the system. If that cannot let it leave from a certain address, it chooses one. It waits
 // while the lane's send buffer is full.
 func (l *lane) write(o outgoing) {
-	if writeDirectly(l.socket.raw, o.packet, o.from, o.to) {
+	s := l.socketFor(o.to)
+	if writeDirectly(s.raw, o.packet, o.from, o.to) {
 		return
 	}
 	defer l.timeWrite(time.Now())
-	conn := l.socket.conn
+	conn := s.conn
 	if o.from != nil {
 		if _, _, err := conn.WriteMsgUDPAddrPort(o.packet, o.from, o.to); err == nil {
 			return

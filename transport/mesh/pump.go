@@ -46,7 +46,7 @@ type outgoing struct {
 	packet []byte
 	to     netip.AddrPort
 	yields bool
-	from   []byte // see Mesh.source
+	from   []byte // see lane.source
 	joins  bool   // it may leave in one call with others
 }
 

@@ -53,11 +53,12 @@ func (w *pump) join(run []outgoing) bool {
 		size += len(run[i].packet)
 	}
 	joined, control := run[0].packet[:size], appendLength(run[0].from, len(run[0].packet))
-	if writeDirectly(w.lane.socket.raw, joined, control, run[0].to) {
+	s := w.lane.socketFor(run[0].to)
+	if writeDirectly(s.raw, joined, control, run[0].to) {
 		return true
 	}
 	defer w.lane.timeWrite(time.Now())
-	_, _, err := w.lane.socket.conn.WriteMsgUDPAddrPort(joined, control, run[0].to)
+	_, _, err := s.conn.WriteMsgUDPAddrPort(joined, control, run[0].to)
 	if errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EINVAL) {
 		m.apart.Store(true) // this way has a device that cannot do it
 	}

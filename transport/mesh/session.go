@@ -37,7 +37,7 @@ type session struct {
 	sealer *seal.Sealer
 	opener *seal.Opener
 	to     netip.AddrPort
-	from   []byte        // see Mesh.source
+	from   []byte        // see lane.source
 	until  clock.Instant // when it ends
 	muted  clock.Instant // until when it is not used, because the peer lied
 	yields bool          // it carries frames that yield
@@ -80,7 +80,7 @@ func (l *lane) newSession(now clock.Instant, conn *link) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	from := m.source(conn.raw)
+	from := l.source(conn.raw)
 	s := &session{lane: l, conn: conn, to: to, from: from, until: clock.Never}
 	s.prepare(now, exported)
 	if l.class == transport.Bounded {

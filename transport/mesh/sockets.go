@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/net/datagram"
+	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/transport"
@@ -52,13 +53,15 @@ func (d *discards) load() Discards {
 type socket struct {
 	conn  vnet.PacketConn
 	raw   syscall.RawConn // for direct system calls; nil if it has no descriptor
-	index int             // in sockets.all, which is also the kernel's order
+	index int             // among the sockets at its address, which is also the kernel's order
+	at    netip.Addr
 }
 
 // sockets send and receive datagrams. Where several can share a port, each lane has its own, so that peers and classes
 // share no kernel buffer: a datagram occupies the send buffer until it has left the machine, however slow its path is.
 // The first sockets, one per class, then receive only datagrams of unknown sessions. Every socket is read, and accepts
-// the datagrams of any session. On other systems, one socket serves all lanes.
+// the datagrams of any session. On other systems, one socket serves all lanes. Each address of the listener has such a
+// set of sockets.
 type sockets struct {
 	all   []*socket
 	whole bool // the system cuts none up, so that it can be found out how large they may be
@@ -125,48 +128,76 @@ func (m *Mesh) steerSessions() {
 	}
 }
 
-// openSockets opens the sockets at the address at which connections are taken.
+// openSockets opens the sockets at the addresses at which connections are taken.
 func (m *Mesh) openSockets() error {
-	at, ok := m.listener.Addr().(*net.TCPAddr)
-	if !ok {
-		return fmt.Errorf("%s is not a TCP address", m.listener.Addr())
+	opened, peers := sockets{whole: true, joins: true}, m.names()
+	for _, bound := range address.Bound(m.listener) {
+		at, ok := bound.(*net.TCPAddr)
+		if !ok {
+			return fmt.Errorf("%s is not a TCP address", bound)
+		}
+		s, err := bindSockets(at.AddrPort(), len(peers))
+		if err != nil {
+			opened.closeAll()
+			return err
+		}
+		opened.all, opened.whole = append(opened.all, s.all...), opened.whole && s.whole
 	}
-	peers := m.names()
-	s, err := bindSockets(at.AddrPort(), len(peers))
-	if err != nil {
-		return err
-	}
-	_ = s.steer(nil) // the first session reports a failure
-	s.joins = true
-	for _, one := range s.all {
+	_ = opened.steer(nil) // the first session reports a failure
+	for _, one := range opened.all {
 		_ = one.conn.SetReadBuffer(socketBuffer)
-		s.joins = joins(one.conn) && s.joins
+		opened.joins = joins(one.conn) && opened.joins
 	}
 	for i, id := range peers {
 		for j, c := range datagramClasses {
 			l := m.peers[id].lane(c)
-			if l.socket = s.all[0]; len(s.all) > 1 {
-				l.socket = s.all[(1+i)*len(datagramClasses)+j]
-				l.tuneSocket(max(minSendBuffer, classSendBuffer/len(peers)))
+			if l.takeSockets(opened.all, (1+i)*len(datagramClasses)+j) {
+				l.tuneSockets(max(minSendBuffer, classSendBuffer/len(peers)))
+			} else {
+				l.takeSockets(opened.all, 0)
 			}
 		}
 	}
-	m.sockets = s
+	m.sockets = opened
 	return nil
 }
 
-// tuneSocket sets the send buffer and the code point of a socket that only this lane uses.
-func (l *lane) tuneSocket(sendBuffer int) {
+// takeSockets gives the lane the first socket of each IP version that has an index, and reports whether there is one.
+func (l *lane) takeSockets(all []*socket, index int) bool {
+	for _, s := range all {
+		switch {
+		case s.index != index:
+		case l.socket == nil:
+			l.socket, l.otherSocket = s, s
+		case l.otherSocket == l.socket && s.at.Is4() != l.socket.at.Is4():
+			l.otherSocket = s
+		}
+	}
+	return l.socket != nil
+}
+
+// socketFor returns the socket that sends to an address.
+func (l *lane) socketFor(to netip.AddrPort) *socket {
+	if to.Addr().Unmap().Is4() == l.socket.at.Is4() {
+		return l.socket
+	}
+	return l.otherSocket
+}
+
+// tuneSockets sets the send buffer and the code point of sockets that only this lane uses.
+func (l *lane) tuneSockets(sendBuffer int) {
 	l.sendBuffer = sendBuffer
 	l.setSendBuffer(sendBuffer)
-	if raw := l.socket.raw; raw != nil && l.peer.mesh.o.Network.DSCP {
-		_ = raw.Control(func(fd uintptr) { markPackets(int(fd), trafficClass(l.class)) })
+	for _, s := range [...]*socket{l.socket, l.otherSocket} {
+		if s.raw != nil && l.peer.mesh.o.Network.DSCP {
+			_ = s.raw.Control(func(fd uintptr) { markPackets(int(fd), trafficClass(l.class)) })
+		}
 	}
 }
 
 func (s *sockets) add(conn vnet.PacketConn) {
 	raw, _ := conn.SyscallConn()
-	s.all = append(s.all, &socket{conn, raw, len(s.all)})
+	s.all = append(s.all, &socket{conn, raw, len(s.all), conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()})
 }
 
 // closeAll closes every socket.

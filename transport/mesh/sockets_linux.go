@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"cmp"
 	"math/bits"
 	"net/netip"
 	"syscall"
@@ -40,10 +41,6 @@ func bindSockets(at netip.AddrPort, peers int) (sockets, error) {
 // steer gives the kernel a program that chooses a datagram's socket from its header (package seal): by its session, or
 // else by its class. If the kernel refuses the program, datagrams still arrive, but share receive buffers.
 func (s *sockets) steer(routes []route) (err error) {
-	raw := s.all[0].raw
-	if raw == nil {
-		return nil
-	}
 	program := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: 1}} // loads it as big-endian
 	for _, r := range routes {
 		program = append(program,
@@ -57,9 +54,14 @@ func (s *sockets) steer(routes []route) (err error) {
 		{Code: unix.BPF_ALU | unix.BPF_MOD | unix.BPF_K, K: uint32(len(datagramClasses))}, // BULK has no socket
 		{Code: unix.BPF_RET | unix.BPF_A},
 	}...)
-	_ = raw.Control(func(fd uintptr) {
-		err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_REUSEPORT_CBPF,
-			&unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]})
-	})
+	for _, one := range s.all {
+		if one.index != 0 || one.raw == nil { // the sockets at one address share a program
+			continue
+		}
+		_ = one.raw.Control(func(fd uintptr) {
+			err = cmp.Or(err, unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_REUSEPORT_CBPF,
+				&unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]}))
+		})
+	}
 	return err
 }

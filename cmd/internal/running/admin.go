@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/admin"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/address"
 )
 
 // adminFlag says where operators are served.
@@ -34,14 +35,14 @@ func (f adminFlag) listen(cfg *config.Config) (*adminPort, error) {
 			return nil, p
 		}
 	}
-	address := cfg.ListenAdmin()
-	if address == "" || cfg.Node.Admin.Listen == "" {
-		return &adminPort{usual: address}, nil
+	at := cfg.ListenAdmin()
+	if at == "" || cfg.Node.Admin.Listen == "" {
+		return &adminPort{usual: at}, nil
 	}
-	l, err := net.Listen("tcp", address)
+	l, err := address.Listen(at)
 	if err != nil {
 		return nil, fmt.Errorf("cannot serve metrics and health at %s: %w; choose another port with admin.listen in "+
-			"node.toml, or --admin", address, err)
+			"node.toml, or --admin", at, err)
 	}
 	return &adminPort{listener: l}, nil
 }
@@ -58,7 +59,7 @@ func (m monitored) Metrics() []prometheus.Collector { return m.metrics }
 // serve begins to answer.
 func (p *adminPort) serve(r monitored, log *slog.Logger) {
 	if p.usual != "" {
-		l, err := net.Listen("tcp", p.usual)
+		l, err := address.Listen(p.usual)
 		if err != nil {
 			log.Warn("cannot serve metrics and health on the default port; choose another with admin.listen in node.toml",
 				"why", err)

@@ -89,7 +89,11 @@ func room(limit int, c config.Cluster) (clients, all int) {
 
 // reserve keeps descriptors for the replica itself, in an epoch that begins.
 func (o *opening) reserve(c config.Cluster) {
-	clients, all := room(descriptorLimit(), c)
+	limit := descriptorLimit()
+	if o.peers != nil { // each further address has its own UDP sockets
+		limit -= (len(o.peers.sockets) - 1) * udpDescriptors * len(c.Replicas)
+	}
+	clients, all := room(limit, c)
 	if o.peers != nil {
 		o.peers.admits.below.Store(int64(all))
 	}

@@ -13,61 +13,85 @@ import (
 // sharedListener is a socket that listens for as long as the replica lives, while who takes its connections changes
 // with the epoch.
 type sharedListener struct {
-	net.Listener
-	gone    bool            // it is closed, and the next lease opens it again
+	sockets []net.Listener  // one for each local address of the host name; never empty
+	gone    bool            // they are closed, and the next lease opens them again
 	address string          // where it was to listen; empty: the program gave the socket, which stays where it is
 	former  *sharedListener // at the address before the last move; nil: there is none
 	admits  *admission
 }
 
 func openShared(at string, admits *admission) (*sharedListener, error) {
-	l, err := address.Listen(at)
+	sockets, err := address.ListenAll(at, vnet.Listen)
 	if err != nil {
 		return nil, err
 	}
-	return &sharedListener{Listener: l, address: at, admits: admits}, nil
+	return &sharedListener{sockets: sockets, address: at, admits: admits}, nil
 }
 
-// lease gives the socket to whoever takes its connections next, and with it the one at the former address.
+// Addr returns the address of the first socket.
+func (l *sharedListener) Addr() net.Addr { return l.sockets[0].Addr() }
+
+// lease gives the sockets to whoever takes their connections next, and with them those at the former address.
 func (l *sharedListener) lease() (net.Listener, error) {
-	newest, err := l.leaseOne()
-	if err != nil || l.former == nil {
-		return newest, err
+	newest, err := l.leaseOwn()
+	if err != nil {
+		return nil, err
 	}
-	former, err := l.former.leaseOne()
+	var former []net.Listener
+	if l.former != nil {
+		former, err = l.former.leaseOwn()
+	}
 	if err != nil { // another program has the address by now
 		l.former = nil
-		return newest, nil
 	}
-	return join(newest, former), nil
+	return address.Join(newest, former...), nil
 }
 
-// leaseOne gives away one socket. When the lease is closed, the socket goes on to listen, if the system can interrupt
+// leaseOwn gives away the sockets. When a lease is closed, its socket goes on to listen, if the system can interrupt
 // an Accept. Otherwise it is closed, too, and the next lease is of another socket at the same address.
-func (l *sharedListener) leaseOne() (net.Listener, error) {
+func (l *sharedListener) leaseOwn() (leases []net.Listener, err error) {
 	if l.gone {
-		again, err := vnet.Listen(l.Addr().Network(), l.Addr().String())
-		if err != nil {
+		if err := l.reopen(); err != nil {
 			return nil, err
 		}
-		l.Listener, l.gone = again, false
 	}
-	d, ok := l.Listener.(interface{ SetDeadline(time.Time) error })
-	if ok && d.SetDeadline(time.Time{}) == nil {
-		return &lease{Listener: l.Listener, interrupt: d.SetDeadline, admits: l.admits}, nil
+	for _, s := range l.sockets {
+		d, ok := s.(interface{ SetDeadline(time.Time) error })
+		if !ok || d.SetDeadline(time.Time{}) != nil {
+			l.gone = true
+			return l.sockets, nil
+		}
+		leases = append(leases, &lease{Listener: s, interrupt: d.SetDeadline, admits: l.admits})
 	}
-	l.gone = true
-	return l.Listener, nil
+	return leases, nil
 }
 
-// release closes the sockets. The next lease opens the newer one again.
+// reopen listens again at those of the same addresses that are still available.
+func (l *sharedListener) reopen() (failure error) {
+	var again []net.Listener
+	for _, s := range l.sockets {
+		opened, err := vnet.Listen(s.Addr().Network(), s.Addr().String())
+		if err != nil {
+			failure = err
+			continue
+		}
+		again = append(again, opened)
+	}
+	if len(again) == 0 {
+		return failure
+	}
+	l.sockets, l.gone = again, false
+	return nil
+}
+
+// release closes the sockets. The next lease opens the newer ones again.
 func (l *sharedListener) release() (err error) {
 	if l.former != nil {
 		err = l.former.release()
 		l.former = nil
 	}
 	l.gone = true
-	if wrong := l.Close(); !errors.Is(wrong, net.ErrClosed) {
+	if wrong := address.CloseAll(l.sockets); !errors.Is(wrong, net.ErrClosed) {
 		err = errors.Join(err, wrong)
 	}
 	return err

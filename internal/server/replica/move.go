@@ -1,12 +1,6 @@
 package replica
 
-import (
-	"errors"
-	"net"
-	"sync"
-
-	"github.com/primebft/prime/config"
-)
+import "github.com/primebft/prime/config"
 
 // What a replica does when a change of its cluster gives it other addresses: it listens there from the next epoch on.
 // It listens at the former ones, too, until it moves again or ends. Clients, and replicas that were away, know only
@@ -78,65 +72,4 @@ func (m *move) finish() {
 	if !former.gone {
 		m.socket.former = &former
 	}
-}
-
-// joined takes connections at two sockets. Its address is that of the first.
-type joined struct {
-	net.Listener
-	former net.Listener
-	taken  chan taken
-
-	closing   sync.Once
-	closed    chan struct{}
-	accepting sync.WaitGroup
-}
-
-// taken is what Accept has returned.
-type taken struct {
-	conn net.Conn
-	err  error
-}
-
-func join(newest, former net.Listener) *joined {
-	j := &joined{Listener: newest, former: former, taken: make(chan taken), closed: make(chan struct{})}
-	for _, l := range []net.Listener{newest, former} {
-		j.accepting.Go(func() { j.acceptAt(l) })
-	}
-	return j
-}
-
-// acceptAt takes one connection at a time from a socket, and the next when somebody has that.
-func (j *joined) acceptAt(l net.Listener) {
-	for {
-		conn, err := l.Accept()
-		select {
-		case j.taken <- taken{conn, err}:
-		case <-j.closed:
-			if err == nil {
-				_ = conn.Close()
-			}
-			return
-		}
-	}
-}
-
-// Accept implements net.Listener.
-func (j *joined) Accept() (net.Conn, error) {
-	select {
-	case t := <-j.taken:
-		return t.conn, t.err
-	case <-j.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-// Close implements net.Listener.
-func (j *joined) Close() error {
-	err := net.ErrClosed
-	j.closing.Do(func() {
-		close(j.closed)
-		err = errors.Join(j.Listener.Close(), j.former.Close())
-		j.accepting.Wait()
-	})
-	return err
 }

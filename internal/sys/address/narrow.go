@@ -38,13 +38,13 @@ var stalled = struct {
 
 // Dial opens a TCP connection.
 func Dial(ctx context.Context, to string) (net.Conn, error) {
-	return redial(ctx, to, dialer(nil))
+	return redial(ctx, to, byName(dialIP(nil)))
 }
 
-func dialer(from net.Addr) dialFunc {
-	return byName(func(ctx context.Context, network, to string) (net.Conn, error) {
+func dialIP(from net.Addr) dialFunc {
+	return func(ctx context.Context, network, to string) (net.Conn, error) {
 		return vnet.Dial(ctx, &net.Dialer{LocalAddr: from, Control: fit}, network, to)
-	})
+	}
 }
 
 // fit makes the packets of a connection small if the way to a machine may drop large ones. Those that come back are no

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -48,14 +49,42 @@ func (s *Source) Addresses(ctx context.Context) []netip.Addr {
 	return usable
 }
 
-// Connect opens a TCP connection from the first of these addresses that the system has and that leads there; else from
-// where the system likes.
+// errNoSource is the result for a destination whose IP version none of a source's addresses has.
+var errNoSource = errors.New("no local address of the same IP version")
+
+// Connect opens a TCP connection to any address of a host, from the first of Addresses that leads there. If none does,
+// the system chooses the local address.
 func (s *Source) Connect(ctx context.Context, to string) (net.Conn, error) {
-	for _, from := range s.Addresses(ctx) {
-		raw, err := redial(ctx, to, dialer(&net.TCPAddr{IP: from.AsSlice(), Zone: from.Zone()}))
-		if err == nil || errors.Is(err, syscall.ECONNREFUSED) || ctx.Err() != nil {
-			return raw, err
+	sources := s.Addresses(ctx)
+	if len(sources) == 0 {
+		return Dial(ctx, to)
+	}
+	var skipped atomic.Bool // the refusal of one address says nothing about those that were not tried
+	raw, err := redial(ctx, to, byName(func(ctx context.Context, network, to string) (net.Conn, error) {
+		raw, err := dialFrom(ctx, sources, network, to)
+		if err == errNoSource {
+			skipped.Store(true)
 		}
+		return raw, err
+	}))
+	if err == nil || ctx.Err() != nil || errors.Is(err, syscall.ECONNREFUSED) && !skipped.Load() {
+		return raw, err
 	}
 	return Dial(ctx, to)
+}
+
+// dialFrom dials an IP address from each source of its IP version in turn, until one reaches it.
+func dialFrom(ctx context.Context, sources []netip.Addr, network, to string) (raw net.Conn, err error) {
+	remote, _ := netip.ParseAddrPort(to)
+	err = errNoSource
+	for _, from := range sources {
+		if from.Is4() != remote.Addr().Unmap().Is4() {
+			continue
+		}
+		raw, err = dialIP(&net.TCPAddr{IP: from.AsSlice(), Zone: from.Zone()})(ctx, network, to)
+		if err == nil || ctx.Err() != nil || errors.Is(err, syscall.ECONNREFUSED) {
+			break
+		}
+	}
+	return raw, err
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/internal/sys/address"
 )
 
 // maxAdminConnections is separate from maxConnections, so that peers of the admin endpoint cannot displace callers.
@@ -27,7 +28,7 @@ func (e Endpoint) OpenAdmin() (net.Listener, error) {
 		return nil, commandline.UsageError(fmt.Errorf(
 			"--admin: invalid address %q; specify HOST:PORT, such as 127.0.0.1:8300", e.Admin))
 	}
-	l, err := net.Listen("tcp", e.Admin)
+	l, err := address.Listen(e.Admin)
 	if err != nil {
 		return nil, fmt.Errorf("--admin: %w; specify a free port of this machine", err)
 	}

@@ -92,7 +92,7 @@ func (e Endpoint) listen() (net.Listener, error) {
 		}
 		return unixListener{l}, nil
 	}
-	l, err := net.Listen("tcp", e.Listen)
+	l, err := address.Listen(e.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("--listen: %w; specify a free port of this machine", err)
 	}
