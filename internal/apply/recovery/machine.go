@@ -191,7 +191,7 @@ func (m *Machine) start(e Event) {
 		m.verdict.quorum = true // an earlier release has replaced the replica's own checkpoint, so only this one is left
 	}
 	if m.state.Stops() {
-		m.state, m.wrong, m.onTrial = Condemned, max(e.Newest, m.verdict.ordinal), true
+		m.state, m.wrong, m.onTrial = Condemned, max(e.Newest, m.verdict.ordinal, 1), true
 	}
 	if m.Wrong(e.Ordinal) {
 		m.state = Condemned
