@@ -192,7 +192,11 @@ func (c *claim) save(content *image) (path string, err error) {
 			continue
 		}
 		path = copyPath(dir, content.name())
-		if err = writeDurably(path, content.packed.Bytes()); err == nil {
+		err = vfs.WriteDurably(path, func(to io.Writer) error {
+			_, err := to.Write(content.packed.Bytes())
+			return err
+		})
+		if err == nil {
 			return path, nil
 		}
 	}
@@ -219,23 +223,4 @@ func (c *claim) load(name string) ([]byte, error) {
 		return packed, nil
 	}
 	return nil, fmt.Errorf("%s is missing", copyPath(cmp.Or(c.dirs...), name))
-}
-
-func writeDurably(path string, data []byte) error {
-	f, err := vfs.CreateTemp(filepath.Dir(path), filepath.Base(path))
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(f, bytes.NewReader(data))
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = vfs.Rename(f.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(err, vfs.Remove(f.Name()))
-	}
-	dir, err := vfs.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }

@@ -1,8 +1,12 @@
 package app
 
 import (
+	"bytes"
+	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 )
 
 // Database is an application that keeps its state in its own database. Pass Durable(db) wherever an [Application] is
@@ -24,11 +28,15 @@ import (
 // A Database may also have the methods that [Querier], [Versioned] and [Interrupter] add to Application. See
 // docs/develop/database.md for an example with bbolt.
 type Database interface {
-	// Position returns the position of the last Apply that was committed, or nothing if there was none.
+	// Position reads the position of the last Apply that was committed, or returns nothing if there was none. Prime calls
+	// it before each batch and after each query, to detect lost transactions, so it must not return a cached value.
 	Position() ([]byte, error)
 	// Apply executes the batch and stores the position, both in one atomic transaction. Like [Application]'s Deliver,
 	// it must be deterministic, and returns one result for each record, even if [Record.Update] is false. With an empty
 	// batch, it must only store the position. In a new database, that precedes Clear.
+	//
+	// A database server can lose transactions just after Position has returned. With a batch that is not empty, Apply
+	// should then fail unless its transaction finds the position that Position returned last.
 	Apply(batch []Record, position []byte) (results [][]byte, err error)
 	// Snapshot captures the state after the last Apply, typically by starting a read-only transaction. Apply
 	// may run before the snapshot is written, and must not change it. The same records must yield the same
@@ -49,8 +57,8 @@ type Database interface {
 // [Snapshotter] with the database's snapshots, so it can share a cluster with an in-memory application that writes the
 // same bytes.
 //
-// To add behaviour, wrap the Database and not the result of Durable. Prime does not recognize a wrapped result, and
-// rebuilds its database at each start.
+// To add behaviour, wrap the Database and not the result of Durable. Prime does not recognize a wrapped result: it
+// rebuilds that database at each start, and refuses one that was used without the wrapper.
 func Durable(db Database) Snapshotter {
 	d := &durable{db: db}
 	if q, ok := db.(querier); ok {
@@ -81,40 +89,74 @@ type versioned interface {
 
 type durableQuerier struct {
 	*durable
-	querier
+	querier querier
+}
+
+func (d *durableQuerier) Query(payload []byte) ([]byte, bool) {
+	result, ok := d.querier.Query(payload)
+	result = bytes.Clone(result) // the next call may reuse its memory
+	return result, ok && d.check() == nil
 }
 
 // durable adapts a Database. Replicas and followers call the database directly. Deliver and Restore serve callers that
 // know nothing of positions: for them, the database starts empty, like a state in memory.
 type durable struct {
-	db      Database
-	cleared bool
+	db   Database
+	last []byte // the position of the last batch; empty after Clear, and nil before
 }
 
-// noPosition is the position of a database whose state must not be resumed. Package internal/apply/database reads it.
-func noPosition() []byte { return []byte{0} }
+// noPosition returns a new position for a database whose state must not be resumed: a zero and 8 random bytes. Package
+// internal/apply/database reads it.
+func noPosition() []byte { return binary.LittleEndian.AppendUint64([]byte{0}, rand.Uint64()) }
 
 func (d *durable) clear() error {
 	cleared, err := d.Claim("", false)
-	d.cleared = cleared && err == nil
-	if cleared || err != nil {
+	if err != nil {
 		return err
 	}
-	if _, err := d.db.Apply(nil, noPosition()); err != nil {
+	position, err := d.db.Position()
+	if err != nil {
 		return err
 	}
-	err = d.db.Clear()
-	d.cleared = err == nil
+	if len(position) > 0 && position[0] != 0 {
+		return errors.New("the result of app.Durable is wrapped, so Prime cannot resume its database, which has a " +
+			"position; wrap the Database instead, or start with an empty one")
+	}
+	d.last = nil
+	if !cleared {
+		if _, err := d.db.Apply(nil, noPosition()); err != nil {
+			return err
+		}
+		if err := d.db.Clear(); err != nil {
+			return err
+		}
+	}
+	d.last = []byte{}
+	return nil
+}
+
+// check returns an error if the database has lost a batch.
+func (d *durable) check() error {
+	if len(d.last) == 0 {
+		return nil
+	}
+	position, err := d.db.Position()
+	if err == nil && !bytes.Equal(position, d.last) {
+		err = errors.New("the database has lost transactions; restart, so that it is rebuilt from the cluster")
+	}
 	return err
 }
 
 func (d *durable) Deliver(batch []Record) [][]byte {
-	if !d.cleared {
-		if err := d.clear(); err != nil {
-			panic(err)
-		}
+	prepare := d.check
+	if d.last == nil {
+		prepare = d.clear
 	}
-	results, err := d.db.Apply(batch, noPosition())
+	if err := prepare(); err != nil {
+		panic(err)
+	}
+	d.last = noPosition()
+	results, err := d.db.Apply(batch, bytes.Clone(d.last))
 	if err != nil {
 		panic(err)
 	}
@@ -128,7 +170,12 @@ func (d *durable) Restore(from io.Reader) error {
 	return d.db.Restore(from)
 }
 
-func (d *durable) Snapshot() (Snapshot, error) { return d.db.Snapshot() }
+func (d *durable) Snapshot() (Snapshot, error) {
+	if err := d.check(); err != nil {
+		return nil, err
+	}
+	return d.db.Snapshot()
+}
 
 func (d *durable) NewestVersion() int {
 	if v, ok := d.db.(versioned); ok {

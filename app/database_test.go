@@ -1,7 +1,6 @@
 package app_test
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -57,16 +56,26 @@ var update = []app.Record{{Ordinal: 1, Index: 1, Total: 1, Origin: 1, Client: [3
 // TestWrappedDatabase: a caller that does not recognize a database starts it empty, and leaves no position behind.
 func TestWrappedDatabase(t *testing.T) {
 	t.Parallel()
-	db := &tally{count: 7, position: []byte("of an earlier run")}
+	db := &tally{count: 7, position: []byte{0}}
 	a := struct{ app.Snapshotter }{app.Durable(db)}
-	if a.Deliver(update); app.DatabaseOf(a) != nil || db.count != 1 || !bytes.Equal(db.position, []byte{0}) {
+	if a.Deliver(update); app.DatabaseOf(a) != nil || db.count != 1 || db.position[0] != 0 {
 		t.Fatalf("%+v", db)
 	}
-	if err := app.Durable(db).Restore(strings.NewReader("41")); err != nil {
+	if err := a.Restore(strings.NewReader("41")); err != nil {
 		t.Fatal(err)
 	}
 	if got := a.Deliver(update); string(got[0]) != "42" {
 		t.Fatalf("%q after a Restore", got)
+	}
+}
+
+// TestWrappedDatabaseIsNotCleared: the wrapper cannot tell which cluster a position belongs to.
+func TestWrappedDatabaseIsNotCleared(t *testing.T) {
+	t.Parallel()
+	db := &tally{count: 7, position: []byte("\x01 of another cluster")}
+	err := app.Durable(db).Restore(strings.NewReader("41"))
+	if !strings.Contains(fmt.Sprint(err), "wrap the Database instead") || db.count != 7 || db.position[0] != 1 {
+		t.Errorf("%+v, %v", db, err)
 	}
 }
 

@@ -1,9 +1,11 @@
 package remote
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 
 	"github.com/primebft/prime/app"
@@ -24,12 +26,53 @@ func (s *session) openDatabase(dir string) error {
 	}
 	s.db = database.New(db)
 	s.db.Dir, s.guard = dir, &s.db.Guard
-	if err := s.db.Open(o.Cluster, o.Log); err != nil {
+	return s.readPosition()
+}
+
+// readPosition makes the session continue where its database is. The replica skips the records before that.
+func (s *session) readPosition() error {
+	if err := s.db.Open(s.options.Cluster, s.options.Log); err != nil {
 		return fmt.Errorf("%w: %w", ErrState, err)
 	}
 	cluster, stored := s.db.Stored()
-	o.Cluster, o.Epoch, s.last, s.epoch = cluster, stored.Epoch, stored.At, stored.Epoch
+	s.options.Cluster, s.options.Epoch, s.last, s.epoch = cluster, stored.Epoch, stored.At, stored.Epoch
+	s.kept, s.blank, s.forgot = nil, false, true
 	return nil
+}
+
+// rebuild turns the error that has ended a connection into a lostError, if the next one can repair the database.
+func (s *session) rebuild(cause error) (err error) {
+	switch {
+	case s.db == nil:
+		return cause
+	case errors.Is(cause, database.ErrPositionLost):
+		err = s.readPosition()
+	case errors.Is(cause, ErrAhead) && s.last != Position{}:
+		if err := s.db.Distrust("the replica or follower cannot verify it"); err != nil {
+			return fmt.Errorf("%w: %w", ErrState, err)
+		}
+		err = s.readPosition()
+	case errors.Is(cause, ErrForeign) && s.options.Epoch != 0: // after a reset; another cluster refuses it again
+		s.db.NoteReset(math.MaxUint32) // this modifies nothing before a Welcome
+		s.options.Epoch, s.last, s.epoch, s.kept = 0, Position{}, 0, nil
+	default:
+		return cause
+	}
+	return cmp.Or[error](err, &lostError{cause})
+}
+
+// checkDatabase ends the connection if the database has lost transactions, or its server is down. The replica then
+// counts the query or snapshot as unanswered.
+func (s *session) checkDatabase(w *wire) error {
+	if s.db == nil {
+		return nil
+	}
+	err := s.db.Check()
+	if err != nil && !errors.Is(err, database.ErrPositionLost) {
+		_ = w.sock.Close()
+		return &lostError{err}
+	}
+	return err
 }
 
 // lastRecord has an app.Resumer make its state durable, and returns its position. For any other application, it returns
@@ -69,7 +112,7 @@ func (s *session) prepareState(kind byte) error {
 		return nil
 	}
 	err := s.use.CheckStart()
-	if s.db != nil && s.db.Ahead() {
+	if s.db != nil && s.db.Ahead() && kind != appsocket.KindRecords { // apply compares the first record's time
 		err = s.db.Begin()
 	}
 	if err != nil {
@@ -88,15 +131,15 @@ func (s *session) apply(w *wire, records []app.Record) ([][]byte, error) {
 	// The socket has no digests. If the epoch changed at the very record after which the replica resumed the stream, a
 	// forced reconfiguration may have replaced records that the replica skipped.
 	if !w.applied && s.last != (Position{}) && records[0].Epoch > s.epoch {
-		if err := s.db.Invalidate(); err != nil {
-			return nil, fmt.Errorf("%w: %w", ErrState, err)
-		}
-		s.blank, s.forgot = true, true
-		return nil, &lostError{fmt.Errorf("the database is of epoch %d, and needs a snapshot of epoch %d", s.epoch,
-			records[0].Epoch)}
+		return nil, fmt.Errorf("%w: %w", ErrState, s.db.Abandon(fmt.Sprintf("epoch %d may have discarded its last records",
+			records[0].Epoch)))
 	}
 	w.applied, s.epoch = true, records[len(records)-1].Epoch
-	results, err := s.db.Apply(records)
+	var results [][]byte
+	_, err := s.db.Skip(records) // it only clears a database that starts at the first record
+	if err == nil {
+		results, err = s.db.Apply(records)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrState, err)
 	}
@@ -126,10 +169,8 @@ func (s *session) load(w *wire, a app.Snapshotter, at Position, from *pieces) er
 	if s.db.Equals(from) {
 		return s.db.Settle(p)
 	}
-	if from.broken == nil { // the comparison has consumed a part of the snapshot
-		s.db.Discard("it differs from the snapshot that the replica continues with")
-		_ = w.sock.Close()
-		from.broken = &lostError{errors.New("the snapshot is needed again for a Restore")}
+	if from.broken != nil {
+		return from.broken
 	}
-	return from.broken
+	return s.db.Abandon("it differs from the replica's snapshot") // the comparison has consumed a part of that
 }

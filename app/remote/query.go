@@ -17,6 +17,9 @@ func (s *session) answer(w *wire, payload []byte) error {
 	result, ok := s.query(a, payload)
 	result = result[:min(len(result), appsocket.MaxResult+1)] // enough for the replica to say that it is too large
 	s.out = appsocket.Answer{NoQuery: !ok, Result: result}.Append(s.out[:0])
+	if err := s.checkDatabase(w); err != nil {
+		return err
+	}
 	return w.write(s.out)
 }
 

@@ -98,7 +98,7 @@ func Serve(ctx context.Context, socket string, a app.Application, o Options) err
 		sock, err := unixsock.Dial(ctx, dir, name)
 		if err == nil {
 			before := s.frames
-			err = s.converse(ctx, sock)
+			err = s.rebuild(s.converse(ctx, sock))
 			if s.frames > before {
 				pause = firstPause
 			}
@@ -183,13 +183,7 @@ func (s *session) converse(ctx context.Context, sock vnet.Stream) error {
 		case err != nil && failed == nil:
 			return &lostError{err}
 		case err == nil && kind == appsocket.KindRefused:
-			err := refused(body)
-			if welcomed && w.replica == 0 && s.db != nil && errors.Is(err, ErrAhead) {
-				s.db.Discard("a follower cannot verify it, and starts at the first record")
-				s.last, s.epoch, s.kept = Position{}, 0, nil
-				return &lostError{err}
-			}
-			return err
+			return refused(body)
 		case failed != nil:
 			return failed
 		case kind == appsocket.KindWelcome && !welcomed:
@@ -215,6 +209,7 @@ func (s *session) attach() appsocket.Attach {
 	// What was dealt with and not acknowledged is asked for again, because its results have to be sent again.
 	a := appsocket.Attach{Version: appsocket.Version, Cluster: s.options.Cluster, Epoch: s.options.Epoch, After: s.last,
 		Resume: s.attached || !s.options.AnyPosition, Again: s.attached && !s.forgot, Way: app.WayOf(s.app)}
+	a.Epoch = max(a.Epoch, s.epoch) // a database knows the epoch of its last record
 	if s.blank {
 		a.After = Position{}
 	}
@@ -279,8 +274,8 @@ func (s *session) welcome(conn *wire, body []byte) error {
 		s.attached, s.anywhere = true, s.options.AnyPosition
 	}
 	if s.db != nil {
-		s.db.Attach(w.Cluster)
-		s.db.Follower = w.Replica == 0
+		s.db.Attach(w.Cluster, w.Epoch)
+		s.db.Follower, s.options.Epoch = w.Replica == 0, w.Epoch
 	}
 	conn.replica = w.Replica
 	s.options.Log.Info("attached to the replica", "replica", w.Replica, "after", w.After.String())

@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -8,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/database"
 	"github.com/primebft/prime/internal/apply/guard"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/rpc/appsocket"
@@ -54,6 +56,9 @@ func (s *session) event(w *wire, kind byte, body []byte) error {
 		switch kind {
 		case appsocket.KindSnapshot:
 			w.enough()
+			if err := s.checkDatabase(w); err != nil {
+				return err
+			}
 			w.writing = newWriting(w, a, s.guard, s.options.Log)
 			return nil
 		case appsocket.KindRestore:
@@ -123,8 +128,8 @@ func (s *session) restore(w *wire, a app.Snapshotter, body []byte) error {
 	s.blank = true // until it is complete
 	from := &pieces{frames: w.frames}
 	err = s.load(w, a, at.At, from)
-	if from.broken != nil {
-		return from.broken
+	if from.broken != nil || errors.Is(err, database.ErrPositionLost) {
+		return cmp.Or(from.broken, err)
 	}
 	v := appsocket.Verdict{At: at.At}
 	if err != nil {

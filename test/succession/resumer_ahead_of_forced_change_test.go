@@ -62,21 +62,27 @@ func (a eagerResumer) TransferPoint(at app.Position, requester int) error {
 
 // TestResumersAheadOfForcedChange: all replicas crash, and only r1 and r2 return. Their applications have stored an
 // update whose execution the write-ahead logs had not recorded yet. A forced change must keep a usable state, or be
-// refused. In the control, the logs were flushed before the crash.
+// refused. In the control, the logs have every update.
 func TestResumersAheadOfForcedChange(t *testing.T) {
-	for name, idle := range map[string]time.Duration{"control": 2 * time.Second, "ahead": 0} {
-		t.Run(name, func(t *testing.T) {
-			defer vfs.Mount(root, memfs.New(root))()
-			vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) { checkResumersAhead(t, idle) })
-		})
+	for name, ahead := range map[string]bool{"control": false, "ahead": true} {
+		for _, host := range recognized {
+			t.Run(fmt.Sprint(name, "/", host), func(t *testing.T) {
+				defer vfs.Mount(root, memfs.New(root))()
+				vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) { checkResumersAhead(t, ahead, host) })
+			})
+		}
 	}
 }
 
-func checkResumersAhead(t *testing.T, idle time.Duration) {
+func checkResumersAhead(t *testing.T, ahead bool, host hosting) {
 	var disks [5]storedCount
 	var sent sync.Map
-	c := primetest.New(inMemory{t}, func(id int, _ string) (eagerResumer, error) {
-		return eagerResumer{id, &disks[id], &sent}, nil
+	c := primetest.New(inMemory{t}, func(id int, _ string) (app.Application, error) {
+		a := eagerResumer{id, &disks[id], &sent}
+		if host == atSocket {
+			return serveAtSocket(t, id, a, make(chan error, 1))
+		}
+		return a, nil
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
@@ -86,29 +92,24 @@ func checkResumersAhead(t *testing.T, idle time.Duration) {
 			t.Fatal(err)
 		}
 	}
-	vtime.Elapse(idle)
+	vtime.Elapse(2 * time.Second)
 	for _, id := range c.IDs() {
 		c.Kill(id)
 	}
-	c.Restart(1)
-	c.Restart(2)
-	vtime.Elapse(10 * time.Second)
-	ahead := 0
+	vtime.Elapse(time.Second) // a separate application ends
 	for _, id := range []int{1, 2} {
-		executed := c.Replica(id).Status().Executed
-		t.Logf("r%d has executed ordinal %d, and its application has %+v", id, executed, disks[id])
-		if disks[id].last.Ordinal > executed {
-			ahead++
+		if ahead { // as if the log had lost the end of a sixth update
+			disks[id].count++
+			disks[id].last.Ordinal++
 		}
+		c.Restart(id)
 	}
-	if idle == 0 && ahead < 2 {
-		t.Skip("the crash has not left both applications ahead")
-	}
+	vtime.Elapse(10 * time.Second)
 
 	manager, key := c.Operator()
 	manager.Confirm = func(_ string, p manage.Plan) error { t.Logf("the plan: %+v", *p.Survivors); return nil }
 	if _, err := manager.Reconfigure(ctx, manage.Change{Survivors: true, Absent: []int{3, 4}}, key); err != nil {
-		if idle > 0 || !strings.Contains(err.Error(), "application") {
+		if !ahead || !strings.Contains(err.Error(), "application") {
 			t.Fatal(err)
 		}
 		return

@@ -34,6 +34,15 @@ func (e *Error) Unwrap() error { return e.Err }
 
 func failure(format string, args ...any) error { return &Error{fmt.Errorf(format, args...)} }
 
+// ErrPositionLost says that the database no longer continues the stream. The caller calls Open again, and rebuilds the
+// database from the position that it has then.
+var ErrPositionLost = errors.New("it has lost its position")
+
+func errOtherHistory(stored, at app.Position) error {
+	return failure("it has records up to %s that differ from those of the cluster at %s, for example because the "+
+		"replicas' data directories were replaced; restore those directories, or %s", stored, at, moveAside)
+}
+
 var errIncomplete = failure("records arrived after an incomplete Restore; restart, so that it is rebuilt from the " +
 	"cluster")
 
@@ -50,7 +59,7 @@ const (
 // Store is a database with its position. One goroutine uses it, but any may call Ahead.
 type Store struct {
 	Guard    guard.Guard // of the database's Snapshot and Restore
-	Dir      string      // for a copy of content that Prime has not written; may be empty
+	Dir      string      // for a copy of content that may exist nowhere else; may be empty
 	Follower bool        // the database belongs to a follower
 
 	db      app.Database
@@ -62,14 +71,18 @@ type Store struct {
 	chain   app.Chain // of the stream so far
 	chained bool      // chain is known
 	checked bool      // the position of a batch has been read back
+	last    []byte    // the position that the database must have
+	doubted bool      // see Doubt
+	copy    saved
 }
 
 // New returns the store of a database. Call Open next.
 func New(db app.Database) *Store { return &Store{db: db, chained: true} }
 
-// Open reads the position. It modifies the database only to finish an interrupted claim. A zero cluster accepts any.
+// Open reads the position, also after ErrPositionLost. It modifies the database only to finish an interrupted claim. A
+// zero cluster accepts any.
 func (s *Store) Open(cluster [32]byte, log *slog.Logger) error {
-	s.cluster, s.log = cluster, log
+	s.cluster, s.log, s.chain = cluster, log, app.Chain{}
 	b, err := s.db.Position()
 	if err == nil && len(b) > 0 && b[0] == formatClaim {
 		if _, err := s.claim(); err != nil {
@@ -80,6 +93,7 @@ func (s *Store) Open(cluster [32]byte, log *slog.Logger) error {
 	if err != nil {
 		return failure("Position: %w", err)
 	}
+	s.last = bytes.Clone(b)
 	switch p, err := decode(b); {
 	case len(b) == 0 || err == nil && p.At == app.Position{}:
 		s.enter(unused, "it has no position")
@@ -91,6 +105,10 @@ func (s *Store) Open(cluster [32]byte, log *slog.Logger) error {
 	case cluster != [32]byte{} && p.Cluster != cluster:
 		return failure("it belongs to cluster %x, and this is cluster %x; open the right database, or %s",
 			p.Cluster[:4], cluster[:4], moveAside)
+	case p.Format == formatSuspect:
+		s.enter(distrusted, "its position was invalidated")
+		s.Guard.Changed()
+		s.cluster = p.Cluster
 	default:
 		s.enter(resuming, "")
 		s.Guard.Changed()
@@ -115,38 +133,65 @@ func (s *Store) Resuming() bool { return s.state.Load() == resuming }
 func (s *Store) Stored() (cluster [32]byte, p Point) { return s.cluster, s.stored }
 
 // Attach is for the application socket, where the replica skips the records up to the stored position itself, and sends
-// no digests.
-func (s *Store) Attach(cluster [32]byte) {
-	if s.cluster, s.chained = cluster, false; s.Resuming() {
+// no digests. first is for NoteReset.
+func (s *Store) Attach(cluster [32]byte, first uint32) {
+	s.cluster, s.chained = cluster, false
+	s.NoteReset(first)
+	if s.Resuming() {
 		s.enter(current, "")
 	}
 }
 
-// Invalidate makes the next start rebuild the database.
-func (s *Store) Invalidate() error {
-	_, err := s.commit(nil, invalid(), true)
-	return err
+// Check returns ErrPositionLost if the database has lost transactions, as a server does that crashes or fails over
+// between two calls. The caller of a query runs it afterwards, and drops the answer after any error.
+func (s *Store) Check() error {
+	b, err := s.db.Position()
+	switch {
+	case err != nil:
+		return failure("Position: %w", err)
+	case bytes.Equal(b, s.last), isInvalid(b) && isInvalid(s.last): // Clear may remove the position
+		return nil
+	}
+	found, _ := decode(b)
+	want, _ := decode(s.last)
+	s.enter(distrusted, "it has lost transactions")
+	return failure("%w %s, and is at %s, as after a crash or failover of its server; restart, so that it catches up",
+		ErrPositionLost, want.At, found.At)
 }
 
-// Discard treats the database as a new one.
-func (s *Store) Discard(why string) {
-	s.log.Warn("the application's database will be rebuilt from the cluster", "why", why, "had", s.stored.At.String())
-	s.enter(unused, why)
+// Invalidate makes the next start rebuild the database. The position still says which state it has.
+func (s *Store) Invalidate() error {
+	p, err := decode(s.last)
+	if err != nil || p.At == (app.Position{}) {
+		return nil // no start resumes it
+	}
+	p.Format = formatSuspect
+	return s.store(p.encode())
+}
+
+// NoteReset takes the epoch in which the stream began. A database of an earlier epoch is then treated as a new one.
+func (s *Store) NoteReset(first uint32) {
+	if p, err := decode(s.last); err == nil && p.At != (app.Position{}) && p.Epoch < first {
+		s.enter(unused, "the cluster has been reset")
+	}
 }
 
 // Distrust has the state replaced by the first checkpoint or record. It is not cleared before, because the cluster may
 // turn out to have no other copy.
 func (s *Store) Distrust(why string) error {
-	s.Discard(why)
-	s.state.Store(distrusted)
+	s.log.Warn("the application's database will be rebuilt from the cluster", "why", why, "had", s.stored.At.String())
+	s.enter(distrusted, why)
 	return s.Invalidate()
+}
+
+// Abandon is Distrust for a state that the stream has begun to skip. It returns ErrPositionLost unless it fails.
+func (s *Store) Abandon(why string) error {
+	return cmp.Or(s.Distrust(why), failure("%w: %s; restart, so that it is rebuilt from the cluster", ErrPositionLost, why))
 }
 
 // Doubt has the next checkpoint replace the state, even at an equal or later position, unless their snapshots are equal.
 func (s *Store) Doubt() {
-	if s.why = "its state is not known to equal the checkpoint that replaces it"; s.Resuming() {
-		s.stored = Point{}
-	}
+	s.why, s.stored, s.doubted = "its state is not known to equal the checkpoint that replaces it", Point{}, true
 }
 
 // Confirm initializes a new database once f+1 replicas have answered, so that it answers queries before any record.
@@ -158,8 +203,11 @@ func (s *Store) Confirm() error {
 }
 
 // Begin returns the database to the start of the stream.
-func (s *Store) Begin() error {
-	if err := s.clear(); err != nil {
+func (s *Store) Begin() error { return s.begin(Point{Time: UnknownTime}) }
+
+// begin is Begin before a point of the stream.
+func (s *Store) begin(first Point) error {
+	if err := s.clear(Point{Epoch: first.Epoch, Time: first.Time}); err != nil {
 		return err
 	}
 	s.Guard.Cleared()
@@ -168,10 +216,13 @@ func (s *Store) Begin() error {
 
 // Settle stores the position of a complete state.
 func (s *Store) Settle(p Point) error {
-	if _, err := s.commit(nil, encode(s.cluster, p), true); err != nil {
+	if err := s.Check(); err != nil {
 		return err
 	}
-	s.chain.Sum = p.Sum
+	if err := s.store(encode(s.cluster, p)); err != nil {
+		return err
+	}
+	s.chain.Sum, s.doubted = p.Sum, false
 	s.enter(current, "")
 	return nil
 }
@@ -187,18 +238,22 @@ func (s *Store) claim() (cleared bool, err error) {
 	return cleared, nil
 }
 
-// clear returns the database to its initial state, without a valid position.
-func (s *Store) clear() (err error) {
-	cleared := false
-	if s.state.Load() == unused {
-		if cleared, err = s.claim(); err != nil {
-			return err
-		}
+// clear returns the database to its initial state, without a valid position. The stream then continues at next.
+func (s *Store) clear(next Point) error {
+	cleared, err := false, s.Check()
+	if err == nil && len(s.last) == 0 {
+		cleared, err = s.claim()
+	}
+	if err == nil {
+		err = s.preserve(next)
+	}
+	if err != nil {
+		return err
 	}
 	s.log.Warn("clearing the application's database",
 		"why", cmp.Or(s.why, "the records that continue its state are unavailable"))
 	s.enter(distrusted, "a Restore was interrupted")
-	if err := s.Invalidate(); err != nil || cleared {
+	if err := s.store(invalid()); err != nil || cleared {
 		return err
 	}
 	if err := s.db.Clear(); err != nil {
@@ -262,14 +317,15 @@ func (s *Store) Install(c Point, restore func(load func(io.Reader) error) error)
 	case c.At == app.Position{}:
 		return s.Begin()
 	}
-	if err := restore(s.load); err != nil {
+	if err := restore(func(from io.Reader) error { return s.load(c, from) }); err != nil {
 		return err
 	}
 	return s.Settle(c)
 }
 
-func (s *Store) load(from io.Reader) error {
-	if err := s.clear(); err != nil {
+func (s *Store) load(c Point, from io.Reader) error {
+	before := s.last
+	if err := s.clear(c); err != nil {
 		return err
 	}
 	if err := s.Guard.Restore(s.db, from); err != nil {
@@ -279,9 +335,9 @@ func (s *Store) load(from io.Reader) error {
 	switch {
 	case err != nil:
 		return failure("Position: %w", err)
-	case !isInvalid(b): // a crash during such a Restore would leave a valid position with a part of the state
+	case !isInvalid(b) && !bytes.Equal(b, before): // a crash would leave a valid position with a part of the state
 		return errors.Join(failure("Restore has set the position; store the position outside of the data that Snapshot "+
-			"writes"), s.Invalidate())
+			"writes"), s.store(invalid()))
 	}
 	return nil
 }
@@ -292,13 +348,12 @@ func (s *Store) Skip(batch []app.Record) (n int, err error) {
 		if batch[0].Position() != (app.Position{Ordinal: 1, Index: 1}) {
 			return 0, errIncomplete
 		}
-		return 0, s.Begin()
+		return 0, s.begin(Point{Epoch: batch[0].Epoch, Time: batch[0].Time})
 	}
 	for ; n < len(batch) && s.Ahead(); n++ {
 		r := &batch[n]
 		if r.Epoch > s.stored.Epoch && s.stored.Sum != [32]byte{} {
-			return n, errors.Join(failure("epoch %d has discarded its records from %s on; restart, so that it is rebuilt "+
-				"from the cluster", r.Epoch, r.Position()), s.Invalidate())
+			return n, s.Abandon(fmt.Sprintf("epoch %d has discarded its records from %s on", r.Epoch, r.Position()))
 		}
 		s.chain.Add(*r)
 		if err := s.pass(Point{r.Position(), r.Epoch, r.Time, s.chain.Sum}); err != nil {
@@ -317,8 +372,7 @@ func (s *Store) pass(p Point) error {
 		differs = p.Sum != s.stored.Sum
 	}
 	if differs {
-		return failure("it has records up to %s that differ from those of the cluster at %s, for example because the "+
-			"replicas' data directories were replaced; restore those directories, or %s", s.stored.At, p.At, moveAside)
+		return errOtherHistory(s.stored.At, p.At)
 	}
 	if arrived {
 		s.enter(current, "")
@@ -331,6 +385,9 @@ func (s *Store) Apply(batch []app.Record) ([][]byte, error) {
 	if s.Ahead() {
 		return nil, errIncomplete
 	}
+	if err := s.Check(); err != nil {
+		return nil, err
+	}
 	s.Guard.Executes(batch)
 	last := &batch[len(batch)-1]
 	p := Point{At: last.Position(), Epoch: last.Epoch, Time: last.Time}
@@ -342,15 +399,29 @@ func (s *Store) Apply(batch []app.Record) ([][]byte, error) {
 	}
 	results, err := s.commit(batch, encode(s.cluster, p), !s.checked)
 	s.checked = true
+	if err == nil {
+		s.dropCopy(batch)
+	}
 	return results, err
+}
+
+// store sets the position.
+func (s *Store) store(position []byte) error {
+	_, err := s.commit(nil, position, true)
+	return err
 }
 
 // commit calls the database's Apply. With check, it verifies that the position was stored.
 func (s *Store) commit(batch []app.Record, position []byte, check bool) (results [][]byte, err error) {
 	results, err = s.db.Apply(slices.Clone(batch), bytes.Clone(position)) // it may modify both
-	switch {
-	case err != nil:
+	if err != nil {
+		if lost := s.Check(); errors.Is(lost, ErrPositionLost) { // its transaction may have found another position
+			return nil, fmt.Errorf("%w (Apply: %w)", lost, err)
+		}
 		return nil, failure("Apply: %w", err)
+	}
+	s.last = position
+	switch {
 	case len(results) != len(batch):
 		return nil, failure("Apply returned %d results for %d records; it must return one for each record, in order",
 			len(results), len(batch))
@@ -376,6 +447,9 @@ func (s *Store) commit(batch []app.Record, position []byte, check bool) (results
 func (s *Store) Snapshot() (app.Snapshot, error) {
 	if s.Ahead() {
 		return nil, fmt.Errorf("%w: the database already has later records, up to %s", app.ErrNoSnapshot, s.stored.At)
+	}
+	if err := s.Check(); err != nil { // not afterwards: a call may wait until the snapshot is released
+		return nil, err
 	}
 	taken, err := s.Guard.Snapshot(s.db.Snapshot)
 	if err != nil && !errors.Is(err, app.ErrNoSnapshot) {

@@ -29,17 +29,22 @@ type position struct {
 }
 
 const (
-	formatInvalid = 0 // the whole value; package app writes it too
+	formatInvalid = 0 // alone, or followed by any 8 bytes; package app writes it too
 	formatFirst   = 1 // the fields of position in order, little-endian, followed by their CRC-32 (IEEE)
 	formatClaim   = 2 // package app writes it when it finds content in a database without a position
+	formatSuspect = 3 // like formatFirst, but the state must not be resumed
 )
 
-func invalid() []byte { return []byte{formatInvalid} }
+func invalid() []byte { return make([]byte, 9) }
 
-func isInvalid(b []byte) bool { return len(b) == 0 || bytes.Equal(b, invalid()) }
+func isInvalid(b []byte) bool {
+	return len(b) == 0 || b[0] == formatInvalid && (len(b) == 1 || len(b) == 9)
+}
 
-func encode(cluster [32]byte, p Point) []byte {
-	b, err := binary.Append(nil, binary.LittleEndian, position{formatFirst, cluster, p})
+func encode(cluster [32]byte, p Point) []byte { return position{formatFirst, cluster, p}.encode() }
+
+func (p position) encode() []byte {
+	b, err := binary.Append(nil, binary.LittleEndian, p)
 	if err != nil {
 		panic(err) // the type has a fixed size
 	}
@@ -54,8 +59,8 @@ func PointOf(stored []byte) (Point, error) {
 
 func decode(b []byte) (p position, err error) {
 	_, err = binary.Decode(b, binary.LittleEndian, &p)
-	if err != nil || !bytes.Equal(b, encode(p.Cluster, p.Point)) {
-		return p, errors.New("its position is damaged, or was not written by this version of Prime; check that Position " +
+	if err != nil || p.Format != formatFirst && p.Format != formatSuspect || !bytes.Equal(b, p.encode()) {
+		return position{}, errors.New("its position is damaged, or was not written by this version of Prime; check that Position " +
 			"returns a copy of the bytes that Apply received, or " + moveAside)
 	}
 	return p, nil

@@ -7,12 +7,15 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/history"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/sim/memfs"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // ledger is a database that lists the ordinals that it has applied. Clear and Restore are not atomic.
@@ -82,10 +85,16 @@ func upTo(last byte) (state []byte) {
 // run is one process of a replica with a database.
 type run struct{ *stepper }
 
+// copies returns a directory in memory, for the copies of cleared databases.
+var copies = sync.OnceValue(func() string {
+	vfs.Mount("/copies", memfs.New("/copies"))
+	return "/copies"
+})
+
 func startRun(db app.Database, edit func(*Options)) *run {
 	r := new(run)
 	r.stepper = newStepper(app.Durable(db), func(o *Options) {
-		o.Cluster = [32]byte{1}
+		o.Cluster, o.Dir = [32]byte{1}, copies()
 		if o.Records.Keep(1<<20, 1<<20); edit != nil {
 			edit(o)
 		}

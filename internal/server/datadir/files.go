@@ -116,7 +116,7 @@ var Files = []File{
 	{Names: []string{"disputed-*"}, Holds: UserData,
 		Content: "a copy of a [disputed checkpoint](../operate/divergence.md), with user data; you may remove it"},
 	{Names: []string{"database-*"}, Holds: UserData,
-		Content: "a copy of a [refused database](../develop/database.md#importing-existing-data), with user data"},
+		Content: "a [copy of a database](../develop/database.md#saved-copies), with user data; you may remove it"},
 	{Names: []string{config.StartedFile}, Content: "the configuration that the WAL belongs to", Repair: ByOperator,
 		Remedy: "remove it", Holds: Metadata},
 	{Names: []string{formerFile}, Holds: Metadata, Content: "the configuration of the previous epoch"},

@@ -1,0 +1,83 @@
+package database
+
+import (
+	"cmp"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/sys/vfs"
+)
+
+// mostCopies is how many states of one cluster a directory may keep.
+const mostCopies = 32
+
+// saved is the copy of a state that the stream may yet repeat.
+type saved struct {
+	Point
+	path string
+}
+
+// preserve precedes Clear, after which the stream continues at next. Unless that supersedes the state, there may be no
+// other copy of it, so preserve saves one or returns an error. docs/spec/checkpoints.md has the rules.
+func (s *Store) preserve(next Point) error {
+	had, err := decode(s.last)
+	unknown := len(s.last) == 1 // version 1.8.0 wrote no more for a distrusted state
+	abandoned := s.state.Load() == unused || s.doubted && next.Epoch > had.Epoch
+	switch {
+	case unknown:
+	case err != nil || had.At == app.Position{} || !abandoned && !next.At.Less(had.At):
+		return nil
+	case !abandoned && next.Epoch <= had.Epoch && next.Time != UnknownTime && next.Time > had.Time:
+		return errOtherHistory(had.At, next.At)
+	}
+	taken, err := s.Guard.Snapshot(s.db.Snapshot)
+	if err != nil && (unknown || s.Follower && errors.Is(err, app.ErrNoSnapshot)) {
+		return nil // it is the rest of an interrupted Restore, or another form of the state, such as an index
+	}
+	dir, prefix := cmp.Or(s.Dir, "/var/tmp"), fmt.Sprintf("database-%x-", s.cluster[:4])
+	path := filepath.Join(dir, fmt.Sprintf("%s%d-%x.gz", prefix, had.At.Ordinal, uint64(had.Time)))
+	if err == nil {
+		defer taken.Release()
+		err = save(taken, path, prefix)
+	}
+	if err != nil {
+		return failure("it may have the only copy of the records up to %s, and cannot be saved in %s: %w; correct that, "+
+			"or %s", had.At, dir, err, moveAside)
+	}
+	s.log.Warn("saved the snapshot of the application's database, which may be the only copy of its state", "file", path)
+	s.copy = saved{had.Point, path}
+	return nil
+}
+
+// save writes a compressed snapshot, unless its directory has too many other files with the prefix.
+func save(taken app.Snapshot, path, prefix string) error {
+	entries, err := vfs.ReadDir(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return !strings.HasPrefix(e.Name(), prefix) })
+	if len(entries) >= mostCopies {
+		return fmt.Errorf("the directory has %d files named %s*, which you must remove first", len(entries), prefix)
+	}
+	return vfs.WriteDurably(path, func(to io.Writer) error {
+		packer, _ := gzip.NewWriterLevel(to, gzip.BestSpeed) // the level is valid
+		_, err := taken.WriteTo(packer)
+		return errors.Join(err, packer.Close())
+	})
+}
+
+// dropCopy removes the saved copy once the stream has repeated its last record.
+func (s *Store) dropCopy(batch []app.Record) {
+	repeats := func(r app.Record) bool { return r.Position() == s.copy.At && r.Time == s.copy.Time }
+	if s.copy.path != "" && slices.ContainsFunc(batch, repeats) {
+		_ = vfs.Remove(s.copy.path) // it only takes space
+		s.copy = saved{}
+	}
+}

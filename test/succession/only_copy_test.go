@@ -1,0 +1,201 @@
+package succession
+
+import (
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/errkind"
+	"github.com/primebft/prime/internal/sys/vfs"
+	"github.com/primebft/prime/manage"
+	"github.com/primebft/prime/primetest"
+)
+
+var recognized = []hosting{embedded, atSocket}
+
+var resettable = primetest.WithConfig(func(c *config.Cluster, n *config.Node) {
+	c.Reset, n.Storage.Mode = config.ResetAutomatic, config.StorageEphemeral
+})
+
+// copies returns the states that Prime has saved for a replica.
+func (c *storedCluster) copies(id int) (states []string) {
+	entries, err := vfs.ReadDir(c.Dir(id))
+	c.must(err)
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), "database-") {
+			packed, err := vfs.ReadFile(filepath.Join(c.Dir(id), e.Name()))
+			c.must(err)
+			from, err := gzip.NewReader(bytes.NewReader(packed))
+			c.must(err)
+			state, err := io.ReadAll(from)
+			c.must(err)
+			states = append(states, string(state))
+		}
+	}
+	return states
+}
+
+// wantRebuilt checks that a replica follows the cluster, and which copies it has kept.
+func (c *storedCluster) wantRebuilt(id int, state string, copies ...string) {
+	c.t.Helper()
+	if answer, err := c.Replica(id).Query(c.limit(), nil); err == nil && string(answer.Value) != state {
+		c.t.Errorf("r%d answers %q, want %q", id, answer.Value, state)
+	}
+	c.submit("z")
+	c.must(c.failure(id))
+	c.wantState(id, state+"z")
+	if got := c.copies(id); !slices.Equal(got, copies) {
+		c.t.Errorf("r%d has saved the states %q, want %q", id, got, copies)
+	}
+}
+
+// TestRecoveredReplicaWithItsDatabase: r4 misses a change, and is recovered with the current cluster.toml.
+func TestRecoveredReplicaWithItsDatabase(t *testing.T) {
+	runStored(t, recognized, func(c *storedCluster, _ hosting) {
+		c.submit("a")
+		c.LoseDisk(4)
+		c.Reconfigure(config.Edits{Settings: []string{"limits.sessions=20000"}})
+		c.submit("b")
+		c.must(vfs.WriteFile(filepath.Join(c.Dir(4), config.ClusterFile), c.Config().Encode(), 0o644))
+		c.Restart(4)
+		c.wantState(4, "ab")
+		c.wantRebuilt(4, "ab")
+	})
+}
+
+// TestRecoverReplacesAWrongDatabase: the database has a valid position, but an intruder has changed its content.
+func TestRecoverReplacesAWrongDatabase(t *testing.T) {
+	for name, command := range map[string]func(config.Config) error{
+		"all": func(cfg config.Config) error { return prime.Forget(cfg, "a test") },
+		"application": func(cfg config.Config) error {
+			dir, err := datadir.Open(cfg.Dir)
+			if err != nil {
+				return err
+			}
+			return errors.Join(dir.CondemnApplication(cfg), dir.Close())
+		},
+	} {
+		for _, checkpoint := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, "/checkpoint=", checkpoint), func(t *testing.T) {
+				runStored(t, recognized, func(c *storedCluster, _ hosting) {
+					c.submit("a")
+					if checkpoint {
+						c.Checkpoint()
+					}
+					c.submit("b")
+					c.Kill(4)
+					c.must(c.servers[4].with(func() { c.servers[4].last.state = []byte("wrong") }))
+					cfg, err := prime.LoadConfig(c.Dir(4))
+					c.must(errors.Join(err, command(cfg)))
+					c.Restart(4)
+					c.wantRebuilt(4, "ab")
+				})
+			})
+		}
+	}
+}
+
+// TestResetSavesTheDatabases: the cluster starts empty without an operator, and each replica keeps a copy of its state.
+func TestResetSavesTheDatabases(t *testing.T) {
+	runStored(t, recognized, func(c *storedCluster, _ hosting) {
+		c.submit("a")
+		for _, id := range c.IDs() {
+			c.Kill(id)
+		}
+		for _, id := range c.IDs() {
+			c.Restart(id)
+		}
+		for range 30 {
+			vtime.Elapse(time.Second)
+			for _, id := range c.IDs() {
+				if errors.Is(c.Replica(id).Err(), errkind.ErrReset) {
+					c.Restart(id)
+				}
+			}
+		}
+		c.conn = c.Client()
+		c.wantRebuilt(2, "", "a")
+	}, resettable)
+}
+
+// TestForcedChangeSavesADiscardedDatabase: the change discards "b". r4 returns before or after the new stream has passed
+// its position.
+func TestForcedChangeSavesADiscardedDatabase(t *testing.T) {
+	// The socket does not say that a snapshot after the database's position is from another history.
+	for later, hosts := range map[string][]hosting{"": recognized, "123456789012": {embedded}} {
+		runStored(t, hosts, func(c *storedCluster, _ hosting) {
+			c.submit("a")
+			c.Kill(1)
+			for range 6 {
+				c.submit("b")
+			}
+			c.Kill(3)
+			c.Kill(4)
+			c.Restart(1)
+			vtime.Elapse(10 * time.Second)
+			manager, key := c.Operator()
+			manager.Confirm = func(string, manage.Plan) error { return nil }
+			_, err := manager.Reconfigure(c.limit(), manage.Change{Survivors: true, From: 1, Absent: []int{3, 4}}, key)
+			c.must(err)
+			start := func(id int) {
+				for range 2 { // the first start ends with ErrGivenUp
+					c.Restart(id)
+					vtime.Elapse(20 * time.Second)
+				}
+			}
+			start(2)
+			start(3)
+			c.conn = c.Client()
+			for _, text := range later {
+				c.submit(string(text))
+			}
+			if later != "" {
+				c.Checkpoint()
+			}
+			start(4)
+			c.wantRebuilt(4, "a"+later, "abbbbbb")
+		})
+	}
+}
+
+// TestRecreatedDirectoriesKeepTheDatabases: all directories are lost, and the cluster starts again at its first record.
+func TestRecreatedDirectoriesKeepTheDatabases(t *testing.T) {
+	for name, options := range map[string][]primetest.Option{"durable": nil, "ephemeral": {resettable}} {
+		t.Run(name, func(t *testing.T) {
+			runStored(t, []hosting{embedded}, func(c *storedCluster, _ hosting) {
+				c.submit("a")
+				c.submit("b")
+				for _, id := range c.IDs() {
+					c.LoseDisk(id)
+					c.must(vfs.WriteFile(filepath.Join(c.Dir(id), config.NewFile), nil, 0o644))
+				}
+				for _, id := range c.IDs() {
+					if id != 4 {
+						c.servers[id] = dbServer{}
+					}
+					c.Restart(id)
+				}
+				c.conn = c.Client()
+				for _, text := range []string{"1", "2", "3", "4", "5"} {
+					c.submit(text)
+				}
+				err := c.failure(4)
+				if c.servers[4].state() != "ab" || !strings.Contains(fmt.Sprint(err), "move the database") {
+					c.t.Errorf("r4 has %q, and the copies %q; its error: %v", c.servers[4].state(), c.copies(4), err)
+				}
+				c.Kill(4)
+			}, options...)
+		})
+	}
+}
