@@ -1,8 +1,10 @@
 package config
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"crypto/x509"
+	"encoding/hex"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -96,12 +98,17 @@ func loadKey(path string) (p Permanent, invalid, err error) {
 }
 
 func parseKeyFile(path string, data []byte, info fs.FileInfo) (none Permanent, err error) {
-	block, rest := pem.Decode(textfile.Text(data))
+	text := textfile.Text(data)
+	block, rest := pem.Decode(text)
+	if isPublicKey(text, block) {
+		return none, &Problem{File: path, What: "it has the format of a public key",
+			Remedy: "use the file of the private key, which contains BEGIN PRIVATE KEY"}
+	}
 	if block != nil && block.Type == pemPublicKey {
 		device, err := parseDevice(path, block, rest)
 		return Permanent{Device: device}, err
 	}
-	if exposed := checkKeyMode(path, info); exposed != nil {
+	if exposed := checkKeyMode(path, info); exposed != nil && bytes.Contains(text, []byte(pemType)) {
 		return none, exposed
 	}
 	bad := &Problem{File: path, What: "it is not an Ed25519 private key (PEM, PKCS #8)",
@@ -118,6 +125,17 @@ func parseKeyFile(path string, data []byte, info fs.FileInfo) (none Permanent, e
 		return none, bad
 	}
 	return Permanent{Key: key}, nil
+}
+
+// isPublicKey recognizes the output of the keygen commands, and an Ed25519 public key in PEM. block may be nil.
+func isPublicKey(text []byte, block *pem.Block) bool {
+	if block == nil {
+		key, err := hex.DecodeString(string(bytes.TrimSpace(text)))
+		return err == nil && len(key) == ed25519.PublicKeySize
+	}
+	key, _ := x509.ParsePKIXPublicKey(block.Bytes)
+	_, ok := key.(ed25519.PublicKey)
+	return ok && block.Headers[pemDevice] == ""
 }
 
 // private finds whether an open file is one that others can get at.
