@@ -216,6 +216,7 @@ func (p *plan) seal(left []*survivor, appeal reconfig.Appeal) error {
 			}
 			state, err := survey.Ask(p.ctx, s.Replica, survey.Timeout, (*operator.Conn).State)
 			if err == nil && state.Config == s.State.Config {
+				state.Executed = min(state.Executed, sealed.Ordinal) // a later ordinal must cause a refusal, not a loss
 				s.State, p.running.Members[s.ID-1].State = state, state
 			}
 			s.sealed = sealed

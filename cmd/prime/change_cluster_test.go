@@ -43,6 +43,7 @@ type seat struct {
 	busy      bool // another change is decided
 	rules     int
 	executed  uint64
+	inFlight  uint64 // ordinals that it executes right after a Seal
 	doing     string
 	addresses []peerinfo.AddressHashes
 	time      int64        // ordered time, as it reports it

@@ -24,7 +24,11 @@ func (s *seat) Seal(_ context.Context, a reconfig.Appeal) (operator.Sealed, erro
 	if s.executed == 0 {
 		return operator.Sealed{}, errors.New("it has executed nothing")
 	}
-	return operator.Sealed{Ordinal: s.executed, Digest: sha256.Sum256(fmt.Append(nil, s.executed))}, nil
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	sealed := operator.Sealed{Ordinal: s.executed, Digest: sha256.Sum256(fmt.Append(nil, s.executed))}
+	s.executed += s.inFlight
+	return sealed, nil
 }
 
 // Survive implements operator.Survivor.
@@ -130,6 +134,24 @@ func TestSurvivorsThatDiffer(t *testing.T) {
 	says = fmt.Sprintf("another change has already begun epoch 2 (%x), so this one (%x) cannot", begun[:8], late[:8])
 	if r = submit("first.json"); r.code == exitDone || !strings.Contains(r.err, says) {
 		t.Errorf("a second change: exit %d\n%s", r.code, r.err)
+	}
+}
+
+// TestOrdinalInFlightIsNotGivenUp: an ordinal that a survivor executes after its checkpoint must make it refuse the
+// change, so that a repeated command keeps the ordinal. The change must not allow its loss.
+func TestOrdinalInFlightIsNotGivenUp(t *testing.T) {
+	t.Parallel()
+	c := serveChangeable(t, group.MustNew(1, 1))
+	c.seats[0].inFlight = 1
+	c.away(3, 4)
+	file := c.path("change.json")
+	wantResult(t, c.change(append(c.replacements(t, 3, 4), "--survivors", "--out", file)...), exitDone)
+	d, err := clusterdir.ReadChange(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s := d.Change.Survivors; s.Ordinal != 100 || s.Newest != 100 {
+		t.Errorf("the change continues after ordinal %d and discards those up to %d, want 100", s.Ordinal, s.Newest)
 	}
 }
 
