@@ -58,7 +58,7 @@ func (o Operators) publicKeys() []config.PublicKey {
 // checkLength demands that the text of the next cluster.toml is not much longer than that of a configuration. All
 // replicas keep it.
 func (d *Document) checkLength(like config.Cluster) error {
-	if need := len(like.Encode()); len(d.next) > need+maxRemarks {
+	if need := len(like.EncodeSigned()); len(d.next) > need+maxRemarks {
 		return fault("next", "create the change again with prime change, which writes a minimal file",
 			"the next %s has %d KiB, but its values need only %d", config.ClusterFile, len(d.next)>>10, need>>10)
 	}

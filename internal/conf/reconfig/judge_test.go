@@ -134,8 +134,14 @@ func TestRenewalsAreShort(t *testing.T) {
 	running, key := renewable(t)
 	d, session := renewal(t, running, key)
 	own := hex.EncodeToString(session.Public().(ed25519.PublicKey))
+	pad := func(beyond int) func(string) string { // the limit must not depend on the release
+		return func(next string) string {
+			return next + strings.Repeat("#", len(running.EncodeSigned())+16<<10+beyond-len(next))
+		}
+	}
 	for want, rewrite := range map[string]func(string) string{
-		"": func(next string) string { return next + "\n# other words, as another release has them\n" },
+		"":                                       pad(0),
+		"next: the next cluster.toml has 19 KiB": pad(1),
 		"next: the next cluster.toml has 4095 KiB": func(next string) string {
 			return next + "#" + strings.Repeat("x", 4<<20-len(next)-2)
 		},
