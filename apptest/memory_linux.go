@@ -11,7 +11,7 @@ func init() {
 		const shm, wanted, writable = "/dev/shm", 1 << 30, 0o3
 		var fs syscall.Statfs_t
 		if os.Getenv("TMPDIR") == "" && syscall.Access(shm, writable) == nil && syscall.Statfs(shm, &fs) == nil &&
-			fs.Bavail*uint64(fs.Bsize) >= wanted {
+			fs.Bavail*uint64(fs.Frsize) >= wanted {
 			return shm
 		}
 		return os.TempDir()

@@ -31,7 +31,7 @@ func machine(dirs []string) []byte {
 			fmt.Fprintf(&text, "file system of %s: %v\n", dir, err)
 			continue
 		}
-		size := uint64(s.Bsize)
+		size := vfs.BlockBytes(&s)
 		fmt.Fprintf(&text, "file system of %s: type %#x, %d of %d MiB free, %d of %d files free\n", dir, s.Type,
 			s.Bavail*size>>20, s.Blocks*size>>20, s.Ffree, s.Files)
 	}

@@ -18,12 +18,16 @@ func (OS) Space(dir string) (Capacity, error) {
 		return Capacity{}, err
 	}
 	ramfs := uint32(s.Type) == unix.RAMFS_MAGIC
-	c := Capacity{Free: s.Bavail * uint64(s.Bsize), Volatile: s.Type == unix.TMPFS_MAGIC || ramfs}
+	c := Capacity{Free: s.Bavail * BlockBytes(&s), Volatile: s.Type == unix.TMPFS_MAGIC || ramfs}
 	if ramfs || s.Blocks == 0 { // a file system without a limit reports 0
 		c.Free = math.MaxUint64
 	}
 	return c, nil
 }
+
+// BlockBytes returns the unit of a file system's block counts. Bsize is only the preferred size of a write, which is
+// 256 times as large on virtiofs.
+func BlockBytes(s *unix.Statfs_t) uint64 { return uint64(s.Frsize) }
 
 func born(f *os.File) (int64, error) {
 	for {

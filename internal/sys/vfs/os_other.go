@@ -17,6 +17,9 @@ func (OS) Space(dir string) (Capacity, error) {
 	return Capacity{Free: math.MaxUint64}, nil
 }
 
+// BlockBytes returns the unit of a file system's block counts.
+func BlockBytes(s *unix.Statfs_t) uint64 { return uint64(s.Bsize) }
+
 func born(*os.File) (int64, error) { return 0, nil }
 
 func differentMounts(_, _ string) bool { return false }
