@@ -7,20 +7,27 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/proto/clock"
 )
 
 // A replica that has forgotten what it signed gets a new key in the next epoch, which begins for that reason
 // (docs/adr/0034-renewals.md). It announces its new key, gathers the votes of a quorum of the others, has them submit
 // the decision, and follows them into the next epoch, where it gets their state as every new member does.
 
+// VoteLife is how long a vote is kept while others are missing. It shows that its replica could end the epoch when it
+// was cast, and no longer than that.
+const VoteLife = time.Minute
+
 // rekeying is a replica on its way to a new key.
 type rekeying struct {
 	renewal  *reconfig.Document // that gives it the key; nil: its owner has not made that yet
 	failed   error              // why the owner could not
 	votes    []reconfig.Vote
-	decision []byte // of a quorum
+	expires  clock.Instant // when the first of the votes is too old
+	decision []byte        // of a quorum
 }
 
 // Announced brings the change that gives the replica its new key, for which the owner was asked, or why there is none.
@@ -65,6 +72,9 @@ func (m *Member) rekeys() {
 
 // collect asks those for their votes that have not voted, and says who has not, and why.
 func (m *Member) collect() string {
+	if len(m.votes) == 0 || m.now > m.expires {
+		m.votes, m.expires = nil, m.now.Add(VoteLife)
+	}
 	var why []string
 	able := len(m.others)
 	unreachable := 0 // a peer that has lost its session key cannot authenticate, so it is among them

@@ -136,3 +136,32 @@ func TestWhoTheOperatorsAre(t *testing.T) {
 		}
 	}
 }
+
+// TestOldVotesAreRequestedAgain: r1 and r2 vote while r3 is down. When r3 returns, r1 could no longer end the epoch, so
+// its earlier vote must not complete a certificate.
+func TestOldVotesAreRequestedAgain(t *testing.T) {
+	t.Parallel()
+	running := cluster(t, 1, 0)
+	votes := map[string]func(*reconfig.Document) reconfig.Vote{}
+	vote := func(name string, id int) {
+		votes[name] = func(d *reconfig.Document) reconfig.Vote { return reconfig.NewVote(key(name), running, id, d) }
+	}
+	s, given := newSubject(t, running, nil), []string(nil)
+	s.answers = voters(running, votes, &given)
+	vote("r1", 1)
+	vote("r2", 2)
+	s.settle(forgetful)
+	s.Announced(renewal(t, running, 4, "r4 renewed"), nil)
+	s.settle(forgetful)
+
+	s.now = s.now.Add(membership.VoteLife + 1)
+	delete(votes, "r1")
+	vote("r3", 3)
+	if s.looks(3, forgetful); len(given) > 0 {
+		t.Fatalf("a certificate with an old vote went to %v", given)
+	}
+	vote("r1", 1)
+	if out := s.looks(3, forgetful); len(given) == 0 {
+		t.Errorf("no certificate after r1 has voted again: %s", out.Why)
+	}
+}
