@@ -38,6 +38,8 @@ type Due struct {
 	Content Content
 	// Sketch says that nobody has to have the same state: it is written ahead, at any time.
 	Sketch bool
+	// Err is why the application has no snapshot. The Deliverer sets it before Sketch and Miss.
+	Err error
 }
 
 // At is the last record before the checkpoint.

@@ -237,7 +237,7 @@ func (f *File) read(through uint64) io.Reader {
 func (f *File) Through(ordinal uint64, version int, sum [32]byte, earlier ...io.Reader) io.Reader {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return joined(version, sum, append(earlier, f.read(ordinal)))
+	return joined(version, &sum, append(earlier, f.read(ordinal)))
 }
 
 // Close closes the file, which may be nil, without syncing it.

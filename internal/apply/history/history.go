@@ -197,11 +197,16 @@ func Sum(from io.Reader, last uint64) ([32]byte, error) {
 // of the stream on. version is which version of the application the last part is for, and sum the digest of the stream
 // up to the last record: ErrDamaged if they have another.
 func Join(to io.Writer, version int, sum [32]byte, parts ...io.Reader) (int64, error) {
-	return io.Copy(to, joined(version, sum, parts))
+	return io.Copy(to, joined(version, &sum, parts))
+}
+
+// JoinUnchecked is Join for a history that is still growing, so that its digest is unknown.
+func JoinUnchecked(to io.Writer, version int, parts ...io.Reader) (int64, error) {
+	return io.Copy(to, joined(version, nil, parts))
 }
 
 // joined is the history that Join writes.
-func joined(version int, sum [32]byte, parts []io.Reader) io.Reader {
+func joined(version int, sum *[32]byte, parts []io.Reader) io.Reader {
 	var (
 		chain  app.Chain
 		r      *Reader
@@ -235,7 +240,7 @@ func joined(version int, sum [32]byte, parts []io.Reader) io.Reader {
 			}
 			b = next.AppendCanonical(b)
 		}
-		if chain.Sum != sum {
+		if sum != nil && chain.Sum != *sum {
 			return nil, fmt.Errorf("%w: its records have the digest %x, but the stream has %x", ErrDamaged,
 				chain.Sum[:8], sum[:8])
 		}
