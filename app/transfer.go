@@ -55,8 +55,9 @@ type Snapshotter interface {
 	Application
 	// Snapshot captures the state after the last Deliver, or the initial state before the first. It is called by the
 	// goroutine that calls Deliver, so it should be fast: copy a small state, use copy-on-write for a large one, and
-	// serialize in WriteTo. An error other than ErrNoSnapshot marks the application as failed. A snapshot that is
-	// returned with an error is neither written nor released. For an empty state, return Bytes(nil), not nil.
+	// serialize in WriteTo. An error other than ErrNoSnapshot marks the application as failed, except in the trial
+	// before a reconfiguration, where any error refuses the change. A snapshot that is returned with an error is neither
+	// written nor released. For an empty state, return Bytes(nil), not nil.
 	Snapshot() (Snapshot, error)
 	// Restore replaces the whole state with a snapshot that a correct replica wrote. It must read until io.EOF. It is
 	// called by the goroutine that calls Deliver, and the next record is the first after the snapshot. An error marks

@@ -125,9 +125,14 @@ func (c *runningCluster) newcomers(ctx context.Context, next config.Cluster, nee
 	if later {
 		return len(fresh)
 	}
-	count := 0
+	return started(ctx, fresh, next, needed)
+}
+
+// started counts the new replicas that run, and are set up for the next configuration or can follow to it.
+func started(ctx context.Context, fresh []config.Replica, next config.Cluster, needed int) int {
+	count, digest := 0, next.Digest()
 	for _, m := range survey.Some(ctx, fresh, needed) {
-		if m.Err == nil && m.State.Rules >= next.Rules {
+		if m.Err == nil && m.State.Rules >= next.Rules && (m.State.Epoch < next.Epoch || m.State.Config == digest) {
 			count++
 		}
 	}

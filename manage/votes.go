@@ -10,26 +10,57 @@ import (
 	"sync"
 	"time"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/figures"
 )
 
-// postponeTimeout is how long a replica may postpone its vote. A correct one writes its state for at most ten minutes.
-const postponeTimeout = 11 * time.Minute
+const (
+	// postponeTimeout is how long a replica may postpone its vote. A correct one tries a change for at most ten minutes.
+	postponeTimeout = 11 * time.Minute
+	// refusalGrace is how long the other replicas may take to give their reasons after one has refused.
+	refusalGrace = 2 * survey.Timeout
+	// voteRounds is how often the votes are collected before the slowest replica counts as refusing.
+	voteRounds = 3
+)
 
 // voteAnswer is a replica's valid vote, or the reason why there is none.
 type voteAnswer struct {
 	survey.Member
 	vote reconfig.Vote
 	err  error
+	at   time.Time // of arrival
 }
 
-// collect asks the voters for their votes. It needs a quorum, including every voter that stays a member. A replica
-// cannot prevent its own removal.
-func (c *transition) collect() (votes []reconfig.Vote, err error) {
+// collect returns votes that are all recent, because a vote shows only that the replica could carry out the change when
+// it was cast. Replicas repeat a recent vote at once.
+func (c *transition) collect() ([]reconfig.Vote, error) {
+	for round := 1; ; round++ {
+		all, err := c.collectOnce()
+		if err != nil {
+			return nil, err
+		}
+		var votes []reconfig.Vote
+		for _, a := range all {
+			votes = append(votes, a.vote)
+		}
+		last := all[len(all)-1]
+		if last.at.Sub(all[0].at) <= membership.VoteLife {
+			return votes, c.checkNewcomers()
+		}
+		if round == voteRounds {
+			return nil, c.refused(map[string][]int{"its votes come too long after the others; check its disk": {last.ID}})
+		}
+	}
+}
+
+// collectOnce asks the voters for their votes, and returns those in the order of arrival. It needs a quorum, including
+// every voter that stays a member. A replica cannot prevent its own removal.
+func (c *transition) collectOnce() (votes []voteAnswer, err error) {
 	sizes, err := c.Group()
 	if err != nil {
 		return nil, err
@@ -42,26 +73,65 @@ func (c *transition) collect() (votes []reconfig.Vote, err error) {
 	answers, asked := c.askVoters(ctx)
 	for range asked {
 		a := <-answers
-		if a.err != nil {
+		switch {
+		case a.err != nil && ctx.Err() != nil && c.ctx.Err() == nil: // the outcome was certain without it
+		case a.err != nil:
 			refusals[a.err.Error()] = append(refusals[a.err.Error()], a.ID)
 			crowded = crowded || isCrowded(a.err)
-			continue
-		}
-		c.say("r%d voted for the change", a.ID)
-		if votes = append(votes, a.vote); c.stays(a.Member) {
-			missing--
-		}
-		if enough() {
-			time.AfterFunc(survey.Timeout, cancel)
+			if c.stays(a.Member) {
+				time.AfterFunc(refusalGrace, cancel)
+			}
+		default:
+			c.say("r%d voted for the change", a.ID)
+			a.at = time.Now()
+			if votes = append(votes, a); c.stays(a.Member) {
+				missing--
+			}
+			if enough() {
+				time.AfterFunc(survey.Timeout, cancel)
+			}
 		}
 	}
 	if enough() {
 		return votes, nil
 	}
 	if crowded { // one of the other changes is probably about to end the epoch
-		_ = c.awaitEnd(ctx)
+		_ = c.awaitEnd(c.ctx)
 	}
-	return nil, refused(refusals)
+	return nil, c.refused(refusals)
+}
+
+// checkNewcomers has the running new replicas try the change, if the next epoch has no quorum without them.
+func (c *transition) checkNewcomers() error {
+	next := c.document.Change.Next
+	sizes, err := next.Group()
+	staying := len(slices.DeleteFunc(slices.Clone(c.voters), func(m survey.Member) bool { return !c.stays(m) }))
+	if err != nil || staying >= sizes.Quorum() {
+		return err
+	}
+	fresh := c.fresh(next)
+	verdicts := make([]error, len(fresh))
+	var asking sync.WaitGroup
+	for i, r := range fresh {
+		asking.Go(func() {
+			_, verdicts[i] = survey.Ask(c.ctx, r, 2*survey.Timeout,
+				func(o *operator.Conn, ctx context.Context) (reconfig.Vote, error) { return o.Vote(ctx, c.document) })
+		})
+	}
+	asking.Wait()
+	var able []config.Replica
+	var why []string
+	for i, r := range fresh {
+		if err := verdicts[i]; err != nil && strings.Contains(err.Error(), operator.CannotJoin) {
+			why = append(why, fmt.Sprintf("r%d: %v", r.ID, err))
+		} else {
+			able = append(able, r)
+		}
+	}
+	if needed := sizes.Quorum() - staying; len(why) == 0 || started(c.ctx, able, next, needed) >= needed {
+		return nil
+	}
+	return unavailable("the next epoch would stall: %s; nothing has changed", strings.Join(why, "; "))
 }
 
 func (c *transition) stays(m survey.Member) bool { return goesOn(m.Replica, c.document.Change.Next) }
@@ -111,7 +181,7 @@ func (c *transition) vote(ctx context.Context, m survey.Member, postponed func()
 				"with prime status, or repeat the command with --absent r%d", limit, m.ID)}
 		}
 		if !errors.Is(err, operator.ErrLater) || chans.Sleep(ctx, statePoll) != nil {
-			return voteAnswer{m, v, cmp.Or(err, v.Check(c.Cluster, c.document))}
+			return voteAnswer{Member: m, vote: v, err: cmp.Or(err, v.Check(c.Cluster, c.document))}
 		}
 		once.Do(func() {
 			c.say("r%d: %v; if this lasts, check its disk and its application, or interrupt the command and repeat it "+
@@ -121,14 +191,28 @@ func (c *transition) vote(ctx context.Context, m survey.Member, postponed func()
 	}
 }
 
-// refused is that replicas do not vote, by the reason.
-func refused(by map[string][]int) error {
+// refused returns the error for replicas that do not vote, by the reason. Like replicas that are down, they can be left
+// out if the others are a quorum before and after the change.
+func (c *transition) refused(by map[string][]int) error {
 	var all []string
+	var refusers []int
 	for why, who := range by {
 		slices.Sort(who)
+		refusers = append(refusers, who...)
 		all = append(all, fmt.Sprintf("%s did not vote for the change: %s",
 			strings.Join(figures.Replicas(who), ", "), why))
 	}
 	slices.Sort(all)
-	return unavailable("%s", strings.Join(all, "; "))
+	slices.Sort(refusers)
+	absent := slices.Clone(refusers)
+	for _, r := range c.Replicas {
+		if !slices.ContainsFunc(c.voters, func(m survey.Member) bool { return m.ID == r.ID }) {
+			absent = append(absent, r.ID)
+		}
+	}
+	remedy := "repeat the command when that is fixed"
+	if _, _, err := c.runningCluster.voters(c.ctx, c.document.Change.Next, absent, false); err == nil {
+		remedy += ", or add --absent " + strings.Join(figures.Replicas(refusers), ",")
+	}
+	return unavailable("%s; nothing has changed: %s", strings.Join(all, "; "), remedy)
 }

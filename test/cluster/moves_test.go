@@ -3,6 +3,8 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"net"
+	"strings"
 	"testing"
 
 	"github.com/primebft/prime/config"
@@ -53,5 +55,48 @@ func testReplicasMoveToOtherAddresses(t *testing.T) {
 		if err := c.submit(within(t)); err != nil {
 			t.Errorf("a client %s: %v", c.name, err)
 		}
+	}
+}
+
+// A replica does not vote for an address that it cannot use. The same change succeeds once it can.
+func TestNewAddressesAreTried(t *testing.T) {
+	for name, x := range map[string]struct {
+		ownSockets bool
+		refuser    int
+		reason     string
+	}{
+		"in use":      {true, 2, "cannot listen for peers"},
+		"unknown":     {true, 1, "cannot resolve the address of r2"},
+		"unreachable": {false, 2, "cannot reach its own new address for peers"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			often(t)
+			network := vtime.NewNetwork()
+			vtime.TestOn(t, network, func(t *testing.T) {
+				p := newPlan(t, 1, 0, quick)
+				o, running := p.newOperators(t), p.config(t, 1).Cluster
+				if x.ownSockets {
+					_ = errors.Join(p.peers[1].Close(), p.clients[1].Close())
+					p.peers[1], p.clients[1] = nil, nil
+				}
+				all := p.residents(t)
+				_, port, _ := net.SplitHostPort(running.Replicas[1].PeerAddress)
+				at, remedy := "r2.example:"+port, func() { network.SetName("r2.example", "127.0.0.1") }
+				if name == "in use" {
+					other := listen(t)
+					at, remedy = other.Addr().String(), func() { _ = other.Close() }
+				}
+				edits := config.Edits{Settings: []string{"r2.peers=" + at}}
+				_, err := o.vote(t, running, x.refuser, o.document(t, running, edits))
+				if err == nil || !strings.Contains(err.Error(), x.reason) {
+					t.Fatalf("r%d: got %v, want %q", x.refuser, err, x.reason)
+				}
+				submitRounds(t, all[0], "refused", 1)
+				remedy()
+				o.change(t, running, edits)
+				reachAll(t, all, 2)
+				submitRounds(t, all[1], "moved", 1)
+			})
+		})
 	}
 }

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -33,6 +35,7 @@ type program struct {
 // stamped counts updates, and stores one value. Its results and answers show both.
 type stamped struct {
 	program
+	latent       *atomic.Bool // see mixedCluster
 	mu           sync.Mutex
 	count, value int
 }
@@ -63,6 +66,9 @@ func (a *stamped) Deliver(batch []app.Record) [][]byte {
 func (a *stamped) Query([]byte) ([]byte, bool) { return fmt.Append(nil, a.count, a.value), true }
 
 func (a *stamped) Snapshot() (app.Snapshot, error) {
+	if a.latent.Load() {
+		return slowSnapshot{fmt.Appendln(nil, "stamped", a.count, a.value, 0), a.write}, nil
+	}
 	if a.skips {
 		return nil, app.ErrNoSnapshot
 	}
@@ -102,6 +108,9 @@ type mixedCluster struct {
 	programs []program // by ID from 1; a change takes effect at the replica's next start
 	conn     *client.Client
 	updates  int // that were executed
+
+	latent   atomic.Bool // the faults of the programs' snapshots do not show yet
+	progress func(manage.Progress)
 }
 
 func runMixed(t *testing.T, programs []program, test func(*mixedCluster), options ...primetest.Option) {
@@ -116,7 +125,9 @@ func runMixed(t *testing.T, programs []program, test func(*mixedCluster), option
 		var err error
 		c.group, err = group.ForSize(len(programs))
 		c.must(err)
-		newApp := func(id int, _ string) (*stamped, error) { return &stamped{program: programs[id-1]}, nil }
+		newApp := func(id int, _ string) (*stamped, error) {
+			return &stamped{program: programs[id-1], latent: &c.latent}, nil
+		}
 		c.Cluster = primetest.New(inMemory{t}, newApp, append(options, primetest.WithSize(c.group.F(), c.group.K()))...)
 		c.conn = c.Client()
 		test(c)
@@ -155,11 +166,28 @@ func (c *mixedCluster) backup(limit time.Duration) error {
 func (c *mixedCluster) reconfigure(change manage.Change, limit time.Duration) error {
 	manager, key := c.Operator()
 	manager.Timeout, manager.Confirm = limit, func(string, manage.Plan) error { return nil }
+	manager.Progress = c.progress
 	if !change.Survivors {
 		change.Edits = config.Edits{Settings: []string{fmt.Sprint("limits.sessions=", 70000+c.Config().Epoch)}}
 	}
 	_, err := manager.Reconfigure(c.limit(limit), change, key)
 	return err
+}
+
+// failAfterVotes makes a change whose trials succeed. The programs' faults begin with an update after the last vote.
+func (c *mixedCluster) failAfterVotes(payload string, limit time.Duration) error {
+	votes := 0
+	c.latent.Store(true)
+	c.progress = func(p manage.Progress) {
+		if strings.Contains(p.Text, "voted for the change") {
+			votes++
+		}
+		if votes == c.group.N() && c.latent.Swap(false) {
+			c.submit(payload)
+		}
+	}
+	defer func() { c.progress = nil }()
+	return c.reconfigure(manage.Change{}, limit)
 }
 
 // warning returns the text of a replica's health warning; empty if it is not raised.

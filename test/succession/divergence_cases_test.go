@@ -112,8 +112,7 @@ func TestMissingSnapshots(t *testing.T) {
 	})
 	t.Run("at the end of an epoch", func(t *testing.T) {
 		runMixed(t, skipping(), func(c *mixedCluster) {
-			c.submit("add")
-			_ = c.reconfigure(manage.Change{}, time.Second) // the epoch cannot end
+			_ = c.failAfterVotes("add", time.Second) // the epoch cannot end
 			c.stayReady(10*time.Second, c.IDs()...)
 			vtime.Elapse(8 * time.Second)
 			for _, id := range c.IDs() {

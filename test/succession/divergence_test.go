@@ -102,9 +102,10 @@ func (s split) run(c *mixedCluster) {
 		c.Attack(n, "two-checkpoints")
 		n--
 	}
-	c.submit("stamp")
 	if s.event == "epoch" {
-		s.wantOutcome(c, c.reconfigure(manage.Change{}, time.Minute))
+		s.wantOutcome(c, c.failAfterVotes("stamp", time.Minute))
+	} else {
+		c.submit("stamp")
 	}
 	if err := c.backup(time.Minute); n == c.group.N() {
 		s.wantOutcome(c, err)

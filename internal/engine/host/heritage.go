@@ -32,11 +32,20 @@ func (s *inheritance) Carry(state *effect.State, change [32]byte) (*effect.State
 	if d == nil {
 		return nil, errors.New("this replica does not have the reconfiguration document")
 	}
+	return carry(state, s.from, d, change)
+}
+
+// Carry returns the state with which the next epoch would begin if a change ended this one at a state.
+func (s *Shared) Carry(state *effect.State, d *reconfig.Document) (*effect.State, error) {
+	return carry(state, s.epoch, d, d.Digest())
+}
+
+func carry(state *effect.State, from rules.Epoch, d *reconfig.Document, change [32]byte) (*effect.State, error) {
 	to, err := rules.EpochOf(d.Change.Next)
 	if err != nil {
 		return nil, err
 	}
-	return rules.Carry(state, s.from, to, change)
+	return rules.Carry(state, from, to, change)
 }
 
 // CarrySurvivors makes of the state that survivors had the one with which their epoch begins.

@@ -153,5 +153,9 @@ func TestFailedFetchIsNeverRetried(t *testing.T) {
 		if <-time.After(10 * time.Second); s.Newest() != peer.At(7) || s.CheckRoom() != nil {
 			t.Errorf("with room: newest %v, %v", s.Newest(), s.CheckRoom())
 		}
+		got, _ := s.Stats()
+		if want, _ := peer.Stats(); got.Bytes == 0 || got.Bytes != want.Bytes {
+			t.Errorf("the check for space expects %d bytes after the transfer, want %d", got.Bytes, want.Bytes)
+		}
 	})
 }

@@ -17,6 +17,8 @@ const (
 	readerReserve = 256 << 20
 	// freedBytes is how much space must have been freed before a checkpoint that did not fit is expected to.
 	freedBytes = 16 << 20
+	// sketchReserve is the free space that a sketch leaves to the write-ahead log and the application.
+	sketchReserve = 8 << 20
 
 	// A checkpoint is wasteful if it writes wastefulFactor times as much as the log has since the previous one, at an
 	// average of more than wastefulRate bytes per second. The warning needs wastefulCount in a row.
@@ -52,10 +54,23 @@ func (s *Service) full() bool {
 	return s.space.full
 }
 
-// noteRoom records whether a checkpoint that was written or fetched fitted into the store.
+// checkReserve stops a sketch before it fills the disk, which would stop the replica.
+func (s *Service) checkReserve() error {
+	if free, known := s.free(); known && free < sketchReserve {
+		return fmt.Errorf("%w: the disk of %s is nearly full", snapshot.ErrFull, s.o.Config.Dir)
+	}
+	return nil
+}
+
+// noteRoom records whether a checkpoint that was written or fetched fitted into the store, and the size of the newest.
 func (s *Service) noteRoom(err error) {
 	if err != nil && !errors.Is(err, snapshot.ErrFull) {
 		return
+	}
+	if all := s.store.List(); len(all) > 0 {
+		s.mu.Lock()
+		s.stats.Bytes = all[len(all)-1].TotalBytes
+		s.mu.Unlock()
 	}
 	free, _ := s.free()
 	s.space.mu.Lock()

@@ -1,6 +1,7 @@
 package checkpoints
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"slices"
@@ -37,7 +38,11 @@ func (w *write) release() {
 }
 
 // Prepare implements delivery.Checkpoints.
-func (s *Service) Prepare(d *delivery.Due) { s.reach(d) }
+func (s *Service) Prepare(d *delivery.Due) {
+	if s.reach(d) && !d.Sketch && d.State.Begins != 0 {
+		s.endSketch(nil, sketch{err: errEnding})
+	}
+}
 
 func (s *Service) reach(d *delivery.Due) (wanted bool) {
 	s.step(func(k *keeper.Keeper) { wanted = d.Sketch || k.Reach(d.State.Ordinal) })
@@ -64,6 +69,7 @@ func (s *Service) Miss(d *delivery.Due) {
 	s.step(func(k *keeper.Keeper) {
 		if ordinal := d.State.Ordinal; k.EndWrite(ordinal) {
 			s.stats.Skipped++
+			s.noteOutcome(ordinal, cmp.Or(d.Err, app.ErrNoSnapshot))
 			s.o.Post(func(h *host.Host, now clock.Instant) { h.CheckpointFailed(now, ordinal) })
 		}
 	})
@@ -146,6 +152,7 @@ func (s *Service) makeCheckpoint(w *write) {
 	s.noteRoom(err)
 	s.step(func(k *keeper.Keeper) {
 		k.EndWrite(ordinal)
+		s.noteOutcome(ordinal, err)
 		if s.pace.written(begun, time.Now()); err != nil {
 			s.stats.Skipped++
 			return
@@ -216,7 +223,10 @@ func (s *Service) fill(to *snapshot.Writer, w *write) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.progress = time.Now()
-		return w.due.Sketch && s.keeper.Wanted() != 0 || s.keeper.Superseded(w.due.State.Ordinal)
+		if w.due.Sketch && s.history != nil {
+			return s.sketchYields(w.due)
+		}
+		return w.due.Sketch && s.sketchYields(w.due) || s.keeper.Superseded(w.due.State.Ordinal)
 	})
 }
 

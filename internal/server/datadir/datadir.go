@@ -171,6 +171,7 @@ func (d *Dir) Migrate() error {
 // Repair applies the remedy of each damaged state file for which that needs no operator. canRotate says that the
 // replica gets a new key by itself. Without the record of a loss or of an epoch's end, it must not use its key again.
 func (d *Dir) Repair(cfg config.Config, canRotate bool, log *slog.Logger) error {
+	d.removeTrial()
 	if _, damage := d.Usage(); damage != nil {
 		log.Warn("removing a damaged file; the newest checkpoint shows how the application transfers state",
 			"file", d.join(ApplicationFile))

@@ -3,6 +3,8 @@ package node
 import (
 	"bytes"
 	"context"
+	"crypto/ed25519"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -10,6 +12,8 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
@@ -41,11 +45,8 @@ func testStateIsWrittenAhead(t *testing.T) {
 	a := new(large)
 	n := c.open(1, a, Options{Check: true})
 	c.runAll(3, 1)
-	if n.checkpoints.Ahead(0) {
-		t.Error("it votes before its state is written")
-	}
-	if !n.checkpoints.Ahead(patience) || !n.checkpoints.Ahead(0) {
-		t.Fatalf("the state is not written: %s", c.logs[0])
+	if tried, err := try(t, n); err != nil || tried.Bytes < largeState || tried.Removed != 0 {
+		t.Fatalf("the state is not written: %+v, %v", tried, err)
 	}
 	folder := filepath.Join(c.config(1).Dir, checkpoints.Directory)
 	files, err := os.ReadDir(folder)
@@ -68,21 +69,41 @@ func testStateIsWrittenAhead(t *testing.T) {
 	}
 }
 
-// TestNothingIsWrittenAhead: an application that has no snapshot just now keeps nobody from voting.
-func TestNothingIsWrittenAhead(t *testing.T) { vtime.Test(t, testNothingIsWrittenAhead) }
-
-func testNothingIsWrittenAhead(t *testing.T) {
-	c := newCluster(t, 0, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
-	n := c.open(1, &saved{err: app.ErrNoSnapshot}, Options{Check: true})
-	if !n.checkpoints.Ahead(patience) { // and before anything was executed
-		t.Fatal("it does not vote")
-	}
-	c = newCluster(t, 0, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
-	n = c.open(1, &saved{err: app.ErrNoSnapshot}, Options{Check: true})
-	if err := c.run(1, 1); err != nil {
+// try runs the trial of a change that only begins another epoch.
+func try(t *testing.T, n *Node) (checkpoints.Tried, error) {
+	t.Helper()
+	next := n.cfg.Cluster
+	next.Epoch++
+	d, err := reconfig.NewDocument(reconfig.Change{Cluster: next.ID, Epoch: next.Epoch, Before: n.cfg.Cluster.Digest(),
+		Next: next, Until: reconfig.Forever, Operators: reconfig.Operators{Quorum: 1,
+			Keys: []ed25519.PublicKey{gatewaytest.Key("alice").Public().(ed25519.PublicKey)}}})
+	if err != nil {
 		t.Fatal(err)
 	}
-	if !n.checkpoints.Ahead(patience) {
-		t.Fatalf("it does not vote: %s", c.logs[0])
+	return n.checkpoints.Try(t.Context(), checkpoints.Trial{Change: d})
+}
+
+// An application without a snapshot fails the trial, also before the first update, and keeps executing.
+func TestTrialNeedsASnapshot(t *testing.T) { vtime.Test(t, testTrialNeedsASnapshot) }
+
+func testTrialNeedsASnapshot(t *testing.T) {
+	c := newCluster(t, 0, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
+	n := c.open(1, &saved{err: app.ErrNoSnapshot}, Options{Check: true})
+	if _, err := try(t, n); !errors.Is(err, app.ErrNoSnapshot) {
+		t.Fatalf("got %v, want app.ErrNoSnapshot", err)
+	}
+	c.runAll(1, 1)
+}
+
+// The last checkpoint of an application without snapshots has all records, so the trial writes those.
+func TestTrialWritesTheHistory(t *testing.T) { vtime.Test(t, testTrialWritesTheHistory) }
+
+func testTrialWritesTheHistory(t *testing.T) {
+	c := newCluster(t, 0, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
+	n := c.open(1, app.Func(func(r app.Record) []byte { return r.Payload }), Options{Check: true})
+	c.runAll(20, 1)
+	tried, err := try(t, n)
+	if records := n.checkpoints.History().Size(); err != nil || records == 0 || int64(tried.Bytes) < records {
+		t.Errorf("the trial wrote %d bytes for %d of records: %v", tried.Bytes, records, err)
 	}
 }

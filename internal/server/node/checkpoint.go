@@ -25,12 +25,9 @@ func (n *Node) Began() (t transfer.Target) {
 	return n.checkpoints.Base()
 }
 
-// CheckLastCheckpoint returns an error if the replica cannot write the checkpoint with which the next epoch begins.
+// CheckLastCheckpoint returns an error if the replica keeps no state for the checkpoint that begins the next epoch.
 func (n *Node) CheckLastCheckpoint(a app.Application) error {
-	if err := n.checkpoints.CheckRoom(); err != nil || delivery.Outlives(a, n.cfg.Cluster.ApplicationVersion) {
-		return err
-	}
-	if !n.durable() {
+	if !n.durable() && !delivery.Outlives(a, n.cfg.Cluster.ApplicationVersion) {
 		return fmt.Errorf("r%d cannot write the last checkpoint of an epoch: it is ephemeral, so it keeps no records, and "+
 			"its application has no snapshots; reconfigure the cluster with --absent r%d, and the replica will follow",
 			n.self, n.self)

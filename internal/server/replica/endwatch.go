@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/primebft/prime/config"
@@ -42,7 +43,7 @@ func (w *endWatch) look(r *Replica, t *epochRuntime) {
 
 // endLacks says what the end of an epoch waits for.
 func (r *Replica) endLacks(t *epochRuntime) string {
-	switch cannot := t.node.CheckLastCheckpoint(r.app); {
+	switch cannot := cmp.Or(t.node.CheckLastCheckpoint(r.app), t.node.Checkpoints().LastError()); {
 	case r.changes.Find(t.node.Ending().Change) == nil:
 		return "no peer that this replica can query has supplied the change"
 	case t.node.HasLast():

@@ -88,6 +88,7 @@ func (r *Replica) runEpoch(t *epochRuntime) (*reconfig.Document, error) {
 	}
 	t.workers.Go(r.comparePeers(ctx, t))
 	t.workers.Go(func() { r.collectRosters(ctx, t) })
+	t.workers.Go(func() { t.trials.run(ctx, member{t, r}.rehearse) })
 	t.workers.Go(func() { t.lifecycle.Run(ctx) })
 	for appDone := t.node.AppDone(); ; {
 		select {

@@ -5,57 +5,152 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/chans"
+	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/transport/mesh"
 )
 
-// What a replica tries before it votes for a change: a quorum of replicas that cannot begin the next epoch would have
-// ended the cluster.
+// A quorum of replicas that vote for a change and then cannot begin the next epoch would stop the cluster. So a replica
+// first does all of that which can be done without effect. tries has the steps that need only memory, and also applies
+// to forced reconfigurations. rehearse has those that need the disk, the network, the application or the peers.
 
-// mostTried is how many verdicts are remembered in an epoch. Then it forgets all.
-const mostTried = 64
+const (
+	// trialTime is when a trial fails.
+	trialTime = 10 * time.Minute
+	// dialTime is how long a name may take to resolve, and a replica to reach its own new address.
+	dialTime = 3 * time.Second
+	// startBytes is the space for the small files of an epoch's start, and for the first updates in its log.
+	startBytes = 1 << 20
+	// configCopies is how many files of an epoch's start contain the configuration.
+	configCopies = 5
+	// triedUnit is the precision of peerinfo.Report.Tried, which unauthenticated peers can read.
+	triedUnit = 16 << 20
+)
 
-// trials is what became of changes that were tried in an epoch, by digest. The zero value is ready.
-//
-// Whoever has a change that operators have signed can ask for votes for it without end, and a compromised replica for
-// one new key after the other. A trial takes milliseconds, and with many key shares tens of them. So there is one at a
-// time, none for what cannot get a vote anyway, and one only for each change.
-type trials struct {
-	mu    sync.Mutex
-	known map[[32]byte]error
+// awaitTrial returns the verdict of a recent trial of a change, or operator.ErrLater if that takes longer than wait.
+func (m member) awaitTrial(d *reconfig.Document, wait time.Duration) error {
+	return m.trials.await(d, wait, m.node.Stopping(), m.node.Checkpoints().Failure)
 }
 
-// of is the verdict on a change.
-func (t *trials) of(change [32]byte, try func() error) error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	verdict, tried := t.known[change]
-	if tried {
-		return verdict
+// rehearse is the trial of a change. waited is the part of its duration in which the replica did no work.
+func (m member) rehearse(ctx context.Context, d *reconfig.Document) (waited time.Duration, err error) {
+	if m.isOwn(d) {
+		return 0, m.tryJoining(ctx)
 	}
-	if t.known == nil || len(t.known) >= mostTried {
-		t.known = map[[32]byte]error{}
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() { cancel(m.watchTrial(ctx)) })
+	defer watching.Wait()
+	defer cancel(nil)
+	next, stays := m.configAfter(d)
+	if stays && d.Change.Renewal == nil {
+		err = cmp.Or(checkDescriptors(descriptorLimit(), m.cfg.Cluster, next.Cluster), m.tryAddresses(ctx, next, d))
 	}
-	verdict = try()
-	t.known[change] = verdict
-	return verdict
+	if err != nil {
+		return 0, m.cannotRun(next, err)
+	}
+	trial := checkpoints.Trial{Change: d, Now: m.node.OrderedTime}
+	if m.node.IsCheckpointRequest([]byte(host.CheckpointRequest)) && m.node.Snapshots() {
+		trial.Request = func() { m.replica.own.Post(host.CheckpointRequest) }
+	}
+	tried, err := m.node.Checkpoints().Try(ctx, trial)
+	if err != nil {
+		return tried.Waited, err
+	}
+	bytes := startBytes + configCopies*d.Size()
+	if m.cfg.Node.Storage.Mode == config.StorageDurable {
+		bytes += int(tried.Removed)
+	}
+	if err := m.replica.opening.dir.TryEpoch(next.Cluster.Epoch, bytes); err != nil {
+		return tried.Waited, err
+	}
+	m.trials.bytes.Store(tried.Bytes - tried.Bytes%triedUnit)
+	return tried.Waited, nil
+}
+
+// watchTrial returns why a trial must be abandoned, or nil when ctx ends.
+func (m member) watchTrial(ctx context.Context) error {
+	for begun := time.Now(); chans.Sleep(ctx, time.Second) == nil; {
+		if err := cmp.Or(m.node.CheckStates(), m.checkWork()); err != nil {
+			return err
+		}
+		if state := m.node.State(); state != node.StateRunning {
+			return fmt.Errorf("r%d is not ready: %s", m.cfg.Node.ID, state)
+		}
+		if time.Since(begun) > trialTime {
+			return fmt.Errorf("cannot write a checkpoint: the trial has not finished within %s; check the application's "+
+				"snapshot and the disk", trialTime)
+		}
+	}
+	return nil
+}
+
+// tryJoining is the trial of a new member, which has opened its epoch already. It needs space for the state. Of the
+// sizes that its peers report, the f largest may be false.
+func (m member) tryJoining(ctx context.Context) error {
+	store := m.node.Checkpoints().Store()
+	if len(store.List()) > 0 {
+		return nil
+	}
+	var mu sync.Mutex
+	var sizes []uint64
+	m.replica.opening.fetchReports(ctx, m.cfg, membership.PeersOf(&m.cfg.Cluster), dialTime,
+		func(_ membership.Peer, r *membership.Report) {
+			mu.Lock()
+			defer mu.Unlock()
+			sizes = append(sizes, r.Tried)
+		})
+	slices.Sort(sizes)
+	at := len(sizes) - m.group.OneCorrect()
+	if at < 0 {
+		return nil
+	}
+	bytes := int64(min(sizes[at], math.MaxInt64/2)) + startBytes
+	if err := store.TryRoom(bytes); err != nil {
+		return fmt.Errorf("%s, which needs %s: %w; free up space, or raise the quota", operator.CannotJoin,
+			figures.Bytes(int(bytes)), err)
+	}
+	return nil
+}
+
+// configAfter returns the replica's configuration after a change, and whether it is still a member.
+func (m member) configAfter(d *reconfig.Document) (next config.Config, stays bool) {
+	next = m.cfg
+	next.Cluster = d.Change.Next
+	stays = m.replica.opening.dir.Keys().FindSelf(&next)
+	return next, stays
+}
+
+func (m member) cannotRun(next config.Config, why error) error {
+	return fmt.Errorf("r%d could not run epoch %d: %w", m.cfg.Node.ID, next.Cluster.Epoch, why)
+}
+
+// checkDescriptors refuses a larger cluster whose links would leave no descriptor for a client.
+func checkDescriptors(limit int, now, next config.Cluster) error {
+	if clients, _ := room(limit, next); clients == 1 && len(next.Replicas) > len(now.Replicas) {
+		return fmt.Errorf("the limit of %d open files is too low for %d replicas; raise it (ulimit -n, or LimitNOFILE= "+
+			"in the systemd unit), and restart the replica", limit, len(next.Replicas))
+	}
+	return nil
 }
 
 // tries says why the replica could not go on in the epoch that a change begins. It opens nothing and writes nothing.
 func (m member) tries(d *reconfig.Document) error {
-	if d.Change.Survivors == nil {
-		if err := m.replica.changes.Room(d, m.ordered()); err != nil {
-			return err
-		}
-	}
-	next, o := m.cfg, m.replica.opening
-	next.Cluster = d.Change.Next
-	stays := o.dir.Keys().FindSelf(&next)
+	o := m.replica.opening
+	next, stays := m.configAfter(d)
 	// A replica that leaves checks what does not depend on itself, because a change may replace all replicas.
 	err := o.checkProgram(next)
 	if err == nil && stays {
@@ -68,7 +163,7 @@ func (m member) tries(d *reconfig.Document) error {
 		err = o.tryOverlay(next, func() (reconfig.Operators, error) { return d.Change.Operators, nil })
 	}
 	if err != nil {
-		return fmt.Errorf("r%d could not run epoch %d: %w", m.cfg.Node.ID, next.Cluster.Epoch, err)
+		return m.cannotRun(next, err)
 	}
 	return nil
 }

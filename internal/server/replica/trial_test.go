@@ -1,8 +1,14 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
 )
 
 // TestEachChangeIsTriedOnce: whoever asks again for a vote costs nobody another trial, and what is remembered of trials
@@ -21,11 +27,59 @@ func TestEachChangeIsTriedOnce(t *testing.T) {
 				t.Fatalf("change %d: %v", i, err)
 			}
 		}
-		if len(all.known) > mostTried {
-			t.Fatalf("%d verdicts are remembered", len(all.known))
+		if len(all.built) > mostTried {
+			t.Fatalf("%d verdicts are remembered", len(all.built))
 		}
 	}
 	if count != 3*mostTried {
 		t.Errorf("%d changes are tried %d times", 3*mostTried, count)
+	}
+}
+
+// A Byzantine replica requests votes for one new key after another. Its trials take at most a tenth of the time,
+// whether they succeed or fail, and another replica waits for one of them at most.
+func TestTrialsOfOneReplicaAreLimited(t *testing.T) {
+	const work, flood = 3 * time.Second, time.Hour
+	for _, verdict := range []error{nil, errors.New("no space")} {
+		synctest.Test(t, func(t *testing.T) {
+			var all trials
+			counts := map[int]int{}
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			go all.run(ctx, func(_ context.Context, d *reconfig.Document) (time.Duration, error) {
+				counts[d.Change.Renewal.Replica]++
+				<-time.After(work)
+				return 0, verdict
+			})
+			ask := func(replica int, wait time.Duration) error {
+				d := &reconfig.Document{Change: reconfig.Change{Renewal: &reconfig.Renewal{Replica: replica}}}
+				return all.await(d, wait, nil, func() error { return nil })
+			}
+			if err := ask(4, time.Second); !errors.Is(err, errTrying) {
+				t.Errorf("during the trial: %v", err)
+			}
+			if err := ask(3, 2*work); !errors.Is(err, verdict) {
+				t.Errorf("another replica gets %v, want %v", err, verdict)
+			}
+			for end := time.Now().Add(flood); time.Now().Before(end); <-time.After(time.Second) {
+				_ = ask(4, time.Second)
+			}
+			synctest.Wait()
+			if busy := time.Duration(counts[4]) * work; busy > flood/trialRest || busy < flood/trialRest/2 {
+				t.Errorf("%d trials took %s of %s", counts[4], busy, flood)
+			}
+			<-time.After(work)
+		})
+	}
+}
+
+func TestDescriptorsForALargerCluster(t *testing.T) {
+	four := config.Cluster{Replicas: make([]config.Replica, 4)}
+	seven := config.Cluster{Replicas: make([]config.Replica, 7)}
+	if checkDescriptors(200, four, seven) == nil {
+		t.Error("seven replicas are accepted with 200 descriptors")
+	}
+	if err := errors.Join(checkDescriptors(1024, four, seven), checkDescriptors(100, four, four)); err != nil {
+		t.Error(err)
 	}
 }

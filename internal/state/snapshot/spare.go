@@ -205,19 +205,40 @@ func (w *Writer) keep() bool {
 	return true
 }
 
-// Lay ends what was written without a checkpoint: the next one is written over it, unless it is small. It returns how
-// many bytes differed from what was there. Abort has to follow, whatever comes of it.
-func (w *Writer) Lay() (differed int64, err error) {
-	if _, _, err = w.builder.Finish(); err == nil && w.at-pageSize >= w.store.o.LeastSpare {
+// Laid describes the result of Lay.
+type Laid struct {
+	Bytes    uint64 // that a checkpoint would have
+	Differed int64  // bytes that the file did not have yet
+	Kept     bool   // the next checkpoint is written over the file; a small one is removed instead
+}
+
+// Lay syncs the written data without making a checkpoint of it. The caller must then call Abort, also after an error.
+func (w *Writer) Lay() (Laid, error) {
+	m, _, err := w.builder.Finish()
+	if err == nil {
 		err = w.file.Sync()
 		w.failed = err != nil
 	}
-	return w.wrote, explain(err)
+	return Laid{m.TotalBytes, w.wrote, w.at-pageSize >= w.store.o.LeastSpare}, explain(err)
+}
+
+// TryRoom allocates a file for a checkpoint of a size, and removes it again.
+func (s *Store) TryRoom(bytes int64) error {
+	path := filepath.Join(s.o.Dir, "trial"+endWriting)
+	f, err := Create(s.disk, path, bytes)
+	if err == nil {
+		s.waste(&spare{path: path, file: f})
+	}
+	return explain(err)
 }
 
 // put writes the next block.
 func (w *Writer) put(block []byte, leaf wire.Digest) (err error) {
+	if w.MayGrow != nil && w.at >= w.length {
+		err = w.MayGrow()
+	}
 	switch i := w.count; {
+	case err != nil:
 	case i == len(w.leaves):
 		w.leaves = append(w.leaves, leaf)
 		err = w.write(block, w.at)

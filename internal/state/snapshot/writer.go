@@ -20,6 +20,8 @@ type Writer struct {
 	// Gentle has each part on the disk before the next is written. It takes longer, but whoever else syncs something
 	// meanwhile waits for one part only.
 	Gentle bool
+	// MayGrow, if not nil, is called before each block that needs more space. Its error fails the write.
+	MayGrow func() error
 
 	store   *Store
 	path    string

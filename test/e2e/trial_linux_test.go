@@ -1,0 +1,118 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/app/remote"
+	"github.com/primebft/prime/internal/lab/wait"
+)
+
+func (c *cluster) change(edit string) result {
+	return prime(c.t, nil, "change", "--dir", c.dir, "--operator-key", filepath.Join(c.dir, "operator.key"), "--yes", edit)
+}
+
+// refusedUntil checks that a change is refused with a reason while updates complete, and succeeds after a remedy.
+func (c *cluster) refusedUntil(edit, reason string, remedy func()) {
+	c.t.Helper()
+	epoch := c.status(1).Epoch
+	r := c.change(edit)
+	if r.code != 1 || !strings.Contains(r.err, reason) || !strings.Contains(r.err, "nothing has changed") {
+		c.t.Fatalf("exit %d, want a refusal with %q\n%s%s", r.code, reason, r.out, r.err)
+	}
+	must(c.t, "submit", "--dir", c.folder(1), "refused")
+	remedy()
+	if r := c.change(edit); r.code != 0 {
+		c.t.Fatalf("after the remedy: exit %d\n%s%s", r.code, r.out, r.err)
+	}
+	must(c.t, "submit", "--dir", c.folder(1), "changed")
+	if now := c.status(1).Epoch; now != epoch+1 {
+		c.t.Errorf("epoch %d follows epoch %d", now, epoch)
+	}
+}
+
+// stateless is an application whose snapshots fail on demand.
+type stateless struct {
+	app.Func
+	broken *atomic.Bool
+}
+
+func (a stateless) Snapshot() (app.Snapshot, error) { return a, nil }
+func (stateless) Release()                          {}
+
+func (a stateless) WriteTo(w io.Writer) (int64, error) {
+	if a.broken.Load() {
+		return 0, errors.New("unsupported value: NaN")
+	}
+	return app.Bytes([]byte("state")).WriteTo(w)
+}
+
+func (stateless) Restore(from io.Reader) error {
+	_, err := io.Copy(io.Discard, from)
+	return err
+}
+
+func TestChangeIsRefusedForSnapshotsAndAddresses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"), replicasSubmit)
+	c.set("node.toml", "kind", `"socket"`)
+	c.start(1, 2, 3, 4)
+	a := stateless{func(r app.Record) []byte { return r.Payload }, new(atomic.Bool)}
+	attach := func(i int) {
+		ctx, cancel := context.WithCancel(t.Context())
+		t.Cleanup(cancel)
+		go func() { _ = remote.Serve(ctx, filepath.Join(c.folder(i), "app.sock"), a, remote.Options{}) }()
+	}
+	for i := 1; i <= 3; i++ {
+		attach(i)
+	}
+	c.refusedUntil("limits.sessions=20000", "r4 did not vote for the change: cannot write a checkpoint: the "+
+		"application's process is not connected", func() {
+		attach(4)
+		wait.Until(t, "the application of r4 to catch up", func() bool { return c.status(4).Application.Ordinal > 0 })
+	})
+
+	a.broken.Store(true)
+	c.refusedUntil("limits.sessions=30000", "unsupported value: NaN", func() { a.broken.Store(false) })
+
+	at := fmt.Sprint("127.0.0.1:", freePorts(t, 1))
+	other, err := net.Listen("tcp", at)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	c.refusedUntil("r2.peers="+at, "cannot listen for peers on "+at, func() { _ = other.Close() })
+}
+
+// The checkpoints are on a file system of their own, whose size the data directory does not show.
+func TestChangeIsRefusedWithoutSpace(t *testing.T) {
+	if needRoot(t); testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"), replicasSubmit)
+	c.set("node.toml", "kind", `"store"`)
+	c.set("node.toml", "store_bytes", `"12MiB"`)
+	dir := filepath.Join(c.folder(2), "checkpoints")
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	mount(t, "tmpfs", dir, "tmpfs", 0, "size=20m") // for one checkpoint, and the change needs a second
+	c.start(1, 2, 3, 4)
+	must(t, "submit", "--dir", c.folder(1), "first")
+	c.refusedUntil("limits.sessions=20000", "r2 did not vote for the change: cannot write a checkpoint", func() {
+		mount(t, "tmpfs", dir, "tmpfs", unix.MS_REMOUNT, "size=64m")
+	})
+}
