@@ -34,7 +34,7 @@ func TestRolledBackCheckpointOfMissedEpoch(t *testing.T) {
 		}
 		c.Restart(1)
 		vtime.Elapse(5 * time.Second)
-		c.force(manage.Change{Absent: []int{2, 3}})
+		c.force(manage.Change{Absent: []int{2, 3}, Edits: sized(0, 1)})
 		rollBack := func(id int) {
 			c.Restart(id)
 			vtime.Elapse(20 * time.Second)

@@ -41,7 +41,7 @@ func rollBackDivergence(c cluster, missed int) {
 	}
 	c.Restart(1)
 	vtime.Elapse(5 * time.Second)
-	c.force(manage.Change{Absent: []int{2, 3}})
+	c.force(manage.Change{Absent: []int{2, 3}, Edits: sized(0, 1)})
 	record := fmt.Appendf(nil, `{"trust": "sound", "wrong": %d, "ordinal": %d, "others": "%064x"}`, at, at, 1)
 	rollBack := func(id int) {
 		c.Restart(id)
