@@ -52,7 +52,7 @@ func (a eagerResumer) TransferPoint(at app.Position, requester int) error {
 		a.sent.Store(at, *a.disk)
 		return nil
 	}
-	time.Sleep(time.Second)
+	vtime.Elapse(time.Second)
 	if state, ok := a.sent.Load(at); ok {
 		*a.disk = state.(storedCount)
 		return nil
