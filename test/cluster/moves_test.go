@@ -3,7 +3,6 @@ package cluster
 import (
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 	"testing"
 
@@ -80,13 +79,21 @@ func TestNewAddressesAreTried(t *testing.T) {
 					p.peers[1], p.clients[1] = nil, nil
 				}
 				all := p.residents(t)
-				_, port, _ := net.SplitHostPort(running.Replicas[1].PeerAddress)
-				at, remedy := "r2.example:"+port, func() { network.SetName("r2.example", "127.0.0.1") }
+				domain := fmt.Sprintf("c%x.example", running.ID[:8]) // a process remembers the names that have resolved
+				var edits config.Edits
+				for _, r := range running.Replicas {
+					both := fmt.Sprintf("r%d.peers=%s r%[1]d.clients=%[3]s", r.ID, r.PeerAddress, r.ClientAddress)
+					host := fmt.Sprintf("r%d.%s", r.ID, domain)
+					if r.ID != 2 {
+						network.SetName(host, "127.0.0.1")
+					}
+					edits.Settings = append(edits.Settings, strings.Fields(strings.ReplaceAll(both, "127.0.0.1", host))...)
+				}
+				remedy := func() { network.SetName("r2."+domain, "127.0.0.1") }
 				if name == "in use" {
 					other := listen(t)
-					at, remedy = other.Addr().String(), func() { _ = other.Close() }
+					edits.Settings, remedy = []string{"r2.peers=" + other.Addr().String()}, func() { _ = other.Close() }
 				}
-				edits := config.Edits{Settings: []string{"r2.peers=" + at}}
 				_, err := o.vote(t, running, x.refuser, o.document(t, running, edits))
 				if err == nil || !strings.Contains(err.Error(), x.reason) {
 					t.Fatalf("r%d: got %v, want %q", x.refuser, err, x.reason)
