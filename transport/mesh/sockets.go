@@ -151,7 +151,8 @@ func (m *Mesh) openSockets() error {
 	for i, id := range peers {
 		for j, c := range datagramClasses {
 			l := m.peers[id].lane(c)
-			if l.takeSockets(opened.all, (1+i)*len(datagramClasses)+j) {
+			l.takeSockets(opened.all, (1+i)*len(datagramClasses)+j)
+			if l.socket != nil {
 				l.tuneSockets(max(minSendBuffer, classSendBuffer/len(peers)))
 			} else {
 				l.takeSockets(opened.all, 0)
@@ -162,8 +163,8 @@ func (m *Mesh) openSockets() error {
 	return nil
 }
 
-// takeSockets gives the lane the first socket of each IP version that has an index, and reports whether there is one.
-func (l *lane) takeSockets(all []*socket, index int) bool {
+// takeSockets gives the lane the first socket of each IP version that has an index, if there is one.
+func (l *lane) takeSockets(all []*socket, index int) {
 	for _, s := range all {
 		switch {
 		case s.index != index:
@@ -173,7 +174,6 @@ func (l *lane) takeSockets(all []*socket, index int) bool {
 			l.otherSocket = s
 		}
 	}
-	return l.socket != nil
 }
 
 // socketFor returns the socket that sends to an address.
