@@ -175,3 +175,22 @@ func TestMemberRestoresQuorum(t *testing.T) {
 		t.Errorf("%d epochs have ended, want 0: %+v", report.Epochs, report.Violation)
 	}
 }
+
+// TestOtherMemberIsStopped has a member that is no survivor stay down. The operators must stop it even if no survivor
+// can be sealed, as here, where none has executed anything.
+func TestOtherMemberIsStopped(t *testing.T) {
+	simtest.NotUnderRace(t)
+	t.Parallel()
+	s := stableCluster(0, 0)
+	s.After(time.Second, func() {
+		s.machines[3].Stop()
+		for _, m := range s.machines[4:] {
+			m.destroy()
+		}
+		s.rescue(s.newest, slices.Clone(s.machines[:3]), s.Rand)
+	})
+	s.After(10*time.Second, func() { s.over = true })
+	if s.run(); s.Violation != nil || !s.machines[3].gone {
+		t.Errorf("the operators have not stopped the member: %+v", s.Violation)
+	}
+}
