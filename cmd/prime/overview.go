@@ -333,7 +333,9 @@ func wrongs(s *prime.Status) (notes []string) {
 	if len(s.Blacklist) > 0 {
 		notes = append(notes, "has proof that these replicas are faulty: "+strings.Join(figures.Replicas(s.Blacklist), " "))
 	}
-	if s.Application.MissedFrom > 0 {
+	if s.Application.PhaseTotal > 0 {
+		notes = append(notes, "its application is "+monitor.PhaseText(&s.Application))
+	} else if s.Application.MissedFrom > 0 {
 		notes = append(notes, fmt.Sprintf("its application MISSED everything from ordinal %d on", s.Application.MissedFrom))
 	}
 	if s.Application.DifferAt > 0 {

@@ -109,10 +109,10 @@ func TestRecoverApplicationChecksInput(t *testing.T) {
 			t.Errorf("with --device: exit code %d", r.code)
 		}
 		r := command("recover", "--dir", replica, "--application", "--json")
-		_, m, err := recovery.Open(replica, nil)
-		if done := want == ""; err != nil || (r.code == exitDone) != done || m.State().Stops() != done ||
+		_, m, err := recovery.Load(replica, nil)
+		if done := want == ""; err != nil || (r.code == exitDone) != done || m.Stops() != done ||
 			!strings.Contains(r.err, want) || done && !decode[recovered](t, r.out).Application {
-			t.Errorf("%q: exit code %d, %s; the state is %v, %v", want, r.code, r.err, m.State(), err)
+			t.Errorf("%q: exit code %d, %s; the verdict is %v, %v", want, r.code, r.err, m.Verdict(), err)
 		}
 		if _, err := os.Stat(filepath.Join(replica, datadir.RenewalFile)); err == nil {
 			t.Errorf("%q: a key rotation is pending", want)

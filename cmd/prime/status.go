@@ -261,7 +261,11 @@ func differText(s *prime.Status) string {
 
 // printApplication shows how far the application is, what is wrong with it, and with which backup it began.
 func printApplication(row func(name, format string, args ...any), s *prime.Status) {
-	row("application", "at ordinal %d, %s behind", s.Application.Ordinal, bytesText(s.Application.BacklogBytes))
+	text := fmt.Sprintf("at ordinal %d, %s behind", s.Application.Ordinal, bytesText(s.Application.BacklogBytes))
+	if s.Application.Phase != "" { // a replica of an earlier release reports none
+		text += "; " + monitor.PhaseText(&s.Application)
+	}
+	row("application", "%s", text)
 	if s.Application.MissedFrom > 0 {
 		row("", "MISSED everything from ordinal %d on", s.Application.MissedFrom)
 	}

@@ -49,7 +49,7 @@ func testCloseNowWithAHungApplicationAfterAnEpochEnds(t *testing.T) {
 	c.LoseDisk(5)
 	c.Restart(5) // its key rotation ends the epoch
 	r := c.Replica(4)
-	c.Wait("r4 to leave its epoch", func() bool { return r.Status().State == "leaving: the next epoch begins" })
+	c.Wait("r4 to enter the next epoch", func() bool { return r.Status().Epoch == 2 })
 	if err := r.CloseNow(); err != nil || r.Status().State != "closed" {
 		t.Errorf("CloseNow returns %v, in state %q", err, r.Status().State)
 	}

@@ -26,7 +26,7 @@ func (c *storedCluster) wantRepaired(host hosting, state string) {
 	c.t.Helper()
 	vtime.Elapse(10 * time.Second)
 	if err := c.failure(2); err != nil {
-		if got := c.servers[2].state(); host == atSocket || got != "a" || !strings.Contains(err.Error(), "restart") {
+		if got := c.servers[2].state(); host != wrapped || got != "a" || !strings.Contains(err.Error(), "restart") {
 			c.t.Fatalf("r2 has stopped with the state %q: %v", got, err)
 		}
 		c.Kill(2)

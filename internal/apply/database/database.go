@@ -51,7 +51,7 @@ type state = int32
 
 const (
 	distrusted state = iota // it stays as it is until a checkpoint or the first record replaces it
-	unused                  // it has no records of this stream; Confirm clears it, too
+	unused                  // it has no records of this stream
 	resuming                // the stream has yet to reach its position
 	current
 )
@@ -129,6 +129,9 @@ func (s *Store) Ahead() bool { return s.state.Load() != current }
 // Resuming reports whether the database is ahead with a state that the stream may confirm.
 func (s *Store) Resuming() bool { return s.state.Load() == resuming }
 
+// Unused reports whether the database has no records of this stream, and has not been initialized.
+func (s *Store) Unused() bool { return s.state.Load() == unused }
+
 // Stored returns the cluster and position that Open found. The position is zero unless the database is resuming.
 func (s *Store) Stored() (cluster [32]byte, p Point) { return s.cluster, s.stored }
 
@@ -192,14 +195,6 @@ func (s *Store) Abandon(why string) error {
 // Doubt has the next checkpoint replace the state, even at an equal or later position, unless their snapshots are equal.
 func (s *Store) Doubt() {
 	s.why, s.stored, s.doubted = "its state is not known to equal the checkpoint that replaces it", Point{}, true
-}
-
-// Confirm initializes a new database once f+1 replicas have answered, so that it answers queries before any record.
-func (s *Store) Confirm() error {
-	if s.state.Load() != unused {
-		return nil
-	}
-	return s.Begin()
 }
 
 // Begin returns the database to the start of the stream.
@@ -438,7 +433,7 @@ func (s *Store) commit(batch []app.Record, position []byte, check bool) (results
 	}
 	if !bytes.Equal(stored, position) {
 		return nil, failure("Position does not return the position of the last Apply; store it in every call of Apply, " +
-			"even if the batch is empty")
+			"even if the batch is empty; if the database has lost transactions instead, restart")
 	}
 	return results, nil
 }

@@ -34,7 +34,7 @@ func (a *resuming) LastRecord() (uint32, app.Position, error) {
 
 func TestResumer(t *testing.T) {
 	t.Parallel()
-	second := func(o *Options) { o.Running = 2; o.Records.Enter(1, 2) }
+	second := func(o *Options) { o.Running = 2 }
 	for name, c := range map[string]struct {
 		stored uint64
 		begins uint32 // after the checkpoint of ordinal 4
@@ -49,12 +49,15 @@ func TestResumer(t *testing.T) {
 		"behind, in an earlier epoch": {3, 2, second, "[gap after 0.0]"},
 		"lost log":                    {6, 0, func(o *Options) { o.Doubts = LostLog }, "[7]"},
 		"discarded":                   {6, 2, second, "[gap after 0.0]"},
-		"replaced by later records":   {6, 0, func(o *Options) { o.Records.Enter(1, 2) }, "[gap after 0.0]"},
+		"replaced by later records":   {6, 0, nil, "[gap after 0.0]"},
 		"reset":                       {6, 0, func(o *Options) { o.Epoch = 2 }, "[reset gap after 0.0]"},
 		"lost state":                  {6, 0, func(o *Options) { o.Doubts = LostState }, "[gap after 0.0 gap after 0.0]"},
 	} {
 		a := &resuming{stored: c.stored}
 		r := &run{stepper: newStepper(a, c.edit)}
+		if name == "replaced by later records" {
+			r.records.epoch = 2
+		}
 		r.from(&Checkpoint{Due: &Due{State: &effect.State{Ordinal: 4, Begins: c.begins}, Records: 1}}).step(5, 7)
 		if got := fmt.Sprint(a.calls); got != c.want {
 			t.Errorf("%s: calls %s, want %s", name, got, c.want)
@@ -92,7 +95,9 @@ func TestLogDoesNotClearDatabaseWithoutPeers(t *testing.T) {
 	if l.writes > 0 {
 		t.Fatalf("%d writes without a peer", l.writes)
 	}
-	r.ProceedAlone()
+	if err := r.Seal(0, false); err != nil {
+		t.Fatal(err)
+	}
 	if r.settle(); !bytes.Equal(l.state, upTo(2)) {
 		t.Errorf("a lone survivor has %v", l.state)
 	}

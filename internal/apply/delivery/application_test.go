@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/appsocket"
@@ -20,17 +21,19 @@ import (
 var _ socket = (*appsocket.Server)(nil)
 
 // direct calls the adapter of a replica without a stream.
-type direct struct{ *Deliverer }
+type direct struct{ *stepper }
 
 func directOf(a app.Application, self int) direct {
-	return direct{newStepper(a, func(o *Options) { o.Self = group.ID(self) }).Deliverer}
+	s := newStepper(a, func(o *Options) { o.Self = group.ID(self) })
+	s.settle() // opens the application
+	return direct{s}
 }
 
 func (d direct) deliver(batch []app.Record) ([][]byte, error) { return d.adapter.deliver(batch, 0) }
 func (d direct) lost() bool                                   { return d.Standing().State == Waiting }
 
 func (d direct) jump(at app.Position, open func() (io.ReadCloser, error)) error {
-	return d.install(jump{at: at, open: open, content: Snapshot})
+	return d.restore(d.epoch.Load(), checkpointAt(at, Snapshot, open), recovery.Continue)
 }
 
 // hub carries the state of applications that transfer it themselves, and checks that who sends one at a position sends what the others
@@ -243,83 +246,70 @@ func TestJumps(t *testing.T) {
 // checkpoint.
 func TestRecordsJump(t *testing.T) {
 	t.Parallel()
-	whole, r := NewRecords(1, 1, 1<<20, 1<<20), NewRecords(1, 1, 1<<20, 1<<20)
-	var head *Due
-	for o := uint64(1); o <= 20; o++ {
-		d := delivery(o, int(o%3), 10)
-		if o == 10 || o == 20 {
-			d.State = &effect.State{Ordinal: o}
+	execute := func(s *stepper, from, to uint64) {
+		for o := from; o <= to; o++ {
+			d := delivery(o, int(o%3), 10)
+			if o%10 == 0 {
+				d.State = &effect.State{Ordinal: o}
+			}
+			s.executed = append(s.executed, *d)
 		}
-		whole.append(d)
-		if o <= 3 {
-			r.append(d)
-		}
+		s.RecordStep()
 	}
-	var next turn
-	for head == nil && whole.nextForApp(nil, &next) {
-		head = next.due
-		whole.ack(next.batch[len(next.batch)-1].Ordinal)
+	var first []uint64
+	a := &hooked{delivers: func(batch []app.Record) { first = append(first, batch[0].Ordinal) }}
+	whole, s := newStepper(&savedGauge{}, nil).roomy(), newStepper(a, nil).roomy()
+	execute(whole, 1, 20)
+	whole.settle()
+	head := whole.made[10].Due
+	data, _ := whole.made[10].Open()
+	if state, _ := io.ReadAll(data); head.At().Ordinal != 10 || string(state) != "10" {
+		t.Fatalf("the batch of the checkpoint at %v ends at %s", head.At(), state)
 	}
-	if head.State.Ordinal != 10 || head.At().Ordinal != 10 || next.batch[len(next.batch)-1].Ordinal != 10 {
-		t.Fatalf("the batch of the checkpoint ends at %v", head.At())
-	}
-	r.jump(&Checkpoint{Due: head})
+	execute(s, 1, 3)
+	s.made[10], s.executed = whole.made[10], append(s.executed, effect.Delivery{Ordinal: 10, Jump: head.State})
+	s.RecordStep()
 	var gone *RecordsGone
-	if _, err := r.Next(t.Context(), 4); !errors.As(err, &gone) || gone.Oldest != 11 {
+	if _, err := s.records.Next(t.Context(), 4); !errors.As(err, &gone) || gone.Oldest != 11 {
 		t.Fatalf("%v", err)
 	}
-	if p := r.Position(); p.Ordinal != 10 || p.Digest != head.Digest || p.Count != head.Delivered {
+	if p := s.records.Position(); p.Ordinal != 10 || p.Digest != head.Digest || p.Count != head.Delivered {
 		t.Fatalf("%+v", p)
 	}
-	for o := uint64(11); o <= 20; o++ {
-		d := delivery(o, int(o%3), 10)
-		if o == 20 {
-			d.State = &effect.State{Ordinal: o}
-		}
-		r.append(d)
-	}
-	if got, want := r.Position(), whole.Position(); got != want {
+	execute(s, 11, 20)
+	if got, want := s.records.Position(), whole.records.Position(); got != want {
 		t.Fatalf("%+v, want %+v", got, want)
 	}
-	if !r.nextForApp(nil, &next) || next.jump == nil || next.jump.at != head.At() || len(next.batch) > 0 {
-		t.Fatalf("%+v", next)
+	if s.Step(); a.last != 10 || len(first) > 0 {
+		t.Fatalf("the application is at ordinal %d, after batches from %v", a.last, first)
 	}
-	if !r.nextForApp(nil, &next) || next.jump != nil || next.batch[0].Ordinal != 11 {
-		t.Fatalf("%+v", next)
+	s.settle()
+	got, want := s.made[20].Due, whole.made[20].Due
+	if got.Delivered != want.Delivered || got.Digest != want.Digest || got.At() != want.At() {
+		t.Fatalf("the next checkpoint has %+v, want %+v", got, want)
 	}
-	var theirs turn
-	for theirs.due == nil && whole.nextForApp(nil, &theirs) {
-		whole.ack(theirs.batch[len(theirs.batch)-1].Ordinal)
-	}
-	if got, want := next.due, theirs.due; got == nil || got.Delivered != want.Delivered || got.Digest != want.Digest || got.At() != want.At() {
-		t.Fatalf("the next checkpoint has %+v, that of who was never away %+v", got, want)
-	}
-	r.ack(3) // of a batch from before
-	r.ack(20)
-	if b := r.app(); b.bytes != 0 || b.taken != 20 {
-		t.Fatalf("%+v", b)
+	if b := s.Standing(); b.Bytes != 0 || b.Ordinal != 20 || first[0] != 11 {
+		t.Fatalf("%+v after batches from %v", b, first)
 	}
 }
 
 // TestRecordsRejoin: an application that was too far behind can go on after a gap, one that has failed cannot.
 func TestRecordsRejoin(t *testing.T) {
 	t.Parallel()
-	r := NewRecords(1, 1, 1000, 1000)
-	if r.rejoin() {
-		t.Fatal("it was not behind")
+	a := &resuming{}
+	s := newStepper(a, nil)
+	s.execute(1, 2)
+	if s.settle(); fmt.Sprint(a.calls) != "[reset 1 2]" {
+		t.Fatalf("it was not behind: %v", a.calls)
 	}
-	for o := uint64(1); o <= 200; o++ {
-		r.append(delivery(o, 1, 100))
+	s.execute(3, 200)
+	if s.settle(); !strings.HasPrefix(a.calls[len(a.calls)-1], "gap") || s.Standing().Ordinal != 200 {
+		t.Fatalf("calls %v: %+v", a.calls, s.Standing())
 	}
-	var next turn
-	for r.nextForApp(nil, &next) {
-		r.ack(next.batch[len(next.batch)-1].Ordinal)
-	}
-	if !r.rejoin() || !r.nextForApp(nil, &next) || next.jump == nil || next.jump.at != (app.Position{Ordinal: 200, Index: 1}) {
-		t.Fatalf("%+v", next)
-	}
-	r.giveUp()
-	if r.jump(&Checkpoint{Due: &Due{State: &effect.State{Ordinal: 300}}}); r.rejoin() || r.nextForApp(nil, &next) {
-		t.Fatal("a failed application goes on")
+	a.calls = nil
+	s.fail(errKilled)
+	(&run{s}).from(checkpointAt(app.Position{Ordinal: 300, Index: 1}, Nothing, nil))
+	if len(a.calls) > 0 || s.Plan().Phase != recovery.Failed {
+		t.Fatalf("a failed application continues: %v", a.calls)
 	}
 }

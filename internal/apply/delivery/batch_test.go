@@ -39,8 +39,9 @@ func TestBatchSizes(t *testing.T) {
 		var clock ManualClock
 		clock.Advance(started)
 		inReplica := &batchCounter{result: make([]byte, c.result)}
-		s := newStepper(inReplica, func(o *Options) { o.Clock, o.Records = &clock, NewRecords(1, 1, 1<<30, 1<<30) })
-		s.o.OwnClient[1] = 1 // none of the updates
+		s := newStepper(inReplica, func(o *Options) {
+			o.Clock, o.OwnClient[1] = &clock, 1 // the client of none of the updates
+		}).roomy()
 		inFollower := &batchCounter{result: inReplica.result}
 		f := followerOf(t, inFollower)
 		f.o.Clock = &clock
@@ -50,7 +51,7 @@ func TestBatchSizes(t *testing.T) {
 		for i, updates := range c.ordinals {
 			d := delivery(uint64(i+1), updates, 1)
 			d.Time = int64(c.ordered)
-			s.executed, all = append(s.executed, *d), append(all, s.o.Records.newEntry(d).records...)
+			s.executed, all = append(s.executed, *d), append(all, s.records.newEntry(d).records...)
 		}
 		s.settle()
 		_, err := f.Deliver(all, 0)
@@ -64,7 +65,7 @@ func TestHistoryIsReplayedInSmallBatches(t *testing.T) {
 	t.Parallel()
 	all, history := records(t)
 	a := &batchCounter{}
-	err := newStepper(a, nil).jump(&jump{at: all[len(all)-1].Position(), open: opener(history.Bytes()), content: History})
+	err := newStepper(a, nil).give(checkpointAt(all[len(all)-1].Position(), History, opener(history.Bytes())))
 	if err != nil || slices.Max(a.sizes) != 128 {
 		t.Errorf("batches %v, error %v", a.sizes, err)
 	}
@@ -73,10 +74,10 @@ func TestHistoryIsReplayedInSmallBatches(t *testing.T) {
 func TestBacklogAfterACheckpointIsAReplay(t *testing.T) {
 	t.Parallel()
 	a := &batchCounter{}
-	s := newStepper(a, func(o *Options) { o.Records = NewRecords(1, 1, 1<<30, 1<<30) })
+	s := newStepper(a, nil).roomy()
 	s.execute(1, 200)
 	s.clock.Advance(time.Second)
-	err := s.jump(&jump{})
+	err := s.give(checkpointAt(app.Position{}, Nothing, nil))
 	s.settle()
 	if err != nil || !slices.Equal(a.sizes, []int{128, 72}) {
 		t.Errorf("batches %v, error %v", a.sizes, err)
@@ -86,7 +87,7 @@ func TestBacklogAfterACheckpointIsAReplay(t *testing.T) {
 func TestBacklogAfterAPauseIsAReplay(t *testing.T) {
 	t.Parallel()
 	a := &batchCounter{}
-	s := newStepper(a, func(o *Options) { o.Records = NewRecords(1, 1, 1<<30, 1<<30) })
+	s := newStepper(a, nil).roomy()
 	s.execute(1, 200)
 	s.settle()
 	s.clock.Advance(time.Minute)

@@ -11,12 +11,14 @@ type call struct {
 	clock    Clock
 	advanced atomic.Int64          // when it began or last made progress
 	unread   atomic.Pointer[error] // why its checkpoint could not be read
+
+	read, size atomic.Int64 // bytes of that checkpoint
 }
 
-func (d *Deliverer) beginCall(name string) *call {
-	c := &call{name: name, clock: d.o.Clock}
+func (a *Applier) beginCall(e *epoch, name string) *call {
+	c := &call{name: name, clock: e.Clock}
 	c.advance()
-	d.call.Store(c)
+	a.call.Store(c)
 	return c
 }
 
@@ -37,6 +39,7 @@ func (c *call) watch(open func() (io.ReadCloser, error)) func() (io.ReadCloser, 
 	}
 	return func() (io.ReadCloser, error) {
 		from, err := open()
+		c.read.Store(0)
 		return watchedReader{from, c}, c.noteRead(err)
 	}
 }
@@ -49,6 +52,7 @@ type watchedReader struct {
 
 func (r watchedReader) Read(b []byte) (int, error) {
 	n, err := r.ReadCloser.Read(b)
+	r.call.read.Add(int64(n))
 	return n, r.call.noteRead(err)
 }
 

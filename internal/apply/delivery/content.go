@@ -44,25 +44,25 @@ func Identify(data io.Reader, sum [32]byte) (Content, error) {
 // Content is never Unlabelled: it reads the checkpoint if the head does not say what follows it.
 func (c *Checkpoint) Content() (Content, error) {
 	to := c.jump()
-	release, err := to.identify()
-	release()
+	err := to.identify()
 	return to.content, err
 }
 
-// identify determines the content of the checkpoint, which stays in its store until release is called.
-func (c *jump) identify() (release func(), err error) {
+// identify determines the content of the checkpoint.
+func (c *jump) identify() error {
 	if c.open == nil {
 		c.content = Nothing
 	}
 	if c.open == nil || c.content > Unlabelled {
-		return func() {}, nil
+		return nil
 	}
 	data, err := c.open()
 	if err != nil {
-		return func() {}, err
+		return err
 	}
+	defer func() { _ = data.Close() }()
 	c.content, err = Identify(data, c.sum)
-	return func() { _ = data.Close() }, err
+	return err
 }
 
 // SnapshotsSince is the application version from which an application's snapshots are used.

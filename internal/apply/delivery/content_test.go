@@ -60,8 +60,8 @@ func TestContentOfAnotherKind(t *testing.T) {
 		"no replica holds the records":  {&gauge{}, Recent},
 		"the other replicas write none": {&savedGauge{}, Recent},
 	} {
-		to := &jump{at: app.Position{Ordinal: 2000, Index: 1}, open: opener(b.Bytes()), content: c.content}
-		if err := newStepper(c.app, nil).jump(to); err == nil || !strings.Contains(err.Error(), reason) {
+		to := checkpointAt(app.Position{Ordinal: 2000, Index: 1}, c.content, opener(b.Bytes()))
+		if err := newStepper(c.app, nil).give(to); err == nil || !strings.Contains(err.Error(), reason) {
 			t.Errorf("%v; want %q", err, reason)
 		}
 	}
@@ -98,9 +98,8 @@ func TestUnknownResult(t *testing.T) {
 func besideProcess(t *testing.T, has uint64) (*stepper, <-chan error) {
 	info := appsocket.Info{Replica: 1, Epoch: 1, Replays: true}
 	server, dir := appsocket.New(info, slog.New(slog.DiscardHandler)), t.TempDir()
-	s := newStepper(server, func(o *Options) {
-		o.Rules, o.Records = feature.CheckpointContent.Since(), NewRecords(1, 1, 1<<20, 1<<30)
-	})
+	s := newStepper(server, func(o *Options) { o.Rules = feature.CheckpointContent.Since() })
+	s.records.Keep(1<<20, 1<<30)
 	if err := server.Listen(dir, ""); err != nil {
 		t.Fatal(err)
 	}
@@ -151,7 +150,7 @@ func TestRecentRecords(t *testing.T) {
 	}
 
 	late, refused := besideProcess(t, 2)
-	_ = late.jump(steady.made[cut].jump()) // fails because the socket is closed
+	_ = late.give(steady.made[cut]) // fails because the socket is closed
 	if err := <-refused; !errors.Is(err, remote.ErrGone) {
 		t.Errorf("a process that lacks earlier records: %v", err)
 	}
@@ -172,13 +171,13 @@ func (a *failsLate) Restore(io.Reader) error {
 func TestFailureWhileTheEpochEnds(t *testing.T) {
 	t.Parallel()
 	a := &failsLate{stop: make(chan struct{})}
-	s := newStepper(a, nil)
+	s := newStepper(a, func(o *Options) { o.Stop = a.stop })
 	due := &Due{State: &effect.State{Ordinal: 10}, Records: 1, Content: Snapshot}
 	s.made[10] = &Checkpoint{Due: due, Open: opener([]byte("10"))}
 	s.executed = append(s.executed, effect.Delivery{Ordinal: 10, Jump: due.State})
 	s.execute(11, 11)
-	s.Deliver(a.stop)
-	s.Deliverer = New(s.adapter, s.o)
+	s.settle()
+	s.nextEpoch()
 	s.settle()
 	if a.last != 0 {
 		t.Fatalf("Restore failed, and the application is given ordinal %d in the next epoch", a.last)
@@ -197,7 +196,7 @@ func TestProcessLacksExactlyTheWindow(t *testing.T) {
 	steady.executed[3].State = &effect.State{Ordinal: 8, Begins: 3}
 	steady.settle()
 	absent, refused := besideProcess(t, 5)
-	err := absent.jump(steady.made[8].jump())
+	err := absent.give(steady.made[8])
 	if err != nil || absent.adapter.position != (app.Position{Ordinal: 8, Index: 1}) {
 		t.Fatalf("the checkpoint has 6 to 8 and the process has 5: %v", <-refused)
 	}

@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/history"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/sim/memfs"
@@ -95,10 +97,10 @@ func startRun(db app.Database, edit func(*Options)) *run {
 	r := new(run)
 	r.stepper = newStepper(app.Durable(db), func(o *Options) {
 		o.Cluster, o.Dir = [32]byte{1}, copies()
-		if o.Records.Keep(1<<20, 1<<20); edit != nil {
+		if edit != nil {
 			edit(o)
 		}
-	})
+	}).roomy()
 	return r
 }
 
@@ -198,16 +200,35 @@ func TestDatabaseKilled(t *testing.T) {
 func TestDatabaseAhead(t *testing.T) {
 	t.Parallel()
 	r := startRun(ledgerUpTo(5), nil).step(1, 4)
-	answer := put(r.Deliverer, 1, "state")
+	answer := put(r.stepper, 1, "state")
 	r.settle()
 	standing := r.Standing()
-	if applied, _ := r.Applied(); len(answer) > 0 || applied != 0 || !standing.Answers() || r.CannotSnapshot(4) == nil {
+	if applied, _ := r.Applied(); len(answer) > 0 || applied != 0 || standing.Phase != recovery.Skipping ||
+		!standing.Answers() {
 		t.Fatalf("%d answers at ordinal %d: %+v", len(answer), applied, standing)
 	}
 	r.step(5, 5)
 	wantAnswer(t, answer, fmt.Sprintf("answered %q as of 5", upTo(5)))
-	if applied, _ := r.Applied(); applied != 5 || r.CannotSnapshot(4) != nil {
-		t.Fatal(applied, r.CannotSnapshot(4))
+	if applied, _ := r.Applied(); applied != 5 {
+		t.Fatal(applied)
+	}
+}
+
+// TestSealOfADatabaseAhead checks that a forced reconfiguration gets the state at the end of the log from a database
+// with later records, or an error if the records for a rebuild are gone.
+func TestSealOfADatabaseAhead(t *testing.T) {
+	t.Parallel()
+	for _, held := range []bool{true, false} {
+		l := ledgerUpTo(5)
+		r := startRun(l, nil)
+		if !held {
+			r.records.Keep(1, 1)
+		}
+		err := r.step(1, 4).Seal(4, true)
+		want := map[bool][]byte{true: upTo(4), false: upTo(5)}[held]
+		if r.settle(); (err == nil) != held || !bytes.Equal(l.state, want) {
+			t.Errorf("records held %t: state %v, error %v", held, l.state, err)
+		}
 	}
 }
 
@@ -230,7 +251,7 @@ func TestDatabaseIsRebuilt(t *testing.T) {
 		l := ledgerUpTo(7)
 		startRun(l, func(o *Options) { o.Doubts = LostState }).settle()
 		r := startRun(l, func(o *Options) { o.Doubts = doubts })
-		answer := put(r.Deliverer, 0, "state")
+		answer := put(r.stepper, 0, "state")
 		if r.settle(); !bytes.Equal(l.state, upTo(7)) || len(answer) > 0 {
 			t.Errorf("before the first record: %v, %d answers", l.state, len(answer))
 		}
@@ -246,10 +267,7 @@ func TestDatabaseIsRebuilt(t *testing.T) {
 
 	l = ledgerUpTo(7) // a forced reconfiguration while the process is still skipping
 	r := startRun(l, nil).step(1, 4)
-	r.End()
-	next := r.o
-	next.Running = 2
-	r.Deliverer = New(r.adapter, next)
+	r.nextEpoch()
 	if r.from(at4); r.crash != nil || !bytes.Equal(l.state, upTo(4)) {
 		t.Errorf("in the next epoch: %v, %v", l.state, r.crash)
 	}
@@ -271,12 +289,15 @@ func TestDatabaseIsRefused(t *testing.T) {
 	} {
 		l, first := ledgerUpTo(7), delivery(1, 1, 10)
 		r := startRun(l, func(o *Options) { c.change(l, o, first) })
-		opened := r.Err() == nil
-		r.executed = append(r.executed, *first)
-		r.settle()
-		r.step(2, c.last)
-		if r.crash == nil || !strings.Contains(r.crash.Error(), c.want) || opened != (c.last > 0) || l.writes > 0 {
-			t.Errorf("%s: %d writes, %v", name, l.writes, r.crash)
+		opened := r.refused == nil
+		if opened {
+			r.executed = append(r.executed, *first)
+			r.settle()
+			r.step(2, c.last)
+		}
+		err := cmp.Or(r.refused, r.crash)
+		if err == nil || !strings.Contains(err.Error(), c.want) || opened != (c.last > 0) || l.writes > 0 {
+			t.Errorf("%s: %d writes, %v", name, l.writes, err)
 		}
 	}
 }
@@ -287,7 +308,7 @@ func TestUnusedDatabaseAnswers(t *testing.T) {
 	l := new(ledger)
 	for range 2 {
 		r := startRun(l, isolated)
-		answer := put(r.Deliverer, 0, "state")
+		answer := put(r.stepper, 0, "state")
 		writes := l.writes
 		if r.settle(); l.writes != writes || len(answer) > 0 {
 			t.Fatal("the database was modified or read before any replica had answered")
@@ -302,11 +323,11 @@ func TestUnusedDatabaseAnswers(t *testing.T) {
 func TestDatabaseFailsWhileTheEpochEnds(t *testing.T) {
 	t.Parallel()
 	l, stop := ledgerUpTo(1), make(chan struct{})
-	r := startRun(l, nil)
+	r := startRun(l, func(o *Options) { o.Stop = stop })
 	close(stop)
-	r.adapter.stop, l.failAt = stop, 1
-	if err := New(r.step(1, 2).adapter, r.o).Err(); !errors.Is(err, errKilled) {
-		t.Fatal(err)
+	l.failAt = 1
+	if r.step(1, 2).nextEpoch(); !errors.Is(r.refused, errKilled) {
+		t.Fatal(r.refused)
 	}
 }
 

@@ -1,20 +1,18 @@
 // Package delivery hands what a replica's core executed to applications and to watchers.
 //
-//	core → Deliverer.Record → Records → watchers
-//	                             ↓
-//	        Checkpoints ⇄ Deliverer.Deliver ⇄ the application → reply.Store
+//	core → Applier.Record → Records → watchers
+//	                           ↓
+//	     Checkpoints ⇄ Applier.Step ⇄ Adapter → driver → the application → reply.Store
 //
-// Two goroutines of the replica run it. Record turns what was executed into records, and never waits for anybody. Deliver calls the
-// application, which may be slow, wait for another process, fail, or miss records. How the application stands to the stream is one of the
-// States; backlog.go has all that changes it. Package recovery decides whether its state is right (recovery.go).
+// One Applier lives as long as its replica. It collects facts for a recovery.Machine, which plans every call of the
+// application; start with applier.go and step.go. An epoch only supplies facts and services (epoch.go), so an epoch change
+// waits for no call.
 //
-// Both goroutines are loops around steps that do not wait (step.go); the simulator calls the steps itself.
+// Two goroutines run it. Record, one for each epoch, turns what was executed into records, and never waits for the
+// application. The application's goroutine makes the planned calls, which may be slow, wait for another process, or fail.
+// Both are loops around steps that the simulator calls itself. Queries are answered between batches (querier.go).
 //
-// Queries wait until the application has come to their ordinal (queries.go), and Deliver has them answered between
-// batches (querier.go).
+// Replicas and followers call the application through an Adapter, which has a driver for each kind of application.
 //
-// Replicas and followers call the application through an Adapter, which outlives epochs and hides its kind. A
-// Deliverer calls its replica through Owner and Checkpoints.
-//
-// A jump is the one word for a stream that goes on after a checkpoint, or for an application that does: what was before is not delivered.
+// A jump is a stream, or an application, that continues after a checkpoint without the records before it.
 package delivery

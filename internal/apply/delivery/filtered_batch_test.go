@@ -56,18 +56,18 @@ func TestErasedBatches(t *testing.T) {
 	cut.State = &effect.State{Ordinal: 2, Begins: 2}
 	peer.executed = append(peer.executed, *delivery(1, 1, 100), *cut)
 	peer.RecordStep()
-	peer.DeliverStep()
+	peer.Step()
 	a := &erasing{}
 	for _, kind := range []app.Application{a, app.Durable(&erasingDatabase{app: a})} {
 		s := newStepper(kind, nil)
 		a.calls, s.made, s.executed = nil, peer.made, []effect.Delivery{{Ordinal: 2, Jump: cut.State}}
 		s.execute(3, 4)
 		for _, last := range []uint64{2, 4} {
-			if s.DeliverStep(); len(s.replies) != 2 || s.replies[1].Ordinal != last {
+			if s.Step(); len(s.replies) != 2 || s.replies[1].Ordinal != last {
 				t.Errorf("%T: the replies up to ordinal %d are %+v", kind, last, s.replies)
 			}
 		}
-		if s.DeliverStep(); fmt.Sprint(a.calls) != "[1 2 3 4]" {
+		if s.Step(); fmt.Sprint(a.calls) != "[1 2 3 4]" {
 			t.Errorf("%T got the ordinals %v", kind, a.calls)
 		}
 	}

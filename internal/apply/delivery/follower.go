@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/apply/database"
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/apply/history"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/core/effect"
 )
 
@@ -24,7 +25,8 @@ func NewFollowerAdapter(application app.Application, cluster [32]byte, dir strin
 		return nil, errors.New("a follower cannot run an app.Resumer: it has no transfer points; implement app.Database")
 	}
 	a := newAdapter(application, restart)
-	return a, a.enter(&Options{Cluster: cluster, Dir: dir, Log: log, Owner: NopOwner{}, Clock: a.clock})
+	return a, a.start(&epoch{Options: Options{Cluster: cluster, Dir: dir, Log: log, Owner: NopOwner{}, Clock: a.clock}},
+		false)
 }
 
 // Observe says that the application only observes the stream, so that its earlier records do not matter.
@@ -51,19 +53,18 @@ func (a *Adapter) Invalidate() error { return Guarded(a.kind.invalidate) }
 func (a *Adapter) Install(has Position, c follower.Checkpoint, epoch uint32, version int,
 	open func() (io.ReadCloser, error)) error {
 	a.o.Running, a.o.Version, a.version = epoch, version, noVersion
-	a.switched = c.Ordinal
+	a.o.switched = c.Ordinal
 	if c.Inside {
-		a.switched = 0
+		a.o.switched = 0
 	}
 	defer a.beginReplay()
 	to := &jump{at: app.Position{Ordinal: c.Ordinal, Index: c.Records}, open: open, sum: c.Sum, time: database.UnknownTime}
-	release, err := to.identify()
-	if release(); err != nil {
+	if err := to.identify(); err != nil {
 		return err
 	}
 	return a.followerError(Guarded(func() error {
 		if to.content != History {
-			return a.kind.install(to)
+			return a.install(to)
 		}
 		if err := a.prepareReplay(has, to); err != nil {
 			return err
@@ -75,7 +76,7 @@ func (a *Adapter) Install(has Position, c follower.Checkpoint, epoch uint32, ver
 // prepareReplay ensures that a history continues the application's state.
 func (a *Adapter) prepareReplay(has Position, c *jump) error {
 	if has.Ordinal == 0 {
-		return a.kind.install(&jump{time: database.UnknownTime})
+		return a.install(&jump{time: database.UnknownTime})
 	}
 	from, err := c.open()
 	if err != nil {
@@ -92,7 +93,7 @@ func (a *Adapter) prepareReplay(has Position, c *jump) error {
 // followerError returns the error that stops a follower after a call of the application, if there is one.
 func (a *Adapter) followerError(err error) error {
 	switch {
-	case a.kind.condition() == awaitingTransfer:
+	case a.kind.state() == recovery.Transferring:
 		return errOwnWay
 	case errors.Is(err, errRestarted): // the follower has been told, and starts over
 		return nil
@@ -122,7 +123,7 @@ func (a *Adapter) Deliver(batch []app.Record, version int) (applied bool, err er
 // SetVersion tells the application its version after it has installed a checkpoint, unless it knows or cannot
 // be called now.
 func (a *Adapter) SetVersion(version int, from uint64) error {
-	if a.interrupted.Load() || a.kind.condition() != current {
+	if a.interrupted.Load() || a.kind.state() != recovery.Current {
 		return nil
 	}
 	if err := a.checkVersion(version); err != nil {
@@ -134,13 +135,16 @@ func (a *Adapter) SetVersion(version int, from uint64) error {
 // Snapshot captures a follower's state. The application has been told its version. The error is app.ErrNoSnapshot if
 // checkpoints of that version have no snapshot. WriteTo returns within Grace after stop is closed.
 func (a *Adapter) Snapshot(version int, stop <-chan struct{}) (taken app.Snapshot, err error) {
-	if a.stop = stop; a.kind.way(version) == app.EnginesWay {
+	if a.inFollower() {
+		a.o.Stop = stop
+	}
+	if a.kind.way(version) == app.EnginesWay {
 		taken, _, err = a.kind.capture(&Due{State: &effect.State{}}, version)
 	}
 	if err == nil && taken == nil {
 		return nil, app.ErrNoSnapshot
 	}
-	if err != nil && a.kind.failureIsFatal() && !errors.Is(err, app.ErrNoSnapshot) {
+	if err != nil && a.inFollower() && a.kind.failureIsFatal() && !errors.Is(err, app.ErrNoSnapshot) {
 		a.fail(err)
 	}
 	return taken, err

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"log/slog"
 	"slices"
 	"testing"
 
@@ -17,16 +16,22 @@ import (
 // elsewhere is checkpoints that come from others.
 type elsewhere struct {
 	Checkpoints
-	open func() (io.ReadCloser, error)
-	came int
+	first func() (io.ReadCloser, error) // the copy on disk
+	open  func() (io.ReadCloser, error)
+	came  int
 }
 
 func (e *elsewhere) After(ordinal uint64) (*Checkpoint, error) {
-	if e.came++; e.open == nil {
+	open := e.first
+	if e.first == nil {
+		open = e.open
+		e.came++
+	}
+	e.first = nil
+	if open == nil {
 		return nil, errors.New("nobody has it")
 	}
-	due := &Due{State: &effect.State{Ordinal: ordinal}, Records: 1, Content: History}
-	return &Checkpoint{Due: due, Open: e.open}, nil
+	return checkpointAt(app.Position{Ordinal: ordinal, Index: 1}, History, open), nil
 }
 
 // TestRecordsOfEarlierEpochs: an application without snapshots gets those records of earlier epochs that it has not
@@ -41,27 +46,27 @@ func TestRecordsOfEarlierEpochs(t *testing.T) {
 	}
 	for _, others := range []func() (io.ReadCloser, error){opens(b.Len()), nil} {
 		var given []uint64
-		from := &elsewhere{open: others}
-		d := New(NewAdapter(app.Func(func(r app.Record) []byte {
+		from := &elsewhere{Checkpoints: &stepper{}, open: others}
+		d := newStepper(app.Func(func(r app.Record) []byte {
 			given = append(given, r.Ordinal)
 			return r.Payload
-		})), Options{
-			Records: NewRecords(1, 1, 1<<20, 1<<20), Replies: reply.New(1 << 20), Owner: NopOwner{},
-			Checkpoints: from, History: newHistory(t), Later: true, Log: slog.New(slog.DiscardHandler),
-		})
-		if d.o.Records.Waiting() <= 1<<20 {
+		}), func(o *Options) { o.Checkpoints, o.History, o.Later = from, newHistory(t), true })
+		if d.records.Keep(1<<20, 1<<20); d.records.Waiting() < 1<<20 {
 			t.Error("the replica does not wait for the application")
 		}
-		if _, err := d.deliver(&turn{batch: slices.Clone(all[:10])}); err != nil { // before it was down
+		if _, err := d.adapter.deliver(slices.Clone(all[:10]), 0); err != nil { // before it was down
 			t.Fatal(err)
 		}
-		err := d.jump(&jump{at: all[ordinals-1].Position(), open: opens(b.Len() / 3 * 2), content: History})
+		from.first = opens(b.Len() / 3 * 2)
+		d.executed = append(d.executed, effect.Delivery{Ordinal: 2000, Jump: &effect.State{Ordinal: 2000}})
+		d.settle()
+		err := d.adapter.Err()
 		if others == nil {
 			if err == nil || len(given) == ordinals {
 				t.Errorf("%d records were given, of those that are missing, too: %v", len(given), err)
 			}
-			next := app.Record{Epoch: 2, Ordinal: uint64(ordinals + 1), Index: 1, Total: 1}
-			if _, err := d.deliver(&turn{batch: []app.Record{next}}); err == nil {
+			d.execute(2001, 2001)
+			if d.settle(); slices.Contains(given, 2001) {
 				t.Error("it is given what follows records that it lacks")
 			}
 			continue
@@ -73,8 +78,8 @@ func TestRecordsOfEarlierEpochs(t *testing.T) {
 		if err != nil || !slices.Equal(given, want) || from.came != 1 {
 			t.Errorf("%d records of %d were given: %v", len(given), ordinals, err)
 		}
-		if got := d.o.History.Base(); got != uint64(ordinals) || d.o.Records.Waiting() != 0 {
-			t.Errorf("the history goes on after %d, and %d bytes wait", got, d.o.Records.Waiting())
+		if got := d.o.History.Base(); got != uint64(ordinals) || d.records.Waiting() != 0 {
+			t.Errorf("the history goes on after %d, and %d bytes wait", got, d.records.Waiting())
 		}
 		r, ok := d.o.Replies.Get(reply.Key{Client: [32]byte{1}, Seq: 15})
 		if !ok || r.Ordinal != 15 || r.Payload != reply.Sum([]byte{15}) {

@@ -102,44 +102,41 @@ func (r *Records) noteSpeed(batch []app.Record, took time.Duration) {
 }
 
 // Load returns the application's speed and backlog. Any goroutine may call it.
-func (d *Deliverer) Load() clock.Load {
-	r := d.o.Records
+func (a *Applier) Load() clock.Load {
+	r := a.records
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	b := &r.backlog
 	load := clock.Load{PerUpdate: r.speed.perUpdate(), PerCall: r.speed.perCall}
-	if b.state != Following || b.next != nil || b.jumping || b.early {
+	if !a.executes() {
 		return load
 	}
-	load.Waiting = int(b.open)
-	if next := max(b.taken, b.given) + 1; next <= r.last {
-		load.Waiting += int(r.count - r.entries[r.head+int(next-r.oldest())].before)
-	}
+	load.Waiting = int(r.count - b.taken.records)
 	// The first call of an epoch takes at least as long as it has been running.
-	if c := d.call.Load(); c != nil && r.speed.last.calls == 0 && b.open >= sampleUpdates {
-		load.PerUpdate = (d.o.Clock.Now() - time.Duration(c.advanced.Load())) / time.Duration(b.open)
+	if c := a.call.Load(); c != nil && r.speed.last.calls == 0 && b.open() >= sampleUpdates {
+		load.PerUpdate = (a.epoch.Load().Clock.Now() - time.Duration(c.advanced.Load())) / time.Duration(b.open())
 		load.PerUpdate = min(load.PerUpdate, time.Millisecond) // it may hang instead
 	}
 	return load
 }
 
 // BusyFor estimates how long the application needs for its backlog.
-func (d *Deliverer) BusyFor() time.Duration {
-	load := d.Load()
+func (a *Applier) BusyFor() time.Duration {
+	load := a.Load()
 	work := load.PerUpdate * time.Duration(load.Waiting)
-	if c := d.call.Load(); c != nil && work > 0 {
-		work -= d.o.Clock.Now() - time.Duration(c.advanced.Load())
+	if c := a.call.Load(); c != nil && work > 0 {
+		work -= a.epoch.Load().Clock.Now() - time.Duration(c.advanced.Load())
 	}
 	return max(0, work)
 }
 
 // Pace returns Standing.BacklogAge, and the lowest recent estimate of the time for one update. Under a light load, only
 // the incomplete sample shows that a pause has ended.
-func (d *Deliverer) Pace() (backlog, perUpdate time.Duration) {
-	r, now := d.o.Records, d.o.Clock.Now()
+func (a *Applier) Pace() (backlog, perUpdate time.Duration) {
+	r, now := a.records, a.epoch.Load().Clock.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if b := &r.backlog; b.state == Following && b.next == nil && !b.jumping && !b.early && b.taken < r.last {
+	if a.executes() && r.backlog.taken.ordinal < r.last {
 		backlog, _ = r.measureBacklog(now)
 	}
 	s := &r.speed
@@ -175,21 +172,21 @@ func (u *usage) note(batch []app.Record, updates int, took time.Duration) {
 // origin has had more than twice an equal share of its time, and a third more than this replica, that is three
 // quarters of that origin's part of the backlog, up to what takes the target time.
 // Otherwise, or if the backlog takes less than half of the target, it is 0.
-func (d *Deliverer) FairShare(target time.Duration) int {
-	load, r := d.Load(), d.o.Records
+func (a *Applier) FairShare(target time.Duration) int {
+	load, r, self := a.Load(), a.records, a.epoch.Load().Self
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	most := slices.Max(r.usage[1:])
-	equal := r.usage[0] / float64(d.o.Group.N())
-	if load.PerUpdate*time.Duration(load.Waiting) <= target/2 || most <= max(2*equal, r.usage[d.o.Self]/0.75) {
+	equal := r.usage[0] / float64(a.epoch.Load().Group.N())
+	if load.PerUpdate*time.Duration(load.Waiting) <= target/2 || most <= max(2*equal, r.usage[self]/0.75) {
 		return 0
 	}
 	// With more than an equal part each, correct replicas would together keep lengthening the backlog. An origin that
 	// uses less than this replica counts in proportion, and so counts in full once it claims its own part.
 	active := 1.0
 	for id := 1; id < len(r.usage); id++ {
-		if used := r.usage[id]; id != int(d.o.Self) && used > r.usage[0]/1000 {
-			active += used / max(used, r.usage[d.o.Self])
+		if used := r.usage[id]; id != int(self) && used > r.usage[0]/1000 {
+			active += used / max(used, r.usage[self])
 		}
 	}
 	return min(int(min(0.75*most/r.usage[0], 1/active)*float64(load.Waiting)), int(target/load.PerUpdate))

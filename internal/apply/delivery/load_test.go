@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/proto/group"
 )
 
 func TestSpeedOfTheApplication(t *testing.T) {
@@ -34,17 +33,23 @@ func TestSpeedOfTheApplication(t *testing.T) {
 	}
 }
 
+// withBacklog returns r1, whose application has yet to execute so many records.
+func withBacklog(records uint64) *stepper {
+	s := newStepper(&gauge{}, nil).roomy()
+	s.execute(1, records)
+	return s
+}
+
 // TestFairShare gives r1 a backlog of 400 records of 2 ms each, after a call with updates of r1 and r4.
 func TestFairShare(t *testing.T) {
 	t.Parallel()
 	for own, want := range map[int]int{0: 200, 32: 200, 64: 0, 128: 0} {
-		r := &Records{backlog: backlog{state: Following, open: 400}}
+		d := withBacklog(400)
 		batch := slices.Repeat([]app.Record{{Origin: 4, Client: [32]byte{1}}}, 128)
 		for i := range own {
 			batch[i].Origin = 1
 		}
-		r.noteSpeed(batch, 250*time.Millisecond)
-		d := &Deliverer{o: Options{Group: group.MustNew(1, 0), Self: 1, Records: r}}
+		d.records.noteSpeed(batch, 250*time.Millisecond)
 		if got, inTime := d.FairShare(time.Second), d.FairShare(2*time.Second); got != want || inTime != 0 {
 			t.Errorf("with %d of 128 updates, the share is %d, want %d; %d if the backlog is short", own, got, want, inTime)
 		}
@@ -54,9 +59,9 @@ func TestFairShare(t *testing.T) {
 // A few updates through r2 must not cost r1 a third of its share beside the flooding r4.
 func TestFairShareBesideALightOrigin(t *testing.T) {
 	t.Parallel()
-	r := &Records{backlog: backlog{state: Following, open: 400}, usage: usage{0: 128, 1: 32, 2: 1, 4: 95}}
-	r.speed.note(100, 200*time.Millisecond)
-	d := &Deliverer{o: Options{Group: group.MustNew(1, 0), Self: 1, Records: r}}
+	d := withBacklog(400)
+	d.records.usage = usage{0: 128, 1: 32, 2: 1, 4: 95}
+	d.records.speed.note(100, 200*time.Millisecond)
 	if got := d.FairShare(time.Second); got != 196 {
 		t.Errorf("the share is %d, want 196", got)
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 )
 
-// Owner is the replica that runs a Deliverer. Any goroutine may call its methods, and only Uses may block.
+// Owner is the replica that runs an epoch of an Applier. Any goroutine may call its methods, and only Uses may block.
 type Owner interface {
 	// Take returns the ordinals that the core has executed since the last call. It may reuse the memory of spare,
 	// including that of its Updates.

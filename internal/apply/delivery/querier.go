@@ -15,8 +15,8 @@ const laggingDivisor = 5
 
 // QueryOverload returns for how long queries have been giving way to other queries; 0 if they do not. Any goroutine
 // may call it.
-func (d *Deliverer) QueryOverload() time.Duration {
-	qs := d.queries
+func (a *Applier) QueryOverload() time.Duration {
+	qs := a.epoch.Load().queries
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	if qs.clock.Now()-qs.lastMiss >= queryCalm {
@@ -27,17 +27,17 @@ func (d *Deliverer) QueryOverload() time.Duration {
 
 // Query has the application answer a query once it has come to its ordinal, which is not before the epoch that runs. It
 // does not wait, and any goroutine may call it.
-func (d *Deliverer) Query(q Query) {
-	switch standing := d.Standing(); {
-	case !d.adapter.kind.answersQueries():
+func (a *Applier) Query(q Query) {
+	switch standing := a.Standing(); {
+	case !a.adapter.kind.answersQueries():
 		q.Then(Answer{Outcome: NoQuerier})
 	case !standing.Answers(): // the client needs this replica's mark all the more
 		q.Then(Answer{Outcome: NotYet})
 	default:
 		if q.Patient {
-			q.approaches = d.o.Records.approaches
+			q.approaches = a.records.approaches
 		}
-		d.queries.add(q)
+		a.epoch.Load().queries.add(q)
 	}
 }
 
@@ -45,48 +45,33 @@ func (d *Deliverer) Query(q Query) {
 func (r *Records) approaches(ordinal uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.backlog.state == Following && r.backlog.taken < ordinal && ordinal <= r.last
+	return r.backlog.follows() && r.backlog.taken.ordinal < ordinal && ordinal <= r.last
 }
 
-// settled is the ordinal as of which the application's state is; false if it does not follow the stream, or has to go
-// on from another state. Only the goroutine that calls the application may ask, between two turns.
-func (r *Records) settled() (ordinal uint64, ok bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	b := &r.backlog
-	return b.taken, b.state == Following && b.next == nil && !b.again && !b.early && r.readable()
-}
-
-// answer gives queries their turn, and reports whether it has answered any. An error is that of an application that has
-// failed.
-func (d *Deliverer) answer() (answered bool, err error) {
-	length := d.queries.lastBatch / 4
-	if d.queries.lastBatch = 0; !d.queries.any() {
-		return false, nil
-	}
-	asOf, ok := d.o.Records.settled()
-	if !ok || d.adapter.kind.condition() != current {
-		return false, nil
-	}
-	if length > turnTime && d.BusyFor() > queryPatience { // beside saturated peers, a replica never makes up for a turn
+// answer gives queries their turn with the state as of an ordinal, and reports whether it has answered any. An error is
+// that of the application.
+func (a *Applier) answer(e *epoch, asOf uint64) (answered bool, err error) {
+	length := e.queries.lastBatch / 4
+	e.queries.lastBatch = 0
+	if length > turnTime && a.BusyFor() > queryPatience { // beside saturated peers, a replica never makes up for a turn
 		length /= laggingDivisor
 	}
 	length = min(max(length, turnTime), maxTurnTime)
-	d.beginCall("Query")
-	defer d.call.Store(nil)
-	began := d.o.Clock.Now()
+	a.beginCall(e, "Query")
+	began := e.Clock.Now()
 	for i := range turnQueries * int(length/turnTime) {
-		q := d.queries.next(asOf)
+		q := e.queries.next(asOf)
 		if q == nil {
 			return i > 0, nil
 		}
-		a, defect, err := d.adapter.Query(q.Payload, asOf, d.o.Version)
-		if defect != nil && !d.panicked {
-			d.panicked = true
-			d.o.Log.Error("the application panicked in a query, which is left unanswered; this is logged once per epoch",
+		answer, defect, err := a.adapter.Query(q.Payload, asOf, e.Version)
+		if defect != nil && !e.panicked {
+			e.panicked = true
+			e.Log.Error("the application panicked in a query, which is left unanswered; this is logged once per epoch",
 				"error", defect.What, "stack", string(defect.Stack))
 		}
-		if q.Then(a); err != nil || d.o.Clock.Now()-began >= length {
+		q.Then(answer)
+		if err != nil || e.Clock.Now()-began >= length {
 			return true, err
 		}
 	}

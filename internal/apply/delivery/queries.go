@@ -64,7 +64,7 @@ type queries struct {
 	patience time.Duration
 	wake     chan struct{} // a token when there may be one to answer
 
-	lastBatch time.Duration // of the application since the last turn; only DeliverStep uses it
+	lastBatch time.Duration // of the application since the last turn; only Step uses it
 
 	mu     sync.Mutex
 	lines  map[[32]byte]*line

@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -10,8 +9,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/apply/reply"
-	"github.com/primebft/prime/internal/sys/chans"
+	"github.com/primebft/prime/internal/apply/recovery"
+	"github.com/primebft/prime/internal/core/effect"
 )
 
 // room is queries that never time out, and what became of those that ended without the application.
@@ -125,31 +124,36 @@ func (g *gauge) Query(payload []byte) ([]byte, bool) {
 	return nil, false
 }
 
-func querying(a app.Application) *Deliverer {
-	d := New(NewAdapter(a), Options{
-		Self: 1, Epoch: 1, Running: 1, Version: 2, Records: NewRecords(1, 1, 1<<20, 1<<20),
-		Replies: reply.New(1 << 20), Owner: NopOwner{}, Log: slog.New(slog.DiscardHandler),
-	})
-	d.queries.patience = time.Hour
-	return d
+// querying returns a replica with the real clock, whose queries do not time out.
+func querying(a app.Application) *stepper {
+	s := newStepper(a, func(o *Options) { o.Version, o.Clock = 2, nil }).roomy()
+	s.waiting().patience = time.Hour
+	return s
 }
 
-// running runs Deliver until stop is called or the test ends.
-func running(t *testing.T, d *Deliverer) (stop func()) {
-	end := make(chan struct{})
-	go d.Deliver(end)
+func (s *stepper) waiting() *queries { return s.epoch.Load().queries }
+
+// applier returns an Applier that has only these queries.
+func (r *room) applier() *Applier {
+	a := new(Applier)
+	a.epoch.Store(&epoch{queries: r.queries})
+	return a
+}
+
+// running runs the application's goroutine until stop is called or the test ends.
+func running(t *testing.T, d *stepper) (stop func()) {
+	d.Start()
 	stop = func() {
-		if !chans.Closed(end) {
-			close(end)
-		}
-		<-d.Ended()
+		d.Leave()
+		d.Stop()
+		<-d.Done()
 	}
 	t.Cleanup(stop)
 	return stop
 }
 
 // put asks a query, whose answer comes in words.
-func put(d *Deliverer, from uint64, payload string) <-chan string {
+func put(d *stepper, from uint64, payload string) <-chan string {
 	said := make(chan string, 1)
 	d.Query(Query{From: from, Payload: []byte(payload), Then: func(a Answer) {
 		names := []string{"answered", "no query", "not yet", "crowded", "no querier"}
@@ -172,11 +176,11 @@ func TestQueriesWaitForTheirOrdinal(t *testing.T) {
 	stop := running(t, d)
 	second, never := put(d, 2, "last"), put(d, 9, "last")
 	wantAnswer(t, put(d, 0, "version"), `answered "2 from 1" as of 0`)
-	d.o.Records.append(delivery(1, 1, 1))
+	d.records.append(delivery(1, 1, 1))
 	wantAnswer(t, put(d, 1, "last"), `answered "1" as of 1`)
 	wantAnswer(t, put(d, 0, "set"), `no query "" as of 1`)
 	wantAnswer(t, put(d, 0, "panic"), `no query "" as of 1`)
-	d.o.Records.append(delivery(2, 0, 0))
+	d.records.append(delivery(2, 0, 0))
 	wantAnswer(t, second, `answered "2" as of 2`)
 	stop()
 	wantAnswer(t, never, `not yet "" as of 0`)
@@ -188,9 +192,9 @@ func TestQueriesWaitForTheirOrdinal(t *testing.T) {
 func TestQueriesExpire(t *testing.T) {
 	t.Parallel()
 	d := querying(&gauge{})
-	d.queries.patience = 0
+	d.waiting().patience = 0
 	wantAnswer(t, put(d, 0, "last"), `not yet "" as of 0`)
-	if d.queries.any() {
+	if d.waiting().any() {
 		t.Error("it still waits")
 	}
 }
@@ -220,7 +224,7 @@ func TestQueriesStarveNoRecords(t *testing.T) {
 	g.asked = func() {
 		if g.last == 0 {
 			if before++; before == 1 {
-				d.o.Records.append(delivery(1, 1, 1))
+				d.records.append(delivery(1, 1, 1))
 			}
 		}
 	}
@@ -238,23 +242,27 @@ func TestQueriesStarveNoRecords(t *testing.T) {
 // TestQueriesOnlyOfWhoFollows: an application is not asked whose state is not that of the ordinal which it has taken.
 func TestQueriesOnlyOfWhoFollows(t *testing.T) {
 	t.Parallel()
-	for name, change := range map[string]func(*backlog){
-		"behind":         func(b *backlog) { b.state = Behind },
-		"waiting":        func(b *backlog) { b.state = Waiting },
-		"before a jump":  func(b *backlog) { b.taken, b.next = 7, &jump{} },
-		"started again":  func(b *backlog) { b.again = true },
-		"earlier epochs": func(b *backlog) { b.early = true },
+	for name, change := range map[string]func(*stepper){
+		"behind": func(s *stepper) {
+			s.records.Keep(1, 1)
+			s.execute(1, 9)
+		},
+		"condemned": func(s *stepper) { s.Judge((*recovery.Trust).Condemn) },
+		"outvoted":  func(s *stepper) { s.Judge(func(t *recovery.Trust) { t.Dissent(target(1), true) }) },
+		"before a jump": func(s *stepper) {
+			s.made[7], s.executed = gaugeAt(7), []effect.Delivery{{Ordinal: 7, Jump: &effect.State{Ordinal: 7}}}
+			s.RecordStep()
+		},
+		"earlier epochs": func(s *stepper) { s.records.backlog.early = true },
 	} {
-		d := querying(&gauge{asked: func() { t.Errorf("%s: it is asked", name) }})
+		d := querying(&savedGauge{gauge{asked: func() { t.Errorf("%s: it is asked", name) }}})
 		put(d, 0, "last")
-		change(&d.o.Records.backlog)
-		if _, err := d.answer(); err != nil {
-			t.Error(err)
-		}
-		if d.o.Records.backlog.state != Following { // nobody waits for it
+		change(d)
+		if name != "earlier epochs" && name != "before a jump" { // no client waits for it
 			wantAnswer(t, put(d, 0, "last"), `not yet "" as of 0`)
 		}
-		d.queries.close()
+		d.Step()
+		d.Leave()
 	}
 }
 
@@ -263,13 +271,13 @@ func TestQueriesGetAShareOfTheTime(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			asked := 0
 			d := querying(&gauge{takes: batch, asked: func() { asked++; <-time.After(2 * time.Millisecond) }})
-			defer d.End()
+			defer d.Leave()
 			for range 200 {
 				put(d, 1, "last")
 			}
-			d.o.Records.append(delivery(1, 1, 1))
+			d.records.append(delivery(1, 1, 1))
 			for step, total := range []int{0, want, want + 1} {
-				if d.DeliverStep(); asked != total {
+				if d.Step(); asked != total {
 					t.Errorf("batch of %v: %d queries after step %d, want %d", batch, asked, step, total)
 				}
 			}
@@ -282,7 +290,7 @@ func TestQueryOverload(t *testing.T) {
 	for from, want := range []time.Duration{5 * time.Second, 0} {
 		r := newRoom(t)
 		r.patience = time.Second
-		d, clock := &Deliverer{queries: r.queries}, r.clock.(*ManualClock)
+		d, clock := r.applier(), r.clock.(*ManualClock)
 		for range 6 {
 			r.ask(1, 0, nil)
 			r.ask(1, uint64(from), nil)
@@ -298,7 +306,7 @@ func TestQueryOverload(t *testing.T) {
 
 func TestCrowdedQueriesAreAnOverload(t *testing.T) {
 	r := newRoom(t)
-	d, clock, large := &Deliverer{queries: r.queries}, r.clock.(*ManualClock), make([]byte, keyQueryBytes/2)
+	d, clock, large := r.applier(), r.clock.(*ManualClock), make([]byte, keyQueryBytes/2)
 	for range 7 {
 		clock.Advance(clock.Now() + time.Second)
 		r.ask(1, 0, large)
@@ -312,14 +320,14 @@ func TestLaggingApplicationGivesShortTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked := 0
 		d := querying(&gauge{takes: 2 * time.Second, asked: func() { asked++; <-time.After(turnTime) }})
-		defer d.End()
+		defer d.Leave()
 		for range 300 {
 			put(d, 1, "last")
 		}
-		d.o.Records.append(delivery(1, 1, 1))
-		d.DeliverStep()
-		d.o.Records.append(delivery(2, 1, 1))
-		if d.DeliverStep(); asked != 100 { // a twentieth of the batch
+		d.records.append(delivery(1, 1, 1))
+		d.Step()
+		d.records.append(delivery(2, 1, 1))
+		if d.Step(); asked != 100 { // a twentieth of the batch
 			t.Errorf("%d queries were answered, want 100", asked)
 		}
 	})
@@ -328,16 +336,16 @@ func TestLaggingApplicationGivesShortTurns(t *testing.T) {
 func TestPatientQueryOutlastsABacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := querying(&gauge{takes: 2500 * time.Millisecond})
-		defer d.End()
-		d.queries.patience = queryPatience
-		d.o.Records.append(delivery(1, 1, 1))
+		defer d.Leave()
+		d.waiting().patience = queryPatience
+		d.records.append(delivery(1, 1, 1))
 		outcomes := make(chan Outcome, 2)
 		for from := range uint64(2) { // ordinal 2 is never executed
 			d.Query(Query{From: from + 1, Payload: []byte("last"), Patient: true,
 				Then: func(a Answer) { outcomes <- a.Outcome }})
 		}
-		d.DeliverStep()
-		d.DeliverStep()
+		d.Step()
+		d.Step()
 		if len(outcomes) != 2 || <-outcomes != NotYet || <-outcomes != Answered {
 			t.Error("want an answer only for the executed ordinal")
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/apply/recovery"
 )
 
 // What readers need of the stream and of the application (docs/adr/0049-followers.md).
@@ -53,13 +54,14 @@ func (f followed) needs(ordinal uint64, held int) bool { return ordinal > f.afte
 
 // Applied is the last ordinal whose effect the application's state has, and when that may have changed. It is 0 while
 // the application has no state that can be read.
-func (d *Deliverer) Applied() (ordinal uint64, change <-chan struct{}) {
-	r := d.o.Records
+func (a *Applier) Applied() (ordinal uint64, change <-chan struct{}) {
+	r := a.records
 	r.mu.Lock()
-	b, change, readable := r.backlog, r.change(), r.readable()
+	ordinal, change = r.backlog.taken.ordinal, r.change()
+	readable := a.plan.Readable && r.backlog.follows()
 	r.mu.Unlock()
-	if !readable || b.state != Following || b.next != nil || b.jumping || b.again || d.adapter.kind.condition() != current {
+	if !readable || a.adapter.kind.state() != recovery.Current {
 		return 0, change
 	}
-	return b.taken, change
+	return ordinal, change
 }

@@ -13,8 +13,8 @@ import (
 // overwritingStepper runs an application without snapshots that overwrites every payload that it is given.
 func overwritingStepper() *stepper {
 	return newStepper(app.Func(func(r app.Record) []byte { clear(r.Payload); return nil }), func(o *Options) {
-		o.Rules, o.Records = 6, NewRecords(1, 1, 4*recentBytes, 4*recentBytes)
-	})
+		o.Rules = 6
+	}).roomy()
 }
 
 // The recent records use the stream's memory, and an application that modifies its batches does not change them.

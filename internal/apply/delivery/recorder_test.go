@@ -17,12 +17,12 @@ func (noCheckpoints) After(uint64) (*Checkpoint, error) { return nil, fs.ErrNotE
 func TestReplayDoesNotWaitForAMissingHistory(t *testing.T) {
 	t.Parallel()
 	s := newStepper(&gauge{}, func(o *Options) {
-		o.Later, o.Running, o.Checkpoints = true, 2, noCheckpoints{}
+		o.Later, o.Running, o.Checkpoints = true, 2, noCheckpoints{o.Checkpoints}
 	})
 	s.replaying = true
 	s.executed = append(s.executed, effect.Delivery{Ordinal: 3, Jump: &effect.State{Ordinal: 3}})
-	if s.settle(); s.o.Records.Waiting() != 0 {
-		t.Errorf("the replay waits for %d bytes of records that cannot arrive", s.o.Records.Waiting())
+	if s.settle(); s.records.Waiting() != 0 {
+		t.Errorf("the replay waits for %d bytes of records that cannot arrive", s.records.Waiting())
 	}
 	s.replaying = false
 	if s.settle(); !errors.Is(s.broke, fs.ErrNotExist) {
@@ -30,25 +30,35 @@ func TestReplayDoesNotWaitForAMissingHistory(t *testing.T) {
 	}
 }
 
-// TestInstallOutlastsItsEpoch checks that a checkpoint counts as in use until the next epoch's deliverer has read it.
+// leaseCount is a Lease that counts its holders.
+type leaseCount int
+
+func (n *leaseCount) Retain()  { *n++ }
+func (n *leaseCount) Release() { *n-- }
+
+// TestInstallOutlastsItsEpoch checks that a checkpoint stays leased until the application has read it, although one
+// epoch ends before that and another meanwhile.
 func TestInstallOutlastsItsEpoch(t *testing.T) {
 	t.Parallel()
-	g, state, stop := &savedGauge{}, &effect.State{Ordinal: 3}, make(chan struct{})
-	close(stop)
+	g, c, leases, reads := &savedGauge{}, gaugeAt(3), leaseCount(1), 0
 	s := newStepper(g, nil)
-	s.made[3] = &Checkpoint{Due: &Due{State: state, Records: 1}, Open: func() (io.ReadCloser, error) {
-		if s.o.Records.AwaitInstalled(stop) {
-			t.Error("the checkpoint counts as installed while it is read")
+	s.made[3], c.Lease = c, &leases
+	c.Open = func() (io.ReadCloser, error) {
+		reads++
+		if reads == 1 {
+			s.nextEpoch()
+		}
+		if leases <= 0 {
+			t.Error("the checkpoint is not leased while it is read")
 		}
 		return opener([]byte("3"))()
-	}}
-	s.executed = append(s.executed, effect.Delivery{Ordinal: 3, Jump: state})
-	s.RecordStep()
-	s.End()
-	if s.Deliverer = New(s.adapter, s.o); s.o.Records.AwaitInstalled(stop) {
-		t.Error("the checkpoint counts as installed before it is read")
 	}
-	if s.settle(); !s.o.Records.AwaitInstalled(stop) || g.last != 3 {
-		t.Errorf("the checkpoint is still in use, and the application is at %d", g.last)
+	s.executed = append(s.executed, effect.Delivery{Ordinal: 3, Jump: c.Due.State})
+	s.RecordStep()
+	if s.nextEpoch(); leases <= 0 {
+		t.Error("the checkpoint is not leased before it is read")
+	}
+	if s.settle(); leases != 0 || g.last != 3 || reads != 1 {
+		t.Errorf("%d leases remain after %d reads, and the application is at %d", leases, reads, g.last)
 	}
 }

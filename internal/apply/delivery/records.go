@@ -11,7 +11,6 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/follower"
-	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/sys/errkind"
@@ -57,6 +56,7 @@ const (
 type Records struct {
 	self      int
 	epoch     uint32
+	version   int           // of the application in that epoch
 	keep      int           // bytes kept for watchers
 	limit     int           // bytes of backlog at which the application is declared behind
 	chain     app.Chain     // of the appender alone; readers have the entries' sums
@@ -71,6 +71,7 @@ type Records struct {
 	tail    uint32 // records of ordinal last
 	base    base   // where the stream goes on after a jump, or where it began
 	count   uint64 // records since ordinal 1
+	total   int64  // bytes of all entries that were appended
 	changed chan struct{}
 	closed  bool
 	backlog backlog
@@ -78,8 +79,6 @@ type Records struct {
 	usage   usage
 
 	followed followed
-	recovery recovery.Machine
-	file     *recovery.File // has its own lock; nil if the replica is ephemeral
 }
 
 // entry is one ordinal. Entries and the records in them never change once appended.
@@ -88,6 +87,8 @@ type entry struct {
 	omitted *omitted // nil in most entries
 	bytes   int
 	before  uint64          // records since ordinal 1 that precede it
+	offset  int64           // Records.total before it
+	version int             // of the application in its epoch
 	queued  time.Duration   // when it was appended
 	own     bool            // has an update that this replica introduced
 	digest  follower.Digest // of the stream up to here
@@ -103,14 +104,17 @@ type base struct {
 // NewRecords returns the empty stream of an epoch at replica self. It keeps watchBytes for watchers, and the
 // application may be behind by a multiple of deliverBytes.
 func NewRecords(self int, epoch uint32, watchBytes, deliverBytes int) *Records {
-	r := &Records{self: self, epoch: epoch}
+	r := &Records{self: self, epoch: epoch, backlog: backlog{until: mark{ordinal: unlimited}}}
 	r.Keep(watchBytes, behindFactor*deliverBytes)
 	return r
 }
 
-// Enter goes on with the stream in the next epoch, in which this replica may have another number. Nobody may be
-// appending.
-func (r *Records) Enter(self int, epoch uint32) { r.self, r.epoch = self, epoch }
+// enter continues the stream in an epoch, in which this replica may have another number. The caller holds the lock, and
+// no goroutine is appending.
+func (r *Records) enter(self int, epoch uint32, version int) {
+	r.self, r.epoch, r.version = self, epoch, version
+	r.backlog.quiet, r.backlog.sketch = nil, nil
+}
 
 // Keep sets how many bytes are kept for watchers, and how many for an application before it is behind.
 func (r *Records) Keep(watch, application int) {
@@ -137,8 +141,9 @@ func (r *Records) append(d *effect.Delivery) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	e.offset = r.total
 	r.entries = append(r.entries, e)
-	r.bytes += e.bytes
+	r.bytes, r.total = r.bytes+e.bytes, r.total+int64(e.bytes)
 	r.last, r.tail = d.Ordinal, uint32(len(e.records))
 	r.count += uint64(len(e.records))
 	r.account(&e)
@@ -160,7 +165,7 @@ func (r *Records) pause(d *effect.Delivery) {
 // newEntry makes the records of a delivery.
 func (r *Records) newEntry(d *effect.Delivery) entry {
 	n := max(1, len(d.Updates))
-	e := entry{records: make([]app.Record, n), omitted: omittedOf(d, r.epoch), queued: r.now}
+	e := entry{records: make([]app.Record, n), omitted: omittedOf(d, r.epoch), queued: r.now, version: r.version}
 	e.bytes = entryBytes + n*recordBytes + len(d.Dropped)*int(unsafe.Sizeof(effect.Refusal{}))
 	e.bytes += len(d.Claims) * int(unsafe.Sizeof(reply.Reply{}))
 	if len(d.Updates) == 0 {
@@ -206,11 +211,7 @@ func settle(records []app.Record, request int) int {
 
 // evict drops the oldest entries that neither the budget nor the application keeps. The newest always stays.
 func (r *Records) evict() {
-	keep := r.keep
-	if r.backlog.state == Behind {
-		// The application will need the records after the stable checkpoint. An idle cluster makes no newer one.
-		keep = max(keep, r.limit)
-	}
+	keep := max(r.keep, r.backlog.spare)
 	for len(r.entries)-r.head > 1 && r.bytes > keep && !r.backlog.needs(r.oldest()) &&
 		!r.followed.needs(r.oldest(), r.bytes) {
 		r.bytes -= r.entries[r.head].bytes

@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -67,22 +65,16 @@ func TestRecordsFields(t *testing.T) {
 	}
 }
 
-// takeAll lets the application deal with what it is to be given, up to an ordinal at least.
-func takeAll(r *Records, ordinal uint64) {
-	var next turn
-	for r.app().taken < ordinal && r.nextForApp(nil, &next) {
-		r.ack(next.batch[len(next.batch)-1].Ordinal)
-	}
-}
-
 // TestRecordsBudget: memory is bounded whatever arrives, and asking for what is gone names the oldest.
 func TestRecordsBudget(t *testing.T) {
 	t.Parallel()
 	const keep = 10_000
-	r := NewRecords(1, 1, keep, 1<<20)
+	s := newStepper(&gauge{}, nil)
+	r := s.records
+	r.Keep(keep, 1<<20)
 	for o := uint64(1); o <= 1000; o++ {
 		r.append(delivery(o, int(o%5), 100))
-		takeAll(r, o)
+		s.settle()
 		if r.bytes > keep {
 			t.Fatalf("ordinal %d: %d bytes held, budget %d", o, r.bytes, keep)
 		}
@@ -161,82 +153,76 @@ func TestRecordsWait(t *testing.T) {
 // TestRecordsBehind: an application that does not keep up gets what was kept for it, then no more, and watchers go on.
 func TestRecordsBehind(t *testing.T) {
 	t.Parallel()
-	const deliverBytes = 5000
-	r := NewRecords(1, 1, 1000, deliverBytes)
-	for o := uint64(1); o <= 120; o++ {
-		r.append(delivery(o, 1, 100))
-	}
-	b := r.app()
-	if b.state != Behind || b.until == 0 || b.missed != 120-b.until || b.bytes > behindFactor*deliverBytes {
+	const limit = 20_000
+	next := uint64(1)
+	s := newStepper(app.Func(func(r app.Record) []byte {
+		if r.Ordinal != next {
+			t.Errorf("the application got ordinal %d, want %d", r.Ordinal, next)
+		}
+		next++
+		return nil
+	}), nil)
+	s.records.Keep(1000, limit)
+	size := Weigh(delivery(1, 1, 100))
+	last := uint64(2*limit/size + 1) // more than it could continue with, but its backlog is still held
+	s.execute(1, last)
+	b := s.Standing()
+	if b.State != Behind || b.MissedFrom < 2 || b.Missed != last+1-b.MissedFrom || b.Bytes > limit {
 		t.Fatalf("backlog %+v", b)
 	}
-	next := uint64(1)
-	var t1 turn
-	for r.nextForApp(nil, &t1) {
-		for _, rec := range t1.batch {
-			if rec.Ordinal != next {
-				t.Fatalf("the application got ordinal %d, want %d", rec.Ordinal, next)
-			}
-			next++
-		}
-		r.ack(next - 1)
+	if s.settle(); next != b.MissedFrom {
+		t.Errorf("the application got up to %d, want %d", next-1, b.MissedFrom-1)
 	}
-	if next != b.until+1 {
-		t.Errorf("the application got up to %d, want %d", next-1, b.until)
+	if s.records.Held() > limit { // as much as it can take after a checkpoint
+		t.Errorf("%d bytes held when the application has taken what it gets", s.records.Held())
 	}
-	if r.bytes > behindFactor*deliverBytes { // as much as it can take after a checkpoint
-		t.Errorf("%d bytes held when the application has taken what it gets", r.bytes)
-	}
-	if got, err := r.Next(t.Context(), 120); err != nil || got[0].Ordinal != 120 {
+	if got, err := s.records.Next(t.Context(), last); err != nil || got[0].Ordinal != last {
 		t.Errorf("watcher: %v, %v", got, err)
 	}
-	if b := r.app(); b.bytes != 0 {
-		t.Errorf("%d bytes of backlog left", b.bytes)
+	if b := s.Standing(); b.Bytes != 0 {
+		t.Errorf("%d bytes of backlog left", b.Bytes)
 	}
 }
 
 // TestRecordsGiveUp: after an application has failed nothing is kept for it, and what it missed is counted.
 func TestRecordsGiveUp(t *testing.T) {
 	t.Parallel()
-	r := NewRecords(1, 1, 1000, 1<<20)
+	a := &hooked{delivers: func([]app.Record) {}}
+	s := newStepper(a, nil)
+	r := s.records
+	r.Keep(1000, 1<<20)
 	for o := uint64(1); o <= 50; o++ {
 		r.append(delivery(o, 2, 100))
 		if o == 10 {
-			takeAll(r, 10)
+			s.settle()
 		}
 	}
-	var open turn
-	r.nextForApp(nil, &open) // it fails with that
-	r.giveUp()
-	if b := r.app(); b.bytes != 0 || b.missed != 80 {
+	a.delivers = func([]app.Record) { panic("a bug") }
+	s.settle()
+	if b := s.Standing(); b.State != Failed || b.Bytes != 0 || b.Missed != 80 {
 		t.Errorf("backlog %+v, want nothing kept and 80 records missed", b)
 	}
-	if r.bytes > 1000 {
-		t.Errorf("%d bytes held", r.bytes)
-	}
-	if r.nextForApp(nil, new(turn)) {
-		t.Error("a failed application is given records")
-	}
+	a.delivers = func([]app.Record) { t.Error("a failed application is given records") }
 	r.append(delivery(51, 2, 100))
-	if b := r.app(); b.bytes != 0 || b.missed != 82 {
-		t.Errorf("backlog %+v, want 82 records missed", b)
+	s.settle()
+	if b := s.Standing(); b.Bytes != 0 || b.Missed != 82 || r.Held() > 1000 {
+		t.Errorf("backlog %+v with %d bytes held, want 82 records missed", b, r.Held())
 	}
 }
 
 // TestRecordsBatch: a backlog is handed over many ordinals at a time, whole ordinals only, with what took no effect.
 func TestRecordsBatch(t *testing.T) {
 	t.Parallel()
-	r := NewRecords(1, 1, 1<<30, 1<<30)
+	s := newStepper(&gauge{}, nil).roomy()
 	for o := uint64(1); o <= 100; o++ {
 		d := delivery(o, 100, 1)
 		d.Dropped = []effect.Refusal{{Seq: o, Why: effect.Duplicate}}
-		r.append(d)
+		s.records.append(d)
 	}
 	ordinals, records := uint64(0), 0
 	for records < 10_000 {
-		var next turn
-		ok := r.nextForApp(nil, &next)
-		batch, dropped := next.batch, next.dropped
+		ok := s.Step() == Advanced
+		batch, dropped := s.turn.batch, s.turn.dropped
 		if !ok || len(batch) > batchRecords || len(batch)%100 != 0 || len(batch) < 200 {
 			t.Fatalf("a batch of %d records", len(batch))
 		}
@@ -245,19 +231,16 @@ func TestRecordsBatch(t *testing.T) {
 		}
 		records += len(batch)
 		ordinals += uint64(len(batch) / 100)
-		r.ack(ordinals)
 	}
 }
 
 // TestRecordsShared: what the application does with its batch does not reach watchers.
 func TestRecordsShared(t *testing.T) {
 	t.Parallel()
-	r := NewRecords(1, 1, 1<<20, 1<<20)
+	s := newStepper(&erasing{}, nil)
+	r := s.records
 	r.append(delivery(1, 3, 10))
-	var last turn
-	r.nextForApp(nil, &last)
-	batch := last.batch
-	clear(batch)
+	s.settle()
 	if got, err := r.Next(t.Context(), 1); err != nil || got[0].Ordinal != 1 {
 		t.Errorf("%v, %v", got, err)
 	}
@@ -315,24 +298,20 @@ func (s scribbler) Deliver(batch []app.Record) [][]byte {
 // that this replica still shows to others.
 func TestApplicationChangesPayloads(t *testing.T) {
 	t.Parallel()
-	r := NewRecords(1, 1, 1<<20, 1<<20)
 	s := scribbler{make(chan string, 100)}
-	d := New(NewAdapter(s), Options{Self: 1, Epoch: 1, Records: r, Replies: reply.New(1 << 20), Owner: oneClient{},
-		Log: slog.New(slog.DiscardHandler)})
+	d := newStepper(s, nil).roomy()
+	r := d.records
 	first := delivery(1, 60, 300)
 	first.Packs = []effect.Pack{{Updates: 60, Bytes: 60 * 344}}
 	want := string(first.Updates[59].Payload)
 	r.append(first)
-	stop := make(chan struct{})
-	go d.Deliver(stop)
+	d.settle()
 	for range 59 {
 		<-s.got
 	}
 	if got := <-s.got; got != want {
 		t.Errorf("the application is given another payload than was ordered")
 	}
-	close(stop)
-	<-d.Ended()
 	if got, err := r.Next(t.Context(), 1); err != nil || string(got[59].Payload) != want {
 		t.Errorf("the stream has another payload than was ordered; error %v", err)
 	}

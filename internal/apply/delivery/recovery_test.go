@@ -1,91 +1,87 @@
 package delivery
 
 import (
+	"io"
 	"testing"
 
 	"pgregory.net/rapid"
 
-	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/recovery"
 )
 
-// TestComingBackOfApplications: whatever an application is given and when, with states that come and are too late, it misses nothing but what
-// a state replaces, what it missed is counted, and what is held is bounded although it may never return.
+// hooked is a savedGauge that tells a test of its calls before it executes them.
+type hooked struct {
+	savedGauge
+	delivers func(batch []app.Record)
+	restored func(from uint64) // may be nil
+}
+
+func (h *hooked) Deliver(batch []app.Record) [][]byte {
+	h.delivers(batch)
+	return h.savedGauge.Deliver(batch)
+}
+
+func (h *hooked) Restore(from io.Reader) error {
+	before := h.last
+	err := h.savedGauge.Restore(from)
+	if h.restored != nil {
+		h.restored(before)
+	}
+	return err
+}
+
+// TestComingBackOfApplications checks that an application misses only records that a checkpoint replaces, whenever
+// records and checkpoints arrive, and that the memory for it is bounded although it may never return.
 func TestComingBackOfApplications(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		keep := rapid.IntRange(500, 20_000).Draw(t, "keep")
-		r := NewRecords(1, 1, keep, 1000)
-		var last, at, most uint64 // ordinals; most is that of the largest entry
-		flight := uint64(0)
-		var next turn
-		most = uint64(entryBytes + 5*(recordBytes+100))
-		stop := make(chan struct{})
-		close(stop) // nobody waits
-		wrong := rapid.Bool().Draw(t, "wrong")
-		if wrong { // what state it has
-			r.abandon()
-		}
-		for range rapid.IntRange(1, 400).Draw(t, "steps") {
-			switch rapid.IntRange(0, 10).Draw(t, "step") {
-			case 0: // a state comes
-				to := rapid.Uint64Range(0, last).Draw(t, "state")
-				if flight == 0 && r.expect(to) {
-					if to <= at && !wrong {
-						t.Fatalf("the state as of %d, and it has %d", to, at)
-					}
-					if rapid.Bool().Draw(t, "soon") && !r.follow(&Checkpoint{Due: &Due{State: &effect.State{Ordinal: to}, Records: 1}}) {
-						t.Fatal("it does not follow")
-					}
-				}
-			case 1:
-				if flight == 0 {
-					r.resume()
-				}
-			case 10: // it starts again without a state
-				if flight > 0 && rapid.Bool().Draw(t, "dealt with") {
-					r.ack(flight)
-					at = flight
-				}
-				flight = 0
-				r.restart()
-				if wrong = !r.nextForApp(stop, &next); !wrong {
-					at = next.jump.at.Ordinal
-				}
-			case 2, 3: // it takes a turn
-				if b := r.app(); flight > 0 || b.follows() && b.next == nil && (b.state == Waiting || b.taken == last) {
-					continue // it would wait
-				}
-				if !r.nextForApp(stop, &next) {
-					continue
-				}
-				if next.jump != nil {
-					wrong, at = false, next.jump.at.Ordinal
-					continue
-				}
-				flight = next.batch[len(next.batch)-1].Ordinal
-				if from := next.batch[0].Ordinal; from != at+1 || wrong {
-					t.Fatalf("it is given %d after %d", from, at)
-				}
-			case 4: // and ends it
-				if flight > 0 {
-					r.ack(flight)
-					at, flight = flight, 0
-				}
+		a := &hooked{}
+		s, wrong := newStepper(a, nil), false
+		s.records.Keep(rapid.IntRange(500, 20_000).Draw(t, "keep"), 4000)
+		event := func() {
+			switch last := s.records.last; rapid.IntRange(0, 19).Draw(t, "event") {
+			case 0:
+				s.Judge((*recovery.Trust).Condemn)
+				wrong = true
+			case 1, 2, 3:
+				s.Fetched(gaugeAt(rapid.Uint64Range(1, max(last, 1)).Draw(t, "state")))
 			default:
-				last++
-				r.append(delivery(last, rapid.IntRange(0, 5).Draw(t, "updates"), 100))
+				s.records.append(delivery(last+1, rapid.IntRange(0, 5).Draw(t, "updates"), 100))
 			}
-			bounded(t, r, int(most))
+			bounded(t, s, entryBytes+5*(recordBytes+100))
+		}
+		a.delivers = func(batch []app.Record) {
+			if batch[0].Ordinal != a.last+1 || wrong {
+				t.Fatalf("it is given %d after %d; condemned: %t", batch[0].Ordinal, a.last, wrong)
+			}
+			for range rapid.IntRange(0, 10).Draw(t, "events during the call") {
+				event()
+			}
+		}
+		a.restored = func(from uint64) {
+			if a.last <= from && !wrong {
+				t.Fatalf("it restores the state as of %d, and has %d", a.last, from)
+			}
+			wrong = false
+		}
+		for range rapid.IntRange(1, 200).Draw(t, "steps") {
+			if rapid.IntRange(0, 3).Draw(t, "step") > 0 {
+				event()
+			} else if s.Step() == Finished {
+				t.Fatal(s.adapter.Err())
+			}
 		}
 	})
 }
 
 // bounded checks what is held for an application, whose largest entry has so many bytes.
-func bounded(t *rapid.T, r *Records, most int) {
-	if bound := 3*r.limit + 2*r.keep + 2*most; r.bytes > bound {
-		t.Fatalf("%d bytes are held, keep %d, limit %d", r.bytes, r.keep, r.limit)
+func bounded(t *rapid.T, s *stepper, most int) {
+	r := s.records
+	if bound := 3*r.limit + 2*r.keep + 2*most; r.Held() > bound {
+		t.Fatalf("%d bytes are held, keep %d, limit %d", r.Held(), r.keep, r.limit)
 	}
-	if b := r.app(); b.bytes < 0 || b.bytes > r.limit+most || b.missed > 5*r.last {
+	if b := s.Standing(); b.Bytes < 0 || b.Bytes > r.limit+most || b.Missed > 5*r.last {
 		t.Fatalf("%+v of %d ordinals", b, r.last)
 	}
 }
@@ -93,74 +89,89 @@ func bounded(t *rapid.T, r *Records, most int) {
 // TestHungApplication: an application that never returns from Deliver makes the replica hold a bounded amount of memory.
 func TestHungApplication(t *testing.T) {
 	t.Parallel()
-	r := NewRecords(1, 1, 1000, 1000)
-	var next turn
-	for o := uint64(1); o <= 2000; o++ {
-		r.append(delivery(o, 1, 100))
-		if o == 1 && !r.nextForApp(nil, &next) {
-			t.Fatal("it is given nothing")
+	a := &hooked{}
+	s := newStepper(a, nil)
+	a.delivers = func([]app.Record) {
+		for o, r := uint64(2), s.records; o <= 2000; o++ {
+			if s.execute(o, o); r.Held() > 2*r.limit+r.keep+1000 {
+				t.Fatalf("%d bytes are held at ordinal %d", r.Held(), o)
+			}
 		}
-		if r.bytes > 2*r.limit+r.keep+1000 {
-			t.Fatalf("%d bytes are held at ordinal %d", r.bytes, o)
-		}
+		a.delivers = func([]app.Record) { t.Error("it continues although the next records are gone") }
 	}
-	r.ack(1)
-	if b := r.app(); b.state != Behind || b.until != 1 || b.missed != 1999 || b.bytes != 0 {
+	s.execute(1, 1)
+	s.settle()
+	if b := s.Standing(); b.State != Behind || b.MissedFrom != 2 || b.Missed != 1999 || b.Bytes != 0 {
 		t.Errorf("%+v", b)
-	}
-	if r.resume() || r.nextForApp(nil, &next) {
-		t.Error("it goes on although what follows is gone")
 	}
 }
 
 // TestSlowApplicationResumes: an application of any way goes on with what it has not been given if that is still held, and misses nothing.
 func TestSlowApplicationResumes(t *testing.T) {
 	t.Parallel()
-	r := NewRecords(1, 1, 1<<20, 1000)
-	for o := uint64(1); o <= 20; o++ {
-		r.append(delivery(o, 1, 100))
+	g := &gauge{}
+	s := newStepper(g, nil)
+	s.records.Keep(1<<20, 4000)
+	if s.execute(1, 20); s.Standing().State != Behind {
+		t.Fatalf("%+v", s.Standing())
 	}
-	b := r.app()
-	if b.state != Behind {
-		t.Fatalf("%+v", b)
-	}
-	seen := uint64(0)
-	var next turn
-	for r.nextForApp(nil, &next) {
-		seen = next.batch[len(next.batch)-1].Ordinal
-		if r.ack(seen); seen == b.until && !r.resume() {
-			t.Fatal("it does not go on")
-		}
-		if seen == 20 {
-			break
-		}
-	}
-	if b := r.app(); b.state == Behind || b.missed != 0 || b.bytes != 0 || b.taken != 20 {
+	s.settle()
+	if b := s.Standing(); b.State != Following || b.Missed != 0 || b.Bytes != 0 || b.Ordinal != 20 || g.last != 20 {
 		t.Errorf("%+v", b)
 	}
-	r.append(&effect.Delivery{Ordinal: 21})
-	if !r.nextForApp(nil, &next) || next.batch[0].Ordinal != 21 {
-		t.Errorf("%+v", next)
+	s.execute(21, 21)
+	if s.settle(); g.last != 21 {
+		t.Errorf("the application is at ordinal %d", g.last)
 	}
 }
 
 // An application loses its state at ordinal 3, and awaits the checkpoint of ordinal 1 for too long.
 func TestNoRecordsForALostStateAfterAnOverflow(t *testing.T) {
 	t.Parallel()
-	r := NewRecords(1, 1, 1<<20, 1000)
-	var next turn
-	for o := uint64(1); o <= 3; o++ {
-		r.append(delivery(o, 1, 100))
-	}
-	r.nextForApp(nil, &next)
-	r.ack(3)
-	if r.abandon(); !r.expect(1) {
+	g := &savedGauge{}
+	s := newStepper(g, nil)
+	s.records.Keep(1<<20, 4000)
+	s.execute(1, 3)
+	s.settle()
+	s.Judge((*recovery.Trust).Condemn)
+	if s.stable(1); s.Plan().Transfer.Fetch != target(1) {
 		t.Fatal("it does not await the checkpoint")
 	}
-	for o := uint64(4); o <= 40; o++ {
-		r.append(delivery(o, 1, 100))
+	s.execute(4, 40)
+	s.Fetched(gaugeAt(1))
+	if s.settle(); g.last != 3 || s.Plan().Phase != recovery.Needing || !s.Plan().AskCheckpoint {
+		t.Errorf("it is at ordinal %d, with the plan %+v", g.last, s.Plan())
 	}
-	if r.nextForApp(nil, &next) || !r.recovering() {
-		t.Errorf("it is given %v without a state", next.batch)
+}
+
+// TestVerdictWhateverThePhase condemns a state before the application is open, during a batch and during a Restore.
+// Each time, a Restore that begins afterwards must replace it.
+func TestVerdictWhateverThePhase(t *testing.T) {
+	t.Parallel()
+	wanted := map[recovery.Phase]int{recovery.Opening: 1, recovery.Following: 1, recovery.Installing: 2}
+	for phase, want := range wanted {
+		a, restores, condemned := &hooked{}, 0, false
+		s := newStepper(a, nil)
+		condemn := func() {
+			if s.Plan().Phase == phase && !condemned {
+				condemned = true
+				s.Judge((*recovery.Trust).Condemn)
+			}
+		}
+		a.delivers, a.restored = func([]app.Record) { condemn() }, func(uint64) { restores++; condemn() }
+		s.change(func(f *recovery.Facts) { f.Application.State = recovery.Unknown })
+		condemn()
+		if phase == recovery.Installing {
+			(&run{s}).from(gaugeAt(1))
+		} else {
+			s.execute(1, 1)
+		}
+		if s.settle(); s.Trust().Verdict() != recovery.Condemned || s.Plan().Readable {
+			t.Errorf("%v: the verdict is lost: %+v", phase, s.Plan())
+		}
+		s.Fetched(gaugeAt(1))
+		if s.settle(); restores != want || !s.Plan().Readable {
+			t.Errorf("%v: %d calls of Restore, want %d: %+v", phase, restores, want, s.Plan())
+		}
 	}
 }

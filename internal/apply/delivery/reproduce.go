@@ -24,15 +24,14 @@ func (a *Adapter) mayBeFaulty(c *jump) bool {
 	if c.at.Ordinal == a.o.Origin.Ordinal {
 		return !a.o.Origin.Backup
 	}
-	m := a.o.Records.Recovery()
-	return c.replaces || m.Dispute() != 0 || m.Evidence().Ordinal != 0
+	return c.doubted
 }
 
 // prepareComparison sets the version that wrote a restored checkpoint, and reports whether the application must now
 // reproduce it. The first checkpoint of an epoch may come from a version that the build has dropped.
 func (a *Adapter) prepareComparison(c *jump) bool {
 	version := a.o.Version
-	inside := c.begins == 0 && c.at.Ordinal > max(a.switched, a.o.Origin.Ordinal)
+	inside := c.begins == 0 && c.at.Ordinal > max(a.o.switched, a.o.Origin.Ordinal)
 	return (version == 0 || inside) && !a.mayBeFaulty(c) && a.checkVersion(version) == nil &&
 		a.setVersion(version, c.at.Ordinal+1) == nil
 }

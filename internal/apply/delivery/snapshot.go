@@ -35,19 +35,19 @@ func (a *Adapter) openSnapshot(due *Due, take func() (app.Snapshot, error)) (s a
 		select {
 		case <-a.released:
 		case <-timeout:
-		case <-a.stop:
+		case <-a.o.Stop:
 		}
 	}
 	if a.snapshotOpen() {
 		return nil, Nothing, fmt.Errorf("%w: the previous snapshot is still being written", app.ErrNoSnapshot)
 	}
-	a.guard.RealTime = a.stop != nil
+	a.guard.RealTime = a.o.Stop != nil
 	if err = Guarded(func() (err error) { s, err = take(); return err }); err != nil || s == nil {
 		return nil, Nothing, err
 	}
-	if a.stop != nil {
+	if a.o.Stop != nil {
 		a.released = make(chan struct{})
-		s = &snapshot{Snapshot: s, stop: a.stop, released: a.released, writer: &a.writer}
+		s = &snapshot{Snapshot: s, stop: a.o.Stop, released: a.released, writer: &a.writer}
 	}
 	return s, Snapshot, nil
 }

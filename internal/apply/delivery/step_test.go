@@ -3,6 +3,7 @@ package delivery
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -17,21 +18,6 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/state/transfer"
 )
-
-// nextForApp waits for the application's next turn; false if there is none or stop is closed.
-func (r *Records) nextForApp(stop <-chan struct{}, t *turn) bool {
-	for {
-		step, change := r.poll(t, func(*app.Record) int { return batchRecords })
-		if step != Idle {
-			return step == Advanced
-		}
-		select {
-		case <-change:
-		case <-stop:
-			return false
-		}
-	}
-}
 
 // testOwner is the Owner of a stepper.
 type testOwner struct {
@@ -63,29 +49,59 @@ type oneClient struct {
 
 func (o oneClient) Asks(client [32]byte) bool { return client == o.key }
 
-// stepper drives a Deliverer on one goroutine, and is its Checkpoints.
+// stepper drives an Applier on one goroutine, and is its Checkpoints.
 type stepper struct {
-	*Deliverer
-	clock ManualClock
+	*Applier
+	o       Options // of the running epoch
+	refused error   // by Enter
+	clock   ManualClock
 	testOwner
 	executed []effect.Delivery
 	made     map[uint64]*Checkpoint
-	fetches  int
 }
 
 func newStepper(a app.Application, edit func(*Options)) *stepper {
-	s := &stepper{made: map[uint64]*Checkpoint{}}
+	s := &stepper{Applier: NewApplier(a, NewRecords(1, 1, 1000, 1000)), made: map[uint64]*Checkpoint{}}
 	s.testOwner = testOwner{queue: &s.executed, connected: 4}
-	o := Options{
-		Group: group.MustNew(1, 0), Owner: &s.testOwner,
-		Self: 1, Epoch: 1, Running: 1, Records: NewRecords(1, 1, 1000, 1000), Replies: reply.New(1 << 20),
+	s.o = Options{
+		Group: group.MustNew(1, 0), Owner: &s.testOwner, Self: 1, Epoch: 1, Running: 1, Replies: reply.New(1 << 20),
 		Checkpoints: s, Clock: &s.clock, Log: slog.New(slog.DiscardHandler),
 	}
 	if edit != nil {
-		edit(&o)
+		edit(&s.o)
 	}
-	s.Deliverer = New(NewAdapter(a), o)
+	s.refused = s.Enter(s.o)
 	return s
+}
+
+// roomy makes the stream hold all records of a test.
+func (s *stepper) roomy() *stepper {
+	s.records.Keep(1<<30, 1<<30)
+	return s
+}
+
+// nextEpoch enters the following epoch, with the options in s.o.
+func (s *stepper) nextEpoch() {
+	s.o.Running++
+	s.o.Stop = nil
+	s.refused = s.Enter(s.o)
+}
+
+// give has the application install a checkpoint that the machine has not planned.
+func (s *stepper) give(c *Checkpoint) error { return s.install(s.epoch.Load(), c, recovery.Continue) }
+
+func checkpointAt(at app.Position, content Content, open func() (io.ReadCloser, error)) *Checkpoint {
+	return &Checkpoint{Target: target(at.Ordinal), Open: open,
+		Due: &Due{State: &effect.State{Ordinal: at.Ordinal}, Records: at.Index, Content: content}}
+}
+
+// gaugeAt returns the checkpoint of a savedGauge.
+func gaugeAt(ordinal uint64) *Checkpoint {
+	return checkpointAt(app.Position{Ordinal: ordinal, Index: 1}, Snapshot, opener(fmt.Append(nil, ordinal)))
+}
+
+func target(ordinal uint64) transfer.Target {
+	return transfer.Target{Ordinal: ordinal, Digest: [32]byte{1}}
 }
 
 // execute records ordinals with one update each.
@@ -98,7 +114,7 @@ func (s *stepper) execute(from, to uint64) {
 
 // settle steps until there is nothing to do.
 func (s *stepper) settle() {
-	for s.RecordStep() == Advanced || s.DeliverStep() == Advanced {
+	for s.RecordStep() == Advanced || s.Step() == Advanced {
 	}
 }
 
@@ -122,23 +138,25 @@ func opener(b []byte) func() (io.ReadCloser, error) {
 func (s *stepper) Sketch(*Due, app.Snapshot)                 {}
 func (s *stepper) Prepare(*Due)                              {}
 func (s *stepper) Miss(*Due)                                 {}
-func (s *stepper) After(ordinal uint64) (*Checkpoint, error) { return s.made[ordinal], nil }
-func (s *stepper) Lend(*Checkpoint)                          {}
+func (s *stepper) Replanned()                                {}
+func (s *stepper) SpoolBase() (*Checkpoint, error)           { return nil, errors.ErrUnsupported }
+func (s *stepper) Spooled(uint64) ([]app.Record, error)      { return nil, errors.ErrUnsupported }
+func (s *stepper) Match(transfer.Target, app.Snapshot) error { return errors.ErrUnsupported }
 
-func (s *stepper) Fetch(t transfer.Target) {
-	if t.Ordinal != 0 {
-		s.fetches++
-	}
+func (s *stepper) After(ordinal uint64) (*Checkpoint, error) {
+	c := *s.made[ordinal]
+	c.Target = target(ordinal)
+	return &c, nil
 }
 
-func (s *stepper) stable(ordinal uint64) {
-	s.o.Records.Step(recovery.Event{Kind: recovery.Stable, Ordinal: ordinal})
-}
+func (s *stepper) stable(ordinal uint64) { s.Learn(target(ordinal), recovery.Agreed) }
 
 // overruled is an option for a replica that starts after a quorum has overruled its state.
 func overruled(o *Options) {
-	o.Records.Step(recovery.Event{Kind: recovery.Quorum, Ordinal: 1})
-	o.Records.Step(recovery.Event{Kind: recovery.Started, Newest: 1})
+	o.Checkpoints.(*stepper).Judge(func(t *recovery.Trust) {
+		t.Overrule(target(1), [32]byte{2})
+		t.Start(0, 1, [32]byte{})
+	})
 }
 
 // savedGauge is a gauge with snapshots.
@@ -159,14 +177,13 @@ func TestSteppedRecovery(t *testing.T) {
 	s := newStepper(g, nil)
 	s.execute(1, 200)
 	s.stable(200)
-	if s.settle(); s.Standing().State != Waiting || s.fetches != 1 {
-		t.Fatalf("%+v after %d requests", s.Standing(), s.fetches)
+	if s.settle(); s.Standing().State != Waiting || s.Plan().Transfer.Fetch != target(200) {
+		t.Fatalf("%+v with the plan %+v", s.Standing(), s.Plan())
 	}
-	due := &Due{State: &effect.State{Ordinal: 200}, Records: 1}
-	s.o.Records.Arrived(&Checkpoint{Due: due, Open: opener([]byte("200"))})
+	s.Fetched(gaugeAt(200))
 	s.execute(201, 201)
 	s.settle()
-	now, never := put(s.Deliverer, 201, "last"), put(s.Deliverer, 999, "last")
+	now, never := put(s, 201, "last"), put(s, 999, "last")
 	s.settle()
 	wantAnswer(t, now, `answered "201" as of 201`)
 	if len(never) > 0 {
@@ -174,11 +191,10 @@ func TestSteppedRecovery(t *testing.T) {
 	}
 	s.clock.Advance(s.clock.Now() + queryPatience)
 	wantAnswer(t, never, `not yet "" as of 0`)
-	s.o.Records.Close()
-	if step := s.DeliverStep(); step != Finished {
+	s.records.Close()
+	if step := s.Step(); step != Finished {
 		t.Errorf("step %d on a closed stream", step)
 	}
-	s.End()
 }
 
 // TestSteppedHistory: an application without snapshots gets its state from a history that was never in a file.
@@ -227,20 +243,20 @@ func TestEpochEndsDuringAFetch(t *testing.T) {
 	peer.settle()
 
 	var given []uint64
+	stop := make(chan struct{})
 	s := newStepper(app.Func(func(r app.Record) []byte {
 		given = append(given, r.Ordinal)
 		return nil
-	}), func(o *Options) { o.History, o.Later, o.Running = history.InMemory(0), true, 2 })
+	}), func(o *Options) { o.History, o.Later, o.Running, o.Stop = history.InMemory(0), true, 2, stop })
 	damaged := &Due{State: &effect.State{Ordinal: 2}, Records: 1, Content: History}
 	s.made[2] = &Checkpoint{Due: damaged, Open: func() (io.ReadCloser, error) { return nil, io.ErrUnexpectedEOF }}
 	s.executed = append(s.executed, effect.Delivery{Ordinal: 2, Jump: damaged.State})
 	s.execute(3, 4)
-	next, stop := s.o, make(chan struct{})
-	s.o.Checkpoints = leaving{s, stop}
-	s.Deliver(stop)
+	s.epoch.Load().Checkpoints = leaving{s, stop}
+	s.settle()
 
-	next.History, next.Running = history.InMemory(0), 3
-	s.Deliverer = New(s.adapter, next)
+	s.o.History = history.InMemory(0)
+	s.nextEpoch()
 	if s.settle(); len(given) > 0 {
 		t.Fatalf("without its history the application got ordinals %v", given)
 	}
@@ -256,36 +272,30 @@ func TestEpochEndsDuringAFetch(t *testing.T) {
 // later epoch.
 func TestRecoveryContinuesInTheNextEpoch(t *testing.T) {
 	t.Parallel()
-	for _, cause := range []recovery.State{recovery.Lagging, recovery.Missing} {
+	for _, lagging := range []bool{true, false} {
 		for _, ordinal := range []uint64{200, 201} { // the same checkpoint, or a newer one
 			g := &savedGauge{}
 			s := newStepper(g, nil)
-			if cause == recovery.Missing {
-				s.o.Records.abandon()
+			if !lagging {
+				s.Judge((*recovery.Trust).Condemn)
 			}
 			s.execute(1, 200)
 			s.stable(200)
-			if s.settle(); s.Standing().State != Waiting || s.o.Records.Recovery().State() != cause {
-				t.Fatalf("from state %d: the application does not wait: %+v", cause, s.Standing())
+			if s.settle(); s.Standing().State != Waiting || s.Plan().Lagging != lagging {
+				t.Fatalf("lagging %t: the application does not wait: %+v", lagging, s.Standing())
 			}
 			s.execute(201, 201)
 			for range 2 {
-				s.End()
-				next := s.o
-				next.Running++
-				next.Records.Enter(1, next.Running)
-				next.Records.Step(recovery.Event{Kind: recovery.Entered})
-				s.Deliverer, s.fetches = New(s.adapter, next), 0
+				s.nextEpoch()
 				s.stable(ordinal)
-				if s.settle(); s.fetches != 1 {
-					t.Fatalf("from state %d: %d requests in epoch %d, want 1", cause, s.fetches, next.Running)
+				if s.settle(); s.Plan().Transfer.Fetch != target(ordinal) {
+					t.Fatalf("lagging %t: the plan in epoch %d is %+v", lagging, s.o.Running, s.Plan())
 				}
 			}
-			due := &Due{State: &effect.State{Ordinal: ordinal}, Records: 1}
-			s.o.Records.Arrived(&Checkpoint{Due: due, Open: opener(fmt.Append(nil, ordinal))})
+			s.Fetched(gaugeAt(ordinal))
 			s.execute(202, 202)
 			if s.settle(); s.Standing().State != Following || g.last != 202 {
-				t.Errorf("from state %d: the application is at ordinal %d: %+v", cause, g.last, s.Standing())
+				t.Errorf("lagging %t: the application is at ordinal %d: %+v", lagging, g.last, s.Standing())
 			}
 		}
 	}

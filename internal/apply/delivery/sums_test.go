@@ -11,8 +11,10 @@ import (
 func TestKeptForFollowers(t *testing.T) {
 	t.Parallel()
 	const each = entryBytes + recordBytes
-	r := NewRecords(1, 1, 2*each, 1<<20)
-	r.giveUp() // no application needs any
+	s := newStepper(&gauge{}, nil)
+	r := s.records
+	r.Keep(2*each, 1<<20)
+	s.fail(errKilled) // no application needs any
 	r.KeepFrom(3, 10*each)
 	for _, c := range []struct{ last, oldest uint64 }{{9, 4}, {20, 11}} {
 		for o := r.last + 1; o <= c.last; o++ {

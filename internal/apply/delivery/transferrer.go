@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/recovery"
 )
 
 // transferrer is the kind of an application with application-managed state transfer.
@@ -15,36 +16,28 @@ type transferrer struct {
 	target  app.Transferrer
 	resumer app.Resumer // may be nil
 
-	begun bool
 	has   app.Position // last record whose effect its state has; ahead of the stream while that is unconfirmed
 	epoch uint32       // of that record, as LastRecord reported it at the start; 0 if unknown
-	state atomic.Int32 // a condition
-
-	found atomic.Uint64 // ordinal that LastRecord reported at the start
+	known atomic.Int32 // a recovery.State
 }
 
 // failureIsFatal is true for a Resumer: like a database, it recovers from a local fault by a restart.
 func (t *transferrer) failureIsFatal() bool { return t.resumer != nil }
 
-func (*transferrer) way(int) app.Way        { return app.OwnWay }
-func (t *transferrer) condition() condition { return condition(t.state.Load()) }
+func (*transferrer) way(int) app.Way         { return app.OwnWay }
+func (t *transferrer) state() recovery.State { return recovery.State(t.known.Load()) }
+func (t *transferrer) set(s recovery.State)  { t.known.Store(int32(s)) }
 
-func (t *transferrer) enter(previous *Options) error {
-	if previous == nil && t.o.Doubts.any(LostState|LostLog) && t.resumer != nil {
-		return t.confirm() // now, because the next start does not know of the loss
-	}
-	if previous != nil && t.begun && t.condition() == unconfirmed { // the epoch's first checkpoint decides
-		t.o.Records.abandon()
+func (t *transferrer) start(bool) error {
+	if t.o.Doubts.any(LostState|LostLog) && t.resumer != nil {
+		return t.open() // now, because the next start does not know of the loss
 	}
 	return nil
 }
 
-// confirm resumes the stored state, or resets the application. It precedes every other call of the application.
-func (t *transferrer) confirm() (err error) {
-	if t.begun {
-		return nil
-	}
-	if t.begun = true; t.resumer != nil {
+// open resumes the stored state, or resets the application. It precedes every other call of the application.
+func (t *transferrer) open() (err error) {
+	if t.resumer != nil {
 		if t.epoch, t.has, err = t.resumer.LastRecord(); err != nil {
 			return fmt.Errorf("the application cannot report its last record: %w", err)
 		}
@@ -61,12 +54,14 @@ func (t *transferrer) confirm() (err error) {
 	case empty:
 		t.has = app.Position{}
 		t.use.Reset(t.target, t.o.Epoch)
-		t.state.Store(int32(current))
+		t.set(recovery.Current)
 	case lost:
 		// The state may be as compromised as the replica was. With LostLog it is kept, because no checkpoint has a copy.
 		t.has = app.Position{}
-		t.state.Store(int32(awaitingTransfer))
+		t.set(recovery.Transferring)
 		t.target.Gap(t.has, app.Position{Ordinal: 1, Index: 1})
+	default:
+		t.set(recovery.Ahead)
 	}
 	return t.checkFirstUse(empty || lost) // last, so that a crash cannot leave an unchecked state without the record
 }
@@ -92,7 +87,7 @@ func (t *transferrer) checkFirstUse(unused bool) error {
 // reportGap stops delivery until the application's own transfer point. after is zero if its state is unusable.
 func (t *transferrer) reportGap(after, next app.Position) {
 	t.has = after
-	t.state.Store(int32(awaitingTransfer)) // first, so that an update which Gap submits is refused
+	t.set(recovery.Transferring) // first, so that an update which Gap submits is refused
 	t.target.Gap(after, next)
 	t.o.Owner.RequestTransfer()
 }
@@ -104,18 +99,15 @@ func (t *transferrer) pass(epoch uint32, at app.Position) {
 	case t.has.Less(at) || t.epoch != 0 && epoch > t.epoch:
 		t.reportGap(app.Position{}, app.Position{Ordinal: at.Ordinal + 1, Index: 1})
 	case at == t.has:
-		t.state.Store(int32(current))
+		t.set(recovery.Current)
 	}
 }
 
 func (t *transferrer) install(c *jump) error {
-	if err := t.confirm(); err != nil {
-		return err
-	}
 	switch t.skipTo(c.at); {
-	case t.condition() == unconfirmed && t.has.Less(c.at) && t.epoch != 0 && t.epoch < t.o.Running:
+	case t.state() == recovery.Ahead && t.has.Less(c.at) && t.epoch != 0 && t.epoch < t.o.Running:
 		t.pass(t.o.Running, c.at) // the epoch in between may have been forced
-	case t.condition() != unconfirmed || t.has.Less(c.at):
+	case t.state() != recovery.Ahead || t.has.Less(c.at):
 		t.reportGap(t.has, app.Position{Ordinal: c.at.Ordinal + 1, Index: 1})
 	case c.begins != 0 && c.at == t.has:
 		t.pass(c.begins-1, c.at)
@@ -127,7 +119,7 @@ func (t *transferrer) install(c *jump) error {
 
 // capture has the application flush its state, because the log is truncated up to the checkpoint.
 func (t *transferrer) capture(*Due, int) (app.Snapshot, Content, error) {
-	if t.resumer == nil || t.condition() != current {
+	if t.resumer == nil || t.state() != recovery.Current {
 		return nil, Nothing, nil
 	}
 	_, stored, err := t.resumer.LastRecord()
@@ -140,12 +132,12 @@ func (t *transferrer) capture(*Due, int) (app.Snapshot, Content, error) {
 
 // apply delivers the records in pieces that end with transfer points.
 func (t *transferrer) apply(batch []app.Record, version int) (results [][]byte, err error) {
-	for err = t.confirm(); err == nil && len(batch) > 0; {
+	for err == nil && len(batch) > 0 {
 		piece, got := batch[:1], [][]byte{unknown}
-		switch t.condition() {
-		case unconfirmed:
+		switch t.state() {
+		case recovery.Ahead:
 			t.pass(piece[0].Epoch, piece[0].Position())
-		case current:
+		case recovery.Current:
 			end := slices.IndexFunc(batch, app.Record.TransferPoint)
 			if piece = batch; end >= 0 {
 				piece = batch[:end+1]
@@ -167,7 +159,7 @@ func (t *transferrer) apply(batch []app.Record, version int) (results [][]byte, 
 // transfer has the application receive the state at a transfer point, or send it to the requester.
 func (t *transferrer) transfer(point *app.Record, version int, delivered bool) error {
 	at, own := point.Position(), point.Origin == int(t.o.Self)
-	if !delivered && (!own || t.condition() != awaitingTransfer) {
+	if !delivered && (!own || t.state() != recovery.Transferring) {
 		return nil
 	}
 	if err := t.setVersion(version, at.Ordinal); err != nil {
@@ -176,11 +168,11 @@ func (t *transferrer) transfer(point *app.Record, version int, delivered bool) e
 	switch err := t.target.TransferPoint(at, point.Origin); {
 	case own && err == nil:
 		t.has = at
-		t.state.Store(int32(current))
+		t.set(recovery.Current)
 	case own:
 		t.o.Log.Warn("the application did not receive the state of its transfer point; waiting for another",
 			"at", at.String(), "why", err)
-		t.state.Store(int32(awaitingTransfer))
+		t.set(recovery.Transferring)
 		t.o.Owner.RequestTransfer()
 	case err != nil:
 		return fmt.Errorf("the application failed at the transfer point of r%d at %s: %w", point.Origin, at, err)

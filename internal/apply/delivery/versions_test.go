@@ -37,10 +37,12 @@ func TestVersionFollowsRestore(t *testing.T) {
 		a := &versionedState{}
 		s := newStepper(a, func(o *Options) { o.Version = 1 })
 		s.execute(1, 5)
-		next := s.o
-		next.Running, next.Version = 2, 2
-		err := New(s.adapter, next).install(jump{at: app.Position{Ordinal: c.ordinal, Index: 1}, begins: c.begins,
-			open: opener([]byte("state")), content: Snapshot})
+		s.o.Version = 2
+		s.nextEpoch()
+		s.adapter.enter(s.epoch.Load())
+		to := gaugeAt(c.ordinal)
+		to.Due.State.Begins = c.begins
+		err := s.give(to)
 		if err != nil || a.version != c.version || a.from != c.from {
 			t.Errorf("%+v: got version %d from ordinal %d, error %v", c, a.version, a.from, err)
 		}

@@ -1,26 +1,26 @@
-// Package recovery decides whether the state of a replica's application is right, and which checkpoint it awaits.
+// Package recovery decides how a replica's application gets its state.
 //
-// A Machine does no I/O, reads no clock, and is not safe for concurrent use. delivery.Records holds it across epochs,
-// and Machine.Step is the only function that changes it. A File stores its durable part.
-// docs/spec/checkpoints.md#comparing-states has the rules, and their reasons.
+// Trust is what the peers' votes say about that state, and File stores it. Machine plans every call of the application
+// from Facts. Neither does I/O or reads a clock, and neither is safe for concurrent use. A delivery.Applier owns both
+// for the life of the replica. docs/spec/recovery.md has the rules, and their reasons.
 //
-//	State      The application's state is...        Events that leave the state
-//	Current    not in doubt                         Dissent → Disputed, Outvoted
-//	Disputed   unlike that of more than f peers     Dissent → Outvoted; Confirmed → Current
-//	Outvoted   unlike one that f+1 peers share      Confirmed → Current
-//	Lagging    too old to continue with records     Installing → Current, or the state of an open dispute
-//	Missing    lost                                 Installing → Current, or the state of an open dispute
-//	Condemned  to be replaced, at any position      Installing → Replacing; Discarded → Current
-//	Replacing  being replaced                       Installed → Current; Lost, TooSlow → Condemned
-//	Overruled  unlike that of a quorum              Started → Condemned
-//	Faulty     overruled twice in a row             Started → Condemned, once an operator has removed DownFile
-//
-// In addition, TooSlow leads from the first three states to Lagging, and Lost from the first four to Missing. Forced
-// leads to Condemned, and Quorum to Overruled or Faulty, in which the replica stops.
+//	Phase       Call       The application...
+//	Opening     Open       has yet to report its state
+//	Skipping    Apply      is ahead of the stream, which is only compared
+//	Following   Apply      executes the stream
+//	Needing     none       cannot continue with the stream; a checkpoint is fetched, and the records after it are spooled
+//	Installing  Install    continues after a checkpoint
+//	Replaying   Replay     executes the spool, without results
+//	Matching    Match      supplies the blocks of a recent checkpoint, which proves its replayed state
+//	Failed      none       is never called again
 //
 // Invariants:
-//   - Only Quorum and Forced, and a Started after them, condemn a state.
-//   - A dispute outlasts restarts, epochs and the installation of checkpoints. It ends when a quorum confirms a later
-//     checkpoint that this process has computed, or when the state is condemned.
-//   - A condemned state stays condemned, on disk too, until the application has replaced it.
+//   - An epoch change only changes Facts. It waits for no call, and loses no progress.
+//   - Only Install replaces a state, and it reads only a leased checkpoint.
+//   - Trust.Accepts decides which checkpoints the core and the application may install.
+//   - Only a quorum, a forced reconfiguration or an operator condemns a state. It stays condemned, on disk too, until an
+//     Install that began afterwards has replaced it.
+//   - A dispute outlasts restarts, epochs and installations. It ends when a quorum confirms a later checkpoint that this
+//     process has computed, or when the state is overruled or replaced by force.
+//   - Clients see no replayed state before it has matched a checkpoint.
 package recovery

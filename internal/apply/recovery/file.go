@@ -18,7 +18,7 @@ import (
 
 // Files in the data directory of a durable replica.
 const (
-	RecordFile = "contradicted"            // the durable part of the Machine; absent if that is empty
+	RecordFile = "contradicted"            // the durable part of Trust; absent if that is empty
 	DownFile   = "application-differs.txt" // why the replica does not start; see Condemn
 )
 
@@ -45,24 +45,28 @@ type record struct {
 	Outvoted        bool   `json:"outvoted,omitempty"`
 	EvidenceOrdinal uint64 `json:"evidence_ordinal,omitempty"`
 	EvidenceDigest  string `json:"evidence_digest,omitempty"`
+	Branch          uint32 `json:"branch,omitempty"`
 }
 
 // The values of record.Trust.
 const (
 	sound        = "sound"
 	contradicted = "contradicted" // Overruled or Faulty
-	replaced     = "replaced"     // Machine.onTrial
+	replaced     = "replaced"     // Trust.onTrial
 )
 
-func (m *Machine) record() record {
-	r := record{Trust: sound, Wrong: m.wrong, Ordinal: m.verdict.ordinal, Own: encode(m.verdict.own),
-		Others: encode(m.verdict.others), Condemned: m.state == Condemned || m.state == Replacing,
-		Disputed: m.dispute.ordinal, Outvoted: m.dispute.outvoted, EvidenceOrdinal: m.evidence.Ordinal,
-		EvidenceDigest: encode(m.evidence.Digest), Quorum: m.verdict.quorum}
-	if m.state.Stops() {
+func (t *Trust) record() record {
+	r := record{Trust: sound, Wrong: t.wrong, Ordinal: t.ruling.ordinal, Own: encode(t.ruling.own),
+		Others: encode(t.ruling.others), Condemned: t.verdict == Condemned,
+		Disputed: t.dispute.ordinal, Outvoted: t.dispute.outvoted, EvidenceOrdinal: t.evidence.Ordinal,
+		EvidenceDigest: encode(t.evidence.Digest), Quorum: t.ruling.quorum}
+	if t.Stops() {
 		r.Trust = contradicted
-	} else if m.onTrial {
+	} else if t.onTrial {
 		r.Trust = replaced
+	}
+	if r.Disputed != 0 { // without a dispute, an unknown branch only costs a Restore that is due anyway
+		r.Branch = t.branch
 	}
 	return r
 }
@@ -80,20 +84,20 @@ func (r record) check() error {
 	return errors.New(`its members "trust" and "wrong" are not a valid verdict`)
 }
 
-func (r record) machine() Machine {
-	m := Machine{wrong: r.Wrong, onTrial: r.Trust == replaced, dispute: dispute{r.Disputed, r.Outvoted && r.Disputed != 0},
-		evidence: transfer.Target{Ordinal: r.EvidenceOrdinal, Digest: decode(r.EvidenceDigest)}}
+func (r record) trust() Trust {
+	t := Trust{wrong: r.Wrong, onTrial: r.Trust == replaced, dispute: dispute{r.Disputed, r.Outvoted && r.Disputed != 0},
+		evidence: transfer.Target{Ordinal: r.EvidenceOrdinal, Digest: decode(r.EvidenceDigest)}, branch: r.Branch}
 	if others := decode(r.Others); others != (wire.Digest{}) {
-		m.verdict = verdict{r.Ordinal, decode(r.Own), others, r.Quorum}
+		t.ruling = ruling{r.Ordinal, decode(r.Own), others, r.Quorum}
 	}
-	switch m.state = m.dispute.state(); {
+	switch {
 	case r.Trust == contradicted: // perhaps by an earlier release, which names no evidence
-		m.state = Overruled
-		m.keep(transfer.Target{Ordinal: m.verdict.ordinal, Digest: m.verdict.own})
+		t.verdict = Overruled
+		t.keep(transfer.Target{Ordinal: t.ruling.ordinal, Digest: t.ruling.own})
 	case r.Condemned:
-		m.state = Condemned
+		t.verdict = Condemned
 	}
-	return m
+	return t
 }
 
 func encode(d wire.Digest) string {
@@ -115,7 +119,7 @@ type Directory interface {
 	Remove(name string) error
 }
 
-// File stores a Machine. It is safe for concurrent use. A nil File, which an ephemeral replica has, stores nothing.
+// File stores a Trust. It is safe for concurrent use. A nil File, which an ephemeral replica has, stores nothing.
 type File struct {
 	path string
 	dir  Directory
@@ -124,13 +128,13 @@ type File struct {
 	saved record
 }
 
-// Open reads the machine in the data directory at path. It returns ErrDiffers if the replica must not start.
-func Open(path string, dir Directory) (*File, Machine, error) {
+// Load reads the Trust in the data directory at path. It returns ErrDiffers if the replica must not start.
+func Load(path string, dir Directory) (*File, Trust, error) {
 	down := filepath.Join(path, DownFile)
 	if text, err := vfs.ReadFile(down); err == nil {
-		return nil, Machine{}, fmt.Errorf("%w: %s says: %s", ErrDiffers, down, text)
+		return nil, Trust{}, fmt.Errorf("%w: %s says: %s", ErrDiffers, down, text)
 	} else if !errors.Is(err, fs.ErrNotExist) {
-		return nil, Machine{}, err
+		return nil, Trust{}, err
 	}
 	f := &File{path: filepath.Join(path, RecordFile), dir: dir}
 	text, err := vfs.ReadFile(f.path)
@@ -140,10 +144,10 @@ func Open(path string, dir Directory) (*File, Machine, error) {
 		err = json.Unmarshal(text, &f.saved)
 	}
 	if err := cmp.Or(err, f.saved.check()); err != nil {
-		return nil, Machine{}, fmt.Errorf("cannot read %s, which records the application states that diverged: %w; %s",
+		return nil, Trust{}, fmt.Errorf("cannot read %s, which records the application states that diverged: %w; %s",
 			f.path, err, RecordRemedy)
 	}
-	return f, f.saved.machine(), nil
+	return f, f.saved.trust(), nil
 }
 
 // Condemn makes a stopped replica replace its application's state at the next start, whatever the files have said.
@@ -155,16 +159,16 @@ func Condemn(dir Directory) error {
 	return dir.Remove(DownFile)
 }
 
-// Save stores the machine that current returns, unless its durable part is stored already. It calls current under a
-// lock, so that an older machine never overwrites a newer one.
-func (f *File) Save(current func() Machine) error {
+// Save stores the Trust that current returns, unless its durable part is stored already. It calls current under a
+// lock, so that an older one never overwrites a newer one.
+func (f *File) Save(current func() Trust) error {
 	if f == nil {
 		return nil
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	m := current()
-	r := m.record()
+	t := current()
+	r := t.record()
 	if r == f.saved {
 		return nil
 	}
@@ -174,11 +178,11 @@ func (f *File) Save(current func() Machine) error {
 	} else if err == nil {
 		err = f.dir.Write(RecordFile, append(text, '\n'))
 	}
-	if err == nil && m.state == Faulty {
+	if err == nil && t.verdict == Faulty {
 		err = f.dir.Write(DownFile, fmt.Appendf(nil, "A quorum of replicas has another checkpoint of ordinal %d, although "+
 			"this replica had installed their state before. So its application is faulty, and not its disk: it is another "+
 			"application or version than theirs, has other settings, or is not deterministic. Correct it, and %s. "+
-			"See %s.\n", m.verdict.ordinal, RecordRemedy, Procedure))
+			"See %s.\n", t.ruling.ordinal, RecordRemedy, Procedure))
 	}
 	if err != nil {
 		return fmt.Errorf("cannot update %s: %w", f.path, err)

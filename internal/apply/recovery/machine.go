@@ -1,280 +1,329 @@
 package recovery
 
 import (
-	"math"
-
-	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/state/transfer"
 )
 
-// State is what a replica knows about the state of its application. The package comment describes the values.
-type State uint8
+// Phase is what the application is doing or waiting for. The package comment describes the values.
+type Phase uint8
 
-// The states.
+// The phases.
 const (
-	Current State = iota
-	Disputed
-	Outvoted
-	Lagging
-	Missing
-	Condemned
-	Replacing
-	Overruled
-	Faulty
+	Opening Phase = iota
+	Skipping
+	Following
+	Needing
+	Installing
+	Replaying
+	Matching
+	Failed
 )
 
-// String returns the state's name.
-func (s State) String() string {
-	return [...]string{"current", "disputed", "outvoted", "lagging", "missing", "condemned", "replacing", "overruled",
-		"faulty"}[s]
+// String returns the name of the phase in the status.
+func (p Phase) String() string {
+	return [...]string{"opening", "skipping", "following", "needing", "installing", "replaying", "matching", "failed"}[p]
 }
 
-// Awaits reports whether the application needs a checkpoint.
-func (s State) Awaits() bool { return s == Lagging || s.Unusable() }
-
-// Unusable reports whether any checkpoint is better than the application's state.
-func (s State) Unusable() bool { return s == Missing || s == Condemned }
-
-// Stops reports whether the replica must stop.
-func (s State) Stops() bool { return s == Overruled || s == Faulty }
-
-// Kind says what has happened.
+// Kind is the kind of a Call.
 type Kind uint8
 
-// The kinds of events. Ordinal and Digest are those of Event.
+// The kinds of calls.
 const (
-	// Started: the process begins. Its log continues from Ordinal, and its newest checkpoint is at Event.Newest.
-	// Digest is that of its stored checkpoint at Machine.OverruledAt.
-	Started Kind = iota
-	// Entered: an epoch begins after Ordinal, which is 0 if it is not known.
-	Entered
-	// Stable: the checkpoint can be fetched from peers. It has a quorum's votes, or begins the epoch.
-	Stable
-	// Fetched: the checkpoint of Ordinal has come from peers.
-	Fetched
-	// Dissent: more than f votes differ from the replica's own, which is Digest; zero if a replay has computed it.
-	Dissent
-	// Confirmed: a quorum has voted for the checkpoint of Ordinal that this process has written.
-	Confirmed
-	// Quorum: a quorum has voted for Event.Others instead of Digest.
-	Quorum
-	// RolledBack: the checkpoints after Ordinal are removed, because a forced reconfiguration has discarded them.
-	RolledBack
-	// Forced: operators have named the checkpoint of Ordinal, or an earlier one in an epoch that the replica has missed.
-	// Digest is the replica's own, if that differs.
-	Forced
-	// TooSlow: the records that the application needs next are no longer held.
-	TooSlow
-	// Lost: the application has no state that continues the stream.
-	Lost
-	// Discarded: the application has given up its stored state, and starts empty.
-	Discarded
-	// Installing: the application gets the checkpoint of Ordinal next.
-	Installing
-	// Installed: the application has the state of the checkpoint of Ordinal.
-	Installed
+	None        Kind = iota
+	Open             // ask the application for its state
+	Apply            // give it queries, the next records of the stream, or a request for a snapshot
+	Install          // continue the stream after Call.Target
+	InstallBase      // restore the checkpoint that the spool follows
+	Replay           // give it the next records of the spool, up to Call.Target
+	Match            // compare its snapshot with Call.Target
 )
 
-// Event is an input of a Machine.
-type Event struct {
-	Kind    Kind
-	Ordinal uint64
-	Digest  wire.Digest
+// Mode says what an installation does with the application's state.
+type Mode uint8
 
-	Newest   uint64      // of Started
-	Outvoted bool        // of Dissent: f+1 peers agree with each other
-	Others   wire.Digest // of Quorum
+// The modes.
+const (
+	Continue Mode = iota // a stored state that contains the checkpoint stays
+	Replace              // the state is replaced, at any position
+	Present              // the state has matched the checkpoint, so there is nothing to restore
+	Resume               // the stored state is at this position of the stream, and is only verified
+)
+
+// Call is work for the application's goroutine.
+type Call struct {
+	Kind Kind
+	// Target is a checkpoint. An Install without a digest has no data: it begins or resumes the stream, or reports a gap.
+	Target transfer.Target
+	Mode   Mode
 }
 
-// dispute is an open disagreement with more than f peers. The zero value is none.
-type dispute struct {
-	ordinal  uint64 // of the newest disputed checkpoint
-	outvoted bool
-}
+// Outcome is how a call has ended.
+type Outcome uint8
 
-// verdict is the last checkpoint at which the replica was overruled. The zero value is none.
-type verdict struct {
-	ordinal     uint64
-	own, others wire.Digest
-	quorum      bool // has voted for others; before version 1.8.0, f+1 votes were enough
-}
+// The outcomes.
+const (
+	Succeeded   Outcome = iota
+	Interrupted         // the epoch has ended before the call changed the state
+	Reopened            // the application has come back with another state
+	Incomplete          // the checkpoint has gone while the application read it
+	SpoolBroke          // the spool or its base cannot be used
+	Differed            // the snapshot differs from the checkpoint
+	Crashed             // the application has failed
+)
 
-// Machine is the state machine. The zero value belongs to a replica that has never been in doubt.
+// source says where the application's state has come from.
+type source uint8
+
+const (
+	fromStream source = iota // the stream has led to it
+	fromSpool                // a replay has led to it, and nothing has proved it
+	matched                  // it equals the checkpoint Machine.goal
+	reopened                 // it is the application's own, at an unknown position
+	spoiled                  // it must be replaced
+	broken                   // the application has failed
+)
+
+// Machine knows where the application stands. Plan derives everything else, and only Begin and Done change it. The zero
+// value is an application at the start of the stream.
 type Machine struct {
-	state State
+	source source
+	at     uint64 // the last ordinal that the driver was given
+	call   Call   // in progress
+	began  Trust  // when the last installation began
+	epoch  uint32 // in which it began; 0 if there has been none
 
-	// These are durable.
-	dispute  dispute
-	verdict  verdict
-	wrong    uint64          // checkpoints that the replica wrote up to this ordinal are never restored
-	onTrial  bool            // it was overruled, and no quorum has confirmed a checkpoint of its own since
-	evidence transfer.Target // its first own checkpoint of the open incident
-
-	began      uint64          // the epoch's first ordinal follows this one
-	stable     transfer.Target // the newest of the epoch
-	borrowed   uint64          // the newest checkpoint that this process has fetched or installed
-	installing uint64          // the last checkpoint that the application was to install
-	void       uint64          // results up to this ordinal may come from a disputed state that was replaced
+	goal     transfer.Target // of the last Replay or Match
+	descent  int             // Trust.condemnations when the replay began
+	refused  uint64          // the base of a spool that cannot be used
+	differed bool            // a replay has led to another state than the cluster's, so there is no other
+	pace     pace
 }
 
-// Step applies an event. It is the only function that changes a machine.
-func (m *Machine) Step(e Event) {
-	if m.state.Stops() && e.Kind != Started {
-		return
-	}
-	at := transfer.Target{Ordinal: e.Ordinal, Digest: e.Digest}
-	switch s := m.state; e.Kind {
-	case Started:
-		m.start(e)
-	case Entered:
-		m.began, m.stable = e.Ordinal, transfer.Target{}
-	case Stable:
-		m.learn(at)
-	case Fetched:
-		m.borrowed = max(m.borrowed, e.Ordinal)
-	case Dissent:
-		if !m.Wrong(e.Ordinal) {
-			m.dispute = dispute{max(m.dispute.ordinal, e.Ordinal), m.dispute.outvoted || e.Outvoted}
-			m.keep(at)
-		}
-	case Confirmed:
-		if e.Ordinal > m.borrowed && e.Ordinal >= m.dispute.ordinal && s <= Lagging {
-			m.dispute, m.onTrial, m.evidence = dispute{}, false, transfer.Target{}
-		}
-	case Quorum:
-		m.overrule(at, e.Others)
-	case RolledBack:
-		m.rollBack(e.Ordinal)
-	case Forced:
-		if m.keep(at); m.dispute.ordinal != 0 || e.Digest != (wire.Digest{}) {
-			m.void = e.Ordinal
-		}
-		m.state, m.dispute = Condemned, dispute{}
-	case TooSlow, Lost:
-		if s == Replacing {
-			m.state = Condemned
-		} else if s < Missing && e.Kind == Lost {
-			m.state = Missing
-		} else if s < Lagging {
-			m.state = Lagging
-		}
-	case Discarded:
-		m.state = Current
-	case Installing:
-		if m.borrowed, m.installing = max(m.borrowed, e.Ordinal), e.Ordinal; s == Condemned {
-			m.state = Replacing
-		} else if s.Awaits() {
-			m.state = Current
-		}
-	case Installed:
-		if s == Replacing && e.Ordinal == m.installing {
-			m.state = Current
-		}
-	}
-	if m.state <= Outvoted {
-		m.state = m.dispute.state()
-	}
+// New returns the machine of a process that starts in an epoch.
+func New(epoch uint32) Machine { return Machine{epoch: epoch} }
+
+// Plan is what follows from the facts.
+type Plan struct {
+	Phase Phase
+	Call  Call // to begin now; none while another is in progress
+	// Streams says that the application takes the records after the ordinal After, so that these must be held.
+	Streams bool
+	After   uint64
+	// Lagging says that the application's state is sound, but too old for the records that are held.
+	Lagging  bool
+	Readable bool // clients may see the application's state
+	// AskCheckpoint says that the replica should have a new checkpoint made.
+	AskCheckpoint bool
+	Transfer      Transfer
 }
 
-func (d dispute) state() State {
+// Plan returns what to do. It changes nothing.
+func (m *Machine) Plan(f *Facts) Plan {
+	p := Plan{AskCheckpoint: f.unconfirmed()}
+	p.Phase, p.Call = m.next(f)
+	switch p.Call.Kind {
+	case Install:
+		p.Streams, p.After = true, p.Call.Target.Ordinal
+	case Open, Apply:
+		p.Streams, p.After = true, m.at
+	case None:
+		p.Streams, p.After = p.Phase == Opening, m.at
+	}
+	if p.Phase == Needing && !p.Streams {
+		p.Lagging = m.source == fromStream && m.sound(f)
+		p.AskCheckpoint = p.AskCheckpoint || m.fetches(f) && f.reachable().Ordinal == 0
+	}
+	p.Readable = p.Phase == Following && !f.Trust.Withholds()
+	p.Transfer = m.transfer(f, &p)
+	if p.Call.Kind == Install && f.Application.State.awaitsPeers(f) && m.call.Kind == None {
+		p.Phase, p.Call = Opening, Call{}
+	} else if m.call.Kind != None {
+		p.Call = Call{}
+	}
+	return p
+}
+
+// awaitsPeers reports whether an installation must wait, because it erases data that may be the only copy.
+func (s State) awaitsPeers(f *Facts) bool {
+	return (s == Blank || s == Invalid) && !f.Application.Separate && !f.Epoch.Peers
+}
+
+// next returns the phase, and the call that belongs to it.
+func (m *Machine) next(f *Facts) (Phase, Call) {
+	state := f.Application.State
+	switch running := m.call; {
+	case m.source == broken:
+		return Failed, Call{}
+	case running.Kind == Install && f.Usable().Ordinal <= running.Target.Ordinal, running.Kind == InstallBase:
+		return Installing, running
+	case running.Kind == Replay:
+		return Replaying, running
+	case running.Kind == Match:
+		return Matching, running
+	case state == Unknown && (f.Epoch.Peers || f.Stream.Last > 0):
+		return Opening, Call{Kind: Open}
+	case state == Unknown:
+		return Opening, Call{}
+	}
+	goal, continues := m.replayGoal(f), m.continues(f)
+	if continues && (goal.Ordinal == 0 || m.at < f.Stream.Last || m.call.Kind == Apply) {
+		return [...]Phase{Current: Following, Ahead: Skipping, Transferring: Needing}[state], Call{Kind: Apply}
+	}
+	if c := m.installation(f, goal); c.Kind != None && !continues {
+		return Installing, c
+	}
 	switch {
-	case d.outvoted:
-		return Outvoted
-	case d.ordinal != 0:
-		return Disputed
+	case goal.Ordinal != 0:
+		return m.replay(f, goal)
+	case state.awaitsRecords(f):
+		return Opening, Call{}
 	}
-	return Current
+	return Needing, Call{}
 }
 
-func (m *Machine) start(e Event) {
-	if m.verdict.ordinal != 0 && e.Digest == m.verdict.others {
-		m.verdict.quorum = true // an earlier release has replaced the replica's own checkpoint, so only this one is left
+// awaitsRecords reports whether a state stays as it is because the cluster has executed nothing that could replace it.
+func (s State) awaitsRecords(f *Facts) bool { return s == Invalid && f.Stream.Last == 0 }
+
+// sound reports whether the application has a state that is not to be replaced.
+func (m *Machine) sound(f *Facts) bool {
+	state := f.Application.State
+	return f.Trust.Verdict() != Condemned && state != Blank && state != Invalid && !m.overshoots(f)
+}
+
+// overshoots reports whether a forced reconfiguration needs a snapshot that is older than the application's state.
+func (m *Machine) overshoots(f *Facts) bool {
+	return f.Application.State == Ahead && f.Application.Way == app.EnginesWay && f.Epoch.SealAt != 0 &&
+		f.Epoch.SealAt == f.Stream.Last && m.at == f.Stream.Last
+}
+
+// unchecked reports whether a stored state must be compared with the first checkpoint of the epoch, because a forced
+// reconfiguration may have discarded it.
+func (m *Machine) unchecked(f *Facts) bool {
+	return f.Application.State == Ahead && m.epoch != f.Epoch.Number && m.at >= f.Epoch.Entered
+}
+
+// continues reports whether the application can take the next record of the stream.
+func (m *Machine) continues(f *Facts) bool {
+	return m.source == fromStream && m.call.Kind != Install && m.sound(f) && f.Stream.Has(m.at) && !m.unchecked(f)
+}
+
+// installation chooses the state with which the application returns to the stream. goal is that of a replay, or zero.
+func (m *Machine) installation(f *Facts, goal transfer.Target) Call {
+	a, t := &f.Application, f.Usable()
+	c := Call{Kind: Install, Target: t}
+	replayed := m.source == fromSpool || m.source == matched
+	switch {
+	case m.source == matched && m.goal == t && a.State == Current:
+		c.Mode = Present
+	case replayed || m.source == spoiled || f.Trust.Verdict() == Condemned || m.overshoots(f):
+		c.Mode = Replace
 	}
-	if m.state.Stops() {
-		m.state, m.wrong, m.onTrial = Condemned, max(e.Newest, m.verdict.ordinal, 1), true
+	switch {
+	case m.source == reopened && c.Mode == Continue && a.State == Ahead && !a.Separate && a.Stored > f.Stream.First &&
+		a.Stored <= f.Stream.Last:
+		return Call{Install, transfer.Target{Ordinal: a.Stored}, Resume}
+	case replayed && t.Ordinal < m.at && (goal.Ordinal != 0 || f.Transfers.Spool.Phase == SpoolConfirming),
+		replayed && len(f.Leased) > 0 && f.Leased[len(f.Leased)-1].Ordinal > f.Stream.Last: // the core is about to jump
+		// It would undo the replay.
+	case m.unchecked(f) && t.Ordinal < f.Epoch.Entered && f.Stream.Has(f.Epoch.Entered):
+	case t.Ordinal != 0:
+		return c
+	case f.Stream.Has(0) && m.startsOver(f):
+		return c
+	case a.Way == app.OwnWay && m.source == fromStream && !f.Stream.Has(m.at):
+		return Call{Kind: Install, Target: transfer.Target{Ordinal: f.Stream.Last}}
 	}
-	if m.Wrong(e.Ordinal) {
-		m.state = Condemned
+	return Call{}
+}
+
+// startsOver reports whether the application should get all records from the first one on.
+func (m *Machine) startsOver(f *Facts) bool {
+	a := &f.Application
+	if a.Separate {
+		return (a.State == Invalid || m.overshoots(f)) && f.Stream.Last > 0 && f.Trust.Verdict() == Sound &&
+			f.newest().Ordinal == 0
+	}
+	return a.State == Blank || a.State == Invalid && f.Stream.Last > 0 || m.source == reopened || m.overshoots(f)
+}
+
+// fetches reports whether a checkpoint from the peers could be installed now.
+func (m *Machine) fetches(f *Facts) bool {
+	return f.Application.Way == app.EnginesWay && m.call.Kind != Apply
+}
+
+// Begin starts a call that Plan has returned for the facts.
+func (m *Machine) Begin(c Call, f *Facts) {
+	m.call = c
+	switch c.Kind {
+	case Install, InstallBase:
+		m.began, m.epoch = f.Trust, f.Epoch.Number
+		if c.Mode != Resume {
+			f.Trust.Borrow(c.Target.Ordinal)
+		}
+	case Replay:
+		m.pace.approach(m.goal.Ordinal, c.Target.Ordinal, m.at)
+		fallthrough
+	case Match:
+		if m.source == fromStream {
+			m.descent = f.Trust.condemnations
+		}
+		m.source, m.goal = fromSpool, c.Target
 	}
 }
 
-// learn records a stable checkpoint. It corrects a verdict of an earlier release, which may lack a quorum.
-func (m *Machine) learn(stable transfer.Target) {
-	if stable.Ordinal > m.stable.Ordinal {
-		m.stable = stable
-	}
-	if stable.Ordinal != 0 && stable.Ordinal == m.verdict.ordinal {
-		m.verdict.others, m.verdict.quorum = stable.Digest, true
-	}
-}
-
-func (m *Machine) keep(own transfer.Target) {
-	if m.evidence.Ordinal == 0 && own.Digest != (wire.Digest{}) {
-		m.evidence = own
-	}
-}
-
-func (m *Machine) overrule(own transfer.Target, others wire.Digest) {
-	if m.Wrong(own.Ordinal) { // that state has been replaced since
-		return
-	}
-	if m.state = Overruled; m.onTrial {
-		m.state = Faulty
-	}
-	m.keep(own)
-	m.verdict, m.wrong, m.dispute = verdict{own.Ordinal, own.Digest, others, true}, math.MaxUint64, dispute{}
-}
-
-// rollBack forgets what is known about later ordinals, which may be executed again with other updates.
-func (m *Machine) rollBack(kept uint64) {
-	m.wrong, m.borrowed = min(m.wrong, kept), min(m.borrowed, kept)
-	m.dispute.ordinal = min(m.dispute.ordinal, max(kept, 1))
-	if m.verdict.ordinal >= kept {
-		m.verdict = verdict{}
+// Done ends the call, and records in the facts what it has shown. at is the last ordinal of an Apply or Replay.
+func (m *Machine) Done(o Outcome, at uint64, f *Facts) {
+	c := m.call
+	m.call = Call{}
+	switch o {
+	case Succeeded:
+		m.succeed(c, at, f)
+	case Interrupted:
+		if f.Transfers.Spool.Phase != NoSpool {
+			f.Transfers.Spool.Phase = SpoolConfirming // until the next epoch reports
+		}
+	case Reopened:
+		if m.source == fromStream && c.Mode != Replace {
+			m.source = reopened
+		} else if m.source != reopened {
+			m.source = spoiled
+		}
+	case Incomplete:
+		m.source = spoiled
+	case SpoolBroke:
+		m.refused = f.Transfers.Spool.Base.Ordinal
+		if c.Kind == InstallBase {
+			m.source = spoiled
+		}
+	case Differed: // the next checkpoint is loaded by the same Restore, so the state is in doubt until a quorum confirms it
+		m.source, m.differed, m.refused = spoiled, true, f.Transfers.Spool.Base.Ordinal
+		f.Trust.Dissent(transfer.Target{Ordinal: c.Target.Ordinal}, false)
+	case Crashed:
+		m.source = broken
 	}
 }
 
-// State returns the current state.
-func (m *Machine) State() State { return m.state }
-
-// Wrong reports whether a checkpoint that this replica has written must be neither restored nor offered to others.
-func (m *Machine) Wrong(ordinal uint64) bool { return m.wrong > 0 && ordinal <= m.wrong }
-
-// Dispute returns the ordinal of the newest disputed checkpoint, or 0 if there is no open dispute.
-func (m *Machine) Dispute() uint64 { return m.dispute.ordinal }
-
-// Withholds reports whether the replica must not show the application's state to any client.
-func (m *Machine) Withholds() bool { return m.dispute.outvoted || m.state.Stops() }
-
-// WithheldThrough returns the last ordinal whose results the replica must not give out, or 0.
-func (m *Machine) WithheldThrough() uint64 {
-	if m.Withholds() {
-		return math.MaxUint64
+func (m *Machine) succeed(c Call, at uint64, f *Facts) {
+	switch c.Kind {
+	case Apply, Replay:
+		m.at = max(m.at, at)
+	case Install:
+		m.source, m.at = fromStream, c.Target.Ordinal
+		if c.Target.Ordinal != 0 {
+			f.Trust.Replaced(&m.began)
+		}
+	case InstallBase:
+		m.source, m.at, m.goal, m.descent = matched, c.Target.Ordinal, c.Target, m.began.condemnations
+		m.pace.restore(c.Target.Ordinal)
+	case Match:
+		m.source = matched
+		m.pace.rounds++
 	}
-	return m.void
 }
 
-// Evidence returns the replica's own checkpoint of which it keeps a copy; zero if there is none.
-func (m *Machine) Evidence() transfer.Target { return m.evidence }
+// Position returns the last ordinal that the application was given, and that of the checkpoint which a replay computes.
+func (m *Machine) Position() (at, goal uint64) { return m.at, m.goal.Ordinal }
 
-// OverruledAt returns the ordinal at which the replica was last overruled, or 0.
-func (m *Machine) OverruledAt() uint64 { return m.verdict.ordinal }
-
-// Verdict reports whether the replica was last overruled at an ordinal, and returns the quorum's checkpoint there. That
-// is zero if only f+1 votes are known.
-func (m *Machine) Verdict(ordinal uint64) (t transfer.Target, overruled bool) {
-	if overruled = ordinal != 0 && ordinal == m.verdict.ordinal; overruled && m.verdict.quorum {
-		t = transfer.Target{Ordinal: ordinal, Digest: m.verdict.others}
-	}
-	return t, overruled
-}
-
-// Awaited returns the checkpoint that an application without a usable state should get. Its ordinal is 0 for the start
-// of the stream. ok is false if none of this epoch is known yet.
-func (m *Machine) Awaited() (t transfer.Target, ok bool) {
-	if t = m.stable; m.verdict.ordinal > t.Ordinal { // the replica may have stopped before it logged the quorum's votes
-		t, _ = m.Verdict(m.verdict.ordinal)
-		return t, t.Ordinal >= max(m.began, 1)
-	}
-	return t, t.Ordinal >= m.began
-}
+// CaughtUp says that the application has written a checkpoint of its own.
+func (m *Machine) CaughtUp() { m.pace = pace{} }

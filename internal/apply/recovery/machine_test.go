@@ -1,265 +1,274 @@
 package recovery
 
 import (
-	"errors"
-	"math"
-	"os"
-	"path/filepath"
-	"syscall"
+	"cmp"
+	"flag"
+	"fmt"
+	"hash/maphash"
+	"maps"
+	"slices"
+	"strings"
 	"testing"
 
-	"pgregory.net/rapid"
-
-	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/internal/sim/memfs"
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/state/transfer"
 )
 
 var (
-	own, others = wire.Digest{1}, wire.Digest{2}
-
-	dissent    = Event{Kind: Dissent, Ordinal: 10, Digest: own}
-	outvote    = Event{Kind: Dissent, Ordinal: 10, Digest: own, Outvoted: true}
-	confirmed  = Event{Kind: Confirmed, Ordinal: 50}
-	quorum     = Event{Kind: Quorum, Ordinal: 10, Digest: own, Others: others}
-	again      = Event{Kind: Quorum, Ordinal: 60, Digest: own, Others: others}
-	started    = Event{Kind: Started, Ordinal: 10, Newest: 10}
-	forced     = Event{Kind: Forced, Ordinal: 20}
-	installing = Event{Kind: Installing, Ordinal: 20}
-	installed  = Event{Kind: Installed, Ordinal: 20}
-	tooSlow    = Event{Kind: TooSlow}
-	lost       = Event{Kind: Lost}
+	kindNames    = [...]string{"None", "Open", "Apply", "Install", "InstallBase", "Replay", "Match"}
+	outcomeNames = [...]string{"Succeeded", "Interrupted", "Reopened", "Incomplete", "SpoolBroke",
+		"Differed", "Crashed"}
 )
 
-func after(events ...Event) *Machine {
-	m := new(Machine)
-	for _, e := range events {
-		m.Step(e)
-	}
-	return m
+// outcomes lists how each kind of call can end.
+var outcomes = map[Kind][]Outcome{
+	Open:        {Succeeded, Crashed},
+	Apply:       {Succeeded, Reopened, Crashed},
+	Install:     {Succeeded, Reopened, Incomplete, Crashed},
+	InstallBase: {Succeeded, Interrupted, Reopened, SpoolBroke, Crashed},
+	Replay:      {Succeeded, Interrupted, Reopened, SpoolBroke, Crashed},
+	Match:       {Succeeded, Interrupted, Reopened, SpoolBroke, Differed, Crashed},
 }
 
-// TestTable checks every state against every event that can change one.
-func TestTable(t *testing.T) {
-	const C, D, O, L, M, X, R, V, F = Current, Disputed, Outvoted, Lagging, Missing, Condemned, Replacing, Overruled, Faulty
-	events := [...]Event{dissent, outvote, confirmed, tooSlow, lost, installing, installed, forced, again, started}
-	for state, row := range map[State]struct {
-		path []Event
-		next [len(events)]State
-	}{
-		C: {nil, [...]State{D, O, C, L, M, C, C, X, V, C}},
-		D: {[]Event{dissent}, [...]State{D, O, C, L, M, D, D, X, V, D}},
-		O: {[]Event{outvote}, [...]State{O, O, C, L, M, O, O, X, V, O}},
-		L: {[]Event{tooSlow}, [...]State{L, L, L, L, M, C, L, X, V, L}},
-		M: {[]Event{lost}, [...]State{M, M, M, M, M, C, M, X, V, M}},
-		X: {[]Event{forced}, [...]State{X, X, X, X, X, R, X, X, V, X}},
-		R: {[]Event{forced, installing}, [...]State{R, R, R, X, X, R, C, X, V, R}},
-		V: {[]Event{quorum}, [...]State{V, V, V, V, V, V, V, V, V, X}},
-		F: {[]Event{quorum, started, again}, [...]State{F, F, F, F, F, F, F, F, F, X}},
-	} {
-		for i, e := range events {
-			m := after(row.path...)
-			if m.State() != state {
-				t.Fatalf("the path to %v leads to %v", state, m.State())
-			}
-			if m.Step(e); m.State() != row.next[i] {
-				t.Errorf("%v and %+v give %v, want %v", state, e, m.State(), row.next[i])
-			}
+// starts are the states in which a process begins.
+var starts = map[string]model{
+	"snapshotter":      {profile: snapshotter, app: Application{Way: app.EnginesWay}},
+	"blank database":   {profile: database, app: Application{Way: app.EnginesWay, State: Blank}},
+	"invalid database": {profile: database, app: Application{Way: app.EnginesWay, State: Invalid}},
+	"stored database":  {profile: database, app: Application{Way: app.EnginesWay, State: Ahead, Stored: 2}},
+	"process":          {profile: process, app: Application{Way: app.EnginesWay, State: Unknown, Separate: true}},
+	"transferrer":      {profile: transferrer, app: Application{Way: app.OwnWay, State: Unknown}},
+	"plain":            {profile: plain, app: Application{Way: app.NoWay}},
+}
+
+// TestEveryState explores every state of the model, with any load and a bounded number of faults. It checks the
+// invariants in each, and that each leads to the end of the recovery.
+func TestEveryState(t *testing.T) {
+	x := exploration{t: t, seed: maphash.MakeSeed(), ids: map[uint64]int32{}, failed: map[string]bool{}}
+	for _, name := range slices.Sorted(maps.Keys(starts)) {
+		w := starts[name]
+		w.machine, w.epoch.Number, w.faults, w.end = New(1), 1, *faults, min(*ordinals, mostOrdinals)
+		x.add(&w, -1, name)
+	}
+	for id := int32(0); len(x.queue) > 0; id++ {
+		x.visit(id, &x.queue[0])
+		x.queue = x.queue[1:]
+	}
+	x.checkProgress()
+	t.Logf("%d states", len(x.nodes))
+	for phase, reached := range x.phases {
+		if !reached {
+			t.Errorf("the phase %v is never reached", Phase(phase))
 		}
 	}
-}
-
-func TestSequences(t *testing.T) {
-	fetched, discarded := Event{Kind: Fetched, Ordinal: 50}, Event{Kind: Discarded}
-	for name, c := range map[string]struct {
-		events []Event
-		want   State
-	}{
-		"a dispute outlasts an installation":    {[]Event{outvote, lost, installing, installed}, Outvoted},
-		"an older checkpoint ends no dispute":   {[]Event{outvote, {Kind: Confirmed, Ordinal: 9}}, Outvoted},
-		"a stable checkpoint ends no dispute":   {[]Event{outvote, {Kind: Stable, Ordinal: 50}}, Outvoted},
-		"a fetched checkpoint confirms nothing": {[]Event{outvote, fetched, confirmed}, Outvoted},
-		"a forced change ends a dispute":        {[]Event{outvote, forced, installing, installed}, Current},
-		"a rollback lowers the dispute": {[]Event{outvote, {Kind: RolledBack, Ordinal: 5}, {Kind: Confirmed, Ordinal: 6}},
-			Current},
-		"an earlier restore replaces nothing":  {[]Event{forced, installing, {Kind: Installed, Ordinal: 10}}, Replacing},
-		"a replaced state is not judged again": {[]Event{quorum, started, discarded, quorum, outvote}, Current},
-		"a confirmation ends the trial":        {[]Event{quorum, started, discarded, confirmed, again}, Overruled},
-		"only an own checkpoint ends it":       {[]Event{quorum, started, discarded, fetched, confirmed, again}, Faulty},
-		"a log from a wrong checkpoint":        {[]Event{quorum, started, discarded, confirmed, started}, Condemned},
-		"a log from a later one": {[]Event{quorum, started, discarded, {Kind: Started, Ordinal: 11, Newest: 11}},
-			Current},
-	} {
-		if got := after(c.events...).State(); got != c.want {
-			t.Errorf("%s: %v, want %v", name, got, c.want)
-		}
-	}
-}
-
-func TestAwaited(t *testing.T) {
-	stable := func(ordinal uint64) Event { return Event{Kind: Stable, Ordinal: ordinal, Digest: own} }
-	for name, c := range map[string]struct {
-		events []Event
-		want   transfer.Target
-		ok     bool
-	}{
-		"the start of the stream": {nil, transfer.Target{}, true},
-		"none of this epoch":      {[]Event{quorum, started, {Kind: Entered, Ordinal: 11}}, transfer.Target{}, false},
-		"the verdict":             {[]Event{quorum, started, stable(9)}, transfer.Target{Ordinal: 10, Digest: others}, true},
-		"a quorum against it":     {[]Event{quorum, started, stable(10)}, transfer.Target{Ordinal: 10, Digest: own}, true},
-		"a rolled-back verdict":   {[]Event{quorum, started, {Kind: RolledBack, Ordinal: 10}}, transfer.Target{}, true},
-	} {
-		if got, ok := after(c.events...).Awaited(); ok != c.ok || ok && got != c.want {
-			t.Errorf("%s: %+v, %v", name, got, ok)
-		}
-	}
-}
-
-func TestEvidenceAndWithholding(t *testing.T) {
-	first := transfer.Target{Ordinal: 10, Digest: own}
-	m := after(dissent)
-	if m.WithheldThrough() != 0 || m.Evidence() != first {
-		t.Errorf("disputed: %+v", m)
-	}
-	if m.Step(Event{Kind: Dissent, Ordinal: 15, Digest: others, Outvoted: true}); m.Evidence() != first ||
-		m.WithheldThrough() != math.MaxUint64 {
-		t.Errorf("outvoted: %+v", m)
-	}
-	if m.Step(forced); m.WithheldThrough() != forced.Ordinal || m.Evidence() != first {
-		t.Errorf("forced: %+v", m)
-	}
-	if m = after(quorum, started, installing, installed, confirmed, again); m.Evidence().Ordinal != again.Ordinal {
-		t.Errorf("a second incident: %+v", m)
-	}
-	if m = after(forced); m.WithheldThrough() != 0 || m.Evidence().Ordinal != 0 {
-		t.Errorf("forced without a dispute: %+v", m)
-	}
-}
-
-// directory is a Directory whose power fails after a number of changes.
-type directory struct {
-	path string
-	left int
-}
-
-var errPower = errors.New("no power")
-
-func (d *directory) Write(name string, text []byte) error {
-	if d.left--; d.left == -1 {
-		return errPower
-	}
-	return os.WriteFile(filepath.Join(d.path, name), text, 0o600)
-}
-
-func (d *directory) Remove(name string) error { return os.RemoveAll(filepath.Join(d.path, name)) }
-
-// After any events, a restart keeps the verdicts, and only a quorum or a forced change has condemned a state.
-func TestRestart(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		var m Machine
-		judged := false
-		for range rapid.IntRange(1, 30).Draw(t, "events") {
-			e := Event{Kind: Kind(rapid.IntRange(0, int(Installed)).Draw(t, "kind")), Digest: own, Others: others,
-				Ordinal: rapid.Uint64Range(1, 9).Draw(t, "ordinal"), Outvoted: rapid.Bool().Draw(t, "outvoted")}
-			m.Step(e)
-			judged = judged || e.Kind == Quorum || e.Kind == Forced
-			if !judged && m.State() > Missing {
-				t.Fatalf("%v without a quorum", m.State())
-			}
-			if loaded := m.record().machine(); loaded.record() != m.record() || loaded.Withholds() != m.Withholds() {
-				t.Fatalf("%+v is loaded as %+v", m, loaded)
+	for kind := range x.ends {
+		for outcome, reached := range x.ends[kind] {
+			if want := slices.Contains(outcomes[Kind(kind)], Outcome(outcome)); reached != want {
+				t.Errorf("%s ends with %s: %t, want %t", kindNames[kind], outcomeNames[outcome], reached, want)
 			}
 		}
-	})
+	}
 }
 
-// Wherever the power fails, an overruled state is not restored, and a replica that is overruled repeatedly stays down.
-func TestPowerLoss(t *testing.T) {
-	for writes := range 8 {
-		dir, down := &directory{t.TempDir(), writes}, false
-		for newest := uint64(100); newest < 700 && !down; newest += 100 {
-			f, m, err := Open(dir.path, dir)
-			if down = errors.Is(err, ErrDiffers); down {
-				break
-			} else if err != nil {
-				t.Fatal(err)
+// Each increment makes TestEveryState take about ten times as long.
+var (
+	faults   = flag.Int("faults", 1, "number of faults in each run of TestEveryState")
+	ordinals = flag.Uint64("ordinals", 2, "length of its stream")
+)
+
+// exploration is a breadth-first search, so that a failure prints the shortest run.
+type exploration struct {
+	t      *testing.T
+	seed   maphash.Seed
+	ids    map[uint64]int32 // by the hash of a model
+	nodes  []node
+	queue  []model
+	next   model
+	facts  Facts
+	failed map[string]bool
+
+	phases [Failed + 1]bool
+	ends   [Match + 1][Crashed + 1]bool
+}
+
+// node is an explored state.
+type node struct {
+	parent    int32
+	step      string // that led to it
+	phase     Phase
+	call      Kind // in progress
+	target    uint8
+	recovered bool
+	helped    []int32 // the states after each helpful step
+}
+
+func (x *exploration) add(w *model, parent int32, step string) int32 {
+	hash := maphash.Comparable(x.seed, *w)
+	id, known := x.ids[hash]
+	if !known {
+		id = int32(len(x.nodes))
+		x.ids[hash], x.queue = id, append(x.queue, *w)
+		x.nodes = append(x.nodes, node{parent: parent, step: step, call: w.machine.call.Kind,
+			target: uint8(w.machine.call.Target.Ordinal)})
+	}
+	return id
+}
+
+// visit checks a state, and adds those that follow it.
+func (x *exploration) visit(id int32, w *model) {
+	f := &x.facts
+	p := w.machine.Plan(w.facts(f))
+	x.phases[p.Phase], x.nodes[id].phase, x.nodes[id].recovered = true, p.Phase, w.recovered(&p)
+	if violation := cmp.Or(w.checkPlan(&p), w.checkCall(p.Call)); violation != "" {
+		x.fail(id, violation)
+		x.nodes[id].recovered = true // its successors would only repeat the failure
+		return
+	}
+	if p.Phase == Failed {
+		return
+	}
+	step := func(name string, c cause, change func(*model)) {
+		if c == fault && w.faults == 0 {
+			return
+		}
+		next := &x.next
+		*next = *w
+		if c == fault {
+			next.faults--
+			next.setback = next.setback || name != epochChange && name != attestation
+		}
+		change(next)
+		next.settle(f)
+		if name == epochChange && p.Phase == Following && next.machine.Plan(next.facts(f)).Phase != Following {
+			x.fail(id, "an epoch change would interrupt an application that follows the stream")
+		}
+		if to := x.add(next, id, name); c == helpful {
+			x.nodes[id].helped = append(x.nodes[id].helped, to)
+		}
+	}
+	w.callSteps(&p, f, step, func(k Kind, o Outcome) { x.ends[k][o] = true })
+	w.fetcherSteps(&p.Transfer, step)
+	w.clusterSteps(&p, step)
+	w.faultSteps(step)
+}
+
+// fail reports the first state with each violation.
+func (x *exploration) fail(id int32, violation string) {
+	if x.failed[violation] {
+		return
+	}
+	x.failed[violation] = true
+	var run []string
+	for ; id >= 0; id = x.nodes[id].parent {
+		n := &x.nodes[id]
+		run = append(run, fmt.Sprintf("\t%-32s %-10v %s %d", n.step, n.phase, kindNames[n.call], n.target))
+	}
+	slices.Reverse(run)
+	x.t.Errorf("%s, after:\n%s", violation, strings.Join(run, "\n"))
+}
+
+// checkProgress checks that helpful steps, in any order, end the recovery: they form no cycle, and run out only there.
+func (x *exploration) checkProgress() {
+	const unseen, open, closed = 0, 1, 2
+	marks := make([]uint8, len(x.nodes))
+	var follow func(id int32)
+	follow = func(id int32) {
+		n := &x.nodes[id]
+		switch marks[id] {
+		case open:
+			x.fail(id, "the recovery can repeat for ever in the phase "+n.phase.String())
+		case unseen:
+			marks[id] = open
+			if len(n.helped) == 0 && !n.recovered {
+				x.fail(id, "the recovery stalls in the phase "+n.phase.String())
 			}
-			overruled, current := m.State().Stops(), func() Machine { return m }
-			if m.Step(Event{Kind: Started, Ordinal: newest, Newest: newest}); overruled && m.State() != Condemned {
-				t.Fatalf("power for %d writes: the state of ordinal %d is %v", writes, newest, m.State())
+			for _, next := range n.helped {
+				follow(next)
 			}
-			if f.Save(current) == nil { // otherwise the replica does not start
-				m.Step(Event{Kind: Quorum, Ordinal: newest + 50, Digest: own, Others: others})
-				_ = f.Save(current) // the power may fail
-			}
+			marks[id] = closed
 		}
-		if !down {
-			t.Fatalf("power for %d writes: the replica starts again and again", writes)
-		}
+	}
+	for id := range x.nodes {
+		follow(int32(id))
 	}
 }
 
-func TestFilesOfEarlierReleases(t *testing.T) {
-	verdict := `"ordinal": 10, "own": "` + encode(own) + `", "others": "` + encode(others) + `"}`
-	for text, want := range map[string]State{
-		`{"trust": "contradicted", "wrong": 18446744073709551615}`:            Overruled,
-		`{"trust": "contradicted", "wrong": 18446744073709551615, ` + verdict: Overruled,
-		`{"trust": "replaced", "wrong": 10, ` + verdict:                       Current,
-		`{"trust": "sound", "wrong": 10, ` + verdict:                          Current,
-	} {
-		dir := &directory{t.TempDir(), 9}
-		if err := dir.Write(RecordFile, []byte(text)); err != nil {
-			t.Fatal(err)
-		}
-		_, m, err := Open(dir.path, dir)
-		if err != nil || m.State() != want {
-			t.Fatalf("%s: %v, %v", text, m.State(), err)
-		}
-		if m.Step(started); m.State() != Condemned || !m.Wrong(10) || m.Wrong(11) {
-			t.Errorf("%s: %+v", text, m)
-		}
-		if awaited, _ := m.Awaited(); awaited.Digest == others {
-			t.Errorf("%s: a checkpoint with f+1 votes is awaited", text)
-		}
-		m.Step(Event{Kind: Stable, Ordinal: 10, Digest: others})
-		if awaited, ok := m.Awaited(); !ok || awaited.Digest != others {
-			t.Errorf("%s: the stable checkpoint is not awaited", text)
-		}
+// recovered reports whether a recovery may end in this state.
+func (w *model) recovered(p *Plan) bool {
+	switch {
+	case p.Phase == Needing && w.app.State == Transferring: // its transfer point follows the model's last ordinal
+		return p.Streams
+	case p.Phase == Needing && w.profile == plain: // it has fallen behind, and has no way to a state
+		return p.Lagging
 	}
+	return p.Phase == Failed || p.Phase == Following && w.at == w.end && w.transfers.Spool.Phase == NoSpool
 }
 
-func TestEmptyRecordIsRemoved(t *testing.T) {
-	dir := &directory{t.TempDir(), 9}
-	f, m, _ := Open(dir.path, dir)
-	for i, e := range []Event{dissent, confirmed} {
-		m.Step(e)
-		err := f.Save(func() Machine { return m })
-		if _, absent := os.Stat(filepath.Join(dir.path, RecordFile)); err != nil || (absent != nil) != (i == 1) {
-			t.Errorf("after %+v: %v, %v", e, err, absent)
-		}
+// checkPlan returns the invariant that a plan violates, if any.
+func (w *model) checkPlan(p *Plan) string {
+	fetch, newest := p.Transfer.Fetch, &w.epoch.Newest
+	onlyAttested := fetch.Ordinal != 0 && fetch == newest[Attested] && fetch != newest[Agreed] &&
+		fetch != newest[Named] && fetch != w.transfers.CoreNeeds
+	switch {
+	case p.Readable && (w.doomed != spared || w.quality != streamed || w.app.State != Current || w.trust.Withholds()):
+		return "clients can read a state that is condemned, replayed, unconfirmed or withheld"
+	case w.doomed != spared && w.trust.Verdict() != Condemned:
+		return "a condemnation has ended without an Install that began afterwards"
+	case w.doomed == spared && w.trust.Verdict() != Sound:
+		return "a state is condemned without a cause"
+	case onlyAttested && w.trust.Dispute() != 0 && fetch != w.machine.goal:
+		return "a checkpoint with only f+1 votes is fetched during a dispute"
+	case p.Call.Kind != None && w.machine.call.Kind != None:
+		return "a call is planned during another"
+	case !p.AskCheckpoint && (w.trust.Dispute() != 0 || newest[Named].Ordinal > newest[Agreed].Ordinal):
+		return "no checkpoint is requested to confirm a disputed or named state"
 	}
+	return ""
 }
 
-func TestReadErrorIsNoDivergence(t *testing.T) {
-	memfs.New("/m").FailEach("/m", memfs.EIO, func() error {
-		_, _, err := Open("/m", nil)
-		return err
-	}, func(_ *memfs.FS, op memfs.Op, err error) {
-		if errors.Is(err, ErrDiffers) || errors.Is(err, syscall.EIO) != (op.N > 0) {
-			t.Errorf("EIO at %+v: %v", op, err)
+// checkCall returns the invariant that a call would violate, if any.
+func (w *model) checkCall(c Call) string {
+	t, a, spool := c.Target, &w.app, &w.transfers.Spool
+	switch c.Kind {
+	case Apply:
+		if w.doomed != spared || w.quality != streamed || !w.stream.Has(w.at) ||
+			a.State == Invalid || a.State == Blank {
+			return "records are applied to a state that they do not continue"
 		}
-	})
+	case Replay, Match:
+		if w.quality >= lost || a.State != Current || w.at < spool.Base.Ordinal ||
+			(w.at == t.Ordinal) != (c.Kind == Match) {
+			return "a replay continues a state that is not at its position"
+		}
+	case InstallBase:
+		if !spool.Stored || t != spool.Base {
+			return "the base of the spool is installed before it has arrived"
+		} else if t.Ordinal <= w.at && !w.setback && a.State == Current {
+			return "a replay starts again without a cause"
+		}
+	case Install:
+		return w.checkInstall(c)
+	}
+	return ""
 }
 
-// TestCheckpointThatAnEarlierReleaseInstalled checks a replica that release 7 has given its peers' checkpoint. If those
-// peers have stopped too, that checkpoint never becomes stable, and the replica must still be able to offer its state.
-func TestCheckpointThatAnEarlierReleaseInstalled(t *testing.T) {
-	own, others := wire.Digest{1}, wire.Digest{2}
-	for stored, want := range map[wire.Digest]wire.Digest{own: {}, others: others, {}: {}} {
-		m := record{Trust: replaced, Wrong: 10, Ordinal: 10, Own: encode(own), Others: encode(others)}.machine()
-		m.Step(Event{Kind: Started, Ordinal: 10, Digest: stored, Newest: 10})
-		if awaited, _ := m.Awaited(); awaited.Digest != want {
-			t.Errorf("with the stored checkpoint %v, the replica awaits %v, want %v", stored, awaited.Digest, want)
-		}
+func (w *model) checkInstall(c Call) string {
+	t, a := c.Target, &w.app
+	leased, bare := w.leased[t.Ordinal] && t == w.checkpoint(t.Ordinal), t == transfer.Target{Ordinal: t.Ordinal}
+	switch {
+	case !w.stream.Has(t.Ordinal):
+		return "the stream does not continue after the installed checkpoint"
+	case !leased && !(bare && (t.Ordinal == 0 || a.Way == app.OwnWay || c.Mode == Resume && t.Ordinal == a.Stored)):
+		return "a checkpoint is installed without a lease"
+	case c.Mode == Present && (w.quality != proved || w.proof != t):
+		return "a state counts as installed although it has not matched the checkpoint"
+	case (c.Mode == Continue || c.Mode == Resume) &&
+		(w.doomed != spared || w.quality == unproved || w.quality == damaged):
+		return "a state that must be replaced may be kept"
+	case t.Ordinal < w.at && !w.setback:
+		return "an installation undoes progress without a cause"
+	case (a.State == Blank || a.State == Invalid) && !a.Separate && !w.epoch.Peers:
+		return "a stored state is erased before f+1 replicas have answered"
 	}
+	return ""
 }

@@ -114,6 +114,22 @@ func (c *Chain) Shortened() bool {
 	return c.gone.Before > 0
 }
 
+// Branches returns the epoch that the last stored forced reconfiguration began and the ordinal after which that continued,
+// and the first epoch whose change the chain still has if it has removed or skipped earlier ones. Each may be 0.
+func (c *Chain) Branches() (forced uint32, after uint64, oldest uint32) {
+	if c == nil {
+		return 0, 0, 0
+	}
+	for _, d := range c.After(0) {
+		if d.Change.Survivors != nil {
+			forced, after = d.Change.Epoch, d.Change.Survivors.Ordinal
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return forced, after, c.gone.Before
+}
+
 // first is the epoch before the first change that was ever kept here; false if there was none.
 func (c *Chain) first() (epoch uint32, any bool) {
 	c.mu.Lock()

@@ -88,5 +88,19 @@ func (h *Host) countVotes() {
 // AwaitsVotes reports whether this process is writing a checkpoint, or has written one that may still become stable.
 func (h *Host) AwaitsVotes() bool { return h.scheduler.making != 0 || len(h.comparison.own) > 0 }
 
+// Uncontested returns the newest checkpoint with f+1 equal votes, or zero if more than f votes differ from those.
+func (h *Host) Uncontested() wire.Checkpoint {
+	c, against := h.votes().Newest(), 0
+	for i, voters := range h.votes().Tally(c.Ordinal).Groups {
+		if i > 0 {
+			against += voters.Len()
+		}
+	}
+	if against > h.cfg.Core.Group.F() {
+		return wire.Checkpoint{}
+	}
+	return wire.Checkpoint{Ordinal: c.Ordinal, Digest: c.Digest}
+}
+
 // Tally is checkpoint.Tally.
 type Tally = checkpoint.Tally

@@ -1,19 +1,18 @@
-// Package keeper decides which checkpoints a replica writes, keeps and fetches in one epoch.
+// Package keeper decides which checkpoints a replica writes and keeps in one epoch, and knows which one its core lacks.
 //
 // A Keeper is a step machine: it does no I/O, reads no clock, and is not safe for concurrent use. Its owner reports
-// what the host, the application and the disk have done, and carries out the result of Flush. The owners are
-// server/checkpoints and the simulator.
+// what the host, the application and the disk have done. The owners are server/checkpoints and the simulator.
 //
 // Invariants:
 //   - At most one write is wanted. The host learns the outcome of each write that it has not abandoned.
-//   - A request for a checkpoint is repeated until it has a result or is withdrawn. Failures therefore need no input.
-//   - A checkpoint is pinned without a gap from its request until its consumer has read it, and while a restart
-//     would need it.
+//   - A fetch is repeated until it has a result or is not planned any more. Failures therefore need no input.
+//   - A checkpoint is pinned while a restart would need it. Its readers hold leases instead.
 package keeper
 
 import (
-	"slices"
+	"time"
 
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
@@ -28,17 +27,13 @@ type Keeper struct {
 	wanted uint64 // ordinal of the checkpoint that the host wants; 0 if there is none
 	stage  stage  // of that checkpoint
 
-	requests [consumers]transfer.Target // zero: none
-	fetching transfer.Target            // the last Output.Fetch; zero after Output.Cancel
+	lacks    transfer.Target // by the core; zero if it needs none
+	offered  uint64          // fetched for the core, which has not reached it yet
+	fetching transfer.Target // see Start
 	retryAt  clock.Instant
 
-	base    uint64    // see KeepBase
-	needed  []uint64  // by a restart
-	spooled [2]uint64 // see KeepSpooled
-	offered uint64    // fetched for the core, which has not reached it yet
-	arrived uint64    // fetched for the application, which has not taken it yet
-	lent    []uint64  // fetched and installed; the application has yet to read them
-	reading []uint64  // one entry for each open reader
+	base   uint64   // see KeepBase
+	needed []uint64 // by a restart
 }
 
 // stage is how far the application is with the wanted checkpoint.
@@ -69,11 +64,9 @@ func (k *Keeper) Executed(h Host, d *effect.Delivery) (installed bool) {
 	if d.State != nil {
 		k.wanted, k.stage = d.Ordinal, due
 	}
-	if k.executed = d.Ordinal; d.Ordinal >= k.requests[Core].Ordinal {
-		k.Withdraw(Core)
-	}
-	if installed = d.Jump != nil && d.Ordinal == k.offered; installed {
-		k.Lend(d.Ordinal)
+	k.executed, installed = d.Ordinal, d.Jump != nil && d.Ordinal == k.offered
+	if d.Ordinal >= k.lacks.Ordinal {
+		k.lacks = transfer.Target{}
 	}
 	if d.Ordinal >= k.offered {
 		k.offered = 0
@@ -91,7 +84,7 @@ func (k *Keeper) Handle(h Host, out *host.Output) {
 		k.needed = h.Needed()
 	}
 	if s := out.Lacks; s != nil {
-		k.Request(Core, transfer.Target{Ordinal: s.Ordinal, Digest: s.Digest})
+		k.lacks = transfer.Target{Ordinal: s.Ordinal, Digest: s.Digest}
 	}
 	k.EndWrite(out.Abandoned)
 }
@@ -109,12 +102,7 @@ func (k *Keeper) Reach(ordinal uint64) bool {
 
 // Superseded reports whether a write must yield to a later one. That the later one is due is not enough: a separate
 // process reaches it only after it has written this one, so neither would complete.
-func (k *Keeper) Superseded(ordinal uint64) bool {
-	if len(k.lent) > 0 && ordinal < slices.Max(k.lent) { // the application cannot restore while its snapshot is open
-		return true
-	}
-	return k.stage == reached && k.wanted > ordinal
-}
+func (k *Keeper) Superseded(ordinal uint64) bool { return k.stage == reached && k.wanted > ordinal }
 
 // EndWrite says that a checkpoint is written or never will be. It reports whether that was the wanted one.
 func (k *Keeper) EndWrite(ordinal uint64) bool {
@@ -141,3 +129,48 @@ func (k *Keeper) Applied(ordinal uint64) (missed uint64) {
 
 // Joined reports whether the core has a state.
 func (k *Keeper) Joined() bool { return k.executed > 0 }
+
+// Lacks returns the checkpoint that the core needs, or zero.
+func (k *Keeper) Lacks() transfer.Target { return k.lacks }
+
+// Join requests the first state of the core. It has no effect once the core has a state, or is about to get one.
+func (k *Keeper) Join(t transfer.Target) {
+	if k.executed == 0 && k.offered < t.Ordinal {
+		k.Learn(t)
+		k.lacks = t
+	}
+}
+
+// Fetched says that a checkpoint is on disk and readable, and reports whether the core gets it. An older one than it has
+// asked for is of use too: under load, a newer one always appears during the transfer.
+func (k *Keeper) Fetched(t transfer.Target) (forCore bool) {
+	k.retryAt = 0
+	forCore = k.lacks == t || k.lacks.Ordinal != 0 && t.Ordinal > k.executed
+	if forCore {
+		k.offered, k.lacks = t.Ordinal, transfer.Target{} // the core asks again if this one is not enough
+	}
+	return forCore
+}
+
+// RetryInterval is the time after which a fetch without a result is started again.
+const RetryInterval = time.Second
+
+// Start takes the checkpoint that is to be fetched now, which may be zero. It reports whether the transfer must be told:
+// the target is new, or its retry is due. Repeating a target must not disturb a transfer in progress.
+func (k *Keeper) Start(now clock.Instant, t transfer.Target) bool {
+	due := t != k.fetching || t.Ordinal != 0 && now >= k.retryAt
+	if due {
+		k.fetching, k.retryAt = t, now.Add(RetryInterval)
+	}
+	return due
+}
+
+// Compare tells a Trust what the host has found by comparing the replica's checkpoints with its peers' votes.
+func Compare(t *recovery.Trust, out *host.Output) {
+	if out.Confirmed != 0 {
+		t.Confirm(out.Confirmed)
+	}
+	for _, tally := range out.Dissent {
+		t.Dissent(transfer.Target{Ordinal: tally.Ordinal, Digest: tally.Own}, tally.Outvoted)
+	}
+}

@@ -18,46 +18,35 @@ func at(ordinal uint64) transfer.Target { return transfer.Target{Ordinal: ordina
 
 func TestRequestsAreRepeatedUntilTheyEnd(t *testing.T) {
 	var k Keeper
-	flush := func(seconds int, want Output) {
+	start := func(seconds int, target transfer.Target, want bool) {
 		t.Helper()
-		if got := k.Flush(clock.Instant(seconds) * clock.Instant(RetryInterval)); got != want {
-			t.Fatalf("at %d s: %+v, want %+v", seconds, got, want)
+		if got := k.Start(clock.Instant(seconds)*clock.Instant(RetryInterval), target); got != want {
+			t.Fatalf("at %d s, the transfer of %d is told: %t", seconds, target.Ordinal, got)
 		}
 	}
-	k.Request(Application, at(5))
 	k.Join(at(9))
-	flush(0, Output{Fetch: at(9)})
-	flush(0, Output{})
-	flush(1, Output{Fetch: at(9)})
+	start(0, k.Lacks(), true)
+	start(0, k.Lacks(), false)
+	start(1, k.Lacks(), true)
 	k.Executed(needs{}, &effect.Delivery{Ordinal: 9})
 	k.Join(at(12))
-	flush(1, Output{Fetch: at(5)})
-	if core, application := k.Fetched(at(5)); core || !application {
-		t.Errorf("for the core %v, for the application %v", core, application)
+	start(1, at(5), true)
+	if k.Lacks().Ordinal != 0 || k.Fetched(at(5)) {
+		t.Errorf("a core with a state lacks %v, or gets the application's checkpoint", k.Lacks())
 	}
-	flush(1, Output{Cancel: true})
-	flush(9, Output{})
+	start(1, at(0), true)
+	start(9, at(0), false)
 }
 
-func TestFetchedCheckpointIsPinnedUntilRead(t *testing.T) {
+// A checkpoint that has arrived is leased instead.
+func TestCheckpointIsPinnedWhileItIsFetched(t *testing.T) {
 	var k Keeper
 	k.Learn(at(100))
-	k.Request(Core, at(7))
-	k.Flush(0)
-	for i, step := range []func(){
-		func() { k.Fetched(at(7)) },
-		func() { k.Executed(needs{}, &effect.Delivery{Ordinal: 7, Jump: &effect.State{}}) },
-		func() { k.Install(7) },
-		func() { k.BeginRead(7) },
-		func() { k.Install(8) },
-		func() { k.EndRead(7) },
-	} {
-		if pins := k.Pins([]uint64{10, 11, 12, 13, 14, 15}); !slices.Contains(pins, 7) || len(pins) > snapshot.MaxPinned {
-			t.Fatalf("before step %d: pins %v", i, pins)
-		}
-		step()
-		k.Flush(0)
+	k.Start(0, at(7))
+	if pins := k.Pins([]uint64{10, 11, 12, 13, 14, 15}); !slices.Contains(pins, 7) || len(pins) > snapshot.MaxPinned {
+		t.Fatalf("pins %v", pins)
 	}
+	k.Start(0, at(0))
 	if pins := k.Pins(nil); len(pins) > 0 {
 		t.Errorf("pins %v remain", pins)
 	}

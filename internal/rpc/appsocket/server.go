@@ -48,36 +48,39 @@ type Server struct {
 
 	mu       sync.Mutex
 	listener *unixsock.Listener
-	changed  chan struct{} // closed, and made anew, whenever something below changes
-	owner    *owner        // the process that is attached
-	batch    []app.Record  // in hand; nil between two calls of Deliver
-	results  [][]byte      // of the records of batch that have been acknowledged
-	last     Position      // last record that was acknowledged
-	count    uint64        // records acknowledged since the start
-	skip     Position      // the application has the records up to here, where this replica, which has started again, is still to come
-	has      Position      // the attached process has the records up to here
-	offered  Position      // last record that this server has sent to a process
-	way      app.Way       // of the process that attached last, in the running epoch
-	declared *Attach       // how that process introduced itself; nil if none has attached
-	running  int           // application version of the running epoch
-	lost     bool          // the application misses records and is given nothing before its transfer point
-	point    *Point        // a transfer point that the process has to deal with before it gets what follows
-	jump     *jump         // in hand: nothing is delivered before the application has followed
-	earlier  *jump         // the last one that it followed
-	request  func()        // asks for a transfer point
-	bare     bool          // a process that lacks what was acknowledged waits for the state of a checkpoint
-	restart  func()        // asks for that
-	newest   int           // version of itself that the process knows that attached last
-	version  int           // of the application, for the next records
-	hasRole  bool          // version has been set since the last jump
+	changed  chan struct{}   // closed, and made anew, whenever something below changes
+	owner    *owner          // the process that is attached
+	batch    []app.Record    // in hand; nil between two calls of Deliver
+	results  [][]byte        // of the records of batch that have been acknowledged
+	last     Position        // last record that was acknowledged
+	count    uint64          // records acknowledged since the start
+	skip     Position        // the application has the records up to here, where this replica, which has started again, is still to come
+	has      Position        // the attached process has the records up to here
+	offered  Position        // last record that this server has sent to a process
+	way      app.Way         // of the process that attached last, in the running epoch
+	declared *Attach         // how that process introduced itself; nil if none has attached
+	running  int             // application version of the running epoch
+	lost     bool            // the application misses records and is given nothing before its transfer point
+	point    *Point          // a transfer point that the process has to deal with before it gets what follows
+	jump     *jump           // in hand: nothing is delivered before the application has followed
+	begun    bool            // it has followed one
+	request  func()          // asks for a transfer point
+	bare     bool            // a process that lacks what was acknowledged waits for the state of a checkpoint
+	attached func(bare bool) // is told of each process that attaches
+	newest   int             // version of itself that the process knows that attached last
+	version  int             // of the application, for the next records
+	hasRole  bool            // version has been set since the last jump
 
 	admits func(way app.Way, since int) error // checks a process that attaches; nil: all pass
+	// discarded reports whether a stored state may be of another history than the cluster's; nil: none is.
+	discarded func(epoch uint32, ordinal uint64) bool
+	wrong     bool // that of the process that attached last may be, so the next jump replaces it
 }
 
 // New makes the application of one replica.
 func New(info Info, log *slog.Logger) *Server {
 	return &Server{info: info, log: log, strangers: make(chan struct{}, maxStrangers), closed: make(chan struct{}),
-		changed: make(chan struct{}), request: func() {}, restart: func() {}, running: math.MaxInt,
+		changed: make(chan struct{}), request: func() {}, attached: func(bool) {}, running: math.MaxInt,
 		refusals: rate.Sometimes{First: 3, Interval: 10 * time.Second}}
 }
 
@@ -253,10 +256,13 @@ func (s *Server) position() Position {
 func (s *Server) attach(o *owner, a Attach) error {
 	// The stream goes on through all epochs since the one in which it began, so records of any of them may be the last.
 	earlier := a.Epoch != 0 && a.Epoch < s.info.Epoch
-	if a.Cluster != [32]byte{} && a.Cluster != s.info.Cluster || earlier && a.Way != app.OwnWay {
+	if a.Cluster != [32]byte{} && a.Cluster != s.info.Cluster {
 		return &Refused{Code: Foreign, Text: fmt.Sprintf(
 			"the application's state is of cluster %x, epoch %d; this is cluster %x, epoch %d: attach it to its own replica",
 			a.Cluster[:4], a.Epoch, s.info.Cluster[:4], s.info.Epoch)}
+	} else if earlier && a.Way != app.OwnWay {
+		return &Refused{Code: Foreign, Text: fmt.Sprintf("the application's state is of epoch %d, but the cluster was "+
+			"reset in epoch %d: start the application with an empty state", a.Epoch, s.info.Epoch)}
 	}
 	grace := make(chan struct{})
 	timer := time.AfterFunc(handoverGrace, func() { close(grace) })
@@ -287,7 +293,7 @@ func (s *Server) attach(o *owner, a Attach) error {
 		a.Resume, a.After = true, Position{}
 	}
 	before, was := s.skip, s.lost
-	s.skip, o.reset = Position{}, fresh
+	s.skip, o.reset, s.wrong = Position{}, fresh, false
 	if a.Resume {
 		if err := s.resume(o, &a); err != nil {
 			s.skip, s.lost = before, was
@@ -296,9 +302,13 @@ func (s *Server) attach(o *owner, a Attach) error {
 	} else {
 		s.has, s.lost = s.last, false
 	}
+	if s.point != nil && s.point.At.Less(s.has) { // it can neither send nor receive the state there
+		s.point = nil
+	}
 	s.way, s.newest, o.newest = a.Way, int(a.Newest), int(a.Newest)
 	s.declared = &declared
 	o.start, o.sent, o.queries = s.has, s.count, a.Queries
+	defer s.attached(s.bare && s.jump == nil)
 	w := Welcome{Version: Version, Replica: s.info.Replica, Cluster: s.info.Cluster, Epoch: s.info.Epoch, After: s.has}
 	if err := o.write(w.Append(nil)); err != nil {
 		return err
@@ -313,10 +323,12 @@ func (s *Server) attach(o *owner, a Attach) error {
 // not delivered to it again; their results are unknown. The caller holds the lock.
 func (s *Server) resume(o *owner, a *Attach) error {
 	after := a.After
-	// The previous restore must not replace a pending one: await would report success.
-	if l := s.earlier; s.jump == nil && after.Less(s.last) && s.last == l.position() && a.Way == app.EnginesWay &&
-		l.open != nil {
-		s.jump = l // it has not kept what it was given
+	// A process that has only lost its connection continues with what this server has sent it.
+	known := !after.Less(s.last) && !s.offered.Less(after) || after == s.last
+	if a.Way == app.EnginesWay && after != (Position{}) && (!known || s.bare) && s.discarded != nil &&
+		s.discarded(a.Epoch, after.Ordinal) {
+		s.has, s.bare, s.wrong = after, true, true
+		return nil
 	}
 	if s.jump != nil { // that decides what becomes of it
 		s.has = after
@@ -333,7 +345,6 @@ func (s *Server) resume(o *owner, a *Attach) error {
 		}
 		if a.Way == app.EnginesWay {
 			s.has, s.bare = after, true
-			s.restart()
 			return nil
 		}
 		return &Refused{Code: Gone, At: s.last, Text: fmt.Sprintf(
@@ -347,7 +358,7 @@ func (s *Server) resume(o *owner, a *Attach) error {
 		end++
 	}
 	found := after == s.last || end > 0 && PositionOf(&rest[end-1]) == after
-	if !found && (s.info.Replays || s.info.Follower && s.earlier == nil) && end == len(rest) {
+	if !found && (s.info.Replays || s.info.Follower && !s.begun) && end == len(rest) {
 		s.has, s.skip, s.lost = after, after, false
 		s.log.Info("the application is ahead of this replica's replay; delivery resumes after the application's last record",
 			"application", after.String(), "replica", s.last.String())

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/recovery"
 )
 
 // jump is a place in the stream that the replica goes on from, because nobody holds what is before it any more.
@@ -16,31 +17,31 @@ type jump struct {
 	err  error                         // the application cannot follow
 }
 
-// position is where it goes on; the zero Position, of no record, if there is none.
-func (j *jump) position() Position {
-	if j == nil {
-		return Position{}
-	}
-	return j.at
-}
-
 // errNoneThere says that a checkpoint cannot help an application that relies on it.
 var errNoneThere = errors.New("this replica's application needs a snapshot to restore, but the applications of the " +
 	"other replicas write none: run the same application on all replicas")
 
-// Attend gives the server the functions by which the application asks for a transfer point, and for the state of the
-// newest checkpoint and what followed it; they must not wait.
-func (s *Server) Attend(request, restart func()) {
+// Attend gives the server the function by which the application asks for a transfer point, and one that is told of each
+// process that attaches. A bare process lacks acknowledged records, and waits for a Jump. Neither function may wait.
+func (s *Server) Attend(request func(), attached func(bare bool)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.request, s.restart = request, restart
+	s.request, s.attached = request, attached
 }
 
-// Bare reports whether a process lacks what was acknowledged: it waits for a Jump, and deals with nothing before.
-func (s *Server) Bare() bool {
+// State says how the state of the process that attached last relates to the acknowledged records.
+func (s *Server) State() recovery.State {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.bare
+	switch {
+	case s.lost:
+		return recovery.Transferring
+	case s.bare:
+		return recovery.Invalid
+	case s.last.Less(s.skip):
+		return recovery.Ahead
+	}
+	return recovery.Current
 }
 
 // Way is how the application comes to state that it lacks, as the process said that attached last.
@@ -53,13 +54,6 @@ func (s *Server) Way() app.Way {
 // String is for people.
 func (s *Server) String() string {
 	return fmt.Sprintf("a separate process (app.kind = \"socket\" in node.toml) with state transfer %q", s.Way())
-}
-
-// Lost reports whether the application waits for a transfer point of its own, and is given nothing before.
-func (s *Server) Lost() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.lost
 }
 
 // Skips returns the last record that the process had before this server delivered it; zero if there is none.
@@ -94,8 +88,8 @@ func (s *Server) await(j *jump) error {
 
 // jumped ends a jump. The caller holds the lock.
 func (s *Server) jumped() {
-	s.last, s.earlier, s.jump, s.bare = s.jump.at, s.jump, nil, false
-	s.offered = Position{}
+	s.last, s.begun, s.jump, s.bare = s.jump.at, true, nil, false
+	s.offered, s.wrong = Position{}, false
 	s.wake()
 }
 
@@ -104,14 +98,15 @@ func (s *Server) jumped() {
 func (o *owner) follow() (*jump, error) {
 	s := o.server
 	j := s.jump
+	must := j.must || s.wrong && (j.open != nil || j.at == Position{})
 	switch {
-	case !j.must && !s.has.Less(j.at): // it lived on while the replica was away, or while another had nothing
+	case !must && !s.has.Less(j.at): // it lived on while the replica was away, or while another had nothing
 		if s.skip.Less(s.has) {
 			s.skip = s.has
 		}
 		s.jumped()
 		return nil, nil
-	case j.at == Position{} && s.has == j.at:
+	case s.has == j.at && (j.at == Position{} || s.way == app.OwnWay):
 		s.jumped()
 		return nil, nil
 	case j.at == Position{}:
@@ -119,6 +114,9 @@ func (o *owner) follow() (*jump, error) {
 			"cannot verify, and the cluster has no checkpoint to replace them: start the application with an empty state",
 			s.has)}
 	case s.way == app.OwnWay:
+		if must {
+			s.has = Position{}
+		}
 		s.jumped()
 		s.lose(o)
 		return nil, nil
@@ -191,9 +189,6 @@ func (s *Server) unable(j *jump, err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	j.err = err
-	if s.earlier == j {
-		s.earlier = nil // there is no use in trying it again
-	}
 	if s.jump == j {
 		s.jump = nil
 		s.wake()

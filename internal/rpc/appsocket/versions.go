@@ -39,15 +39,13 @@ func (o *owner) act(buf []byte, next *app.Record) ([]byte, error) {
 	return Role{uint32(s.version), next.Ordinal}.Append(buf), nil
 }
 
-// Govern sets the application version of the running epoch, and the check that a process must pass to attach. admits
-// may be nil; it is called under the server's lock.
-func (s *Server) Govern(version int, admits func(way app.Way, since int) error) {
+// Govern sets the application version of the running epoch, the check that a process must pass to attach, and the test
+// for a stored state that a snapshot must replace. Both functions may be nil; they are called under the server's lock.
+func (s *Server) Govern(version int, admits func(way app.Way, since int) error,
+	discarded func(epoch uint32, ordinal uint64) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.running, s.admits = version, admits
-	if s.earlier != nil { // its checkpoint belongs to the ended epoch, and would keep that in memory
-		s.earlier = &jump{at: s.earlier.at}
-	}
+	s.running, s.admits, s.discarded = version, admits, discarded
 	if s.declared != nil {
 		s.way = s.declared.wayAt(version)
 	}

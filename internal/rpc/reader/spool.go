@@ -75,8 +75,10 @@ type Spool struct {
 	cancel context.CancelFunc
 	ended  chan struct{}
 	begun  time.Time
-	moved  time.Time  // when it last lacked nothing, or stored a batch
-	file   *spoolFile // set before SpoolRunning
+	moved  time.Time           // when it last lacked nothing, or stored a batch
+	file   *spoolFile          // set before SpoolRunning
+	tail   *SpoolTail          // nil until the file has a key
+	end    follower.Checkpoint // the position after the last frame
 
 	mu      sync.Mutex
 	status  SpoolStatus
@@ -86,22 +88,31 @@ type Spool struct {
 	passed uint64 // the last ordinal before it
 }
 
+// SpoolTail lets the next epoch continue a spool without reading all of its file, and under another session key.
+type SpoolTail struct {
+	key    [32]byte
+	offset int64               // of a recent frame; 0 for the first
+	from   follower.Checkpoint // the position before that frame
+}
+
 // NewSpool starts a spool for the records after a checkpoint of the given cluster's epoch.
 func NewSpool(o SpoolOptions, base follower.Checkpoint) *Spool {
 	return startSpool(o, SpoolStatus{Base: base, Version: o.Cluster.ApplicationVersion, Last: base.Ordinal,
-		Known: base.Ordinal})
+		Known: base.Ordinal}, nil)
 }
 
-// ResumeSpool continues the spool that a replica has left in a directory, or returns nil if there is none.
-func ResumeSpool(o SpoolOptions) *Spool {
+// ResumeSpool continues the spool that a replica has left in a directory, or returns nil if there is none. tail is what
+// Close has returned, or nil in a new process.
+func ResumeSpool(o SpoolOptions, tail *SpoolTail) *Spool {
 	if _, err := vfs.Lstat(filepath.Join(o.Dir, SpoolName)); err != nil {
 		return nil
 	}
-	return startSpool(o, SpoolStatus{Phase: SpoolConfirming})
+	return startSpool(o, SpoolStatus{Phase: SpoolConfirming}, tail)
 }
 
-func startSpool(o SpoolOptions, status SpoolStatus) *Spool {
-	s := &Spool{o: o, status: status, begun: time.Now(), ended: make(chan struct{}), changed: make(chan struct{})}
+func startSpool(o SpoolOptions, status SpoolStatus, tail *SpoolTail) *Spool {
+	s := &Spool{o: o, status: status, tail: tail, begun: time.Now(), ended: make(chan struct{}),
+		changed: make(chan struct{})}
 	s.life, s.cancel = context.WithCancel(context.Background())
 	go func() {
 		defer close(s.ended)
@@ -112,11 +123,12 @@ func startSpool(o SpoolOptions, status SpoolStatus) *Spool {
 }
 
 // Close ends the spool, and leaves its file for ResumeSpool. It waits for the disk.
-func (s *Spool) Close() {
+func (s *Spool) Close() *SpoolTail {
 	s.cancel()
 	if <-s.ended; s.file != nil {
 		_ = s.file.file.Close() // what is lost is fetched again
 	}
+	return s.tail
 }
 
 // Discard is Close, and removes the file.
@@ -148,7 +160,7 @@ func (s *Spool) update(change func(*SpoolStatus)) {
 }
 
 // run returns why the spool has ended.
-func (s *Spool) run(status SpoolStatus) error {
+func (s *Spool) run(status SpoolStatus) (err error) {
 	if status.Phase == SpoolWaiting {
 		select {
 		case <-time.After(spoolDelay):
@@ -156,20 +168,23 @@ func (s *Spool) run(status SpoolStatus) error {
 			return ErrClosed
 		}
 	}
-	key, err := s.key()
-	if err != nil {
-		return err
+	if s.tail == nil {
+		key, err := s.key()
+		if err != nil {
+			return err
+		}
+		s.tail = &SpoolTail{key: key}
 	}
 	path, from := filepath.Join(s.o.Dir, SpoolName), status.Base
 	if status.Phase == SpoolWaiting {
-		s.file, err = createSpoolFile(path, key, status.Base, status.Version)
+		s.file, err = createSpoolFile(path, s.tail.key, status.Base, status.Version)
 	} else {
-		status.Base, from, err = s.reopen(path, key)
+		status.Base, from, err = s.reopen(path)
 	}
 	if err != nil {
 		return err
 	}
-	s.cursor, s.passed = s.file.first, status.Base.Ordinal
+	s.cursor, s.passed, s.end = s.file.first, status.Base.Ordinal, from
 	session, err := Open(Options{Cluster: s.o.Cluster, Key: s.o.Key, Member: s.o.Member, Book: s.o.Book, SkipEpochs: true,
 		Wants: follower.FromCheckpoint, Applied: func() uint64 { return 0 }})
 	if err != nil {
@@ -191,16 +206,20 @@ func (s *Spool) run(status SpoolStatus) error {
 
 // reopen reads the file of an earlier run, and removes its last intact frame with all that follows. That frame proves
 // that an ordinal exists after the position that reopen returns, so the replicas can confirm the position.
-func (s *Spool) reopen(path string, key [32]byte) (base, from follower.Checkpoint, err error) {
+func (s *Spool) reopen(path string) (base, from follower.Checkpoint, err error) {
 	var head follower.Answer
-	if s.file, head, err = openSpoolFile(path, key); err != nil {
+	if s.file, head, err = openSpoolFile(path, s.tail.key); err != nil {
 		return base, from, err
 	}
 	if head.Number != uint64(s.o.Cluster.ApplicationVersion) {
 		return base, from, errOtherVersion
 	}
-	next := head.Checkpoint
-	for at := s.file.first; s.life.Err() == nil; {
+	at, next := s.file.first, head.Checkpoint
+	if s.tail.offset != 0 {
+		at, next = s.tail.offset, s.tail.from
+	}
+	s.tail.offset = 0 // that frame may be removed
+	for s.life.Err() == nil {
 		sum, a, after, err := s.file.read(at)
 		if err != nil && s.file.end == 0 {
 			return base, from, errors.New("the spool has no records")
@@ -267,9 +286,12 @@ func (s *Spool) store(session *Session) error {
 	case version != s.o.Cluster.ApplicationVersion:
 		return errOtherVersion
 	case len(batch) > 0:
+		offset := s.file.end
 		if err := s.file.append(p.Sum, &follower.Answer{Topic: follower.Records, Records: batch}); err != nil {
 			return err
 		}
+		s.tail.offset, s.tail.from = offset, s.end
+		s.end = follower.Checkpoint{Ordinal: lastOrdinal(batch), Sum: p.Sum}
 	case gone:
 		return ErrTooSlow
 	}
@@ -289,7 +311,7 @@ func (s *Spool) store(session *Session) error {
 }
 
 // Read returns the next records after an ordinal, which are whole ordinals of one epoch, and the stream's digest after
-// them. It waits for them for a limited time. One goroutine at a time may call it, and not during Close.
+// them. It waits for them for a limited time. One goroutine at a time may call it. It fails after Close.
 func (s *Spool) Read(ctx context.Context, after uint64) (records []app.Record, sum [32]byte, err error) {
 	if err := s.await(ctx, after); err != nil {
 		return nil, sum, err

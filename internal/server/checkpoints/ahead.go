@@ -199,7 +199,7 @@ func (s *Service) sketchOnce(ctx context.Context, d *reconfig.Document) sketch {
 		defer s.mu.Unlock()
 		if ctx.Err() == nil {
 			s.ahead.state, s.ahead.result = state, result
-			s.o.Records.Sketch(state)
+			s.o.Applier.Records().Sketch(state)
 		}
 	})
 	select {

@@ -29,19 +29,23 @@ func (s *Service) EvidencePath(ordinal uint64) string {
 	return filepath.Join(s.o.Config.Dir, fmt.Sprintf("disputed-%d.ckpt", ordinal))
 }
 
-// NoteRecovery has the writer store the recovery machine and copy its evidence. It does not wait.
-func (s *Service) NoteRecovery() { chans.Wake(s.pruning) }
+// NoteTrust has the writer store the Trust and copy its evidence. It does not wait.
+func (s *Service) NoteTrust() { chans.Wake(s.pruning) }
 
-// keepEvidence copies the checkpoint that the recovery machine names, unless that was tried before. It waits for the
+// keepEvidence copies the checkpoint that the Trust names, unless that was tried before. It waits for the
 // disk. A failure does not keep the replica from healing.
 func (s *Service) keepEvidence() {
 	s.copying.Lock()
 	defer s.copying.Unlock()
-	t := s.o.Records.Recovery().Evidence()
-	c := s.store.Find(t.Digest)
-	if !s.durable() || c == nil || t == s.copied {
+	t := s.o.Applier.Trust().Evidence()
+	if !s.durable() || t == s.copied {
 		return
 	}
+	c := s.store.Lease(t.Digest)
+	if c == nil {
+		return
+	}
+	defer c.Release()
 	path, m := s.EvidencePath(t.Ordinal), c.Manifest()
 	s.copied = t
 	if kept, _ := vfs.Exists(path); kept {

@@ -93,14 +93,19 @@ func (s *Service) attachHistory(c *delivery.Checkpoint) {
 		return
 	}
 	// A follower without snapshots starts at the first record. Once that no longer fits, a second pass is not worth it.
+	c.Bytes = s.history.Size()
 	c.Due.Content, c.Refill = delivery.History, s.history.Size() <= int64(s.o.Config.Node.Queues.WatchBytes)
 	c.Open = func() (io.ReadCloser, error) {
 		if s.history.Base() == 0 {
 			return io.NopCloser(s.history.Through(ordinal, version, c.Due.Digest)), nil
 		}
 		base, err := s.load(s.history.Base())
-		if err != nil || base.Open == nil {
-			return nil, cmp.Or(err, errors.New("the initial checkpoint of the epoch has no records"))
+		if err != nil {
+			return nil, err
+		}
+		defer base.Release() // it is pinned for the rest of the epoch
+		if base.Open == nil {
+			return nil, errors.New("the initial checkpoint of the epoch has no records")
 		}
 		earlier, err := base.Open()
 		return struct {
@@ -130,19 +135,25 @@ func (s *Service) canRefetch(ordinal uint64) bool {
 }
 
 // refetch replaces that checkpoint.
-func (s *Service) refetch(ordinal uint64) (*snapshot.Checkpoint, error) {
+func (s *Service) refetch(ordinal uint64) error {
 	s.o.Log.Warn("the initial checkpoint of the epoch is missing or corrupt; fetching it from other replicas",
 		"ordinal", ordinal)
-	defer s.step(func(k *keeper.Keeper) { k.Withdraw(keeper.History) })
+	defer s.fetchFirst(transfer.Target{})
 	for !s.Has(ordinal) {
 		if t, ok := s.o.Newest(s.ctx); ok && t.Ordinal != ordinal {
-			return nil, errors.New("the other replicas do not have the checkpoint either")
+			return errors.New("the other replicas do not have the checkpoint either")
 		} else if ok {
-			s.step(func(k *keeper.Keeper) { k.Request(keeper.History, t) })
+			s.fetchFirst(t)
 		}
 		if chans.Sleep(s.ctx, keeper.RetryInterval) != nil {
-			return nil, s.ctx.Err()
+			return s.ctx.Err()
 		}
 	}
-	return s.store.Get(ordinal)
+	return nil
+}
+
+// fetchFirst has a checkpoint fetched before any other, or withdraws that request.
+func (s *Service) fetchFirst(t transfer.Target) {
+	s.step(func(*keeper.Keeper) { s.lost = t })
+	s.Replanned()
 }

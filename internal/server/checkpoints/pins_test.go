@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/group"
@@ -31,11 +30,11 @@ func TestFetchedCheckpointStays(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			pins := new(transfer.Pins)
+			storage := new(Storage)
 			for i, o := range run.fetched {
-				pins.Peer(time.Now(), group.ID(2+i), transfer.Request{Ordinal: o})
+				storage.Pins.Peer(time.Now(), group.ID(2+i), transfer.Request{Ordinal: o})
 			}
-			s := &Service{store: store, o: Options{Pins: pins, Records: delivery.NewRecords(1, 1, 1, 1)}}
+			s := &Service{store: store, o: Options{Storage: storage, Applier: newApplier(1)}}
 			s.agent = transfer.NewAgent(transfer.AgentOptions{})
 			stable := &effect.Stable{Ordinal: 9}
 			s.keeper.Handle(needs(run.needed), &host.Output{Output: effect.Output{Stable: stable}})

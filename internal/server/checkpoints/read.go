@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/recovery"
@@ -20,54 +19,62 @@ var errNoCheckpoint = errors.New("a checkpoint that the write-ahead log depends 
 	Directory + "\"")
 
 // Initial returns the arguments of host.Fetched with which a new core begins a later epoch. The state is nil if that
-// checkpoint is missing or damaged; the caller then runs Seek. snapshots says whether the application may have them.
-// Initial waits for the disk.
-func (s *Service) Initial(snapshots bool) (*effect.State, wire.Digest, error) {
+// checkpoint is missing or damaged; the caller then runs FetchInitial. Initial waits for the disk.
+func (s *Service) Initial() (*effect.State, wire.Digest, error) {
 	t := s.Attested(s.o.Began)
 	if d := s.forced(); d != nil {
-		// A checkpoint of the discarded history would be taken for the one of its ordinal in the new history.
-		if err := s.rollBack(s.o.Began); err != nil {
-			return nil, t.Digest, fmt.Errorf("cannot remove a checkpoint that a forced reconfiguration rolled back: %w", err)
-		}
 		t.Digest = d.Change.Survivors.Digest
-		if err := s.condemn(t.Digest, snapshots); err != nil {
+		if err := s.joinHistory(transfer.Target{Ordinal: s.o.Began, Digest: t.Digest}, s.o.Began); err != nil {
 			return nil, t.Digest, err
 		}
+	} else if s.o.Began > 0 { // the replica has seen the end of the previous epoch
+		s.o.Applier.Judge(func(trust *recovery.Trust) { trust.Follow(s.o.Config.Cluster.Epoch) })
 	}
-	from := s.store.Find(t.Digest)
-	if from == nil {
+	c, err := s.lease(t.Digest)
+	if errors.Is(err, snapshot.ErrMissing) || errors.Is(err, snapshot.ErrDamaged) {
 		return nil, t.Digest, nil
-	}
-	c, err := s.read(from)
-	if errors.Is(err, snapshot.ErrDamaged) {
-		return nil, t.Digest, nil
-	}
-	if err != nil {
+	} else if err != nil {
 		return nil, t.Digest, fmt.Errorf("cannot read the initial state of the epoch: %w", err)
 	}
+	defer c.Release()
 	s.Known(t)
 	return c.Due.State, t.Digest, nil
 }
 
-// condemn durably makes the application install the checkpoint that a forced reconfiguration names. An equal position
-// does not imply an equal state, and neither does a copy of that checkpoint in the store.
-func (s *Service) condemn(named wire.Digest, snapshots bool) error {
-	if !snapshots {
-		return nil
+// joinHistory durably gives up what conflicts with the checkpoint at which the replica enters its epoch.
+//
+// A checkpoint after kept is of a discarded history, and would keep the replica from writing its own. It is removed
+// before the record of a divergence there, or a crash could leave a diverged checkpoint that counts as sound.
+//
+// A state from before a forced reconfiguration is condemned. An equal position does not imply an equal state, and
+// neither does a copy of the checkpoint in the store.
+func (s *Service) joinHistory(first transfer.Target, kept uint64) error {
+	own := s.At(first.Ordinal)
+	if err := s.store.Undo(kept); err != nil {
+		return fmt.Errorf("cannot remove a checkpoint that a forced reconfiguration rolled back: %w", err)
 	}
-	e := recovery.Event{Kind: recovery.Forced, Ordinal: s.o.Began}
-	if own := s.At(s.o.Began); own.Digest != named {
-		e.Digest = own.Digest
+	if own == first || own.Ordinal > kept {
+		own.Digest = wire.Digest{}
 	}
-	s.o.Records.Step(e)
+	forced, _, oldest := s.o.Changes.Branches()
+	replaceable := s.o.Applier.Replaceable()
+	s.o.Applier.Judge(func(t *recovery.Trust) {
+		t.RollBack(kept)
+		if replaceable && t.Predates(forced) {
+			t.Force(transfer.Target{Ordinal: first.Ordinal, Digest: own.Digest})
+		} else if replaceable && t.Predates(oldest) { // the chain no longer shows whether there was one
+			t.Condemn()
+		}
+		t.Follow(s.o.Config.Cluster.Epoch)
+	})
 	defer s.keepEvidence()
-	return s.o.Records.SaveRecovery()
+	return s.o.Applier.SaveTrust()
 }
 
 // Attested is At, but returns the quorum's checkpoint of the ordinal if that has overruled the stored one, or zero if
 // that checkpoint is not known.
 func (s *Service) Attested(ordinal uint64) transfer.Target {
-	if t, overruled := s.o.Records.Recovery().Verdict(ordinal); overruled {
+	if t, overruled := s.o.Applier.Trust().Ruling(ordinal); overruled {
 		return t
 	}
 	return s.At(ordinal)
@@ -75,12 +82,12 @@ func (s *Service) Attested(ordinal uint64) transfer.Target {
 
 // StableTime returns the agreed timestamp of the stable checkpoint, or 0 if that is not stored. It waits for the disk.
 func (s *Service) StableTime() int64 {
-	if from := s.store.Find(s.stable().Digest); from != nil {
-		if c, err := s.read(from); err == nil {
-			return c.Due.State.Time
-		}
+	c, err := s.lease(s.stable().Digest)
+	if err != nil {
+		return 0
 	}
-	return 0
+	defer c.Release()
+	return c.Due.State.Time
 }
 
 // RecallInitial marks the first checkpoint of a later epoch as stable again after a restart. The WAL does not say so
@@ -119,54 +126,53 @@ func (s *Service) After(ordinal uint64) (*delivery.Checkpoint, error) {
 		return nil, err
 	}
 	s.attachHistory(c)
-	s.step(func(k *keeper.Keeper) {
-		c.Fetched, s.stats.Restored = k.Install(ordinal), ordinal
-		if c.Open == nil {
-			k.Return(ordinal)
-		}
-	})
+	s.step(func(*keeper.Keeper) { s.stats.Restored = ordinal })
 	return c, nil
 }
 
-// load reads the head of the checkpoint of an ordinal.
+// load leases the checkpoint of an ordinal.
 func (s *Service) load(ordinal uint64) (*delivery.Checkpoint, error) {
-	from, err := s.store.Get(ordinal)
-	if err == nil {
-		if c, err := s.read(from); !errors.Is(err, snapshot.ErrDamaged) || !s.canRefetch(ordinal) {
-			return c, err
+	c, err := s.lease(s.At(ordinal).Digest)
+	missing := errors.Is(err, snapshot.ErrMissing)
+	if (missing || errors.Is(err, snapshot.ErrDamaged)) && s.canRefetch(ordinal) {
+		missing, err = true, s.refetch(ordinal)
+		if err == nil {
+			return s.lease(s.At(ordinal).Digest)
 		}
 	}
-	if s.canRefetch(ordinal) {
-		from, err = s.refetch(ordinal)
-	}
-	if err != nil {
+	if missing {
 		return nil, fmt.Errorf("%w: ordinal %d: %w", errNoCheckpoint, ordinal, err)
 	}
-	return s.read(from)
+	return c, err
 }
 
-// read reads the head of a stored checkpoint.
-func (s *Service) read(from *snapshot.Checkpoint) (*delivery.Checkpoint, error) {
-	return s.readWith(from, func(head []byte) (*delivery.Due, bool, error) { return s.parse(from.Digest(), head) })
+// lease leases a checkpoint of this epoch, and reads its head.
+func (s *Service) lease(digest wire.Digest) (*delivery.Checkpoint, error) {
+	return s.leaseWith(digest, func(head []byte) (*delivery.Due, bool, error) { return s.parse(digest, head) })
 }
 
-func (s *Service) readWith(from *snapshot.Checkpoint,
+func (s *Service) leaseWith(digest wire.Digest,
 	parse func(head []byte) (*delivery.Due, bool, error)) (*delivery.Checkpoint, error) {
+	from := s.store.Lease(digest)
+	if from == nil {
+		return nil, snapshot.ErrMissing
+	}
+	m, data := from.Manifest(), false
+	c := &delivery.Checkpoint{Target: transfer.Target{Ordinal: m.Ordinal, Digest: digest}, Lease: from}
 	head, err := from.Head()
+	if err == nil {
+		c.Due, data, err = parse(head)
+	}
+	if err == nil && c.Due.State.Ordinal != m.Ordinal {
+		err = errHead
+	}
 	if err != nil {
+		from.Release()
 		return nil, err
 	}
-	d, data, err := parse(head)
-	if err != nil {
-		return nil, err
-	}
-	c := &delivery.Checkpoint{Due: d}
-	if ordinal := d.State.Ordinal; data {
-		c.Open = func() (io.ReadCloser, error) {
-			s.step(func(k *keeper.Keeper) { k.BeginRead(ordinal) })
-			unpin := func() { s.step(func(k *keeper.Keeper) { k.EndRead(ordinal) }) }
-			return &pinnedStream{from.Application(), sync.OnceFunc(unpin)}, nil
-		}
+	if data {
+		_, c.Bytes = snapshot.ApplicationExtent(&m)
+		c.Open = func() (io.ReadCloser, error) { return from.Application(), nil }
 	}
 	return c, nil
 }
@@ -182,16 +188,4 @@ func (s *Service) parse(digest wire.Digest, head []byte) (*delivery.Due, bool, e
 		d.State, err = host.CarrySurvivors(d.State, forced)
 	}
 	return d, data, err
-}
-
-// pinnedStream keeps its checkpoint in the store until it is closed.
-type pinnedStream struct {
-	*snapshot.Stream
-	unpin func()
-}
-
-// Close implements io.Closer.
-func (p *pinnedStream) Close() error {
-	p.unpin()
-	return nil
 }

@@ -4,271 +4,225 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
+	"path/filepath"
 	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/apply/recovery"
-	"github.com/primebft/prime/internal/engine/keeper"
+	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/reader"
-	"github.com/primebft/prime/internal/state/merkle"
+	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
-	"github.com/primebft/prime/internal/sys/chans"
+	"github.com/primebft/prime/internal/sys/health"
 )
 
-const (
-	// pollInterval is how often a replay looks at the transfer or the application while it waits for them.
-	pollInterval = 20 * time.Millisecond
-	// installPatience is how long the application may take to accept a computed checkpoint. It never does if the records
-	// after that are no longer held.
-	installPatience = 5 * time.Second
-	// headPatience is how long the transfer of a head may make no progress.
-	headPatience = 30 * time.Second
-)
+// This file does the I/O of a long transfer (docs/adr/0104-long-transfers.md). Package recovery makes the decisions.
 
-// replay computes the checkpoints that are requested while a spool exists. It runs on a goroutine of its own.
-type replay struct {
-	s       *Service
-	spool   *reader.Spool
-	base    follower.Checkpoint
-	goal    transfer.Target // the newest request
-	at      uint64          // the application's last ordinal
-	rounds  int             // checkpoints computed
-	setback int             // goals in a row that were further away than the one before
-	gap     uint64          // ordinals to the goal when that was chosen
+// longTransfer is the epoch's session of the spool. The lock of the Service guards it, and only the fetcher starts and
+// ends a spool.
+type longTransfer struct {
+	spool    *reader.Spool        // nil if there is none
+	resumed  bool                 // it is from an earlier epoch or process, and so may be its base
+	base     *snapshot.Checkpoint // leased; nil until it is stored
+	last     transfer.Target      // the base of the spool, or of the one before
+	known    uint64               // recovery.Spool.Known
+	sampled  time.Time            // when that was taken
+	fetching uint64               // ordinal of the transfer whose end has not been handled
+	arrived  follower.Checkpoint  // since the last report
+	head     follower.Checkpoint  // recovery.Transfers.Head of that report
 }
 
-// run returns the failure that ends the spool, or the context's error.
-func (r *replay) run(ctx context.Context) error {
-	for {
-		if r.advanceGoal() {
-			if err := r.compute(ctx); err != nil {
-				return err
-			}
-			r.s.long.setReplay(nil)
-		}
-		if err := chans.Sleep(ctx, keeper.RetryInterval/4); err != nil {
-			return err
-		}
-	}
+var spoolPhases = [...]recovery.SpoolPhase{reader.SpoolWaiting: recovery.SpoolWaiting,
+	reader.SpoolConfirming: recovery.SpoolConfirming, reader.SpoolRunning: recovery.SpoolRunning,
+	reader.SpoolFailed: recovery.SpoolFailed}
+
+var errNoSpool = errors.New("the spool has ended")
+
+func (s *Service) spoolOptions() reader.SpoolOptions {
+	c := &s.o.Config
+	return reader.SpoolOptions{Dir: filepath.Join(c.Dir, Directory), News: s.Replanned,
+		Options: reader.Options{Cluster: c.Cluster, Key: c.Key, Log: s.o.Log,
+			Member: &reader.Member{ID: group.ID(c.Node.ID), Asker: s.o.Asker}}}
 }
 
-// advanceGoal takes the current request as the goal, if that is newer and not stored.
-func (r *replay) advanceGoal() bool {
-	t := r.s.requested()
-	if t.Ordinal <= max(r.goal.Ordinal, r.base.Ordinal) || r.s.store.Find(t.Digest) != nil {
-		return false
-	}
-	r.goal = t
-	r.s.step(func(k *keeper.Keeper) { k.KeepSpooled(r.base.Ordinal, t.Ordinal) })
-	return true
+func (s *Service) canSpool() bool { return s.durable() && feature.Readers.In(s.o.Config.Cluster.Rules) }
+
+func (s *Service) spool() *reader.Spool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.long.spool
 }
 
-// compute stores the checkpoint of the goal, or of a later one.
-func (r *replay) compute(ctx context.Context) error {
-	if r.rounds++; r.rounds > 3 {
-		r.s.tooSlow("the other replicas discard their history before this replica has caught up from a checkpoint; " +
-			"raise queues.history_bytes on them, and limits.history")
+// setSpool replaces the spool, which may be nil.
+func (s *Service) setSpool(spool *reader.Spool, resumed bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.long.base != nil {
+		s.long.base.Release()
 	}
-	r.gap, r.setback = 0, 0
-	r.s.long.setReplay(&transfer.Progress{Ordinal: r.goal.Ordinal, Phase: transfer.PhaseReplay})
-	for {
-		if err := r.execute(ctx); err != nil {
-			return err
-		}
-		m, sum, err := r.fetchHead(ctx)
-		if err != nil {
-			return err
-		} else if m.Ordinal == r.goal.Ordinal {
-			return r.assemble(ctx, m, sum)
-		}
-	}
+	s.long = longTransfer{spool: spool, resumed: resumed, last: s.long.last, fetching: s.long.fetching}
 }
 
-// call runs work on the application's goroutine.
-func (r *replay) call(ctx context.Context, work func(delivery.Replayer) error) error {
-	return r.s.application.Replay(ctx, r.goal, work)
+// resumeSpool gives the spool of an earlier epoch or process a new session.
+func (s *Service) resumeSpool() {
+	if s.canSpool() {
+		s.setSpool(reader.ResumeSpool(s.spoolOptions(), s.o.Storage.spool), true)
+	}
+	s.o.Storage.spool = nil
 }
 
-// begin makes sure that the application's state descends from the base, and finds its position.
-func (r *replay) begin(ctx context.Context) error {
-	from := r.s.store.Find(r.base.Digest)
-	if from == nil {
-		return errors.New("the fetched checkpoint is damaged")
+// closeSpool leaves the spool to the next epoch or process.
+func (s *Service) closeSpool() {
+	var left recovery.Transfers
+	spool := s.spool()
+	if spool != nil {
+		left.Spool.Phase = recovery.SpoolConfirming
 	}
-	c, err := r.s.readWith(from, func(head []byte) (*delivery.Due, bool, error) { return parseHead(head, 0) })
-	if err != nil {
-		return err
-	}
-	position, base, goal := make(chan uint64, 1), r.base.Ordinal, r.goal.Ordinal
-	err = r.call(ctx, func(a delivery.Replayer) error {
-		if at, ok := a.Position(base); ok && at <= goal {
-			position <- at
-			return nil
-		}
-		position <- base
-		return a.Restore(c)
-	})
-	if err == nil {
-		r.at = <-position
-	}
-	return err
-}
-
-// execute brings the application to the goal, which moves meanwhile.
-func (r *replay) execute(ctx context.Context) error {
-	if err := r.begin(ctx); err != nil {
-		return err
-	}
-	begun, first := time.Now(), r.at
-	for {
-		if r.advanceGoal() {
-			r.watchGap()
-		}
-		if r.at == r.goal.Ordinal {
-			return nil
-		}
-		p := &transfer.Progress{Ordinal: r.goal.Ordinal, Phase: transfer.PhaseReplay, Replay: r.goal.Ordinal - r.at}
-		if r.at > first {
-			p.LeftS = time.Since(begun).Seconds() * float64(p.Replay) / float64(r.at-first)
-		}
-		r.s.long.setReplay(p)
-		batch, _, err := r.spool.Read(ctx, r.at)
-		if err != nil {
-			return err
-		}
-		if end := slices.IndexFunc(batch, func(x app.Record) bool { return x.Ordinal > r.goal.Ordinal }); end >= 0 {
-			batch = batch[:end]
-		}
-		last := batch[len(batch)-1].Ordinal
-		if err := r.call(ctx, func(a delivery.Replayer) error { return a.Deliver(batch) }); err != nil {
-			return err
-		}
-		r.at = last
+	s.o.Applier.Steer(left)
+	if spool != nil {
+		s.o.Storage.spool = spool.Close()
+		s.setSpool(nil, false)
 	}
 }
 
-// watchGap warns if the goal moves faster than the application.
-func (r *replay) watchGap() {
-	gap := r.goal.Ordinal - r.at
-	if r.setback++; gap < r.gap {
-		r.setback = 0
+// awaitsSpool reports whether a resumed spool has yet to name its base, which no checkpoint may be removed before.
+func (s *Service) awaitsSpool() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.long.spool != nil && s.long.resumed && s.long.sampled.IsZero()
+}
+
+// onlyForSpool reports whether a checkpoint may be of an earlier epoch, so that neither the core nor the stream can use it.
+func (s *Service) onlyForSpool(t transfer.Target) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.long.spool != nil && s.long.resumed && s.long.last == t && s.keeper.Lacks() != t && s.keeper.Stable() != t
+}
+
+// transfers returns the facts for the applier. With matching, the application waits for a head.
+func (s *Service) transfers(matching bool) (f recovery.Transfers) {
+	var head follower.Checkpoint
+	if s.canSpool() && (matching || s.spool() == nil) && s.agent.Progress().Active() {
+		if m, first, ok := s.agent.Head(); ok {
+			head, _ = describe(transfer.Target{Ordinal: m.Ordinal, Digest: m.Digest()}, first)
+		}
 	}
-	if r.gap = gap; r.setback > 3 {
-		r.s.tooSlow("the application executes the missed updates more slowly than new ones arrive; lower the load until " +
-			"the replica has caught up, or make the application faster")
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := &s.long
+	if p := s.agent.Progress(); p.Active() {
+		l.fetching = p.Ordinal
+	}
+	if head.Ordinal == 0 && l.spool == nil {
+		head = l.arrived
+	}
+	l.head, l.arrived = head, follower.Checkpoint{}
+	if head.Snapshot && s.canSpool() {
+		f.Head = transfer.Target{Ordinal: head.Ordinal, Digest: head.Digest}
+	}
+	f.CoreNeeds, f.Fetching = s.keeper.Lacks(), l.fetching
+	if l.spool != nil {
+		f.Spool = s.describeSpool()
+	}
+	f.Spool.Base = l.last
+	return f
+}
+
+// describeSpool returns the facts of the spool, and leases its base once that is stored. The caller holds the lock.
+func (s *Service) describeSpool() recovery.Spool {
+	l, status := &s.long, s.long.spool.Status()
+	if status.Phase == reader.SpoolConfirming {
+		return recovery.Spool{Phase: recovery.SpoolConfirming}
+	}
+	l.last = transfer.Target{Ordinal: status.Base.Ordinal, Digest: status.Base.Digest}
+	if l.base == nil && l.fetching != l.last.Ordinal {
+		l.base = s.store.Lease(l.last.Digest)
+	}
+	if time.Since(l.sampled) >= time.Second {
+		l.known, l.sampled = status.Known, time.Now()
+	}
+	return recovery.Spool{Phase: spoolPhases[status.Phase], Stored: l.base != nil, Lagging: status.Lagging, Known: l.known}
+}
+
+// certified returns the last ordinal that the spool knows of, or 0. The caller holds the lock.
+func (s *Service) certified() uint64 {
+	if s.long.spool == nil {
+		return 0
+	}
+	return s.long.spool.Status().Known
+}
+
+// steerSpool starts or ends the spool, and raises the warning of a transfer that cannot win against the load. Catching
+// up, or writing a checkpoint, clears that.
+func (s *Service) steerSpool(t *recovery.Transfer, f *recovery.Transfers) {
+	slow := ""
+	switch t.Delay {
+	case recovery.ShortHistory:
+		slow = "the other replicas discard their history before this replica has caught up from a checkpoint; " +
+			"raise queues.history_bytes on them, and limits.history"
+	case recovery.SlowReplay:
+		slow = "the application executes the missed updates more slowly than new ones arrive; lower the load until " +
+			"the replica has caught up, or make the application faster"
+	}
+	switch spool := s.spool(); t.Spool {
+	case recovery.StartSpool:
+		s.setSpool(reader.NewSpool(s.spoolOptions(), s.long.head), false)
+		s.Replanned()
+	case recovery.DropSpool, recovery.FinishSpool:
+		why := spool.Status().Err
+		s.setSpool(nil, false)
+		spool.Discard()
+		s.Replanned()
+		if errors.Is(why, reader.ErrTooSlow) {
+			slow = why.Error() + "; " + reader.SlowTransferRemedy
+		} else if why != nil && s.ctx.Err() == nil {
+			s.o.Log.Warn("cannot use the updates that arrived during the transfer; it may have to be repeated", "why", why)
+		}
+	}
+	if t.Spool == recovery.FinishSpool && f.Spool.Phase == recovery.SpoolRunning {
+		s.o.Troubles.End(health.TransferTooSlow)
+	} else if slow != "" && f.Spool.Phase != recovery.NoSpool {
+		s.o.Troubles.Begin(health.TransferTooSlow, "the state transfer cannot keep up with the load: "+slow)
 	}
 }
 
-// fetchHead returns the goal's manifest and the stream's digest there. The manifest is zero if the goal has moved.
-func (r *replay) fetchHead(ctx context.Context) (m merkle.Manifest, sum [32]byte, err error) {
-	agent := r.s.agent
-	r.s.long.setReplay(&transfer.Progress{Ordinal: r.goal.Ordinal, Phase: transfer.PhaseReplay})
-	agent.Hold(transfer.Assembling)
-	agent.Passed(r.goal.Ordinal - 1)
-	agent.Fetch(r.goal)
-	for deadline, total := time.Now().Add(headPatience), uint64(0); ; {
-		if m, first, ok := agent.Head(); ok && m.Digest() == r.goal.Digest {
-			due, _, err := parseStreamHead(first)
-			if err != nil {
-				return m, sum, err
-			}
-			return m, due.Digest, nil
-		}
-		switch p := agent.Progress(); {
-		case r.advanceGoal():
-			return m, sum, nil
-		case p.Why != "":
-			return m, sum, errors.New(p.Why)
-		case p.Total != total:
-			deadline, total = time.Now().Add(headPatience), p.Total
-		case time.Now().After(deadline):
-			return m, sum, errors.New("no replica has sent the newest checkpoint's head")
-		}
-		if err := chans.Sleep(ctx, pollInterval); err != nil {
-			return m, sum, err
-		}
-	}
+// SpoolBase implements delivery.Checkpoints. The base may be of an earlier epoch.
+func (s *Service) SpoolBase() (*delivery.Checkpoint, error) {
+	s.mu.Lock()
+	base := s.long.last
+	s.mu.Unlock()
+	return s.leaseWith(base.Digest, func(head []byte) (*delivery.Due, bool, error) { return parseHead(head, 0) })
 }
 
-// assemble completes the transfer of the goal with the application's snapshot.
-func (r *replay) assemble(ctx context.Context, m merkle.Manifest, sum [32]byte) error {
-	r.s.long.setReplay(nil)
-	taken, err := r.snapshot(ctx)
-	if err != nil {
-		return err
+// Spooled implements delivery.Checkpoints.
+func (s *Service) Spooled(after uint64) ([]app.Record, error) {
+	spool := s.spool()
+	if spool == nil {
+		return nil, errNoSpool
 	}
-	to := &supplier{ctx: ctx, agent: r.s.agent, target: r.goal, next: m.HeadBlocks(), block: make([]byte, 0, m.BlockSize)}
+	batch, _, err := spool.Read(s.ctx, after)
+	return batch, err
+}
+
+// Match implements delivery.Checkpoints.
+func (s *Service) Match(t transfer.Target, taken app.Snapshot) (err error) {
+	defer func() { err = errors.Join(err, delivery.Guarded(func() error { taken.Release(); return nil })) }()
+	m, _, ok := s.agent.Head()
+	if !ok || m.Digest() != t.Digest {
+		return errors.New("the transfer of the newest checkpoint has ended")
+	}
+	to := &supplier{ctx: s.ctx, agent: s.agent, target: t, next: m.HeadBlocks(), block: make([]byte, 0, m.BlockSize)}
 	_, err = taken.WriteTo(to)
-	err = errors.Join(err, delivery.Guarded(func() error { taken.Release(); return nil }))
 	if err == nil {
 		err = to.flush()
 	}
 	if errors.Is(to.err, transfer.ErrDiffers) || err == nil && to.next != m.Count() {
-		// The next checkpoint is loaded by the same Restore, so the state stays in doubt until a quorum confirms it.
-		r.s.o.Records.Step(recovery.Event{Kind: recovery.Dissent, Ordinal: m.Ordinal})
-		r.s.SaveRecovery()
-		return errors.Join(transfer.ErrDiffers, r.call(ctx, delivery.Replayer.Differed))
-	} else if err != nil {
-		return err
+		return transfer.ErrDiffers
 	}
-	at := delivery.Position{Ordinal: m.Ordinal, Digest: sum}
-	if err := r.call(ctx, func(a delivery.Replayer) error { a.Matched(at); return nil }); err != nil {
-		return err
-	}
-	r.s.o.Log.Info("computed a recent checkpoint from the fetched one", "ordinal", m.Ordinal, "from", r.base.Ordinal)
-	r.s.agent.Hold(transfer.NotHeld)
-	return r.awaitInstalled(ctx)
-}
-
-// awaitInstalled waits until the goal is durable and installed. Replaying further before that would cost a Restore.
-func (r *replay) awaitInstalled(ctx context.Context) error {
-	for r.s.store.Find(r.goal.Digest) == nil {
-		if p := r.s.agent.Progress(); !p.Active() && r.s.store.Find(r.goal.Digest) == nil {
-			return errors.New("cannot store the computed checkpoint: " + p.Why)
-		}
-		if err := chans.Sleep(ctx, pollInterval); err != nil {
-			return err
-		}
-	}
-	for deadline := time.Now().Add(installPatience); time.Now().Before(deadline); {
-		if r.s.application.Standing().State == delivery.Following {
-			break
-		}
-		if err := chans.Sleep(ctx, pollInterval); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// snapshot captures the application's state at the goal.
-func (r *replay) snapshot(ctx context.Context) (app.Snapshot, error) {
-	result, ordinal := make(chan app.Snapshot), r.goal.Ordinal
-	failed := make(chan error, 1)
-	go func() {
-		failed <- r.call(ctx, func(a delivery.Replayer) error {
-			taken, err := a.Snapshot(ordinal)
-			if err != nil {
-				return err
-			}
-			select {
-			case result <- taken:
-			case <-ctx.Done():
-				taken.Release()
-			}
-			return nil
-		})
-	}()
-	select {
-	case taken := <-result:
-		<-failed
-		return taken, nil
-	case err := <-failed:
-		return nil, errors.Join(err, ctx.Err())
-	}
+	return err
 }
 
 // supplier cuts a snapshot into the blocks of a transfer.

@@ -1,15 +1,14 @@
-// Package checkpoints does the disk and network work for the checkpoints of one replica in one epoch. Package keeper
-// makes the decisions.
+// Package checkpoints does the disk and network work for the checkpoints of one replica in one epoch. Packages keeper
+// and recovery make the decisions.
 //
 //	host (checkpoint due) → Executed → application → Make → writer → store → Post (CheckpointWritten)
 //	host (Stable) → Handle → writer → store
-//	host (Lacks), application (Fetch) → fetcher → agent ⇄ peers → Post (Fetched), Records.Arrived
+//	host (Lacks) → fetcher ⇄ Applier.Steer; fetcher → agent ⇄ peers → Post (Fetched), Applier.Fetched
 //
 // Methods that take a *host.Host run on the node's loop. Only methods that say so wait for the disk.
 package checkpoints
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"math"
@@ -48,13 +47,12 @@ const EphemeralBytes = 1 << 30
 type Options struct {
 	Config    config.Config
 	Shared    *host.Shared
-	Changes   *reconfig.Chain  // nil if the cluster cannot be reconfigured
-	First     uint32           // the cluster's first epoch
-	Began     uint64           // ordinal after which this epoch began; 0 if it is the first, or that is unknown
-	Memory    *snapshot.Memory // holds the checkpoints of an ephemeral replica
-	Records   *delivery.Records
+	Changes   *reconfig.Chain // nil if the cluster cannot be reconfigured
+	First     uint32          // the cluster's first epoch
+	Began     uint64          // ordinal after which this epoch began; 0 if it is the first, or that is unknown
+	Storage   *Storage
+	Applier   *delivery.Applier
 	Transport transport.Transport
-	Pins      *transfer.Pins  // may be nil
 	Asker     *operator.Asker // reaches the peers as a reader; nil for their client ports
 	Troubles  *health.List
 	Log       *slog.Logger
@@ -73,14 +71,12 @@ type Service struct {
 	agent   *transfer.Agent
 	history *history.File // see OpenHistory
 
-	application *delivery.Deliverer // see Connect
-	long        longTransfer
-	space       space
+	space space
 
 	ctx     context.Context // ends with Stop
 	cancel  context.CancelFunc
 	writes  *mailbox.Mailbox[write]
-	pruning chan struct{} // wakes the writer for a new stable checkpoint, or a change of the recovery machine
+	pruning chan struct{} // wakes the writer for a new stable checkpoint, or a change of the Trust
 	flush   chan struct{} // wakes the fetcher
 
 	copying iolock.Mutex
@@ -90,7 +86,9 @@ type Service struct {
 
 	mu       sync.Mutex // never held across I/O
 	keeper   keeper.Keeper
-	progress time.Time // see WritingSince
+	long     longTransfer
+	lost     transfer.Target // see refetch
+	progress time.Time       // see WritingSince
 	ahead    ahead
 	pace     requestPace
 	stats    Stats
@@ -109,18 +107,12 @@ type Stats struct {
 	Fetched  uint64 `json:"fetched"`  // bytes that peers sent
 }
 
-// Open opens the store, and waits for the disk. The caller must call Close.
+// Open opens the store unless an earlier epoch has, and waits for the disk. The caller must call Close.
 func Open(o Options) (*Service, error) {
 	s := &Service{o: o, writes: mailbox.New[write](),
 		pruning: make(chan struct{}, 1), flush: make(chan struct{}, 1)}
-	options := storeOptions(o.Config)
-	options.Once, options.Note = s.formerOwners(), func(what string) { o.Log.Warn("checkpoints: " + what) }
-	options.OwnersForgotten = o.Changes != nil && o.Changes.Shortened()
-	if !s.durable() {
-		options.Disk = o.Memory
-	}
 	var err error
-	if s.store, err = snapshot.Open(options); err != nil {
+	if s.store, err = o.Storage.enter(s); err != nil {
 		return nil, err
 	}
 	var older []uint64
@@ -130,12 +122,10 @@ func Open(o Options) (*Service, error) {
 		}
 		s.stats.Last, s.stats.Bytes = m.Ordinal, m.TotalBytes
 	}
-	s.o.Pins = cmp.Or(o.Pins, new(transfer.Pins))
-	s.o.Pins.Inherit(time.Now(), older)
+	o.Storage.Pins.Inherit(time.Now(), older)
 	if now := time.Now(); o.Began > 0 && s.stats.Last <= o.Began {
 		s.pace.written(now, now) // the core ignores requests just after the checkpoint that ended the previous epoch
 	}
-	o.Records.Step(recovery.Event{Kind: recovery.Entered, Ordinal: o.Began})
 	s.keepRecords(0)
 	s.agent = s.newAgent()
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -162,11 +152,9 @@ func (s *Service) Run() {
 // Stop ends Run and all waiting for peers. Stored checkpoints remain readable.
 func (s *Service) Stop() { s.cancel() }
 
-// Close closes the files, and waits for the disk. The application may read a checkpoint of an ended epoch until
-// delivery.Records.AwaitInstalled returns.
+// Close closes the epoch's history, and waits for the disk.
 func (s *Service) Close() {
 	s.Stop()
-	s.store.Close()
 	_ = s.history.Close() // a restart relies only on what was synced
 }
 
@@ -174,14 +162,18 @@ func (s *Service) Close() {
 func (s *Service) step(inputs func(*keeper.Keeper)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	before := s.keeper.Stable()
+	before, lacks := s.keeper.Stable(), s.keeper.Lacks()
 	inputs(&s.keeper)
 	if stable := s.keeper.Stable(); stable != before {
 		// A transfer may be about to begin with the previous checkpoint.
-		s.keepRecords(slices.Min(append(s.o.Pins.Ordinals(time.Now(), true), before.Ordinal)))
-		s.o.Records.Step(recovery.Event{Kind: recovery.Stable, Ordinal: stable.Ordinal, Digest: stable.Digest})
+		s.keepRecords(slices.Min(append(s.o.Storage.Pins.Ordinals(time.Now(), true), before.Ordinal)))
+		proof := recovery.Agreed
+		if d := s.forced(); d != nil && d.Change.Survivors.Digest == stable.Digest {
+			proof = recovery.Named
+		}
+		s.o.Applier.Learn(stable, proof)
 	}
-	if s.keeper.Deadline() == 0 {
+	if s.keeper.Lacks() != lacks {
 		chans.Wake(s.flush)
 	}
 }
@@ -206,8 +198,8 @@ func (s *Service) Handle(h *host.Host, out *host.Output) {
 	if out.Stable == nil && out.Lacks == nil && out.Abandoned == 0 {
 		return
 	}
-	if l := out.Lacks; l != nil && s.o.Records.Recovery().Dispute() != 0 &&
-		len(l.Proof.Votes) < s.o.Shared.Group().Quorum() {
+	if l := out.Lacks; l != nil && len(l.Proof.Votes) < s.o.Shared.Group().Quorum() &&
+		!s.o.Applier.Trust().Accepts(recovery.Attested) {
 		s.o.Log.Warn("this replica needs ordinals that its peers no longer hold, but the application states differ; "+
 			"waiting for a checkpoint that a quorum has", "ordinal", l.Ordinal)
 		out.Lacks = nil
@@ -227,6 +219,8 @@ func (s *Service) Known(t transfer.Target) { s.step(func(k *keeper.Keeper) { k.L
 // Tick takes the application's last ordinal, once a second.
 func (s *Service) Tick(h *host.Host, now clock.Instant, applied uint64) {
 	s.watchHistory()
+	attested := h.Uncontested()
+	s.o.Applier.Learn(transfer.Target{Ordinal: attested.Ordinal, Digest: attested.Digest}, recovery.Attested)
 	var missed uint64
 	s.step(func(k *keeper.Keeper) {
 		if missed = k.Applied(applied); missed != 0 {
@@ -244,10 +238,5 @@ func (s *Service) Stats() (Stats, transfer.Progress) {
 	defer s.mu.Unlock()
 	stats, p := s.stats, s.agent.Progress()
 	stats.Stable, stats.Fetched = s.keeper.Stable().Ordinal, p.Total
-	s.long.mu.Lock()
-	defer s.long.mu.Unlock()
-	if r := s.long.replay; r != nil {
-		p.Ordinal, p.Phase, p.Replay, p.LeftS = r.Ordinal, r.Phase, r.Replay, r.LeftS
-	}
 	return stats, p
 }

@@ -59,13 +59,20 @@ func must[T any](v T, err error) T {
 
 const testMemory = 8 << 20
 
+func newApplier(id int) *delivery.Applier {
+	return delivery.NewApplier(app.Func(nil), delivery.NewRecords(id, 1, 1<<20, 1<<20))
+}
+
 // open runs the service of an ephemeral replica until the test ends.
 func (r *rig) open(id int) *Service {
 	cfg := must(config.Load(filepath.Join(r.dir, fmt.Sprint("r", id))))
 	cfg.Node.Storage.Mode = config.StorageEphemeral
-	s := must(Open(Options{Config: cfg, Shared: must(host.NewShared(cfg.Cluster)), Memory: snapshot.NewMemory(testMemory),
-		Records: delivery.NewRecords(id, 1, 1<<20, 1<<20), Transport: r.net.Endpoint(id),
-		Log: slog.New(slog.DiscardHandler), Post: func(func(*host.Host, clock.Instant)) {}}))
+	s := must(Open(Options{Config: cfg, Shared: must(host.NewShared(cfg.Cluster)),
+		Storage: &Storage{memory: snapshot.NewMemory(testMemory)}, Applier: newApplier(id),
+		Transport: r.net.Endpoint(id),
+		Log:       slog.New(slog.DiscardHandler), Post: func(func(*host.Host, clock.Instant)) {}}))
+	must(0, s.o.Applier.Enter(delivery.Options{Self: group.ID(id), Epoch: 1, Running: 1, Owner: delivery.NopOwner{},
+		Checkpoints: s, Log: s.o.Log}))
 	must(0, s.o.Transport.Start(func(from int, _ transport.Class, b []byte) { s.Deliver(group.ID(from), b) }))
 	go s.Run()
 	r.t.Cleanup(func() {
@@ -140,16 +147,16 @@ func TestFailedFetchIsNeverRetried(t *testing.T) {
 		peer, s, asked := r.open(1), r.open(2), 0
 		peer.Make(want(peer, 7), app.Bytes([]byte("state")))
 		synctest.Wait()
-		filler := must(snapshot.Create(s.o.Memory, "filler", testMemory))
+		filler := must(snapshot.Create(s.o.Storage.memory, "filler", testMemory))
 		s.o.Newest = func(context.Context) (transfer.Target, bool) {
 			asked++
 			return peer.At(7), asked == 1
 		}
-		go s.Seek(true)
+		go s.FetchInitial()
 		if <-time.After(time.Minute); s.Has(7) || s.CheckRoom() == nil {
 			t.Fatalf("without room: stored %v, %v", s.Has(7), s.CheckRoom())
 		}
-		must(0, errors.Join(filler.Close(), s.o.Memory.Remove("filler")))
+		must(0, errors.Join(filler.Close(), s.o.Storage.memory.Remove("filler")))
 		if <-time.After(10 * time.Second); s.Newest() != peer.At(7) || s.CheckRoom() != nil {
 			t.Errorf("with room: newest %v, %v", s.Newest(), s.CheckRoom())
 		}

@@ -121,7 +121,7 @@ func (s *Service) served() []uint64 {
 	}
 	stats, _ := s.Stats()
 	free, known := s.free()
-	return s.o.Pins.Ordinals(time.Now(), !known || free >= stats.Bytes+readerReserve)
+	return s.o.Storage.Pins.Ordinals(time.Now(), !known || free >= stats.Bytes+readerReserve)
 }
 
 // Logged counts bytes that were appended to the write-ahead log.

@@ -19,7 +19,7 @@ func onDisk(t *testing.T) *Service {
 		t.Fatal(err)
 	}
 	s := &Service{store: store, agent: transfer.NewAgent(transfer.AgentOptions{}),
-		o: Options{Pins: new(transfer.Pins), Troubles: health.New(slog.New(slog.DiscardHandler))}}
+		o: Options{Storage: new(Storage), Troubles: health.New(slog.New(slog.DiscardHandler))}}
 	s.o.Config.Dir, s.o.Config.Node.Storage.Mode = t.TempDir(), config.StorageDurable
 	return s
 }
@@ -38,7 +38,7 @@ func TestRoomForTheNextCheckpoint(t *testing.T) {
 	s.stats.Bytes = 1
 	want("")
 
-	s.o.Pins.Peer(time.Now(), 2, transfer.Request{Ordinal: 5})
+	s.o.Storage.Pins.Peer(time.Now(), 2, transfer.Request{Ordinal: 5})
 	s.noteRoom(snapshot.ErrFull)
 	s.space.freeThen = 1 << 60 // other tests change the free space
 	if want("no disk space for its last checkpoint"); len(s.served()) != 0 {

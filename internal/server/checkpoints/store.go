@@ -1,6 +1,7 @@
 package checkpoints
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"path/filepath"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
 )
@@ -16,6 +18,44 @@ import (
 func storeOptions(cfg config.Config) snapshot.Options {
 	return snapshot.Options{Dir: filepath.Join(cfg.Dir, Directory),
 		Owner: ownerOf(cfg.Cluster.ID, cfg.Cluster.Digest(), byte(cfg.Node.ID))}
+}
+
+// Storage holds a replica's checkpoints and its spool across epochs, so that a recovery outlasts them. The zero value is ready for use.
+type Storage struct {
+	Pins transfer.Pins // of peers and readers
+
+	store   *snapshot.Store   // nil before the first epoch
+	durable bool              // that is on disk; a replica that must not sign runs an epoch without its disk
+	memory  *snapshot.Memory  // holds the checkpoints otherwise
+	spool   *reader.SpoolTail // between two epochs; nil if there is no spool
+}
+
+// enter returns the store for the epoch of a service. The previous epoch's service has stopped.
+func (t *Storage) enter(s *Service) (_ *snapshot.Store, err error) {
+	options := storeOptions(s.o.Config)
+	if t.store != nil && t.durable == s.durable() {
+		t.store.SetOwner(options.Owner)
+		return t.store, nil
+	}
+	t.Close()
+	log := s.o.Log // the store must not keep the service alive
+	options.Once, options.Note = s.formerOwners(), func(what string) { log.Warn("checkpoints: " + what) }
+	options.OwnersForgotten = s.o.Changes != nil && s.o.Changes.Shortened()
+	t.durable = s.durable()
+	if !t.durable {
+		t.memory = cmp.Or(t.memory, snapshot.NewMemory(EphemeralBytes))
+		options.Disk = t.memory
+	}
+	t.store, err = snapshot.Open(options)
+	return t.store, err
+}
+
+// Close closes the files, and waits for the disk.
+func (t *Storage) Close() {
+	if t.store != nil {
+		t.store.Close()
+		t.store = nil
+	}
 }
 
 // ownerOf identifies a replica under a configuration.
@@ -72,7 +112,7 @@ func (s *Service) StoredInitial() transfer.Target {
 // Beyond returns the newest checkpoint if it is after an ordinal and the epoch's start, and not known to be wrong.
 func (s *Service) Beyond(ordinal uint64) transfer.Target {
 	if all := s.store.List(); len(all) > 0 {
-		if last := all[len(all)-1].Ordinal; last > max(ordinal, s.o.Began) && !s.o.Records.Recovery().Wrong(last) {
+		if last := all[len(all)-1].Ordinal; last > max(ordinal, s.o.Began) && !s.o.Applier.Trust().Wrong(last) {
 			return s.At(last)
 		}
 	}
@@ -157,5 +197,5 @@ func (s *Service) keepRecords(after uint64) {
 	if c := &s.o.Config; c.Cluster.HasReaders() || s.stats.Bytes >= largeState {
 		limit = 4 * max(c.Cluster.Limits.CheckpointBytes, c.Node.Queues.WatchBytes)
 	}
-	s.o.Records.KeepFrom(after, limit)
+	s.o.Applier.Records().KeepFrom(after, limit)
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/primebft/prime/internal/engine/keeper"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/feature"
-	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/state/merkle"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/sys/health"
@@ -116,8 +115,9 @@ func (s *Service) runWriter() {
 // prune removes the checkpoints that the stable one replaces, once the evidence of a dispute is safe.
 func (s *Service) prune() {
 	stable := s.stable()
-	s.SaveRecovery()
-	if s.keepEvidence(); s.long.inherited().Phase == reader.SpoolConfirming { // its base is not pinned yet
+	s.SaveTrust()
+	s.keepEvidence()
+	if s.awaitsSpool() {
 		return
 	}
 	if err := s.store.Keep(stable.Ordinal, s.pins()...); err != nil {
@@ -127,9 +127,6 @@ func (s *Service) prune() {
 
 func (s *Service) pins() []uint64 {
 	served := s.served()
-	if spool := s.long.inherited(); spool.Phase == reader.SpoolRunning {
-		served = append(served, spool.Base.Ordinal)
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.history != nil {
@@ -138,9 +135,9 @@ func (s *Service) pins() []uint64 {
 	return s.keeper.Pins(served)
 }
 
-// SaveRecovery stores the recovery machine, and logs a failure. It waits for the disk.
-func (s *Service) SaveRecovery() {
-	if err := s.o.Records.SaveRecovery(); err != nil {
+// SaveTrust stores the Trust, and logs a failure. It waits for the disk.
+func (s *Service) SaveTrust() {
+	if err := s.o.Applier.SaveTrust(); err != nil {
 		s.o.Log.Warn("cannot record whether other replicas confirmed the application's state", "why", err)
 	}
 }
@@ -184,7 +181,7 @@ func (s *Service) makeCheckpoint(w *write) {
 func (s *Service) writeCheckpoint(w *write) (m merkle.Manifest, err error) {
 	defer w.release()
 	ordinal := w.due.State.Ordinal
-	if s.o.Records.Recovery().Wrong(ordinal) { // the replica voted for another digest before its restart
+	if s.o.Applier.Trust().Wrong(ordinal) { // the replica voted for another digest before its restart
 		return m, errOlder
 	}
 	if err := s.syncHistory(); err != nil {
@@ -218,6 +215,9 @@ func (s *Service) fill(to *snapshot.Writer, w *write) error {
 	defer w.release()
 	return Encode(to, s.o.Config.Cluster.Rules, w.due, w.snapshot, func() bool {
 		if s.ctx.Err() != nil { // a large checkpoint must not use up the deadline of a shutdown
+			return true
+		}
+		if s.o.Applier.Installing() > w.due.State.Ordinal { // the application cannot restore while its snapshot is open
 			return true
 		}
 		s.mu.Lock()

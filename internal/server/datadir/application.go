@@ -72,16 +72,16 @@ type firstUse struct{ dir *Dir }
 func (f firstUse) Path() string  { return f.dir.join(firstUseFile) }
 func (f firstUse) Remove() error { return f.dir.remove(firstUseFile) }
 
-// OpenRecovery returns the stored machine that decides whether the application's state is right.
-func (d *Dir) OpenRecovery() (*recovery.File, recovery.Machine, error) {
+// OpenRecovery returns the stored verdicts on the application's state.
+func (d *Dir) OpenRecovery() (*recovery.File, recovery.Trust, error) {
 	if d.trustErr != nil {
-		return nil, recovery.Machine{}, fmt.Errorf("%w; if that does not help, %s", unreadable(d.trustErr),
+		return nil, recovery.Trust{}, fmt.Errorf("%w; if that does not help, %s", unreadable(d.trustErr),
 			recovery.RecordRemedy)
 	}
 	if _, err := d.decode(recovery.RecordFile, new(struct{})); err != nil {
-		return nil, recovery.Machine{}, d.damaged(recovery.RecordFile, err)
+		return nil, recovery.Trust{}, d.damaged(recovery.RecordFile, err)
 	}
-	return recovery.Open(d.path, recoveryFiles{d})
+	return recovery.Load(d.path, recoveryFiles{d})
 }
 
 // CondemnApplication is prime recover --application.

@@ -1,9 +1,12 @@
 package monitor
 
 import (
+	"fmt"
 	"time"
 
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // Judgement is what this replica thinks of the leader, in milliseconds. What it does not know yet is left out.
@@ -19,6 +22,12 @@ type Judgement struct {
 
 // Application is how far this replica's application is.
 type Application struct {
+	// Phase is opening, skipping, following, needing, installing, replaying, matching or failed.
+	Phase string `json:"phase"`
+	// PhaseDone and PhaseTotal are its progress: bytes while installing, ordinals while skipping or replaying, or else 0.
+	PhaseDone  uint64 `json:"phase_done"`
+	PhaseTotal uint64 `json:"phase_total"`
+
 	Ordinal       uint64 `json:"ordinal"`        // last one that it has dealt with
 	BacklogBytes  int    `json:"backlog_bytes"`  // records that wait for it
 	MissedFrom    uint64 `json:"missed_from"`    // first ordinal that it will not be given, or not as long as it is too slow; 0 if there is none
@@ -108,4 +117,16 @@ func known(d time.Duration) *float64 {
 	}
 	ms := milliseconds(d)
 	return &ms
+}
+
+// PhaseText describes the phase of an application, with the progress of a long one. It is no method, because programs
+// see those.
+func PhaseText(a *Application) string {
+	switch {
+	case a.PhaseTotal == 0:
+		return a.Phase
+	case a.Phase == recovery.Installing.String():
+		return fmt.Sprintf("%s, %s of %s", a.Phase, figures.Bytes(int(a.PhaseDone)), figures.Bytes(int(a.PhaseTotal)))
+	}
+	return fmt.Sprintf("%s, ordinal %d of %d", a.Phase, a.PhaseDone, a.PhaseTotal)
 }

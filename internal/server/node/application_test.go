@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -83,7 +84,7 @@ func testSlowApplication(t *testing.T) {
 		t.Errorf("%+v", s.Application)
 	}
 	close(release)
-	<-n.AppDone()
+	wait.Until(t, "the backlog is executed", func() bool { return n.deliver.Plan().Phase == recovery.Needing })
 	if uint64(len(seen)) != s.Application.MissedFrom-1 || seen[0] != 1 || seen[len(seen)-1] != s.Application.MissedFrom-1 {
 		t.Errorf("the application got %d ordinals, up to %d; it misses those from %d on", len(seen), seen[len(seen)-1],
 			s.Application.MissedFrom)

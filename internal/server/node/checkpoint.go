@@ -37,10 +37,9 @@ func (n *Node) CheckLastCheckpoint(a app.Application) error {
 
 // Snapshots reports whether the replica's checkpoints have the state of its application.
 // Until a separate process has attached, the one that ran here before counts.
-func (n *Node) Snapshots() bool { return n.usage.snapshots(n.deliver.Kind()) }
-
-func (u *usageGuard) snapshots(kind delivery.Kind) bool {
-	if kind != "" {
+func (n *Node) Snapshots() bool {
+	u := n.usage
+	if kind := n.deliver.Kind(); kind != "" {
 		return kind == delivery.WithSnapshots
 	}
 	u.mu.Lock()

@@ -11,18 +11,20 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/keeper"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/health"
 )
 
-// The loop passes the host's comparison of checkpoints to the recovery machine, and carries out its decisions.
+// The loop passes the host's comparison of checkpoints to the applier's Trust, whatever the application is doing.
 
 // compareStates handles an output of the host. It precedes the write of the log, so that a restart cannot find the
 // votes without their consequence. It returns an error if the replica must stop.
 func (l *loop) compareStates(out *host.Output) error {
-	records := l.app.records
-	if d := out.Diverged; d != nil && records.Recovery().Wrong(d.Ordinal) {
+	applier := l.app.deliver
+	if d := out.Diverged; d != nil && applier.Trust().Wrong(d.Ordinal) {
 		l.log.Info("other replicas contradict a state that has since been replaced", "ordinal", d.Ordinal)
 	} else if d != nil {
 		l.offload(func() { l.failDiverged(d) })
@@ -31,29 +33,23 @@ func (l *loop) compareStates(out *host.Output) error {
 	if len(out.Dissent) == 0 && out.Confirmed == 0 {
 		return nil
 	}
-	before := records.Recovery()
-	if out.Confirmed != 0 {
-		records.Step(recovery.Event{Kind: recovery.Confirmed, Ordinal: out.Confirmed})
-	}
-	for _, t := range out.Dissent {
-		records.Step(recovery.Event{Kind: recovery.Dissent, Ordinal: t.Ordinal, Digest: t.Own, Outvoted: t.Outvoted})
-	}
-	m := records.Recovery()
+	before := applier.Trust()
+	m := applier.Judge(func(t *recovery.Trust) { keeper.Compare(t, out) })
 	if *m == *before {
 		return nil
 	}
 	l.reportVotes()
 	if m.Withholds() && !before.Withholds() { // a restart must not give out the results of its replay
-		l.offload(l.checkpoints.SaveRecovery)
+		l.offload(l.checkpoints.SaveTrust)
 	}
-	l.checkpoints.NoteRecovery()
+	l.checkpoints.NoteTrust()
 	return nil
 }
 
 // failDiverged stops the node because a quorum has another checkpoint. It waits for the disk.
 func (l *loop) failDiverged(d *effect.Divergence) {
 	remedy := "replace the replica"
-	if l.writer != nil && l.app.deliver.Standing().Way == app.EnginesWay {
+	if l.writer != nil && l.app.deliver.Way() == app.EnginesWay {
 		remedy = l.recordOverruling(d)
 	}
 	l.app.replies.Withhold(math.MaxUint64)
@@ -68,24 +64,25 @@ func (l *loop) failDiverged(d *effect.Divergence) {
 
 // recordOverruling returns what the replica does at its next start.
 func (l *loop) recordOverruling(d *effect.Divergence) (remedy string) {
-	records := l.app.records
-	_, state := records.Step(recovery.Event{Kind: recovery.Quorum, Ordinal: d.Ordinal, Digest: d.Own, Others: d.Others})
-	if err := records.SaveRecovery(); err != nil {
+	trust := l.app.deliver.Judge(func(t *recovery.Trust) {
+		t.Overrule(transfer.Target{Ordinal: d.Ordinal, Digest: d.Own}, d.Others)
+	})
+	if err := l.app.deliver.SaveTrust(); err != nil {
 		l.log.Error("cannot record that this replica's state has diverged; a restart may restore the diverged state",
 			"error", err)
 		return "replace the replica"
 	}
-	if state == recovery.Faulty {
+	if trust.Verdict() == recovery.Faulty {
 		return "it diverged again after installing their state, so the application is faulty, and this replica will not " +
 			"start until that is fixed: see " + recovery.DownFile + " in its data directory"
 	}
 	return "after a restart it keeps its first disputed checkpoint as " +
-		l.checkpoints.EvidencePath(records.Recovery().Evidence().Ordinal) + ", and installs their state"
+		l.checkpoints.EvidencePath(trust.Evidence().Ordinal) + ", and installs their state"
 }
 
 // reportVotes updates the health and the withholding of results, and returns the progress of checkpoints.
 func (l *loop) reportVotes() host.CheckpointProgress {
-	m, p := l.app.records.Recovery(), l.host.CheckpointProgress(l.now)
+	m, p := l.app.deliver.Trust(), l.host.CheckpointProgress(l.now)
 	l.app.replies.Withhold(m.WithheldThrough())
 	votes := &CheckpointVotes{Ordinal: p.Ordinal, Groups: [][]int{}, Missing: ids(p.Missing), Differ: m.Dispute() != 0,
 		Overdue: p.Overdue, NoQuorum: p.NoQuorum, Stalled: p.Stalled}
@@ -143,15 +140,15 @@ func ids(set group.Set) []int {
 	return list
 }
 
-// watchCheckpoints runs once a second. It requests a checkpoint if only a new one can end a dispute or a delay. A busy
-// replica requests none, because one is soon due anyway.
+// watchCheckpoints runs once a second. It requests a checkpoint if the recovery needs a new one, or to end a delay. A
+// busy replica requests none, because one is soon due anyway.
 func (l *loop) watchCheckpoints() {
 	p := l.reportVotes()
-	disputed := l.app.records.Recovery().Dispute() != 0
-	if !disputed {
+	wanted := l.app.deliver.Plan().AskCheckpoint
+	if !wanted {
 		l.app.recheck = backoff{}
 	}
-	undecided := disputed && !l.host.AwaitsVotes() && l.now >= l.app.recheck.next
+	undecided := wanted && !l.host.AwaitsVotes() && l.now >= l.app.recheck.next
 	if !p.Retry && !undecided || l.host.Ending().Decided != 0 ||
 		!l.shared.IsCheckpointRequest([]byte(host.CheckpointRequest)) {
 		return
@@ -178,7 +175,7 @@ func (b *backoff) attempted(now clock.Instant) {
 
 // CheckStates returns an error if the epoch might never end, because the replicas' states differ.
 func (n *Node) CheckStates() error {
-	if n.records.Recovery().Dispute() == 0 {
+	if n.deliver.Trust().Dispute() == 0 {
 		return nil
 	}
 	votes := "at an earlier checkpoint"

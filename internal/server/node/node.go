@@ -39,7 +39,6 @@ import (
 	"github.com/primebft/prime/internal/server/logwriter"
 	"github.com/primebft/prime/internal/server/mailbox"
 	"github.com/primebft/prime/internal/server/monitor"
-	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/health"
@@ -85,14 +84,12 @@ type Options struct {
 	// These outlive the epoch. The node never closes them.
 	Dir      *datadir.Dir
 	Changes  *reconfig.Chain // nil if the cluster cannot be reconfigured
-	Adapter  *delivery.Adapter
-	Records  *delivery.Records
+	Applier  *delivery.Applier
 	Replies  *reply.Store
-	Memory   *snapshot.Memory // holds the checkpoints of an ephemeral replica
+	Storage  *checkpoints.Storage
 	Updates  *monitor.UpdateStats
-	Pins     *transfer.Pins // may be nil
-	Troubles *health.List   // may be nil
-	Files    *monitor.Disk  // may be nil
+	Troubles *health.List  // may be nil
+	Files    *monitor.Disk // may be nil
 
 	// These are set if the previous epoch ran in this process.
 	Ended        host.Ended // a durable replica reads this from its directory instead
@@ -157,7 +154,7 @@ type Node struct {
 	wal         *file.Log         // nil if the replica is ephemeral
 	writer      *logwriter.Writer // likewise
 	executed    *mailbox.Mailbox[effect.Delivery]
-	deliver     *delivery.Deliverer
+	deliver     *delivery.Applier
 	usage       *usageGuard
 	checkpoints *checkpoints.Service
 	monitor     *monitor.Monitor
@@ -169,7 +166,8 @@ type Node struct {
 
 // Start starts the goroutines. The owner must call it once after Open, even if it then stops the node.
 func (n *Node) Start(hooks Hooks) {
-	n.loop.hooks, n.intake.abortUpdates = hooks, hooks.AbortUpdates
+	n.loop.hooks = hooks
+	n.intake.abort.Store(&hooks.AbortUpdates)
 	stop := n.Stopping()
 	var workers sync.WaitGroup
 	workers.Go(n.loop.run)
@@ -181,10 +179,11 @@ func (n *Node) Start(hooks Hooks) {
 	if n.writer != nil {
 		workers.Go(func() { n.writer.Run(n.wal.Check, n.state.failStorage) })
 	}
-	go n.deliver.Deliver(stop) // not a worker, because the application may never return; see AppDone
+	n.deliver.Start() // its goroutine outlasts the epoch
 	go func() {
 		defer close(n.done)
 		<-stop
+		n.deliver.Leave()
 		n.netErr = n.disconnect() // first, because the workers may hang on the disk
 		workers.Wait()
 	}()
@@ -210,16 +209,12 @@ func (n *Node) Leave() { n.state.raiseIntent(leaving) }
 // Stopping is closed by Stop, Leave, a failure, or the end of Open's context.
 func (n *Node) Stopping() <-chan struct{} { return n.state.ctx.Done() }
 
-// Wait returns when all goroutines but the application's have ended, which takes as long as the disk does. The owner
-// then calls CloseLog, and closes Checkpoints once the application no longer reads them.
+// Wait returns when the node's goroutines have ended, which takes as long as the disk does. It does not wait for the
+// application. The owner then calls CloseLog, and closes Checkpoints.
 func (n *Node) Wait() error {
 	<-n.done
 	return n.netErr
 }
-
-// AppDone is closed when this node will not call the application again: it has stopped, or the application has failed
-// or is too far behind.
-func (n *Node) AppDone() <-chan struct{} { return n.deliver.Ended() }
 
 // Err returns the failure that stopped the node, or nil. It wraps ErrCrashed or ErrStorage.
 func (n *Node) Err() error {

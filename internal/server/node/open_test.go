@@ -18,7 +18,6 @@ import (
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/server/monitor"
-	"github.com/primebft/prime/internal/state/snapshot"
 )
 
 // owners has, for each node of a test, the owner that replaces package replica.
@@ -46,13 +45,14 @@ func startNode(cfg config.Config, a app.Application, o Options, hooks Hooks) (n 
 	}
 	q := cfg.Node.Queues
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	o.Adapter, o.Replies = delivery.NewAdapter(a), reply.New(q.ReplyBytes)
-	o.Records = delivery.NewRecords(cfg.Node.ID, cfg.Cluster.Epoch, q.WatchBytes, q.DeliverBytes)
-	o.Updates, o.Memory = monitor.NewUpdates(), snapshot.NewMemory(checkpoints.EphemeralBytes)
+	records := delivery.NewRecords(cfg.Node.ID, cfg.Cluster.Epoch, q.WatchBytes, q.DeliverBytes)
+	o.Applier = delivery.NewApplier(a, records)
+	o.Replies, o.Updates, o.Storage = reply.New(q.ReplyBytes), monitor.NewUpdates(), new(checkpoints.Storage)
 	if err == nil {
 		n, err = Open(context.Background(), cfg, a, o)
 	}
 	if err != nil {
+		o.Storage.Close()
 		return nil, errors.Join(err, o.Dir.Close())
 	}
 	if hooks.EndingChanged = func() {}; hooks.Submit == nil {
@@ -65,15 +65,17 @@ func startNode(cfg config.Config, a app.Application, o Options, hooks Hooks) (n 
 	go func() {
 		defer close(own.done)
 		<-n.Stopping()
-		o.Adapter.Interrupt()
+		o.Applier.Stop()
+		o.Applier.Adapter().Interrupt()
 		err := n.Wait()
-		o.Records.Close()
+		records.Close()
 		select {
-		case <-n.AppDone():
+		case <-o.Applier.Done():
 		case <-time.After(delivery.Grace):
 			err = errors.New("the application has not returned from Deliver")
 		}
 		n.Checkpoints().Close()
+		o.Storage.Close()
 		_ = n.CloseLog() // tests let the disk fail
 		own.err = errors.Join(err, o.Dir.Close())
 	}()

@@ -19,7 +19,7 @@ import (
 // nor never.
 type pipeline struct {
 	queue    *admission.Queue
-	deliver  *delivery.Deliverer
+	deliver  *delivery.Applier
 	warnings *health.List
 	recycler recycler
 

@@ -174,7 +174,7 @@ type digestLog struct {
 	t                    *testing.T
 	cluster              config.Cluster
 	records              *delivery.Records
-	deliverer            *delivery.Deliverer
+	deliverer            *delivery.Applier
 	executed             []effect.Delivery
 }
 
@@ -201,11 +201,15 @@ func newDigestLog(t *testing.T, c config.Cluster) *digestLog {
 	if c.K > 0 { // an application without snapshots
 		a, kept = app.Func(func(app.Record) []byte { return nil }), history.InMemory(1<<30)
 	}
-	l.deliverer = delivery.New(delivery.NewAdapter(a), delivery.Options{
+	l.deliverer = delivery.NewApplier(a, l.records)
+	err := l.deliverer.Enter(delivery.Options{
 		Cluster: c.ID, Self: recordedReplica, Epoch: c.Epoch, Running: c.Epoch, Rules: c.Rules, History: kept,
-		Records: l.records, Replies: reply.New(1 << 20), Checkpoints: l, Log: slog.New(slog.DiscardHandler),
+		Replies: reply.New(1 << 20), Checkpoints: l, Log: slog.New(slog.DiscardHandler),
 		Owner: l,
 	})
+	if err != nil {
+		t.Fatal(err)
+	}
 	return l
 }
 
@@ -223,7 +227,7 @@ func (l *digestLog) deliver(d effect.Delivery) {
 	sum, _ := l.records.DigestAt(d.Ordinal)
 	fmt.Fprintf(l, "%d stream %x updates %d dropped %d\n", d.Ordinal, sum[:8], len(d.Updates), reasons)
 	for step := delivery.Advanced; step == delivery.Advanced; {
-		step = l.deliverer.DeliverStep()
+		step = l.deliverer.Step()
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/catchup"
 	"github.com/primebft/prime/internal/core/effect"
@@ -150,6 +151,9 @@ func (l *loop) replayLog() (next phase, err error) {
 	} else if err != nil {
 		return stopped, fmt.Errorf("cannot replay the write-ahead log: %w", err)
 	}
+	if r.Executed > 0 { // also if the replica stays in phase asking until it follows a later epoch
+		l.followEpoch()
+	}
 	l.start.catchUp, stats.MS = r.CatchUp, 1e3*time.Since(begun).Seconds()
 	l.published.replay.Store(stats)
 	l.recallStableTime()
@@ -215,12 +219,13 @@ func (l *loop) enterEpoch() (next phase, err error) {
 		l.host.Wrap(l.start.wrap)
 	}
 	if l.host.Begins(l.start.firstEpoch) {
+		l.followEpoch()
 		return running, nil
 	}
 	var state *effect.State
 	var digest wire.Digest
-	snapshots := l.mayHaveSnapshots()
-	if l.offload(func() { state, digest, err = l.checkpoints.Initial(snapshots) }); err != nil {
+	l.offload(func() { state, digest, err = l.checkpoints.Initial() })
+	if err != nil {
 		return stopped, err
 	}
 	if l.reportVotes(); state == nil {
@@ -232,16 +237,15 @@ func (l *loop) enterEpoch() (next phase, err error) {
 	return running, nil
 }
 
-// mayHaveSnapshots reports whether the application has snapshots, or is a process that has not attached yet.
-func (l *loop) mayHaveSnapshots() bool {
-	kind := l.app.deliver.Kind()
-	return kind == "" || l.usage.snapshots(kind)
+// followEpoch records that the core has a state of this epoch, so that no earlier forced reconfiguration condemns the
+// application's state.
+func (l *loop) followEpoch() {
+	l.app.deliver.Judge(func(t *recovery.Trust) { t.Follow(l.cfg.Cluster.Epoch) })
 }
 
 // fetchState waits until the checkpoint service has given the core a state from the peers.
 func (l *loop) fetchState() (phase, error) {
-	snapshots := l.mayHaveSnapshots()
-	l.seeker.Go(func() { l.checkpoints.Seek(snapshots) })
+	l.seeker.Go(l.checkpoints.FetchInitial)
 	for l.executedOrdinal() == 0 {
 		if l.answerDrains(); !l.await(l.inputs.queue.Ready()) {
 			return stopped, nil

@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"time"
 
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/proto/group"
@@ -115,6 +116,9 @@ func (n *Node) Status() Status {
 	s.CatchUp, s.Ages = monitor.CatchUpOf(&c), n.monitor.Ages()
 	s.Updates = n.monitor.Updates(&s.Judgement)
 	s.Checkpoints, s.Transfer = n.checkpoints.Stats()
+	if a, t := n.deliver.Standing(), &s.Transfer; a.Phase == recovery.Replaying {
+		t.Ordinal, t.Phase, t.Replay, t.LeftS = a.Total, transfer.PhaseReplay, a.Total-a.Done, a.Left.Seconds()
+	}
 	s.Votes = n.loop.published.votes.Load()
 	s.Queues.SubmitUpdates += c.Pending
 	s.Queues.SubmitBytes += c.Bytes
@@ -137,7 +141,8 @@ func (n *Node) Status() Status {
 
 func (n *Node) application() Application {
 	a := n.deliver.Standing()
-	return Application{Ordinal: a.Ordinal, BacklogBytes: a.Bytes, MissedFrom: a.MissedFrom, MissedRecords: a.Missed, Way: a.Way.String()}
+	return Application{Phase: a.Phase.String(), PhaseDone: a.Done, PhaseTotal: a.Total, Ordinal: a.Ordinal,
+		BacklogBytes: a.Bytes, MissedFrom: a.MissedFrom, MissedRecords: a.Missed, Way: a.Way.String()}
 }
 
 // Peers is the state of every link, by ascending peer; never nil.

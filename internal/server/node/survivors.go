@@ -31,7 +31,7 @@ type sealResult struct {
 
 // Seal returns a checkpoint of everything that the replica has executed, and makes one if necessary.
 func (n *Node) Seal(ctx context.Context) (transfer.Target, error) {
-	n.deliver.ProceedAlone()
+	_ = n.deliver.Seal(0, false) // it cannot fail without an ordinal
 	answer := make(chan sealResult, 1)
 	for retry := time.After(0); ; {
 		select {
@@ -39,7 +39,7 @@ func (n *Node) Seal(ctx context.Context) (transfer.Target, error) {
 			n.loop.call(ctx, func(l *loop) { l.requestSeal(answer) })
 		case r := <-answer:
 			if r.target.Ordinal != 0 {
-				return r.target, n.deliver.CannotContinue(r.target.Ordinal)
+				return r.target, n.deliver.Seal(r.target.Ordinal, false)
 			} else if r.err != nil {
 				return r.target, r.err
 			}
@@ -81,7 +81,8 @@ func (l *loop) seal() (r sealResult) {
 	if t.Ordinal != 0 && l.state.phase() == running && l.host.Ending().Decided == 0 {
 		return sealResult{target: t}
 	}
-	if r.err = l.app.deliver.CannotSnapshot(executed); r.err != nil {
+	r.err = l.app.deliver.Seal(executed, true)
+	if r.err != nil {
 		return r
 	}
 	var outcome host.Sealing

@@ -26,6 +26,7 @@ type usageGuard struct {
 
 	mu     sync.Mutex
 	used   datadir.Usage // zero if nothing is recorded for the application version that runs
+	found  datadir.Usage // in the directory, for any version
 	stored *stored       // of a data directory that is older than ApplicationFile; nil if its checkpoints show nothing
 }
 
@@ -68,6 +69,7 @@ func (g *usageGuard) readUsage(store *snapshot.Store, process bool) error {
 		return nil
 	}
 	u, err := g.dir.Usage()
+	g.found = u
 	switch {
 	case err != nil:
 		return err
@@ -140,7 +142,25 @@ func (g *usageGuard) admits(way app.Way, since int) error {
 		g.self, used.Way, evidence, way, hint)
 }
 
-// uses records the way of the application that has begun to execute the stream. The deliverer calls it before the first
+// expected returns the way of a process that has not attached: that of the one before, or else with snapshots.
+func (g *usageGuard) expected() app.Way {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, way := range []app.Way{app.NoWay, app.OwnWay} {
+		if g.used.Way == way.String() {
+			return way
+		}
+	}
+	return app.EnginesWay
+}
+
+// undelivered reports whether no application has executed a record in this directory. Without ApplicationFile, the
+// directory is either new or from an early release, which its log decides.
+func (g *usageGuard) undelivered(emptyLog bool) bool {
+	return g.found.Way == "" && !g.found.Older && g.stored == nil && (g.found.First != 0 || emptyLog)
+}
+
+// uses records the way of the application that has begun to execute the stream. The applier calls it before the first
 // result or checkpoint of that application.
 func (g *usageGuard) uses(way app.Way) {
 	g.recordUsage(datadir.Usage{First: g.first, Version: g.version, Way: way.String()})

@@ -66,8 +66,8 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 	}
 	options := node.Options{
 		Plan: plan, Log: o.Log, Newest: t.lifecycle.findCheckpoint,
-		Dir: o.dir, Changes: r.changes, Adapter: r.adapter, Records: r.records, Replies: r.replies, Memory: r.memory,
-		Updates: r.updates, Troubles: o.lacks, Files: o.files, Pins: &r.pins, Asker: o.asker(cfg),
+		Dir: o.dir, Changes: r.changes, Applier: r.applier, Replies: r.replies, Storage: &r.storage,
+		Updates: r.updates, Troubles: o.lacks, Files: o.files, Asker: o.asker(cfg),
 		Threshold: o.Threshold, Disk: o.Disk, Check: o.Check, Wrap: o.Machine, Scheme: o.Scheme,
 	}
 	if previous != nil {
@@ -93,7 +93,7 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 	o.checkForgery(cfg)
 	t.ports = newPorts(cfg, o.uplink)
 	t.readers = reader.NewServer(cfg.Cluster, t.node,
-		reader.ServerOptions{Network: cfg.Node.Network, Pins: &r.pins, Uplink: o.uplink})
+		reader.ServerOptions{Network: cfg.Node.Network, Pins: &r.storage.Pins, Uplink: o.uplink})
 	return t, nil
 }
 

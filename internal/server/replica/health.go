@@ -60,7 +60,7 @@ func (r *Replica) watchWork() {
 		r.opening.files.Tick()
 		work := r.epoch.Load().node.Work()
 		if monitor.Blocked(&work) && !traced {
-			r.opening.Log.Warn("the application seems to be blocked", "stack", r.adapter.Stack())
+			r.opening.Log.Warn("the application seems to be blocked", "stack", r.applier.Adapter().Stack())
 		}
 		traced = monitor.Blocked(&work)
 		switch h := work.Assess(); h.Condition {

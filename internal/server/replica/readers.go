@@ -104,7 +104,7 @@ func (t *epochRuntime) endReading() {
 
 // Barrier is prime.Replica.Barrier.
 func (r *Replica) Barrier(ctx context.Context) error {
-	application := r.adapter
+	application := r.applier.Adapter()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer application.AfterFailure(cancel)()
@@ -123,7 +123,7 @@ func (r *Replica) awaitBarrier(ctx context.Context) error {
 			err = t.barriers.take(ctx, s)
 		}
 		// In a cluster without records, the barrier's ordinal is 0 and says nothing about the rows of a database.
-		if unconfirmed := err == nil && r.adapter.Unconfirmed(); !unconfirmed && !errors.Is(err, reader.ErrClosed) {
+		if unconfirmed := err == nil && r.applier.Adapter().Unconfirmed(); !unconfirmed && !errors.Is(err, reader.ErrClosed) {
 			return err
 		}
 		select { // for the next epoch, or the first record

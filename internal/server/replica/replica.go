@@ -28,8 +28,6 @@ import (
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/server/ownclient"
-	"github.com/primebft/prime/internal/state/snapshot"
-	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/lastrun"
 	"github.com/primebft/prime/internal/sys/quota"
@@ -46,12 +44,11 @@ type Replica struct {
 
 	// Each node borrows these, so the application, watchers and callers of Submit do not notice an epoch change.
 	app     app.Application
-	adapter *delivery.Adapter
+	applier *delivery.Applier
 	records *delivery.Records
 	replies *reply.Store
 	updates *monitor.UpdateStats
-	memory  *snapshot.Memory // holds the checkpoints of an ephemeral replica
-	pins    transfer.Pins
+	storage checkpoints.Storage
 
 	own      *ownclient.Client
 	events   *events.Feed
@@ -68,7 +65,6 @@ type Replica struct {
 	failure  atomic.Pointer[error] // see fail
 	ctx      context.Context       // ends when the shutdown begins; every node stops with it
 	stop     context.CancelFunc
-	appEnded chan struct{} // closed when the application has returned or is abandoned
 	closeErr error         // written before ended is closed
 	ended    chan struct{} // closed when the shutdown has completed or timed out
 }
@@ -100,9 +96,9 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	}
 	r := &Replica{
 		opening: o, app: a, replies: reply.New(cfg.Node.Queues.ReplyBytes),
-		updates: monitor.NewUpdates(), memory: snapshot.NewMemory(checkpoints.EphemeralBytes),
+		updates:   monitor.NewUpdates(),
 		epochLock: make(chan struct{}, 1), forced: make(chan *reconfig.Document, 1),
-		appEnded: make(chan struct{}), ended: make(chan struct{}),
+		ended: make(chan struct{}),
 	}
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	r.renewals.last.Pause = o.Renewals
@@ -166,11 +162,13 @@ func (r *Replica) openFirstEpoch(cfg config.Config) (*epochRuntime, error) {
 		if err := o.listen(cfg); err != nil {
 			return nil, err
 		}
-		r.adapter = delivery.NewAdapter(r.app) // a used one would skip the checks of the application's stored state
 		r.records = delivery.NewRecords(cfg.Node.ID, cfg.Cluster.Epoch, q.WatchBytes, q.DeliverBytes)
+		r.applier = delivery.NewApplier(r.app, r.records) // a used one would skip the checks of the stored state
 		t, err := r.openEpoch(cfg, plan, nil)
 		if err == nil {
 			o.finishStart(cfg, plan, try)
+		} else {
+			r.storage.Close()
 		}
 		if try, again = o.retry(plan, err); !again {
 			return t, err

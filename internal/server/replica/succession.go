@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/server/node"
@@ -90,7 +91,7 @@ func (r *Replica) runEpoch(t *epochRuntime) (*reconfig.Document, error) {
 	t.workers.Go(func() { r.collectRosters(ctx, t) })
 	t.workers.Go(func() { t.trials.run(ctx, member{t, r}.rehearse) })
 	t.workers.Go(func() { t.lifecycle.Run(ctx) })
-	for appDone := t.node.AppDone(); ; {
+	for appDone := r.applier.Done(); ; {
 		select {
 		case change := <-decided:
 			return change, nil
@@ -155,14 +156,27 @@ func (r *Replica) changeEpoch(t *epochRuntime, change *reconfig.Document) {
 		r.handOverRoster(ctx, t, change)
 	case errors.Is(err, ErrGivenUp), errors.Is(err, ErrEpochEnded):
 		log.Warn("this replica must be restarted", "why", err)
+		r.finishCall()
 	default:
 		log.Error("this replica cannot enter the next epoch; restart it", "error", err)
 	}
 	r.fail(err)
 }
 
-// leaveEpoch stops the node, and waits until it uses neither the disk nor the application: two nodes never run at the
-// same time. Peers and operators are still answered, because they may need this replica's report to follow it.
+// finishCall waits for the last call of an embedded application, unless the replica is closed first. The program is about
+// to open the replica again, and an abandoned call would then change the application behind its back.
+func (r *Replica) finishCall() {
+	r.applier.Stop()
+	if !delivery.IsProcess(r.app) {
+		select {
+		case <-r.applier.Done():
+		case <-r.ctx.Done():
+		}
+	}
+}
+
+// leaveEpoch stops the node, and waits until it does not use the disk: two nodes never run at the same time. It does not
+// wait for the application. Peers and operators are still answered, because they may need this replica's report.
 func (r *Replica) leaveEpoch(t *epochRuntime) error {
 	t.workers.Wait()
 	r.own.Pause()
@@ -172,11 +186,6 @@ func (r *Replica) leaveEpoch(t *epochRuntime) error {
 	}
 	t.left.Store(true)
 	t.node.Leave()
-	select {
-	case <-t.node.AppDone():
-	case <-r.ctx.Done(): // release interrupts the application
-		return nil
-	}
 	return cmp.Or(t.node.Wait(), t.node.Err())
 }
 
@@ -207,7 +216,6 @@ func (r *Replica) openNextEpoch(cfg config.Config, previous *epochRuntime, chang
 	if err != nil {
 		return errors.Join(err, <-saved)
 	}
-	r.records.Enter(cfg.Node.ID, cfg.Cluster.Epoch)
 	t, err := r.openEpoch(cfg, plan, previous)
 	if err != nil {
 		return errors.Join(err, <-saved)
@@ -234,8 +242,7 @@ func keepsOrdinals(c *reconfig.Change, from, to uint32) bool {
 // retireEpoch frees an ended epoch. Once these goroutines have returned, nothing refers to it.
 func (r *Replica) retireEpoch(ended, current *epochRuntime) {
 	r.retiring.Go(func() {
-		_ = ended.closeEndpoints()           // its callers reconnect
-		r.records.AwaitInstalled(r.appEnded) // the application may still be reading a checkpoint
+		_ = ended.closeEndpoints() // its callers reconnect
 		ended.node.Checkpoints().Close()
 	})
 	current.workers.Go(func() {

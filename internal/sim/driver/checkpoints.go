@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -32,6 +33,15 @@ type Checkpoint struct {
 	stream   delivery.Due // its State has only the ordinal
 	snapshot []byte       // of the application; nil if it has none
 }
+
+// lease implements delivery.Lease. The leases of a process end with it, so the checkpoint does not count them.
+type lease struct {
+	counts  map[uint64]int
+	ordinal uint64
+}
+
+func (l lease) Retain()  { l.counts[l.ordinal]++ }
+func (l lease) Release() { l.counts[l.ordinal]-- }
 
 // CheckpointStore is the checkpoints on a machine's disk, by ascending ordinal.
 type CheckpointStore []*Checkpoint
@@ -66,13 +76,14 @@ func (s *CheckpointStore) put(c *Checkpoint) {
 func (s *CheckpointStore) Remove(which func(*Checkpoint) bool) { *s = slices.DeleteFunc(*s, which) }
 
 // retain applies one of the real store's retention rules.
-func (s *CheckpointStore) retain(rule func([]uint64, uint64, []uint64) []uint64, k *keeper.Keeper) {
+func (r *Driver) retain(rule func([]uint64, uint64, []uint64) []uint64) {
+	s, k := r.store, &r.keeper
 	stored := make([]uint64, len(*s))
 	for i, c := range *s {
 		stored[i] = c.Ordinal
 	}
 	gone := rule(stored, k.Stable().Ordinal, k.Pins(nil))
-	s.Remove(func(c *Checkpoint) bool { return slices.Contains(gone, c.Ordinal) })
+	s.Remove(func(c *Checkpoint) bool { return slices.Contains(gone, c.Ordinal) && r.App.leases[c.Ordinal] == 0 })
 }
 
 // transfers is to a simulated replica what package checkpoints is to a real one: it carries out the decisions of the
@@ -89,33 +100,35 @@ type transfers struct {
 // a replica takes a step at least once a second.
 func (r *Driver) runKeeper(out *host.Output) {
 	now := r.env.Now()
-	if r.keeper.Handle(r.Host, out); out.Stable != nil {
-		r.store.retain(snapshot.Obsolete, &r.keeper)
+	r.keeper.Handle(r.Host, out)
+	if out.Stable != nil {
+		r.retain(snapshot.Obsolete)
 		r.reportStable()
 		r.wakeAwaitingApp()
 	}
 	if now >= r.tickAt {
 		r.tickAt = now.Add(time.Second)
-		if missed := r.keeper.Applied(r.App.Deliverer.Standing().Ordinal); missed != 0 {
+		attested := r.Host.Uncontested()
+		r.App.Applier.Learn(transfer.Target{Ordinal: attested.Ordinal, Digest: attested.Digest}, recovery.Attested)
+		if missed := r.keeper.Applied(r.App.Applier.Standing().Ordinal); missed != 0 {
 			r.reportMissed(missed)
 		}
 	}
-	switch work := r.keeper.Flush(now); {
-	case work.Cancel:
+	switch t := r.App.Applier.Steer(recovery.Transfers{CoreNeeds: r.keeper.Lacks()}).Transfer.Fetch; {
+	case !r.keeper.Start(now, t):
+	case t.Ordinal == 0:
 		r.Lacks = nil
-	case work.Fetch.Ordinal != 0:
-		if r.Lacks = (&effect.Stable{Ordinal: work.Fetch.Ordinal, Digest: work.Fetch.Digest}); !r.fetching {
+	default:
+		r.Lacks = &effect.Stable{Ordinal: t.Ordinal, Digest: t.Digest}
+		if !r.fetching {
 			r.fetching = true
 			r.later(Task{Kind: kernel.Fetched}, r.fetch)
 		}
 	}
 }
 
-// reportStable tells the recovery machine the keeper's stable checkpoint.
-func (r *Driver) reportStable() {
-	t := r.keeper.Stable()
-	r.App.Records.Step(recovery.Event{Kind: recovery.Stable, Ordinal: t.Ordinal, Digest: t.Digest})
-}
+// reportStable tells the applier the keeper's stable checkpoint.
+func (r *Driver) reportStable() { r.App.Applier.Learn(r.keeper.Stable(), recovery.Agreed) }
 
 // Prepare implements delivery.Checkpoints.
 func (r *Driver) Prepare(d *delivery.Due) { r.keeper.Reach(d.State.Ordinal) }
@@ -150,11 +163,12 @@ func (r *Driver) finish(c *Checkpoint) {
 		return
 	}
 	r.keeper.EndWrite(c.Ordinal)
-	if r.keeper.Superseded(c.Ordinal) || !r.env.Completes(c) || r.App.History != nil && r.App.History.Sync() != nil {
+	superseded := r.keeper.Superseded(c.Ordinal) || r.App.Applier.Installing() > c.Ordinal
+	if superseded || !r.env.Completes(c) || r.App.History != nil && r.App.History.Sync() != nil {
 		r.env.Step(func(now clock.Instant) { r.Host.CheckpointFailed(now, c.Ordinal) })
 		return
 	}
-	r.store.retain(snapshot.Surplus, &r.keeper)
+	r.retain(snapshot.Surplus)
 	r.store.put(c)
 	r.env.Step(func(now clock.Instant) { r.Host.CheckpointWritten(now, c.Ordinal, c.Digest) })
 }
@@ -194,12 +208,9 @@ func (r *Driver) fetched(c *Checkpoint) {
 		return
 	}
 	r.store.put(c)
-	forCore, forApplication := r.keeper.Fetched(c.target())
-	if forApplication {
-		r.App.Records.Arrived(r.read(c))
-		r.wakeAwaitingApp()
-	}
-	if forCore {
+	r.App.Applier.Fetched(r.read(c))
+	r.wakeAwaitingApp()
+	if r.keeper.Fetched(c.target()) {
 		r.env.Step(func(now clock.Instant) { r.Host.Fetched(now, state, c.Digest) })
 	}
 }
@@ -224,9 +235,6 @@ func (r *Driver) After(ordinal uint64) (*delivery.Checkpoint, error) {
 		return nil, fmt.Errorf("the checkpoint of ordinal %d is not on the disk", ordinal)
 	}
 	after := r.read(c)
-	if r.keeper.Install(ordinal); after.Open == nil {
-		r.keeper.Return(ordinal)
-	}
 	if h := r.App.History; h != nil && h.Covers(ordinal) {
 		after.Due.Content, after.Refill = delivery.History, true
 		after.Open = func() (io.ReadCloser, error) {
@@ -238,19 +246,19 @@ func (r *Driver) After(ordinal uint64) (*delivery.Checkpoint, error) {
 	return after, nil
 }
 
-// read returns a checkpoint for the application. It must still be stored when that opens it.
+// read leases a checkpoint for the application. It must still be stored when that opens it.
 func (r *Driver) read(c *Checkpoint) *delivery.Checkpoint {
-	stream := c.stream
-	if c.snapshot == nil {
-		return &delivery.Checkpoint{Due: &stream}
-	}
-	return &delivery.Checkpoint{Due: &stream, Open: func() (io.ReadCloser, error) {
-		if !r.store.Has(c.Ordinal) {
-			r.env.Fail("%s has removed the checkpoint of ordinal %d before its application has read it", r.ID, c.Ordinal)
+	leased := &delivery.Checkpoint{Target: c.target(), Due: new(c.stream), Lease: lease{r.App.leases, c.Ordinal}}
+	leased.Lease.Retain()
+	if c.snapshot != nil {
+		leased.Open = func() (io.ReadCloser, error) {
+			if !r.store.Has(c.Ordinal) {
+				r.env.Fail("%s has removed the checkpoint of ordinal %d before its application has read it", r.ID, c.Ordinal)
+			}
+			return io.NopCloser(bytes.NewReader(c.snapshot)), nil
 		}
-		r.keeper.Return(c.Ordinal) // reading takes no time
-		return io.NopCloser(bytes.NewReader(c.snapshot)), nil
-	}}
+	}
+	return leased
 }
 
 // usable implements host.Log.Usable.
@@ -276,8 +284,14 @@ func (r *Driver) Sketch(*delivery.Due, app.Snapshot) {
 	r.env.Fail("%s writes its state in advance of a checkpoint without being asked to", r.ID)
 }
 
-// Fetch implements delivery.Checkpoints.
-func (r *Driver) Fetch(t transfer.Target) { r.keeper.Request(keeper.Application, t) }
+// Replanned implements delivery.Checkpoints. The next step of the replica fetches what is planned.
+func (r *Driver) Replanned() {}
 
-// Lend implements delivery.Checkpoints.
-func (r *Driver) Lend(c *delivery.Checkpoint) { r.keeper.Lend(c.Due.State.Ordinal) }
+// SpoolBase implements delivery.Checkpoints.
+func (r *Driver) SpoolBase() (*delivery.Checkpoint, error) { return nil, errors.ErrUnsupported }
+
+// Spooled implements delivery.Checkpoints.
+func (r *Driver) Spooled(uint64) ([]app.Record, error) { return nil, errors.ErrUnsupported }
+
+// Match implements delivery.Checkpoints.
+func (r *Driver) Match(transfer.Target, app.Snapshot) error { return errors.ErrUnsupported }

@@ -22,10 +22,11 @@ type Application struct {
 	queues    config.Queues
 	Replies   *reply.Store
 	Records   *delivery.Records
-	Deliverer *delivery.Deliverer
-	History   *history.File // of a durable replica whose application has no snapshots
+	Applier   *delivery.Applier
+	leases    map[uint64]int // of the checkpoints, by ordinal
+	History   *history.File  // of a durable replica whose application has no snapshots
 	clock     delivery.ManualClock
-	executed  []effect.Delivery // that the deliverer has not taken yet
+	executed  []effect.Delivery // that the applier has not taken yet
 	Slow      bool              // it takes its records in a task of its own, and so several ordinals at once
 	NoReplies bool              // no client asks for results, so Replies does not store them
 	busy      bool              // that task is scheduled
@@ -34,7 +35,7 @@ type Application struct {
 }
 
 func NewApplication(a app.Application, q config.Queues) *Application {
-	return &Application{app: a, queues: q, Replies: reply.New(q.ReplyBytes)}
+	return &Application{app: a, queues: q, Replies: reply.New(q.ReplyBytes), leases: map[uint64]int{}}
 }
 
 // calendarClock takes the time of day from the replica's machine.
@@ -50,21 +51,17 @@ func (r *Driver) Attach(a *Application) {
 	c := &r.Setup.Cluster
 	if r.App = a; a.Records == nil {
 		a.Records = delivery.NewRecords(int(r.ID), c.Epoch, a.queues.WatchBytes, a.queues.DeliverBytes)
+		a.Applier = delivery.NewApplier(a.app, a.Records)
 	}
-	a.Records.Step(recovery.Event{Kind: recovery.Entered})
 	o := delivery.Options{
 		Self: r.ID, Epoch: kernel.FirstEpoch, Running: c.Epoch, Version: c.ApplicationVersion, Rules: c.Rules,
-		Later: c.Epoch > kernel.FirstEpoch, Records: a.Records, Replies: a.Replies, Checkpoints: r,
+		Later: c.Epoch > kernel.FirstEpoch, Replies: a.Replies, Checkpoints: r,
 		Cluster: c.ID, Group: group.MustNew(c.F, c.K), Log: slog.New(slog.DiscardHandler), History: a.History,
 		Owner: owner{r: r, a: a}, Clock: calendarClock{&a.clock, r},
 	}
-	if a.Deliverer == nil {
-		a.Deliverer = delivery.New(delivery.NewAdapter(a.app), o)
-		return
+	if err := a.Applier.Enter(o); err != nil {
+		r.env.Fail("the application of %s cannot enter epoch %d: %v", r.ID, c.Epoch, err)
 	}
-	a.Deliverer.End()
-	a.Records.Enter(int(r.ID), c.Epoch)
-	a.Deliverer = delivery.New(a.Deliverer.Adapter(), o)
 }
 
 // owner implements delivery.Owner.
@@ -101,7 +98,7 @@ func (r *Driver) deliver(all []effect.Delivery) {
 	for i := range all {
 		r.keeper.Executed(r.Host, &all[i])
 		a.executed = all[i : i+1]
-		for a.Deliverer.RecordStep() == delivery.Advanced {
+		for a.Applier.RecordStep() == delivery.Advanced {
 		}
 		if a.Slow {
 			r.scheduleApp()
@@ -120,7 +117,7 @@ func (r *Driver) scheduleApp() {
 }
 
 func (r *Driver) wakeAwaitingApp() {
-	if r.App.Records.Recovery().State().Awaits() {
+	if p := r.App.Applier.Plan(); p.Phase == recovery.Installing {
 		r.scheduleApp()
 	}
 }
@@ -139,9 +136,9 @@ func (a *Application) KeepHistory(version int, previous *Application) (err error
 func (r *Driver) runApp() {
 	a, step := r.App, delivery.Advanced
 	for a.busy = false; !a.Failed && step == delivery.Advanced; {
-		step = a.Deliverer.DeliverStep()
+		step = a.Applier.Step()
 	}
-	if a.Records.Recovery().State().Awaits() && !r.byzantine && !a.Slow {
+	if p := a.Applier.Plan(); p.Phase == recovery.Needing && !p.Streams && !r.byzantine && !a.Slow {
 		r.env.Fail("the application of %s has lost its position in the stream", r.ID)
 	}
 	if step != delivery.Finished {
@@ -150,6 +147,6 @@ func (r *Driver) runApp() {
 	// An application without snapshots or state transfer cannot follow a replica that installs a checkpoint.
 	restores := delivery.Outlives(a.app, r.Setup.Cluster.ApplicationVersion)
 	if a.Failed = true; !r.byzantine && (!a.jumped || restores) {
-		r.env.Fail("the application of %s fails: %s", r.ID, a.Deliverer.Standing().Why)
+		r.env.Fail("the application of %s fails: %s", r.ID, a.Applier.Standing().Why)
 	}
 }

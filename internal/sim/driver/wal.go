@@ -59,7 +59,7 @@ func (r *Driver) Replay() (err error) {
 	if r.replaying = false; err != nil {
 		return err
 	}
-	r.App.Deliverer.RecordStep() // reports a checkpoint that the stream still lacks
+	r.App.Applier.RecordStep() // reports a checkpoint that the stream still lacks
 	return nil
 }
 

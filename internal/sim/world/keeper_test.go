@@ -34,7 +34,7 @@ func runUntilApplied(t *testing.T, seed uint64, p *plan) *node {
 	}
 	n := w.nodes[3]
 	w.queue.Push(kernel.Event{At: p.stormEnd, Kind: kernel.Checkpointed, Node: 1, Do: func() {
-		if s := n.App.Deliverer.Standing(); s.State != delivery.Following || s.Ordinal != w.nodes[0].at {
+		if s := n.App.Applier.Standing(); s.State != delivery.Following || s.Ordinal != w.nodes[0].at {
 			w.fail("the cluster is at ordinal %d, and the application of r4 at %+v", w.nodes[0].at, s)
 		}
 	}})

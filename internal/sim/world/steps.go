@@ -136,7 +136,7 @@ func (n *node) Delivered(d *effect.Delivery) {
 // results checks what the application of a correct replica has answered since the last call.
 func (w *world) results(n *node) {
 	w.failedApps = w.failedApps || n.App.Failed
-	for upTo := n.App.Deliverer.Standing().Ordinal; n.answered < upTo; n.answered++ {
+	for upTo := n.App.Applier.Standing().Ordinal; n.answered < upTo; n.answered++ {
 		w.history.applied(n.ID, &w.history.ordinals[n.answered], n.App.Replies)
 	}
 }

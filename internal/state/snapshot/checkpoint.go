@@ -31,6 +31,7 @@ type Checkpoint struct {
 	unreadable atomic.Bool    // a read has failed, so the file is not written over but removed
 
 	checks sync.Mutex
+	leases atomic.Int32
 }
 
 // bits is a set of blocks.

@@ -38,13 +38,12 @@ type spare struct {
 	ordinal uint64 // of the state in it
 }
 
-// retire takes a checkpoint out that nobody needs any more. The caller holds mu.
+// retire disposes of a checkpoint that has left the store. The caller holds mu.
 func (s *Store) retire(c *Checkpoint) error {
 	m := c.manifest
 	if int64(m.TotalBytes) < s.o.LeastSpare || int(m.BlockSize) != s.o.BlockSize || c.unreadable.Load() {
 		return s.forget(c)
 	}
-	s.leave(c)
 	f := c.release()
 	if f == nil {
 		return s.remove(c.path)

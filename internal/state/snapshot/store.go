@@ -314,7 +314,9 @@ func (s *Store) retireBy(rule func([]uint64, uint64, []uint64) []uint64, pinned 
 		stored[i] = c.manifest.Ordinal
 	}
 	for _, ordinal := range rule(stored, s.stable, pinned) {
-		failed = errors.Join(failed, s.retire(all[slices.Index(stored, ordinal)]))
+		if c := all[slices.Index(stored, ordinal)]; s.leaveUnleased(c) {
+			failed = errors.Join(failed, s.retire(c))
+		}
 	}
 	return failed
 }
@@ -330,6 +332,17 @@ func (s *Store) leave(c *Checkpoint) {
 	s.index.Lock()
 	defer s.index.Unlock()
 	s.kept = slices.DeleteFunc(s.kept, func(other *Checkpoint) bool { return other == c })
+}
+
+// leaveUnleased is leave, unless the checkpoint is leased. It reports whether it has left.
+func (s *Store) leaveUnleased(c *Checkpoint) bool {
+	s.index.Lock()
+	defer s.index.Unlock()
+	if c.leases.Load() > 0 {
+		return false
+	}
+	s.kept = slices.DeleteFunc(s.kept, func(other *Checkpoint) bool { return other == c })
+	return true
 }
 
 // drop removes a checkpoint that is damaged.

@@ -12,7 +12,7 @@ import (
 func TestResultsForWhoMayAsk(t *testing.T) {
 	t.Parallel()
 	own, other := [32]byte{1}, [32]byte{2}
-	d := &Deliverer{o: Options{Replies: reply.New(1 << 20), Owner: oneClient{key: own}}}
+	d := newStepper(&gauge{}, func(o *Options) { o.Owner = oneClient{key: own} })
 	batch := []app.Record{
 		{Client: other, Origin: 2, Seq: 1}, {Client: own, Origin: 1, Seq: 1}, {Client: own, Origin: 1, Seq: 2},
 	}

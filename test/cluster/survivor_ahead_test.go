@@ -1,0 +1,64 @@
+package cluster
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/sim/vtime"
+)
+
+// TestSurvivorBehindItsApplication: a crash has lost the end of the only survivor's log, but not what its application
+// has stored. The next epoch must begin with the state that the log and the checkpoints give.
+func TestSurvivorBehindItsApplication(t *testing.T) {
+	often(t)
+	for kind := range survivorKinds {
+		for _, checkpoint := range []bool{false, true} {
+			vtime.Run(t, fmt.Sprint(kind, ", checkpoint ", checkpoint), func(t *testing.T) {
+				c, o, restart := startKind(t, kind)
+				if checkpoint {
+					c.change(o, "limits.sessions=20000")
+					c.submit(0)
+				}
+				vtime.Elapse(5 * time.Second)
+				logged, rewind := c.all[0].Status().Executed, saveLog(t, c.all[0].dir)
+				c.submit(0)
+				lose(t, c.all...)
+				rewind()
+				c.count--
+				restart()
+				vtime.Elapse(10 * time.Second)
+				if s := c.all[0].Status(); s.Executed != logged {
+					t.Fatalf("r1 has executed ordinal %d, want %d; it is %s", s.Executed, logged, s.State)
+				}
+				if err := c.forceAlone(o); err != nil {
+					t.Fatal(err)
+				}
+				c.submit(0)
+			})
+		}
+	}
+}
+
+// saveLog returns a function that gives the files of a replica's write-ahead log their present content again.
+func saveLog(t *testing.T, dir string) (rewind func()) {
+	files, _ := filepath.Glob(filepath.Join(dir, datadir.LogDir+"*", "*"))
+	saved := map[string][]byte{}
+	for _, file := range files {
+		content, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		saved[file] = content
+	}
+	return func() {
+		for file, content := range saved {
+			if err := os.WriteFile(file, content, 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
