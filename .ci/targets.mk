@@ -44,7 +44,7 @@ test-slow: ## Run the gate's tests that are too slow for make test, except those
 # Tests in virtual time run one after another, and would spend half of their time on syncs. If /dev/shm has 2 GB free,
 # their files go there.
 IN_MEMORY = $(if $(shell df -Pk /dev/shm 2>/dev/null | awk 'NR == 2 && $$4 > 2000000'),-exec 'env TMPDIR=/dev/shm')
-test-virtual: ## Run the clusters in virtual time, and a short fault sweep
+test-virtual: ## Run the clusters in virtual time, and samples of the sweep, the recovery matrix and the swarm
 	$(GO) $(FRESH) $(IN_MEMORY) -skip $(call marked-pattern,real-time) $(VIRTUAL)
 	$(GO) $(FRESH) -short ./test/sweep
 	$(GO) $(FRESH) -run '^TestClusterPrices$$/-100$$' ./internal/sim/experiment
@@ -76,7 +76,7 @@ lockservice: ## Test examples/lockservice
 
 # Signature verification has three implementations of its field arithmetic, so the two other ones are tested as well.
 test-long: export PRIME_BUG_SEED ?= $(REVISION)
-test-long: ## Run the long simulations, the fault sweep, and the planted bugs that the commit selects
+test-long: ## Run the long simulations, the sweeps, and the planted bugs that the commit selects
 	$(GO) $(FRESH) $(PLAIN)
 	$(GO) $(FRESH) $(call marked,gates)
 	$(PARTIES) '^TestSplits$$|^TestByzantineVoters' -every-split
@@ -106,7 +106,7 @@ cross: ## Check that prime and prime-etcd build for every supported platform
 	done; done
 
 nightly-tests: test test-all race packages upgrades cross oldest-go attacks leaks ## Part of nightly: all test suites
-nightly-models: sizes explore latency sweep ## Part of nightly: experiments, explorer, latency bound and fault sweep
+nightly-models: sizes explore latency sweep swarm ## Part of nightly: experiments, explorer, latency bound and sweeps
 nightly-sim: year rebuilt abandoned outcomes overload overload-variants wide-area ## Part of nightly: long simulations
 	$(MAKE) sim SIMSEEDS=1-20000 SIMTIME=3600
 	$(GO) run ./cmd/prime sim --generated --seeds 1-3000
@@ -116,7 +116,7 @@ nightly-sim: year rebuilt abandoned outcomes overload overload-variants wide-are
 ##@ Long checks
 .PHONY: test-all race sweep database attacks sizes bugs explore upgrades rejuvenation leaks reads soak year abandoned
 .PHONY: outcomes intruder rebuilt etcd-histories etcd-upgrade etcd-move etcd-equal etcd-suites etcd-relist latency
-.PHONY: overload overload-variants wide-area
+.PHONY: overload overload-variants wide-area recovery swarm
 
 test-all: vet test-slow test-virtual test-race race-packages tokens test-long real-time
 test-all: etcd-test lockservice ## Run the long tests and the race detector; needs a C compiler
@@ -132,6 +132,14 @@ sweep: ## Inject a crash or I/O error at each file operation of whole replicas (
 	$(if $(filter -complete,$(SWEEP)),CGO_ENABLED=0 $(GO) test -C test/sweep -run '^TestConformance$$' -operation=)
 	$(if $(filter -complete,$(SWEEP)),CGO_ENABLED=0 $(GO) test -C cmd/prime-etcd/test/pauses -timeout 0 \
 		-run '^TestRepair$$' -every-write)
+
+# docs/internals/recovery-checks.md describes these two targets.
+RECOVERY := CGO_ENABLED=0 $(GO) test -C test/sweep -vet=off -timeout 0
+recovery: ## Disturb each phase of the recovery of each kind of application (ONLY='installing.*')
+	$(RECOVERY) -run '^TestRecoveryMatrix$$' -operation='$(ONLY)'
+
+swarm: ## Run random, overlapping actions of an operator under load (SEED=1 RUNS=1000)
+	$(RECOVERY) -run '^TestSwarm$$' -seed=$(SEED) -scenarios=$(or $(RUNS),1000)
 
 database: ## Kill replicas whose application has 1 GiB in bbolt; needs 15 GB of disk
 	PRIME_DATABASE_GIB=1 $(GO) -C test/database test -count=1 -v -timeout 60m .

@@ -21,7 +21,13 @@ type Application struct {
 	Way app.Way
 	// New is called at each start of a replica or follower. An error counts as an exit of the process.
 	New func(p *Process) (app.Application, error)
+
+	stores   bool // it resumes from Process.Disk
+	separate bool // it runs behind the application socket
 }
+
+// volatile reports whether the cluster loses the state unless f+1 applications stay up.
+func (a Application) volatile() bool { return a.Way == app.OwnWay && !a.stores }
 
 // Process is one run of a replica or follower, as its application sees it.
 type Process struct {
@@ -37,6 +43,7 @@ type Process struct {
 	closing  atomic.Bool            // the sweep has begun its shutdown
 	unsynced atomic.Pointer[string] // the segment of its log in which a commit has failed to sync
 	cleanups []func()
+	separate atomic.Pointer[separate] // the latest process of its application, if that is not embedded
 	// unverifiable says that the host cannot trust a stored state, which the contract lets it clear. A follower's socket
 	// carries no digest, and cannot invalidate a state that has diverged.
 	unverifiable bool
@@ -75,9 +82,21 @@ func Applications() []Application {
 		{Name: "plain", Way: app.NoWay, New: func(p *Process) (app.Application, error) {
 			return app.Func(p.Ledger.Execute), nil
 		}},
-		{Name: "database", Way: app.EnginesWay, New: openDatabase},
-		{Name: "own-transfer", Way: app.OwnWay, New: openTransferrer},
+		{Name: "database", Way: app.EnginesWay, New: openDatabase, stores: true},
+		{Name: "own-transfer", Way: app.OwnWay, New: openTransferrer, stores: true},
 	}
+}
+
+// recoveryApplications returns every kind of application, for the recovery matrix and the swarm.
+func recoveryApplications() []Application {
+	all := Applications()
+	for _, a := range Applications() {
+		if a.Way == app.NoWay {
+			a.New, a.stores = openJournal, true
+		}
+		all = append(all, behindSocket(a))
+	}
+	return append(all, Application{Name: "volatile-transfer", Way: app.OwnWay, New: openVolatileTransferrer})
 }
 
 // database is a model of a database with durable transactions.
@@ -96,23 +115,42 @@ type committed struct {
 }
 
 func openDatabase(p *Process) (app.Application, error) {
-	stored, _ := p.Disk.Load("database")
-	c, _ := stored.(committed)
-	p.Ledger.set(c.entries, c.flawed)
-	return app.Durable(&database{p, c.position, c.ordinal}), nil
+	d := &database{process: p}
+	d.load()
+	return app.Durable(d), nil
 }
 
+func (d *database) load() {
+	stored, _ := d.process.Disk.Load("database")
+	c, _ := stored.(committed)
+	d.process.Ledger.set(c.entries, c.flawed)
+	d.position, d.ordinal = c.position, c.ordinal
+}
+
+// lostAfterCommit is the key in Process.Disk of the content to which the database returns after its next commit.
+const lostAfterCommit = "lost after commit"
+
 func (d *database) transact(name string, change func() error) error {
-	err := d.process.Commit(name)
-	if err == nil {
-		err = change()
-		l := d.process.Ledger
-		d.process.Disk.Store("database", committed{l.get(), d.position, d.ordinal, l.isFlawed()})
+	p := d.process
+	if err := p.Commit(name); err != nil {
+		return err
+	}
+	err := change()
+	if isClosed(p.killed) { // at a gate
+		return errKilled
+	}
+	p.Disk.Store("database", committed{p.Ledger.get(), d.position, d.ordinal, p.Ledger.isFlawed()})
+	if earlier, lost := p.Disk.LoadAndDelete(lostAfterCommit); lost {
+		p.Disk.Store("database", earlier)
+		d.load()
 	}
 	return err
 }
 
-func (d *database) Position() ([]byte, error) { return d.position, d.process.Commit("position") }
+func (d *database) Position() ([]byte, error) {
+	d.process.pass(callOpen)
+	return d.position, d.process.Commit("position")
+}
 
 func (d *database) Snapshot() (app.Snapshot, error) { return d.process.Ledger.Snapshot() }
 

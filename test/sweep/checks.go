@@ -38,7 +38,7 @@ func (c *cluster) converged() error {
 	var first *prime.Status
 	for _, m := range c.members {
 		s := m.up()
-		if s == nil {
+		if s == nil || s.applicationDown() {
 			return m.whyDown()
 		}
 		if s.replica != nil {
@@ -50,10 +50,10 @@ func (c *cluster) converged() error {
 				return fmt.Errorf("%s %w", m.name, err)
 			}
 		}
-		if has, want := s.Ledger.get(), c.history.executed(); !slices.Equal(has, want) {
+		if has, want := s.state().get(), c.history.executed(); !slices.Equal(has, want) {
 			return fmt.Errorf("the application of %s has %d of %d updates", m.name, len(has), len(want))
 		}
-		if s.Ledger.isFlawed() {
+		if s.state().isFlawed() {
 			return fmt.Errorf("the application of %s has a diverged state", m.name)
 		}
 	}
@@ -67,7 +67,7 @@ func (c *cluster) checkStatus(s, other *prime.Status) error {
 		c.fatalf("r%d has proof that correct replicas are faulty: %v", s.Replica, s.Blacklist)
 	case !s.Health.Live && s.State == "running":
 		c.fatalf("r%d fails /healthz: %v", s.Replica, s.Health.Reasons)
-	case s.Epoch > c.epoch+c.injector.extraEpochs():
+	case s.Epoch > c.epoch+c.injector.extraEpochs()+c.losses:
 		c.fatalf("a replica gave up an intact log or key: the cluster is in epoch %d instead of %d", s.Epoch, c.epoch)
 	case notReady(s) != "":
 		return fmt.Errorf("is not ready: %s", notReady(s))
@@ -122,7 +122,7 @@ func (c *cluster) checkService(when string) {
 		default:
 			c.must(s.follower.Barrier(ctx))
 		}
-		if has := len(s.Ledger.get()); has < want {
+		if has := len(s.state().get()); has < want {
 			s.Fatalf("stale read %s: %d of %d updates after a barrier", when, has, want)
 		}
 	}
@@ -156,9 +156,9 @@ var remedy = regexp.MustCompile(`(?i)[;:.,(]\s*(or )?(restore|write|run|replace|
 func (c *cluster) checkExit(p *Process, err error) {
 	m, text := p.machine, err.Error()
 	switch damaged := c.injector.damagedFile(m); {
-	case errors.Is(err, prime.ErrRemoved) && m.removed.Load():
+	case errors.Is(err, prime.ErrRemoved) && m.removed.Load(), m.refused(err):
 	case errors.Is(err, prime.ErrGivenUp) && !errors.Is(err, errkind.ErrReset): // of a replica or a follower
-		if c.history.lastFork().epoch == 0 {
+		if len(c.history.branches()) == 1 {
 			c.fatalf("%s reports a rollback, but there was none: %v", m.name, err)
 		}
 	case damaged == "" && (!p.hit.Load() || c.scenario.Fault == hang && !p.closing.Load()):

@@ -54,6 +54,7 @@ type cluster struct {
 	config      config.Cluster // from which the client starts
 	node        config.Node
 	epoch       uint32 // that the operation leads to
+	losses      uint32 // of replicas' states, each of which may add one epoch for a key rotation
 	client      *client.Client
 	ownsNumbers bool // client has claimed all of its numbers
 	clientKey   ed25519.PrivateKey
@@ -81,7 +82,8 @@ func (c *cluster) run() {
 	c.checkService("after the fault")
 	c.checkChains()
 	for _, m := range c.members {
-		if s := c.scenario; (s.Scope == scopeAll || s.Fault == noFault) && !m.byzantine() || s.Point.Machine == m.name {
+		s := c.scenario
+		if (s.Scope == scopeAll || s.Fault == noFault) && c.survivesWithout(m) || s.Point.Machine == m.name {
 			m.losePower(nil)
 		}
 	}
@@ -95,6 +97,11 @@ func (c *cluster) run() {
 	for _, f := range c.cleanups {
 		f()
 	}
+}
+
+// survivesWithout reports whether a machine can be among those that lose power together.
+func (c *cluster) survivesWithout(m *machine) bool {
+	return !m.byzantine() && (!c.application.volatile() || m.name == c.operation.targets[0])
 }
 
 func (c *cluster) setUp() {
@@ -113,6 +120,7 @@ func (c *cluster) setUp() {
 	if c.scenario.Variant == variantTLS {
 		c.node.Network.Datagrams = config.DatagramsOff
 	}
+	c.operation.limitQueues(&c.node)
 	c.create(c.machines[:n])
 }
 
@@ -146,7 +154,7 @@ func (c *cluster) machine(name string) *machine {
 // variant has a follower that the fault does not hit, unless the follower is one of the callers.
 func (c *cluster) hasFollower() bool {
 	if s := c.scenario; s.Fault != noFault && s.Point.Machine != followerName && s.Variant != variantDatagrams &&
-		!c.operation.replays {
+		!c.operation.replays || c.operation.noFollower {
 		return false
 	}
 	return c.application.Way == app.EnginesWay ||
@@ -156,7 +164,7 @@ func (c *cluster) hasFollower() bool {
 // shortHistory reports whether the replicas keep only a few ordinals for their peers, so that they soon truncate their
 // logs. An application without snapshots cannot recover if its replica is down for longer.
 func (c *cluster) shortHistory() bool {
-	return c.application.Way != app.NoWay || c.scenario.Scope != scopeDown
+	return c.application.Way != app.NoWay || c.scenario.Scope != scopeDown && !c.operation.keepsHistory
 }
 
 // followers returns the members that are not replicas.
@@ -280,7 +288,8 @@ func (m *machine) install(files tree) {
 	c.must(vfs.RemoveAll(logDisk))
 	c.must(vfs.Mkdir(m.dir, 0o700))
 	if c.scenario.Variant == variantLogDisk {
-		if m.id == 1 { // the manual allows both a mount point and a link
+		// The manual allows both a mount point and a link. The swarm wipes directories, which a mount point prevents.
+		if m.id == 1 && !c.operation.recovery {
 			m.fs.SetDevice(m.path(logDirectory))
 		} else {
 			m.fs.SetDevice(filepath.Dir(logDisk))

@@ -3,20 +3,13 @@
 package sweep
 
 import (
-	"context"
-	"errors"
 	"io"
-	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/app/remote"
-	"github.com/primebft/prime/internal/rpc/appsocket"
-	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // TestConformance runs every kind of application through the operations of the sweep, both embedded and behind
@@ -49,40 +42,6 @@ func TestConformance(t *testing.T) {
 		o.Operation = "reconfigure"
 	}
 	Run(t, o)
-}
-
-// behindSocket serves an application with package remote. It starts and ends with its replica or follower.
-func behindSocket(a Application) Application {
-	embedded := a.New
-	a.Name += "-socket"
-	a.New = func(p *Process) (app.Application, error) {
-		info, dir := appsocket.Info{Epoch: 1, Follower: true}, filepath.Join(p.machine.root, "run")
-		if p.ID != 0 {
-			cfg, err := prime.LoadConfig(p.Dir)
-			if err != nil {
-				return nil, err
-			}
-			info = appsocket.Info{Replica: p.ID, Cluster: cfg.Cluster.ID, Epoch: 1, Replays: true}
-		}
-		p.unverifiable = info.Follower
-		server := appsocket.New(info, p.machine.log)
-		inner, err := embedded(p)
-		if err := errors.Join(err, vfs.MkdirAll(dir, 0o700), server.Listen(dir, "")); err != nil {
-			return nil, errors.Join(err, server.Close())
-		}
-		ctx, cancel := context.WithCancel(context.Background())
-		done := make(chan struct{})
-		go func() {
-			defer close(done)
-			err := remote.Serve(ctx, filepath.Join(dir, appsocket.SocketName), inner, remote.Options{Log: p.machine.log})
-			if !isClosed(p.killed) && !errors.Is(err, remote.ErrStopped) {
-				p.Fatalf("remote.Serve: %v", err)
-			}
-		}()
-		p.Cleanup(func() { cancel(); server.Interrupt(); <-done })
-		return server, nil
-	}
-	return a
 }
 
 // demanding is an application without snapshots, and the base of the others. It erases its arguments, reuses the memory

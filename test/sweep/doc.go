@@ -7,4 +7,7 @@
 // [Run] first runs an operation without a fault, which lists its file operations (fault.go). The planner (plan.go) then
 // picks the points that add the most coverage. Each scenario runs in a worker process (worker.go), so a panic or a
 // deadlock ends only that scenario. To add an operation, see operations.go; to add an application, see [Application].
+//
+// The recovery matrix (matrix.go, phases.go) and the swarm (swarm.go, actions.go) use the same clusters without faults
+// of disks. docs/internals/recovery-checks.md describes them.
 package sweep

@@ -88,7 +88,7 @@ func (in *injector) arm() {
 		m := c.machine(c.operation.down)
 		running := m.quit != nil
 		m.stop()
-		if m.gate = in.back; running {
+		if m.delay = in.back; running {
 			m.start()
 		}
 		go func() {

@@ -31,6 +31,7 @@ type Ledger struct {
 
 // Execute executes one update, and returns its result.
 func (l *Ledger) Execute(r app.Record) []byte {
+	l.process.passAt(callApply, r.Ordinal)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e := entry{Update: sized(len(r.Payload), len(r.Payload)), Ordinal: r.Ordinal, Index: r.Index}
@@ -82,16 +83,20 @@ func (l *Ledger) encode(entries []entry) []byte {
 }
 
 // Snapshot implements app.Snapshotter.
-func (l *Ledger) Snapshot() (app.Snapshot, error) { return app.Bytes(l.Bytes()), nil }
+func (l *Ledger) Snapshot() (app.Snapshot, error) {
+	l.process.pass(callSnapshot)
+	return app.Bytes(l.Bytes()), nil
+}
 
 // Restore implements app.Snapshotter.
 func (l *Ledger) Restore(from io.Reader) error {
+	l.process.pass(callInstall)
 	b, err := io.ReadAll(from)
 	if err != nil {
 		return err
 	}
 	b, flawed := bytes.CutSuffix(b, []byte(flaw))
-	for _, entries := range [][]entry{l.history.executed(), l.history.lastFork().entries} {
+	for _, entries := range l.history.branches() {
 		if len(b) >= 4 {
 			entries = entries[:min(len(entries), int(binary.BigEndian.Uint32(b)))]
 		}
@@ -111,6 +116,14 @@ func (l *Ledger) get() []entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clip(l.entries)
+}
+
+// lastOrdinal returns the ordinal of the last update; 0 if there is none.
+func (l *Ledger) lastOrdinal() uint64 {
+	if entries := l.get(); len(entries) > 0 {
+		return entries[len(entries)-1].Ordinal
+	}
+	return 0
 }
 
 func (l *Ledger) set(entries []entry, flawed bool) {
@@ -154,14 +167,14 @@ func (e entry) encode() []byte {
 type history struct {
 	mu      sync.Mutex
 	entries []entry
-	fork    fork
+	forks   []fork
 }
 
-// fork is a forced reconfiguration that has discarded updates.
+// fork is a forced reconfiguration.
 type fork struct {
-	epoch   uint32  // that it begins; 0 if there is none
+	epoch   uint32  // that it begins
 	after   uint64  // the last ordinal that it keeps
-	entries []entry // the history before it
+	entries []entry // the history before it; nil if it has discarded no update
 }
 
 // discard removes the updates after an ordinal, and returns them.
@@ -170,24 +183,34 @@ func (h *history) discard(epoch uint32, after uint64) []entry {
 	defer h.mu.Unlock()
 	i := slices.IndexFunc(h.entries, func(e entry) bool { return e.Ordinal > after })
 	if i < 0 {
+		h.forks = append(h.forks, fork{epoch, after, nil})
 		return nil
 	}
-	h.fork, h.entries = fork{epoch, after, h.entries}, h.entries[:i:i]
-	return h.fork.entries[i:]
+	before := h.entries
+	h.forks, h.entries = append(h.forks, fork{epoch, after, before}), before[:i:i]
+	return before[i:]
 }
 
-func (h *history) lastFork() fork {
+// branches returns the history, followed by each earlier one from which a fork has discarded updates.
+func (h *history) branches() [][]entry {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.fork
+	all := [][]entry{slices.Clip(h.entries)}
+	for _, f := range h.forks {
+		if f.entries != nil {
+			all = append(all, f.entries)
+		}
+	}
+	return all
 }
 
 // execute checks an update that an application executes after count others.
 func (h *history) execute(epoch uint32, count int, e entry) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	discards := func(f fork) bool { return epoch < f.epoch && e.Ordinal > f.after }
 	switch at := slices.Index(h.entries, e); {
-	case epoch < h.fork.epoch && e.Ordinal > h.fork.after: // a survivor that has not learned of the fork replays its log
+	case slices.ContainsFunc(h.forks, discards): // a survivor that has not learned of the fork replays its log
 	case at >= 0 && at < count:
 		return fmt.Errorf("an update was executed twice: %+v and %+v", h.entries[at], e)
 	case count > len(h.entries):

@@ -33,21 +33,26 @@ type machine struct {
 	host      *memnet.Host
 	log       *slog.Logger
 	appDisk   sync.Map
+	flush     atomic.Pointer[func()] // stores the state of an idle application that does not do so at once
+	gate      gate
 
 	// The operation sets these while the machine is stopped.
 	command    func() error    // an operator's command, which is repeated until it succeeds before the next start
-	gate       <-chan struct{} // if not nil, delays the start
+	delay      <-chan struct{} // if not nil, delays the start
 	quit, done chan struct{}   // of the service manager; nil while it is stopped
 
 	flawedUpdate atomic.Uint64 // leaves the application with another state; 0: none does
 
+	mayLose atomic.Bool // the operation has taken its state
 	removed atomic.Bool // from the cluster, or about to be
 	serving atomic.Pointer[service]
 
-	mu      sync.Mutex
-	process *Process // nil between two runs
-	crashed bool     // the disk and the network are down
-	exit    error    // of the last process that ended by itself
+	mu        sync.Mutex
+	process   *Process // nil between two runs
+	crashed   bool     // the disk and the network are down
+	exit      error    // of the last process that ended by itself
+	refusable bool     // see expectRefusal
+	refusal   error
 }
 
 // service is a process that has opened its replica or follower.
@@ -70,19 +75,19 @@ func (m *machine) start() {
 	m.quit, m.done = make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(m.done)
-		if m.gate != nil {
+		if m.delay != nil {
 			select {
-			case <-m.gate:
+			case <-m.delay:
 			case <-m.quit:
 				return
 			}
 		}
-		for delay := restartDelay; ; delay += restartDelay {
+		for pause := restartDelay; ; pause += restartDelay {
 			m.runProcess()
 			select {
 			case <-m.quit:
 				return
-			case <-time.After(delay):
+			case <-time.After(pause):
 			}
 		}
 	}()
@@ -135,10 +140,15 @@ func (m *machine) boot(p *Process) {
 	m.process, m.crashed = p, false
 }
 
-func (m *machine) runProcess() {
+func (m *machine) newProcess() *Process {
 	c := m.cluster
 	p := &Process{ID: m.id, Dir: m.dir, Disk: &m.appDisk, Shared: &c.shared, machine: m, killed: make(chan struct{})}
 	p.Ledger = &Ledger{process: p, history: &c.history, padding: c.operation.padding}
+	return p
+}
+
+func (m *machine) runProcess() {
+	c, p := m.cluster, m.newProcess()
 	m.boot(p)
 	m.log.Info("SWEEP: start")
 	err := m.run(p)
@@ -190,7 +200,11 @@ func (m *machine) runReplica(p *Process, a app.Application, log *slog.Logger) er
 	if err != nil {
 		return err
 	}
-	m.serving.Store(&service{Process: p, replica: r})
+	s := &service{Process: p, replica: r}
+	m.serving.Store(s)
+	if m.cluster.operation.recovery {
+		go s.watchReadiness()
+	}
 	select {
 	case <-r.Done():
 	case <-p.killed:

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -38,6 +39,11 @@ type operation struct {
 	replays       bool // one replica is Byzantine, and replays updates
 	size          int  // the number of replicas, if it is not four
 	onRequest     bool // it runs only if Options.Operation names it
+
+	recovery     bool // it belongs to the recovery matrix or the swarm, whose statuses are watched throughout
+	noFollower   bool
+	keepsHistory bool // replicas keep the default history for an application without snapshots
+	queueBytes   int  // of records that wait for an application; 0: the default
 }
 
 func (o *operation) group() group.Group {
@@ -77,7 +83,7 @@ func findOperation(name string) *operation {
 	if i := slices.IndexFunc(operations, func(o *operation) bool { return o.name == name }); i >= 0 {
 		return operations[i]
 	}
-	return nil
+	return cmp.Or(matrixOperation(name), swarmOperation(name))
 }
 
 func (o *operation) supports(a Application) bool {
@@ -272,20 +278,23 @@ func force(c *cluster) {
 	c.load(2)
 }
 
-// prepareForced is prepare for a forced reconfiguration that keeps four replicas.
+// prepareForced is prepare for a forced reconfiguration that keeps the number of replicas.
 func (c *cluster) prepareForced(change manage.Change) manage.Plan {
-	c.manager.Confirm = func(_ string, plan manage.Plan) error {
-		if len(plan.Next.Replicas) < 4 {
-			return errors.New("the plan removes a survivor that is restarting")
-		}
-		return nil
+	if c.scenario.Fault == noFault {
+		return c.prepareForcedKeeping(change, math.MaxUint64)
 	}
+	return c.prepareForcedKeeping(change, 0)
+}
+
+// prepareForcedKeeping is prepareForced for a change that must keep the updates up to an ordinal.
+func (c *cluster) prepareForcedKeeping(change manage.Change, ordinal uint64) manage.Plan {
+	c.manager.Confirm = func(string, manage.Plan) error { return nil }
 	change.Survivors = true
 	plan := c.prepare(change)
 	loss := plan.Survivors
 	c.outcomes.Rollback(plan.Next.Epoch, loss.Ordinal)
 	for _, e := range c.history.discard(plan.Next.Epoch, loss.Ordinal) {
-		if c.scenario.Fault == noFault || e.Ordinal > max(loss.GivenUpTo, loss.UnknownTo) && !loss.UnknownMore {
+		if e.Ordinal <= ordinal || e.Ordinal > max(loss.GivenUpTo, loss.UnknownTo) && !loss.UnknownMore {
 			c.fatalf("the forced reconfiguration discards %+v without need or warning: %+v", e, loss)
 		}
 	}
@@ -320,7 +329,7 @@ func restore(c *cluster) {
 func (c *cluster) boot() {
 	startAll(c.members...)
 	c.settle("at the first start")
-	c.must(c.submitAt(c.machine("m4")))
+	c.must(c.submitAt(c.members[3]))
 	c.advance(1)
 	c.settle("after the first updates")
 }
@@ -379,7 +388,7 @@ func (c *cluster) followAdvice(change *manage.Change, err error) {
 		if strings.HasPrefix(line, "--from") { // the survivors' states differ
 			change.From = cmp.Or(change.From, 1)
 		}
-		for _, m := range c.members[:2] {
+		for _, m := range c.replicas() {
 			if strings.HasPrefix(line, fmt.Sprintf("--absent: r%d lost part or all of the write-ahead log", m.id)) {
 				c.exchangeSurvivor(change, m)
 			}

@@ -116,6 +116,11 @@ func (r *report) save(log string) (path string, err error) {
 
 // print prints the counts by operation, application and fault.
 func (r *report) print() {
+	if r.options.list != nil {
+		fmt.Fprintf(r.out, "sweep: %d scenarios, %d failed; %v, %.0f CPU-seconds\n", r.Scenarios, len(r.Failures),
+			time.Since(r.begun).Round(time.Second), r.CPUSeconds)
+		return
+	}
 	w := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
 	totals := map[string]int{}
 	fmt.Fprintf(w, "\noperation\tapplication\t%s\ttotal\n", strings.Join(faults, "\t"))

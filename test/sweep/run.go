@@ -35,6 +35,9 @@ type Options struct {
 	JSON     string // a file for the summary
 	Verbose  bool   // print every scenario, and the log of Scenario even if it passes
 	Profile  string // a file for the CPU profile of the first worker
+
+	// list, if not nil, returns the scenarios to run in place of the planner's.
+	list func(Options, filter) []scenario
 }
 
 // The flags override the options of every test that calls Run.
@@ -99,6 +102,11 @@ func run(t *testing.T, o Options, out io.Writer) *report {
 	}
 	plan := newPlanner(o, f)
 	next := plan.next
+	if o.list != nil && o.Scenario == "" {
+		left := o.list(o, f)
+		o.Scenarios = min(o.Scenarios, len(left))
+		next = func() (s scenario, ok bool) { s, left = left[0], left[1:]; return s, true }
+	}
 	if o.Scenario != "" {
 		s, err := parseScenario(o.Scenario)
 		if err != nil {

@@ -10,7 +10,8 @@ import (
 
 // signatures remembers the binding messages that replicas have sent, across their restarts.
 type signatures struct {
-	limits wire.Limits
+	limits  wire.Limits
+	resizes bool
 
 	mu        sync.Mutex
 	signed    map[slot]wire.Digest
@@ -25,6 +26,16 @@ type slot struct {
 
 func newSignatures(limits wire.Limits) *signatures {
 	return &signatures{limits: limits, signed: map[slot]wire.Digest{}, summaries: map[wire.Header]*wire.Summary{}}
+}
+
+// decode reads a message of a cluster of the first size, or of the size to which the swarm grows it.
+func (s *signatures) decode(message []byte) (*wire.Envelope, error) {
+	e, err := s.limits.Decode(message)
+	if grown := s.limits; err != nil && s.resizes {
+		grown.N = grownSize
+		return grown.Decode(message)
+	}
+	return e, err
 }
 
 // check returns an error if a message contradicts an earlier one of its signer.
@@ -78,7 +89,7 @@ func (t tap) Send(to int, f transport.Frame) {
 		return
 	}
 	if f.Class < transport.Recon {
-		e, err := t.signatures.limits.Decode(f.Bytes)
+		e, err := t.signatures.decode(f.Bytes)
 		if err == nil {
 			err = t.signatures.check(e)
 		}
@@ -86,5 +97,7 @@ func (t tap) Send(to int, f transport.Frame) {
 			t.process.Fatalf("%v", err)
 		}
 	}
-	t.Transport.Send(to, f)
+	if !t.process.machine.cluster.drops(to, f.Class) {
+		t.Transport.Send(to, f)
+	}
 }

@@ -15,7 +15,8 @@ import (
 // has caused one. Counting key rotations is not enough: the replica needs no new key if its peers end the epoch.
 func (c *cluster) checkLoss(m *machine, path string) {
 	s, op := c.scenario, c.operation
-	caused := op.losesState && m.name == op.targets[0] || s.Fault == damage && m.name == s.Point.Machine
+	caused := m.mayLose.Load() || op.losesState && m.name == op.targets[0] ||
+		s.Fault == damage && m.name == s.Point.Machine
 	if !caused && path == m.path(datadir.RenewalFile) {
 		c.fatalf("%s records a loss of state, although none of its files was lost or damaged", m.name)
 	}

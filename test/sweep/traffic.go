@@ -62,10 +62,17 @@ func (c *cluster) connect() {
 }
 
 // submit submits an update through the client, which must learn the outcome whatever the fault.
-func (c *cluster) submit(options ...client.Option) {
+func (c *cluster) submit(options ...client.Option) { c.submitUpdate(0, options...) }
+
+// submitUpdate is submit for an update with a special number. With 0, each attempt gets the next ordinary one.
+func (c *cluster) submitUpdate(update uint64, options ...client.Option) {
 	c.connect()
 	c.retry("an update of the client", func(ctx context.Context) error {
-		u := c.outcomes.Submit(ctx, outcomecheck.Client("client", c.client, options...), payload(c.updates.Add(1)))
+		number := update
+		if number == 0 {
+			number = c.updates.Add(1)
+		}
+		u := c.outcomes.Submit(ctx, outcomecheck.Client("client", c.client, options...), payload(number))
 		switch {
 		case u.Verdict == outcomecheck.Never && errors.Is(u.Err, client.ErrOverloaded):
 			return u.Err

@@ -37,7 +37,14 @@ func openTransferrer(p *Process) (app.Application, error) {
 	state, _ := stored.(transferred)
 	t := &transferrer{process: p}
 	t.load(state)
+	flush := func() { p.Disk.Store("transferrer", t.state()) }
+	p.machine.flush.Store(&flush)
 	return t, nil
+}
+
+// openVolatileTransferrer returns an app.Transferrer that is not an app.Resumer.
+func openVolatileTransferrer(p *Process) (app.Application, error) {
+	return struct{ app.Transferrer }{&transferrer{process: p}}, nil
 }
 
 func (t *transferrer) load(state transferred) {
@@ -49,7 +56,10 @@ func (t *transferrer) state() transferred {
 	return transferred{t.process.Ledger.get(), t.epoch, t.last}
 }
 
-func (t *transferrer) Reset(uint32) { t.load(transferred{}) }
+func (t *transferrer) Reset(uint32) {
+	t.process.pass(callOpen)
+	t.load(transferred{})
+}
 
 func (t *transferrer) Gap(after, _ app.Position) {
 	if after == (app.Position{}) && !isClosed(t.process.killed) {
@@ -59,6 +69,7 @@ func (t *transferrer) Gap(after, _ app.Position) {
 }
 
 func (t *transferrer) LastRecord() (uint32, app.Position, error) {
+	t.process.pass(callOpen)
 	err := t.process.Commit("flush")
 	if err == nil {
 		t.process.Disk.Store("transferrer", t.state())
@@ -75,6 +86,12 @@ func (t *transferrer) TransferPoint(at app.Position, requester int) error {
 	p := t.process
 	if requester != p.ID && !isClosed(p.killed) {
 		p.Shared.Store(transferKey{p.ID, at}, t.state())
+	}
+	if requester == p.ID {
+		p.pass(callInstall)
+		if p.machine.gate.isolates() {
+			return errors.New("no application is reachable")
+		}
 	}
 	for deadline := time.After(transferTimeout); t.last != at; t.receive(at) {
 		select {
