@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
@@ -18,11 +19,12 @@ var invariants = []func(r *Replica, out *host.Output) error{
 	checkEvidence,
 }
 
-func checkNotDiverged(_ *Replica, out *host.Output) error {
-	if out.Diverged != nil {
+// checkNotDiverged requires that Byzantine replicas cause no dispute among equal states.
+func checkNotDiverged(r *Replica, out *host.Output) error {
+	if out.Diverged != nil && r.Machine.NewApp == nil {
 		return fmt.Errorf("has diverged: %+v", out.Diverged)
 	}
-	if len(out.Dissent) > 0 {
+	if len(out.Dissent) > 0 && !slices.ContainsFunc(r.Epoch.Members, func(m *Machine) bool { return m.NewApp != nil }) {
 		return fmt.Errorf("takes its state for disputed: %+v", out.Dissent[0])
 	}
 	return nil
@@ -92,7 +94,9 @@ func (r *Replica) Delivered(d *effect.Delivery) {
 	if r.CPU != nil {
 		r.CPU.Execute(d)
 	}
-	if first, err := r.Epoch.History.record(r.Epoch, &r.Machine.App, d); err != nil {
+	if r.Machine.NewApp != nil {
+		r.mode.OnExecute(d, false)
+	} else if first, err := r.Epoch.History.record(r.Epoch, &r.Machine.App, d); err != nil {
 		r.Machine.Cluster.Fatalf("%s %v", r, err)
 	} else {
 		r.mode.OnExecute(d, first)

@@ -18,6 +18,8 @@ type Machine struct {
 	Node    config.Node // its node.toml
 	Replica *Replica    // the current or last one; nil if none has run
 	App     driver.HashApp
+	// NewApp, if set, returns the application of each process. That may lag or diverge, so the mode checks its state.
+	NewApp func(config.Queues) *driver.Application
 
 	Disk        *fault.Disk
 	Checkpoints driver.CheckpointStore
@@ -75,6 +77,9 @@ func (m *Machine) Calendar() int64 { return m.Cluster.Calendar() + int64(m.Skew)
 func (m *Machine) StartProcess(q config.Queues) {
 	m.App, m.Stats.SlowestCommit = driver.HashApp{}, 0
 	m.delivery = driver.NewApplication(&m.App, q)
+	if m.NewApp != nil {
+		m.delivery = m.NewApp(q)
+	}
 }
 
 // Stop ends the replica at once, if one is running.

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -83,7 +82,9 @@ func (r *Driver) retain(rule func([]uint64, uint64, []uint64) []uint64) {
 		stored[i] = c.Ordinal
 	}
 	gone := rule(stored, k.Stable().Ordinal, k.Pins(nil))
-	s.Remove(func(c *Checkpoint) bool { return slices.Contains(gone, c.Ordinal) && r.App.leases[c.Ordinal] == 0 })
+	s.Remove(func(c *Checkpoint) bool {
+		return slices.Contains(gone, c.Ordinal) && r.App.leases[c.Ordinal] == 0 && !r.spools(c)
+	})
 }
 
 // transfers is to a simulated replica what package checkpoints is to a real one: it carries out the decisions of the
@@ -94,6 +95,16 @@ type transfers struct {
 	Lacks    *effect.Stable // the checkpoint that is being fetched; nil if none is
 	fetching bool           // an attempt is scheduled
 	tickAt   clock.Instant
+	long     longTransfer
+}
+
+// longTransfer is the state of a transfer that takes several attempts. Only a replica with a Spool has such transfers.
+type longTransfer struct {
+	incoming *Checkpoint       // its head has arrived; nil if there is none
+	missing  int               // blocks of it
+	arrived  transfer.Target   // the checkpoint that was stored since the last steer
+	stop     chan struct{}     // delivery.Options.Stop; nil without a spool
+	joins    func(*Checkpoint) // see FetchInitial
 }
 
 // runKeeper gives the keeper an output of the host, and does what is due. The keeper's deadline needs no timer, because
@@ -114,7 +125,7 @@ func (r *Driver) runKeeper(out *host.Output) {
 			r.reportMissed(missed)
 		}
 	}
-	switch t := r.App.Applier.Steer(recovery.Transfers{CoreNeeds: r.keeper.Lacks()}).Transfer.Fetch; {
+	switch t := r.steer().Fetch; {
 	case !r.keeper.Start(now, t):
 	case t.Ordinal == 0:
 		r.Lacks = nil
@@ -163,7 +174,8 @@ func (r *Driver) finish(c *Checkpoint) {
 		return
 	}
 	r.keeper.EndWrite(c.Ordinal)
-	superseded := r.keeper.Superseded(c.Ordinal) || r.App.Applier.Installing() > c.Ordinal
+	superseded := r.keeper.Superseded(c.Ordinal) || r.App.Applier.Installing() > c.Ordinal ||
+		r.App.Applier.Trust().Wrong(c.Ordinal)
 	if superseded || !r.env.Completes(c) || r.App.History != nil && r.App.History.Sync() != nil {
 		r.env.Step(func(now clock.Instant) { r.Host.CheckpointFailed(now, c.Ordinal) })
 		return
@@ -173,18 +185,26 @@ func (r *Driver) finish(c *Checkpoint) {
 	r.env.Step(func(now clock.Instant) { r.Host.CheckpointWritten(now, c.Ordinal, c.Digest) })
 }
 
-// fetch ends one attempt to get a checkpoint from a peer.
+// fetch ends one attempt to get a checkpoint from a peer, or the next of its blocks. A transfer that has begun keeps
+// its checkpoint, although a newer one is planned.
 func (r *Driver) fetch() {
 	if r.fetching = false; r.Lacks == nil {
 		return
 	}
-	c := r.store.Match(r.Lacks.Ordinal, r.Lacks.Digest)
-	if c == nil {
-		c, r.fetching = r.env.Source(r.Lacks)
+	if r.long.incoming == nil {
+		r.long.incoming, r.long.missing = r.store.Match(r.Lacks.Ordinal, r.Lacks.Digest), 0
 	}
+	if r.long.incoming == nil {
+		r.long.incoming, r.fetching = r.env.Source(r.Lacks)
+		r.long.missing = r.App.Blocks
+	} else if r.long.missing > 0 && r.App.Applier.Plan().Transfer.Hold == transfer.NotHeld {
+		r.long.missing--
+	}
+	c := r.long.incoming
+	r.fetching = r.fetching || c != nil && r.long.missing > 0
 	if r.fetching {
 		r.later(Task{Kind: kernel.Fetched, retry: true}, r.fetch)
-	} else if r.Lacks = nil; c != nil {
+	} else if r.Lacks, r.long.incoming = nil, nil; c != nil {
 		r.fetched(c)
 	}
 }
@@ -208,9 +228,16 @@ func (r *Driver) fetched(c *Checkpoint) {
 		return
 	}
 	r.store.put(c)
+	if r.spools(c) && c.Ordinal < r.Settings.Began { // neither the core nor the stream can use it
+		return
+	}
+	r.long.arrived = c.target()
 	r.App.Applier.Fetched(r.read(c))
 	r.wakeAwaitingApp()
 	if r.keeper.Fetched(c.target()) {
+		if r.long.joins != nil && !r.keeper.Joined() {
+			r.long.joins(c)
+		}
 		r.env.Step(func(now clock.Instant) { r.Host.Fetched(now, state, c.Digest) })
 	}
 }
@@ -286,12 +313,3 @@ func (r *Driver) Sketch(*delivery.Due, app.Snapshot) {
 
 // Replanned implements delivery.Checkpoints. The next step of the replica fetches what is planned.
 func (r *Driver) Replanned() {}
-
-// SpoolBase implements delivery.Checkpoints.
-func (r *Driver) SpoolBase() (*delivery.Checkpoint, error) { return nil, errors.ErrUnsupported }
-
-// Spooled implements delivery.Checkpoints.
-func (r *Driver) Spooled(uint64) ([]app.Record, error) { return nil, errors.ErrUnsupported }
-
-// Match implements delivery.Checkpoints.
-func (r *Driver) Match(transfer.Target, app.Snapshot) error { return errors.ErrUnsupported }

@@ -29,10 +29,26 @@ type Application struct {
 	executed  []effect.Delivery // that the applier has not taken yet
 	Slow      bool              // it takes its records in a task of its own, and so several ordinals at once
 	NoReplies bool              // no client asks for results, so Replies does not store them
-	busy      bool              // that task is scheduled
-	jumped    bool              // the stream has skipped records
-	Failed    bool              // the application is not called any more
+	task      appTask
+	jumped    bool // the stream has skipped records
+	Failed    bool // the application is not called any more
+
+	Trust     recovery.Trust // as the previous process has left it
+	TrustFile *recovery.File // nil: verdicts end with the process
+	// Spool is nil unless the scenario has long transfers. The application must then be Slow. Its calls and those of the
+	// spool may take virtual time, by running the scenario's events.
+	Spool  Spool
+	Blocks int // of a checkpoint, after its head; each is an attempt to fetch
 }
+
+// appTask is the state of the task in which an application makes its calls.
+type appTask uint8
+
+const (
+	idle appTask = iota
+	scheduled
+	running
+)
 
 func NewApplication(a app.Application, q config.Queues) *Application {
 	return &Application{app: a, queues: q, Replies: reply.New(q.ReplyBytes), leases: map[uint64]int{}}
@@ -48,16 +64,32 @@ func (c calendarClock) UnixNano() int64 { return c.r.env.Calendar() }
 
 // Attach connects the replica to a new application, or to the one that its process ran in the previous epoch.
 func (r *Driver) Attach(a *Application) {
-	c := &r.Setup.Cluster
 	if r.App = a; a.Records == nil {
-		a.Records = delivery.NewRecords(int(r.ID), c.Epoch, a.queues.WatchBytes, a.queues.DeliverBytes)
+		a.Records = delivery.NewRecords(int(r.ID), r.Setup.Cluster.Epoch, a.queues.WatchBytes, a.queues.DeliverBytes)
 		a.Applier = delivery.NewApplier(a.app, a.Records)
+	}
+}
+
+// enter begins the epoch for the application, once the start of the log is known.
+func (r *Driver) enter() {
+	a, c, from := r.App, &r.Setup.Cluster, r.Settings.Began
+	if log := r.Settings.Log; log != nil {
+		from = max(from, log.Start.Ordinal)
+	}
+	if !a.Applier.Entered() {
+		r.startTrust(from)
+	}
+	if a.Spool != nil {
+		r.long.stop = make(chan struct{})
+	}
+	if a.task == scheduled { // by the previous epoch's driver
+		a.task = idle
 	}
 	o := delivery.Options{
 		Self: r.ID, Epoch: kernel.FirstEpoch, Running: c.Epoch, Version: c.ApplicationVersion, Rules: c.Rules,
 		Later: c.Epoch > kernel.FirstEpoch, Replies: a.Replies, Checkpoints: r,
 		Cluster: c.ID, Group: group.MustNew(c.F, c.K), Log: slog.New(slog.DiscardHandler), History: a.History,
-		Owner: owner{r: r, a: a}, Clock: calendarClock{&a.clock, r},
+		Owner: owner{r: r, a: a}, Clock: calendarClock{&a.clock, r}, From: from, Stop: r.long.stop,
 	}
 	if err := a.Applier.Enter(o); err != nil {
 		r.env.Fail("the application of %s cannot enter epoch %d: %v", r.ID, c.Epoch, err)
@@ -110,8 +142,8 @@ func (r *Driver) deliver(all []effect.Delivery) {
 }
 
 func (r *Driver) scheduleApp() {
-	if !r.App.busy {
-		r.App.busy = true
+	if r.App.task == idle {
+		r.App.task = scheduled
 		r.later(Task{Kind: kernel.Applied}, r.runApp)
 	}
 }
@@ -135,9 +167,11 @@ func (a *Application) KeepHistory(version int, previous *Application) (err error
 // runApp lets the application take all records and checkpoints that wait for it.
 func (r *Driver) runApp() {
 	a, step := r.App, delivery.Advanced
-	for a.busy = false; !a.Failed && step == delivery.Advanced; {
+	a.task = running
+	for !a.Failed && !r.Ended && step == delivery.Advanced {
 		step = a.Applier.Step()
 	}
+	a.task = idle
 	if p := a.Applier.Plan(); p.Phase == recovery.Needing && !p.Streams && !r.byzantine && !a.Slow {
 		r.env.Fail("the application of %s has lost its position in the stream", r.ID)
 	}

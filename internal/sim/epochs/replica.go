@@ -113,6 +113,10 @@ func (r *replica) noteStable(stable *effect.Stable) {
 
 // installFetched stores a peer's checkpoint and continues from it.
 func (r *replica) installFetched(c *driver.Checkpoint) {
+	if r.Passive && r.App.Spool != nil {
+		r.FetchInitial(c, func(c *driver.Checkpoint) { r.machine.dir.newest, r.Passive = c, false })
+		return
+	}
 	r.sim.Transfers++
 	if r.Passive {
 		r.machine.Checkpoints.Remove(func(own *driver.Checkpoint) bool { // as checkpoints.Service.Seek does

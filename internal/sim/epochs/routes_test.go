@@ -18,7 +18,7 @@ import (
 
 var (
 	digestSeeds = flag.Uint64("digests", absenceEvery, "number of seeds in TestDigests")
-	printEvents = flag.Bool("events", false, "TestDigests prints the trace, and the events that it hashes")
+	printEvents = flag.Bool("events", false, "print the traces of scripts, and the events that TestDigests hashes")
 )
 
 // The routes by which a replica leaves an epoch whose end it has missed, and the waits on the way.

@@ -100,6 +100,9 @@ func (n *node) Observe(out *host.Output) bool {
 		if out.Lacks != nil {
 			w.proven(n, out.Lacks, w.plan.group.OneCorrect())
 		}
+		if len(out.Dissent) > 0 {
+			w.fail("%s disputes checkpoint %d, although all correct replicas agree", n.ID, out.Dissent[0].Ordinal)
+		}
 	}
 	return w.violation == nil
 }
