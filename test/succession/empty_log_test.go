@@ -19,7 +19,7 @@ import (
 func (c cluster) crashWhileEntering() {
 	c.WaitConverged()
 	defer vfs.Intercept(c.Dir(1), func(op vfs.Op) (func(), error) {
-		if strings.Contains(op.Path, datadir.LogDir+"-2") {
+		if op.Kind.Mutates() && strings.Contains(op.Path, datadir.LogDir+"-2") { // a trial only reads it
 			return nil, syscall.EIO
 		}
 		return nil, nil
