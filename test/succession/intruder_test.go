@@ -138,6 +138,9 @@ func (x *intruder) dueNext() *deployedReplica {
 	if x.tactic == moveIdentity {
 		c.Epoch++ // the move begins an epoch, which affects the order in a tie
 	}
+	for i := range c.Replicas { // the scheduler waits while a replica briefly catches up
+		c.Replicas[i].Problem = ""
+	}
 	next, _ := x.scheduler.Next(c) // may be a new member, which the next turn puts last
 	return slices.MaxFunc(append([]*deployedReplica{x.servers[next.ID-1]}, x.servers...),
 		func(a, b *deployedReplica) int { return x.waited[a] - x.waited[b] })
