@@ -173,7 +173,7 @@ func TestForcedChangeSavesADiscardedDatabase(t *testing.T) {
 func TestRecreatedDirectoriesKeepTheDatabases(t *testing.T) {
 	for name, options := range map[string][]primetest.Option{"durable": nil, "ephemeral": {resettable}} {
 		t.Run(name, func(t *testing.T) {
-			runStored(t, []hosting{embedded}, func(c *storedCluster, _ hosting) {
+			runStored(t, recognized, func(c *storedCluster, _ hosting) {
 				c.submit("a")
 				c.submit("b")
 				for _, id := range c.IDs() {

@@ -309,8 +309,10 @@ func (s *Store) Install(c Point, restore func(load func(io.Reader) error) error)
 	case s.contains(c):
 		s.chain.Sum = c.Sum
 		return s.pass(c)
-	case c.At == app.Position{}:
+	case c.At == app.Position{} && c.Time == UnknownTime:
 		return s.Begin()
+	case c.At == app.Position{}: // with the epoch and time of the first record
+		return s.begin(c)
 	}
 	if err := restore(func(from io.Reader) error { return s.load(c, from) }); err != nil {
 		return err

@@ -33,7 +33,7 @@ func TestPatience(t *testing.T) {
 			h.Wake(now)
 			h.Flush(now)
 		}
-		carry(t, log, w)
+		carryOut(t, log, w)
 		h.Written(3001*ms, log.Extent(), nil)
 		h.Flush(3001 * ms)
 		if got := clock.Instant(h.Patience()); got < c.least || got > c.most {

@@ -144,7 +144,9 @@ func (k *Keeper) Join(t transfer.Target) {
 // Fetched says that a checkpoint is on disk and readable, and reports whether the core gets it. An older one than it has
 // asked for is of use too: under load, a newer one always appears during the transfer.
 func (k *Keeper) Fetched(t transfer.Target) (forCore bool) {
-	k.retryAt = 0
+	if t != k.fetching { // that has waited behind this one
+		k.retryAt = 0
+	}
 	forCore = k.lacks == t || k.lacks.Ordinal != 0 && t.Ordinal > k.executed
 	if forCore {
 		k.offered, k.lacks = t.Ordinal, transfer.Target{} // the core asks again if this one is not enough
