@@ -53,6 +53,7 @@ func TestWipedPeerServesOldChanges(t *testing.T) {
 func TestWipedReplicaSkipsWithoutOriginalPeers(t *testing.T) {
 	deploy(t, 4, func(*config.Cluster) {}, func(d *deployment) {
 		d.rotate(d.servers[0])
+		vtime.Elapse(2 * time.Second) // r1 catches up
 		d.replaceBy(d.newMachine(d.servers[2].listed), d.newMachine(config.Replica{ID: 4}))
 		d.replaceBy(d.newMachine(d.servers[1].listed))
 		d.wipe(d.servers[0])

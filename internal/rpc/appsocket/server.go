@@ -325,9 +325,7 @@ func (s *Server) resume(o *owner, a *Attach) error {
 	after := a.After
 	// A process that has only lost its connection continues with what this server has sent it.
 	known := !after.Less(s.last) && !s.offered.Less(after) || after == s.last
-	if a.Way == app.EnginesWay && after != (Position{}) && (!known || s.bare) && s.discarded != nil &&
-		s.discarded(a.Epoch, after.Ordinal) {
-		s.has, s.bare, s.wrong = after, true, true
+	if (!known || s.bare) && s.distrust(a.Way, a.Epoch, after) {
 		return nil
 	}
 	if s.jump != nil { // that decides what becomes of it
@@ -381,6 +379,16 @@ func (s *Server) resume(o *owner, a *Attach) error {
 		}
 	}
 	return nil
+}
+
+// distrust has the next jump replace a stored state if that may be of another history, and reports whether it may. The
+// caller holds the lock.
+func (s *Server) distrust(way app.Way, epoch uint32, has Position) bool {
+	if way != app.EnginesWay || has == (Position{}) || s.discarded == nil || !s.discarded(epoch, has.Ordinal) {
+		return false
+	}
+	s.has, s.skip, s.bare, s.wrong = has, Position{}, true, true
+	return true
 }
 
 // skipKnown acknowledges the records in hand that the application got before this replica restarted. Their results are

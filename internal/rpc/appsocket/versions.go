@@ -49,6 +49,9 @@ func (s *Server) Govern(version int, admits func(way app.Way, since int) error,
 	if s.declared != nil {
 		s.way = s.declared.wayAt(version)
 	}
+	if s.last.Less(s.skip) && s.distrust(s.way, s.declared.Epoch, s.skip) { // it has attached before this epoch began
+		s.wake()
+	}
 }
 
 // Declared reports whether Way is known: a process has attached that knows the version of the running epoch.
