@@ -86,6 +86,7 @@ type epoch struct {
 	switched   uint64        // the same when the application version last changed; 0 if it has not
 	queries    *queries      // that wait for the application
 	requesters atomic.Uint64 // a group.Set; see noteRequest
+	recorded   atomic.Bool   // the core has delivered an ordinal or a checkpoint
 
 	// State of RecordStep.
 	executed []effect.Delivery // spare memory
