@@ -3,6 +3,7 @@ package delivery
 import (
 	"io"
 
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/core/effect"
 )
 
@@ -28,11 +29,14 @@ func (a *Adapter) mayBeFaulty(c *jump) bool {
 }
 
 // prepareComparison sets the version that wrote a restored checkpoint, and reports whether the application must now
-// reproduce it. The first checkpoint of an epoch may come from a version that the build has dropped.
+// reproduce it. The first checkpoint of an epoch may come from a version that the build has dropped, or from a higher
+// one: releases up to 1.8.0 could lower the version.
 func (a *Adapter) prepareComparison(c *jump) bool {
 	version := a.o.Version
 	inside := c.begins == 0 && c.at.Ordinal > max(a.o.switched, a.o.Origin.Ordinal)
-	return (version == 0 || inside) && !a.mayBeFaulty(c) && a.checkVersion(version) == nil &&
+	v, versioned := a.app.(app.Versioned)
+	oneFormat := version == 0 && (!versioned || v.NewestVersion() == 0)
+	return (oneFormat || inside) && !a.mayBeFaulty(c) && a.checkVersion(version) == nil &&
 		a.setVersion(version, c.at.Ordinal+1) == nil
 }
 
