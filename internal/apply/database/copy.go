@@ -21,7 +21,8 @@ const mostCopies = 32
 // saved is the copy of a state that the stream may yet repeat.
 type saved struct {
 	Point
-	path string
+	path    string
+	resumed bool // the stream resumed at a time before the state's, so it is not that of recreated directories
 }
 
 // preserve precedes Clear, after which the stream continues at next. Unless that supersedes the state, there may be no
@@ -52,7 +53,8 @@ func (s *Store) preserve(next Point) error {
 			"or %s", had.At, dir, err, moveAside)
 	}
 	s.log.Warn("saved the snapshot of the application's database, which may be the only copy of its state", "file", path)
-	s.copy = saved{had.Point, path}
+	known := s.chained && had.Time != UnknownTime // the socket tells neither the time nor the epoch of a checkpoint
+	s.copy = saved{had.Point, path, known && !abandoned && next.Time <= had.Time}
 	return nil
 }
 
@@ -73,10 +75,17 @@ func save(taken app.Snapshot, path, prefix string) error {
 	})
 }
 
-// dropCopy removes the saved copy once the stream has repeated its last record.
-func (s *Store) dropCopy(batch []app.Record) {
-	repeats := func(r app.Record) bool { return r.Position() == s.copy.At && r.Time == s.copy.Time }
-	if s.copy.path != "" && slices.ContainsFunc(batch, repeats) {
+// repeatedBy reports whether a batch has the copy's last record.
+func (c saved) repeatedBy(batch []app.Record) bool {
+	return slices.ContainsFunc(batch, func(r app.Record) bool { return r.Position() == c.At && r.Time == c.Time })
+}
+
+// supersededBy reports whether a checkpoint has all of the copy's records. A later epoch may have discarded some.
+func (c saved) supersededBy(p Point) bool { return c.resumed && p.Epoch == c.Epoch && !p.At.Less(c.At) }
+
+// dropCopy removes the saved copy, if there is one.
+func (s *Store) dropCopy() {
+	if s.copy.path != "" {
 		_ = vfs.Remove(s.copy.path) // it only takes space
 		s.copy = saved{}
 	}

@@ -129,3 +129,22 @@ func TestLossIsNoticedByEveryCall(t *testing.T) {
 		}
 	}
 }
+
+// Under load, a second checkpoint may pass the position. Copies would otherwise accumulate up to their limit.
+func TestCopyStaysUntilACheckpointSupersedesIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		first, second Point
+		files         int
+	}{
+		"superseded":      {point(5, 2, 50), point(9, 2, 90), 0},
+		"not yet reached": {point(5, 2, 50), point(6, 2, 60), 1},
+		"later epoch":     {point(5, 2, 50), point(9, 3, 90), 1},
+		"unknown history": {point(5, 2, UnknownTime), point(9, 2, 90), 1},
+	} {
+		s, _ := distrustedAt7(t)
+		err := errors.Join(s.Install(c.first, fromNothing), s.Install(c.second, fromNothing))
+		if files, _ := os.ReadDir(s.Dir); err != nil || len(files) != c.files {
+			t.Errorf("%s: %d files, %v", name, len(files), err)
+		}
+	}
+}

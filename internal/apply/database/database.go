@@ -217,6 +217,9 @@ func (s *Store) Settle(p Point) error {
 	if err := s.store(encode(s.cluster, p)); err != nil {
 		return err
 	}
+	if s.copy.supersededBy(p) {
+		s.dropCopy()
+	}
 	s.chain.Sum, s.doubted = p.Sum, false
 	s.enter(current, "")
 	return nil
@@ -396,8 +399,8 @@ func (s *Store) Apply(batch []app.Record) ([][]byte, error) {
 	}
 	results, err := s.commit(batch, encode(s.cluster, p), !s.checked)
 	s.checked = true
-	if err == nil {
-		s.dropCopy(batch)
+	if err == nil && s.copy.repeatedBy(batch) {
+		s.dropCopy()
 	}
 	return results, err
 }
