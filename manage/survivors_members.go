@@ -99,7 +99,8 @@ func (c *Change) checkNamed(running *runningCluster) error {
 	return nil
 }
 
-// resized adds f and k for n replicas to the settings. Neither falls unless the settings name it.
+// resized adds f and k for n replicas to the settings. Neither falls unless the settings name it, but a higher f
+// makes up for a lower k.
 func resized(now group.Group, n int, settings []string) ([]string, error) {
 	named := map[string]int{}
 	for _, s := range settings {
@@ -120,7 +121,7 @@ func resized(now group.Group, n int, settings []string) ([]string, error) {
 			}
 		}
 		check("f", now.F(), then.F())
-		check("k", now.K(), then.K())
+		check("k", now.K()-max(then.F()-now.F(), 0), then.K())
 		if fits && len(lowered) == 0 {
 			return append(slices.Clone(settings), fmt.Sprintf("f=%d", f), fmt.Sprintf("k=%d", then.K())), nil
 		}
