@@ -108,3 +108,24 @@ func TestReconfigurationIsNoStall(t *testing.T) {
 		want(t, c.Replica(1), "ok", 1)
 	})
 }
+
+// Beyond the first ordinal window, a peer's PONG counts only together with its STATUS.
+func TestUsedClusterKeepsItsQuorumWhenIdle(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c := primetest.New(t, newStickyApp)
+		conn := c.Client()
+		for r := c.Replica(1); r.Status().Executed < 2*uint64(r.Status().Ages.BehindOrdinals); {
+			if _, err := conn.Submit(t.Context(), []byte("x")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for range 30 {
+			<-time.After(time.Second)
+			for _, id := range c.IDs() {
+				if s := c.Replica(id).Status(); len(s.NonVotingPeers) > 0 {
+					t.Fatalf("r%d does not count %v: %+v", id, s.NonVotingPeers, s.Health)
+				}
+			}
+		}
+	})
+}
