@@ -119,8 +119,12 @@ func (g *group) same() {
 			g.t.Fatalf("at revision %d, the snapshot of replica %d differs from the front's", g.revision(), i)
 		}
 	}
-	if err := g.replicas[len(g.replicas)-1].Restore(bytes.NewReader(want)); err != nil {
+	last := g.replicas[len(g.replicas)-1]
+	if err := last.Restore(bytes.NewReader(want)); err != nil {
 		g.t.Fatal(err)
+	}
+	if !bytes.Equal(saved(g.t, last), want) { // Prime would fail the store
+		g.t.Fatalf("at revision %d, Restore does not reproduce the snapshot", g.revision())
 	}
 }
 
