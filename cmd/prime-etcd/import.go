@@ -63,6 +63,7 @@ type importCmd struct {
 	Snapshot string `arg:"" help:"File created by etcdctl snapshot save, or the data directory or member/snap/db of a stopped etcd."`
 	rootFlags
 	KeepRevisions bool `help:"Keep the revisions and history. Watchers miss writes if the file is outdated."`
+	IgnoreWAL     bool `name:"ignore-wal" help:"Accept the loss of writes that are only in etcd's write-ahead log."`
 }
 
 // Help is shown below the flags.
@@ -71,14 +72,14 @@ func (*importCmd) Help() string {
 empty, and no frontend may be running in this directory. To restart an interrupted import, repeat the command.
 The request size limit is raised if an imported value needs that.
 
-The file may lack writes that clients have seen, so the import raises the store's revision and discards the history.
-Watchers then list again. If etcd has lost its quorum, stop a surviving member and import its database
-(docs/etcd/recovery.md).
+The import raises the store's revision and discards the history, so that watchers list again. If etcd has lost its
+quorum, stop a surviving member and import its data directory (docs/etcd/recovery.md). A member is refused if its
+write-ahead log has committed writes that its database lacks.
 
 Examples:
   etcdctl --endpoints old:2379 snapshot save old.db
   prime-etcd import old.db --dir demo/front1
-  prime-etcd import /var/lib/etcd/member/snap/db --dir demo/front1`
+  prime-etcd import /var/lib/etcd --dir demo/front1`
 }
 
 // imported is the result as scripts see it.
@@ -90,6 +91,27 @@ type imported struct {
 	Raised   int64 `json:"raised_revision,omitempty"`
 
 	MaxRequestBytes int `json:"max_request_bytes"`
+}
+
+// checkWAL refuses a member whose database lacks writes of its write-ahead log, as it does after a crash.
+func (c *importCmd) checkWAL(on *commandline.Invocation) error {
+	if c.IgnoreWAL {
+		return nil
+	}
+	unapplied, err := store.CheckWAL(c.Snapshot)
+	switch {
+	case err != nil:
+		return fmt.Errorf("cannot check etcd's write-ahead log: %w; use a readable, intact copy of a member, or "+
+			"accept the loss of its newest writes with --ignore-wal", err)
+	case unapplied == store.CommittedWrites:
+		return fmt.Errorf("cannot import %s: it lacks committed writes that are in etcd's write-ahead log; start etcd "+
+			"again (if it has lost its quorum, on a copy with --force-new-cluster) and import a file from etcdctl "+
+			"snapshot save, or accept the loss with --ignore-wal", c.Snapshot)
+	case unapplied == store.ProposedWrites:
+		on.Log.Warn("etcd's write-ahead log ends with writes that this member has not seen committed; they are not " +
+			"imported. If etcd can regain its quorum, start it and import a snapshot instead")
+	}
+	return nil
 }
 
 // Run imports.
@@ -104,6 +126,9 @@ func (c *importCmd) Run(on *commandline.Invocation) error {
 			fsutil.Reason(err))
 	}
 	if err := store.CheckHeader(c.Snapshot); err != nil { // before waiting for the replicas
+		return err
+	}
+	if err := c.checkWAL(on); err != nil {
 		return err
 	}
 	var result store.Imported

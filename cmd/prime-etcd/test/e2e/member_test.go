@@ -1,0 +1,45 @@
+package e2e
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
+)
+
+// TestImportOfCrashedMember kills etcd while an acknowledged write is only in its write-ahead log.
+func TestImportOfCrashedMember(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Setenv("ETCD_BACKEND_BATCH_INTERVAL", "1h")
+	old := testcluster.StartEtcd(t, 1, "")
+	check(t, os.Unsetenv("ETCD_BACKEND_BATCH_INTERVAL")) // prime-etcd refuses it
+	member, client := old.Processes[0], testcluster.Client(t, old.Endpoints...)
+	data := filepath.Join(member.Folder, "data")
+	must(client.Put(testcluster.Within(t), "key", "acknowledged"))
+	old.Stop()
+
+	wantKeys := func(keys int, args ...string) {
+		t.Helper()
+		c := testcluster.Start(t, testcluster.Options{Unserved: true})
+		defer c.Stop()
+		out := testcluster.PrimeEtcd.Must(t, append([]string{"import", "--json", "--dir", c.Fronts[0].Dir}, args...)...)
+		var result struct{ Keys int }
+		if err := json.Unmarshal([]byte(out), &result); err != nil || result.Keys != keys {
+			t.Errorf("import %s: got %s (%v), want %d keys", args, out, err, keys)
+		}
+	}
+	for _, path := range []string{data, filepath.Join(data, "member", "snap", "db")} {
+		refused(t, 1, "lacks committed writes", "import", path, "--dir", t.TempDir())
+	}
+	wantKeys(0, data, "--ignore-wal")
+
+	check(t, member.Restart())
+	must(client.Get(testcluster.Within(t), "key"))
+	must(client.Delete(testcluster.Within(t), "absent")) // the last entry changes nothing
+	member.Stop()
+	wantKeys(1, data)
+}
