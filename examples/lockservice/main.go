@@ -3,9 +3,11 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,10 +21,21 @@ func main() {
 	case len(args) == 3 && args[0] == "serve":
 		serve(args[1], args[2])
 	case len(args) > 3 && args[0] == "call":
-		fmt.Printf("%s\n", call(args[1], args[2], strings.Join(args[3:], " ")))
+		result := call(args[1], args[2], strings.Join(args[3:], " "))
+		fmt.Printf("%s\n", result)
+		os.Exit(exitStatus(result))
 	default:
 		log.Fatal("usage: lockservice serve DATA_DIRECTORY DATABASE_FILE | call CLUSTER_FILE KEY_FILE REQUEST")
 	}
+}
+
+// exitStatus is 1 for a refused request, so that a script does not use a lock that it has not acquired.
+func exitStatus(result []byte) int {
+	var r reply
+	if json.Unmarshal(result, &r) == nil && slices.Contains([]string{"ok", "held", "free"}, r.Status) {
+		return 0
+	}
+	return 1
 }
 
 // must ends the process on an error. No cleanup is needed: a replica and its database recover from any crash.

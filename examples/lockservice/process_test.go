@@ -31,6 +31,10 @@ func TestMain(m *testing.M) {
 		runReplica(dir)
 		return
 	}
+	if os.Getenv(mainVariable) != "" {
+		main()
+		return
+	}
 	m.Run()
 }
 
