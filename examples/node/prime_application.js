@@ -11,6 +11,7 @@
 const { once } = require("node:events");
 const fs = require("node:fs");
 const net = require("node:net");
+const { dirname, resolve } = require("node:path");
 const { setTimeout: sleep } = require("node:timers/promises");
 
 const [ATTACH, RESULTS, DATA, RESTORED, ANSWER] = [1, 2, 3, 4, 7];
@@ -70,11 +71,29 @@ function uint32(value) {
   return bytes;
 }
 
+/**
+ * Follows a link to the socket, but only into a directory where no other user can have created one.
+ * @param {string} path
+ */
+function follow(path) {
+  if (!fs.lstatSync(path).isSymbolicLink()) return path;
+  const owner = fs.statSync(dirname(path)).uid;
+  const target = resolve(fs.realpathSync(dirname(path)), fs.readlinkSync(path));
+  const info = fs.lstatSync(dirname(target));
+  if (!info.isDirectory() || (info.mode & 0o777) !== 0o700 || ![owner, process.geteuid(), 0].includes(info.uid)) {
+    throw new Error(
+      `cannot follow ${path}: ${dirname(target)} must be a directory with mode 0700 that belongs to user ${owner}; ` +
+        "remove it, and restart the replica",
+    );
+  }
+  return follow(target);
+}
+
 /** Waits until the replica listens. @param {string} path */
 async function connect(path) {
   for (;;) {
     try {
-      const socket = net.connect(fs.realpathSync(path));
+      const socket = net.connect(follow(path));
       await once(socket, "connect");
       return socket;
     } catch (error) {
@@ -128,10 +147,12 @@ async function serve(path, state) {
     const frame = Buffer.concat([Buffer.of(kind), ...parts]);
     return new Promise((written) => socket.write(Buffer.concat([uint32(frame.length), frame]), written));
   };
-  const anyCluster = Buffer.alloc(32 + 4);
+  const anyCluster = Buffer.alloc(32);
+  const epoch = uint32(0); // an application that stores its state reports the epoch of its last record
   const emptyState = Buffer.concat([Buffer.of(1), Buffer.alloc(12)]);
   const [snapshots, noVersions, queries] = [Buffer.of(1), uint32(0), Buffer.of(1)];
-  send(ATTACH, Buffer.from("prime-app"), Buffer.of(2, 0), anyCluster, emptyState, snapshots, noVersions, queries);
+  const greeting = Buffer.concat([Buffer.from("prime-app"), Buffer.of(2, 0)]);
+  send(ATTACH, greeting, anyCluster, epoch, emptyState, snapshots, noVersions, queries);
 
   let unsent = EMPTY;
   let position = EMPTY;

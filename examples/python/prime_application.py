@@ -15,6 +15,7 @@ that it has made, and the records after that. docs/spec/application-socket.md de
 import json
 import os
 import socket
+import stat
 import struct
 import sys
 import time
@@ -71,12 +72,26 @@ class Accounts:
         self.balances = json.loads(snapshot)
 
 
+def resolve(path: str) -> str:
+    """Follows a link to the socket, but only into a directory where no other user can have created one."""
+    if not os.path.islink(path):
+        return path
+    owner = os.stat(os.path.dirname(path) or ".").st_uid
+    target = os.path.join(os.path.dirname(path), os.readlink(path))
+    directory = os.path.dirname(target) or "."
+    info = os.lstat(directory)
+    if info.st_mode & ~0o7000 != stat.S_IFDIR | 0o700 or info.st_uid not in (owner, os.geteuid(), 0):
+        raise PermissionError(f"cannot follow {path}: {directory} must be a directory with mode 0700 that belongs to "
+                              f"user {owner}; remove it, and restart the replica")
+    return resolve(target)
+
+
 def connect(path: str) -> socket.socket:
     """Waits until the replica listens."""
     while True:
         connection = socket.socket(socket.AF_UNIX)
         try:
-            connection.connect(os.readlink(path) if os.path.islink(path) else path)
+            connection.connect(resolve(path))
             return connection
         except (FileNotFoundError, ConnectionRefusedError):
             connection.close()
@@ -129,9 +144,10 @@ def serve(path):
     """Serves the replica until the connection ends."""
     accounts, snapshot, at, parts = Accounts(), b"", b"", []
     replica = Replica(path)
-    any_cluster = bytes(32 + 4)
+    any_cluster = bytes(32)
+    epoch = struct.pack("<I", 0)  # an application that stores its state reports the epoch of its last record
     greeting = b"prime-app" + struct.pack("<H", VERSION)
-    replica.send(ATTACH, greeting + any_cluster + NEW + SNAPSHOTS + NO_VERSIONS + QUERIES)
+    replica.send(ATTACH, greeting + any_cluster + epoch + NEW + SNAPSHOTS + NO_VERSIONS + QUERIES)
     while True:
         kind, body = replica.receive()
         if kind == RECORDS:
