@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -83,6 +84,17 @@ func mayFail(s *Status, own monitor.Condition) int {
 		spare = min(spare, 0)
 	}
 	return max(spare, -1)
+}
+
+// CheckApplication returns why the application takes no records until an operator helps it; nil if it does.
+func (n *Node) CheckApplication() error {
+	switch a := n.deliver.Standing(); {
+	case a.Detached:
+		return errors.New("the application's process is not connected; start it")
+	case a.Why != "":
+		return errors.New(a.Why)
+	}
+	return nil
 }
 
 // Work returns the ages of unfinished work. It never blocks.

@@ -43,7 +43,8 @@ func (w *endWatch) look(r *Replica, t *epochRuntime) {
 
 // endLacks says what the end of an epoch waits for.
 func (r *Replica) endLacks(t *epochRuntime) string {
-	switch cannot := cmp.Or(t.node.CheckLastCheckpoint(r.app), t.node.Checkpoints().LastError()); {
+	cannot := cmp.Or(t.node.CheckLastCheckpoint(r.app), t.node.CheckApplication(), t.node.Checkpoints().LastError())
+	switch {
 	case r.changes.Find(t.node.Ending().Change) == nil:
 		return "no peer that this replica can query has supplied the change"
 	case t.node.HasLast():
