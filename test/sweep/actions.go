@@ -23,6 +23,7 @@ type action struct {
 	run      func(*swarm)
 	possible func(*swarm) bool // nil: always
 	alone    bool              // the swarm adds no power loss
+	long     bool              // it counts as two actions
 }
 
 var actions = []action{
@@ -47,6 +48,9 @@ var actions = []action{
 	{name: "force", run: (*swarm).force, alone: true, possible: func(s *swarm) bool {
 		return lacksForce(nil, s.application) == ""
 	}},
+	{name: "obstruct-change", run: (*swarm).obstructChange, alone: true, long: true},
+	{name: "obstruct-rotation", run: (*swarm).obstructRotation, alone: true, long: true,
+		possible: func(s *swarm) bool { return len(s.unrotated()) > 0 }},
 }
 
 func (s *swarm) changeSetting(sessions int) {
@@ -129,8 +133,10 @@ func (s *swarm) wake() {
 }
 
 // loseState stops a replica, takes its state, and starts it. That justifies one key rotation.
-func (s *swarm) loseState(how func(*machine)) {
-	m := s.target(s.sound())
+func (s *swarm) loseState(how func(*machine)) { s.loseStateAt(s.target(s.sound()), how) }
+
+func (s *swarm) loseStateAt(m *machine, how func(*machine)) {
+	s.rotated[m.id] = true
 	m.stop()
 	m.mayLose.Store(true)
 	s.weak[m] = true
@@ -238,9 +244,7 @@ func (s *swarm) force() {
 	added, absent := s.loseAllBut(survivors, &change)
 	var executed uint64
 	survivors[0].awaitStatus("the survivor's start", func(s *prime.Status) bool { executed = s.Executed; return true })
-	for _, file := range []string{changeFile, strings.TrimSuffix(changeFile, "json") + "public.json"} {
-		s.must(vfs.RemoveAll(file))
-	}
+	s.removeChangeFiles()
 	plan := s.prepareForcedKeeping(change, executed)
 	if plan.Next.Epoch > s.epoch+s.losses {
 		s.fatalf("the forced change begins epoch %d, although %d changes and %d losses precede it", plan.Next.Epoch,
@@ -254,6 +258,12 @@ func (s *swarm) force() {
 	s.enter(added...)
 	s.startAbsent(absent...)
 	s.check()
+}
+
+func (s *swarm) removeChangeFiles() {
+	for _, file := range []string{changeFile, strings.TrimSuffix(changeFile, "json") + "public.json"} {
+		s.must(vfs.RemoveAll(file))
+	}
 }
 
 // loseAllBut kills the other replicas, and enters them in a change as replaced or absent.

@@ -117,6 +117,12 @@ type committed struct {
 func openDatabase(p *Process) (app.Application, error) {
 	d := &database{process: p}
 	d.load()
+	if p.machine.cluster.operation.versioned {
+		return app.Durable(struct {
+			*database
+			versions
+		}{d, versions{p}}), nil
+	}
 	return app.Durable(d), nil
 }
 

@@ -68,6 +68,8 @@ type cluster struct {
 	signatures *signatures
 	updates    atomic.Uint64 // the last one submitted
 	traffic    sync.WaitGroup
+	version    atomic.Int32           // the newest that the applications support
+	tried      atomic.Pointer[func()] // if not nil, is called at the end of each replica's trial of a reconfiguration
 }
 
 // run runs the scenario inside a synctest bubble.
@@ -130,7 +132,7 @@ func (c *cluster) addMachine(name string, id int) {
 	m.dir, m.fs, m.host = filepath.Join(m.root, c.name("data")), memfs.New(m.root), c.network.Host(m.ip, m.root)
 	m.fs.SegmentBytes = segmentBytes
 	m.hook()
-	c.machines, c.cleanups = append(c.machines, m), append(c.cleanups, vfs.Mount(m.root, m.fs))
+	c.machines, c.cleanups = append(c.machines, m), append(c.cleanups, vfs.Mount(m.root, limitedDisk{m.fs, m}))
 }
 
 // name returns the name of a directory in the scenario's variant.

@@ -138,6 +138,9 @@ func (m *machine) hook() {
 	m.fs.SetHook(func(op memfs.Op) error {
 		m.cluster.checkLoss(m, op.To)
 		m.checkLogUnused(op.Path)
+		if err := m.checkSpace(op); err != nil {
+			return err
+		}
 		return m.cluster.injector.before(m, string(op.Kind), cmp.Or(op.To, op.Path))
 	})
 }

@@ -85,6 +85,9 @@ func (l *Ledger) encode(entries []entry) []byte {
 // Snapshot implements app.Snapshotter.
 func (l *Ledger) Snapshot() (app.Snapshot, error) {
 	l.process.pass(callSnapshot)
+	if o := l.process.machine.obstacle.Load(); o != nil && o.snapshot != nil {
+		return o.snapshot()
+	}
 	return app.Bytes(l.Bytes()), nil
 }
 

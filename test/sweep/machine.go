@@ -35,6 +35,7 @@ type machine struct {
 	appDisk   sync.Map
 	flush     atomic.Pointer[func()] // stores the state of an idle application that does not do so at once
 	gate      gate
+	obstacle  atomic.Pointer[obstacle] // nil if it has none
 
 	// The operation sets these while the machine is stopped.
 	command    func() error    // an operator's command, which is repeated until it succeeds before the next start
@@ -180,6 +181,7 @@ func (m *machine) run(p *Process) error {
 	if err != nil {
 		return err
 	}
+	a = p.withVersions(a)
 	log := slog.New(untilKilled{m.log.Handler(), p.killed})
 	if m.id == 0 {
 		return m.runFollower(p, a, log)

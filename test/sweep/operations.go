@@ -42,6 +42,7 @@ type operation struct {
 
 	recovery     bool // it belongs to the recovery matrix or the swarm, whose statuses are watched throughout
 	noFollower   bool
+	versioned    bool // the applications are app.Versioned
 	keepsHistory bool // replicas keep the default history for an application without snapshots
 	queueBytes   int  // of records that wait for an application; 0: the default
 }

@@ -108,7 +108,7 @@ func (s *separate) run(open func(*Process) (app.Application, error), cluster [32
 		all.Go(func() { s.relay(ctx, relay, &all) })
 	}
 	if err = errors.Join(err, unusable); err == nil && !isClosed(s.killed) {
-		err = remote.Serve(ctx, filepath.Join(s.dir, relayName), a, s.options(cluster))
+		err = remote.Serve(ctx, filepath.Join(s.dir, relayName), s.withVersions(a), s.options(cluster))
 	}
 	if errors.Is(err, remote.ErrStopped) {
 		<-s.killed

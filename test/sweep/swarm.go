@@ -33,6 +33,7 @@ type swarm struct {
 	weak     map[*machine]bool // replicas that may lack their state, or their application's, until the next check
 	asleep   *machine          // the replica that is stopped, if any
 	replaced bool              // since the last check; no party gets a new cluster.toml, so most addresses must stay
+	rotated  map[int]bool      // the IDs of replicas that have lost their state
 	keys     map[*machine]string
 	sole     *machine       // the only survivor with the state that a forced change has kept, until the next check
 	overlap  sync.WaitGroup // faults that end by themselves
@@ -49,7 +50,7 @@ func swarmOperation(name string) *operation {
 		return nil
 	}
 	return &operation{name: name, targets: m4AndLeader, checkpoints: true, padding: 1 << 10, recovery: true,
-		keepsHistory: true, run: func(c *cluster) { runSwarm(c, seed) }}
+		keepsHistory: true, versioned: seed%2 == 0, run: func(c *cluster) { runSwarm(c, seed) }}
 }
 
 // swarmScenarios returns the runs of consecutive seeds. The seed selects the variant, and one of the applications.
@@ -68,7 +69,7 @@ func swarmScenarios(o Options, f filter) (list []scenario) {
 
 func runSwarm(c *cluster, seed uint64) {
 	s := &swarm{cluster: c, rng: rand.New(rand.NewPCG(seed, 0)), archives: map[*machine]tree{},
-		weak: map[*machine]bool{}}
+		weak: map[*machine]bool{}, rotated: map[int]bool{}}
 	fatalf := c.fatalf
 	c.fatalf = func(format string, args ...any) {
 		fatalf("seed %d, after [%s]: %s", seed, s.sequence(), fmt.Sprintf(format, args...))
@@ -84,6 +85,9 @@ func runSwarm(c *cluster, seed uint64) {
 		if a := chosen[s.rng.IntN(len(chosen))]; a.possible == nil || a.possible(s) {
 			s.act(a)
 			done++
+			if a.long {
+				done++
+			}
 		}
 	}
 	s.check()
