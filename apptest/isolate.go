@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 const (
@@ -70,10 +72,7 @@ func (c *checker) isolate(s *session) *trace {
 			last, ticks = now, 0
 		}
 		if ticks >= stallTicks {
-			select {
-			case s.stalled <- struct{}{}:
-			default:
-			}
+			chans.Wake(s.stalled)
 		}
 		limit := int(c.options.Timeout / tick)
 		if last.name == pausing || last.name == cleaning {

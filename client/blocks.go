@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/numbering"
 	"github.com/primebft/prime/internal/rpc/router"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 const (
@@ -53,10 +54,7 @@ func (c *Client) claimBlocks(life context.Context) {
 		if pause == 0 {
 			continue
 		}
-		select {
-		case <-time.After(pause):
-		case <-life.Done():
-		}
+		_ = chans.Sleep(life, pause)
 		if !taken { // the replicas' clocks may be far from the numbers that they accept
 			_ = c.awaitSurvey(life)
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/primebft/prime/internal/lab/intercept"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sim/attack"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/storage/file"
 	"github.com/primebft/prime/transport"
@@ -54,12 +55,7 @@ func (r *run) up() bool {
 	if r.replica == nil || r.killed.Load() {
 		return false
 	}
-	select {
-	case <-r.replica.Done():
-		return false
-	default:
-		return true
-	}
+	return !chans.Closed(r.replica.Done())
 }
 
 func (c *Cluster[A]) addMember(r config.Replica, dir string) {

@@ -26,6 +26,7 @@ import (
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/defaultlog"
 	"github.com/primebft/prime/internal/sys/unixsock"
 	"github.com/primebft/prime/internal/sys/vnet"
@@ -112,9 +113,7 @@ func Serve(ctx context.Context, socket string, a app.Application, o Options) err
 		case !errors.Is(err, unixsock.ErrNotRunning):
 			return err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if chans.Sleep(ctx, pause) != nil {
 			return context.Cause(ctx)
 		}
 		pause = min(2*pause, lastPause)

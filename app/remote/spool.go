@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -24,10 +25,7 @@ func (t *writing) watch() (stop func() bool) {
 		return func() bool { return false }
 	}
 	return time.AfterFunc(stallTime, func() {
-		select {
-		case t.yielded <- struct{}{}:
-		default:
-		}
+		chans.Wake(t.yielded)
 	}).Stop
 }
 
@@ -53,12 +51,10 @@ func (t *writing) pass(piece []byte) (err error) {
 		return fmt.Errorf("cannot buffer the snapshot while the application blocks: %w; set TMPDIR to a directory with "+
 			"space for it", err)
 	}
-	select {
-	case <-t.end:
+	if chans.Closed(t.end) {
 		return errEnough
-	default:
-		return nil
 	}
+	return nil
 }
 
 // sendSpool sends the pieces of the spool.

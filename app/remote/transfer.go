@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/apply/guard"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/internal/sys/vnet"
 )
@@ -263,10 +264,7 @@ func (t *writing) next() {
 	if t == nil {
 		return
 	}
-	select {
-	case t.more <- struct{}{}:
-	default:
-	}
+	chans.Wake(t.more)
 }
 
 // enough ends the snapshot that is being written, if there is one.

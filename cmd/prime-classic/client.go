@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime-classic/internal/bridge"
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // maxOutstanding is the highest accepted value of --outstanding.
@@ -95,7 +96,7 @@ func (c *clientCmd) connect(ctx context.Context, messages io.Writer) (io.Reader,
 			context.AfterFunc(ctx, func() { _ = out.Close() })
 			return in, out, nil
 		}
-		if !errors.Is(err, fs.ErrNotExist) || commandline.Pause(ctx, 100*time.Millisecond) != nil {
+		if !errors.Is(err, fs.ErrNotExist) || chans.Sleep(ctx, 100*time.Millisecond) != nil {
 			return nil, nil, err
 		}
 		if first {

@@ -23,6 +23,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/front"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // serveCmd is prime-etcd serve.
@@ -117,7 +118,7 @@ func (c *serveCmd) run(on *commandline.Invocation, compaction front.Compaction) 
 			return err
 		}
 		on.Log.Warn("frontend is starting over: the cluster discarded the state that it had", "why", err)
-		if commandline.Pause(on.Context, time.Second) != nil {
+		if chans.Sleep(on.Context, time.Second) != nil {
 			return nil
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime/internal/variant"
@@ -123,6 +122,3 @@ func usageError(err error) error { return commandline.UsageError(err) }
 
 // printJSON writes v to standard output as indented JSON and a line break.
 func (g *globals) printJSON(v any) error { return (&commandline.Invocation{Out: g.out}).PrintJSON(v) }
-
-// pause waits, or returns why it does not.
-func pause(ctx context.Context, d time.Duration) error { return commandline.Pause(ctx, d) }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/health"
 )
@@ -60,7 +61,7 @@ func awaitHealth(ctx context.Context, timeout time.Duration, probe healthProbe) 
 		if err != nil || len(problems) == 0 || !time.Now().Before(end) {
 			return problems, err
 		}
-		if err := pause(ctx, min(waitPoll, time.Until(end))); err != nil {
+		if err := chans.Sleep(ctx, min(waitPoll, time.Until(end))); err != nil {
 			return nil, err
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/control"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // runAsClient submits at the replicas' client ports. Each update waits for the previous one, to keep them in order.
@@ -77,7 +78,7 @@ func (c *submitCmd) lockKey(ctx context.Context) (*os.File, error) {
 	defer cancel()
 	f, err := os.Open(c.Key)
 	for err == nil && errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
-		if pause(ctx, startPoll) != nil {
+		if chans.Sleep(ctx, startPoll) != nil {
 			return nil, errors.Join(fmt.Errorf("another prime submit is using %s; give each its own key", c.Key), f.Close())
 		}
 	}

@@ -2,6 +2,7 @@ package mesh
 
 import (
 	"github.com/primebft/prime/internal/net/datagram"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // arrivalBytes is how much of one peer and class may wait for the handler before nothing more is taken from it. It is
@@ -46,10 +47,7 @@ func (l *lane) arrive(frame []byte) {
 	}
 	a.frames = append(a.frames, a.keep(frame))
 	a.bytes += len(frame) + arrivalCost
-	select {
-	case a.wake <- struct{}{}:
-	default:
-	}
+	chans.Wake(a.wake)
 }
 
 // deliverLoop gives frames that came in datagrams to the handler.

@@ -7,6 +7,7 @@ import (
 	"github.com/primebft/prime/internal/net/datagram"
 	"github.com/primebft/prime/internal/net/schedule"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/seal"
 )
@@ -363,10 +364,7 @@ func (l *lane) flow(x piece) {
 	}
 	l.stream = append(l.stream, x)
 	l.setFlowing(l.flowing + len(x.bytes))
-	select {
-	case l.drain <- struct{}{}:
-	default:
-	}
+	chans.Wake(l.drain)
 }
 
 // drainTo appends to dst what the writer should write now; see peer.take. Between two frames it does not wait if the

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/vnet"
 )
 
@@ -102,12 +103,7 @@ func (n *link) Write(b []byte) (int, error) {
 
 // leaving reports whether no other frame is to be written to the link.
 func (n *link) leaving() bool {
-	select {
-	case <-n.left:
-		return true
-	default:
-		return false
-	}
+	return chans.Closed(n.left)
 }
 
 // leave makes the writer close its half of a link after the frame in hand. If the peer does not close its own, the

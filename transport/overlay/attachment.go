@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/address"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/transport/internal/identity"
 )
@@ -202,10 +203,7 @@ func (a *attachment) send(b []byte) {
 		return
 	}
 	a.out = append(a.out, b...)
-	select {
-	case a.wake <- struct{}{}:
-	default:
-	}
+	chans.Wake(a.wake)
 }
 
 func (a *attachment) writeLoop(conn net.Conn, done <-chan struct{}) {

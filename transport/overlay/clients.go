@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/identity"
@@ -345,10 +346,7 @@ func (c *client) say(b []byte) {
 }
 
 func (c *client) rouse() {
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	chans.Wake(c.wake)
 }
 
 // take appends what should be written now: what is urgent first, and no more than fits a few records.

@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/transport"
 )
 
@@ -305,8 +306,5 @@ func (p *partner) take(s *sealed, self uint64, largest int) {
 		f.held += len(frame)
 		f.bytes += uint64(len(frame))
 	}
-	select {
-	case f.wake <- struct{}{}:
-	default:
-	}
+	chans.Wake(f.wake)
 }

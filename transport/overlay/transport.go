@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/defaultlog"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/identity"
@@ -199,10 +200,7 @@ func (t *Transport) Send(to int, f transport.Frame) {
 
 // rouse makes the sender look again.
 func (t *Transport) rouse() {
-	select {
-	case t.wake <- struct{}{}:
-	default:
-	}
+	chans.Wake(t.wake)
 }
 
 // deliverLoop gives the frames of a peer and class to the handler.

@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/choice"
 )
 
@@ -180,10 +181,5 @@ func (s Search) quorum() int { return max(s.Anchor.F+1, len(s.Anchor.Replicas)-s
 
 // sleep waits for between half of a pause and all of it, and reports whether the context is still alive.
 func sleep(ctx context.Context, pause time.Duration) bool {
-	select {
-	case <-time.After(pause/2 + rand.N(pause/2+1)):
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return chans.Sleep(ctx, pause/2+rand.N(pause/2+1)) == nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // Pool checks what peers send: many messages at once, in turn between peers, and hands them over in the order in which those of each
@@ -392,10 +393,7 @@ func (p *Pool) settle(c *classLanes, from group.ID) {
 func (p *Pool) notify() {
 	for i := range p.class {
 		if p.class[i].ready != 0 {
-			select {
-			case p.token <- struct{}{}:
-			default:
-			}
+			chans.Wake(p.token)
 			return
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/internal/lab/bench/latency"
 	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -84,7 +85,7 @@ func (s *Session) Idle(ctx context.Context, o Idle) (*IdleReport, error) {
 		return nil, err
 	}
 	fmt.Fprintf(o.Progress, "one update is ordered; the cluster settles for %s\n", o.Settle)
-	wait(ctx, o.Settle)
+	_ = chans.Sleep(ctx, o.Settle)
 	r, err := s.leaveAlone(ctx, o)
 	if err != nil {
 		return nil, err
@@ -113,7 +114,7 @@ func (s *Session) leaveAlone(ctx context.Context, o Idle) (*IdleReport, error) {
 	}
 	for left := o.Duration; left > 0 && ctx.Err() == nil; left -= idleNews {
 		fmt.Fprintf(o.Progress, "the cluster stays idle for %s more\n", left)
-		wait(ctx, min(left, idleNews))
+		_ = chans.Sleep(ctx, min(left, idleNews))
 	}
 	to, err := takenBy(s.Cluster)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/primebft/prime/internal/lab/bench/latency"
 	"github.com/primebft/prime/internal/lab/bench/stall"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // Load is what one leg of a benchmark asks of the cluster.
@@ -156,14 +157,14 @@ func (l Load) closed(ctx context.Context, client int, c Submitter, r *recorder) 
 		start := r.clock.Now()
 		ack, err := c.Submit(payload)()
 		for ; err != nil && busy(err) && ctx.Err() == nil; ack, err = c.Submit(payload)() {
-			wait(ctx, busyPause)
+			_ = chans.Sleep(ctx, busyPause)
 		}
 		r.done(client, start, ack, err)
 		if err != nil {
 			if over(err) {
 				return
 			}
-			wait(ctx, busyPause)
+			_ = chans.Sleep(ctx, busyPause)
 		}
 	}
 }
@@ -175,7 +176,7 @@ func (l Load) open(ctx context.Context, client int, c Submitter, r *recorder, at
 	var running sync.WaitGroup
 	defer running.Wait()
 	for sent := 0; at < end; at += interval {
-		wait(ctx, time.Duration(at-r.clock.Now()))
+		_ = chans.Sleep(ctx, time.Duration(at-r.clock.Now()))
 		select {
 		case room <- struct{}{}:
 		case <-ctx.Done():
@@ -196,18 +197,6 @@ func (l Load) open(ctx context.Context, client int, c Submitter, r *recorder, at
 	}
 	for ; at < end; at += interval {
 		r.unsent(at)
-	}
-}
-
-func wait(ctx context.Context, d time.Duration) {
-	if d <= 0 {
-		return
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // The overload benchmark offers OverloadFactor times the peak throughput, and requires that LeastShare of the peak is
@@ -59,7 +61,8 @@ func (s *Session) RunSampled(ctx context.Context, l Load) (*Leg, []float64, erro
 		go func() {
 			var all []float64
 			for i := range int64(memorySamples) {
-				wait(ctx, time.Duration(window.From+(window.To-window.From)*(i+1)/memorySamples-s.clock.Now()))
+				due := window.From + (window.To-window.From)*(i+1)/memorySamples
+				_ = chans.Sleep(ctx, time.Duration(due-s.clock.Now()))
 				all = append(all, s.largestRSS())
 			}
 			samples <- all

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/lab/procs"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/control"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // Session is clients of one cluster, and a stream from each of its replicas that shows what was delivered.
@@ -253,7 +254,7 @@ func (s *Session) ask(ctx context.Context, r *procs.Replica) (Status, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
-		for wait(ctx, settlePeriod); ctx.Err() == nil; wait(ctx, settlePeriod) {
+		for chans.Sleep(ctx, settlePeriod) == nil {
 			if !s.counts(r.ID) {
 				cancel()
 			}
@@ -371,7 +372,7 @@ func (s *Session) account(ctx context.Context) (account, error) {
 // measure waits for the window and takes what the replicas used in it.
 func (s *Session) measure(ctx context.Context, window stall.Span) (*Leg, error) {
 	leg := &Leg{Duration: stall.Total([]stall.Span{window}), RSS: map[int]int64{}, Sent: map[int]classBytes{}}
-	wait(ctx, time.Duration(window.From-s.clock.Now()))
+	_ = chans.Sleep(ctx, time.Duration(window.From-s.clock.Now()))
 	for _, f := range s.streams {
 		f.begin(s.clock.Now(), window.To)
 	}
@@ -379,7 +380,7 @@ func (s *Session) measure(ctx context.Context, window stall.Span) (*Leg, error) 
 	if err != nil {
 		return nil, err
 	}
-	wait(ctx, time.Duration(window.To-s.clock.Now()))
+	_ = chans.Sleep(ctx, time.Duration(window.To-s.clock.Now()))
 	running := map[int]bool{}
 	for _, r := range s.Counted() {
 		running[r.ID] = true

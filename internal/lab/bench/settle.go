@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // Outcome is what the replicas made of all load of a session.
@@ -61,8 +63,7 @@ func (s *Session) Settle(ctx context.Context) (Outcome, error) {
 			}
 		}
 		last = high
-		wait(ctx, settlePeriod)
-		if err := ctx.Err(); err != nil {
+		if chans.Sleep(ctx, settlePeriod) != nil {
 			return Outcome{}, context.Cause(ctx)
 		}
 	}

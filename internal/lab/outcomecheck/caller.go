@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/api"
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // Caller is a client, a follower or an embedded replica.
@@ -70,12 +71,7 @@ func (c *Checker) Abandon(rng *rand.Rand, within time.Duration, by Caller, paylo
 }
 
 func (c Caller) alive() bool {
-	select {
-	case <-c.Killed:
-		return false
-	default:
-		return true
-	}
+	return !chans.Closed(c.Killed)
 }
 
 // Client returns the caller that submits through a client with options.

@@ -3,6 +3,8 @@ package procs
 import (
 	"os"
 	"os/exec"
+
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // Process is a child process of a test or an experiment. A [Replica] adds restarts and a log file, and package
@@ -54,10 +56,5 @@ func (p *Process) Wait() error {
 
 // Running reports whether the process has not ended yet.
 func (p *Process) Running() bool {
-	select {
-	case <-p.ended:
-		return false
-	default:
-		return true
-	}
+	return !chans.Closed(p.ended)
 }

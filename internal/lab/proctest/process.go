@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime/internal/lab/procs"
 	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // loggedLines is the number of a process's last lines that a failed test logs.
@@ -191,9 +192,6 @@ type output struct {
 func (o *output) Write(b []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	select {
-	case o.grown <- struct{}{}:
-	default:
-	}
+	chans.Wake(o.grown)
 	return o.text.Write(b)
 }

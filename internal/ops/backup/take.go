@@ -21,6 +21,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/choice"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -132,9 +133,7 @@ func (o *Options) repeat(ctx context.Context, once func(least uint64) (ordinal u
 				"status whether they are running", ordinal)
 		}
 		o.Log.Debug("too few replicas signed a checkpoint; fetching the next one", "ordinal", ordinal)
-		select {
-		case <-time.After(again):
-		case <-ctx.Done():
+		if chans.Sleep(ctx, again) != nil {
 			return context.Cause(ctx)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/unixsock"
 	"github.com/primebft/prime/internal/sys/vnet"
 )
@@ -112,10 +113,8 @@ func (s *Server) Listen(folder, path string) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	select {
-	case <-s.closed: // the replica has ended meanwhile
+	if chans.Closed(s.closed) { // the replica has ended meanwhile
 		return l.Close()
-	default:
 	}
 	s.listener, l.Log = l, s.log
 	s.log.Info("the application runs in a separate process: waiting for it to attach", "socket", l.Path())
@@ -271,10 +270,8 @@ func (s *Server) attach(o *owner, a Attach) error {
 	defer s.mu.Unlock()
 	for s.owner != nil && s.wait(grace) {
 	}
-	select {
-	case <-s.closed:
+	if chans.Closed(s.closed) {
 		return &Refused{Code: Stopped, Text: "the replica is stopping"}
-	default:
 	}
 	if s.owner != nil {
 		return &Refused{Code: Busy, Text: "another process is this replica's application: stop it first"}

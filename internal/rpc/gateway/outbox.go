@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/stall"
 )
 
@@ -174,10 +175,7 @@ func (o *outbox) abort() {
 }
 
 func (o *outbox) signal() {
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	chans.Wake(o.wake)
 }
 
 // relieve enforces the shared limit. The largest outbox releases its retained results, or is closed if it has none. The

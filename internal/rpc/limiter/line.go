@@ -3,6 +3,8 @@ package limiter
 import (
 	"container/list"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // line orders the calls that wait for capacity. Only the call that has the turn watches for capacity, and the others
@@ -106,10 +108,7 @@ func (l *Limiter) Watch(call *Call) (resumed <-chan struct{}, stop func()) {
 // resume wakes the next call that has priority, or all watchers if there is none.
 func (l *line) resume() {
 	for e := l.watchers.Front(); e != nil; e = e.Next() {
-		select {
-		case e.Value.(watcher).resumed <- struct{}{}:
-		default:
-		}
+		chans.Wake(e.Value.(watcher).resumed)
 		if l.priority() != nil {
 			return
 		}

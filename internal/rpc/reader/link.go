@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/stall"
 )
 
@@ -44,10 +45,7 @@ type link struct {
 
 // wait waits between half a pause and all of it: all readers lose a replica at the same time.
 func wait(ctx context.Context, pause time.Duration) {
-	select {
-	case <-time.After(pause/2 + rand.N(pause/2+1)):
-	case <-ctx.Done():
-	}
+	_ = chans.Sleep(ctx, pause/2+rand.N(pause/2+1))
 }
 
 // serve uses a connection on which the reader was admitted, until it fails or the epoch ends.

@@ -4,6 +4,7 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/server/events"
 	"github.com/primebft/prime/internal/server/monitor"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // Sample observes the node for the replica's events. assess is the replica's rule for health, which extends Assess.
@@ -24,10 +25,5 @@ func (n *Node) Sample(assess func(*Status) monitor.Health) (events.Sample, bool)
 		s.Leader = c.Leader
 	}
 	s.Restoring = s.Restoring || c.Work.Restoring
-	select {
-	case <-n.Stopping(): // its closed links are no loss of quorum
-		return s, false
-	default:
-		return s, true
-	}
+	return s, !chans.Closed(n.Stopping()) // its closed links are no loss of quorum
 }

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/internal/sys/vnet"
 )
@@ -59,11 +60,7 @@ func (n *Network) Dial(ctx context.Context, from net.Addr, network, address stri
 		latency = n.delayBetween(source, address)
 	}
 	for delay := 2 * latency; ; delay = time.Second {
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
-		}
-		if ctx.Err() != nil {
+		if chans.Sleep(ctx, delay) != nil {
 			return nil, &net.OpError{Op: "dial", Net: network, Err: ctx.Err()}
 		}
 		if s, err := n.connect(network, source, address, latency); s != nil || err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/iolock"
 )
 
@@ -148,10 +149,7 @@ func (a *Agent) finish(t Target, in *snapshot.Incoming) {
 
 // rouse makes Run look again.
 func (a *Agent) rouse() {
-	select {
-	case a.wake <- struct{}{}:
-	default:
-	}
+	chans.Wake(a.wake)
 }
 
 // take gives a frame to whom it is for.

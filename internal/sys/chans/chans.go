@@ -26,6 +26,9 @@ func Closed(c <-chan struct{}) bool {
 
 // Sleep waits for a duration, or until ctx ends. It returns ctx.Err().
 func Sleep(ctx context.Context, d time.Duration) error {
+	if d <= 0 {
+		return ctx.Err()
+	}
 	select {
 	case <-time.After(d):
 	case <-ctx.Done():

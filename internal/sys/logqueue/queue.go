@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/health"
 )
 
@@ -71,10 +72,7 @@ func (q *Queue) Write(b []byte) (int, error) {
 		q.dropped = 0
 	}
 	q.append(bytes.Clone(b))
-	select {
-	case q.more <- struct{}{}:
-	default:
-	}
+	chans.Wake(q.more)
 	return len(b), nil
 }
 
@@ -99,10 +97,7 @@ func (q *Queue) Close() error {
 	}
 	q.closed = true
 	q.mu.Unlock()
-	select {
-	case q.more <- struct{}{}:
-	default:
-	}
+	chans.Wake(q.more)
 	select {
 	case <-q.ended:
 		return nil

@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
@@ -61,10 +62,7 @@ func (c *cluster) replicas() map[int]ed25519.PublicKey {
 
 // knock says that the cluster may have changed.
 func (c *cluster) knock() {
-	select {
-	case c.knocked <- struct{}{}:
-	default:
-	}
+	chans.Wake(c.knocked)
 }
 
 // follow keeps the folder up to date until ctx ends, and passes on who may attach.
@@ -84,9 +82,7 @@ func (c *cluster) follow(ctx context.Context, admit func(map[int]ed25519.PublicK
 			admit(c.replicas())
 			rest = askLeast
 		}
-		select {
-		case <-time.After(rest):
-		case <-ctx.Done():
+		if chans.Sleep(ctx, rest) != nil {
 			return
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/codec"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // A compaction takes its next step after the first update that comes CompactionPause of ordered time, or stepUpdates
@@ -156,10 +157,7 @@ func (c *compactor) trim() { c.store.View().compacted.trim(c.run.Revision) }
 
 func (c *compactor) announce() {
 	if c.run != nil {
-		select {
-		case c.began <- struct{}{}:
-		default:
-		}
+		chans.Wake(c.began)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // Limits of what is queued for one stream. A watch that would exceed them continues from history.
@@ -166,10 +167,7 @@ func (q *queue) push(w *watch, c *commit) bool {
 		}
 	}
 	if n == 0 {
-		select {
-		case q.ready <- struct{}{}:
-		default:
-		}
+		chans.Wake(q.ready)
 	}
 	return fits
 }

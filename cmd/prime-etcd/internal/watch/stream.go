@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // watch is one of a client's watches.
@@ -135,12 +136,7 @@ func (st *stream) move() error {
 }
 
 func (st *stream) isReplaced() bool {
-	select {
-	case <-st.Replaced:
-		return true
-	default:
-		return false
-	}
+	return chans.Closed(st.Replaced)
 }
 
 // detach stops the events of a watch.

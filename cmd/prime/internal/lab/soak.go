@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // Times of a soak.
@@ -22,7 +23,7 @@ const (
 
 // playSoak plays rounds, each when all replicas are back in order after the one before, until the load is over.
 func (x *trial) playSoak(ctx context.Context) {
-	_ = commandline.Pause(ctx, time.Until(x.clock.At(x.log.Window.From)))
+	_ = chans.Sleep(ctx, time.Until(x.clock.At(x.log.Window.From)))
 	for over := false; !over; {
 		round := x.soak.Next()
 		x.mu.Lock()
@@ -31,7 +32,7 @@ func (x *trial) playSoak(ctx context.Context) {
 		for i := range round.Events {
 			e := &round.Events[i]
 			// What was done is undone, even if the load is over.
-			_ = commandline.Pause(ctx, time.Until(x.clock.At(p.From+int64(e.At))))
+			_ = chans.Sleep(ctx, time.Until(x.clock.At(p.From+int64(e.At))))
 			x.happen(e)
 		}
 		p.Back = x.waitBack(&p)
@@ -46,7 +47,7 @@ func (x *trial) playSoak(ctx context.Context) {
 		}
 		x.say("round %d at %.1f s: %s; %s after %.1f s", number, time.Duration(p.From-window.From).Seconds(), round.What, what,
 			time.Duration(p.To-p.From).Seconds())
-		over = commandline.Pause(ctx, roundRest) != nil || x.clock.Now() >= window.To
+		over = chans.Sleep(ctx, roundRest) != nil || x.clock.Now() >= window.To
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/rpc/outcome"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/choice"
 )
 
@@ -79,10 +80,8 @@ func (p *Proxy) revoked() bool {
 // no requests. A probe claims sequence numbers, which needs ordering and f+1 applications, but executes no update.
 func (p *Proxy) probeWhenSilent(ctx context.Context) {
 	for {
-		select {
-		case <-ctx.Done():
+		if chans.Sleep(ctx, time.Second) != nil {
 			return
-		case <-time.After(time.Second):
 		}
 		if p.progress.silence() < probeAfter {
 			continue

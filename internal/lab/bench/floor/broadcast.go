@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/crypto/edtable"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/transport"
 )
 
@@ -60,10 +61,7 @@ func (b *broadcast) receive(from group.ID, frame []byte) {
 			b.mu.Lock()
 			b.acked[from] = max(b.acked[from], binary.LittleEndian.Uint64(frame[4:]))
 			b.mu.Unlock()
-			select {
-			case b.moved <- struct{}{}:
-			default:
-			}
+			chans.Wake(b.moved)
 		}
 		return
 	}
