@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
@@ -63,11 +64,7 @@ func (t *turns) of(remote string) *rate.Limiter {
 // forget makes room: whoever has not asked for a second loses nothing, and if there is nobody like that, somebody gets
 // a new measure.
 func (t *turns) forget() {
-	for from, pace := range t.paces {
-		if pace.Tokens() >= mostRate {
-			delete(t.paces, from)
-		}
-	}
+	maps.DeleteFunc(t.paces, func(_ netip.Prefix, pace *rate.Limiter) bool { return pace.Tokens() >= mostRate })
 	for from := range t.paces {
 		if len(t.paces) < mostPaces {
 			return

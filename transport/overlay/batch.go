@@ -98,12 +98,7 @@ func (t *Transport) busy(c transport.Class) bool {
 	if c == transport.Timely || c == transport.Bulk {
 		return false
 	}
-	for _, a := range t.nodes {
-		if a.up && !a.busy {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(t.nodes, func(a *attachment) bool { return a.up && !a.busy })
 }
 
 // via is the node by which BULK for a peer goes; nil if none can be used. The caller holds mu.

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -286,12 +287,7 @@ func (t *Transport) state(now clock.Instant, p *partner) transport.Peer {
 
 // attached reports whether any node can be used. The caller holds mu.
 func (t *Transport) attached() bool {
-	for _, a := range t.nodes {
-		if a.up {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(t.nodes, func(a *attachment) bool { return a.up })
 }
 
 // sendLoop sends what waits, and reports.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -25,12 +26,7 @@ func (c *runner) lasts(err error) bool {
 	if err == nil || !c.runs || c.Puppet {
 		return true
 	}
-	for _, p := range passing {
-		if errors.Is(err, p) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(passing, func(p error) bool { return errors.Is(err, p) })
 }
 
 const (

@@ -169,12 +169,7 @@ func (r *Relay) Waits(neighbour int, c wire.Class) bool {
 }
 
 func (r *Relay) owes(i int) bool {
-	for _, owed := range r.links[i].owed {
-		if owed {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(r.links[i].owed[:], true)
 }
 
 // Next is the frame that a neighbour is to be sent next in a class; nil if there is none. TIMELY is what nodes

@@ -4,6 +4,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -164,12 +165,7 @@ func (v *validation) line(at string, least time.Duration, rate int64) {
 
 // hasNode is Topology.Node for nodes in any order.
 func (v *validation) hasNode(id int) bool {
-	for _, n := range v.topology.Nodes {
-		if n.ID == id {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(v.topology.Nodes, func(n Node) bool { return n.ID == id })
 }
 
 // Follows says why the topology cannot take the place of another one, which a node has; nil if it can.

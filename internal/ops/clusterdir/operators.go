@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
@@ -63,12 +64,7 @@ func OperatorDifferences(was, is *reconfig.Operators) (found []config.Difference
 			To: fmt.Sprint(is.Quorum)})
 	}
 	lacks := func(o *reconfig.Operators, key ed25519.PublicKey) bool {
-		for _, k := range o.Keys {
-			if k.Equal(key) {
-				return false
-			}
-		}
-		return true
+		return !slices.ContainsFunc(o.Keys, func(k ed25519.PublicKey) bool { return k.Equal(key) })
 	}
 	for _, key := range was.Keys {
 		if lacks(is, key) {

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"container/heap"
+	"maps"
 	"slices"
 	"time"
 
@@ -178,9 +179,5 @@ func (f *fairQueue) remove(leaves func(*Entry) bool) {
 
 // forget deletes the lanes that have been idle since the given time.
 func (f *fairQueue) forget(idle time.Time) {
-	for key, l := range f.lanes {
-		if len(l.entries) == 0 && l.used.Before(idle) {
-			delete(f.lanes, key)
-		}
-	}
+	maps.DeleteFunc(f.lanes, func(_ laneKey, l *lane) bool { return len(l.entries) == 0 && l.used.Before(idle) })
 }

@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -136,11 +137,7 @@ func (u *UpdateStats) tick() {
 	if len(u.accepted) < mostTimed {
 		return
 	}
-	for key, at := range u.accepted {
-		if now-at > neverExecuted {
-			delete(u.accepted, key)
-		}
-	}
+	maps.DeleteFunc(u.accepted, func(_ reply.Key, at time.Duration) bool { return now-at > neverExecuted })
 }
 
 // status is what Status says.

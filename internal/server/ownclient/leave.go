@@ -1,6 +1,10 @@
 package ownclient
 
-import "context"
+import (
+	"context"
+	"maps"
+	"slices"
+)
 
 // leaver is those of a replica's updates that are given up when one context ends. All that come over one connection
 // have the same, and they are thousands a second.
@@ -31,10 +35,7 @@ func (c *Client) attach(ctx context.Context, seq uint64) {
 // leave gives up the updates of a context that has ended.
 func (c *Client) leave(l *leaver, why error) {
 	c.mu.Lock()
-	var seqs []uint64
-	for seq := range l.seqs {
-		seqs = append(seqs, seq)
-	}
+	seqs := slices.Collect(maps.Keys(l.seqs))
 	c.forget(l)
 	c.mu.Unlock()
 	for _, seq := range seqs {

@@ -2,6 +2,7 @@ package world
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/core"
@@ -79,12 +80,7 @@ func (w *world) demands() bool {
 	if !w.plan.sound() {
 		return false
 	}
-	for _, n := range w.nodes {
-		if n.live() && w.lost(n) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.live() && w.lost(n) })
 }
 
 // lost reports whether live correct replicas executed the next ordinal of n, and none of them can prove it any more and

@@ -1,6 +1,8 @@
 package world
 
 import (
+	"slices"
+
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/kernel"
@@ -121,10 +123,7 @@ func (l *ledger) compute(v *replayVariant) bool {
 		return v.computed
 	}
 	r := v.resolution
-	var members []group.ID
-	for id := range r.Members.All() {
-		members = append(members, id)
-	}
+	members := slices.Collect(r.Members.All())
 	list := make([]*wire.Report, len(members))
 	tries := 0
 	var try func(k int) bool

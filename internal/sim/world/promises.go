@@ -1,6 +1,7 @@
 package world
 
 import (
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/core/effect"
@@ -158,12 +159,7 @@ func (p *promises) holdsCertificate(who group.ID, key requestKey) bool {
 	if slot == nil {
 		return false
 	}
-	for _, v := range slot.variants {
-		if p.preordered(who, v) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(slot.variants, func(v *requestVariant) bool { return p.preordered(who, v) })
 }
 
 // rows checks that a matrix that a correct replica sends has in each row a summary of that row's replica.

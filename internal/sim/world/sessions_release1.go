@@ -1,6 +1,8 @@
 package world
 
 import (
+	"slices"
+
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -32,12 +34,7 @@ func (s *sessions1) free(wire.ClientID) uint64 {
 }
 
 func (s *sessions1) find(client wire.ClientID) int {
-	for i, c := range s.byUse {
-		if c.client == client {
-			return i
-		}
-	}
-	return -1
+	return slices.IndexFunc(s.byUse, func(c *clientSession) bool { return c.client == client })
 }
 
 func (s *sessions1) execute(_ group.ID, client wire.ClientID, seq uint64, orderedTime int64) effect.Why {

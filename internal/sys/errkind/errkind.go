@@ -1,7 +1,10 @@
 // Package errkind classifies errors for errors.Is without changing their text.
 package errkind
 
-import "errors"
+import (
+	"errors"
+	"slices"
+)
 
 // ErrInvalid is the kind of an error in an argument or a configuration. Commands exit with 2 for it.
 var ErrInvalid = errors.New("invalid argument or configuration")
@@ -29,10 +32,5 @@ type marked struct {
 func (m *marked) Unwrap() error { return m.error }
 
 func (m *marked) Is(target error) bool {
-	for _, kind := range m.kinds {
-		if errors.Is(kind, target) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(m.kinds, func(kind error) bool { return errors.Is(kind, target) })
 }

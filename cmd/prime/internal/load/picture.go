@@ -3,6 +3,7 @@ package load
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -113,12 +114,7 @@ func (p *Picture) render(elapsed time.Duration) []string {
 		fmt.Sprintf("  latency    p50 %.1f ms   p99 %.1f ms   max %.1f ms", p.p50, p.p99, p.maximum),
 		fmt.Sprintf("  updates    %s acknowledged", figures.Thousands(float64(p.last.Acknowledged))), "",
 	}
-	ids := make([]int, 0, len(p.last.Ordinals))
-	for id := range p.last.Ordinals {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	for _, id := range ids {
+	for _, id := range slices.Sorted(maps.Keys(p.last.Ordinals)) {
 		role := p.Fate(id)
 		if id == p.leader && role != "down: killed" {
 			role = strings.TrimSuffix(fmt.Sprintf("leads view %d; %s", p.view, role), "; ")

@@ -2,6 +2,7 @@ package floor
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"time"
 
@@ -64,11 +65,7 @@ func (r *rounds) hear(from group.ID, round uint64) {
 
 // advance begins a round: it signs a message and sends it to all. The caller holds r.mu.
 func (r *rounds) advance(round uint64) {
-	for old := range r.heard {
-		if old < round {
-			delete(r.heard, old)
-		}
-	}
+	maps.DeleteFunc(r.heard, func(old uint64, _ group.Set) bool { return old < round })
 	now := r.n.clock.Now()
 	if round%roundsPerLap == 1 {
 		if r.lap >= r.from && r.lap != 0 && now < r.to {

@@ -6,6 +6,7 @@ package fault
 import (
 	"errors"
 	"io/fs"
+	"maps"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -118,10 +119,7 @@ func (d *Disk) Restart() {
 
 // known is every name that is or was in use, in order.
 func (d *Disk) known() []string {
-	var names []string
-	for name := range d.files {
-		names = append(names, name)
-	}
+	names := slices.Collect(maps.Keys(d.files))
 	for name := range d.names {
 		if d.files[name] == nil {
 			names = append(names, name)

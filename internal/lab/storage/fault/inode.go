@@ -1,6 +1,7 @@
 package fault
 
 import (
+	"maps"
 	"math/rand/v2"
 	"slices"
 )
@@ -29,12 +30,7 @@ func (f *inode) write(b []byte, offset int) {
 
 // pages is the dirty ones, ascending.
 func (f *inode) pages() []int {
-	pages := make([]int, 0, len(f.dirty))
-	for page := range f.dirty {
-		pages = append(pages, page)
-	}
-	slices.Sort(pages)
-	return pages
+	return slices.Sorted(maps.Keys(f.dirty))
 }
 
 // copied puts a part of what is seen into what is on a platter.
