@@ -2,11 +2,9 @@ package appsocket
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math"
-	"net"
 	"path/filepath"
 	"sync"
 	"time"
@@ -118,7 +116,7 @@ func (s *Server) Listen(folder, path string) error {
 	}
 	s.listener, l.Log = l, s.log
 	s.log.Info("the application runs in a separate process: waiting for it to attach", "socket", l.Path())
-	s.wg.Go(func() { s.accept(l) })
+	s.wg.Go(func() { l.Serve("application socket", s.closed, s.admit) })
 	return nil
 }
 
@@ -189,29 +187,13 @@ func (s *Server) wait(end <-chan struct{}) bool {
 	}
 }
 
-func (s *Server) accept(l *unixsock.Listener) {
-	for pause := time.Duration(0); ; {
-		sock, err := l.Accept()
-		if errors.Is(err, net.ErrClosed) {
-			return
-		}
-		if err != nil { // such as: no file descriptor is free
-			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-			s.log.Warn("cannot accept a connection on the application socket", "error", err, "again_in", pause)
-			select {
-			case <-time.After(pause):
-				continue
-			case <-s.closed:
-				return
-			}
-		}
-		pause = 0
-		select {
-		case s.strangers <- struct{}{}:
-			s.wg.Go(func() { s.converse(sock) })
-		default:
-			_ = sock.Close()
-		}
+// admit closes a connection if too many have yet to attach.
+func (s *Server) admit(sock vnet.Stream) {
+	select {
+	case s.strangers <- struct{}{}:
+		s.wg.Go(func() { s.converse(sock) })
+	default:
+		_ = sock.Close()
 	}
 }
 

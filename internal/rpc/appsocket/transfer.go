@@ -1,11 +1,11 @@
 package appsocket
 
 import (
-	"errors"
 	"fmt"
 	"io"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/guard"
 	"github.com/primebft/prime/internal/apply/recovery"
 )
 
@@ -16,10 +16,6 @@ type jump struct {
 	must bool                          // whatever the process has is wrong
 	err  error                         // the application cannot follow
 }
-
-// errNoneThere says that a checkpoint cannot help an application that relies on it.
-var errNoneThere = errors.New("this replica's application needs a snapshot to restore, but the applications of the " +
-	"other replicas write none: run the same application on all replicas")
 
 // Attend gives the server the function by which the application asks for a transfer point, and one that is told of each
 // process that attaches. A bare process lacks acknowledged records, and waits for a Jump. Neither function may wait.
@@ -123,7 +119,7 @@ func (o *owner) follow() (*jump, error) {
 	case s.way == app.EnginesWay && j.open != nil:
 		return j, nil
 	case s.way == app.EnginesWay:
-		j.err = errNoneThere
+		j.err = guard.ErrNoState
 		s.jumped()
 		return nil, nil
 	}

@@ -2,11 +2,9 @@ package control
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
-	"net"
 	"slices"
 	"sync"
 	"time"
@@ -82,7 +80,7 @@ func Serve(folder string, replica Replica, log *slog.Logger) (*Server, error) {
 	l.Log = log
 	s := &Server{replica: replica, listener: l, log: log, conns: make(map[*conn]struct{})}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.wg.Go(s.accept)
+	s.wg.Go(func() { s.listener.Serve("control socket", s.ctx.Done(), s.admit) })
 	return s, nil
 }
 
@@ -111,27 +109,6 @@ func (s *Server) Connections() health.Connections {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return health.Connections{Kind: "control", Open: len(s.conns), Limit: MaxClients, Refused: s.refused}
-}
-
-func (s *Server) accept() {
-	for pause := time.Duration(0); ; {
-		sock, err := s.listener.Accept()
-		if errors.Is(err, net.ErrClosed) {
-			return
-		}
-		if err != nil { // such as: no file descriptor is free
-			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-			s.log.Warn("cannot accept a connection on the control socket", "error", err, "again_in", pause)
-			select {
-			case <-time.After(pause):
-				continue
-			case <-s.ctx.Done():
-				return
-			}
-		}
-		pause = 0
-		s.admit(sock)
-	}
 }
 
 // admit starts a conversation, unless there are too many.

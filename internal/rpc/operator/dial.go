@@ -9,14 +9,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"sync"
 	"time"
-	"unicode"
 
 	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/textfile"
 )
 
@@ -234,10 +233,5 @@ func (c *Conn) exchange(ctx context.Context, q *question, limit int) (*answer, e
 
 // printable is a replica's text, fit for a terminal.
 func printable(text string) string {
-	return strings.Map(func(r rune) rune {
-		if !unicode.IsPrint(r) {
-			return ' '
-		}
-		return r
-	}, text[:min(len(text), maxText)])
+	return figures.Printable(text[:min(len(text), maxText)])
 }

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/internal/sys/vnet"
@@ -143,6 +144,29 @@ func (l *Listener) Accept() (vnet.Stream, error) {
 		}
 		l.noteRefusal(uid, err)
 		_ = conn.Close()
+	}
+}
+
+// Serve calls handle for each connection, until the listener or stop is closed. After an error, such as a lack of file
+// descriptors, it writes a warning with the given name to Log, which must be set, and retries.
+func (l *Listener) Serve(name string, stop <-chan struct{}, handle func(vnet.Stream)) {
+	for pause := time.Duration(0); ; {
+		sock, err := l.Accept()
+		if err == nil {
+			pause = 0
+			handle(sock)
+			continue
+		}
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
+		l.Log.Warn("cannot accept a connection on the "+name, "error", err, "again_in", pause)
+		select {
+		case <-time.After(pause):
+		case <-stop:
+			return
+		}
 	}
 }
 
