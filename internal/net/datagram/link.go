@@ -49,9 +49,7 @@ type Counters struct {
 	Repaired uint64 // segments sent again, voids included
 	Expired  uint64 // messages that were given up because they became too old
 	Received uint64 // segments that were new
-	Twice    uint64 // segments that had arrived before
 	Beyond   uint64 // segments that no correct peer could have sent yet
-	Overlaps uint64 // fragments that contradict others
 }
 
 // New returns one end of a link.

@@ -47,7 +47,6 @@ func (l *Link) take(now clock.Instant, d *body, room bool, deliver func([]byte))
 		}
 	}
 	if n <= r.upTo || n <= r.highest && r.has(n) {
-		l.counters.Twice++
 		r.soon(now) // an acknowledgement was lost, or is under way
 		return false
 	}
@@ -165,8 +164,7 @@ func (l *Link) fragment(now clock.Instant, c *chunk, deliver func([]byte)) {
 	}
 	p := &r.partials[i]
 	if len(p.parts) != int(c.count) || p.total != int(c.total) || p.parts[c.index] != nil {
-		l.counters.Overlaps++ // of a message of the same number: no correct peer does that
-		return
+		return // it contradicts a fragment of the same message: no correct peer does that
 	}
 	p.parts[c.index] = r.clone(c.bytes) // memory is allocated for bytes that have arrived, not for those announced
 	if p.missing--; p.missing == 0 {

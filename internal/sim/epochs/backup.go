@@ -60,7 +60,6 @@ func (s *simulation) unmountWAL(m *machine, duration time.Duration) {
 		return
 	}
 	s.Logf("%s starts without its log disk, which appears after %v", m, duration)
-	s.report.Mislaid++
 	log := walDir(m.running)
 	m.Stop()
 	m.Reboot(true)

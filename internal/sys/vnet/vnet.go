@@ -27,7 +27,6 @@ type Network interface {
 // Stream is a TCP or Unix connection.
 type Stream interface {
 	net.Conn
-	CloseRead() error
 	CloseWrite() error
 }
 
