@@ -9,8 +9,6 @@ import (
 	"testing"
 
 	"github.com/alecthomas/kong"
-
-	"github.com/primebft/prime/cmd/internal/manual"
 )
 
 var rewrite = flag.Bool("rewrite", false, "regenerate docs/reference/cli.md")
@@ -82,7 +80,7 @@ func TestCLIReference(t *testing.T) {
 	if !found {
 		t.Fatalf("%s lacks the line %s", file, marker)
 	}
-	want := manual.Reference(parser.Model.Node)
+	want := cliReference(parser.Model.Node)
 	if *rewrite {
 		if err := os.WriteFile(file, []byte(introduction+marker+want), 0o644); err != nil {
 			t.Fatal(err)

@@ -191,16 +191,6 @@ func (g *gate) leave(v *visitor) {
 	g.remove(v)
 }
 
-// waiting is how many handshakes are under way: of anybody, and of peers.
-func (g *gate) waiting() (anybody, peers int) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, r := range g.peers {
-		peers += len(r.waiting)
-	}
-	return g.all, peers
-}
-
 // evict closes the oldest connection in a room.
 func (g *gate) evict(r *room) {
 	v := r.waiting[0]

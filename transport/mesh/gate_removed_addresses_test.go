@@ -41,3 +41,13 @@ func TestGateSurvivesRemovedAddresses(t *testing.T) {
 		}
 	}
 }
+
+// waiting is how many handshakes are under way: of anybody, and of peers.
+func (g *gate) waiting() (anybody, peers int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, r := range g.peers {
+		peers += len(r.waiting)
+	}
+	return g.all, peers
+}

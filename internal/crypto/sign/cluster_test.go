@@ -158,3 +158,6 @@ func (c *cluster) update(client ed25519.PrivateKey, seq uint64) wire.Update {
 func (c *cluster) request(seq uint64) *wire.PreorderRequest {
 	return &wire.PreorderRequest{Seq: seq, Updates: []wire.Update{c.update(testKey(1000), seq)}}
 }
+
+// ClientAuth reports whether updates are signed by their clients.
+func (k *Keyring) ClientAuth() bool { return k.m.ClientAuth }

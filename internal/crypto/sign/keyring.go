@@ -90,9 +90,6 @@ func (k *Keyring) Group() group.Group { return k.m.Group }
 // Cluster is the id of the cluster.
 func (k *Keyring) Cluster() [32]byte { return k.m.Cluster }
 
-// ClientAuth reports whether updates are signed by their clients.
-func (k *Keyring) ClientAuth() bool { return k.m.ClientAuth }
-
 // PublicKey is the key of a member of the group.
 func (k *Keyring) PublicKey(id group.ID) ed25519.PublicKey {
 	return slices.Clone(k.m.Replicas[id.Index()])

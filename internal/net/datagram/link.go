@@ -151,12 +151,6 @@ func (l *Link) Hungry() bool { return l.out.queued < l.width.body && l.out.open(
 // Send queues a message, which must fit. It must not be changed afterwards.
 func (l *Link) Send(now clock.Instant, message []byte) { l.out.push(now, message) }
 
-// Waiting is how many bytes of messages have not left for the first time.
-func (l *Link) Waiting() int { return l.out.queued }
-
-// Idle reports whether everything that was sent has been acknowledged or given up, and nothing waits.
-func (l *Link) Idle() bool { return l.out.flying == 0 && l.out.queued == 0 }
-
 // RTT is the smoothed round trip; 0 if nothing is known of it.
 func (l *Link) RTT() time.Duration { return l.rtt.smooth }
 

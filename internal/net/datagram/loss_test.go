@@ -284,3 +284,9 @@ func TestOnlySmallMessagesAreSentTwice(t *testing.T) {
 		}
 	}
 }
+
+// Idle reports whether everything that was sent has been acknowledged or given up, and nothing waits.
+func (l *Link) Idle() bool { return l.out.flying == 0 && l.out.queued == 0 }
+
+// Waiting is how many bytes of messages have not left for the first time.
+func (l *Link) Waiting() int { return l.out.queued }

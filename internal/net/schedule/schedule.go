@@ -357,9 +357,6 @@ func (s *Scheduler) Queued() int {
 	return sum
 }
 
-// Pending is how many frames of a class wait.
-func (s *Scheduler) Pending(c transport.Class) int { return s.queues[index(c)].frames }
-
 // Ages returns how long the oldest frame of each class has waited.
 func (s *Scheduler) Ages(now clock.Instant) (ages [wire.Classes]time.Duration) {
 	for class := range s.queues {

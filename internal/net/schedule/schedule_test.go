@@ -316,3 +316,6 @@ func TestExpire(t *testing.T) {
 		t.Errorf("%d bytes charged for one frame", s.Queued())
 	}
 }
+
+// Pending is how many frames of a class wait.
+func (s *Scheduler) Pending(c transport.Class) int { return s.queues[index(c)].frames }

@@ -2,7 +2,6 @@ package world
 
 import (
 	"encoding/binary"
-	"fmt"
 	"slices"
 
 	"github.com/primebft/prime/internal/net/datagram"
@@ -155,28 +154,4 @@ func (l *links) deliver(at clock.Instant, e *kernel.Event) {
 	at = at.Add(l.world.nodes[e.Node.Index()].plan.verifyCost)
 	l.world.queue.Push(kernel.Event{At: at, Kind: kernel.Arrive, Node: e.Node, From: e.From, Env: e.Env,
 		Departs: e.Departs, Life: e.Life})
-}
-
-// traffic is what the datagrams of a world came to.
-type traffic struct{ sent, copies, lost, repaired, expired uint64 }
-
-func (l *links) traffic() (sum traffic) {
-	for i := range l.posts {
-		for _, lines := range l.posts[i].Lines {
-			for _, line := range lines {
-				c := line.Counters()
-				sum.sent += c.Sent
-				sum.copies += c.Copies
-				sum.lost += c.Lost
-				sum.repaired += c.Repaired
-				sum.expired += c.Expired
-			}
-		}
-	}
-	return sum
-}
-
-func (t traffic) String() string {
-	return fmt.Sprintf("%d segments, %d sent twice, %d lost, %d repaired, %d messages expired", t.sent, t.copies, t.lost,
-		t.repaired, t.expired)
 }

@@ -97,7 +97,7 @@ func FuzzHost(f *testing.F) {
 	f.Fuzz(func(t *testing.T, number, scenario uint8, seed uint64, choices []byte) {
 		simtest.NotUnderRace(t)
 		o := Options{Seed: 1, Rules: 1 + int(number)%rules.Newest}
-		source := &generate.Steered{Random: rand.New(rand.NewPCG(seed, 0)), Input: choices}
+		source := &steered{Random: rand.New(rand.NewPCG(seed, 0)), Input: choices}
 		if r := run(&o, shortPlan(o.Rules, scenario, source), nil); r.Violation != nil {
 			t.Fatalf("rules %d, %s, at %v: %s", o.Rules, r.World, r.Violation.At, r.Violation.What)
 		}
@@ -185,5 +185,41 @@ func TestGenerated(t *testing.T) {
 	}
 	if bounded <= seeds/2 || led == 0 {
 		t.Errorf("%d of %d runs check the latency bound, %d under a Byzantine leader", bounded, seeds, led)
+	}
+}
+
+// steered is a generate.Source for a fuzzer. It is a random stream in which the fuzzer's input replaces some choices,
+// so a short input reaches every part of a run, and a change to the input leaves all earlier choices as they were.
+type steered struct {
+	Random generate.Source
+	Input  []byte // pairs of bytes: how many choices to leave to Random, and the choice after them
+	passed int
+}
+
+// IntN implements generate.Source.
+func (s *steered) IntN(n int) int {
+	choice := s.Random.IntN(n)
+	if len(s.Input) < 2 {
+		return choice
+	}
+	if s.passed++; s.passed > int(s.Input[0]) {
+		choice, s.Input, s.passed = int(s.Input[1])%n, s.Input[2:], 0
+	}
+	return choice
+}
+
+// TestSteered: the input replaces the choices at its positions, and no others.
+func TestSteered(t *testing.T) {
+	t.Parallel()
+	plain := rand.New(rand.NewPCG(1, 1))
+	s := &steered{Random: rand.New(rand.NewPCG(1, 1)), Input: []byte{2, 7, 0, 9, 5}}
+	for i := range 20 {
+		want := plain.IntN(1 << 30)
+		if replaced, ok := map[int]int{2: 7, 3: 9}[i]; ok {
+			want = replaced
+		}
+		if got := s.IntN(1 << 30); got != want {
+			t.Errorf("choice %d is %d, want %d", i, got, want)
+		}
 	}
 }

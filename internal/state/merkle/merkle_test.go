@@ -249,3 +249,6 @@ func BenchmarkBuilder(b *testing.B) {
 		})
 	}
 }
+
+// Root is the root of the tree.
+func (p *Paths) Root() wire.Digest { return p.levels[len(p.levels)-1][0] }

@@ -86,9 +86,6 @@ func NewPaths(leaves []wire.Digest) Paths {
 	return p
 }
 
-// Root is the root of the tree.
-func (p *Paths) Root() wire.Digest { return p.levels[len(p.levels)-1][0] }
-
 // Of is the path of chunk c: the partners of the nodes from it to the root, from below.
 func (p *Paths) Of(c int) (path []wire.Digest) {
 	for _, level := range p.levels[:len(p.levels)-1] {

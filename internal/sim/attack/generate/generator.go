@@ -22,26 +22,6 @@ type Source interface {
 	IntN(n int) int
 }
 
-// Steered is a Source for a fuzzer. It is a random stream in which the fuzzer's input replaces some choices, so a short
-// input reaches every part of a run, and a change to the input leaves all earlier choices as they were.
-type Steered struct {
-	Random Source
-	Input  []byte // pairs of bytes: how many choices to leave to Random, and the choice after them
-	passed int
-}
-
-// IntN implements Source.
-func (s *Steered) IntN(n int) int {
-	choice := s.Random.IntN(n)
-	if len(s.Input) < 2 {
-		return choice
-	}
-	if s.passed++; s.passed > int(s.Input[0]) {
-		choice, s.Input, s.passed = int(s.Input[1])%n, s.Input[2:], 0
-	}
-	return choice
-}
-
 // pick returns one of the options.
 func pick[T any](s Source, options ...T) T { return options[s.IntN(len(options))] }
 

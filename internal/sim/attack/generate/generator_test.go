@@ -196,19 +196,3 @@ func TestMalformedMessagesReachTheDecoder(t *testing.T) {
 	}
 	t.Error("no RTT-PONG names a replica that does not exist")
 }
-
-// TestSteered: the input replaces the choices at its positions, and no others.
-func TestSteered(t *testing.T) {
-	t.Parallel()
-	plain := rand.New(rand.NewPCG(1, 1))
-	s := &Steered{Random: rand.New(rand.NewPCG(1, 1)), Input: []byte{2, 7, 0, 9, 5}}
-	for i := range 20 {
-		want := plain.IntN(1 << 30)
-		if replaced, ok := map[int]int{2: 7, 3: 9}[i]; ok {
-			want = replaced
-		}
-		if got := s.IntN(1 << 30); got != want {
-			t.Errorf("choice %d is %d, want %d", i, got, want)
-		}
-	}
-}

@@ -1,4 +1,4 @@
-package manual
+package main
 
 import (
 	"fmt"
@@ -9,9 +9,9 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// Reference returns the Markdown reference of a program: its global flags, and then the usage, summary, arguments and
-// flags of every visible command, under the headings of its help.
-func Reference(program *kong.Node) string {
+// cliReference returns the Markdown reference of a program: its global flags, and then the usage, summary, arguments
+// and flags of every visible command, under the headings of its help.
+func cliReference(program *kong.Node) string {
 	var b strings.Builder
 	described := map[string]string{}
 	b.WriteString("## Global flags\n")
