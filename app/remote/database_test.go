@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 )
 
@@ -118,7 +119,7 @@ func TestDatabaseInLaterEpoch(t *testing.T) {
 	}
 	s, socket := startReplaying(t)
 	stop := serve(t, socket, app.Durable(j), Options{})
-	if results := s.Deliver(records[:4]); len(results) == 4 || !s.Bare() {
+	if results := s.Deliver(records[:4]); len(results) == 4 || s.State() != recovery.Invalid {
 		t.Fatalf("the database has continued: %q", results)
 	}
 	if err := s.Jump(app.Position{Ordinal: 4, Index: 1}, opened("snapshot")); err != nil {

@@ -23,8 +23,7 @@ func TestPythonApplication(t *testing.T) {
 		t.Skip("python3 is not here")
 	}
 	s, socket := start(t)
-	restarts := make(chan struct{}, 1)
-	s.Attend(func() {}, func() { restarts <- struct{}{} })
+	restarts := bareAttachments(s)
 	run := func() (kill func()) {
 		ctx, cancel := context.WithCancel(t.Context())
 		program := exec.CommandContext(ctx, interpreter, "../../examples/python/prime_application.py", socket)
@@ -93,4 +92,15 @@ func askPython(t *testing.T, s *appsocket.Server) {
 	if _, ok, asked := s.Ask([]byte(`{"to": "alice", "amount": 1}`)); ok || !asked {
 		t.Errorf("a query that writes: %v, %v", ok, asked)
 	}
+}
+
+// bareAttachments returns a channel that gets a value whenever a process attaches without the acknowledged records.
+func bareAttachments(s *appsocket.Server) <-chan struct{} {
+	c := make(chan struct{}, 1)
+	s.Attend(func() {}, func(bare bool) {
+		if bare {
+			c <- struct{}{}
+		}
+	})
+	return c
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 )
 
@@ -276,7 +277,7 @@ func TestOwnWay(t *testing.T) {
 	t.Parallel()
 	s, socket := start(t)
 	requests := make(chan struct{}, 8)
-	s.Attend(func() { requests <- struct{}{} }, func() {})
+	s.Attend(func() { requests <- struct{}{} }, func(bool) {})
 	n, ask := &nomad{fail: 1}, make(chan struct{})
 	serve(t, socket, n, Options{Transfer: ask})
 	all := func(results [][]byte, known ...bool) {
@@ -292,7 +293,8 @@ func TestOwnWay(t *testing.T) {
 	}
 	all(s.Deliver(points(1, 0, 3, 0)), true, true, true)
 	n.told(t, "reset 1", "1.1", "1.2", "point 1.2 r3", "1.3")
-	if err := s.Jump(app.Position{Ordinal: 20, Index: 1}, opened("x")); err != nil || !s.Lost() {
+	if err := s.Jump(app.Position{Ordinal: 20, Index: 1}, opened("x")); err != nil ||
+		s.State() != recovery.Transferring {
 		t.Fatal(err)
 	}
 	<-requests
@@ -301,7 +303,7 @@ func TestOwnWay(t *testing.T) {
 	<-requests
 	all(s.Deliver(points(24, 3, 2, 3, 0)), false, false, true, true)
 	n.told(t, "gap 1.3 21.1", "point 22.2 r2", "point 24.2 r2", "24.3", "point 24.3 r3", "24.4")
-	if s.Lost() {
+	if s.State() == recovery.Transferring {
 		t.Fatal("lost")
 	}
 	ask <- struct{}{}
@@ -315,7 +317,7 @@ func TestOwnWayRestart(t *testing.T) {
 	t.Parallel()
 	s, socket := start(t)
 	requests := make(chan struct{}, 8)
-	s.Attend(func() { requests <- struct{}{} }, func() {})
+	s.Attend(func() { requests <- struct{}{} }, func(bool) {})
 	n := &nomad{}
 	stop := serve(t, socket, n, Options{})
 	s.Deliver(points(1, 0, 0))
