@@ -160,26 +160,30 @@ type wrappedDatabase struct {
 
 func (w wrappedDatabase) Query(payload []byte) ([]byte, bool) { return w.querier.Query(payload) }
 
-// serveAtSocket returns the socket of a replica, as prime run creates it, and attaches an application.
-func serveAtSocket(t *testing.T, id int, a app.Application, ended chan<- error) (app.Application, error) {
+// listenAtSocket returns the socket of a replica, as prime run creates it, and its path.
+func listenAtSocket(t *testing.T, id int) (app.Application, string, error) {
 	dir := fmt.Sprint(root, "/cluster/r", id)
 	cfg, err := prime.LoadConfig(dir)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	chain, err := reconfig.OpenChain(dir)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
-	log := slog.New(slog.DiscardHandler)
 	s := appsocket.New(appsocket.Info{Replica: cfg.Node.ID, Cluster: cfg.Cluster.ID,
-		Epoch: reconfig.FirstEpoch(cfg, chain), Replays: true}, log)
-	ctx, cancel := context.WithCancel(t.Context())
+		Epoch: reconfig.FirstEpoch(cfg, chain), Replays: true}, slog.New(slog.DiscardHandler))
+	t.Cleanup(s.Interrupt)
+	return s, filepath.Join(dir, appsocket.SocketName), s.Listen(dir, "")
+}
+
+// serveAtSocket returns the socket of a replica, and attaches an application.
+func serveAtSocket(t *testing.T, id int, a app.Application, ended chan<- error) (app.Application, error) {
 	var serving sync.WaitGroup
-	t.Cleanup(func() { cancel(); s.Interrupt(); serving.Wait() })
-	err = s.Listen(dir, "")
+	t.Cleanup(serving.Wait) // after the socket has closed
+	s, path, err := listenAtSocket(t, id)
 	serving.Go(func() {
-		ended <- remote.Serve(ctx, filepath.Join(dir, appsocket.SocketName), a, remote.Options{Log: log})
+		ended <- remote.Serve(t.Context(), path, a, remote.Options{Log: slog.New(slog.DiscardHandler)})
 	})
 	return s, err
 }

@@ -38,6 +38,7 @@ const (
 	snapshotFails
 	snapshotMissing
 	snapshotDiffers
+	writeIsSlow
 )
 
 // fragile is a counter whose snapshots can fail, and that has a version.
@@ -68,6 +69,9 @@ func (a *fragile) Restore(from io.Reader) error {
 func (a *fragile) Snapshot() (app.Snapshot, error) {
 	a.on.snapshots.Add(1)
 	text := fmt.Sprintln(a.count)
+	if skips := a.on.skips.Load(); skips != nil && (*skips)(a.id) {
+		return nil, app.ErrNoSnapshot
+	}
 	switch fault := snapshotFault(a.on.faults[a.id].Load()); fault {
 	case writeFails, writePanics:
 		return unwritable(fault), nil
@@ -77,8 +81,17 @@ func (a *fragile) Snapshot() (app.Snapshot, error) {
 		return nil, fmt.Errorf("%w: it is being compacted", app.ErrNoSnapshot)
 	case snapshotDiffers:
 		text += fmt.Sprint(a.id)
+	case writeIsSlow:
+		return slow{app.Bytes([]byte(text))}, nil
 	}
 	return app.Bytes([]byte(text)), nil
+}
+
+type slow struct{ app.Snapshot }
+
+func (s slow) WriteTo(w io.Writer) (int64, error) {
+	vtime.Elapse(4 * time.Second)
+	return s.Snapshot.WriteTo(w)
 }
 
 type unwritable snapshotFault
@@ -108,7 +121,7 @@ func (d *limitedDisk) Space(dir string) (vfs.Capacity, error) {
 
 // trialCluster is a cluster whose replicas can be made unable to carry out a change.
 type trialCluster struct {
-	*primetest.Cluster[*fragile]
+	*primetest.Cluster[app.Application]
 	t     *testing.T
 	disk  *limitedDisk
 	conn  *client.Client
@@ -116,9 +129,16 @@ type trialCluster struct {
 
 	faults                   [8]atomic.Int32 // snapshotFault, by replica
 	newestVersion, snapshots atomic.Int32
+	skips                    atomic.Pointer[func(id int) bool] // whether a call of Snapshot returns app.ErrNoSnapshot
 }
 
 func runTrial(t *testing.T, test func(*trialCluster), options ...primetest.Option) {
+	runTrialAs(t, func(a *fragile) (app.Application, error) { return a, nil }, test, options...)
+}
+
+// runTrialAs is runTrial for replicas whose applications are made from a fragile one.
+func runTrialAs(t *testing.T, wrap func(*fragile) (app.Application, error), test func(*trialCluster),
+	options ...primetest.Option) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
@@ -127,8 +147,9 @@ func runTrial(t *testing.T, test func(*trialCluster), options ...primetest.Optio
 	network.Latency, c.disk.SegmentBytes = time.Millisecond, 64<<10
 	defer vfs.Mount(root, c.disk)()
 	vtime.TestOn(t, network, func(t *testing.T) {
-		newApp := func(id int, _ string) (*fragile, error) { return &fragile{id: id, on: c}, nil }
-		c.t, c.Cluster = t, primetest.New(inMemory{t}, newApp, options...)
+		newApp := func(id int, _ string) (app.Application, error) { return wrap(&fragile{id: id, on: c}) }
+		c.t = t
+		c.Cluster = primetest.New(inMemory{t}, newApp, options...)
 		c.conn = c.Client()
 		test(c)
 	})
@@ -146,10 +167,10 @@ func (c *trialCluster) breakSnapshots(fault snapshotFault, ids ...int) {
 	}
 }
 
-// setQuota fails all operations that need space at paths that contain a text, although the disk has free space.
-func (c *trialCluster) setQuota(text string) {
+// setQuota fails all operations that need space at paths that contain one of the texts, although the disk has space.
+func (c *trialCluster) setQuota(texts ...string) {
 	c.disk.SetHook(func(op memfs.Op) error {
-		if op.Grows && strings.Contains(op.Path, text) {
+		if op.Grows && slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(op.Path, text) }) {
 			return syscall.EDQUOT
 		}
 		return nil

@@ -10,7 +10,7 @@ import (
 )
 
 // errDetached ends a snapshot whose process has left.
-var errDetached = errors.New("the application has detached")
+var errDetached = fmt.Errorf("%w: the application has detached", app.ErrNoSnapshot)
 
 // snapshot is one that the attached process holds. It is read piece by piece, each asked for when the one before has been written:
 // however slow that is, the results that the process sends in between never wait for it.

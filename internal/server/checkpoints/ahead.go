@@ -1,6 +1,7 @@
 package checkpoints
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,7 +33,8 @@ const (
 	// trialPoll is the pause between two looks at the checkpoints, and before a sketch is repeated.
 	trialPoll = 20 * time.Millisecond
 	// snapshotPatience is how long an application may answer app.ErrNoSnapshot before the trial fails.
-	snapshotPatience = 2 * time.Second
+	snapshotPatience = 30 * time.Second
+	snapshotAgain    = 500 * time.Millisecond
 	// mostYields is how many checkpoints may displace a sketch before the last of them counts in its place.
 	mostYields = 3
 	// peerPatience is how long peers get to confirm a checkpoint, beyond the time that follows from the state's size.
@@ -173,8 +175,8 @@ func (s *Service) sketchUntilDone(ctx context.Context, t Trial, tried *Tried) sk
 		case errors.Is(r.err, errAbandoned):
 			since = time.Now()
 		case errors.Is(r.err, app.ErrNoSnapshot) && time.Since(since) < snapshotPatience:
-			_ = chans.Sleep(ctx, snapshotPatience/10)
-			tried.Waited += snapshotPatience / 10
+			_ = chans.Sleep(ctx, snapshotAgain)
+			tried.Waited += snapshotAgain
 		default:
 			r.err = cannotWrite(r.err)
 			s.mu.Lock()
@@ -267,30 +269,31 @@ func (s *Service) writeSketch(w *write) (laid snapshot.Laid, err error) {
 }
 
 // awaitAgreement waits until a quorum has confirmed this replica's checkpoint of an ordinal after executed, or a recent
-// one. write is how long the state takes to be written.
+// one. write is how long the state takes to be written. Any replica may skip a checkpoint, so the request is repeated.
 func (s *Service) awaitAgreement(ctx context.Context, t Trial, executed uint64,
 	write time.Duration) (waited time.Duration, err error) {
 	pause := max(core.RequestPause, s.o.Config.Cluster.Rates().Checkpoint)
+	rest := pause + restFactor*write
 	seen, _ := s.lastOutcome()
-	written, misses := false, 0
 	for next := time.Duration(0); ; {
 		last, wanted := s.lastOutcome()
 		if last.count != seen.count {
-			seen, written = last, last.err == nil && last.ordinal > executed
-			if errors.Is(last.err, app.ErrNoSnapshot) { // the first may have met the sketch's open snapshot
-				misses++
-			}
-			if last.err != nil && (!skipped(last.err) || misses > 1) {
+			if last.err != nil && !skipped(last.err) {
 				return waited, cannotWrite(last.err)
 			}
+			if seen = last; last.err == nil && last.ordinal > executed { // slower peers are still writing it
+				next = waited + rest
+			}
 		}
-		switch due := !wanted && waited >= next; {
-		case s.Newest().Ordinal > executed, due && s.isRecent(t, last, pause+restFactor*write):
+		newest, due := s.Newest().Ordinal, !wanted && waited >= next
+		unconfirmed := newest < last.ordinal && !skipped(last.err)
+		switch {
+		case newest > executed, due && s.isRecent(t, last, rest):
 			return waited, nil
-		case waited > pause+peerPatience+2*restFactor*write:
-			return waited, errUnconfirmed
-		case due && written:
-			next = waited + requestAgain
+		case due && pause > peerPatience && waited > core.RequestPause && !unconfirmed: // the next may be hours away
+			return waited, nil
+		case waited > min(pause, peerPatience)+peerPatience+2*restFactor*write:
+			return waited, cmp.Or(cannotWrite(last.err), errUnconfirmed)
 		case due:
 			next = waited + requestAgain
 			t.Request()

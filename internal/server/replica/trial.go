@@ -30,6 +30,8 @@ import (
 const (
 	// trialTime is when a trial fails.
 	trialTime = 10 * time.Minute
+	// outageTime is how long a trial waits for a replica or an application that is not ready, as during its restart.
+	outageTime = 10 * time.Second
 	// dialTime is how long a name may take to resolve, and a replica to reach its own new address.
 	dialTime = 3 * time.Second
 	// startBytes is the space for the small files of an epoch's start, and for the first updates in its log.
@@ -83,12 +85,19 @@ func (m member) rehearse(ctx context.Context, d *reconfig.Document) (waited time
 
 // watchTrial returns why a trial must be abandoned, or nil when ctx ends.
 func (m member) watchTrial(ctx context.Context) error {
-	for begun := time.Now(); chans.Sleep(ctx, time.Second) == nil; {
-		if err := cmp.Or(m.node.CheckStates(), m.checkWork()); err != nil {
+	begun := time.Now()
+	for ready := begun; chans.Sleep(ctx, time.Second) == nil; {
+		if err := m.node.CheckStates(); err != nil {
 			return err
 		}
-		if state := m.node.State(); state != node.StateRunning {
-			return fmt.Errorf("r%d is not ready: %s", m.cfg.Node.ID, state)
+		err := m.checkWork()
+		if state := m.node.State(); err == nil && state != node.StateRunning {
+			err = fmt.Errorf("r%d is not ready: %s", m.cfg.Node.ID, state)
+		}
+		if err == nil {
+			ready = time.Now()
+		} else if time.Since(ready) > outageTime {
+			return err
 		}
 		if time.Since(begun) > trialTime {
 			return fmt.Errorf("cannot write a checkpoint: the trial has not finished within %s; check the application's "+

@@ -73,6 +73,23 @@ func TestTrialsOfOneReplicaAreLimited(t *testing.T) {
 	}
 }
 
+// A refusal outlasts its remedy, so it says for how long.
+func TestOldRefusalNamesTheNextTrial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var all trials
+		go all.run(t.Context(), func(context.Context, *reconfig.Document) (time.Duration, error) {
+			<-time.After(15 * time.Second)
+			return 0, errors.New("no space")
+		})
+		d := &reconfig.Document{Change: reconfig.Change{Renewal: &reconfig.Renewal{Replica: 4}}}
+		for _, want := range []string{"no space", "no space (it repeats its trial in 3 min at most, or after a restart)"} {
+			if err := all.await(d, time.Minute, nil, nil); err == nil || err.Error() != want {
+				t.Errorf("got %v, want %s", err, want)
+			}
+		}
+	})
+}
+
 func TestDescriptorsForALargerCluster(t *testing.T) {
 	four := config.Cluster{Replicas: make([]config.Replica, 4)}
 	seven := config.Cluster{Replicas: make([]config.Replica, 7)}

@@ -156,6 +156,9 @@ func (t *trials) await(d *reconfig.Document, wait time.Duration, stop <-chan str
 		if err == nil {
 			err = failed()
 		}
+		if left := time.Until(until); err != nil && left > time.Minute {
+			return fmt.Errorf("%w (it repeats its trial in %d min at most, or after a restart)", err, left/time.Minute+1)
+		}
 		if err == nil || time.Until(until) > wait/2 {
 			return err
 		}
