@@ -90,7 +90,7 @@ func (s *single) execute(payloads ...string) {
 		s.run()
 	}
 	if w := s.Rest(); w != nil {
-		carry(s.t, s.log, w)
+		carryOut(s.t, s.log, w)
 	}
 }
 

@@ -86,7 +86,7 @@ func (l *life) flush() {
 // sync lets commits end until nothing waits for one.
 func (l *life) sync() *life {
 	for l.flush(); l.writing != nil; l.flush() {
-		carry(l.t, l.log, l.writing)
+		carryOut(l.t, l.log, l.writing)
 		l.writing = nil
 		l.Written(l.now, l.log.Extent(), nil)
 	}
@@ -96,7 +96,7 @@ func (l *life) sync() *life {
 // end ends the life in order.
 func (l *life) end() *life {
 	if w := l.Rest(); w != nil {
-		carry(l.t, l.log, w)
+		carryOut(l.t, l.log, w)
 		l.Written(l.now, l.log.Extent(), nil)
 	}
 	return l
