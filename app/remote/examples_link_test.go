@@ -49,7 +49,8 @@ func TestExamplesFollowOnlyPrivateLinks(t *testing.T) {
 }
 
 // runAtLink runs an example at a link to a socket that closes its first connection.
-func runAtLink(t *testing.T, change func(dir, link string) error, interpreter, file string) (out string, attached bool) {
+// It returns the output, and whether the example connected.
+func runAtLink(t *testing.T, change func(dir, link string) error, interpreter, file string) (string, bool) {
 	root, err := os.MkdirTemp("", "link") // t.TempDir can be too long for a socket
 	if err != nil {
 		t.Fatal(err)

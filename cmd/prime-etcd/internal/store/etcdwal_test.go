@@ -21,7 +21,9 @@ import (
 // walRequests are the entries that a test's WAL can have, by letter.
 var walRequests = map[rune]*pb.InternalRaftRequest{
 	'p': {Put: &pb.PutRequest{Key: []byte("the key")}},
-	't': {Txn: &pb.TxnRequest{Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{}}}}}},
+	't': {Txn: &pb.TxnRequest{Failure: []*pb.RequestOp{
+		{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{}}},
+	}}},
 	'l': {LeaseRevoke: &pb.LeaseRevokeRequest{ID: 1}},
 	'u': {AuthUserDelete: &pb.AuthUserDeleteRequest{Name: "user"}},
 	'r': {Txn: &pb.TxnRequest{}},
