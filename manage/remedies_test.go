@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -96,11 +97,14 @@ func testTwoLostDisksAfterRotations(t *testing.T) {
 // hanging is an application whose updates wait until a channel is closed.
 type hanging struct {
 	text
+	works   func() bool // if set, suspends the fault
 	release <-chan struct{}
 }
 
 func (h *hanging) Deliver(batch []app.Record) [][]byte {
-	<-h.release
+	if h.works == nil || !h.works() {
+		<-h.release
+	}
 	return h.text.Deliver(batch)
 }
 
@@ -121,14 +125,20 @@ func testChangeWithHungApplication(t *testing.T) {
 	defer close(release)
 	wantState(t, replicas[0], "a", "a")
 	c, begun := manage.Cluster{Dir: l.Dir, Confirm: accept}, time.Now()
-	ends(t, manage.OutcomeRunning, 2)(c.Reconfigure(t.Context(), setting("limits.sessions=20000"), key))
+	change := setting("limits.sessions=20000")
+	r, err := c.Reconfigure(t.Context(), change, key)
+	wantError(t, "r4 did not vote for the change: cannot write a checkpoint: the application has not returned")(r, err)
+	wantError(t, "nothing has changed: repeat the command when that is fixed, or add --absent r4")(r, err)
+	change.Absent = []int{4}
+	ends(t, manage.OutcomeRunning, 2)(c.Reconfigure(t.Context(), change, key))
 	if took := time.Since(begun); took > time.Minute {
 		t.Errorf("the change took %s of virtual time", took)
 	}
 	wantState(t, replicas[0], "b", "ab")
 }
 
-// An epoch ends with a checkpoint, so a committed change waits for the applications. A later call must still return.
+// An epoch ends with a checkpoint, so a committed change waits for applications that hang after the vote. A later call
+// must still return.
 func TestChangeWithAllApplicationsHung(t *testing.T) {
 	vtime.Test(t, testChangeWithAllApplicationsHung)
 }
@@ -143,10 +153,15 @@ func testChangeWithAllApplicationsHung(t *testing.T) {
 	defer release()
 	key := newKey()
 	l := newCluster(t, 1, 1, key)
+	var votes atomic.Int32
 	testcluster.Start(l, func(cfg config.Config) (*prime.Replica, error) {
-		return prime.Open(cfg, &hanging{release: hung.Done()})
+		return prime.Open(cfg, &hanging{works: func() bool { return votes.Load() < 4 }, release: hung.Done()})
 	})
-	c := manage.Cluster{Dir: l.Dir, Confirm: accept, Timeout: 5 * time.Second}
+	c := manage.Cluster{Dir: l.Dir, Confirm: accept, Timeout: 5 * time.Second, Progress: func(p manage.Progress) {
+		if strings.Contains(p.Text, "voted for the change") {
+			votes.Add(1)
+		}
+	}}
 	change := setting("limits.sessions=20000")
 	brief, stop := context.WithTimeout(ctx, 3*time.Second)
 	defer stop()
