@@ -182,6 +182,9 @@ func (signedFile) replan(p *plan, earlier *runningCluster) error {
 
 func (signedFile) voters(p *plan) ([]survey.Member, error) {
 	voters, _, err := p.running.voters(p.ctx, p.next, p.absent, false)
+	if err == nil {
+		err = p.checkSetups(voters)
+	}
 	return voters, err
 }
 
@@ -240,6 +243,9 @@ func equalExceptLists(a, b config.Cluster) bool {
 
 func (o ownChange) voters(p *plan) (voters []survey.Member, err error) {
 	voters, p.absent, err = p.running.voters(p.ctx, p.next, o.change.Absent, o.change.Out != "")
+	if err == nil && o.change.Out == "" {
+		err = p.checkSetups(voters)
+	}
 	return voters, err
 }
 

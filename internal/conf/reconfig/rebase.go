@@ -102,6 +102,11 @@ func (d *Document) Rebase(running *config.Cluster) (*Document, error) {
 	return ParseDocument(rebased.Encode())
 }
 
+// NextAfter returns the next configuration that a change would have had in another epoch of its series.
+func NextAfter(c Change, base *config.Cluster) config.Cluster {
+	return (&Document{Change: c}).rebased(base.Epoch+1, base.Digest(), base).Change.Next
+}
+
 // rebased derives a document from the original d.
 func (d *Document) rebased(epoch uint32, before [32]byte, keys *config.Cluster) *Document {
 	c := d.Change
