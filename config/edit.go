@@ -46,7 +46,7 @@ func (c Cluster) Edit(e Edits) (Cluster, error) {
 		return Cluster{}, join(problems)
 	}
 	c.adoptRates(before, e.Settings)
-	if p := cmp.Or(c.misfit(), c.keepShares(before)); p != nil {
+	if p := cmp.Or(c.misfit(), c.keepShares(before), c.slowEnd(before)); p != nil {
 		return Cluster{}, p
 	}
 	if c.Limits.CheckpointOrdinals == 0 {
@@ -230,6 +230,19 @@ func (c *Cluster) misfit() *Problem {
 	}
 	return fault("replica", strings.Join(choices, ", or "), "f = %d and k = %d need %d replicas, and there would be %d",
 		c.F, c.K, g.N(), n)
+}
+
+// mostFilled is how many ordinals a cluster may have to fill before its epoch can end.
+const mostFilled = 10_000
+
+// slowEnd refuses rare checkpoints under rules 1, where a change pauses updates until the next scheduled checkpoint.
+func (c *Cluster) slowEnd(before Cluster) *Problem {
+	most := max(mostFilled, before.Limits.CheckpointOrdinals)
+	if c.Rules > ReleaseRules || c.Limits.CheckpointOrdinals <= most {
+		return nil
+	}
+	return fault("limits.checkpoint_ordinals", fmt.Sprintf("set rules=%d as well, or write at most %d", NewestRules, most),
+		"under rules 1, the next change would pause updates for up to %d ordinals", c.Limits.CheckpointOrdinals)
 }
 
 // cutOff finds replicas that only their own machine can reach in a cluster of several machines.

@@ -260,3 +260,21 @@ func vary(v reflect.Value, name string, changed func(string)) {
 	changed(name)
 	v.Set(was)
 }
+
+// Under rules 1, the next change would pause updates until that many ordinals have passed.
+func TestRareCheckpointsUnderFirstRules(t *testing.T) {
+	t.Parallel()
+	c := running(t, 1, 0)
+	c.Rules, c.NoReplicaUpdates, c.Readers, c.AnyReader = ReleaseRules, false, nil, false
+	const rare = "limits.checkpoint_ordinals=1000000"
+	if _, err := c.Edit(Edits{Settings: []string{rare}}); err == nil || !strings.Contains(err.Error(), "under rules 1") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+	if _, err := c.Edit(Edits{Settings: []string{rare, "rules=2"}}); err != nil {
+		t.Errorf("with later rules: %v", err)
+	}
+	c.Limits.CheckpointOrdinals = 1000000
+	if _, err := c.Edit(Edits{Settings: []string{"name=other"}}); err != nil {
+		t.Errorf("with the value that the cluster has: %v", err)
+	}
+}
