@@ -245,6 +245,6 @@ func (m member) tryPeer(ctx context.Context, r config.Replica, isNew bool) error
 	if err == nil || errors.Is(err, syscall.ECONNREFUSED) && (!isNew || connect(r.ClientAddress) != nil) {
 		return nil
 	}
-	return fmt.Errorf("cannot reach r%d at its new address, %s: %w; correct the address, listen_peers or the firewall, "+
-		"or move one replica at a time with --absent", r.ID, r.PeerAddress, err)
+	return fmt.Errorf("cannot reach r%d at its new address, %s: %w; correct the address, listen_peers or the firewall",
+		r.ID, r.PeerAddress, err)
 }
