@@ -126,6 +126,7 @@ func (s *session) apply(w *wire, records []app.Record) ([][]byte, error) {
 	s.use.Begin()
 	if s.db == nil {
 		s.guard.Executes(records)
+		s.epoch = records[len(records)-1].Epoch
 		return s.app.Deliver(slices.Clone(records)), nil // it may modify its batch
 	}
 	// The socket has no digests. If the epoch changed at the very record after which the replica resumed the stream, a

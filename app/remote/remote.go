@@ -208,7 +208,7 @@ func (s *session) attach() appsocket.Attach {
 	// What was dealt with and not acknowledged is asked for again, because its results have to be sent again.
 	a := appsocket.Attach{Version: appsocket.Version, Cluster: s.options.Cluster, Epoch: s.options.Epoch, After: s.last,
 		Resume: s.attached || !s.options.AnyPosition, Again: s.attached && !s.forgot, Way: app.WayOf(s.app)}
-	a.Epoch = max(a.Epoch, s.epoch) // a database knows the epoch of its last record
+	a.Epoch = max(a.Epoch, s.epoch) // of the last record
 	if s.blank {
 		a.After = Position{}
 	}
@@ -269,7 +269,7 @@ func (s *session) welcome(conn *wire, body []byte) error {
 	case !s.attached:
 		s.last = w.After
 		// From now on only this cluster's stream continues the state.
-		s.options.Cluster, s.options.Epoch = w.Cluster, w.Epoch
+		s.options.Cluster, s.options.Epoch = w.Cluster, max(w.Epoch, s.options.Epoch)
 		s.attached, s.anywhere = true, s.options.AnyPosition
 	}
 	if s.db != nil {

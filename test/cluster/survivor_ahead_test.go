@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -34,7 +35,13 @@ func TestSurvivorBehindItsApplication(t *testing.T) {
 				if s := c.all[0].Status(); s.Executed != logged {
 					t.Fatalf("r1 has executed ordinal %d, want %d; it is %s", s.Executed, logged, s.State)
 				}
-				if err := c.forceAlone(o); err != nil {
+				err := c.forceAlone(o)
+				if kind == "socket, stored" && !checkpoint { // there is no snapshot, and the process cannot be cleared
+					if err == nil || !strings.Contains(err.Error(), "moved aside") {
+						t.Fatalf("want the remedy for the application's files, got %v", err)
+					}
+					return
+				} else if err != nil {
 					t.Fatal(err)
 				}
 				c.submit(0)

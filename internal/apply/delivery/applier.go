@@ -68,7 +68,7 @@ func (a *Applier) Name() string {
 }
 
 // Way returns how the application gets a state that it lacks, in the running epoch.
-func (a *Applier) Way() app.Way { return a.wayIn(a.epoch.Load()) }
+func (a *Applier) Way() app.Way { return a.adapter.wayIn(a.epoch.Load()) }
 
 // Replaceable reports whether a forced reconfiguration condemns the application's state. A process with its own state
 // transfer then keeps only a state at the named position. Others without snapshots keep theirs, which may be the only copy.
@@ -77,8 +77,8 @@ func (a *Applier) Replaceable() bool {
 	return way == app.EnginesWay || way == app.OwnWay && IsProcess(a.adapter.app)
 }
 
-func (a *Applier) wayIn(e *epoch) app.Way {
-	if k := a.adapter.kind; k.name(e.Version) != "" {
+func (a *Adapter) wayIn(e *epoch) app.Way {
+	if k := a.kind; k.name(e.Version) != "" {
 		return k.way(e.Version)
 	}
 	return e.Way
@@ -87,9 +87,9 @@ func (a *Applier) wayIn(e *epoch) app.Way {
 // observe returns what the driver reports. The caller does not hold the lock, because a process wakes the stream.
 func (a *Applier) observe(e *epoch) recovery.Application {
 	k := a.adapter.kind
-	_, separate := k.(*process)
-	return recovery.Application{State: k.state(), Stored: k.ahead(), Way: a.wayIn(e), Separate: separate,
-		Detached: k.detached()}
+	p, separate := k.(*process)
+	return recovery.Application{State: k.state(), Stored: k.ahead(), Way: a.adapter.wayIn(e), Separate: separate,
+		Detached: k.detached(), Distrusted: separate && p.socket.Distrusted()}
 }
 
 // change edits the facts under the lock, and returns the new plan.
@@ -114,7 +114,7 @@ func (a *Applier) replan() {
 	r.hold(p, f.Stream)
 	if len(a.leases) > 0 {
 		spare := f.Usable() // an application that is not following may yet need it
-		if p.Phase == recovery.Following || p.Phase == recovery.Failed {
+		if p.Phase == recovery.Following && r.backlog.follows() || p.Phase == recovery.Failed {
 			spare = transfer.Target{}
 		}
 		a.release(func(c *Checkpoint) bool { return c.Target != spare && c.Target.Ordinal <= r.last })
@@ -176,6 +176,11 @@ func (a *Applier) Steer(t recovery.Transfers) recovery.Plan {
 	})
 }
 
+// Unanswered says whether the replica has long asked for a checkpoint in vain.
+func (a *Applier) Unanswered(long bool) {
+	a.change(func(f *recovery.Facts) { f.Epoch.Unanswered = long })
+}
+
 // Plan returns the current plan.
 func (a *Applier) Plan() recovery.Plan {
 	a.records.mu.Lock()
@@ -223,8 +228,16 @@ func (a *Applier) Seal(ordinal uint64, snapshot bool) error {
 		}
 	})
 	unreachable := plan.Phase == recovery.Needing && plan.Transfer.Fetch.Ordinal == 0 && snapshot
+	if ordinal == 0 || a.Way() == app.EnginesWay && !unreachable {
+		return nil
+	}
+	return a.CheckAhead(ordinal)
+}
+
+// CheckAhead returns an error if the application has stored records after the last ordinal of the replica's log.
+func (a *Applier) CheckAhead(ordinal uint64) error {
 	stored := a.adapter.kind.ahead()
-	if ordinal == 0 || stored <= ordinal || a.Way() == app.EnginesWay && !unreachable {
+	if stored <= ordinal {
 		return nil
 	}
 	return fmt.Errorf("its application has stored ordinal %d, but its write-ahead log ends at %d; start more replicas "+

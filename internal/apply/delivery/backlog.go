@@ -127,9 +127,6 @@ func (r *Records) hold(p *recovery.Plan, reach recovery.Range) {
 	}
 }
 
-// acknowledge says that the application has dealt with the batch in delivery.
-func (r *Records) acknowledge() { r.backlog.taken = r.backlog.given }
-
 // turn is the call that the application gets next.
 type turn struct {
 	call       recovery.Call

@@ -83,7 +83,7 @@ func (a *Applier) install(e *epoch, c *Checkpoint, mode recovery.Mode) error {
 		e.Log.Info("the application is missing earlier records and is waiting for a transfer point",
 			"ordinal", c.Target.Ordinal+1)
 	default:
-		e.Log.Info("the application resumes from a checkpoint", "next", c.Target.Ordinal+1, "way", a.wayIn(e).String())
+		e.Log.Info("the application resumes from a checkpoint", "next", c.Target.Ordinal+1, "way", a.adapter.wayIn(e).String())
 	}
 	return err
 }

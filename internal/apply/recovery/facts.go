@@ -22,6 +22,8 @@ type Application struct {
 	Way      app.Way // until a process has attached, that of the one before; without that, app.EnginesWay
 	Separate bool    // it is a process, which the replica cannot return to the start of the stream
 	Detached bool
+	// Distrusted says that the Invalid state of a process may be of another history.
+	Distrusted bool
 }
 
 // State says how the application's state relates to the last record or checkpoint that its driver was given.
@@ -45,6 +47,8 @@ type Epoch struct {
 	Newest  [Agreed + 1]transfer.Target // by Proof
 	Peers   bool                        // f+1 replicas have answered, or an operator is forcing a reconfiguration
 	SealAt  uint64                      // the ordinal at which that needs a checkpoint; 0 if it needs none
+	// Unanswered says that Plan.AskCheckpoint has long been in vain.
+	Unanswered bool
 }
 
 // Range is the positions from which the application can continue with the records that are held.

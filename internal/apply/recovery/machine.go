@@ -130,6 +130,9 @@ func (m *Machine) Plan(f *Facts) Plan {
 	case None:
 		p.Streams, p.After = p.Phase == Opening, m.at
 	}
+	if p.Phase == Opening && !f.Stream.Has(m.at) { // it will continue after the checkpoint with which the stream begins
+		p.After = f.Usable().Ordinal
+	}
 	if p.Phase == Needing && !p.Streams {
 		p.Lagging = m.source == fromStream && m.sound(f)
 		p.AskCheckpoint = p.AskCheckpoint || m.fetches(f) && f.reachable().Ordinal == 0
@@ -241,8 +244,9 @@ func (m *Machine) installation(f *Facts, goal transfer.Target) Call {
 func (m *Machine) startsOver(f *Facts) bool {
 	a := &f.Application
 	if a.Separate {
-		return (a.State == Invalid || m.overshoots(f)) && f.Stream.Last > 0 && f.Trust.Verdict() == Sound &&
-			f.newest().Ordinal == 0
+		// A distrusted process is refused until it starts empty, so a requested checkpoint is better.
+		invalid := a.State == Invalid && (!a.Distrusted || f.Epoch.Unanswered)
+		return (invalid || m.overshoots(f)) && f.Stream.Last > 0 && f.Trust.Verdict() == Sound && f.newest().Ordinal == 0
 	}
 	return a.State == Blank || a.State == Invalid && f.Stream.Last > 0 || m.source == reopened || m.overshoots(f)
 }

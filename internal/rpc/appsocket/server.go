@@ -73,7 +73,8 @@ type Server struct {
 	admits func(way app.Way, since int) error // checks a process that attaches; nil: all pass
 	// discarded reports whether a stored state may be of another history than the cluster's; nil: none is.
 	discarded func(epoch uint32, ordinal uint64) bool
-	wrong     bool // that of the process that attached last may be, so the next jump replaces it
+	wrong     bool     // that of the process that attached last may be, so the next jump replaces it
+	condemned Position // of a state that a process has to replace at a transfer point; zero if there is none
 }
 
 // New makes the application of one replica.
@@ -305,6 +306,11 @@ func (s *Server) resume(o *owner, a *Attach) error {
 	// A process that has only lost its connection continues with what this server has sent it.
 	known := !after.Less(s.last) && !s.offered.Less(after) || after == s.last
 	if (!known || s.bare) && s.distrust(a.Way, a.Epoch, after) {
+		return nil
+	}
+	if s.lost && after == s.condemned && after != (Position{}) { // it has come back before its transfer point
+		s.has = Position{}
+		s.lose(o)
 		return nil
 	}
 	if s.jump != nil { // that decides what becomes of it

@@ -40,6 +40,13 @@ func (s *Server) State() recovery.State {
 	return recovery.Current
 }
 
+// Distrusted reports whether the process that attached last has a state that may be of another history.
+func (s *Server) Distrusted() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.wrong
+}
+
 // Way is how the application comes to state that it lacks, as the process said that attached last.
 func (s *Server) Way() app.Way {
 	s.mu.Lock()
@@ -111,7 +118,7 @@ func (o *owner) follow() (*jump, error) {
 			s.has)}
 	case s.way == app.OwnWay:
 		if must {
-			s.has = Position{}
+			s.has, s.condemned = Position{}, s.has
 		}
 		s.jumped()
 		s.lose(o)

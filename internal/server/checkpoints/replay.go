@@ -24,15 +24,16 @@ import (
 // longTransfer is the epoch's session of the spool. The lock of the Service guards it, and only the fetcher starts and
 // ends a spool.
 type longTransfer struct {
-	spool    *reader.Spool        // nil if there is none
-	resumed  bool                 // it is from an earlier epoch or process, and so may be its base
-	base     *snapshot.Checkpoint // leased; nil until it is stored
-	last     transfer.Target      // the base of the spool, or of the one before
-	known    uint64               // recovery.Spool.Known
-	sampled  time.Time            // when that was taken
-	fetching uint64               // ordinal of the transfer whose end has not been handled
-	arrived  follower.Checkpoint  // since the last report
-	head     follower.Checkpoint  // recovery.Transfers.Head of that report
+	spool     *reader.Spool        // nil if there is none
+	resumed   bool                 // it is from an earlier epoch or process, and so may be its base
+	base      *snapshot.Checkpoint // leased; nil until it is stored
+	inherited transfer.Target      // the base of a resumed spool, also after that has ended
+	last      transfer.Target      // the base of the spool, or of the one before
+	known     uint64               // recovery.Spool.Known
+	sampled   time.Time            // when that was taken
+	fetching  uint64               // ordinal of the transfer whose end has not been handled
+	arrived   follower.Checkpoint  // since the last report
+	head      follower.Checkpoint  // recovery.Transfers.Head of that report
 }
 
 var spoolPhases = [...]recovery.SpoolPhase{reader.SpoolWaiting: recovery.SpoolWaiting,
@@ -63,7 +64,8 @@ func (s *Service) setSpool(spool *reader.Spool, resumed bool) {
 	if s.long.base != nil {
 		s.long.base.Release()
 	}
-	s.long = longTransfer{spool: spool, resumed: resumed, last: s.long.last, fetching: s.long.fetching}
+	s.long = longTransfer{spool: spool, resumed: resumed, inherited: s.long.inherited, last: s.long.last,
+		fetching: s.long.fetching}
 }
 
 // resumeSpool gives the spool of an earlier epoch or process a new session.
@@ -99,7 +101,7 @@ func (s *Service) awaitsSpool() bool {
 func (s *Service) onlyForSpool(t transfer.Target) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.long.spool != nil && s.long.resumed && s.long.last == t && s.keeper.Lacks() != t && s.keeper.Stable() != t
+	return s.long.inherited == t && s.keeper.Lacks() != t && s.keeper.Stable() != t
 }
 
 // transfers returns the facts for the applier. With matching, the application waits for a head.
@@ -138,6 +140,9 @@ func (s *Service) describeSpool() recovery.Spool {
 		return recovery.Spool{Phase: recovery.SpoolConfirming}
 	}
 	l.last = transfer.Target{Ordinal: status.Base.Ordinal, Digest: status.Base.Digest}
+	if l.resumed {
+		l.inherited = l.last
+	}
 	if l.base == nil && l.fetching != l.last.Ordinal {
 		l.base = s.store.Lease(l.last.Digest)
 	}

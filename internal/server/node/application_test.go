@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/lab/wait"
@@ -92,11 +93,14 @@ func testSlowApplication(t *testing.T) {
 	wantDraining(t, n)
 }
 
-// wantDraining drains a node. Its status keeps the state of its application, but a stopping leader must see the drain.
+// wantDraining drains a node. A failed application hides the drain in its state, but a stopping leader must see it.
 func wantDraining(t *testing.T, n *Node) {
 	t.Helper()
-	before := n.State()
-	if err := n.Drain(t.Context()); err != nil || n.State() != before || !n.Draining() {
+	want := StateDraining
+	if n.deliver.Standing().State == delivery.Failed {
+		want = n.State()
+	}
+	if err := n.Drain(t.Context()); err != nil || n.State() != want || !n.Draining() {
 		t.Errorf("after Drain: state %q, draining %v, error %v", n.State(), n.Draining(), err)
 	}
 }

@@ -145,9 +145,10 @@ func ids(set group.Set) []int {
 func (l *loop) watchCheckpoints() {
 	p := l.reportVotes()
 	wanted := l.app.deliver.Plan().AskCheckpoint
-	if !wanted {
-		l.app.recheck = backoff{}
+	if !wanted || l.app.recheck.since == 0 {
+		l.app.recheck = backoff{since: l.now}
 	}
+	l.app.deliver.Unanswered(l.now.Sub(l.app.recheck.since) > 3*core.RequestPause)
 	undecided := wanted && !l.host.AwaitsVotes() && l.now >= l.app.recheck.next
 	if !p.Retry && !undecided || l.host.Ending().Decided != 0 ||
 		!l.shared.IsCheckpointRequest([]byte(host.CheckpointRequest)) {
@@ -164,6 +165,7 @@ func (l *loop) watchCheckpoints() {
 
 // backoff limits the requests of a disputed replica whose own checkpoints fail, because its peers write each of them.
 type backoff struct {
+	since clock.Instant // when the replica began to need a checkpoint
 	pause time.Duration
 	next  clock.Instant
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,7 +48,8 @@ func (n *Node) Seal(ctx context.Context) (transfer.Target, error) {
 		case <-n.Stopping():
 			return transfer.Target{}, ErrClosed
 		case <-ctx.Done():
-			return transfer.Target{}, errors.New("its checkpoint is not ready: see its log")
+			return transfer.Target{}, cmp.Or(n.deliver.CheckAhead(n.records.Position().Ordinal),
+				errors.New("its checkpoint is not ready: see its log"))
 		}
 	}
 }

@@ -140,6 +140,7 @@ func (r *Replica) changeEpoch(t *epochRuntime, change *reconfig.Document) {
 		cfg, err = r.commitChange(t, change)
 	}
 	if err == nil && resets(cfg) && reconfig.FirstEpoch(cfg, r.changes) > t.cfg.Cluster.Epoch { // it has missed a reset
+		r.finishCall()
 		r.abortEpoch(t, t.errReset())
 		return
 	}
@@ -156,15 +157,15 @@ func (r *Replica) changeEpoch(t *epochRuntime, change *reconfig.Document) {
 		r.handOverRoster(ctx, t, change)
 	case errors.Is(err, ErrGivenUp), errors.Is(err, ErrEpochEnded):
 		log.Warn("this replica must be restarted", "why", err)
-		r.finishCall()
 	default:
 		log.Error("this replica cannot enter the next epoch; restart it", "error", err)
 	}
+	r.finishCall()
 	r.fail(err)
 }
 
-// finishCall waits for the last call of an embedded application, unless the replica is closed first. The program is about
-// to open the replica again, and an abandoned call would then change the application behind its back.
+// finishCall waits for the last call of an embedded application, unless the replica is closed first. The program may
+// open the replica again, and an abandoned call could then still change the application.
 func (r *Replica) finishCall() {
 	r.applier.Stop()
 	if !delivery.IsProcess(r.app) {
