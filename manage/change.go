@@ -47,7 +47,7 @@ type Change struct {
 
 	// Survivors forces a reconfiguration after a permanent loss of the quorum, and can discard acknowledged updates.
 	// Replicas that do not respond are removed, unless they are replaced or listed in Absent. The change is refused if
-	// it would lower f or k and Settings does not name the new value. A cluster of ephemeral replicas is reset instead.
+	// it would lower f and Settings does not name the new value. A cluster of ephemeral replicas is reset instead.
 	// It requires Cluster.Confirm.
 	Survivors bool
 	// From, with Survivors, is the ID of the replica whose state is kept, even if too few others confirm it.

@@ -99,8 +99,8 @@ func (c *Change) checkNamed(running *runningCluster) error {
 	return nil
 }
 
-// resized adds f and k for n replicas to the settings. Neither falls unless the settings name it, but a higher f
-// makes up for a lower k.
+// resized adds f and k for n replicas to the settings. It prefers sizes that tolerate as many faults, and lowers f only if
+// the settings name it.
 func resized(now group.Group, n int, settings []string) ([]string, error) {
 	named := map[string]int{}
 	for _, s := range settings {
@@ -109,29 +109,27 @@ func resized(now group.Group, n int, settings []string) ([]string, error) {
 			named[strings.TrimSpace(name)] = value
 		}
 	}
-	var refusal error
+	var sizes []group.Group // that the settings allow, by descending f
 	for f := (n - 1) / 3; f >= 0; f-- {
 		then, err := group.New(f, (n-1-3*f)/2)
-		fits, lowered := err == nil && then.N() == n, []string{}
-		check := func(name string, before, after int) {
-			if value, ok := named[name]; ok {
-				fits = fits && value == after
-			} else if after < before {
-				lowered = append(lowered, fmt.Sprintf("%s=%d", name, after))
-			}
-		}
-		check("f", now.F(), then.F())
-		check("k", now.K()-max(then.F()-now.F(), 0), then.K())
-		if fits && len(lowered) == 0 {
-			return append(slices.Clone(settings), fmt.Sprintf("f=%d", f), fmt.Sprintf("k=%d", then.K())), nil
-		}
-		if fits && refusal == nil {
-			refusal = errkind.Invalid(fmt.Errorf("--survivors: the cluster would change from %s to %s, and tolerate fewer "+
-				"faults; name each unreachable replica in --replace-replica or --absent, or add %s to accept that",
-				now, then, strings.Join(lowered, " ")))
+		wantF, hasF := named["f"]
+		wantK, hasK := named["k"]
+		if err == nil && then.N() == n && (!hasF || wantF == f) && (!hasK || wantK == then.K()) {
+			sizes = append(sizes, then)
 		}
 	}
-	return settings, refusal // without a refusal, Edit reports that the named sizes do not fit
+	if len(sizes) == 0 {
+		return settings, nil // Edit reports that the named sizes do not fit
+	}
+	then := sizes[max(0, slices.IndexFunc(sizes, func(g group.Group) bool {
+		return g.F() >= now.F() && g.F()+g.K() >= now.F()+now.K()
+	}))]
+	if _, ok := named["f"]; !ok && then.F() < now.F() {
+		return nil, errkind.Invalid(fmt.Errorf("--survivors: the cluster would change from %s to %s, and tolerate fewer "+
+			"faults; name each unreachable replica in --replace-replica or --absent, or add f=%d to accept that",
+			now, then, then.F()))
+	}
+	return append(slices.Clone(settings), fmt.Sprintf("f=%d", then.F()), fmt.Sprintf("k=%d", then.K())), nil
 }
 
 // isEmpty reports whether a replica asks its peers for lost state, and has executed nothing.

@@ -125,10 +125,10 @@ func TestForcedChangeLowersToleranceOnlyOnRequest(t *testing.T) {
 		{1, 0, 1, []string{" f = 0"}, "f=0 k=0"},
 		{1, 0, 3, []string{"f=1"}, "need 4 replicas"},
 		{1, 0, 2, nil, "not a valid cluster size"},
-		{1, 1, 4, nil, "add k=0 to"},
+		{1, 1, 4, nil, "f=1 k=0"},
 		{1, 1, 4, []string{"k=0"}, "f=1 k=0"},
-		{1, 1, 1, nil, "add f=0 k=0 to"},
-		{1, 1, 1, []string{"f=0"}, "add k=0 to"},
+		{1, 1, 1, nil, "add f=0 to"},
+		{1, 1, 1, []string{"f=0"}, "f=0 k=0"},
 		{2, 0, 6, nil, "add f=1 to"},
 		{0, 3, 7, nil, "f=0 k=3"},
 	} {

@@ -173,7 +173,11 @@ func TestForcedChangeSavesADiscardedDatabase(t *testing.T) {
 func TestRecreatedDirectoriesKeepTheDatabases(t *testing.T) {
 	for name, options := range map[string][]primetest.Option{"durable": nil, "ephemeral": {resettable}} {
 		t.Run(name, func(t *testing.T) {
-			runStored(t, recognized, func(c *storedCluster, _ hosting) {
+			hosts := recognized
+			if name == "ephemeral" { // at the socket, it looks like the restart of one replica, which installs a checkpoint
+				hosts = []hosting{embedded}
+			}
+			runStored(t, hosts, func(c *storedCluster, _ hosting) {
 				c.submit("a")
 				c.submit("b")
 				for _, id := range c.IDs() {

@@ -89,7 +89,7 @@ func (a *Applier) observe(e *epoch) recovery.Application {
 	k := a.adapter.kind
 	p, separate := k.(*process)
 	return recovery.Application{State: k.state(), Stored: k.ahead(), Way: a.adapter.wayIn(e), Separate: separate,
-		Detached: k.detached(), Distrusted: separate && p.socket.Distrusted()}
+		Detached: k.detached(), Distrusted: separate && e.Doubts != 0 && p.socket.Distrusted()}
 }
 
 // change edits the facts under the lock, and returns the new plan.

@@ -247,8 +247,11 @@ func TestQueriesOnlyOfWhoFollows(t *testing.T) {
 			s.records.Keep(1, 1)
 			s.execute(1, 9)
 		},
-		"condemned": func(s *stepper) { s.Judge((*recovery.Trust).Condemn) },
-		"outvoted":  func(s *stepper) { s.Judge(func(t *recovery.Trust) { t.Dissent(target(1), true) }) },
+		"condemned": func(s *stepper) {
+			s.execute(1, 1)
+			s.Judge((*recovery.Trust).Condemn)
+		},
+		"outvoted": func(s *stepper) { s.Judge(func(t *recovery.Trust) { t.Dissent(target(1), true) }) },
 		"before a jump": func(s *stepper) {
 			s.made[7], s.executed = gaugeAt(7), []effect.Delivery{{Ordinal: 7, Jump: &effect.State{Ordinal: 7}}}
 			s.RecordStep()

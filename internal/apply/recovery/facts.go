@@ -22,7 +22,7 @@ type Application struct {
 	Way      app.Way // until a process has attached, that of the one before; without that, app.EnginesWay
 	Separate bool    // it is a process, which the replica cannot return to the start of the stream
 	Detached bool
-	// Distrusted says that the Invalid state of a process may be of another history.
+	// Distrusted says that the state of a process is Invalid only because the replica has lost its own.
 	Distrusted bool
 }
 
