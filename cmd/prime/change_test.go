@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 )
@@ -154,6 +155,16 @@ func TestMoreAndFewerReplicas(t *testing.T) {
 				t.Fatal(err)
 			}
 			args = append(args, "--add-replica", file)
+		}
+		c.change(append(args, "--out", c.path("more.json"))...)
+		d, err := clusterdir.ReadChange(c.path("more.json"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, s := range c.seats[4:] { // they join with that file
+			s.mu.Lock()
+			s.runs = d.Change.Next
+			s.mu.Unlock()
 		}
 		c.away(away...)
 		return c, c.change(args...)
