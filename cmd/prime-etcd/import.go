@@ -94,7 +94,7 @@ type imported struct {
 }
 
 // checkWAL refuses a member whose database lacks writes of its write-ahead log, as it does after a crash.
-func (c *importCmd) checkWAL(on *commandline.Invocation) error {
+func (c *importCmd) checkWAL() error {
 	if c.IgnoreWAL {
 		return nil
 	}
@@ -108,8 +108,8 @@ func (c *importCmd) checkWAL(on *commandline.Invocation) error {
 			"again (if it has lost its quorum, on a copy with --force-new-cluster) and import a file from etcdctl "+
 			"snapshot save, or accept the loss with --ignore-wal", c.Snapshot)
 	case unapplied == store.ProposedWrites:
-		on.Log.Warn("etcd's write-ahead log ends with writes that this member has not seen committed; they are not " +
-			"imported. If etcd can regain its quorum, start it and import a snapshot instead")
+		return fmt.Errorf("cannot import %s: etcd's write-ahead log ends with writes that the other members may have "+
+			"committed; let etcd regain its quorum and import a snapshot, or accept the loss with --ignore-wal", c.Snapshot)
 	}
 	return nil
 }
@@ -128,7 +128,7 @@ func (c *importCmd) Run(on *commandline.Invocation) error {
 	if err := store.CheckHeader(c.Snapshot); err != nil { // before waiting for the replicas
 		return err
 	}
-	if err := c.checkWAL(on); err != nil {
+	if err := c.checkWAL(); err != nil {
 		return err
 	}
 	var result store.Imported
