@@ -9,14 +9,14 @@
 //	Skipping    Apply      is ahead of the stream, which is only compared
 //	Following   Apply      executes the stream
 //	Needing     none       cannot continue with the stream; a checkpoint is fetched, and the records after it are spooled
-//	Installing  Install    continues after a checkpoint
+//	Installing  Install    continues after a checkpoint, or restores the one before the spool (InstallBase)
 //	Replaying   Replay     executes the spool, without results
 //	Matching    Match      supplies the blocks of a recent checkpoint, which proves its replayed state
 //	Failed      none       is never called again
 //
 // Invariants:
 //   - An epoch change only changes Facts. It waits for no call, and loses no progress.
-//   - Only Install replaces a state, and it reads only a leased checkpoint.
+//   - Only Install and InstallBase replace a state, and they read only leased checkpoints.
 //   - Trust.Accepts decides which checkpoints the core and the application may install.
 //   - Only a quorum, a forced reconfiguration or an operator condemns a state. It stays condemned, on disk too, until an
 //     Install that began afterwards has replaced it.

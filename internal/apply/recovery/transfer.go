@@ -165,11 +165,13 @@ func (m *Machine) spoolStep(f *Facts, p *Plan) SpoolStep {
 		return StartSpool
 	case s.Phase == NoSpool || s.Phase == SpoolConfirming:
 		return KeepSpool
-	case s.Base.Ordinal == m.refused || m.source == broken || s.Phase == SpoolFailed && m.replayGoal(f).Ordinal == 0,
+	case s.Base.Ordinal == m.refused || m.source == broken,
+		s.Phase == SpoolFailed && m.replayGoal(f).Ordinal == 0,                           // no replay is using what it has
 		!s.Stored && f.Transfers.Fetching != 0 && f.Transfers.Fetching != s.Base.Ordinal, // the peers have removed the base
 		later && s.Phase == SpoolWaiting,                                                 // another transfer is quick
-		(later || passed) && !m.canReplay(f),
-		need.Ordinal != 0 && need.Ordinal < s.Base.Ordinal && m.source != fromSpool:
+		later && !m.canReplay(f),                                                         // the core must not wait for an application that is down
+		passed && !m.canReplay(f),                                                        // it would grow for as long as that is down
+		need.Ordinal != 0 && need.Ordinal < s.Base.Ordinal && m.source != fromSpool:      // it leads to no older checkpoint
 		return DropSpool
 	case passed && p.Phase == Following && m.at >= s.Known:
 		return FinishSpool

@@ -116,7 +116,7 @@ func (n *Node) Status() Status {
 	s.CatchUp, s.Ages = monitor.CatchUpOf(&c), n.monitor.Ages()
 	s.Updates = n.monitor.Updates(&s.Judgement)
 	s.Checkpoints, s.Transfer = n.checkpoints.Stats()
-	if a, t := n.deliver.Standing(), &s.Transfer; a.Phase == recovery.Replaying {
+	if a, t := n.deliver.Standing(), &s.Transfer; a.Phase == recovery.Replaying && !t.Active() {
 		t.Ordinal, t.Phase, t.Replay, t.LeftS = a.Total, transfer.PhaseReplay, a.Total-a.Done, a.Left.Seconds()
 	}
 	s.Votes = n.loop.published.votes.Load()
