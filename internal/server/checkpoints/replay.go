@@ -99,9 +99,10 @@ func (s *Service) awaitsSpool() bool {
 
 // onlyForSpool reports whether a checkpoint may be of an earlier epoch, so that neither the core nor the stream can use it.
 func (s *Service) onlyForSpool(t transfer.Target) bool {
+	needed := s.o.Applier.Plan().Transfer.Fetch // always of this epoch, but f+1 votes suffice
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.long.inherited == t && s.keeper.Lacks() != t && s.keeper.Stable() != t
+	return s.long.inherited == t && s.keeper.Lacks() != t && s.keeper.Stable() != t && needed != t
 }
 
 // transfers returns the facts for the applier. With matching, the application waits for a head.
