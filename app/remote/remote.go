@@ -133,7 +133,7 @@ type session struct {
 	anywhere bool               // the next record may be any: see Options.AnyPosition
 	last     appsocket.Position // last record that the application has dealt with
 	panicked bool               // at a query, and that was logged
-	blank    bool               // it has part of a snapshot, or failed to get its state, and so has no state at all
+	blank    bool               // its state is unusable: part of a snapshot, a failed transfer, or discarded
 	forgot   bool               // it was asked for a result that it has not kept
 	kept     []kept             // results that may have to be sent again: those of the last frame
 	frames   uint64             // frames of records dealt with

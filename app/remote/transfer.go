@@ -82,13 +82,14 @@ func (s *session) own(w *wire, a app.Transferrer, kind byte, body []byte) error 
 			return fmt.Errorf("%w: %w", ErrRefused, err)
 		}
 		s.use.Reset(a, r.Epoch)
-		s.last = app.Position{}
+		s.last, s.blank = app.Position{}, false
 		return nil
 	case appsocket.KindGap:
 		g, err := appsocket.ParseGap(body)
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrRefused, err)
 		}
+		s.blank = s.blank || g.After == Position{} && s.last != Position{} // a restarted replica must not resume it
 		a.Gap(g.After, g.Next)
 		return nil
 	case appsocket.KindTransferPoint:

@@ -308,7 +308,7 @@ func (s *Server) resume(o *owner, a *Attach) error {
 	if (!known || s.bare) && s.distrust(a.Way, a.Epoch, after) {
 		return nil
 	}
-	if s.lost && after == s.condemned && after != (Position{}) { // it has come back before its transfer point
+	if s.lost && !s.condemned.Less(after) && after != (Position{}) { // it has come back before its transfer point
 		s.has = Position{}
 		s.lose(o)
 		return nil

@@ -117,7 +117,7 @@ func (o *owner) follow() (*jump, error) {
 			"cannot verify, and the cluster has no checkpoint to replace them: start the application with an empty state",
 			s.has)}
 	case s.way == app.OwnWay:
-		if must {
+		if must && s.has != (Position{}) {
 			s.has, s.condemned = Position{}, s.has
 		}
 		s.jumped()
