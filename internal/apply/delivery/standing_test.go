@@ -27,3 +27,21 @@ type spooled struct{ Checkpoints }
 
 func (spooled) SpoolBase() (*Checkpoint, error)            { return gaugeAt(5), nil }
 func (spooled) Spooled(after uint64) ([]app.Record, error) { return oneRecord(after + 1), nil }
+
+// A replica accepts updates until it knows whether the first checkpoint of its epoch gives the application a state.
+func TestUpdatesBeforeTheFirstCheckpoint(t *testing.T) {
+	t.Parallel()
+	s := newStepper(&savedGauge{}, nil)
+	s.execute(1, 1)
+	s.settle()
+	s.nextEpoch()
+	s.Judge((*recovery.Trust).Condemn)
+	s.settle()
+	if b := s.Standing(); b.State != Following || !b.Restoring || s.Plan().Readable {
+		t.Errorf("before the first ordinal: %+v", b)
+	}
+	s.execute(2, 2)
+	if s.settle(); s.Standing().State != Waiting {
+		t.Errorf("after the first ordinal: %+v", s.Standing())
+	}
+}

@@ -13,7 +13,9 @@ import (
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
 
@@ -180,3 +182,20 @@ type absent struct{ end chan struct{} }
 
 func (a *absent) Deliver([]app.Record) [][]byte { <-a.end; return nil }
 func (a *absent) Interrupt()                    { close(a.end) }
+
+// A replica whose application waits for a state accepts a checkpoint request, but no update along with it.
+func TestCheckpointRequestOfAWaitingApplication(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 0, nil)
+		n := c.open(1, echo, Options{})
+		request, update := c.update(1, []byte(host.CheckpointRequest)), c.update(1, []byte("x"))
+		for _, standing := range []delivery.Standing{{State: delivery.Waiting}, {Withheld: true}} {
+			if err := n.checkBatch(wire.Batch{request}, &standing); err != nil {
+				t.Errorf("%+v: the request is refused: %v", standing, err)
+			}
+			if err := n.checkBatch(wire.Batch{request, update}, &standing); !errors.Is(err, ErrApplication) {
+				t.Errorf("%+v: a batch with an update gets %v", standing, err)
+			}
+		}
+	})
+}
