@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/oneport"
 	"github.com/primebft/prime/internal/sys/address"
+	"github.com/primebft/prime/internal/sys/unixsock"
 )
 
 // plainWarning is for ports that others can reach, and that have no TLS.
@@ -161,6 +163,12 @@ func (f listenFlags) listen(log *slog.Logger, all []endpoint) (p ports, err erro
 // bind opens an endpoint. Of the addresses of a host name, it leaves out those that another endpoint specifies.
 func (f listenFlags) bind(e endpoint, all ...endpoint) (net.Listener, error) {
 	if e.network == "unix" {
+		if strings.HasPrefix(e.address, "@") {
+			return nil, fmt.Errorf("any user could bind the abstract socket %s", e.address)
+		}
+		if err := unixsock.CheckDirectory(filepath.Dir(e.address), ""); err != nil {
+			return nil, err
+		}
 		removeStaleSocket(e.address)
 		return net.Listen(e.network, e.address)
 	}

@@ -127,6 +127,19 @@ func TestOnlyAStaleSocketIsReplaced(t *testing.T) {
 	second.Close()
 }
 
+func TestSocketThatOthersCouldBindIsRefused(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.Chmod(".", 0o777); err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]string{"socket": "chmod o-w", "@prime-etcd-test": "abstract"} {
+		_, err := listenFlags{}.bind(endpoint{network: "unix", address: path})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", path, err, want)
+		}
+	}
+}
+
 // twoAddresses resolves every name to two loopback addresses.
 type twoAddresses struct{ vnet.Network }
 

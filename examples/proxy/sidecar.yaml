@@ -1,4 +1,5 @@
-# A deployment whose pods each call the cluster through their own proxy, at /run/prime/proxy.sock. All use one key.
+# A deployment whose pods each call the cluster through their own proxy, at /run/prime/proxy/proxy.sock.
+# All use one key. The proxy creates the subdirectory, because it refuses the world-writable root of an emptyDir.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -22,7 +23,8 @@ spec:
           restartPolicy: Always # a sidecar starts before the caller and stops after it (Kubernetes 1.29 or later)
           image: prime:1.9.0
           command: [/usr/bin/prime]
-          args: [proxy, --dir=/settings, --key=/settings/client.key, --socket=/run/prime/proxy.sock, "--admin=:8300"]
+          args: [proxy, --dir=/settings, --key=/settings/client.key, --socket=/run/prime/proxy/proxy.sock,
+                 "--admin=:8300"]
           ports:
             - {name: proxy-admin, containerPort: 8300} # only /readyz and /metrics; scrape it in the job prime-proxy
           startupProbe: # the port opens after the socket, so the caller's first request is accepted

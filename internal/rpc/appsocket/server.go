@@ -1,6 +1,7 @@
 package appsocket
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -98,7 +99,8 @@ func where(folder, path string) (dir, name string) {
 
 // Check finds what would make Listen fail. It changes nothing.
 func Check(folder, path string) error {
-	if err := unixsock.Check(where(folder, path)); err != nil {
+	dir, name := where(folder, path)
+	if err := cmp.Or(unixsock.Check(dir, name), unixsock.CheckDirectory(dir, folder)); err != nil {
 		return fmt.Errorf("application socket (app.socket in node.toml): %w", err)
 	}
 	return nil

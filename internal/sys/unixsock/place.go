@@ -88,6 +88,28 @@ func checkDir(dir string, uid uint32) error {
 	return nil
 }
 
+// CheckDirectory refuses a directory in which another user could bind a socket's path while its server is down. The
+// sticky bit does not prevent that. Root, this process's user and the owner of dataDir, which may be "", are trusted.
+// So is the group, which Kubernetes' fsGroup makes a writer.
+func CheckDirectory(dir, dataDir string) error {
+	info, err := vfs.Stat(dir)
+	if err != nil {
+		return err
+	}
+	uid := uint32(os.Geteuid())
+	if data, err := vfs.Stat(dataDir); dataDir != "" && err == nil && owner(data) == owner(info) {
+		uid = owner(data)
+	}
+	const refusal = "another user could replace a socket in %q: %s; use a private directory, or %s"
+	switch {
+	case info.Mode()&0o002 != 0:
+		return fmt.Errorf(refusal, dir, "all users can write to it", "run chmod o-w on it unless it is shared")
+	case !trusted(owner(info), uid):
+		return fmt.Errorf(refusal, dir, fmt.Sprint("it belongs to user ", owner(info)), "run as that user")
+	}
+	return nil
+}
+
 // follow is where to dial: the socket in the folder, or what the link there points to, if that is in a directory that only
 // the owner can enter.
 func (p place) follow() (string, error) {

@@ -45,3 +45,21 @@ func TestRefusalsCannotFillLog(t *testing.T) {
 		t.Errorf("want 10 warnings, got\n%s", &log)
 	}
 }
+
+func TestSharedDirectoryIsRefused(t *testing.T) {
+	for mode, refused := range map[os.FileMode]bool{0o755: false, 0o770: false, 0o703: true, os.ModeSticky | 0o777: true} {
+		dir := t.TempDir()
+		if err := os.Chmod(dir, mode); err != nil {
+			t.Fatal(err)
+		}
+		l, err := Listen(dir, name)
+		if err == nil {
+			_ = l.Close()
+		}
+		for _, err := range []error{err, Check(dir, name)} {
+			if (err != nil) != refused || refused && !strings.Contains(err.Error(), "chmod o-w") {
+				t.Errorf("mode %v: %v", mode, err)
+			}
+		}
+	}
+}

@@ -35,6 +35,9 @@ func Check(folder, name string) error {
 	if err != nil {
 		return err
 	}
+	if err := CheckDirectory(folder, folder); err != nil {
+		return err
+	}
 	if p.indirect() {
 		if err := checkDir(filepath.Dir(p.bind), p.uid); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -76,6 +79,9 @@ func socketAt(path string) (string, error) {
 func Listen(folder, name string) (*Listener, error) {
 	p, err := locate(folder, name)
 	if err != nil {
+		return nil, err
+	}
+	if err := CheckDirectory(folder, folder); err != nil {
 		return nil, err
 	}
 	if p.indirect() {

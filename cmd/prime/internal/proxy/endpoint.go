@@ -81,7 +81,14 @@ func (e Endpoint) check() error {
 
 func (e Endpoint) listen() (net.Listener, error) {
 	if e.Socket != "" {
-		l, err := unixsock.Listen(filepath.Dir(e.Socket), filepath.Base(e.Socket))
+		dir := filepath.Dir(e.Socket)
+		if err := vfs.MkdirAll(dir, 0o700); err != nil {
+			return nil, fmt.Errorf("--socket: %w; specify a path in a directory of this user", err)
+		}
+		if err := unixsock.CheckDirectory(dir, ""); err != nil {
+			return nil, fmt.Errorf("--socket: %w", err)
+		}
+		l, err := unixsock.Listen(dir, filepath.Base(e.Socket))
 		if err != nil {
 			return nil, fmt.Errorf("--socket: %w", err)
 		}

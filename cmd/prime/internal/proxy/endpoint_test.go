@@ -45,6 +45,27 @@ func TestUnsafeEndpointsAreRefused(t *testing.T) {
 	}
 }
 
+func TestSocketInSharedDirectory(t *testing.T) {
+	dir := t.TempDir()
+	refused := func(want string) {
+		t.Helper()
+		_, _, err := Endpoint{Socket: filepath.Join(dir, "s")}.Open()
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+	check(t, os.Chmod(dir, 0o777))
+	refused("chmod o-w")
+	l, _, err := Endpoint{Socket: filepath.Join(dir, "new", "s")}.Open() // as in the sidecar's emptyDir
+	check(t, err)
+	check(t, l.Close())
+	if os.Geteuid() == 0 {
+		check(t, os.Chmod(dir, 0o755))
+		check(t, os.Chown(dir, 54321, -1))
+		refused("user 54321")
+	}
+}
+
 func TestSocketInDirectory(t *testing.T) {
 	var log strings.Builder
 	dir := t.TempDir()
