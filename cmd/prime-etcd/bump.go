@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"math"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
@@ -18,7 +19,8 @@ type bumpCmd struct {
 func (*bumpCmd) Help() string {
 	return `Raises the revision to a number derived from the clock and marks it compacted, like etcdutl snapshot
 restore --bump-revision --mark-compacted. Keys and values are unchanged, the history is discarded, and watchers list
-again. A restore, an import and a forced reconfiguration do this automatically.
+again. A restore, an import and a forced reconfiguration do this automatically, unless the clock is behind ordered
+time. This command confirms that the clock is right.
 
 The cluster must have store version 1 or later. The replicas must be running, and no frontend may be running in this
 directory.
@@ -36,7 +38,10 @@ type bumped struct {
 // Run raises the revision.
 func (c *bumpCmd) Run(on *commandline.Invocation) error {
 	var result bumped
-	c.skipRaise = c.Skip
+	c.prepare = (*verified.Store).TrustClock
+	if c.Skip {
+		c.prepare = func(s *verified.Store) { s.KeepRevisions(math.MaxUint32) }
+	}
 	err := c.act(on, func(ctx context.Context, s *verified.Store) (err error) {
 		if !c.Skip {
 			err = s.BumpRevision(ctx)

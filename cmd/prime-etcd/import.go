@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"path/filepath"
 	"time"
@@ -21,7 +20,7 @@ type rootFlags struct {
 	Timeout time.Duration `help:"Time limit for the whole command. Default: none."`
 	JSON    bool          `name:"json" help:"Print the result as JSON."`
 
-	skipRaise bool // see verified.Store.KeepRevisions
+	prepare func(*verified.Store) // called before the first barrier; may be nil
 }
 
 // act does something with a copy of the store that has caught up.
@@ -42,8 +41,8 @@ func (f rootFlags) act(on *commandline.Invocation, do func(context.Context, *ver
 	}
 	defer folder.close()
 	return folder.follow(func(s *verified.Store) error {
-		if f.skipRaise {
-			s.KeepRevisions(math.MaxUint32)
+		if f.prepare != nil {
+			f.prepare(s)
 		}
 		err := folder.catchUp(ctx, s)
 		if err == nil {

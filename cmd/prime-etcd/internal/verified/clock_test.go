@@ -140,3 +140,33 @@ func TestWrongClockOfAFrontend(t *testing.T) {
 		})
 	}
 }
+
+// TestNoRaiseToAClockThatIsBehind: such a raise could repeat revisions. As after a restore, the store has no recent
+// record, so only a new one shows the error.
+func TestNoRaiseToAClockThatIsBehind(t *testing.T) {
+	for name, remedy := range map[string]func(*clocks){
+		"corrected": func(c *clocks) { c.set(0, 0) },
+		"confirmed": func(c *clocks) { c.TrustClock() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := withClocks(t)
+			old := c.View().KV.Rev()
+			c.set(-day, 0)
+			c.AssumeForced()
+			barrier := c.Barrier(c.ctx)
+			_, imported := c.Import(c.ctx, "unread.db", false, nil)
+			for _, err := range []error{barrier, imported, c.put()} {
+				if err == nil || !strings.Contains(err.Error(), "prime-etcd bump-revision") {
+					t.Errorf("got %v, want a refusal with its remedy", err)
+				}
+			}
+			if got := c.View().KV.Rev(); got != old {
+				t.Fatalf("the revision went from %d to %d", old, got)
+			}
+			remedy(c)
+			if err := c.Barrier(c.ctx); err != nil || c.View().KV.FirstRev() <= old {
+				t.Errorf("after the remedy, the history begins at %d: %v", c.View().KV.FirstRev(), err)
+			}
+		})
+	}
+}

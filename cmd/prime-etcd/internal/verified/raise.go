@@ -30,6 +30,8 @@ type rollback struct {
 	keep   atomic.Uint32 // see KeepRevisions; 0: no epoch
 	served atomic.Bool   // a barrier has completed
 
+	trustClock atomic.Bool // see TrustClock
+
 	wake chan struct{} // makes checkEpochs check the newest epoch
 
 	mu   sync.Mutex
@@ -219,16 +221,40 @@ func (s *Store) raiseIfRolledBack(ctx context.Context) error {
 }
 
 func (s *Store) raise(ctx context.Context, mode store.RaiseMode) error {
-	if lead := s.OrderedLead(); lead > clockTolerance && mode != store.RaiseNever {
-		s.cfg.Log.Warn("raising the revision to a clock that is behind ordered time; if this clock is wrong, correct it "+
-			"and run prime-etcd bump-revision", "behind", lead.Round(time.Second))
+	if mode == store.RaiseIfRolledBack {
+		if err := s.checkClock(ctx, "stop the frontend and run prime-etcd bump-revision"); err != nil {
+			return err
+		}
 	}
 	_, err := s.execute(ctx, store.Raise(mode, s.rollback.forced.Load(), s.clock.wall()), ordinary)
 	return err
 }
 
+// checkClock refuses a clock that is behind ordered time, because a raise to it could repeat revisions. Ordered time
+// may be the wrong one, so the error ends with override.
+func (s *Store) checkClock(ctx context.Context, override string) error {
+	if s.rollback.trustClock.Load() {
+		return nil
+	}
+	if s.OrderedLead() <= clockTolerance { // ordered time may be as old as the backup: order a request without effect
+		_, err := s.execute(ctx, store.Raise(store.RaiseChecked, 0, s.clock.wall()), ordinary)
+		if err != nil && !errors.Is(err, store.ErrVersion) {
+			return err
+		}
+	}
+	if lead := s.OrderedLead(); lead > clockTolerance {
+		return fmt.Errorf("this machine's clock is %s behind ordered time, so revisions could repeat; correct the "+
+			"clock, or if it is right, %s", lead.Round(time.Second), override)
+	}
+	return nil
+}
+
 // BumpRevision raises the revision and marks it compacted, so that all watchers list again.
 func (s *Store) BumpRevision(ctx context.Context) error { return s.raise(ctx, store.RaiseAlways) }
+
+// TrustClock allows a raise to the frontend's clock even if ordered time is ahead of it. Call it before the first
+// barrier.
+func (s *Store) TrustClock() { s.rollback.trustClock.Store(true) }
 
 // KeepRevisions accepts the revisions and history that remain after a restore or a forced reconfiguration, for all
 // frontends, if it began the given epoch or an earlier one. Call it before the first barrier.

@@ -188,6 +188,8 @@ func (s *Store) Import(ctx context.Context, path string, keepRevisions bool,
 	raise := func(old int64) (int64, error) { return s.store.RaisedImport(old, s.clock.wall()) }
 	if keepRevisions {
 		raise = nil
+	} else if err := s.checkClock(ctx, "add --keep-revisions and then run prime-etcd bump-revision"); err != nil {
+		return store.Imported{}, fmt.Errorf("cannot raise the revision: %w", err)
 	}
 	room := s.sender.room()
 	return store.ReadSnapshot(path, rand.Uint64(), room, raise, func(r store.Request, done, total int64) error {
