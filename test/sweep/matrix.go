@@ -188,6 +188,8 @@ func (c *matrixCell) recoverFromFailure() {
 
 // checkStableCheckpoint checks that the replicas compute a new checkpoint, and agree on it.
 func (c *cluster) checkStableCheckpoint(replicas []*machine) {
+	// A replica skips a checkpoint until it has noticed that its application has missed the one before, in two ticks.
+	time.Sleep(3 * time.Second)
 	before := c.members[0].up().replica.Status().Ordinal
 	c.advance(8)
 	for _, m := range replicas {

@@ -108,7 +108,11 @@ func Check(folder, path string) error {
 
 // Listen opens the socket: app.sock in folder, or path if that is not empty. The caller holds the folder's lock.
 func (s *Server) Listen(folder, path string) error {
-	l, err := unixsock.Listen(where(folder, path))
+	dir, name := where(folder, path)
+	if err := unixsock.CheckDirectory(dir, folder); err != nil {
+		return fmt.Errorf("application socket: %w", err)
+	}
+	l, err := unixsock.Listen(dir, name)
 	if err != nil {
 		return fmt.Errorf("application socket: %w", err)
 	}

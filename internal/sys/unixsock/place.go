@@ -90,8 +90,11 @@ func checkDir(dir string, uid uint32) error {
 
 // CheckDirectory refuses a directory in which another user could bind a socket's path while its server is down. The
 // sticky bit does not prevent that. Root, this process's user and the owner of dataDir, which may be "", are trusted.
-// So is the group, which Kubernetes' fsGroup makes a writer.
+// So is the group, which Kubernetes' fsGroup makes a writer. dataDir itself passes: its writers control the replica.
 func CheckDirectory(dir, dataDir string) error {
+	if dataDir != "" && filepath.Clean(dir) == filepath.Clean(dataDir) {
+		return nil
+	}
 	info, err := vfs.Stat(dir)
 	if err != nil {
 		return err

@@ -52,14 +52,9 @@ func TestSharedDirectoryIsRefused(t *testing.T) {
 		if err := os.Chmod(dir, mode); err != nil {
 			t.Fatal(err)
 		}
-		l, err := Listen(dir, name)
-		if err == nil {
-			_ = l.Close()
-		}
-		for _, err := range []error{err, Check(dir, name)} {
-			if (err != nil) != refused || refused && !strings.Contains(err.Error(), "chmod o-w") {
-				t.Errorf("mode %v: %v", mode, err)
-			}
+		err := CheckDirectory(dir, "")
+		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "chmod o-w") {
+			t.Errorf("mode %v: %v", mode, err)
 		}
 	}
 }

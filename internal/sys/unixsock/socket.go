@@ -35,9 +35,6 @@ func Check(folder, name string) error {
 	if err != nil {
 		return err
 	}
-	if err := CheckDirectory(folder, folder); err != nil {
-		return err
-	}
 	if p.indirect() {
 		if err := checkDir(filepath.Dir(p.bind), p.uid); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -79,9 +76,6 @@ func socketAt(path string) (string, error) {
 func Listen(folder, name string) (*Listener, error) {
 	p, err := locate(folder, name)
 	if err != nil {
-		return nil, err
-	}
-	if err := CheckDirectory(folder, folder); err != nil {
 		return nil, err
 	}
 	if p.indirect() {
