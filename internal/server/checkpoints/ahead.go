@@ -185,6 +185,7 @@ func (s *Service) sketchUntilDone(ctx context.Context, t Trial, tried *Tried) sk
 			return r
 		}
 		_ = chans.Sleep(ctx, trialPoll)
+		tried.Waited += trialPoll
 	}
 }
 

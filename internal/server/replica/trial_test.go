@@ -87,6 +87,11 @@ func TestOldRefusalNamesTheNextTrial(t *testing.T) {
 				t.Errorf("got %v, want %s", err, want)
 			}
 		}
+		<-time.After(110 * time.Second)
+		const want = "no space (it repeats its trial in 41 s at most)"
+		if err := all.await(d, time.Minute, nil, nil); err == nil || err.Error() != want {
+			t.Errorf("got %v, want %s", err, want)
+		}
 	})
 }
 
