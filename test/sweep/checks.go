@@ -158,7 +158,7 @@ func (c *cluster) checkExit(p *Process, err error) {
 	switch damaged := c.injector.damagedFile(m); {
 	case errors.Is(err, prime.ErrRemoved) && m.removed.Load(), m.refused(err):
 	case errors.Is(err, prime.ErrGivenUp) && !errors.Is(err, errkind.ErrReset): // of a replica or a follower
-		if len(c.history.branches()) == 1 {
+		if len(c.history.branches()) == 1 && !c.ordinalsDiscarded.Load() {
 			c.fatalf("%s reports a rollback, but there was none: %v", m.name, err)
 		}
 	case damaged == "" && (!p.hit.Load() || c.scenario.Fault == hang && !p.closing.Load()):

@@ -49,6 +49,9 @@ type cluster struct {
 	injector *injector
 	cleanups []func()
 
+	// ordinalsDiscarded says that a forced change has announced the loss of executed ordinals, which may hold no update.
+	ordinalsDiscarded atomic.Bool
+
 	operatorKey ed25519.PrivateKey
 	manager     manage.Cluster
 	config      config.Cluster // from which the client starts

@@ -294,6 +294,9 @@ func (c *cluster) prepareForcedKeeping(change manage.Change, ordinal uint64) man
 	plan := c.prepare(change)
 	loss := plan.Survivors
 	c.outcomes.Rollback(plan.Next.Epoch, loss.Ordinal)
+	if loss.GivenUpTo > loss.Ordinal {
+		c.ordinalsDiscarded.Store(true)
+	}
 	for _, e := range c.history.discard(plan.Next.Epoch, loss.Ordinal) {
 		if e.Ordinal <= ordinal || e.Ordinal > max(loss.GivenUpTo, loss.UnknownTo) && !loss.UnknownMore {
 			c.fatalf("the forced reconfiguration discards %+v without need or warning: %+v", e, loss)
