@@ -206,7 +206,7 @@ type topologyImportCmd struct {
 // Help is shown below the flags.
 func (*topologyImportCmd) Help() string {
 	return `Every Spines daemon becomes a node at its own site. The daemons' settings are ignored: the overlay always
-encrypts and signs its traffic, and its limits need no tuning.
+encrypts each link and signs its traffic, and its limits need no tuning.
 
 Example:
   prime topology import --dir net --cluster cluster --addresses spines_address.config spines.conf`

@@ -124,12 +124,23 @@ func (s *Store) raise(c call, r *codec.Reader) Outcome {
 	return Outcome{}
 }
 
+// clockRevision returns the revision that stands for a time, in the units of old. clock is in Unix microseconds.
+func (s *Store) clockRevision(old, clock int64) int64 {
+	if s.CurrentVersion() >= 2 && old < longRevision { // a store that version 1 has raised keeps counting microseconds
+		return (max(clock, firstTick) - firstTick) / tickMicroseconds
+	}
+	return clock
+}
+
+// AboveClock reports whether a raise at that time would add a fixed step to old. Every restore of one backup would then
+// continue with the same revision.
+func (s *Store) AboveClock(old int64, clock time.Time) bool {
+	return s.clockRevision(old, clock.UnixMicro()) <= old+1
+}
+
 // raised returns the revision that follows old after a raise. clock is in Unix microseconds.
 func (s *Store) raised(old, clock int64) (int64, error) {
-	revision := clock
-	if s.CurrentVersion() >= 2 && old < longRevision { // a store that version 1 has raised keeps counting microseconds
-		revision = (max(clock, firstTick) - firstTick) / tickMicroseconds
-	}
+	revision := s.clockRevision(old, clock)
 	if revision <= old+1 { // a watcher that has seen old resumes at old+1, which must be compacted
 		revision = old + fallbackStep
 	}

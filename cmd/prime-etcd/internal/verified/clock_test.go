@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -169,4 +170,35 @@ func TestNoRaiseToAClockThatIsBehind(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A fixed step would give every restore or import of this state the same revision.
+func TestNoRaiseOfARevisionAboveTheClock(t *testing.T) {
+	c := withClocks(t)
+	for _, wrong := range []time.Duration{0, -day} { // the second raise adds the step
+		c.set(wrong, 0)
+		if err := c.BumpRevision(c.ctx); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.set(0, 0)
+	old, file := c.View().KV.Rev(), filepath.Join(t.TempDir(), "snapshot.db")
+	if err := c.Export(file); err != nil {
+		t.Fatal(err)
+	}
+	refused := func(err error) bool { return err != nil && strings.Contains(err.Error(), "is above the clock") }
+	c.AssumeRolledBack()
+	if err := c.Barrier(c.ctx); !refused(err) || c.View().KV.Rev() != old {
+		t.Errorf("the revision went from %d to %d: %v", old, c.View().KV.Rev(), err)
+	}
+	t.Run("import", func(t *testing.T) {
+		c := withClocks(t)
+		if _, err := c.Import(c.ctx, file, false, nil); !refused(err) {
+			t.Fatalf("got %v, want a refusal", err)
+		}
+		_, err := c.Import(c.ctx, file, true, nil)
+		if err := errors.Join(err, c.BumpRevision(c.ctx)); err != nil || c.View().KV.Rev() <= old {
+			t.Errorf("after the remedy, the revision went from %d to %d: %v", old, c.View().KV.Rev(), err)
+		}
+	})
 }

@@ -222,7 +222,12 @@ func (s *Store) raiseIfRolledBack(ctx context.Context) error {
 
 func (s *Store) raise(ctx context.Context, mode store.RaiseMode) error {
 	if mode == store.RaiseIfRolledBack {
-		if err := s.checkClock(ctx, "stop the frontend and run prime-etcd bump-revision"); err != nil {
+		const override = "stop the frontend and run prime-etcd bump-revision"
+		if err := s.checkClock(ctx, override); err != nil {
+			return err
+		}
+		err := s.checkRevision(s.View().KV.Rev(), override)
+		if err != nil && s.store.RolledBack(s.rollback.forced.Load()) { // unless another frontend has just raised it
 			return err
 		}
 	}
@@ -247,6 +252,15 @@ func (s *Store) checkClock(ctx context.Context, override string) error {
 			"clock, or if it is right, %s", lead.Round(time.Second), override)
 	}
 	return nil
+}
+
+// checkRevision refuses a revision above the clock, because only the operator knows how far earlier raises took it.
+func (s *Store) checkRevision(old int64, override string) error {
+	if s.rollback.trustClock.Load() || !s.store.AboveClock(old, s.clock.wall().Add(clockTolerance)) {
+		return nil
+	}
+	return fmt.Errorf("the revision %d is above the clock, so revisions could repeat; %s until the revision exceeds "+
+		"all that clients have seen", old, override)
 }
 
 // BumpRevision raises the revision and marks it compacted, so that all watchers list again.

@@ -185,10 +185,16 @@ func (s *Store) SetQuota(ctx context.Context, user string, bytes int64) error {
 // keepRevisions is set. progress may be nil.
 func (s *Store) Import(ctx context.Context, path string, keepRevisions bool,
 	progress func(done, total int64)) (store.Imported, error) {
-	raise := func(old int64) (int64, error) { return s.store.RaisedImport(old, s.clock.wall()) }
+	const override = "add --keep-revisions and then run prime-etcd bump-revision"
+	raise := func(old int64) (int64, error) {
+		if err := s.checkRevision(old, override); err != nil {
+			return 0, err
+		}
+		return s.store.RaisedImport(old, s.clock.wall())
+	}
 	if keepRevisions {
 		raise = nil
-	} else if err := s.checkClock(ctx, "add --keep-revisions and then run prime-etcd bump-revision"); err != nil {
+	} else if err := s.checkClock(ctx, override); err != nil {
 		return store.Imported{}, fmt.Errorf("cannot raise the revision: %w", err)
 	}
 	room := s.sender.room()
