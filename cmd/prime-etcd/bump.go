@@ -20,7 +20,8 @@ func (*bumpCmd) Help() string {
 	return `Raises the revision to a number derived from the clock and marks it compacted, like etcdutl snapshot
 restore --bump-revision --mark-compacted. Keys and values are unchanged, the history is discarded, and watchers list
 again. A restore, an import and a forced reconfiguration do this automatically, unless the clock is behind ordered
-time. This command confirms that the clock is right.
+time or the revision. This command confirms that the clock is right. If the revision is above the clock, it adds at
+least one billion: repeat it until the revision exceeds all that clients have seen.
 
 The cluster must have store version 1 or later. The replicas must be running, and no frontend may be running in this
 directory.

@@ -256,7 +256,7 @@ func (s *Store) checkClock(ctx context.Context, override string) error {
 
 // checkRevision refuses a revision above the clock, because only the operator knows how far earlier raises took it.
 func (s *Store) checkRevision(old int64, override string) error {
-	if s.rollback.trustClock.Load() || !s.store.AboveClock(old, s.clock.wall().Add(clockTolerance)) {
+	if s.rollback.trustClock.Load() || !s.store.AboveClock(old, s.clock.wall()) {
 		return nil
 	}
 	return fmt.Errorf("the revision %d is above the clock, so revisions could repeat; %s until the revision exceeds "+
