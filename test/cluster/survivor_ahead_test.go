@@ -18,36 +18,41 @@ func TestSurvivorBehindItsApplication(t *testing.T) {
 	often(t)
 	for kind := range survivorKinds {
 		for _, checkpoint := range []bool{false, true} {
-			vtime.Run(t, fmt.Sprint(kind, ", checkpoint ", checkpoint), func(t *testing.T) {
-				c, o, restart := startKind(t, kind)
-				if checkpoint {
-					c.change(o, "limits.sessions=20000")
-					c.submit(0)
-				}
-				vtime.Elapse(5 * time.Second)
-				logged, rewind := c.all[0].Status().Executed, saveLog(t, c.all[0].dir)
-				c.submit(0)
-				lose(t, c.all...)
-				rewind()
-				c.count--
-				restart()
-				vtime.Elapse(10 * time.Second)
-				if s := c.all[0].Status(); s.Executed != logged {
-					t.Fatalf("r1 has executed ordinal %d, want %d; it is %s", s.Executed, logged, s.State)
-				}
-				err := c.forceAlone(o)
-				if kind == "socket, stored" && !checkpoint { // there is no snapshot, and the process cannot be cleared
-					if err == nil || !strings.Contains(err.Error(), "moved aside") {
-						t.Fatalf("want the remedy for the application's files, got %v", err)
-					}
-					return
-				} else if err != nil {
-					t.Fatal(err)
-				}
-				c.submit(0)
+			t.Run(fmt.Sprint(kind, ", checkpoint ", checkpoint), func(t *testing.T) {
+				vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) { testSurvivorBehind(t, kind, checkpoint) })
 			})
 		}
 	}
+}
+
+// testSurvivorBehind needs virtual time: it copies the log after an idle period, in which every record was written.
+func testSurvivorBehind(t *testing.T, kind string, checkpoint bool) {
+	c, o, restart := startKind(t, kind)
+	if checkpoint {
+		c.change(o, "limits.sessions=20000")
+		c.submit(0)
+	}
+	vtime.Elapse(5 * time.Second)
+	logged, rewind := c.all[0].Status().Executed, saveLog(t, c.all[0].dir)
+	c.submit(0)
+	lose(t, c.all...)
+	rewind()
+	c.count--
+	restart()
+	vtime.Elapse(10 * time.Second)
+	if s := c.all[0].Status(); s.Executed != logged {
+		t.Fatalf("r1 has executed ordinal %d, want %d; it is %s", s.Executed, logged, s.State)
+	}
+	err := c.forceAlone(o)
+	if kind == "socket, stored" && !checkpoint { // there is no snapshot, and the process cannot be cleared
+		if err == nil || !strings.Contains(err.Error(), "moved aside") {
+			t.Fatalf("want the remedy for the application's files, got %v", err)
+		}
+		return
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	c.submit(0)
 }
 
 // saveLog returns a function that gives the files of a replica's write-ahead log their present content again.
