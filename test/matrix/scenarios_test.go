@@ -188,3 +188,21 @@ func TestOverlayNodesMissKeyRotations(t *testing.T) {
 	}
 	c.check()
 }
+
+// TestOverlayIsTriedBeforeTheVote: the next epoch reads the topology again, so a change is refused while it is missing.
+func TestOverlayIsTriedBeforeTheVote(t *testing.T) {
+	t.Parallel()
+	s := setup{durable, overlay, embedded, withPort}
+	c := newCluster(t, s, s, s, s)
+	file, setting := filepath.Join(c.dir, "net", "topology.toml"), "limits.sessions=20000"
+	must(t, os.Rename(file, file+".aside"))
+	err := tryPrime(t, "change", "--dir", c.dir, "--operator-key", filepath.Join(c.dir, "operator.key"), "--yes", setting)
+	for _, text := range []string{"r2 could not run epoch 2", "topology.toml", "nothing has changed"} {
+		if err == nil || !strings.Contains(err.Error(), text) {
+			t.Fatalf("got %v, want a refusal with %q", err, text)
+		}
+	}
+	must(t, os.Rename(file+".aside", file))
+	c.check()
+	c.reconfigure(setting)
+}
