@@ -163,3 +163,14 @@ func TestSamplingEnds(t *testing.T) {
 		idle()
 	})
 }
+
+// A replica that starts counts links, and then votes. The interval before the first votes is no loss of quorum.
+func TestQuorumOutlastsTheStart(t *testing.T) {
+	s := state{}.next(Sample{Epoch: 1, Quorum: true, LinksOnly: true})
+	for i := range reconnectSamples + 1 {
+		s = s.next(Sample{Epoch: 1})
+		if want := i < reconnectSamples; s.Quorum != want {
+			t.Fatalf("sample %d without votes: quorum is %v, want %v", i, s.Quorum, want)
+		}
+	}
+}

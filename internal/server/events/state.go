@@ -38,6 +38,9 @@ type Event struct {
 
 // Sample is an observation of a replica.
 type Sample struct {
+	// LinksOnly says that Quorum may count peers that are connected, because the replica cannot see their votes yet.
+	LinksOnly bool
+
 	Epoch  uint32
 	Self   int
 	View   uint64
@@ -74,6 +77,9 @@ func (old state) next(sample Sample) state {
 	}
 	if s.Quorum {
 		s.grace = 0
+		if s.LinksOnly { // the peers' first votes are yet to come
+			s.grace = reconnectSamples
+		}
 	} else if s.grace > 0 {
 		s.Quorum, s.grace = true, s.grace-1
 		if s.Condition == monitor.Stalled {

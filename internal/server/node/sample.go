@@ -11,9 +11,11 @@ import (
 // It returns false once the node has begun to stop.
 func (n *Node) Sample(assess func(*Status) monitor.Health) (events.Sample, bool) {
 	restoring := n.Restoring() // first, so that a view from the middle of a replay is not taken for the current one
+	linksOnly := !n.Running()
 	c := n.Status()
 	s := events.Sample{
-		Epoch: c.Epoch, Self: c.Replica, View: c.View, Condition: assess(&c).Condition,
+		LinksOnly: linksOnly,
+		Epoch:     c.Epoch, Self: c.Replica, View: c.View, Condition: assess(&c).Condition,
 		Quorum: Voting(&c) >= c.Ages.Quorum, Restoring: restoring || n.Silent() || n.Restoring(),
 		Fetched: c.CatchUp.Ordinals + c.Checkpoints.Jumps, Known: c.CatchUp.Target, Executed: c.Executed,
 		Applied: c.Application.Ordinal, MaxLag: uint64(c.Ages.BehindOrdinals),
