@@ -265,6 +265,9 @@ func TestFailureAfterTheVote(t *testing.T) {
 				_, err = conn.Decide(c.t.Context(), decision.Payload())
 				c.must(err)
 				c.waitWarning(2, "epoch-end", obstacles[name].reason)
+				if h := c.Replica(2).Status().Health; h.Condition == "ok" {
+					c.t.Error("r2 is ok although its epoch does not end")
+				}
 				if remedy(); name == "WriteTo fails" { // as with a corrected program
 					for _, id := range c.IDs() {
 						c.Restart(id)

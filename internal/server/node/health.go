@@ -44,8 +44,11 @@ func Assess(s *Status) monitor.Health {
 			s.Application.BacklogBytes, s.Ages.DeliverBytes)
 	}
 	for _, t := range s.Troubles {
-		if t.Name == health.ClassicState {
+		switch t.Name {
+		case health.ClassicState:
 			h.Add(monitor.Unavailable, "%s", t.Text)
+		case health.EpochEnd:
+			h.Add(monitor.Stalled, "%s", t.Text)
 		}
 	}
 	h.MayFail = mayFail(s, h.Condition)
@@ -102,6 +105,9 @@ func (n *Node) Work() monitor.Work {
 	a := n.deliver.Standing()
 	w := n.monitor.Work(&a)
 	w.EpochEnd = EpochEnd(n.loop.published.votes.Load())
+	if w.EpochEnd == "" && a.Detached && n.Ending().Cut != 0 {
+		w.EpochEnd = "the epoch has its last ordinal, but the application's process is not connected; start it"
+	}
 	if since := n.checkpoints.WritingSince(); !since.IsZero() {
 		w.CheckpointS = time.Since(since).Seconds()
 	}
