@@ -113,8 +113,9 @@ func TestMissingSnapshots(t *testing.T) {
 	t.Run("at the end of an epoch", func(t *testing.T) {
 		runMixed(t, skipping(), func(c *mixedCluster) {
 			_ = c.failAfterVotes("add", time.Second) // the epoch cannot end
-			c.stayReady(10*time.Second, c.IDs()...)
-			vtime.Elapse(8 * time.Second)
+			// It is overdue after five seconds at the earliest.
+			c.stayReady(3*time.Second, c.IDs()...)
+			vtime.Elapse(15 * time.Second)
 			for _, id := range c.IDs() {
 				if h := c.Replica(id).Status().Health; h.Condition != prime.HealthStalled ||
 					!strings.Contains(h.Reasons[0], "no vote is known from r3 r4") {
