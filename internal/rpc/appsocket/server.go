@@ -38,17 +38,17 @@ type Info struct {
 // Server is the application as its replica sees it. It is made before the replica and listens once the replica has locked its
 // folder.
 type Server struct {
-	info      Info
-	log       *slog.Logger
-	strangers chan struct{} // a token for each connection that has not attached
-	wg        sync.WaitGroup
-	closed    chan struct{}
-	shut      sync.Once
-	refusals  rate.Sometimes // logged
+	info       Info
+	log        *slog.Logger
+	unattached chan struct{} // a token for each connection that has not attached
+	wg         sync.WaitGroup
+	closed     chan struct{}
+	shut       sync.Once
+	refusals   rate.Sometimes // logged
 
 	mu       sync.Mutex
 	listener *unixsock.Listener
-	changed  chan struct{}   // closed, and made anew, whenever something below changes
+	changed  chan struct{}   // closed and replaced whenever a field below changes
 	owner    *owner          // the process that is attached
 	batch    []app.Record    // in hand; nil between two calls of Deliver
 	results  [][]byte        // of the records of batch that have been acknowledged
@@ -80,7 +80,7 @@ type Server struct {
 
 // New makes the application of one replica.
 func New(info Info, log *slog.Logger) *Server {
-	return &Server{info: info, log: log, strangers: make(chan struct{}, maxStrangers), closed: make(chan struct{}),
+	return &Server{info: info, log: log, unattached: make(chan struct{}, maxStrangers), closed: make(chan struct{}),
 		changed: make(chan struct{}), request: func() {}, attached: func(bool) {}, running: math.MaxInt,
 		refusals: rate.Sometimes{First: 3, Interval: 10 * time.Second}}
 }
@@ -197,7 +197,7 @@ func (s *Server) wait(end <-chan struct{}) bool {
 // admit closes a connection if too many have yet to attach.
 func (s *Server) admit(sock vnet.Stream) {
 	select {
-	case s.strangers <- struct{}{}:
+	case s.unattached <- struct{}{}:
 		s.wg.Go(func() { s.converse(sock) })
 	default:
 		_ = sock.Close()
@@ -221,7 +221,7 @@ func (s *Server) converse(sock vnet.Stream) {
 	if err == nil {
 		err = s.attach(o, a)
 	}
-	<-s.strangers
+	<-s.unattached
 	if err == nil {
 		s.log.Info("application attached", "after", o.start.String())
 		err = o.run()

@@ -31,7 +31,7 @@ func openShared(at string, admits *admission) (*sharedListener, error) {
 // Addr returns the address of the first socket.
 func (l *sharedListener) Addr() net.Addr { return l.sockets[0].Addr() }
 
-// lease gives the sockets to whoever takes their connections next, and with them those at the former address.
+// lease gives the sockets, including those at the former address, to the next user that accepts their connections.
 func (l *sharedListener) lease() (net.Listener, error) {
 	newest, err := l.leaseOwn()
 	if err != nil {
