@@ -35,7 +35,7 @@ func (s *session) readPosition() error {
 		return fmt.Errorf("%w: %w", ErrState, err)
 	}
 	cluster, stored := s.db.Stored()
-	s.options.Cluster, s.options.Epoch, s.last, s.epoch = cluster, stored.Epoch, stored.At, stored.Epoch
+	s.options.Cluster, s.options.Epoch, s.last, s.epoch = cluster, s.db.Epoch(), stored.At, s.db.Epoch()
 	s.kept, s.blank, s.forgot = nil, false, true
 	return nil
 }
@@ -155,7 +155,7 @@ func (s *session) load(w *wire, a app.Snapshotter, at Position, from *pieces) er
 		return recovered(func() error {
 			return restore(&guard.Source{Reader: from, Comparable: func() bool {
 				v, ok := s.app.(app.Versioned)
-				return !from.faulty && (!ok || v.NewestVersion() == 0)
+				return from.marks&appsocket.MarkFaulty == 0 && (!ok || v.NewestVersion() == 0)
 			}})
 		})
 	}
@@ -163,6 +163,11 @@ func (s *session) load(w *wire, a app.Snapshotter, at Position, from *pieces) er
 		return whole(func(from io.Reader) error { return s.guard.Restore(a, from) })
 	}
 	w.applied, s.epoch = true, max(s.epoch, s.options.Epoch)
+	_, _ = from.Read(nil) // for the marks
+	if from.broken != nil {
+		return from.broken
+	}
+	s.db.ForcedSince = func(uint32) bool { return from.marks&appsocket.MarkForced != 0 }
 	p := database.Point{At: at, Epoch: s.epoch, Time: database.UnknownTime}
 	if _, versioned := app.DatabaseOf(s.app).(interface{ NewestVersion() int }); versioned || !s.db.MayEqual(p) {
 		return s.db.Install(p, whole) // the socket does not say which version wrote the snapshot

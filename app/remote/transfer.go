@@ -148,7 +148,7 @@ type pieces struct {
 	rest   []byte
 	last   bool
 	count  int   // of the pieces so far
-	faulty bool  // the first piece was empty: a faulty build may have written the snapshot
+	marks  int   // the number of empty pieces at the start; see appsocket.MarkFaulty
 	broken error // the connection is, or the replica broke a rule
 }
 
@@ -176,7 +176,9 @@ func (p *pieces) Read(b []byte) (int, error) {
 			continue
 		}
 		p.rest, p.last, p.count = piece.Data, piece.Mark == appsocket.Last, p.count+1
-		p.faulty = p.faulty || p.count == 1 && len(p.rest) == 0 && !p.last
+		if p.count == p.marks+1 && len(p.rest) == 0 && !p.last {
+			p.marks++
+		}
 	}
 	n := copy(b, p.rest)
 	p.rest = p.rest[n:]

@@ -3,17 +3,24 @@ package succession
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/app/remote"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/errkind"
@@ -28,13 +35,13 @@ var resettable = primetest.WithConfig(func(c *config.Cluster, n *config.Node) {
 	c.Reset, n.Storage.Mode = config.ResetAutomatic, config.StorageEphemeral
 })
 
-// copies returns the states that Prime has saved for a replica.
-func (c *storedCluster) copies(id int) (states []string) {
-	entries, err := vfs.ReadDir(c.Dir(id))
+// copies returns the states that Prime has saved in a directory.
+func (c *storedCluster) copies(dir string) (states []string) {
+	entries, err := vfs.ReadDir(dir)
 	c.must(err)
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name(), "database-") {
-			packed, err := vfs.ReadFile(filepath.Join(c.Dir(id), e.Name()))
+			packed, err := vfs.ReadFile(filepath.Join(dir, e.Name()))
 			c.must(err)
 			from, err := gzip.NewReader(bytes.NewReader(packed))
 			c.must(err)
@@ -55,12 +62,13 @@ func (c *storedCluster) wantRebuilt(id int, state string, copies ...string) {
 	c.submit("z")
 	c.must(c.failure(id))
 	c.wantState(id, state+"z")
-	if got := c.copies(id); !slices.Equal(got, copies) {
+	if got := c.copies(c.Dir(id)); !slices.Equal(got, copies) {
 		c.t.Errorf("r%d has saved the states %q, want %q", id, got, copies)
 	}
 }
 
-// TestRecoveredReplicaWithItsDatabase: r4 misses a change, and is recovered with the current cluster.toml.
+// TestRecoveredReplicaWithItsDatabase: r4 misses a change, and is recovered with the current cluster.toml. It cannot
+// know that the change was not a forced one, so it saves the database.
 func TestRecoveredReplicaWithItsDatabase(t *testing.T) {
 	runStored(t, recognized, func(c *storedCluster, _ hosting) {
 		c.submit("a")
@@ -70,7 +78,7 @@ func TestRecoveredReplicaWithItsDatabase(t *testing.T) {
 		c.must(vfs.WriteFile(filepath.Join(c.Dir(4), config.ClusterFile), c.Config().Encode(), 0o644))
 		c.Restart(4)
 		c.wantState(4, "ab")
-		c.wantRebuilt(4, "ab")
+		c.wantRebuilt(4, "ab", "a")
 	})
 }
 
@@ -129,44 +137,109 @@ func TestResetSavesTheDatabases(t *testing.T) {
 	}, resettable)
 }
 
-// TestForcedChangeSavesADiscardedDatabase: the change discards "b". r4 returns before or after the new stream has passed
-// its position.
+// discard executes "abbbbbb", and forces a change that keeps "a". r4 stays down. The new stream has the updates in later,
+// and then a checkpoint. lose runs when the cluster has lost its quorum.
+func (c *storedCluster) discard(later string, lose func()) {
+	c.submit("a")
+	c.Kill(1)
+	for range 6 {
+		c.submit("b")
+	}
+	vtime.Elapse(time.Second)
+	c.Kill(3)
+	c.Kill(4)
+	lose()
+	c.Restart(1)
+	vtime.Elapse(10 * time.Second)
+	manager, key := c.Operator()
+	manager.Confirm = func(string, manage.Plan) error { return nil }
+	_, err := manager.Reconfigure(c.limit(), manage.Change{Survivors: true, From: 1, Absent: []int{3, 4}}, key)
+	c.must(err)
+	c.startAfterRollback(2)
+	c.startAfterRollback(3)
+	c.conn = c.Client()
+	for _, text := range later {
+		c.submit(string(text))
+	}
+	if later != "" {
+		c.Checkpoint()
+	}
+}
+
+func (c *storedCluster) startAfterRollback(id int) {
+	for range 2 { // the first start ends with ErrGivenUp
+		c.Restart(id)
+		vtime.Elapse(20 * time.Second)
+	}
+}
+
+// passing are enough updates for the new stream to pass the position of a discarded database.
+const passing = "123456789012"
+
+// TestForcedChangeSavesADiscardedDatabase: r4 returns before or after the new stream has passed its position.
 func TestForcedChangeSavesADiscardedDatabase(t *testing.T) {
-	// The socket does not say that a snapshot after the database's position is from another history.
-	for later, hosts := range map[string][]hosting{"": recognized, "123456789012": {embedded}} {
-		runStored(t, hosts, func(c *storedCluster, _ hosting) {
-			c.submit("a")
-			c.Kill(1)
-			for range 6 {
-				c.submit("b")
-			}
-			c.Kill(3)
-			c.Kill(4)
-			c.Restart(1)
-			vtime.Elapse(10 * time.Second)
-			manager, key := c.Operator()
-			manager.Confirm = func(string, manage.Plan) error { return nil }
-			_, err := manager.Reconfigure(c.limit(), manage.Change{Survivors: true, From: 1, Absent: []int{3, 4}}, key)
-			c.must(err)
-			start := func(id int) {
-				for range 2 { // the first start ends with ErrGivenUp
-					c.Restart(id)
-					vtime.Elapse(20 * time.Second)
-				}
-			}
-			start(2)
-			start(3)
-			c.conn = c.Client()
-			for _, text := range later {
-				c.submit(string(text))
-			}
-			if later != "" {
-				c.Checkpoint()
-			}
-			start(4)
+	for _, later := range []string{"", passing} {
+		runStored(t, recognized, func(c *storedCluster, _ hosting) {
+			c.discard(later, func() {})
+			c.startAfterRollback(4)
 			c.wantRebuilt(4, "a"+later, "abbbbbb")
 		})
 	}
+}
+
+// TestDiscardedDatabaseBesideALostDisk: r4 returns with only its database, after the change that followed the forced one.
+func TestDiscardedDatabaseBesideALostDisk(t *testing.T) {
+	runStored(t, recognized, func(c *storedCluster, _ hosting) {
+		c.discard(passing, func() { c.LoseDisk(4) })
+		c.Reconfigure(config.Edits{Settings: []string{"limits.sessions=20000"}})
+		c.must(vfs.WriteFile(filepath.Join(c.Dir(4), config.ClusterFile), c.Config().Encode(), 0o644))
+		c.Restart(4)
+		c.wantState(4, "a"+passing)
+		c.wantRebuilt(4, "a"+passing, "abbbbbb")
+	})
+}
+
+// follow starts a follower with the database c.servers[0], as prime follow does. It returns a function that stops it.
+func (c *storedCluster) follow(host hosting, dir string) (stop func()) {
+	quiet, a := slog.New(slog.DiscardHandler), app.Application(app.Durable(&c.servers[0]))
+	ctx, cancel := context.WithCancel(c.t.Context())
+	var serving sync.WaitGroup
+	c.must(vfs.MkdirAll(dir, 0o700))
+	if host == atSocket {
+		s, process := appsocket.New(appsocket.Info{Cluster: c.Config().ID, Epoch: 1, Follower: true}, quiet), a
+		c.must(s.Listen(dir, ""))
+		serving.Go(func() {
+			_ = remote.Serve(ctx, filepath.Join(dir, appsocket.SocketName), process, remote.Options{Log: quiet})
+		})
+		a = s
+	}
+	f, err := follow.Open(c.limit(), follow.Config{Cluster: c.Config(), Key: c.ClientKey(), DataDir: dir, Log: quiet}, a)
+	c.must(err)
+	return func() {
+		cancel()
+		c.must(f.Close())
+		serving.Wait()
+	}
+}
+
+// TestForcedChangeSavesAFollowersDatabase: the follower is off during a forced change, and during an ordinary one.
+func TestForcedChangeSavesAFollowersDatabase(t *testing.T) {
+	runStored(t, recognized, func(c *storedCluster, host hosting) {
+		const dir = root + "/follower"
+		c.discard(passing, c.follow(host, dir))
+		c.startAfterRollback(4)
+		for _, state := range []string{"a" + passing + "y", "a" + passing + "yzy"} {
+			stop := c.follow(host, dir)
+			c.submit("y")
+			c.wantState(0, state)
+			stop()
+			if got := c.copies(dir); !slices.Equal(got, []string{"abbbbbb"}) {
+				c.t.Errorf("at %q, the follower has saved the states %q", state, got)
+			}
+			c.submit("z")
+			c.Reconfigure(config.Edits{Settings: []string{fmt.Sprint("limits.sessions=", 20000+len(state))}})
+		}
+	})
 }
 
 // TestRecreatedDirectoriesKeepTheDatabases: all directories are lost, and the cluster starts again at its first record.
@@ -196,7 +269,7 @@ func TestRecreatedDirectoriesKeepTheDatabases(t *testing.T) {
 				}
 				err := c.failure(4)
 				if c.servers[4].state() != "ab" || !strings.Contains(fmt.Sprint(err), "move the database") {
-					c.t.Errorf("r4 has %q, and the copies %q; its error: %v", c.servers[4].state(), c.copies(4), err)
+					c.t.Errorf("r4 has %q, and the copies %q; its error: %v", c.servers[4].state(), c.copies(c.Dir(4)), err)
 				}
 				c.Kill(4)
 			}, options...)

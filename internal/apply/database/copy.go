@@ -30,7 +30,7 @@ type saved struct {
 func (s *Store) preserve(next Point) error {
 	had, err := decode(s.last)
 	unknown := len(s.last) == 1 // version 1.8.0 wrote no more for a distrusted state
-	abandoned := s.state.Load() == unused || s.doubted && next.Epoch > had.Epoch
+	abandoned := s.state.Load() == unused || had.Epoch != 0 && s.ForcedSince != nil && s.ForcedSince(had.Epoch)
 	switch {
 	case unknown:
 	case err != nil || had.At == app.Position{} || !abandoned && !next.At.Less(had.At):

@@ -53,6 +53,7 @@ func TestOnlyCopyIsSavedOrKept(t *testing.T) {
 			}
 		}
 	}
+	before := func(forced uint32) func(uint32) bool { return func(epoch uint32) bool { return epoch < forced } }
 	for name, c := range map[string]struct {
 		prepare func(*Store, *precious)
 		next    Point
@@ -65,7 +66,8 @@ func TestOnlyCopyIsSavedOrKept(t *testing.T) {
 		"start of the stream":    {nil, Point{}, 1, ""},
 		"other history":          {nil, point(6, 2, 80), 0, "differ from those of the cluster"},
 		"rolled back":            {nil, point(6, 3, 80), 1, ""},
-		"rolled back and passed": {func(s *Store, _ *precious) { s.Doubt() }, point(9, 3, 90), 1, ""},
+		"rolled back and passed": {func(s *Store, _ *precious) { s.ForcedSince = before(3) }, point(9, 3, 90), 1, ""},
+		"after the rollback":     {func(s *Store, _ *precious) { s.ForcedSince = before(2) }, point(9, 3, 90), 0, ""},
 		"reset and passed":       {func(s *Store, _ *precious) { s.NoteReset(3) }, point(9, 3, 90), 1, ""},
 		"no reset":               {func(s *Store, _ *precious) { s.NoteReset(2) }, point(9, 3, 90), 0, ""},
 		"distrusted by 1.8.0": {func(s *Store, db *precious) { s.last, db.position = []byte{0}, []byte{0} },

@@ -61,6 +61,8 @@ type Store struct {
 	Guard    guard.Guard // of the database's Snapshot and Restore
 	Dir      string      // for a copy of content that may exist nowhere else; may be empty
 	Follower bool        // the database belongs to a follower
+	// ForcedSince reports whether a forced reconfiguration may have followed an epoch. It may be nil.
+	ForcedSince func(epoch uint32) bool
 
 	db      app.Database
 	log     *slog.Logger
@@ -72,7 +74,6 @@ type Store struct {
 	chained bool      // chain is known
 	checked bool      // the position of a batch has been read back
 	last    []byte    // the position that the database must have
-	doubted bool      // see Doubt
 	copy    saved
 }
 
@@ -135,6 +136,9 @@ func (s *Store) Unused() bool { return s.state.Load() == unused }
 // Stored returns the cluster and position that Open found. The position is zero unless the database is resuming.
 func (s *Store) Stored() (cluster [32]byte, p Point) { return s.cluster, s.stored }
 
+// Epoch returns the epoch of the database's last record, even if its state is distrusted; 0 if it has none.
+func (s *Store) Epoch() uint32 { p, _ := decode(s.last); return p.Epoch }
+
 // Attach is for the application socket, where the replica skips the records up to the stored position itself, and sends
 // no digests. first is for NoteReset.
 func (s *Store) Attach(cluster [32]byte, first uint32) {
@@ -194,7 +198,7 @@ func (s *Store) Abandon(why string) error {
 
 // Doubt has the next checkpoint replace the state, even at an equal or later position, unless their snapshots are equal.
 func (s *Store) Doubt() {
-	s.why, s.stored, s.doubted = "its state is not known to equal the checkpoint that replaces it", Point{}, true
+	s.why, s.stored = "its state is not known to equal the checkpoint that replaces it", Point{}
 }
 
 // Begin returns the database to the start of the stream.
@@ -220,7 +224,7 @@ func (s *Store) Settle(p Point) error {
 	if s.copy.supersededBy(p) {
 		s.dropCopy()
 	}
-	s.chain.Sum, s.doubted = p.Sum, false
+	s.chain.Sum = p.Sum
 	s.enter(current, "")
 	return nil
 }

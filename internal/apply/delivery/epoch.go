@@ -38,6 +38,8 @@ type Options struct {
 	// Undelivered says that the replica has never delivered a record to its application.
 	Undelivered bool
 	Forced      Branch // the last forced reconfiguration; zero if none is known
+	// ForcedSince reports whether a forced reconfiguration may have followed an epoch. It may wait, and may be nil.
+	ForcedSince func(epoch uint32) bool
 	// Way is that of a process that has not attached yet.
 	Way app.Way
 

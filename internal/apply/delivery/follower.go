@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/database"
@@ -18,15 +17,14 @@ import (
 var errOwnWay = errors.New("the application receives state at transfer points, which a follower does not have")
 
 // NewFollowerAdapter returns the adapter of a follower's application. Any goroutine calls restart when the application
-// is a separate process that has restarted without its state. dir is Options.Dir.
-func NewFollowerAdapter(application app.Application, cluster [32]byte, dir string, log *slog.Logger,
-	restart func()) (*Adapter, error) {
+// is a separate process that has restarted without its state. It uses the options Cluster, Dir, Log and ForcedSince.
+func NewFollowerAdapter(application app.Application, o Options, restart func()) (*Adapter, error) {
 	if _, ok := application.(app.Resumer); ok && app.WayOf(application) == app.OwnWay {
 		return nil, errors.New("a follower cannot run an app.Resumer: it has no transfer points; implement app.Database")
 	}
 	a := newAdapter(application, restart)
-	return a, a.start(&epoch{Options: Options{Cluster: cluster, Dir: dir, Log: log, Owner: NopOwner{}, Clock: a.clock}},
-		false)
+	o.Owner, o.Clock = NopOwner{}, a.clock
+	return a, a.start(&epoch{Options: o}, false)
 }
 
 // Observe says that the application only observes the stream, so that its earlier records do not matter.

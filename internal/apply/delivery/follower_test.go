@@ -113,7 +113,7 @@ func TestOwnWayAtAFollower(t *testing.T) {
 
 func followerOf(t *testing.T, application app.Application) *Adapter {
 	t.Helper()
-	a, err := NewFollowerAdapter(application, [32]byte{1}, "", slog.New(slog.DiscardHandler), func() {})
+	a, err := NewFollowerAdapter(application, Options{Cluster: [32]byte{1}, Log: slog.New(slog.DiscardHandler)}, func() {})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -46,20 +46,26 @@ func IsInside(head []byte) bool {
 	return err == nil && state.Begins == 0
 }
 
-// faultySnapshot is the reader of a checkpoint for which mayBeFaulty is true.
-type faultySnapshot struct{ io.ReadCloser }
+// markedSnapshot is the reader of a checkpoint for a separate process.
+type markedSnapshot struct {
+	io.ReadCloser
+	faulty      bool
+	forcedSince func(epoch uint32) bool
+}
 
-// MayBeFaulty is the method that the application socket looks for.
-func (faultySnapshot) MayBeFaulty() {}
+// Marks is the method that the application socket looks for. epoch is that of the state that the snapshot replaces.
+func (m markedSnapshot) Marks(epoch uint32) (faulty, forced bool) {
+	return m.faulty, epoch != 0 && m.forcedSince != nil && m.forcedSince(epoch)
+}
 
 // openMarked returns the function that opens a checkpoint for a separate process.
 func (a *Adapter) openMarked(c *jump) func() (io.ReadCloser, error) {
-	open := c.open
-	if open == nil || !a.mayBeFaulty(c) {
-		return open
+	if c.open == nil {
+		return nil
 	}
+	open, faulty, forcedSince := c.open, a.mayBeFaulty(c), a.o.ForcedSince
 	return func() (io.ReadCloser, error) {
 		from, err := open()
-		return faultySnapshot{from}, err
+		return markedSnapshot{from, faulty, forcedSince}, err
 	}
 }

@@ -130,6 +130,19 @@ func (c *Chain) Branches() (forced uint32, after uint64, oldest uint32) {
 	return forced, after, c.gone.Before
 }
 
+// MayBeForced reports whether a forced reconfiguration has begun an epoch after one and up to another, or the chain lacks
+// one of their changes.
+func (c *Chain) MayBeForced(after, last uint32) bool {
+	if c != nil {
+		for _, d := range c.After(after) {
+			if d.Change.Epoch == after+1 && d.Change.Survivors == nil {
+				after++
+			}
+		}
+	}
+	return after < last
+}
+
 // first is the epoch before the first change that was ever kept here; false if there was none.
 func (c *Chain) first() (epoch uint32, any bool) {
 	c.mu.Lock()

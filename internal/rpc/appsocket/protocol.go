@@ -67,6 +67,12 @@ const (
 	maxText     = 1024            // bytes of a refusal's text
 )
 
+// The number of empty chunks at the start of a snapshot for the application is a sum of these.
+const (
+	MarkFaulty = 1 // a faulty build may have written the snapshot
+	MarkForced = 2 // a forced reconfiguration may have discarded updates of the state that the snapshot replaces
+)
+
 // Position names a record: the Index-th of Ordinal.
 type Position = app.Position
 

@@ -56,6 +56,7 @@ type Server struct {
 	count    uint64          // records acknowledged since the start
 	skip     Position        // the application has the records up to here, where this replica, which has started again, is still to come
 	has      Position        // the attached process has the records up to here
+	epoch    uint32          // of the last of those; it may be an earlier one after a jump, and is 0 if it is unknown
 	offered  Position        // last record that this server has sent to a process
 	way      app.Way         // of the process that attached last, in the running epoch
 	declared *Attach         // how that process introduced itself; nil if none has attached
@@ -292,7 +293,7 @@ func (s *Server) attach(o *owner, a Attach) error {
 		s.point = nil
 	}
 	s.way, s.newest, o.newest = a.Way, int(a.Newest), int(a.Newest)
-	s.declared = &declared
+	s.declared, s.epoch = &declared, a.Epoch
 	o.start, o.sent, o.queries = s.has, s.count, a.Queries
 	defer s.attached(s.bare && s.jump == nil)
 	w := Welcome{Version: Version, Replica: s.info.Replica, Cluster: s.info.Cluster, Epoch: s.info.Epoch, After: s.has}

@@ -144,7 +144,7 @@ func (o *owner) restore(j *jump) error {
 	}
 	defer func() { _ = from.Close() }()
 	start := At{j.at}.Append(nil, KindRestore)
-	if _, ok := from.(interface{ MayBeFaulty() }); ok { // an empty first chunk says that
+	for range s.marks(from) {
 		start = (&Piece{Mark: Done}).Append(start, KindRestoreData)
 	}
 	if err := o.write(start); err != nil {
@@ -185,6 +185,25 @@ func (o *owner) restore(j *jump) error {
 		s.jumped()
 	}
 	return nil
+}
+
+// marks returns the number of empty chunks that precede a snapshot.
+func (s *Server) marks(snapshot io.Reader) (sum int) {
+	m, ok := snapshot.(interface{ Marks(uint32) (bool, bool) })
+	if !ok {
+		return 0
+	}
+	s.mu.Lock()
+	epoch := s.epoch
+	s.mu.Unlock()
+	faulty, forced := m.Marks(epoch)
+	if faulty {
+		sum += MarkFaulty
+	}
+	if forced {
+		sum += MarkForced
+	}
+	return sum
 }
 
 // unable gives up a jump that the application cannot follow.
@@ -237,7 +256,7 @@ func (s *Server) skipLost() {
 // passed notes that the process has been given a record, which may be a transfer point that it has to deal with. The caller holds the
 // lock.
 func (s *Server) passed(r *app.Record) {
-	s.has = PositionOf(r)
+	s.has, s.epoch = PositionOf(r), r.Epoch
 	if s.way == app.OwnWay && r.TransferPoint() {
 		s.point = &Point{At: PositionOf(r), Requester: r.Origin}
 	}

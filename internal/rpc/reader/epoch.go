@@ -204,6 +204,13 @@ func (s *Session) noteVersions(first uint32, history []succession.Past) {
 	}
 }
 
+// forcedSince reports whether a forced reconfiguration has followed an epoch, or the replicas do not say.
+func (s *Session) forcedSince(epoch uint32) bool {
+	search := s.search()
+	history, err := search.History(s.life, epoch+1, search.Anchor.Epoch)
+	return err != nil || slices.ContainsFunc(history, func(p succession.Past) bool { return p.Kept() != math.MaxUint64 })
+}
+
 // fetchVersion asks the replicas for the application version of an epoch before the session's first.
 func (s *Session) fetchVersion(epoch uint32) (int, error) {
 	for ; s.Err() == nil; wait(s.life, mostPause) {

@@ -64,7 +64,9 @@ func Follow(o FollowerOptions) (*Follower, error) {
 	f.past = reconfig.ReadPastVersions(o.ClusterFile, o.Cluster.ID)
 	news := make(chan struct{}, 1)
 	var err error
-	f.adapter, err = delivery.NewFollowerAdapter(o.App, o.Cluster.ID, o.DataDir, o.Log, func() {
+	calls := delivery.Options{Cluster: o.Cluster.ID, Dir: o.DataDir, Log: o.Log,
+		ForcedSince: func(epoch uint32) bool { return f.forcedSince(epoch) }}
+	f.adapter, err = delivery.NewFollowerAdapter(o.App, calls, func() {
 		f.restarted.Store(true)
 		signal(news)
 	})
