@@ -6,8 +6,9 @@
 // internal/engine/rules, which selects a core.
 //
 // Both cores are the one package release2/core, in which Config.Release1 selects the earlier behaviour (ADR 102). Its
-// sub-protocols are below it, except catchup and the session table of release 1, which are below release1/core.
+// sub-protocols are below it, except catchup and the session table of release 1, which are below release1/core, and
+// those that still behave as released, which it imports from internal/core.
 //
 // Do not edit the packages below release1/core and release2/core: TestFrozen checks their hashes. Protocol changes
-// belong in internal/core.
+// belong in internal/core. TestSharedPackages says what to do before changing one of the imported packages.
 package compat

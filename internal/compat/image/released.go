@@ -2,6 +2,7 @@ package image
 
 import (
 	"reflect"
+	"slices"
 	"strings"
 	"unsafe"
 
@@ -22,6 +23,22 @@ const (
 	tagIsRelease1   = "isRelease1" // a boolean that neither release had; reading an image of release 1 sets it
 )
 
+// laterFields are the fields that neither release had, in the types that the frozen core shares with the current one.
+// In a frozen core they are zero, derived or without effect, so images omit them and Same ignores them.
+var laterFields = map[string][]string{
+	"recon.State":    {"skipped"},
+	"session.Limits": {"PerKey"},
+	"session.Table":  {"holdings"},
+	"session.run":    {"older", "newer"},
+	"window.Ring":    {"visits"},
+}
+
+// isLater reports whether a field of a struct is one of laterFields.
+func isLater(t reflect.Type, f reflect.StructField) bool {
+	name, _, _ := strings.Cut(t.String(), "[")
+	return slices.Contains(laterFields[name], f.Name)
+}
+
 // isDerived reports whether no release's images store a field.
 func isDerived(f reflect.StructField) bool {
 	value := f.Tag.Get(tag)
@@ -40,7 +57,7 @@ func (p *planner) releasedStruct(t reflect.Type) (fields []releasedField, size u
 	for i := range t.NumField() {
 		f := t.Field(i)
 		switch value := f.Tag.Get(tag); {
-		case value == tagIsRelease1, value == tagReplaced && !p.release1,
+		case isLater(t, f), value == tagIsRelease1, value == tagReplaced && !p.release1,
 			(value == tagAdded || value == tagAddedDerived) && p.release1:
 			continue
 		case value == tagReplaced:

@@ -25,7 +25,7 @@ func (c *comparison) compare(path string, a, b reflect.Value) error {
 	case reflect.Struct:
 		for i := range a.NumField() {
 			f := a.Type().Field(i)
-			if isDerived(f) {
+			if isDerived(f) || isLater(a.Type(), f) {
 				continue
 			}
 			if err := c.compare(path+"."+f.Name, a.Field(i), b.Field(i)); err != nil {

@@ -62,5 +62,6 @@ func (c *Core) Anchor() uint64 {
 // Layout is how release 1 writes images. Types have moved since; release 1 knows them by their old names.
 func Layout() (*image.Layout[release2.Kept], error) {
 	return image.OfRelease1[release2.Kept](Behaviour, "prime/internal/compat/release1/core", "prime/internal/core",
-		"prime/internal/compat/release2/core", "prime/internal/core", "release2.", "record.")
+		"prime/internal/compat/release2/core", "prime/internal/core", "release2.", "record.",
+		"recon.originParts", "recon.lane")
 }

@@ -5,9 +5,7 @@ import (
 
 	frozen "github.com/primebft/prime/internal/compat/release2/core"
 	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/core/catchup"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/core/recon"
 	"github.com/primebft/prime/internal/core/section"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
@@ -134,14 +132,6 @@ func judgement(s core.Suspect) frozen.Suspect {
 		MaxStall: f.MaxStall, Pace: f.Pace, Overdue: f.Overdue}
 }
 
-func judged(j frozen.Judgement) core.Judgement {
-	type fields = struct {
-		Turnaround, Acceptable, Limit, Usual, Overdue, Stalled time.Duration
-		Voted                                                  bool
-	}
-	return core.Judgement(fields(j))
-}
-
 func input(in core.Input) frozen.Input {
 	type fields = struct {
 		Message      *wire.Envelope
@@ -165,43 +155,4 @@ func input(in core.Input) frozen.Input {
 		same.Resumed = &frozen.Resumed{Wall: r.Wall, Timing: timing(r.Timing)}
 	}
 	return same
-}
-
-// Status is where the replica is.
-func (c Shared) Status() core.Status {
-	type fields = struct {
-		View         uint64
-		Installed    bool
-		Leader       group.ID
-		Executed     uint64
-		Stable       uint64
-		Ordered      uint64
-		Proposed     uint64
-		Lanes        []core.Lane
-		Pending      int
-		Bytes        int
-		Sessions     int
-		Blacklist    group.Set
-		Paced        group.Set
-		Judgement    core.Judgement
-		Repair       core.Repair
-		Target       uint64
-		CatchUp      catchup.Counters
-		Collected    uint64
-		HistoryBytes int
-		OrdinalSlots int
-		Heard        []uint64
-	}
-	s := c.Replica.Status()
-	lanes := make([]core.Lane, len(s.Lanes))
-	for i := range s.Lanes {
-		lanes[i] = core.Lane(s.Lanes[i])
-	}
-	return core.Status(fields{View: s.View, Installed: s.Installed, Leader: s.Leader, Executed: s.Executed,
-		Stable:  s.Stable,
-		Ordered: s.Ordered, Proposed: s.Proposed, Lanes: lanes, Pending: s.Pending, Bytes: s.Bytes, Sessions: s.Sessions,
-		Blacklist: s.Blacklist, Judgement: judged(s.Judgement),
-		Repair: core.Repair{Counters: recon.Counters(s.Repair.Counters), Stored: s.Repair.Stored}, Target: s.Target,
-		CatchUp: catchup.Counters(s.CatchUp), Collected: s.Collected, HistoryBytes: s.HistoryBytes,
-		OrdinalSlots: s.OrdinalSlots, Heard: s.Heard})
 }

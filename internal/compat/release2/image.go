@@ -27,5 +27,5 @@ type Unsaid struct {
 // Layout is how release 2 writes images. Types have moved since; release 2 knows them by their old names.
 func Layout() (*image.Layout[Kept], error) {
 	return image.Of[Kept](Behaviour, "prime/internal/compat/release2/core", "prime/internal/core",
-		"release2.Kept", "rules.currentKept", "release2.", "rules.")
+		"release2.Kept", "rules.currentKept", "release2.", "rules.", "recon.originParts", "recon.lane")
 }

@@ -13,5 +13,5 @@
 //   - suspect: how the leader is judged (5.4)
 //   - election, rbcast, viewchange: how it is replaced (A.2, A.3); views.go moves a replica through a view
 //
-// Reconciliation, catch-up and recovery will stand beside them.
+// The packages session, recon, election, rbcast and window are those of the current core.
 package core

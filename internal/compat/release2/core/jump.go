@@ -2,8 +2,8 @@ package core
 
 import (
 	session1 "github.com/primebft/prime/internal/compat/release1/core/session"
-	"github.com/primebft/prime/internal/compat/release2/core/session"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/core/session"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/trace"
 	"github.com/primebft/prime/internal/proto/wire"

@@ -1,8 +1,8 @@
 package core
 
 import (
-	"github.com/primebft/prime/internal/compat/release2/core/recon"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/core/recon"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"

@@ -56,7 +56,7 @@ func (r *Replica) resume(now clock.Instant, m *Resumed) {
 	r.preorder.Resume(m.Wall, t.Request, t.Ack, t.Summary, propose, t.Fetch)
 	r.order.Resume(t.Matrix, t.Propose, patience)
 	if r.recon != nil {
-		r.recon.Resume(t.Recon)
+		r.recon.SetWait(t.Recon)
 	}
 	r.checkpoints.Resume(t.Retransmit)
 	r.suspect.Resume(now, suspectConfig(&r.cfg))
@@ -153,12 +153,13 @@ func (r *Replica) receiveView(now clock.Instant, env *wire.Envelope, out *effect
 
 	// Leader election (A.2).
 	case *wire.NewLeader:
-		r.elect(now, r.election.OnVote(env), out)
+		r.elect(now, r.election.OnVote(env, out), out)
 	case *wire.NewLeaderProof:
 		r.elect(now, r.election.OnProof(env), out)
 
 	// View change (A.3).
 	case *wire.Report:
+		out.Known = r.reports.Holds(env.Digest) != nil
 		r.delivered(r.reports.OnReport(env, out), out)
 	case *wire.Echo:
 		r.delivered(r.reports.OnEcho(env, out), out)

@@ -61,7 +61,8 @@ func (r *Replica) preinstall(now clock.Instant, view uint64, proof *wire.NewLead
 		after = report.Carried.Resolution.View
 	}
 	report.Prepared = r.order.Prepared(after)
-	r.reports.Start(report, out)
+	r.reports.Start(view)
+	r.reports.Report(report, out)
 	out.Emit(trace.Event{Kind: trace.Preinstalled, View: view})
 	r.takeEarly(now, view, out)
 }

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/primebft/prime/internal/compat/release2/core/window"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/core/window"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/invariant"
