@@ -11,10 +11,12 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/figures"
 )
@@ -168,6 +170,9 @@ func (c *transition) askVoters(ctx context.Context) (<-chan voteAnswer, int) {
 
 // vote asks a replica for its vote, until it is ready to vote. It calls postponed once if the replica is not.
 func (c *transition) vote(ctx context.Context, m survey.Member, postponed func()) voteAnswer {
+	if err := c.tryClientAddress(ctx, m.Replica); err != nil {
+		return voteAnswer{Member: m, err: err}
+	}
 	var once sync.Once
 	limit, begun := max(postponeTimeout, c.options.Timeout), time.Now()
 	for {
@@ -189,6 +194,35 @@ func (c *transition) vote(ctx context.Context, m survey.Member, postponed func()
 			postponed()
 		})
 	}
+}
+
+// tryClientAddress has a replica open its new client port, and connects to it as a client would. Behind a forwarded
+// port, the command learns nothing about the clients' network.
+func (c *transition) tryClientAddress(ctx context.Context, r config.Replica) error {
+	next := c.document.Change.Next
+	moved, _ := next.Replica(placeOf(r, next))
+	at := moved.ClientAddress
+	if at == "" || address.Same(at) == address.Same(r.ClientAddress) ||
+		address.Same(at) == address.Same(r.PeerAddress) || // until the epoch ends, that port admits only replicas
+		addressbook.From(ctx).Current(r.PublicKey, r.ClientAddress) != r.ClientAddress {
+		return nil
+	}
+	_, err := survey.Ask(ctx, r, voteTimeout, func(o *operator.Conn, ctx context.Context) (bool, error) {
+		if _, err := o.Prepare(ctx, c.document); err != nil {
+			return false, err
+		}
+		_, err := survey.Ask(addressbook.With(ctx, nil), moved, survey.Timeout,
+			func(*operator.Conn, context.Context) (bool, error) { return true, nil })
+		if err != nil {
+			err = fmt.Errorf("this command cannot reach its new client address, %s: %w; correct the address or the "+
+				"firewall, or run the command in the clients' network", at, err)
+		}
+		return false, err
+	})
+	if errors.Is(err, operator.ErrOlder) { // release 8 opens no port ahead
+		return nil
+	}
+	return err
 }
 
 // refused returns the error for replicas that do not vote, by the reason. Like replicas that are down, they can be left

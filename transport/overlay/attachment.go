@@ -107,7 +107,7 @@ func (a *attachment) run() {
 	}
 }
 
-func (a *attachment) dial(ctx context.Context) (net.Conn, error) {
+func (a Attachment) dial(ctx context.Context) (net.Conn, error) {
 	if a.Network == "tcp" {
 		return address.Dial(ctx, a.Address)
 	}

@@ -75,6 +75,7 @@ func (n *Node) acceptLoop() {
 		return
 	}
 	config := identity.Accept(cert, protocol, func(key ed25519.PublicKey) bool { return n.replica(key) != 0 })
+	n.acceptProbes(config)
 	var strangers lobby
 	for {
 		raw, err := n.o.Attach.Accept()
@@ -96,6 +97,11 @@ func (n *Node) acceptLoop() {
 		n.wg.Go(func() {
 			conn := tls.Server(raw, config)
 			key, err := n.welcome(conn)
+			if err == nil && conn.ConnectionState().NegotiatedProtocol == probeProtocol {
+				defer strangers.leave(raw)
+				n.answerProbe(conn)
+				return
+			}
 			strangers.leave(raw)
 			if err != nil {
 				if _, foreign := errors.AsType[identity.ForeignKey](err); foreign {

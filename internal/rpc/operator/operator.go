@@ -90,7 +90,7 @@ const (
 type question struct {
 	Version  int             `json:"version"`
 	Ask      string          `json:"ask"`
-	Change   json.RawMessage `json:"change,omitempty"`   // vote
+	Change   json.RawMessage `json:"change,omitempty"`   // vote, prepare
 	Decision []byte          `json:"decision,omitempty"` // decide
 	After    uint32          `json:"after,omitempty"`    // chain: the epoch
 	Original bool            `json:"original,omitempty"` // chain: replicas of 1.8.0 may translate without it
@@ -120,6 +120,7 @@ type answer struct {
 	Admission *Admission      `json:"admission,omitempty"` // read
 	Rosters   []byte          `json:"rosters,omitempty"`   // rosters, ledger: a succession.Chain
 	More      bool            `json:"more,omitempty"`      // rosters: the chain continues
+	Overlay   bool            `json:"overlay,omitempty"`   // prepare
 
 	Completion []byte `json:"completion,omitempty"` // of Change, if that is a completed forced reconfiguration
 

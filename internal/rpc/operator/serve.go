@@ -75,6 +75,7 @@ type conversation struct {
 	challenge *[32]byte
 	reader    func(*bufio.Reader) // takes the connection over after this answer; nil: nobody does
 	offered   reconfig.Challenge  // for the acceptance of a forced reconfiguration
+	prepared  func()              // ends the last call of Preparer.Prepare; may be nil
 }
 
 // Serve is Server.Serve for a connection that shares its limits with no other.
@@ -88,6 +89,7 @@ func (s *Server) Serve(conn net.Conn, m Member, party quota.Party, gone <-chan s
 	defer conn.Close()
 	c := &conversation{server: s, party: party, gone: gone, conn: conn, in: bufio.NewReader(conn), member: m,
 		next: make(chan error, 1)}
+	defer c.unprepare()
 	pace := rate.NewLimiter(questionRate, questionRate)
 	err := c.await()
 	for err == nil {
@@ -223,6 +225,8 @@ func (c *conversation) answerTo(ctx context.Context, q *question) (a *answer, er
 		var v reconfig.Vote
 		v, err = vote(q.Change, c.member)
 		a.Replica, a.Signature = v.Replica, v.Signature[:]
+	case askPrepare:
+		err = c.prepare(ctx, q, a)
 	case askDecide:
 		a.Ordinal, err = c.member.Decide(ctx, q.Decision)
 	case askChain:

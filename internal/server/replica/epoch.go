@@ -38,6 +38,7 @@ type epochRuntime struct {
 	trials   trials       // of changes that may begin the next epoch
 	attested attestations // checkpoints that the replica has signed for backups
 
+	trialPorts trialPorts
 	lifecycle  *lifecycle
 	comparison atomic.Pointer[comparison] // with the peers; nil until runEpoch
 	left       atomic.Bool                // leaveEpoch has returned the unfinished updates to their clients

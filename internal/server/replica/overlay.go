@@ -1,10 +1,12 @@
 package replica
 
 import (
+	"context"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"log/slog"
 	"path/filepath"
 	"sync"
@@ -62,6 +64,26 @@ func newOverlay(cfg config.Config, signers func() (reconfig.Operators, error),
 		}
 	}
 	return overlay.New(options)
+}
+
+// probeOverlay returns why the overlay network would not connect the replica in the epoch that a change begins.
+func probeOverlay(ctx context.Context, next config.Config, d *reconfig.Document) error {
+	_, nodes, err := openMap(next, d.Change.Operators, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	defer cancel()
+	verdicts := make(chan error, len(nodes))
+	for _, node := range nodes {
+		go func() { verdicts <- node.Probe(ctx, next.Key, next.Node.ID, next.Cluster.F+1) }()
+	}
+	for range nodes {
+		if err = <-verdicts; err == nil {
+			return nil
+		}
+	}
+	return fmt.Errorf("the overlay network does not reach r%d: %w", next.Node.ID, err)
 }
 
 // overlayID is the value that every tag on the overlay binds. A replica with another configuration, or in another

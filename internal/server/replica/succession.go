@@ -91,6 +91,7 @@ func (r *Replica) runEpoch(t *epochRuntime) (*reconfig.Document, error) {
 	t.workers.Go(func() { r.collectRosters(ctx, t) })
 	t.workers.Go(func() { t.trials.run(ctx, member{t, r}.rehearse) })
 	t.workers.Go(func() { t.lifecycle.Run(ctx) })
+	t.workers.Go(func() { <-ctx.Done(); t.trialPorts.close() })
 	for appDone := r.applier.Done(); ; {
 		select {
 		case change := <-decided:

@@ -58,11 +58,13 @@ func (m member) rehearse(ctx context.Context, d *reconfig.Document) (waited time
 	defer watching.Wait()
 	defer cancel(nil)
 	next, stays := m.configAfter(d)
+	begun := time.Now()
 	if stays && d.Change.Renewal == nil {
 		err = cmp.Or(checkDescriptors(descriptorLimit(), m.cfg.Cluster, next.Cluster), m.tryAddresses(ctx, next, d))
 	}
+	waited = time.Since(begun)
 	if err != nil {
-		return 0, m.cannotRun(next, err)
+		return waited, m.cannotRun(next, err)
 	}
 	trial := checkpoints.Trial{Change: d, Now: m.node.OrderedTime}
 	if m.node.IsCheckpointRequest([]byte(host.CheckpointRequest)) && m.node.Snapshots() {
@@ -70,17 +72,17 @@ func (m member) rehearse(ctx context.Context, d *reconfig.Document) (waited time
 	}
 	tried, err := m.node.Checkpoints().Try(ctx, trial)
 	if err != nil {
-		return tried.Waited, err
+		return waited + tried.Waited, err
 	}
 	bytes := startBytes + configCopies*d.Size()
 	if m.cfg.Node.Storage.Mode == config.StorageDurable {
 		bytes += int(tried.Removed)
 	}
 	if err := m.replica.opening.dir.TryEpoch(next.Cluster.Epoch, bytes); err != nil {
-		return tried.Waited, err
+		return waited + tried.Waited, err
 	}
 	m.trials.bytes.Store(tried.Bytes - tried.Bytes%triedUnit)
-	return tried.Waited, nil
+	return waited + tried.Waited, nil
 }
 
 // watchTrial returns why a trial must be abandoned, or nil when ctx ends.
@@ -214,6 +216,12 @@ func (o *opening) tryLinks(cfg config.Config) error {
 		return err
 	}
 	return links.Close()
+}
+
+// expired reports whether a change is past its deadline by the agreed time.
+func (m member) expired(d *reconfig.Document) bool {
+	ordered := m.ordered()
+	return ordered != 0 && time.Unix(0, ordered).After(d.Change.Until)
 }
 
 // ordered is the ordered time of the last ordinal that the replica has executed, Unix nanoseconds; 0 if it does not

@@ -10,105 +10,53 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"sync"
+	"strings"
 	"syscall"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/address"
+	"github.com/primebft/prime/internal/sys/choice"
 )
 
-// tryAddresses returns why the replica could not use the addresses that a change introduces. It reads the replica's
-// sockets, so it must run in one of the epoch's workers.
+// tryAddresses returns why the replica could not use the addresses that a change introduces.
 func (m member) tryAddresses(ctx context.Context, next config.Config, d *reconfig.Document) error {
-	o := m.replica.opening
-	was, _ := m.cfg.Cluster.Replica(m.cfg.Node.ID)
-	self, _ := next.Cluster.Replica(next.Node.ID)
-	peers, clients := next.Listen()
-	for _, p := range []port{
-		{"peers", o.peers, was.PeerAddress, self.PeerAddress, peers},
-		{"clients", o.clients, was.ClientAddress, self.ClientAddress, clients},
-	} {
-		if p.socket == nil || address.Same(p.former) == address.Same(p.announced) {
-			continue
-		}
-		if err := o.tryPort(ctx, p, &next); err != nil {
-			return err
-		}
-	}
-	if o.peers == nil {
-		return nil
-	}
-	if err := m.tryNames(ctx, &next.Cluster, d.Change.Absent); err != nil {
+	release, err := m.openPorts(ctx, d, &next)
+	if err != nil {
 		return err
 	}
-	if err := m.tryAliases(ctx, &next.Cluster); err != nil {
-		return err
-	}
-	return m.tryPeers(ctx, &next, d.Change.Absent)
-}
-
-// port is one of a replica's sockets, whose address in the configuration changes.
-type port struct {
-	whom              string
-	socket            *sharedListener
-	former, announced string
-	listen            string // differs from announced if node.toml overrides it
-}
-
-// tryPort listens on a new address. If the socket stays where it is, the new address must lead to it.
-func (o *opening) tryPort(ctx context.Context, p port, next *config.Config) error {
-	ctx, cancel := context.WithTimeout(ctx, dialTime)
-	defer cancel()
-	if p.socket.address == "" || p.listen != p.announced {
-		var conn io.Closer
-		var err error
-		if p.socket == o.clients {
-			conn, err = operator.Dial(ctx, p.announced, next.Key.Public().(ed25519.PublicKey), next.Key)
-		} else { // the port admits only peers, which verify the key in tryPeers
-			conn, err = address.Dial(ctx, p.announced)
+	defer release()
+	for _, p := range m.movedPorts(&next) {
+		if p.listen == "" {
+			err = cmp.Or(err, m.tryOwnPort(ctx, p))
 		}
-		if err != nil {
-			return fmt.Errorf("cannot reach its own new address for %s, %s: %w; correct the address, or, if only other "+
-				"machines can reach it, move one replica at a time with --absent", p.whom, p.announced, err)
-		}
-		_ = conn.Close() // nothing was sent
-		return nil
 	}
-	l, err := address.Listen(p.listen)
-	if errors.Is(err, syscall.EADDRINUSE) && o.listensOn(ctx, p.listen) {
-		return nil
+	if err == nil {
+		err = cmp.Or(m.tryNames(ctx, &next.Cluster, d.Change.Absent), m.tryAliases(ctx, &next.Cluster))
 	}
 	if err != nil {
-		return fmt.Errorf("cannot listen for %s on %s: %w; %s, or, if the replica moves to another machine, name it in "+
-			"--absent", p.whom, p.listen, err, address.ListenRemedy(err))
+		return err
 	}
-	defer func() { _ = l.Close() }()
-	var peers []string
-	for _, r := range next.Cluster.Replicas {
-		peers = append(peers, r.PeerAddress)
-	}
-	if err := address.CheckListener(ctx, p.listen, l.Addr(), peers); err != nil {
-		return fmt.Errorf("%w; correct /etc/hosts", err)
-	}
-	return nil
+	return m.tryPeers(ctx, next, d)
 }
 
-// listensOn reports whether one of the replica's own sockets has an address. moveListeners closes that one first.
-func (o *opening) listensOn(ctx context.Context, at string) bool {
-	host, number, _ := address.Split(at)
-	ips, _ := resolve(ctx, host)
-	for _, l := range []*sharedListener{o.peers, o.clients} {
-		for ; l != nil && l.address != ""; l = l.former {
-			own, err := netip.ParseAddrPort(l.Addr().String())
-			same := func(ip netip.Addr) bool { return ip.Unmap() == own.Addr().Unmap() }
-			if err == nil && int(own.Port()) == number && slices.ContainsFunc(ips, same) {
-				return true
-			}
-		}
+// tryOwnPort verifies that a new address leads to a socket that stays where it is.
+func (m member) tryOwnPort(ctx context.Context, p port) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	defer cancel()
+	var conn io.Closer
+	if p.socket == m.replica.opening.clients {
+		conn, err = operator.Dial(ctx, p.announced, m.cfg.Key.Public().(ed25519.PublicKey), m.cfg.Key)
+	} else { // the port admits only peers, which verify the key in tryPeers
+		conn, err = address.Dial(ctx, p.announced)
 	}
-	return false
+	if err != nil {
+		return fmt.Errorf("cannot reach its own new address for %s, %s: %w; correct the address, or, if only other "+
+			"machines can reach it, move one replica at a time with --absent", p.whom, p.announced, err)
+	}
+	_ = conn.Close() // nothing was sent
+	return nil
 }
 
 // resolve returns the addresses of a host, which may be an IP address.
@@ -119,42 +67,29 @@ func resolve(ctx context.Context, host string) ([]netip.Addr, error) {
 	return address.Lookup(ctx, "ip", host)
 }
 
-// tryNames resolves the new host names of peers. Those of absent and new replicas may fail if a quorum remains.
+// current returns a member of the next epoch as it is in this one. ok is false for a new member.
+func (m member) current(r config.Replica) (was config.Replica, ok bool) {
+	all := m.cfg.Cluster.Replicas
+	at := slices.IndexFunc(all, func(o config.Replica) bool { return o.PublicKey.Equal(r.PublicKey) })
+	if at < 0 {
+		return r, false
+	}
+	return all[at], true
+}
+
+// tryNames resolves the new host names of the peers that stay and vote. tryPeers judges the others.
 func (m member) tryNames(ctx context.Context, next *config.Cluster, absent []int) error {
 	ctx, cancel := context.WithTimeout(ctx, dialTime)
 	defer cancel()
-	g, err := next.Group()
-	if err != nil {
-		return err
-	}
-	running, failed := m.cfg.Cluster.Replicas, make([]error, len(next.Replicas))
-	var lookups sync.WaitGroup
-	for i, r := range next.Replicas {
-		if !slices.ContainsFunc(running, func(o config.Replica) bool { return o.PeerAddress == r.PeerAddress }) {
-			host, _, _ := net.SplitHostPort(r.PeerAddress)
-			lookups.Go(func() { _, failed[i] = resolve(ctx, host) })
-		}
-	}
-	lookups.Wait()
-	var first error
-	available := len(next.Replicas)
-	for i, r := range next.Replicas {
-		was := slices.IndexFunc(running, func(o config.Replica) bool { return o.PublicKey.Equal(r.PublicKey) })
-		away := was >= 0 && slices.Contains(absent, running[was].ID)
-		if away || failed[i] != nil {
-			available--
-		}
-		if failed[i] == nil {
+	for _, r := range next.Replicas {
+		if was, _ := m.current(r); was.PeerAddress == r.PeerAddress || slices.Contains(absent, was.ID) {
 			continue
 		}
-		first = fmt.Errorf("cannot resolve the address of r%d, %s: %w; correct the address, or add the name to the DNS",
-			r.ID, r.PeerAddress, failed[i])
-		if was >= 0 && !away {
-			return first
+		host, _, _ := net.SplitHostPort(r.PeerAddress)
+		if _, err := resolve(ctx, host); err != nil {
+			return fmt.Errorf("cannot resolve the address of r%d, %s: %w; correct the address, or add the name to the DNS",
+				r.ID, r.PeerAddress, err)
 		}
-	}
-	if available < g.Quorum() {
-		return first
 	}
 	return nil
 }
@@ -185,66 +120,89 @@ func (m member) tryAliases(ctx context.Context, next *config.Cluster) error {
 	return nil
 }
 
-// tryPeers dials the moved and the new replicas, if the next epoch has no quorum without them. Replicas that use an
-// overlay may have no direct path to each other.
-func (m member) tryPeers(ctx context.Context, next *config.Config, absent []int) error {
+// tryPeers returns an error if a change alters the paths between replicas, and this one would not reach a quorum.
+// f peers therefore cannot cause a refusal, and one that is down does not count even if the change does not name it.
+func (m member) tryPeers(ctx context.Context, next config.Config, d *reconfig.Document) error {
 	g, err := next.Cluster.Group()
-	if err != nil || m.cfg.Node.Network.Overlay != "" || !m.replica.opening.hasPeerPort(m.cfg) {
+	if err != nil || !slices.ContainsFunc(next.Cluster.Replicas, func(r config.Replica) bool { return m.moves(next, r) }) {
 		return err
 	}
-	running, available := m.cfg.Cluster.Replicas, 0
-	var dials []func() error
-	for _, r := range next.Cluster.Replicas {
-		was := slices.IndexFunc(running, func(o config.Replica) bool { return o.PublicKey.Equal(r.PublicKey) })
-		switch {
-		case was >= 0 && slices.Contains(absent, running[was].ID):
-		case r.ID == next.Node.ID, was >= 0 && address.Same(running[was].PeerAddress) == address.Same(r.PeerAddress):
-			available++
-		case was >= 0 && address.Same(running[was].ClientAddress) == address.Same(r.PeerAddress):
-			available++ // it still serves clients there
-		default:
-			dials = append(dials, func() error { return m.tryPeer(ctx, r, was < 0) })
-		}
+	others := slices.DeleteFunc(slices.Clone(next.Cluster.Replicas), func(r config.Replica) bool {
+		was, stays := m.current(r)
+		return r.ID == next.Node.ID || stays && slices.Contains(d.Change.Absent, was.ID)
+	})
+	missing, overlay := g.Quorum()-1, next.Node.Network.Overlay != ""
+	if overlay {
+		err = probeOverlay(ctx, next, d)
 	}
-	if available >= g.Quorum() {
+	if err != nil && !direct(next) {
+		return err
+	}
+	overlay = overlay && err == nil
+	reached := func(err error) bool { return err == nil }
+	enough := choice.AtLeast(missing, reached)
+	results := choice.All(ctx, operator.Names(others), enough, func(ctx context.Context, i int) error {
+		return m.tryPeer(ctx, next, d, others[i], overlay)
+	})
+	failed := slices.DeleteFunc(results, reached)
+	if len(others)-len(failed) >= missing {
 		return nil
 	}
-	failed := make([]error, len(dials))
-	var dialing sync.WaitGroup
-	for i, dial := range dials {
-		dialing.Go(func() {
-			if dial() != nil { // the peer's own trial listens for a moment without answering
-				failed[i] = dial()
-			}
-		})
+	why := []string{fmt.Sprintf("it would reach fewer than %d replicas", g.Quorum())}
+	for _, err := range failed {
+		why = append(why, err.Error())
 	}
-	dialing.Wait()
-	failed = slices.DeleteFunc(failed, func(err error) bool { return err == nil })
-	if available+len(dials)-len(failed) >= g.Quorum() {
-		return nil
-	}
-	return cmp.Or(failed...)
+	return fmt.Errorf("%s; correct the addresses, node.toml or the firewall", strings.Join(why, "; "))
 }
 
-// tryPeer returns why a replica's new address does not lead to it. A refused connection shows a working path to a port
-// that is not open yet. But a new replica that serves clients has opened both of its ports.
-func (m member) tryPeer(ctx context.Context, r config.Replica, isNew bool) error {
-	ctx, cancel := context.WithTimeout(ctx, dialTime)
+// moves reports whether the replica must reach a member of the next epoch in a new way. An overlay finds it by its id.
+func (m member) moves(next config.Config, r config.Replica) bool {
+	was, stays := m.current(r)
+	return !stays || next.Node.Network.Overlay != "" && was.ID != r.ID ||
+		direct(next) && address.Same(was.PeerAddress) != address.Same(r.PeerAddress) ||
+		!direct(next) && address.Same(was.ClientAddress) != address.Same(r.ClientAddress)
+}
+
+// tryPeer has a member of the next epoch open its new ports, and returns why the replica does not reach it there.
+// overlay says that the overlay network reaches the replica itself.
+func (m member) tryPeer(ctx context.Context, next config.Config, d *reconfig.Document, r config.Replica,
+	overlay bool) error {
+	ctx, cancel := context.WithTimeout(ctx, 4*dialTime)
 	defer cancel()
-	connect := func(at string) error {
-		conn, err := address.Dial(ctx, at)
-		if err == nil {
+	o := m.replica.opening
+	was, stays := m.current(r)
+	at := o.asker(m.cfg).Address(was)
+	conn, err := at.Dial(ctx, m.cfg.Key)
+	var peerOverlay, assumed bool
+	if err == nil {
+		defer conn.Close()
+		peerOverlay, err = conn.Prepare(ctx, d)
+		// Release 8 opens no port ahead, and a new member cannot verify a change that replaces the operators.
+		assumed = errors.Is(err, operator.ErrOlder) || err != nil && !stays && !conn.Broken()
+	} else if stays || !direct(next) {
+		return fmt.Errorf("r%d does not respond: %w", was.ID, err)
+	}
+	overlay = overlay && (peerOverlay || assumed)
+	place := r.PeerAddress
+	switch {
+	case overlay && direct(next):
+		return nil
+	case overlay: // such a replica asks its peers at their client ports
+		place = r.ClientAddress
+		if conn, err = operator.Dial(ctx, place, r.PublicKey, m.cfg.Key); err == nil {
 			_ = conn.Close() // nothing was sent
 		}
-		return err
+	case direct(next):
+		err = o.asker(next).CheckPeerPort(ctx, place, r.PublicKey, m.cfg.Key)
+		if err != nil && !errors.Is(err, syscall.ECONNREFUSED) { // a running port admits only the current addresses
+			err = o.asker(m.cfg).CheckPeerPort(ctx, place, r.PublicKey, m.cfg.Key)
+		}
+	default:
+		return fmt.Errorf("the overlay network does not reach r%d, which needs network.overlay, a site in the nodes' "+
+			"topology, and a running node with links", r.ID)
 	}
-	err := connect(r.PeerAddress)
-	if err == nil {
-		err = m.replica.opening.asker(m.cfg).CheckPeerPort(ctx, r.PeerAddress, r.PublicKey, m.cfg.Key)
-	}
-	if err == nil || errors.Is(err, syscall.ECONNREFUSED) && (!isNew || connect(r.ClientAddress) != nil) {
+	if err == nil || assumed && stays && errors.Is(err, syscall.ECONNREFUSED) {
 		return nil
 	}
-	return fmt.Errorf("cannot reach r%d at its new address, %s: %w; correct the address, listen_peers or the firewall",
-		r.ID, r.PeerAddress, err)
+	return fmt.Errorf("cannot reach r%d at its new address, %s: %w", r.ID, place, err)
 }

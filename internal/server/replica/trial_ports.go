@@ -1,0 +1,217 @@
+package replica
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/address"
+	"github.com/primebft/prime/internal/sys/preauth"
+)
+
+const (
+	// trialHandshakes is how many connections a port under trial has at once.
+	trialHandshakes = 64
+	// prepareTime is how long one request keeps a port open at most.
+	prepareTime = 30 * time.Second
+)
+
+// trialPorts are the ports at which a replica listens while others try a change. The zero value is ready.
+type trialPorts struct {
+	mu     sync.Mutex
+	open   map[string]*trialPort // by address
+	closed atomic.Bool           // the epoch is over, so the replica's own sockets may be moving
+}
+
+// trialPort completes TLS handshakes, which prove the replica's key, and serves nothing.
+type trialPort struct {
+	net.Listener
+	users int
+}
+
+var _ operator.Preparer = member{}
+
+// Prepare implements operator.Preparer.
+func (m member) Prepare(ctx context.Context, d *reconfig.Document) (overlay bool, release func(), err error) {
+	next, stays := m.configAfter(d)
+	if !stays {
+		return false, nil, fmt.Errorf("r%d is no member of epoch %d", m.cfg.Node.ID, next.Cluster.Epoch)
+	}
+	if m.expired(d) {
+		return false, nil, errors.New("the change has expired; create it again")
+	}
+	if release, err = m.openPorts(ctx, d, &next); err != nil {
+		return false, nil, m.cannotRun(next, err)
+	}
+	release = sync.OnceFunc(release)
+	time.AfterFunc(prepareTime, release)
+	return next.Node.Network.Overlay != "" && probeOverlay(ctx, next, d) == nil, release, nil
+}
+
+// port is one of a replica's sockets, whose address in the configuration changes.
+type port struct {
+	whom      string
+	socket    *sharedListener
+	announced string
+	listen    string // empty if the socket stays, because node.toml or the program has chosen its address
+}
+
+// movedPorts returns the ports that the next configuration announces elsewhere.
+func (m member) movedPorts(next *config.Config) (moved []port) {
+	o := m.replica.opening
+	was, _ := m.cfg.Cluster.Replica(m.cfg.Node.ID)
+	self, _ := next.Cluster.Replica(next.Node.ID)
+	add := func(p port, former string) {
+		if p.socket == nil || address.Same(former) == address.Same(p.announced) {
+			return
+		}
+		if p.socket.address == "" || p.listen != p.announced {
+			p.listen = ""
+		}
+		moved = append(moved, p)
+	}
+	peers, clients := next.Listen()
+	add(port{"peers", o.peers, self.PeerAddress, peers}, was.PeerAddress)
+	add(port{"clients", o.clients, self.ClientAddress, clients}, was.ClientAddress)
+	return moved
+}
+
+// openPorts listens at the replica's new addresses until release is called.
+func (m member) openPorts(ctx context.Context, d *reconfig.Document, next *config.Config) (release func(), err error) {
+	t := &m.trialPorts
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.closed.Load() {
+		return nil, errEpochEnding
+	}
+	var held []string
+	for _, p := range m.movedPorts(next) {
+		if p.listen != "" && t.open[p.listen] == nil {
+			err = m.openPort(ctx, p, d, next)
+		}
+		if err != nil {
+			t.drop(held)
+			return nil, err
+		}
+		if opened := t.open[p.listen]; opened != nil {
+			opened.users++
+			held = append(held, p.listen)
+		}
+	}
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.drop(held)
+	}, nil
+}
+
+// openPort adds a port to trialPorts, whose lock the caller holds, unless it is one of the replica's own sockets.
+func (m member) openPort(ctx context.Context, p port, d *reconfig.Document, next *config.Config) error {
+	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	defer cancel()
+	cert, err := clientwire.Certificate(m.cfg.Key)
+	if err == nil {
+		err = m.lifecycle.Config().CheckChange(d)
+	}
+	if err != nil {
+		return err
+	}
+	l, err := address.Listen(p.listen)
+	if errors.Is(err, syscall.EADDRINUSE) && m.replica.opening.listensOn(ctx, p.listen) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("cannot listen for %s on %s: %w; %s, or, if the replica moves to another machine, name it in "+
+			"--absent", p.whom, p.listen, err, address.ListenRemedy(err))
+	}
+	var peers []string
+	for _, r := range next.Cluster.Replicas {
+		peers = append(peers, r.PeerAddress)
+	}
+	if err := address.CheckListener(ctx, p.listen, l.Addr(), peers); err != nil {
+		return errors.Join(fmt.Errorf("%w; correct /etc/hosts", err), l.Close())
+	}
+	if p.socket == m.replica.opening.peers && !direct(*next) { // it will not answer there
+		return l.Close()
+	}
+	if m.trialPorts.open == nil {
+		m.trialPorts.open = map[string]*trialPort{}
+	}
+	m.trialPorts.open[p.listen] = &trialPort{Listener: l}
+	go proveKey(l, clientwire.OperatorTLS(cert))
+	return nil
+}
+
+// proveKey completes the handshakes at a listener until it is closed.
+func proveKey(l net.Listener, config *tls.Config) {
+	conns := preauth.List{Limit: trialHandshakes, Share: trialHandshakes / 2}
+	defer conns.Close()
+	for {
+		conn, err := l.Accept()
+		if err != nil {
+			return
+		}
+		place, _ := conns.Add(conn)
+		go func() {
+			defer conn.Close()
+			defer conns.Remove(place)
+			if conn.SetDeadline(time.Now().Add(dialTime)) == nil {
+				_ = tls.Server(conn, config).Handshake() // the caller judges it
+			}
+		}()
+	}
+}
+
+// drop ends one use of each port. The caller holds mu.
+func (t *trialPorts) drop(addresses []string) {
+	for _, at := range addresses {
+		p := t.open[at]
+		if p == nil {
+			continue // see close
+		}
+		p.users--
+		if p.users == 0 {
+			_ = p.Close() // it has no data
+			delete(t.open, at)
+		}
+	}
+}
+
+// close frees the ports for the next epoch.
+func (t *trialPorts) close() {
+	t.closed.Store(true) // first, so that waiting requests resolve no names
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, p := range t.open {
+		_ = p.Close() // it has no data
+	}
+	t.open = nil
+}
+
+// listensOn reports whether one of the replica's own sockets has an address. moveListeners closes that one first.
+func (o *opening) listensOn(ctx context.Context, at string) bool {
+	host, number, _ := address.Split(at)
+	ips, _ := resolve(ctx, host)
+	for _, l := range []*sharedListener{o.peers, o.clients} {
+		for ; l != nil && l.address != ""; l = l.former {
+			own, err := netip.ParseAddrPort(l.Addr().String())
+			same := func(ip netip.Addr) bool { return ip.Unmap() == own.Addr().Unmap() }
+			if err == nil && int(own.Port()) == number && slices.ContainsFunc(ips, same) {
+				return true
+			}
+		}
+	}
+	return false
+}

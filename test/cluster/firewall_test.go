@@ -1,0 +1,222 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sim/memnet"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/vnet"
+	"github.com/primebft/prime/manage"
+)
+
+// firewall rejects connections to some addresses. To its peers, a replica's loopback address looks the same.
+type firewall struct {
+	*memnet.Network
+	rejected sync.Map
+}
+
+func (f *firewall) Dial(ctx context.Context, from net.Addr, network, to string) (vnet.Stream, error) {
+	if _, rejected := f.rejected.Load(to); rejected {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
+	}
+	return f.Network.Dial(ctx, from, network, to)
+}
+
+// walled is four replicas behind a firewall, which open their own sockets.
+type walled struct {
+	*firewall
+	t       *testing.T
+	o       *operators
+	running config.Cluster
+	all     []*resident
+	manager manage.Cluster
+}
+
+// runWalled calls prepare, if it is not nil, before the replicas start.
+func runWalled(t *testing.T, prepare func(*walled, *plan), test func(*walled)) {
+	often(t)
+	f := &firewall{Network: vtime.NewNetwork()}
+	vtime.TestOn(t, f, func(t *testing.T) {
+		p := newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
+			quick(c, n)
+			n.Storage.Mode = config.StorageDurable
+		})
+		w := &walled{firewall: f, t: t, o: p.newOperators(t), running: p.config(t, 1).Cluster,
+			manager: manage.Cluster{Dir: p.dir}}
+		w.must(os.WriteFile(filepath.Join(p.dir, reconfig.OperatorsFile), w.o.who.Encode(), 0o644))
+		for i := range p.peers {
+			w.must(errors.Join(p.peers[i].Close(), p.clients[i].Close()))
+			p.peers[i], p.clients[i] = nil, nil
+		}
+		if prepare != nil {
+			prepare(w, p)
+		}
+		w.all = p.residents(t)
+		test(w)
+	})
+}
+
+func (w *walled) must(err error) {
+	if w.t.Helper(); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// reject closes the firewall for the addresses in settings.
+func (w *walled) reject(settings ...string) {
+	for _, s := range settings {
+		w.rejected.Store(s[strings.Index(s, "=")+1:], true)
+	}
+}
+
+// sign returns the file of a change that names no absent replica, and its configuration.
+func (w *walled) sign(edits config.Edits) (file string, next config.Cluster) {
+	w.t.Helper()
+	file = filepath.Join(w.t.TempDir(), "change.json")
+	r, err := w.manager.Reconfigure(w.t.Context(), manage.Change{Edits: edits, Out: file}, w.o.key)
+	w.must(err)
+	return file, r.Next
+}
+
+// refusedUntil checks that a change is refused while the cluster keeps ordering, and that it succeeds after the remedy.
+func (w *walled) refusedUntil(file, reason string, remedy func(), absent ...int) {
+	w.t.Helper()
+	_, err := w.manager.SubmitWithout(w.t.Context(), file, absent...)
+	if text := fmt.Sprint(err); !strings.Contains(text, reason) || !strings.Contains(text, "nothing has changed") {
+		w.t.Fatalf("got %v, want a refusal with %q", err, reason)
+	}
+	submitRounds(w.t, w.all[0], "refused", 1)
+	remedy()
+	vtime.Elapse(10 * time.Second) // a verdict stands for a while
+	_, err = w.manager.SubmitWithout(w.t.Context(), file, absent...)
+	w.must(err)
+	submitRounds(w.t, w.all[0], "changed", 1)
+}
+
+var twoPeersMove = []string{"r3.peers=127.0.0.3:900", "r4.peers=127.0.0.4:900"}
+
+func TestRejectedAddressesAreRefused(t *testing.T) {
+	for name, x := range map[string]struct {
+		settings []string
+		down     []int
+		reason   string
+	}{
+		"two peers": {twoPeersMove, nil, "cannot reach r3 at its new address"},
+		"all peers": {append([]string{"r1.peers=127.0.0.1:900", "r2.peers=127.0.0.2:900"}, twoPeersMove...), nil,
+			"r1 could not run epoch 2: it would reach fewer than 3 replicas"},
+		"one peer, one down": {twoPeersMove[:1], []int{4}, "cannot reach r3 at its new address"},
+		"clients":            {[]string{"r2.clients=127.0.0.2:901"}, nil, "cannot reach its new client address"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runWalled(t, nil, func(w *walled) {
+				file, _ := w.sign(config.Edits{Settings: x.settings})
+				for _, id := range x.down {
+					w.must(w.all[id-1].CloseNow())
+				}
+				w.reject(x.settings...)
+				w.refusedUntil(file, x.reason, w.rejected.Clear, x.down...)
+			})
+		})
+	}
+}
+
+// A replica that does not answer at its new address, by accident or on purpose, is like one that is down.
+func TestOneUnreachableReplicaBlocksNoMove(t *testing.T) {
+	runWalled(t, nil, func(w *walled) {
+		file, _ := w.sign(config.Edits{Settings: append([]string{"r4.clients=127.0.0.4:901"}, twoPeersMove...)})
+		w.reject(twoPeersMove[1], "=127.0.0.4:901")
+		_, err := w.manager.SubmitWithout(w.t.Context(), file, 4)
+		w.must(err)
+		submitRounds(w.t, w.all[0], "changed", 1)
+	})
+}
+
+// The running replicas hold the ports under trial.
+func TestReplicasExchangeTheirOwnPorts(t *testing.T) {
+	runWalled(t, nil, func(w *walled) {
+		var edits config.Edits
+		for _, r := range w.running.Replicas {
+			edits.Settings = append(edits.Settings, fmt.Sprintf("r%d.peers=%s", r.ID, r.ClientAddress),
+				fmt.Sprintf("r%d.clients=%s", r.ID, r.PeerAddress))
+		}
+		_, err := w.manager.Reconfigure(w.t.Context(), manage.Change{Edits: edits}, w.o.key)
+		w.must(err)
+		submitRounds(w.t, w.all[0], "changed", 1)
+	})
+}
+
+// A refused change leaves no port open, so the corrected one can give it to another replica.
+func TestTrialFreesItsPorts(t *testing.T) {
+	runWalled(t, nil, func(w *walled) {
+		w.reject(twoPeersMove...)
+		d := w.o.document(w.t, w.running, config.Edits{Settings: twoPeersMove})
+		if _, err := w.o.vote(w.t, w.running, 1, d); err == nil {
+			w.t.Fatal("r1 has voted")
+		}
+		w.rejected.Clear()
+		vtime.Elapse(time.Second)
+		w.o.change(w.t, w.running, config.Edits{Settings: []string{"r3.peers=127.0.0.4:900", "r4.peers=127.0.0.3:900"}})
+		reachAll(w.t, w.all, 2)
+	})
+}
+
+// The firewall changes after the votes, so the next epoch has no quorum. The operator writes the previous addresses
+// into every replica's cluster.toml, restarts them, and names those addresses in another change.
+func TestPreviousAddressesAreWrittenBack(t *testing.T) {
+	runWalled(t, nil, func(w *walled) {
+		t, moves := w.t, append([]string{"r1.peers=127.0.0.1:900", "r2.peers=127.0.0.2:900"}, twoPeersMove...)
+		submitRounds(t, w.all[0], "before", 1)
+		d := w.o.document(t, w.running, config.Edits{Settings: moves})
+		var votes []reconfig.Vote
+		for _, r := range w.running.Replicas {
+			v, err := w.o.vote(t, w.running, r.ID, d)
+			w.must(err)
+			votes = append(votes, v)
+		}
+		decision, err := reconfig.NewDecision(w.running, d, votes)
+		w.must(err)
+		w.reject(moves...)
+		_, err = askReplica(t, w.o, w.running, 1, func(ctx context.Context, c *operator.Conn) (uint64, error) {
+			return c.Decide(ctx, decision.Payload())
+		})
+		w.must(err)
+		vtime.Elapse(10 * time.Second)
+		for _, r := range w.all {
+			if s := r.Status(); s.Epoch != 2 || s.Connected != 1 {
+				t.Fatalf("%s is in epoch %d, and connected to %d replicas", r.name, s.Epoch, s.Connected)
+			}
+			w.must(r.CloseNow())
+			cfg, err := prime.LoadConfig(r.dir)
+			w.must(err)
+			for i := range cfg.Cluster.Replicas {
+				cfg.Cluster.Replicas[i].PeerAddress = w.running.Replicas[i].PeerAddress
+			}
+			w.must(os.WriteFile(filepath.Join(r.dir, config.ClusterFile), cfg.Cluster.Encode(), 0o644))
+		}
+		for _, r := range w.all {
+			r.open(t)
+		}
+		submitRounds(t, w.all[0], "after", 1)
+		var back config.Edits
+		for _, r := range w.running.Replicas {
+			back.Settings = append(back.Settings, fmt.Sprintf("r%d.peers=%s", r.ID, r.PeerAddress))
+		}
+		_, err = w.manager.Reconfigure(t.Context(), manage.Change{Edits: back}, w.o.key)
+		w.must(err)
+		submitRounds(t, w.all[0], "next epoch", 1)
+	})
+}
