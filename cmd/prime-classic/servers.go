@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // serverDir has the files for one server's machine. It is inside clusterDir, so that it cannot outlive its cluster.
@@ -22,7 +23,7 @@ func serverDir(id int) string { return filepath.Join(clusterDir, fmt.Sprint("ser
 func writeServerDir(notes io.Writer, id int, defFile string) error {
 	dir := serverDir(id)
 	for _, sub := range []string{keysDir, clusterDir} {
-		if err := os.MkdirAll(filepath.Join(dir, sub), 0o700); err != nil {
+		if err := vfs.MkdirAll(filepath.Join(dir, sub), 0o700); err != nil {
 			return err
 		}
 	}
@@ -85,10 +86,10 @@ func copyFile(from, to string, mode fs.FileMode) error {
 	if old, err := fsutil.Read(to); err == nil && bytes.Equal(old, text) {
 		return nil
 	}
-	if err := os.Remove(to); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := vfs.Remove(to); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return os.WriteFile(to, text, mode)
+	return vfs.WriteFile(to, text, mode)
 }
 
 func isAbsent(path string) bool {

@@ -20,6 +20,7 @@ import (
 	"github.com/primebft/prime/internal/sys/logqueue"
 	"github.com/primebft/prime/internal/sys/textfile"
 	"github.com/primebft/prime/internal/sys/throttle"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // logFlags are etcd's flags for the log.
@@ -60,7 +61,7 @@ func (f logFlags) logTargets() (files []string, stderr, stdout bool) {
 
 // openLogFile opens a file for appending, with rotation if that is enabled.
 func (f logFlags) openLogFile(path string) (io.WriteCloser, error) {
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	file, err := vfs.OpenOS(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, usage("--log-outputs %s: %s; specify stderr, stdout or a file that this user can write", path,
 			fsutil.Reason(err))

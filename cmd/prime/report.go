@@ -21,6 +21,7 @@ import (
 	"github.com/primebft/prime/internal/sys/build"
 	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/shell"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // reportCmd is prime report.
@@ -68,7 +69,7 @@ func (c *reportCmd) Run(g *globals) error {
 	if name == "" {
 		name = options.Name + ".tar.gz"
 	}
-	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := vfs.OpenOS(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, os.ErrExist) {
 		return usageError(fmt.Errorf("--out: %s exists; choose another name", name))
 	}
@@ -77,7 +78,7 @@ func (c *reportCmd) Run(g *globals) error {
 	}
 	contents, err := bundle.Write(g.ctx, file, options)
 	if err = errors.Join(err, file.Close()); err != nil {
-		return errors.Join(err, os.Remove(name))
+		return errors.Join(err, vfs.Remove(name))
 	}
 	if c.JSON {
 		return g.printJSON(reportView{name, contents})

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"runtime/pprof"
 	"strconv"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // HelpFlag prints help and ends the command, without the process.
@@ -44,7 +44,7 @@ func (f Profiling) StartProfile() (stop func(), err error) {
 	if f.CPUProfile == "" {
 		return func() {}, nil
 	}
-	file, err := os.Create(f.CPUProfile)
+	file, err := vfs.Create(f.CPUProfile)
 	if err != nil {
 		return nil, UsageError(fmt.Errorf("--cpuprofile: %w", err))
 	}

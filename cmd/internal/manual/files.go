@@ -2,13 +2,13 @@ package manual
 
 import (
 	"errors"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/alecthomas/kong"
 
 	"github.com/primebft/prime/internal/sys/build"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Files has the flags of the hidden command manpages, which make dist runs for each program.
@@ -28,11 +28,11 @@ func (f Files) Write(program *kong.Node, moreExits ...string) error {
 }
 
 func writeAll(dir string, texts map[string]string) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := vfs.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
 	for name, text := range texts {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
+		if err := vfs.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			return err
 		}
 	}

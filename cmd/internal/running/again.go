@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/storage/file"
 )
 
@@ -61,14 +62,14 @@ func probe(dir string) error {
 			continue
 		}
 		room := filepath.Join(dir, "room.tmp") // a folder, which no log takes for a part of it
-		if err := errors.Join(os.RemoveAll(room), os.Mkdir(room, 0o700)); err != nil {
+		if err := errors.Join(vfs.RemoveAll(room), vfs.Mkdir(room, 0o700)); err != nil {
 			return err
 		}
 		f, err := file.System{}.Create(filepath.Join(room, "all"))
 		if err == nil {
 			err = errors.Join(f.(file.LargeFile).Allocate(probeBytes), f.Close())
 		}
-		if err = errors.Join(err, os.RemoveAll(room)); err != nil {
+		if err = errors.Join(err, vfs.RemoveAll(room)); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // handleHangup makes SIGHUP reopen standard error, if that is a file, instead of ending the process. If the process
@@ -69,7 +71,7 @@ func Reopen(f *os.File, path string) error {
 	if now, err := os.Stat(path); err == nil && os.SameFile(old, now) {
 		return nil
 	}
-	next, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, old.Mode().Perm())
+	next, err := vfs.OpenOS(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, old.Mode().Perm())
 	if err != nil {
 		return err
 	}

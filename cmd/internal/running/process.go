@@ -98,10 +98,5 @@ func noteRefusal(dir string, why error) {
 	if _, err := os.Stat(filepath.Join(dir, config.NodeFile)); err != nil {
 		return // it is no replica's
 	}
-	if info, err := os.Stat(dir); err == nil && os.Geteuid() == 0 {
-		if s, ok := info.Sys().(*syscall.Stat_t); ok && s.Uid != 0 {
-			return // root's files would keep the replica's user out
-		}
-	}
 	_ = dirlock.Aside(dir, func() error { return lastrun.Refused(dir, build.Known().String(), why) })
 }

@@ -2,10 +2,10 @@ package running
 
 import (
 	"errors"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -33,8 +33,7 @@ func TestNoCore(t *testing.T) {
 	}
 }
 
-// TestRefusedAsRoot: root who tries a folder of somebody else, and is refused, leaves no lock in it that keeps the
-// replica's user out.
+// TestRefusedAsRoot checks that the record of a refused start belongs to the directory's owner.
 func TestRefusedAsRoot(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {
@@ -48,7 +47,7 @@ func TestRefusedAsRoot(t *testing.T) {
 		t.Fatal(err)
 	}
 	noteRefusal(dir, errors.New("refused"))
-	if _, err := os.Lstat(filepath.Join(dir, dirlock.LockFile)); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("root's lock is there: %v", err)
+	if info, err := os.Lstat(filepath.Join(dir, dirlock.LockFile)); err != nil || info.Sys().(*syscall.Stat_t).Uid != 4711 {
+		t.Errorf("the lock does not belong to the directory's owner: %v", err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // settingsFlag is for machines that mount a replica's settings and keys read-only, apart from where it may write.
@@ -26,15 +27,15 @@ func (f settingsFlag) link(dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := vfs.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	for _, file := range supplied {
 		link := filepath.Join(dir, filepath.Base(file))
-		if err := os.Remove(link); err != nil && !errors.Is(err, fs.ErrNotExist) { // it led to where the settings were
+		if err := vfs.Remove(link); err != nil && !errors.Is(err, fs.ErrNotExist) { // it led to where the settings were
 			return err
 		}
-		if err := os.Symlink(file, link); err != nil {
+		if err := vfs.Symlink(file, link); err != nil {
 			return err
 		}
 	}

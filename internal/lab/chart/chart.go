@@ -10,13 +10,14 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"os"
 	"path/filepath"
 	"strings"
 
 	"gonum.org/v1/plot/vg/draw"
 	_ "gonum.org/v1/plot/vg/vgimg" // PNG
 	_ "gonum.org/v1/plot/vg/vgsvg" // SVG
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Chart is one figure.
@@ -128,7 +129,7 @@ func save(file string, fig figure) error {
 	if err != nil {
 		return err
 	}
-	f, err := os.Create(file)
+	f, err := vfs.Create(file)
 	if err != nil {
 		return err
 	}

@@ -265,7 +265,7 @@ func Child(cmd *exec.Cmd) *exec.Cmd {
 // spawn starts a process whose standard error goes to a file, and is read along. If heard is not nil, it is given the lines of
 // standard output, and standard input is a pipe.
 func spawn(command, env []string, logFile string, heard func([]byte)) (*child, error) {
-	log, err := os.OpenFile(logFile, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	log, err := vfs.OpenOS(logFile, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, err
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/sys/ports"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Options says which cluster to make and how to run it.
@@ -184,7 +185,7 @@ func (o *Options) vary(c *Cluster) error {
 		node := o.Node
 		node.ID = m.ID
 		o.Vary(&node)
-		if err := os.WriteFile(filepath.Join(folder(c.Dir, m.ID), config.NodeFile), node.Encode(), 0o644); err != nil {
+		if err := vfs.WriteFile(filepath.Join(folder(c.Dir, m.ID), config.NodeFile), node.Encode(), 0o644); err != nil {
 			return err
 		}
 	}

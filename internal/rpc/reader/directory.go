@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -106,6 +107,13 @@ func (d *directory) close() (err error) {
 	return err
 }
 
+// ownDirectory reports whether this user may have created a directory. Those of root go to the owner of their parent.
+func ownDirectory(info fs.FileInfo, parent string) bool {
+	owner := func(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }
+	around, err := vfs.Stat(parent)
+	return owner(info) == os.Geteuid() || os.Geteuid() == 0 && err == nil && owner(info) == owner(around)
+}
+
 // removeAbandoned removes the temporary directories that this user's dead followers have left in parent.
 func removeAbandoned(parent string, log *slog.Logger) {
 	parent = cmp.Or(parent, os.TempDir())
@@ -115,7 +123,7 @@ func removeAbandoned(parent string, log *slog.Logger) {
 		if !named || number == "" || strings.Trim(number, "0123456789") != "" || !e.IsDir() {
 			continue
 		}
-		if info, err := e.Info(); err != nil || int(info.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() {
+		if info, err := e.Info(); err != nil || !ownDirectory(info, parent) {
 			continue
 		}
 		path := filepath.Join(parent, e.Name())

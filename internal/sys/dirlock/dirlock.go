@@ -66,7 +66,9 @@ func Aside(dir string, do func() error) error {
 // LockReplica locks a directory until Release. It returns ErrInUse, with the process ID, if it is locked already.
 func LockReplica(dir string) (*Folder, error) {
 	lock, err := vfs.OpenFile(filepath.Join(dir, LockFile), os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
+	if errors.Is(err, vfs.ErrOwner) {
+		return nil, fmt.Errorf("cannot lock the data directory: %w", err)
+	} else if err != nil {
 		return nil, fmt.Errorf("cannot lock the data directory: %w; pass --dir a directory that exists and is writable", err)
 	}
 	f := &Folder{dir: dir, lock: lock}

@@ -88,6 +88,20 @@ func checkDir(dir string, uid uint32) error {
 	return nil
 }
 
+// makeDir creates a directory that passes checkDir, unless it exists. If root creates it, it belongs to uid.
+func makeDir(dir string, uid uint32) error {
+	err := vfs.Mkdir(dir, 0o700)
+	if err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	if err == nil && uid != uint32(os.Geteuid()) {
+		if d, err := vfs.OpenFile(dir, syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0); err == nil {
+			_, _ = d.Chown(int(uid), -1), d.Close() // checkDir reports a wrong owner
+		}
+	}
+	return checkDir(dir, uid)
+}
+
 // CheckDirectory refuses a directory in which another user could bind a socket's path while its server is down. The
 // sticky bit does not prevent that. Root, this process's user and the owner of dataDir, which may be "", are trusted.
 // So is the group, which Kubernetes' fsGroup makes a writer. dataDir itself passes: its writers control the replica.

@@ -79,10 +79,7 @@ func Listen(folder, name string) (*Listener, error) {
 		return nil, err
 	}
 	if p.indirect() {
-		if err := vfs.Mkdir(filepath.Dir(p.bind), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-			return nil, err
-		}
-		if err := checkDir(filepath.Dir(p.bind), p.uid); err != nil {
+		if err := makeDir(filepath.Dir(p.bind), p.uid); err != nil {
 			return nil, err
 		}
 	}
@@ -96,6 +93,7 @@ func Listen(folder, name string) (*Listener, error) {
 		return nil, err
 	}
 	l := &Listener{place: p, inner: inner, uid: uint32(os.Geteuid())}
+	vfs.Give(p.bind) // the directory's owner must be able to replace it after a crash
 	// Until the mode is set, others may connect: Accept asks the kernel who they are.
 	if err := vfs.Chmod(p.bind, 0o600); err != nil {
 		return nil, errors.Join(err, l.Close())

@@ -26,11 +26,11 @@ func WriteFile(path string, data []byte, perm fs.FileMode) error {
 
 // MkdirAll is os.MkdirAll. It does not sync.
 func MkdirAll(dir string, perm fs.FileMode) error {
-	if native(dir) {
-		return os.MkdirAll(dir, perm)
+	if dir != "" {
+		dir = filepath.Clean(dir)
 	}
 	err := Mkdir(dir, perm)
-	if parent := filepath.Dir(filepath.Clean(dir)); errors.Is(err, fs.ErrNotExist) && parent != dir {
+	if parent := filepath.Dir(dir); errors.Is(err, fs.ErrNotExist) && parent != dir {
 		if err = MkdirAll(parent, perm); err == nil {
 			err = Mkdir(dir, perm)
 		}

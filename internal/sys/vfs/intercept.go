@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 )
@@ -102,7 +103,10 @@ func removeNative(fsys FS, path string) error {
 	if h, ok := fsys.(*hookedFS); ok {
 		return h.hook.do(KindRemove, path, func() error { return removeNative(h.inner, path) })
 	}
-	return os.RemoveAll(path)
+	if err := change(path, os.RemoveAll); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 type hookedFS struct {

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/version"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // storageVersion is what etcd calls the version of its cluster and of its files, snapshots among them.
@@ -112,11 +113,11 @@ func (m maintenanceService) Snapshot(_ *pb.SnapshotRequest, client pb.Maintenanc
 		return err
 	}
 	return m.s.snapshots.do(client.Context(), func() error {
-		dir, err := os.MkdirTemp(m.s.store.Dir(), "snapshot-")
+		dir, err := vfs.MkdirTemp(m.s.store.Dir(), "snapshot-")
 		if err != nil {
 			return err
 		}
-		defer os.RemoveAll(dir)
+		defer vfs.RemoveAll(dir)
 		path := filepath.Join(dir, "db")
 		if err := m.s.store.Export(path); err != nil {
 			return err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Damage is a file whose values are not those that were written. It is this machine's fault, and no request's.
@@ -26,7 +27,7 @@ func (d *Damage) Error() string {
 }
 
 func damaged(path string) error {
-	_ = os.Remove(path) // if that fails, the next start says the same again
+	_ = vfs.Remove(path) // if that fails, the next start says the same again
 	return &Damage{path}
 }
 
@@ -51,7 +52,7 @@ type Files struct {
 
 // OpenFiles takes a folder. With keep, files outlive the process; otherwise they have no name.
 func OpenFiles(dir string, keep bool, log *slog.Logger) (*Files, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := vfs.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
 	found, err := os.ReadDir(dir)
@@ -65,7 +66,7 @@ func OpenFiles(dir string, keep bool, log *slog.Logger) (*Files, error) {
 		if err == nil && len(id) == len(name{}) {
 			f.synced[name(id)] = true
 		} else if filepath.Ext(file.Name()) == unsynced {
-			_ = os.Remove(filepath.Join(dir, file.Name())) // it only takes room
+			_ = vfs.Remove(filepath.Join(dir, file.Name())) // it only takes room
 		}
 	}
 	return f, nil
@@ -135,7 +136,7 @@ func (f *Files) remove(id name) {
 	if !has {
 		return
 	}
-	if err := os.Remove(f.path(id, synced)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := vfs.Remove(f.path(id, synced)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		f.log.Warn("a file that is no longer needed cannot be removed", "error", err)
 	}
 	delete(f.synced, id)

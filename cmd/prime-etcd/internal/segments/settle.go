@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // A disk reports a failed write only to fsync, and afterwards a mapping of the file shows wrong bytes. So a new segment
@@ -42,7 +43,7 @@ func (f *Files) adopt(id name, data []byte) *segment {
 	f.remove(id) // it may be mapped, so it is not written over
 	file, err := f.create(s)
 	if err != nil || !f.keep {
-		_ = os.Remove(f.path(id, false)) // the next start does, if this fails
+		_ = vfs.Remove(f.path(id, false)) // the next start does, if this fails
 	}
 	if err != nil {
 		<-f.turns
@@ -59,7 +60,7 @@ func (f *Files) adopt(id name, data []byte) *segment {
 
 // create writes a segment's file, and moves its bytes to anonymous memory.
 func (f *Files) create(s *segment) (*os.File, error) {
-	file, err := os.OpenFile(f.path(s.name, false), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := vfs.OpenOS(f.path(s.name, false), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -119,6 +120,6 @@ func (f *Files) sync(id name) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if named, has := f.synced[id]; has && !named && f.settling[id] == nil {
-		f.synced[id] = os.Rename(f.path(id, false), f.path(id, true)) == nil
+		f.synced[id] = vfs.Rename(f.path(id, false), f.path(id, true)) == nil
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/codec"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // storageVersion is what an exported file says of itself. etcd 3.6 and 3.7 both take it.
@@ -38,7 +39,7 @@ func (s *Store) Export(path string) error {
 	if err != nil {
 		return err
 	}
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true, NoGrowSync: true})
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true, NoGrowSync: true, OpenFile: vfs.OpenOS})
 	if err != nil {
 		return err
 	}

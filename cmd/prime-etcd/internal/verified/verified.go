@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,6 +21,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Store is a running copy. Its methods may be called by many goroutines at once.
@@ -58,7 +58,7 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 		return nil, errors.New("no key: a frontend needs an Ed25519 key")
 	}
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	dir, err := os.MkdirTemp(cfg.Dir, "prime-etcd-")
+	dir, err := vfs.MkdirTemp(cfg.Dir, "prime-etcd-")
 	if err != nil {
 		return nil, err
 	}
@@ -71,13 +71,13 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 	s.store, err = store.Open(store.Options{Dir: dir, Log: cfg.Log, Cluster: cfg.Cluster.ID, Waiting: s.sender.waiting,
 		Damaged: s.end})
 	if err != nil {
-		return nil, errors.Join(err, os.RemoveAll(dir))
+		return nil, errors.Join(err, vfs.RemoveAll(dir))
 	}
 	s.clock = &calendar{wall: wall, ordered: s.store.Time, monotonic: clock.NewReal()}
 	cfg.Dir, cfg.OnChange = dir, s.changed
 	cfg.SkipEpochs = true // changed must run before the follower enters the epoch
 	if s.follower, err = follow.Start(cfg, s.store); err != nil {
-		return nil, errors.Join(err, s.store.Close(), os.RemoveAll(dir))
+		return nil, errors.Join(err, s.store.Close(), vfs.RemoveAll(dir))
 	}
 	s.running.Go(s.sender.run)
 	s.running.Go(s.searchGaps)
@@ -144,7 +144,7 @@ func (s *Store) Close() (err error) {
 	s.closing.Do(func() {
 		s.end(follow.ErrClosed)
 		s.running.Wait()
-		err = errors.Join(s.follower.Close(), s.store.Close(), os.RemoveAll(s.dir))
+		err = errors.Join(s.follower.Close(), s.store.Close(), vfs.RemoveAll(s.dir))
 	})
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/lab/bench/bulk"
 	"github.com/primebft/prime/internal/lab/bench/stall"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // transferFlags are those of prime bench for state transfer.
@@ -64,11 +65,11 @@ func (c *Command) transfer(on *commandline.Invocation) (err error) {
 		return err
 	}
 	defer o.Detector.Close()
-	dir, err := os.MkdirTemp(".", "prime-transfer-")
+	dir, err := vfs.MkdirTemp(".", "prime-transfer-")
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	defer func() { err = errors.Join(err, vfs.RemoveAll(dir)) }()
 	o.Dir, o.Command, o.Rounds = filepath.Join(dir, "cluster"), []string{self, "bulk-node"}, c.Rounds
 	o.Say = func(text string) { fmt.Fprintln(on.Err, text) }
 	report, err := bulk.Run(on.Context, o)
