@@ -169,7 +169,21 @@ func (o *obstruction) submitChange(delay time.Duration) error {
 		o.fatalf("the change has failed before the obstacle began: %v", err)
 	}
 	<-o.begun
+	if err != nil && strings.Contains(err.Error(), "no replica confirmed the change") && o.neverCommitted() {
+		o.note("repeat the unconfirmed change")
+		_, err = o.manager.Submit(context.Background(), changeFile)
+	}
 	return err
+}
+
+// neverCommitted reports whether all replicas still order in the old epoch, as after a restart of all of them just before
+// the change was submitted. The command's error tells the operator to check that.
+func (o *obstruction) neverCommitted() bool {
+	time.Sleep(20 * time.Second)
+	return !slices.ContainsFunc(o.replicas(), func(m *machine) bool {
+		u := m.up()
+		return u == nil || u.replica.Status().Epoch != o.epoch || u.replica.Status().Health.Condition != "ok"
+	})
 }
 
 // unchangedText is in the error of a change for which a replica has not voted.
