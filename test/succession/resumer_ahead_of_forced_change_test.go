@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -125,5 +127,53 @@ func checkResumersAhead(t *testing.T, ahead bool, host hosting) {
 		for _, id := range c.IDs() {
 			t.Logf("r%d: %v", id, c.Replica(id).Status().Health.Reasons)
 		}
+	}
+}
+
+// TestDiscardedResumerIsReplaced: r4 returns with updates that a forced change has discarded. Its position is that of
+// the newest checkpoint by chance, or it has lost its data directory.
+func TestDiscardedResumerIsReplaced(t *testing.T) {
+	for _, lost := range []bool{false, true} {
+		for _, host := range recognized {
+			t.Run(fmt.Sprint("lost=", lost, "/", host), func(t *testing.T) {
+				defer vfs.Mount(root, memfs.New(root))()
+				vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) { checkDiscardedResumer(t, lost, host) })
+			})
+		}
+	}
+}
+
+func checkDiscardedResumer(t *testing.T, lost bool, host hosting) {
+	var disks [5]storedCount
+	var sent sync.Map
+	c := &storedCluster{t: t}
+	c.Cluster = primetest.New(inMemory{t}, func(id int, _ string) (app.Application, error) {
+		a := eagerResumer{id, &disks[id], &sent}
+		if host == atSocket {
+			return serveAtSocket(t, id, a, make(chan error, 1))
+		}
+		return a, nil
+	})
+	c.conn = c.Client()
+	c.discard("", func() {
+		if lost {
+			c.LoseDisk(4)
+		}
+	})
+	for _, text := range passing {
+		c.submit(string(text))
+	}
+	c.Reconfigure(config.Edits{Settings: []string{"limits.sessions=20000"}})
+	vtime.Elapse(time.Second)
+	disks[4].last = disks[1].last
+	if lost {
+		c.must(vfs.WriteFile(filepath.Join(c.Dir(4), config.ClusterFile), c.Config().Encode(), 0o644))
+		disks[4].last.Ordinal += 100
+	}
+	c.startAfterRollback(4)
+	c.submit("z")
+	vtime.Elapse(10 * time.Second)
+	if disks[4] != disks[1] {
+		t.Errorf("r4 has %+v, and r1 has %+v", disks[4], disks[1])
 	}
 }

@@ -96,7 +96,9 @@ func TestDistrustAfterAttach(t *testing.T) {
 		s, dir := startReplaying(t)
 		has := Position{Ordinal: 51, Index: 1}
 		connect(t, dir).attach(Attach{Resume: true, Epoch: 2, Way: app.EnginesWay, After: has})
-		s.Govern(0, nil, func(epoch uint32, ordinal uint64) bool { return discarded && epoch == 2 && ordinal == 51 })
+		s.Govern(0, nil, func(_ app.Way, epoch uint32, ordinal uint64, _ bool) bool {
+			return discarded && epoch == 2 && ordinal == 51
+		})
 		if s.State() != want || s.Distrusted() != discarded {
 			t.Errorf("discarded %t: the state is %d, distrusted %t", discarded, s.State(), s.Distrusted())
 		}

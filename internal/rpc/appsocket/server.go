@@ -74,7 +74,7 @@ type Server struct {
 
 	admits func(way app.Way, since int) error // checks a process that attaches; nil: all pass
 	// discarded reports whether a stored state may be of another history than the cluster's; nil: none is.
-	discarded func(epoch uint32, ordinal uint64) bool
+	discarded func(way app.Way, epoch uint32, ordinal uint64, condemned bool) bool
 	wrong     bool     // that of the process that attached last may be, so the next jump replaces it
 	condemned Position // of a state that a process has to replace at a transfer point; zero if there is none
 }
@@ -376,7 +376,7 @@ func (s *Server) resume(o *owner, a *Attach) error {
 // distrust has the next jump replace a stored state if that may be of another history, and reports whether it may. The
 // caller holds the lock.
 func (s *Server) distrust(way app.Way, epoch uint32, has Position) bool {
-	if way != app.EnginesWay || has == (Position{}) || s.discarded == nil || !s.discarded(epoch, has.Ordinal) {
+	if way != app.EnginesWay || has == (Position{}) || s.discarded == nil || !s.discarded(way, epoch, has.Ordinal, false) {
 		return false
 	}
 	s.has, s.skip, s.bare, s.wrong = has, Position{}, true, true

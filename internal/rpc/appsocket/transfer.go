@@ -102,6 +102,9 @@ func (o *owner) follow() (*jump, error) {
 	s := o.server
 	j := s.jump
 	must := j.must || s.wrong && (j.open != nil || j.at == Position{})
+	if s.way == app.OwnWay && s.discarded != nil && j.at != (Position{}) {
+		must = s.discarded(s.way, s.epoch, s.has.Ordinal, must)
+	}
 	switch {
 	case !must && !s.has.Less(j.at): // it lived on while the replica was away, or while another had nothing
 		if s.skip.Less(s.has) {
@@ -109,7 +112,7 @@ func (o *owner) follow() (*jump, error) {
 		}
 		s.jumped()
 		return nil, nil
-	case s.has == j.at && (j.at == Position{} || s.way == app.OwnWay):
+	case s.has == j.at && j.at == Position{}:
 		s.jumped()
 		return nil, nil
 	case j.at == Position{}:

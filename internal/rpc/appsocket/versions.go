@@ -40,9 +40,9 @@ func (o *owner) act(buf []byte, next *app.Record) ([]byte, error) {
 }
 
 // Govern sets the application version of the running epoch, the check that a process must pass to attach, and the test
-// for a stored state that a snapshot must replace. Both functions may be nil; they are called under the server's lock.
+// for a stored state that must be replaced. Both functions may be nil; they are called under the server's lock.
 func (s *Server) Govern(version int, admits func(way app.Way, since int) error,
-	discarded func(epoch uint32, ordinal uint64) bool) {
+	discarded func(way app.Way, epoch uint32, ordinal uint64, condemned bool) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.running, s.admits, s.discarded = version, admits, discarded
