@@ -2,6 +2,8 @@ package watch
 
 import (
 	"context"
+	"errors"
+	"io"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
@@ -20,7 +22,9 @@ type request struct {
 func (s *Server) receive(ctx context.Context, st *stream, requests chan<- request) error {
 	for first := true; ; {
 		r, err := st.client.Recv()
-		if err != nil {
+		if errors.Is(err, io.EOF) && first {
+			return errNoWatch
+		} else if err != nil {
 			return err
 		}
 		fresh := false
@@ -29,7 +33,7 @@ func (s *Server) receive(ctx context.Context, st *stream, requests chan<- reques
 				create.Key = []byte{0}
 			}
 			// A deferred progress request waits until no watch is held, so further held watches could starve it.
-			fresh = first || st.deferred.Load() > 0 || !s.canHold(ctx, create)
+			fresh = first || st.deferred.Load() > 0 || st.library == nodeLibrary || !s.canHold(ctx, create)
 			first = false
 		}
 		if fresh {

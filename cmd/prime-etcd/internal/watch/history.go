@@ -83,7 +83,7 @@ func (st *stream) step(w *watch, to int64) error {
 	if err := st.recheckIfChanged(); err != nil || w.over {
 		return err
 	}
-	sent, err := st.report(w, events, to)
+	sent, err := st.report(w, events, next-1) // some clients resume after the header's revision
 	if sent {
 		w.next = max(w.next, next)
 	}

@@ -20,7 +20,7 @@ func TestStepCountsPreviousValues(t *testing.T) {
 	for i := range perStep + 2 {
 		w.kv.DeleteRange(numbered(i), nil)
 	}
-	c := w.connect()
+	c := w.connect(fromGo...)
 	c.create(&pb.WatchCreateRequest{RangeEnd: []byte("l"), StartRevision: start, PrevKv: true})
 	for _, want := range []int{perStep, 2} {
 		events := c.next().Events

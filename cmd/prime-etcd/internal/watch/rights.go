@@ -43,12 +43,21 @@ func (st *stream) recheck() error {
 	for i, refusal := range refusals {
 		st.remove(watches[i])
 		st.s.o.Refused(st.client.Context(), refusal)
-		if err := st.send(&pb.WatchResponse{Header: st.s.o.Header(st.KV.Rev()), WatchId: watches[i].id, Canceled: true,
-			CancelReason: refusal.Error()}); err != nil {
+		answer := &pb.WatchResponse{Header: st.s.o.Header(st.KV.Rev()), WatchId: watches[i].id}
+		if err := st.sendRefusal(answer, refusal); err != nil {
 			return err
 		}
 	}
 	return err
+}
+
+// sendRefusal cancels a watch with a reason. If the client would ignore that, the reason ends the stream instead.
+func (st *stream) sendRefusal(answer *pb.WatchResponse, reason error) error {
+	if st.library == pythonLibrary {
+		return reason
+	}
+	answer.Canceled, answer.CancelReason = true, reason.Error()
+	return st.send(answer)
 }
 
 // recheckIfChanged must be called between reading events and sending them. No event that follows a change of rights

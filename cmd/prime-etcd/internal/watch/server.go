@@ -25,6 +25,9 @@ const noWatch = -1
 var errStalled = status.Error(codes.Unavailable, "prime-etcd: watch stream closed: the client stopped reading its "+
 	"responses; resume the watches on a new stream")
 
+// errNoWatch ends a stream whose requests have ended without a watch. The JSON gateway ends them at invalid input.
+var errNoWatch = status.Error(codes.InvalidArgument, "prime-etcd: watch stream closed: it has no valid create_request")
+
 // Source is a store.
 type Source struct {
 	KV       *Feed
@@ -93,9 +96,11 @@ func (s *Server) serve(client pb.Watch_WatchServer, stalled *time.Timer) (err er
 	if err := st.recheck(); err != nil {
 		return err
 	}
-	requests := make(chan request)
+	requests, lastRequest := make(chan request), make(chan struct{})
 	go func() {
-		if err := s.receive(ctx, st, requests); !errors.Is(err, io.EOF) { // who has said all may still listen
+		if err := s.receive(ctx, st, requests); errors.Is(err, io.EOF) {
+			close(lastRequest)
+		} else {
 			end(err)
 		}
 	}()
@@ -106,13 +111,18 @@ func (s *Server) serve(client pb.Watch_WatchServer, stalled *time.Timer) (err er
 	close(always)
 	for err == nil {
 		st.startBarrier(ctx)
-		var behind, progress <-chan struct{}
+		var behind, progress, finished <-chan struct{}
+		if st.active == 0 {
+			finished = lastRequest
+		}
 		if st.behind.Len() > 0 && !st.isReplaced() {
 			behind = always
 		} else if st.deferred.Load() > 0 && len(st.held) == 0 && !st.isReplaced() {
 			progress = always
 		}
 		select {
+		case <-finished: // nothing more can be sent, and some clients notice only the end of the stream
+			return nil
 		case <-behind:
 			err = st.catchUp()
 		case <-progress:

@@ -44,6 +44,7 @@ func (w *watch) weight() int { return 1 + (len(w.Key)+len(w.End))>>10 }
 type stream struct {
 	s       *Server
 	client  pb.Watch_WatchServer
+	library library
 	stalled *time.Timer // runs while a response is being sent
 
 	Source
@@ -60,12 +61,13 @@ type stream struct {
 	byID   map[int64]*watch
 	nextID int64
 	weight int
+	active int // watches that are not over
 }
 
 func newStream(s *Server, client pb.Watch_WatchServer, stalled *time.Timer) *stream {
 	streamsGauge.Inc()
 	return &stream{s: s, client: client, stalled: stalled, Source: s.o.Store(), byID: map[int64]*watch{},
-		held: map[*watch]bool{}, queue: &queue{ready: make(chan struct{}, 1)}}
+		held: map[*watch]bool{}, queue: &queue{ready: make(chan struct{}, 1)}, library: libraryOf(client.Context())}
 }
 
 func (st *stream) close() {
@@ -146,9 +148,17 @@ func (st *stream) detach(w *watch) {
 	st.behind.remove(w)
 }
 
-func (st *stream) remove(w *watch) {
+// finish stops the events of a watch permanently.
+func (st *stream) finish(w *watch) {
+	if !w.over {
+		st.active--
+	}
 	w.over = true
 	st.detach(w)
+}
+
+func (st *stream) remove(w *watch) {
+	st.finish(w)
 	delete(st.byID, w.id)
 	delete(st.held, w)
 	st.weight -= w.weight()
@@ -181,7 +191,8 @@ func (st *stream) handle(r request) error {
 			answer.WatchId, refusal = st.create(r.GetCreateRequest(), now)
 		}
 		if refusal != nil {
-			answer.WatchId, answer.Canceled, answer.CancelReason = noWatch, true, refusal.Error()
+			answer.WatchId = noWatch
+			return st.sendRefusal(answer, refusal)
 		} else if !r.fresh {
 			st.hold(st.byID[answer.WatchId])
 		}
@@ -231,6 +242,7 @@ func (st *stream) create(r *pb.WatchCreateRequest, now int64) (id int64, err err
 	}
 	st.weight += w.weight()
 	st.byID[w.id] = w
+	st.active++
 	watchesGauge.Inc()
 	return w.id, nil
 }
@@ -271,8 +283,8 @@ func (st *stream) notifyQuiet() error {
 	return err
 }
 
-// report sends the events of a watch, if there are any. It does not send them if the store has been replaced: previous
-// values may be missing, and the new store reports the events again.
+// report sends the events of a watch up to a revision, if there are any. It does not send them if the store has been
+// replaced: previous values may be missing, and the new store reports the events again.
 func (st *stream) report(w *watch, events []*mvccpb.Event, revision int64) (sent bool, err error) {
 	if replaced := st.isReplaced(); replaced || len(events) == 0 {
 		return !replaced, nil
@@ -282,15 +294,17 @@ func (st *stream) report(w *watch, events []*mvccpb.Event, revision int64) (sent
 	defer mvcc.ReportEventReceived(len(events))
 	answer := &pb.WatchResponse{Header: st.s.o.Header(revision), WatchId: w.id, Events: events}
 	if w.fragments {
-		return true, st.sendInFragments(answer)
+		return true, st.sendInParts(answer, min(st.s.o.FragmentBytes(), responseBytes), true)
 	}
-	return true, st.send(answer)
+	if events[0].Kv.ModRevision == revision || st.library == goLibrary && w.next == w.start {
+		return true, st.send(answer)
+	}
+	return true, st.sendInParts(answer, responseBytes, false)
 }
 
 // reportCompacted ends a watch whose next revision is gone.
 func (st *stream) reportCompacted(w *watch, first int64) error {
-	w.over = true
-	st.detach(w)
+	st.finish(w)
 	return st.send(&pb.WatchResponse{Header: st.s.o.Header(0), WatchId: w.id, CompactRevision: first, Canceled: true})
 }
 
@@ -306,20 +320,30 @@ func (st *stream) withPrevious(e *mvccpb.Event) *mvccpb.Event {
 	return &mvccpb.Event{Type: e.Type, Kv: e.Kv, PrevKv: before.KVs[0]}
 }
 
-func (st *stream) sendInFragments(last *pb.WatchResponse) error {
+// sendInParts sends a response as messages that are smaller than limit, where that is possible. Fragments can end with
+// any event. Other parts are responses of their own, so each has whole revisions, and no later revision in its header.
+func (st *stream) sendInParts(last *pb.WatchResponse, limit int, fragments bool) error {
 	const framing = 8 // of an event, at most
-	empty := proto.Size(&pb.WatchResponse{Header: last.Header, WatchId: last.WatchId, Fragment: true})
-	all, first, size := last.Events, 0, empty
+	limit -= proto.Size(&pb.WatchResponse{Header: last.Header, WatchId: last.WatchId, Fragment: true})
+	all := last.Events
+	var first, size, cut, sinceCut int // the unsent events, and those after the last place at which a part can end
 	for i, e := range all {
-		more := proto.Size(e) + framing
-		if i > first && size+more >= st.s.o.FragmentBytes() {
-			part := &pb.WatchResponse{Header: last.Header, WatchId: last.WatchId, Events: all[first:i], Fragment: true}
-			if err := st.send(part); err != nil {
-				return err
-			}
-			first, size = i, empty
+		if fragments || e.Kv.ModRevision != all[cut].Kv.ModRevision {
+			cut, sinceCut = i, 0
 		}
-		size += more
+		more := proto.Size(e) + framing
+		size, sinceCut = size+more, sinceCut+more
+		if cut == first || size < limit {
+			continue
+		}
+		part := &pb.WatchResponse{Header: last.Header, WatchId: last.WatchId, Events: all[first:cut], Fragment: fragments}
+		if !fragments {
+			part.Header = st.s.o.Header(all[cut].Kv.ModRevision - 1)
+		}
+		if err := st.send(part); err != nil {
+			return err
+		}
+		first, size = cut, sinceCut
 	}
 	last.Events = all[first:]
 	return st.send(last)

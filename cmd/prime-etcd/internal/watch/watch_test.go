@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
 )
@@ -87,14 +88,17 @@ type client struct {
 	ctx       context.Context
 	requests  chan *pb.WatchRequest
 	responses chan *pb.WatchResponse
+	ended     chan error
 	close     func()
 }
 
-func (w *world) connect() *client {
-	ctx, cancel := context.WithCancel(w.t.Context())
-	c := &client{t: w.t, ctx: ctx, requests: make(chan *pb.WatchRequest), responses: make(chan *pb.WatchResponse)}
+// connect opens a stream. Its metadata are names and values in turn.
+func (w *world) connect(sent ...string) *client {
+	ctx, cancel := context.WithCancel(metadata.NewIncomingContext(w.t.Context(), metadata.Pairs(sent...)))
+	c := &client{t: w.t, ctx: ctx, requests: make(chan *pb.WatchRequest), responses: make(chan *pb.WatchResponse),
+		ended: make(chan error, 1)}
 	var served sync.WaitGroup
-	served.Go(func() { w.Watch(c) })
+	served.Go(func() { c.ended <- w.Watch(c) })
 	c.close = func() { cancel(); served.Wait() }
 	w.t.Cleanup(c.close)
 	return c
