@@ -17,10 +17,13 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	electiongw "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb/gw"
 	lockgw "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb/gw"
+	spb "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 )
 
 // newGateway turns JSON into calls on a connection in memory. That has no certificate, so that a request has the
@@ -34,7 +37,7 @@ func (s *Server) newGateway() (_ http.Handler, err error) {
 	if err != nil {
 		return nil, err
 	}
-	mux := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, limitedJSON{s, &runtime.JSONPb{
+	mux := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, gatewayJSON{s, &runtime.JSONPb{
 		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
 		UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
 	}}), runtime.WithMetadata(s.markAnonymous))
@@ -50,13 +53,41 @@ func (s *Server) newGateway() (_ http.Handler, err error) {
 	return s.beforeGateway(mux), nil
 }
 
-// limitedJSON limits the size of each message of a stream, which has no limit as a whole.
-type limitedJSON struct {
+// gatewayJSON is the gateway's encoding.
+type gatewayJSON struct {
 	s *Server
 	*runtime.JSONPb
 }
 
-func (j limitedJSON) NewDecoder(r io.Reader) runtime.Decoder {
+// Marshal includes the newline in each message of a stream, so that both are in one HTTP chunk: etcd3gw parses each
+// chunk as a message.
+func (j gatewayJSON) Marshal(v any) ([]byte, error) {
+	end := "\n"
+	switch m := v.(type) {
+	case *spb.Status:
+		v, end = errorFields(m), ""
+	case map[string]proto.Message: // the last message of a stream that fails
+		if failure, ok := m["error"].(*spb.Status); ok {
+			fields := errorFields(failure)
+			fields["grpc_code"], fields["http_code"] = failure.Code, runtime.HTTPStatusFromCode(codes.Code(failure.Code))
+			v = map[string]any{"error": fields}
+		}
+	case proto.Message:
+		end = ""
+	}
+	data, err := j.JSONPb.Marshal(v)
+	return append(data, end...), err
+}
+
+func (gatewayJSON) Delimiter() []byte { return nil }
+
+// errorFields repeats the message under the name that etcd 3.5 gives it, by which Patroni recognizes errors.
+func errorFields(s *spb.Status) map[string]any {
+	return map[string]any{"code": s.Code, "message": s.Message, "error": s.Message}
+}
+
+// NewDecoder limits the size of each message of a stream, which has no limit as a whole.
+func (j gatewayJSON) NewDecoder(r io.Reader) runtime.Decoder {
 	limited := &io.LimitedReader{R: r}
 	d := j.JSONPb.NewDecoder(limited)
 	return runtime.DecoderFunc(func(v any) error {
@@ -74,9 +105,8 @@ func (s *Server) beforeGateway(gateway http.Handler) http.HandlerFunc {
 			return
 		}
 		r = r.Clone(r.Context())
-		if rest, old := strings.CutPrefix(r.URL.Path, "/v3beta/"); old {
-			r.URL.Path = "/v3/" + rest
-		}
+		_, call, _ := strings.Cut(r.URL.Path[1:], "/") // after /v3/, /v3beta/ or /v3alpha/
+		r.URL.Path = "/v3/" + call
 		if websocket.IsWebSocketUpgrade(r) {
 			s.serveWebSocket(gateway, w, r)
 			return

@@ -59,6 +59,7 @@ func (s *Server) newHandler() (http.Handler, error) {
 		}
 		mux.Handle("/v3/", gateway)
 		mux.Handle("/v3beta/", gateway)
+		mux.Handle("/v3alpha/", gateway) // the default of etcd3gw 2.0
 	}
 	if s.o.Profiling {
 		for pattern, h := range debugutil.PProfHandlers() {
