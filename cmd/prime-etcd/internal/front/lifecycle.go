@@ -10,13 +10,8 @@ import (
 	epb "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/health"
-	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 )
-
-// healthService begins the names of the methods of gRPC's health service.
-const healthService = "/grpc.health.v1.Health/"
 
 var errCatchingUp = status.Error(codes.Unavailable, "prime-etcd: the frontend is catching up")
 
@@ -25,13 +20,10 @@ type lifecycle struct {
 	caughtUp   atomic.Bool
 	draining   context.Context // is done from the start of Shutdown
 	startDrain context.CancelFunc
-	health     *health.Server
 }
 
 func (l *lifecycle) init() {
 	l.draining, l.startDrain = context.WithCancel(context.Background())
-	l.health = health.NewServer()
-	l.health.SetServingStatus("", grpc_health_v1.HealthCheckResponse_NOT_SERVING)
 }
 
 // notServing returns the reason why new clients should use another frontend, or nil.
@@ -48,13 +40,8 @@ func (l *lifecycle) notServing() error {
 // Ready starts serving calls. Call it when the store has caught up, if the options have CatchingUp.
 func (s *Server) Ready() {
 	s.standing.stalled.Store(false) // catching up ends with a barrier
-	s.acceptCalls()
+	s.caughtUp.Store(true)
 	s.upkeep.serve()
-}
-
-func (l *lifecycle) acceptCalls() {
-	l.caughtUp.Store(true)
-	l.health.SetServingStatus("", grpc_health_v1.HealthCheckResponse_SERVING)
 }
 
 // isEndless reports whether a stream lasts until the client ends it.
@@ -80,7 +67,6 @@ func (s *Server) Shutdown() error {
 	ctx, cancel := context.WithTimeout(s.life, s.limits.request)
 	defer cancel()
 	s.store.StopServing()
-	s.health.Shutdown()
 	s.port.StopAccepting()
 	var stopping sync.WaitGroup
 	stopping.Go(s.grpc.GracefulStop)

@@ -11,6 +11,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/api/v3/version"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -43,7 +45,7 @@ func (m maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (an
 			DbSize: stored, DbSizeInUse: stored, DbSizeQuota: quota, DowngradeInfo: &pb.DowngradeInfo{},
 			RaftIndex: max(now.Known, now.Applied), RaftAppliedIndex: now.Applied, RaftTerm: uint64(now.Cluster.Epoch),
 		}
-		if s.standing.hasLeader() {
+		if s.leads() {
 			answer.Leader = s.memberID
 		} else {
 			answer.Errors = append(answer.Errors, rpctypes.ErrNoLeader.Error())
@@ -64,6 +66,9 @@ func (m maintenanceService) Alarm(ctx context.Context, r *pb.AlarmRequest) (answ
 		return submit[*pb.AlarmResponse](ctx, m.s, &pb.InternalRaftRequest{Alarm: r})
 	}
 	err = m.s.read(ctx, linearizable, anyUser, func(v *store.View) error {
+		if m.s.cannotOrder() { // etcd orders this call, and etcdctl endpoint health relies on that
+			return status.Error(codes.Unavailable, "prime-etcd: "+errNotOrdering.Error())
+		}
 		answer = &pb.AlarmResponse{Header: m.s.header(v.KV.Rev())}
 		for _, alarm := range v.Alarms() {
 			if r.Alarm == pb.AlarmType_NONE || r.Alarm == alarm.Alarm {

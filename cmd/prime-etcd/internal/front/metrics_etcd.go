@@ -31,11 +31,11 @@ func (c etcdCollector) Collect(to chan<- prometheus.Metric) {
 		to <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, nil), prometheus.CounterValue,
 			float64(value))
 	}
-	leader := s.standing.hasLeader()
+	leader := s.leads()
 	if had := s.metrics.hadLeader.Swap(leader); leader && !had {
 		s.metrics.leaders.Add(1)
 	}
-	gauge("etcd_server_is_leader", "1 if the frontend reaches a quorum of replicas.", oneIf(leader), nil)
+	gauge("etcd_server_is_leader", "1 if the frontend reaches a quorum that can order updates.", oneIf(leader), nil)
 	counter("etcd_server_leader_changes_seen_total", "Scrapes that found a quorum after one that did not.",
 		s.metrics.leaders.Load())
 	gauge("etcd_server_is_learner", "Always 0.", 0, nil)

@@ -73,7 +73,7 @@ func (s *Server) readLatest(ctx context.Context) error {
 	if err := s.barrier(ctx); err != nil {
 		return err
 	}
-	if s.standing.ordering.Stalled(s.life, s.standing.recent().Cluster) {
+	if s.cannotOrder() {
 		return errNotOrdering
 	}
 	if s.o.Exposed && s.anonymous(ctx) && !s.store.View().Auth.IsAuthEnabled() {
@@ -81,6 +81,14 @@ func (s *Server) readLatest(ctx context.Context) error {
 	}
 	return nil
 }
+
+// cannotOrder reports whether the replicas say that they cannot order updates. They may still answer barriers.
+func (s *Server) cannotOrder() bool {
+	return s.standing.ordering.Stalled(s.life, s.standing.recent().Cluster)
+}
+
+// leads reports whether the frontend presents itself as the leader in its status and its metrics.
+func (s *Server) leads() bool { return s.standing.hasLeader() && !s.cannotOrder() }
 
 func (s *Server) noCorruption(context.Context) error {
 	for _, a := range s.store.View().Alarms() {

@@ -72,16 +72,14 @@ func (s *Server) startServers() error {
 		return err
 	}
 	s.http1, s.http2 = s.newHTTP(handler)
-	s.grpc = s.newNativeGRPC(keepalive.EnforcementPolicy{MinTime: cmp.Or(s.o.PingMinTime, 5*time.Second)})
-	s.sharedGRPC = s.newNativeGRPC(keepalive.EnforcementPolicy{MinTime: time.Nanosecond, PermitWithoutStream: true})
+	s.grpc = s.newNativeGRPC(cmp.Or(s.o.PingMinTime, 5*time.Second))
+	s.sharedGRPC = s.newNativeGRPC(time.Nanosecond)
 	// All end only with Shutdown or Close: their listeners have no other errors.
 	s.running.Go(func() { _ = s.grpc.Serve(s.port.GRPC) })
 	s.running.Go(func() { _ = s.sharedGRPC.Serve(s.port.SharedGRPC) })
 	s.running.Go(func() { _ = s.http1.Serve(s.port.HTTP1) })
 	s.running.Go(func() { _ = s.http2.Serve(s.port.HTTP2) })
-	if !s.o.CatchingUp {
-		s.acceptCalls()
-	}
+	s.caughtUp.Store(!s.o.CatchingUp)
 	return nil
 }
 
@@ -102,11 +100,12 @@ func (s *Server) streamsPerConnection() uint32 {
 	return min(cmp.Or(s.o.MaxStreams, math.MaxUint32), uint32(s.limits.callsOfConnection))
 }
 
-// newNativeGRPC returns a server that takes whole connections from clients.
-func (s *Server) newNativeGRPC(pings keepalive.EnforcementPolicy) *grpc.Server {
+// newNativeGRPC returns a server that takes whole connections from clients. They may ping without an open call, as
+// jetcd does by default.
+func (s *Server) newNativeGRPC(pingMinTime time.Duration) *grpc.Server {
 	return s.newGRPC(
 		grpc.MaxConcurrentStreams(s.streamsPerConnection()),
-		grpc.KeepaliveEnforcementPolicy(pings),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingMinTime, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: s.o.PingInterval, Timeout: s.o.PingTimeout}),
 		grpc.NumStreamWorkers(128), // a new goroutine has to grow its stack
 	)
@@ -140,7 +139,7 @@ func (s *Server) newGRPC(options ...grpc.ServerOption) *grpc.Server {
 	pb.RegisterAuthServer(g, authService{s: s})
 	v3lockpb.RegisterLockServer(g, lockService{s: s})
 	v3electionpb.RegisterElectionServer(g, electionService{s: s})
-	grpc_health_v1.RegisterHealthServer(g, s.health)
+	grpc_health_v1.RegisterHealthServer(g, healthServer{s: s})
 	return g
 }
 
