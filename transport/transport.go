@@ -90,7 +90,4 @@ type Peer struct {
 	// QueueAge is how long the oldest frame of each class, from TIMELY to BULK, has waited to be sent; 0 if none waits,
 	// or if the transport cannot tell. A replica retransmits nothing into a queue whose frames are old.
 	QueueAge [wire.Classes]time.Duration `json:"-"`
-	// UplinkFull reports that the links to all peers have recently needed the whole of network.uplink_bits, while they
-	// carried RECON frames. A leader then inlines no requests in its proposals.
-	UplinkFull bool `json:"-"`
 }

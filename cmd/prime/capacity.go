@@ -75,8 +75,6 @@ func (p pacing) load(c config.Cluster, u capacity.Uplink) string {
 	installed := func(n config.Node) bool { return capacity.CheckedNode(n, c, u) }
 	if capacity.Checked(c, u) && p.all(installed) {
 		basis = "tested at 90 %: the latency bound holds"
-	} else if capacity.KnownViolation(c, u) {
-		basis = "estimate; above half of it, an attack can exceed the latency bound"
 	}
 	if len(p.nodes) < len(c.Replicas) && u >= capacity.Sufficient(c) && u < capacity.Ample(c) &&
 		(p.paced() || len(p.nodes) == 0) {

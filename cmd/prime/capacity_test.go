@@ -76,7 +76,7 @@ func TestCheckVouchesOnlyForTestedClusters(t *testing.T) {
 	setNetwork(t, dir, 2, "")
 	wantCheck(t, dir, flag, "after prime change limits.origin_rate=162KiB: 116.6 KiB/s", holds)
 	wantCheck(t, wideAreaDir(t, "--uplink-mbit=20"), "--uplink-mbit=20", "(estimate)", holds)
-	wantCheck(t, wideAreaDir(t, flag+" --f=2"), flag, "(estimate; above half of it", holds)
+	wantCheck(t, wideAreaDir(t, flag+" --f=2"), flag, holds+")", "estimate")
 	wantCheck(t, wideAreaDir(t, "--f=5"), flag, "limits.origin_rate=32KiB limits.proposal_rate=7", "updates/s")
 }
 

@@ -55,6 +55,7 @@ type Pacing struct {
 	Urgent     int           // see urgentWaits
 	Flood      int           // bytes of offers in a flooded proposal; only tests set it
 	Named      int           // bytes of offers that a leader has under way; see Config.ownNamedBytes
+	Uplink     int           // bytes per second to all peers together; 0 if not paced; see repairRate
 }
 
 // Limits bounds everything that a peer or a client can grow. Logs have it: the names in the tags never change.

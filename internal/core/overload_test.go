@@ -59,6 +59,10 @@ type verifying struct {
 const saturatedTick = 2 * time.Millisecond
 
 func newSaturated(t *testing.T, speeds ...int) *saturated {
+	return newSaturatedWith(t, config.Local(), speeds...)
+}
+
+func newSaturatedWith(t *testing.T, node config.Node, speeds ...int) *saturated {
 	n, c := len(speeds), &saturated{sent: map[sentTo]bool{}, perTick: 1000}
 	cluster := config.Cluster{F: (n - 1) / 3, Epoch: 1, Rules: config.NewestRules, Auth: config.AuthClient,
 		Limits: config.DefaultLimits()}
@@ -67,7 +71,6 @@ func newSaturated(t *testing.T, speeds ...int) *saturated {
 		t.Fatal(err)
 	}
 	for i, speed := range speeds {
-		node := config.Local()
 		node.ID = i + 1
 		local := host.LocalOf(node, cluster)
 		local.Wall, local.Seed[0] = int64(1000*time.Hour), byte(i)

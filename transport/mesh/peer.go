@@ -248,7 +248,7 @@ func (p *peer) state() transport.Peer {
 	s.Queued = p.queue.Queued()
 	now := p.mesh.clock.Now()
 	p.describe(now, &s)
-	s.QueueAge, s.UplinkFull = p.queueAges(now), p.mesh.uplink.Scarce(now)
+	s.QueueAge = p.queueAges(now)
 	for _, l := range p.lanes {
 		s.Queued += l.unwritten()
 		if l.class != transport.Bulk && !l.connected(now) {

@@ -41,6 +41,7 @@ func LocalOf(n config.Node, c config.Cluster) Local {
 	q := n.Queues
 	return Local{
 		Self: group.ID(n.ID), Timing: TimingOf(n, c),
+		Pacing:     core.Pacing{Uplink: int(min(n.Network.UplinkBits/8, 1<<31-1))},
 		EagerBytes: q.RequestBytes, HistoryBytes: q.HistoryBytes,
 		PendingBytes: max(q.SubmitBytes, c.Limits.UpdateBytes+UpdateOverhead), // the largest update always fits
 	}

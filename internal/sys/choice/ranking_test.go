@@ -72,6 +72,28 @@ func TestFaultyReplicaKeepsNoCaller(t *testing.T) {
 	}
 }
 
+// Between sites, a caller that moves doubles the load of another replica, so a small gain does not move it.
+func TestDistantCallerMovesOnlyForALargeGain(t *testing.T) {
+	for _, x := range []struct {
+		roundTrip, home time.Duration
+		want            int
+	}{{20 * ms, 150 * ms, 0}, {20 * ms, 170 * ms, 1}, {ms, 150 * ms, 1}} {
+		r, now := NewRanking(2, PreferHome), time.Duration(0)
+		r.SetRoundTrip(x.roundTrip)
+		for range 100 {
+			a := r.Current(now, anyReplica)
+			if trial, ok := r.Trial(now, anyReplica); ok {
+				a = trial
+			}
+			now += []time.Duration{x.home, 60 * ms}[a.Replica]
+			r.Done(a, now)
+		}
+		if got := r.Current(now, anyReplica).Replica; got != x.want {
+			t.Errorf("%+v: the caller uses replica %d", x, got)
+		}
+	}
+}
+
 func TestPolicies(t *testing.T) {
 	leader := onlyOne(2, func(int) time.Duration { return 5 * ms })
 	if _, share := play(PreferHome, 10_000, leader); share[0] < 9900 {
