@@ -38,13 +38,11 @@ func submit[R response](ctx context.Context, s *Server, r *pb.InternalRaftReques
 		return answer, err
 	}
 	r.Header = &pb.RequestHeader{Username: user}
-	limited, cancel := context.WithTimeout(ctx, s.store.Stretch(s.limits.request))
-	defer cancel()
 	s.metrics.pendingWrites.Inc()
-	got, err := s.store.Do(limited, r)
-	s.metrics.writeEnded(limited, err)
+	got, err := s.store.DoWithin(ctx, r, s.store.Stretch(s.limits.request))
+	s.metrics.writeEnded(ctx, err)
 	if err != nil {
-		return answer, whoseTimeout(ctx, limited, err)
+		return answer, whoseTimeout(ctx, ctx, err)
 	}
 	answer, ok := got.(R)
 	if !ok || !answer.ProtoReflect().IsValid() {

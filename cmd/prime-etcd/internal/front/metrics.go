@@ -2,6 +2,7 @@ package front
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"os"
 	"regexp"
@@ -16,6 +17,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/api/v3/version"
+	etcderrors "go.etcd.io/etcd/server/v3/etcdserver/errors"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -122,10 +124,10 @@ func (m *metrics) addMethods(g *grpc.Server) {
 	}
 }
 
-// writeEnded records the end of a write. As in etcd, it has failed if its context ended first.
+// writeEnded records the end of a write. As in etcd, it has failed if it timed out or was cancelled.
 func (m *metrics) writeEnded(ctx context.Context, err error) {
 	m.pendingWrites.Dec()
-	if err != nil && ctx.Err() != nil {
+	if err != nil && ctx.Err() != nil || errors.Is(err, etcderrors.ErrTimeout) {
 		m.failedWrites.Inc()
 	}
 }

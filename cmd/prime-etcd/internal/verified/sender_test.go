@@ -1,8 +1,12 @@
 package verified
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
+
+	etcderrors "go.etcd.io/etcd/server/v3/etcdserver/errors"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 )
@@ -42,6 +46,39 @@ func TestVoidWriteStaysOutOfTheLeaseQueue(t *testing.T) {
 			if !d.take(&d.queues[1])[0].urgent {
 				t.Error("the liar may get it again")
 			}
+		}
+	})
+}
+
+// A part that was sent early reaches the store before its predecessor, which ignores it. A later part gets no outcome.
+func TestOvertakingPartIsSentAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Store{life: t.Context(), large: make(chan struct{}, 1)}
+		d := &sender{s: s, calls: map[uint64]*call{}}
+		s.sender, d.queues[1].news = d, make(chan struct{}, 1)
+		d.most.Store(1 << 20)
+		ended := make(chan error)
+		go func() {
+			_, err := s.executeParts(t.Context(), make(store.Request, 3500), ordinary, 1000, time.Minute, nil)
+			ended <- err
+		}()
+		next := func() *call {
+			<-d.queues[1].news
+			return d.take(&d.queues[1])[0]
+		}
+		first, second := next(), next()
+		second.tell(store.Outcome{Err: etcderrors.ErrTooManyRequests})
+		first.tell(store.Outcome{})
+		again := next()
+		if !slices.Equal(again.Request, second.Request) {
+			t.Fatal("the ignored part was not sent again")
+		}
+		<-time.After(50 * time.Second)
+		again.tell(store.Outcome{})
+		next()
+		sent := time.Now()
+		if err := <-ended; err != etcderrors.ErrTimeout || time.Since(sent) != time.Minute || len(d.queues[1].calls) > 0 {
+			t.Errorf("%v after %v, and %d more parts were sent", err, time.Since(sent), len(d.queues[1].calls))
 		}
 	})
 }

@@ -9,12 +9,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	etcderrors "go.etcd.io/etcd/server/v3/etcdserver/errors"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
@@ -35,6 +37,7 @@ type Store struct {
 	draining atomic.Bool // see StopServing
 	rollback rollback
 	large    chan struct{} // a token for each request that is under way in parts
+	writes   *admission
 
 	stopwatches stopwatches
 	admitted    atomic.Pointer[[][32]byte] // the clients of the newest known configuration
@@ -62,7 +65,8 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{cfg: cfg, dir: dir, large: make(chan struct{}, store.PartsAtOnce/2)}
+	s := &Store{cfg: cfg, dir: dir, large: make(chan struct{}, store.PartsAtOnce/2), writes: newAdmission()}
+	s.writes.rate.Store(int64(cfg.Cluster.Rates().Origin))
 	s.life, s.end = context.WithCancelCause(context.Background())
 	s.sender = newSender(s)
 	s.rollback.skip, s.rollback.wake = make(chan struct{}, 1), make(chan struct{}, 1)
@@ -98,6 +102,7 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 // changed ends the copy if operators have let replicas write: its clients could no longer believe it.
 func (s *Store) changed(c config.Cluster) {
 	s.sender.follow(c)
+	s.writes.rate.Store(int64(c.Rates().Origin))
 	s.rollback.note(c)
 	s.admitted.Store(&c.Clients)
 	s.store.NotifyRights()
@@ -149,20 +154,33 @@ func (s *Store) Close() (err error) {
 	return err
 }
 
-// Do has a request ordered, and returns what the copy made of it. Errors are etcd's, or that of ctx. With that one and
-// with etcd's ErrTimeout the outcome is unknown.
+// noTimeout is a timeout that never expires, also if waiting times are added to it.
+const noTimeout = math.MaxInt64 / 2
+
+// Do is DoWithin without a timeout.
 func (s *Store) Do(ctx context.Context, r *pb.InternalRaftRequest) (proto.Message, error) {
+	return s.DoWithin(ctx, r, noTimeout)
+}
+
+// DoWithin has a request ordered, and returns what the copy made of it. The timeout applies to each of its parts.
+// Errors are etcd's, or that of ctx. With that one and with etcd's ErrTimeout the outcome is unknown. With
+// ErrTooManyRequests, the request was not executed.
+func (s *Store) DoWithin(ctx context.Context, r *pb.InternalRaftRequest, timeout time.Duration) (proto.Message, error) {
 	request, err := s.View().Limits().Etcd(r)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.raiseIfRolledBack(ctx); err != nil {
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if err := s.raiseIfRolledBack(limited); limited.Err() != nil {
+		return nil, cmp.Or(ctx.Err(), etcderrors.ErrTimeout)
+	} else if err != nil {
 		return nil, err
 	}
 	if r.LeaseGrant != nil {
-		return s.execute(ctx, request, forLeases)
+		return s.executeParts(ctx, request, forLeases, s.sender.room(), timeout, nil)
 	}
-	return s.execute(ctx, request, ordinary)
+	return s.write(ctx, request, timeout)
 }
 
 // Renew gives a lease its time again, and returns how many seconds of it are left.
@@ -205,31 +223,4 @@ func (s *Store) Import(ctx context.Context, path string, keepRevisions bool,
 		}
 		return err
 	})
-}
-
-// execute has a request of any size ordered.
-func (s *Store) execute(ctx context.Context, request store.Request, by way) (response proto.Message, err error) {
-	parts := []store.Request{request}
-	if room := s.sender.room(); len(request) > room {
-		select {
-		case s.large <- struct{}{}:
-			defer func() { <-s.large }()
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-		if parts, err = request.Parts(rand.Uint64(), room); err != nil {
-			return nil, err
-		}
-	}
-	for _, part := range parts {
-		response, err = s.sender.submit(ctx, part, by)
-		if errors.Is(err, store.ErrClock) { // a liar may have held it, or time, back
-			s.sender.freshen(ctx)
-			response, err = s.sender.submit(ctx, part, way{lease: by.lease, urgent: true})
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	return response, nil
 }
