@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
@@ -62,7 +63,7 @@ type importCmd struct {
 	Snapshot string `arg:"" help:"File created by etcdctl snapshot save, or the data directory or member/snap/db of a stopped etcd."`
 	rootFlags
 	KeepRevisions bool `help:"Keep the revisions and history. Watchers miss writes if the file is outdated."`
-	IgnoreWAL     bool `name:"ignore-wal" help:"Accept the loss of writes that are only in etcd's write-ahead log."`
+	IgnoreWAL     bool `name:"ignore-wal" help:"Skip etcd's write-ahead log, and lose the writes that are only there."`
 }
 
 // Help is shown below the flags.
@@ -72,8 +73,8 @@ empty, and no frontend may be running in this directory. To restart an interrupt
 The request size limit is raised if an imported value needs that.
 
 The import raises the store's revision and discards the history, so that watchers list again. If etcd has lost its
-quorum, stop a surviving member and import its data directory (docs/etcd/recovery.md). A member is refused if its
-write-ahead log has committed writes that its database lacks.
+quorum, stop a surviving member and import its data directory (docs/etcd/recovery.md). The import replays the member's
+write-ahead log, repairs the inconsistencies that etcd tolerates, and reports each repair. It changes no file of etcd.
 
 Examples:
   etcdctl --endpoints old:2379 snapshot save old.db
@@ -89,28 +90,14 @@ type imported struct {
 	Users    int64 `json:"users"`
 	Raised   int64 `json:"raised_revision,omitempty"`
 
-	MaxRequestBytes int `json:"max_request_bytes"`
+	MaxRequestBytes int      `json:"max_request_bytes"`
+	Repairs         []string `json:"repairs,omitempty"`
 }
 
-// checkWAL refuses a member whose database lacks writes of its write-ahead log, as it does after a crash.
-func (c *importCmd) checkWAL() error {
-	if c.IgnoreWAL {
-		return nil
-	}
-	unapplied, err := store.CheckWAL(c.Snapshot)
-	switch {
-	case err != nil:
-		return fmt.Errorf("cannot check etcd's write-ahead log: %w; use a readable, intact copy of a member, or "+
-			"accept the loss of its newest writes with --ignore-wal", err)
-	case unapplied == store.CommittedWrites:
-		return fmt.Errorf("cannot import %s: it lacks committed writes that are in etcd's write-ahead log; start etcd "+
-			"again (if it has lost its quorum, on a copy with --force-new-cluster) and import a file from etcdctl "+
-			"snapshot save, or accept the loss with --ignore-wal", c.Snapshot)
-	case unapplied == store.ProposedWrites:
-		return fmt.Errorf("cannot import %s: etcd's write-ahead log ends with writes that the other members may have "+
-			"committed; let etcd regain its quorum and import a snapshot, or accept the loss with --ignore-wal", c.Snapshot)
-	}
-	return nil
+// errWAL adds the remedies to an error about etcd's write-ahead log.
+func errWAL(err error) error {
+	return fmt.Errorf("cannot replay etcd's write-ahead log: %w; import another member or a snapshot of a running etcd, "+
+		"or accept the loss of the newest writes with --ignore-wal", err)
 }
 
 // Run imports.
@@ -127,21 +114,30 @@ func (c *importCmd) Run(on *commandline.Invocation) error {
 	if err := store.CheckHeader(c.Snapshot); err != nil { // before waiting for the replicas
 		return err
 	}
-	if err := c.checkWAL(); err != nil {
-		return err
+	var wal *store.WAL
+	if !c.IgnoreWAL {
+		if wal, err = store.ReadWAL(c.Snapshot); err != nil {
+			return errWAL(err)
+		}
 	}
 	var result store.Imported
 	var before, after store.Limits
 	err = c.act(on, func(ctx context.Context, s *verified.Store) (err error) {
+		file, replayed := c.Snapshot, ""
+		if wal != nil {
+			if file, replayed, err = wal.Replay(s.Dir()); err != nil {
+				return errWAL(err)
+			}
+		}
 		before = s.View().Limits()
 		noted := time.Now()
-		result, err = s.Import(ctx, c.Snapshot, c.KeepRevisions, func(done, total int64) {
+		result, err = s.Import(ctx, file, c.KeepRevisions, func(done, total int64) {
 			if total > 0 && time.Since(noted) >= commandline.NoteEvery {
 				noted = time.Now()
 				on.Log.Info("import in progress", "done", fmt.Sprintf("%d %%", 100*done/total))
 			}
 		})
-		after = s.View().Limits()
+		after, result.Repairs = s.View().Limits(), replayed+result.Repairs
 		return err
 	})
 	if err != nil {
@@ -149,7 +145,10 @@ func (c *importCmd) Run(on *commandline.Invocation) error {
 	}
 	if c.JSON {
 		return on.PrintJSON(imported{result.Revision, result.Keys, result.Leases, result.Users, result.Raised,
-			after.RequestBytes})
+			after.RequestBytes, strings.FieldsFunc(result.Repairs, func(r rune) bool { return r == '\n' })})
+	}
+	for line := range strings.Lines(result.Repairs) {
+		fmt.Fprint(on.Out, "repair: ", line)
 	}
 	if after != before {
 		fmt.Fprintf(on.Out, "raised the request size limit to %d MiB, to fit the largest value\n", after.RequestBytes>>20)

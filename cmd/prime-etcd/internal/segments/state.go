@@ -103,30 +103,41 @@ func (s *State) Branch() *State {
 // Check says whether etcd could have written these entries, with these leases. Its index counts versions itself, from
 // the oldest entry that it has seen, so other entries would give a store that has restored them other answers.
 func (s *State) Check(leases map[int64]bool) error {
-	type standing struct{ main, create, version, lease int64 } // version 0: deleted
-	keys := map[string]standing{}
+	keys := map[string]Standing{}
 	for e := range s.entries(mvcc.Revision{}, false) {
-		was, known := keys[string(e.Key)]
-		fits := e.Create > 0 && e.Create <= e.Main && e.Version > 0 && e.Version <= e.Main
-		switch {
-		case e.Tombstone:
-			fits = !known || was.version > 0
-		case known && was.version > 0:
-			fits = e.Create == was.create && e.Version == was.version+1
-		case known:
-			fits = e.Create == e.Main && e.Version == 1 && was.main < e.Main
-		}
-		if !fits || len(e.Key) == 0 {
+		if !e.Follows(keys[string(e.Key)]) || len(e.Key) == 0 {
 			return fmt.Errorf("revision %d of key %q does not fit the revisions before it", e.Main, e.Key)
 		}
-		keys[string(e.Key)] = standing{e.Main, e.Create, e.Version, e.Lease}
+		keys[string(e.Key)] = e.Standing()
 	}
 	for key, is := range keys {
-		if is.lease != 0 && !leases[is.lease] {
-			return fmt.Errorf("key %q has lease %x, which does not exist", key, is.lease)
+		if is.Lease != 0 && !leases[is.Lease] {
+			return fmt.Errorf("key %q has lease %x, which does not exist", key, is.Lease)
 		}
 	}
 	return nil
+}
+
+// Standing is the state of a key after an entry. Main is 0 if it has had none, and Version is 0 if it was deleted.
+type Standing struct {
+	mvcc.Revision
+	Create, Version, Lease int64
+}
+
+// Standing returns the state in which the entry leaves its key.
+func (e *Entry) Standing() Standing { return Standing{e.Revision, e.Create, e.Version, e.Lease} }
+
+// Follows reports whether the entry continues the history of its key.
+func (e *Entry) Follows(was Standing) bool {
+	switch {
+	case e.Tombstone:
+		return was.Main == 0 || was.Version > 0
+	case was.Version > 0:
+		return e.Create == was.Create && e.Version == was.Version+1
+	case was.Main > 0:
+		return e.Create == e.Main && e.Version == 1 && was.Main < e.Main
+	}
+	return e.Create > 0 && e.Create <= e.Main && e.Version > 0 && e.Version <= e.Main
 }
 
 // Seal is the state with a tail that is shorter than a segment.

@@ -10,12 +10,14 @@ import (
 	"io/fs"
 	"os"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 	"go.etcd.io/etcd/server/v3/lease/leasepb"
 	"go.etcd.io/etcd/server/v3/storage/backend"
+	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"go.etcd.io/etcd/server/v3/storage/schema"
 	"google.golang.org/protobuf/proto"
 
@@ -111,6 +113,8 @@ type Imported struct {
 	Leases   int64 `json:"leases"`
 	Users    int64 `json:"users"`
 	Raised   int64 `json:"raised,omitempty"` // the revision of the store, if it is not the file's
+
+	Repairs string `json:"repairs,omitempty"` // a line for each kind of inconsistency in the file
 }
 
 // ReadSnapshot makes the requests that import a snapshot of etcd, or the database of a stopped member. It passes each
@@ -120,7 +124,8 @@ type Imported struct {
 // revision to the result of raise, and marks it compacted.
 func ReadSnapshot(path string, id uint64, size int, raise func(revision int64) (int64, error),
 	execute func(r Request, done, total int64) error) (result Imported, err error) {
-	fileSize, hashed, err := checkSum(path)
+	i := importer{id: int64(id), size: size, raise: raise, execute: execute, keys: map[string]keyHistory{}}
+	fileSize, err := i.checkSum(path)
 	if err != nil {
 		return result, err
 	}
@@ -135,8 +140,6 @@ func ReadSnapshot(path string, id uint64, size int, raise func(revision int64) (
 		if tx.Size() > fileSize {
 			return errTruncated(path)
 		}
-		i := importer{id: int64(id), size: size, hashed: hashed, raise: raise, execute: execute,
-			live: map[string]struct{}{}}
 		result, err = i.run(tx)
 		return err
 	})
@@ -171,31 +174,34 @@ func openDatabase(path string) (_ *bbolt.DB, err error) {
 }
 
 // checkSum checks the SHA-256 at the end of a snapshot. A member's own database has none: it ends with a whole page.
-func checkSum(path string) (size int64, found bool, err error) {
+func (i *importer) checkSum(path string) (size int64, err error) {
 	file, err := fsutil.Open(path)
 	if err != nil {
-		return 0, false, err
+		return 0, err
 	}
 	defer file.Close()
 	info, err := file.Stat()
 	if err != nil {
-		return 0, false, err
+		return 0, err
 	}
-	switch size = info.Size(); {
-	case size > 0 && size%512 == 0:
-		return size, false, nil
-	case size%512 != sha256.Size:
-		return 0, false, errTruncated(path)
+	if size = info.Size(); size%512 == sha256.Size {
+		h := sha256.New()
+		if _, err := io.CopyN(h, file, size-sha256.Size); err != nil {
+			return 0, err
+		}
+		sum, err := io.ReadAll(io.LimitReader(file, sha256.Size))
+		if err != nil || bytes.Equal(sum, h.Sum(nil)) {
+			return size, err
+		}
+		if !isMemberDatabase(path) { // etcd may have run on a copied snapshot
+			return 0, fmt.Errorf("%s does not match its checksum: copy or save it again, or import the directory that "+
+				"etcdutl snapshot restore --skip-hash-check makes of it", path)
+		}
 	}
-	h := sha256.New()
-	if _, err := io.CopyN(h, file, size-sha256.Size); err != nil {
-		return 0, false, err
+	if size%512 != 0 {
+		i.add("ignored bytes after the database that are not its checksum", "offset %d", size-size%512)
 	}
-	sum, err := io.ReadAll(io.LimitReader(file, sha256.Size))
-	if err != nil || !bytes.Equal(sum, h.Sum(nil)) {
-		return 0, false, errors.Join(err, fmt.Errorf("%s does not match its checksum: copy or save it again", path))
-	}
-	return size, true, nil
+	return size, nil
 }
 
 func errTruncated(path string) error {
@@ -206,11 +212,11 @@ func errTruncated(path string) error {
 type importer struct {
 	id          int64
 	size        int
-	hashed      bool // the file has a valid checksum
 	raise       func(revision int64) (int64, error)
 	execute     func(r Request, done, total int64) error
 	done, total int64
-	live        map[string]struct{}
+	keys        map[string]keyHistory
+	repairs
 }
 
 func (i *importer) request(kind byte) codec.Writer {
@@ -222,24 +228,27 @@ func (i *importer) request(kind byte) codec.Writer {
 func (i *importer) send(w codec.Writer) error { return i.execute(Request(w), i.done, i.total) }
 
 func (i *importer) run(tx *bbolt.Tx) (result Imported, err error) {
-	revisions := tx.Bucket(schema.Key.Name())
-	if revisions == nil {
+	first, _ := tx.Cursor().First()
+	if first != nil && !slices.ContainsFunc(schema.AllBuckets, func(b backend.Bucket) bool {
+		return tx.Bucket(b.Name()) != nil
+	}) {
 		return result, errors.New("the file is not an etcd 3 database")
 	}
-	m, err := fileMetadata(tx)
+	m, err := i.readMetadata(tx)
 	if err != nil {
 		return result, err
 	}
-	i.total = int64(revisions.Stats().KeyN)
+	revisions, granted := tx.Bucket(schema.Key.Name()), i.repairMetadata(&m)
+	if result.Revision, err = i.survey(revisions, &m); err != nil {
+		return result, err
+	}
 	if err := i.send(i.request(beginKind)); err != nil {
 		return result, err
 	}
-	last, err := i.loads(revisions, m.compacted)
-	if err != nil {
+	if result.Keys, err = i.loads(revisions, granted); err != nil {
 		return result, err
 	}
-	result = Imported{Revision: max(last, m.compacted, 1), Keys: int64(len(i.live)), Leases: int64(len(m.leases)),
-		Users: int64(len(m.users))}
+	result.Leases, result.Users, result.Repairs = int64(len(m.leases)), int64(len(m.users)), i.repairs.String()
 	if i.raise != nil {
 		result.Raised, err = i.raise(result.Revision)
 		if err != nil {
@@ -254,58 +263,75 @@ func (i *importer) run(tx *bbolt.Tx) (result Imported, err error) {
 	return result, i.send(end)
 }
 
-// loads sends all revisions, and returns the last.
-func (i *importer) loads(revisions *bbolt.Bucket, compacted int64) (last int64, err error) {
-	load := i.request(loadKind)
-	err = revisions.ForEach(func(key, value []byte) error {
-		e, err := segments.ParseEntry(key, value)
-		if err != nil {
-			return fmt.Errorf("revision %x: %w", key, err)
+// loads sends the revisions that a client will be able to read, and returns the number of keys.
+func (i *importer) loads(revisions *bbolt.Bucket, granted map[int64]bool) (keys int64, err error) {
+	const longestSkip = 1 << 16 // entries between two loads; the store gives a silent import up
+	load, skipped := i.request(loadKind), 0
+	flush := func() error {
+		full := load
+		load = i.request(loadKind)
+		return i.send(full)
+	}
+	err = new(repairs).eachEntry(revisions, func(e segments.Entry) error { // survey has reported its repairs
+		i.done++
+		h := i.keys[string(e.Key)]
+		current := e.Revision == h.last.Revision && !e.Tombstone
+		if len(e.Key) == 0 || h.from.GreaterThan(e.Revision) || i.raise != nil && !current {
+			skipped++
+			if skipped%longestSkip == 0 {
+				return flush()
+			}
+			return nil
 		}
-		if next := max(last, compacted, 1) + 1; !i.hashed && e.Main > next {
-			return fmt.Errorf("the database is damaged: revision %d is missing; use that of another member", next)
+		if current {
+			keys++
+		}
+		if current && !granted[e.Lease] {
+			i.add("detached keys from missing leases; as in etcd, they never expire", "%.100q, lease %x", e.Key, e.Lease)
+			e.Lease = 0
 		}
 		if len(e.Key)+len(e.Value) > MaxRequestBytes {
 			return errEntrySize(e)
 		}
 		if len(load)+e.Size()+32 > i.size {
-			if err := i.send(load); err != nil {
+			if err := flush(); err != nil {
 				return err
 			}
-			load = i.request(loadKind)
-		}
-		if i.done++; len(e.Key) == 0 { // etcdutl has raised the revision by it, and compacted there
-			return nil
-		}
-		if i.live[string(e.Key)] = struct{}{}; e.Tombstone {
-			delete(i.live, string(e.Key))
 		}
 		e.Encode(&load)
-		last = e.Main
 		return nil
 	})
 	if err != nil {
 		return 0, err
 	}
-	return last, i.send(load)
+	return keys, flush()
 }
 
-// fileMetadata reads it from a database of etcd, by etcd's own schema.
-func fileMetadata(tx *bbolt.Tx) (metadata, error) {
+// readMetadata reads it from a database of etcd, by etcd's own schema. Any bucket may be missing.
+func (i *importer) readMetadata(tx *bbolt.Tx) (metadata, error) {
 	b := segments.NewBackend(segments.Contents{Revisions: &segments.State{}}, nil)
-	for _, bucket := range []backend.Bucket{schema.Meta, schema.Auth, schema.AuthUsers, schema.AuthRoles} {
+	for _, bucket := range []backend.Bucket{schema.Meta, schema.Auth, schema.AuthUsers, schema.AuthRoles, schema.Alarm} {
 		if found := tx.Bucket(bucket.Name()); found != nil {
 			_ = found.ForEach(func(key, value []byte) error { // the visitor has no error
+				if bucket.ID() == schema.AuthUsers.ID() {
+					value = withValidRoles(value)
+				}
 				b.BatchTx().UnsafePut(bucket, key, value)
 				return nil
 			})
 		}
 	}
 	m, err := readMetadata(b)
+	if finished, _ := mvcc.UnsafeReadFinishedCompact(b.ReadTx()); finished < m.compacted {
+		i.add("completed compactions", "revision %d", m.compacted)
+	}
 	if leases := tx.Bucket(schema.Lease.Name()); leases != nil && err == nil {
 		err = leases.ForEach(func(_, value []byte) error {
 			var l leasepb.Lease
 			err := decoding.Unmarshal(value, &l)
+			if l.RemainingTTL > 0 && l.RemainingTTL < l.TTL {
+				i.add("gave checkpointed leases their whole time again", "%x", l.ID)
+			}
 			m.leases = append(m.leases, grant{id: l.ID, ttl: l.TTL})
 			return err
 		})

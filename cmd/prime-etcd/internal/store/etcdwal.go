@@ -2,18 +2,25 @@ package store
 
 import (
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
+	"os"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
+	"strings"
 
 	"go.etcd.io/bbolt"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
+	"go.etcd.io/etcd/server/v3/etcdserver/apply"
 	etcdtxn "go.etcd.io/etcd/server/v3/etcdserver/txn"
+	"go.etcd.io/etcd/server/v3/lease"
+	"go.etcd.io/etcd/server/v3/storage/backend"
+	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"go.etcd.io/etcd/server/v3/storage/schema"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
@@ -24,48 +31,118 @@ import (
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
-// maxWALFile bounds the memory for one record of etcd's write-ahead log (WAL). etcd starts a new file after 64 MB.
+// maxWALFile bounds the memory for one record of etcd's write-ahead log (WAL), and for the entries to be replayed. etcd
+// starts a new file after 64 MB.
 const maxWALFile = 1 << 30
 
-// Unapplied says which writes an etcd member has in its WAL, but not in its database.
-type Unapplied int
+// WAL is what an etcd member has in its write-ahead log, but not in its database, as after a crash.
+type WAL struct {
+	database string // the file that the entries continue
+	report   string // a line about the files that were used
+	applied  uint64 // its consistent index
+	last     uint64 // index of the newest entry, or applied if that is higher
+	commit   uint64
+	gap      bool // entries after applied are missing
+	entries  []walEntry
+	bytes    int    // of all that were added to entries
+	crc      uint32 // of the files read so far
+}
 
-// The results of CheckWAL.
-const (
-	NoWrites        Unapplied = iota
-	ProposedWrites            // only the other members know whether they were committed
-	CommittedWrites           // clients may have seen them
-)
+type walEntry struct {
+	index   uint64
+	request *pb.InternalRaftRequest
+}
 
-// CheckWAL compares a member's database, member/snap/db, with member/wal. Any other file has no WAL to compare with.
-func CheckWAL(database string) (_ Unapplied, err error) {
+// ReadWAL reads the member/wal that belongs to a member/snap/db. Any other file has an empty WAL.
+func ReadWAL(database string) (_ *WAL, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer asError(&err, "the member's files are damaged")
+	w := &WAL{database: database}
 	files, err := walFiles(database)
 	if len(files) == 0 {
-		return NoWrites, err
+		if isMemberDatabase(database) {
+			w.report = "found no member/wal; if etcd crashed, the database may lack its newest writes\n"
+		}
+		return w, err
 	}
-	applied, voters, err := memberState(database)
-	if err != nil {
-		return NoWrites, err
+	if w.applied, err = consistentIndex(database); err != nil {
+		return nil, err
 	}
-	scan := walScan{applied: applied, last: applied}
+	w.last = w.applied
 	for i, file := range files {
-		err := scan.readFile(file)
+		err := w.readFile(file)
 		tornTail := errors.Is(err, io.ErrUnexpectedEOF) && i == len(files)-1 // normal after a crash
 		if err != nil && !tornTail {
-			return NoWrites, fmt.Errorf("%s: %s", file, fsutil.Reason(err))
+			return nil, fmt.Errorf("%s: %s", file, fsutil.Reason(err))
 		}
 	}
-	switch {
-	case scan.firstWrite == 0:
-		return NoWrites, nil
-	case scan.firstWrite <= scan.commit:
-		return CommittedWrites, nil
-	case voters <= 1: // a sole voter commits an entry by storing it, and saves the commit index only later
-		return CommittedWrites, nil
+	if w.gap {
+		return nil, fmt.Errorf("it lacks entries that follow the database's last one, %d", w.applied)
 	}
-	return ProposedWrites, nil
+	return w, nil
+}
+
+// Replay returns a database with all writes of the WAL, and a report for Imported.Repairs. It changes only a copy,
+// which it creates in dir.
+//
+// It includes the writes that are not marked as committed. Their clients may have been answered, because etcd saves
+// that mark late, and Raft commits them when it elects this member.
+func (w *WAL) Replay(dir string) (database, report string, err error) {
+	if !slices.ContainsFunc(w.entries, func(e walEntry) bool { return isWrite(e.request) }) {
+		return w.database, w.report, nil
+	}
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer asError(&err, "etcd's store has failed")
+	config := backend.DefaultBackendConfig(quiet)
+	config.Path, config.MmapSize, config.UnsafeNoFsync = filepath.Join(dir, "snap", "db"), 0, true
+	config.BatchInterval = math.MaxInt64 // a commit in the background would end the process if the disk is full
+	if err := copyFile(w.database, config.Path); err != nil {
+		return "", "", err
+	}
+	b, cluster := backend.New(config), membership.NewCluster(quiet)
+	leases := lease.NewLessor(quiet, b, cluster, lease.LessorConfig{MinLeaseTTL: leastTTL})
+	kv := mvcc.NewStore(quiet, b, leases, mvcc.StoreConfig{})
+	_, _, applier := newApplier(b, kv, leases)
+	var r repairs
+	for _, e := range w.entries {
+		request := &apply.InternalRaftRequestWrapper{InternalRaftRequest: e.request, SkipRangeExecution: e.request.Txn != nil}
+		switch err := applier.Apply(request, membership.ApplyBoth).Err; {
+		case !isWrite(e.request):
+		case err != nil:
+			r.add("skipped writes of the write-ahead log that etcd rejects", "entry %d: %v", e.index, err)
+		case e.index > w.commit:
+			r.add("replayed writes of the write-ahead log that were not yet marked as committed", "entry %d", e.index)
+		default:
+			r.add("replayed committed writes of the write-ahead log", "entry %d", e.index)
+		}
+	}
+	// These are not deferred, because a panic leaves locks held.
+	leases.Stop()
+	err = kv.Close()
+	b.ForceCommit()
+	return config.Path, w.report + r.String(), errors.Join(err, b.Close())
+}
+
+func copyFile(from, to string) error {
+	source, err := fsutil.Open(from)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	if err := vfs.MkdirAll(filepath.Dir(to), 0o700); err != nil {
+		return err
+	}
+	target, err := vfs.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(target, source)
+	return errors.Join(err, target.Close())
+}
+
+// isMemberDatabase reports whether a path is that of the database in an etcd data directory.
+func isMemberDatabase(path string) bool {
+	return filepath.Base(path) == "db" && filepath.Base(filepath.Dir(path)) == "snap"
 }
 
 // walFiles lists the WAL that belongs to a database, oldest file first.
@@ -79,11 +156,10 @@ func walFiles(database string) (files []string, err error) {
 		return nil, err
 	}
 	for _, path := range []string{given, resolved} {
-		snap := filepath.Dir(path)
-		if filepath.Base(path) != "db" || filepath.Base(snap) != "snap" {
+		if !isMemberDatabase(path) {
 			continue
 		}
-		dir := filepath.Join(filepath.Dir(snap), "wal")
+		dir := filepath.Join(path, "..", "..", "wal")
 		entries, err := vfs.ReadDir(dir)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
@@ -99,11 +175,11 @@ func walFiles(database string) (files []string, err error) {
 	return nil, nil
 }
 
-// memberState returns the index of the last WAL entry that a database includes, and the number of voting members.
-func memberState(database string) (applied uint64, voters int, err error) {
+// consistentIndex returns the index of the last WAL entry that a database includes.
+func consistentIndex(database string) (applied uint64, err error) {
 	db, err := openDatabase(database)
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
 	defer db.Close()
 	err = db.View(func(tx *bbolt.Tx) error {
@@ -112,35 +188,16 @@ func memberState(database string) (applied uint64, voters int, err error) {
 				applied = binary.BigEndian.Uint64(index)
 			}
 		}
-		members := tx.Bucket(schema.Members.Name())
-		if members == nil {
-			return nil
-		}
-		return members.ForEach(func(_, value []byte) error {
-			var member struct{ IsLearner bool }
-			if json.Unmarshal(value, &member) == nil && !member.IsLearner {
-				voters++
-			}
-			return nil
-		})
+		return nil
 	})
-	return applied, voters, err
-}
-
-// walScan finds the first write that the database lacks. Unlike wal.ReadAll, it holds one record at a time.
-type walScan struct {
-	applied    uint64 // the database's consistent index
-	last       uint64 // index of the newest entry, or applied if that is higher
-	commit     uint64
-	firstWrite uint64 // 0 if there is none
-	crc        uint32 // of the files read so far
+	return applied, err
 }
 
 type walFile struct{ vfs.File }
 
 func (f walFile) FileInfo() (fs.FileInfo, error) { return f.Stat() }
 
-func (s *walScan) readFile(path string) error {
+func (w *WAL) readFile(path string) error {
 	file, err := fsutil.Open(path)
 	if err != nil {
 		return err
@@ -157,56 +214,67 @@ func (s *walScan) readFile(path string) error {
 	for record := new(walpb.Record); ; {
 		err := decoder.Decode(record)
 		if errors.Is(err, io.EOF) {
-			s.crc = decoder.LastCRC()
+			w.crc = decoder.LastCRC()
 			return nil
 		} else if err != nil {
 			return err
 		}
 		switch record.GetType() {
 		case wal.CrcType:
-			if s.crc != 0 && record.GetCrc() != s.crc {
+			if w.crc != 0 && record.GetCrc() != w.crc {
 				return errors.New("does not continue the previous file")
 			}
 			decoder.UpdateCRC(record.GetCrc())
 		case wal.StateType:
-			s.commit = wal.MustUnmarshalState(record.Data).GetCommit()
+			w.commit = wal.MustUnmarshalState(record.Data).GetCommit()
 		case wal.EntryType:
-			s.addEntry(wal.MustUnmarshalEntry(record.Data))
+			if err := w.addEntry(wal.MustUnmarshalEntry(record.Data)); err != nil {
+				return err
+			}
 		case wal.SnapshotType: // a snapshot from the leader stands for entries that the WAL never had
 			var snapshot walpb.Snapshot
 			if err := proto.Unmarshal(record.Data, &snapshot); err != nil {
 				return err
 			}
-			s.skipTo(snapshot.GetIndex())
+			w.addSnapshot(filepath.Join(path, "..", "..", "snap"), snapshot.GetIndex())
 		}
 	}
 }
 
-// skipTo counts missing entries up to an index as writes.
-func (s *walScan) skipTo(index uint64) {
-	if s.firstWrite == 0 && index > s.last {
-		s.firstWrite = s.last + 1
+// addSnapshot switches to a database that the leader has sent, if etcd stopped before it could do that.
+func (w *WAL) addSnapshot(snapDir string, index uint64) {
+	received := filepath.Join(snapDir, fmt.Sprintf("%016x.snap.db", index))
+	if _, err := vfs.Stat(received); err == nil && index > w.applied {
+		w.database, w.applied, w.last, w.gap, w.entries = received, index, index, false, nil
+		w.report = "used " + received + ", which the member had received from its leader\n"
 	}
+	w.gap = w.gap || index > w.last
 }
 
-func (s *walScan) addEntry(e *raftpb.Entry) {
+func (w *WAL) addEntry(e *raftpb.Entry) error {
 	index := e.GetIndex()
-	if index <= s.firstWrite { // a new leader has replaced the entries from here on
-		s.firstWrite = 0
+	for len(w.entries) > 0 && w.entries[len(w.entries)-1].index >= index { // a new leader has replaced them
+		w.entries = w.entries[:len(w.entries)-1]
 	}
-	s.skipTo(max(index, 1) - 1)
-	s.last = max(index, s.applied)
-	if s.firstWrite == 0 && index > s.applied && isWrite(e) {
-		s.firstWrite = index
+	w.gap, w.last = w.gap || index > w.last+1, max(index, w.applied)
+	if index <= w.applied || e.GetType() != raftpb.EntryNormal {
+		return nil
 	}
+	r := new(pb.InternalRaftRequest)
+	if err := proto.Unmarshal(e.Data, r); err != nil && strings.Contains(err.Error(), "UTF-8") {
+		return fmt.Errorf("entry %d: %w", index, err)
+	} else if err != nil || !isWrite(r) && r.Compaction == nil && r.Alarm == nil { // err: a request of API v2
+		return nil
+	}
+	if w.bytes += len(e.Data); w.bytes > maxWALFile {
+		return errors.New("more than 1 GiB of writes are not in the database")
+	}
+	w.entries = append(w.entries, walEntry{index, r})
+	return nil
 }
 
-// isWrite reports whether an entry can change keys, leases, users or roles.
-func isWrite(e *raftpb.Entry) bool {
-	var r pb.InternalRaftRequest
-	if e.GetType() != raftpb.EntryNormal || proto.Unmarshal(e.Data, &r) != nil { // the latter is a request of API v2
-		return false
-	}
+// isWrite reports whether a request can change keys, leases, users or roles.
+func isWrite(r *pb.InternalRaftRequest) bool {
 	return r.Put != nil || r.DeleteRange != nil || r.Txn != nil && !etcdtxn.IsTxnReadonly(r.Txn) ||
 		r.LeaseGrant != nil || r.LeaseRevoke != nil || r.AuthEnable != nil || r.AuthDisable != nil ||
 		r.AuthUserAdd != nil || r.AuthUserDelete != nil || r.AuthUserChangePassword != nil ||

@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/storage/schema"
 	"go.etcd.io/etcd/server/v3/storage/wal"
+	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
@@ -21,8 +22,9 @@ import (
 // walRequests are the entries that a test's WAL can have, by letter.
 var walRequests = map[rune]*pb.InternalRaftRequest{
 	'p': {Put: &pb.PutRequest{Key: []byte("the key")}},
-	't': {Txn: &pb.TxnRequest{Failure: []*pb.RequestOp{
-		{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{}}},
+	'n': {Alarm: &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE}},
+	't': {Txn: &pb.TxnRequest{Success: []*pb.RequestOp{
+		{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("k")}}},
 	}}},
 	'l': {LeaseRevoke: &pb.LeaseRevokeRequest{ID: 1}},
 	'u': {AuthUserDelete: &pb.AuthUserDeleteRequest{Name: "user"}},
@@ -33,8 +35,8 @@ var walRequests = map[rune]*pb.InternalRaftRequest{
 }
 
 // writeMember creates a member whose database includes entry 2, and returns the database and the WAL file.
-// In entries, '<' steps back one index, and '>' skips one.
-func writeMember(t *testing.T, voters int, entries string, commit uint64) (database, log string) {
+// In entries, '<' steps back one index, '>' skips one, and 's' records a snapshot.
+func writeMember(t *testing.T, entries string, commit uint64) (database, log string) {
 	t.Helper()
 	ok := func(err error) {
 		t.Helper()
@@ -49,84 +51,117 @@ func writeMember(t *testing.T, voters int, entries string, commit uint64) (datab
 	ok(err)
 	ok(db.Update(func(tx *bbolt.Tx) error {
 		meta, _ := tx.CreateBucket(schema.Meta.Name())
-		members, _ := tx.CreateBucket(schema.Members.Name())
-		for i := range voters {
-			ok(members.Put([]byte{byte(i)}, []byte(`{}`)))
-		}
-		ok(members.Put([]byte("learner"), []byte(`{"isLearner":true}`)))
 		return meta.Put(schema.MetaConsistentIndexKeyName, binary.BigEndian.AppendUint64(nil, 2))
 	}))
 	ok(db.Close())
 	w, err := wal.Create(zap.NewNop(), filepath.Join(dir, "wal"), nil)
 	ok(err)
-	var list []*raftpb.Entry
 	index := uint64(0)
 	for _, letter := range entries {
-		if letter == '<' {
+		switch letter {
+		case '<':
 			index--
-			continue
-		}
-		index++
-		if letter != '>' {
+		case '>':
+			index++
+		case 's':
+			ok(w.SaveSnapshot(&walpb.Snapshot{Index: new(index), Term: new(uint64(1)), ConfState: &raftpb.ConfState{}}))
+		default:
+			index++
 			data, err := proto.Marshal(walRequests[letter])
 			ok(err)
-			list = append(list, &raftpb.Entry{Index: new(index), Data: data})
+			ok(w.Save(&raftpb.HardState{Commit: &commit}, []*raftpb.Entry{{Index: new(index), Data: data}}))
 		}
 	}
-	ok(errors.Join(w.Save(&raftpb.HardState{Commit: &commit}, list), w.Close()))
+	ok(w.Close())
 	log = filepath.Join(dir, "wal", "0000000000000000-0000000000000000.wal")
 	ok(os.Truncate(log, 4096)) // the rest is preallocated space
 	return database, log
 }
 
-func TestCheckWALFindsUnappliedWrites(t *testing.T) {
+// importMember returns the report of a replay, and the revision that it reaches.
+func importMember(t *testing.T, database string) (report string, revision int64) {
+	t.Helper()
+	w, err := ReadWAL(database)
+	if err != nil {
+		return err.Error(), 0
+	}
+	file, report, err := w.Replay(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := newGroup(t, 1).importFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return report, got.Revision
+}
+
+func TestReplayOfWAL(t *testing.T) {
 	for name, c := range map[string]struct {
-		voters  int
-		entries string
-		commit  uint64
-		want    Unapplied
+		entries  string
+		commit   uint64
+		revision int64
+		report   string
 	}{
-		"clean stop":                 {1, "pp", 2, NoWrites},
-		"entries without effect":     {1, "pp-rca", 6, NoWrites},
-		"put":                        {3, "pp-p", 4, CommittedWrites},
-		"transaction":                {3, "ppt-", 3, CommittedWrites},
-		"lease":                      {3, "ppl", 3, CommittedWrites},
-		"user":                       {3, "ppu", 3, CommittedWrites},
-		"commit index not yet saved": {1, "ppp", 2, CommittedWrites},
-		"proposal without a quorum":  {3, "pp-p", 3, ProposedWrites},
-		"replaced proposals":         {3, "pppp<<-", 3, NoWrites},
-		"database older than WAL":    {3, ">>>>-", 5, CommittedWrites},
+		"clean stop":              {"pp", 2, 1, ""},
+		"entries without effect":  {"pp-rca", 6, 1, ""},
+		"puts":                    {"pp-pp", 5, 3, "committed writes of the write-ahead log: 2 (first: entry 4)"},
+		"transaction":             {"ppt-", 3, 2, "committed writes"},
+		"rejected writes":         {"pplu", 4, 1, "rejects: 2 (first: entry 3: lease not found)"},
+		"no commit mark":          {"pppp", 3, 3, "not yet marked as committed: 1 (first: entry 4)"},
+		"replaced proposals":      {"ppppp<<-", 4, 2, "log: 1 (first: entry 3)"},
+		"alarm":                   {"ppnp", 4, 1, "no space"},
+		"database older than WAL": {">>>>-", 5, 0, "lacks entries"},
+		"snapshot that is lost":   {"ppp>>sp", 6, 0, "lacks entries"},
 	} {
-		database, _ := writeMember(t, c.voters, c.entries, c.commit)
-		if got, err := CheckWAL(database); got != c.want || err != nil {
-			t.Errorf("%s: got %v, %v; want %v", name, got, err, c.want)
+		database, _ := writeMember(t, c.entries, c.commit)
+		before, _ := os.ReadFile(database)
+		report, revision := importMember(t, database)
+		after, _ := os.ReadFile(database)
+		if revision != c.revision || !strings.Contains(report, c.report) || c.report == "" && report != "" ||
+			!bytes.Equal(before, after) {
+			t.Errorf("%s: revision %d and %q; want %d and %q, and an unchanged file", name, revision, report, c.revision,
+				c.report)
 		}
 	}
 }
 
-func TestCheckWALByAnyPath(t *testing.T) {
-	database, _ := writeMember(t, 1, "ppp", 3)
+// The member stopped after it had received its leader's database, and before it had renamed that file.
+func TestReplayFromReceivedSnapshot(t *testing.T) {
+	database, _ := writeMember(t, "ppp>>sp", 6)
+	leader := newGroup(t, 0)
+	leader.fill(10, 1)
+	if err := leader.front.Export(filepath.Join(filepath.Dir(database), "0000000000000005.snap.db")); err != nil {
+		t.Fatal(err)
+	}
+	if report, revision := importMember(t, database); revision != 12 || !strings.Contains(report, "5.snap.db") {
+		t.Errorf("revision %d: %s", revision, report)
+	}
+}
+
+func TestReadWALByAnyPath(t *testing.T) {
+	database, _ := writeMember(t, "ppp", 3)
 	link := filepath.Join(t.TempDir(), "link")
 	t.Chdir(filepath.Dir(database))
 	if err := errors.Join(os.Symlink(database, link), os.Link(database, "copy.db")); err != nil {
 		t.Fatal(err)
 	}
-	for path, want := range map[string]Unapplied{"db": CommittedWrites, link: CommittedWrites, "copy.db": NoWrites} {
-		if got, err := CheckWAL(path); got != want || err != nil {
-			t.Errorf("%s: got %v, %v; want %v", path, got, err, want)
+	for path, want := range map[string]int64{"db": 2, link: 2, "copy.db": 1} {
+		if report, got := importMember(t, path); got != want {
+			t.Errorf("%s: revision %d, want %d: %s", path, got, want, report)
 		}
 	}
 }
 
-func TestCheckWALReportsDamage(t *testing.T) {
-	database, log := writeMember(t, 1, "ppp", 3)
+func TestReadWALReportsDamage(t *testing.T) {
+	database, log := writeMember(t, "ppp", 3)
 	whole, err := os.ReadFile(log)
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := func(changed error, words string) {
 		t.Helper()
-		if _, err := CheckWAL(database); changed != nil || err == nil || !strings.Contains(err.Error(), words) {
+		if _, err := ReadWAL(database); changed != nil || err == nil || !strings.Contains(err.Error(), words) {
 			t.Errorf("got %v, want %q (%v)", err, words, changed)
 		}
 	}
@@ -134,12 +169,18 @@ func TestCheckWALReportsDamage(t *testing.T) {
 	if err := os.WriteFile(log, torn, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := CheckWAL(database); got != NoWrites || err != nil {
-		t.Errorf("a torn last entry: got %v, %v", got, err)
+	if report, revision := importMember(t, database); revision != 1 {
+		t.Errorf("a torn last entry: revision %d: %s", revision, report)
 	}
 	next := filepath.Join(filepath.Dir(log), "0000000000000001-0000000000000004.wal")
 	want(os.WriteFile(next, whole, 0o600), "unexpected EOF")
 	want(os.WriteFile(log, whole, 0o600), "does not continue the previous file")
 	want(os.WriteFile(log, bytes.Replace(whole, []byte("the key"), []byte("damaged"), 1), 0o600), "crc mismatch")
 	want(os.Truncate(log, maxWALFile+1), "larger than 1 GiB")
+	if err := os.RemoveAll(filepath.Dir(log)); err != nil {
+		t.Fatal(err)
+	}
+	if report, _ := importMember(t, database); !strings.Contains(report, "found no member/wal") {
+		t.Errorf("a member without a WAL: %q", report)
+	}
 }

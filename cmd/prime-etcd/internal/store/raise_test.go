@@ -182,8 +182,8 @@ func TestImportMemberDatabase(t *testing.T) {
 	}
 	g := newGroup(t, 1)
 	torn := memberDatabase(t, from.front, func(keys, _ *bbolt.Bucket) error { return keys.Delete(revisionKey(3)) })
-	if _, err := g.importFile(torn); err == nil || !strings.Contains(err.Error(), "revision 3 is missing") {
-		t.Errorf("a database with a gap: %v", err)
+	if got, err := newGroup(t, 1).importFile(torn); err != nil || !strings.Contains(got.Repairs, "(first: revision 3)") {
+		t.Errorf("a database with a gap: %+v, %v", got, err)
 	}
 	if err := os.Truncate(torn, 4*int64(os.Getpagesize())); err != nil {
 		t.Fatal(err)
@@ -195,7 +195,7 @@ func TestImportMemberDatabase(t *testing.T) {
 		return errors.Join(keys.Put(revisionKey(1005), nil), meta.Put(schema.ScheduledCompactKeyName, revisionKey(1005)))
 	})
 	got, err := g.importFile(bumped)
-	if want := (Imported{Revision: 1005, Keys: 3}); err != nil || got != want {
+	if want := (Imported{Revision: 1005, Keys: 3, Repairs: got.Repairs}); err != nil || got != want {
 		t.Fatalf("%+v, %v; want %+v", got, err, want)
 	}
 	g.must(put("d", nil, 0))

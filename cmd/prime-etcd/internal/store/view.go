@@ -72,15 +72,22 @@ func (s *Store) newView(b *segments.Backend, grants []grant) *View {
 	for i := range int64(rememberedHashes) {
 		v.kv.HashStorage().Store(mvcc.KeyValueHash{Revision: math.MaxInt64 - i})
 	}
+	v.Auth, v.alarms, v.applier = newApplier(b, v.kv, v.leases)
+	return v
+}
+
+// newApplier builds the part of etcd that executes requests.
+func newApplier(b backend.Backend, kv mvcc.KV, leases lease.Lessor) (
+	auth.AuthStore, *v3alarm.AlarmStore, apply.UberApplier,
+) {
 	tokens, _ := auth.NewTokenProvider(quiet, "", nil, 0) // none: fronts make tokens
-	v.Auth = auth.NewAuthStore(quiet, schema.NewAuthBackend(quiet, b), tokens, 0)
-	v.alarms, _ = v3alarm.NewAlarmStore(quiet, schema.NewAlarmBackend(quiet, b)) // it reads what it has written
-	v.applier = apply.NewUberApplier(apply.ApplierOptions{
-		Logger: quiet, KV: v.kv, AlarmStore: v.alarms, AuthStore: v.Auth, Lessor: v.leases, Backend: b,
+	users := auth.NewAuthStore(quiet, schema.NewAuthBackend(quiet, b), tokens, 0)
+	alarms, _ := v3alarm.NewAlarmStore(quiet, schema.NewAlarmBackend(quiet, b)) // it reads what it has written
+	return users, alarms, apply.NewUberApplier(apply.ApplierOptions{
+		Logger: quiet, KV: kv, AlarmStore: alarms, AuthStore: users, Lessor: leases, Backend: b,
 		Cluster: membership.NewCluster(quiet), RaftStatus: noRaft{}, WarningApplyDuration: math.MaxInt64,
 		QuotaBackendBytesCfg: -1, // its quota writes first and refuses then
 	})
-	return v
 }
 
 // noRaft leaves the headers of responses for fronts to fill.

@@ -27,19 +27,15 @@ func TestImportOfCrashedMember(t *testing.T) {
 		c := testcluster.Start(t, testcluster.Options{Unserved: true})
 		defer c.Stop()
 		out := testcluster.PrimeEtcd.Must(t, append([]string{"import", "--json", "--dir", c.Fronts[0].Dir}, args...)...)
-		var result struct{ Keys int }
-		if err := json.Unmarshal([]byte(out), &result); err != nil || result.Keys != keys {
-			t.Errorf("import %s: got %s (%v), want %d keys", args, out, err, keys)
+		var result struct {
+			Keys    int
+			Repairs []string
+		}
+		if err := json.Unmarshal([]byte(out), &result); err != nil || result.Keys != keys ||
+			len(result.Repairs) != keys {
+			t.Errorf("import %s: got %s (%v), want %d keys and repairs", args, out, err, keys)
 		}
 	}
-	for _, path := range []string{data, filepath.Join(data, "member", "snap", "db")} {
-		refused(t, 1, "lacks committed writes", "import", path, "--dir", t.TempDir())
-	}
-	wantKeys(0, data, "--ignore-wal")
-
-	check(t, member.Restart())
-	must(client.Get(testcluster.Within(t), "key"))
-	must(client.Delete(testcluster.Within(t), "absent")) // the last entry changes nothing
-	member.Stop()
 	wantKeys(1, data)
+	wantKeys(0, data, "--ignore-wal")
 }

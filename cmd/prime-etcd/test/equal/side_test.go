@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"net/url"
+	"sync"
 	"testing"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/front"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified/verifiedtest"
 )
 
@@ -33,21 +35,29 @@ func must[T any](v T, err error) T {
 }
 
 func startEtcd(t *testing.T) (address string) {
+	address, _ = startEtcdIn(t, t.TempDir())
+	return address
+}
+
+func startEtcdIn(t *testing.T, dir string) (address string, stop func()) {
 	cfg := embed.NewConfig()
-	cfg.Dir, cfg.UnsafeNoFsync, cfg.EnableGRPCGateway = t.TempDir(), true, false
+	cfg.Dir, cfg.UnsafeNoFsync, cfg.EnableGRPCGateway, cfg.BcryptCost = dir, true, false, 4
 	cfg.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
 	anyPort := []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	cfg.ListenClientUrls, cfg.AdvertiseClientUrls = anyPort, anyPort
 	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = anyPort, anyPort
 	cfg.InitialCluster = cfg.InitialClusterFromName(cfg.Name)
 	e := must(embed.StartEtcd(cfg))
-	t.Cleanup(e.Close)
+	stop = sync.OnceFunc(e.Close)
+	t.Cleanup(stop)
 	<-e.Server.ReadyNotify()
-	return e.Clients[0].Addr().String()
+	return e.Clients[0].Addr().String(), stop
 }
 
-func startFront(t *testing.T) (address string) {
-	s := must(front.New(front.Options{Store: verifiedtest.Start(t, 1)[0]}))
+func startFront(t *testing.T) (address string) { return serve(t, verifiedtest.Start(t, 1)[0]) }
+
+func serve(t *testing.T, state *verified.Store) (address string) {
+	s := must(front.New(front.Options{Store: state}))
 	l := verifiedtest.Listen(t)
 	served := make(chan error)
 	go func() { served <- s.Serve(l) }()
