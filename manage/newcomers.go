@@ -27,9 +27,9 @@ func (p *plan) checkSetups(voters []survey.Member) error {
 		case !p.admits(m):
 			why = append(why, fmt.Sprintf("r%d was set up for another change; write this change to a file with --out, "+
 				"and join a new replica with that file", m.ID))
-		case otherApplications(voters, m) > p.running.F:
-			why = append(why, fmt.Sprintf("r%d runs another application than its peers; correct app.kind in its %s, or "+
-				"start the program that embeds the replica", m.ID, config.NodeFile))
+		case p.otherApplications(voters, m) > p.running.F:
+			why = append(why, fmt.Sprintf("r%d runs another application than its peers; correct app.kind or "+
+				"app.store_bytes in its %s, or start the program that embeds the replica", m.ID, config.NodeFile))
 		default:
 			available++
 		}
@@ -60,10 +60,18 @@ func (p *plan) admits(m survey.Member) bool {
 	})
 }
 
-// otherApplications counts the replicas that report another built-in application than m, or none instead of one.
-func otherApplications(replicas []survey.Member, m survey.Member) (count int) {
+// otherApplications counts the replicas that report another built-in application than m, none instead of one, or
+// another way to transfer the state. A new application version may add snapshots.
+func (p *plan) otherApplications(replicas []survey.Member, m survey.Member) (count int) {
+	differ := func(a, b string) bool { return a != "" && b != "" && a != b }
+	way := func(r survey.Member) string {
+		if r.State.Application == "unattached" || p.next.ApplicationVersion != p.running.ApplicationVersion {
+			return ""
+		}
+		return strings.TrimSuffix(r.State.Application, "-socket")
+	}
 	for _, r := range replicas {
-		if r.State.BuiltIn != "" && m.State.BuiltIn != "" && r.State.BuiltIn != m.State.BuiltIn {
+		if differ(r.State.BuiltIn, m.State.BuiltIn) || differ(way(r), way(m)) {
 			count++
 		}
 	}

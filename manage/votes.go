@@ -18,6 +18,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/chans"
+	"github.com/primebft/prime/internal/sys/choice"
 	"github.com/primebft/prime/internal/sys/figures"
 )
 
@@ -52,7 +53,9 @@ func (c *transition) collect() ([]reconfig.Vote, error) {
 		}
 		last := all[len(all)-1]
 		if last.at.Sub(all[0].at) <= membership.VoteLife {
-			return votes, c.checkNewcomers()
+			if err := c.checkNewcomers(); err != nil || time.Since(last.at) <= membership.VoteLife {
+				return votes, err
+			}
 		}
 		if round == voteRounds {
 			return nil, c.refused(map[string][]int{"its votes come too long after the others; check its disk": {last.ID}})
@@ -112,28 +115,47 @@ func (c *transition) checkNewcomers() error {
 		return err
 	}
 	fresh := c.fresh(next)
-	verdicts := make([]error, len(fresh))
-	var asking sync.WaitGroup
-	for i, r := range fresh {
-		asking.Go(func() {
-			_, verdicts[i] = survey.Ask(c.ctx, r, 2*survey.Timeout,
-				func(o *operator.Conn, ctx context.Context) (reconfig.Vote, error) { return o.Vote(ctx, c.document) })
-		})
-	}
-	asking.Wait()
+	needed := sizes.Quorum() - staying
+	enough := choice.AtLeast(needed, func(err error) bool { return err == nil })
+	verdicts := choice.All(c.ctx, operator.Names(fresh), enough,
+		func(ctx context.Context, i int) error { return c.tryNewcomer(ctx, fresh[i]) })
 	var able []config.Replica
 	var why []string
 	for i, r := range fresh {
-		if err := verdicts[i]; err != nil && strings.Contains(err.Error(), operator.CannotJoin) {
+		if err := verdicts[i]; err != nil {
 			why = append(why, fmt.Sprintf("r%d: %v", r.ID, err))
 		} else {
 			able = append(able, r)
 		}
 	}
-	if needed := sizes.Quorum() - staying; len(why) == 0 || started(c.ctx, able, next, needed) >= needed {
+	if len(why) == 0 || started(c.ctx, able, next, needed) >= needed {
 		return nil
 	}
 	return unavailable("the next epoch would stall: %s; nothing has changed", strings.Join(why, "; "))
+}
+
+// tryNewcomer waits for the trial of a new replica. One that cannot judge the change passes.
+func (c *transition) tryNewcomer(ctx context.Context, r config.Replica) error {
+	limit := max(postponeTimeout, c.options.Timeout)
+	for begun, told := time.Now(), false; ; told = true {
+		_, err := survey.Ask(ctx, r, voteTimeout, func(o *operator.Conn, ctx context.Context) (reconfig.Vote, error) {
+			v, err := o.Vote(ctx, c.document)
+			if err != nil && !o.Broken() && !errors.Is(err, operator.ErrLater) &&
+				!strings.Contains(err.Error(), operator.CannotJoin) {
+				err = nil
+			}
+			return v, err
+		})
+		if !errors.Is(err, operator.ErrLater) || chans.Sleep(ctx, statePoll) != nil {
+			return err
+		}
+		if time.Since(begun) > limit {
+			return fmt.Errorf("it has not restored the state within %s; check its application, or raise --timeout", limit)
+		}
+		if !told {
+			c.say("r%d is new, and first restores a copy of the state", r.ID)
+		}
+	}
 }
 
 func (c *transition) stays(m survey.Member) bool { return goesOn(m.Replica, c.document.Change.Next) }

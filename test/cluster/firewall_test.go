@@ -92,7 +92,7 @@ func (w *walled) sign(edits config.Edits) (file string, next config.Cluster) {
 	return file, r.Next
 }
 
-// refusedUntil checks that a change is refused while the cluster keeps ordering, and that it succeeds after the remedy.
+// refusedUntil checks that a change is refused while the cluster keeps ordering, and succeeds after the remedy.
 func (w *walled) refusedUntil(file, reason string, remedy func(), absent ...int) {
 	w.t.Helper()
 	_, err := w.manager.SubmitWithout(w.t.Context(), file, absent...)

@@ -1,37 +1,68 @@
 package succession
 
 import (
-	"fmt"
+	"crypto/ed25519"
 	"log/slog"
-	"strings"
+	"path/filepath"
 	"testing"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/manage"
 )
 
-// startReplacement signs the replacement of r4, and starts the new replica. listenPeers may be empty.
-func (c *trialCluster) startReplacement(a app.Application, listenPeers string) config.Edits {
+// newReplacement creates the key of a new r4.
+func (c *trialCluster) newReplacement() (config.Replica, ed25519.PrivateKey) {
 	r, err := testcluster.Addresses(4)
 	c.must(err)
 	r, _, err = config.Keygen(spareDir(4), r)
 	c.must(err)
+	key, err := config.ReadKey(filepath.Join(spareDir(4), config.KeyFile))
+	c.must(err)
+	return r, key
+}
+
+// startReplacement signs the replacement of r4, and starts the new replica. edit may be nil.
+func (c *trialCluster) startReplacement(a app.Application, edit func(*config.Node)) (config.Edits, *prime.Replica) {
+	r, _ := c.newReplacement()
 	edits := config.Edits{Replace: []config.Replica{r}}
 	d := c.sign(edits)
 	cfg, err := prime.LoadConfig(c.Dir(4))
 	c.must(err)
-	cfg.Node.ListenPeers = listenPeers
 	cfg, err = config.JoinRunning(spareDir(4), d.Change.Next, cfg.Node)
 	c.must(err)
 	c.must(manage.InstallOperators(cfg.Dir, manage.Operators{Quorum: 1, Keys: d.Change.Operators.Keys}))
-	testcluster.Open(c.t, cfg, func(cfg config.Config) (*prime.Replica, error) {
+	return edits, c.openReplacement(a, edit)
+}
+
+func (c *trialCluster) openReplacement(a app.Application, edit func(*config.Node)) *prime.Replica {
+	cfg, err := prime.LoadConfig(spareDir(4))
+	c.must(err)
+	if edit != nil {
+		edit(&cfg.Node)
+	}
+	return testcluster.Open(c.t, cfg, func(cfg config.Config) (*prime.Replica, error) {
 		return prime.Open(cfg, a, prime.WithoutControlSocket(), prime.WithLogger(slog.New(slog.DiscardHandler)))
 	})
-	return edits
+}
+
+func (c *trialCluster) rotateKey(id int) {
+	epoch := c.Config().Epoch
+	c.LoseDisk(id)
+	c.Restart(id)
+	c.Wait("the key rotation", func() bool { return c.Replica(id).Status().Epoch > epoch })
+	c.WaitConverged()
+}
+
+func (c *trialCluster) readChange() *reconfig.Document {
+	d, err := clusterdir.ReadChange(changeFile)
+	c.must(err)
+	return d
 }
 
 func (c *trialCluster) change(edits config.Edits, absent ...int) error {
@@ -45,11 +76,13 @@ func TestUnfitNewMemberIsNotCounted(t *testing.T) {
 	for name, x := range map[string]struct {
 		listenPeers string
 		builtIn     bool
+		plain       bool
 		meanwhile   config.Edits
 		reason      string
 	}{
 		"overtaken change":  {meanwhile: anySetting, reason: "r4 was set up for another change"},
 		"other peer port":   {listenPeers: "127.0.0.1:900", reason: "cannot reach r4 at its new address"},
+		"no snapshots":      {plain: true, reason: "r4 runs another application"},
 		"other application": {builtIn: true, reason: "r4 runs another application"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -62,13 +95,18 @@ func TestUnfitNewMemberIsNotCounted(t *testing.T) {
 						datadir.BuiltIn
 					}{fragile: &fragile{id: 4, on: c}}
 				}
-				edits := c.startReplacement(a, x.listenPeers)
+				if x.plain {
+					a = struct{ app.Application }{a}
+				}
+				edits, r := c.startReplacement(a, func(n *config.Node) { n.ListenPeers = x.listenPeers })
 				c.Kill(3)
 				c.must(c.change(x.meanwhile, 3))
-				if err := c.change(edits, 3); !strings.Contains(fmt.Sprint(err), x.reason) {
-					c.t.Fatalf("got %v, want %q", err, x.reason)
+				c.wantRefusedWithout(edits, x.reason)
+				if x.meanwhile.Settings == nil {
+					c.must(r.Close())
+					c.openReplacement(&fragile{id: 4, on: c}, nil)
+					c.wantReplaced(edits)
 				}
-				c.wantOrdering()
 			})
 		})
 	}
@@ -80,11 +118,8 @@ func TestNewMemberFollowsRecreatedChange(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runTrial(t, func(c *trialCluster) {
 				c.Reconfigure(earlier)
-				edits, epoch := c.startReplacement(&fragile{id: 4, on: c}, ""), c.Config().Epoch
-				c.LoseDisk(2)
-				c.Restart(2)
-				c.Wait("the key rotation", func() bool { return c.Replica(2).Status().Epoch > epoch })
-				c.WaitConverged()
+				edits, _ := c.startReplacement(&fragile{id: 4, on: c}, nil)
+				c.rotateKey(2)
 				c.Kill(3)
 				c.must(c.change(edits, 3))
 				c.wantOrdering()

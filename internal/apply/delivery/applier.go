@@ -29,6 +29,8 @@ type Applier struct {
 	call     atomic.Pointer[call] // nil between calls of the application
 	outgrown atomic.Bool          // see measure
 
+	rehearsals chan rehearsal // see TryRestore
+
 	// These are guarded by the lock of records, so that a plan and the records that it needs change together.
 	machine recovery.Machine
 	facts   recovery.Facts
@@ -47,7 +49,7 @@ type Applier struct {
 // caller calls Enter for each epoch, and then runs Start and Record, or calls Step and RecordStep itself.
 func NewApplier(application app.Application, records *Records) *Applier {
 	return &Applier{adapter: NewAdapter(application), records: records, stop: make(chan struct{}),
-		done: make(chan struct{})}
+		done: make(chan struct{}), rehearsals: make(chan rehearsal)}
 }
 
 // Adapter returns the adapter through which the application is called.

@@ -64,7 +64,7 @@ var ErrOlder = errors.New("the replica's version is too old for reconfiguration:
 
 // CannotJoin begins the refusal of a new member that has failed its trial. Its other refusals say only that it cannot
 // judge the change.
-const CannotJoin = "the new replica cannot store the cluster's state"
+const CannotJoin = "the new replica cannot take over the cluster's state"
 
 // ErrLater says that the replica will vote, but not yet: ask again.
 var ErrLater = errors.New("it is not ready to vote yet")

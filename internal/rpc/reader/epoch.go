@@ -62,7 +62,9 @@ func (s *Session) enter(cluster config.Cluster, target follower.Checkpoint) {
 	self := group.ID(0)
 	if m := s.o.Member; m != nil {
 		asker, self = m.Asker, m.ID
-		s.state.Connected(self, m.Mark != nil)
+	}
+	if self != 0 { // a replica that has yet to join has no id
+		s.state.Connected(self, s.o.Member.Mark != nil)
 	}
 	for _, r := range s.o.Book.Reachable(&cluster).Replicas {
 		if id := group.ID(r.ID); id != self {

@@ -105,6 +105,7 @@ type CheckpointOptions struct {
 	Cluster config.Cluster
 	Key     crypto.Signer
 	Store   *snapshot.Store
+	Member  *Member // see Options
 	// Fresh waits for one that has everything that any client was told before the call.
 	Fresh    bool
 	Least    uint64                  // it waits for one of this ordinal, or a later one
@@ -144,7 +145,7 @@ func awaitCheckpoint(ctx context.Context, o CheckpointOptions) (*snapshot.Checkp
 	var newest atomic.Uint64 // stands for the application: the barrier passes when a checkpoint reaches it
 	newest.Store(o.Least)
 	s, err := Open(Options{Cluster: o.Cluster, Key: o.Key, Wants: follower.OnlyCheckpoint, Applied: newest.Load,
-		Store: o.Store, Log: o.Log, Book: addressbook.From(ctx),
+		Store: o.Store, Member: o.Member, Log: o.Log, Book: addressbook.From(ctx),
 		keeps: func(c follower.Checkpoint) bool { return o.Certified != nil && o.Certified(targetOf(c)) }})
 	if err != nil {
 		return nil, 0, o.Cluster, err

@@ -47,7 +47,7 @@ func (r *distant) Chain(after uint32) []*reconfig.Document {
 func (r *distant) Admit(conn net.Conn, digest [32]byte) (operator.Admission, func(*bufio.Reader)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.readers.Admit(conn, func() { conn.Close() }, [32]byte{1}, digest)
+	return r.readers.Admit(conn, func() { conn.Close() }, [32]byte{1}, digest, 0)
 }
 
 // enter closes the readers' connections, and serves another configuration.

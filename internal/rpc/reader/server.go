@@ -97,12 +97,14 @@ func newPace(bits int64) *pace {
 }
 
 // Admit is that of operator.Readers, for a connection on which a key was proved. drop closes it at once.
-func (s *Server) Admit(conn net.Conn, drop func(), key, digest [32]byte) (operator.Admission, func(*bufio.Reader)) {
+// A positive visit admits any key, for that long.
+func (s *Server) Admit(conn net.Conn, drop func(), key, digest [32]byte,
+	visit time.Duration) (operator.Admission, func(*bufio.Reader)) {
 	a := operator.Admission{Epoch: s.cluster.Epoch}
 	switch {
 	case digest != s.digest:
 		a.Refused = fmt.Sprintf("the replica runs epoch %d, with another configuration than the reader has", a.Epoch)
-	case !s.cluster.AdmitsReader(key):
+	case visit <= 0 && !s.cluster.AdmitsReader(key):
 		a.Denied = true
 		a.Refused = fmt.Sprintf("key %x may not read: an operator can add it with prime change --add-reader", key)
 	}
@@ -124,6 +126,10 @@ func (s *Server) Admit(conn net.Conn, drop func(), key, digest [32]byte) (operat
 		return a, nil
 	}
 	context.AfterFunc(c.life, drop)
+	if visit > 0 {
+		expiry := time.AfterFunc(visit, c.end)
+		context.AfterFunc(c.life, func() { expiry.Stop() })
+	}
 	return a, func(in *bufio.Reader) {
 		defer s.serving.Done()
 		defer s.remove(c)

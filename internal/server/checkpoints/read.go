@@ -148,12 +148,18 @@ func (s *Service) load(ordinal uint64) (*delivery.Checkpoint, error) {
 
 // lease leases a checkpoint of this epoch, and reads its head.
 func (s *Service) lease(digest wire.Digest) (*delivery.Checkpoint, error) {
-	return s.leaseWith(digest, func(head []byte) (*delivery.Due, bool, error) { return s.parse(digest, head) })
+	return leaseWith(s.store, digest,
+		func(head []byte) (*delivery.Due, bool, error) { return s.parse(digest, head) })
 }
 
-func (s *Service) leaseWith(digest wire.Digest,
+// Lease leases a checkpoint of any epoch, and reads its head.
+func Lease(store *snapshot.Store, digest wire.Digest) (*delivery.Checkpoint, error) {
+	return leaseWith(store, digest, func(head []byte) (*delivery.Due, bool, error) { return parseHead(head, 0) })
+}
+
+func leaseWith(store *snapshot.Store, digest wire.Digest,
 	parse func(head []byte) (*delivery.Due, bool, error)) (*delivery.Checkpoint, error) {
-	from := s.store.Lease(digest)
+	from := store.Lease(digest)
 	if from == nil {
 		return nil, snapshot.ErrMissing
 	}

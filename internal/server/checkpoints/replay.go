@@ -200,7 +200,7 @@ func (s *Service) SpoolBase() (*delivery.Checkpoint, error) {
 	s.mu.Lock()
 	base := s.long.last
 	s.mu.Unlock()
-	return s.leaseWith(base.Digest, func(head []byte) (*delivery.Due, bool, error) { return parseHead(head, 0) })
+	return Lease(s.store, base.Digest)
 }
 
 // Spooled implements delivery.Checkpoints.

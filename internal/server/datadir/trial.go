@@ -11,13 +11,19 @@ import (
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
-// trialDir exists only during TryEpoch, or after a crash in it.
+// trialDir exists only during the trial of a change, or after a crash in it.
 const trialDir = "trial.tmp"
 
 // removeTrial removes what a crash has left of a trial. After an error, the next trial does.
 func (d *Dir) removeTrial() {
 	_ = vfs.RemoveAll(d.join(trialDir))
 	_ = vfs.RemoveAll(filepath.Join(d.path, LogDir, trialDir))
+}
+
+// ResetTrial removes the directory for a trial's files, and returns its path.
+func (d *Dir) ResetTrial() string {
+	d.removeTrial()
+	return d.join(trialDir)
 }
 
 // TryEpoch returns why the directory could not enter an epoch whose first files have a size. It creates a directory and

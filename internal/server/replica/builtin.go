@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 
 	"github.com/primebft/prime/app"
@@ -21,9 +22,9 @@ const notBuiltIn = "none"
 
 var (
 	errUnconfirmed = errors.New("too few peers have reported that they run the same built-in application, so this " +
-		"replica withholds its results; start them, and compare app.kind in their node.toml")
+		"replica withholds its results; start them, and compare app.kind and app.store_bytes in their node.toml")
 	errOutvoted = errors.New("f+1 other replicas run another application, so this replica withholds its results; " +
-		"correct app.kind in node.toml, or start the program that embeds the replica")
+		"correct app.kind or app.store_bytes in node.toml, or start the program that embeds the replica")
 )
 
 // gateState is what the peers' reports show about the replica's application.
@@ -50,6 +51,9 @@ func (o *opening) noteApplication(cfg config.Config, a app.Application) {
 		return
 	}
 	o.builtIn = cfg.Node.App.Kind
+	if o.builtIn == "store" { // whose size, in pages, is part of its state
+		o.builtIn += fmt.Sprintf(" of %d KiB", cfg.Node.App.StoreBytes>>12<<2)
+	}
 	if o.answers(cfg) && o.Transport == nil {
 		o.results = &resultGate{}
 		o.results.current, o.results.change = context.WithCancel(context.Background())

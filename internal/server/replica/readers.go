@@ -26,7 +26,11 @@ func (m member) Admit(conn net.Conn, config [32]byte) (operator.Admission, func(
 	if err != nil {
 		return operator.Admission{Epoch: m.cfg.Cluster.Epoch, Refused: err.Error()}, nil
 	}
-	a, serve := m.readers.Admit(conn, func() { stranger.NetConn().Close() }, key, config)
+	drop, visit := func() { stranger.NetConn().Close() }, time.Duration(0)
+	if until, ok := m.trials.guests.Load([32]byte(key)); ok && !m.cfg.Cluster.AdmitsReader(key) {
+		visit = until.(time.Time).Sub(time.Unix(0, max(m.node.OrderedTime(), time.Now().UnixNano())))
+	}
+	a, serve := m.readers.Admit(conn, drop, key, config, visit)
 	if serve != nil {
 		stranger.Known()
 		stranger.Pace(nil, quota.Party{}) // package reader paces its own connections

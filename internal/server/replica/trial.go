@@ -3,10 +3,9 @@ package replica
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
-	"math"
-	"slices"
 	"sync"
 	"time"
 
@@ -14,12 +13,9 @@ import (
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
-	"github.com/primebft/prime/internal/engine/membership"
-	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/chans"
-	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/transport/mesh"
 )
 
@@ -49,8 +45,13 @@ func (m member) awaitTrial(d *reconfig.Document, wait time.Duration) error {
 
 // rehearse is the trial of a change. waited is the part of its duration in which the replica did no work.
 func (m member) rehearse(ctx context.Context, d *reconfig.Document) (waited time.Duration, err error) {
-	if m.isOwn(d) {
-		return 0, m.tryJoining(ctx)
+	begun := time.Now()
+	if d.Change.Before != m.ports.digest { // see joins
+		err = m.tryJoining(ctx, d)
+		if errors.Is(err, errDetached) {
+			waited = outageTime
+		}
+		return waited, err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
@@ -58,7 +59,6 @@ func (m member) rehearse(ctx context.Context, d *reconfig.Document) (waited time
 	defer watching.Wait()
 	defer cancel(nil)
 	next, stays := m.configAfter(d)
-	begun := time.Now()
 	if stays && d.Change.Renewal == nil {
 		err = cmp.Or(checkDescriptors(descriptorLimit(), m.cfg.Cluster, next.Cluster), m.tryAddresses(ctx, next, d))
 	}
@@ -82,6 +82,11 @@ func (m member) rehearse(ctx context.Context, d *reconfig.Document) (waited time
 		return waited + tried.Waited, err
 	}
 	m.trials.bytes.Store(tried.Bytes - tried.Bytes%triedUnit)
+	for _, r := range d.Change.Next.Replicas {
+		if _, stays := m.current(r); !stays && d.Change.Renewal == nil {
+			m.trials.guests.Store([32]byte(r.PublicKey), d.Change.Until)
+		}
+	}
 	return waited + tried.Waited, nil
 }
 
@@ -105,34 +110,6 @@ func (m member) watchTrial(ctx context.Context) error {
 			return fmt.Errorf("cannot write a checkpoint: the trial has not finished within %s; check the application's "+
 				"snapshot and the disk", trialTime)
 		}
-	}
-	return nil
-}
-
-// tryJoining is the trial of a new member, which has opened its epoch already. It needs space for the state. Of the
-// sizes that its peers report, the f largest may be false.
-func (m member) tryJoining(ctx context.Context) error {
-	store := m.node.Checkpoints().Store()
-	if len(store.List()) > 0 {
-		return nil
-	}
-	var mu sync.Mutex
-	var sizes []uint64
-	m.replica.opening.fetchReports(ctx, m.cfg, membership.PeersOf(&m.cfg.Cluster), dialTime,
-		func(_ membership.Peer, r *membership.Report) {
-			mu.Lock()
-			defer mu.Unlock()
-			sizes = append(sizes, r.Tried)
-		})
-	slices.Sort(sizes)
-	at := len(sizes) - m.group.OneCorrect()
-	if at < 0 {
-		return nil
-	}
-	bytes := int64(min(sizes[at], math.MaxInt64/2)) + startBytes
-	if err := store.TryRoom(bytes); err != nil {
-		return fmt.Errorf("%s, which needs %s: %w; free up space, or raise the quota", operator.CannotJoin,
-			figures.Bytes(int(bytes)), err)
 	}
 	return nil
 }

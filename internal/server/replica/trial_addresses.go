@@ -124,7 +124,8 @@ func (m member) tryAliases(ctx context.Context, next *config.Cluster) error {
 // f peers therefore cannot cause a refusal, and one that is down does not count even if the change does not name it.
 func (m member) tryPeers(ctx context.Context, next config.Config, d *reconfig.Document) error {
 	g, err := next.Cluster.Group()
-	if err != nil || !slices.ContainsFunc(next.Cluster.Replicas, func(r config.Replica) bool { return m.moves(next, r) }) {
+	moves := func(r config.Replica) bool { return m.moves(next, r) }
+	if err != nil || !slices.ContainsFunc(next.Cluster.Replicas, moves) {
 		return err
 	}
 	others := slices.DeleteFunc(slices.Clone(next.Cluster.Replicas), func(r config.Replica) bool {

@@ -38,6 +38,10 @@ type trials struct {
 	built    map[[32]byte]error // see of
 
 	bytes atomic.Uint64 // peerinfo.Report.Tried
+	// guests has the keys of the new members in the changes that have passed, which may read the state for their own
+	// trial, and the deadlines of those changes.
+	guests   sync.Map
+	restored chan error // the result of a new member's Restore, if that has begun; see tryRestore
 
 	mu      sync.Mutex
 	latest  map[subject]*trial

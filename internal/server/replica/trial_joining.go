@@ -1,0 +1,187 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/rpc/reader"
+	"github.com/primebft/prime/internal/server/checkpoints"
+	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/figures"
+)
+
+// stallTime is how long the trial of a new member waits for the next part of the state.
+const stallTime = time.Minute
+
+var errDetached = errors.New("the application's process is not connected, or has failed to restore the snapshot; " +
+	"check its log")
+
+// joins reports whether the replica waits for its first state, and d may be the change that admits it. After key
+// rotations, that change begins a later epoch than the replica was set up for.
+func (m member) joins(d *reconfig.Document) bool {
+	_, listed := m.configAfter(d)
+	return listed && m.node.Joining() && d.Change.Epoch >= m.cfg.Cluster.Epoch && d.Change.Before != m.ports.digest
+}
+
+// tryJoining is the trial of a new member, which has opened its epoch already. It needs space for the state, and must
+// restore it. Of the sizes that its peers report, the f largest may be false.
+func (m member) tryJoining(ctx context.Context, d *reconfig.Document) error {
+	store := m.node.Checkpoints().Store()
+	if len(store.List()) > 0 {
+		return nil
+	}
+	var mu sync.Mutex
+	var sizes []uint64
+	older := false
+	m.replica.opening.fetchReports(ctx, m.cfg, membership.PeersOf(&m.cfg.Cluster), dialTime,
+		func(_ membership.Peer, r *membership.Report) {
+			mu.Lock()
+			defer mu.Unlock()
+			sizes, older = append(sizes, r.Tried), older || r.BuiltIn == ""
+		})
+	slices.Sort(sizes)
+	if at := len(sizes) - m.group.OneCorrect(); at >= 0 {
+		bytes := int64(min(sizes[at], math.MaxInt64/2)) + startBytes
+		if err := store.TryRoom(bytes); err != nil {
+			return fmt.Errorf("%s, which needs %s: %w; free up space, or raise the quota", operator.CannotJoin,
+				figures.Bytes(int(bytes)), err)
+		}
+	}
+	err := m.tryRestore(ctx, d)
+	if err == nil || errors.Is(err, reader.ErrNoCheckpoint) ||
+		older && errors.Is(err, reader.ErrNotReader) { // release 8 gives a new member no state before the change
+		return nil
+	}
+	return fmt.Errorf("%s: %w", operator.CannotJoin, err)
+}
+
+// tryRestore has the application restore a checkpoint of the running epoch, unless it has. A call that an earlier
+// trial has left may still be waiting for the application's process.
+func (m member) tryRestore(ctx context.Context, d *reconfig.Document) error {
+	t := &m.trials
+	if t.restored == nil {
+		result := make(chan error, 1)
+		if err := m.startRestore(ctx, d, result); err != nil {
+			return err
+		}
+		t.restored = result
+	}
+	for detached := time.Duration(0); detached <= outageTime; {
+		select {
+		case err := <-t.restored:
+			if err == nil {
+				t.restored <- nil
+				return nil
+			}
+			t.restored = nil
+			return fmt.Errorf("%w; run the same application as its peers", err)
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(time.Second):
+			if m.node.Work().Detached {
+				detached += time.Second
+			}
+		}
+	}
+	return errDetached
+}
+
+// startRestore fetches the running epoch's newest checkpoint into a temporary store, and passes it to the application.
+func (m member) startRestore(ctx context.Context, d *reconfig.Document, result chan<- error) error {
+	o := m.replica.opening
+	running, err := m.fetchRunning(ctx, d)
+	if err != nil {
+		return err
+	}
+	self, _ := m.cfg.Cluster.Replica(m.cfg.Node.ID)
+	isSelf := func(r config.Replica) bool { return slices.Equal(r.Permanent(), self.Permanent()) }
+	if !feature.Readers.In(running.Rules) || slices.ContainsFunc(running.Replicas, isSelf) { // it is only behind
+		return reader.ErrNoCheckpoint
+	}
+	options := snapshot.Options{Dir: o.dir.ResetTrial()}
+	if m.cfg.Node.Storage.Mode != config.StorageDurable {
+		options.Disk = snapshot.NewMemory(checkpoints.EphemeralBytes)
+	}
+	store, err := snapshot.Open(options)
+	if err != nil {
+		return err
+	}
+	discard := func() { store.Close(); o.dir.ResetTrial() }
+	fetching, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stall, last := time.AfterFunc(stallTime, cancel), transfer.Progress{}
+	defer stall.Stop()
+	fetched, _, err := reader.Checkpoint(fetching, reader.CheckpointOptions{Cluster: running, Key: m.cfg.Key,
+		Store: store, Member: &reader.Member{Asker: o.asker(m.cfg)}, Log: o.Log, Progress: func(p transfer.Progress) {
+			if p.Bytes != last.Bytes {
+				stall.Reset(stallTime)
+			}
+			last = p
+		}})
+	if err != nil {
+		discard()
+		return fmt.Errorf("cannot fetch it: %w", err)
+	}
+	c, err := checkpoints.Lease(store, fetched.Digest())
+	if err != nil {
+		discard()
+		return err
+	}
+	// A new version may write another format, and a survivor's checkpoint may come from a faulty build.
+	exact := running.ApplicationVersion == m.cfg.Cluster.ApplicationVersion &&
+		(running.Survivors == [32]byte{} || c.Due.State.Begins == 0)
+	m.replica.applier.TryRestore(ctx, c, exact, func(err error) {
+		c.Release()
+		discard()
+		result <- err
+	})
+	return nil
+}
+
+// fetchRunning gets the configuration that a change replaces from the members that stay. Its digest does not cover the
+// addresses, so those that have responded are kept.
+func (m member) fetchRunning(ctx context.Context, d *reconfig.Document) (running config.Cluster, err error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	defer cancel()
+	peers := d.Change.Next.Replicas
+	found := make([]config.Cluster, len(peers))
+	var asking sync.WaitGroup
+	for i, r := range peers {
+		asking.Go(func() {
+			at := m.replica.opening.asker(m.cfg).Address(r)
+			if conn, err := at.Dial(ctx, m.cfg.Key); err == nil {
+				defer conn.Close()
+				text, _ := conn.Configuration(ctx, d.Change.Epoch-1) // the digest decides
+				if c, err := config.ParseCluster(config.ClusterFile, []byte(text)); err == nil && c.Digest() == d.Change.Before {
+					found[i] = c
+				}
+			}
+		})
+	}
+	asking.Wait()
+	for i, c := range found {
+		if running.Replicas == nil {
+			running = c
+		}
+		at := slices.IndexFunc(running.Replicas, func(r config.Replica) bool { return r.PublicKey.Equal(peers[i].PublicKey) })
+		if at >= 0 && c.Replicas != nil {
+			running.Replicas[at].PeerAddress, running.Replicas[at].ClientAddress = peers[i].PeerAddress, peers[i].ClientAddress
+		}
+	}
+	if running.Replicas == nil {
+		return running, errors.New("it reaches no running replica at the addresses in the change; correct the firewall, " +
+			"or move the replicas in a separate change")
+	}
+	return running, nil
+}
