@@ -102,7 +102,8 @@ func (c *Config) enter(next config.Cluster) {
 	c.UpdateBytes, c.Window = next.Limits.UpdateBytes, next.Limits.SessionWindow
 	c.Replicas = nil
 	for _, r := range next.Replicas {
-		c.Replicas = append(c.Replicas, Replica{ID: r.ID, Address: r.ClientAddress, PublicKey: r.PublicKey})
+		at := cmp.Or(r.LocalAddress, r.ClientAddress)
+		c.Replicas = append(c.Replicas, Replica{ID: r.ID, Address: at, PublicKey: r.PublicKey})
 	}
 }
 

@@ -72,7 +72,10 @@ func (c *Config) search() succession.Search {
 	anchor.ID, anchor.Epoch, anchor.F, anchor.Replicas = c.Cluster, c.Epoch, c.F, nil
 	for _, r := range c.Replicas {
 		member, _ := source.Replica(r.ID)
-		member.ID, member.ClientAddress, member.PublicKey = r.ID, r.Address, r.PublicKey
+		member.ID, member.PublicKey = r.ID, r.PublicKey
+		if r.Address != cmp.Or(member.LocalAddress, member.ClientAddress) {
+			member.ClientAddress, member.LocalAddress, member.FormerAddress = r.Address, "", ""
+		}
 		anchor.Replicas = append(anchor.Replicas, member)
 	}
 	return succession.Search{Dialer: operator.Dialer{Key: c.Key}, Anchor: anchor, DialTimeout: c.Dial, Book: c.book}

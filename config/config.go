@@ -89,6 +89,10 @@ type Replica struct {
 	// Then the key of Identity certifies nothing any more. Empty: the permanent key is in a file.
 	DeviceKey  []byte
 	DealingKey []byte // in a public file only: what others encrypt dealings of key shares to
+
+	// LocalAddress is local_clients: a forwarded port at which the program that loaded the file reaches the replica.
+	// FormerAddress is where that program reached it before a reconfiguration. Encode and Digest omit both.
+	LocalAddress, FormerAddress string
 }
 
 // Limits are sizes that all replicas must agree on.

@@ -100,8 +100,8 @@ func TestEveryFieldIsASetting(t *testing.T) {
 	t.Parallel()
 	tables(t, &Node{}, nodeSettings, nil)
 	tables(t, &Cluster{}, clusterSettings, []string{"AnyClient", "Clients", "AnyReader", "Readers", "Replicas", "ID"})
-	tables(t, &Replica{}, publicSettings, []string{"PublicKey", "ShareKey", "Identity"})
-	tables(t, &Replica{}, replicaSettings, []string{"PublicKey", "DealingKey"}) // ID and PublicKey: hex32 has no pointer to compare
+	tables(t, &Replica{}, publicSettings, []string{"LocalAddress", "FormerAddress", "PublicKey", "ShareKey", "Identity"})
+	tables(t, &Replica{}, ownReplicaSettings, []string{"PublicKey", "DealingKey", "FormerAddress"}) // hex32 has no pointer
 }
 
 func tables[T any](t *testing.T, v *T, settings []setting[T], others []string) {

@@ -220,8 +220,9 @@ func TestDifferencesAreComplete(t *testing.T) {
 	varied := 0
 	vary(reflect.ValueOf(&is).Elem(), "", func(field string) {
 		varied++
-		if len(was.Differences(is)) == 0 || len(is.Differences(was)) == 0 {
-			t.Errorf("%s is not shown", field)
+		shared := !strings.HasSuffix(field, "LocalAddress") && !strings.HasSuffix(field, "FormerAddress")
+		if (len(was.Differences(is)) > 0) != shared || (len(is.Differences(was)) > 0) != shared {
+			t.Errorf("%s is shown: %v", field, !shared)
 		}
 	})
 	if varied < 30 || was.Digest() != is.Digest() {

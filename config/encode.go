@@ -52,7 +52,8 @@ var tableNotes = map[string]string{"timing": forExperts, "suspect": forExperts}
 
 const forExperts = "# For experts. The preset chooses these values, and the latency bound depends on them.\n"
 
-// Encode writes c as a commented cluster.toml. ParseCluster reads it back to an equal value if c is valid.
+// Encode writes c as a commented cluster.toml. ParseCluster reads it back to an equal value if c is valid, except for
+// Replica.LocalAddress and FormerAddress, which are not for other machines.
 func (c Cluster) Encode() []byte {
 	var chosen, rare, maintained, limits bytes.Buffer
 	for _, s := range written(&c, clusterSettings) {

@@ -29,7 +29,7 @@ func Load(dir string) (Config, error) {
 	}
 	c := Config{Dir: dir}
 	var errs [5]error
-	c.Cluster, errs[0] = LoadCluster(filepath.Join(dir, ClusterFile))
+	c.Cluster, errs[0] = loadFile(filepath.Join(dir, ClusterFile), parseReplicaCluster)
 	c.Node, errs[1] = loadFile(filepath.Join(dir, NodeFile), ParseNode)
 	own, err := ReadPermanent(filepath.Join(dir, KeyFile))
 	c.Key, c.Device, errs[2] = own.Key, own.Device, err

@@ -30,6 +30,9 @@ func FuzzCluster(f *testing.F) {
 			wellNamed(t, err)
 			return
 		}
+		for i := range c.Replicas {
+			c.Replicas[i].LocalAddress, c.Replicas[i].FormerAddress = "", ""
+		}
 		again, err := ParseCluster(ClusterFile, c.Encode())
 		if err != nil || !reflect.DeepEqual(c, again) || c.Digest() != again.Digest() {
 			t.Errorf("%v\n%+v\n%+v\n%s", err, c, again, c.Encode())

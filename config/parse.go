@@ -153,15 +153,26 @@ func (d *document) unknown(prefix, path string, value any, known []string) {
 }
 
 // ParseCluster reads the text of a cluster.toml; file is its name in messages. Every fault is named.
-func ParseCluster(file string, data []byte) (Cluster, error) {
-	return parseCluster(file, data, textfile.Text)
+func ParseCluster(file string, data []byte) (Cluster, error) { return parseCluster(file, data, true) }
+
+// parseReplicaCluster is ParseCluster for a data directory. No comment keeps a replica from starting.
+func parseReplicaCluster(file string, data []byte) (Cluster, error) {
+	return parseCluster(file, data, false)
 }
 
-func parseCluster(file string, data []byte, decode func([]byte) []byte) (Cluster, error) {
-	d, err := parseWith(file, data, decode)
+func parseCluster(file string, data []byte, strictComments bool) (Cluster, error) {
+	d, err := parse(file, data)
 	if err != nil {
 		return Cluster{}, err
 	}
+	c := d.cluster(ownReplicaSettings)
+	d.readLocalAddresses(c.Replicas, textfile.Text(data), strictComments)
+	d.check(c.Validate())
+	return c, join(d.problems)
+}
+
+// cluster reads the settings of a cluster.toml, of which each [[replica]] may have the given ones.
+func (d *document) cluster(replicaSettings []setting[Replica]) Cluster {
 	c := Cluster{Rules: ReleaseRules, Limits: DefaultLimits(), Proof: ProofList}
 	fill(d, &c, clusterSettings, d.tree, "", "clients", "readers", "replica")
 	d.right(c.clients())
@@ -171,8 +182,7 @@ func parseCluster(file string, data []byte, decode func([]byte) []byte) (Cluster
 		fill(d, &r, replicaSettings, tree, element("replica", i+1))
 		c.Replicas = append(c.Replicas, r)
 	}
-	d.check(c.Validate())
-	return c, join(d.problems)
+	return c
 }
 
 // ParseNode reads the text of a node.toml.

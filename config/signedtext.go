@@ -22,7 +22,13 @@ const (
 // ParseSigned is ParseCluster for the text that a signed reconfiguration contains, which is valid UTF-8. It accepts the
 // same texts as 1.8.0.
 func ParseSigned(file string, data []byte) (Cluster, error) {
-	return parseCluster(file, data, signedTOML)
+	d, err := parseWith(file, data, signedTOML)
+	if err != nil {
+		return Cluster{}, err
+	}
+	c := d.cluster(replicaSettings)
+	d.check(c.Validate())
+	return c, join(d.problems)
 }
 
 // signedTOML returns the TOML that the signed text of a configuration stands for.

@@ -354,6 +354,32 @@ func testBackupAndRestore(t *testing.T) {
 	wantState(t, first, "b", "ab")
 }
 
+func TestRestoreKeepsForwardedPortsLocal(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		key, file := newKey(), filepath.Join(t.TempDir(), "backup")
+		old, _ := running(t, 0, 1, key)
+		must(manage.Cluster{Dir: old.Dir}.Backup(t.Context(), file, manage.BackupOptions{}))
+		fresh := newCluster(t, 0, 1, key)
+		own, replica := filepath.Join(fresh.Dir, config.ClusterFile), filepath.Join(fresh.Dir, "r1", config.ClusterFile)
+		announced := must(config.LoadCluster(own)).Replicas[0].ClientAddress
+		text := strings.Replace(string(must(os.ReadFile(own))), announced+`"`,
+			`127.0.0.2:1" # local address; replicas need "`+announced+`"`, 1)
+		if err := os.WriteFile(own, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		options := manage.RestoreOptions{Trust: old.Dir, Signed: file + ".json"}
+		must(manage.Cluster{Dir: fresh.Dir, Confirm: accept}.Restore(t.Context(), file, options, key))
+		if c := must(config.LoadCluster(own)); c.Epoch == 1 || c.Replicas[0].LocalAddress != "127.0.0.2:1" {
+			t.Errorf("the operator has epoch %d, with %+v", c.Epoch, c.Replicas[0])
+		}
+		for _, shared := range []string{replica, options.Signed} {
+			if strings.Contains(string(must(os.ReadFile(shared))), "127.0.0.2") {
+				t.Errorf("%s has the operator's address", shared)
+			}
+		}
+	})
+}
+
 // TestSignedRestoreOfEtcd checks that a replica refuses settings under which prime-etcd would not start, also when the
 // authorization comes from an operator whose tool did not check them.
 func TestSignedRestoreOfEtcd(t *testing.T) { vtime.Test(t, testSignedRestoreOfEtcd) }

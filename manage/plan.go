@@ -60,15 +60,11 @@ func load(file string) (config.Cluster, *reconfig.Operators, error) {
 	return clusterdir.Load(file)
 }
 
-// attach is load for a call that contacts the replicas. It moves the operator's own addresses into the call's book.
+// attach is load for a call that contacts the replicas. It puts the operator's own addresses into the call's book.
 func (c *call) attach(file string) (config.Cluster, *reconfig.Operators, error) {
 	known, operators, err := load(file)
-	if err != nil {
-		return known, nil, err
-	}
-	book := addressbook.New(known, addressbook.Load(file))
-	c.ctx = addressbook.With(c.ctx, book)
-	return book.Announced(known), operators, nil
+	c.ctx = addressbook.With(c.ctx, addressbook.New(known, nil))
+	return known, operators, err
 }
 
 // errStopped is the error of an interrupt that left the cluster unchanged.

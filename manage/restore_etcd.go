@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/backup"
 	"github.com/primebft/prime/internal/ops/clusterdir"
@@ -49,7 +50,7 @@ func (c *restorer) updateFrontends(next config.Cluster) (dirs []string, err erro
 		if err := etcdconf.KeepRevisions(dir, next, c.KeepRevisions); err != nil {
 			return nil, err
 		}
-		if err := fsutil.Replace(file, next.Encode()); err != nil {
+		if err := fsutil.Replace(file, addressbook.Encode(addressbook.Inherit(next, has))); err != nil {
 			return nil, err
 		}
 		dirs = append(dirs, dir)

@@ -157,20 +157,7 @@ func (f frontFlag) newerCluster(provided config.Cluster, file string) (config.Cl
 	if saved.Epoch <= provided.Epoch {
 		return provided, nil
 	}
-	return saved, store.CheckCluster(saved, source)
-}
-
-// copyForwardedAddresses copies the provided cluster.toml if its comments have addresses, because the follower reads
-// those only from the file that it updates.
-func copyForwardedAddresses(provided, saved string) error {
-	text := addressbook.CommentedText(provided)
-	if text == nil {
-		return nil
-	}
-	if err := os.Remove(saved); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return fsutil.WriteNew(saved, text, 0o644)
+	return addressbook.Inherit(saved, provided), store.CheckCluster(saved, source)
 }
 
 // readSaved checks and reads a saved configuration through one descriptor, so that it cannot be replaced in between.

@@ -107,13 +107,13 @@ func TestDataDirectory(t *testing.T) {
 	}
 }
 
-// TestForwardedAddressesAreCopied checks that keygen and --data-dir keep the addresses in a file's comments.
+// The setting of the provided file also applies to a later epoch in --data-dir.
 func TestForwardedAddressesAreCopied(t *testing.T) {
-	const comment = ` # replicas need "127.0.0.1:2"; also try "127.0.0.1:3"`
+	const setting = "\nlocal_clients = \"127.0.0.1:3\""
 	provided := filepath.Join(frontendDirectory(t), config.ClusterFile)
 	text, err := os.ReadFile(provided)
 	if err == nil {
-		err = os.WriteFile(provided, []byte(strings.Replace(string(text), `:2"`, `:2"`+comment, 1)), 0o600)
+		err = os.WriteFile(provided, []byte(strings.Replace(string(text), `:2"`, `:2"`+setting, 1)), 0o600)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -124,14 +124,19 @@ func TestForwardedAddressesAreCopied(t *testing.T) {
 	if code := run(t.Context(), keygen, nil, &out, &out); code != 0 {
 		t.Fatalf("exit %d: %s", code, &out)
 	}
-	for range 2 {
+	for i := range 2 {
 		f, err := flags.open(slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
 		f.close()
-		if saved, err := os.ReadFile(f.cfg.ClusterFile); !strings.Contains(string(saved), comment) {
-			t.Fatalf("the follower's file lacks the forwarded address: %v\n%s", err, saved)
+		c := f.cfg.Cluster
+		if c.Epoch != uint32(i+1) || c.Replicas[0].LocalAddress != "127.0.0.1:3" {
+			t.Fatalf("start %d: epoch %d, with %+v", i+1, c.Epoch, c.Replicas[0])
+		}
+		c.Epoch++
+		if err := os.WriteFile(f.cfg.ClusterFile, c.Encode(), 0o600); err != nil {
+			t.Fatal(err)
 		}
 	}
 }

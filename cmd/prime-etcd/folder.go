@@ -73,13 +73,7 @@ func (f frontFlag) open(log *slog.Logger) (*folder, error) {
 	}
 	if separate {
 		cfg.ClusterFile = filepath.Join(data, config.ClusterFile)
-		provided := cfg.Cluster.Epoch
 		cfg.Cluster, err = f.newerCluster(cfg.Cluster, cfg.ClusterFile)
-		if err == nil && cfg.Cluster.Epoch == provided {
-			if err := copyForwardedAddresses(clusterFile, cfg.ClusterFile); err != nil {
-				log.Warn("cannot copy cluster.toml, so the addresses in its comments may not be used", "error", err)
-			}
-		}
 		if err != nil {
 			release()
 			return nil, err

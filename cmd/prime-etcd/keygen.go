@@ -55,9 +55,7 @@ func (c *keygenCmd) Run(on *commandline.Invocation) error {
 		if err != nil {
 			return err
 		}
-		if cluster = addressbook.CommentedText(c.Cluster); cluster == nil {
-			cluster = loaded.Encode()
-		}
+		cluster = addressbook.Encode(loaded)
 	}
 	front, err := makeFront(c.Dir, c.Name, cluster, client.NewKey())
 	if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/primebft/prime/internal/crypto/identity"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 )
 
@@ -78,6 +80,15 @@ func (c *recoverCmd) replaceApplicationState(g *globals, cfg config.Config) erro
 	return nil
 }
 
+// stripLocalAddresses removes forwarded ports from a replica's file, which may have come from an operator.
+func stripLocalAddresses(file string) error {
+	c, err := config.LoadCluster(file)
+	if err != nil || bytes.Equal(c.Encode(), addressbook.Encode(c)) {
+		return err
+	}
+	return fsutil.Replace(file, c.Encode())
+}
+
 // Run notes it in the folder.
 func (c *recoverCmd) Run(g *globals) error {
 	running.RestoreKeyModes(c.Dir, g.log)
@@ -96,10 +107,10 @@ func (c *recoverCmd) Run(g *globals) error {
 	if err != nil {
 		return err
 	}
-	if err := prime.Forget(cfg, c.Why); err != nil {
+	if err := stripLocalAddresses(clusterdir.File(c.Dir)); err != nil {
 		return err
 	}
-	if err := addressbook.Strip(clusterdir.File(c.Dir)); err != nil { // the file may be an operator's
+	if err := prime.Forget(cfg, c.Why); err != nil {
 		return err
 	}
 	self, _ := cfg.Cluster.Replica(cfg.Node.ID)

@@ -10,9 +10,7 @@ import (
 	"syscall"
 
 	"github.com/primebft/prime/client"
-	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
-	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/control"
@@ -89,7 +87,7 @@ func (c *submitCmd) lockKey(ctx context.Context) (*os.File, error) {
 func (c *submitCmd) connect(ctx context.Context, cfg client.Config) (*client.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	cl, err := client.Dial(addressbook.With(ctx, addressbook.Load(clusterdir.File(c.Dir))), cfg)
+	cl, err := client.Dial(ctx, cfg)
 	if errors.Is(err, client.ErrNotAdmitted) { // once, and not in the words of each replica
 		err = fmt.Errorf("the cluster does not allow client %x; an operator can add it with prime change --add-client",
 			cfg.Key.Public())

@@ -1,6 +1,7 @@
 package succession
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -113,7 +114,9 @@ func (f forwarded) wantSaved(want []string, dirs ...string) {
 		f.Wait(fmt.Sprint(dir, " to have ", want), func() bool {
 			c := f.saved(dir)
 			return c.Epoch == f.Config().Epoch &&
-				slices.EqualFunc(c.Replicas, want, func(r config.Replica, at string) bool { return r.ClientAddress == at })
+				slices.EqualFunc(c.Replicas, want, func(r config.Replica, at string) bool {
+					return cmp.Or(r.LocalAddress, r.ClientAddress) == at
+				})
 		})
 	}
 }
@@ -249,17 +252,18 @@ func TestForwardedPartiesFollowMovedReplicas(t *testing.T) {
 		}
 		f.change(change)
 		use()
-		f.wantSaved(moved, clientDir, followerDir, operatorDir)
-		f.wantTunnelsInComments(f.tunnels[:3], clientDir, followerDir, operatorDir)
+		f.wantSaved(f.tunnels, clientDir, followerDir, operatorDir)
 		stop()
 		f.routes.Store(f.tunnels[0], route{})
 		f.routes.Store(f.tunnels[1], blackHole)
 		f.routes.Store(f.tunnels[2], route{to: f.announced[3]}) // another replica
 		f.runParties()
-		f.wantSaved(moved, clientDir, followerDir)
 		f.change(settingChange("name=other"))
 		f.runParties()
-		f.wantSaved(moved, clientDir, followerDir, operatorDir)
+		f.wantSaved(f.tunnels, clientDir, followerDir, operatorDir)
+		if got := f.saved(clientDir).Replicas[0].ClientAddress; got != moved[0] {
+			t.Errorf("the client has saved the announced address %s, want %s", got, moved[0])
+		}
 	})
 }
 
@@ -354,7 +358,61 @@ func TestForwardedCommentEntersNoChange(t *testing.T) {
 		f.must(vfs.WriteFile(clusterdir.File(operatorDir), []byte(text), 0o644))
 		f.change(settingChange("name=other"))
 		f.wantSaved(f.announced, f.Dir(1))
-		f.wantSaved(slices.Concat(f.announced[:1], f.tunnels[1:]), operatorDir) // the comment implies a move
-		f.wantTunnelsInComments(f.tunnels[:1], operatorDir)
+		f.wantSaved(f.tunnels, operatorDir)
+	})
+}
+
+// setLocalClients gives the files of directories the announced addresses, and the tunnels as a setting.
+func (f forwarded) setLocalClients(dirs ...string) {
+	text := string(f.Config().Encode())
+	for i, at := range f.announced {
+		text = strings.Replace(text, at+`"`, fmt.Sprintf("%s\"\n  local_clients='%s'", at, f.tunnels[i]), 1)
+	}
+	for _, dir := range dirs {
+		f.must(vfs.WriteFile(clusterdir.File(dir), []byte(text), 0o644))
+	}
+}
+
+func TestLocalClientsSettingOutlastsChanges(t *testing.T) {
+	runForwarded(t, func(t *testing.T, f forwarded) {
+		f.setLocalClients(clientDir, followerDir, operatorDir)
+		if r := f.change(settingChange("name=other")); len(r.Adopted) != 0 {
+			t.Errorf("the change adopts %v", r.Adopted)
+		}
+		conn, err := client.Dial(f.limit(time.Minute), client.FromCluster(f.saved(clientDir), f.ClientKey()))
+		f.must(err) // without Config.ClusterFile
+		conn.Close()
+		f.runParties()
+		f.wantSaved(f.tunnels, clientDir, followerDir, operatorDir)
+		_, err = f.manager.Backup(f.limit(time.Minute), root+"/backup", manage.BackupOptions{})
+		f.must(err)
+		f.wantNoTunnel(root + "/backup")
+		f.wantNoTunnel(clusterdir.File(f.Dir(1)))
+	})
+}
+
+func TestSchedulerTakesAnEditedSetting(t *testing.T) {
+	runForwarded(t, func(t *testing.T, f forwarded) {
+		look := func() {
+			fleet, err := rejuvenate.LoadFleet(cleanerDir)
+			f.must(err)
+			fleet.Warn = func(string) {}
+			memory, err := fleet.Open()
+			f.must(err)
+			_, err = fleet.Look(t.Context())
+			f.must(cmp.Or(err, memory.Close()))
+		}
+		f.setLocalClients(cleanerDir)
+		f.renewKeys(2)
+		look() // saves the later epoch
+		text, err := vfs.ReadFile(clusterdir.File(cleanerDir))
+		f.must(err)
+		for i, at := range f.tunnels {
+			f.routes.Store(at, blackHole)
+			f.routes.Store(at+"0", route{to: f.announced[i]})
+			text = []byte(strings.Replace(string(text), at, at+"0", 1))
+		}
+		f.must(vfs.WriteFile(clusterdir.File(cleanerDir), text, 0o644))
+		look()
 	})
 }

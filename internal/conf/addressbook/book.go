@@ -4,6 +4,7 @@ package addressbook
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"slices"
@@ -13,15 +14,15 @@ import (
 	"github.com/primebft/prime/internal/sys/address"
 )
 
-// state is how a party's own address for a member relates to the announced one. Saved files contain these words.
-type state string
+// state is how a party's own address for a member relates to the announced one.
+type state int
 
 const (
-	unconfirmed state = ""          // the announced address is not known, and assumed to be equal
-	direct      state = "direct"    // they are equal
-	former      state = "former"    // they were equal until the member moved
-	local       state = "local"     // they differ, although no operator has moved the member
-	displaced   state = "displaced" // they differ, and the member may have moved
+	unconfirmed state = iota // the announced address is not known, and assumed to be equal
+	direct                   // they are equal
+	former                   // they were equal until the member moved
+	local                    // they differ by a setting, or although no operator has moved the member
+	displaced                // they differ, and the member may have moved
 )
 
 type entry struct {
@@ -32,15 +33,18 @@ type entry struct {
 }
 
 // hasOwn reports whether the entry has an address that the cluster may never have announced.
-func (e *entry) hasOwn() bool { return e.state == local || e.state == displaced }
+func (e entry) hasOwn() bool { return e.state == local || e.state == displaced }
 
-// preferred returns the address for a saved file, which is the only one that earlier releases read. A handshake cannot
-// show that a displaced address will last, because a moved replica also listens at its old one until it restarts.
-func (e *entry) preferred() string {
-	if e.state == local {
-		return e.own
+// entryOf returns the entry of a replica as a file describes it.
+func entryOf(r config.Replica) entry {
+	switch own := cmp.Or(r.LocalAddress, r.FormerAddress, r.ClientAddress); own {
+	case r.ClientAddress:
+		return entry{Replica: r, own: own}
+	case r.LocalAddress:
+		return entry{Replica: r, own: own, state: local}
+	default:
+		return entry{Replica: r, own: own, state: displaced, atAnnounced: true}
 	}
-	return e.ClientAddress
 }
 
 // Book has one party's addresses for the members of the newest epoch that it knows. It is safe for concurrent use. A
@@ -59,9 +63,9 @@ type Book struct {
 func New(c config.Cluster, known *Book) *Book {
 	b := &Book{epoch: c.Epoch}
 	for _, r := range c.Replicas {
-		e := known.lookup(r.PublicKey, r.ClientAddress)
-		if r.ClientAddress != e.own && r.ClientAddress != e.ClientAddress {
-			e = entry{Replica: r, own: r.ClientAddress}
+		e, given := known.lookup(r.PublicKey, r.ClientAddress), entryOf(r)
+		if given.hasOwn() && (given.own != e.own || !e.hasOwn()) || given.own != e.own && given.own != e.ClientAddress {
+			e = given
 		}
 		r.ClientAddress = e.ClientAddress
 		e.Replica = r
@@ -110,7 +114,7 @@ func (b *Book) Enter(next config.Cluster, unmoved bool) {
 		case e.ClientAddress == r.ClientAddress:
 		case e.state == unconfirmed && unmoved:
 			e.state = local
-		case e.state == unconfirmed || e.state == local:
+		case e.state == unconfirmed:
 			e.state = displaced
 		case e.state == direct:
 			e.state = former

@@ -2,6 +2,7 @@ package addressbook
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -29,20 +30,29 @@ func cluster(host string) config.Cluster {
 	return c
 }
 
+func parse(t *testing.T, text []byte) *Book {
+	t.Helper()
+	c, err := config.ParseCluster("saved", text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return New(c, nil)
+}
+
+// wantSaved checks the first address of each member in a saved file.
 func wantSaved(t *testing.T, b *Book, c config.Cluster, want string) {
 	t.Helper()
 	text := b.Rewrite(c.Encode())
 	saved, err := config.ParseCluster("saved", text)
 	var got []string
 	for _, r := range saved.Replicas {
-		got = append(got, r.ClientAddress)
+		got = append(got, cmp.Or(r.LocalAddress, r.ClientAddress))
 	}
 	if err != nil || strings.Join(got, " ") != want {
 		t.Errorf("saved %v, want %s (error: %v)", got, want, err)
 	}
-	if read := parse(text); !bytes.Equal(read.Announced(saved).Encode(), c.Encode()) ||
-		!bytes.Equal(read.Rewrite(text), text) {
-		t.Errorf("an address is lost after a restart from\n%s", text)
+	if !bytes.Equal(saved.Encode(), c.Encode()) || !bytes.Equal(Encode(saved), text) || !bytes.Equal(b.Rewrite(text), text) {
+		t.Errorf("an address is lost or repeated after a restart from\n%s", text)
 	}
 }
 
@@ -63,9 +73,9 @@ func (n network) dial(b *Book) {
 	}, func(string) {})
 }
 
-// Earlier releases read only the value, and the old address may answer only until the replica restarts.
+// The old address may answer only until the replica restarts. A party without forwarding gets no new setting.
 func TestMovedMemberIsSavedWithAnnouncedAddress(t *testing.T) {
-	for name, before := range map[string]string{"unconfirmed": "", "direct": "own", "local": "old"} {
+	for name, before := range map[string]string{"unconfirmed": "", "direct": "own"} {
 		synctest.Test(t, func(t *testing.T) {
 			b, next := New(cluster("own"), nil), cluster("real")
 			if before != "" {
@@ -87,7 +97,11 @@ func TestMovedMemberIsSavedWithAnnouncedAddress(t *testing.T) {
 				if got := b.Current(key(1), "real:1"); got != step.current {
 					t.Errorf("%s, %v: the current address is %s, want %s", name, step.network, got, step.current)
 				}
-				b = parse(b.Rewrite(next.Encode()))
+				text := b.Rewrite(next.Encode())
+				if _, err := config.ParseSigned("saved", text); err != nil {
+					t.Errorf("1.8.0 cannot read the file: %v", err)
+				}
+				b = parse(t, text)
 			}
 		})
 	}
@@ -127,7 +141,7 @@ func TestAddressesFollowMembers(t *testing.T) {
 	for want, edit := range map[string]func([]config.Replica){
 		"own:1 own:2 own:3 own:4":  func(r []config.Replica) { r[1].PublicKey = key(5) },
 		"own:1 own:4 own:3 real:5": func(r []config.Replica) { r[3].ID = 2; r[1], r[3] = r[3], newcomer("real:5") },
-		"real:1 own:2 own:3 own:1": func(r []config.Replica) { r[3] = newcomer("own:1") },
+		"own:1 own:2 own:3 own:1": func(r []config.Replica) { r[3] = newcomer("own:1") },
 	} {
 		b, next := New(cluster("own"), nil), cluster("real")
 		b.Enter(next, true)
@@ -137,21 +151,26 @@ func TestAddressesFollowMembers(t *testing.T) {
 	}
 }
 
-func TestEditedComments(t *testing.T) {
-	const valid = `# local address; replicas need "real:1"`
-	for _, comment := range []string{valid, valid[:len(valid)-1], `# replicas need "own:1"; also try ""`,
-		`# replicas need "own:1"; also try "own:1"`, `# tunnel`,
-		`# direct address; replicas need "real:1"`, `# local address; replicas need "\n"`} {
-		want := []string{"own:1"}
-		if comment == valid {
-			want = append(want, "real:1")
-		}
-		text := strings.Replace(string(cluster("own").Encode()), `"own:1"`, `"own:1" `+comment, 1)
-		for _, text := range []string{text, "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n")} {
-			if got := parse([]byte(text)).Candidates(key(1), "own:1"); !slices.Equal(got, want) {
-				t.Errorf("%s gives %q, want %q", comment, got, want)
-			}
-		}
+func TestSettingOutlastsAMove(t *testing.T) {
+	given, next := cluster("old"), cluster("real")
+	given.Replicas[0].LocalAddress = "own:1"
+	wantSaved(t, New(Inherit(next, given), nil), next, "own:1 real:2 real:3 real:4")
+	b := New(given, nil)
+	b.Enter(next, false)
+	network{"real:1": 0}.dial(b)
+	wantSaved(t, b, next, "own:1 real:2 real:3 real:4")
+	given.Replicas[0].LocalAddress = "edited:1"
+	if got := New(given, b).Candidates(key(1), "old:1"); !slices.Equal(got, []string{"edited:1", "old:1"}) {
+		t.Errorf("with an edited setting, the addresses are %v", got)
+	}
+}
+
+func TestSettingsOfALaterVersionAreKept(t *testing.T) {
+	c := cluster("real")
+	c.Replicas[0].LocalAddress = "own:1"
+	const later = "later = true\n"
+	if got := New(c, nil).Rewrite(append(c.Encode(), later...)); string(got) != string(Encode(c))+later {
+		t.Errorf("saved:\n%s", got)
 	}
 }
 
@@ -160,7 +179,7 @@ func TestEditedAddressOfAMovedMemberIsKept(t *testing.T) {
 	next.Epoch = 2
 	b.Enter(next, false)
 	b.authenticated(key(1), "real:1")
-	b = parse([]byte(strings.Replace(string(b.Rewrite(next.Encode())), `= "real:1"`, `= "tunnel:1"`, 1)))
+	b = parse(t, bytes.Replace(b.Rewrite(next.Encode()), []byte(`= "real:1"`), []byte(`= "tunnel:1"`), 1))
 	next.Epoch = 3
 	b.Enter(next, true)
 	if got := strings.Join(b.Candidates(key(1), "real:1"), " "); got != "tunnel:1 real:1" {

@@ -24,7 +24,7 @@ type Configuration struct {
 // clientSettings matches the fields that clients need. A later version that changes their meaning must change the
 // protocol name in TLS.
 var clientSettings = regexp.MustCompile(
-	`^(|id|epoch|f|k|auth|clients(\[\d+\])?|limits(\.update_bytes)?|replica(\[\d+\](\.(id|clients|public_key))?)?)$`)
+	`^(|id|epoch|f|k|auth|clients(\[\d+\])?|limits(\.update_bytes)?|replica(\[\d+\](\.(id|(local_)?clients|public_key))?)?)$`)
 
 // ParseTolerant is config.ParseCluster for clients. It ignores the protocol version, unknown settings, and the values
 // of settings that clients do not need.

@@ -115,10 +115,10 @@ func Create(dir string, t *Topology, operators reconfig.Operators, keys map[int]
 
 // Introduce tells the nodes of a network who the replicas are, as the configuration in a cluster's folder says.
 func Introduce(dir string, t *Topology, cluster string) error {
-	text, err := vfs.ReadFile(filepath.Join(cluster, config.ClusterFile))
+	c, err := config.LoadCluster(filepath.Join(cluster, config.ClusterFile))
 	for _, n := range t.Nodes {
 		if err == nil {
-			err = fsutil.WriteNew(filepath.Join(nodeFolder(dir, n.ID), config.ClusterFile), text, 0o644)
+			err = fsutil.WriteNew(filepath.Join(nodeFolder(dir, n.ID), config.ClusterFile), c.Encode(), 0o644)
 		}
 	}
 	return err

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
@@ -193,7 +194,11 @@ func (f *Folder) restore(ctx context.Context, d *reconfig.Document, from *File) 
 		return err
 	}
 	if f.Cluster.Epoch != d.Change.Epoch { // otherwise it stays, with addresses that were corrected since
-		if err := fsutil.Replace(filepath.Join(f.Dir, config.ClusterFile), next.Cluster.Encode()); err != nil {
+		text := next.Cluster.Encode()
+		if f.Replica == 0 {
+			text = addressbook.Encode(addressbook.Inherit(next.Cluster, f.Cluster))
+		}
+		if err := fsutil.Replace(filepath.Join(f.Dir, config.ClusterFile), text); err != nil {
 			return err
 		}
 	}

@@ -32,8 +32,7 @@ type trusted struct {
 
 func loadTrusted(file string) (trusted, error) {
 	cluster, operators, err := clusterdir.Load(file)
-	book := addressbook.New(cluster, addressbook.Load(file))
-	return trusted{book.Announced(cluster), operators, book}, err
+	return trusted{cluster, operators, addressbook.New(cluster, nil)}, err
 }
 
 // resume continues from the saved files, unless the operator's claim to be newer.
@@ -44,7 +43,8 @@ func (f *Fleet) resume(m *Memory) error {
 		return nil
 	}
 	saved, err := loadTrusted(file)
-	saved.book = addressbook.New(saved.Cluster, addressbook.Load(filepath.Join(f.Dir(), Folder, addressesFile)))
+	saved.book = addressbook.New(addressbook.Inherit(saved.Cluster, f.known.Cluster),
+		addressbook.Load(filepath.Join(f.Dir(), Folder, addressesFile)))
 	switch {
 	case err != nil || saved.ID != f.known.ID:
 		return err

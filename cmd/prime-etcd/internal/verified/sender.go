@@ -262,6 +262,9 @@ func (d *sender) run() {
 func (d *sender) dial() bool {
 	for {
 		cluster := d.s.Status().Cluster
+		if cluster.Epoch == d.s.cfg.Cluster.Epoch { // ClusterFile may not have its second addresses yet
+			cluster = d.s.cfg.Cluster
+		}
 		cfg := client.FromCluster(cluster, d.s.cfg.Key)
 		cfg.SignedReplies, cfg.Quiet = false, true
 		cfg.Log = d.s.cfg.Log
