@@ -171,7 +171,7 @@ func hostsOf(dir string) (hosts []string) {
 		return nil
 	}
 	for _, r := range cluster.Replicas {
-		for _, address := range []string{r.PeerAddress, r.ClientAddress} {
+		for _, address := range []string{r.PeerAddress, r.ClientAddress, r.LocalAddress, r.FormerAddress} {
 			if host, _, err := net.SplitHostPort(address); err == nil {
 				hosts = append(hosts, host)
 			}
