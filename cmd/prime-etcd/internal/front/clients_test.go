@@ -17,6 +17,7 @@ import (
 	epb "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 )
 
 const watchAda = `{"create_request":{"key":"YWRh"}}`
@@ -152,5 +153,14 @@ func TestStreamsFitDefaultLimits(t *testing.T) {
 	}
 	snapshot := must(pb.NewMaintenanceClient(conn).Snapshot(ctx, &pb.SnapshotRequest{}))
 	for must(snapshot.Recv()).RemainingBytes > 0 {
+	}
+	for _, target := range []pb.RangeRequest_SortTarget{pb.RangeRequest_KEY, pb.RangeRequest_MOD} {
+		r, got := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), SortTarget: target}, &pb.RangeResponse{}
+		for stream := must(pb.NewKVClient(conn).RangeStream(ctx, r)); got.Header == nil; {
+			proto.Merge(got, must(stream.Recv()).RangeResponse)
+		}
+		if len(got.Kvs) != 5 || got.Count != 5 {
+			t.Errorf("sorted by %v: %d keys of %d", target, len(got.Kvs), got.Count)
+		}
 	}
 }

@@ -148,11 +148,29 @@ func (k kvService) RangeStream(r *pb.RangeRequest, client pb.KV_RangeStreamServe
 		if last {
 			part.Header = k.s.header(p.revision)
 		}
-		err = sendWithin(k.s.upkeep.sendTimeout, client.Send, &pb.RangeStreamResponse{RangeResponse: part})
-		if err != nil || last {
+		if err := k.sendPart(client, part); err != nil || last {
 			return err
 		}
 	}
+}
+
+// sendPart divides a part that is larger than the largest request, because clients may receive only 4 MiB at once.
+func (k kvService) sendPart(client pb.KV_RangeStreamServer, part *pb.RangeResponse) error {
+	send := func(r *pb.RangeResponse) error {
+		return sendWithin(k.s.upkeep.sendTimeout, client.Send, &pb.RangeStreamResponse{RangeResponse: r})
+	}
+	first, size := 0, 0
+	for i, kv := range part.Kvs {
+		more := proto.Size(kv)
+		if size += more; size > store.RequestBytes && i > first {
+			if err := send(&pb.RangeResponse{Kvs: part.Kvs[first:i]}); err != nil {
+				return err
+			}
+			first, size = i, more
+		}
+	}
+	part.Kvs = part.Kvs[first:]
+	return send(part)
 }
 
 // parts is how far a RangeStream has come.

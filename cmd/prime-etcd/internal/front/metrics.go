@@ -204,11 +204,7 @@ func (c standingCollector) Collect(to chan<- prometheus.Metric) {
 	}
 	gauge := func(name, help string, value int64) { labelled(name, help, value, nil) }
 	stored, quota := s.store.View().Size()
-	leader := int64(0)
-	if s.standing.hasLeader() {
-		leader = 1
-	}
-	gauge("etcd_server_has_leader", "1 if the frontend reaches a quorum of replicas.", leader)
+	gauge("etcd_server_has_leader", "1 if the frontend reaches a quorum that can order updates.", oneIf(s.leads()))
 	gauge("etcd_server_quota_backend_bytes", "Storage quota in bytes.", quota)
 	labelled("etcd_server_version", "The version of etcd whose API this is.", 1,
 		prometheus.Labels{"server_version": version.Version})

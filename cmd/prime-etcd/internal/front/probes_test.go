@@ -72,7 +72,7 @@ func TestNotReadyWithoutOrdering(t *testing.T) {
 			}
 			_, err := maintenance.Alarm(ctx, &pb.AlarmRequest{}) // as etcdctl endpoint health does
 			leader := must(maintenance.Status(ctx, &pb.StatusRequest{})).Leader != 0
-			metric := strings.Contains(says(t, f.fetch(t, nil, "/metrics", ""), 200), "\netcd_server_is_leader 1\n")
+			metric := strings.Contains(says(t, f.fetch(t, nil, "/metrics", ""), 200), "\netcd_server_has_leader 1\n")
 			return must(health.Check(ctx, &healthpb.HealthCheckRequest{})).Status == want && all[""].Status == want &&
 				!slices.Contains([]bool{err == nil, leader, metric}, want != serving)
 		})
