@@ -16,7 +16,8 @@ type library int
 
 const (
 	otherLibrary library = iota
-	// goLibrary is etcd's own client. It receives 2 GiB, and etcd's tests expect a watch's history in one response.
+	// goLibrary is etcd's own client. It receives 2 GiB, and resumes after its last event. As from etcd, it gets the
+	// first part of a watch's history undivided, and the store's revision in each header.
 	goLibrary
 	// nodeLibrary resumes after the revision of the last response, even of one that only confirms the creation of a
 	// watch. It would skip the history of a watch that is held when the stream ends.

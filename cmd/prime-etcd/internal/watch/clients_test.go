@@ -70,7 +70,7 @@ func TestSlowWatcherFitsDefaultMessageLimit(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	w := newWorld(t)
-	c := w.connect(fromGo...)
+	c := w.connect()
 	c.create(&pb.WatchCreateRequest{RangeEnd: []byte("l")})
 	w.putLarge(30) // more than twice queueBytes
 	c.expectSmallResponses(31)
@@ -82,10 +82,12 @@ func TestHeaderDoesNotPassUnreportedEvents(t *testing.T) {
 	for range stepRevisions + 1 {
 		w.put("")
 	}
-	c := w.connect()
-	c.create(&pb.WatchCreateRequest{StartRevision: 1})
-	if r := c.next(); len(r.Events) != stepRevisions || r.Header.Revision != stepRevisions+1 {
-		t.Errorf("%d events, with the revision %d", len(r.Events), r.Header.Revision)
+	for want, from := range map[int64][]string{stepRevisions + 1: fromNode, stepRevisions + 2: fromGo} {
+		c := w.connect(from...)
+		c.create(&pb.WatchCreateRequest{StartRevision: 1})
+		if r := c.next(); len(r.Events) != stepRevisions || r.Header.Revision != want {
+			t.Errorf("%s: %d events, with the revision %d", from[1], len(r.Events), r.Header.Revision)
+		}
 	}
 }
 

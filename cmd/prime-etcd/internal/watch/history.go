@@ -83,7 +83,10 @@ func (st *stream) step(w *watch, to int64) error {
 	if err := st.recheckIfChanged(); err != nil || w.over {
 		return err
 	}
-	sent, err := st.report(w, events, next-1) // some clients resume after the header's revision
+	if st.library != goLibrary { // some clients resume after the header's revision
+		to = next - 1
+	}
+	sent, err := st.report(w, events, to)
 	if sent {
 		w.next = max(w.next, next)
 	}

@@ -321,7 +321,7 @@ func (st *stream) withPrevious(e *mvccpb.Event) *mvccpb.Event {
 }
 
 // sendInParts sends a response as messages that are smaller than limit, where that is possible. Fragments can end with
-// any event. Other parts are responses of their own, so each has whole revisions, and no later revision in its header.
+// any event. Other parts are responses of their own, so each has whole revisions.
 func (st *stream) sendInParts(last *pb.WatchResponse, limit int, fragments bool) error {
 	const framing = 8 // of an event, at most
 	limit -= proto.Size(&pb.WatchResponse{Header: last.Header, WatchId: last.WatchId, Fragment: true})
@@ -337,7 +337,7 @@ func (st *stream) sendInParts(last *pb.WatchResponse, limit int, fragments bool)
 			continue
 		}
 		part := &pb.WatchResponse{Header: last.Header, WatchId: last.WatchId, Events: all[first:cut], Fragment: fragments}
-		if !fragments {
+		if !fragments && st.library != goLibrary {
 			part.Header = st.s.o.Header(all[cut].Kv.ModRevision - 1)
 		}
 		if err := st.send(part); err != nil {
