@@ -78,6 +78,10 @@ type Peer struct {
 	Demoted   uint64 `json:"demoted_frames"` // TIMELY frames beyond their source's contract, sent as BOUNDED
 	Refused   uint64 `json:"refused_links"`  // handshakes or frames of this peer that were refused
 
+	// Plaintext reports that the peer is connected over an overlay network and does not encrypt, so nodes can read
+	// the frames that they relay to and from it.
+	Plaintext bool `json:"plaintext,omitempty"`
+
 	Datagrams bool    `json:"datagrams"`         // frames go over sealed datagrams; otherwise over TLS
 	WhyTLS    string  `json:"why_tls,omitempty"` // why not over datagrams, for people
 	RoundTrip float64 `json:"round_trip_ms"`     // of TIMELY datagrams; 0 if unknown

@@ -26,6 +26,7 @@ type lot struct {
 	frames [][]byte // each once
 	bytes  int
 	yields bool
+	kind   byte // packetFrames or packetEncrypted
 	to     []receiver
 }
 
@@ -51,7 +52,7 @@ func (l *lot) join(p *partner, frames [][]byte, yields bool) bool {
 		next++
 	}
 	same := len(all) == len(l.frames) && len(frames) == len(all)
-	if l.to != nil && !same && (bytes > together || len(all) > 64) || yields != l.yields {
+	if l.to != nil && !same && (bytes > together || len(all) > maxEnvelopes) || yields != l.yields {
 		return false
 	}
 	l.frames, l.bytes, l.to = all, bytes, append(l.to, r)
@@ -64,6 +65,30 @@ func (l *lot) which(r *receiver) uint64 {
 		return 0
 	}
 	return r.which
+}
+
+// receivers returns the peers that get the lot's frame i.
+func (l *lot) receivers(i int) (to group.Set) {
+	for j := range l.to {
+		if which := l.which(&l.to[j]); which == 0 || which>>i&1 != 0 {
+			to = to.With(l.to[j].partner.id)
+		}
+	}
+	return to
+}
+
+// body returns the part of a packet that follows the rows.
+func (t *Transport) body(l *lot) []byte {
+	b := make([]byte, 0, l.bytes+4*len(l.frames)+12+keySize*len(l.to)) // enough for one envelope
+	if l.kind == packetFrames {
+		return appendFrames(b, l.frames)
+	}
+	for first, i := 0, 1; i <= len(l.frames); i++ {
+		if to := l.receivers(first); i == len(l.frames) || l.receivers(i) != to {
+			b, first = t.appendEnvelope(b, to, l.frames[first:i]), i
+		}
+	}
+	return b
 }
 
 // batch sends one packet to each peer for which frames of a class wait, and reports whether there was any. The
@@ -81,8 +106,12 @@ func (t *Transport) batch(now clock.Instant, c transport.Class) bool {
 		if len(frames) == 0 {
 			continue
 		}
-		if !slices.ContainsFunc(lots, func(l *lot) bool { return l.join(p, frames, yields) }) {
-			l := &lot{yields: yields}
+		kind := byte(packetEncrypted)
+		if !decrypts(p.life) {
+			kind = packetFrames
+		}
+		if !slices.ContainsFunc(lots, func(l *lot) bool { return l.kind == kind && l.join(p, frames, yields) }) {
+			l := &lot{yields: yields, kind: kind}
 			l.join(p, frames, yields)
 			lots = append(lots, l)
 		}
@@ -113,11 +142,8 @@ func (t *Transport) via(p *partner) *attachment {
 
 // sendLot sends a packet with frames. The caller holds mu.
 func (t *Transport) sendLot(c transport.Class, l *lot) {
-	var frames []byte
-	for _, f := range l.frames {
-		frames = appendFrame(frames, f)
-	}
-	h := header{packetFrames, c, t.life, len(l.to)}
+	frames := t.body(l)
+	h := header{l.kind, c, t.life, len(l.to)}
 	sum := common(h, frames)
 	b := h.append(make([]byte, 0, headerSize+len(l.to)*(parcelSize+tagSize)+len(frames)))
 	to, ways := group.Set(0), map[*attachment]group.Set{}
@@ -125,7 +151,7 @@ func (t *Transport) sendLot(c transport.Class, l *lot) {
 		p := l.to[i].partner
 		x := p.leave(c, l.to[i].frames)
 		x.which = l.which(&l.to[i])
-		row := x.append(nil)
+		row := x.append(nil, l.kind)
 		b = append(append(b, row...), p.secret.tag(group.ID(t.o.Self), p.id, row, sum)...)
 		if c == transport.Bulk {
 			a := t.via(p)
@@ -201,12 +227,15 @@ func (t *Transport) receive(now clock.Instant, from group.ID, b []byte) {
 	}
 	t.mu.Unlock()
 	proven := err == nil && s.prove(&p.secret, from, group.ID(t.o.Self))
+	if proven && s.kind == packetEncrypted {
+		s.frames, err = p.decrypt(group.ID(t.o.Self), s.frames)
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
-	case !proven, s.kind != packetFrames && s.kind != reportKind(t.o.Rules):
+	case !proven, err != nil, !s.hasFrames() && s.kind != reportKind(t.o.Rules):
 		p.refused++
-	case s.kind != packetFrames:
+	case !s.hasFrames():
 		p.hear(now, &s, t.life)
 		t.rouse()
 	default:

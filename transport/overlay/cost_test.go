@@ -51,9 +51,21 @@ func packetFor(e *end, h header, row, frames []byte) []byte {
 
 // framesFor is a packet in which the first frame, of one byte, is for r1, and a large one is not.
 func framesFor(e *end, number uint64) []byte {
-	frames := appendFrame(appendFrame(nil, []byte("x")), make([]byte, 16<<10))
-	row := parcel{to: 1, life: ownLife, number: number, which: 1}.append(nil)
+	frames := appendFrames(nil, [][]byte{[]byte("x"), make([]byte, 16<<10)})
+	row := parcel{to: 1, life: ownLife, number: number, which: 1}.append(nil, packetFrames)
 	return packetFor(e, header{packetFrames, transport.Bounded, peerLife, 1}, row, frames)
+}
+
+// encryptedFor is a packet with frames of one byte for r1, each in its own envelope, and a large one for r3.
+func encryptedFor(e *end, number uint64, envelopes int) []byte {
+	sender := &Transport{}
+	sender.partners[1], sender.partners[3] = e.other, e.other
+	body := sender.appendEnvelope(nil, group.SetOf(3), [][]byte{make([]byte, 16<<10)})
+	for range envelopes - 1 {
+		body = sender.appendEnvelope(body, group.SetOf(1), [][]byte{[]byte("x")})
+	}
+	row := parcel{to: 1, life: ownLife, number: number}.append(nil, packetEncrypted)
+	return packetFor(e, header{packetEncrypted, transport.Bounded, peerLife, 1}, row, body)
 }
 
 // reportFor is a fresh report with a new challenge.
@@ -127,6 +139,7 @@ func TestCostOfEveryKind(t *testing.T) {
 		{"tellTopology", 6, func(*end, uint64) []byte { return appendTopology(nil, make([]byte, 16<<10)) }, 0, 0},
 		{"tellPacket", 6, forged, 0, copies},
 		{"packetFrames", 6, frames, copies, 0},
+		{"packetEncrypted", 6, func(e *end, i uint64) []byte { return fromNode(encryptedFor(e, i, 2)) }, copies, 0},
 		{"packetControl", 5, reports, 0, 0},
 		{"packetSequenced", 6, reports, 0, 0},
 	} {
@@ -260,6 +273,7 @@ func FuzzAuthenticPackets(f *testing.F) {
 	for _, rules := range []int{5, 6} {
 		e := connectedEnd(f, rules)
 		f.Add(reportFor(e, 1), framesFor(e, 1)[:headerSize+parcelSize+tagSize+5], rules == 6)
+		f.Add(encryptedFor(e, 1, 3), reportFor(e, 1), rules == 6)
 	}
 	f.Fuzz(func(t *testing.T, first, second []byte, sequenced bool) {
 		e, now := connectedEnd(t, 5+int(flag(sequenced))), clock.Instant(0)

@@ -3,7 +3,7 @@
 //
 // A node is a relay (internal/net/relay), links to its neighbours (package mesh, which authenticates, encrypts and
 // repairs), and a socket to which the replicas of its site attach. Nodes are not trusted with what replicas
-// tell each other: every packet proves to each of its receivers which replica it is from, with a secret that
-// only those two have. A compromised node can leave out, delay and read, and a replica that uses two nodes does
-// without one.
+// tell each other: frames are encrypted for their receivers, and every packet proves to each receiver which
+// replica it is from, with a secret that only those two have. A compromised node can drop and delay packets, and a
+// replica that uses two nodes does without one.
 package overlay

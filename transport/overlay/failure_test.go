@@ -130,11 +130,7 @@ func TestLots(t *testing.T) {
 		}
 	}
 	for i := range l.to {
-		var all []byte
-		for _, f := range l.frames {
-			all = appendFrame(all, f)
-		}
-		got, err := split(all, l.which(&l.to[i]))
+		got, err := split(appendFrames(nil, l.frames), l.which(&l.to[i]))
 		if err != nil || !slices.EqualFunc(got, l.to[i].frames, bytes.Equal) {
 			t.Errorf("receiver %d gets %q, want %q", i, got, l.to[i].frames)
 		}
@@ -155,11 +151,11 @@ func TestLots(t *testing.T) {
 func TestPacketsProveTheirSender(t *testing.T) {
 	t.Parallel()
 	secrets := map[group.ID]*secret{2: {2}, 3: {3}}
-	frames := appendFrame(appendFrame(nil, []byte("one")), []byte("another"))
+	frames := appendFrames(nil, [][]byte{[]byte("one"), []byte("another")})
 	h := header{packetFrames, transport.Bounded, 77, 2}
 	b := h.append(nil)
 	for id := group.ID(2); id <= 3; id++ {
-		row := parcel{id, uint64(id), 5, uint64(id) - 2}.append(nil)
+		row := parcel{id, uint64(id), 5, uint64(id) - 2}.append(nil, packetFrames)
 		b = append(append(b, row...), secrets[id].tag(1, id, row, common(h, frames))...)
 	}
 	b = append(b, frames...)

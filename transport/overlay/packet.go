@@ -16,9 +16,10 @@ import (
 // What replicas send each other in packets. A packet may be for several: what they all get stands in it once,
 // and each has a row with what is for it alone and a proof of who sent it.
 const (
-	packetFrames    = 1
+	packetFrames    = 1 // frames in plaintext, for runs that do not decrypt
 	packetControl   = 2 // a report, before feature.SequencedReports
 	packetSequenced = 3 // a report with a sequence number, from feature.SequencedReports on
+	packetEncrypted = 4 // frames in envelopes
 )
 
 // reportKind is the kind of the reports of a protocol version. No other is sent or accepted.
@@ -57,6 +58,8 @@ type header struct {
 
 const headerSize = 1 + 1 + 8 + 1
 
+func (h header) hasFrames() bool { return h.kind == packetFrames || h.kind == packetEncrypted }
+
 func (h header) append(b []byte) []byte {
 	b = append(b, h.kind, byte(h.class))
 	b = binary.LittleEndian.AppendUint64(b, h.life)
@@ -69,16 +72,19 @@ type parcel struct {
 	to     group.ID
 	life   uint64
 	number uint64
-	which  uint64 // a bit for each; 0: all, however many they are
+	which  uint64 // a bit for each; 0: all, however many they are. Only packetFrames has it.
 }
 
 const parcelSize = 1 + 8 + 8 + 8
 
-func (p parcel) append(b []byte) []byte {
+func (p parcel) append(b []byte, kind byte) []byte {
 	b = append(b, byte(p.to))
 	b = binary.LittleEndian.AppendUint64(b, p.life)
 	b = binary.LittleEndian.AppendUint64(b, p.number)
-	return binary.LittleEndian.AppendUint64(b, p.which)
+	if kind == packetFrames {
+		b = binary.LittleEndian.AppendUint64(b, p.which)
+	}
+	return b
 }
 
 // report is how far one class is: how many frames have been sent; how far the sender's have come here, how many
@@ -155,12 +161,14 @@ func find(self group.ID, b []byte) (p sealed, err error) {
 	switch p.kind {
 	case packetFrames:
 		size = parcelSize
+	case packetEncrypted:
+		size = parcelSize - 8
 	case packetControl:
 		size = controlSize
 	case packetSequenced:
 		size = controlSize + 8
 	}
-	if size == 0 || p.class > transport.Bulk || p.kind == packetFrames && p.class < transport.Timely {
+	if size == 0 || p.class > transport.Bulk || p.hasFrames() && p.class < transport.Timely {
 		return p, errPacket
 	}
 	rows := c.Bytes(p.rows * (size + tagSize))
@@ -179,9 +187,12 @@ func find(self group.ID, b []byte) (p sealed, err error) {
 	return p, errPacket
 }
 
-// appendFrame appends one of the frames of a packet.
-func appendFrame(b, frame []byte) []byte {
-	return append(binary.LittleEndian.AppendUint32(b, uint32(len(frame))), frame...)
+// appendFrames appends frames, each with its length.
+func appendFrames(b []byte, frames [][]byte) []byte {
+	for _, f := range frames {
+		b = append(binary.LittleEndian.AppendUint32(b, uint32(len(f))), f...)
+	}
+	return b
 }
 
 // split takes frames apart and returns those that are meant.

@@ -1,6 +1,7 @@
 package overlay
 
 import (
+	"crypto/cipher"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -27,22 +28,29 @@ const (
 	greetEvery = 10 * time.Millisecond  // and until they know each other
 	idleEvery  = 800 * time.Millisecond // and otherwise: nobody waits for them
 	silence    = 3 * time.Second        // without an answer, after which a replica is not connected
+	askLife    = 8 * idleEvery          // for which a challenge is valid
 )
+
+// challenge is a random number that the partner must repeat to prove that its report is recent.
+type challenge struct {
+	value uint64
+	drawn clock.Instant
+}
 
 // partner is another replica, as this one speaks with it. It has no lock and no clock of its own.
 type partner struct {
 	id      group.ID
 	secret  secret
+	wrap    cipher.Block // encrypts the keys of envelopes
 	queue   *schedule.Scheduler
-	life    uint64    // the latest that has answered; 0: none has
-	asks    [8]uint64 // what it is to answer, the latest first: answers may take long
-	askedAt clock.Instant
-	newAsks int        // how many of asks were drawn after life was accepted
-	answer  uint64     // the challenge of the partner that the next report answers
-	theirs  [16]uint64 // the challenges in its fresh reports, the latest first
-	offered int        // reports that were not fresh, since the last one of this replica; see overhear
-	lastOut uint64     // sequence number of the last report to it
-	lastIn  uint64     // and the highest from life
+	life    uint64       // the latest that has answered; 0: none has
+	asks    [8]challenge // what it is to answer, the latest first: answers may take long
+	newAsks int          // how many of asks were drawn after life was accepted
+	answer  uint64       // the challenge of the partner that the next report answers
+	theirs  [16]uint64   // the challenges in its fresh reports, the latest first
+	offered int          // reports that were not fresh, since the last one of this replica; see overhear
+	lastOut uint64       // sequence number of the last report to it
+	lastIn  uint64       // and the highest from life
 	heard   clock.Instant
 	told    clock.Instant
 	knows   bool // it has said that it knows of this life
@@ -116,13 +124,13 @@ func (o *outflow) room() bool { return o.flying+o.held < window }
 // control makes the row that is due now. ask is random: a question stands for a while, or two replicas would
 // answer each other's answers for ever.
 func (p *partner) control(now clock.Instant, ask uint64) control {
-	if p.newAsks == 0 || now.Sub(p.askedAt) >= idleEvery {
+	if p.newAsks == 0 || now.Sub(p.asks[0].drawn) >= idleEvery {
 		copy(p.asks[1:], p.asks[:])
-		p.asks[0], p.askedAt, p.newAsks = ask, now, min(p.newAsks+1, len(p.asks))
+		p.asks[0], p.newAsks = challenge{ask, now}, min(p.newAsks+1, len(p.asks))
 	}
 	p.told, p.news, p.owing, p.offered = now, false, 0, 0
 	p.lastOut++
-	c := control{to: p.id, life: p.life, ask: p.asks[0], answer: p.answer, number: p.lastOut}
+	c := control{to: p.id, life: p.life, ask: p.asks[0].value, answer: p.answer, number: p.lastOut}
 	for i := range c.reports {
 		c.reports[i] = report{p.out[i].sent, p.in[i].highest, p.in[i].arrived, uint64(p.in[i].held)}
 	}
@@ -145,7 +153,7 @@ func (p *partner) due(now clock.Instant) clock.Instant {
 // hear processes an authentic report, which a node may have replayed (docs/adr/0057-replays-and-link-limits.md).
 func (p *partner) hear(now clock.Instant, s *sealed, self uint64) {
 	c := s.control()
-	fresh := p.fresh(s.life, c.answer)
+	fresh := p.fresh(now, s.life, c.answer)
 	if fresh && s.life != p.life {
 		p.begin(s.life)
 	}
@@ -184,12 +192,16 @@ func (p *partner) hear(now clock.Instant, s *sealed, self uint64) {
 
 // fresh reports whether a run of the partner has answered a recent challenge. Any run but the current one must answer a
 // challenge that was drawn after the current one was accepted. Runs do not overlap, so only a later run can.
-func (p *partner) fresh(life, answer uint64) bool {
+// Challenges expire, because a node can keep them from being replaced: it could otherwise hold back an answer of a run
+// that does not decrypt, and draw plaintext with it long after that run has ended.
+func (p *partner) fresh(now clock.Instant, life, answer uint64) bool {
 	asks := p.asks[:]
 	if life != p.life {
 		asks = asks[:p.newAsks]
 	}
-	return answer != 0 && slices.Contains(asks, answer)
+	return answer != 0 && slices.ContainsFunc(asks, func(c challenge) bool {
+		return c.value == answer && now.Sub(c.drawn) < askLife
+	})
 }
 
 // overhear considers the challenge in a report that is not fresh: a replay, or the start of a handshake. It is answered
@@ -279,12 +291,12 @@ func (p *partner) leave(c transport.Class, frames [][]byte) parcel {
 // has reports whether a packet with frames is a copy of one that has come, so that nobody needs to check it.
 func (p *partner) has(s sealed) bool {
 	_, number := s.row.U64(), s.row.U64()
-	return s.kind == packetFrames && s.life == p.life && p.in[s.class-1].seen.Seen(number)
+	return s.hasFrames() && s.life == p.life && p.in[s.class-1].seen.Seen(number)
 }
 
 // take takes the frames of a packet, unless it has come before or there is no room.
 func (p *partner) take(s *sealed, self uint64, largest int) {
-	life, number, which := s.row.U64(), s.row.U64(), s.row.U64()
+	life, number, which := s.row.U64(), s.row.U64(), s.row.U64() // which is 0 if the row has none
 	f := &p.in[s.class-1]
 	if s.life != p.life || life != self || number == 0 || f.seen.Seen(number) {
 		return

@@ -99,7 +99,7 @@ func (d *dialogue) step() {
 	ends := [2]*end{d.r1, d.r2}
 	for i, from := range ends {
 		for _, b := range from.say(d.t, d.now) {
-			if ends[1-i].hear(d.now, b); b[0] == packetFrames {
+			if ends[1-i].hear(d.now, b); (header{kind: b[0]}).hasFrames() {
 				continue
 			}
 			if d.reports[i] = append(d.reports[i], b); d.after != nil {

@@ -1,7 +1,9 @@
 package overlay
 
 import (
+	"cmp"
 	"context"
+	"crypto/aes"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/tls"
@@ -36,7 +38,7 @@ type Options struct {
 	Self        int
 	Peers       map[int]ed25519.PublicKey // the other replicas
 	Key         ed25519.PrivateKey        // of this one
-	ClusterID   [32]byte                  // tags bind it: a hash of cluster id, configuration and epoch
+	ClusterID   [32]byte                  // keys bind it: a hash of cluster id, configuration and epoch
 	Rules       int                       // the cluster's protocol version, which selects packet formats
 	Nodes       []Attachment              // one, or two of which one may fail
 	BudgetBytes int                       // queued per peer and class
@@ -76,7 +78,7 @@ func (o *Options) check() error {
 // Transport is the transport of a replica over the overlay network.
 type Transport struct {
 	o       Options
-	life    uint64
+	life    uint64 // identifies this run; even, see decrypts
 	clock   *clock.Real
 	handler transport.Handler
 	cert    tls.Certificate
@@ -101,7 +103,7 @@ func New(o Options) (*Transport, error) {
 		return nil, err
 	}
 	o.Logger = defaultlog.Or(o.Logger)
-	t := &Transport{o: o, life: draw(), clock: clock.NewReal(), wake: make(chan struct{}, 1)}
+	t := &Transport{o: o, life: draw() << 1, clock: clock.NewReal(), wake: make(chan struct{}, 1)}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	var err error
 	if t.cert, err = identity.Certificate(o.Key); err != nil {
@@ -119,10 +121,12 @@ func New(o Options) (*Transport, error) {
 			return nil, fmt.Errorf("overlay: there is no peer r%d", id)
 		}
 		s, err := identity.Shared(o.Key, key, "prime overlay v1", o.ClusterID)
-		if err != nil {
+		wrapKey, wrapErr := identity.Shared(o.Key, key, "prime overlay wrap v1", o.ClusterID)
+		if err = cmp.Or(err, wrapErr); err != nil {
 			return nil, fmt.Errorf("overlay: the public key of r%d is not valid: %w", id, err)
 		}
 		p := &partner{id: group.ID(id), secret: secret(s), heard: -clock.Instant(silence), told: -clock.Instant(silence)}
+		p.wrap, _ = aes.NewCipher(wrapKey[:]) // fails only for a key of another size
 		p.queue = schedule.New(schedule.Options{Sources: sources, BudgetBytes: o.BudgetBytes, Timely: o.Contract})
 		for i := range p.in {
 			p.in[i].seen, p.in[i].wake = antireplay.New(seenFrames), make(chan struct{}, 1)
@@ -132,7 +136,7 @@ func New(o Options) (*Transport, error) {
 	return t, nil
 }
 
-// draw is a number that nobody can guess, and not 0.
+// draw returns an odd number that cannot be guessed.
 func draw() uint64 {
 	var b [8]byte
 	_, _ = rand.Read(b[:]) // never fails
@@ -261,6 +265,7 @@ func (t *Transport) state(now clock.Instant, p *partner) transport.Peer {
 		Queued: p.queue.Queued(), Refused: p.refused, Demoted: p.demoted, Dropped: p.dropped + p.lost,
 		QueueAge: p.queue.Ages(now),
 	}
+	s.Plaintext = s.Connected && !decrypts(p.life)
 	for i := range p.out {
 		o, f := &p.out[i], &p.in[i]
 		s.SentByClass[i] = o.bytes

@@ -34,7 +34,7 @@ type Overlay struct {
 }
 
 // packetBytes is what overlay packets have beside a message, and rowBytes what they have for each receiver.
-const packetBytes, rowBytes = 15, 41
+const packetBytes, rowBytes = 27, 49
 
 // overlay is the network while an experiment runs.
 type overlay struct {
