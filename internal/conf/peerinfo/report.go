@@ -70,6 +70,8 @@ type Report struct {
 	Tried uint64 `json:"tried_bytes,omitempty"`
 	// Votes says why its checkpoints do not become stable; nil while they do.
 	Votes *CheckpointVotes `json:"checkpoint_votes,omitempty"`
+	// Plaintext is the peers with transport.Peer.Plaintext. Release 8 does not send it.
+	Plaintext []int `json:"plaintext_peers,omitempty"`
 }
 
 // Digest is a digest that JSON has in hexadecimal digits.
