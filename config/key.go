@@ -9,8 +9,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"regexp"
 
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/secret"
 	"github.com/primebft/prime/internal/sys/shell"
 	"github.com/primebft/prime/internal/sys/textfile"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -61,10 +63,15 @@ func ReadPermanent(path string) (Permanent, error) {
 	return readKey(path, "make a key with prime init or prime keygen, or correct the path")
 }
 
+var hexKey = regexp.MustCompile(`^(0x)?[[:xdigit:]]{64,}\s*$`)
+
 // readKey reads a private key, or where it is. remedy is for a file that does not exist.
 func readKey(path, remedy string) (Permanent, error) {
 	p, invalid, err := loadKey(path)
-	if err != nil {
+	if err != nil && (secret.HasKey(path) || hexKey.MatchString(path)) {
+		return p, &Problem{What: "a key was given in place of the name of its file",
+			Remedy: "pass the path of a file with the private key"}
+	} else if err != nil {
 		return p, unreadable(path, err, remedy)
 	}
 	return p, invalid

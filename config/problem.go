@@ -2,10 +2,13 @@ package config
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/primebft/prime/internal/sys/secret"
 )
 
 // Problem is one fault of a configuration: where it is, what is wrong and what to do about it. Every error of this package
@@ -18,7 +21,7 @@ type Problem struct {
 	Remedy string `json:"remedy"`  // what to do; may be empty
 }
 
-// Error is one line: file, line, field, what is wrong, and the remedy.
+// Error is one line: file, line, field, what is wrong, and the remedy. It leaves out private keys and passwords.
 func (p *Problem) Error() string {
 	var b strings.Builder
 	if p.File != "" {
@@ -35,7 +38,14 @@ func (p *Problem) Error() string {
 	if p.Remedy != "" {
 		b.WriteString("; " + p.Remedy)
 	}
-	return b.String()
+	return secret.Redact(b.String())
+}
+
+// MarshalJSON leaves out secrets, as Error does.
+func (p Problem) MarshalJSON() ([]byte, error) {
+	type fields Problem
+	return json.Marshal(fields{secret.Redact(p.File), p.Line, secret.Redact(p.Field), secret.Redact(p.What),
+		secret.Redact(p.Remedy)})
 }
 
 // Problems lists the faults inside err, in the order of files and lines; empty, never nil, if there are none.
@@ -80,6 +90,7 @@ func fault(field, remedy, format string, args ...any) *Problem {
 // short cuts what a file or a user wrote to a length that an error message can hold.
 func short(s string) string {
 	const most = 80
+	s = secret.Redact(s) // a part of a secret may not be recognizable
 	if r := []rune(s); len(r) > most {
 		return string(r[:most]) + "…"
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/sys/choice"
 	"github.com/primebft/prime/internal/sys/errkind"
+	"github.com/primebft/prime/internal/sys/secret"
 )
 
 // call is one call of a method of Cluster.
@@ -30,7 +31,7 @@ func run[T any](ctx context.Context, c Cluster, do func(*call) (T, error)) (none
 		return none, errkind.Invalid(errors.New("--timeout: must be a positive duration, such as 30m"))
 	}
 	result, err := do(&call{ctx: choice.Remember(ctx), options: c})
-	return result, classify(err)
+	return result, secret.Error(classify(err))
 }
 
 // classify makes the faults of a configuration match ErrInvalid.

@@ -98,3 +98,18 @@ func TestRootKeepsTheOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestSettingsKeepSecrets(t *testing.T) {
+	key := "-----BEGIN PRIVATE KEY-----\nhunter2hunter2hunter2\n-----END PRIVATE KEY-----\n"
+	for _, variable := range []string{"ETCD_KEY_FILE", "ETCD_CORS", "ETCD_CONFIG_FILE", "ETCD_ADVERTISE_CLIENT_URLS"} {
+		for _, value := range []string{key, "https://anna:hunter2@127.0.0.1:0"} {
+			t.Setenv(variable, value)
+			var out bytes.Buffer
+			if run(t.Context(), []string{"serve", "--dir", "none"}, nil, &out, &out) != 2 ||
+				strings.Contains(out.String(), "hunter2") {
+				t.Errorf("%s: %s", variable, &out)
+			}
+		}
+		os.Unsetenv(variable)
+	}
+}

@@ -18,6 +18,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/logqueue"
+	"github.com/primebft/prime/internal/sys/secret"
 	"github.com/primebft/prime/internal/sys/textfile"
 	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -140,6 +141,7 @@ func (f logFlags) withLog(on *commandline.Invocation, serve func() error) error 
 		options.Level = level + 1
 	}
 	handler := func(to io.Writer) slog.Handler {
+		to = secret.Writer{To: to}
 		if f.LogFormat == "json" {
 			return slog.NewJSONHandler(to, options)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/front"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/settings"
+	"github.com/primebft/prime/internal/sys/secret"
 )
 
 // runWithSettings executes a command line together with etcd's variables and configuration file.
@@ -27,7 +28,7 @@ func runWithSettings(on *commandline.Invocation, args []string) int {
 		}
 	}
 	if err != nil {
-		for line := range strings.SplitSeq(err.Error(), "\n") {
+		for line := range strings.SplitSeq(secret.Redact(err.Error()), "\n") {
 			fmt.Fprintln(on.Err, name+":", line)
 		}
 		return commandline.ExitUsage

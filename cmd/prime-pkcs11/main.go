@@ -12,6 +12,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/primebft/prime/internal/sys/secret"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -25,7 +26,7 @@ The URI (RFC 7512) selects the library, token and key, for example
 
 func main() {
 	if err := run(os.Args[1:], os.Stdin, os.Stdout); err != nil {
-		fmt.Fprintln(os.Stderr, "prime-pkcs11:", strings.ReplaceAll(err.Error(), "\n", " "))
+		fmt.Fprintln(os.Stderr, "prime-pkcs11:", strings.ReplaceAll(secret.Redact(err.Error()), "\n", " "))
 		os.Exit(1)
 	}
 }

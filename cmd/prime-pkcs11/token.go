@@ -68,7 +68,7 @@ func readPIN(uri *pkcs11uri.Pkcs11URI) (string, error) {
 	source, _ := uri.GetQueryAttribute("pin-source", false)
 	file, err := url.ParseRequestURI(source)
 	if err != nil || file.Scheme != "" && file.Scheme != "file" || !filepath.IsAbs(file.Path) {
-		return "", fmt.Errorf("%q is not an absolute path; write pin-source=file:/path", source)
+		return "", errors.New("the value is not an absolute path; write pin-source=file:/path") // it may be the PIN
 	}
 	f, err := vfs.Open(file.Path)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/crypto/identity"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/secret"
 	"github.com/primebft/prime/threshold/bls"
 )
 
@@ -74,7 +75,7 @@ func (c *keygenCmd) Run(g *globals) error {
 		}{view, public})
 	}
 	if device != nil {
-		fmt.Fprintf(g.out, "the identity key of r%d is in %s\n", c.ID, c.Device)
+		fmt.Fprintf(g.out, "the identity key of r%d is in %s\n", c.ID, secret.Redact(c.Device))
 	}
 	fmt.Fprintf(g.out, "created %s with the private key of r%d\nfor a running cluster, give this file to an "+
 		"operator; for a new one, copy it to every machine, then run %s on each: %s\n", c.Dir, c.ID, next, public)

@@ -140,6 +140,13 @@ func TestReport(t *testing.T) {
 	if err := r.CloseNow(); err != nil {
 		t.Fatal(err)
 	}
+	settings := filepath.Join(c.folder, config.NodeFile)
+	text, _ := os.ReadFile(settings)
+	text = append(text, "# https://anna:hunter2@host pin-value=hunter2 MC4CAQAwBQYDK2VwBCIEIhunter2hunter2\n"...)
+	if err := os.WriteFile(settings, text, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	c.secrets = append(c.secrets, "hunter2")
 	out = filepath.Join(t.TempDir(), "stopped.tar.gz")
 	v := decode[reportView](t, must(t, "report", "--dir", dir, "--out", out, "--json"))
 	if v.File != out || !slices.ContainsFunc(v.Missing, func(m string) bool { return strings.HasPrefix(m, "r1: log: ") }) {

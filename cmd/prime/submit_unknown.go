@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/sys/errkind"
+	"github.com/primebft/prime/internal/sys/secret"
 	"github.com/primebft/prime/internal/sys/shell"
 )
 
@@ -130,7 +131,7 @@ func (c *submitCmd) again(number updateNumber, payload []byte, flags ...string) 
 	if c.Result {
 		words = append(words, "--result")
 	}
-	if len(payload) > mostShown {
+	if len(payload) > mostShown || secret.Redact(string(payload)) != string(payload) {
 		return shell.Command(words...) + " followed by the update"
 	}
 	if len(payload) > 0 && payload[0] == '-' {

@@ -3,18 +3,22 @@
 package commandline
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/alecthomas/kong"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/errkind"
+	"github.com/primebft/prime/internal/sys/secret"
 )
 
 // Exit codes, of every command.
@@ -43,7 +47,7 @@ type Invocation struct {
 func New(ctx context.Context, in io.Reader, out, errors io.Writer) *Invocation {
 	on := &Invocation{Context: ctx, In: in, Out: out, Err: errors}
 	on.Program = Program{"prime", "Byzantine fault tolerant state machine replication with bounded delay under attack."}
-	on.Log = slog.New(slog.NewTextHandler(errors, &slog.HandlerOptions{Level: &on.level}))
+	on.Log = slog.New(slog.NewTextHandler(secret.Writer{To: errors}, &slog.HandlerOptions{Level: &on.level}))
 	return on
 }
 
@@ -71,13 +75,37 @@ func (on *Invocation) Run(commands any, args []string, others ...any) int {
 	if errors.Is(err, ErrShown) {
 		return ExitDone
 	}
+	if err := refuseKeys(command, args, err == nil); err != nil {
+		return on.report(err)
+	}
 	if err != nil {
-		fmt.Fprintf(on.Err, "%s: %v\n%[1]s: see %[1]s --help, or %[1]s COMMAND --help for an example\n",
+		fmt.Fprintf(secret.Writer{To: on.Err}, "%s: %v\n%[1]s: see %[1]s --help, or %[1]s COMMAND --help for an example\n",
 			on.Program.Name, explainSingleDash(parser, args, err))
 		return ExitUsage
 	}
 	return on.report(command.Run(others...))
 }
+
+// refuseKeys refuses a private key on the command line, except in an argument with the tag payload. A command could
+// otherwise store the key, or print a part of it.
+func refuseKeys(command *kong.Context, args []string, parsed bool) error {
+	for i, arg := range args {
+		if !secret.HasKey(arg) || parsed && slices.ContainsFunc(command.Path, func(p *kong.Path) bool {
+			return p.Positional != nil && p.Positional.Tag.Has("payload") && p.Positional.Target.String() == arg
+		}) {
+			continue
+		}
+		place := flagName.FindString(arg)
+		if place == "" && i > 0 && !strings.Contains(args[i-1], "=") {
+			place = flagName.FindString(args[i-1])
+		}
+		return UsageError(fmt.Errorf("%s: the value contains a private key; pass the path of a key file instead, and "+
+			"replace the key if others can see command lines", cmp.Or(place, fmt.Sprint("argument ", i+1))))
+	}
+	return nil
+}
+
+var flagName = regexp.MustCompile(`^--[a-z][a-z0-9-]*`)
 
 // report prints what went wrong, one line for each fault, and chooses the exit code.
 func (on *Invocation) report(err error) int {
@@ -92,7 +120,7 @@ func (on *Invocation) report(err error) int {
 		return ExitUsage
 	}
 	if !errors.Is(err, ErrReported) {
-		fmt.Fprintln(on.Err, on.Program.Name+":", err)
+		fmt.Fprintln(on.Err, on.Program.Name+":", secret.Error(err))
 	}
 	if code, ok := errors.AsType[interface {
 		error

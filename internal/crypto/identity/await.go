@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/secret"
 )
 
 // ErrSilent says that a device does not answer.
@@ -29,9 +31,9 @@ func await[T any](ctx context.Context, at string, ask func() (T, error)) (T, err
 	}()
 	select {
 	case a := <-answered:
-		return a.value, a.err
+		return a.value, secret.Error(a.err) // the device's name may contain a PIN or a password
 	case <-ctx.Done():
 		var none T
-		return none, fmt.Errorf("device %s: %w: %w", at, ErrSilent, ctx.Err())
+		return none, fmt.Errorf("device %s: %w: %w", secret.Redact(at), ErrSilent, ctx.Err())
 	}
 }

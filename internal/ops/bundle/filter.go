@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/primebft/prime/internal/sys/secret"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -95,10 +96,11 @@ func (f *filter) keep(secret []byte) {
 	}
 }
 
-// keys is the text without keys.
+// keys is the text without keys and other secrets.
 func (f *filter) keys(text []byte) []byte {
-	for _, secret := range f.secrets {
-		text = bytes.ReplaceAll(text, secret, []byte("[a private key was here]"))
+	text = []byte(secret.Redact(string(text)))
+	for _, known := range f.secrets {
+		text = bytes.ReplaceAll(text, known, []byte(secret.Removed))
 	}
 	return text
 }

@@ -11,6 +11,8 @@ import (
 
 	encoding "golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
+
+	"github.com/primebft/prime/internal/sys/secret"
 )
 
 var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
@@ -25,6 +27,9 @@ func Text(data []byte) []byte {
 // Words returns the text of a list or a script, without quotes, # comments, and the byte order marks of files that
 // were concatenated.
 func Words(data []byte) (string, *Fault) {
+	if bad := checkKey(Text(data)); bad != nil {
+		return "", bad
+	}
 	var b bytes.Buffer
 	for line := range bytes.Lines(Text(data)) {
 		content, _, _ := bytes.Cut(bytes.TrimSuffix(line, []byte("\n")), []byte("#"))
@@ -43,12 +48,24 @@ type Fault struct {
 
 func (f *Fault) Error() string { return fmt.Sprintf("line %d: %s; %s", f.Line, f.What, f.Remedy) }
 
+// checkKey refuses a text with a private key, of which a parser could quote any word.
+func checkKey(text []byte) *Fault {
+	share := len(text) < 64 && strings.TrimSpace(secret.Redact(string(text))) == secret.Removed
+	if !share && !secret.HasKey(string(text)) {
+		return nil
+	}
+	return &Fault{1, "the file contains a private key", "pass the right file, which has only public data"}
+}
+
 // Check returns the first fault of a decoded text, or nil. After a #, only the encoding counts.
 func Check(text []byte) *Fault { return CheckLine(text, 0) }
 
 // CheckLine is Check for the line that a parser has refused, from 1. Other lines may have such characters in strings.
 func CheckLine(text []byte, only int) *Fault {
 	const save = "save the file as UTF-8"
+	if only > 0 && checkKey(text) != nil {
+		return checkKey(text)
+	}
 	n := 0
 	for line := range bytes.Lines(text) {
 		n++

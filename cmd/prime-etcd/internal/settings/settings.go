@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/primebft/prime/internal/sys/secret"
 )
 
 // prefix begins the names of etcd's environment variables.
@@ -176,6 +178,8 @@ func (r *Result) apply(command string, g given) error {
 		if !off && !slices.Contains(g.Accepts, g.value) {
 			return fmt.Errorf("%s: not supported: %s", g.source, g.Instead)
 		}
+	case secret.HasKey(g.value):
+		return fmt.Errorf("%s: the value contains a private key; pass the path of a key file instead", g.source)
 	case g.Flag == logLevel:
 		if g.value == "panic" || g.value == "fatal" {
 			g = newGiven(g.Setting, "error", g.source)

@@ -140,6 +140,9 @@ func readToken(file string) (string, error) {
 	}
 	info, err := os.Stat(file)
 	if err != nil {
+		if _, err := os.Stat(filepath.Dir(file)); len(file) >= minToken && (err != nil || filepath.Base(file) == file) {
+			file = "the value is not the path of a file" // it may be the token
+		}
 		return "", fmt.Errorf("%s: %s; %s", file, fsutil.Reason(err), createToken)
 	}
 	text, err := fsutil.ReadUpTo(file, vfs.MaxSecret)
