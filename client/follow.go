@@ -3,12 +3,14 @@ package client
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/operator"
 )
 
@@ -133,6 +135,33 @@ func (c *Client) finishSaving() {
 		if state = c.followState(); state.err != nil {
 			return
 		}
+	}
+}
+
+// checkSize refuses a payload above UpdateBytes. If there are signs of a later epoch, which may have a higher limit, it
+// first waits for one attempt to enter that.
+func (c *Client) checkSize(ctx context.Context, size int) error {
+	if size <= c.config().UpdateBytes {
+		return nil
+	}
+	if attempt := c.followState().finished; c.config().Epoch != 0 && c.outdated() {
+		select {
+		case <-attempt:
+		case <-time.After(c.callTimeout()):
+		case <-ctx.Done():
+		case <-c.life.Done():
+		}
+	}
+	switch cfg := c.config(); {
+	case size <= cfg.UpdateBytes:
+		return nil
+	case cfg.UpdateBytes == clientwire.MaxPayload:
+		return fmt.Errorf("%w: %d bytes; no cluster allows more than %d", ErrOversized, size, cfg.UpdateBytes)
+	case cfg.source == nil || cfg.UpdateBytes != cfg.source.Limits.UpdateBytes:
+		return fmt.Errorf("%w: %d bytes; the program has set Config.UpdateBytes to %d; set it to 0 to follow the "+
+			"cluster's limit", ErrOversized, size, cfg.UpdateBytes)
+	default:
+		return fmt.Errorf("%w: %d bytes; the cluster's limit is %d", ErrOversized, size, cfg.UpdateBytes)
 	}
 }
 

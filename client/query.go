@@ -58,8 +58,8 @@ type Answer struct {
 // [ErrNotReader], [ErrOversized], [ErrAnswerTooLarge], [ErrClosed], or the context's error with each replica's last
 // response, if the query was sent. Retrying is always safe.
 func (c *Client) Query(ctx context.Context, payload []byte) (Answer, error) {
-	if most := c.config().UpdateBytes; len(payload) > most {
-		return Answer{}, fmt.Errorf("%w: a query of %d bytes; the cluster's limit is %d", ErrOversized, len(payload), most)
+	if err := c.checkSize(ctx, len(payload)); err != nil {
+		return Answer{}, err
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc

@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/sys/chans"
 )
@@ -47,7 +48,7 @@ func (c *submitCmd) runAsClient(g *globals) error {
 	defer close(stop)
 	go func() {
 		defer close(lines)
-		readUpdates(g.in, cluster.Limits.UpdateBytes, stop, func(s *submission) bool { return enqueue(lines, s, stop) })
+		readUpdates(g.in, clientwire.MaxPayload, stop, func(s *submission) bool { return enqueue(lines, s, stop) })
 	}()
 	for {
 		select {
@@ -56,6 +57,9 @@ func (c *submitCmd) runAsClient(g *globals) error {
 		case s, more := <-lines:
 			if !more {
 				return nil
+			}
+			if errors.As(s.err, new(*control.Failure)) {
+				s.err = fmt.Errorf("no cluster allows an update of more than %d bytes: make it smaller", clientwire.MaxPayload)
 			}
 			if s.err != nil {
 				return fmt.Errorf("line %d: %w", s.line, s.err)
