@@ -9,12 +9,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
 
 // softToken makes a token in software and returns the URI of a key that it does not have yet.
-func softToken(t *testing.T) string {
+func softToken(t *testing.T, others ...string) string {
 	t.Helper()
 	program, err := exec.LookPath("softhsm2-util")
 	if err != nil {
@@ -29,10 +30,12 @@ func softToken(t *testing.T) string {
 		t.Fatal(err)
 	}
 	t.Setenv("SOFTHSM2_CONF", settings)
-	out, err := exec.Command(program, "--init-token", "--free", "--label", "prime", "--pin", "1234", "--so-pin",
-		"5678").CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	for _, label := range append(others, "prime") {
+		out, err := exec.Command(program, "--init-token", "--free", "--label", label, "--pin", "1234", "--so-pin",
+			"5678").CombinedOutput()
+		if err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
 	}
 	for _, place := range []string{"/usr/lib/softhsm", "/usr/lib64/softhsm", "/usr/lib64/pkcs11",
 		"/usr/local/lib/softhsm"} {
@@ -82,10 +85,41 @@ func TestToken(t *testing.T) {
 	if again := do(t, "make", uri, ""); again != text {
 		t.Errorf("the key is another one after others were refused:\n%s%s", text, again)
 	}
-	fails(t, "PIN", "make", strings.Replace(uri, "token=prime", "token=other", 1))
+	fails(t, "no token has", "make", strings.Replace(uri, "token=prime", "token=other", 1))
 	fails(t, "pin-source", "make", uri+".gone")
 	fails(t, "object", "make", strings.Replace(uri, ";object=r2", "", 1))
 	fails(t, "process list", "make", strings.Replace(uri, "pin-source=file:", "pin-value=", 1))
+}
+
+func TestAllAttributesMustMatch(t *testing.T) {
+	uri := softToken(t, "other", "twin", "twin")
+	with := func(attributes string) string { return strings.Replace(uri, "token=prime", attributes, 1) }
+	out, err := exec.Command("softhsm2-util", "--show-slots").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	slot, serial := map[string]string{}, map[string]string{}
+	for _, m := range regexp.MustCompile(`(?s)\nSlot (\d+).*?Serial number: +(\w+).*?Label: +(\w+)`).
+		FindAllStringSubmatch(string(out), -1) {
+		slot[m[3]], serial[m[3]] = m[1], m[2]
+	}
+	for _, wrong := range []string{"serial=" + serial["other"], "slot-id=" + slot["other"], "serial=", "model=x",
+		"manufacturer=x", "slot-description=x", "slot-manufacturer=x", "library-description=x", "library-manufacturer=x",
+		"library-version=1"} {
+		fails(t, "no token has all attributes", "make", with("token=prime;"+wrong))
+	}
+	fails(t, "match the URI", "make", with("token=twin"))
+	fails(t, `"serail" is not`, "make", with("token=prime;serail=1"))
+	fails(t, "type=private", "make", with("token=prime;type=cert"))
+	fails(t, "object", "make", strings.Replace(uri, "object=r2", "object=", 1))
+	key := do(t, "make", with("token=prime;type=private;model=SoftHSM%20v2;manufacturer=SoftHSM%20project;"+
+		"library-manufacturer=SoftHSM;slot-id=0"+slot["prime"]+";serial="+serial["prime"]), "")
+	for _, same := range []string{"token=prime", "serial=" + serial["prime"], "slot-id=" + slot["prime"]} {
+		if do(t, "make", with(same), "") != key {
+			t.Errorf("%s selects another token", same)
+		}
+	}
+	fails(t, "the token has no key", "sign", with("token=other"))
 }
 
 // TestWrongUse: what is wrong is named, and nothing is made.

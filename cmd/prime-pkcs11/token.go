@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"net/url"
 	"path/filepath"
-	"strconv"
 	"strings"
 
 	"github.com/ThalesGroup/crypto11"
+	"github.com/miekg/pkcs11"
 	"github.com/primebft/prime/internal/sys/vfs"
 	pkcs11uri "github.com/stefanberger/go-pkcs11uri"
 )
@@ -44,9 +44,6 @@ func open(text string) (*token, error) {
 			return nil, fmt.Errorf("pin-source: %w", err)
 		}
 	}
-	if err := which(uri, c); err != nil {
-		return nil, err
-	}
 	t := &token{}
 	if id, ok := uri.GetPathAttribute("id", false); ok {
 		t.id = []byte(id)
@@ -54,11 +51,18 @@ func open(text string) (*token, error) {
 	if label, ok := uri.GetPathAttribute("object", false); ok {
 		t.label = []byte(label)
 	}
-	if t.id == nil && t.label == nil {
+	if len(t.id) == 0 && len(t.label) == 0 {
 		return nil, errors.New("object: specify the name of the key, for example object=r2")
 	}
+	want, err := tokenAttributes(text, uri)
+	if err != nil {
+		return nil, err
+	}
+	if c.SlotNumber, err = findSlot(path, want); err != nil {
+		return nil, err
+	}
 	if t.Context, err = crypto11.Configure(c); err != nil {
-		return nil, fmt.Errorf("cannot open the token (check its name and PIN): %w", err)
+		return nil, fmt.Errorf("cannot open the token (check its PIN): %w", err)
 	}
 	return t, nil
 }
@@ -79,24 +83,81 @@ func readPIN(uri *pkcs11uri.Pkcs11URI) (string, error) {
 	return strings.TrimRight(string(pin), "\r\n"), err // editors add a line break
 }
 
-// which says which of the library's tokens is meant.
-func which(uri *pkcs11uri.Pkcs11URI, c *crypto11.Config) error {
-	slot, ok := uri.GetPathAttribute("slot-id", false)
-	c.TokenSerial, _ = uri.GetPathAttribute("serial", false)
-	c.TokenLabel, _ = uri.GetPathAttribute("token", false)
-	switch {
-	case ok:
-		n, err := strconv.Atoi(slot)
-		if err != nil {
-			return fmt.Errorf("slot-id: %q is not a number", slot)
-		}
-		c.SlotNumber, c.TokenSerial, c.TokenLabel = &n, "", ""
-	case c.TokenSerial != "":
-		c.TokenLabel = ""
-	case c.TokenLabel == "":
-		return errors.New("token: specify the name of the token, for example token=prime")
+// attributes returns the values of the URI attributes that describe a token, its slot and its library.
+func attributes(library pkcs11.Info, id uint, slot pkcs11.SlotInfo, token pkcs11.TokenInfo) map[string]string {
+	return map[string]string{
+		"library-manufacturer": library.ManufacturerID, "library-description": library.LibraryDescription,
+		"library-version": fmt.Sprintf("%d.%d", library.LibraryVersion.Major, library.LibraryVersion.Minor),
+		"slot-id":         fmt.Sprint(id), "slot-description": slot.SlotDescription,
+		"slot-manufacturer": slot.ManufacturerID, "manufacturer": token.ManufacturerID,
+		"token": token.Label, "model": token.Model, "serial": token.SerialNumber,
 	}
-	return nil
+}
+
+// tokenAttributes returns the attributes that a token must have. It refuses unknown ones, which match no token.
+func tokenAttributes(text string, uri *pkcs11uri.Pkcs11URI) (map[string]string, error) {
+	want, known := map[string]string{}, attributes(pkcs11.Info{}, 0, pkcs11.SlotInfo{}, pkcs11.TokenInfo{})
+	path, _, _ := strings.Cut(strings.TrimPrefix(text, "pkcs11:"), "?")
+	for attribute := range strings.SplitSeq(path, ";") {
+		name, _, _ := strings.Cut(attribute, "=")
+		value, _ := uri.GetPathAttribute(name, false)
+		var major, minor int
+		switch _, selects := known[name]; {
+		case name == "slot-id":
+			_, _ = fmt.Sscanf(value, "%d", &major) // Parse has checked the numbers
+			want[name] = fmt.Sprint(major)
+		case name == "library-version":
+			_, _ = fmt.Sscanf(value, "%d.%d", &major, &minor)
+			want[name] = fmt.Sprintf("%d.%d", major, minor)
+		case selects:
+			want[name] = strings.TrimRight(value, " \x00") // tokens pad their texts
+		case name == "type" && value != "private" && value != "public":
+			return nil, errors.New("type: the URI must name a key pair; write type=private, or omit it")
+		case name != "type" && name != "object" && name != "id":
+			return nil, fmt.Errorf("%q is not a path attribute of RFC 7512; correct or remove it", name)
+		}
+	}
+	if want["token"]+want["serial"]+want["slot-id"] == "" {
+		return nil, errors.New("token: specify the name of the token, for example token=prime")
+	}
+	return want, nil
+}
+
+// findSlot returns the slot of the only token that has all attributes. No other token may get the PIN.
+func findSlot(path string, want map[string]string) (*int, error) {
+	module := pkcs11.New(path)
+	if module == nil {
+		return nil, fmt.Errorf("module-path: cannot load %s; specify the token's PKCS #11 library", path)
+	}
+	defer module.Destroy()
+	if err := module.Initialize(); err != nil {
+		return nil, fmt.Errorf("cannot initialize %s: %w", path, err)
+	}
+	defer module.Finalize()
+	library, infoErr := module.GetInfo()
+	slots, err := module.GetSlotList(true)
+	err = errors.Join(infoErr, err)
+	var found []int
+	for _, id := range slots {
+		slot, slotErr := module.GetSlotInfo(id)
+		token, tokenErr := module.GetTokenInfo(id)
+		err = errors.Join(err, slotErr, tokenErr) // an unreadable token matters only if no other matches
+		has, matches := attributes(library, id, slot, token), tokenErr == nil
+		for name, value := range want {
+			matches = matches && strings.TrimRight(has[name], " \x00") == value
+		}
+		if matches {
+			found = append(found, int(id))
+		}
+	}
+	switch len(found) {
+	case 0:
+		return nil, errors.Join(errors.New("no token has all attributes of the URI; correct or remove the outdated ones, "+
+			"and check that the token is connected"), err)
+	case 1:
+		return &found[0], nil
+	}
+	return nil, fmt.Errorf("the tokens in the slots %v match the URI; add token=, serial= or slot-id=", found)
 }
 
 // key finds the key.
