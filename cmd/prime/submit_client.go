@@ -115,7 +115,7 @@ func (c *submitCmd) submitAsClient(g *globals, cl *client.Client, ballot *reconf
 	result, err := c.submitOutside(g.ctx, cl)
 	out := bufio.NewWriter(g.out)
 	if c.Receipt == "" && errors.Is(err, client.ErrResultLost) && !errors.Is(err, client.ErrOutcomeUnknown) {
-		return errors.Join(c.printExecuted(g, out, updateNumber{seq: result.Seq}), out.Flush())
+		return errors.Join(c.printExecuted(g, out, c.number(result.Seq)), out.Flush())
 	}
 	if err != nil {
 		return c.failedOutside(g, result.Seq, err)

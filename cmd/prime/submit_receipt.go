@@ -61,6 +61,9 @@ func (c *submitCmd) outsider() (none client.Config, cluster config.Cluster, err 
 				"--key: this is the key of r%d, which other replicas do not accept as a client key; specify a client's key", r.ID))
 		}
 	}
+	if err := c.useKey(key.Public().(ed25519.PublicKey)); err != nil {
+		return none, cluster, err
+	}
 	cfg := client.FromCluster(cluster, key)
 	cfg.Receipts = c.Receipt != ""
 	if cfg.Receipts {
@@ -153,12 +156,12 @@ func (c *submitCmd) againOutside(seq uint64) string {
 	if c.Compact {
 		flags = append(flags, "--compact")
 	}
-	return c.again(updateNumber{seq: seq}, []byte(c.Text), flags...)
+	return c.again(c.number(seq), []byte(c.Text), flags...)
 }
 
 // failedOutside says what became of an update without a receipt, as of any other without a result.
 func (c *submitCmd) failedOutside(g *globals, seq uint64, err error) error {
-	word, number := "refused", updateNumber{seq: seq}.String()
+	word, number := "refused", c.number(seq).String()
 	switch verdict := outcome.Of(err, c.repeated() != 0); {
 	case errors.As(err, new(*unreceipted)):
 		word = "executed"

@@ -44,7 +44,7 @@ func TestSubmitResult(t *testing.T) {
 func TestSubmitResultUnavailable(t *testing.T) {
 	t.Parallel()
 	c := submitCmd{Dir: "r1", Result: true}
-	number := updateNumber{7, 1}
+	number := updateNumber{seq: 7, replica: 1}
 	err := c.printExecuted(&globals{err: io.Discard}, bufio.NewWriter(io.Discard), number)
 	if !errors.Is(err, errExecuted) {
 		t.Errorf("got %v, want %v", err, errExecuted)

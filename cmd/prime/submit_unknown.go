@@ -106,7 +106,7 @@ func (c *submitCmd) judge(client *control.Client, s *submission, err error) erro
 		unknown = &unknownError{why: err.Error()}
 	}
 	if number := max(s.number.Load(), c.repeated()); number != 0 {
-		unknown.again = c.again(updateNumber{number, client.Info().Replica}, s.payload)
+		unknown.again = c.again(c.number(number), s.payload)
 	}
 	return unknown
 }
@@ -119,7 +119,7 @@ func (c *submitCmd) unreached(g *globals, err error) error {
 	err = &unknownError{why: err.Error()}
 	fmt.Fprintln(g.err, "prime:", err)
 	out := bufio.NewWriter(g.out)
-	return errors.Join(c.printFailure(out, &submission{}, c.Number.replica, err), out.Flush(), errUnknown)
+	return errors.Join(c.printFailure(out, &submission{}, err), out.Flush(), errUnknown)
 }
 
 // mostShown is the longest update that is shown in a command.
@@ -146,7 +146,7 @@ type undecided struct {
 	// only the ordered stream can tell whether it was.
 	Outcome string `json:"outcome"`
 	Seq     uint64 `json:"seq"`    // its number; 0 if it has none
-	Number  string `json:"number"` // with the replica that gave it, as --number takes it; empty if it has expired
+	Number  string `json:"number"` // with the client that gave it, as --number takes it; empty if it has expired
 	Line    int    `json:"line"`   // of standard input; 0 if it was an argument
 	Error   string `json:"error,omitempty"`
 }
@@ -167,12 +167,12 @@ func (c *submitCmd) printExecuted(g *globals, out *bufio.Writer, number updateNu
 }
 
 // printFailure tells a script that says --number what became of an update.
-func (c *submitCmd) printFailure(out *bufio.Writer, s *submission, replica int, err error) error {
+func (c *submitCmd) printFailure(out *bufio.Writer, s *submission, err error) error {
 	if !c.JSON || c.Number == nil {
 		return nil
 	}
 	u := undecided{Outcome: "refused", Seq: max(s.number.Load(), c.repeated()), Line: s.line, Error: err.Error()}
-	u.Number = updateNumber{u.Seq, replica}.String()
+	u.Number = c.number(u.Seq).String()
 	switch {
 	case errors.As(err, new(*unknownError)):
 		u.Outcome = "unknown"
