@@ -36,11 +36,11 @@ The same, with the identity key in the machine's TPM:
 }
 
 // permanentIn makes a permanent key in a device; nil: none is wanted.
-func permanentIn(device string) (*config.Device, error) {
+func permanentIn(ctx context.Context, device string) (*config.Device, error) {
 	if device == "" {
 		return nil, nil
 	}
-	d, err := identity.Make(context.Background(), device)
+	d, err := identity.Make(ctx, device)
 	if err != nil {
 		return nil, fmt.Errorf("--device: %w", err)
 	}
@@ -57,7 +57,7 @@ func (c *keygenCmd) Run(g *globals) error {
 	if config.Proof(c.Proof) == config.ProofBLS {
 		dealing, next = bls.DealingKey, "prime deal"
 	}
-	device, err := permanentIn(c.Device)
+	device, err := permanentIn(g.ctx, c.Device)
 	if err != nil {
 		return err
 	}

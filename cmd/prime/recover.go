@@ -99,7 +99,7 @@ func (c *recoverCmd) Run(g *globals) error {
 	if c.Application {
 		return c.replaceApplicationState(g, cfg)
 	}
-	device, err := permanentIn(c.Device)
+	device, err := permanentIn(g.ctx, c.Device)
 	if err != nil {
 		return err
 	}

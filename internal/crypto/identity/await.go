@@ -33,6 +33,10 @@ func await[T any](ctx context.Context, at string, ask func() (T, error)) (T, err
 	case a := <-answered:
 		return a.value, secret.Error(a.err) // the device's name may contain a PIN or a password
 	case <-ctx.Done():
+		select {
+		case <-answered:
+		case <-time.After(time.Second): // to end the helper program, before this process exits
+		}
 		var none T
 		return none, fmt.Errorf("device %s: %w: %w", secret.Redact(at), ErrSilent, ctx.Err())
 	}

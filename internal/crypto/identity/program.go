@@ -13,6 +13,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/subprocess"
 )
 
 // Devices other than TPMs need libraries of their makers, which prime does not contain. A device named
@@ -78,14 +80,17 @@ func run(ctx context.Context, does, at string, in []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, programTime)
 	defer cancel()
 	out, errs := &limited{stop: cancel}, &limited{stop: cancel}
-	c := exec.CommandContext(ctx, path, does, at)
-	c.Stdin, c.Stdout, c.Stderr, c.WaitDelay = bytes.NewReader(in), out, errs, time.Second
+	c := subprocess.Command(ctx, path, does, at)
+	c.Stdin, c.Stdout, c.Stderr = bytes.NewReader(in), out, errs
 	err = c.Run()
+	if err != nil && c.Process != nil {
+		_ = c.Cancel() // each retry would otherwise leave the children of a failed program behind
+	}
 	switch {
 	case out.full || errs.full:
 		return nil, fmt.Errorf("%s: %w", name, errTooMuch)
 	case ctx.Err() != nil:
-		return nil, fmt.Errorf("%s did not exit within %s", name, programTime)
+		return nil, fmt.Errorf("%s: %w within %s", name, ErrSilent, programTime)
 	case err != nil:
 		said, _, _ := strings.Cut(strings.TrimSpace(errs.text.String()), "\n")
 		return nil, fmt.Errorf("%s: %w: %.400q", name, err, strings.TrimPrefix(said, name+": "))

@@ -46,6 +46,9 @@ func (m *Member) rekeys() {
 			return
 		}
 		m.out.Announce, m.out.Why = &operators, "it is generating a new session key"
+		if self, _ := m.cfg.Cluster.Replica(m.cfg.Self); len(self.DeviceKey) > 0 {
+			m.out.Why = "it is waiting for the device with its identity key to sign a new session key"
+		}
 		if m.failed != nil {
 			m.out.Why = m.failed.Error()
 		}

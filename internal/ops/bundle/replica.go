@@ -15,6 +15,7 @@ import (
 
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/subprocess"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -108,7 +109,7 @@ func logOf(ctx context.Context, r *Replica) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	unit, etcdUnit := "prime@"+filepath.Base(r.Dir), "prime-etcd-replica@"+filepath.Base(r.Dir)
-	text, err := exec.CommandContext(ctx, "journalctl", "--quiet", "--no-pager", "--output=short-iso-precise",
+	text, err := subprocess.Command(ctx, "journalctl", "--quiet", "--no-pager", "--output=short-iso-precise",
 		"--lines="+logLines, "--unit="+unit, "--unit="+etcdUnit).Output()
 	switch {
 	case errors.Is(err, exec.ErrNotFound):

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"os/exec"
 	"strings"
+
+	"github.com/primebft/prime/internal/sys/subprocess"
 )
 
 // Revision is what version control knows of a source tree.
@@ -37,7 +39,7 @@ func readRevision(ctx context.Context, dir string) Revision {
 
 // git returns what git prints, or the first line of its complaint.
 func git(ctx context.Context, dir string, args ...string) (string, error) {
-	out, err := exec.CommandContext(ctx, "git", append([]string{"--no-optional-locks", "-C", dir}, args...)...).Output()
+	out, err := subprocess.Command(ctx, "git", append([]string{"--no-optional-locks", "-C", dir}, args...)...).Output()
 	var exit *exec.ExitError
 	switch {
 	case errors.Is(err, exec.ErrNotFound):
