@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/rpc/operator"
 )
 
 // checkSetups refuses a change whose next epoch needs new replicas that run, but could not take part in it.
@@ -54,10 +56,14 @@ func (p *plan) admits(m survey.Member) bool {
 	if i := slices.IndexFunc(all, func(c config.Cluster) bool { return c.Epoch+1 == m.State.Epoch }); i >= 0 {
 		return reconfig.SeriesOf(&all[i]) == series && m.State.Config == reconfig.NextAfter(p.change(), &all[i]).Digest()
 	}
-	// No history contains the first epoch. Without it, only an intervening change can be ruled out.
-	return slices.ContainsFunc(all, func(c config.Cluster) bool {
-		return c.Epoch == m.State.Epoch && c.RotatedFrom == series
+	// No history contains the first epoch. It begins the series, and the new replica's configuration has its keys.
+	text, _ := survey.Ask(p.ctx, m.Replica, survey.Timeout, func(o *operator.Conn, ctx context.Context) (string, error) {
+		return o.Configuration(ctx, m.State.Epoch)
 	})
+	own, err := config.ParseCluster(config.ClusterFile, []byte(text))
+	original := p.change()
+	original.Epoch, original.Before, original.Next = own.Epoch, series, own
+	return err == nil && reconfig.EqualExceptRotations(own, p.next) && reconfig.BegunBy(original) == own.BegunBy
 }
 
 // otherApplications counts the replicas that report another built-in application than m, none instead of one, or

@@ -112,7 +112,7 @@ func TestUnfitNewMemberIsNotCounted(t *testing.T) {
 	}
 }
 
-// After key rotations, a new replica also follows a change that was created again.
+// After key rotations, a new replica also follows a change that was created again, but no other one.
 func TestNewMemberFollowsRecreatedChange(t *testing.T) {
 	for name, earlier := range map[string]config.Edits{"first epoch": {}, "later epoch": anySetting} {
 		t.Run(name, func(t *testing.T) {
@@ -121,6 +121,8 @@ func TestNewMemberFollowsRecreatedChange(t *testing.T) {
 				edits, _ := c.startReplacement(&fragile{id: 4, on: c}, nil)
 				c.rotateKey(2)
 				c.Kill(3)
+				other := config.Edits{Replace: edits.Replace, Settings: []string{"name=other"}}
+				c.wantRefusedWithout(other, "r4 was set up for another change")
 				c.must(c.change(edits, 3))
 				c.wantOrdering()
 				c.Kill(4)

@@ -51,7 +51,7 @@ func (r remote) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IP{192, 0, 2
 
 func connectFrom(s *Server, key [32]byte, host byte) net.Conn {
 	here, there := net.Pipe()
-	_, serve := s.Admit(remote{there, host}, func() { there.Close() }, key, s.digest)
+	_, serve := s.Admit(remote{there, host}, func() { there.Close() }, key, s.digest, 0)
 	if serve == nil {
 		return nil
 	}
@@ -101,7 +101,7 @@ func TestPlacesOfReaders(t *testing.T) {
 	if got := s.Connections(); got.Open != mostConns || got.Limit != mostConns || got.Refused != mostPerKey+1 {
 		t.Errorf("after %d displaced readers and a refused one: %+v", mostPerKey, got)
 	}
-	if a, serve := s.Admit(nil, nil, memberKey, [32]byte{1}); serve != nil || a.Denied || a.Epoch != 1 {
+	if a, serve := s.Admit(nil, nil, memberKey, [32]byte{1}, 0); serve != nil || a.Denied || a.Epoch != 1 {
 		t.Errorf("a reader with another configuration: %+v", a)
 	}
 }
