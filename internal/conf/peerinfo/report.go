@@ -52,8 +52,8 @@ type Report struct {
 	Addresses []AddressHashes `json:"addresses,omitempty"`
 	// Application is the delivery.Kind of its application, or "unattached".
 	Application string `json:"application,omitempty"`
-	// BuiltIn is its app.kind if its application is built into prime run, and otherwise "none". Release 8 does not
-	// send it.
+	// BuiltIn is its app.kind if its application is built into prime run, with the size of a store, and otherwise
+	// "none". Release 8 does not send it.
 	BuiltIn string `json:"builtin,omitempty"`
 	// Time is its last ordered time, carried forward as by clock.Ordered, in Unix nanoseconds.
 	Time int64 `json:"time,omitempty"`

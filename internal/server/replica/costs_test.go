@@ -223,6 +223,8 @@ func (c *costs) operatorRequests() {
 		c.ask(kind, replayed, "the change begins epoch")
 		c.ask(kind, altered, "does not match this document")
 	}
+	c.ask("prepare", altered, "does not match this document")
+	c.ask("prepare", replayed, "")
 	c.ask("complete", c.field("digest", operator.Digest(c.largest.Digest()))+c.field("proof", make([]byte, 64)),
 		"the completion is not")
 	c.ask("renew", altered, "operators have to sign")
