@@ -127,8 +127,8 @@ var safeRanges = []safeRange{
 	{"crypto.cache", nil, "a miss costs one more verification with the same result"},
 	{"storage.mode", nil, "decides only whether this replica can restart"},
 	{"storage.max_bytes", nil, "a replica shortens a small log more often, and stops with an error if it cannot"},
-	{"transfer.strategy", nil, "every block is verified, whichever replica sends it"},
-	{"transfer.variant", nil, "every block is verified, whichever replica sends it"},
+	{"transfer.strategy", nil, "it has no effect"},
+	{"transfer.variant", nil, "it has no effect"},
 	{"admin.listen", nil, "the endpoint is read-only and rate-limited"},
 }
 

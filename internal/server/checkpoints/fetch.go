@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/apply/recovery"
@@ -22,17 +21,14 @@ import (
 )
 
 func (s *Service) newAgent() *transfer.Agent {
-	node, g, strategy := &s.o.Config.Node, s.o.Shared.Group(), transfer.Bandwidth
-	if node.Transfer.Strategy == config.StrategyLatency {
-		strategy = transfer.Latency
-	}
+	node, g := &s.o.Config.Node, s.o.Shared.Group()
 	rate := transfer.RateFor(s.o.Shared.Limits().OriginRate)
 	if capacity.Paces(node.Network) { // the pacer gives blocks only what other traffic leaves
 		rate = transfer.DefaultRate
 	}
 	return transfer.NewAgent(transfer.AgentOptions{
-		Fetch: transfer.Options{Self: group.ID(node.ID), N: g.N(), F: g.F(), Strategy: strategy,
-			Variant: node.Transfer.Variant, Session: uint64(time.Now().UnixNano()), Store: s.store},
+		Fetch: transfer.Options{Self: group.ID(node.ID), N: g.N(), F: g.F(),
+			Session: uint64(time.Now().UnixNano()), Store: s.store},
 		Serve: transfer.ServerOptions{N: g.N(), Store: s.store, Rate: rate,
 			Credit:    min(transfer.DefaultCredit, node.Network.BudgetBytes/2),
 			Requested: func(from group.ID, r transfer.Request) { s.o.Storage.Pins.Peer(time.Now(), from, r) }},

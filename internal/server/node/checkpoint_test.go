@@ -102,42 +102,40 @@ func TestStateTransfer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	for _, strategy := range []config.Strategy{config.StrategyBandwidth, config.StrategyLatency} {
-		vtime.Run(t, string(strategy), func(t *testing.T) {
-			c := forgetful(t, func(n *config.Node) { n.Transfer.Strategy = strategy })
-			apps := make([]*locked, 4)
-			for i := range 3 {
-				apps[i] = new(locked)
-				c.open(i+1, apps[i], Options{Check: true})
+	vtime.Test(t, func(t *testing.T) {
+		c := forgetful(t, func(n *config.Node) { n.Transfer.Strategy = config.StrategyLatency }) // accepted, and ignored
+		apps := make([]*locked, 4)
+		for i := range 3 {
+			apps[i] = new(locked)
+			c.open(i+1, apps[i], Options{Check: true})
+		}
+		c.forget(t)
+		apps[3] = new(locked)
+		away := c.open(4, apps[3], Options{Check: true})
+		c.runAll(20, 1, 2, 3)
+		wait.For(t, func() error {
+			s := away.Status()
+			if s.Checkpoints.Restored == 0 || s.Ordinal < c.nodes[0].Status().Ordinal {
+				return fmt.Errorf("%s %+v %+v at %d of %d\n%s",
+					s.State, s.Checkpoints, s.Transfer, s.Ordinal, c.nodes[0].Status().Ordinal, c.logs[3])
 			}
-			c.forget(t)
-			apps[3] = new(locked)
-			away := c.open(4, apps[3], Options{Check: true})
-			c.runAll(20, 1, 2, 3)
-			wait.For(t, func() error {
-				s := away.Status()
-				if s.Checkpoints.Restored == 0 || s.Ordinal < c.nodes[0].Status().Ordinal {
-					return fmt.Errorf("%s %+v %+v at %d of %d\n%s",
-						s.State, s.Checkpoints, s.Transfer, s.Ordinal, c.nodes[0].Status().Ordinal, c.logs[3])
-				}
-				return nil
-			})
-			c.runAll(20, 1, 2, 3) // with so little history r4 may be left behind again, and miss results of its own
-			c.settle(1, 1, 2, 3, 4)
-			wait.For(t, func() error {
-				for i := range apps {
-					if apps[i].content() != apps[0].content() {
-						return fmt.Errorf("the application of r%d has %d bytes of %d",
-							i+1, len(apps[i].content()), len(apps[0].content()))
-					}
-				}
-				return nil
-			})
-			if s := away.Status(); s.Oldest <= 1 || s.Delivered < s.Ordinal || s.Application.Way != "engine" {
-				t.Errorf("%+v", s)
-			}
+			return nil
 		})
-	}
+		c.runAll(20, 1, 2, 3) // with so little history r4 may be left behind again, and miss results of its own
+		c.settle(1, 1, 2, 3, 4)
+		wait.For(t, func() error {
+			for i := range apps {
+				if apps[i].content() != apps[0].content() {
+					return fmt.Errorf("the application of r%d has %d bytes of %d",
+						i+1, len(apps[i].content()), len(apps[0].content()))
+				}
+			}
+			return nil
+		})
+		if s := away.Status(); s.Oldest <= 1 || s.Delivered < s.Ordinal || s.Application.Way != "engine" {
+			t.Errorf("%+v", s)
+		}
+	})
 }
 
 // TestTransferPointsInCluster: the same for applications of their own way: the transfer point is ordered, and what

@@ -35,7 +35,7 @@ func TestAgents(t *testing.T) {
 			target = put(t, stores[id], 10, app)
 		}
 		agents[id] = NewAgent(AgentOptions{
-			Fetch:  Options{Self: id, N: 4, F: 1, Strategy: Latency, Session: 1, Store: stores[id]},
+			Fetch:  Options{Self: id, N: 4, F: 1, Session: 1, Store: stores[id]},
 			Serve:  ServerOptions{N: 4, Store: stores[id], Rate: -1},
 			Send:   func(to group.ID, frame []byte) { running.Go(func() { agents[to].Deliver(ctx, id, frame) }) },
 			Done:   func(at Target, _ *snapshot.Checkpoint) { done <- at },

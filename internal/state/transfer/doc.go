@@ -6,11 +6,7 @@
 // are those leaves. Whoever sends what is not as the tree says has lied, and is not asked again in this transfer: there are at most
 // f mismatches. Whoever is silent or slow is replaced, and asked again later: it may be correct.
 //
-// Both strategies of the paper are here. Bandwidth: one replica is asked for a block, and another one (variant 1), or f others at
-// once (variant 2), when it fails. Latency: f+1 replicas are asked at once, and the first right block wins. So that the others do
-// not send it in vain, one of the f+1 is asked for it as its share, and the others as a spare: a replica sends spares when it has
-// nothing else to send to the one that asks, and is told at once when they are not needed any more. Who is silent then costs
-// nothing but what the others have time for anyway.
+// One replica is asked for a block, and another one when it fails. That is the paper's bandwidth strategy.
 //
 // How much is asked of a replica at once follows from how fast its useful bytes come. Near the end, whoever has nothing to do is asked
 // for what others are slow with.

@@ -12,25 +12,6 @@ import (
 	"github.com/primebft/prime/internal/state/snapshot"
 )
 
-// Strategy is how many replicas are asked for a block at once (SRDS 2014 section 4).
-type Strategy uint8
-
-// The strategies.
-const (
-	// Bandwidth asks one replica for a block, and others when it fails.
-	Bandwidth Strategy = iota
-	// Latency asks f+1 at once.
-	Latency
-)
-
-// String is the strategy's name, as in configuration.
-func (s Strategy) String() string {
-	if s == Latency {
-		return "latency"
-	}
-	return "bandwidth"
-}
-
 // Target is a checkpoint that is known to be stable.
 type Target struct {
 	Ordinal uint64
@@ -42,13 +23,11 @@ const DefaultWindow = 32
 
 // Options are how checkpoints are fetched.
 type Options struct {
-	Self     group.ID
-	N, F     int // replicas, and how many of them may lie
-	Strategy Strategy
-	Variant  int    // of Bandwidth: 1 asks one more replica when one has failed, 2 asks f; 0 is 1
-	Window   int    // blocks that one replica may be asked for at once; 0: DefaultWindow
-	Session  uint64 // more than in any former life of this replica, for example the calendar time
-	Store    *snapshot.Store
+	Self    group.ID
+	N, F    int    // replicas, and how many of them may lie
+	Window  int    // blocks that one replica may be asked for at once; 0: DefaultWindow
+	Session uint64 // more than in any former life of this replica, for example the calendar time
+	Store   *snapshot.Store
 }
 
 // phase is how far a transfer is.
@@ -82,9 +61,7 @@ var ErrLies = errors.New("transfer: more than f replicas sent data that differs 
 // item is a manifest, chunk or block that has been asked for and has not come.
 type item struct {
 	askers group.Set // who is asked now
-	spares group.Set // who is asked for it as a spare
 	tried  group.Set // who was asked
-	fails  int       // of those, how many did not answer, or lied
 	since  clock.Instant
 	queued bool // it is in Fetcher.again
 }
@@ -350,7 +327,7 @@ func (f *Fetcher) accept(number int, fr *frame) (right bool, err error) {
 
 // settle ends an item that has come: nobody needs to send it any more.
 func (f *Fetcher) settle(number int, x *item, from group.ID) {
-	for id := range x.askers.Union(x.spares).All() {
+	for id := range x.askers.All() {
 		h := &f.helpers[id.Index()]
 		if h.drop(number) && id != from {
 			h.drops = append(h.drops, uint32(number))

@@ -54,7 +54,7 @@ type frame struct {
 	digest   wire.Digest // asks
 	received uint64
 	wants    []uint32
-	spares   []uint32
+	spares   []uint32 // never answered: a fetcher that needs one asks for it in wants
 	drops    []uint32
 	manifest merkle.Manifest // MANIFEST
 	number   uint32          // LEAVES, BLOCK

@@ -77,7 +77,7 @@ func FuzzMachines(f *testing.F) {
 	f.Add(seed, uint8(3))
 	app := state(1, 20*testBlock)
 	f.Fuzz(func(t *testing.T, b []byte, every uint8) {
-		r, target := newRig(t, 4, 1, Options{Strategy: Strategy(every & 1)}, app)
+		r, target := newRig(t, 4, 1, Options{}, app)
 		r.fetcher.Start(r.now, target)
 		r.liars[2] = silent
 		events := 0
@@ -103,7 +103,7 @@ func FuzzMachines(f *testing.F) {
 			fr.digest = target.Digest
 			for id := group.ID(3); id <= 4; id++ {
 				r.servers[id].deliver(r.now, 2, &fr)
-				if a := &r.servers[id].askers[1]; len(a.wants) > maxNumbers || len(a.spares) > maxNumbers {
+				if a := &r.servers[id].askers[1]; len(a.wants) > maxNumbers {
 					t.Fatal("a server remembers too much")
 				}
 			}

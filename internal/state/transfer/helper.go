@@ -32,7 +32,6 @@ type helper struct {
 	asks     []ask  // under way
 	drops    []uint32
 	wants    []uint32
-	spares   []uint32
 
 	heard clock.Instant // when it answered usefully last
 	fails int           // how many times in a row it was silent
@@ -47,7 +46,6 @@ type helper struct {
 type ask struct {
 	number int
 	at     clock.Instant
-	spare  bool
 }
 
 // usable reports whether a helper may be asked.
@@ -59,16 +57,6 @@ func (h *helper) window() int {
 		return firstAsks
 	}
 	return h.share
-}
-
-// busy is how many items it has been asked for, spares apart.
-func (h *helper) busy() (n int) {
-	for i := range h.asks {
-		if !h.asks[i].spare {
-			n++
-		}
-	}
-	return n
 }
 
 // asked is when it was asked for an item that it has just sent; Never if it was given up meanwhile.
@@ -121,12 +109,10 @@ func (h *helper) limit() time.Duration {
 
 // expires is when it has been silent for too long; Never if nothing is asked of it.
 func (h *helper) expires() clock.Instant {
-	for i := range h.asks {
-		if !h.asks[i].spare { // the oldest; spares may wait
-			return max(h.asks[i].at, h.heard).Add(h.limit())
-		}
+	if len(h.asks) == 0 {
+		return clock.Never
 	}
-	return clock.Never
+	return max(h.asks[0].at, h.heard).Add(h.limit())
 }
 
 // late is how old something has to be that another was asked for so that this helper is asked for it, too.
@@ -144,7 +130,7 @@ func (h *helper) shift(gap time.Duration) {
 func (f *Fetcher) renew(h *helper) {
 	f.session++
 	h.session, h.received, h.owes = f.session, 0, false
-	h.asks, h.wants, h.spares, h.drops = h.asks[:0], nil, nil, nil
+	h.asks, h.wants, h.drops = h.asks[:0], nil, nil
 }
 
 // release takes back all that a helper was asked for.
@@ -152,32 +138,16 @@ func (f *Fetcher) release(h *helper, id group.ID) {
 	asks := slices.Clone(h.asks)
 	f.renew(h)
 	for _, a := range asks {
-		if x := f.items[a.number]; x != nil {
-			x.fails++
-			x.askers, x.spares = x.askers.Without(id), x.spares.Without(id)
-			f.orphaned(a.number, x)
+		x := f.items[a.number]
+		if x == nil {
+			continue
+		}
+		x.askers = x.askers.Without(id)
+		if x.askers == 0 && !x.queued {
+			x.queued = true
+			f.again = append(f.again, a.number)
 		}
 	}
-}
-
-// orphaned finds somebody for an item that nobody is asked for as a share: one who is asked for it as a spare, or whoever is next.
-func (f *Fetcher) orphaned(number int, x *item) {
-	if x.askers != 0 || x.queued {
-		return
-	}
-	for id := range x.spares.All() {
-		h := &f.helpers[id.Index()]
-		x.spares, x.askers = x.spares.Without(id), x.askers.With(id)
-		for i := range h.asks {
-			if h.asks[i].number == number {
-				h.asks[i].spare = false
-			}
-		}
-		h.drops, h.wants = append(h.drops, uint32(number)), append(h.wants, uint32(number))
-		return
-	}
-	x.queued = true
-	f.again = append(f.again, number)
 }
 
 // expire takes back what silent helpers were asked for, and leaves them alone for a while.

@@ -12,7 +12,7 @@ func (f *Fetcher) ask(now clock.Instant) {
 		for k := range f.helpers {
 			i := (f.turn + k) % len(f.helpers)
 			h, id := &f.helpers[i], group.ID(i+1)
-			if id == f.o.Self || !h.usable(now) || h.busy() >= h.window() {
+			if id == f.o.Self || !h.usable(now) || len(h.asks) >= h.window() {
 				continue
 			}
 			if number, ok := f.choose(now, id); ok {
@@ -76,11 +76,10 @@ func (f *Fetcher) late(now clock.Instant, id group.ID) (number int, ok bool) {
 	return number, ok
 }
 
-// give asks a helper for an item, and others at the same time if the strategy says so.
+// give asks a helper for an item, and f others too unless it is a block.
 func (f *Fetcher) give(now clock.Instant, id group.ID, number int) {
 	x := f.items[number]
-	first := x == nil
-	if first {
+	if x == nil {
 		x = &item{}
 		f.items[number] = x
 	}
@@ -88,23 +87,14 @@ func (f *Fetcher) give(now clock.Instant, id group.ID, number int) {
 		x.since = now
 		f.order = append(f.order, number)
 	}
-	f.request(now, id, number, x, false)
-	more, spare := 0, false
-	switch {
-	case f.phase != fetching:
-		more = f.o.F // these are small: whoever is silent or lies must not cost time here
-	case f.o.Strategy == Latency:
-		more, spare = f.o.F, true
-	case f.o.Variant == 2 && x.fails > 0:
-		more = f.o.F - 1
-	}
-	more -= x.askers.Union(x.spares).Len() - 1
-	for ; more > 0; more-- {
+	f.request(now, id, number, x)
+	// Manifests and leaves are small, so a silent or Byzantine replica must not delay them.
+	for f.phase != fetching && x.askers.Len() <= f.o.F {
 		other, ok := f.another(now, x)
 		if !ok {
 			return
 		}
-		f.request(now, other, number, x, spare)
+		f.request(now, other, number, x)
 	}
 }
 
@@ -113,7 +103,7 @@ func (f *Fetcher) another(now clock.Instant, x *item) (best group.ID, ok bool) {
 	for k := range f.helpers {
 		i := (f.turn + 1 + k) % len(f.helpers)
 		h, id := &f.helpers[i], group.ID(i+1)
-		if id == f.o.Self || !h.usable(now) || x.askers.Union(x.spares).Has(id) || len(h.asks) >= 2*f.o.Window {
+		if id == f.o.Self || !h.usable(now) || x.askers.Has(id) || len(h.asks) >= 2*f.o.Window {
 			continue
 		}
 		if !ok || len(h.asks) < len(f.helpers[best.Index()].asks) {
@@ -124,20 +114,10 @@ func (f *Fetcher) another(now clock.Instant, x *item) (best group.ID, ok bool) {
 }
 
 // request notes that a helper is asked for an item.
-func (f *Fetcher) request(now clock.Instant, id group.ID, number int, x *item, spare bool) {
+func (f *Fetcher) request(now clock.Instant, id group.ID, number int, x *item) {
 	h := &f.helpers[id.Index()]
-	if h.drop(number) { // it had it as a spare
-		h.drops = append(h.drops, uint32(number))
-	}
-	x.spares = x.spares.Without(id)
-	x.tried = x.tried.With(id)
-	h.asks = append(h.asks, ask{number, now, spare})
-	if spare {
-		x.spares = x.spares.With(id)
-		h.spares = append(h.spares, uint32(number))
-		return
-	}
-	x.askers = x.askers.With(id)
+	x.askers, x.tried = x.askers.With(id), x.tried.With(id)
+	h.asks = append(h.asks, ask{number, now})
 	h.wants = append(h.wants, uint32(number))
 }
 
@@ -155,9 +135,9 @@ func (f *Fetcher) flush() {
 	}
 	for i := range f.helpers {
 		h := &f.helpers[i]
-		for len(h.wants)+len(h.spares)+len(h.drops) > 0 || h.owes && len(h.asks) > 0 {
+		for len(h.wants)+len(h.drops) > 0 || h.owes && len(h.asks) > 0 {
 			a := frame{kind: k, session: h.session, digest: f.target.Digest, received: h.received,
-				wants: cut(&h.wants), spares: cut(&h.spares), drops: cut(&h.drops)}
+				wants: cut(&h.wants), drops: cut(&h.drops)}
 			f.out = append(f.out, outgoing{group.ID(i + 1), a.append(make([]byte, 0, 128))})
 			h.owes = false
 		}
@@ -197,7 +177,7 @@ func (f *Fetcher) Deadline() clock.Instant {
 		switch {
 		case !h.usable(now):
 			first = min(first, max(h.away, h.rest))
-		case h.busy() < h.window():
+		case len(h.asks) < h.window():
 			first = min(first, f.lateAt(now, id))
 		}
 	}

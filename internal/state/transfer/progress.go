@@ -22,9 +22,8 @@ type stats struct {
 
 // Progress is how far a transfer is, for status and logs.
 type Progress struct {
-	Ordinal  uint64           `json:"ordinal"` // of the checkpoint; 0: nothing is fetched, nor was
-	Phase    string           `json:"phase"`   // idle, manifest, leaves, local blocks, blocks, sync, failed, replay
-	Strategy string           `json:"strategy"`
+	Ordinal  uint64           `json:"ordinal"`  // of the checkpoint; 0: nothing is fetched, nor was
+	Phase    string           `json:"phase"`    // idle, manifest, leaves, local blocks, blocks, sync, failed, replay
 	Blocks   int              `json:"blocks"`   // of the checkpoint; 0: not known yet
 	Done     int              `json:"done"`     // of those, how many are there
 	Copied   int              `json:"copied"`   // of those, how many were found in files of this replica
@@ -46,7 +45,7 @@ type HelperProgress struct {
 	ID      group.ID `json:"id"`
 	State   string   `json:"state"`  // asked, liar, not held, resting
 	Share   int      `json:"share"`  // blocks that it may be asked for at once
-	Asked   int      `json:"asked"`  // and is, spares too
+	Asked   int      `json:"asked"`  // and is
 	Useful  uint64   `json:"useful"` // bytes
 	Wasted  uint64   `json:"wasted"` // bytes that had come from others, or that nobody had asked for
 	PaceMS  float64  `json:"pace_ms"`
@@ -86,7 +85,7 @@ func (p Progress) Amounts() string {
 
 // Progress is how far the transfer is.
 func (f *Fetcher) Progress(now clock.Instant) Progress {
-	p := Progress{Ordinal: f.target.Ordinal, Phase: f.phase.String(), Strategy: f.o.Strategy.String(), Copied: f.stats.copied,
+	p := Progress{Ordinal: f.target.Ordinal, Phase: f.phase.String(), Copied: f.stats.copied,
 		Bytes: f.stats.fetched, Total: f.total, Lies: f.stats.lies, Silences: f.stats.silences}
 	if f.err != nil {
 		p.Why = f.err.Error()

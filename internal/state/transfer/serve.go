@@ -51,7 +51,6 @@ type asker struct {
 	from     *snapshot.Checkpoint // nil: not held
 	heard    clock.Instant        // when it asked last
 	wants    []want
-	spares   []want
 	denied   bool         // it is to be told that the checkpoint is not held
 	sent     uint64       // bytes in this session
 	received uint64       // of those, acknowledged
@@ -90,7 +89,7 @@ func (s *Server) deliver(now clock.Instant, from group.ID, f *frame) {
 	a.heard = now
 	if a.from == nil || a.digest != f.digest {
 		a.digest, a.from = f.digest, s.o.Store.Find(f.digest)
-		a.wants, a.spares = nil, nil
+		a.wants = nil
 	}
 	a.received = min(max(a.received, f.received), a.sent)
 	if a.from == nil {
@@ -106,10 +105,9 @@ func (s *Server) deliver(now clock.Instant, from group.ID, f *frame) {
 			_, found := slices.BinarySearch(f.drops, w.number)
 			return found && w.kind == f.kind
 		}
-		a.wants, a.spares = slices.DeleteFunc(a.wants, gone), slices.DeleteFunc(a.spares, gone)
+		a.wants = slices.DeleteFunc(a.wants, gone)
 	}
 	a.wants = a.add(a.wants, f.kind, f.wants)
-	a.spares = a.add(a.spares, f.kind, f.spares)
 }
 
 // add appends what is wanted, if it exists; what does not fit is not answered.
@@ -157,29 +155,21 @@ func (s *Server) Deadline() clock.Instant {
 	return first
 }
 
-// ready reports whether there is something to send, and room for it on its way: for spares, nothing else may be.
+// ready reports whether there is something to send, and room for it on its way.
 func (a *asker) ready(credit int) bool {
-	switch under := a.sent - a.received; {
-	case a.denied || len(a.wants) > 0:
-		return under == 0 || under < uint64(credit)
-	default:
-		return len(a.spares) > 0 && under == 0
-	}
+	under := a.sent - a.received
+	return (a.denied || len(a.wants) > 0) && (under == 0 || under < uint64(credit))
 }
 
 // answer makes the next frame for a replica; nil if there is none after all.
 func (a *asker) answer() []byte {
-	for a.from != nil && len(a.wants)+len(a.spares) > 0 {
-		list := &a.wants
-		if len(*list) == 0 {
-			list = &a.spares
-		}
-		w := (*list)[0]
-		*list = (*list)[1:]
+	for a.from != nil && len(a.wants) > 0 {
+		w := a.wants[0]
+		a.wants = a.wants[1:]
 		if frame := a.make(w); frame != nil {
 			return frame
 		}
-		a.from, a.wants, a.spares, a.denied = nil, nil, nil, true // it was removed, or is damaged
+		a.from, a.wants, a.denied = nil, nil, true // it was removed, or is damaged
 	}
 	if !a.denied {
 		return nil

@@ -71,7 +71,7 @@ func TestCredit(t *testing.T) {
 	}
 }
 
-// TestSpares: spares go when nothing else is to be sent and nothing is under way, and not at all when they are dropped in time.
+// TestSpares: a replica of 1.8.0 may ask for spares. It gets one once it asks for it as a wanted block.
 func TestSpares(t *testing.T) {
 	t.Parallel()
 	s, _, target := serving(t, ServerOptions{Rate: -1})
@@ -80,7 +80,7 @@ func TestSpares(t *testing.T) {
 	if got := sends(s, 1)[2]; len(got) != 2 {
 		t.Fatalf("%d blocks", len(got))
 	}
-	ask.wants, ask.spares, ask.drops, ask.received = nil, nil, numbers(10, 15), 2*(testBlock+blockSize)
+	ask.wants, ask.spares, ask.drops, ask.received = numbers(15, 16), nil, numbers(15, 16), 2*(testBlock+blockSize)
 	s.deliver(1, 2, &ask)
 	if got := sends(s, 1)[2]; len(got) != 1 || got[0].number != 15 {
 		t.Fatalf("%d blocks, the first %v", len(got), got)

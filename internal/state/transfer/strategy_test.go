@@ -9,43 +9,31 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 )
 
-// TestStrategies: of how many replicas each strategy wants a block at once: one, or f+1; and when one has lied, one more, or f.
-func TestStrategies(t *testing.T) {
+// TestOneSourceForEachBlock: a block is requested from one replica, and from one more when that has sent a wrong one.
+func TestOneSourceForEachBlock(t *testing.T) {
 	t.Parallel()
-	const n, f = 7, 2
-	for name, c := range map[string]struct {
-		o             Options
-		first, second int
-	}{
-		"bandwidth 1": {Options{Strategy: Bandwidth, Variant: 1}, 1, 1},
-		"bandwidth 2": {Options{Strategy: Bandwidth, Variant: 2}, 1, f},
-		"latency":     {Options{Strategy: Latency}, f + 1, 0},
-	} {
-		r, target := newRig(t, n, f, c.o, state(1, 200*testBlock))
-		r.liars[3] = wrongBlocks
-		first, second := 0, 0
-		r.step = func() {
-			if r.fetcher.phase != fetching {
-				return
-			}
-			for _, x := range r.fetcher.items {
-				asked := x.askers.Union(x.spares).Len()
-				switch {
-				case x.fails > 0 && x.since == r.now:
-					second = max(second, asked)
-				case x.fails == 0 && r.fetcher.stats.blocks == 0: // nobody is late yet
-					first = max(first, asked)
-				}
+	r, target := newRig(t, 7, 2, Options{}, state(1, 200*testBlock))
+	r.liars[3] = wrongBlocks
+	first, second := 0, 0
+	r.step = func() {
+		if r.fetcher.phase != fetching {
+			return
+		}
+		for _, x := range r.fetcher.items {
+			switch {
+			case x.tried != x.askers && x.since == r.now:
+				second = max(second, x.askers.Len())
+			case x.tried == x.askers && r.fetcher.stats.blocks == 0: // no request is late yet
+				first = max(first, x.askers.Len())
 			}
 		}
-		r.fetcher.Start(r.now, target)
-		if _, done := r.run(time.Minute); !done {
-			t.Fatalf("%s: %+v", name, r.fetcher.Progress(r.now))
-		}
-		if first != c.first || c.o.Strategy == Bandwidth && second != c.second {
-			t.Errorf("%s: %d replicas are asked for a block at first and %d when one has failed, want %d and %d", name, first, second,
-				c.first, c.second)
-		}
+	}
+	r.fetcher.Start(r.now, target)
+	if _, done := r.run(time.Minute); !done {
+		t.Fatalf("%+v", r.fetcher.Progress(r.now))
+	}
+	if first != 1 || second != 1 {
+		t.Errorf("%d replicas are asked for a block at first and %d when one has failed, want 1 and 1", first, second)
 	}
 }
 

@@ -15,17 +15,7 @@ import (
 	"github.com/primebft/prime/internal/state/snapshot"
 )
 
-// strategies are all ways to fetch.
-var strategies = []Options{{Strategy: Bandwidth, Variant: 1}, {Strategy: Bandwidth, Variant: 2}, {Strategy: Latency}}
-
-func nameOf(o Options) string {
-	if o.Strategy == Bandwidth {
-		return fmt.Sprintf("bandwidth %d", o.Variant)
-	}
-	return o.Strategy.String()
-}
-
-// TestLiars: with both strategies, f replicas that lie in any way: the checkpoint comes, it is right, no more than f mismatches are seen,
+// TestLiars: f replicas that lie in any way: the checkpoint comes, it is right, no more than f mismatches are seen,
 // and it takes little longer than the correct replicas' links need.
 func TestLiars(t *testing.T) {
 	if testing.Short() {
@@ -35,42 +25,40 @@ func TestLiars(t *testing.T) {
 	const size = 300*testBlock + 17
 	app := state(1, size)
 	for _, n := range []int{4, 7} {
-		for _, o := range strategies {
-			for name, lying := range lies {
-				t.Run(fmt.Sprintf("n=%d %s %s", n, nameOf(o), name), func(t *testing.T) {
-					t.Parallel()
-					f := (n - 1) / 3
-					r, target := newRig(t, n, f, o, app)
-					for i := range f {
-						r.liars[group.ID(2+i)] = lying
-					}
-					r.fetcher.Start(r.now, target)
-					took, done := r.run(time.Minute)
-					if !done {
-						t.Fatalf("not complete after %v: %+v", took, r.fetcher.Progress(r.now))
-					}
-					p := r.fetcher.Progress(r.now)
-					r.finish(app)
-					correct := n - 1
-					if lying != nil {
-						correct -= f
-					}
-					ideal := time.Duration(float64(size) / (r.rate * float64(correct)) * 1e9)
-					if took > ideal*13/10+60*time.Millisecond {
-						t.Errorf("took %v, the links of correct replicas need %v", took, ideal)
-					}
-					if p.Lies > f || name == "wrong blocks" && p.Lies < f || harmless[name] && p.Lies > 0 {
-						t.Errorf("%d lies are counted of %d liars", p.Lies, f)
-					}
-					waste := 0
-					for i := f; i < n-1; i++ {
-						waste += r.sent[group.ID(2+i)]
-					}
-					if most := size*13/10 + 20*testBlock; waste > most {
-						t.Errorf("correct replicas sent %d bytes for %d", waste, size)
-					}
-				})
-			}
+		for name, lying := range lies {
+			t.Run(fmt.Sprintf("n=%d %s", n, name), func(t *testing.T) {
+				t.Parallel()
+				f := (n - 1) / 3
+				r, target := newRig(t, n, f, Options{}, app)
+				for i := range f {
+					r.liars[group.ID(2+i)] = lying
+				}
+				r.fetcher.Start(r.now, target)
+				took, done := r.run(time.Minute)
+				if !done {
+					t.Fatalf("not complete after %v: %+v", took, r.fetcher.Progress(r.now))
+				}
+				p := r.fetcher.Progress(r.now)
+				r.finish(app)
+				correct := n - 1
+				if lying != nil {
+					correct -= f
+				}
+				ideal := time.Duration(float64(size) / (r.rate * float64(correct)) * 1e9)
+				if took > ideal*13/10+60*time.Millisecond {
+					t.Errorf("took %v, the links of correct replicas need %v", took, ideal)
+				}
+				if p.Lies > f || name == "wrong blocks" && p.Lies < f || harmless[name] && p.Lies > 0 {
+					t.Errorf("%d lies are counted of %d liars", p.Lies, f)
+				}
+				waste := 0
+				for i := f; i < n-1; i++ {
+					waste += r.sent[group.ID(2+i)]
+				}
+				if most := size*13/10 + 20*testBlock; waste > most {
+					t.Errorf("correct replicas sent %d bytes for %d", waste, size)
+				}
+			})
 		}
 	}
 }
@@ -79,7 +67,7 @@ func TestLiars(t *testing.T) {
 func TestDeterminism(t *testing.T) {
 	t.Parallel()
 	sum := func() []byte {
-		r, target := newRig(t, 7, 2, Options{Strategy: Latency}, state(1, 90*testBlock))
+		r, target := newRig(t, 7, 2, Options{}, state(1, 90*testBlock))
 		r.liars[3], r.liars[5], r.loss = wrongBlocks, slow, 0.02
 		r.fetcher.Start(r.now, target)
 		r.run(time.Minute)
@@ -94,36 +82,31 @@ func TestDeterminism(t *testing.T) {
 func TestKill(t *testing.T) {
 	t.Parallel()
 	app := state(1, 200*testBlock)
-	for _, o := range strategies {
-		t.Run(nameOf(o), func(t *testing.T) {
-			t.Parallel()
-			r, target := newRig(t, 4, 1, o, app)
-			r.liars[3] = wrongBlocks
-			r.fetcher.Start(r.now, target)
-			took, _ := r.run(time.Minute)
-			r, _ = newRig(t, 4, 1, o, app)
-			r.liars[3] = wrongBlocks
-			kills := 0
-			for {
-				r.fetcher.Start(r.now, target)
-				if _, done := r.run(took / 3); done {
-					break
-				}
-				if kills++; kills > 10 {
-					t.Fatal("it never ends")
-				}
-				r.queue = nil
-				r.restart()
-			}
-			if kills < 2 {
-				t.Fatal("it was not killed in the middle")
-			}
-			p := r.fetcher.Progress(r.now)
-			r.finish(app)
-			if p.Copied < 60 || p.Bytes > uint64(len(app)-60*testBlock) {
-				t.Errorf("%d blocks were left from before, %d bytes were fetched again", p.Copied, p.Bytes)
-			}
-		})
+	r, target := newRig(t, 4, 1, Options{}, app)
+	r.liars[3] = wrongBlocks
+	r.fetcher.Start(r.now, target)
+	took, _ := r.run(time.Minute)
+	r, _ = newRig(t, 4, 1, Options{}, app)
+	r.liars[3] = wrongBlocks
+	kills := 0
+	for {
+		r.fetcher.Start(r.now, target)
+		if _, done := r.run(took / 3); done {
+			break
+		}
+		if kills++; kills > 10 {
+			t.Fatal("it never ends")
+		}
+		r.queue = nil
+		r.restart()
+	}
+	if kills < 2 {
+		t.Fatal("it was not killed in the middle")
+	}
+	p := r.fetcher.Progress(r.now)
+	r.finish(app)
+	if p.Copied < 60 || p.Bytes > uint64(len(app)-60*testBlock) {
+		t.Errorf("%d blocks were left from before, %d bytes were fetched again", p.Copied, p.Bytes)
 	}
 }
 
@@ -293,8 +276,7 @@ func TestAnything(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		f := rapid.IntRange(1, 3).Draw(rt, "f")
 		n := 3*f + 1
-		o := rapid.SampledFrom(strategies).Draw(rt, "strategy")
-		o.Window = rapid.SampledFrom([]int{1, 3, 32}).Draw(rt, "window")
+		o := Options{Window: rapid.SampledFrom([]int{1, 3, 32}).Draw(rt, "window")}
 		app := state(rapid.Uint64().Draw(rt, "seed"), rapid.IntRange(0, 60*testBlock).Draw(rt, "bytes"))
 		r, target := newRig(t, n, f, o, app)
 		r.rng = rand.New(rand.NewPCG(rapid.Uint64().Draw(rt, "loss seed"), 1))

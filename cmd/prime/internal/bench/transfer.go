@@ -17,7 +17,7 @@ import (
 // transferFlags are those of prime bench for state transfer.
 type transferFlags struct {
 	Transfer commandline.ByteSize `placeholder:"SIZE" help:"Measure the transfer of a checkpoint of this size, such as 1GiB, compared with a plain copy."`
-	Strategy string               `enum:"all,latency,bandwidth" default:"all" help:"With --transfer: all, latency or bandwidth."`
+	Strategy string               `enum:"all,latency,bandwidth" default:"all" hidden:"" help:"Has no effect."`
 	Liars    string               `placeholder:"KIND" default:"all" help:"With --transfer: behaviours of f Byzantine replicas: none, wrong, digest, silent, slow (comma-separated) or all."`
 	KillHalf bool                 `help:"With --transfer: also kill the receiver halfway, and let it resume."`
 }
@@ -25,11 +25,6 @@ type transferFlags struct {
 // options are what is measured.
 func (c *transferFlags) options() (o bulk.Options, err error) {
 	o.Bytes, o.Kill = int64(c.Transfer), c.KillHalf
-	for _, s := range bulk.Strategies() {
-		if c.Strategy == "all" || s.Name == c.Strategy {
-			o.Strategies = append(o.Strategies, s)
-		}
-	}
 	if c.Liars == "all" {
 		o.Lies = bulk.Lies
 		return o, nil

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestTransfers: real processes, both strategies, f replicas of each kind; the process that fetches is killed in the middle and another
+// TestTransfers: real processes, f replicas of each kind; the process that fetches is killed in the middle and another
 // one goes on. Every process checks that what it has is what the others have; how long it takes is of no interest here.
 func TestTransfers(t *testing.T) {
 	if testing.Short() {
@@ -40,18 +40,18 @@ func TestTransfers(t *testing.T) {
 	defer cancel()
 	o := Options{
 		Dir: filepath.Join(t.TempDir(), "c"), Command: []string{self}, Group: group.MustNew(1, 0), Bytes: 20<<20 + 17, Lies: Lies,
-		Strategies: Strategies()[:2], Rounds: 1, Kill: true, Rate: 8 << 20, Say: func(string) {},
+		Rounds: 1, Kill: true, Rate: 8 << 20, Say: func(string) {},
 	}
 	r, err := Run(ctx, o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(r.Transfers) != 10 || len(r.Copies) != 11 || r.WorstRatio <= 0 {
+	if len(r.Transfers) != 5 || len(r.Copies) != 6 || r.WorstRatio <= 0 {
 		t.Errorf("%+v", r)
 	}
 	for _, row := range r.Transfers {
 		if row.Lies > 1 || row.Liars == Wrong && row.Lies != 1 || (row.Liars == None || row.Liars == Silent) && row.Lies > 0 {
-			t.Errorf("%s, %s: %d lies", row.Strategy, row.Liars, row.Lies)
+			t.Errorf("%s: %d lies", row.Liars, row.Lies)
 		}
 	}
 	for _, k := range r.Resumed {
@@ -61,7 +61,7 @@ func TestTransfers(t *testing.T) {
 	}
 	var text strings.Builder
 	r.Print(&text)
-	if !strings.Contains(text.String(), "| bandwidth 1 | slow |") || !strings.Contains(text.String(), "the next process found") {
+	if !strings.Contains(text.String(), "| slow |") || !strings.Contains(text.String(), "the next process found") {
 		t.Error(text.String())
 	}
 }

@@ -42,15 +42,13 @@ const (
 
 // order is a line on the standard input of a process.
 type order struct {
-	Kind     string      `json:"kind"`
-	Bytes    int64       `json:"bytes,omitempty"`
-	Lie      Lie         `json:"lie,omitempty"`
-	To       int         `json:"to,omitempty"`
-	Strategy string      `json:"strategy,omitempty"`
-	Variant  int         `json:"variant,omitempty"`
-	Digest   wire.Digest `json:"digest"`
-	Half     bool        `json:"half,omitempty"` // say when half of it is there
-	Rate     int64       `json:"rate,omitempty"` // bytes per second that each gives to one other; 0: as many as it can
+	Kind   string      `json:"kind"`
+	Bytes  int64       `json:"bytes,omitempty"`
+	Lie    Lie         `json:"lie,omitempty"`
+	To     int         `json:"to,omitempty"`
+	Digest wire.Digest `json:"digest"`
+	Half   bool        `json:"half,omitempty"` // say when half of it is there
+	Rate   int64       `json:"rate,omitempty"` // bytes per second that each gives to one other; 0: as many as it can
 }
 
 // answer is a line on the standard output of a process: first when it is connected, then one for each order, and before it, if that
@@ -99,7 +97,7 @@ func Serve(dir string, in io.Reader, out io.Writer) error {
 	if err := n.open(); err != nil {
 		return err
 	}
-	n.agent.Store(n.newAgent(n.store, transfer.Options{}, 0, nil, nil)) // it takes nothing before it runs
+	n.agent.Store(n.newAgent(n.store, 0, nil, nil)) // it takes nothing before it runs
 	if err := n.mesh.Start(n.receive); err != nil {
 		return err
 	}
@@ -116,7 +114,7 @@ func Serve(dir string, in io.Reader, out io.Writer) error {
 			return err
 		}
 		if o.Kind == prepareOrder {
-			agent := n.newAgent(n.store, transfer.Options{}, o.Rate, nil, nil)
+			agent := n.newAgent(n.store, o.Rate, nil, nil)
 			n.agent.Store(agent)
 			running.Go(func() { agent.Run(ctx) })
 		}
@@ -159,9 +157,9 @@ func (n *node) open() error {
 	return err
 }
 
-func (n *node) newAgent(store *snapshot.Store, o transfer.Options, rate int64, done func(transfer.Target, *snapshot.Checkpoint),
+func (n *node) newAgent(store *snapshot.Store, rate int64, done func(transfer.Target, *snapshot.Checkpoint),
 	failed func(transfer.Target, error)) *transfer.Agent {
-	o.Self, o.N, o.F, o.Store, o.Session = n.self, n.n, n.f, store, uint64(time.Now().UnixNano())
+	o := transfer.Options{Self: n.self, N: n.n, F: n.f, Store: store, Session: uint64(time.Now().UnixNano())}
 	if rate == 0 {
 		rate = -1
 	}
@@ -268,12 +266,8 @@ func (n *node) fetch(o order) (a answer, err error) {
 	if err != nil {
 		return a, err
 	}
-	options := transfer.Options{Variant: o.Variant}
-	if o.Strategy == transfer.Latency.String() {
-		options.Strategy = transfer.Latency
-	}
 	ended := make(chan error, 1)
-	agent := n.newAgent(store, options, 0,
+	agent := n.newAgent(store, 0,
 		func(transfer.Target, *snapshot.Checkpoint) { ended <- nil }, func(_ transfer.Target, err error) { ended <- err })
 	ctx, cancel := context.WithCancel(n.ctx)
 	var running sync.WaitGroup

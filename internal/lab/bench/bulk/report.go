@@ -30,7 +30,6 @@ type Leg struct {
 
 // Row is one kind of transfer, all rounds of it.
 type Row struct {
-	Strategy           string  `json:"strategy"`
 	Liars              Lie     `json:"liars"` // what f of the others did
 	Legs               []Leg   `json:"legs"`
 	PerS               float64 `json:"per_s"`       // median, bytes per second until all are durable
@@ -45,19 +44,18 @@ type Row struct {
 
 // Resumed is a transfer whose process was killed when half was there.
 type Resumed struct {
-	Strategy string  `json:"strategy"`
-	Blocks   int     `json:"blocks"`
-	Before   int     `json:"before"`  // of them, when it was killed
-	Copied   int     `json:"copied"`  // that the next process found
-	Bytes    uint64  `json:"bytes"`   // that it fetched
-	Seconds  float64 `json:"seconds"` // from its start to the end
+	Blocks  int     `json:"blocks"`
+	Before  int     `json:"before"`  // of them, when it was killed
+	Copied  int     `json:"copied"`  // that the next process found
+	Bytes   uint64  `json:"bytes"`   // that it fetched
+	Seconds float64 `json:"seconds"` // from its start to the end
 }
 
 // add counts a transfer between two copies.
-func (r *Report) add(s Strategy, lie Lie, leg, before, after Leg, p *transfer.Progress) {
-	i := slices.IndexFunc(r.Transfers, func(row Row) bool { return row.Strategy == s.String() && row.Liars == lie })
+func (r *Report) add(lie Lie, leg, before, after Leg, p *transfer.Progress) {
+	i := slices.IndexFunc(r.Transfers, func(row Row) bool { return row.Liars == lie })
 	if i < 0 {
-		r.Transfers = append(r.Transfers, Row{Strategy: s.String(), Liars: lie})
+		r.Transfers = append(r.Transfers, Row{Liars: lie})
 		i = len(r.Transfers) - 1
 	}
 	row := &r.Transfers[i]
@@ -107,19 +105,19 @@ func median(list []float64) float64 {
 func (r *Report) Print(w io.Writer) {
 	fmt.Fprintf(w, "%d replicas, f = %d, %.0f MiB; a plain copy: %.0f MB/s until it is durable\n\n", r.Replicas, r.F, float64(r.Bytes)/(1<<20),
 		r.CopyPerS/1e6)
-	fmt.Fprintln(w, "| strategy | f replicas | MB/s | seconds | of the copy | until all has come | in processor time | lies | silences | wasted MB |")
-	fmt.Fprintln(w, "|---|---|--:|--:|--:|--:|--:|--:|--:|--:|")
+	fmt.Fprintln(w, "| f replicas | MB/s | seconds | of the copy | until all has come | in processor time | lies | silences | wasted MB |")
+	fmt.Fprintln(w, "|---|--:|--:|--:|--:|--:|--:|--:|--:|")
 	for _, row := range r.Transfers {
 		var seconds []float64
 		for _, l := range row.Legs {
 			seconds = append(seconds, l.Durable)
 		}
-		fmt.Fprintf(w, "| %s | %s | %.0f | %.2f | %.2f | %.2f | %.2f | %d | %d | %.1f |\n", row.Strategy, row.Liars, row.PerS/1e6, median(seconds),
+		fmt.Fprintf(w, "| %s | %.0f | %.2f | %.2f | %.2f | %.2f | %d | %d | %.1f |\n", row.Liars, row.PerS/1e6, median(seconds),
 			row.Ratio, row.RatioThere, row.CPURatio, row.Lies, row.Silences, float64(row.Wasted)/1e6)
 	}
 	for _, k := range r.Resumed {
-		fmt.Fprintf(w, "\n%s, killed with %d of %d blocks there: the next process found %d, fetched %.0f MB, and was done after %.2f s\n",
-			k.Strategy, k.Before, k.Blocks, k.Copied, float64(k.Bytes)/1e6, k.Seconds)
+		fmt.Fprintf(w, "\nkilled with %d of %d blocks there: the next process found %d, fetched %.0f MB, and was done after %.2f s\n",
+			k.Before, k.Blocks, k.Copied, float64(k.Bytes)/1e6, k.Seconds)
 	}
 	fmt.Fprintf(w, "\nworst ratio %.2f; the fetching process had at most %.0f MiB of memory\n", r.WorstRatio, r.PeakMiB)
 }

@@ -12,41 +12,20 @@ import (
 	"github.com/primebft/prime/internal/lab/bench/worker"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/internal/state/transfer"
 )
-
-// Strategy is one way to fetch.
-type Strategy struct {
-	Name    string // latency or bandwidth
-	Variant int    // of bandwidth
-}
-
-// String is what people call it.
-func (s Strategy) String() string {
-	if s.Variant > 0 {
-		return fmt.Sprintf("%s %d", s.Name, s.Variant)
-	}
-	return s.Name
-}
-
-// Strategies are all of them.
-func Strategies() []Strategy {
-	return []Strategy{{transfer.Latency.String(), 0}, {transfer.Bandwidth.String(), 1}, {transfer.Bandwidth.String(), 2}}
-}
 
 // Options say what is measured.
 type Options struct {
-	Dir        string   // folder to make; as many times Bytes as there are replicas, and twice more, have to fit
-	Command    []string // the program, to which a folder is appended; it calls Serve with its standard input and output
-	Group      group.Group
-	Bytes      int64 // of the application in the checkpoint
-	Strategies []Strategy
-	Lies       []Lie
-	Rate       int64           // bytes per second that one replica gives to another; 0: as many as it can
-	Rounds     int             // how many times everything is done
-	Kill       bool            // also kill the fetching process in the middle of a transfer, for each strategy
-	Say        func(string)    // what is going on, for people
-	Detector   *stall.Detector // of standstills, which are not counted; nil: none are known
+	Dir      string   // folder to make; as many times Bytes as there are replicas, and twice more, have to fit
+	Command  []string // the program, to which a folder is appended; it calls Serve with its standard input and output
+	Group    group.Group
+	Bytes    int64 // of the application in the checkpoint
+	Lies     []Lie
+	Rate     int64           // bytes per second that one replica gives to another; 0: as many as it can
+	Rounds   int             // how many times everything is done
+	Kill     bool            // also kill the fetching process in the middle of a transfer
+	Say      func(string)    // what is going on, for people
+	Detector *stall.Detector // of standstills, which are not counted; nil: none are known
 }
 
 // bench is a measurement that is going on.
@@ -91,26 +70,20 @@ func (b *bench) run() error {
 	}
 	b.report.Copies = nil // the first of everything is slower
 	for range b.o.Rounds {
-		for _, s := range b.o.Strategies {
-			for _, lie := range b.o.Lies {
-				if err := b.measure(s, lie); err != nil {
-					return err
-				}
+		for _, lie := range b.o.Lies {
+			if err := b.measure(lie); err != nil {
+				return err
 			}
 		}
 	}
 	if b.o.Kill {
-		for _, s := range b.o.Strategies {
-			if err := b.killed(s); err != nil {
-				return err
-			}
-		}
+		return b.killed()
 	}
 	return nil
 }
 
 // measure does a transfer between two copies.
-func (b *bench) measure(s Strategy, lie Lie) error {
+func (b *bench) measure(lie Lie) error {
 	if len(b.report.Copies) == 0 {
 		if err := b.copy(); err != nil {
 			return err
@@ -119,12 +92,12 @@ func (b *bench) measure(s Strategy, lie Lie) error {
 	if err := b.lie(lie); err != nil {
 		return err
 	}
-	b.o.Say(fmt.Sprintf("transfer, %s, f replicas: %s", s, lie))
+	b.o.Say(fmt.Sprintf("transfer, f replicas: %s", lie))
 	before, err := b.cpu(false)
 	if err != nil {
 		return err
 	}
-	a, err := b.members[0].Do(order{Kind: fetchOrder, Strategy: s.Name, Variant: s.Variant, Digest: b.digest})
+	a, err := b.members[0].Do(order{Kind: fetchOrder, Digest: b.digest})
 	if err != nil {
 		return err
 	}
@@ -139,7 +112,7 @@ func (b *bench) measure(s Strategy, lie Lie) error {
 		return err
 	}
 	n := len(b.report.Copies)
-	b.report.add(s, lie, leg, b.report.Copies[n-2], b.report.Copies[n-1], a.Progress)
+	b.report.add(lie, leg, b.report.Copies[n-2], b.report.Copies[n-1], a.Progress)
 	return nil
 }
 
@@ -187,13 +160,13 @@ func (b *bench) copy() error {
 }
 
 // killed kills the fetching process when half of a checkpoint is there, and has another one go on.
-func (b *bench) killed(s Strategy) error {
+func (b *bench) killed() error {
 	if err := b.lie(Wrong); err != nil {
 		return err
 	}
-	b.o.Say(fmt.Sprintf("transfer, %s, killed in the middle", s))
+	b.o.Say("transfer, killed in the middle")
 	m := b.members[0]
-	o := order{Kind: fetchOrder, Strategy: s.Name, Variant: s.Variant, Digest: b.digest, Half: true}
+	o := order{Kind: fetchOrder, Digest: b.digest, Half: true}
 	half, err := m.Do(o)
 	if err != nil {
 		return err
@@ -216,7 +189,7 @@ func (b *bench) killed(s Strategy) error {
 	if err != nil {
 		return err
 	}
-	r := Resumed{Strategy: s.String(), Blocks: half.Progress.Blocks, Before: half.Progress.Done, Seconds: leg.Durable}
+	r := Resumed{Blocks: half.Progress.Blocks, Before: half.Progress.Done, Seconds: leg.Durable}
 	if a.Progress != nil {
 		r.Copied, r.Bytes = a.Progress.Copied, a.Progress.Bytes
 	}
