@@ -18,21 +18,21 @@ import (
 
 func TestContract(t *testing.T) {
 	t.Run("System", func(t *testing.T) {
-		storagetest.Run(t, func(t *testing.T, s storagetest.Setup) (storagetest.Opener, bool) {
+		storagetest.Run(t, func(t *testing.T, s storagetest.Setup) storagetest.Opener {
 			dir := filepath.Join(t.TempDir(), "log")
-			return opener(dir, file.Options{SegmentBytes: s.SegmentBytes, MaxBytes: s.MaxBytes}), true
+			return opener(dir, file.Options{SegmentBytes: s.SegmentBytes, MaxBytes: s.MaxBytes})
 		})
 	})
 	t.Run("Fault", func(t *testing.T) {
-		storagetest.Run(t, func(_ *testing.T, s storagetest.Setup) (storagetest.Opener, bool) {
+		storagetest.Run(t, func(_ *testing.T, s storagetest.Setup) storagetest.Opener {
 			disk := fault.New(rand.New(rand.NewPCG(1, 1)))
-			return opener("log", file.Options{SegmentBytes: s.SegmentBytes, MaxBytes: s.MaxBytes, Disk: disk}), true
+			return opener("log", file.Options{SegmentBytes: s.SegmentBytes, MaxBytes: s.MaxBytes, Disk: disk})
 		})
 	})
 	t.Run("Prepared", func(t *testing.T) {
-		storagetest.Run(t, func(t *testing.T, s storagetest.Setup) (storagetest.Opener, bool) {
+		storagetest.Run(t, func(t *testing.T, s storagetest.Setup) storagetest.Opener {
 			dir := filepath.Join(t.TempDir(), "log")
-			return opener(dir, file.Options{SegmentBytes: s.SegmentBytes, MaxBytes: s.MaxBytes, Prepare: func(work func()) { go work() }}), true
+			return opener(dir, file.Options{SegmentBytes: s.SegmentBytes, MaxBytes: s.MaxBytes, Prepare: func(work func()) { go work() }})
 		})
 	})
 }

@@ -11,8 +11,9 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/wal"
-	"github.com/primebft/prime/internal/lab/storage/memory"
+	"github.com/primebft/prime/internal/lab/storage/storagetest"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/storage/file"
 )
 
 // certificateShaped has the form of a reconfiguration certificate of epoch 0, without votes.
@@ -43,7 +44,7 @@ func singleShared(t *testing.T) (*Shared, Local) {
 }
 
 // startSingle starts the replica, and replays its log if that is not new. With a nil log it is ephemeral.
-func startSingle(t *testing.T, log *memory.Log, standardFrom uint64) *single {
+func startSingle(t *testing.T, log *file.Log, standardFrom uint64) *single {
 	t.Helper()
 	shared, l := singleShared(t)
 	var replay bool
@@ -98,7 +99,7 @@ func (s *single) execute(payloads ...string) {
 // stream, although neither knows a reconfiguration.
 func TestStorageDoesNotSelectTheExecutionRule(t *testing.T) {
 	t.Parallel()
-	for name, log := range map[string]*memory.Log{"durable": memory.New(0), "ephemeral": nil} {
+	for name, log := range map[string]*file.Log{"durable": storagetest.InMemory(t), "ephemeral": nil} {
 		s := startSingle(t, log, 0)
 		s.execute("first", certificateShaped, Filler, "last")
 		if want := []string{"first", "last"}; !slices.Equal(s.stream, want) {
@@ -111,7 +112,7 @@ func TestStorageDoesNotSelectTheExecutionRule(t *testing.T) {
 // standard rule, and executes new updates by the standard rule.
 func TestLegacyRuleAppliesOnlyToReplay(t *testing.T) {
 	t.Parallel()
-	log := memory.New(0)
+	log := storagetest.InMemory(t)
 	old := startSingle(t, log, 0)
 	old.legacy = true // as release 3 with its own transport
 	want := []string{"first", certificateShaped, Filler}
@@ -135,7 +136,7 @@ func TestLegacyRuleAppliesOnlyToReplay(t *testing.T) {
 // has left its cluster's stream. Replay delivers the updates before the certificate, and is then refused.
 func TestLegacyLogWithAValidDecision(t *testing.T) {
 	t.Parallel()
-	log := memory.New(0)
+	log := storagetest.InMemory(t)
 	old := startSingle(t, log, 0)
 	old.legacy = true
 	old.execute("first", "decided", "lost")
@@ -162,7 +163,7 @@ func TestLegacyLogWithAValidDecision(t *testing.T) {
 // with the smallest safe value.
 func TestRecordedHistoryBytesIsSafe(t *testing.T) {
 	t.Parallel()
-	log := memory.New(0)
+	log := storagetest.InMemory(t)
 	shared, l := singleShared(t)
 	l.Log, l.HistoryBytes = &Log{}, 1
 	if _, err := shared.OpenLog(log, l, false); err != nil {
@@ -188,7 +189,7 @@ func TestEmptyLogOfAReplicaThatHasRun(t *testing.T) {
 	t.Parallel()
 	shared, l := singleShared(t)
 	l.Log = &Log{}
-	log := memory.New(0)
+	log := storagetest.InMemory(t)
 	if _, err := shared.OpenLog(log, l, true); !errors.Is(err, ErrNoLog) || log.Extent().Next != log.Extent().First {
 		t.Errorf("error %v, and the log has %+v", err, log.Extent())
 	}

@@ -9,12 +9,13 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/engine/wal"
-	"github.com/primebft/prime/internal/lab/storage/memory"
+	"github.com/primebft/prime/internal/lab/storage/storagetest"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/storage"
+	"github.com/primebft/prime/storage/file"
 )
 
 var membership = wire.HashIncarnations(1, []uint32{1, 1, 1, 1})
@@ -23,7 +24,7 @@ var membership = wire.HashIncarnations(1, []uint32{1, 1, 1, 1})
 type life struct {
 	*Host
 	t       *testing.T
-	log     *memory.Log
+	log     *file.Log
 	now     clock.Instant
 	writing *Write
 	left    []wire.Message
@@ -40,7 +41,7 @@ func firstLife(t *testing.T, number int, self group.ID) *life {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := &life{Host: h, t: t, log: memory.New(0)}
+	l := &life{Host: h, t: t, log: storagetest.InMemory(t)}
 	if err := l.log.Commit([]storage.Record{h.journal.began.Record()}); err != nil {
 		t.Fatal(err)
 	}

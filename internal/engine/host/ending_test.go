@@ -7,7 +7,7 @@ import (
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/rules"
-	"github.com/primebft/prime/internal/lab/storage/memory"
+	"github.com/primebft/prime/internal/lab/storage/storagetest"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -50,7 +50,7 @@ type ends struct {
 // newEnds makes one under some rules. Under rules 1 a decision does not make a checkpoint due, so fillers are needed.
 func newEnds(t *testing.T, number int) *ends {
 	t.Helper()
-	a := &alone{Host: newHostEvery(t, group.MustNew(0, 0), number, 0, 6), t: t, log: memory.New(0), now: ms}
+	a := &alone{Host: newHostEvery(t, group.MustNew(0, 0), number, 0, 6), t: t, log: storagetest.InMemory(t), now: ms}
 	e := &ends{alone: a, next: &succession{}}
 	a.cfg.Next = e.next
 	a.see = e.look

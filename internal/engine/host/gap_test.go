@@ -6,7 +6,7 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/engine/rules"
-	"github.com/primebft/prime/internal/lab/storage/memory"
+	"github.com/primebft/prime/internal/lab/storage/storagetest"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -15,7 +15,7 @@ import (
 // ordinal.
 func withoutCheckpoints(t *testing.T) (a *alone, last uint64) {
 	t.Helper()
-	a = &alone{Host: newHostOf(t, group.MustNew(0, 0), rules.Newest, 0), t: t, log: memory.New(0), now: ms}
+	a = &alone{Host: newHostOf(t, group.MustNew(0, 0), rules.Newest, 0), t: t, log: storagetest.InMemory(t), now: ms}
 	for seq := uint64(1); a.Core().Status().Collected == 0; seq++ {
 		submit(a.Host, a.now, seq)
 		a.run()

@@ -6,7 +6,7 @@ import (
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/rules"
-	"github.com/primebft/prime/internal/lab/storage/memory"
+	"github.com/primebft/prime/internal/lab/storage/storagetest"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -25,7 +25,7 @@ func TestPatience(t *testing.T) {
 		{"the disk is slow", true, 3000 * ms, 3000 * ms},
 		{"the machine stands still", false, 0, 1000 * ms}, // it had asked to be woken after a second at the latest
 	} {
-		h, log := newHost(t, rules.Newest, 0), memory.New(0)
+		h, log := newHost(t, rules.Newest, 0), storagetest.InMemory(t)
 		submit(h, ms, 1)
 		w := h.Flush(ms).Write
 		for c.awake && h.Deadline() < 3001*ms {

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/internal/engine/rules"
-	"github.com/primebft/prime/internal/lab/storage/memory"
+	"github.com/primebft/prime/internal/lab/storage/storagetest"
 	"github.com/primebft/prime/internal/proto/group"
 )
 
@@ -12,7 +12,7 @@ import (
 // all others are lost, survivors can only go on from what it has.
 func TestSealWithoutTheEnd(t *testing.T) {
 	t.Parallel()
-	h := &alone{Host: newHostEvery(t, group.MustNew(0, 0), rules.Newest, 0, 100), t: t, log: memory.New(0), now: ms}
+	h := &alone{Host: newHostEvery(t, group.MustNew(0, 0), rules.Newest, 0, 100), t: t, log: storagetest.InMemory(t), now: ms}
 	submit(h.Host, h.now, 1)
 	h.run()
 	last, _, _ := h.Core().Progress()

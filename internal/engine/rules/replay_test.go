@@ -11,7 +11,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/engine/wal"
-	"github.com/primebft/prime/internal/lab/storage/memory"
+	"github.com/primebft/prime/internal/lab/storage/storagetest"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -135,7 +135,7 @@ func troubled(c *cluster) {
 
 // replayed is what a replica's log gives.
 func replayed(c *cluster, r *replica) (rules.Core, error) {
-	log := memory.New(0)
+	log := storagetest.InMemory(c.t)
 	if err := log.Commit(c.records(r)); err != nil {
 		return nil, err
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/engine/rules"
-	"github.com/primebft/prime/internal/lab/storage/memory"
+	"github.com/primebft/prime/internal/lab/storage/storagetest"
 	"github.com/primebft/prime/storage"
 )
 
@@ -26,7 +26,7 @@ func (l *countedLog) Read(from uint64, each func(uint64, storage.Record) error) 
 
 // longLog is a log of so many records, each with one input.
 func longLog(t *testing.T, records int) *countedLog {
-	log := memory.New(0)
+	log := storagetest.InMemory(t)
 	all := []storage.Record{Began{Behaviour: rules.Facts}.Record()}
 	for range records {
 		var w Writer

@@ -10,7 +10,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/rules"
-	"github.com/primebft/prime/internal/lab/storage/memory"
+	"github.com/primebft/prime/internal/lab/storage/storagetest"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -76,7 +76,7 @@ func TestRoundTrip(t *testing.T) {
 	w.Input(20, core.Input{Checkpointed: made}, false, false)
 	w.Input(21, core.Input{Restored: state}, false, false)
 	w.Input(40, core.Input{Message: raw("own")}, true, true)
-	log := memory.New(0)
+	log := storagetest.InMemory(t)
 	if err := log.Commit(append([]storage.Record{Began{Behaviour: rules.Facts}.Record()}, w.Take()...)); err != nil {
 		t.Fatal(err)
 	}
@@ -148,7 +148,7 @@ func TestOwnMessages(t *testing.T) {
 // TestFirst: an empty log, one of this program, of another behaviour, and of something else.
 func TestBeginning(t *testing.T) {
 	t.Parallel()
-	log := memory.New(0)
+	log := storagetest.InMemory(t)
 	if _, begun, err := first(log); begun || err != nil {
 		t.Errorf("empty: %v, %v", begun, err)
 	}
@@ -160,7 +160,7 @@ func TestBeginning(t *testing.T) {
 	for _, r := range []storage.Record{
 		Began{Behaviour: rules.Facts + 1}.Record(), {Kind: kindBegan, Data: []byte(`{"New":1}`)},
 		{Kind: kindInputs}} {
-		log := memory.New(0)
+		log := storagetest.InMemory(t)
 		log.Commit([]storage.Record{r})
 		if _, _, err := first(log); !errors.Is(err, ErrOther) {
 			t.Errorf("%s: %v", r.Data, err)

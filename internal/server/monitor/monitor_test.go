@@ -13,7 +13,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
-	"github.com/primebft/prime/internal/lab/storage/memory"
+	"github.com/primebft/prime/internal/lab/storage/storagetest"
 	"github.com/primebft/prime/internal/proto/trace"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -73,7 +73,7 @@ func TestSlowCommitsAreMeasured(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var a ages
-		log := timed{slowLog{memory.New(0), 70 * time.Millisecond}, &a.commits, nil}
+		log := timed{slowLog{storagetest.InMemory(t), 70 * time.Millisecond}, &a.commits, nil}
 		for range 3 {
 			if err := log.Commit([]storage.Record{{Kind: 1}}); err != nil {
 				t.Fatal(err)

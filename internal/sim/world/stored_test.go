@@ -15,7 +15,7 @@ import (
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/engine/wal"
-	"github.com/primebft/prime/internal/lab/storage/memory"
+	"github.com/primebft/prime/internal/lab/storage/storagetest"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/driver"
@@ -81,7 +81,7 @@ func TestStoredLog(t *testing.T) {
 // relived is the replica that a stored log gives.
 func relived(t *testing.T, s *storedLog, cfg core.Config, limits wire.Limits) *core.Replica {
 	t.Helper()
-	log := memory.New(0)
+	log := storagetest.InMemory(t)
 	if err := log.Commit(append([]storage.Record{s.Began.Record()}, s.Records...)); err != nil {
 		t.Fatal(err)
 	}

@@ -5,9 +5,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/storage"
+	"github.com/primebft/prime/storage/file"
 )
 
 // Setup is the log that a test needs.
@@ -16,11 +19,11 @@ type Setup struct {
 	SegmentBytes int64 // about as many bytes are dropped together; for logs that have segments
 }
 
-// Opener opens the log of a test. Called again after a Close it opens the same log; nil if it keeps nothing.
+// Opener opens the log of a test. Called again after a Close it opens the same log.
 type Opener func() (storage.Log, error)
 
-// Factory makes a new log, not opened; again says whether it keeps its records when it is closed.
-type Factory func(t *testing.T, s Setup) (open Opener, again bool)
+// Factory makes a new log, not opened.
+type Factory func(t *testing.T, s Setup) Opener
 
 // Run tests an implementation.
 func Run(t *testing.T, f Factory) {
@@ -43,6 +46,16 @@ func Run(t *testing.T, f Factory) {
 			c.run(t, f)
 		})
 	}
+}
+
+// InMemory returns an empty log on a simulated disk. Its segments are tiny, so Drop is almost exact.
+func InMemory(t testing.TB) *file.Log {
+	t.Helper()
+	l, err := file.Open("log", file.Options{SegmentBytes: 128, Disk: fault.New(rand.New(rand.NewPCG(1, 1)))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
 }
 
 // Numbered is a record that shows its number: what tests write.
@@ -104,8 +117,7 @@ func must(t *testing.T, err error) {
 }
 
 func testEmpty(t *testing.T, f Factory) {
-	o, _ := f(t, Setup{})
-	l := open(t, o)
+	l := open(t, f(t, Setup{}))
 	Check(t, l, 1, 1)
 	must(t, l.Commit(nil))
 	must(t, l.Drop(10))
@@ -113,8 +125,7 @@ func testEmpty(t *testing.T, f Factory) {
 }
 
 func testCommitAndRead(t *testing.T, f Factory) {
-	o, _ := f(t, Setup{SegmentBytes: 1000})
-	l := open(t, o)
+	l := open(t, f(t, Setup{SegmentBytes: 1000}))
 	must(t, Fill(l, 1, 50, 1))
 	must(t, Fill(l, 50, 300, 17))
 	for _, from := range []uint64{1, 2, 49, 50, 299} {
@@ -126,10 +137,7 @@ func testCommitAndRead(t *testing.T, f Factory) {
 }
 
 func testReopen(t *testing.T, f Factory) {
-	o, again := f(t, Setup{SegmentBytes: 700})
-	if !again {
-		t.Skip("it keeps nothing")
-	}
+	o := f(t, Setup{SegmentBytes: 700})
 	next := uint64(1)
 	for round := range 5 {
 		l := open(t, o)
@@ -148,8 +156,7 @@ func testReopen(t *testing.T, f Factory) {
 }
 
 func testMemory(t *testing.T, f Factory) {
-	o, _ := f(t, Setup{})
-	l := open(t, o)
+	l := open(t, f(t, Setup{}))
 	r := Numbered(1)
 	r.Data = append([]byte(nil), r.Data...)
 	must(t, l.Commit([]storage.Record{r}))
@@ -158,8 +165,7 @@ func testMemory(t *testing.T, f Factory) {
 }
 
 func testReadStops(t *testing.T, f Factory) {
-	o, _ := f(t, Setup{})
-	l := open(t, o)
+	l := open(t, f(t, Setup{}))
 	must(t, Fill(l, 1, 10, 3))
 	enough, seen := errors.New("enough"), 0
 	err := l.Read(4, func(uint64, storage.Record) error {
@@ -174,7 +180,7 @@ func testReadStops(t *testing.T, f Factory) {
 }
 
 func testDrop(t *testing.T, f Factory) {
-	o, again := f(t, Setup{SegmentBytes: 500})
+	o := f(t, Setup{SegmentBytes: 500})
 	l := open(t, o)
 	must(t, Fill(l, 1, 200, 5))
 	before := l.Extent()
@@ -191,9 +197,6 @@ func testDrop(t *testing.T, f Factory) {
 	Check(t, l, 199, 200)
 	must(t, Fill(l, 200, 230, 4))
 	Check(t, l, 199, 230)
-	if !again {
-		return
-	}
 	x = l.Extent()
 	must(t, l.Close())
 	l = open(t, o)
@@ -204,8 +207,7 @@ func testDrop(t *testing.T, f Factory) {
 }
 
 func testLimit(t *testing.T, f Factory) {
-	o, _ := f(t, Setup{MaxBytes: 4000, SegmentBytes: 500})
-	l := open(t, o)
+	l := open(t, f(t, Setup{MaxBytes: 4000, SegmentBytes: 500}))
 	next := uint64(1)
 	for ; next < 1000; next++ {
 		if err := l.Commit([]storage.Record{Numbered(next)}); err != nil {
@@ -226,8 +228,7 @@ func testLimit(t *testing.T, f Factory) {
 }
 
 func testOversized(t *testing.T, f Factory) {
-	o, _ := f(t, Setup{})
-	l := open(t, o)
+	l := open(t, f(t, Setup{}))
 	if err := l.Commit([]storage.Record{Numbered(1), {Data: make([]byte, storage.MaxRecord+1)}}); err == nil {
 		t.Error("takes a record that is too large")
 	}
@@ -237,8 +238,7 @@ func testOversized(t *testing.T, f Factory) {
 }
 
 func testClosed(t *testing.T, f Factory) {
-	o, _ := f(t, Setup{})
-	l := open(t, o)
+	l := open(t, f(t, Setup{}))
 	must(t, Fill(l, 1, 3, 1))
 	must(t, l.Close())
 	must(t, l.Close())
