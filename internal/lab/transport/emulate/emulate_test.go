@@ -23,7 +23,7 @@ func TestContract(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			transporttest.Run(t, func(t *testing.T, s transporttest.Setup) transporttest.Opener {
 				n := memory.New(memory.Options{
-					Replicas: s.Replicas, BudgetBytes: s.BudgetBytes, MaxFrame: func(transport.Class) int { return s.MaxFrame },
+					Replicas: s.Replicas, BudgetBytes: s.BudgetBytes, MaxFrame: s.MaxFrame,
 				})
 				return func(id int) transport.Transport { return wrap(t, n.Endpoint(id), p, id, s.Replicas) }
 			})

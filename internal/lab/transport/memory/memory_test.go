@@ -13,7 +13,7 @@ func TestContract(t *testing.T) {
 		return memory.New(memory.Options{
 			Replicas:    s.Replicas,
 			BudgetBytes: s.BudgetBytes,
-			MaxFrame:    func(transport.Class) int { return s.MaxFrame },
+			MaxFrame:    s.MaxFrame,
 		}).Endpoint
 	})
 }

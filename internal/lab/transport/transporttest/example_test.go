@@ -5,7 +5,6 @@ import (
 
 	"github.com/primebft/prime/internal/lab/transport/memory"
 	"github.com/primebft/prime/internal/lab/transport/transporttest"
-	"github.com/primebft/prime/transport"
 )
 
 // A transport implementation runs the conformance suite from one of its tests.
@@ -15,7 +14,7 @@ func Example() {
 			return memory.New(memory.Options{
 				Replicas:    s.Replicas,
 				BudgetBytes: s.BudgetBytes,
-				MaxFrame:    func(transport.Class) int { return s.MaxFrame },
+				MaxFrame:    s.MaxFrame,
 			}).Endpoint
 		})
 	}
