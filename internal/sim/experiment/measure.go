@@ -23,7 +23,7 @@ func (t *trial) result(before []core.Status) Measurement {
 		m.BytesByKind[kind.String()] = float64(bytes) / max(1, done)
 		all += bytes
 	}
-	if t.packing != nil {
+	if t.posts != nil {
 		all = 0
 		for _, bytes := range t.tally.offered {
 			all += bytes

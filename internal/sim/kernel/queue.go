@@ -23,7 +23,7 @@ const (
 	Depart                            // env comes to the link from from to node; its class is arg
 	Transit                           // something happens at the links of from
 	Finish                            // in an experiment: the CPU of node ends a phase
-	Opened                            // in an experiment: a datagram, number arg, reaches node from from
+	Opened                            // in an experiment: a datagram reaches its receiver
 	Complete                          // a job that the core of node handed out has been done
 	Synced                            // a commit of node's disk ends
 	Tumble                            // node ends, its fall number arg

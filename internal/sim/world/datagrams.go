@@ -1,9 +1,6 @@
 package world
 
 import (
-	"encoding/binary"
-	"slices"
-
 	"github.com/primebft/prime/internal/net/datagram"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
@@ -13,9 +10,8 @@ import (
 
 // parcel is what a link carries: a datagram's body, or a whole message.
 type parcel struct {
-	from  group.ID
-	line  int // index in lines
-	body  []byte
+	from group.ID
+	kernel.Datagram
 	whole *kernel.Event
 }
 
@@ -24,23 +20,15 @@ func (l *links) depart(e *kernel.Event) {
 	if l.crashed(e.From) {
 		return
 	}
-	sent, class, now := *e, wire.Class(e.Arg), l.world.now
-	p := &l.posts[e.From.Index()]
-	size, yields := len(e.Env.Raw), e.Env.Kind.Yields()
-	line := kernel.LineOf(class, yields)
-	if int(class) > kernel.DatagramClasses || !datagram.Fits(size) || size < kernel.TagSize ||
-		!p.Lines[e.Node.Index()][line].Up() {
-		l.ports[e.From.Index()].OfferStream(now, int(e.Node), class, yields, size, parcel{from: e.From, whole: &sent})
+	sent, i, now := *e, e.From.Index(), l.world.now
+	if l.posts[i].Send(now, &sent) {
+		l.say(e.From)
+	} else {
+		l.ports[i].OfferStream(now, int(e.Node), wire.Class(e.Arg), e.Env.Kind.Yields(), len(e.Env.Raw),
+			parcel{from: e.From, whole: &sent})
 		l.arm(e.From)
-		l.answer()
-		return
 	}
-	// Bytes do not matter to a link, so they say where the message is to be found; how many there are does.
-	message := make([]byte, size)
-	binary.LittleEndian.PutUint64(message, uint64(len(p.Sent)))
-	p.Sent = append(p.Sent, &sent)
-	p.Lines[e.Node.Index()][line].Send(now, message)
-	l.pump(e.From)
+	l.answer()
 }
 
 // transit does what is due at the links of a replica, unless it was done by an earlier event.
@@ -51,7 +39,8 @@ func (l *links) transit(e *kernel.Event) {
 	}
 	l.armed[i] = clock.Never
 	l.ports[i].Advance(l.world.now)
-	l.pump(e.From)
+	l.say(e.From)
+	l.answer()
 }
 
 // answer lets those who have been given datagrams say what follows from them.
@@ -64,41 +53,19 @@ func (l *links) answer() {
 	}
 }
 
-// pump lets everything leave that a replica has to send now, and what others say to that.
-func (l *links) pump(from group.ID) {
-	l.say(from)
-	l.answer()
-}
-
 // say lets everything leave that a replica has to send now.
 func (l *links) say(from group.ID) {
 	i, now := from.Index(), l.world.now
 	if !l.crashed(from) {
-		for other, lines := range l.posts[i].Lines {
-			for i, line := range lines {
-				l.drain(line, now, from, group.FromIndex(other), i)
+		l.posts[i].Drain(now, func(to group.ID, d kernel.Datagram) {
+			offer := l.ports[i].Offer
+			if d.Yields {
+				offer = l.ports[i].OfferLast
 			}
-		}
+			offer(now, int(to), d.Class, len(d.Body)+datagram.Overhead, parcel{from: from, Datagram: d})
+		})
 	}
 	l.arm(from)
-}
-
-// drain lets everything leave that one end of a link has to send now.
-func (l *links) drain(line *datagram.Link, now clock.Instant, from, to group.ID, index int) {
-	p := &l.posts[from.Index()]
-	class, yields := kernel.ClassOf(index)
-	offer := l.ports[from.Index()].Offer
-	if yields {
-		offer = l.ports[from.Index()].OfferLast
-	}
-	for line.Deadline(now) <= now {
-		p.Spare = line.Next(now, p.Spare[:0], true)
-		if len(p.Spare) == 0 {
-			continue // its timers have moved on
-		}
-		body := slices.Clone(p.Spare)
-		offer(now, int(to), class, len(body)+datagram.Overhead, parcel{from: from, line: index, body: body})
-	}
 }
 
 // arm makes sure that there is an event when something is due at the links of a replica next.
@@ -106,11 +73,7 @@ func (l *links) arm(from group.ID) {
 	i := from.Index()
 	next := l.ports[i].Next()
 	if !l.crashed(from) {
-		for _, lines := range l.posts[i].Lines {
-			for _, line := range lines {
-				next = min(next, line.Deadline(l.world.now))
-			}
-		}
+		next = min(next, l.posts[i].Deadline(l.world.now))
 	}
 	if next < l.armed[i] {
 		l.armed[i] = next
@@ -133,16 +96,7 @@ func (l *links) land(at clock.Instant, to int, p parcel) {
 	if l.crashed(self) {
 		return
 	}
-	line, sent := l.posts[self.Index()].Lines[p.from.Index()][p.line], l.posts[p.from.Index()].Sent
-	err := line.Receive(at, p.body, true, func(message []byte) {
-		tag := binary.LittleEndian.Uint64(message)
-		if sent[tag] == nil {
-			l.world.fail("a message of %s arrived twice at %s", p.from, self)
-			return
-		}
-		l.deliver(at, sent[tag])
-		sent[tag] = nil
-	})
+	err := kernel.Receive(at, l.posts, p.from, self, p.Datagram, func(e *kernel.Event) { l.deliver(at, e) })
 	if err != nil {
 		l.world.fail("the datagram link between %s and %s reports a protocol violation: %v", p.from, self, err)
 	}
