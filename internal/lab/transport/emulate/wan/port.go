@@ -3,6 +3,8 @@ package wan
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
+	"sort"
 	"time"
 
 	"github.com/primebft/prime/internal/proto/clock"
@@ -30,10 +32,16 @@ type Port[P any] struct {
 	deliver func(at clock.Instant, to int, what P)
 	uplink  Rate
 	shared  bottleneck[P]
-	lines   []line[P] // by to-1
-	flights flights[P]
-	queues  int // bottlenecks of lines that are not idle
-	held    int // DefaultHeldBytes
+	lines   []line[P]        // by to-1
+	flights fifo[landing[P]] // by arrival, and then by departure
+	queues  int              // bottlenecks of lines that are not idle
+	held    int              // DefaultHeldBytes
+}
+
+// landing is a packet that has departed.
+type landing[P any] struct {
+	due   clock.Instant
+	frame frame[P]
 }
 
 // line is one directed link.
@@ -160,7 +168,9 @@ func (p *Port[P]) depart(now clock.Instant, f frame[P]) {
 			due = max(due, l.last)
 		}
 		l.last = max(l.last, due)
-		p.flights.push(due, f)
+		q := &p.flights
+		later := sort.Search(len(q.items)-q.first, func(i int) bool { return q.items[q.first+i].due > due })
+		q.items = slices.Insert(q.items, q.first+later, landing[P]{due, f}) // at the end while delays are constant
 	}
 }
 
@@ -196,7 +206,10 @@ func (j *Jitter) draw(r *rand.Rand) time.Duration {
 
 // Next is when Advance has something to do; Never if nothing is under way.
 func (p *Port[P]) Next() clock.Instant {
-	at := min(p.flights.next(), p.shared.next())
+	at := p.shared.next()
+	if !p.flights.empty() {
+		at = min(at, p.flights.head().due)
+	}
 	if p.queues > 0 {
 		for i := range p.lines {
 			at = min(at, p.lines[i].queue.next())
