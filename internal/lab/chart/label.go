@@ -1,6 +1,7 @@
 package chart
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strconv"
@@ -83,15 +84,7 @@ type label struct {
 func (c *Chart) layout(x axis, length vg.Length) strip {
 	var s strip
 	marks := slices.Clone(c.Marks)
-	slices.SortStableFunc(marks, func(a, b Mark) int {
-		switch {
-		case a.X < b.X:
-			return -1
-		case a.X > b.X:
-			return 1
-		}
-		return 0
-	})
+	slices.SortStableFunc(marks, func(a, b Mark) int { return cmp.Compare(a.X, b.X) })
 	rows := 0
 	for _, m := range slices.Backward(marks) { // the last is lowest, so that no line crosses a label that begins before it
 		if m.Label == "" || m.X < x.from || m.X > x.to {

@@ -2,21 +2,18 @@ package floor
 
 import (
 	"context"
-	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/sha256"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
-	"math/big"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
 // copier holds plain TLS connections to all peers, at the addresses that replicas have for clients.
@@ -32,7 +29,7 @@ type copier struct {
 
 // newCopier begins to listen.
 func newCopier(n *node) (*copier, error) {
-	cert, err := plainCertificate()
+	cert, err := clientwire.Certificate(n.cfg.Key)
 	if err != nil {
 		return nil, err
 	}
@@ -59,22 +56,11 @@ func newCopier(n *node) (*copier, error) {
 	return c, nil
 }
 
-// plainCertificate is a certificate that nobody checks: nothing is protected here but the speed of the protection.
-func plainCertificate() (tls.Certificate, error) {
-	public, key, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	template := x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}
-	der, err := x509.CreateCertificate(rand.Reader, &template, &template, public, key)
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, err
-}
-
 // connect dials the peers with higher ids and waits for those with lower ones. Everybody listens by now.
 func (c *copier) connect() bool {
 	for id := int(c.n.self) + 1; id <= c.n.group.N(); id++ {
 		conn, err := tls.Dial("tcp", c.n.cfg.Cluster.Replicas[id-1].ClientAddress, &tls.Config{
-			InsecureSkipVerify: true, MinVersion: tls.VersionTLS13, // see plainCertificate
+			InsecureSkipVerify: true, MinVersion: tls.VersionTLS13, // only the speed of TLS is measured
 		})
 		if err != nil {
 			return false

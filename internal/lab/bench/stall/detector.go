@@ -8,7 +8,6 @@ import (
 	"io"
 	"os/exec"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 )
@@ -76,24 +75,13 @@ func (d *Detector) read(r io.Reader) error {
 	d.mu.Unlock()
 	for lines.Scan() {
 		var r report
-		if r.thread, r.Span, err = parse(lines.Text()); err != nil || r.thread < 0 || r.thread >= n {
+		_, err := fmt.Sscanln(lines.Text(), &r.thread, &r.From, &r.To)
+		if err != nil || r.thread < 0 || r.thread >= n {
 			return fmt.Errorf("its report %q is malformed", lines.Text())
 		}
 		d.add(r)
 	}
 	return lines.Err()
-}
-
-func parse(line string) (number int, s Span, err error) {
-	words := strings.Fields(line)
-	if len(words) != 3 {
-		return 0, s, errors.New("it does not have three words")
-	}
-	var faults [3]error
-	number, faults[0] = strconv.Atoi(words[0])
-	s.From, faults[1] = strconv.ParseInt(words[1], 10, 64)
-	s.To, faults[2] = strconv.ParseInt(words[2], 10, 64)
-	return number, s, errors.Join(faults[:]...)
 }
 
 func (d *Detector) add(r report) {
