@@ -160,20 +160,19 @@ type App struct {
 	StoreBytes int    // of the state of "store"; equal at all replicas
 }
 
-// Strategy is which replicas send what of a state that is transferred. Either way every block is checked by itself, against leaves whose
-// root is in the checkpoint that a quorum signed.
+// Strategy is a value of transfer.strategy, which has no effect.
 type Strategy string
 
 // The strategies.
 const (
-	StrategyBandwidth Strategy = "bandwidth" // one replica is asked for a block, and others when it fails
-	StrategyLatency   Strategy = "latency"   // f+1 are asked at once, f of them for a spare
+	StrategyBandwidth Strategy = "bandwidth"
+	StrategyLatency   Strategy = "latency"
 )
 
-// Transfer is how this replica gets the state of a checkpoint from others, when what it missed is held by nobody any more.
+// Transfer has two settings that stored files may contain. They have no effect.
 type Transfer struct {
 	Strategy Strategy
-	Variant  int // of the bandwidth strategy, when a replica fails: 1 asks one more for the block, 2 asks f more
+	Variant  int // 1 or 2
 }
 
 // Timing is how long this replica aggregates and when it repeats itself. At light load nothing waits: a message goes out at
