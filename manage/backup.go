@@ -86,20 +86,31 @@ func (c *call) backup(file string, options BackupOptions) (*Backup, error) {
 		requests: feature.RequestedCheckpoints.In(o.Cluster.Rules), expiry: time.AfterFunc(limit, cancel)}
 	defer p.expiry.Stop()
 	o.Fresh, o.Progress = p.fresh, p.note
-	stop := p.begin()
+	remedy := "start the other replicas"
+	if p.fresh {
+		remedy += ", or use --newest for the last existing checkpoint"
+	}
+	stop, stopWatch := p.begin(), c.watchQuorum(o.Cluster, remedy, p.waiting, cancel)
 	err = backup.Take(ctx, file, o)
 	stop()
+	missing := stopWatch()
 	switch {
 	case err == nil:
 	case errors.Is(err, fs.ErrExist):
 		return nil, errkind.Invalid(fmt.Errorf("%s already exists and was not modified; choose another name", file),
 			fs.ErrExist)
 	case errors.Is(err, ErrNoCheckpoint) && options.Newest:
+		if missing := missingQuorum(ctx, o.Cluster); missing != nil {
+			return nil, fmt.Errorf("%w, and %s; start the other replicas, or see %s", err, missing.Error(),
+				`"Recover from quorum loss" in docs/operate/disaster-recovery.md`)
+		}
 		return nil, fmt.Errorf("%w; omit --newest to wait for the first checkpoint", err)
 	case errors.Is(err, ErrNoCheckpoint):
 		return nil, errkind.Mark(errors.New("the cluster has ordered nothing yet, so there is nothing to back up"), err)
 	case c.ctx.Err() != nil:
 		return nil, errkind.Mark(errors.New("interrupted: no backup was written"), c.ctx.Err())
+	case ctx.Err() != nil && missing != nil:
+		return nil, errkind.Mark(fmt.Errorf("no backup was written: %w", missing), context.DeadlineExceeded)
 	case ctx.Err() != nil:
 		return nil, errkind.Mark(fmt.Errorf("no backup was written within %s: %s", limit, p.text()), context.DeadlineExceeded)
 	default:
@@ -118,7 +129,8 @@ func (c *call) backup(file string, options BackupOptions) (*Backup, error) {
 // reader, and may be nil if any key may read.
 //
 // Replicas take a requested checkpoint at most every 5 seconds. With rules 5 or lower they take none, so Checkpoint
-// waits for the next regular one: up to an hour under light load.
+// waits for the next regular one: up to an hour under light load. If the cluster has no quorum for a minute, or at the
+// end of an explicit Cluster.Timeout, the error matches [ErrUnavailable].
 func (c Cluster) Checkpoint(ctx context.Context, reader crypto.Signer) (ordinal uint64, err error) {
 	return run(ctx, c, func(call *call) (uint64, error) {
 		o, err := call.findAsReader(reader)
@@ -127,7 +139,11 @@ func (c Cluster) Checkpoint(ctx context.Context, reader crypto.Signer) (ordinal 
 		}
 		ctx, cancel := context.WithTimeout(call.ctx, call.timeout(backupTimeout))
 		defer cancel()
+		stop := call.watchQuorum(o.Cluster, "start the other replicas", func() bool { return true }, cancel)
 		ordinal, err := backup.Checkpoint(ctx, o)
+		if missing := stop(); err != nil && missing != nil && call.ctx.Err() == nil {
+			return 0, errkind.Mark(fmt.Errorf("no checkpoint was written: %w", missing), context.DeadlineExceeded)
+		}
 		if errors.Is(err, ErrNoCheckpoint) {
 			return 0, nil
 		}
@@ -202,6 +218,13 @@ func (p *backupProgress) note(at transfer.Progress) {
 		p.most = at.Stored
 		p.expiry.Reset(backupTimeout)
 	}
+}
+
+// waiting reports whether the transfer has not begun. It needs no quorum.
+func (p *backupProgress) waiting() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.at.Blocks == 0
 }
 
 // text is what the backup waits for.

@@ -11,7 +11,7 @@ import (
 
 // restoreCmd is prime restore.
 type restoreCmd struct {
-	Dir         string `required:"" placeholder:"DIR" help:"Directory of a new cluster that has never run, or of one of its replicas."`
+	Dir         string `required:"" placeholder:"DIR" help:"Directory of a new cluster that has never run, or of a replica that has never voted."`
 	OperatorKey string `placeholder:"FILE" help:"Your operator private key for the new cluster."`
 	Signed      string `placeholder:"FILE" help:"Authorization file for other operators and machines. With --operator-key your signature is added; otherwise it is only read."`
 	OwnSettings bool   `help:"Keep the new cluster's clients, readers and limits instead of the backup's."`

@@ -43,10 +43,17 @@ func CatchUp(ctx context.Context, f Follower, log *slog.Logger, message string) 
 		if s.Blocks > 0 {
 			about = append(about, "checkpoint", fmt.Sprintf("%d %%", 100*s.Fetched/s.Blocks))
 		}
+		down := 0
 		for _, r := range s.Replicas {
 			if !r.Connected {
+				down++
 				about = append(about, fmt.Sprintf("r%d", r.ID), r.Why)
 			}
+		}
+		if n, spare := len(s.Replicas), s.Cluster.F+s.Cluster.K; down > spare {
+			log.Warn(fmt.Sprintf("%s, but reaches no quorum: %d of %d replicas are connected, and %d are needed", message,
+				n-down, n, n-spare), about...)
+			continue
 		}
 		log.Info(message, about...)
 	}

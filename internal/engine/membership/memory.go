@@ -80,10 +80,13 @@ func (o *observer) superseded() bool {
 func (m *Member) confirmsMemory() {
 	m.out.State = Confirming
 	var reports []host.Witness
-	var silent []string
+	var silent, later []string
 	for _, p := range m.others {
 		r := m.report(p)
-		if !m.inEpoch(r) {
+		if r != nil && r.Epoch > 1 && m.cfg.Cluster.Epoch == 1 {
+			later = append(later, group.ID(p.ID).String())
+			continue
+		} else if !m.inEpoch(r) {
 			silent = append(silent, group.ID(p.ID).String())
 			continue
 		}
@@ -91,9 +94,13 @@ func (m *Member) confirmsMemory() {
 	}
 	m.out.Memory, m.out.By = m.self.Memory.Judge(reports)
 	m.out.Why = "it is asking its peers whether it has run before; "
-	if len(silent) > 0 {
-		m.out.Why += "no answer from " + strings.Join(silent, ", ")
-	} else {
+	switch {
+	case len(later) > m.cfg.Cluster.F:
+		m.out.Why += strings.Join(later, ", ") + " are in a later epoch; if they were restored from a backup, stop this " +
+			"replica and run prime restore for it, too"
+	case len(silent)+len(later) > 0:
+		m.out.Why += "no answer from " + strings.Join(append(silent, later...), ", ")
+	default:
 		m.out.Why += "their answers are not conclusive yet"
 	}
 	if m.self.Memory.Blank {

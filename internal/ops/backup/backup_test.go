@@ -13,6 +13,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -25,8 +27,10 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/checkpoints"
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/state/merkle"
 	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 const ordinal = 90
@@ -300,8 +304,33 @@ func TestRestore(t *testing.T) {
 	if d := must(from.Change(used.Cluster, anna, true)); len(d.Change.Next.Readers) != 0 {
 		t.Errorf("with its own settings: %+v", d.Change.Next)
 	}
-	must(0, used.Begun())
+	started := func(record func(*datadir.Dir) error) {
+		d := must(datadir.Open(dir))
+		must(0, errors.Join(d.Mark(used, 1), d.KeepStarted(used), record(d), d.Close()))
+	}
+	started(func(d *datadir.Dir) error { return d.SetUsage(datadir.Usage{First: 1, Way: "engine"}) })
+	refused(restore(dir, "anna", from, from), "its cluster has already run")
+	started(func(d *datadir.Dir) error { return errors.Join(d.SetUsage(datadir.Usage{}), d.Admit(used, 1)) })
 	refused(restore(dir, "anna", from, from), "its cluster has already run")
 	_, err := from.Change(from.Cluster, anna, false)
 	refused(err, "this same cluster")
+
+	// A replica that was started but has not voted is restored, also if the disk first fails from any write on.
+	for good, done := 0, false; !done; good++ {
+		dir = fresh(t, config.StorageDurable)
+		used = must(config.Load(dir))
+		started(func(*datadir.Dir) error { return nil })
+		var writes atomic.Int32
+		stop := vfs.Intercept(dir, func(op vfs.Op) (func(), error) {
+			if op.Kind.Mutates() && int(writes.Add(1)) > good && !testing.Short() {
+				return nil, syscall.EIO
+			}
+			return nil, nil
+		})
+		done = restore(dir, "anna", from, from) == nil
+		stop()
+		if err := errors.Join(restore(dir, "anna", from, from), must(config.Load(dir)).CheckStarted()); err != nil {
+			t.Fatalf("after %d writes: %v", good, err)
+		}
+	}
 }

@@ -137,7 +137,8 @@ func (f *Folder) Fits(d *reconfig.Document) error {
 	if len(all) == 1 && all[0].Digest() == d.Digest() && f.Cluster.Epoch <= d.Change.Epoch {
 		return nil // it was stopped on the way, or the replica lacks the checkpoint
 	}
-	const remedy = createCluster + ", and do not start it"
+	const remedy = `if the restored cluster runs, and this replica is not in it, see "Add a replica that was missed" in ` +
+		"docs/operate/backup.md; otherwise " + createCluster + ", and do not start it"
 	dir, err := datadir.Read(f.Dir)
 	if err != nil {
 		return err
@@ -146,11 +147,14 @@ func (f *Folder) Fits(d *reconfig.Document) error {
 	if err != nil {
 		return err
 	}
+	unused, err := f.unused(dir, found)
 	switch {
+	case err != nil:
+		return err
 	case len(all) == 1 && all[0].Restored() != nil:
 		return &config.Problem{File: f.Dir, What: "another backup, or the same with other settings, has been restored here",
 			Remedy: remedy}
-	case len(all) > 0 || f.Cluster.Epoch > 1 || f.Replica != 0 && (found.Marker != membership.NoMarker || !found.New):
+	case len(all) > 0 || f.Cluster.Epoch > 1 || f.Replica != 0 && !unused:
 		return &config.Problem{File: f.Dir,
 			What:   "its cluster has already run, or its key is not marked as new; a backup overwrites no state",
 			Remedy: remedy}
@@ -159,6 +163,17 @@ func (f *Folder) Fits(d *reconfig.Document) error {
 			What: "an ephemeral replica cannot start from a backup", Remedy: `write "durable"`}
 	}
 	return nil
+}
+
+// unused reports whether the replica has signed and stored nothing. It may have been started, because it is marked as
+// new until just before its first signature. The other conditions guard against a mark that was put back by hand.
+func (f *Folder) unused(dir *datadir.Dir, found membership.Situation) (bool, error) {
+	if !found.New || found.Marker != membership.DurableMarker {
+		return found.New && found.Marker == membership.NoMarker, nil
+	}
+	usage, err := dir.Usage()
+	stored, unlisted := vfs.Match(filepath.Join(f.Dir, checkpoints.Directory), "*")
+	return usage.Way == "" && len(stored) == 0, cmp.Or(err, unlisted)
 }
 
 // Restore lets the folder begin with the backup that a change names, which its operators have signed. Without the file
@@ -194,6 +209,13 @@ func (f *Folder) restore(ctx context.Context, d *reconfig.Document, from *File) 
 		return err
 	}
 	if f.Cluster.Epoch != d.Change.Epoch { // otherwise it stays, with addresses that were corrected since
+		// A replica that was started too early has recorded the earlier configuration.
+		if err := vfs.RemoveAll(filepath.Join(f.Dir, config.StartedFile)); err != nil {
+			return err
+		}
+		if err := fsutil.SyncFolder(f.Dir); err != nil {
+			return err
+		}
 		text := next.Cluster.Encode()
 		if f.Replica == 0 {
 			text = addressbook.Encode(addressbook.Inherit(next.Cluster, f.Cluster))

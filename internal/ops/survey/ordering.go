@@ -2,6 +2,7 @@ package survey
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/chans"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 const (
@@ -89,6 +91,28 @@ func reportStall(ctx context.Context, c config.Cluster) bool {
 	return countStall(c.F, c.K, conditions)
 }
 
+// orders reports whether a replica in this condition is part of a quorum.
+func orders(condition string) bool { return condition == "ok" || condition == "busy" }
+
+// MissingQuorum returns an error that matches ErrUnavailable unless f+1 replicas say that they can order. That needs no
+// connection to a quorum. A replica that does not report its condition counts as able.
+func (c *Running) MissingQuorum() error {
+	responding, able := 0, 0
+	for _, m := range c.Members {
+		if m.Err == nil {
+			responding++
+		}
+		if m.Err == nil && (m.State.Health == "" || orders(m.State.Health)) {
+			able++
+		}
+	}
+	if able > c.F {
+		return nil
+	}
+	return errkind.Mark(fmt.Errorf("the cluster has no working quorum: %d of %d replicas respond, and %d that can order "+
+		"updates are needed", responding, len(c.Members), len(c.Members)-c.F-c.K), ErrUnavailable)
+}
+
 // countStall reads the replicas' conditions, of which empty ones are unknown. f+1 replicas that can order include a
 // correct one. A stall takes more than f+k that cannot, so f Byzantine and k unavailable replicas cannot claim one.
 func countStall(f, k int, conditions <-chan string) bool {
@@ -97,7 +121,7 @@ func countStall(f, k int, conditions <-chan string) bool {
 	for range cap(conditions) {
 		select {
 		case condition := <-conditions:
-			if condition == "ok" || condition == "busy" {
+			if orders(condition) {
 				able++
 			} else if condition != "" {
 				unable++

@@ -1,0 +1,58 @@
+package manage
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/sys/chans"
+)
+
+const (
+	quorumPoll   = 3 * time.Second // between two surveys while a call waits for a checkpoint
+	quorumOutage = time.Minute     // after which a call without an explicit timeout gives up
+)
+
+// missingQuorum returns why the cluster cannot write a checkpoint, or nil.
+func missingQuorum(ctx context.Context, cluster config.Cluster) error {
+	running, _ := survey.Find(ctx, cluster, nil)
+	if running == nil {
+		return nil
+	}
+	return running.MissingQuorum()
+}
+
+// watchQuorum reports a missing quorum while waiting returns true, and calls giveUp if the outage lasts. stop returns
+// the last finding, with the remedy.
+func (c *call) watchQuorum(cluster config.Cluster, remedy string, waiting func() bool,
+	giveUp func()) (stop func() error) {
+	ctx, cancel := context.WithCancel(c.ctx)
+	var watching sync.WaitGroup
+	var missing error
+	watching.Go(func() {
+		for seen := time.Now(); chans.Sleep(ctx, quorumPoll) == nil; {
+			var err error
+			if waiting() {
+				err = missingQuorum(ctx, cluster)
+			}
+			switch {
+			case ctx.Err() != nil:
+			case err == nil:
+				missing, seen = nil, time.Now()
+			case missing == nil:
+				missing = fmt.Errorf("%w; %s", err, remedy)
+				c.report(Progress{Step: StepBackup, Text: missing.Error()})
+			case time.Since(seen) >= quorumOutage && c.options.Timeout == 0:
+				giveUp()
+			}
+		}
+	})
+	return func() error {
+		cancel()
+		watching.Wait()
+		return missing
+	}
+}
