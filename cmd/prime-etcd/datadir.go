@@ -43,7 +43,7 @@ func (f frontFlag) claimDataDir(dir string) error {
 		}
 	}
 	var info fs.FileInfo
-	err := os.MkdirAll(dir, 0o700)
+	err := vfs.MkdirAll(dir, 0o700)
 	if err == nil {
 		info, err = os.Stat(dir)
 	}
@@ -51,7 +51,7 @@ func (f frontFlag) claimDataDir(dir string) error {
 		if err := f.checkWriters(dir, info); err != nil {
 			return err
 		}
-		err = os.MkdirAll(filepath.Join(dir, followerDirectory), 0o700)
+		err = vfs.MkdirAll(filepath.Join(dir, followerDirectory), 0o700)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot create the data directory: %w; pass --data-dir a writable directory", err)
@@ -71,10 +71,7 @@ func (f frontFlag) lock() (release func(), err error) {
 		}
 	}
 	locked, err := dirlock.Lock(data)
-	if err := foreignFile(err, data); err != nil {
-		return nil, err
-	}
-	if cause, is := errors.AsType[*fs.PathError](err); is && !separate {
+	if cause, is := errors.AsType[*fs.PathError](err); is && !separate && !errors.Is(err, vfs.ErrOwner) {
 		return nil, fmt.Errorf("cannot write to %s: %w; pass --data-dir a writable directory for the frontend's copy, "+
 			"the same in all commands", f.Dir, cause.Err)
 	} else if err != nil {
@@ -101,7 +98,7 @@ func removeOldCopy(dir string) error {
 		return nil
 	}
 	err := dirlock.Aside(dir, func() error {
-		return errors.Join(os.RemoveAll(filepath.Join(dir, copyFolder)), os.RemoveAll(filepath.Join(dir, followerDirectory)))
+		return errors.Join(vfs.RemoveAll(filepath.Join(dir, copyFolder)), vfs.RemoveAll(filepath.Join(dir, followerDirectory)))
 	})
 	if errors.Is(err, dirlock.ErrInUse) {
 		return err
@@ -152,7 +149,7 @@ func (f frontFlag) newerCluster(provided config.Cluster, file string) (config.Cl
 		return provided, unusableSaved(err)
 	}
 	if saved.ID != provided.ID { // as after a restore; a follower does not overwrite another cluster's file
-		return provided, os.Rename(file, file+".old")
+		return provided, vfs.Rename(file, file+".old")
 	}
 	if saved.Epoch <= provided.Epoch {
 		return provided, nil
@@ -162,7 +159,7 @@ func (f frontFlag) newerCluster(provided config.Cluster, file string) (config.Cl
 
 // readSaved checks and reads a saved configuration through one descriptor, so that it cannot be replaced in between.
 func (f frontFlag) readSaved(file string) ([]byte, error) {
-	opened, err := os.OpenFile(file, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	opened, err := vfs.OpenOS(file, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, unusableSaved(err)
 	}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +15,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/ops/etcdconf"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // What is in a front's folder, besides cluster.toml and the lock.
@@ -61,15 +61,9 @@ func (f frontFlag) open(log *slog.Logger) (*folder, error) {
 		return nil, err
 	}
 	data, separate := f.dataDir()
-	restoreOwner := keepOwner(data, log)
-	unlock, err := f.lock()
+	release, err := f.lock()
 	if err != nil {
-		restoreOwner()
 		return nil, err
-	}
-	release := func() {
-		restoreOwner()
-		unlock()
 	}
 	if separate {
 		cfg.ClusterFile = filepath.Join(data, config.ClusterFile)
@@ -86,7 +80,7 @@ func (f frontFlag) open(log *slog.Logger) (*folder, error) {
 // follow runs use with a copy of the store, which resumes from the data directory.
 func (f *folder) follow(use func(*verified.Store) error) error {
 	// A process that was killed has left its temporary files.
-	if err := errors.Join(os.RemoveAll(f.cfg.Dir), os.Mkdir(f.cfg.Dir, 0o700)); err != nil {
+	if err := errors.Join(vfs.RemoveAll(f.cfg.Dir), vfs.Mkdir(f.cfg.Dir, 0o700)); err != nil {
 		return f.explain(err)
 	}
 	s, err := verified.Start(f.cfg)
@@ -96,16 +90,16 @@ func (f *folder) follow(use func(*verified.Store) error) error {
 	s.KeepRevisions(f.keep)
 	err = use(s)
 	f.cfg.Cluster = s.Status().Cluster
-	if closing := errors.Join(s.Close(), os.RemoveAll(f.cfg.Dir)); err == nil {
+	if closing := errors.Join(s.Close(), vfs.RemoveAll(f.cfg.Dir)); err == nil {
 		return closing
 	}
 	return f.explain(err)
 }
 
-// explain adds the remedy to the error of a frontend that the cluster does not know, or that cannot open its files.
+// explain adds the remedy to the error of a frontend that the cluster does not know.
 func (f *folder) explain(err error) error {
 	if !errors.Is(err, follow.ErrNotReader) {
-		return cmp.Or(foreignFile(err, f.cfg.DataDir), err)
+		return err
 	}
 	return fmt.Errorf("the cluster does not allow the key in %s; unless it was revoked, an operator can add it with %s",
 		f.dir, admitCommand(publicText(f.cfg.Key)))

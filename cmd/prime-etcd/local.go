@@ -56,7 +56,6 @@ func (c *localCmd) run(on *commandline.Invocation) error {
 		return err
 	}
 	defer func() { _ = lock.Release() }() // the end of the process would, too
-	defer keepOwner(c.Dir, on.Log)()
 	processes, err := c.start(made)
 	defer func() {
 		// The front first, which would only complain of replicas that go.

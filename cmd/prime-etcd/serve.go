@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -24,6 +23,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/sys/chans"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // serveCmd is prime-etcd serve.
@@ -165,7 +165,7 @@ func (c *serveCmd) loadCertificates(o *front.Options, files certs.Options, all [
 			return err
 		}
 		files.Renew = func() error {
-			if err := os.RemoveAll(files.CertFile); err != nil {
+			if err := vfs.RemoveAll(files.CertFile); err != nil {
 				return err
 			}
 			_, _, err := c.selfSigned(data, all)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -67,36 +66,6 @@ func TestExpiredCertificateIsReplacedOrReported(t *testing.T) {
 			t.Errorf("no warning of an expired --cert-file:\n%s", &log)
 		}
 	})
-}
-
-func TestRootKeepsTheOwner(t *testing.T) {
-	const user = 65534
-	dir, outside := t.TempDir(), filepath.Join(t.TempDir(), "secret")
-	if os.Geteuid() != 0 || os.Chown(dir, user, user) != nil {
-		t.Skip("needs root")
-	}
-	t.Chdir(dir)
-	restore := keepOwner("new/data", slog.Default())
-	if err := os.MkdirAll("new/data", 0o700); err != nil {
-		t.Fatal(err)
-	}
-	restore()
-	if info, err := os.Stat("new"); err != nil || stat(info).Uid != user {
-		t.Errorf("a new directory does not go to the owner of its parent: %v", err)
-	}
-	restore = keepOwner(dir, slog.Default())
-	if err := errors.Join(os.Mkdir("follower", 0o700), os.WriteFile("follower/new", nil, 0o600),
-		os.WriteFile("old", nil, 0o600), os.Chtimes("old", time.Time{}, time.Unix(1, 0)),
-		os.WriteFile(outside, nil, 0o600), os.Link(outside, "hard"), os.Symlink(filepath.Dir(outside), "soft"),
-		os.Rename(dir, dir+".moved"), os.Symlink(filepath.Dir(outside), dir)); err != nil {
-		t.Fatal(err)
-	}
-	restore()
-	for path, want := range map[string]uint32{"follower": user, "follower/new": user, "old": 0, "hard": 0, "soft": 0} {
-		if info, err := os.Stat(path); err != nil || stat(info).Uid != want {
-			t.Errorf("%s does not belong to user %d: %v", path, want, err)
-		}
-	}
 }
 
 func TestSettingsKeepSecrets(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/threshold/bls"
 )
 
@@ -36,7 +37,7 @@ func checkWithSettings(dir, settings string) error {
 	for _, e := range entries {
 		files = append(files, filepath.Join(dir, e.Name()))
 	}
-	view, err := os.MkdirTemp("", "prime")
+	view, err := vfs.MkdirTemp("", "prime")
 	if err != nil {
 		return err
 	}

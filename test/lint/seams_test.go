@@ -72,12 +72,19 @@ func TestSeams(t *testing.T) {
 		"internal/sys/ports", "internal/crypto/identity/tpm/tpmtest"} // test tools
 	// These read statistics from the kernel, and no file of a replica.
 	statistics := []string{"admin: os.DirFS", "internal/ops/bundle: golang.org/x/sys/unix.Statfs"}
+	// Programs create files through vfs, too, so that root's files go to the directory's owner. These use only private
+	// temporary directories, or an existing socket.
+	private := []string{"cmd/dist", "cmd/prime-etcd/test", "cmd/prime-etcd/internal/testcluster",
+		"cmd/prime/internal/variant", "cmd/prime-classic/internal/ipc"}
+	creating := regexp.MustCompile(`^os\.(Create\w*|WriteFile|OpenFile|Mkdir\w*)$`)
 	for _, s := range tree(t) {
-		if group, _ := groupOf(s.dir); group == "" || s.test() || within(s.dir, exempt...) {
+		group, _ := groupOf(s.dir)
+		program := within(s.dir, "cmd") && !within(s.dir, private...)
+		if group == "" && !program || s.test() || within(s.dir, exempt...) {
 			continue
 		}
 		for _, name := range bypasses(s.file) {
-			if !slices.Contains(statistics, s.dir+": "+name) {
+			if (group != "" || creating.MatchString(name)) && !slices.Contains(statistics, s.dir+": "+name) {
 				t.Errorf("%s uses %s: use internal/sys/vfs or internal/sys/vnet", s.path, name)
 			}
 		}

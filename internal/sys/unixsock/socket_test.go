@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -225,5 +226,31 @@ func TestStrangerIsRefused(t *testing.T) {
 	defer client.Close()
 	if _, err := client.Read(make([]byte, 1)); !errors.Is(err, io.EOF) || l.Refused() != 1 {
 		t.Fatalf("a stranger got %v; %d refused", err, l.Refused())
+	}
+}
+
+// TestRootLeavesReplaceableSockets checks that the directory's owner gets root's socket, also under a long path.
+func TestRootLeavesReplaceableSockets(t *testing.T) {
+	const user = 54322
+	temp, err := os.MkdirTemp("", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(temp)
+	for _, dir := range []string{filepath.Join(temp, "a"), filepath.Join(temp, strings.Repeat("a", MaxPath))} {
+		if runtime.GOOS != "linux" || os.Mkdir(dir, 0o700) != nil || os.Chown(dir, user, user) != nil {
+			t.Skip("needs root on Linux")
+		}
+		t.Setenv("TMPDIR", temp)
+		l, err := Listen(dir, "x.sock")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, path := range []string{l.place.bind, filepath.Dir(l.place.bind)} {
+			if info, err := os.Stat(path); err != nil || owner(info) != user {
+				t.Errorf("%s does not belong to the directory's owner: %v", path, err)
+			}
+		}
+		l.Close()
 	}
 }
