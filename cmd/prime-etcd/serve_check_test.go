@@ -5,7 +5,9 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -80,5 +82,19 @@ func TestSettingsKeepSecrets(t *testing.T) {
 			}
 		}
 		os.Unsetenv(variable)
+	}
+}
+
+func TestRootKeepsTheOwnerOfTheCertificate(t *testing.T) {
+	const user = 65534
+	dir := t.TempDir()
+	if runtime.GOOS != "linux" || os.Geteuid() != 0 || os.Chown(dir, user, user) != nil {
+		t.Skip("needs root on Linux")
+	}
+	cert, key, err := tlsFlags{AutoTLSYears: 1}.selfSigned(dir, nil)
+	for _, path := range []string{cert, key, filepath.Dir(key)} {
+		if info, missing := os.Stat(path); missing != nil || info.Sys().(*syscall.Stat_t).Uid != user {
+			t.Errorf("%s does not belong to the directory's owner: %v", path, err)
+		}
 	}
 }

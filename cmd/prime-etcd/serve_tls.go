@@ -1,17 +1,26 @@
 package main
 
 import (
+	"cmp"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
 	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
 	"log/slog"
+	"net"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/tlsutil"
-	"go.etcd.io/etcd/client/pkg/v3/transport"
-	"go.uber.org/zap"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/certs"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // tlsFlags are named as etcd's, and mean the same.
@@ -110,15 +119,43 @@ func (f tlsFlags) checkEndpoints(log *slog.Logger, all []endpoint) error {
 
 // selfSigned returns the files of --auto-tls, which it creates if they do not exist.
 func (f tlsFlags) selfSigned(dataDir string, all []endpoint) (certFile, keyFile string, err error) {
-	var hosts []string
-	for _, e := range all {
-		if e.TLS && e.network == "tcp" {
-			hosts = append(hosts, e.address)
-		}
+	dir := filepath.Join(dataDir, "fixtures", "client") // as in etcd
+	certFile, keyFile = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
+	hasCert, certErr := vfs.Exists(certFile)
+	hasKey, keyErr := vfs.Exists(keyFile)
+	if err = cmp.Or(certErr, keyErr, vfs.MkdirAll(dir, 0o700)); err == nil && !(hasCert && hasKey) {
+		err = f.createCertificate(certFile, keyFile, all)
 	}
-	info, err := transport.SelfCert(zap.NewNop(), filepath.Join(dataDir, "fixtures", "client"), hosts, f.AutoTLSYears)
 	if err != nil {
 		return "", "", usage("--auto-tls: %v; make the data directory writable, or use --cert-file", err)
 	}
-	return info.CertFile, info.KeyFile, nil
+	return certFile, keyFile, nil
+}
+
+// createCertificate writes a self-signed certificate for the TLS endpoints. etcd's function for that would bypass vfs.
+func (f tlsFlags) createCertificate(certFile, keyFile string, all []endpoint) error {
+	c := &x509.Certificate{Subject: pkix.Name{Organization: []string{"etcd"}}, NotBefore: time.Now(),
+		NotAfter: time.Now().AddDate(0, 0, 365*int(f.AutoTLSYears)), BasicConstraintsValid: true, IsCA: true,
+		KeyUsage:    x509.KeyUsageKeyEncipherment | x509.KeyUsageDigitalSignature | x509.KeyUsageCRLSign,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
+	for _, e := range all {
+		switch host, _, _ := net.SplitHostPort(e.address); {
+		case !e.TLS || e.network != "tcp":
+		case net.ParseIP(host) != nil:
+			c.IPAddresses = append(c.IPAddresses, net.ParseIP(host))
+		default:
+			c.DNSNames = append(c.DNSNames, host)
+		}
+	}
+	key, err := ecdsa.GenerateKey(elliptic.P521(), rand.Reader)
+	if err != nil {
+		return err
+	}
+	cert, certErr := x509.CreateCertificate(rand.Reader, c, c, key.Public(), key)
+	der, keyErr := x509.MarshalECPrivateKey(key)
+	if err := cmp.Or(certErr, keyErr, vfs.RemoveAll(certFile), vfs.RemoveAll(keyFile)); err != nil {
+		return err
+	}
+	return cmp.Or(fsutil.WriteNew(keyFile, pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der}), 0o600),
+		fsutil.WriteNew(certFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}), 0o644))
 }
