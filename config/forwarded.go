@@ -18,7 +18,7 @@ var ownReplicaSettings = append(slices.Clone(replicaSettings), setting[Replica]{
 //	clients = "127.0.0.1:7103" # local address; replicas need "r2:7101"
 //	clients = "r2:7101" # replicas need "r2:7101"; also try "old:7101"
 var (
-	clientsValue  = regexp.MustCompile(`\bclients["']?\s*=\s*["']+([^"']*)`)
+	clientsValue = regexp.MustCompile(`\bclients["']?\s*=\s*["']+([^"']*)`)
 	// addressComment also matches a comment that is damaged, wrapped or on the wrong line, but not ordinary prose.
 	addressComment = regexp.MustCompile(`(?i)local\W+address(\W+replicas?\b|\s*[;,].*["'“‘]\S*:\d)|` +
 		`(replicas?\W+needs?|also\W+try)(\W+\S*:\d|\s*["'“‘])`)

@@ -141,7 +141,7 @@ func TestAddressesFollowMembers(t *testing.T) {
 	for want, edit := range map[string]func([]config.Replica){
 		"own:1 own:2 own:3 own:4":  func(r []config.Replica) { r[1].PublicKey = key(5) },
 		"own:1 own:4 own:3 real:5": func(r []config.Replica) { r[3].ID = 2; r[1], r[3] = r[3], newcomer("real:5") },
-		"own:1 own:2 own:3 own:1": func(r []config.Replica) { r[3] = newcomer("own:1") },
+		"own:1 own:2 own:3 own:1":  func(r []config.Replica) { r[3] = newcomer("own:1") },
 	} {
 		b, next := New(cluster("own"), nil), cluster("real")
 		b.Enter(next, true)

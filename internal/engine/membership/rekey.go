@@ -45,10 +45,8 @@ func (m *Member) rekeys() {
 			m.out.Why = "too few peers respond"
 			return
 		}
-		m.out.Announce, m.out.Why = &operators, "it is generating a new session key"
-		if self, _ := m.cfg.Cluster.Replica(m.cfg.Self); len(self.DeviceKey) > 0 {
-			m.out.Why = "it is waiting for the device with its identity key to sign a new session key"
-		}
+		m.out.Announce = &operators
+		m.out.Why = "it is signing a new session key with its identity key, which may need the key's device"
 		if m.failed != nil {
 			m.out.Why = m.failed.Error()
 		}
