@@ -185,3 +185,43 @@ func TestWaitingVictimIntroducesUpdates(t *testing.T) {
 			1+updates)
 	}
 }
+
+// In an outage, r3 and r4 each lose a large request of one ordinal, and its fragments. The Byzantine r2 does not help,
+// so only r1 has executed the ordinal, which is too few for catch-up. Each later request causes more fragments.
+func TestLaterFragmentsStarveNoFetch(t *testing.T) {
+	t.Parallel()
+	for name, bytes := range map[string]int{"within the budget": 2000, "in debt": repairRate} {
+		t.Run(name, func(t *testing.T) { recoverBetweenFragments(t, bytes) })
+	}
+}
+
+// recoverBetweenFragments runs that test with later requests of a size that is too large for offers.
+func recoverBetweenFragments(t *testing.T, bytes int) {
+	c := newWithheldFrom(t, pacedBits)
+	start := c.now
+	c.lost = func(a addressed) bool {
+		e := a.in.Message
+		if e == nil {
+			return false
+		}
+		large := e.Kind == wire.KindPreorderRequest && a.to == e.Sender.Index()+2
+		// The first summaries of r2 are lost too, so that one proposal makes both requests eligible.
+		late := e.Sender == 2 && (e.Kind == wire.KindSummary || e.Kind == wire.KindSummaryMatrix)
+		return c.now < start.Add(retransmit/4) && late ||
+			c.now < start.Add(2*retransmit) && (large || e.Kind == wire.KindPart) ||
+			a.to == 1 && (e.Kind == wire.KindFetch || e.Kind == wire.KindOutlineAsk)
+	}
+	c.introduce(1, repairRate/2)
+	c.introduce(2, repairRate/2)
+	for range 12 {
+		c.run(retransmit / 2)
+		c.introduce(1, bytes)
+		c.introduce(2, bytes)
+	}
+	c.run(retransmit / 2)
+	for i, r := range c.replicas {
+		if lanes := r.core.Status().Lanes; lanes[0].Executed != 13 || lanes[1].Executed != 13 {
+			t.Errorf("r%d has executed %d and %d requests, want 13 of each", i+1, lanes[0].Executed, lanes[1].Executed)
+		}
+	}
+}
