@@ -47,7 +47,7 @@ func TestFirstOperators(t *testing.T) {
 	}{
 		{[]string{"--quorum", "2", anna}, "quorum: a quorum of 2 is impossible with 1 operators"},
 		{[]string{"--dir", dir, anna}, "this is a cluster directory, not a replica directory"},
-		{[]string{made.OperatorKey}, "is not a public key"},
+		{[]string{made.OperatorKey}, "contains a private key"},
 	} {
 		r := command(append([]string{"operators", "--dir", filepath.Join(dir, "r3")}, c.args...)...)
 		if r.code != exitUsage || !strings.Contains(r.err, c.says) {
