@@ -91,8 +91,7 @@ func (t *Transport) body(l *lot) []byte {
 	return b
 }
 
-// batch sends one packet to each peer for which frames of a class wait, and reports whether there was any. The
-// caller holds mu.
+// batch sends the next frames of a class to each peer, and reports whether there were any. The caller holds mu.
 func (t *Transport) batch(now clock.Instant, c transport.Class) bool {
 	if t.busy(c) {
 		return false
@@ -106,20 +105,29 @@ func (t *Transport) batch(now clock.Instant, c transport.Class) bool {
 		if len(frames) == 0 {
 			continue
 		}
-		kind := byte(packetEncrypted)
-		if !decrypts(p.life) {
-			kind = packetFrames
+		if last := len(frames) - 1; last > 0 && len(frames[last]) > MaxFrame-packetBytes[c-1] {
+			lots, frames = pack(lots, p, frames[:last], yields), frames[last:] // together they may exceed MaxPacket
 		}
-		if !slices.ContainsFunc(lots, func(l *lot) bool { return l.kind == kind && l.join(p, frames, yields) }) {
-			l := &lot{yields: yields, kind: kind}
-			l.join(p, frames, yields)
-			lots = append(lots, l)
-		}
+		lots = pack(lots, p, frames, yields)
 	}
 	for _, l := range lots {
 		t.sendLot(c, l)
 	}
 	return len(lots) > 0
+}
+
+// pack adds frames for a peer to the first lot that has room for them, or to a new one.
+func pack(lots []*lot, p *partner, frames [][]byte, yields bool) []*lot {
+	kind := byte(packetEncrypted)
+	if !decrypts(p.life) {
+		kind = packetFrames
+	}
+	if slices.ContainsFunc(lots, func(l *lot) bool { return l.kind == kind && l.join(p, frames, yields) }) {
+		return lots
+	}
+	l := &lot{yields: yields, kind: kind}
+	l.join(p, frames, yields)
+	return append(lots, l)
 }
 
 // busy reports whether all nodes have enough of a class. The caller holds mu.

@@ -298,6 +298,24 @@ func TestLargestFrameFitsAPacket(t *testing.T) {
 	}
 }
 
+// TestLargestFrameAfterAnother: a node disconnects a replica that sends a packet above the limit.
+func TestLargestFrameAfterAnother(t *testing.T) {
+	t.Parallel()
+	for _, old := range []group.Set{0, group.SetOf(2)} {
+		all, frames := star(t, 2, old), [][]byte{make([]byte, 8<<10), make([]byte, MaxFrame)}
+		for _, frame := range frames {
+			all[1].push(frame, 2)
+		}
+		packets := all[1].say(t, starTime)
+		if slices.ContainsFunc(packets, func(p []byte) bool { return len(p) > MaxPacket }) {
+			t.Error("a packet exceeds the limit")
+		}
+		if got := all[2].receiveAll(packets...); !slices.EqualFunc(got, frames, bytes.Equal) {
+			t.Errorf("%d frames arrive, want the two that were sent", len(got))
+		}
+	}
+}
+
 // BenchmarkPacket is the time to build a packet with one frame and to receive it at one replica, and the bytes that the
 // packet adds to the frame.
 func BenchmarkPacket(b *testing.B) {
