@@ -64,7 +64,8 @@ func clusterTable() string {
 		"| `readers` | the key of `client.key` | Public keys that may read every update, or `\"any\"`. " +
 		"Replicas always may. Requires rules 4 or later. |\n" +
 		"| `[[replica]]` | | One table per replica, by ascending `id`: its addresses `peers` and `clients`, and its " +
-		"`public_key`. Prime adds `share_key`, `identity` and `device_key` where needed. |\n")
+		"`public_key`. `local_clients` is a [forwarded port](../operate/install.md#forwarded-ports). " +
+		"Prime adds `share_key`, `identity` and `device_key` where needed. |\n")
 	return b.String()
 }
 
