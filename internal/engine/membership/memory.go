@@ -85,8 +85,8 @@ func (m *Member) confirmsMemory() {
 		r := m.report(p)
 		if r != nil && r.Epoch > 1 && m.cfg.Cluster.Epoch == 1 {
 			later = append(later, group.ID(p.ID).String())
-			continue
-		} else if !m.inEpoch(r) {
+		}
+		if !m.inEpoch(r) {
 			silent = append(silent, group.ID(p.ID).String())
 			continue
 		}
@@ -98,8 +98,8 @@ func (m *Member) confirmsMemory() {
 	case len(later) > m.cfg.Cluster.F:
 		m.out.Why += strings.Join(later, ", ") + " are in a later epoch; if they were restored from a backup, stop this " +
 			"replica and run prime restore for it, too"
-	case len(silent)+len(later) > 0:
-		m.out.Why += "no answer from " + strings.Join(append(silent, later...), ", ")
+	case len(silent) > 0:
+		m.out.Why += "no answer from " + strings.Join(silent, ", ")
 	default:
 		m.out.Why += "their answers are not conclusive yet"
 	}
