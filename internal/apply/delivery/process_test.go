@@ -21,6 +21,7 @@ type scriptedSocket struct {
 	observed   func()          // runs once, after the applier has read the state; may be nil
 	delivering func()          // runs in Deliver; may be nil
 	jumps      string
+	discarded  func(app.Way, uint32, uint64, bool) bool // from Govern
 }
 
 func newScriptedSocket() *scriptedSocket {
@@ -29,6 +30,12 @@ func newScriptedSocket() *scriptedSocket {
 
 func (s *scriptedSocket) Attend(_ func(), attached func(bool)) { s.attached = attached }
 func (s *scriptedSocket) Distrusted() bool                     { return s.distrusted }
+
+func (s *scriptedSocket) Govern(version int, admits func(app.Way, int) error,
+	discarded func(app.Way, uint32, uint64, bool) bool) {
+	s.discarded = discarded
+	s.Server.Govern(version, admits, discarded)
+}
 
 // distrust attaches a process whose state may be of another history.
 func (s *scriptedSocket) distrust() {
@@ -78,9 +85,14 @@ func TestCondemnedProcessAttachesLate(t *testing.T) {
 		way         app.Way
 		undelivered bool
 		want        string
-	}{{app.OwnWay, false, "Replace 49"}, {app.OwnWay, true, "Jump 49"}, {app.NoWay, false, "Jump 49"}} {
+		discarded   bool // a state of the running epoch
+	}{{app.OwnWay, false, "Replace 49", true}, {app.OwnWay, true, "Replace 49", false},
+		{app.NoWay, false, "Jump 49", false}} {
 		socket := newScriptedSocket()
 		s := newStepper(socket, func(o *Options) { o.Way, o.Undelivered, o.Running = c.way, c.undelivered, 2 })
+		if socket.discarded(c.way, 2, 51, true) != c.discarded {
+			t.Errorf("%+v: the test for a discarded state differs", c)
+		}
 		s.Judge((*recovery.Trust).Condemn)
 		s.made[49] = checkpointAt(app.Position{Ordinal: 49, Index: 1}, Nothing, nil)
 		s.executed = append(s.executed, effect.Delivery{Ordinal: 49, Jump: s.made[49].Due.State})
