@@ -77,7 +77,11 @@ func changeBoth(from, to string, call func(from, to string) error) error {
 
 // Symlink implements FS.
 func (OS) Symlink(target, path string) error {
-	return change(path, func(path string) error { return os.Symlink(target, path) })
+	err := change(path, func(path string) error { return os.Symlink(target, path) })
+	if err == nil {
+		Give(path)
+	}
+	return err
 }
 
 // Readlink implements FS.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,7 +19,7 @@ import (
 // only to files that the user could reach without root.
 
 // Permission bits of one class of users.
-const mayRead, mayWrite = 4, 2
+const mayRead, mayWrite, mayEnter = 4, 2, 1
 
 var errLink = fmt.Errorf("%w: root does not follow another user's link to a file that this user cannot access; "+
 	"pass the real path, or remove the link", unix.EACCES)
@@ -29,6 +30,7 @@ type entry struct {
 	name    string
 	info    unix.Stat_t   // of dir
 	links   []unix.Stat_t // of other users, on the way
+	linked  bool          // the last name that was opened is a symbolic link
 	foreign bool          // another user controls a part of the path
 	err     error         // of resolving the directory
 }
@@ -80,8 +82,9 @@ func openAt(dir int, name string, flag int, perm fs.FileMode) (fd int, err error
 func (e *entry) follow(name string, flag int, info *unix.Stat_t) (int, error) {
 	fd, err := openAt(e.dir, name, flag|unix.O_NOFOLLOW, 0)
 	var link, after unix.Stat_t
-	if err != nil && flag&unix.O_NOFOLLOW == 0 && unix.Fstatat(e.dir, name, &link, unix.AT_SYMLINK_NOFOLLOW) == nil &&
-		link.Mode&unix.S_IFMT == unix.S_IFLNK {
+	e.linked = err != nil && flag&unix.O_NOFOLLOW == 0 &&
+		unix.Fstatat(e.dir, name, &link, unix.AT_SYMLINK_NOFOLLOW) == nil && link.Mode&unix.S_IFMT == unix.S_IFLNK
+	if e.linked {
 		fd, err = openAt(e.dir, name, flag, 0)
 		if link.Uid != 0 {
 			e.links, e.foreign = append(e.links, link), true
@@ -100,11 +103,26 @@ func (e *entry) follow(name string, flag int, info *unix.Stat_t) (int, error) {
 	return fd, err
 }
 
-// check refuses a file unless the owner of each link on the way has a permission for it.
-func (e *entry) check(file *unix.Stat_t, permission uint32) error {
+func permits(user, file *unix.Stat_t, permission uint32) bool {
+	return file.Uid == user.Uid || file.Mode&permission != 0 || file.Gid == user.Gid && file.Mode>>3&permission != 0
+}
+
+// check refuses an open file unless the owner of each link on the way owns it, or has a permission for it and can enter
+// the directories above it.
+func (e *entry) check(fd int, file *unix.Stat_t, permission uint32) error {
 	for _, link := range e.links {
-		if file.Uid != link.Uid && file.Mode&permission == 0 && (file.Gid != link.Gid || file.Mode>>3&permission == 0) {
+		if file.Uid == link.Uid {
+			continue
+		}
+		if !permits(&link, file, permission) {
 			return errLink
+		}
+		path, _ := os.Readlink("/proc/self/fd/" + strconv.Itoa(fd)) // empty if /proc is not mounted
+		for dir := new(unix.Stat_t); path != filepath.Dir(path); {
+			path = filepath.Dir(path)
+			if unix.Stat(path, dir) == nil && !permits(&link, dir, mayEnter) {
+				return errLink
+			}
 		}
 	}
 	return nil
@@ -115,7 +133,7 @@ func (e *entry) writable() error {
 	if e.err != nil {
 		return e.err
 	}
-	return e.check(&e.info, mayWrite)
+	return e.check(e.dir, &e.info, mayWrite)
 }
 
 // user returns the owner for new files, which is that of the directory. If root owns a directory that others can write,
@@ -133,9 +151,17 @@ func (e *entry) user() unix.Stat_t {
 	return user
 }
 
+// usesAnyFile reports whether root can open and chmod another user's file. A container may have dropped those rights.
+func usesAnyFile() bool {
+	const needed = 1<<unix.CAP_DAC_OVERRIDE | 1<<unix.CAP_FOWNER
+	var sets [2]unix.CapUserData
+	return unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &sets[0]) == nil &&
+		sets[0].Effective&needed == needed
+}
+
 // give changes the owner of a new file. That fails where files have no owners, or root has no privileges.
 func (e *entry) give(fd int) {
-	if user := e.user(); user.Uid != 0 {
+	if user := e.user(); user.Uid != 0 && usesAnyFile() {
 		_ = unix.Fchownat(fd, "", int(user.Uid), int(user.Gid), unix.AT_EMPTY_PATH)
 	}
 }
@@ -165,11 +191,12 @@ func (e *entry) open(flag int, perm fs.FileMode) (int, error) {
 	regular, permission := info.Mode&unix.S_IFMT == unix.S_IFREG, uint32(mayRead)
 	if flag&(unix.O_ACCMODE|unix.O_TRUNC) != unix.O_RDONLY {
 		permission = mayWrite
-		if user := e.user(); regular && info.Nlink > 1 && user.Uid != 0 {
+		// The user can give any name to a hard link, and also to a symbolic link of root.
+		if user := e.user(); regular && (info.Nlink > 1 || e.linked) && user.Uid != 0 {
 			e.links = append(e.links, user)
 		}
 	}
-	if err = e.check(&info, permission); err == nil && regular && flag&unix.O_TRUNC != 0 {
+	if err = e.check(fd, &info, permission); err == nil && regular && flag&unix.O_TRUNC != 0 {
 		err = unix.Ftruncate(fd, 0)
 	}
 	if err != nil {
@@ -235,22 +262,24 @@ func chmod(path string, mode fs.FileMode) error {
 	return through(fd, "", path, func(path string) error { return os.Chmod(path, mode) })
 }
 
-// Give passes a socket or an empty directory that root has just created to the user of the directory around it. It
-// ignores any other file, which that user may have put in its place.
+// Give passes a socket, an empty directory, or a link to a file of that user, which root has just created, to the user
+// of the directory around it. It ignores any other file, which that user may have put in its place.
 func Give(path string) {
 	e := locate(path)
 	if e == nil {
 		return
 	}
 	defer e.close()
-	var info unix.Stat_t
+	var info, target unix.Stat_t
 	fd, err := e.follow(e.name, unix.O_PATH|unix.O_NOFOLLOW, &info)
 	if err != nil {
 		return
 	}
 	defer unix.Close(fd)
-	socket := info.Mode&unix.S_IFMT == unix.S_IFSOCK && info.Nlink == 1
-	if e.writable() == nil && info.Uid == 0 && (socket || emptyDirectory(fd)) {
+	socket := info.Mode&unix.S_IFMT == unix.S_IFSOCK
+	link := info.Mode&unix.S_IFMT == unix.S_IFLNK && unix.Fstatat(e.dir, e.name, &target, 0) == nil &&
+		target.Uid == e.user().Uid
+	if e.writable() == nil && info.Uid == 0 && ((socket || link) && info.Nlink == 1 || emptyDirectory(fd)) {
 		e.give(fd)
 	}
 }

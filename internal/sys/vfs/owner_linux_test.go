@@ -2,6 +2,7 @@ package vfs
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"net"
 	"os"
@@ -53,6 +54,7 @@ func TestRootKeepsTheOwner(t *testing.T) {
 		os.Mkdir("volume", 0o700), os.Chmod("volume", 0o770), os.WriteFile("volume/lock", nil, 0o600),
 		os.Chown("volume/lock", serviceUser, 0))
 	all(t, MkdirAll("a/b/.", 0o700), userLink("a/b", "link"), WriteFile("link/new", nil, 0o600),
+		Symlink("a/b", "made"), Symlink("old", "setting"),
 		Rename("link/new", "a/moved"), Link("a/moved", "second"), Chmod("second", 0o640), WriteFile("old", nil, 0o600),
 		WriteFile("sticky/new", nil, 0o600), WriteFile("volume/new", nil, 0o600), WriteFile("full/new", nil, 0o600))
 	socket, err := net.Listen("unix", "socket")
@@ -61,8 +63,8 @@ func TestRootKeepsTheOwner(t *testing.T) {
 	for _, path := range []string{"socket", "old", "full"} {
 		Give(path)
 	}
-	wantOwner(t, serviceUser, "a", "a/b", "a/moved", "socket", "volume/new")
-	wantOwner(t, 0, "old", "full", "full/new", "sticky/new")
+	wantOwner(t, serviceUser, "a", "a/b", "a/moved", "socket", "volume/new", "made")
+	wantOwner(t, 0, "old", "full", "full/new", "sticky/new", "setting")
 	if text, err := ReadFile("old"); err != nil || len(text) > 0 {
 		t.Errorf("the file was not truncated: %q, %v", text, err)
 	}
@@ -78,13 +80,17 @@ func TestRootDistrustsLinks(t *testing.T) {
 	enterServiceDirectory(t)
 	all(t, os.Chmod(outside, 0o755), os.WriteFile(secret, []byte("secret"), 0o600), os.WriteFile(public, nil, 0o644),
 		userLink(outside, "dir"), userLink(secret, "soft"), userLink(outside+"/new", "dangling"), os.Link(secret, "hard"),
-		os.Symlink(outside, "own"), os.WriteFile("file", nil, 0o600))
+		os.Symlink(outside, "own"), os.WriteFile("file", nil, 0o600), os.Symlink(secret, "renamed"))
+	if _, err := ReadFile("dir/public"); err == nil {
+		t.Error("a link leads through a directory that its owner cannot enter")
+	}
+	all(t, os.Chmod(filepath.Dir(outside), 0o755))
 	_, read := ReadFile("soft")
 	for i, err := range []error{read, WriteFile("soft", nil, 0o600), WriteFile("hard", nil, 0o600),
 		WriteFile("dangling", nil, 0o600), WriteFile("dir/new", nil, 0o600), WriteFile("dir/public", nil, 0o600),
 		Mkdir("dir/new", 0o700), Symlink("x", "dir/new"), Link("file", "dir/new"), Rename("file", "dir/secret"),
 		Rename("dir/secret", "taken"), Remove("dir/secret"), RemoveAll("dir/secret"), Chmod("soft", 0o644),
-		Chmod("hard", 0o644), Chmod("dir/secret", 0o644)} {
+		Chmod("hard", 0o644), Chmod("dir/secret", 0o644), WriteFile("renamed", nil, 0o600)} {
 		if err == nil {
 			t.Errorf("call %d has followed a link", i)
 		}
@@ -94,8 +100,23 @@ func TestRootDistrustsLinks(t *testing.T) {
 		t.Errorf("root's files have changed: %v, %v, %v", info, entries, err)
 	}
 	_, read = ReadFile("dir/public")
-	all(t, read, WriteFile("own/new", nil, 0o600))
+	_, setting := ReadFile("renamed")
+	all(t, read, setting, WriteFile("own/new", nil, 0o600))
 	wantOwner(t, 0, secret, "own/new")
+}
+
+// A container may leave root the right to give a file away, but not the rights to use it afterwards.
+func TestRootWithFewCapabilities(t *testing.T) {
+	for _, lacks := range []uint32{unix.CAP_DAC_OVERRIDE, unix.CAP_FOWNER, unix.CAP_CHOWN} {
+		t.Run(fmt.Sprint(lacks), func(t *testing.T) {
+			enterServiceDirectory(t)
+			runtime.LockOSThread() // the thread ends with the test
+			header, sets := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, [2]unix.CapUserData{}
+			all(t, os.Chmod(".", 0o777), unix.Capget(&header, &sets[0]))
+			sets[0].Effective &^= 1 << lacks
+			all(t, unix.Capset(&header, &sets[0]), Mkdir("a", 0o700), WriteFile("a/b", nil, 0o600), Chmod("a", 0o750))
+		})
+	}
 }
 
 func TestPermissionErrorNamesTheOwner(t *testing.T) {
