@@ -22,7 +22,7 @@ var (
 	// addressComment also matches a comment that is damaged, wrapped or on the wrong line, but not ordinary prose.
 	addressComment = regexp.MustCompile(`(?i)local\W+address(\W+replicas?\b|\s*[;,].*["'“‘]\S*:\d)|` +
 		`(replicas?\W+needs?|also\W+try)(\W+\S*:\d|\s*["'“‘])`)
-	commentPart = regexp.MustCompile(`(?i)(replicas\s+need|also\s+try)[\s:"'“”‘’]*([^\s"'“”‘’;,()]*)`)
+	commentPart = regexp.MustCompile(`(?i)(replicas\s+need|also\s+try)[\s:"'“”‘’]*([^\s"'“”‘’;,()]*)(\s+\w)?`)
 )
 
 // readLocalAddresses checks local_clients, and reads the second addresses in the comments of a file. Unless
@@ -36,10 +36,10 @@ func (d *document) readLocalAddresses(replicas []Replica, text []byte, strict bo
 	}
 	for n, line := range strings.Split(string(text), "\n") {
 		setting, comment, _ := strings.Cut(line, "#") // no valid value contains #
-		if !addressComment.MatchString(comment) || clientsValue.MatchString(comment) {
+		values := clientsValue.FindAllStringSubmatch(setting, -1)
+		if !addressComment.MatchString(comment) || values == nil && clientsValue.MatchString(comment) {
 			continue // prose, or a setting that is commented out
 		}
-		values := clientsValue.FindAllStringSubmatch(setting, -1)
 		at := slices.IndexFunc(given, func(r Replica) bool { return len(values) == 1 && r.ClientAddress == values[0][1] })
 		if (at < 0 || !replicas[at].readComment(comment)) && strict && len(d.problems) < maxProblems {
 			d.problems = append(d.problems, &Problem{File: d.file, Line: n + 1,
@@ -56,7 +56,7 @@ func (r *Replica) readComment(comment string) bool {
 	parts := commentPart.FindAllStringSubmatch(comment, -1)
 	for _, part := range parts {
 		switch address := part[2]; {
-		case checkLocal(address) != nil:
+		case checkLocal(address) != nil, part[3] != "": // words after an address without quotes make it prose
 			return false
 		case address == r.ClientAddress:
 		case strings.EqualFold(part[1][:4], "also"):
