@@ -17,7 +17,7 @@ type machine struct {
 	user, superuser int    // IDs of the current user, and of root
 }
 
-// startCommand starts an installed replica as the user prime: files that root creates would lock that user out.
+// startCommand starts an installed replica as the user prime, and enables its unit.
 func (m machine) startCommand(dir string, node config.Node) string {
 	command := foregroundCommand(dir, node)
 	path, err := filepath.Abs(dir)
@@ -25,16 +25,16 @@ func (m machine) startCommand(dir string, node config.Node) string {
 		node.App.Kind == config.AppClassic || !m.hasServiceUser() {
 		return command
 	}
-	unit, prepare, start := "prime@", "", "systemctl start "
+	unit, prepare := "prime@", ""
 	if node.App.Kind == config.AppEtcd {
 		unit = "prime-etcd-replica@"
 	}
-	if m.belongsToRoot(filepath.Join(path, config.NodeFile)) { // it was just created
-		prepare, start = shell.Command("chown", "-R", "prime:prime", path)+" && ", "systemctl enable --now "
+	if m.belongsToRoot(filepath.Join(path, config.NodeFile)) {
+		prepare = shell.Command("chown", "-R", "prime:prime", path) + " && "
 	}
 	switch {
 	case m.hasUnit(unit + ".service"):
-		return prepare + start + shell.Command(unit+filepath.Base(path))
+		return prepare + "systemctl enable --now " + shell.Command(unit+filepath.Base(path))
 	case m.user == m.superuser:
 		return prepare + "runuser -u prime -- " + foregroundCommand(path, node)
 	}

@@ -22,10 +22,10 @@ func TestInstalledReplicaIsNotStartedAsRoot(t *testing.T) {
 		{"etc/passwd", "", owner, other, "prime run --dir DIR"},
 		{"etc/passwd", "", owner, owner, "chown -R prime:prime DIR && runuser -u prime -- prime run --dir DIR"},
 		{systemd, "", owner, owner, "chown -R prime:prime DIR && systemctl enable --now prime@r2"},
-		{systemd, "", owner, other, "systemctl start prime@r2"},
+		{systemd, "", owner, other, "systemctl enable --now prime@r2"},
 		{systemd, "etcd", other, other, "runuser -u prime -- prime-etcd replica --dir DIR"},
 		{systemd + " etc/systemd/system/prime-etcd-replica@.service", "etcd", other, other,
-			"systemctl start prime-etcd-replica@r2"},
+			"systemctl enable --now prime-etcd-replica@r2"},
 	} {
 		m := machine{t.TempDir(), c.user, c.superuser}
 		for name := range strings.FieldsSeq(c.files + " var/lib/prime/r2/node.toml") {
