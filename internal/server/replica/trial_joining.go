@@ -27,8 +27,8 @@ const stallTime = time.Minute
 var errDetached = errors.New("the application's process is not connected, or has failed to restore the snapshot; " +
 	"check its log")
 
-// joins reports whether the replica waits for its first state, and d may be the change that admits it. After key
-// rotations, that change begins a later epoch than the replica was set up for.
+// joins reports whether the replica waits for its first state, and d may be the change that admits it. If it was
+// created again after key rotations, it begins a later epoch than the replica was set up for.
 func (m member) joins(d *reconfig.Document) bool {
 	_, listed := m.configAfter(d)
 	return listed && m.node.Joining() && d.Change.Epoch >= m.cfg.Cluster.Epoch && d.Change.Before != m.ports.digest
@@ -43,12 +43,11 @@ func (m member) tryJoining(ctx context.Context, d *reconfig.Document) error {
 	}
 	var mu sync.Mutex
 	var sizes []uint64
-	older := false
 	m.replica.opening.fetchReports(ctx, m.cfg, membership.PeersOf(&m.cfg.Cluster), dialTime,
 		func(_ membership.Peer, r *membership.Report) {
 			mu.Lock()
 			defer mu.Unlock()
-			sizes, older = append(sizes, r.Tried), older || r.BuiltIn == ""
+			sizes = append(sizes, r.Tried)
 		})
 	slices.Sort(sizes)
 	if at := len(sizes) - m.group.OneCorrect(); at >= 0 {
@@ -59,8 +58,8 @@ func (m member) tryJoining(ctx context.Context, d *reconfig.Document) error {
 		}
 	}
 	err := m.tryRestore(ctx, d)
-	if err == nil || errors.Is(err, reader.ErrNoCheckpoint) ||
-		older && errors.Is(err, reader.ErrNotReader) { // release 8 gives a new member no state before the change
+	// Absent replicas, and those of release 8, give a new member no state before the change.
+	if err == nil || errors.Is(err, reader.ErrNoCheckpoint) || errors.Is(err, reader.ErrNotReader) {
 		return nil
 	}
 	return fmt.Errorf("%s: %w", operator.CannotJoin, err)
@@ -100,13 +99,13 @@ func (m member) tryRestore(ctx context.Context, d *reconfig.Document) error {
 // startRestore fetches the running epoch's newest checkpoint into a temporary store, and passes it to the application.
 func (m member) startRestore(ctx context.Context, d *reconfig.Document, result chan<- error) error {
 	o := m.replica.opening
-	running, err := m.fetchRunning(ctx, d)
-	if err != nil {
-		return err
+	running, found := m.fetchRunning(ctx, &d.Change)
+	if !found {
+		o.Log.Warn("cannot try to restore the state before the change: too few replicas respond at their client ports")
+		return reader.ErrNoCheckpoint
 	}
 	self, _ := m.cfg.Cluster.Replica(m.cfg.Node.ID)
-	isSelf := func(r config.Replica) bool { return slices.Equal(r.Permanent(), self.Permanent()) }
-	if !feature.Readers.In(running.Rules) || slices.ContainsFunc(running.Replicas, isSelf) { // it is only behind
+	if !feature.Readers.In(running.Rules) || slices.ContainsFunc(running.Replicas, sameMember(self)) { // it is only behind
 		return reader.ErrNoCheckpoint
 	}
 	options := snapshot.Options{Dir: o.dir.ResetTrial()}
@@ -149,39 +148,66 @@ func (m member) startRestore(ctx context.Context, d *reconfig.Document, result c
 	return nil
 }
 
-// fetchRunning gets the configuration that a change replaces from the members that stay. Its digest does not cover the
-// addresses, so those that have responded are kept.
-func (m member) fetchRunning(ctx context.Context, d *reconfig.Document) (running config.Cluster, err error) {
-	ctx, cancel := context.WithTimeout(ctx, dialTime)
+// fetchRunning gets the running configuration from the members that stay. More than f must show it, so that they can
+// also supply the state. Its digest does not cover the addresses, so those that have responded are kept.
+func (m member) fetchRunning(ctx context.Context, signed *reconfig.Change) (_ config.Cluster, found bool) {
+	ctx, cancel := context.WithTimeout(ctx, 2*dialTime)
 	defer cancel()
-	peers := d.Change.Next.Replicas
-	found := make([]config.Cluster, len(peers))
+	peers := signed.Next.Replicas
+	shown := make([]config.Cluster, len(peers))
 	var asking sync.WaitGroup
 	for i, r := range peers {
-		asking.Go(func() {
-			at := m.replica.opening.asker(m.cfg).Address(r)
-			if conn, err := at.Dial(ctx, m.cfg.Key); err == nil {
-				defer conn.Close()
-				text, _ := conn.Configuration(ctx, d.Change.Epoch-1) // the digest decides
-				if c, err := config.ParseCluster(config.ClusterFile, []byte(text)); err == nil && c.Digest() == d.Change.Before {
-					found[i] = c
-				}
-			}
-		})
+		asking.Go(func() { shown[i], _ = m.askRunning(ctx, r, signed.Epoch-1) })
 	}
 	asking.Wait()
-	for i, c := range found {
-		if running.Replicas == nil {
-			running = c
-		}
-		at := slices.IndexFunc(running.Replicas, func(r config.Replica) bool { return r.PublicKey.Equal(peers[i].PublicKey) })
-		if at >= 0 && c.Replicas != nil {
-			running.Replicas[at].PeerAddress, running.Replicas[at].ClientAddress = peers[i].PeerAddress, peers[i].ClientAddress
+	sources := map[[32]byte][]config.Replica{}
+	for i, c := range shown {
+		if c.Replicas != nil {
+			sources[c.Digest()] = append(sources[c.Digest()], peers[i])
 		}
 	}
-	if running.Replicas == nil {
-		return running, errors.New("it reaches no running replica at the addresses in the change; correct the firewall, " +
-			"or move the replicas in a separate change")
+	for _, c := range shown {
+		from := sources[c.Digest()]
+		if len(from) <= c.F || c.Digest() != signed.Before && len(from) <= max(signed.Next.F, signed.Next.FormerF) {
+			continue
+		}
+		for i, r := range c.Replicas {
+			if at := slices.IndexFunc(from, sameMember(r)); at >= 0 {
+				c.Replicas[i].PeerAddress, c.Replicas[i].ClientAddress = from[at].PeerAddress, from[at].ClientAddress
+			}
+		}
+		return c, true
 	}
-	return running, nil
+	return config.Cluster{}, false
+}
+
+// askRunning returns the configuration that a replica runs. r has its keys in an epoch; it may have rotated them since.
+func (m member) askRunning(ctx context.Context, r config.Replica, epoch uint32) (none config.Cluster, err error) {
+	who := m.replica.opening.asker(m.cfg)
+	at := operator.PeerAddress(who, r.PeerAddress, r.ClientAddress, nil)
+	conn, err := at.Dial(ctx, m.cfg.Key)
+	if err != nil {
+		return none, err
+	}
+	defer conn.Close()
+	chain, _ := conn.Chain(ctx, epoch) // without it, a rotated key fails the next handshake
+	for _, d := range chain {
+		r, epoch = d.RotatedKeys(r), d.Change.Epoch
+	}
+	at = who.Address(r)
+	proven, err := at.Dial(ctx, m.cfg.Key)
+	if err != nil {
+		return none, err
+	}
+	defer proven.Close()
+	text, err := proven.Configuration(ctx, epoch)
+	if err != nil {
+		return none, err
+	}
+	return config.ParseCluster(config.ClusterFile, []byte(text))
+}
+
+// sameMember returns a test for a replica, under any of its session keys.
+func sameMember(r config.Replica) func(config.Replica) bool {
+	return func(o config.Replica) bool { return slices.Equal(o.Permanent(), r.Permanent()) }
 }

@@ -1,0 +1,103 @@
+package succession
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/address"
+	"github.com/primebft/prime/internal/sys/quota"
+	"github.com/primebft/prime/primetest"
+)
+
+// elsewhere keeps the files of a second cluster apart.
+type elsewhere struct{ inMemory }
+
+func (elsewhere) TempDir() string { return root + "/other" }
+
+// withoutHistory is a member that has seen no change.
+type withoutHistory struct{ operator.Member }
+
+func (withoutHistory) State() operator.State             { return operator.State{} }
+func (withoutHistory) Chain(uint32) []*reconfig.Document { return nil }
+
+// misreport replaces a replica by a server with its key, which reports another configuration.
+func (c *trialCluster) misreport(id int, other config.Cluster) {
+	c.Kill(id)
+	key, err := config.ReadKey(filepath.Join(c.Dir(id), config.KeyFile))
+	c.must(err)
+	cert, err := clientwire.Certificate(key)
+	c.must(err)
+	r, _ := c.Config().Replica(id)
+	l, err := address.Listen(r.ClientAddress)
+	c.must(err)
+	c.t.Cleanup(func() { _ = l.Close() })
+	go func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			go operator.NewServer(other).Serve(tls.Server(conn, clientwire.OperatorTLS(cert)), withoutHistory{},
+				quota.Party{}, nil)
+		}
+	}()
+}
+
+// tryNewMember returns the verdict of a replacement on a change.
+func (c *trialCluster) tryNewMember(edits config.Edits, d *reconfig.Document) error {
+	for {
+		_, err := survey.Ask(c.t.Context(), edits.Replace[0], time.Minute,
+			func(o *operator.Conn, ctx context.Context) (reconfig.Vote, error) { return o.Vote(ctx, d) })
+		if !errors.Is(err, operator.ErrLater) {
+			return err
+		}
+	}
+}
+
+// No operator signs the base of a rebased change, so one replica could name any cluster as the running one.
+func TestNewMemberRestoresNoForeignState(t *testing.T) {
+	runTrial(t, func(c *trialCluster) {
+		c.wantOrdering()
+		other := primetest.New(elsewhere{inMemory{c.t}}, func(id int, _ string) (*fragile, error) {
+			return &fragile{id: id, on: c, count: 1000}, nil
+		}, primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.AnyReader = true }))
+		_, err := other.Client().Submit(c.t.Context(), []byte("add"))
+		c.must(err)
+		other.Checkpoint()
+		a := &fragile{id: 4, on: c}
+		edits, r := c.startReplacement(a, nil)
+		base := other.Config()
+		c.misreport(3, base)
+		d, err := c.readChange().Rebase(&base)
+		c.must(err)
+		_ = c.tryNewMember(edits, d) // only its effect matters
+		if c.must(r.Close()); a.count > 1 {
+			c.t.Errorf("the new member has the count %d", a.count)
+		}
+	})
+}
+
+// A new member may be unable to read the state before the change. That is no reason to refuse the change.
+func TestNewMemberThatCannotReadAhead(t *testing.T) {
+	runTrial(t, func(c *trialCluster) {
+		c.wantOrdering()
+		edits, _ := c.startReplacement(&fragile{id: 4, on: c}, nil)
+		d := c.readChange()
+		if err := c.tryNewMember(edits, d); err != nil {
+			c.t.Errorf("f+1 replicas have not tried the change, like absent ones: %v", err)
+		}
+		for id := 1; id <= 4; id++ {
+			c.Kill(id)
+		}
+		vtime.Elapse(time.Minute) // a verdict stands for a while
+		if err := c.tryNewMember(edits, d); err != nil {
+			c.t.Errorf("its peers are unreachable, as behind a firewall: %v", err)
+		}
+	}, withoutReaders)
+}
