@@ -27,11 +27,20 @@ import (
 type firewall struct {
 	*memnet.Network
 	rejected sync.Map
+	sources  sync.Map // by source address: true if it is translated, false if it is rejected
 }
 
 func (f *firewall) Dial(ctx context.Context, from net.Addr, network, to string) (vnet.Stream, error) {
 	if _, rejected := f.rejected.Load(to); rejected {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
+	}
+	if source, ok := from.(*net.TCPAddr); ok && source != nil {
+		switch translated, _ := f.sources.Load(source.IP.String()); translated {
+		case true:
+			from = nil
+		case false:
+			return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.EHOSTUNREACH}
+		}
 	}
 	return f.Network.Dial(ctx, from, network, to)
 }
@@ -129,6 +138,26 @@ func TestRejectedAddressesAreRefused(t *testing.T) {
 				}
 				w.reject(x.settings...)
 				w.refusedUntil(file, x.reason, w.rejected.Clear, x.down...)
+			})
+		})
+	}
+}
+
+// Connections from the new addresses are rejected, or arrive from another address, which the peers would not admit.
+func TestWrongSourcesAreRefused(t *testing.T) {
+	for name, x := range map[string]struct {
+		moving     int
+		translated bool
+	}{"all rejected": {4, false}, "two rejected": {2, false}, "all translated": {4, true}} {
+		t.Run(name, func(t *testing.T) {
+			runWalled(t, nil, func(w *walled) {
+				var edits config.Edits
+				for id := 1; id <= x.moving; id++ {
+					edits.Settings = append(edits.Settings, fmt.Sprintf("r%d.peers=127.0.1.%[1]d:90%[1]d", id))
+					w.sources.Store(fmt.Sprint("127.0.1.", id), x.translated)
+				}
+				file, _ := w.sign(edits)
+				w.refusedUntil(file, "it would reach fewer than 3 replicas", w.sources.Clear)
 			})
 		})
 	}

@@ -194,10 +194,7 @@ func (m member) tryPeer(ctx context.Context, next config.Config, d *reconfig.Doc
 			_ = conn.Close() // nothing was sent
 		}
 	case direct(next):
-		err = o.asker(next).CheckPeerPort(ctx, place, r.PublicKey, m.cfg.Key)
-		if err != nil && !errors.Is(err, syscall.ECONNREFUSED) { // a running port admits only the current addresses
-			err = o.asker(m.cfg).CheckPeerPort(ctx, place, r.PublicKey, m.cfg.Key)
-		}
+		err = m.tryPeerPort(ctx, o.asker(next), r)
 	default:
 		return fmt.Errorf("the overlay network does not reach r%d, which needs network.overlay, a site in the nodes' "+
 			"topology, and a running node with links", r.ID)
@@ -206,4 +203,19 @@ func (m member) tryPeer(ctx context.Context, next config.Config, d *reconfig.Doc
 		return nil
 	}
 	return fmt.Errorf("cannot reach r%d at its new address, %s: %w", r.ID, place, err)
+}
+
+// tryPeerPort verifies that a member of the next epoch answers at its address there. next is this replica in that epoch.
+func (m member) tryPeerPort(ctx context.Context, next *operator.Asker, r config.Replica) error {
+	now := m.replica.opening.asker(m.cfg)
+	if now != nil && next != nil && now.From.Host != next.From.Host {
+		if err := next.From.Check(ctx, r.PeerAddress); err != nil {
+			return err
+		}
+	}
+	err := next.CheckPeerPort(ctx, r.PeerAddress, r.PublicKey, m.cfg.Key)
+	if err != nil && !errors.Is(err, syscall.ECONNREFUSED) { // a running port admits only the current addresses
+		err = now.CheckPeerPort(ctx, r.PeerAddress, r.PublicKey, m.cfg.Key)
+	}
+	return err
 }

@@ -39,6 +39,8 @@ type trialPorts struct {
 type trialPort struct {
 	net.Listener
 	users int
+	// sources has the addresses that the next epoch would admit. The zero address admits all.
+	sources sync.Map
 }
 
 var _ operator.Preparer = member{}
@@ -65,7 +67,8 @@ type port struct {
 	whom      string
 	socket    *sharedListener
 	announced string
-	listen    string // empty if the socket stays, because node.toml or the program has chosen its address
+	listen    string       // empty if the socket stays, because node.toml or the program has chosen its address
+	sources   []netip.Addr // see trialPort
 }
 
 // movedPorts returns the ports that the next configuration announces elsewhere.
@@ -83,21 +86,27 @@ func (m member) movedPorts(next *config.Config) (moved []port) {
 		moved = append(moved, p)
 	}
 	peers, clients := next.Listen()
-	add(port{"peers", o.peers, self.PeerAddress, peers}, was.PeerAddress)
-	add(port{"clients", o.clients, self.ClientAddress, clients}, was.ClientAddress)
+	add(port{"peers", o.peers, self.PeerAddress, peers, nil}, was.PeerAddress)
+	add(port{"clients", o.clients, self.ClientAddress, clients, nil}, was.ClientAddress)
 	return moved
 }
 
 // openPorts listens at the replica's new addresses until release is called.
 func (m member) openPorts(ctx context.Context, d *reconfig.Document, next *config.Config) (release func(), err error) {
-	t := &m.trialPorts
+	t, moved := &m.trialPorts, m.movedPorts(next)
+	for i, p := range moved { // before the lock, because it resolves names
+		moved[i].sources = []netip.Addr{{}}
+		if p.listen != "" && p.socket == m.replica.opening.peers {
+			moved[i].sources = peerSources(ctx, &next.Cluster)
+		}
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed.Load() {
 		return nil, errEpochEnding
 	}
 	var held []string
-	for _, p := range m.movedPorts(next) {
+	for _, p := range moved {
 		if p.listen != "" && t.open[p.listen] == nil {
 			err = m.openPort(ctx, p, d, next)
 		}
@@ -107,6 +116,9 @@ func (m member) openPorts(ctx context.Context, d *reconfig.Document, next *confi
 		}
 		if opened := t.open[p.listen]; opened != nil {
 			opened.users++
+			for _, a := range p.sources {
+				opened.sources.Store(a.Unmap().WithZone(""), true)
+			}
 			held = append(held, p.listen)
 		}
 	}
@@ -115,6 +127,23 @@ func (m member) openPorts(ctx context.Context, d *reconfig.Document, next *confi
 		defer t.mu.Unlock()
 		t.drop(held)
 	}, nil
+}
+
+// peerSources returns the IP addresses of all replicas, as far as their names resolve.
+func peerSources(ctx context.Context, c *config.Cluster) []netip.Addr {
+	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	defer cancel()
+	found := make([][]netip.Addr, len(c.Replicas))
+	var resolving sync.WaitGroup
+	for i, r := range c.Replicas {
+		resolving.Go(func() {
+			host, _, _ := address.Split(r.PeerAddress)
+			ips, _ := resolve(ctx, host) // tryNames judges a failure
+			found[i] = slices.Concat(ips, address.Last(host))
+		})
+	}
+	resolving.Wait()
+	return slices.Concat(found...)
 }
 
 // openPort adds a port to trialPorts, whose lock the caller holds, unless it is one of the replica's own sockets.
@@ -150,18 +179,24 @@ func (m member) openPort(ctx context.Context, p port, d *reconfig.Document, next
 		m.trialPorts.open = map[string]*trialPort{}
 	}
 	m.trialPorts.open[p.listen] = &trialPort{Listener: l}
-	go proveKey(l, clientwire.OperatorTLS(cert))
+	go m.trialPorts.open[p.listen].proveKey(clientwire.OperatorTLS(cert))
 	return nil
 }
 
-// proveKey completes the handshakes at a listener until it is closed.
-func proveKey(l net.Listener, config *tls.Config) {
+// proveKey completes the handshakes at the port until it is closed.
+func (p *trialPort) proveKey(config *tls.Config) {
 	conns := preauth.List{Limit: trialHandshakes, Share: trialHandshakes / 2}
 	defer conns.Close()
 	for {
-		conn, err := l.Accept()
+		conn, err := p.Accept()
 		if err != nil {
 			return
+		}
+		from, _ := netip.ParseAddrPort(conn.RemoteAddr().String())
+		_, all := p.sources.Load(netip.Addr{})
+		if _, known := p.sources.Load(from.Addr().Unmap().WithZone("")); !known && !all {
+			_ = conn.Close() // nothing was sent
+			continue
 		}
 		place, _ := conns.Add(conn)
 		go func() {

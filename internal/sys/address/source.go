@@ -3,8 +3,10 @@ package address
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -71,6 +73,27 @@ func (s *Source) Connect(ctx context.Context, to string) (net.Conn, error) {
 		return raw, err
 	}
 	return Dial(ctx, to)
+}
+
+// Check returns an error if the machine has an address of Host, and cannot connect to a destination from any of them.
+// Connect would then use another address, which peers do not admit.
+func (s *Source) Check(ctx context.Context, to string) error {
+	known := *s
+	known.Listens = netip.Addr{}
+	sources := slices.DeleteFunc(known.Addresses(ctx), func(a netip.Addr) bool {
+		l, err := Listen(netip.AddrPortFrom(a, 0).String())
+		return err != nil || l.Close() != nil
+	})
+	if len(sources) == 0 { // a NAT translates it
+		return nil
+	}
+	raw, err := redial(ctx, to, byName(func(ctx context.Context, network, to string) (net.Conn, error) {
+		return dialFrom(ctx, sources, network, to)
+	}))
+	if err != nil {
+		return fmt.Errorf("from %s: %w", s.Host, err)
+	}
+	return raw.Close()
 }
 
 // dialFrom dials an IP address from each source of its IP version in turn, until one reaches it.
