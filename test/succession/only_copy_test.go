@@ -35,6 +35,10 @@ var resettable = primetest.WithConfig(func(c *config.Cluster, n *config.Node) {
 	c.Reset, n.Storage.Mode = config.ResetAutomatic, config.StorageEphemeral
 })
 
+var ephemeral = primetest.WithConfig(func(_ *config.Cluster, n *config.Node) {
+	n.Storage.Mode = config.StorageEphemeral
+})
+
 // copies returns the states that Prime has saved in a directory.
 func (c *storedCluster) copies(dir string) (states []string) {
 	entries, err := vfs.ReadDir(dir)
@@ -243,35 +247,70 @@ func TestForcedChangeSavesAFollowersDatabase(t *testing.T) {
 }
 
 // TestRecreatedDirectoriesKeepTheDatabases: all directories are lost, and the cluster starts again at its first record.
+// r4 has the only copy of "ab". It starts with the others, or after an epoch has ended beyond its position.
 func TestRecreatedDirectoriesKeepTheDatabases(t *testing.T) {
-	for name, options := range map[string][]primetest.Option{"durable": nil, "ephemeral": {resettable}} {
-		t.Run(name, func(t *testing.T) {
-			hosts := recognized
-			if name == "ephemeral" { // at the socket, it looks like the restart of one replica, which installs a checkpoint
-				hosts = []hosting{embedded}
-			}
-			runStored(t, hosts, func(c *storedCluster, _ hosting) {
-				c.submit("a")
-				c.submit("b")
-				for _, id := range c.IDs() {
-					c.LoseDisk(id)
-					c.must(vfs.WriteFile(filepath.Join(c.Dir(id), config.NewFile), nil, 0o644))
-				}
-				for _, id := range c.IDs() {
-					if id != 4 {
-						c.servers[id] = dbServer{}
+	for name, options := range map[string][]primetest.Option{"durable": nil, "ephemeral": {ephemeral}} {
+		for _, late := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, "/late=", late), func(t *testing.T) {
+				runStored(t, recognized, func(c *storedCluster, host hosting) {
+					c.recreate(late)
+					if late || name == "ephemeral" && host == atSocket { // nothing shows that the history is another
+						c.wantRebuilt(4, passing, "ab")
+						return
 					}
-					c.Restart(id)
+					err := c.failure(4)
+					if c.servers[4].state() != "ab" || !strings.Contains(fmt.Sprint(err), "move the database") {
+						c.t.Errorf("r4 has %q, and the copies %q; its error: %v", c.servers[4].state(),
+							c.copies(c.Dir(4)), err)
+					}
+					c.Kill(4)
+				}, options...)
+			})
+		}
+	}
+}
+
+func (c *storedCluster) recreate(late bool) {
+	c.submit("a")
+	c.submit("b")
+	for _, id := range c.IDs() {
+		c.LoseDisk(id)
+		c.must(vfs.WriteFile(filepath.Join(c.Dir(id), config.NewFile), nil, 0o644))
+	}
+	for _, id := range c.IDs()[:3] {
+		c.servers[id] = dbServer{}
+		c.Restart(id)
+	}
+	if !late {
+		c.Restart(4)
+	}
+	c.conn = c.Client()
+	for _, text := range passing {
+		c.submit(string(text))
+	}
+	if late {
+		c.Reconfigure(config.Edits{Settings: []string{"limits.sessions=20000"}})
+		c.Restart(4)
+		vtime.Elapse(20 * time.Second)
+	}
+}
+
+// TestRoutineSavesNoDatabase: r4 is recovered again and again, and misses updates each time.
+func TestRoutineSavesNoDatabase(t *testing.T) {
+	for name, options := range map[string][]primetest.Option{"durable": nil, "ephemeral": {ephemeral}} {
+		t.Run(name, func(t *testing.T) {
+			runStored(t, recognized, func(c *storedCluster, _ hosting) {
+				c.submit("a")
+				for _, state := range []string{"ab", "abzb"} {
+					c.Kill(4)
+					c.submit("b")
+					c.Reconfigure(config.Edits{Settings: []string{fmt.Sprint("limits.sessions=", 20000+len(state))}})
+					cfg, err := prime.LoadConfig(c.Dir(4))
+					c.must(errors.Join(err, prime.Forget(cfg, "a test")))
+					c.Restart(4)
+					c.wantState(4, state)
+					c.wantRebuilt(4, state)
 				}
-				c.conn = c.Client()
-				for _, text := range []string{"1", "2", "3", "4", "5"} {
-					c.submit(text)
-				}
-				err := c.failure(4)
-				if c.servers[4].state() != "ab" || !strings.Contains(fmt.Sprint(err), "move the database") {
-					c.t.Errorf("r4 has %q, and the copies %q; its error: %v", c.servers[4].state(), c.copies(c.Dir(4)), err)
-				}
-				c.Kill(4)
 			}, options...)
 		})
 	}

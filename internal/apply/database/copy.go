@@ -31,11 +31,12 @@ func (s *Store) preserve(next Point) error {
 	had, err := decode(s.last)
 	unknown := len(s.last) == 1 // version 1.8.0 wrote no more for a distrusted state
 	abandoned := s.state.Load() == unused || had.Epoch != 0 && s.ForcedSince != nil && s.ForcedSince(had.Epoch)
+	passed := !next.At.Less(had.At)
 	switch {
 	case unknown:
-	case err != nil || had.At == app.Position{} || !abandoned && !next.At.Less(had.At):
+	case err != nil || had.At == app.Position{} || !abandoned && passed && !s.Unverified:
 		return nil
-	case !abandoned && next.Epoch <= had.Epoch && next.Time != UnknownTime && next.Time > had.Time:
+	case !abandoned && !passed && next.Epoch <= had.Epoch && next.Time != UnknownTime && next.Time > had.Time:
 		return errOtherHistory(had.At, next.At)
 	}
 	taken, err := s.Guard.Snapshot(s.db.Snapshot)

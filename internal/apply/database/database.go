@@ -63,6 +63,8 @@ type Store struct {
 	Follower bool        // the database belongs to a follower
 	// ForcedSince reports whether a forced reconfiguration may have followed an epoch. It may be nil.
 	ForcedSince func(epoch uint32) bool
+	// Unverified says that the state is older than the replica's directory, so it may be of another history.
+	Unverified bool
 
 	db      app.Database
 	log     *slog.Logger
@@ -119,7 +121,7 @@ func (s *Store) Open(cluster [32]byte, log *slog.Logger) error {
 }
 
 func (s *Store) enter(next state, why string) {
-	s.stored, s.why = Point{}, why
+	s.stored, s.why, s.Unverified = Point{}, why, s.Unverified && next != current
 	s.state.Store(next)
 }
 

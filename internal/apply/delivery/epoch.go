@@ -37,6 +37,7 @@ type Options struct {
 	Began uint64
 	// Undelivered says that the replica has never delivered a record to its application.
 	Undelivered bool
+	NewDir      bool   // nor has an earlier run in its directory, so a stored state may be of another history
 	Forced      Branch // the last forced reconfiguration; zero if none is known
 	// ForcedSince reports whether a forced reconfiguration may have followed an epoch. It may wait, and may be nil.
 	ForcedSince func(epoch uint32) bool

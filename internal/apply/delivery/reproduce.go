@@ -50,22 +50,23 @@ func IsInside(head []byte) bool {
 type markedSnapshot struct {
 	io.ReadCloser
 	faulty      bool
+	unverified  bool // the state may be older than the replica's directory
 	forcedSince func(epoch uint32) bool
 }
 
 // Marks is the method that the application socket looks for. epoch is that of the state that the snapshot replaces.
 func (m markedSnapshot) Marks(epoch uint32) (faulty, forced bool) {
-	return m.faulty, epoch != 0 && m.forcedSince != nil && m.forcedSince(epoch)
+	return m.faulty, epoch != 0 && (m.unverified || m.forcedSince != nil && m.forcedSince(epoch))
 }
 
 // openMarked returns the function that opens a checkpoint for a separate process.
-func (a *Adapter) openMarked(c *jump) func() (io.ReadCloser, error) {
+func (p *process) openMarked(c *jump) func() (io.ReadCloser, error) {
 	if c.open == nil {
 		return nil
 	}
-	open, faulty, forcedSince := c.open, a.mayBeFaulty(c), a.o.ForcedSince
+	open, faulty, unverified, forcedSince := c.open, p.mayBeFaulty(c), p.newDir && !p.served.Load(), p.o.ForcedSince
 	return func() (io.ReadCloser, error) {
 		from, err := open()
-		return markedSnapshot{from, faulty, forcedSince}, err
+		return markedSnapshot{from, faulty, unverified, forcedSince}, err
 	}
 }

@@ -70,7 +70,7 @@ const (
 // The number of empty chunks at the start of a snapshot for the application is a sum of these.
 const (
 	MarkFaulty = 1 // a faulty build may have written the snapshot
-	MarkForced = 2 // a forced reconfiguration may have discarded updates of the state that the snapshot replaces
+	MarkForced = 2 // the cluster may have discarded or lost updates of the state that the snapshot replaces
 )
 
 // Position names a record: the Index-th of Ordinal.

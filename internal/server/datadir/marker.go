@@ -76,6 +76,12 @@ func (d *Dir) Used() bool {
 	return kind == membership.DurableMarker
 }
 
+// Marked reports whether any replica has run in the directory.
+func (d *Dir) Marked() bool {
+	_, kind := d.marker()
+	return kind != membership.NoMarker
+}
+
 // Begun reports whether a durable replica has created the log of an epoch in the directory.
 func (d *Dir) Begun(epoch uint32) bool {
 	m, kind := d.marker()
