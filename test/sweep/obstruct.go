@@ -169,7 +169,9 @@ func (o *obstruction) submitChange(delay time.Duration) error {
 		o.fatalf("the change has failed before the obstacle began: %v", err)
 	}
 	<-o.begun
-	if err != nil && strings.Contains(err.Error(), "no replica confirmed the change") && o.neverCommitted() {
+	// Only a replica that has stopped may have dropped the change.
+	stops := o.moment != beforeVote && (o.effect == mayExit || o.effect == refusesEpoch)
+	if stops && err != nil && strings.Contains(err.Error(), "no replica confirmed the change") && o.neverCommitted() {
 		o.note("repeat the unconfirmed change")
 		_, err = o.manager.Submit(context.Background(), changeFile)
 	}
