@@ -146,8 +146,11 @@ func ReadSnapshot(path string, id uint64, size int, raise func(revision int64) (
 	return result, err
 }
 
-// CheckHeader refuses a file that ReadSnapshot cannot open. It reads only the first pages.
+// CheckHeader refuses a file that cannot be imported. It reads only the first pages.
 func CheckHeader(path string) error {
+	if isEmptyMember(path) {
+		return nil
+	}
 	db, err := openDatabase(path)
 	if err != nil {
 		return err
@@ -225,6 +228,9 @@ func (i *importer) request(kind byte) codec.Writer {
 	return w
 }
 
+// EmptyLoad returns a step of an import that adds nothing.
+func EmptyLoad(id uint64) Request { return Request((&importer{id: int64(id)}).request(loadKind)) }
+
 func (i *importer) send(w codec.Writer) error { return i.execute(Request(w), i.done, i.total) }
 
 func (i *importer) run(tx *bbolt.Tx) (result Imported, err error) {
@@ -258,7 +264,8 @@ func (i *importer) run(tx *bbolt.Tx) (result Imported, err error) {
 	}
 	end := i.request(endKind)
 	if m.encode(&end); len(end) > wholeBytes {
-		return result, fmt.Errorf("its %d leases, with users and roles, take more than 8 MiB", len(m.leases))
+		return result, fmt.Errorf("its %d leases, with users and roles, take more than 8 MiB; in etcd, revoke some or "+
+			"let them expire, and save another snapshot", len(m.leases))
 	}
 	return result, i.send(end)
 }

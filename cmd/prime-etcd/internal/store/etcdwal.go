@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -43,6 +44,7 @@ type WAL struct {
 	last     uint64 // index of the newest entry, or applied if that is higher
 	commit   uint64
 	gap      bool // entries after applied are missing
+	v2       bool // an entry names a key of API v2
 	entries  []walEntry
 	bytes    int    // of all that were added to entries
 	crc      uint32 // of the files read so far
@@ -65,8 +67,10 @@ func ReadWAL(database string) (_ *WAL, err error) {
 		}
 		return w, err
 	}
-	if w.applied, err = consistentIndex(database); err != nil {
-		return nil, err
+	if !isEmptyMember(database) {
+		if w.applied, err = consistentIndex(database); err != nil {
+			return nil, err
+		}
 	}
 	w.last = w.applied
 	for i, file := range files {
@@ -79,7 +83,25 @@ func ReadWAL(database string) (_ *WAL, err error) {
 	if w.gap {
 		return nil, fmt.Errorf("it lacks entries that follow the database's last one, %d", w.applied)
 	}
+	if w.v2 || snapshotsHaveV2Keys(filepath.Join(files[0], "..", "..", "snap")) {
+		w.report += "left out the keys of etcd's API v2, which prime-etcd does not serve\n"
+	}
 	return w, nil
+}
+
+// v2Keys is the directory of clients' keys in the tree of API v2.
+const v2Keys = "/1/"
+
+// snapshotsHaveV2Keys looks into Raft's snapshots, which have that tree as JSON.
+func snapshotsHaveV2Keys(snapDir string) bool {
+	entries, _ := vfs.ReadDir(snapDir)
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		if filepath.Ext(e.Name()) != ".snap" {
+			return false
+		}
+		tree, err := vfs.ReadFile(filepath.Join(snapDir, e.Name()))
+		return vfs.IsTooLarge(err) || bytes.Contains(tree, []byte(`"Path":"`+v2Keys))
+	})
 }
 
 // Replay returns a database with all writes of the WAL, and a report for Imported.Repairs. It changes only a copy,
@@ -143,6 +165,12 @@ func copyFile(from, to string) error {
 // isMemberDatabase reports whether a path is that of the database in an etcd data directory.
 func isMemberDatabase(path string) bool {
 	return filepath.Base(path) == "db" && filepath.Base(filepath.Dir(path)) == "snap"
+}
+
+// isEmptyMember reports whether a member's database has no bytes. etcd then rebuilds it from the WAL.
+func isEmptyMember(path string) bool {
+	info, err := vfs.Stat(path)
+	return err == nil && info.Size() == 0 && isMemberDatabase(path)
 }
 
 // walFiles lists the WAL that belongs to a database, oldest file first.
@@ -248,7 +276,7 @@ func (w *WAL) addSnapshot(snapDir string, index uint64) {
 		w.database, w.applied, w.last, w.gap, w.entries = received, index, index, false, nil
 		w.report = "used " + received + ", which the member had received from its leader\n"
 	}
-	w.gap = w.gap || index > w.last
+	w.gap = w.gap || index > w.last || index > 0 && isEmptyMember(w.database) // a restore leaves no entries of its keys
 }
 
 func (w *WAL) addEntry(e *raftpb.Entry) error {
@@ -257,6 +285,9 @@ func (w *WAL) addEntry(e *raftpb.Entry) error {
 		w.entries = w.entries[:len(w.entries)-1]
 	}
 	w.gap, w.last = w.gap || index > w.last+1, max(index, w.applied)
+	if !w.v2 && bytes.Contains(e.Data, []byte(v2Keys)) { // the path of such a request is not a valid v3 message
+		w.v2 = proto.Unmarshal(e.Data, new(pb.InternalRaftRequest)) != nil
+	}
 	if index <= w.applied || e.GetType() != raftpb.EntryNormal {
 		return nil
 	}

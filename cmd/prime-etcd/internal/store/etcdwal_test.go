@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"os"
@@ -34,8 +35,11 @@ var walRequests = map[rune]*pb.InternalRaftRequest{
 	'-': {}, // a new leader's empty entry
 }
 
+// v2Put is the start of a request of API v2: its ID, method, path and value.
+const v2Put = "\x08\x01\x12\x03PUT\x1a\x06/1/key\x22\x01v"
+
 // writeMember creates a member whose database includes entry 2, and returns the database and the WAL file.
-// In entries, '<' steps back one index, '>' skips one, and 's' records a snapshot.
+// In entries, '<' steps back one index, '>' skips one, 's' records a snapshot, and '2' is v2Put.
 func writeMember(t *testing.T, entries string, commit uint64) (database, log string) {
 	t.Helper()
 	ok := func(err error) {
@@ -69,6 +73,9 @@ func writeMember(t *testing.T, entries string, commit uint64) (database, log str
 			index++
 			data, err := proto.Marshal(walRequests[letter])
 			ok(err)
+			if letter == '2' {
+				data = []byte(v2Put)
+			}
 			ok(w.Save(&raftpb.HardState{Commit: &commit}, []*raftpb.Entry{{Index: new(index), Data: data}}))
 		}
 	}
@@ -111,6 +118,7 @@ func TestReplayOfWAL(t *testing.T) {
 		"no commit mark":          {"pppp", 3, 3, "not yet marked as committed: 1 (first: entry 4)"},
 		"replaced proposals":      {"ppppp<<-", 4, 2, "log: 1 (first: entry 3)"},
 		"alarm":                   {"ppnp", 4, 1, "no space"},
+		"key of API v2":           {"2pp", 3, 2, "API v2"},
 		"database older than WAL": {">>>>-", 5, 0, "lacks entries"},
 		"snapshot that is lost":   {"ppp>>sp", 6, 0, "lacks entries"},
 	} {
@@ -136,6 +144,31 @@ func TestReplayFromReceivedSnapshot(t *testing.T) {
 	}
 	if report, revision := importMember(t, database); revision != 12 || !strings.Contains(report, "5.snap.db") {
 		t.Errorf("revision %d: %s", revision, report)
+	}
+}
+
+// etcd rebuilds a database without bytes from the log, unless a snapshot stands for a part of that.
+func TestReplayIntoEmptyFile(t *testing.T) {
+	for entries, want := range map[string]int64{"-ppt": 4, "-spt": 0} {
+		database, _ := writeMember(t, entries, 4)
+		if err := cmp.Or(os.Truncate(database, 0), CheckHeader(database)); err != nil {
+			t.Fatal(err)
+		}
+		if report, revision := importMember(t, database); revision != want {
+			t.Errorf("%s: revision %d, want %d: %s", entries, revision, want, report)
+		}
+	}
+}
+
+func TestKeysOfV2InSnapshotAreReported(t *testing.T) {
+	for tree, want := range map[string]bool{`{"Path":"/0/members"},{"Path":"/1"}`: false, `{"Path":"/1/key"}`: true} {
+		database, _ := writeMember(t, "pp", 2)
+		if err := os.WriteFile(filepath.Join(filepath.Dir(database), "1-1.snap"), []byte(tree), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if report, _ := importMember(t, database); strings.Contains(report, "API v2") != want {
+			t.Errorf("%s: %q", tree, report)
+		}
 	}
 }
 

@@ -199,6 +199,9 @@ func (s *Store) SetQuota(ctx context.Context, user string, bytes int64) error {
 	return err
 }
 
+// importPartSeconds is how long one update of an import may take at limits.origin_rate.
+const importPartSeconds = 5
+
 // Import brings what etcdctl snapshot save wrote into a store that is empty. It raises the revision, unless
 // keepRevisions is set. progress may be nil.
 func (s *Store) Import(ctx context.Context, path string, keepRevisions bool,
@@ -215,9 +218,14 @@ func (s *Store) Import(ctx context.Context, path string, keepRevisions bool,
 	} else if err := s.checkClock(ctx, override); err != nil {
 		return store.Imported{}, fmt.Errorf("cannot raise the revision: %w", err)
 	}
-	room := s.sender.room()
-	return store.ReadSnapshot(path, rand.Uint64(), room, raise, func(r store.Request, done, total int64) error {
-		_, err := s.execute(ctx, r, ordinary)
+	id, size := rand.Uint64(), s.sender.room()
+	if rate := s.writes.rate.Load(); rate > 0 {
+		size = int(min(int64(size), rate*importPartSeconds))
+	}
+	// The store gives an import up after a minute without a step, and a part is no step.
+	keepAlive := func(int) { _, _ = s.execute(ctx, store.EmptyLoad(id), ordinary) } // the next step reports a failure
+	return store.ReadSnapshot(path, id, size, raise, func(r store.Request, done, total int64) error {
+		_, err := s.executeParts(ctx, r, ordinary, size, noTimeout, keepAlive)
 		if err == nil && progress != nil {
 			progress(done, total)
 		}
