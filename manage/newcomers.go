@@ -14,6 +14,7 @@ import (
 
 // checkSetups refuses a change whose next epoch needs new replicas that run, but could not take part in it.
 func (p *plan) checkSetups(voters []survey.Member) error {
+	p.unfit = nil
 	sizes, err := p.next.Group()
 	available := len(slices.DeleteFunc(slices.Clone(voters), func(m survey.Member) bool {
 		return !goesOn(m.Replica, p.next)
@@ -26,6 +27,7 @@ func (p *plan) checkSetups(voters []survey.Member) error {
 	for _, m := range survey.Some(p.ctx, fresh, len(fresh)) {
 		switch {
 		case m.Err != nil:
+			continue
 		case !p.admits(m):
 			why = append(why, fmt.Sprintf("r%d was set up for another change; write this change to a file with --out, "+
 				"and join a new replica with that file", m.ID))
@@ -34,7 +36,9 @@ func (p *plan) checkSetups(voters []survey.Member) error {
 				"app.store_bytes in its %s, or start the program that embeds the replica", m.ID, config.NodeFile))
 		default:
 			available++
+			continue
 		}
+		p.unfit = append(p.unfit, m.ID)
 	}
 	if len(why) == 0 || available >= sizes.Quorum() {
 		return nil

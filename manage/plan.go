@@ -52,6 +52,7 @@ type plan struct {
 	key       *reconfig.SubmissionKey // of a forced reconfiguration; nil if it has none, or the operator lacks it
 	overdue   bool                    // some survivors have accepted it, and the others can only follow its completion
 	completed bool                    // the survivors have its completion
+	unfit     []int                   // new replicas that checkSetups has not counted
 }
 
 // load reads the operator's copy of the configuration.

@@ -43,7 +43,7 @@ func (p *plan) commit(s source, question string) (*Result, error) {
 		if err := s.sign(p); err != nil {
 			return nil, err
 		}
-		t := &transition{runningCluster: p.running, call: p.call, document: p.document, voters: voters}
+		t := &transition{runningCluster: p.running, call: p.call, document: p.document, voters: voters, unfit: p.unfit}
 		if err = t.submit(limit); err == nil {
 			return p.finish()
 		}

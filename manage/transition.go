@@ -43,6 +43,7 @@ type transition struct {
 	*call
 	document *reconfig.Document
 	voters   []survey.Member
+	unfit    []int // see plan
 	stage    changeStage
 }
 

@@ -117,8 +117,23 @@ func (c *transition) checkNewcomers() error {
 	fresh := c.fresh(next)
 	needed := sizes.Quorum() - staying
 	enough := choice.AtLeast(needed, func(err error) bool { return err == nil })
-	verdicts := choice.All(c.ctx, operator.Names(fresh), enough,
-		func(ctx context.Context, i int) error { return c.tryNewcomer(ctx, fresh[i]) })
+	var asked []config.Replica
+	for _, m := range c.voters {
+		asked = append(asked, m.Replica)
+	}
+	reports := survey.Some(c.ctx, asked, len(asked))
+	verdicts := choice.All(c.ctx, operator.Names(fresh), enough, func(ctx context.Context, i int) error {
+		reaches := func(m survey.Member) bool {
+			return !slices.Contains(m.State.Unreached, operator.Digest(fresh[i].PublicKey))
+		}
+		switch {
+		case slices.Contains(c.unfit, fresh[i].ID):
+			return errors.New("it was set up for another change or application")
+		case len(slices.DeleteFunc(slices.Clone(reports), reaches)) > c.F:
+			return errors.New("its peers cannot reach it; start it, or correct its node.toml or the firewall")
+		}
+		return c.tryNewcomer(ctx, fresh[i])
+	})
 	var able []config.Replica
 	var why []string
 	for i, r := range fresh {

@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -31,8 +32,8 @@ type firewall struct {
 }
 
 func (f *firewall) Dial(ctx context.Context, from net.Addr, network, to string) (vnet.Stream, error) {
-	if _, rejected := f.rejected.Load(to); rejected {
-		return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
+	if why, rejected := f.rejected.Load(to); rejected {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: why.(error)}
 	}
 	if source, ok := from.(*net.TCPAddr); ok && source != nil {
 		switch translated, _ := f.sources.Load(source.IP.String()); translated {
@@ -88,7 +89,7 @@ func (w *walled) must(err error) {
 // reject closes the firewall for the addresses in settings.
 func (w *walled) reject(settings ...string) {
 	for _, s := range settings {
-		w.rejected.Store(s[strings.Index(s, "=")+1:], true)
+		w.rejected.Store(s[strings.Index(s, "=")+1:], syscall.ECONNREFUSED)
 	}
 }
 
@@ -161,6 +162,34 @@ func TestWrongSourcesAreRefused(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The new r1 would dial its peers, whose firewalls do not list its machine yet.
+func TestNewMemberThatIsShutOut(t *testing.T) {
+	runWalled(t, nil, func(w *walled) {
+		first, r1 := newcomer(w.t, 1)
+		file, next := w.sign(config.Edits{Replace: []config.Replica{r1}})
+		node := config.Local()
+		node.Storage.Mode = config.StorageDurable
+		_, err := config.JoinRunning(first.dir, next, node)
+		w.must(err)
+		w.must(os.WriteFile(filepath.Join(first.dir, reconfig.OperatorsFile), w.o.who.Encode(), 0o644))
+		first.open(w.t)
+		d, err := clusterdir.ReadChange(file)
+		w.must(err)
+		for _, r := range next.Replicas[1:] {
+			w.rejected.Store(r.PeerAddress, syscall.EHOSTUNREACH)
+		}
+		if _, err := w.o.vote(w.t, next, 1, d); !strings.Contains(fmt.Sprint(err), "open its peers' firewalls") {
+			w.t.Errorf("got %v", err)
+		}
+		w.rejected.Clear()
+		vtime.Elapse(10 * time.Second) // a verdict stands for a while
+		w.must(w.all[2].CloseNow())
+		_, err = w.manager.SubmitWithout(w.t.Context(), file, 3)
+		w.must(err)
+		submitRounds(w.t, w.all[1], "changed", 1)
+	})
 }
 
 // A replica that does not answer at its new address, by accident or on purpose, is like one that is down.

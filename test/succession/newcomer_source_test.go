@@ -4,18 +4,26 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
+	"log/slog"
 	"path/filepath"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/quota"
+	"github.com/primebft/prime/manage"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -100,4 +108,63 @@ func TestNewMemberThatCannotReadAhead(t *testing.T) {
 			c.t.Errorf("its peers are unreachable, as behind a firewall: %v", err)
 		}
 	}, withoutReaders)
+}
+
+// Seven replicas need one of the new ones. r5 cannot restore the state, and r6 has another fault.
+func TestNewMembersWithDifferentFaults(t *testing.T) {
+	for name, x := range map[string]struct {
+		listenPeers string
+		plain       bool
+		reason      string
+	}{
+		"other peer port": {listenPeers: "127.0.0.1:900", reason: "r6: its peers cannot reach it"},
+		"no snapshots":    {plain: true, reason: "r6: it was set up for another change or application"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runTrial(t, func(c *trialCluster) {
+				c.wantOrdering()
+				edits := settings("f=2")
+				for id := 5; id <= 7; id++ {
+					edits.Add = append(edits.Add, c.newMember(id))
+				}
+				d := c.sign(edits)
+				p := &picky{fragile: &fragile{id: 5, on: c}, fixed: new(atomic.Bool),
+					fault: func(*fragile) error { return errors.New("unknown format") }}
+				var other app.Application = &fragile{id: 6, on: c}
+				if x.plain {
+					other = struct{ app.Application }{other}
+				}
+				c.startMember(5, d, p, "")
+				c.startMember(6, d, other, x.listenPeers)
+				if err := c.submit(); !strings.Contains(fmt.Sprint(err), x.reason) {
+					c.t.Fatalf("got %v, want %q", err, x.reason)
+				}
+				c.wantOrdering()
+				p.fixed.Store(true)
+				vtime.Elapse(time.Minute) // a verdict stands for a while
+				c.must(c.submit())
+				c.wantOrdering()
+			})
+		})
+	}
+}
+
+func (c *trialCluster) newMember(id int) config.Replica {
+	r, err := testcluster.Addresses(id)
+	c.must(err)
+	r, _, err = config.Keygen(spareDir(id), r)
+	c.must(err)
+	return r
+}
+
+func (c *trialCluster) startMember(id int, d *reconfig.Document, a app.Application, listenPeers string) {
+	cfg, err := prime.LoadConfig(c.Dir(4))
+	c.must(err)
+	cfg, err = config.JoinRunning(spareDir(id), d.Change.Next, cfg.Node)
+	c.must(err)
+	c.must(manage.InstallOperators(cfg.Dir, manage.Operators{Quorum: 1, Keys: d.Change.Operators.Keys}))
+	cfg.Node.ListenPeers = listenPeers
+	testcluster.Open(c.t, cfg, func(cfg config.Config) (*prime.Replica, error) {
+		return prime.Open(cfg, a, prime.WithoutControlSocket(), prime.WithLogger(slog.New(slog.DiscardHandler)))
+	})
 }

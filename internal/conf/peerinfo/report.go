@@ -68,6 +68,8 @@ type Report struct {
 	// Tried is the size of its state at its last successful trial of a change in this epoch, rounded down to a multiple
 	// of 16 MiB. Release 8 does not send it.
 	Tried uint64 `json:"tried_bytes,omitempty"`
+	// Unreached has the keys of the new members that it did not reach in its last trial. Release 8 does not send it.
+	Unreached []Digest `json:"unreached,omitempty"`
 	// Votes says why its checkpoints do not become stable; nil while they do.
 	Votes *CheckpointVotes `json:"checkpoint_votes,omitempty"`
 	// Plaintext is the peers with transport.Peer.Plaintext. Release 8 does not send it.

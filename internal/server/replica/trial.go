@@ -50,6 +50,8 @@ func (m member) rehearse(ctx context.Context, d *reconfig.Document) (waited time
 		err = m.tryJoining(ctx, d)
 		if errors.Is(err, errDetached) {
 			waited = outageTime
+		} else if errors.Is(err, errShutOut) {
+			waited = time.Since(begun)
 		}
 		return waited, err
 	}

@@ -145,6 +145,13 @@ func (m member) tryPeers(ctx context.Context, next config.Config, d *reconfig.Do
 	results := choice.All(ctx, operator.Names(others), enough, func(ctx context.Context, i int) error {
 		return m.tryPeer(ctx, next, d, others[i], overlay)
 	})
+	var unreached []operator.Digest
+	for i, r := range others {
+		if _, stays := m.current(r); !stays && results[i] != nil {
+			unreached = append(unreached, operator.Digest(r.PublicKey))
+		}
+	}
+	m.trials.unreached.Store(unreached)
 	failed := slices.DeleteFunc(results, reached)
 	if len(others)-len(failed) >= missing {
 		return nil
@@ -205,7 +212,7 @@ func (m member) tryPeer(ctx context.Context, next config.Config, d *reconfig.Doc
 	return fmt.Errorf("cannot reach r%d at its new address, %s: %w", r.ID, place, err)
 }
 
-// tryPeerPort verifies that a member of the next epoch answers at its address there. next is this replica in that epoch.
+// tryPeerPort verifies that a member of the next epoch answers at its address. next is this replica in that epoch.
 func (m member) tryPeerPort(ctx context.Context, next *operator.Asker, r config.Replica) error {
 	now := m.replica.opening.asker(m.cfg)
 	if now != nil && next != nil && now.From.Host != next.From.Host {

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -18,6 +20,7 @@ import (
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/choice"
 	"github.com/primebft/prime/internal/sys/figures"
 )
 
@@ -26,6 +29,8 @@ const stallTime = time.Minute
 
 var errDetached = errors.New("the application's process is not connected, or has failed to restore the snapshot; " +
 	"check its log")
+
+var errShutOut = errors.New("it would not reach a quorum; open its peers' firewalls for its address")
 
 // joins reports whether the replica waits for its first state, and d may be the change that admits it. If it was
 // created again after key rotations, it begins a later epoch than the replica was set up for.
@@ -40,6 +45,9 @@ func (m member) tryJoining(ctx context.Context, d *reconfig.Document) error {
 	store := m.node.Checkpoints().Store()
 	if len(store.List()) > 0 {
 		return nil
+	}
+	if err := m.tryDialing(ctx, d); err != nil {
+		return fmt.Errorf("%s: %w", operator.CannotJoin, err)
 	}
 	var mu sync.Mutex
 	var sizes []uint64
@@ -63,6 +71,38 @@ func (m member) tryJoining(ctx context.Context, d *reconfig.Document) error {
 		return nil
 	}
 	return fmt.Errorf("%s: %w", operator.CannotJoin, err)
+}
+
+// tryDialing returns an error if a new member could not open the links to a quorum. The lower id dials, and the voters
+// have tried their direction. Peers do not admit the replica yet, and may have yet to open their ports.
+func (m member) tryDialing(ctx context.Context, d *reconfig.Document) error {
+	who := m.replica.opening.asker(m.cfg)
+	if who == nil || m.cfg.Node.Network.Overlay != "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	defer cancel()
+	peers := slices.DeleteFunc(slices.Clone(d.Change.Next.Replicas), func(r config.Replica) bool {
+		return r.ID == m.cfg.Node.ID
+	})
+	reached := func(err error) bool { return err == nil }
+	missing := m.group.Quorum() - 1
+	failed := slices.DeleteFunc(choice.All(ctx, operator.Names(peers), choice.AtLeast(missing, reached),
+		func(ctx context.Context, i int) error {
+			r := peers[i]
+			conn, err := who.From.Connect(ctx, r.PeerAddress)
+			if err == nil {
+				return conn.Close()
+			}
+			if !slices.Contains(d.Change.Absent, r.ID) && (r.ID < m.cfg.Node.ID || errors.Is(err, syscall.ECONNREFUSED)) {
+				return nil
+			}
+			return fmt.Errorf("r%d: %w", r.ID, err)
+		}), reached)
+	if len(peers)-len(failed) >= missing {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", strings.ReplaceAll(errors.Join(failed...).Error(), "\n", "; "), errShutOut)
 }
 
 // tryRestore has the application restore a checkpoint of the running epoch, unless it has. A call that an earlier

@@ -37,7 +37,8 @@ type trials struct {
 	building sync.Mutex
 	built    map[[32]byte]error // see of
 
-	bytes atomic.Uint64 // peerinfo.Report.Tried
+	bytes     atomic.Uint64 // peerinfo.Report.Tried
+	unreached atomic.Value  // peerinfo.Report.Unreached
 	// guests has the keys of the new members in the changes that have passed, which may read the state for their own
 	// trial, and the deadlines of those changes.
 	guests   sync.Map
