@@ -54,6 +54,9 @@ func (m member) Prepare(ctx context.Context, d *reconfig.Document) (overlay bool
 	if m.expired(d) {
 		return false, nil, errors.New("the change has expired; create it again")
 	}
+	if err := m.checkBase(d); err != nil && !errors.Is(err, operator.ErrLater) && !m.node.Joining() {
+		return false, nil, err
+	}
 	if release, err = m.openPorts(ctx, d, &next); err != nil {
 		return false, nil, m.cannotRun(next, err)
 	}
