@@ -177,14 +177,17 @@ func TestNewMemberThatIsShutOut(t *testing.T) {
 		first.open(w.t)
 		d, err := clusterdir.ReadChange(file)
 		w.must(err)
-		for _, r := range next.Replicas[1:] {
-			w.rejected.Store(r.PeerAddress, syscall.EHOSTUNREACH)
+		for _, answer := range []error{syscall.EHOSTUNREACH, syscall.ECONNREFUSED} {
+			for _, r := range next.Replicas[1:] {
+				w.rejected.Store(r.PeerAddress, answer)
+			}
+			if _, err := w.o.vote(w.t, next, 1, d); !strings.Contains(fmt.Sprint(err), "open its peers' firewalls") ||
+				!strings.Contains(fmt.Sprint(err), answer.Error()) {
+				w.t.Errorf("%v: got %v", answer, err)
+			}
+			w.rejected.Clear()
+			vtime.Elapse(10 * time.Second) // a verdict stands for a while
 		}
-		if _, err := w.o.vote(w.t, next, 1, d); !strings.Contains(fmt.Sprint(err), "open its peers' firewalls") {
-			w.t.Errorf("got %v", err)
-		}
-		w.rejected.Clear()
-		vtime.Elapse(10 * time.Second) // a verdict stands for a while
 		w.must(w.all[2].CloseNow())
 		_, err = w.manager.SubmitWithout(w.t.Context(), file, 3)
 		w.must(err)

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -30,7 +29,8 @@ const stallTime = time.Minute
 var errDetached = errors.New("the application's process is not connected, or has failed to restore the snapshot; " +
 	"check its log")
 
-var errShutOut = errors.New("it would not reach a quorum; open its peers' firewalls for its address")
+var errShutOut = errors.New("it would not reach a quorum; open its peers' firewalls for its address, and move peers " +
+	"in a change of their own")
 
 // joins reports whether the replica waits for its first state, and d may be the change that admits it. If it was
 // created again after key rotations, it begins a later epoch than the replica was set up for.
@@ -74,7 +74,7 @@ func (m member) tryJoining(ctx context.Context, d *reconfig.Document) error {
 }
 
 // tryDialing returns an error if a new member could not open the links to a quorum. The lower id dials, and the voters
-// have tried their direction. Peers do not admit the replica yet, and may have yet to open their ports.
+// have tried their direction. Peers do not admit the replica yet, so it only connects.
 func (m member) tryDialing(ctx context.Context, d *reconfig.Document) error {
 	who := m.replica.opening.asker(m.cfg)
 	if who == nil || m.cfg.Node.Network.Overlay != "" {
@@ -94,7 +94,7 @@ func (m member) tryDialing(ctx context.Context, d *reconfig.Document) error {
 			if err == nil {
 				return conn.Close()
 			}
-			if !slices.Contains(d.Change.Absent, r.ID) && (r.ID < m.cfg.Node.ID || errors.Is(err, syscall.ECONNREFUSED)) {
+			if !slices.Contains(d.Change.Absent, r.ID) && r.ID < m.cfg.Node.ID {
 				return nil
 			}
 			return fmt.Errorf("r%d: %w", r.ID, err)
