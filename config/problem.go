@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -41,14 +40,8 @@ func (p *Problem) Error() string {
 	return secret.Redact(b.String())
 }
 
-// MarshalJSON leaves out secrets, as Error does.
-func (p Problem) MarshalJSON() ([]byte, error) {
-	type fields Problem
-	return json.Marshal(fields{secret.Redact(p.File), p.Line, secret.Redact(p.Field), secret.Redact(p.What),
-		secret.Redact(p.Remedy)})
-}
-
-// Problems lists the faults inside err, in the order of files and lines; empty, never nil, if there are none.
+// Problems lists the faults inside err, in the order of files and lines; empty, never nil, if there are none. Like
+// Error, it leaves out secrets.
 func Problems(err error) []*Problem {
 	found := collect(err, []*Problem{})
 	slices.SortStableFunc(found, func(a, b *Problem) int {
@@ -62,6 +55,10 @@ func collect(err error, found []*Problem) []*Problem {
 	switch e := err.(type) {
 	case nil:
 	case *Problem:
+		shown := Problem{secret.Redact(e.File), e.Line, secret.Redact(e.Field), secret.Redact(e.What), secret.Redact(e.Remedy)}
+		if shown != *e {
+			*e = shown
+		}
 		found = append(found, e)
 	case interface{ Unwrap() []error }:
 		for _, inner := range e.Unwrap() {
