@@ -100,7 +100,7 @@ func (c *call) backup(file string, options BackupOptions) (*Backup, error) {
 		return nil, errkind.Invalid(fmt.Errorf("%s already exists and was not modified; choose another name", file),
 			fs.ErrExist)
 	case errors.Is(err, ErrNoCheckpoint) && options.Newest:
-		if missing := missingQuorum(ctx, o.Cluster); missing != nil {
+		if missing := missingQuorum(ctx, o.Cluster, true); missing != nil {
 			return nil, fmt.Errorf("%w, and %s; start the other replicas, or see %s", err, missing.Error(),
 				`"Recover from quorum loss" in docs/operate/disaster-recovery.md`)
 		}

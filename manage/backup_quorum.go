@@ -17,12 +17,12 @@ const (
 )
 
 // missingQuorum returns why the cluster cannot write a checkpoint, or nil.
-func missingQuorum(ctx context.Context, cluster config.Cluster) error {
+func missingQuorum(ctx context.Context, cluster config.Cluster, once bool) error {
 	running, _ := survey.Find(ctx, cluster, nil)
 	if running == nil {
 		return nil
 	}
-	return running.MissingQuorum()
+	return running.MissingQuorum(once)
 }
 
 // watchQuorum reports a missing quorum while waiting returns true, and calls giveUp if the outage lasts. stop returns
@@ -36,7 +36,7 @@ func (c *call) watchQuorum(cluster config.Cluster, remedy string, waiting func()
 		for seen := time.Now(); chans.Sleep(ctx, quorumPoll) == nil; {
 			var err error
 			if waiting() {
-				err = missingQuorum(ctx, cluster)
+				err = missingQuorum(ctx, cluster, false)
 			}
 			switch {
 			case ctx.Err() != nil:

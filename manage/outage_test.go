@@ -20,10 +20,7 @@ func TestBackupWithoutQuorum(t *testing.T) { vtime.Test(t, testBackupWithoutQuor
 func testBackupWithoutQuorum(t *testing.T) {
 	l, replicas := running(t, 1, 1, newKey())
 	ctx, c, file := t.Context(), manage.Cluster{Dir: l.Dir}, filepath.Join(t.TempDir(), "backup")
-	lose := func() {
-		must(0, errors.Join(replicas[2].CloseNow(), replicas[3].CloseNow()))
-		vtime.Elapse(2 * time.Second)
-	}
+	lose := func() { must(0, errors.Join(replicas[2].CloseNow(), replicas[3].CloseNow())) }
 	explains := func(err error, want string, kind error) {
 		t.Helper()
 		if !errors.Is(err, kind) || !strings.Contains(err.Error(), "no working quorum: 2 of 4") ||

@@ -96,7 +96,10 @@ func orders(condition string) bool { return condition == "ok" || condition == "b
 
 // MissingQuorum returns an error that matches ErrUnavailable unless f+1 replicas say that they can order. That needs no
 // connection to a quorum. A replica that does not report its condition counts as able.
-func (c *Running) MissingQuorum() error {
+//
+// Replicas notice an outage only after some seconds. A caller that will not ask again passes once, and then needs
+// responses from a quorum too.
+func (c *Running) MissingQuorum(once bool) error {
 	responding, able := 0, 0
 	for _, m := range c.Members {
 		if m.Err == nil {
@@ -106,11 +109,12 @@ func (c *Running) MissingQuorum() error {
 			able++
 		}
 	}
-	if able > c.F {
+	quorum := len(c.Members) - c.F - c.K
+	if able > c.F && (!once || responding >= quorum) {
 		return nil
 	}
 	return errkind.Mark(fmt.Errorf("the cluster has no working quorum: %d of %d replicas respond, and %d that can order "+
-		"updates are needed", responding, len(c.Members), len(c.Members)-c.F-c.K), ErrUnavailable)
+		"updates are needed", responding, len(c.Members), quorum), ErrUnavailable)
 }
 
 // countStall reads the replicas' conditions, of which empty ones are unknown. f+1 replicas that can order include a
