@@ -86,7 +86,7 @@ func TestCondemnedProcessAttachesLate(t *testing.T) {
 		undelivered bool
 		want        string
 		discarded   bool // a state of the running epoch
-	}{{app.OwnWay, false, "Replace 49", true}, {app.OwnWay, true, "Replace 49", false},
+	}{{app.OwnWay, false, "Replace 49", true}, {app.OwnWay, true, "Jump 49", false},
 		{app.NoWay, false, "Jump 49", false}} {
 		socket := newScriptedSocket()
 		s := newStepper(socket, func(o *Options) { o.Way, o.Undelivered, o.Running = c.way, c.undelivered, 2 })

@@ -102,7 +102,7 @@ func (o *owner) follow() (*jump, error) {
 	s := o.server
 	j := s.jump
 	must := j.must || s.wrong && (j.open != nil || j.at == Position{})
-	if s.way == app.OwnWay && s.discarded != nil && j.at != (Position{}) {
+	if s.way == app.OwnWay && s.discarded != nil && j.at != (Position{}) && (must || s.has != j.at) {
 		must = s.discarded(s.way, s.epoch, s.has.Ordinal, must)
 	}
 	switch {
