@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/recovery"
@@ -28,6 +29,7 @@ type Applier struct {
 	done     chan struct{}
 	call     atomic.Pointer[call] // nil between calls of the application
 	outgrown atomic.Bool          // see measure
+	attached atomic.Int64         // when observe last found the application attached, by Options.Clock
 
 	rehearsals chan rehearsal // see TryRestore
 
@@ -86,12 +88,23 @@ func (a *Adapter) wayIn(e *epoch) app.Way {
 	return e.Way
 }
 
+// restartTime is how long a spool waits for a process that has detached. A long transfer is lost with its spool.
+const restartTime = time.Minute
+
 // observe returns what the driver reports. The caller does not hold the lock, because a process wakes the stream.
 func (a *Applier) observe(e *epoch) recovery.Application {
 	k := a.adapter.kind
 	p, separate := k.(*process)
-	return recovery.Application{State: k.state(), Stored: k.ahead(), Way: a.adapter.wayIn(e), Separate: separate,
-		Detached: k.detached(), Distrusted: separate && e.Doubts != 0 && p.socket.Distrusted()}
+	found := recovery.Application{State: k.state(), Stored: k.ahead(), Way: a.adapter.wayIn(e), Separate: separate}
+	if separate {
+		now := e.Clock.Now()
+		if !k.detached() {
+			a.attached.Store(int64(now))
+		}
+		found.Detached = now-time.Duration(a.attached.Load()) > restartTime
+		found.Distrusted = e.Doubts != 0 && p.socket.Distrusted()
+	}
+	return found
 }
 
 // change edits the facts under the lock, and returns the new plan.

@@ -5,11 +5,13 @@ import (
 	"io"
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/chans"
 )
 
@@ -116,6 +118,22 @@ func TestInterruptedBatchWasEvicted(t *testing.T) {
 	if s.settle(); s.records.Oldest() == 1 || socket.jumps != "" || !s.Plan().AskCheckpoint {
 		t.Errorf("the oldest ordinal is %d, the socket got %q, and the plan is %+v", s.records.Oldest(), socket.jumps,
 			s.Plan())
+	}
+}
+
+// A restart of the process must not cost the spool of a long transfer, but the core does not wait for ever.
+func TestSpoolOutlastsARestartOfTheProcess(t *testing.T) {
+	t.Parallel()
+	s := newStepper(newScriptedSocket(), func(o *Options) { o.Way = app.EnginesWay })
+	facts := recovery.Transfers{CoreNeeds: transfer.Target{Ordinal: 600},
+		Spool: recovery.Spool{Phase: recovery.SpoolRunning, Base: transfer.Target{Ordinal: 200}, Stored: true, Known: 600}}
+	s.clock.Advance(59 * time.Second)
+	if got := s.Steer(facts).Transfer; got.Spool != recovery.KeepSpool || got.Fetch.Ordinal != 0 {
+		t.Errorf("after 59 s, the plan is %+v", got)
+	}
+	s.clock.Advance(61 * time.Second)
+	if got := s.Steer(facts).Transfer; got.Spool != recovery.DropSpool || got.Fetch.Ordinal != 600 {
+		t.Errorf("after 61 s, the plan is %+v", got)
 	}
 }
 

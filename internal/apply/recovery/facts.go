@@ -21,7 +21,7 @@ type Application struct {
 	Stored   uint64  // ordinal of a state that is Ahead
 	Way      app.Way // until a process has attached, that of the one before; without that, app.EnginesWay
 	Separate bool    // it is a process, which the replica cannot return to the start of the stream
-	Detached bool
+	Detached bool    // for longer than a restart of its process takes
 	// Distrusted says that the state of a process is Invalid only because the replica has lost its own.
 	Distrusted bool
 }
