@@ -5,7 +5,8 @@
 // filters out such duplicates. An application that stores its state on disk implements app.Database or app.Resumer.
 // Otherwise it must store the position of the last record with its state, and pass that as
 // Options.After when it restarts. An application that stores nothing implements app.Snapshotter, and passes no
-// position. An app.Querier also receives clients' queries.
+// position. If Serve returns ErrAhead, the replica cannot continue the stored state: move it aside, and call Serve with
+// an empty one, as examples/app-socket does. An app.Querier also receives clients' queries.
 //
 // If a call of the application blocks for a second while a snapshot is being sent, it may be waiting for the snapshot's
 // Release. The rest of that snapshot is then buffered in a file in [os.TempDir].

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"path/filepath"
 	"testing"
@@ -52,4 +53,30 @@ func TestWords(t *testing.T) {
 	deliver("ja", "3")
 	deliver("nein", "2")
 	stop()
+}
+
+// TestStateAheadOfTheReplica: the replica refuses the stored state. The program keeps that file, and starts empty.
+func TestStateAheadOfTheReplica(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	s := appsocket.New(appsocket.Info{Replica: 1, Epoch: 1}, slog.New(slog.DiscardHandler))
+	ahead := words{After: app.Position{Ordinal: 7, Index: 1}, Count: map[string]int{"ja": 7}, path: dir + "/words.json"}
+	if err := errors.Join(s.Listen(dir, ""), ahead.save()); err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan error)
+	go func() {
+		err := run(t.Context(), filepath.Join(dir, appsocket.SocketName), ahead.path)
+		s.Interrupt()
+		ended <- err
+	}()
+	results := s.Deliver([]app.Record{{Epoch: 1, Ordinal: 1, Index: 1, Total: 1, Origin: 1, Client: [32]byte{9}, Seq: 1,
+		Payload: []byte("ja")}})
+	s.Interrupt()
+	if err := <-ended; err != nil || len(results) != 1 || string(results[0]) != "1" {
+		t.Errorf("the results are %q; %v", results, err)
+	}
+	if kept, err := load(ahead.path + ".7.1"); err != nil || kept.Count["ja"] != 7 {
+		t.Errorf("the earlier state is %+v; %v", kept, err)
+	}
 }
