@@ -24,6 +24,7 @@ type stats struct {
 type Progress struct {
 	Ordinal  uint64           `json:"ordinal"`  // of the checkpoint; 0: nothing is fetched, nor was
 	Phase    string           `json:"phase"`    // idle, manifest, leaves, local blocks, blocks, sync, failed, replay
+	Strategy string           `json:"strategy"` // always bandwidth
 	Blocks   int              `json:"blocks"`   // of the checkpoint; 0: not known yet
 	Done     int              `json:"done"`     // of those, how many are there
 	Copied   int              `json:"copied"`   // of those, how many were found in files of this replica
@@ -85,7 +86,7 @@ func (p Progress) Amounts() string {
 
 // Progress is how far the transfer is.
 func (f *Fetcher) Progress(now clock.Instant) Progress {
-	p := Progress{Ordinal: f.target.Ordinal, Phase: f.phase.String(), Copied: f.stats.copied,
+	p := Progress{Ordinal: f.target.Ordinal, Phase: f.phase.String(), Strategy: "bandwidth", Copied: f.stats.copied,
 		Bytes: f.stats.fetched, Total: f.total, Lies: f.stats.lies, Silences: f.stats.silences}
 	if f.err != nil {
 		p.Why = f.err.Error()

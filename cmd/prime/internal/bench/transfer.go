@@ -17,7 +17,7 @@ import (
 // transferFlags are those of prime bench for state transfer.
 type transferFlags struct {
 	Transfer commandline.ByteSize `placeholder:"SIZE" help:"Measure the transfer of a checkpoint of this size, such as 1GiB, compared with a plain copy."`
-	Strategy string               `enum:"all,latency,bandwidth" default:"all" hidden:"" help:"Has no effect."`
+	Strategy string               `enum:"all,latency,bandwidth" default:"all" help:"Has no effect."`
 	Liars    string               `placeholder:"KIND" default:"all" help:"With --transfer: behaviours of f Byzantine replicas: none, wrong, digest, silent, slow (comma-separated) or all."`
 	KillHalf bool                 `help:"With --transfer: also kill the receiver halfway, and let it resume."`
 }
