@@ -24,7 +24,7 @@ const DefaultWindow = 32
 // Options are how checkpoints are fetched.
 type Options struct {
 	Self    group.ID
-	N, F    int    // replicas, and how many of them may lie
+	N, F    int    // replicas, and how many of them may be Byzantine
 	Window  int    // blocks that one replica may be asked for at once; 0: DefaultWindow
 	Session uint64 // more than in any former life of this replica, for example the calendar time
 	Store   *snapshot.Store

@@ -15,7 +15,7 @@ import (
 	"github.com/primebft/prime/internal/state/snapshot"
 )
 
-// TestLiars: f replicas that lie in any way: the checkpoint comes, it is right, no more than f mismatches are seen,
+// TestLiars: with f Byzantine replicas, the checkpoint comes, it is right, no more than f mismatches are seen,
 // and it takes little longer than the correct replicas' links need.
 func TestLiars(t *testing.T) {
 	if testing.Short() {
@@ -49,7 +49,7 @@ func TestLiars(t *testing.T) {
 					t.Errorf("took %v, the links of correct replicas need %v", took, ideal)
 				}
 				if p.Lies > f || name == "wrong blocks" && p.Lies < f || harmless[name] && p.Lies > 0 {
-					t.Errorf("%d lies are counted of %d liars", p.Lies, f)
+					t.Errorf("%d wrong answers are counted from %d Byzantine replicas", p.Lies, f)
 				}
 				waste := 0
 				for i := f; i < n-1; i++ {

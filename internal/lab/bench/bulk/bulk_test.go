@@ -51,7 +51,7 @@ func TestTransfers(t *testing.T) {
 	}
 	for _, row := range r.Transfers {
 		if row.Lies > 1 || row.Liars == Wrong && row.Lies != 1 || (row.Liars == None || row.Liars == Silent) && row.Lies > 0 {
-			t.Errorf("%s: %d lies", row.Liars, row.Lies)
+			t.Errorf("%s: %d wrong answers", row.Liars, row.Lies)
 		}
 	}
 	for _, k := range r.Resumed {

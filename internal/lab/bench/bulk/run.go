@@ -16,8 +16,8 @@ import (
 
 // Options say what is measured.
 type Options struct {
-	Dir      string   // folder to make; as many times Bytes as there are replicas, and twice more, have to fit
-	Command  []string // the program, to which a folder is appended; it calls Serve with its standard input and output
+	Dir      string   // directory to create; as many times Bytes as there are replicas, and twice more, have to fit
+	Command  []string // the program, to which a directory is appended; it calls Serve with its standard input and output
 	Group    group.Group
 	Bytes    int64 // of the application in the checkpoint
 	Lies     []Lie
