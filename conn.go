@@ -10,6 +10,7 @@ import (
 // Query is a linearizable read from this replica's [app.Querier], provided that this replica is correct. It takes a
 // [Replica.Barrier], and then has the goroutine that calls Deliver call the application's Query, so the application
 // needs no lock. It orders nothing, and waits while the replica is behind or has no quorum. Only ctx limits the wait.
+// An [app.CallerQuerier] gets the key with which the replica submits.
 //
 // The error is [api.ErrNoQuery], [api.ErrQueriesUnsupported], [ErrOversized], or one of Barrier's. Retrying is always
 // safe.

@@ -25,8 +25,8 @@ import (
 //
 // reports whether such a database has no content. Without it, Prime compares its snapshots before and after Clear.
 //
-// A Database may also have the methods that [Querier], [Versioned] and [Interrupter] add to Application. See
-// docs/develop/database.md for an example with bbolt.
+// A Database may also have the methods that [Querier], [CallerQuerier], [Versioned] and [Interrupter] add to
+// Application. See docs/develop/database.md.
 type Database interface {
 	// Position reads the position of the last Apply that was committed, or returns nothing if there was none. Prime calls
 	// it before each batch and after each query, to detect lost transactions, so it must not return a cached value.
@@ -61,7 +61,10 @@ type Database interface {
 // rebuilds that database at each start, and refuses one that was used without the wrapper.
 func Durable(db Database) Snapshotter {
 	d := &durable{db: db}
-	if q, ok := db.(querier); ok {
+	switch q := db.(type) {
+	case callerQuerier:
+		return &durableCallerQuerier{d, q}
+	case querier:
 		return &durableQuerier{d, q}
 	}
 	return d
@@ -74,12 +77,18 @@ func DatabaseOf(a Application) Database {
 		return d.db
 	case *durableQuerier:
 		return d.db
+	case *durableCallerQuerier:
+		return d.db
 	}
 	return nil
 }
 
 type querier interface {
 	Query(payload []byte) (result []byte, ok bool)
+}
+
+type callerQuerier interface {
+	QueryFrom(client [32]byte, payload []byte) (result []byte, ok bool)
 }
 
 type versioned interface {
@@ -93,7 +102,20 @@ type durableQuerier struct {
 }
 
 func (d *durableQuerier) Query(payload []byte) ([]byte, bool) {
-	result, ok := d.querier.Query(payload)
+	return d.checked(d.querier.Query(payload))
+}
+
+type durableCallerQuerier struct {
+	*durable
+	querier callerQuerier
+}
+
+func (d *durableCallerQuerier) QueryFrom(client [32]byte, payload []byte) ([]byte, bool) {
+	return d.checked(d.querier.QueryFrom(client, payload))
+}
+
+// checked withholds the answer of a database that has lost a batch.
+func (d *durable) checked(result []byte, ok bool) ([]byte, bool) {
 	result = bytes.Clone(result) // the next call may reuse its memory
 	return result, ok && d.check() == nil
 }

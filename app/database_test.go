@@ -113,3 +113,23 @@ func TestOptionalMethodsOfDatabase(t *testing.T) {
 		t.Error("an application became a database without Durable")
 	}
 }
+
+// personal is a database whose answer is the first byte of the caller's key.
+type personal struct{ equipped }
+
+func (*personal) QueryFrom(client [32]byte, _ []byte) ([]byte, bool) { return client[:1], true }
+
+func TestDurableForwardsQueryFrom(t *testing.T) {
+	t.Parallel()
+	db := new(personal)
+	a := app.Durable(db)
+	if answer, ok := a.(app.CallerQuerier).QueryFrom([32]byte{'k'}, nil); !ok || string(answer) != "k" {
+		t.Errorf("got %q, %v", answer, ok)
+	}
+	if app.DatabaseOf(a) != app.Database(db) {
+		t.Error("the database is not recognized")
+	}
+	if _, ok := app.Durable(new(equipped)).(app.CallerQuerier); ok {
+		t.Error("a database with only Query would be open to clients")
+	}
+}

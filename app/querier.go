@@ -17,3 +17,16 @@ type Querier interface {
 	// replica; the first panic is logged.
 	Query(payload []byte) (result []byte, ok bool)
 }
+
+// CallerQuerier is an Application whose answers depend on the caller. It replaces [Querier]: Query is never called.
+//
+// The cluster's clients may query such an application as well as its readers, so QueryFrom must check what the key may
+// see. Replicas, readers and backups still have the whole state. remote.Serve refuses a CallerQuerier.
+type CallerQuerier interface {
+	Application
+	// QueryFrom is [Querier]'s Query for the authenticated Ed25519 public key of the caller. The Query method of a
+	// replica or follower passes the key with which that submits.
+	//
+	// For the same payload, Deliver must return the result that QueryFrom returns for the record's Client.
+	QueryFrom(client [32]byte, payload []byte) (result []byte, ok bool)
+}

@@ -21,7 +21,7 @@ var (
 	// ErrQueriesUnsupported means that too few replicas answer queries: their application is not an app.Querier,
 	// or Config.Replicas is incomplete. The error names the cause.
 	ErrQueriesUnsupported = errkind.QueriesUnsupported.New("client: the cluster does not support queries")
-	// ErrNotReader means that the key is not one of the cluster's readers.
+	// ErrNotReader means that the key is neither one of the cluster's readers, nor a client of an app.CallerQuerier.
 	ErrNotReader = errkind.NotReader.New(
 		"client: the key may not read: ask an operator to add it to the cluster's readers")
 	// ErrAnswerTooLarge means that the application's answer exceeds 1 MiB.
@@ -46,8 +46,8 @@ type Answer struct {
 }
 
 // Query reads from an app.Querier without ordering anything. The read is linearizable. It takes one or two round trips
-// to a quorum of 2f+k+1 replicas, and the key must be one of the cluster's readers. Answers are authenticated by their
-// connection, regardless of Config.SignedReplies.
+// to a quorum of 2f+k+1 replicas. The key must be one of the cluster's readers, or a client if the application is an
+// app.CallerQuerier. Answers are authenticated by their connection, regardless of Config.SignedReplies.
 //
 // Concurrent writes can keep the replicas' answers from matching. Query then submits the payload as an update, and can
 // fail like Submit. With a read-only key, it retries instead, and returns [ErrAnswersDiffer] when it times out.

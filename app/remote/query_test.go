@@ -1,7 +1,9 @@
 package remote
 
 import (
+	"context"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/primebft/prime/internal/rpc/appsocket"
@@ -39,5 +41,20 @@ func TestQueries(t *testing.T) {
 	want(t, s.Deliver(batch(6, 7)), 6, 7)
 	if result, ok, _ := s.Ask([]byte("last")); !ok || string(result) != "7" {
 		t.Errorf("%q, %v", result, ok)
+	}
+}
+
+// personal would show everything to every reader if Serve fell back to its Query method.
+type personal struct{ readable }
+
+func (personal) QueryFrom([32]byte, []byte) ([]byte, bool) { return nil, false }
+
+func TestServeRefusesQueryFrom(t *testing.T) {
+	t.Parallel()
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	err := Serve(ended, t.TempDir()+"/app.sock", personal{readable{&versioned{ledger: &ledger{t: t}}}}, Options{})
+	if !strings.Contains(err.Error(), "embed the application") {
+		t.Errorf("got %v", err)
 	}
 }

@@ -83,6 +83,10 @@ const resultTimeout = 5 * time.Second
 // ends, the replica stops or refuses, or the application's results are wrong: it always returns an error. It waits for a
 // replica that does not run yet, and connects again when the connection breaks.
 func Serve(ctx context.Context, socket string, a app.Application, o Options) error {
+	if _, ok := a.(app.CallerQuerier); ok {
+		return errors.New("cannot serve an application with QueryFrom: the socket does not carry the caller's key; " +
+			"embed the application with service.Main or prime.Open, or implement only Query")
+	}
 	o.Log = defaultlog.Or(o.Log)
 	s := &session{app: a, options: o, last: o.After, guard: new(guard.Guard), use: guard.NewUse(a)}
 	defer s.use.End()

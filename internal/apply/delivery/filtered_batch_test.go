@@ -86,7 +86,7 @@ func TestErasedTransferPoint(t *testing.T) {
 func TestErasedQuery(t *testing.T) {
 	t.Parallel()
 	payload := []byte("get")
-	if _, _, _ = followerOf(t, &erasing{}).Query(payload, 1, 0); string(payload) != "get" {
+	if _, _, _ = followerOf(t, &erasing{}).Query([32]byte{}, payload, 1, 0); string(payload) != "get" {
 		t.Errorf("the caller's query has become %q", payload)
 	}
 }

@@ -42,7 +42,7 @@ type Answer struct {
 
 // Query is a read that waits for the application.
 type Query struct {
-	Key     [32]byte // whose it is: keys take turns, and share the room
+	Key     [32]byte // of the authenticated caller; keys take turns, and share the capacity
 	From    uint64   // the application has to have dealt with this ordinal
 	Payload []byte
 	Then    func(Answer) // is called once, by any goroutine, and must not wait

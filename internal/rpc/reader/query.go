@@ -3,6 +3,7 @@ package reader
 import (
 	"bytes"
 	"context"
+	"crypto/ed25519"
 	"fmt"
 	"time"
 
@@ -15,6 +16,7 @@ const queryTurn = time.Millisecond
 
 // query is a read whose barrier has passed.
 type query struct {
+	key     [32]byte // the follower's
 	payload []byte
 	since   lineage              // before the barrier
 	answer  chan delivery.Answer // buffered
@@ -42,6 +44,7 @@ func (f *Follower) Query(ctx context.Context, payload []byte) (api.Answer, error
 		return api.Answer{}, fmt.Errorf("%w: a stateless follower has no copy of the state; unset Config.Stateless",
 			api.ErrQueriesUnsupported)
 	}
+	key := [32]byte(f.o.Key.Public().(ed25519.PublicKey))
 	for {
 		since, limit := f.current()
 		if err := delivery.CheckQuery(payload, limit); err != nil {
@@ -50,7 +53,7 @@ func (f *Follower) Query(ctx context.Context, payload []byte) (api.Answer, error
 		if err := f.Barrier(ctx); err != nil {
 			return api.Answer{}, err
 		}
-		a, err := f.hand(ctx, query{bytes.Clone(payload), since, make(chan delivery.Answer, 1)})
+		a, err := f.hand(ctx, query{key, bytes.Clone(payload), since, make(chan delivery.Answer, 1)})
 		if err != nil {
 			return api.Answer{}, err
 		}
@@ -103,7 +106,7 @@ func (f *Follower) answer(q query) error {
 		f.capture(applied)
 		f.lastEpoch = 0
 	}
-	a, defect, err := f.adapter.Query(q.payload, applied, q.since.version)
+	a, defect, err := f.adapter.Query(q.key, q.payload, applied, q.since.version)
 	if defect != nil && !f.panicked {
 		f.panicked = true
 		f.o.Log.Error("the application panicked in a query, which is left unanswered; this is logged once",

@@ -6,12 +6,14 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	updates "github.com/primebft/prime/internal/rpc/admission"
@@ -136,10 +138,13 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 	self, keyring, verifier := group.ID(t.cfg.Node.ID), t.node.Keyring(), t.node.Verifier()
 	network, ballot := t.cfg.Node.Network, t.node.Ballot()
 	conns, handshakes := admitted(descriptorLimit(), &t.cfg)
+	submits := func(c wire.ClientID) bool { return keyring.Admits(&c, self) && !t.node.Silences(c) && !t.retired(c) }
+	_, clientsQuery := r.app.(app.CallerQuerier) // it decides what each key sees
+	clientsQuery = clientsQuery && feature.Readers.In(t.cfg.Cluster.Rules)
 	return gateway.Config{
 		Cluster: t.cfg.Cluster.ID, Epoch: t.cfg.Cluster.Epoch, Replica: self, Group: t.group, Key: t.cfg.Key,
-		Admit:         func(c wire.ClientID) bool { return keyring.Admits(&c, self) && !t.node.Silences(c) && !t.retired(c) },
-		AdmitReader:   func(c wire.ClientID) bool { return t.cfg.Cluster.AdmitsReader(c) },
+		Admit:         submits,
+		AdmitReader:   func(c wire.ClientID) bool { return t.cfg.Cluster.AdmitsReader(c) || clientsQuery && submits(c) },
 		Listed:        func(c wire.ClientID) bool { return t.ports.listed[c] != unlistedKey },
 		SignedUpdates: t.cfg.Cluster.Auth == config.AuthClient,
 		Votes:         ballot.Claims,

@@ -29,7 +29,9 @@ func (r *Replica) Query(ctx context.Context, payload []byte) (api.Answer, error)
 		// The node also waits for its own read index, which covers a state that was replaced since the barrier.
 		applied, _ := t.node.Applied()
 		answers := make(chan delivery.Answer, 1)
-		query := delivery.Query{From: applied, Payload: payload, Patient: true, KeepsPlace: keepsPlace(ctx)}
+		self, _ := t.cfg.Cluster.Replica(t.cfg.Node.ID)
+		query := delivery.Query{Key: [32]byte(self.Permanent()), From: applied, Payload: payload, Patient: true,
+			KeepsPlace: keepsPlace(ctx)}
 		t.node.Query(query, func(_ uint64, _ bool, a delivery.Answer) {
 			a.Result = bytes.Clone(a.Result)
 			answers <- a
