@@ -107,7 +107,7 @@ func (s *session) noteState() {
 // refuses an application with the state of an earlier Serve. No such frame comes before the cluster has answered.
 func (s *session) prepareState(kind byte) error {
 	needed := kind == appsocket.KindRecords || kind == appsocket.KindRole || kind == appsocket.KindQuery ||
-		kind == appsocket.KindSnapshot
+		kind == appsocket.KindQueries || kind == appsocket.KindSnapshot
 	if !needed || s.last != (Position{}) {
 		return nil
 	}

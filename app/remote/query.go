@@ -3,20 +3,36 @@ package remote
 import (
 	"fmt"
 	"runtime/debug"
+	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 )
 
-// answer has the application answer a query.
-func (s *session) answer(w *wire, payload []byte) error {
+// answer has the application answer a frame of one query or of several.
+func (s *session) answer(w *wire, kind byte, body []byte) (err error) {
 	a, ok := s.app.(app.Querier)
 	if !ok {
 		return fmt.Errorf("%w: it sent a query", ErrRefused)
 	}
-	result, ok := s.query(a, payload)
-	result = result[:min(len(result), appsocket.MaxResult+1)] // enough for the replica to say that it is too large
-	s.out = appsocket.Answer{NoQuery: !ok, Result: result}.Append(s.out[:0])
+	q, began := appsocket.Queries{Payloads: [][]byte{body}}, time.Now()
+	if kind == appsocket.KindQueries {
+		if q, err = appsocket.ParseQueries(body); err != nil {
+			return fmt.Errorf("%w: %w", ErrRefused, err)
+		}
+	}
+	s.out = s.out[:0]
+	for _, payload := range q.Payloads {
+		result, ok := s.query(a, payload)
+		result = result[:min(len(result), appsocket.MaxResult+1)] // enough for the replica to say that it is too large
+		s.out = appsocket.Answer{NoQuery: !ok, Result: result}.Append(s.out)
+		if len(s.out) > appsocket.MaxResult || time.Since(began) >= q.Budget {
+			break
+		}
+	}
+	if kind == appsocket.KindQueries {
+		s.out = appsocket.AppendEmpty(s.out, appsocket.KindAnswered)
+	}
 	if err := s.checkDatabase(w); err != nil {
 		return err
 	}

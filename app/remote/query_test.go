@@ -1,12 +1,18 @@
 package remote
 
 import (
+	"bufio"
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sys/unixsock"
 )
 
 // readable is a ledger that says how far it is.
@@ -41,6 +47,61 @@ func TestQueries(t *testing.T) {
 	want(t, s.Deliver(batch(6, 7)), 6, 7)
 	if result, ok, _ := s.Ask([]byte("last")); !ok || string(result) != "7" {
 		t.Errorf("%q, %v", result, ok)
+	}
+}
+
+func TestSeveralQueriesPerRoundTrip(t *testing.T) {
+	t.Parallel()
+	s, socket := start(t)
+	serve(t, socket, readable{&versioned{ledger: &ledger{t: t}}}, Options{})
+	want(t, s.Deliver(batch(1, 5)), 1, 5)
+	ask := func(payloads string, budget time.Duration) [][]byte {
+		return s.AskSeveral(bytes.Fields([]byte(payloads)), budget)
+	}
+	trips := 0
+	for left := 1000; left > 0 && trips < 1000; trips++ {
+		left -= len(ask(strings.Repeat("last ", min(left, s.QueryRoom())), time.Hour))
+	}
+	if trips != 11 { // 1, 2, 4 ... 256, 256 and the rest
+		t.Errorf("1,000 queries took %d round trips, want 11", trips)
+	}
+	if got := ask("last set panic last", time.Hour); fmt.Sprintf("%s", got) != "[5   5]" || got[1] != nil {
+		t.Errorf("results %q", got)
+	}
+	if got := ask("last last", 0); len(got) != 1 {
+		t.Errorf("%d answers without a budget, want 1", len(got))
+	}
+	if got := ask("last all last", time.Hour); len(got) != 2 {
+		t.Errorf("%d answers, want none after the large one", len(got))
+	}
+}
+
+// After a refusal of its Attach, Serve tries single queries, for one connection. A second refusal is an error.
+func TestFallbackToSingleQueries(t *testing.T) {
+	t.Parallel()
+	l, err := unixsock.Listen(t.TempDir(), appsocket.SocketName)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	ended := make(chan error, 1)
+	go func() { ended <- Serve(t.Context(), l.Path(), readable{&versioned{ledger: &ledger{t: t}}}, Options{}) }()
+	refusal := (&appsocket.Refused{Code: appsocket.Protocol, Text: "invalid Attach"}).Append(nil)
+	welcome := (&appsocket.Welcome{Version: appsocket.Version, Replica: 1, Epoch: 1}).Append(nil)
+	for i, response := range [][]byte{refusal, welcome, refusal, refusal} {
+		sock, err := l.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, body, _ := frame.NewReader(bufio.NewReader(sock), appsocket.MaxFrame).Next()
+		if a, err := appsocket.ParseAttach(body); err != nil || !a.Queries || a.Several != (i%2 == 0) {
+			t.Errorf("connection %d: %+v, error %v", i+1, a, err)
+		}
+		_, _ = sock.Write(response)
+		_ = sock.Close()
+	}
+	if err := <-ended; !errors.Is(err, ErrRefused) {
+		t.Error(err)
 	}
 }
 

@@ -115,7 +115,7 @@ func Serve(ctx context.Context, socket string, a app.Application, o Options) err
 			return context.Cause(ctx)
 		case errors.As(err, &lost):
 			o.Log.Warn("lost the connection to the replica; reconnecting", "after", s.last.String(), "why", lost.cause)
-		case !errors.Is(err, unixsock.ErrNotRunning):
+		case !errors.Is(err, unixsock.ErrNotRunning) && err != errSingleQueries:
 			return err
 		}
 		if chans.Sleep(ctx, pause) != nil {
@@ -124,6 +124,9 @@ func Serve(ctx context.Context, socket string, a app.Application, o Options) err
 		pause = min(2*pause, lastPause)
 	}
 }
+
+// errSingleQueries ends a connection whose Attach was refused, perhaps because the replica does not know Queries.
+var errSingleQueries = errors.New("the replica may support only single queries")
 
 // lostError is the end of a connection without a reason: another is tried.
 type lostError struct{ cause error }
@@ -139,6 +142,7 @@ type session struct {
 	last     appsocket.Position // last record that the application has dealt with
 	panicked bool               // at a query, and that was logged
 	blank    bool               // its state is unusable: part of a snapshot, a failed transfer, or discarded
+	single   bool               // the next Attach does not ask for Queries; see errSingleQueries
 	forgot   bool               // it was asked for a result that it has not kept
 	kept     []kept             // results that may have to be sent again: those of the last frame
 	frames   uint64             // frames of records dealt with
@@ -171,6 +175,7 @@ func (s *session) converse(ctx context.Context, sock vnet.Stream) error {
 	w := &wire{sock: sock, frames: frame.NewReader(bufio.NewReaderSize(sock, 64<<10), appsocket.MaxFrame)}
 	defer w.enough()
 	a := s.attach()
+	a.Several, s.single = a.Queries && !s.single, false
 	if err := w.write(a.Append(nil)); err != nil {
 		return err
 	}
@@ -187,6 +192,10 @@ func (s *session) converse(ctx context.Context, sock vnet.Stream) error {
 		case err != nil && failed == nil:
 			return &lostError{err}
 		case err == nil && kind == appsocket.KindRefused:
+			if r, _ := appsocket.ParseRefused(body); a.Several && !welcomed && r != nil && r.Code == appsocket.Protocol {
+				s.single = true
+				return errSingleQueries
+			}
 			return refused(body)
 		case failed != nil:
 			return failed

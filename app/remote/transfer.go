@@ -49,8 +49,8 @@ func (s *session) event(w *wire, kind byte, body []byte) error {
 		return nil
 	case appsocket.KindRole:
 		return s.act(body)
-	case appsocket.KindQuery:
-		return s.answer(w, body)
+	case appsocket.KindQuery, appsocket.KindQueries:
+		return s.answer(w, kind, body)
 	}
 	switch a := s.app.(type) {
 	case app.Snapshotter:

@@ -59,21 +59,65 @@ func (a *Applier) answer(e *epoch, asOf uint64) (answered bool, err error) {
 	length = min(max(length, turnTime), maxTurnTime)
 	a.beginCall(e, "Query")
 	began := e.Clock.Now()
-	for i := range turnQueries * int(length/turnTime) {
+	p, _ := a.adapter.kind.(*process)
+	for left := turnQueries * int(length/turnTime); left > 0; answered = true {
 		q := e.queries.next(asOf)
 		if q == nil {
-			return i > 0, nil
+			break
 		}
-		answer, defect, err := a.adapter.Query(q.Key, q.Payload, asOf, e.Version)
-		if defect != nil && !e.panicked {
-			e.panicked = true
-			e.Log.Error("the application panicked in a query, which is left unanswered; this is logged once per epoch",
-				"error", defect.What, "stack", string(defect.Stack))
+		count := 1
+		if p != nil {
+			count, err = p.answerSeveral(e, q, asOf, left, began+length)
+		} else {
+			err = a.answerOne(e, q, asOf)
 		}
-		q.Then(answer)
-		if err != nil || e.Clock.Now()-began >= length {
+		if left -= count; err != nil || e.Clock.Now()-began >= length {
 			return true, err
 		}
 	}
-	return true, nil
+	return answered, nil
+}
+
+func (a *Applier) answerOne(e *epoch, q *waiting, asOf uint64) error {
+	answer, defect, err := a.adapter.Query(q.Key, q.Payload, asOf, e.Version)
+	if defect != nil && !e.panicked {
+		e.panicked = true
+		e.Log.Error("the application panicked in a query, which is left unanswered; this is logged once per epoch",
+			"error", defect.What, "stack", string(defect.Stack))
+	}
+	q.Then(answer)
+	return err
+}
+
+// answerSeveral sends a query and those that are next in turn to the process, at most limit, in one round trip. The
+// process begins none but the first after the turn's end. It returns how many queries have ended.
+func (p *process) answerSeveral(e *epoch, first *waiting, asOf uint64, limit int, end time.Duration) (int, error) {
+	if outcome, err := p.prepareQuery(asOf, e.Version); outcome != Answered {
+		first.Then(Answer{Outcome: outcome})
+		return 1, err
+	}
+	group, payloads := []*waiting{first}, [][]byte{first.Payload}
+	for range min(limit, p.socket.QueryRoom()) - 1 {
+		q := e.queries.next(asOf)
+		if q == nil {
+			break
+		}
+		group, payloads = append(group, q), append(payloads, q.Payload)
+	}
+	results := p.socket.AskSeveral(payloads, end-e.Clock.Now())
+	if len(results) == 0 { // any of them may have ended the process
+		for _, q := range group {
+			q.Then(Answer{Outcome: NotYet})
+		}
+		return len(group), nil
+	}
+	e.queries.putBack(group[len(results):])
+	for i, result := range results {
+		answer := Answer{Outcome: Answered, AsOf: asOf, Result: result}
+		if result == nil {
+			answer.Outcome = NoQuery
+		}
+		group[i].Then(answer)
+	}
+	return len(results), nil
 }

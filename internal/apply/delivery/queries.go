@@ -85,8 +85,9 @@ type line struct {
 
 type waiting struct {
 	Query
-	timer Timer  // nil once the query has been taken
-	taken uint64 // queries.taken when its timer was set
+	timer Timer         // nil once the query has been taken
+	taken uint64        // queries.taken when its timer was set
+	due   time.Duration // of the timer
 }
 
 func newQueries(clock Clock) *queries {
@@ -103,16 +104,7 @@ func (qs *queries) add(q Query) {
 		q.Then(Answer{Outcome: NotYet})
 		return
 	}
-	l := qs.lines[q.Key]
-	if l == nil {
-		l = &line{}
-		qs.lines[q.Key], qs.turns = l, append(qs.turns, l)
-	}
-	w := &waiting{Query: q, taken: qs.taken}
-	w.timer = qs.clock.AfterFunc(qs.patience, func() { qs.expire(w) })
-	at := sort.Search(len(l.waiting), func(i int) bool { return l.waiting[i].From > q.From })
-	l.waiting = slices.Insert(l.waiting, at, w)
-	l.bytes, qs.bytes = l.bytes+q.cost(), qs.bytes+q.cost()
+	l := qs.insert(&waiting{Query: q, taken: qs.taken}, qs.patience, func(from uint64) bool { return from > q.From })
 	var gone []*waiting
 	for l.bytes > keyQueryBytes && q.KeepsPlace == nil {
 		gone = append(gone, qs.take(l, len(l.waiting)-1))
@@ -128,6 +120,42 @@ func (qs *queries) add(q Query) {
 	chans.Wake(qs.wake)
 	for _, w := range gone {
 		w.Then(Answer{Outcome: Crowded})
+	}
+}
+
+// insert puts a query into its key's line, before the first whose ordinal is later. The caller holds the lock.
+func (qs *queries) insert(w *waiting, patience time.Duration, later func(from uint64) bool) *line {
+	l := qs.lines[w.Key]
+	if l == nil {
+		l = &line{}
+		qs.lines[w.Key], qs.turns = l, append(qs.turns, l)
+	}
+	qs.setTimer(w, patience)
+	at := sort.Search(len(l.waiting), func(i int) bool { return later(l.waiting[i].From) })
+	l.waiting = slices.Insert(l.waiting, at, w)
+	l.bytes, qs.bytes = l.bytes+w.cost(), qs.bytes+w.cost()
+	return l
+}
+
+func (qs *queries) setTimer(w *waiting, patience time.Duration) {
+	w.timer, w.due = qs.clock.AfterFunc(patience, func() { qs.expire(w) }), qs.clock.Now()+patience
+}
+
+// putBack undoes the last calls of next: the queries get their places, their keys' turns and their timeouts back.
+func (qs *queries) putBack(taken []*waiting) {
+	qs.mu.Lock()
+	if qs.closed {
+		qs.mu.Unlock()
+		for _, w := range taken {
+			w.Then(Answer{Outcome: NotYet})
+		}
+		return
+	}
+	defer qs.mu.Unlock()
+	for _, w := range slices.Backward(taken) {
+		again := &waiting{Query: w.Query, taken: w.taken} // the timer of w may have fired
+		l := qs.insert(again, max(w.due-qs.clock.Now(), 0), func(from uint64) bool { return from >= w.From })
+		qs.turns = slices.Insert(slices.DeleteFunc(qs.turns, func(other *line) bool { return other == l }), 0, l)
 	}
 }
 
@@ -163,7 +191,8 @@ func (qs *queries) expire(w *waiting) {
 			stays = keepsPlace
 		}
 		if stays {
-			w.timer, w.taken = qs.clock.AfterFunc(qs.patience, func() { qs.expire(w) }), qs.taken
+			w.taken = qs.taken
+			qs.setTimer(w, qs.patience)
 		} else {
 			l := qs.lines[w.Key]
 			qs.take(l, slices.Index(l.waiting, w))

@@ -38,6 +38,8 @@ type owner struct {
 	restores bool      // it restores a snapshot
 	snapshot *snapshot // that it writes
 	queries  bool      // it answers them
+	several  bool      // it accepts Queries
+	room     int       // see QueryRoom; 0 counts as 1
 	question *question // that it is to answer; nil: none
 }
 
@@ -241,6 +243,8 @@ func (o *owner) handle(kind byte, body []byte) error {
 			return errors.New("a request for a transfer point has a body")
 		}
 		return o.asks()
+	case KindAnswered:
+		return o.endAnswers(body)
 	}
 	return fmt.Errorf("unexpected frame of kind %d", kind)
 }

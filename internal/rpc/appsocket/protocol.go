@@ -41,6 +41,7 @@ const (
 	KindTaken    = 5 // Verdict on a transfer point
 	KindTransfer = 6 // asks for a transfer point; empty
 	KindAnswer   = 7 // Answer to a query
+	KindAnswered = 8 // ends the answers to Queries; empty
 
 	KindWelcome       = 65
 	KindRecords       = 66
@@ -55,6 +56,7 @@ const (
 	KindReset         = 75 // Reset
 	KindRole          = 76 // Role
 	KindQuery         = 77 // its payload
+	KindQueries       = 78 // Queries
 )
 
 // Limits of the conversation.
@@ -64,6 +66,7 @@ const (
 	MaxFrame    = 16 << 20        // kind and body of any frame except Results and Answer
 	recordsSize = 1 << 20         // about the length of a frame of records
 	maxRecords  = 4096            // records in a frame
+	maxQueries  = 256             // queries in a frame
 	maxText     = 1024            // bytes of a refusal's text
 )
 
@@ -90,6 +93,7 @@ type Attach struct {
 	Way     app.Way // how it comes to state that it lacks
 	Newest  uint32  // version of itself that it knows; 0: it has no versions
 	Queries bool    // it answers them
+	Several bool    // with Queries: it also accepts KindQueries
 	Since   uint32  // first application version with snapshots; 0 unless it is an app.LateSnapshotter
 }
 
@@ -159,9 +163,12 @@ func (a *Attach) Append(b []byte) []byte {
 	if a.Newest > 0 || a.Queries || a.Since > 0 { // trailing fields that are zero are omitted
 		b = binary.LittleEndian.AppendUint32(b, a.Newest)
 	}
-	if a.Queries {
+	switch {
+	case a.Queries && a.Several:
+		b = append(b, 2)
+	case a.Queries:
 		b = append(b, 1)
-	} else if a.Since > 0 {
+	case a.Since > 0:
 		b = append(b, 0)
 	}
 	if a.Since > 0 {
@@ -194,10 +201,10 @@ func ParseAttach(body []byte) (Attach, error) {
 	}
 	if c.Len() > 0 {
 		queries := c.U8()
-		if queries > 1 || queries == 0 && c.Len() == 0 {
-			return Attach{}, errors.New("the queries byte must be 1, or omitted")
+		if queries > 2 || queries == 0 && c.Len() == 0 {
+			return Attach{}, errors.New("the queries byte must be 1, 2, or omitted")
 		}
-		a.Queries = queries == 1
+		a.Queries, a.Several = queries > 0, queries == 2
 	}
 	if c.Len() > 0 {
 		if a.Since = c.U32(); !c.Short() && (a.Since == 0 || a.Since > a.Newest || a.Way != app.EnginesWay) {

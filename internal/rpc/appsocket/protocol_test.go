@@ -171,6 +171,9 @@ func again(kind byte, body []byte) (frame []byte, err error) {
 	case KindReset:
 		r, err := ParseReset(body)
 		return r.Append(nil), err
+	case KindQueries:
+		q, err := ParseQueries(body)
+		return q.Append(nil), err
 	case KindAnswer:
 		a, err := parseAnswer(body)
 		return a.Append(nil), err
@@ -196,6 +199,7 @@ func FuzzFrames(f *testing.F) {
 	f.Add(byte(KindReset), Reset{}.Append(nil)[5:])
 	f.Add(byte(KindAttach), (&Attach{Version: Version, Queries: true}).Append(nil)[5:])
 	f.Add(byte(KindAnswer), Answer{Result: []byte{1}}.Append(nil)[5:])
+	f.Add(byte(KindQueries), Queries{Payloads: [][]byte{{1}, {}}}.Append(nil)[5:])
 	f.Fuzz(func(t *testing.T, kind byte, body []byte) {
 		got, err := again(kind, body)
 		if err != nil || got == nil || len(body) > MaxResult && (kind == KindResults || kind == KindAnswer) {

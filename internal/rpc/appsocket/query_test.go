@@ -1,11 +1,13 @@
 package appsocket
 
 import (
+	"bytes"
 	"encoding/hex"
 	"fmt"
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/app"
 )
@@ -59,6 +61,71 @@ func TestQueries(t *testing.T) {
 	wantAsked(t, done, unasked)
 }
 
+// askSeveral is ask for AskSeveral. Each result is shown by its length, or -1 if the payload is no query.
+func askSeveral(s *Server, payloads ...string) <-chan string {
+	done := make(chan string, 1)
+	go func() {
+		var sizes []int
+		for _, result := range s.AskSeveral(bytes.Fields([]byte(strings.Join(payloads, " "))), time.Second) {
+			if sizes = append(sizes, len(result)); result == nil {
+				sizes[len(sizes)-1] = -1
+			}
+		}
+		done <- fmt.Sprint(sizes)
+	}()
+	return done
+}
+
+func TestSeveralQueries(t *testing.T) {
+	t.Parallel()
+	empty, none, end := Answer{}.Append(nil), Answer{NoQuery: true}.Append(nil), AppendEmpty(nil, KindAnswered)
+	large := Answer{Result: make([]byte, MaxResult/2+1)}.Append(nil)
+	for name, c := range map[string]struct {
+		frames [][]byte
+		want   string // "[]" if the process is refused
+		room   int
+	}{
+		"all":             {[][]byte{empty, none, empty, end}, "[0 -1 0]", 6},
+		"the first":       {[][]byte{none, end}, "[-1]", 2},
+		"up to the limit": {[][]byte{large, large, end}, "[524289 524289]", 4},
+		"none":            {[][]byte{end}, "[]", 1},
+		"too many":        {[][]byte{empty, empty, empty, empty}, "[]", 1},
+		"too much":        {[][]byte{large, large, empty}, "[]", 1},
+	} {
+		s, dir := start(t)
+		p := connect(t, dir)
+		p.attach(Attach{Resume: true, Queries: true, Several: true})
+		done := askSeveral(s, "a", "b", "c")
+		if q, err := ParseQueries(p.next(KindQueries)); err != nil || fmt.Sprintf("%s", q) != "{1s [a b c]}" {
+			t.Fatal(q, err)
+		}
+		if p.send(bytes.Join(c.frames, nil)); c.want == "[]" {
+			p.refused(Protocol)
+		}
+		if got := <-done; got != c.want || s.QueryRoom() != c.room {
+			t.Errorf("%s: %s and room for %d, want %s and %d", name, got, s.QueryRoom(), c.want, c.room)
+		}
+	}
+}
+
+// A process gets a single Query if it has not asked for more, or if the next payload does not fit into the frame.
+func TestSingleQueries(t *testing.T) {
+	t.Parallel()
+	for several, second := range map[bool]string{false: "b", true: strings.Repeat("b", recordsSize)} {
+		s, dir := start(t)
+		p := connect(t, dir)
+		p.attach(Attach{Resume: true, Queries: true, Several: several})
+		done := askSeveral(s, "a", second)
+		if got := string(p.next(KindQuery)); got != "a" {
+			t.Fatal(got)
+		}
+		p.send(Answer{Result: []byte("7")}.Append(nil))
+		if wantAsked(t, done, "[1]"); !several && s.QueryRoom() != 1 {
+			t.Errorf("room for %d queries", s.QueryRoom())
+		}
+	}
+}
+
 // TestWhoIsNotAsked: a process that knows no queries gets none, nor does one whose state is not that of the stream.
 func TestWhoIsNotAsked(t *testing.T) {
 	t.Parallel()
@@ -92,6 +159,8 @@ func TestQueryVectors(t *testing.T) {
 		"query":            AppendQuery(nil, []byte("get")),
 		"answer":           Answer{Result: []byte("7")}.Append(nil),
 		"answer, no query": Answer{NoQuery: true}.Append(nil),
+
+		"queries `get` and `x`, 1 ms": Queries{time.Millisecond, [][]byte{[]byte("get"), []byte("x")}}.Append(nil),
 	} {
 		line := name + ": " + hex.EncodeToString(frame)
 		if !strings.Contains(strings.ReplaceAll(string(page), "\n  ", ""), line+"\n") {

@@ -294,7 +294,7 @@ func (s *Server) attach(o *owner, a Attach) error {
 	}
 	s.way, s.newest, o.newest = a.Way, int(a.Newest), int(a.Newest)
 	s.declared, s.epoch = &declared, a.Epoch
-	o.start, o.sent, o.queries = s.has, s.count, a.Queries
+	o.start, o.sent, o.queries, o.several = s.has, s.count, a.Queries, a.Several
 	defer s.attached(s.bare && s.jump == nil)
 	w := Welcome{Version: Version, Replica: s.info.Replica, Cluster: s.info.Cluster, Epoch: s.info.Epoch, After: s.has}
 	if err := o.write(w.Append(nil)); err != nil {
