@@ -5,7 +5,8 @@
 //
 // # Getting started
 //
-// Create a cluster with the command prime init. Then run each replica with your [app.Application]:
+// Create a cluster with the command prime init. Then run each replica with your [app.Application], through
+// service.Main or, inside a larger program, like this:
 //
 //	cfg, err := prime.LoadConfig("cluster/r1") // the replica's data directory
 //	...
@@ -20,11 +21,12 @@
 //
 // Most programs need the first four:
 //
-//	prime       run a replica
+//	service     run a replica as a server program
 //	app         implement the application: begin with Application and Snapshotter
 //	client      submit updates and queries
 //	primetest   start a cluster in a test, with crashes, partitions and Byzantine replicas
 //
+//	prime       embed a replica in a program
 //	app/remote  run the application in a separate process
 //	follow      keep a verified copy of the state outside the cluster
 //	api         use a replica, a client or a follower through one interface

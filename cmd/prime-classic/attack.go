@@ -9,7 +9,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"github.com/primebft/prime/cmd/internal/running"
+	"github.com/primebft/prime/cmd/internal/runcmd"
 	"github.com/primebft/prime/cmd/prime-classic/internal/defs"
 )
 
@@ -37,7 +37,7 @@ func (f *attackFlag) Decode(ctx *kong.DecodeContext) error {
 }
 
 // attack returns the attack of server id in a cluster that tolerates f faults, and warns about each part of it.
-func (a attackFlags) attack(warnings io.Writer, d defs.File, id, f int) (attack running.Attack) {
+func (a attackFlags) attack(warnings io.Writer, d defs.File, id, f int) (attack runcmd.Attack) {
 	warn := func(cause, format string, args ...any) {
 		fmt.Fprintf(warnings, "warning: this server runs an attack (%s): %s; use it only for experiments\n", cause,
 			fmt.Sprintf(format, args...))

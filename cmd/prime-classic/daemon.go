@@ -14,10 +14,11 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/internal/running"
+	"github.com/primebft/prime/cmd/internal/runcmd"
 	"github.com/primebft/prime/cmd/prime-classic/internal/bridge"
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/running"
 )
 
 type daemonCmd struct {
@@ -57,8 +58,7 @@ func (c *daemonCmd) Run(on *commandline.Invocation) error {
 	if err := inRange("-a", c.Inconsistent.number, 3); err != nil && c.Inconsistent.period > 0 {
 		return err
 	}
-	flags := running.Flags{Dir: replicaDir(c.ID)}
-	flags.Admin = c.Admin
+	flags := runcmd.Flags{Flags: running.Flags{Dir: replicaDir(c.ID), Admin: c.Admin}}
 	if _, err := os.Stat(flags.Dir); errors.Is(err, fs.ErrNotExist) {
 		return usagef("%s does not exist; run ./gen_keys on one machine, and copy the contents of its %s here",
 			flags.Dir, serverDir(c.ID))
@@ -78,7 +78,7 @@ func (c *daemonCmd) Run(on *commandline.Invocation) error {
 	attack := c.attack(notes, d, c.ID, first.F)
 	explainSpines(notes)
 	check := func(cfg config.Config) error { return checkConfig(cfg, first, c.ID) }
-	return running.Replica(on, flags, running.Program{Check: check, Open: c.open, Attack: attack, Notes: notes.String()})
+	return runcmd.Replica(on, flags, running.Program{Check: check, Open: c.open, Notes: notes.String()}, attack)
 }
 
 // checkConfig refuses a configuration, or a reconfiguration of first, that the bridge or the applications cannot run.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/cmd/internal/running"
+	"github.com/primebft/prime/cmd/internal/runcmd"
 	"github.com/primebft/prime/cmd/prime-classic/internal/defs"
 )
 
@@ -41,14 +41,14 @@ func TestAttackSettings(t *testing.T) {
 	expect(t, "./prime -a 4 1", 2, "use 1 to 3")
 	flags := attackFlags{attackFlag{1000, time.Second}, attackFlag{3, time.Minute}}
 	for id := 1; id <= 3; id++ {
-		want := running.Attack{Delay: true, Hold: time.Hour, Step: time.Millisecond, Every: time.Second,
+		want := runcmd.Attack{Delay: true, Hold: time.Hour, Step: time.Millisecond, Every: time.Second,
 			Inconsistent: 3, After: time.Minute, Reconciliation: id < 3}
 		d := defs.File{DelayAttack: true, DelayTarget: time.Hour, ReconAttack: true}
 		if got := flags.attack(io.Discard, d, id, 2); got != want {
 			t.Errorf("server %d: got %+v, want %+v", id, got, want)
 		}
 	}
-	if got := (attackFlags{}).attack(io.Discard, defs.Parse("def.h", ""), 1, 1); got != (running.Attack{}) {
+	if got := (attackFlags{}).attack(io.Discard, defs.Parse("def.h", ""), 1, 1); got != (runcmd.Attack{}) {
 		t.Errorf("the defaults run the attack %+v", got)
 	}
 }

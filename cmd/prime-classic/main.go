@@ -112,5 +112,5 @@ func run(ctx context.Context, line []string, out, errOut io.Writer) int {
 	}
 	on := commandline.New(ctx, os.Stdin, out, errOut)
 	on.Program = commandline.Program{Name: "prime-classic", Description: "The programs of Prime's C implementation."}
-	return on.Run(new(cli), args)
+	return commandline.Run(on, new(cli), args)
 }

@@ -12,9 +12,9 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/running"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/shell"
 )

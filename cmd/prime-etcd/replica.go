@@ -6,10 +6,11 @@ import (
 	"path/filepath"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/internal/running"
+	"github.com/primebft/prime/cmd/internal/runcmd"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/running"
 	"github.com/primebft/prime/internal/sys/dirlock"
 )
 
@@ -17,7 +18,7 @@ import (
 const storeFolder = "store"
 
 // replicaCmd is prime-etcd replica.
-type replicaCmd struct{ running.Flags }
+type replicaCmd struct{ runcmd.Flags }
 
 // Help is shown below the flags.
 func (*replicaCmd) Help() string {
@@ -33,7 +34,7 @@ Example:
 // Run serves.
 func (c *replicaCmd) Run(on *commandline.Invocation) error {
 	running.CollectLessOften(on)
-	return running.Replica(on, c.Flags, running.Program{Check: checkReplica, Open: openStore})
+	return runcmd.Replica(on, c.Flags, running.Program{Check: checkReplica, Open: openStore}, runcmd.Attack{})
 }
 
 // checkReplica refuses the folder of another application, and a cluster in which others than fronts could write.

@@ -17,11 +17,11 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/certs"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/front"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/running"
 	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/vfs"
 )

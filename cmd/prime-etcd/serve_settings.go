@@ -42,7 +42,7 @@ func runWithSettings(on *commandline.Invocation, args []string) int {
 	for _, warning := range r.Warnings {
 		on.Log.Warn(warning)
 	}
-	return on.Run(new(cli), r.Args)
+	return commandline.Run(on, new(cli), r.Args)
 }
 
 // transportFlags are etcd's flags for gRPC and HTTP.

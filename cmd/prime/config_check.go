@@ -9,11 +9,11 @@ import (
 	"strings"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/running"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/threshold/bls"
 )

@@ -102,7 +102,7 @@ func runContext(ctx context.Context, args []string, in io.Reader, out, errOut io
 		return exitUsage
 	}
 	on := commandline.New(ctx, in, out, errOut)
-	return on.Run(new(cli), args, globalsOf(on))
+	return commandline.Run(on, new(cli), args, globalsOf(on))
 }
 
 // hintForC is the response to "prime -i ID", which starts a replica in the C implementation of Prime.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/running"
 	"github.com/primebft/prime/transport/overlay"
 	"github.com/primebft/prime/transport/overlay/daemon"
 )

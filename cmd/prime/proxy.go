@@ -11,9 +11,9 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/cmd/prime/internal/proxy"
 	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/running"
 )
 
 // proxyCmd is prime proxy.

@@ -6,11 +6,11 @@ import (
 	"fmt"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/crypto/identity"
 	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/running"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"

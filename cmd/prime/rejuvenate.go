@@ -15,10 +15,10 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/ops/rejuvenate"
+	"github.com/primebft/prime/internal/running"
 	"github.com/primebft/prime/internal/sys/logqueue"
 )
 

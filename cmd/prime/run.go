@@ -7,16 +7,17 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/internal/running"
+	"github.com/primebft/prime/cmd/internal/runcmd"
 	"github.com/primebft/prime/cmd/prime/internal/apps"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/running"
 )
 
 // runCmd is prime run.
-type runCmd struct{ running.Flags }
+type runCmd struct{ runcmd.Flags }
 
 // Help is shown below the flags.
 func (*runCmd) Help() string {
@@ -36,7 +37,7 @@ Example:
 
 // Run serves.
 func (c *runCmd) Run(on *commandline.Invocation) error {
-	return running.Replica(on, c.Flags, running.Program{Check: hasApplication, Open: openApplication})
+	return runcmd.Replica(on, c.Flags, running.Program{Check: hasApplication, Open: openApplication}, runcmd.Attack{})
 }
 
 // hasApplication refuses a replica whose application is in another program.

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/internal/conf/forgery"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/running"
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/health"

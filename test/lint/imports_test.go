@@ -25,6 +25,8 @@ var layers = [][]string{
 	{"internal/server"},
 	{"internal/ops"},
 	{". admin manage"},
+	{"internal/running"},
+	{"service"},
 }
 
 var (
@@ -136,7 +138,7 @@ var importRules = []struct {
 		return group != "" && within(to, testTools...) || within(from, "sim", "internal/sim") && within(to, "internal/server")
 	},
 	planted: [][2]string{{"internal/server/node", "internal/sim/attack"}, {"admin", "internal/lab/chart"},
-		{"manage", "primetest"}, {"internal/sim/attack", "internal/server/node"}},
+		{"manage", "primetest"}, {"internal/sim/attack", "internal/server/node"}, {"service", "cmd/internal/inject"}},
 }, {
 	text: "examples import only public packages", // TestExamplesCanBeCopied checks the Example functions
 	forbids: func(from, to string) bool {
@@ -233,7 +235,10 @@ func TestOptionalPackages(t *testing.T) {
 			switch {
 			case strings.HasPrefix(o, "gonum.org/") && s.dir != "internal/lab/chart":
 				t.Errorf("%s imports %s: only package chart draws", s.path, o)
-			case (o == "net/http" || strings.HasPrefix(o, "github.com/prometheus/")) && !within(s.dir, "admin", "cmd"):
+			case o == "github.com/alecthomas/kong" && !within(s.dir, "cmd", "test"): // no layer imports these
+				t.Errorf("%s imports %s: only commands link the command-line parser", s.path, o)
+			case (o == "net/http" || strings.HasPrefix(o, "github.com/prometheus/")) &&
+				!within(s.dir, "admin", "cmd", "internal/running"):
 				t.Errorf("%s imports %s: only package admin and commands serve HTTP or metrics", s.path, o)
 			}
 		}
@@ -261,7 +266,7 @@ func mayLink(s source, p string) bool {
 	case "internal/server/replica":
 		return s.dir == "." || s.dir == "internal/lab/intercept"
 	case "admin":
-		return s.dir == "cmd/internal/running" || within(s.dir, "examples")
+		return s.dir == "internal/running" || within(s.dir, "examples")
 	case "internal/lab/chart":
 		return strings.HasPrefix(s.dir, "cmd/prime") || s.dir == "test/peers"
 	}

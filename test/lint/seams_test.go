@@ -70,8 +70,9 @@ func TestSeams(t *testing.T) {
 	t.Parallel()
 	exempt := []string{"internal/sys/vfs", "internal/sys/vnet",
 		"internal/sys/ports", "internal/crypto/identity/tpm/tpmtest"} // test tools
-	// These read statistics from the kernel, and no file of a replica.
-	statistics := []string{"admin: os.DirFS", "internal/ops/bundle: golang.org/x/sys/unix.Statfs"}
+	// These read statistics from the kernel or reopen standard error, and use no file of a replica.
+	statistics := []string{"admin: os.DirFS", "internal/ops/bundle: golang.org/x/sys/unix.Statfs",
+		"internal/running: os.DirFS", "internal/running: os.NewFile", "internal/running: golang.org/x/sys/unix.Open"}
 	// Programs create files through vfs, too, so that root's files go to the directory's owner. These use only private
 	// temporary directories, or an existing socket.
 	private := []string{"cmd/dist", "cmd/prime-etcd/test", "cmd/prime-etcd/internal/testcluster",

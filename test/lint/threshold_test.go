@@ -42,7 +42,8 @@ func TestThresholdIsApart(t *testing.T) {
 		}
 		return false
 	}
-	for _, dir := range []string{".", "app", "app/remote", "client", "config", "sim", "threshold", "transport/mesh", "internal/lab/transport/emulate"} {
+	for _, dir := range []string{".", "app", "app/remote", "client", "config", "service", "sim", "threshold",
+		"transport/mesh", "internal/lab/transport/emulate"} {
 		if len(imports[dir]) == 0 && dir != "threshold" && dir != "app" {
 			t.Errorf("there is no package %s", dir)
 		}

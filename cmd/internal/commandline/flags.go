@@ -32,7 +32,7 @@ func (HelpFlag) IsBool() bool { return true }
 type LogLevel string
 
 // AfterApply is called by the parser when it knows the level.
-func (l LogLevel) AfterApply(on *Invocation) error { return on.level.UnmarshalText([]byte(l)) }
+func (l LogLevel) AfterApply(on *Invocation) error { return on.Level.UnmarshalText([]byte(l)) }
 
 // Profiling is a hidden flag of commands that are worth profiling.
 type Profiling struct {

@@ -38,7 +38,7 @@ func TestArgumentsKeepTheirValues(t *testing.T) {
 		"--text":                                         nil,
 	} {
 		got := new(values)
-		code := New(t.Context(), nil, io.Discard, io.Discard).Run(got, strings.Fields(strings.ReplaceAll(line, "X", latin1)))
+		code := Run(New(t.Context(), nil, io.Discard, io.Discard), got, strings.Fields(strings.ReplaceAll(line, "X", latin1)))
 		if want == nil && code != ExitUsage || want != nil && (code != ExitDone || !reflect.DeepEqual(got, want)) {
 			t.Errorf("%s: exit %d with %+v, want %+v", line, code, got, want)
 		}

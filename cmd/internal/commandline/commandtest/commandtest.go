@@ -24,7 +24,7 @@ type Result struct {
 func (Program[Commands]) Run(args ...string) Result {
 	var out, err bytes.Buffer
 	on := commandline.New(context.Background(), strings.NewReader(""), &out, &err)
-	code := on.Run(new(Commands), args)
+	code := commandline.Run(on, new(Commands), args)
 	return Result{code, out.String(), err.String()}
 }
 

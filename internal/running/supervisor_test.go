@@ -13,7 +13,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/internal/running/invocation"
 )
 
 // TestSupervisor: systemd hears that the replica is ready, lives and stops, in that order.
@@ -44,7 +44,7 @@ func TestSupervisor(t *testing.T) {
 	defer stop()
 	ended := make(chan error, 1)
 	go func() {
-		ended <- new(runner).serve(commandline.New(ctx, nil, io.Discard, io.Discard), cfg, r)
+		ended <- new(runner).serve(invocation.New(ctx, nil, io.Discard, io.Discard), cfg, r, nil)
 	}()
 	hear := func(want string) {
 		t.Helper()

@@ -13,11 +13,6 @@ import (
 	"github.com/primebft/prime/internal/sys/address"
 )
 
-// adminFlag says where operators are served.
-type adminFlag struct {
-	Admin string `placeholder:"HOST:PORT" help:"Address for metrics and health checks, or \"off\". Overrides admin.listen in node.toml."`
-}
-
 // adminPort is where operators are served. A port that somebody has chosen has to open, and is opened before the
 // replica starts. Without the usual one the replica goes on: another program on this machine may have it.
 type adminPort struct {
@@ -27,7 +22,7 @@ type adminPort struct {
 }
 
 // listen opens the port if it was chosen, here or in cfg.
-func (f adminFlag) listen(cfg *config.Config) (*adminPort, error) {
+func (f Flags) listen(cfg *config.Config) (*adminPort, error) {
 	if f.Admin != "" {
 		cfg.Node.Admin.Listen = f.Admin
 		for _, p := range config.Problems(cfg.Validate()) { // the rest has been read and checked

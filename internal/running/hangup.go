@@ -19,9 +19,9 @@ func handleHangup(errOut io.Writer, log *slog.Logger) {
 	if errOut != os.Stderr { // a test shares the process
 		return
 	}
-	path, _ := os.Readlink("/proc/self/fd/2") // now, because the link follows a rename; only Linux has it
+	path, _ := vfs.Readlink("/proc/self/fd/2") // now, because the link follows a rename; only Linux has it
 	files := []*os.File{os.Stderr}
-	if out, _ := os.Readlink("/proc/self/fd/1"); out == path {
+	if out, _ := vfs.Readlink("/proc/self/fd/1"); out == path {
 		files = append(files, os.Stdout)
 	}
 	interactive := hasTerminal() && !signal.Ignored(syscall.SIGHUP)
@@ -68,7 +68,7 @@ func Reopen(f *os.File, path string) error {
 	if err != nil || path == "" || !old.Mode().IsRegular() {
 		return err
 	}
-	if now, err := os.Stat(path); err == nil && os.SameFile(old, now) {
+	if now, err := vfs.Stat(path); err == nil && vfs.SameFile(old, now) {
 		return nil
 	}
 	next, err := vfs.OpenOS(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, old.Mode().Perm())

@@ -10,16 +10,16 @@ import (
 	"testing"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/lab/transport/transporttest"
+	"github.com/primebft/prime/internal/running/invocation"
 )
 
 // A service survives SIGHUP, and then logs to a new file in place of the one that was rotated.
 func TestSighupDoesNotEndTheService(t *testing.T) {
 	const variable = "PRIME_TEST_ROTATED_LOG"
 	if path := os.Getenv(variable); path != "" {
-		on := commandline.New(t.Context(), nil, os.Stdout, os.Stderr)
-		if err := Unattended(on, func(*commandline.Invocation, func() []prime.Trouble) error {
+		on := invocation.New(t.Context(), nil, os.Stdout, os.Stderr)
+		if err := Unattended(on, func(*invocation.Invocation, func() []prime.Trouble) error {
 			err := errors.Join(os.Rename(path, path+".1"), syscall.Kill(os.Getpid(), syscall.SIGHUP))
 			transporttest.Eventually(t, "a line in the new file", func() bool {
 				text, _ := os.ReadFile(path)

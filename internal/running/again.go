@@ -2,13 +2,12 @@ package running
 
 import (
 	"errors"
-	"os"
 	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
 
-	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/internal/running/invocation"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/storage/file"
@@ -24,7 +23,7 @@ var passing = []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EAC
 // lasts reports whether the replica has ended for good: it was told to, or starting it again would not help. Whoever
 // starts a replica that cannot run wants to hear that at once.
 func (c *runner) lasts(err error) bool {
-	if err == nil || !c.runs || c.Puppet {
+	if err == nil || !c.runs || c.program.NoWait {
 		return true
 	}
 	return !slices.ContainsFunc(passing, func(p error) bool { return errors.Is(err, p) })
@@ -39,7 +38,7 @@ const (
 )
 
 // awaitMachine waits until the replica's folder takes files again, or the process is told to stop.
-func (c *runner) awaitMachine(on *commandline.Invocation) {
+func (c *runner) awaitMachine(on *invocation.Invocation) {
 	defer NewSupervisor(on.Log).Inform(func() string { return "waiting until " + c.Dir + " is writable again" })()
 	again := time.NewTicker(probeEvery)
 	defer again.Stop()
@@ -58,7 +57,7 @@ func (c *runner) awaitMachine(on *commandline.Invocation) {
 // probe finds whether a replica's folder takes files, and that of its log, which may be on a disk of its own.
 func probe(dir string) error {
 	for _, dir := range []string{dir, filepath.Join(dir, node.LogFolder)} {
-		if _, err := os.Stat(dir); err != nil {
+		if _, err := vfs.Stat(dir); err != nil {
 			continue
 		}
 		room := filepath.Join(dir, "room.tmp") // a folder, which no log takes for a part of it

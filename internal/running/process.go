@@ -12,19 +12,20 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/running/invocation"
 	"github.com/primebft/prime/internal/sys/build"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/internal/sys/lastrun"
 	"github.com/primebft/prime/internal/sys/logqueue"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Unattended runs what serves for years, and must not depend on whoever reads its standard error: that may hang or end.
 // known is what the process lacks.
-func Unattended(on *commandline.Invocation,
-	serve func(on *commandline.Invocation, known func() []prime.Trouble) error) error {
+func Unattended(on *invocation.Invocation,
+	serve func(on *invocation.Invocation, known func() []prime.Trouble) error) error {
 	to, errOut := on.Err, on.Err
 	if ownProcess(on) {
 		endBySignal()
@@ -32,7 +33,7 @@ func Unattended(on *commandline.Invocation,
 	}
 	queue := logqueue.New(to)
 	defer func() { _ = queue.Close() }() // nobody is left to be told
-	return on.ErrorsTo(queue, func(on *commandline.Invocation) error {
+	return on.ErrorsTo(queue, func(on *invocation.Invocation) error {
 		handleHangup(errOut, on.Log)
 		limitMemory(errOut, on.Log)
 		lacks := health.New(on.Log)
@@ -42,7 +43,7 @@ func Unattended(on *commandline.Invocation,
 }
 
 // ownProcess reports whether the command has the process for itself, which is not so in tests.
-func ownProcess(on *commandline.Invocation) bool { return on.Err == os.Stderr }
+func ownProcess(on *invocation.Invocation) bool { return on.Err == os.Stderr }
 
 // endBySignal chooses how the process ends if it finds itself wrong, or hangs and is sent SIGABRT: by that signal. Go
 // would exit with code 2, which is that of a configuration that was refused, and service managers start nothing again
@@ -95,7 +96,7 @@ func keepCrashes(dir string, log *slog.Logger) {
 
 // noteRefusal notes why a replica was not even opened, for prime status, unless one runs in the folder.
 func noteRefusal(dir string, why error) {
-	if _, err := os.Stat(filepath.Join(dir, config.NodeFile)); err != nil {
+	if _, err := vfs.Stat(filepath.Join(dir, config.NodeFile)); err != nil {
 		return // it is no replica's
 	}
 	_ = dirlock.Aside(dir, func() error { return lastrun.Refused(dir, build.Known().String(), why) })

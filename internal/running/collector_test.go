@@ -8,8 +8,8 @@ import (
 	"runtime/metrics"
 	"testing"
 
-	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/running/invocation"
 )
 
 func TestGCPercent(t *testing.T) {
@@ -45,7 +45,7 @@ func TestCollectLessOften(t *testing.T) {
 		metrics.Read(percent)
 		return percent[0].Value.Uint64() > 100
 	}
-	CollectLessOften(&commandline.Invocation{Err: os.Stderr})
+	CollectLessOften(&invocation.Invocation{Err: os.Stderr})
 	if setting != "GOGC=" {
 		if raised() {
 			t.Error("the percentage was raised")

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 
 	"github.com/primebft/prime/config"
@@ -12,14 +11,9 @@ import (
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
-// settingsFlag is for machines that mount a replica's settings and keys read-only, apart from where it may write.
-type settingsFlag struct {
-	Settings string `placeholder:"DIR" help:"Read-only directory that supplies the settings and keys missing from --dir."`
-}
-
 // link gives the replica's folder links to the settings and keys that it lacks. What the replica replaces later, as
 // when its cluster changes, takes the place of the link.
-func (f settingsFlag) link(dir string) error {
+func (f Flags) link(dir string) error {
 	if f.Settings == "" {
 		return nil
 	}
@@ -47,14 +41,14 @@ func Supplied(settings, dir string) (supplied []string, err error) {
 	from, err := filepath.Abs(settings)
 	var files []fs.DirEntry
 	if err == nil {
-		files, err = os.ReadDir(from)
+		files, err = vfs.ReadDir(from)
 	}
 	if err != nil {
 		return nil, &config.Problem{File: settings, What: "cannot be read: " + fsutil.Reason(err),
 			Remedy: "correct --settings"}
 	}
 	for _, file := range files {
-		_, err := os.Stat(filepath.Join(dir, file.Name()))
+		_, err := vfs.Stat(filepath.Join(dir, file.Name()))
 		if kind := filepath.Ext(file.Name()); (kind == ".toml" || kind == ".key") && errors.Is(err, fs.ErrNotExist) {
 			supplied = append(supplied, filepath.Join(from, file.Name()))
 		}

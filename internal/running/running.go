@@ -1,25 +1,24 @@
-// Package running runs a replica as a process that serves for years, with the application that its program gives: it
-// is prime run, prime-etcd replica, and the daemon of prime-classic.
+// Package running runs a replica or another daemon as a process (layer 8): signals, logs, resource limits, the admin
+// endpoint and systemd notifications. Start at Replica, which prime run, prime-etcd, prime-classic and package service
+// share. Services link this package, so it must not import a command-line parser, BLS or fault injection.
 package running
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
 	"sync/atomic"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/running/invocation"
 	"github.com/primebft/prime/internal/server/node"
-	"github.com/primebft/prime/internal/sys/build"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/hugepages"
-	"github.com/primebft/prime/threshold/bls"
 )
 
 // heapAtFullLoad is about what the heap of a busy replica grows to with the limits as delivered.
@@ -27,12 +26,9 @@ const heapAtFullLoad = 1 << 30
 
 // Flags are those of a command that runs a replica.
 type Flags struct {
-	Dir string `required:"" placeholder:"DIR" help:"Replica directory, for example demo/r1."`
-	settingsFlag
-	adminFlag
-	commandline.Profiling
-	wanFlag
-	Puppet bool `hidden:"" help:"Accept fault-injection commands from prime lab on standard input, and report events on standard output."`
+	Dir      string `required:"" placeholder:"DIR" help:"Replica directory, for example demo/r1."`
+	Settings string `placeholder:"DIR" help:"Read-only directory that supplies the settings and keys missing from --dir."`
+	Admin    string `placeholder:"HOST:PORT" help:"Address for metrics and health checks, or \"off\". Overrides admin.listen in node.toml."`
 }
 
 // Program is what differs between the programs that run replicas.
@@ -41,19 +37,10 @@ type Program struct {
 	Check func(config.Config) error
 	// Open makes the application, for each start of the replica.
 	Open func(config.Config, *slog.Logger) (Application, error)
-	// Attack makes the replica faulty, unless it is zero.
-	Attack Attack
 	// Notes are the first lines of the log. The program must not write them itself, because that can block.
 	Notes string
-}
-
-// Attack has the fields of attack.Timed, which the minimal build does not link.
-type Attack struct {
-	Delay             bool
-	Hold, Step, Every time.Duration
-	Inconsistent      int
-	After             time.Duration
-	Reconciliation    bool
+	// NoWait ends the process after a storage error, instead of waiting until the disk is writable again.
+	NoWait bool
 }
 
 // Application is what runs on top of a replica.
@@ -62,6 +49,9 @@ type Application struct {
 	Opened func(*prime.Replica) error // is called once the replica has its folder; it may be nil
 	Close  func() error               // is called when the replica has ended, or has not opened; it may be nil
 
+	Work func(*prime.Replica) error // runs on its own goroutine after Opened; an error stops the replica; it may be nil
+
+	Options  []prime.Option         // override the process's own
 	Troubles func() []prime.Trouble // its own health warnings; it may be nil
 	Metrics  []prometheus.Collector // its own metrics
 }
@@ -88,15 +78,9 @@ type runner struct {
 }
 
 // Replica runs a replica until it is told to stop, or cannot go on.
-func Replica(on *commandline.Invocation, f Flags, p Program) error {
-	if err := commandline.CheckFaultFlags(f.WAN, f.Puppet); err != nil {
-		return err
-	}
-	if build.Minimal && p.Attack != (Attack{}) {
-		return commandline.UsageError(build.Missing("fault injection"))
-	}
+func Replica(on *invocation.Invocation, f Flags, p Program) error {
 	c := &runner{Flags: f, program: p, ownProcess: ownProcess(on)}
-	return Unattended(on, func(on *commandline.Invocation, known func() []prime.Trouble) error {
+	return Unattended(on, func(on *invocation.Invocation, known func() []prime.Trouble) error {
 		c.known = known
 		if p.Notes != "" {
 			fmt.Fprint(on.Err, p.Notes)
@@ -106,8 +90,8 @@ func Replica(on *commandline.Invocation, f Flags, p Program) error {
 }
 
 // start checks the data directory, and runs the replica.
-func (c *runner) start(on *commandline.Invocation) error {
-	if err := c.settingsFlag.link(c.Dir); err != nil {
+func (c *runner) start(on *invocation.Invocation) error {
+	if err := c.link(c.Dir); err != nil {
 		return err
 	}
 	RestoreKeyModes(c.Dir, on.Log)
@@ -133,7 +117,7 @@ func (c *runner) load() (config.Config, error) {
 }
 
 // run runs the replica again and again, as long as it can.
-func (c *runner) run(on *commandline.Invocation, cfg config.Config) error {
+func (c *runner) run(on *invocation.Invocation, cfg config.Config) error {
 	if err := enoughMemory(); err != nil {
 		return err
 	}
@@ -141,15 +125,8 @@ func (c *runner) run(on *commandline.Invocation, cfg config.Config) error {
 	if c.ownProcess {
 		shareCPUs(cfg, on.Log)
 	}
-	faults := c.newInjector(on, cfg)
-	defer faults.close()
-	stop, err := c.StartProfile()
-	if err != nil {
-		return err
-	}
-	defer stop()
 	for {
-		err := c.replica(on, cfg, faults)
+		err := c.replica(on, cfg)
 		switch {
 		case errors.Is(err, errkind.ErrReset):
 			on.Log.Info("restarting the replica because the cluster was reset")
@@ -169,12 +146,8 @@ func (c *runner) run(on *commandline.Invocation, cfg config.Config) error {
 }
 
 // replica runs the replica until it ends. errkind.ErrReset: it has to start again.
-func (c *runner) replica(on *commandline.Invocation, cfg config.Config, faults injector) error {
-	options, err := faults.options(cfg, c.program.Attack)
-	if err != nil {
-		return err
-	}
-	operators, err := c.adminFlag.listen(&cfg)
+func (c *runner) replica(on *invocation.Invocation, cfg config.Config) error {
+	operators, err := c.listen(&cfg)
 	if err != nil {
 		return err
 	}
@@ -184,16 +157,13 @@ func (c *runner) replica(on *commandline.Invocation, cfg config.Config, faults i
 		return err
 	}
 	defer application.close(on.Log)
-	if c.WAN != "" {
-		on.Log.Warn("the links to other replicas are emulated", "profile", c.WAN)
-	}
 	troubles := c.known
 	if application.Troubles != nil {
 		troubles = func() []prime.Trouble { return append(c.known(), application.Troubles()...) }
 	}
-	options = append(options, prime.WithLogger(on.Log), prime.WithThreshold(bls.Scheme{}), prime.WithControlSocket(),
-		prime.WithTroubles(troubles), prime.WithConfigCheck(c.program.Check))
-	r, err := prime.Open(cfg, application.Application, options...)
+	options := []prime.Option{prime.WithLogger(on.Log), prime.WithControlSocket(), prime.WithTroubles(troubles),
+		prime.WithConfigCheck(c.program.Check)}
+	r, err := prime.Open(cfg, application.Application, append(options, application.Options...)...)
 	if err != nil {
 		return err
 	}
@@ -207,12 +177,12 @@ func (c *runner) replica(on *commandline.Invocation, cfg config.Config, faults i
 			return errors.Join(err, r.CloseNow())
 		}
 	}
-	faults.obey(on)
-	return c.serve(on, cfg, r)
+	return c.serve(on, cfg, r, application.Work)
 }
 
 // serve waits for the end and brings it about. The control socket stays open so that updates still get their results.
-func (c *runner) serve(on *commandline.Invocation, cfg config.Config, r *prime.Replica) error {
+func (c *runner) serve(on *invocation.Invocation, cfg config.Config, r *prime.Replica,
+	work func(*prime.Replica) error) (failure error) {
 	ready := make(chan struct{})
 	systemd := NewSupervisor(on.Log)
 	systemd.Tell("READY=1") // a machine's boot must not wait for the other machines: STATUS says how far this one is
@@ -226,17 +196,26 @@ func (c *runner) serve(on *commandline.Invocation, cfg config.Config, r *prime.R
 		status := r.Status()
 		return oneLine(&status), status.Health.Live
 	})()
+	failed := make(chan error, 1)
+	if work != nil {
+		go func() {
+			if err := work(r); err != nil {
+				failed <- err
+			}
+		}()
+	}
 	select {
+	case failure = <-failed:
 	case <-r.Done():
 	case <-on.Context.Done():
 		on.Log.Info("stopping", "drain", cfg.Node.Timing.Drain)
 	}
-	if !errors.Is(r.Err(), errkind.ErrReset) && c.lasts(r.Err()) {
+	if !errors.Is(r.Err(), errkind.ErrReset) && c.lasts(cmp.Or(r.Err(), failure)) {
 		systemd.Tell("STOPPING=1")
 	}
 	if err := r.Close(); err != nil && r.Err() == nil {
 		on.Log.Warn("stopped with unfinished work", "what", err)
 	}
 	<-ready
-	return r.Err()
+	return cmp.Or(r.Err(), failure)
 }

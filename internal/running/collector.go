@@ -6,7 +6,7 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 
-	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/internal/running/invocation"
 )
 
 const (
@@ -16,7 +16,7 @@ const (
 
 // CollectLessOften lets a small heap grow by heapGrowth between collections, unless GOGC is set. A busy process with
 // little data would otherwise collect many times per second. Go's memory limit still applies.
-func CollectLessOften(on *commandline.Invocation) {
+func CollectLessOften(on *invocation.Invocation) {
 	if ownProcess(on) && os.Getenv("GOGC") == "" {
 		paceCollector()
 	}

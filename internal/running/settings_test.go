@@ -35,7 +35,7 @@ func TestSettingsElsewhere(t *testing.T) {
 	create(t, filepath.Join(top, "c"), 0)
 	from, dir := filepath.Join(top, "c", "r1"), filepath.Join(top, "data", "r1")
 	for range 2 {
-		if err := (settingsFlag{from}).link(dir); err != nil {
+		if err := (Flags{Settings: from}).link(dir); err != nil {
 			t.Fatal(err)
 		}
 		cfg, err := config.Load(dir)
@@ -60,7 +60,7 @@ func TestSettingsElsewhere(t *testing.T) {
 	if err != nil || strings.Contains(string(text), "newer") {
 		t.Errorf("the settings have changed: %v", err)
 	}
-	err = settingsFlag{filepath.Join(top, "nowhere")}.link(dir)
+	err = Flags{Settings: filepath.Join(top, "nowhere")}.link(dir)
 	if err == nil || !strings.Contains(err.Error(), "--settings") {
 		t.Errorf("a folder that is not there: %v", err)
 	}
