@@ -9,6 +9,9 @@ import (
 // only a checkpoint shortens its log. So a replica that has executed nothing for Limits.CheckpointTime introduces a request without
 // updates, a beat: it is ordered like any other, its ordinal has a later time, and by that a checkpoint is due.
 
+// Beat makes a beat due in the next step. The request is logged as a fact, so a replay needs no input for this call.
+func (r *Replica) Beat() { r.beatAt = 0 }
+
 // beat introduces one if it is time to.
 func (r *Replica) beat(now clock.Instant, out *effect.Output) {
 	if now >= r.beatAt {

@@ -3,6 +3,7 @@ package host
 import (
 	"time"
 
+	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/proto/clock"
 )
 
@@ -26,3 +27,12 @@ func (h *Host) Calendar(now clock.Instant, wall int64) (step time.Duration, step
 
 // Ordered is the ordered time of the last executed ordinal, and when this host first saw it.
 func (h *Host) Ordered() clock.Ordered { return h.ordered }
+
+// Beat introduces a request without updates, unless a request of this replica is in flight. Its ordinal advances
+// ordered time. The frozen cores do not do so.
+func (h *Host) Beat(now clock.Instant) {
+	if c, ok := h.core.(*core.Replica); ok {
+		c.Beat()
+		h.Step(now, core.Tick)
+	}
+}

@@ -18,6 +18,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
@@ -98,6 +99,7 @@ type Options struct {
 	Threshold    threshold.Scheme // nil unless the cluster's proofs are threshold signatures
 	Disk         file.Disk        // for the write-ahead log; nil is the machine's
 	SegmentBytes int64            // of the write-ahead log; 0 is the default
+	Tick         time.Duration    // of prime.WithTick; 0: none
 
 	// These are for tests and attacks, and may be zero.
 	Check   bool // verify costly invariants

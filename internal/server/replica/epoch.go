@@ -73,6 +73,9 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 		Updates: r.updates, Troubles: o.lacks, Files: o.files, Asker: o.asker(cfg),
 		Threshold: o.Threshold, Disk: o.Disk, Check: o.Check, Wrap: o.Machine, Scheme: o.Scheme,
 	}
+	if o.Tick != nil {
+		options.Tick = *o.Tick
+	}
 	if previous != nil {
 		options.Ended = host.Ended{Epoch: previous.cfg.Cluster.Epoch, Ending: previous.node.Ending()}
 		options.SpareSegment = previous.node.TakeSpareSegment()

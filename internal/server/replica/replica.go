@@ -80,7 +80,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	if err := cfg.Validate(); err != nil {
 		return nil, errors.Join(err, o.close())
 	}
-	if err := cmp.Or(node.CheckBuild(cfg), o.checkProgram(cfg)); err != nil {
+	if err := cmp.Or(node.CheckBuild(cfg), o.checkProgram(cfg), o.checkTick(&cfg.Cluster)); err != nil {
 		return nil, errors.Join(err, o.close())
 	}
 	cfg = o.safeSettings(cfg)

@@ -1,0 +1,46 @@
+package node
+
+import (
+	"time"
+
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/server/monitor"
+)
+
+// quorumPoll is the least time between two counts of the connections while a heartbeat waits for a quorum.
+const quorumPoll = 20 * time.Millisecond
+
+// beats schedules the heartbeat requests that give the application a no-op. The loop sets no timer for them: it runs
+// at least once a second, and whenever a peer sends a message.
+type beats struct {
+	interval time.Duration // Options.Tick
+	due      clock.Instant // of the next call of loop.beat
+}
+
+// beat introduces a heartbeat if ordered time is stale, or if the application needs a record to migrate.
+func (l *loop) beat(now clock.Instant) {
+	b, migrates := &l.beats, l.awaitsMigration()
+	age := time.Duration(time.Now().UnixNano() - l.host.Ordered().Time).Abs() // ordered time may be ahead
+	switch {
+	case !migrates && b.interval == 0:
+		b.due = clock.Never
+	case !migrates && age < b.interval:
+		b.due = now.Add(b.interval - age)
+	case connected(l.queues.net.Peers()) < l.shared.Group().Quorum(): // Drain would wait for the request
+		b.due = now.Add(quorumPoll)
+	default:
+		b.due = now.Add(max(b.interval, time.Second))
+		l.host.Beat(l.now)
+		l.endStep(monitor.InputTick)
+	}
+}
+
+// awaitsMigration reports whether the epoch has an application version, and may have no ordinal yet. Replicas and
+// followers hold queries until then, see delivery.Adapter.Unmigrated.
+func (l *loop) awaitsMigration() bool {
+	c, executed, began := &l.cfg.Cluster, l.executedOrdinal(), l.checkpoints.Began()
+	if began == 0 && c.Epoch > l.start.firstEpoch { // unknown to a replica that has joined
+		began = l.intake.firstOrdinal.Load()
+	}
+	return c.ApplicationVersion > 0 && executed <= began
+}

@@ -1,0 +1,103 @@
+package primetest_test
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/primetest"
+)
+
+// timeline keeps the records that it gets.
+type timeline struct {
+	mu      sync.Mutex
+	records []app.Record
+}
+
+func newTimeline(int, string) (*timeline, error) { return new(timeline), nil }
+
+func (l *timeline) Deliver(batch []app.Record) [][]byte {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.records = append(l.records, batch...)
+	return make([][]byte, len(batch))
+}
+
+func (l *timeline) all() []app.Record {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.records)
+}
+
+// wantTicks lets virtual time pass, and checks the no-ops that an application gets meanwhile.
+func wantTicks(t *testing.T, l *timeline, interval time.Duration, count int) {
+	t.Helper()
+	before, last := len(l.all()), time.Now().UnixNano()
+	time.Sleep(time.Duration(count) * interval)
+	got := l.all()[before:]
+	if len(got) > 4*(count+1) {
+		t.Errorf("%d records in %d intervals", len(got), count)
+	}
+	for _, r := range append(got, app.Record{Time: time.Now().UnixNano()}) {
+		if gap := time.Duration(r.Time - last); !r.NoOp() || gap > interval+1100*time.Millisecond {
+			t.Errorf("got %+v after %s", r, gap)
+		}
+		last = r.Time
+	}
+}
+
+func TestTicks(t *testing.T) {
+	const interval = 3 * time.Second
+	for name, option := range map[string]primetest.Option{"secure": nil, "replicas submit": primetest.WithReplicasSubmit()} {
+		vtime.Run(t, name, func(t *testing.T) {
+			c := primetest.New(t, newTimeline, option, primetest.WithReplicaOptions(prime.WithTick(interval)))
+			wantTicks(t, c.App(2), interval, 3)
+			c.Kill(1) // the leader
+			c.WaitNewLeader(1)
+			c.WaitConverged()
+			wantTicks(t, c.App(2), interval, 3)
+
+			c.Kill(3) // ticks must not pile up without a quorum
+			time.Sleep(10 * interval)
+			before := len(c.App(2).all())
+			c.Restart(1) // its log has heartbeats
+			c.Restart(3)
+			c.WaitConverged()
+			if count := len(c.App(2).all()) - before; count > 8 {
+				t.Errorf("%d records after the outage", count)
+			}
+			wantTicks(t, c.App(1), interval, 3)
+		})
+	}
+}
+
+func TestNoTicksByDefault(t *testing.T) { vtime.Test(t, testNoTicksByDefault) }
+
+func testNoTicksByDefault(t *testing.T) {
+	c := primetest.New(t, newTimeline)
+	time.Sleep(20 * time.Second)
+	if got := c.App(1).all(); len(got) > 0 {
+		t.Errorf("an idle cluster has ordered %+v", got)
+	}
+}
+
+func TestTickRefusals(t *testing.T) { vtime.Test(t, testTickRefusals) }
+
+func testTickRefusals(t *testing.T) {
+	c := primetest.New(t, newTimeline, primetest.WithSize(0, 0))
+	cfg, err := prime.LoadConfig(c.Dir(1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, interval := range []time.Duration{-time.Hour, 0, time.Second - 1} {
+		_, err := prime.Open(cfg, new(timeline), prime.WithTick(interval))
+		if err == nil || !strings.Contains(err.Error(), "at least 1s") {
+			t.Errorf("%s: %v", interval, err)
+		}
+	}
+}
