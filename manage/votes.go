@@ -31,6 +31,8 @@ const (
 	voteRounds = 3
 )
 
+var errUnread = errors.New(operator.CannotRead)
+
 // voteAnswer is a replica's valid vote, or the reason why there is none.
 type voteAnswer struct {
 	survey.Member
@@ -132,7 +134,16 @@ func (c *transition) checkNewcomers() error {
 		case len(slices.DeleteFunc(slices.Clone(reports), reaches)) > c.F:
 			return errors.New("its peers cannot reach it; start it, or correct its node.toml or the firewall")
 		}
-		return c.tryNewcomer(ctx, fresh[i])
+		err := c.tryNewcomer(ctx, fresh[i])
+		// Another party may have requested that trial early, before the voters let the new replica read.
+		if errors.Is(err, errUnread) && chans.Sleep(ctx, operator.RereadPause+time.Second) == nil {
+			err = c.tryNewcomer(ctx, fresh[i])
+		}
+		if errors.Is(err, errUnread) {
+			c.say("r%d could not read the state ahead, so its application has not been tried", fresh[i].ID)
+			return nil
+		}
+		return err
 	})
 	var able []config.Replica
 	var why []string
@@ -155,7 +166,9 @@ func (c *transition) tryNewcomer(ctx context.Context, r config.Replica) error {
 	for begun, told := time.Now(), false; ; told = true {
 		_, err := survey.Ask(ctx, r, voteTimeout, func(o *operator.Conn, ctx context.Context) (reconfig.Vote, error) {
 			v, err := o.Vote(ctx, c.document)
-			if err != nil && !o.Broken() && !errors.Is(err, operator.ErrLater) &&
+			if err != nil && strings.Contains(err.Error(), operator.CannotRead) {
+				err = errUnread
+			} else if err != nil && !o.Broken() && !errors.Is(err, operator.ErrLater) &&
 				!strings.Contains(err.Error(), operator.CannotJoin) {
 				err = nil
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -28,7 +29,7 @@ import (
 type firewall struct {
 	*memnet.Network
 	rejected sync.Map
-	sources  sync.Map // by source address: true if it is translated, false if it is rejected
+	sources  sync.Map // by source address: the *net.TCPAddr to which it is translated, or nil if it is rejected
 }
 
 func (f *firewall) Dial(ctx context.Context, from net.Addr, network, to string) (vnet.Stream, error) {
@@ -36,11 +37,11 @@ func (f *firewall) Dial(ctx context.Context, from net.Addr, network, to string) 
 		return nil, &net.OpError{Op: "dial", Net: network, Err: why.(error)}
 	}
 	if source, ok := from.(*net.TCPAddr); ok && source != nil {
-		switch translated, _ := f.sources.Load(source.IP.String()); translated {
-		case true:
-			from = nil
-		case false:
+		translated, listed := f.sources.Load(source.IP.String())
+		if listed && translated.(*net.TCPAddr) == nil {
 			return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.EHOSTUNREACH}
+		} else if listed {
+			from = translated.(*net.TCPAddr)
 		}
 	}
 	return f.Network.Dial(ctx, from, network, to)
@@ -146,16 +147,25 @@ func TestRejectedAddressesAreRefused(t *testing.T) {
 
 // Connections from the new addresses are rejected, or arrive from another address, which the peers would not admit.
 func TestWrongSourcesAreRefused(t *testing.T) {
+	former, other := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, &net.TCPAddr{IP: net.IPv4(127, 0, 9, 9)}
 	for name, x := range map[string]struct {
 		moving     int
-		translated bool
-	}{"all rejected": {4, false}, "two rejected": {2, false}, "all translated": {4, true}} {
+		translated *net.TCPAddr
+	}{
+		"all rejected": {4, nil}, "two rejected": {2, nil}, "all translated": {4, former},
+		"two translated to their former address": {2, former}, "two translated to another": {2, other},
+	} {
 		t.Run(name, func(t *testing.T) {
 			runWalled(t, nil, func(w *walled) {
 				var edits config.Edits
 				for id := 1; id <= x.moving; id++ {
 					edits.Settings = append(edits.Settings, fmt.Sprintf("r%d.peers=127.0.1.%[1]d:90%[1]d", id))
 					w.sources.Store(fmt.Sprint("127.0.1.", id), x.translated)
+				}
+				for id := x.moving + 1; id <= 4; id++ { // the others move first, so that 127.0.0.1 is no address afterwards
+					_, err := w.manager.Reconfigure(w.t.Context(), manage.Change{Edits: config.Edits{
+						Settings: []string{fmt.Sprintf("r%d.peers=127.0.2.%[1]d:90%[1]d", id)}}}, w.o.key)
+					w.must(err)
 				}
 				file, _ := w.sign(edits)
 				w.refusedUntil(file, "it would reach fewer than 3 replicas", w.sources.Clear)
@@ -192,6 +202,38 @@ func TestNewMemberThatIsShutOut(t *testing.T) {
 		_, err = w.manager.SubmitWithout(w.t.Context(), file, 3)
 		w.must(err)
 		submitRounds(w.t, w.all[1], "changed", 1)
+	})
+}
+
+// unrestorable is a ledger whose Restore fails.
+type unrestorable struct{ *ledger }
+
+func (unrestorable) Restore(io.Reader) error { return errors.New("unknown format") }
+
+// The firewall opens the client ports only to clients, so a new member on another machine reads at the peer ports.
+func TestNewMemberReadsAtThePeerPorts(t *testing.T) {
+	runWalled(t, nil, func(w *walled) {
+		submitRounds(w.t, w.all[0], "before", 1)
+		fourth := &resident{name: "new", dir: filepath.Join(w.t.TempDir(), "new")}
+		r4, _, err := config.Keygen(fourth.dir,
+			config.Replica{ID: 4, PeerAddress: "127.0.3.4:900", ClientAddress: "127.0.3.4:901"})
+		w.must(err)
+		file, next := w.sign(config.Edits{Replace: []config.Replica{r4}})
+		fourth.join(w.t, w.o, next)
+		w.must(fourth.Close())
+		cfg, err := prime.LoadConfig(fourth.dir)
+		w.must(err)
+		fourth.openWith(w.t, cfg, unrestorable{&ledger{}})
+		d, err := clusterdir.ReadChange(file)
+		w.must(err)
+		for _, r := range w.running.Replicas {
+			_, err := w.o.vote(w.t, w.running, r.ID, d)
+			w.must(err)
+			w.rejected.Store(r.ClientAddress, syscall.EHOSTUNREACH)
+		}
+		if _, err := w.o.vote(w.t, next, 4, d); !strings.Contains(fmt.Sprint(err), "unknown format") {
+			w.t.Fatalf("got %v, want the error of Restore", err)
+		}
 	})
 }
 

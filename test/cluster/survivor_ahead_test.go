@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
@@ -48,8 +49,12 @@ func testSurvivorBehind(t *testing.T, kind string, checkpoint bool) {
 		if err == nil || !strings.Contains(err.Error(), "moved aside") {
 			t.Fatalf("want the remedy for the application's files, got %v", err)
 		}
-		return
-	} else if err != nil {
+		c.openSocket(0)
+		c.serve(0, &savedHeadcount{}, app.Position{})
+		vtime.Elapse(10 * time.Second)
+		err = c.forceAlone(o)
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
 	c.submit(0)

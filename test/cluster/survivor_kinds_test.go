@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/manage"
 )
@@ -89,4 +90,34 @@ func TestEveryKindSurvives(t *testing.T) {
 			c.submit(0)
 		})
 	}
+}
+
+// Under rules 1, an epoch ends at its next scheduled checkpoint. A forced change takes one at once.
+func TestRareCheckpointsUnderFirstRules(t *testing.T) {
+	often(t)
+	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
+		c := newCounting(t, newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
+			durableReplicas(c, n)
+			c.Rules, c.Limits.CheckpointOrdinals = config.ReleaseRules, 1<<30
+		}))
+		o := c.newOperators(t)
+		for i := range c.all {
+			c.open(i, &savedHeadcount{})
+		}
+		c.submit(0, 1)
+		manager := manage.Cluster{Dir: c.all[0].dir, Confirm: func(string, manage.Plan) error { return nil }}
+		change := manage.Change{Edits: config.Edits{Settings: []string{fmt.Sprint("rules=", config.NewestRules)}}}
+		if _, err := manager.Reconfigure(t.Context(), change, o.key); !strings.Contains(fmt.Sprint(err), "stop 2 replicas") {
+			t.Fatalf("got %v, want a refusal that names the remedy", err)
+		}
+		c.submit(2)
+		lose(t, c.all[2:]...)
+		change.Survivors, change.Absent = true, []int{3, 4}
+		if _, err := manager.Reconfigure(t.Context(), change, o.key); err != nil {
+			t.Fatal(err)
+		}
+		c.open(2, &savedHeadcount{})
+		c.open(3, &savedHeadcount{})
+		c.submit(0, 1, 2, 3)
+	})
 }

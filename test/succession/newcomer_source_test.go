@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -91,21 +92,47 @@ func TestNewMemberRestoresNoForeignState(t *testing.T) {
 	})
 }
 
-// A new member may be unable to read the state before the change. That is no reason to refuse the change.
+// A new member may be unable to read the state before the change. It reports that, which is not a refusal.
 func TestNewMemberThatCannotReadAhead(t *testing.T) {
 	runTrial(t, func(c *trialCluster) {
 		c.wantOrdering()
 		edits, _ := c.startReplacement(&fragile{id: 4, on: c}, nil)
 		d := c.readChange()
-		if err := c.tryNewMember(edits, d); err != nil {
+		if err := c.tryNewMember(edits, d); !strings.Contains(fmt.Sprint(err), operator.CannotRead) {
 			c.t.Errorf("f+1 replicas have not tried the change, like absent ones: %v", err)
 		}
 		for id := 1; id <= 4; id++ {
 			c.Kill(id)
 		}
 		vtime.Elapse(time.Minute) // a verdict stands for a while
-		if err := c.tryNewMember(edits, d); err != nil {
-			c.t.Errorf("its peers are unreachable, as behind a firewall: %v", err)
+		if err := c.tryNewMember(edits, d); !strings.Contains(fmt.Sprint(err), operator.CannotRead) {
+			c.t.Errorf("its peers are unreachable: %v", err)
+		}
+	}, withoutReaders)
+}
+
+// A Byzantine replica requests the new member's trial before the voters let that read.
+func TestEarlyRequestSkipsNoRestore(t *testing.T) {
+	runTrial(t, func(c *trialCluster) {
+		c.wantOrdering()
+		p := &picky{fragile: &fragile{id: 4, on: c}, fixed: new(atomic.Bool),
+			fault: func(*fragile) error { return errors.New("unknown format") }}
+		edits, _ := c.startReplacement(p, nil)
+		c.Kill(3)
+		ctx, cancel := context.WithCancel(c.t.Context())
+		var asking sync.WaitGroup
+		defer asking.Wait()
+		defer cancel()
+		d := c.readChange()
+		asking.Go(func() {
+			for ; ctx.Err() == nil; vtime.Elapse(100 * time.Millisecond) {
+				_ = c.tryNewMember(edits, d) // only its effect matters
+			}
+		})
+		vtime.Elapse(time.Second)
+		manager, _ := c.Operator()
+		if _, err := manager.SubmitWithout(ctx, changeFile, 3); !strings.Contains(fmt.Sprint(err), "unknown format") {
+			c.t.Errorf("got %v, want the error of Restore", err)
 		}
 	}, withoutReaders)
 }

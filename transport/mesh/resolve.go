@@ -30,7 +30,42 @@ const (
 type resolver struct {
 	fixed map[netip.Addr]int // number of peers that are configured at each IP address
 	names []*peerName
-	mu    sync.Mutex // of the names' addresses
+
+	mu     sync.Mutex        // of guests, and of the names' addresses
+	guests map[string]*guest // by host
+}
+
+// guest is a machine that is admitted for a while, although no peer is configured there.
+type guest struct {
+	addrs  []netip.Addr
+	expiry *time.Timer
+}
+
+// guestAddresses is how many addresses of one guest are admitted.
+const guestAddresses = 8
+
+// Admit lets a host connect from addrs for a while, as if a peer were there. It is for the members of the next
+// configuration, which ask Questions. A later call for the same host replaces this one.
+func (m *Mesh) Admit(host string, addrs []netip.Addr, lifetime time.Duration) {
+	r, g := &m.resolver, &guest{}
+	for _, addr := range addrs[:min(len(addrs), guestAddresses)] {
+		g.addrs = append(g.addrs, addr.Unmap().WithZone(""))
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if previous := r.guests[host]; previous != nil {
+		previous.expiry.Stop()
+	} else if r.guests == nil {
+		r.guests = map[string]*guest{}
+	}
+	r.guests[host] = g
+	g.expiry = time.AfterFunc(lifetime, func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		g.addrs = nil
+		m.admitAddresses()
+	})
+	m.admitAddresses()
 }
 
 // peerName is the host name of one peer.
@@ -54,6 +89,11 @@ func (r *resolver) hurry() {
 func (r *resolver) allows(addr netip.Addr, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	for _, g := range r.guests {
+		if slices.Contains(g.addrs, addr) {
+			return true
+		}
+	}
 	return r.fixed[addr] > 0 || slices.ContainsFunc(r.names, func(n *peerName) bool {
 		has := func(a netip.Addr) bool { return a.Unmap().WithZone("") == addr }
 		return n.handshakes == nil || slices.ContainsFunc(n.addrs, has) && n.handshakes.AllowN(now, 1)
@@ -63,6 +103,8 @@ func (r *resolver) allows(addr netip.Addr, now time.Time) bool {
 // watchAddresses tells the gate where the peers are, and keeps that up to date for peers that have a host name.
 func (m *Mesh) watchAddresses() {
 	r := &m.resolver
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	r.fixed = map[netip.Addr]int{}
 	for _, id := range m.names() {
 		host, _, err := net.SplitHostPort(m.peers[id].Address)
@@ -117,10 +159,16 @@ func (m *Mesh) resolve(n *peerName) {
 	m.admitAddresses()
 }
 
-// admitAddresses gives the gate the addresses of all peers. Once the lookups have started, it needs resolver.mu.
+// admitAddresses gives the gate the addresses of all peers. The caller holds resolver.mu.
 func (m *Mesh) admitAddresses() {
 	r := &m.resolver
-	all := maps.Clone(r.fixed)
+	all := map[netip.Addr]int{}
+	maps.Copy(all, r.fixed)
+	for _, g := range r.guests {
+		for _, addr := range g.addrs {
+			all[addr]++
+		}
+	}
 	for _, name := range r.names {
 		for _, addr := range name.addrs {
 			all[addr.Unmap().WithZone("")]++

@@ -51,6 +51,31 @@ func TestPeerAtNewAddress(t *testing.T) {
 	})
 }
 
+func TestGuestsAreLimitedAndExpire(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := &Mesh{gate: newGate([]int{1}, 5)}
+		var addrs []netip.Addr
+		for i := range guestAddresses + 1 {
+			addrs = append(addrs, netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}))
+		}
+		admitted := func(i int) bool { return m.gate.knows(addrs[i]) && m.resolver.allows(addrs[i], time.Now()) }
+		m.Admit("new", addrs, time.Second)
+		if !admitted(0) || m.gate.knows(addrs[guestAddresses]) {
+			t.Error("the gate does not have exactly the guest's first addresses")
+		}
+		m.Admit("new", addrs[1:], time.Minute)
+		<-time.After(30 * time.Second)
+		if m.gate.knows(addrs[0]) || !admitted(guestAddresses) {
+			t.Error("the second call has not replaced the first")
+		}
+		<-time.After(time.Minute)
+		if m.gate.knows(addrs[1]) {
+			t.Error("the guest is still admitted")
+		}
+	})
+}
+
 func TestAddressesOfANameShareItsHandshakes(t *testing.T) {
 	t.Parallel()
 	at := func(i int) netip.Addr { return netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}) }

@@ -9,7 +9,6 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
-	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/address"
 )
 
@@ -86,19 +85,4 @@ func Following(ctx context.Context, trusted *config.Cluster, own crypto.Signer,
 	}
 	asking.Wait()
 	return agreed
-}
-
-// CheckPeerPort verifies that the replica with a key answers at an address for replicas.
-func (who *Asker) CheckPeerPort(ctx context.Context, at string, key ed25519.PublicKey, own crypto.Signer) error {
-	cert, err := clientwire.Certificate(own)
-	if err != nil {
-		return err
-	}
-	cfg := clientwire.ClientTLS(cert, key)
-	cfg.NextProtos = []string{clientwire.OperatorALPN}
-	conn, err := (&Address{links: at, asker: who}).shake(ctx, at, cfg)
-	if err == nil {
-		_ = conn.NetConn().Close() // nothing was sent
-	}
-	return err
 }

@@ -18,6 +18,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"time"
 
 	"github.com/primebft/prime/internal/conf/peerinfo"
@@ -66,6 +67,12 @@ var ErrOlder = errors.New("the replica's version is too old for reconfiguration:
 // judge the change.
 const CannotJoin = "the new replica cannot take over the cluster's state"
 
+// CannotRead is the answer of a new member that got no state for its trial. It repeats that trial after RereadPause.
+const CannotRead = "the new replica cannot read the cluster's state before the change"
+
+// RereadPause is how long the answer CannotRead stands.
+const RereadPause = 5 * time.Second
+
 // ErrLater says that the replica will vote, but not yet: ask again.
 var ErrLater = errors.New("it is not ready to vote yet")
 
@@ -91,6 +98,7 @@ type question struct {
 	Version  int             `json:"version"`
 	Ask      string          `json:"ask"`
 	Change   json.RawMessage `json:"change,omitempty"`   // vote, prepare
+	Source   bool            `json:"source,omitempty"`   // prepare: only check the connection's source
 	Decision []byte          `json:"decision,omitempty"` // decide
 	After    uint32          `json:"after,omitempty"`    // chain: the epoch
 	Original bool            `json:"original,omitempty"` // chain: replicas of 1.8.0 may translate without it
@@ -121,6 +129,7 @@ type answer struct {
 	Rosters   []byte          `json:"rosters,omitempty"`   // rosters, ledger: a succession.Chain
 	More      bool            `json:"more,omitempty"`      // rosters: the chain continues
 	Overlay   bool            `json:"overlay,omitempty"`   // prepare
+	Unlisted  netip.Addr      `json:"unlisted,omitzero"`   // prepare: a source that the next epoch would not admit
 
 	Completion []byte `json:"completion,omitempty"` // of Change, if that is a completed forced reconfiguration
 

@@ -1,10 +1,16 @@
 package operator
 
 import (
+	"bufio"
 	"context"
+	"crypto"
 	"errors"
+	"fmt"
+	"net/netip"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
 // askPrepare lets a voter or a command try a replica's new addresses before the vote.
@@ -18,6 +24,8 @@ type Preparer interface {
 	// Prepare listens at the addresses that a signed change gives the replica, until release is called. overlay says
 	// that the overlay network would reach the replica.
 	Prepare(ctx context.Context, d *reconfig.Document) (overlay bool, release func(), err error)
+	// AdmitsSource reports whether the peer port would admit an address after a signed change.
+	AdmitsSource(ctx context.Context, d *reconfig.Document, from netip.Addr) bool
 }
 
 func (c *conversation) prepare(ctx context.Context, q *question, a *answer) error {
@@ -30,6 +38,13 @@ func (c *conversation) prepare(ctx context.Context, q *question, a *answer) erro
 		return err
 	}
 	c.server.work.Charge(c.party, prepareCost+c.server.configCost)
+	if q.Source {
+		from, err := netip.ParseAddrPort(c.conn.RemoteAddr().String())
+		if source := from.Addr().Unmap().WithZone(""); err == nil && !m.AdmitsSource(ctx, d, source) {
+			a.Unlisted = source
+		}
+		return nil
+	}
 	c.unprepare()
 	a.Overlay, c.prepared, err = m.Prepare(ctx, d)
 	return err
@@ -47,4 +62,31 @@ func (c *conversation) unprepare() {
 func (c *Conn) Prepare(ctx context.Context, d *reconfig.Document) (overlay bool, err error) {
 	a, err := c.ask(ctx, &question{Ask: askPrepare, Change: d.Encode()}, smallFrame)
 	return err == nil && a.Overlay, err
+}
+
+// CheckPeerPort verifies that a replica answers at its peer address. With a change, it also verifies that the replica
+// would admit this connection's source afterwards: a running port still admits the previous addresses.
+func (who *Asker) CheckPeerPort(ctx context.Context, r config.Replica, own crypto.Signer, d *reconfig.Document) error {
+	cert, err := clientwire.Certificate(own)
+	if err != nil {
+		return err
+	}
+	cfg := clientwire.ClientTLS(cert, r.PublicKey)
+	cfg.NextProtos = []string{clientwire.OperatorALPN}
+	conn, err := (&Address{links: r.PeerAddress, asker: who}).shake(ctx, r.PeerAddress, cfg)
+	if err != nil {
+		return err
+	}
+	defer conn.NetConn().Close()
+	if d == nil {
+		return nil
+	}
+	// A port that has only the next epoch's addresses may not answer. It has checked the source before the handshake.
+	c := &Conn{conn: conn, raw: conn.NetConn(), in: bufio.NewReader(conn)}
+	a, err := c.ask(ctx, &question{Ask: askPrepare, Change: d.Encode(), Source: true}, smallFrame)
+	if err == nil && a.Unlisted.IsValid() {
+		return fmt.Errorf("connections arrive there from %s, which is no replica's address after the change",
+			a.Unlisted.WithZone("")) // a zone may be any text
+	}
+	return nil
 }

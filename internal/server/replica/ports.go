@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/sys/quota"
+	"github.com/primebft/prime/transport/mesh"
 )
 
 // ports is what the connections to a replica's client and peer ports share in one epoch.
@@ -20,6 +21,7 @@ type ports struct {
 	open      bool              // every key is a client or a reader
 	digest    [32]byte          // of the configuration, which takes too long to compute for each request
 	pacer     *quota.Pacer      // nil without network.uplink_bits
+	links     *mesh.Mesh        // owns the peer port; nil with another transport
 }
 
 // role is why the configuration lists a key.
@@ -47,6 +49,7 @@ func newPorts(cfg config.Config, uplink reader.Uplink) ports {
 			p.listed[key] = admittedKey
 		}
 	}
+	p.links, _ = uplink.(*mesh.Mesh)
 	p.pacer = quota.NewPacer(cfg.Node.Network.UplinkBits, func(bytes int) time.Duration {
 		if uplink == nil {
 			return 0

@@ -28,7 +28,7 @@ func (m member) Admit(conn net.Conn, config [32]byte) (operator.Admission, func(
 	}
 	drop, visit := func() { stranger.NetConn().Close() }, time.Duration(0)
 	if until, ok := m.trials.guests.Load([32]byte(key)); ok && !m.cfg.Cluster.AdmitsReader(key) {
-		visit = until.(time.Time).Sub(time.Unix(0, max(m.node.OrderedTime(), time.Now().UnixNano())))
+		visit = m.timeUntil(until.(time.Time))
 	}
 	a, serve := m.readers.Admit(conn, drop, key, config, visit)
 	if serve != nil {

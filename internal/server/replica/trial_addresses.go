@@ -201,7 +201,7 @@ func (m member) tryPeer(ctx context.Context, next config.Config, d *reconfig.Doc
 			_ = conn.Close() // nothing was sent
 		}
 	case direct(next):
-		err = m.tryPeerPort(ctx, o.asker(next), r)
+		err = m.tryPeerPort(ctx, o.asker(next), d, r, assumed)
 	default:
 		return fmt.Errorf("the overlay network does not reach r%d, which needs network.overlay, a site in the nodes' "+
 			"topology, and a running node with links", r.ID)
@@ -213,16 +213,19 @@ func (m member) tryPeer(ctx context.Context, next config.Config, d *reconfig.Doc
 }
 
 // tryPeerPort verifies that a member of the next epoch answers at its address. next is this replica in that epoch.
-func (m member) tryPeerPort(ctx context.Context, next *operator.Asker, r config.Replica) error {
+// assumed says that the member has not opened its port to the new addresses.
+func (m member) tryPeerPort(ctx context.Context, next *operator.Asker, d *reconfig.Document, r config.Replica,
+	assumed bool) error {
 	now := m.replica.opening.asker(m.cfg)
-	if now != nil && next != nil && now.From.Host != next.From.Host {
-		if err := next.From.Check(ctx, r.PeerAddress); err != nil {
-			return err
-		}
+	if now == nil || next == nil || now.From.Host == next.From.Host {
+		return next.CheckPeerPort(ctx, r, m.cfg.Key, nil)
 	}
-	err := next.CheckPeerPort(ctx, r.PeerAddress, r.PublicKey, m.cfg.Key)
-	if err != nil && !errors.Is(err, syscall.ECONNREFUSED) { // a running port admits only the current addresses
-		err = now.CheckPeerPort(ctx, r.PeerAddress, r.PublicKey, m.cfg.Key)
+	if err := next.From.Check(ctx, r.PeerAddress); err != nil {
+		return err
+	}
+	err := next.CheckPeerPort(ctx, r, m.cfg.Key, d)
+	if err != nil && assumed && !errors.Is(err, syscall.ECONNREFUSED) {
+		err = now.CheckPeerPort(ctx, r, m.cfg.Key, nil)
 	}
 	return err
 }

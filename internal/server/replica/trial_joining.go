@@ -32,6 +32,11 @@ var errDetached = errors.New("the application's process is not connected, or has
 var errShutOut = errors.New("it would not reach a quorum; open its peers' firewalls for its address, and move peers " +
 	"in a change of their own")
 
+var (
+	errUnread           = errors.New(operator.CannotRead)
+	errNothingToRestore = errors.New("the running epoch gives this replica no checkpoint")
+)
+
 // joins reports whether the replica waits for its first state, and d may be the change that admits it. If it was
 // created again after key rotations, it begins a later epoch than the replica was set up for.
 func (m member) joins(d *reconfig.Document) bool {
@@ -66,9 +71,11 @@ func (m member) tryJoining(ctx context.Context, d *reconfig.Document) error {
 		}
 	}
 	err := m.tryRestore(ctx, d)
-	// Absent replicas, and those of release 8, give a new member no state before the change.
-	if err == nil || errors.Is(err, reader.ErrNoCheckpoint) || errors.Is(err, reader.ErrNotReader) {
+	switch {
+	case err == nil, errors.Is(err, errNothingToRestore), errors.Is(err, reader.ErrNoCheckpoint) && !m.node.Snapshots():
 		return nil
+	case errors.Is(err, reader.ErrNoCheckpoint), errors.Is(err, reader.ErrNotReader):
+		return errUnread // its peers have not tried the change yet, or run release 8
 	}
 	return fmt.Errorf("%s: %w", operator.CannotJoin, err)
 }
@@ -141,12 +148,12 @@ func (m member) startRestore(ctx context.Context, d *reconfig.Document, result c
 	o := m.replica.opening
 	running, found := m.fetchRunning(ctx, &d.Change)
 	if !found {
-		o.Log.Warn("cannot try to restore the state before the change: too few replicas respond at their client ports")
+		o.Log.Warn("cannot try to restore the state before the change: too few replicas respond")
 		return reader.ErrNoCheckpoint
 	}
 	self, _ := m.cfg.Cluster.Replica(m.cfg.Node.ID)
 	if !feature.Readers.In(running.Rules) || slices.ContainsFunc(running.Replicas, sameMember(self)) { // it is only behind
-		return reader.ErrNoCheckpoint
+		return errNothingToRestore
 	}
 	options := snapshot.Options{Dir: o.dir.ResetTrial()}
 	if m.cfg.Node.Storage.Mode != config.StorageDurable {

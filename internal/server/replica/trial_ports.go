@@ -60,9 +60,35 @@ func (m member) Prepare(ctx context.Context, d *reconfig.Document) (overlay bool
 	if release, err = m.openPorts(ctx, d, &next); err != nil {
 		return false, nil, m.cannotRun(next, err)
 	}
+	m.admitNewHosts(ctx, d)
 	release = sync.OnceFunc(release)
 	time.AfterFunc(prepareTime, release)
 	return next.Node.Network.Overlay != "" && probeOverlay(ctx, next, d) == nil, release, nil
+}
+
+// AdmitsSource implements operator.Preparer.
+func (m member) AdmitsSource(ctx context.Context, d *reconfig.Document, from netip.Addr) bool {
+	return slices.Contains(peerSources(ctx, &d.Change.Next), from)
+}
+
+// admitNewHosts opens the running peer port to the hosts that operators have signed into a change, until that expires.
+// Moved replicas try their new addresses there, and new ones read the state.
+func (m member) admitNewHosts(ctx context.Context, d *reconfig.Document) {
+	signed := &d.Original().Change
+	if m.ports.links == nil || signed.Renewal != nil {
+		return
+	}
+	hosts := slices.DeleteFunc(peerHosts(&signed.Next), func(host string) bool {
+		return slices.Contains(peerHosts(&m.cfg.Cluster), host)
+	})
+	for i, addrs := range resolveAll(ctx, hosts) {
+		m.ports.links.Admit(hosts[i], addrs, m.timeUntil(signed.Until))
+	}
+}
+
+// timeUntil returns the time left before a deadline, by the local clock or the ordered time, whichever is later.
+func (m member) timeUntil(deadline time.Time) time.Duration {
+	return deadline.Sub(time.Unix(0, max(m.node.OrderedTime(), time.Now().UnixNano())))
 }
 
 // port is one of a replica's sockets, whose address in the configuration changes.
@@ -120,7 +146,7 @@ func (m member) openPorts(ctx context.Context, d *reconfig.Document, next *confi
 		if opened := t.open[p.listen]; opened != nil {
 			opened.users++
 			for _, a := range p.sources {
-				opened.sources.Store(a.Unmap().WithZone(""), true)
+				opened.sources.Store(a, true)
 			}
 			held = append(held, p.listen)
 		}
@@ -134,19 +160,33 @@ func (m member) openPorts(ctx context.Context, d *reconfig.Document, next *confi
 
 // peerSources returns the IP addresses of all replicas, as far as their names resolve.
 func peerSources(ctx context.Context, c *config.Cluster) []netip.Addr {
+	return slices.Concat(resolveAll(ctx, peerHosts(c))...)
+}
+
+func peerHosts(c *config.Cluster) (hosts []string) {
+	for _, r := range c.Replicas {
+		host, _, _ := address.Split(r.PeerAddress)
+		hosts = append(hosts, host)
+	}
+	return hosts
+}
+
+// resolveAll returns the current and the last known addresses of each host, in the form of a connection's source.
+func resolveAll(ctx context.Context, hosts []string) [][]netip.Addr {
 	ctx, cancel := context.WithTimeout(ctx, dialTime)
 	defer cancel()
-	found := make([][]netip.Addr, len(c.Replicas))
+	found := make([][]netip.Addr, len(hosts))
 	var resolving sync.WaitGroup
-	for i, r := range c.Replicas {
+	for i, host := range hosts {
 		resolving.Go(func() {
-			host, _, _ := address.Split(r.PeerAddress)
 			ips, _ := resolve(ctx, host) // tryNames judges a failure
-			found[i] = slices.Concat(ips, address.Last(host))
+			for _, ip := range slices.Concat(ips, address.Last(host)) {
+				found[i] = append(found[i], ip.Unmap().WithZone(""))
+			}
 		})
 	}
 	resolving.Wait()
-	return slices.Concat(found...)
+	return found
 }
 
 // openPort adds a port to trialPorts, whose lock the caller holds, unless it is one of the replica's own sockets.

@@ -21,7 +21,7 @@ const (
 	mostTried = 64
 	// A verdict stands for trialRest times the work that it took, and for at least trialPause.
 	trialRest  = 10
-	trialPause = 5 * time.Second
+	trialPause = operator.RereadPause
 	// refusalShown is how long the status shows a refusal if no other trial follows.
 	refusalShown = 15 * time.Minute
 )
