@@ -81,7 +81,8 @@ func notSubmitted(err error) error {
 
 // canNumber reports whether p may take a number now. The caller holds c.mu.
 func (c *Client) canNumber(p *Pending) bool {
-	return c.numbers.Available() && (c.backlog.count == 0 || p.postponed() || p.route.Urgent)
+	return c.numbers.Available() && c.ordering.inFlight == nil &&
+		(c.backlog.count == 0 || p.postponed() || p.route.Urgent)
 }
 
 func (p *Pending) postponed() bool { return p.numbered != nil }

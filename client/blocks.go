@@ -68,7 +68,7 @@ func (c *Client) claimBlock(life context.Context, losses numbering.Losses) *Pend
 	payload := claim.Payload(nonce)
 	expires := time.Now().Add(c.stretch(claimTimeout))
 	p := &Pending{claims: true, route: router.Route{Urgent: true}, expires: expires} // urgent updates may wait for it
-	c.prepare(life, p, payload)
+	c.prepare(life, p, payload, nil)
 	c.mu.Lock()
 	present := c.awaitPresent(life)
 	if c.refusal(life) != nil || !c.numbers.NeedsBlock() || present == 0 {

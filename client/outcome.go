@@ -194,6 +194,9 @@ func (c *Client) end(p *Pending, r Result, err error) {
 	c.limiter.Finish(&p.call, &p.update, p.began, now)
 	c.router.Finish(c.routed(p), c.config().ending(err), now)
 	c.callers.observe(len(c.open))
+	if err == nil && p.seq+1 == c.numbers.Next() {
+		c.ordering.executed, c.ordering.executedAt = p.seq, now
+	}
 	delete(c.open, p.seq)
 	c.queue.remove(p)
 	p.result, p.err, p.frame = r, err, nil

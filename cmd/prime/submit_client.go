@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"syscall"
 
@@ -18,7 +19,7 @@ import (
 	"github.com/primebft/prime/internal/sys/chans"
 )
 
-// runAsClient submits at the replicas' client ports. Each update waits for the previous one, to keep them in order.
+// runAsClient submits at the replicas' client ports.
 func (c *submitCmd) runAsClient(g *globals) error {
 	cfg, cluster, err := c.outsider()
 	if err != nil {
@@ -41,36 +42,119 @@ func (c *submitCmd) runAsClient(g *globals) error {
 	}
 	defer cl.Close()
 	if c.Text != "-" {
-		return c.submitAsClient(g, cl, ballot)
+		if c.repeated() == 0 && ballot.False(&wire.Update{Payload: []byte(c.Text)}) {
+			return c.failedOutside(g, 0, errInvalidCertificate)
+		}
+		result, err := c.submitOutside(g.ctx, cl)
+		return c.concludeAsClient(g, cl, result, err)
 	}
 	defer notifyBrokenPipe()()
-	lines, stop := make(chan *submission), make(chan struct{})
-	defer close(stop)
-	go func() {
-		defer close(lines)
-		readUpdates(g.in, clientwire.MaxPayload, stop, func(s *submission) bool { return enqueue(lines, s, stop) })
-	}()
-	for {
+	ctx, stop := context.WithCancel(g.ctx)
+	defer stop()
+	for groups := readGroups(ctx, g.in); ; {
 		select {
-		case <-g.ctx.Done():
-			return context.Cause(g.ctx)
-		case s, more := <-lines:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case lines, more := <-groups:
 			if !more {
-				return nil
+				return context.Cause(ctx)
 			}
-			if errors.As(s.err, new(*control.Failure)) {
-				s.err = fmt.Errorf("no cluster allows an update of more than %d bytes: make it smaller", clientwire.MaxPayload)
-			}
-			if s.err != nil {
-				return fmt.Errorf("line %d: %w", s.line, s.err)
-			}
-			one := *c
-			one.Text, one.line = string(s.payload), s.line
-			if err := one.submitAsClient(g, cl, ballot); err != nil {
+			if err := c.submitLines(g, cl, ballot, lines); err != nil {
 				return err
 			}
 		}
 	}
+}
+
+// The replicas' refusal would not be final, because this is an ordinary payload in the next epoch.
+var errInvalidCertificate = errors.New("not submitted: the update is an invalid reconfiguration certificate; " +
+	"reconfigure the cluster with prime change")
+
+// readGroups returns the lines that have arrived since the previous group was taken, so no line waits for the next. A
+// group ends after outstanding lines, or with the line that brings it to 1 MiB.
+func readGroups(ctx context.Context, in io.Reader) <-chan []*submission {
+	lines, groups := make(chan *submission), make(chan []*submission)
+	go func() {
+		defer close(lines)
+		readUpdates(in, clientwire.MaxPayload, ctx.Done(), func(s *submission) bool {
+			return enqueue(lines, s, ctx.Done())
+		})
+	}()
+	go func() {
+		defer close(groups)
+		var group []*submission
+		for open, size := true, 0; open || len(group) > 0; {
+			from, to := lines, groups
+			if !open || len(group) == outstanding || size >= clientwire.MaxPayload {
+				from = nil
+			}
+			if len(group) == 0 {
+				to = nil
+			}
+			select {
+			case s := <-from:
+				if open = s != nil; open {
+					group, size = append(group, s), size+len(s.payload)
+				}
+			case to <- group:
+				group, size = nil, 0
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	return groups
+}
+
+// submitLines submits lines in order, and prints the outcome of each that was sent. It stops at a failure.
+func (c *submitCmd) submitLines(g *globals, cl *client.Client, ballot *reconfig.Ballot, lines []*submission) error {
+	var payloads [][]byte
+	for _, s := range lines {
+		if s.err != nil || ballot.False(&wire.Update{Payload: s.payload}) {
+			break
+		}
+		payloads = append(payloads, s.payload)
+	}
+	var failed error
+	for len(payloads) > 0 && failed == nil { // a lost result ends the call, but need not end the command
+		sending, stop := context.WithCancel(g.ctx)
+		_ = cl.SubmitOrdered(sending, payloads, func(_ int, r client.Result, err error) {
+			s := lines[0]
+			lines, payloads = lines[1:], payloads[1:]
+			if failed != nil && errors.Is(err, context.Canceled) && g.ctx.Err() == nil { // by stop, so it was not sent
+				return
+			}
+			err = c.forLine(s).concludeAsClient(g, cl, r, err)
+			if err == nil || failed != nil && errors.Is(err, errUnprinted) {
+				return
+			}
+			stop()
+			if !errors.Is(err, errReported) {
+				fmt.Fprintf(g.err, "prime: line %d: %v\n", s.line, err)
+				err = errReported
+			}
+			if failed == nil || errors.Is(err, errUnknown) {
+				failed = err
+			}
+		}, client.Urgent())
+		stop()
+	}
+	switch {
+	case failed != nil || len(lines) == 0:
+		return failed
+	case lines[0].err == nil:
+		return c.forLine(lines[0]).failedOutside(g, 0, errInvalidCertificate)
+	case errors.As(lines[0].err, new(*control.Failure)):
+		return fmt.Errorf("line %d: no cluster allows an update of more than %d bytes: make it smaller", lines[0].line,
+			clientwire.MaxPayload)
+	}
+	return fmt.Errorf("line %d: %w", lines[0].line, lines[0].err)
+}
+
+// forLine returns the command for one line of standard input.
+func (c submitCmd) forLine(s *submission) *submitCmd {
+	c.Text, c.line = string(s.payload), s.line
+	return &c
 }
 
 // lockKey makes commands with the same key file take turns, because they could give two updates the same number. On a
@@ -105,14 +189,8 @@ func (c *submitCmd) connect(ctx context.Context, cfg client.Config) (*client.Cli
 	return cl, nil
 }
 
-// submitAsClient submits one update, writes its receipt if one is wanted, and prints its result.
-func (c *submitCmd) submitAsClient(g *globals, cl *client.Client, ballot *reconfig.Ballot) error {
-	// The replicas' refusal would not be final, because this is an ordinary payload in the next epoch.
-	if c.repeated() == 0 && ballot.False(&wire.Update{Payload: []byte(c.Text)}) {
-		return c.failedOutside(g, 0, errors.New("not submitted: the update is an invalid reconfiguration certificate; "+
-			"reconfigure the cluster with prime change"))
-	}
-	result, err := c.submitOutside(g.ctx, cl)
+// concludeAsClient prints the outcome of an update, and writes its receipt if one is wanted.
+func (c *submitCmd) concludeAsClient(g *globals, cl *client.Client, result client.Result, err error) error {
 	out := bufio.NewWriter(g.out)
 	if c.Receipt == "" && errors.Is(err, client.ErrResultLost) && !errors.Is(err, client.ErrOutcomeUnknown) {
 		return errors.Join(c.printExecuted(g, out, c.number(result.Seq)), out.Flush())

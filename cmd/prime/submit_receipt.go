@@ -65,7 +65,7 @@ func (c *submitCmd) outsider() (none client.Config, cluster config.Cluster, err 
 		return none, cluster, err
 	}
 	cfg := client.FromCluster(cluster, key)
-	cfg.Receipts = c.Receipt != ""
+	cfg.Receipts, cfg.Timeout = c.Receipt != "", c.Timeout
 	if cfg.Receipts {
 		err = c.checkReceiptFile()
 	}

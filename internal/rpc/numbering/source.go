@@ -127,6 +127,17 @@ func (s *Source) Take() uint64 {
 	return seq
 }
 
+// Next returns the number that Take would return, or 0 if it cannot tell.
+func (s *Source) Next() uint64 {
+	switch next := s.counter.Last() + 1; {
+	case s.mode == ByBlocks && len(s.blocks.next) > 0:
+		return s.blocks.next[0]
+	case s.mode == ByClock && !s.env.InFlight(next) && !s.env.InFlight(next+1):
+		return next
+	}
+	return 0
+}
+
 // WindowOpen reports whether the next number would leave all pending updates within the session window, so that none
 // expires before its outcome is known. oldest is their lowest number, if there are any.
 func (s *Source) WindowOpen(pending int, oldest uint64) bool {
