@@ -179,7 +179,6 @@ func (s *session) converse(ctx context.Context, sock vnet.Stream) error {
 	if err := w.write(a.Append(nil)); err != nil {
 		return err
 	}
-	s.ask(w, ended)
 	var failed *lostError // of a write; what the replica said before it hung up is looked at first
 	for welcomed := false; ; {
 		kind, body, err := w.frames.Next()
@@ -202,6 +201,7 @@ func (s *session) converse(ctx context.Context, sock vnet.Stream) error {
 		case kind == appsocket.KindWelcome && !welcomed:
 			welcomed = true
 			err = s.welcome(w, body)
+			s.ask(w, ended) // a request on a refused connection would be lost
 		case kind == appsocket.KindRecords && welcomed:
 			if err = s.deliver(w, body); s.forgot {
 				return err
