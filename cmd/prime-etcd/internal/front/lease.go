@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"sync"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -14,6 +15,7 @@ import (
 	"go.etcd.io/etcd/server/v3/lease"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 )
 
 type leaseService struct {
@@ -96,6 +98,10 @@ type renewal struct {
 	err    error
 }
 
+// streamPause is how long a stream must have had no answer for its renewals to wait for others. A client that sends
+// the next renewal only after an answer, or on a new stream, would otherwise wait once for each of its leases.
+const streamPause = 4 * verified.RenewalSpacing
+
 // LeaseKeepAlive answers in the order of the requests, but submits several at once: a client renews all its leases on
 // one stream, and each renewal takes as long as a write.
 func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error {
@@ -106,6 +112,7 @@ func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error
 	asked := make(chan int64)
 	go receiveRenewals(ctx, end, client, asked)
 	var waiting []*renewal
+	answered := time.Now()
 	for asked != nil || len(waiting) > 0 {
 		var first chan struct{}
 		if len(waiting) > 0 {
@@ -123,9 +130,10 @@ func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error
 			}
 			r := &renewal{done: make(chan struct{})}
 			waiting = append(waiting, r)
+			patient := time.Since(answered) >= streamPause && len(waiting) < l.s.limits.renewalsOfStream
 			renewing.Go(func() {
 				defer close(r.done)
-				r.answer, r.err = l.renew(ctx, id)
+				r.answer, r.err = l.renew(ctx, id, patient)
 			})
 		case <-first:
 			if err := waiting[0].err; err != nil {
@@ -134,7 +142,7 @@ func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error
 			if err := client.Send(waiting[0].answer); err != nil {
 				return err
 			}
-			waiting = waiting[1:]
+			waiting, answered = waiting[1:], time.Now()
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -160,7 +168,7 @@ func receiveRenewals(ctx context.Context, fail func(error), client pb.Lease_Leas
 	}
 }
 
-func (l leaseService) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveResponse, error) {
+func (l leaseService) renew(ctx context.Context, id int64, patient bool) (*pb.LeaseKeepAliveResponse, error) {
 	// The header is of before: a client must not see the lease alive at a revision at which it was revoked.
 	answer := &pb.LeaseKeepAliveResponse{Header: l.s.fill(nil), ID: id}
 	user, err := l.s.writer(ctx)
@@ -172,7 +180,11 @@ func (l leaseService) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveRe
 	}
 	limited, cancel := context.WithTimeout(ctx, l.s.store.Stretch(l.s.limits.request))
 	defer cancel()
-	switch ttl, err := l.s.store.Renew(limited, user, id); {
+	renew := l.s.store.Renew
+	if patient {
+		renew = l.s.store.RenewPatiently
+	}
+	switch ttl, err := renew(limited, user, id); {
 	case err == nil:
 		answer.TTL = ttl
 	case !errors.Is(err, lease.ErrLeaseNotFound):

@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,6 +29,8 @@ const (
 	updatesAtOnce = 2
 	// maxGather is the longest that writes wait for others although another update could be sent.
 	maxGather = 25 * time.Millisecond
+	// RenewalSpacing is the least time between two updates that contain only patient renewals.
+	RenewalSpacing = 100 * time.Millisecond
 	// queueBytes is the most that waits in one queue, each request with queueOverhead.
 	queueBytes    = 64 << 20
 	queueOverhead = 1 << 10
@@ -43,8 +46,9 @@ var errNotAdmitted = status.Error(codes.PermissionDenied,
 
 // way is how a request comes into the order.
 type way struct {
-	lease  bool // in the queue of leases
-	urgent bool // through f+1 replicas, so that no liar can hold it up
+	lease   bool // in the queue of leases
+	urgent  bool // through f+1 replicas, so that no liar can hold it up
+	patient bool // it may wait for RenewalSpacing
 }
 
 var ordinary, forLeases = way{}, way{lease: true, urgent: true}
@@ -88,7 +92,8 @@ type queue struct {
 
 	inFlight int         // requests that were taken, and whose update has not ended
 	target   int         // see sender.release
-	expiry   *time.Timer // of target
+	spacing  bool        // the last update was recent, and all requests in it and since were patient
+	expiry   *time.Timer // of target or spacing
 }
 
 func newSender(s *Store) *sender {
@@ -102,12 +107,14 @@ func newSender(s *Store) *sender {
 
 // Stretch scales a limit on the time of ordering with the round trip to the replicas.
 func (s *Store) Stretch(limit time.Duration) time.Duration {
-	select {
-	case <-s.sender.dialed:
-		return choice.Stretch(limit, s.sender.client.RoundTrip())
-	default:
-		return limit
+	return choice.Stretch(limit, s.sender.roundTrip())
+}
+
+func (d *sender) roundTrip() time.Duration {
+	if !chans.Closed(d.dialed) {
+		return 0
 	}
+	return d.client.RoundTrip()
 }
 
 // follow takes a configuration up.
@@ -167,6 +174,7 @@ func (d *sender) enqueue(c *call) bool {
 		return false
 	}
 	d.calls[c.ID], q.calls, q.bytes = c, append(q.calls, c), q.bytes+len(c.Request)+queueOverhead
+	q.spacing = q.spacing && c.patient
 	if d.due(q) {
 		q.signal()
 	}
@@ -175,12 +183,13 @@ func (d *sender) enqueue(c *call) bool {
 
 // due reports whether the waiting requests should be sent. The caller holds d.mu.
 func (d *sender) due(q *queue) bool {
-	return q.inFlight == 0 || len(q.calls) >= q.target || q.bytes-len(q.calls)*queueOverhead >= d.room()
+	full := q.bytes-len(q.calls)*queueOverhead >= d.room()
+	return full || !q.spacing && (q.inFlight == 0 || len(q.calls) >= q.target)
 }
 
 // release records the end of an update with so many requests. Their callers return one by one, and the first would get
 // an update of its own, which costs as much as dozens of puts. So while another update is in flight, the next one waits
-// for its share of the current callers, for at most maxGather. Requests for leases never wait.
+// for its share of the current callers, for at most maxGather. Requests for leases do not wait for this.
 func (d *sender) release(q *queue, requests int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -189,21 +198,26 @@ func (d *sender) release(q *queue, requests int) {
 	if q == &d.queues[0] {
 		return
 	}
-	if q.expiry != nil {
-		q.expiry.Stop()
-	}
 	q.target = callers / updatesAtOnce
 	if q.target > 1 {
-		q.expiry = time.AfterFunc(maxGather, func() {
-			d.mu.Lock()
-			defer d.mu.Unlock()
-			q.target = 0
-			q.signal()
-		})
+		d.gatherFor(q, maxGather)
 	}
 	if len(q.calls) > 0 {
 		q.signal()
 	}
+}
+
+// gatherFor sets the time after which the requests of a queue stop waiting for others. The caller holds d.mu.
+func (d *sender) gatherFor(q *queue, limit time.Duration) {
+	if q.expiry != nil {
+		q.expiry.Stop()
+	}
+	q.expiry = time.AfterFunc(limit, func() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		q.target, q.spacing = 0, false
+		q.signal()
+	})
 }
 
 func (q *queue) signal() { chans.Wake(q.news) }
@@ -223,11 +237,15 @@ func (d *sender) take(q *queue) (calls []*call) {
 		}
 		q.calls[0] = nil
 		q.calls, q.bytes = q.calls[1:], q.bytes-len(c.Request)-queueOverhead
-		if !c.gone.Load() {
+		if !c.gone.Load() || c.patient { // without waiting, it would have been sent before its caller left
 			calls, room = append(calls, c), room-len(c.Request)-store.ItemOverhead
 		}
 	}
 	q.inFlight += len(calls)
+	if len(calls) > 0 && len(q.calls) == 0 && !slices.ContainsFunc(calls, func(c *call) bool { return !c.patient }) {
+		q.spacing = true
+		d.gatherFor(q, RenewalSpacing)
+	}
 	return calls
 }
 

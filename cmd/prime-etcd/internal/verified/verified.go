@@ -185,8 +185,22 @@ func (s *Store) DoWithin(ctx context.Context, r *pb.InternalRaftRequest, timeout
 
 // Renew gives a lease its time again, and returns how many seconds of it are left.
 func (s *Store) Renew(ctx context.Context, user string, id int64) (ttl int64, err error) {
+	return s.renew(ctx, user, id, forLeases)
+}
+
+// RenewPatiently is Renew, but may wait for RenewalSpacing to share an update, if the lease has time to spare. Do not
+// use it if the renewal of another lease waits for this one.
+func (s *Store) RenewPatiently(ctx context.Context, user string, id int64) (ttl int64, err error) {
+	by := forLeases
+	if l, ok := s.View().Lease(id, false); ok {
+		by.patient = canWait(time.Duration(l.TTL)*time.Second, s.Remaining(l), s.sender.roundTrip())
+	}
+	return s.renew(ctx, user, id, by)
+}
+
+func (s *Store) renew(ctx context.Context, user string, id int64, by way) (ttl int64, err error) {
 	begun := time.Now()
-	response, err := s.execute(ctx, store.Renew(user, id), forLeases)
+	response, err := s.execute(ctx, store.Renew(user, id), by)
 	if err != nil {
 		return 0, err
 	}
