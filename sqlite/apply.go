@@ -1,0 +1,204 @@
+package sqlite
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+
+	"github.com/primebft/prime/app"
+)
+
+// Reject returns an error that undoes a call of Execute like any other, but gives it a result of its own instead of
+// Rules.Rejected, and is not logged. Query may return it, too.
+func Reject(result []byte) error { return &rejection{bytes.Clone(result)} }
+
+type rejection struct{ result []byte }
+
+func (r *rejection) Error() string { return "rejected: " + string(r.result) }
+
+// attempt is the execution of a batch or a query, in one transaction.
+//
+// SQLite ends the whole transaction if it interrupts a write, as at the limit on steps. The batch then starts again,
+// and skips the call that failed. Its results therefore do not depend on where a batch begins.
+type attempt struct {
+	db    *DB
+	state state
+	calls int           // so far
+	lost  map[int]error // the errors of the calls that ended a transaction, by their number
+}
+
+var errAgain = errors.New("the transaction has ended")
+
+// transact runs f after the pending migrations, in a transaction that it leaves open.
+func (db *DB) transact(begin string, f func(*attempt) error) error {
+	a := &attempt{db: db, lost: map[int]error{}}
+	for {
+		a.calls = 0
+		err := db.conn.exec(begin)
+		if err == nil {
+			a.state, err = db.conn.state()
+		}
+		if err == nil {
+			err = a.migrate()
+		}
+		if err == nil {
+			err = f(a)
+		}
+		if err != errAgain {
+			return err
+		}
+	}
+}
+
+func (db *DB) savepoint() error { return db.conn.exec("SAVEPOINT call") }
+
+// isolate runs f, which reports whether it has created the savepoint, and undoes its changes if it fails. failure is
+// the same on all replicas. err is errAgain or a local fault.
+func (a *attempt) isolate(f func() (saved bool, failure error)) (failure, err error) {
+	a.calls++
+	if failure := a.lost[a.calls]; failure != nil {
+		return failure, nil
+	}
+	c := a.db.conn
+	saved, failure := f()
+	if saved && failure == nil && c.violatesDeferredKey() {
+		failure = errDeferredKey
+	}
+	switch err := a.db.failed(); {
+	case err != nil:
+		return nil, err
+	case !c.inTransaction():
+		a.lost[a.calls] = failure
+		return nil, errAgain
+	case !saved:
+		return failure, nil
+	case failure != nil:
+		return failure, c.script("ROLLBACK TO call", "RELEASE call")
+	}
+	return nil, c.exec("RELEASE call")
+}
+
+// call runs a function of Rules.
+func (a *attempt) call(name string, access access, f func(*Tx) error) (failure, err error) {
+	db := a.db
+	failure, err = a.isolate(func() (saved bool, failure error) {
+		tx := &Tx{Version: db.version, Schema: a.state.applied - 1, db: db, access: access, steps: db.rules.MaxSteps}
+		defer func() { // also after a panic
+			saved = tx.end()
+			failure = cmp.Or(failure, tx.failure)
+		}()
+		return false, f(tx)
+	})
+	if _, intended := errors.AsType[*rejection](failure); failure != nil && !intended {
+		db.logLimit.Do(func() { db.rules.Log.Warn("sqlite: "+name+" failed, and changed nothing", "error", failure) })
+	}
+	return failure, err
+}
+
+// resultOf returns a copy of the result of a call, which may reuse its buffer.
+func (a *attempt) resultOf(result []byte, failure error) []byte {
+	if r, ok := errors.AsType[*rejection](failure); ok {
+		result = r.result
+	} else if failure != nil {
+		result = a.db.rules.Rejected
+	}
+	return bytes.Clone(result)
+}
+
+func (a *attempt) query(client [32]byte, payload []byte) (result []byte, ok bool, err error) {
+	if a.db.rules.Query == nil {
+		return nil, false, nil
+	}
+	failure, err := a.call("Query", readOnly, func(tx *Tx) (err error) {
+		result, ok, err = a.db.rules.Query(tx, client, bytes.Clone(payload))
+		return err
+	})
+	if !ok && failure == nil {
+		return nil, false, err
+	}
+	return a.resultOf(result, failure), true, err
+}
+
+func (a *attempt) execute(r app.Record) (result []byte, err error) {
+	rules := &a.db.rules
+	if r.Index == 1 && rules.Advance != nil {
+		if _, err := a.call("Advance", writable, func(tx *Tx) error { return rules.Advance(tx, r.Time) }); err != nil {
+			return nil, err
+		}
+	}
+	if !r.Update() {
+		return nil, nil
+	}
+	result, ok, err := a.query(r.Client, r.Payload)
+	if ok || err != nil {
+		return result, err
+	}
+	r.Payload = bytes.Clone(r.Payload) // Execute may modify it, and the batch may start again
+	failure, err := a.call("Execute", writable, func(tx *Tx) (err error) {
+		result, err = rules.Execute(tx, r)
+		return err
+	})
+	return a.resultOf(result, failure), err
+}
+
+// Apply implements [app.Database].
+func (db *DB) Apply(batch []app.Record, position []byte) ([][]byte, error) {
+	results := make([][]byte, len(batch))
+	execute := func(a *attempt) (err error) {
+		for i := 0; i < len(batch) && err == nil; i++ {
+			results[i], err = a.execute(batch[i])
+		}
+		return err
+	}
+	err := db.use(func(c *conn) (err error) {
+		if len(batch) == 0 {
+			err = c.exec("BEGIN IMMEDIATE")
+		} else {
+			err = db.transact("BEGIN IMMEDIATE", execute)
+		}
+		if err == nil {
+			err = c.exec("UPDATE prime_state SET position = ?", position)
+		}
+		if err != nil {
+			return err
+		}
+		return db.commit()
+	})
+	if err != nil {
+		return nil, err
+	}
+	return results, nil
+}
+
+// commit commits, and limits the size of SQLite's WAL.
+func (db *DB) commit() error {
+	c := db.conn
+	if err := c.exec("COMMIT"); err != nil || c.walPages < min(checkpointPages, db.maxWAL) {
+		return err
+	}
+	if s := db.snapshot; s != nil && s.isOpen() {
+		if c.walPages < db.maxWAL {
+			return nil
+		}
+		<-s.released
+	}
+	return c.checkpoint()
+}
+
+// QueryFrom answers a query with Rules.Query. After a local fault it returns false, and Position returns the error.
+func (db *DB) QueryFrom(client [32]byte, payload []byte) (result []byte, ok bool) {
+	if db.rules.Query == nil {
+		return nil, false
+	}
+	// Only a record stores a migration. A query that precedes it, as in a new cluster, migrates and rolls back.
+	err := db.use(func(*conn) error {
+		return db.transact("BEGIN", func(a *attempt) (err error) {
+			result, ok, err = a.query(client, payload)
+			return err
+		})
+	})
+	if err != nil {
+		return nil, false
+	}
+	return result, ok
+}

@@ -1,0 +1,193 @@
+package sqlite
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"unsafe"
+
+	"modernc.org/libc"
+	lib "modernc.org/sqlite/lib"
+)
+
+// This file and stmt.go call SQLite's C interface, which modernc.org/sqlite/lib translates to Go. The module's
+// database/sql driver has no progress handler, and converts values by the local time zone.
+
+// ErrConstraint is wrapped by the error of a statement that violates a constraint, or that a trigger aborts.
+var ErrConstraint = errors.New("constraint violation")
+
+// sqlError is an error that SQLite has reported.
+type sqlError struct {
+	code  int32 // primary result code
+	text  string
+	cause error // may be nil
+}
+
+func (e *sqlError) Error() string { return e.text }
+func (e *sqlError) Unwrap() error { return e.cause }
+
+// local reports whether an error of a statement may not occur on other replicas.
+func local(err error) bool {
+	e, ok := errors.AsType[*sqlError](err)
+	if !ok {
+		return false
+	}
+	switch e.code {
+	case lib.SQLITE_ERROR, lib.SQLITE_CONSTRAINT, lib.SQLITE_MISMATCH, lib.SQLITE_TOOBIG, lib.SQLITE_RANGE:
+		return false
+	}
+	return true
+}
+
+var errNoMemory = &sqlError{code: lib.SQLITE_NOMEM, text: "out of memory"}
+
+// conn is a connection. One goroutine uses it at a time.
+type conn struct {
+	tls         *libc.TLS
+	db          uintptr
+	interrupted *atomic.Bool // may be nil
+	// cache has the statements by role, because SQLite asks the authorizer only while it compiles one.
+	cache [roles]map[string]*stmt
+
+	role     role  // of the statement that SQLite is compiling or running
+	refusal  error // of that statement, by a callback from SQLite
+	steps    int64 // that it may still take; negative if they are not counted
+	walPages int32 // after the last commit
+}
+
+// conns maps a handle to its *conn, for the callbacks from SQLite.
+var conns sync.Map
+
+func connOf(db uintptr) *conn {
+	c, _ := conns.Load(db)
+	return c.(*conn)
+}
+
+// cFunc returns a top-level function as a function pointer of the translated C code.
+func cFunc[F any](f F) uintptr { return *(*uintptr)(unsafe.Pointer(&f)) }
+
+var initialize = sync.OnceFunc(lib.PatchIssue199) // the page size on linux/arm64, which the driver would set
+
+// connect opens an existing file, or ":memory:". Every setting that affects results is fixed here.
+func connect(path string, interrupted *atomic.Bool) (*conn, error) {
+	initialize()
+	c := &conn{tls: libc.NewTLS(), interrupted: interrupted, steps: -1}
+	c.cache[internal], c.cache[executing] = map[string]*stmt{}, map[string]*stmt{}
+	name, out := cCopy(c.tls, path), c.tls.Alloc(8)
+	if name == 0 {
+		return nil, errNoMemory
+	}
+	rc := lib.Xsqlite3_open_v2(c.tls, name, out, lib.SQLITE_OPEN_READWRITE|lib.SQLITE_OPEN_NOMUTEX, 0)
+	c.db = libc.AtomicLoadNUintptr(out, 0)
+	c.tls.Free(8)
+	libc.Xfree(c.tls, name)
+	err := c.check(rc)
+	if err == nil {
+		conns.Store(c.db, c)
+		err = c.configure()
+	}
+	if err != nil {
+		c.close()
+		return nil, err
+	}
+	return c, nil
+}
+
+func (c *conn) configure() error {
+	lib.Xsqlite3_set_authorizer(c.tls, c.db, cFunc(onAuthorize), c.db)
+	lib.Xsqlite3_preupdate_hook(c.tls, c.db, cFunc(onChange), 0)
+	lib.Xsqlite3_progress_handler(c.tls, c.db, stepsPerCall, cFunc(onProgress), c.db)
+	lib.Xsqlite3_wal_hook(c.tls, c.db, cFunc(onCommit), 0) // replaces automatic checkpoints
+	lib.Xsqlite3_busy_timeout(c.tls, c.db, 5000)           // for a shell in which an operator reads the file
+	return cmp.Or(
+		c.set(lib.SQLITE_DBCONFIG_ENABLE_QPSG, true), // a plan does not depend on the arguments of any call
+		c.set(lib.SQLITE_DBCONFIG_DQS_DDL, false),
+		c.set(lib.SQLITE_DBCONFIG_DQS_DML, false),
+		c.set(lib.SQLITE_DBCONFIG_ENABLE_FKEY, true),
+		c.exec("PRAGMA cache_size = -16384"), // KiB; also the memory of a sort
+		c.exec("PRAGMA synchronous = NORMAL"),
+		c.exec("PRAGMA checkpoint_fullfsync = ON"),
+		c.exec("PRAGMA journal_size_limit = 67108864"),
+	)
+}
+
+// set changes a boolean option. Unlike a PRAGMA, it also works in a transaction.
+func (c *conn) set(option int32, on bool) error {
+	args := c.tls.Alloc(16)
+	defer c.tls.Free(16)
+	return c.check(lib.Xsqlite3_db_config(c.tls, c.db, option, libc.VaList(args, libc.Bool32(on), uintptr(0))))
+}
+
+// close rolls back an open transaction.
+func (c *conn) close() {
+	c.dropCache(internal)
+	c.dropCache(executing)
+	conns.Delete(c.db) // before another connection can get the handle
+	lib.Xsqlite3_close_v2(c.tls, c.db)
+	c.tls.Close()
+}
+
+func (c *conn) inTransaction() bool { return lib.Xsqlite3_get_autocommit(c.tls, c.db) == 0 }
+
+// violatesDeferredKey reports whether COMMIT would fail because of a deferred foreign key.
+func (c *conn) violatesDeferredKey() bool {
+	out := c.tls.Alloc(8)
+	defer c.tls.Free(8)
+	lib.Xsqlite3_db_status(c.tls, c.db, lib.SQLITE_DBSTATUS_DEFERRED_FKS, out, out+4, 0)
+	return libc.AtomicLoadNInt32(out, 0) != 0
+}
+
+// checkpoint copies SQLite's WAL into the file, as far as readers allow. It does not wait for them.
+func (c *conn) checkpoint() error { return c.exec("PRAGMA wal_checkpoint(PASSIVE)") }
+
+// check converts the result code of the last call.
+func (c *conn) check(rc int32) error {
+	if rc == lib.SQLITE_OK || rc == lib.SQLITE_ROW || rc == lib.SQLITE_DONE {
+		return nil
+	}
+	e := &sqlError{code: rc, text: libc.GoString(lib.Xsqlite3_errmsg(c.tls, c.db))}
+	switch rc {
+	case lib.SQLITE_CONSTRAINT:
+		e.cause = ErrConstraint
+	case lib.SQLITE_FULL:
+		e.cause = syscall.ENOSPC // the replica then waits for space
+	case lib.SQLITE_IOERR, lib.SQLITE_CANTOPEN:
+		if errno := syscall.Errno(lib.Xsqlite3_system_errno(c.tls, c.db)); errno != 0 {
+			e.cause, e.text = errno, fmt.Sprintf("%s: %v", e.text, errno)
+		}
+	}
+	return e
+}
+
+// cCopy returns a copy with a final NUL, which libc.Xfree releases, or 0 if there is no memory.
+func cCopy[T string | []byte](tls *libc.TLS, data T) uintptr {
+	p := libc.Xmalloc(tls, libc.Tsize_t(len(data)+1))
+	if p != 0 {
+		to := libc.GoBytes(p, len(data)+1)
+		to[copy(to, data)] = 0
+	}
+	return p
+}
+
+func onCommit(_ *libc.TLS, _, db, _ uintptr, pages int32) int32 {
+	connOf(db).walPages = pages
+	return lib.SQLITE_OK
+}
+
+// stepsPerCall is the number of instructions of SQLite's virtual machine between two calls of onProgress.
+const stepsPerCall = 1000
+
+func onProgress(_ *libc.TLS, db uintptr) int32 {
+	c := connOf(db)
+	switch {
+	case c.steps >= stepsPerCall:
+		c.steps -= stepsPerCall
+	case c.steps >= 0:
+		c.refusal = errSteps
+		return 1
+	}
+	return libc.Bool32(c.interrupted != nil && c.interrupted.Load())
+}

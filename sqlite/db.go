@@ -1,0 +1,294 @@
+package sqlite
+
+import (
+	"cmp"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+	lib "modernc.org/sqlite/lib"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/vfs"
+)
+
+// Rules is the part of a service that its author writes. It must be the same on all replicas, except for Log.
+//
+// The functions must be deterministic, and must keep all state in the database: they may be called again for the same
+// record. If one returns an error, its changes are undone. A panic stops the replica.
+type Rules struct {
+	// Migrations has one SQL script for each application version, from 0. The script of a version runs before its first
+	// record. Append to the list, and never edit it. A version without a schema change has an empty script.
+	Migrations []string
+	// Execute executes an update, and returns its result.
+	Execute func(*Tx, app.Record) ([]byte, error)
+	// Query answers a read, and cannot write. It returns false if the payload is no query. Every client of the cluster
+	// may call it, so check client, which is the caller's public key. A query may also arrive as an update, so each
+	// update is offered to Query first. It may be nil.
+	Query func(tx *Tx, client [32]byte, payload []byte) (result []byte, ok bool, err error)
+	// Advance runs first in each ordinal, with the agreed timestamp in Unix nanoseconds, for example to delete expired
+	// rows. With prime.WithTick it also runs in an idle cluster. It may be nil.
+	Advance func(tx *Tx, now int64) error
+	// Rejected is the result of an update or a query that fails. The default is "rejected". See also [Reject].
+	Rejected []byte
+	// MaxSteps limits the SQL of one call of a function, in instructions of SQLite's virtual machine. The default is 50
+	// million, which take a few seconds and can scan about ten million rows. Migrations have no limit.
+	MaxSteps int64
+	// Log receives the errors of the functions and of migrations. The default is [slog.Default].
+	Log *slog.Logger
+}
+
+// DB is a replicated SQLite database. Pass app.Durable(db) to Prime, which calls its methods, and close it after the
+// replica.
+type DB struct {
+	rules       Rules
+	path        string
+	digests     []string // digests[n] identifies the first n migrations
+	scanner     *sql.DB
+	logLimit    rate.Sometimes
+	interrupted atomic.Bool
+	fault       atomic.Pointer[error] // the first local error; every later call returns it
+
+	mu       sync.Mutex
+	conn     *conn // nil after Close
+	version  int
+	snapshot *snapshot // the last one; may be nil
+	maxWAL   int32     // pages
+}
+
+// The file's header identifies it, and has the version of this package's own table.
+const (
+	applicationID = 0x5072696d // "Prim"
+	fileFormat    = 1
+	stateTable    = "prime_state"
+)
+
+// The size of SQLite's WAL, in pages of 4 KiB, from which it is copied into the file, and from which Apply waits for an
+// open snapshot, which prevents that.
+const checkpointPages, maxWALPages = 4096, 1 << 18
+
+// Open opens or creates the file, whose directory must exist. SQLite keeps path-wal and path-shm beside it.
+//
+// Open first runs all migrations on an empty database in memory. It returns a [config.Problem] if one of them fails or
+// is refused, or if the file belongs to another program, or to migrations that r does not have.
+func Open(path string, r Rules) (*DB, error) {
+	db := &DB{rules: r, maxWAL: maxWALPages, logLimit: rate.Sometimes{First: 10, Interval: 10 * time.Second}}
+	db.rules.Migrations = slices.Clone(r.Migrations)
+	db.rules.MaxSteps = cmp.Or(r.MaxSteps, defaultMaxSteps)
+	db.rules.Log = cmp.Or(r.Log, slog.Default())
+	db.digests = digests(r.Migrations)
+	if r.Rejected == nil {
+		db.rules.Rejected = []byte("rejected")
+	}
+	if len(r.Migrations) == 0 || r.Execute == nil || r.MaxSteps < 0 {
+		return nil, &config.Problem{File: path, What: "sqlite.Rules is incomplete",
+			Remedy: "set Execute and at least one migration, and no negative MaxSteps"}
+	}
+	if err := rehearse(r.Migrations); err != nil {
+		return nil, &invalidRules{&config.Problem{File: path, What: "cannot use " + err.Error()}, err}
+	}
+	if err := db.open(path); err != nil {
+		if db.conn != nil {
+			db.conn.close()
+		}
+		return nil, fmt.Errorf("cannot open the SQLite database: %w", err)
+	}
+	db.scanner = sql.OpenDB(scanDriver{})
+	return db, nil
+}
+
+// invalidRules is a config.Problem, so that a service exits with status 2, which also wraps its cause.
+type invalidRules struct {
+	*config.Problem
+	cause error
+}
+
+func (e *invalidRules) Unwrap() []error { return []error{e.Problem, e.cause} }
+
+func (db *DB) open(path string) (err error) {
+	db.path, err = filepath.Abs(path) // also, SQLite gives some relative names a special meaning
+	if err != nil {
+		return err
+	}
+	// SQLite would let all users read it. Closing an existing file would release this process's locks.
+	f, err := vfs.OpenFile(db.path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	if err == nil {
+		err = f.Close()
+	}
+	if err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	db.conn, err = connect(db.path, &db.interrupted)
+	if err != nil {
+		return db.fail(err)
+	}
+	header, err := db.conn.rows(`SELECT application_id, user_version, (SELECT count(*) FROM sqlite_schema),
+		(SELECT count(*) FROM sqlite_schema WHERE name GLOB 'sqlite_stat*') FROM pragma_application_id, pragma_user_version`)
+	if err != nil {
+		return db.fail(err)
+	}
+	problem := &config.Problem{File: path}
+	switch h := header[0]; {
+	case h[2] == int64(0):
+		return db.conn.create(nil)
+	case h[0] != int64(applicationID):
+		problem.What, problem.Remedy = "it has content that Prime has not written",
+			"start with a new file, and import the content with updates"
+	case h[1] != int64(fileFormat):
+		problem.What, problem.Remedy = fmt.Sprint("it has the unknown format ", h[1]), "run the newer program"
+	case h[3] != int64(0):
+		problem.What, problem.Remedy = "another program has run ANALYZE on it, which changes the order of rows",
+			"drop the tables sqlite_stat1 and sqlite_stat4"
+	default:
+		s, err := db.conn.state()
+		if err != nil {
+			return db.fail(err)
+		}
+		problem.What, problem.Remedy = db.mismatch(s)
+		if problem.What == "" {
+			return db.conn.exec("PRAGMA journal_mode = WAL") // a copy may have another mode
+		}
+	}
+	return problem
+}
+
+// create initializes an empty database.
+func (c *conn) create(position []byte) error {
+	err := c.script("PRAGMA page_size = 4096", "PRAGMA journal_mode = WAL", "BEGIN IMMEDIATE",
+		fmt.Sprint("PRAGMA application_id = ", applicationID), fmt.Sprint("PRAGMA user_version = ", fileFormat),
+		// sqlite_sequence cannot be dropped, so every database has it from the start.
+		"CREATE TABLE t (id INTEGER PRIMARY KEY AUTOINCREMENT)", "DROP TABLE t",
+		`CREATE TABLE prime_state (position BLOB NOT NULL, applied INTEGER NOT NULL, attempted INTEGER NOT NULL,
+			digest TEXT NOT NULL) STRICT`)
+	if err == nil {
+		err = c.exec("INSERT INTO prime_state VALUES (?, 0, 0, '')", position)
+	}
+	if err != nil {
+		return err
+	}
+	return c.exec("COMMIT")
+}
+
+// fail records a local error, and returns the first one.
+func (db *DB) fail(err error) error {
+	remedy := "correct that and restart"
+	if e, ok := errors.AsType[*sqlError](err); ok && (e.code == lib.SQLITE_CORRUPT || e.code == lib.SQLITE_NOTADB) {
+		remedy = "move it aside with its -wal and -shm files and restart, so that it is rebuilt from the cluster"
+	}
+	err = fmt.Errorf("SQLite failed on %s: %w; %s", db.path, err, remedy)
+	db.fault.CompareAndSwap(nil, &err)
+	return db.failed()
+}
+
+func (db *DB) failed() error {
+	if err := db.fault.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// use runs f on the connection. An error of f is a local fault.
+func (db *DB) use(f func(*conn) error) error {
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	if err := db.failed(); err != nil {
+		return err
+	}
+	defer db.rollback() // also after a panic
+	if err := f(db.conn); err != nil {
+		return db.fail(err)
+	}
+	return db.failed()
+}
+
+func (db *DB) rollback() {
+	if db.conn.inTransaction() {
+		if err := db.conn.exec("ROLLBACK"); err != nil {
+			_ = db.fail(err) // the next call returns it
+		}
+	}
+}
+
+// Position implements [app.Database].
+func (db *DB) Position() (position []byte, err error) {
+	err = db.use(func(c *conn) error {
+		s, err := c.state()
+		position = s.position
+		return err
+	})
+	return position, err
+}
+
+// Empty reports whether the database has no schema.
+func (db *DB) Empty() (empty bool, err error) {
+	err = db.use(func(c *conn) error {
+		objects, err := c.objects()
+		empty = len(objects) == 0
+		return err
+	})
+	return empty, err
+}
+
+// Clear implements [app.Database].
+func (db *DB) Clear() error { return db.use((*conn).clear) }
+
+// clear keeps only the position. A crash leaves the content, or an empty database without a position.
+func (c *conn) clear() error {
+	s, err := c.state()
+	if err != nil {
+		return err
+	}
+	c.dropCache(executing)
+	err = cmp.Or(c.set(lib.SQLITE_DBCONFIG_RESET_DATABASE, true), c.exec("VACUUM"),
+		c.set(lib.SQLITE_DBCONFIG_RESET_DATABASE, false))
+	if err != nil {
+		return err
+	}
+	return c.create(s.position)
+}
+
+// NewestVersion returns the index of the last migration. See [app.Versioned].
+func (db *DB) NewestVersion() int { return len(db.rules.Migrations) - 1 }
+
+// Version implements the method of [app.Versioned]. The next record runs the migration.
+func (db *DB) Version(version int, _ uint64) error {
+	if version < 0 || version > db.NewestVersion() {
+		return fmt.Errorf("cannot use application version %d: it has no migration; run the newer program", version)
+	}
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	db.version = version
+	return nil
+}
+
+// Interrupt makes running SQL, and every later call, return an error. See [app.Interrupter].
+func (db *DB) Interrupt() {
+	_ = db.fail(errors.New("it was interrupted"))
+	db.interrupted.Store(true)
+}
+
+// String names the file.
+func (db *DB) String() string { return "SQLite database " + db.path }
+
+// Close interrupts running calls, and closes the file. It may be called more than once.
+func (db *DB) Close() error {
+	db.fault.CompareAndSwap(nil, new(fmt.Errorf("cannot use the %s: %w", db, fs.ErrClosed)))
+	db.interrupted.Store(true)
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	if db.conn != nil {
+		db.conn.close()
+		db.conn = nil
+	}
+	return db.scanner.Close()
+}

@@ -1,0 +1,50 @@
+// Package sqlite replicates an SQLite database with Prime. You write [Rules]: the migrations, one function for updates
+// and one for queries. [Open] returns an [app.Database] that takes care of transactions, snapshots and upgrades.
+//
+// The package is a module of its own, and needs no C compiler. See docs/develop/database.md.
+//
+// # Failures
+//
+// Each call of a function of Rules is atomic. If it returns an error, its changes are undone, the error is logged, and
+// the client gets Rules.Rejected. [Reject] undoes the changes and returns a result of your choice. Foreign keys are
+// enforced, deferred ones at the end of the call.
+//
+// A local fault, such as a full disk, an I/O error, a corrupt file, a lock or a lack of memory, stops the replica, even
+// if your function ignores the error. It never becomes a result.
+//
+// # Deterministic SQL
+//
+// All replicas must compute the same results. These constructs return an error that wraps [ErrRefused] and names the
+// alternative. In a migration, including its defaults, views and triggers, they make Open fail.
+//
+//   - Date and time functions, CURRENT_TIMESTAMP and arguments of type time.Time. Store Record.Time as an integer.
+//   - random(), randomblob() and mathematical functions such as pow(). Most string, aggregate, window and JSON
+//     functions are allowed.
+//   - last_insert_rowid() and changes(). Use RETURNING, and the result of [Tx.Exec].
+//   - PRAGMA, ATTACH, ANALYZE, VACUUM, EXPLAIN, transaction statements and the keyword ROLLBACK.
+//   - Temporary and virtual tables, and the names dbstat, prime_state, sqlite_* and pragma_*, even as strings.
+//   - Schema changes outside a migration, and writes in Rules.Query.
+//   - The row ID 9223372036854775807, after which SQLite chooses IDs at random.
+//
+// Another version of SQLite may choose another plan. So that you can upgrade replicas one at a time, give a statement
+// an ORDER BY if the order of its rows matters, and do not put error messages into results.
+//
+// # Limits
+//
+// The limits count work and not time, so they are reached at the same point on all replicas. One call may take
+// Rules.MaxSteps steps, and read 64 MiB of rows; beyond that it fails, even if it ignores the error. A value or a row
+// has at most 16 MiB. The limits catch mistakes, but SQL that a client has written could still fill the disk: pass a
+// client's data only as arguments.
+//
+// Memory does not grow with the database. Large sorts use temporary files in $SQLITE_TMPDIR, $TMPDIR or /var/tmp.
+//
+// # Migrations
+//
+// Append a script to Rules.Migrations, install the program on each replica, and raise the cluster's application
+// version. All replicas then run the script before the same record. Until then, the functions of the new program must
+// behave as the old ones did: check Tx.Schema.
+//
+// Foreign keys do not cascade during a migration, and are checked at its end, so it can replace a table by a copy. A
+// migration that fails because of the data changes nothing and is logged. Tx.Schema then stays behind Tx.Version, and
+// the next version tries again.
+package sqlite

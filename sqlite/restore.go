@@ -1,0 +1,264 @@
+package sqlite
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"math"
+	"strings"
+)
+
+// restoreBytes is the amount of a snapshot that Restore loads in one transaction.
+const restoreBytes = 64 << 20
+
+// Restore implements [app.Database]. It checks the snapshot's format and checksum, and applies the rules for
+// migrations to its schema. After an error, the database has no content.
+func (db *DB) Restore(from io.Reader) error {
+	var invalid error
+	err := db.use(func(c *conn) error {
+		// The original has checked its rows. The order of tables is not that of their foreign keys.
+		err := cmp.Or(c.clear(), c.script("PRAGMA foreign_keys = OFF", "PRAGMA ignore_check_constraints = ON", "BEGIN"))
+		if err != nil {
+			return err
+		}
+		source := &summingReader{from: from}
+		r := &restorer{db: db, source: source, Reader: bufio.NewReaderSize(source, 64<<10)}
+		invalid = r.restore()
+		if local(invalid) {
+			return invalid
+		}
+		if invalid != nil {
+			db.rollback()
+			err = c.clear()
+		}
+		return cmp.Or(err, c.script("PRAGMA foreign_keys = ON", "PRAGMA ignore_check_constraints = OFF",
+			"PRAGMA writable_schema = RESET"))
+	})
+	if err == nil && invalid != nil {
+		return fmt.Errorf("cannot restore the snapshot: %w", invalid)
+	}
+	return err
+}
+
+type restorer struct {
+	*bufio.Reader
+	db        *DB
+	source    *summingReader
+	committed int64 // bytes of the snapshot
+}
+
+func (r *restorer) restore() error {
+	c := r.db.conn
+	s, err := r.header()
+	if err != nil {
+		return err
+	}
+	if err := r.objects(); err != nil {
+		return err
+	}
+	if err := c.exec("DELETE FROM sqlite_sequence"); err != nil { // the rows of the tables have filled it
+		return err
+	}
+	if err := r.rows("sqlite_sequence"); err != nil {
+		return err
+	}
+	rest, err := io.ReadAll(io.LimitReader(r, 5))
+	if err != nil {
+		return err
+	}
+	if len(rest) != 4 || binary.BigEndian.Uint32(rest) != r.source.crc {
+		return errors.New("its checksum is wrong")
+	}
+	if err := cmp.Or(c.checkSchema(), c.store(s)); err != nil {
+		return err
+	}
+	return r.db.commit()
+}
+
+func (r *restorer) header() (state, error) {
+	magic := make([]byte, len(snapshotMagic)+1)
+	if _, err := io.ReadFull(r, magic); err != nil {
+		return state{}, unexpected(err)
+	}
+	switch format := magic[len(snapshotMagic)]; {
+	case !bytes.HasPrefix(magic, []byte(snapshotMagic)):
+		return state{}, errors.New("package sqlite has not written it; run the same application on all replicas")
+	case format != snapshotFormat:
+		return state{}, fmt.Errorf("it has the unknown format %d; run the newer program", format)
+	}
+	fields := make([]any, 3)
+	if err := r.values(fields); err != nil {
+		return state{}, err
+	}
+	applied, ok1 := fields[0].(int64)
+	attempted, ok2 := fields[1].(int64)
+	digest, ok3 := fields[2].(string)
+	if !ok1 || !ok2 || !ok3 || applied < 0 || applied > attempted || attempted > math.MaxInt32 {
+		return state{}, errors.New("its header is damaged")
+	}
+	s := state{applied: int(applied), attempted: int(attempted), digest: digest}
+	if cause, remedy := r.db.mismatch(s); cause != "" {
+		return state{}, fmt.Errorf("%s; %s", cause, remedy)
+	}
+	return s, nil
+}
+
+// objects creates the schema, and fills each table. Triggers follow all tables, so they do not fire.
+func (r *restorer) objects() error {
+	for last := "table"; ; {
+		end, err := r.atEnd()
+		if end || err != nil {
+			return err
+		}
+		v, err := r.value()
+		if err != nil {
+			return err
+		}
+		sql, _ := v.(string)
+		o, err := r.db.conn.createObject(sql)
+		switch {
+		case err != nil:
+		case o.kind == "table" && last != "table":
+			err = fmt.Errorf("its table %s is out of order", o.name)
+		case o.kind == "table":
+			err = r.rows(o.name)
+		}
+		if err != nil {
+			return err
+		}
+		last = o.kind
+	}
+}
+
+// createObject runs a statement of a stored schema, and nothing else.
+func (c *conn) createObject(sql string) (object, error) {
+	errOther := errors.New("its schema has a statement that does not create exactly one object")
+	if !strings.HasPrefix(sql, "CREATE ") {
+		return object{}, errOther
+	}
+	s, err := c.prepare(restoring, sql)
+	if err != nil {
+		return object{}, err
+	}
+	_, err = s.run(nil, nil)
+	s.release()
+	if err != nil {
+		return object{}, err
+	}
+	last, err := c.selectObjects(ownObjects + "ORDER BY rowid DESC LIMIT 1")
+	if err != nil {
+		return object{}, err
+	}
+	if len(last) != 1 || last[0].sql != sql {
+		return object{}, errOther
+	}
+	return last[0], nil
+}
+
+func (r *restorer) rows(table string) error {
+	c := r.db.conn
+	l, err := c.layout(table)
+	if err != nil {
+		return err
+	}
+	row := make([]any, l.columns)
+	for {
+		end, err := r.atEnd()
+		if end || err != nil {
+			return err
+		}
+		if err := r.values(row); err != nil {
+			return err
+		}
+		if err := c.exec(l.restorer, row...); err != nil {
+			return fmt.Errorf("table %s: %w", table, err)
+		}
+		if r.source.n-r.committed >= restoreBytes {
+			r.committed = r.source.n
+			if err := cmp.Or(r.db.commit(), c.exec("BEGIN")); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// atEnd consumes the end of a list, if that is next.
+func (r *restorer) atEnd() (bool, error) {
+	tag, err := r.ReadByte()
+	if err != nil || tag == tagEnd {
+		return err == nil, unexpected(err)
+	}
+	return false, r.UnreadByte()
+}
+
+func (r *restorer) values(to []any) (err error) {
+	for i := 0; i < len(to) && err == nil; i++ {
+		to[i], err = r.value()
+	}
+	return err
+}
+
+func (r *restorer) value() (v any, err error) {
+	tag, err := r.ReadByte()
+	switch {
+	case err != nil, tag == tagNull:
+	case tag == tagInteger:
+		v, err = binary.ReadVarint(r)
+	case tag == tagFloat:
+		var f float64
+		err = binary.Read(r, binary.BigEndian, &f)
+		v = f
+	case tag == tagBlob:
+		v, err = r.bytes()
+	case tag == tagText:
+		var b []byte
+		b, err = r.bytes()
+		v = string(b)
+	default:
+		err = fmt.Errorf("it has a value with the unknown tag %d", tag)
+	}
+	return v, unexpected(err)
+}
+
+func (r *restorer) bytes() ([]byte, error) {
+	n, err := binary.ReadUvarint(r)
+	if err != nil {
+		return nil, err
+	}
+	if n > maxValueBytes {
+		return nil, fmt.Errorf("it has a value of %d bytes, and the limit is %d", n, maxValueBytes)
+	}
+	b := make([]byte, n)
+	_, err = io.ReadFull(r, b)
+	return b, err
+}
+
+func unexpected(err error) error {
+	if err == io.EOF {
+		return io.ErrUnexpectedEOF
+	}
+	return err
+}
+
+// summingReader computes the checksum of all but the last four bytes that it has passed on.
+type summingReader struct {
+	from io.Reader
+	n    int64
+	crc  uint32
+	held []byte
+}
+
+func (r *summingReader) Read(b []byte) (int, error) {
+	n, err := r.from.Read(b)
+	r.n += int64(n)
+	r.held = append(r.held, b[:n]...)
+	summed := max(len(r.held)-4, 0)
+	r.crc = crc32.Update(r.crc, castagnoli, r.held[:summed])
+	r.held = r.held[:copy(r.held, r.held[summed:])]
+	return n, err
+}
