@@ -82,8 +82,9 @@ test: export GOGC := 400
 # run at a time; the real cluster runs alone. Go caches the results, but does not notice changes outside a test's
 # module, so the comparison of prime-etcd's settings with the manual always runs.
 QUICK := test -short -vet=off -p 4
-test: ## Run the quick tests of Prime and prime-etcd, and one real cluster; needs only Go
+test: ## Run the quick tests of Prime, sqlite and prime-etcd, and one real cluster; needs only Go
 	$(GO) $(QUICK) $(call except,./test/e2e ./test/sweep)
+	$(GO) -C sqlite $(QUICK) ./...
 	$(GO) -C cmd/prime-etcd $(QUICK) ./...
 	$(GO) -C cmd/prime-etcd $(QUICK) -count=1 -run Manual ./internal/settings
 	$(GO) $(QUICK) ./test/e2e
@@ -121,6 +122,7 @@ MINIMAL = $(sort $(dir $(shell find ./cmd/prime ./cmd/internal ./internal -name 
 lint: vet ## Run vet, and staticcheck on all modules and on the minimal build
 	$(GO) tool staticcheck ./...
 	$(GO) tool staticcheck $(MINIMALCHECK) $(MINIMAL)
+	tool=$$($(GO) tool -n staticcheck) && cd sqlite && $(GO) vet ./... && $$tool ./...
 	tool=$$($(GO) tool -n staticcheck) && cd cmd/prime-etcd && $$tool $(MINIMALCHECK) .
 	tool=$$($(GO) tool -n staticcheck) && (cd cmd/prime-pkcs11 && CGO_ENABLED=1 $$tool ./...) && \
 		(cd test/database && $$tool ./...) && (cd examples/lockservice && $$tool ./...) && \

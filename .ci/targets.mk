@@ -88,6 +88,7 @@ real-time: ## Run the suites of real processes, and the virtual clusters again o
 	$(GO) $(FRESH) $(call marked,real-time)
 	PRIME_REAL_TIME=1 $(GO) $(FRESH) ./test/cluster ./primetest
 	$(GO) -C test/database $(FRESH) ./...
+	$(GO) -C sqlite $(FRESH) ./...
 
 # The tests of prime-etcd in their short forms, without the race detector, which would compile etcd once more. The
 # go command does not see that the programs which tests start have changed, so it must not remember results.

@@ -94,7 +94,7 @@ jobs:
       - name: Check the modules that users run
         run: |
           status=0
-          for module in . cmd/prime-etcd cmd/prime-pkcs11; do
+          for module in . sqlite cmd/prime-etcd cmd/prime-pkcs11; do
             govulncheck -C "$module" ./... || status=1
           done
           exit "$status"

@@ -26,7 +26,7 @@ var layers = [][]string{
 	{"internal/ops"},
 	{". admin manage"},
 	{"internal/running"},
-	{"service"},
+	{"service", "sqlite"},
 }
 
 var (
