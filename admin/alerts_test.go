@@ -148,6 +148,18 @@ var ageings = []ageing{
 	{name: "the application is slow", alerts: []string{"PrimeApplicationBehind"}, age: func(minute int, s *prime.Status) {
 		s.Application.BacklogBytes = s.Ages.DeliverBytes / 40 * minute
 	}},
+	{name: "some queries are slow", alerts: []string{"PrimeApplicationSlow"}, age: func(minute int, s *prime.Status) {
+		applicationCalls(s, "query", minute, minute/2)
+	}},
+	{name: "some batches are slow", alerts: []string{"PrimeApplicationSlow"}, age: func(minute int, s *prime.Status) {
+		applicationCalls(s, "deliver", minute, minute)
+	}},
+	{name: "one migration and all snapshots are slow", age: func(minute int, s *prime.Status) {
+		applicationCalls(s, "deliver", minute, min(1, minute/5))
+		applicationCalls(s, "snapshot", minute, minute)
+	}},
+	{name: "a call never returns", alerts: []string{"PrimeApplicationSlow", "PrimeNotReady", "PrimeUnhealthy"},
+		age: func(minute int, s *prime.Status) { s.Work.Call, s.Work.CallS = "Query", 60*float64(minute) }},
 	{name: "the application fails", alerts: []string{"PrimeApplicationLost", "PrimeNotReady", "PrimeUnhealthy"},
 		age: changed(func(s *prime.Status) {
 			s.State = node.StateApplicationFailed + ": it panicked"
@@ -162,6 +174,14 @@ var ageings = []ageing{
 func commits(s *prime.Status, minute int, took time.Duration) {
 	count := 100 * uint64(minute)
 	s.Ages.Commits = node.Commits{Times: []node.Bucket{{Below: 1 << 30, Count: count}}, Nanos: int64(count) * int64(took)}
+}
+
+// applicationCalls lets a thousand calls a minute have taken 0.9 s, and some more 3 s.
+func applicationCalls(s *prime.Status, call string, minute, slow int) {
+	l := s.Updates.Application[call]
+	l.Times = []node.Bucket{{Below: 1 << 30, Count: 1000 * uint64(minute)}, {Below: 1 << 32, Count: uint64(slow)}}
+	l.Nanos = int64(900*minute+3*slow) * 1e9
+	s.Updates.Application[call] = l
 }
 
 // updates lets a hundred updates a minute have taken so long, where the bound is a second.

@@ -53,7 +53,7 @@ func (s *sample) putIf(is bool, labels ...string) {
 }
 
 // putTimes gives a histogram of durations, the buckets of which have powers of two as their bounds, in nanoseconds.
-func (s *sample) putTimes(times []node.Bucket, nanos int64) {
+func (s *sample) putTimes(times []node.Bucket, nanos int64, labels ...string) {
 	const shortest, longest = 17, 34 // 0.13 ms and 17 s
 	buckets, count := map[float64]uint64{}, uint64(0)
 	for i := shortest; i <= longest; i++ {
@@ -67,7 +67,7 @@ func (s *sample) putTimes(times []node.Bucket, nanos int64) {
 			}
 		}
 	}
-	s.out <- prometheus.MustNewConstHistogram(s.desc, count, float64(nanos)/1e9, buckets)
+	s.out <- prometheus.MustNewConstHistogram(s.desc, count, float64(nanos)/1e9, buckets, labels...)
 }
 
 // answering is the one metric of a replica that does not answer.

@@ -150,6 +150,12 @@ var metrics = []metric{
 				s.put(1, s.Admission.Bottleneck)
 			}
 		}},
+	{"prime_application_call_seconds", "Duration of the application's finished calls: deliver, query, snapshot, restore.",
+		0, []string{"call"}, func(s *sample) {
+			for call, l := range s.Updates.Application {
+				s.putTimes(l.Times, l.Nanos, call)
+			}
+		}},
 	{"prime_application_backlog_bytes", "Size of records waiting for the application.", gauge, nil,
 		func(s *sample) { s.put(float64(s.Application.BacklogBytes)) }},
 	{"prime_application_backlog_limit_bytes", "Backlog above which local clients' updates are refused.", gauge, nil,

@@ -181,6 +181,17 @@ groups:
             {{ range printf "prime_admission_bottleneck{instance=%q}" $labels.instance | query -}}
             Bottleneck: {{ .Labels.bottleneck }}.{{ end }}
           runbook: docs/operate/monitoring.md#primeoverloaded
+      - alert: PrimeApplicationSlow
+        # This counts slow calls, because many fast ones would hide them in a mean. A running call is in no bucket yet.
+        expr: >-
+          sum without (call) (rate(prime_application_call_seconds_count{call=~"deliver|query"}[5m]) - ignoring (le)
+          rate(prime_application_call_seconds_bucket{le="1.073741824"}[5m])) > 0
+          or max without (work) (prime_unfinished_work_seconds{work="call"}) > 10
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "calls of the application at {{ $labels.instance }} keep taking more than a second"
+          runbook: docs/operate/monitoring.md#primeapplicationslow
       - alert: PrimeApplicationBehind
         expr: prime_application_backlog_bytes / prime_application_backlog_limit_bytes > 0.5
         for: 5m

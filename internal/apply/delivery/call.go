@@ -3,12 +3,15 @@ package delivery
 import (
 	"io"
 	"sync/atomic"
+	"time"
 )
 
 // call is a running call of the application.
 type call struct {
 	name     string
 	clock    Clock
+	timed    func(string, time.Duration) // see Options.Timed
+	began    time.Duration
 	advanced atomic.Int64          // when it began or last made progress
 	unread   atomic.Pointer[error] // why its checkpoint could not be read
 
@@ -16,10 +19,18 @@ type call struct {
 }
 
 func (a *Applier) beginCall(e *epoch, name string) *call {
-	c := &call{name: name, clock: e.Clock}
-	c.advance()
+	a.endCall()
+	c := &call{name: name, clock: e.Clock, timed: e.Timed, began: e.Clock.Now()}
+	c.advanced.Store(int64(c.began))
 	a.call.Store(c)
 	return c
+}
+
+// endCall ends the running call, if there is one, and reports its duration.
+func (a *Applier) endCall() {
+	if c := a.call.Swap(nil); c != nil && c.timed != nil {
+		c.timed(c.name, c.clock.Now()-c.began)
+	}
 }
 
 func (c *call) advance() { c.advanced.Store(int64(c.clock.Now())) }

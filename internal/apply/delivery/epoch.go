@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/history"
@@ -41,6 +42,8 @@ type Options struct {
 	Forced      Branch // the last forced reconfiguration; zero if none is known
 	// ForcedSince reports whether a forced reconfiguration may have followed an epoch. It may wait, and may be nil.
 	ForcedSince func(epoch uint32) bool
+	// Timed receives the duration of each call of Deliver, Query, Snapshot and Restore. It may be nil.
+	Timed func(method string, took time.Duration)
 	// Way is that of a process that has not attached yet.
 	Way app.Way
 

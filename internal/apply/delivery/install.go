@@ -183,7 +183,7 @@ func (a *Applier) match(e *epoch, goal transfer.Target) error {
 	} else if err != nil {
 		return err
 	}
-	a.call.Store(nil) // writing a large snapshot is no hung call
+	a.endCall() // writing a large snapshot is no hung call
 	err = e.Checkpoints.Match(goal, taken)
 	switch {
 	case errors.Is(err, transfer.ErrDiffers):

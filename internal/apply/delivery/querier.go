@@ -57,7 +57,7 @@ func (a *Applier) answer(e *epoch, asOf uint64) (answered bool, err error) {
 		length /= laggingDivisor
 	}
 	length = min(max(length, turnTime), maxTurnTime)
-	a.beginCall(e, "Query")
+	defer a.endCall()
 	began := e.Clock.Now()
 	p, _ := a.adapter.kind.(*process)
 	for left := turnQueries * int(length/turnTime); left > 0; answered = true {
@@ -65,6 +65,7 @@ func (a *Applier) answer(e *epoch, asOf uint64) (answered bool, err error) {
 		if q == nil {
 			break
 		}
+		a.beginCall(e, "Query")
 		count := 1
 		if p != nil {
 			count, err = p.answerSeveral(e, q, asOf, left, began+length)

@@ -33,7 +33,7 @@ func (a *Applier) rehearse(r rehearsal) error {
 		return err
 	}
 	call := a.beginCall(a.epoch.Load(), "Restore")
-	defer a.call.Store(nil)
+	defer a.endCall()
 	call.size.Store(r.checkpoint.Bytes)
 	to.open, to.doubted = call.watch(to.open), !r.exact
 	return a.adapter.install(to)

@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"maps"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,6 +31,8 @@ type Updates struct {
 	// Calls includes the wait for admission: it counts from an update's first arrival at this replica, even if the
 	// update was refused then. Its Times is nil before version 1.7.0.
 	Calls Latency `json:"calls"`
+	// Application has the durations of the application's finished calls: deliver, query, snapshot and restore.
+	Application map[string]Latency `json:"application_calls,omitempty"`
 
 	// The terms that events add to BoundMS; 0 while that is not known.
 	ViewChangeMS  float64 `json:"bound_view_change_ms,omitempty"`  // each leader that is replaced
@@ -51,7 +54,8 @@ type UpdateStats struct {
 	began     time.Time
 	times     histogram
 	calls     histogram
-	roundTrip atomic.Int64 // see Monitor.RoundTrip
+	methods   map[string]*histogram // of the application; the keys never change
+	roundTrip atomic.Int64          // see Monitor.RoundTrip
 
 	mu       sync.Mutex
 	accepted map[reply.Key]time.Duration // since began
@@ -70,8 +74,12 @@ type second struct {
 
 // NewUpdates returns the statistics of a replica that starts now.
 func NewUpdates() *UpdateStats {
-	return &UpdateStats{began: time.Now(), accepted: map[reply.Key]time.Duration{}}
+	return &UpdateStats{began: time.Now(), accepted: map[reply.Key]time.Duration{},
+		methods: map[string]*histogram{"Deliver": {}, "Query": {}, "Snapshot": {}, "Restore": {}}}
 }
+
+// TimeApplication records the duration of a call of one of the application's methods.
+func (u *UpdateStats) TimeApplication(method string, took time.Duration) { u.methods[method].add(took) }
 
 // Accept notes that an update of an own client is about to be taken. One that is handed in again, in the next epoch
 // for example, began when it was handed in first.
@@ -143,7 +151,10 @@ func (u *UpdateStats) tick() {
 // status is what Status says.
 func (u *UpdateStats) status() Updates {
 	s := Updates{Times: u.times.snapshot(), Nanos: u.times.total.Load(),
-		Calls: Latency{Times: u.calls.snapshot(), Nanos: u.calls.total.Load()}}
+		Calls: Latency{Times: u.calls.snapshot(), Nanos: u.calls.total.Load()}, Application: map[string]Latency{}}
+	for method, h := range u.methods {
+		s.Application[strings.ToLower(method)] = Latency{Times: h.snapshot(), Nanos: h.total.Load()}
+	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	s.Executed = u.executed
