@@ -65,7 +65,11 @@ type fixture struct {
 }
 
 func run(t *testing.T, rules int, test func(*testing.T, *fixture)) {
-	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
+	runOn(t, vtime.NewNetwork(), rules, test)
+}
+
+func runOn(t *testing.T, network vnet.Network, rules int, test func(*testing.T, *fixture)) {
+	vtime.TestOn(t, network, func(t *testing.T) {
 		key := client.NewKey()
 		c := primetest.New(t, func(int, string) (*counter, error) { return &counter{}, nil }, primetest.WithSecure(),
 			primetest.WithConfig(func(c *config.Cluster, _ *config.Node) {
