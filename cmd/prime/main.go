@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"reflect"
 	"strings"
 	"syscall"
 
@@ -102,7 +103,23 @@ func runContext(ctx context.Context, args []string, in io.Reader, out, errOut io
 		return exitUsage
 	}
 	on := commandline.New(ctx, in, out, errOut)
-	return commandline.Run(on, new(cli), args, globalsOf(on))
+	return commandline.Run(on, grammar(args), args, globalsOf(on))
+}
+
+// grammar returns a cli, without the other commands if args name one. The parser's model of all commands would take
+// a third of the program's start.
+func grammar(args []string) any {
+	var flags []reflect.StructField
+	for field := range reflect.TypeFor[cli]().Fields() {
+		_, isCommand := field.Tag.Lookup("cmd")
+		_, hidden := field.Tag.Lookup("hidden") // manpages needs all commands
+		if !isCommand {
+			flags = append(flags, field)
+		} else if !hidden && len(args) > 0 && args[0] == strings.ToLower(field.Name) {
+			return reflect.New(reflect.StructOf(append(flags, field))).Interface()
+		}
+	}
+	return new(cli)
 }
 
 // hintForC is the response to "prime -i ID", which starts a replica in the C implementation of Prime.

@@ -4,6 +4,7 @@ package rules
 
 import (
 	"fmt"
+	"sync"
 
 	"github.com/primebft/prime/internal/compat/image"
 	"github.com/primebft/prime/internal/compat/release1"
@@ -20,10 +21,11 @@ func sinceRelease2(r *Rules) *Rules {
 }
 
 // frozenRules adds the functions for images to the rules of a frozen core. wrap and unwrap convert between the
-// release's adapter C and the shared one.
-func frozenRules[C Core](r *Rules, layout *image.Layout[release2.Kept], wrap func(release2.Shared) C,
+// release's adapter C and the shared one. The layout is computed at its first use, which most processes never reach.
+func frozenRules[C Core](r *Rules, compute func() (*image.Layout[release2.Kept], error), wrap func(release2.Shared) C,
 	unwrap func(C) release2.Shared) *Rules {
-	r.Reads = layout.Reads
+	layout := sync.OnceValue(func() *image.Layout[release2.Kept] { return must(compute()) })
+	r.Reads = func(b []byte) error { return layout().Reads(b) }
 	r.Same = func(a, b Core) error {
 		return same(a, b, func(a, b C) error { return image.Same(unwrap(a).Replica, unwrap(b).Replica) })
 	}
@@ -36,10 +38,10 @@ func frozenRules[C Core](r *Rules, layout *image.Layout[release2.Kept], wrap fun
 		for _, u := range k.Unsaid {
 			old.Unsaid = append(old.Unsaid, release2.Unsaid{To: u.To, Class: u.Class, Message: u.Message})
 		}
-		return layout.Take(old)
+		return layout().Take(old)
 	}
 	r.Read = func(b []byte, limits wire.Limits, _ core.Config) (*Kept, error) {
-		old, err := layout.Read(b, limits)
+		old, err := layout().Read(b, limits)
 		if err != nil {
 			return nil, err
 		}
@@ -55,7 +57,7 @@ func frozenRules[C Core](r *Rules, layout *image.Layout[release2.Kept], wrap fun
 func release1Rules() *Rules {
 	r := &Rules{Number: 1, Behaviour: release1.Behaviour}
 	r.New = func(cfg core.Config) (Core, error) { return made(release1.New(cfg)) }
-	return frozenRules(r, must(release1.Layout()),
+	return frozenRules(r, release1.Layout,
 		func(s release2.Shared) *release1.Core { return &release1.Core{Shared: s} },
 		func(c *release1.Core) release2.Shared { return c.Shared })
 }
@@ -63,7 +65,7 @@ func release1Rules() *Rules {
 func release2Rules() *Rules {
 	r := &Rules{Number: 2, Behaviour: release2.Behaviour}
 	r.New = func(cfg core.Config) (Core, error) { return made(release2.New(cfg)) }
-	return frozenRules(r, must(release2.Layout()),
+	return frozenRules(r, release2.Layout,
 		func(s release2.Shared) *release2.Core { return &release2.Core{Shared: s} },
 		func(c *release2.Core) release2.Shared { return c.Shared })
 }
