@@ -52,6 +52,7 @@ func (c *proxyCmd) Run(on *commandline.Invocation) error {
 	if err != nil {
 		return err
 	}
+	running.CollectLessOften(on)
 	return running.Unattended(on, func(on *commandline.Invocation, _ func() []prime.Trouble) error {
 		c.Log = on.Log
 		if cfg.Home, err = c.homeIn(&cfg, on.Log); err != nil {

@@ -49,9 +49,15 @@ func (s *stream) Read(p []byte) (int, error) {
 
 // Write implements net.Conn.
 func (s *stream) Write(p []byte) (int, error) {
+	if len(p) == 0 { // it can fail, too
+		return s.Conn.Write(p)
+	}
 	r, err := s.out.run(s.raw.Write, p)
 	return r.bytes, s.opError("write", err, r.errno)
 }
+
+// CloseWrite ends the stream in one direction, as in package net.
+func (s *stream) CloseWrite() error { return s.Conn.(interface{ CloseWrite() error }).CloseWrite() }
 
 // transfer is the call in progress in one direction. A closure in its place would cost two allocations per call.
 type transfer struct {

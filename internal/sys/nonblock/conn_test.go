@@ -51,10 +51,29 @@ func TestErrors(t *testing.T) {
 	if n, err := conn.Write(one); n != 0 || !errors.Is(err, syscall.EPIPE) || err.Error() != want.Error() {
 		t.Errorf("writing to a closed peer returns %d, %v; want %v", n, err, want)
 	}
+	if _, err := conn.Write(nil); !errors.Is(err, syscall.EPIPE) {
+		t.Errorf("an empty write to a closed peer returns %v", err)
+	}
 	conn.Close()
 	_, want = a.Read(one)
 	if _, err := conn.Read(one); !errors.Is(err, net.ErrClosed) || err.Error() != want.Error() {
 		t.Errorf("reading after Close returns %v, want %v", err, want)
+	}
+}
+
+// An HTTP server ends its side of the stream before it closes a connection with an unread request.
+func TestCloseWrite(t *testing.T) {
+	a, b, err := pair("tcp")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close()
+	defer b.Close()
+	if err := Wrap(a).(interface{ CloseWrite() error }).CloseWrite(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := b.Read(make([]byte, 1)); err != io.EOF {
+		t.Errorf("the peer reads %v", err)
 	}
 }
 

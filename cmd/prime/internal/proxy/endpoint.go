@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/nonblock"
 	"github.com/primebft/prime/internal/sys/textfile"
 	"github.com/primebft/prime/internal/sys/unixsock"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -51,10 +52,14 @@ func (e Endpoint) Open() (l net.Listener, token string, err error) {
 		return nil, "", commandline.UsageError(fmt.Errorf(
 			"--tls-cert, --tls-key: %w; specify the PEM files of a certificate and its key", err))
 	}
-	if l, err = e.listen(); err == nil && secure != nil {
+	if l, err = e.listen(); err != nil {
+		return nil, "", err
+	}
+	l = nonblockListener{l}
+	if secure != nil {
 		l = tls.NewListener(l, secure)
 	}
-	return l, token, err
+	return l, token, nil
 }
 
 var errNeedsTLS = errors.New("--listen: other machines could read the token; " +
@@ -162,6 +167,17 @@ func readToken(file string) (string, error) {
 			file, minToken, maxToken, createToken)
 	}
 	return token, nil
+}
+
+// nonblockListener applies package nonblock to its connections, which make four system calls for each request.
+type nonblockListener struct{ net.Listener }
+
+func (l nonblockListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return nonblock.Wrap(conn), nil
 }
 
 // unixListener makes a unixsock.Listener a net.Listener.
