@@ -2,8 +2,9 @@ package sqlite
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
+
+	lib "modernc.org/sqlite/lib"
 
 	"github.com/primebft/prime/app"
 )
@@ -50,7 +51,14 @@ func (db *DB) transact(begin string, f func(*attempt) error) error {
 	}
 }
 
-func (db *DB) savepoint() error { return db.conn.exec("SAVEPOINT call") }
+// savepoint returns only local errors.
+func (c *conn) savepoint() error {
+	err := c.exec("SAVEPOINT call")
+	if err != nil && !local(err) {
+		return &sqlError{code: lib.SQLITE_INTERNAL, text: err.Error()}
+	}
+	return err
+}
 
 // isolate runs f, which reports whether it has created the savepoint, and undoes its changes if it fails. failure is
 // the same on all replicas. err is errAgain or a local fault.
@@ -64,9 +72,9 @@ func (a *attempt) isolate(f func() (saved bool, failure error)) (failure, err er
 	if saved && failure == nil && c.violatesDeferredKey() {
 		failure = errDeferredKey
 	}
-	switch err := a.db.failed(); {
-	case err != nil:
-		return nil, err
+	switch {
+	case local(failure):
+		return nil, failure
 	case !c.inTransaction():
 		a.lost[a.calls] = failure
 		return nil, errAgain
@@ -85,7 +93,9 @@ func (a *attempt) call(name string, access access, f func(*Tx) error) (failure, 
 		tx := &Tx{Version: db.version, Schema: a.state.applied - 1, db: db, access: access, steps: db.rules.MaxSteps}
 		defer func() { // also after a panic
 			saved = tx.end()
-			failure = cmp.Or(failure, tx.failure)
+			if failure == nil || local(tx.failure) {
+				failure = tx.failure
+			}
 		}()
 		return false, f(tx)
 	})
@@ -151,6 +161,9 @@ func (db *DB) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 		return err
 	}
 	err := db.use(func(c *conn) (err error) {
+		db.activity.CompareAndSwap(idle, applying)
+		defer db.activity.CompareAndSwap(interrupted, idle)
+		defer db.activity.CompareAndSwap(applying, idle)
 		if len(batch) == 0 {
 			err = c.exec("BEGIN IMMEDIATE")
 		} else {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"unsafe"
 
@@ -48,7 +47,7 @@ var errNoMemory = &sqlError{code: lib.SQLITE_NOMEM, text: "out of memory"}
 type conn struct {
 	tls         *libc.TLS
 	db          uintptr
-	interrupted *atomic.Bool // may be nil
+	interrupted func() bool // may be nil
 	// cache has the statements by role, because SQLite asks the authorizer only while it compiles one.
 	cache [roles]map[string]*stmt
 
@@ -72,7 +71,7 @@ func cFunc[F any](f F) uintptr { return *(*uintptr)(unsafe.Pointer(&f)) }
 var initialize = sync.OnceFunc(lib.PatchIssue199) // the page size on linux/arm64, which the driver would set
 
 // connect opens an existing file, or ":memory:". Every setting that affects results is fixed here.
-func connect(path string, interrupted *atomic.Bool) (*conn, error) {
+func connect(path string, interrupted func() bool) (*conn, error) {
 	initialize()
 	c := &conn{tls: libc.NewTLS(), interrupted: interrupted, steps: -1}
 	c.cache[internal], c.cache[executing] = map[string]*stmt{}, map[string]*stmt{}
@@ -100,6 +99,7 @@ func (c *conn) configure() error {
 	lib.Xsqlite3_set_authorizer(c.tls, c.db, cFunc(onAuthorize), c.db)
 	lib.Xsqlite3_preupdate_hook(c.tls, c.db, cFunc(onChange), 0)
 	lib.Xsqlite3_progress_handler(c.tls, c.db, stepsPerCall, cFunc(onProgress), c.db)
+	lib.Xsqlite3_limit(c.tls, c.db, lib.SQLITE_LIMIT_LENGTH, maxValueBytes)
 	lib.Xsqlite3_wal_hook(c.tls, c.db, cFunc(onCommit), 0) // replaces automatic checkpoints
 	lib.Xsqlite3_busy_timeout(c.tls, c.db, 5000)           // for a shell in which an operator reads the file
 	return cmp.Or(
@@ -186,8 +186,8 @@ func onProgress(_ *libc.TLS, db uintptr) int32 {
 	case c.steps >= stepsPerCall:
 		c.steps -= stepsPerCall
 	case c.steps >= 0:
-		c.refusal = errSteps
+		c.refusal = cmp.Or(c.refusal, errSteps)
 		return 1
 	}
-	return libc.Bool32(c.interrupted != nil && c.interrupted.Load())
+	return libc.Bool32(c.interrupted != nil && c.interrupted())
 }

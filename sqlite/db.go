@@ -51,13 +51,13 @@ type Rules struct {
 // DB is a replicated SQLite database. Pass app.Durable(db) to Prime, which calls its methods, and close it after the
 // replica.
 type DB struct {
-	rules       Rules
-	path        string
-	digests     []string // digests[n] identifies the first n migrations
-	scanner     *sql.DB
-	logLimit    rate.Sometimes
-	interrupted atomic.Bool
-	fault       atomic.Pointer[error] // the first local error; every later call returns it
+	rules    Rules
+	path     string
+	digests  []string // digests[n] identifies the first n migrations
+	scanner  *sql.DB
+	logLimit rate.Sometimes
+	activity atomic.Int32
+	fault    atomic.Pointer[error] // the first local error; every later call returns it
 
 	mu       sync.Mutex
 	conn     *conn // nil after Close
@@ -65,6 +65,14 @@ type DB struct {
 	snapshot *snapshot // the last one; may be nil
 	maxWAL   int32     // pages
 }
+
+// The activities of a DB. Running SQL ends in the last two.
+const (
+	idle = iota
+	applying
+	interrupted
+	closed
+)
 
 // The file's header identifies it, and has the version of this package's own table.
 const (
@@ -128,7 +136,7 @@ func (db *DB) open(path string) (err error) {
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	db.conn, err = connect(db.path, &db.interrupted)
+	db.conn, err = connect(db.path, func() bool { return db.activity.Load() >= interrupted })
 	if err != nil {
 		return db.fail(err)
 	}
@@ -182,8 +190,13 @@ func (c *conn) create(position []byte) error {
 // fail records a local error, and returns the first one.
 func (db *DB) fail(err error) error {
 	remedy := "correct that and restart"
-	if e, ok := errors.AsType[*sqlError](err); ok && (e.code == lib.SQLITE_CORRUPT || e.code == lib.SQLITE_NOTADB) {
-		remedy = "move it aside with its -wal and -shm files and restart, so that it is rebuilt from the cluster"
+	if e, ok := errors.AsType[*sqlError](err); ok {
+		switch e.code {
+		case lib.SQLITE_INTERRUPT: // the DB may serve another replica
+			return fmt.Errorf("the %s has been interrupted", db)
+		case lib.SQLITE_CORRUPT, lib.SQLITE_NOTADB:
+			remedy = "move it aside with its -wal and -shm files and restart, so that it is rebuilt from the cluster"
+		}
 	}
 	err = fmt.Errorf("SQLite failed on %s: %w; %s", db.path, err, remedy)
 	db.fault.CompareAndSwap(nil, &err)
@@ -271,11 +284,8 @@ func (db *DB) Version(version int, _ uint64) error {
 	return nil
 }
 
-// Interrupt makes running SQL, and every later call, return an error. See [app.Interrupter].
-func (db *DB) Interrupt() {
-	_ = db.fail(errors.New("it was interrupted"))
-	db.interrupted.Store(true)
-}
+// Interrupt makes a running Apply fail, unless that is about to end. See [app.Interrupter].
+func (db *DB) Interrupt() { db.activity.CompareAndSwap(applying, interrupted) }
 
 // String names the file.
 func (db *DB) String() string { return "SQLite database " + db.path }
@@ -283,7 +293,7 @@ func (db *DB) String() string { return "SQLite database " + db.path }
 // Close interrupts running calls, and closes the file. It may be called more than once.
 func (db *DB) Close() error {
 	db.fault.CompareAndSwap(nil, new(fmt.Errorf("cannot use the %s: %w", db, fs.ErrClosed)))
-	db.interrupted.Store(true)
+	db.activity.Store(closed)
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	if db.conn != nil {

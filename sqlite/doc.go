@@ -1,7 +1,14 @@
 // Package sqlite replicates an SQLite database with Prime. You write [Rules]: the migrations, one function for updates
 // and one for queries. [Open] returns an [app.Database] that takes care of transactions, snapshots and upgrades.
 //
-// The package is a module of its own, and needs no C compiler. See docs/develop/database.md.
+// The package is a module of its own, and needs no C compiler. With a clone of Prime in ../prime, add it like this:
+//
+//	go mod edit -require github.com/primebft/prime/sqlite@v0.0.0
+//	go mod edit -replace github.com/primebft/prime=../prime
+//	go mod edit -replace github.com/primebft/prime/sqlite=../prime/sqlite
+//	go mod tidy
+//
+// See docs/develop/database.md for a whole service, and docs/spec/sqlite.md for the stored formats.
 //
 // # Failures
 //

@@ -185,8 +185,12 @@ func checkText(sql string) error {
 	if strings.Contains(sql, "\x00") {
 		return refuse("a NUL byte", "ends the SQL early", "pass the value as an argument")
 	}
-	first := true
+	first, trigger := true, false
 	for token := range tokens(sql) {
+		if token == ";" && !first && !trigger { // only the body of a trigger has semicolons
+			break
+		}
+		trigger = trigger || strings.EqualFold(token, "TRIGGER")
 		if first && token != ";" {
 			if err := checkStatement(token); err != nil {
 				return err

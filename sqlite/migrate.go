@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	lib "modernc.org/sqlite/lib"
@@ -70,14 +71,10 @@ func (a *attempt) migrate() error {
 	}
 	for s.applied <= db.version {
 		failure, err := a.isolate(func() (bool, error) {
-			if err := db.savepoint(); err != nil {
-				return false, db.fail(err)
+			if err := db.conn.savepoint(); err != nil {
+				return false, err
 			}
-			err := db.conn.migrate(db.rules.Migrations[s.applied])
-			if local(err) {
-				return true, db.fail(err)
-			}
-			return true, err
+			return true, db.conn.migrate(db.rules.Migrations[s.applied])
 		})
 		if err != nil {
 			return err
@@ -100,6 +97,10 @@ func (c *conn) migrate(script string) (err error) {
 		return err
 	}
 	defer func() { err = cmp.Or(c.set(lib.SQLITE_DBCONFIG_ENABLE_FKEY, true), err) }()
+	before, err := c.objects()
+	if err != nil {
+		return err
+	}
 	for script != "" {
 		s, err := c.prepare(migrating, script)
 		if s == nil {
@@ -122,11 +123,11 @@ func (c *conn) migrate(script string) (err error) {
 	if err := c.checkSchema(); err != nil {
 		return err
 	}
-	return c.checkRows()
+	return c.checkRows(before)
 }
 
-// checkSchema creates the schema in memory as Restore would, and compiles its defaults, views and triggers, so that a
-// refusal does not wait for their first use.
+// checkSchema creates the schema in memory as Restore would, and compiles its defaults, views and triggers, so that an
+// error does not wait for their first use.
 func (c *conn) checkSchema() error {
 	objects, err := c.objects()
 	if err != nil {
@@ -154,33 +155,31 @@ func (c *conn) checkSchema() error {
 
 func (c *conn) checkObject(o object) error {
 	columns, err := c.texts("SELECT name FROM pragma_table_info(?)", o.name)
-	if local(err) { // a view may refer to a table that has been dropped
+	if err == nil && o.kind == "table" {
+		_, err = c.layout(o.name)
+	}
+	if err != nil {
 		return err
 	}
-	if o.kind == "table" {
-		if _, err := c.layout(o.name); err != nil {
-			return err
-		}
-	}
 	name := quote(o.name)
-	uses := []string{"SELECT * FROM " + name, "INSERT INTO " + name + " DEFAULT VALUES", "DELETE FROM " + name}
-	for _, column := range columns {
-		uses = append(uses, fmt.Sprintf("UPDATE %s SET %s = NULL", name, quote(column)))
+	for i, column := range columns {
+		columns[i] = quote(column) + " = NULL"
 	}
-	for _, sql := range uses {
+	for i, sql := range []string{"SELECT * FROM " + name, "INSERT INTO " + name + " DEFAULT VALUES", "DELETE FROM " + name,
+		"UPDATE " + name + " SET " + strings.Join(columns, ", ")} {
 		s, err := c.compile(executing, sql)
-		if err == nil {
+		switch {
+		case err == nil:
 			s.release()
-		} else if local(err) || errors.Is(err, ErrRefused) {
+		case o.kind == "table" || i == 0 || local(err) || errors.Is(err, ErrRefused): // a view need not be writable
 			return err
 		}
 	}
 	return nil
 }
 
-// checkRows checks the foreign keys, and the generated columns. ADD COLUMN does not compute those for existing rows,
-// but Restore does.
-func (c *conn) checkRows() error {
+// checkRows checks the foreign keys, and the rows of the tables whose definition has changed.
+func (c *conn) checkRows(before []object) error {
 	broken, err := c.texts(`SELECT "table" FROM pragma_foreign_key_check LIMIT 1`)
 	if err != nil {
 		return err
@@ -189,14 +188,32 @@ func (c *conn) checkRows() error {
 		return fmt.Errorf("a row of table %s violates a foreign key; a migration does not cascade, so delete or "+
 			"update such rows in it", broken[0])
 	}
-	generated, err := c.rows(`SELECT t.name, c.name FROM sqlite_schema t, pragma_table_xinfo(t.name) c
-		WHERE t.type = 'table' AND c.hidden = 2`)
-	for _, g := range generated {
-		if err == nil {
-			err = c.exec(fmt.Sprintf("SELECT %s FROM %s", quote(g[1].(string)), quote(g[0].(string))))
+	objects, err := c.objects()
+	for _, o := range objects {
+		if err == nil && o.kind == "table" && !slices.Contains(before, o) {
+			err = c.checkTable(o.name)
 		}
 	}
 	return err
+}
+
+// checkTable reads each row. ADD COLUMN leaves existing rows as they are, but Restore computes their generated columns,
+// which may fail, and stores their defaults, which may make them too large.
+func (c *conn) checkTable(name string) error {
+	return c.each("SELECT * FROM "+quote(name), nil, func(s *stmt) error {
+		size := 0
+		for i := range s.columns {
+			v, err := s.column(i)
+			if err != nil {
+				return err
+			}
+			size += len(v.bytes) + 16 // at least the header and a number
+		}
+		if size > maxValueBytes {
+			return fmt.Errorf("a row of table %s would exceed 16 MiB; make it smaller", name)
+		}
+		return nil
+	})
 }
 
 func quote(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }

@@ -3,6 +3,7 @@ package sqlite
 import (
 	"bufio"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -122,7 +123,7 @@ func (db *DB) Snapshot() (app.Snapshot, error) {
 		if err := c.checkpoint(); err != nil {
 			return err
 		}
-		s.conn, err = connect(db.path, &db.interrupted)
+		s.conn, err = connect(db.path, nil)
 		if err != nil {
 			return err
 		}
@@ -172,6 +173,9 @@ func (s *snapshot) Release() {
 
 // WriteTo writes the snapshot. Prime only skips a checkpoint if that fails, so a local fault also fails the DB.
 func (s *snapshot) WriteTo(to io.Writer) (int64, error) {
+	if !s.isOpen() {
+		return 0, errors.New("cannot write the snapshot: it has been released")
+	}
 	sum := &summingWriter{to: to}
 	e := &encoder{bufio.NewWriterSize(sum, 64<<10)}
 	err := s.dump(e)

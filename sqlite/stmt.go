@@ -95,11 +95,6 @@ func (c *conn) dropCache(r role) {
 // begin precedes a call of SQLite that may call back.
 func (c *conn) begin(r role) {
 	c.role, c.refusal = r, nil
-	limit := int32(lib.SQLITE_MAX_LENGTH) // ADD COLUMN can make a stored row larger than maxValueBytes
-	if r != internal {
-		limit = maxValueBytes
-	}
-	lib.Xsqlite3_limit(c.tls, c.db, lib.SQLITE_LIMIT_LENGTH, limit)
 	libc.AssignPtrInt32(libc.X__errno_location(c.tls), 0)
 }
 
@@ -148,7 +143,7 @@ func (s *stmt) bind(args ...any) error {
 type binder = func(tls *libc.TLS, stmt uintptr, at int32, data uintptr, n int32, free uintptr) int32
 
 func bindBytes[T string | []byte](s *stmt, at int32, v T, bind binder) int32 {
-	if len(v) > lib.SQLITE_MAX_LENGTH {
+	if len(v) > maxValueBytes {
 		return lib.SQLITE_TOOBIG
 	}
 	p := cCopy(s.c.tls, v)

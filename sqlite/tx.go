@@ -121,10 +121,7 @@ func (tx *Tx) run(query string, args []any, into *rowSet) (changed int64, err er
 	switch {
 	case tx.failure != nil:
 		return 0, tx.failure
-	case local(err):
-		tx.failure = tx.db.fail(err)
-		return 0, tx.failure
-	case err == errSteps, err == errLastRowID, err == errReadBytes, !tx.db.conn.inTransaction():
+	case local(err), err == errSteps, err == errLastRowID, err == errReadBytes, !tx.db.conn.inTransaction():
 		tx.failure = err
 	}
 	if err != nil {
@@ -142,9 +139,8 @@ func (tx *Tx) runOne(s *stmt, args []any, into *rowSet) (changed int64, err erro
 		return 0, refuse("a write in Rules.Query", "would change only the replicas that are asked",
 			"return false from Query, and write in Execute")
 	case s.writes && tx.access == writable:
-		if err := tx.db.savepoint(); err != nil {
-			tx.failure = tx.db.fail(err)
-			return 0, tx.failure
+		if err := c.savepoint(); err != nil {
+			return 0, err
 		}
 		tx.access = written
 	}

@@ -1,0 +1,71 @@
+package sqlite_test
+
+import (
+	"encoding/json"
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// plantedBugs each remove the answer to one hazard.
+var plantedBugs = []struct{ name, file, old, new string }{
+	{"functions", "guard.go", "case allowedFunctions[name]:", "case true:"},
+	{"statements", "guard.go", `switch word = strings.ToUpper(word); word {`, `switch "" {`},
+	{"internal tables", "guard.go", `name := strings.ToLower(strings.Trim(token, "'\"` + "`" + `[]"))`, `name := ""`},
+	{"rollback", "guard.go", `strings.EqualFold(token, "ROLLBACK")`, "false"},
+	{"last row ID", "guard.go", "newRowID == math.MaxInt64", "newRowID == math.MinInt64"},
+	{"row IDs", "snapshot.go", `slices.Insert(columns, 0, aliases[0]), "NOT`, `columns, "NOT`},
+	{"hidden row IDs", "snapshot.go", "strings.EqualFold(alias, name)", "false"},
+	{"order of creation", "snapshot.go", `"ORDER BY type <> 'table', rowid"`, `"ORDER BY type <> 'table', name"`},
+	{"triggers last", "snapshot.go", `"ORDER BY type <> 'table', rowid"`, `"ORDER BY rowid"`},
+	{"converted values", "restore.go", "v = string(b)", `v = strings.Replace(string(b), " 10:00:00", "T10:00:00Z", 1)`},
+	{"counters", "snapshot.go", "err = s.conn.each(l.dump, nil,",
+		`err = s.conn.each(strings.Replace(l.dump, "sequence\" NOT INDEXED", "sequence\" WHERE 0", 1), nil,`},
+	{"foreign keys in Restore", "restore.go", "foreign_keys = OFF", "foreign_keys = ON"},
+	{"exhausted counter", "stmt.go", "rc == lib.SQLITE_FULL &&", "false &&"},
+	{"deferred keys", "apply.go", "c.violatesDeferredKey()", "false"},
+	{"lost transaction", "apply.go", "case !c.inTransaction():", "case false:"},
+	{"cached writes", "tx.go", "s.writes && tx.access == readOnly", "s.writes && tx.access == readOnly && !s.cached"},
+	{"cached steps", "stmt.go", "VM_STEP, 1)", "VM_STEP, 0)"},
+	{"stale count", "tx.go", "err == nil && s.writes:", "err == nil:"},
+	{"nil payload", "tx.go", "case bool:", "case []byte:\nif typed == nil {\nv = nil\n}\ncase bool:"},
+	{"random names", "stmt.go", "`:\\d\\d+$`", "`^:$`"},
+	{"generated columns", "migrate.go", "err = c.checkTable(o.name)", "err = nil"},
+	{"repeated migration", "migrate.go", "s.attempted > db.version", "s.applied > db.version"},
+}
+
+var planted = flag.Bool("planted", false, "compile each planted bug, and run TestReplicasAgree on it")
+
+// TestPlantedBugs checks that TestReplicasAgree finds each bug. Without -planted, it only checks that they still apply.
+func TestPlantedBugs(t *testing.T) {
+	t.Parallel()
+	for _, bug := range plantedBugs {
+		t.Run(bug.name, func(t *testing.T) {
+			source := read(t, bug.file)
+			if strings.Count(source, bug.old) != 1 {
+				t.Fatalf("%s must contain %q once", bug.file, bug.old)
+			}
+			if !*planted {
+				return
+			}
+			changed, overlay := filepath.Join(t.TempDir(), bug.file), filepath.Join(t.TempDir(), "overlay.json")
+			replace, _ := json.Marshal(map[string]any{"Replace": map[string]string{bug.file: changed}})
+			for name, text := range map[string]string{changed: strings.Replace(source, bug.old, bug.new, 1),
+				overlay: string(replace)} {
+				if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			out, _ := exec.Command("go", "test", "-vet=off", "-overlay", overlay, "-run", "^TestReplicasAgree$").CombinedOutput()
+			found := regexp.MustCompile(`--- FAIL: TestReplicasAgree/(seed\d+).*\n\s*(.{1,150})`).FindSubmatch(out)
+			if found == nil {
+				t.Fatalf("not found:\n%s", out)
+			}
+			t.Logf("%s: %s", found[1], found[2])
+		})
+	}
+}
