@@ -58,7 +58,22 @@ type Answer struct {
 // [ErrNotReader], [ErrOversized], [ErrAnswerTooLarge], [ErrClosed], or the context's error with each replica's last
 // response, if the query was sent. Retrying is always safe.
 func (c *Client) Query(ctx context.Context, payload []byte) (Answer, error) {
-	if err := c.checkSize(ctx, len(payload)); err != nil {
+	return c.query(ctx, question{payload: payload})
+}
+
+// QueryAfter is like [Client.Query], but waits until the cluster has executed an ordinal after the given one. To watch
+// for changes, pass the Ordinal of the previous answer. Any ordinal ends the wait, so the answer may be unchanged, and
+// it may cover several ordinals: to miss no event, keep a cursor in the payload.
+//
+// In an idle cluster, the error is the context's, or [context.DeadlineExceeded] after Config.Timeout; call it again.
+// A reset or a forced reconfiguration reuses ordinals, so follow a timeout with Query to get the current one.
+// A waiting query counts against the 2 MiB that a replica holds per key, with its payload and 1 KiB.
+func (c *Client) QueryAfter(ctx context.Context, ordinal uint64, payload []byte) (Answer, error) {
+	return c.query(ctx, question{payload, max(ordinal, ordinal+1)}) // no cluster reaches the largest ordinal
+}
+
+func (c *Client) query(ctx context.Context, q question) (Answer, error) {
+	if err := c.checkSize(ctx, len(q.payload)); err != nil {
 		return Answer{}, err
 	}
 	if _, ok := ctx.Deadline(); !ok {
@@ -71,11 +86,11 @@ func (c *Client) Query(ctx context.Context, payload []byte) (Answer, error) {
 	}
 	order := c.orderPromptly
 	for mayOrder := true; ; {
-		a, err := c.readAnyEpoch(ctx, payload, mayOrder)
+		a, err := c.readAnyEpoch(ctx, q, mayOrder)
 		if !errors.Is(err, errUnequal) {
 			return a, err
 		}
-		switch a, err := order(ctx, payload); {
+		switch a, err := order(ctx, q); {
 		case errors.Is(err, ErrNotAdmitted):
 			mayOrder = false
 		case errors.Is(err, ErrOverloaded):
@@ -87,13 +102,13 @@ func (c *Client) Query(ctx context.Context, payload []byte) (Answer, error) {
 }
 
 // orderPromptly submits a query as an update, unless the cluster is overloaded.
-func (c *Client) orderPromptly(ctx context.Context, payload []byte) (Answer, error) {
-	return orderedAnswer(c.Submit(ctx, payload, FailFast()))
+func (c *Client) orderPromptly(ctx context.Context, q question) (Answer, error) {
+	return orderedAnswer(c.Submit(ctx, q.payload, FailFast()))
 }
 
 // orderWhileReading submits a query as an update that waits for its turn. Meanwhile it keeps reading, because the
 // answers may become equal before an overload ends.
-func (c *Client) orderWhileReading(ctx context.Context, payload []byte) (Answer, error) {
+func (c *Client) orderWhileReading(ctx context.Context, q question) (Answer, error) {
 	both, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var read Answer
@@ -101,9 +116,9 @@ func (c *Client) orderWhileReading(ctx context.Context, payload []byte) (Answer,
 	var reader sync.WaitGroup
 	reader.Go(func() {
 		defer cancel()
-		read, readErr = c.readAnyEpoch(both, payload, false)
+		read, readErr = c.readAnyEpoch(both, q, false)
 	})
-	ordered, err := orderedAnswer(c.Submit(both, payload))
+	ordered, err := orderedAnswer(c.Submit(both, q.payload))
 	cancel()
 	reader.Wait()
 	if err != nil && (ctx.Err() != nil || !errors.Is(readErr, context.Canceled)) {
@@ -120,20 +135,20 @@ func orderedAnswer(r Result, err error) (Answer, error) {
 }
 
 // readAnyEpoch is like read, and starts again in each new epoch.
-func (c *Client) readAnyEpoch(ctx context.Context, payload []byte, mayOrder bool) (Answer, error) {
+func (c *Client) readAnyEpoch(ctx context.Context, q question, mayOrder bool) (Answer, error) {
 	for {
-		if a, err := c.read(ctx, payload, mayOrder); !errors.Is(err, errChanged) {
+		if a, err := c.read(ctx, q, mayOrder); !errors.Is(err, errChanged) {
 			return a, err
 		}
 	}
 }
 
 // read asks the replicas of one epoch until their answers can be believed.
-func (c *Client) read(ctx context.Context, payload []byte, mayOrder bool) (Answer, error) {
+func (c *Client) read(ctx context.Context, q question, mayOrder bool) (Answer, error) {
 	c.mu.Lock()
 	cfg, links := c.config(), c.links
 	c.mu.Unlock()
-	r, err := newReading(cfg, links, payload, mayOrder, c.retryInterval())
+	r, err := newReading(cfg, links, q, mayOrder, c.retryInterval())
 	if err != nil {
 		return Answer{}, err
 	}

@@ -14,7 +14,15 @@ import (
 const (
 	mostUnequal = 3                // rounds with answers that are new enough and not equal; then the query is ordered
 	leastWait   = time.Millisecond // for the replicas beyond a quorum, and the first pause between rounds
+	// waitingRound outlasts the second for which replicas hold a query, so that they hold only one copy of it.
+	waitingRound = 2 * time.Second
 )
+
+// question is what a caller asks.
+type question struct {
+	payload []byte
+	floor   uint64 // the answer must be as of this ordinal, or a later one
+}
 
 // reading is one query in one epoch. It is asked of all replicas, in rounds that have the same number. The tally
 // decides what is believed; all that is here is when to ask again.
@@ -41,15 +49,19 @@ type reading struct {
 	deferred bool // see Tally.Deferred; as of the last round. Only the goroutine of the query uses it
 }
 
-func newReading(cfg *Config, links []*link, payload []byte, mayOrder bool, retry time.Duration) (*reading, error) {
+func newReading(cfg *Config, links []*link, q question, mayOrder bool, retry time.Duration) (*reading, error) {
 	g, err := wholeGroup(cfg)
 	if err != nil {
 		return nil, err
 	}
 	epoch := running(cfg, links)
+	tally := clientwire.NewTally(g, epoch)
+	if tally.Floor = q.floor; q.floor > 0 {
+		retry = max(retry, waitingRound)
+	}
 	return &reading{
 		cfg: cfg, links: links, group: g, epoch: epoch, mayOrder: mayOrder, retry: retry, wake: make(chan struct{}, 1),
-		query: clientwire.Query{Payload: payload}, tally: clientwire.NewTally(g, epoch), on: make([]uint64, len(links)),
+		query: clientwire.Query{Payload: q.payload}, tally: tally, on: make([]uint64, len(links)),
 	}, nil
 }
 
@@ -87,7 +99,7 @@ func (r *reading) look(now time.Time) (a Answer, due time.Time, err error) {
 	}
 	switch barrier, ok := r.tally.Barrier(); {
 	case r.began.IsZero():
-		r.begin(now, 0)
+		r.begin(now, r.tally.Floor)
 	case ok && barrier < r.query.AtLeast && r.tally.Marked() != r.marked: // what was asked for may never come
 		r.begin(now, barrier)
 	case !now.Before(r.due):
@@ -130,8 +142,11 @@ func (r *reading) begin(now time.Time, atLeast uint64) {
 // make it needless; they may be silent for ever, too. After the first rounds there are pauses, which grow.
 func (r *reading) pace(now time.Time, owed bool) {
 	wait := time.Duration(0)
-	switch {
-	case owed && r.heard.Len() >= r.group.Quorum():
+	switch quorum := r.heard.Len() >= r.group.Quorum(); {
+	case quorum && r.tally.Waiting(): // until the next round, no replica would report the ordinal
+		r.due = r.began.Add(r.cfg.BackoffMin)
+		return
+	case owed && quorum:
 		wait = max(leastWait, now.Sub(r.began))
 	case owed || r.heard == 0:
 		return
@@ -155,7 +170,7 @@ func (r *reading) ask() (owed bool) {
 			if r.on[i] != l.connection.number && len(l.buf) <= r.cfg.BufferBytes {
 				q := r.query
 				if !r.tally.Marked().Has(l.id) {
-					q.AtLeast = 0 // its mark may be the one that undoes a lie, and must not wait for that
+					q.AtLeast = r.tally.Floor // its mark may be the one that undoes a lie, and must not wait for that
 				}
 				l.buf, r.on[i] = clientwire.AppendQuery(l.buf, &q), l.connection.number
 				signal(l.wake)
@@ -186,6 +201,9 @@ func (r *reading) givenUp(cause error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	text := r.said()
+	if r.tally.Waiting() {
+		return fmt.Errorf("client: the replicas have reported no ordinal after %d yet: %w%s", r.tally.Floor-1, cause, text)
+	}
 	if marks := r.tally.Marked().Len(); marks < r.group.Quorum() {
 		text = fmt.Sprintf("; %d replicas of epoch %d returned a read index, %d are needed%s",
 			marks, r.epoch, r.group.Quorum(), text)

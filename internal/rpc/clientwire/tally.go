@@ -10,6 +10,8 @@ import (
 // (docs/adr/0049-followers.md, points 6 and 8). It keeps one mark and one result of each replica. Every answer that it
 // is given has to be to a Query that left after the read began.
 type Tally struct {
+	Floor uint64 // no answer from before this ordinal counts; set it before Add
+
 	group  group.Group
 	epoch  uint32
 	marked group.Set
@@ -58,8 +60,20 @@ func (t *Tally) Marked() group.Set { return t.marked }
 func (t *Tally) Last(of group.ID) Status { return t.said[of.Index()].last }
 
 // Barrier is an ordinal that is not below any that a correct replica had executed when the read began; false before a
-// quorum has given marks. Later marks may lower it.
+// quorum has given marks. Later marks may lower it, but not below Floor.
 func (t *Tally) Barrier() (ordinal uint64, ok bool) {
+	ordinal, ok = t.readIndex()
+	return max(ordinal, t.Floor), ok
+}
+
+// Waiting reports whether the cluster may not have reached Floor yet.
+func (t *Tally) Waiting() bool {
+	index, _ := t.readIndex()
+	return index < t.Floor && !t.Orderable()
+}
+
+// readIndex is Barrier without the floor.
+func (t *Tally) readIndex() (ordinal uint64, ok bool) {
 	marks := make([]uint64, 0, group.MaxReplicas)
 	for id := range t.marked.All() {
 		marks = append(marks, t.said[id.Index()].mark)
@@ -110,9 +124,9 @@ func (t *Tally) Orderable() bool {
 
 // Deferred reports whether the query lacks results, and a correct replica has had no time or space for it.
 func (t *Tally) Deferred() bool {
-	count := 0
+	count, waiting := 0, t.Waiting()
 	for i := range t.said {
-		if last := t.said[i].last; last == Busy || last == NotYet {
+		if last := t.said[i].last; last == Busy || last == NotYet && !waiting {
 			count++
 		}
 	}
