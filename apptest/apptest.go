@@ -32,7 +32,8 @@ type Options struct {
 	Updates []string
 	// Update generates more payloads. It must use no other source of randomness than r.
 	Update func(r *rand.Rand) []byte
-	// Queries are payloads for [app.Querier]. They are also delivered as updates, as a client may do.
+	// Queries are payloads for [app.Querier] or [app.CallerQuerier]. They are also delivered as updates, as a client
+	// may do.
 	Queries []string
 	// Query generates more queries. It must use no other source of randomness than r.
 	Query func(r *rand.Rand) []byte
@@ -44,7 +45,8 @@ type Options struct {
 	// UpdateBytes is the cluster's limits.update_bytes. The checker makes up payloads of up to this size. The default is
 	// that of a new cluster, 64 KiB.
 	UpdateBytes int
-	// Clients are the public keys that submit the updates. By default the checker makes up four.
+	// Clients are the public keys that submit the updates. By default the checker makes up four. QueryFrom is
+	// called for the first two after each batch, and is compared with Deliver for each update's client.
 	Clients [][32]byte
 	// RealClock runs the application outside a synctest bubble, and omits the experiments with the clock. Set it if
 	// instances pass channels or timers to a goroutine that they did not start, such as a package-level worker pool:

@@ -117,7 +117,7 @@ func withPipe(v *variant) {
 
 // TestCorrect: correct applications pass, and the report says what could not be checked.
 func TestCorrect(t *testing.T) {
-	all := append(simple(), demanding()...)
+	all := slices.Concat(simple(), demanding(), services())
 	if testing.Short() {
 		all = all[:1]
 	}

@@ -265,7 +265,8 @@ func storing() (all []defective) {
 
 // TestDefects: each defective application is reported with its cause.
 func TestDefects(t *testing.T) {
-	all := slices.Concat(clockReading(), delivering(), querying(), nondeterministic(), snapshotting(), storing())
+	all := slices.Concat(clockReading(), delivering(), querying(), nondeterministic(), snapshotting(), storing(),
+		serviceDefects())
 	if testing.Short() {
 		all = all[:3]
 	}

@@ -21,6 +21,7 @@ const (
 	needsBubble
 	needsPauses
 	needsZone
+	needsVersions
 )
 
 // round is a kind of input.
@@ -86,6 +87,8 @@ var experiments = []experiment{
 		warns: true, variation: variation{batches: endOfOrdinal, agree: true}},
 	{name: "replace the queries among the updates by no-ops", cause: QueryChangesState, needs: needsQueries,
 		variation: variation{batches: endOfOrdinal, dropQueries: true, noSnapshots: true}},
+	{name: "begin each application version with a no-op", cause: MigrationSkipped, needs: needsQueries | needsVersions,
+		variation: variation{script: (*session).checkMigrations}},
 	{name: "write each snapshot after later batches", cause: SnapshotNotCopied, needs: needsSnapshots,
 		variation: variation{late: true}},
 	{name: "release snapshots without writing them", cause: SnapshotChangesState, needs: needsSnapshots,
@@ -209,6 +212,9 @@ func (t traits) versions() []int {
 // rounds makes the inputs and checks them.
 func (c *checker) rounds() *Defect {
 	g := newGenerator(c.options, c.traits.versions(), !c.traits.transfers)
+	if c.traits.callers = g.Clients[:1]; c.traits.knowsCaller {
+		c.traits.callers, g.callers = g.Clients[:min(len(g.Clients), 2)], g.Clients[:min(len(g.Clients), maxCallers)]
+	}
 	if len(g.Queries) > maxQueries {
 		c.skip("some queries: only the first %d are asked after each batch", maxQueries)
 	}
@@ -273,7 +279,8 @@ func (c *checker) plan(first *trace) int {
 	c.has = 0
 	for n, met := range map[need]bool{needsQueries: c.traits.queries, needsDatabase: c.traits.database,
 		needsSnapshots: largest >= 0, needsBubble: c.realClock == "", needsZone: c.fixedZone == "",
-		needsStorage: c.traits.database || c.traits.resumes, needsPauses: c.realClock == "" && !c.noPauses} {
+		needsVersions: c.traits.newest > c.traits.oldest,
+		needsStorage:  c.traits.database || c.traits.resumes, needsPauses: c.realClock == "" && !c.noPauses} {
 		if met {
 			c.has |= n
 		}
@@ -339,7 +346,7 @@ func (c *checker) compareFirst(in input, first, want *trace) *Defect {
 func (c *checker) noteLimits() {
 	t := c.traits
 	if !t.queries {
-		c.skip("queries: the application is no app.Querier")
+		c.skip("queries: the application is no app.Querier or app.CallerQuerier")
 	}
 	if t.transfers {
 		c.skip("Gap and TransferPoint: they need the application's own channels; test them in a cluster")

@@ -135,6 +135,7 @@ type generator struct {
 	random         *rand.Rand
 	versions       []int // one for each epoch
 	transferPoints bool
+	callers        [][32]byte // each of them submits every query after the last update
 	asked          int
 }
 
@@ -212,6 +213,11 @@ func (g *generator) stream(updates, queries []string, batches int) input {
 			add(update(g.Queries[g.asked%len(g.Queries)]), endOfOrdinal)
 			g.asked++
 		}
+		for i := 0; done == len(updates) && i < len(g.callers); i++ {
+			for _, query := range g.queries(nil, 0) {
+				add(app.Record{Origin: 1, Client: g.callers[i], Payload: []byte(query)}, endOfOrdinal)
+			}
+		}
 		if g.transferPoints && r.IntN(25) == 0 {
 			add(app.Record{Origin: 1 + r.IntN(4)}, endOfOrdinal)
 		}
@@ -229,9 +235,17 @@ func (g *generator) stream(updates, queries []string, batches int) input {
 			}
 		}
 	}
+	in.entries[len(in.entries)-1].end = endOfEpoch // the state is compared before it expires
+	for _, idle := range idleTimes {
+		now = now.Add(idle)
+		add(app.Record{}, endOfBatch)
+	}
 	in.number()
 	return in
 }
+
+// idleTimes are the intervals between the ticks that end a stream, so that the application's entries expire.
+var idleTimes = []time.Duration{time.Hour, 40 * day, 11 * year}
 
 // queries returns the user's queries, and some of the other payloads, which Query must refuse or treat as reads.
 func (g *generator) queries(others []string, count int) []string {

@@ -62,6 +62,7 @@ const (
 
 	QueryChangesState Cause = "query changes the state"
 	QueryDisagrees    Cause = "Query disagrees with Deliver"
+	MigrationSkipped  Cause = "no-op does not start the migration"
 
 	SnapshotIncomplete   Cause = "state missing from the snapshot"
 	SnapshotNotCopied    Cause = "snapshot not copied"
@@ -101,7 +102,9 @@ var advice = map[Cause]string{
 	QueryChangesState: "Replicas answer different queries. A query must not affect later results, also when it is " +
 		"delivered as an update.",
 	QueryDisagrees: "A client may submit a query as an update. Answer it with the same code in both methods, and " +
-		"return ok = false from Query for all other payloads.",
+		"return ok = false from Query for all other payloads. For QueryFrom, pass Record.Client to that code.",
+	MigrationSkipped: "A new version usually begins with a no-op, and queries follow it. Migrate before the first " +
+		"record of any kind, and only then test Record.Update.",
 	SnapshotIncomplete: "Write every field that affects results to the snapshot, without loss. In Restore, read " +
 		"each of them, and rebuild derived data in a fixed order.",
 	SnapshotNotCopied: "WriteTo runs while delivery continues. Copy the state in Snapshot, including nested maps " +

@@ -1,7 +1,6 @@
 package apptest
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"os"
@@ -78,6 +77,9 @@ type traits struct {
 	queries, snapshots, transfers, resumes, database bool
 	oldest, newest                                   int // application versions
 	since                                            int // first version with snapshots
+
+	knowsCaller bool       // it is an app.CallerQuerier
+	callers     [][32]byte // for whom the queries are asked after each batch
 }
 
 // begin tells the watchdog that a call begins.
@@ -245,6 +247,8 @@ func empty(dir string) error {
 func (s *session) inspect() {
 	a, t := s.open(1), &s.trace.traits
 	_, t.queries = a.Application.(app.Querier)
+	_, t.knowsCaller = a.Application.(app.CallerQuerier)
+	t.queries = t.queries || t.knowsCaller
 	_, t.snapshots = a.Application.(app.Snapshotter)
 	way := app.WayOf(a.Application)
 	t.snapshots, t.transfers, t.database = t.snapshots && way == app.EnginesWay, way == app.OwnWay, a.db != nil
@@ -344,7 +348,7 @@ func (s *session) ask(a *instance, i, j int) value {
 	if (s.agree || s.dropQueries) && i > 0 && j == i+1 {
 		if before, e := s.in.entries[i-1], s.in.entries[i]; before.Update() && e.Update() && before.Time == e.Time {
 			s.tell(a, e.version, i)
-			return s.query(a, string(e.Payload))
+			return s.query(a, e.Client, string(e.Payload))
 		}
 	}
 	return value{refused: true}
@@ -408,21 +412,6 @@ func (s *session) goroutinesCreated() uint64 {
 	return sample[0].Value.Uint64()
 }
 
-func (s *session) query(a *instance, query string) value {
-	payload := slices.Clip([]byte(query))
-	s.begin(querying)
-	s.asking = query
-	data, ok := a.Application.(app.Querier).Query(payload)
-	v := value{refused: !ok}
-	if ok {
-		v.data = bytes.Clone(data)
-	}
-	if s.overwrite {
-		scramble(payload)
-	}
-	return v
-}
-
 // stop does the work between two batches, after n records. It returns the instance that continues.
 func (s *session) stop(a *instance, n int) *instance {
 	s.records = n
@@ -442,9 +431,10 @@ func (s *session) stop(a *instance, n int) *instance {
 	if at >= checkpoint && t.snapshots && s.versionAt(n) >= t.since && !s.noSnapshots && affordable {
 		s.snapshot(a, n)
 	}
-	if t.queries && (!s.noQueries || last) {
-		for _, q := range s.in.queries {
-			s.trace.add(point{n, answer, q}, s.query(a, q))
+	if t.queries && (!s.noQueries || last) && (n > 0 || s.in.version == 0) { // a later version first gets a record
+		answers := s.answers(a, n)
+		for _, at := range answers.order {
+			s.trace.add(at, answers.values[at])
 		}
 	}
 	return a

@@ -22,6 +22,7 @@ type point struct {
 	records int // number of records up to here
 	output  output
 	query   string
+	caller  [32]byte // of the query
 }
 
 // value is an output of the application.

@@ -1,0 +1,110 @@
+package apptest_test
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/apptest"
+)
+
+// private is a store that shows its content only to keys whose first byte is odd.
+type private struct {
+	*store
+	caller func(app.Record) [32]byte // for whom Deliver answers
+	mark   func(client [32]byte) string
+}
+
+func newPrivate(caller func(app.Record) [32]byte, mark func([32]byte) string) factory {
+	return func(int, string) (app.Application, error) { return private{newStore(), caller, mark}, nil }
+}
+
+func sender(r app.Record) [32]byte { return r.Client }
+func unmarked([32]byte) string     { return "" }
+
+func (p private) QueryFrom(client [32]byte, payload []byte) ([]byte, bool) {
+	answer, ok := p.Query(payload)
+	if client[0]%2 == 0 {
+		answer = []byte("denied")
+	}
+	return append(answer, p.mark(client)...), ok
+}
+
+func (p private) Deliver(batch []app.Record) [][]byte {
+	return app.Func(func(r app.Record) []byte {
+		if answer, ok := p.QueryFrom(p.caller(r), r.Payload); ok {
+			return answer
+		}
+		return p.execute(r)
+	}).Deliver(batch)
+}
+
+// migrating is a store whose version 1 converts the values, in the first record that passes a test.
+type migrating struct {
+	*store
+	starts  func(*store, app.Record) bool
+	version int
+}
+
+func newMigrating(starts func(*store, app.Record) bool) factory {
+	return func(int, string) (app.Application, error) { return &migrating{store: newStore(), starts: starts}, nil }
+}
+
+func (m *migrating) NewestVersion() int                  { return 1 }
+func (m *migrating) Version(version int, _ uint64) error { m.version = version; return nil }
+
+func (m *migrating) Deliver(batch []app.Record) (results [][]byte) {
+	for i, r := range batch {
+		if m.version == 1 && m.Data["schema"] == "" && m.starts(m.store, r) {
+			for key, value := range m.Data {
+				m.Data[key] = strings.ToUpper(value)
+			}
+			m.Data["schema"] = "1"
+		}
+		results = append(results, m.store.Deliver(batch[i:i+1])...)
+	}
+	return results
+}
+
+// expiring returns a store that calls expire in the first ordinal after 30 days without an update.
+func expiring(expire func(*store)) factory {
+	return vary(func(v *variant) {
+		v.deliver = func(batch []app.Record) (results [][]byte) {
+			for i, r := range batch {
+				if due := v.Data["due"]; due != "" && fmt.Sprint(r.Time) > due {
+					expire(v.store)
+				}
+				writes := v.Writes
+				if results = append(results, v.store.Deliver(batch[i:i+1])...); v.Writes > writes {
+					v.Data["due"] = fmt.Sprint(r.Time + int64(30*24*time.Hour))
+				}
+			}
+			return results
+		}
+	})
+}
+
+func serviceDefects() []defective {
+	return []defective{
+		{"Deliver ignores the caller", apptest.QueryDisagrees,
+			newPrivate(func(app.Record) [32]byte { return [32]byte{1} }, unmarked)},
+		{"QueryFrom reads the clock", apptest.WallClock,
+			newPrivate(sender, func([32]byte) string { return time.Now().UTC().Format("2006") })},
+		{"migrates only on updates", apptest.MigrationSkipped,
+			newMigrating(func(_ *store, r app.Record) bool { return r.Update() })},
+		{"migrates on no query either", apptest.MigrationSkipped, newMigrating(func(s *store, r app.Record) bool {
+			_, query := s.Query(r.Payload)
+			return r.Update() && !query
+		})},
+		{"expiry panics", apptest.NoOp, expiring(func(*store) { panic("a mistake") })},
+	}
+}
+
+func services() []correct {
+	return []correct{
+		{"QueryFrom", newPrivate(sender, unmarked), ""},
+		{"migrates on any record", newMigrating(func(*store, app.Record) bool { return true }), ""},
+		{"expiry", expiring(func(s *store) { clear(s.Data) }), ""},
+	}
+}
