@@ -9,7 +9,7 @@ type Querier interface {
 	//
 	// If concurrent writes keep the answers from matching, the client submits the query as an update. Deliver must
 	// therefore return the same result as Query for this payload, regardless of the client and the time, and without
-	// affecting later queries or updates.
+	// affecting later queries or updates. For answers that depend on the client, see [CallerQuerier].
 	//
 	// Query is called between batches by the goroutine that calls Deliver, and only while the application is following
 	// the stream. It delays delivery, so it should be fast. The payload is valid only during the call. The result is

@@ -6,6 +6,9 @@ package app
 //
 // Versions start at 0, which is the version of a cluster without that setting, and of an Application that is not
 // Versioned. A cluster's version cannot be lowered.
+//
+// Queries wait until the application has had a record of a new version. That is usually a no-op, so an application
+// that migrates its data in Deliver or Apply must do so for every kind of record.
 type Versioned interface {
 	Application
 	// NewestVersion returns the newest version that this binary supports. The replica refuses to vote for a newer

@@ -15,7 +15,9 @@ func CheckQuery(payload []byte, limit int) error {
 }
 
 // Final reports whether repeating the query would not help.
-func (a Answer) Final() bool { return a.Outcome != NotYet && a.Outcome != Crowded }
+func (a Answer) Final() bool {
+	return a.Outcome != NotYet && a.Outcome != Crowded && a.Outcome != Unmigrated
+}
 
 // Public converts a final answer to what the Query method of a replica or follower returns.
 func (a Answer) Public(epoch uint32) (api.Answer, error) {

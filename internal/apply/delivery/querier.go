@@ -80,7 +80,7 @@ func (a *Applier) answer(e *epoch, asOf uint64) (answered bool, err error) {
 }
 
 func (a *Applier) answerOne(e *epoch, q *waiting, asOf uint64) error {
-	answer, defect, err := a.adapter.Query(q.Key, q.Payload, asOf, e.Version)
+	answer, defect, err := a.adapter.Query(q.Caller, q.Payload, asOf, e.Version)
 	if defect != nil && !e.panicked {
 		e.panicked = true
 		e.Log.Error("the application panicked in a query, which is left unanswered; this is logged once per epoch",

@@ -26,11 +26,12 @@ type Outcome int
 
 // The outcomes. The first two are what the application said.
 const (
-	Answered  Outcome = iota
-	NoQuery           // the payload is none
-	NotYet            // the application has not come to the query in time, or cannot be asked now
-	Crowded           // the query gave way to others
-	NoQuerier         // the application answers no queries
+	Answered   Outcome = iota
+	NoQuery            // the payload is none
+	NotYet             // the application has not come to the query in time, or cannot be asked now
+	Crowded            // the query gave way to others
+	NoQuerier          // the application answers no queries
+	Unmigrated         // the application has had no record of the running version, in which it could migrate its data
 )
 
 // Answer is the outcome of a query.
@@ -42,7 +43,8 @@ type Answer struct {
 
 // Query is a read that waits for the application.
 type Query struct {
-	Key     [32]byte // of the authenticated caller; keys take turns, and share the capacity
+	Key     [32]byte // keys take turns, and share the capacity; zero for the replica's own queries
+	Caller  [32]byte // the authenticated key that the application is told
 	From    uint64   // the application has to have dealt with this ordinal
 	Payload []byte
 	Then    func(Answer) // is called once, by any goroutine, and must not wait

@@ -126,7 +126,7 @@ func (g *gauge) Query(payload []byte) ([]byte, bool) {
 
 // querying returns a replica with the real clock, whose queries do not time out.
 func querying(a app.Application) *stepper {
-	s := newStepper(a, func(o *Options) { o.Version, o.Clock = 2, nil }).roomy()
+	s := newStepper(a, func(o *Options) { o.Clock = nil }).roomy()
 	s.waiting().patience = time.Hour
 	return s
 }
@@ -156,7 +156,7 @@ func running(t *testing.T, d *stepper) (stop func()) {
 func put(d *stepper, from uint64, payload string) <-chan string {
 	said := make(chan string, 1)
 	d.Query(Query{From: from, Payload: []byte(payload), Then: func(a Answer) {
-		names := []string{"answered", "no query", "not yet", "crowded", "no querier"}
+		names := []string{"answered", "no query", "not yet", "crowded", "no querier", "unmigrated"}
 		said <- fmt.Sprintf("%s %q as of %d", names[a.Outcome], a.Result, a.AsOf)
 	}})
 	return said
@@ -175,7 +175,7 @@ func TestQueriesWaitForTheirOrdinal(t *testing.T) {
 	d := querying(&gauge{})
 	stop := running(t, d)
 	second, never := put(d, 2, "last"), put(d, 9, "last")
-	wantAnswer(t, put(d, 0, "version"), `answered "2 from 1" as of 0`)
+	wantAnswer(t, put(d, 0, "version"), `answered "0 from 1" as of 0`)
 	d.records.append(delivery(1, 1, 1))
 	wantAnswer(t, put(d, 1, "last"), `answered "1" as of 1`)
 	wantAnswer(t, put(d, 0, "set"), `no query "" as of 1`)
@@ -186,6 +186,39 @@ func TestQueriesWaitForTheirOrdinal(t *testing.T) {
 	wantAnswer(t, never, `not yet "" as of 0`)
 	wantAnswer(t, put(d, 0, "last"), `not yet "" as of 0`)
 	wantAnswer(t, put(querying(app.Func(nil)), 0, "last"), `no querier "" as of 0`)
+}
+
+// An application is asked only if its state includes a record of the running version.
+func TestQueriesWaitForARecordOfTheVersion(t *testing.T) {
+	t.Parallel()
+	d := newStepper(&savedGauge{}, func(o *Options) { o.Version = 1 }).roomy()
+	want := func(when string, version int, outcome Outcome) {
+		t.Helper()
+		if a, _, err := d.adapter.Query([32]byte{}, []byte("last"), 0, version); err != nil || a.Outcome != outcome {
+			t.Errorf("%s: %+v, %v; want outcome %d", when, a, err, outcome)
+		}
+	}
+	want("without records", 1, Unmigrated)
+	d.execute(1, 5)
+	for d.Step() == Advanced {
+	}
+	want("after a record", 1, Answered)
+	d.o.Version = 2
+	d.nextEpoch()
+	d.adapter.enter(d.epoch.Load())
+	want("after the switch", 2, Unmigrated)
+	for _, c := range []struct {
+		ordinal uint64
+		begins  uint32
+		outcome Outcome
+	}{{8, 0, Answered}, {5, 2, Unmigrated}, {9, 0, Answered}, {3, 0, Unmigrated}} {
+		to := gaugeAt(c.ordinal)
+		to.Due.State.Begins = c.begins
+		if err := d.give(to); err != nil {
+			t.Fatal(err)
+		}
+		want(fmt.Sprint("after checkpoint ", c.ordinal), 2, c.outcome)
+	}
 }
 
 // TestQueriesExpire: a query ends although nobody takes it, as when the application hangs.

@@ -33,11 +33,15 @@ func (a *Adapter) mayBeFaulty(c *jump) bool {
 // one: releases up to 1.8.0 could lower the version.
 func (a *Adapter) prepareComparison(c *jump) bool {
 	version := a.o.Version
-	inside := c.begins == 0 && c.at.Ordinal > max(a.o.switched, a.o.Origin.Ordinal)
 	v, versioned := a.app.(app.Versioned)
 	oneFormat := version == 0 && (!versioned || v.NewestVersion() == 0)
-	return (oneFormat || inside) && !a.mayBeFaulty(c) && a.checkVersion(version) == nil &&
+	return (oneFormat || a.hasRunningVersion(c)) && !a.mayBeFaulty(c) && a.checkVersion(version) == nil &&
 		a.setVersion(version, c.at.Ordinal+1) == nil
+}
+
+// hasRunningVersion reports whether a checkpoint is known to follow a record of the running application version.
+func (a *Adapter) hasRunningVersion(c *jump) bool {
+	return c.begins == 0 && c.at.Ordinal > max(a.o.switched, a.o.Origin.Ordinal)
 }
 
 // IsInside reports whether a checkpoint's head shows that no ordinary reconfiguration follows it.

@@ -2,17 +2,26 @@ package reader
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/primebft/prime/api"
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // queryTurn is how long queries may delay the next batch. One query is answered in any case.
 const queryTurn = time.Millisecond
+
+// A query waits for the first record of an application version, which the replicas order when its epoch begins.
+const (
+	migrationDoubt    = time.Second     // then the follower asks whether the version is older than the epoch
+	migrationPatience = 5 * time.Second // then the query fails
+)
 
 // query is a read whose barrier has passed.
 type query struct {
@@ -20,6 +29,8 @@ type query struct {
 	payload []byte
 	since   lineage              // before the barrier
 	answer  chan delivery.Answer // buffered
+	// migrated says that the previous epoch had the same application version.
+	migrated bool
 }
 
 // lineage identifies a period in which the application's state only advances, within one epoch.
@@ -45,6 +56,7 @@ func (f *Follower) Query(ctx context.Context, payload []byte) (api.Answer, error
 			api.ErrQueriesUnsupported)
 	}
 	key := [32]byte(f.o.Key.Public().(ed25519.PublicKey))
+	var held time.Time // since when the application has been unmigrated
 	for {
 		since, limit := f.current()
 		if err := delivery.CheckQuery(payload, limit); err != nil {
@@ -53,15 +65,35 @@ func (f *Follower) Query(ctx context.Context, payload []byte) (api.Answer, error
 		if err := f.Barrier(ctx); err != nil {
 			return api.Answer{}, err
 		}
-		a, err := f.hand(ctx, query{key, bytes.Clone(payload), since, make(chan delivery.Answer, 1)})
+		migrated := !held.IsZero() && time.Since(held) >= migrationDoubt && f.keptVersion(ctx, since)
+		a, err := f.hand(ctx, query{key, bytes.Clone(payload), since, make(chan delivery.Answer, 1), migrated})
 		if err != nil {
 			return api.Answer{}, err
 		}
-		if a.Final() {
+		switch {
+		case a.Final():
 			return a.Public(since.epoch)
+		case a.Outcome != delivery.Unmigrated:
+			held = time.Time{}
+		case held.IsZero():
+			held = time.Now()
+		case time.Since(held) >= migrationPatience:
+			return api.Answer{}, errkind.Mark(fmt.Errorf("cannot answer the query: the cluster has ordered nothing in "+
+				"application version %d, so the application has not migrated; retry, or submit any update", since.version),
+				context.DeadlineExceeded)
 		}
-		wait(ctx, leastPause)
+		wait(ctx, max(leastPause, min(time.Since(cmp.Or(held, time.Now())), migrationDoubt)/4))
 	}
+}
+
+// keptVersion reports whether an epoch continues one with the same application version. That one has at least the
+// ordinal of its reconfiguration.
+func (f *Follower) keptVersion(ctx context.Context, l lineage) bool {
+	if l.epoch <= 1 {
+		return false
+	}
+	past, err := f.search().History(ctx, l.epoch-1, l.epoch)
+	return err == nil && past[0].ApplicationVersion == l.version && past[1].Kept() == math.MaxUint64
 }
 
 // hand passes a query to the goroutine of run, and waits for the answer.
@@ -105,6 +137,9 @@ func (f *Follower) answer(q query) error {
 	if f.lastEpoch != q.since.epoch {
 		f.capture(applied)
 		f.lastEpoch = 0
+	}
+	if q.migrated {
+		f.adapter.NoteMigrated(q.since.version)
 	}
 	a, defect, err := f.adapter.Query(q.key, q.payload, applied, q.since.version)
 	if defect != nil && !f.panicked {

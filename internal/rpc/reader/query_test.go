@@ -36,7 +36,7 @@ func TestQueryAfterItsBarrierIsVoid(t *testing.T) {
 	defer f.Close()
 	want := func(when string, since lineage, outcome delivery.Outcome) {
 		t.Helper()
-		a, err := f.hand(t.Context(), query{[]byte("q"), since, make(chan delivery.Answer, 1)})
+		a, err := f.hand(t.Context(), query{payload: []byte("q"), since: since, answer: make(chan delivery.Answer, 1)})
 		if err != nil || a.Outcome != outcome {
 			t.Errorf("%s: %+v, %v; want outcome %d", when, a, err, outcome)
 		}

@@ -36,11 +36,9 @@ func (l *loop) beat(now clock.Instant) {
 }
 
 // awaitsMigration reports whether the epoch has an application version, and may have no ordinal yet. Replicas and
-// followers hold queries until then, see delivery.Adapter.Unmigrated.
+// followers hold queries until then, see delivery.Unmigrated.
 func (l *loop) awaitsMigration() bool {
 	c, executed, began := &l.cfg.Cluster, l.executedOrdinal(), l.checkpoints.Began()
-	if began == 0 && c.Epoch > l.start.firstEpoch { // unknown to a replica that has joined
-		began = l.intake.firstOrdinal.Load()
-	}
-	return c.ApplicationVersion > 0 && executed <= began
+	unknown := began == 0 && c.Epoch > l.start.firstEpoch // to a replica that has joined
+	return c.ApplicationVersion > 0 && executed == l.intake.firstOrdinal.Load() && (unknown || executed <= began)
 }

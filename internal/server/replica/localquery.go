@@ -30,7 +30,7 @@ func (r *Replica) Query(ctx context.Context, payload []byte) (api.Answer, error)
 		applied, _ := t.node.Applied()
 		answers := make(chan delivery.Answer, 1)
 		self, _ := t.cfg.Cluster.Replica(t.cfg.Node.ID)
-		query := delivery.Query{Key: [32]byte(self.Permanent()), From: applied, Payload: payload, Patient: true,
+		query := delivery.Query{Caller: [32]byte(self.Permanent()), From: applied, Payload: payload, Patient: true,
 			KeepsPlace: keepsPlace(ctx)}
 		t.node.Query(query, func(_ uint64, _ bool, a delivery.Answer) {
 			a.Result = bytes.Clone(a.Result)

@@ -8,16 +8,17 @@ import (
 
 // statuses is what clients are told of the outcomes of queries.
 var statuses = [...]clientwire.Status{
-	delivery.Answered:  clientwire.Answered,
-	delivery.NoQuery:   clientwire.NoQuery,
-	delivery.NotYet:    clientwire.NotYet,
-	delivery.Crowded:   clientwire.Busy,
-	delivery.NoQuerier: clientwire.NoQuerier,
+	delivery.Answered:   clientwire.Answered,
+	delivery.NoQuery:    clientwire.NoQuery,
+	delivery.NotYet:     clientwire.NotYet,
+	delivery.Crowded:    clientwire.Busy,
+	delivery.NoQuerier:  clientwire.NoQuerier,
+	delivery.Unmigrated: clientwire.NotYet,
 }
 
 // Query implements gateway.Backend.
 func (b backend) Query(client wire.ClientID, q clientwire.Query, then func(clientwire.Answer)) {
-	query := delivery.Query{Key: client, From: q.AtLeast, Payload: q.Payload}
+	query := delivery.Query{Key: client, Caller: client, From: q.AtLeast, Payload: q.Payload}
 	b.node.Query(query, func(mark uint64, marked bool, a delivery.Answer) {
 		then(clientwire.Answer{Marked: marked, Mark: mark, AsOf: a.AsOf, Status: statuses[a.Outcome], Result: a.Result})
 	})
