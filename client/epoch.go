@@ -15,6 +15,8 @@ func (c *Client) reconsider(before, now *Config) (again map[*Pending][]byte) {
 		at := p
 		p = p.next               // before at is removed
 		at.route.StopMeasuring() // the ranking may be a new one
+		hadCopies := at.copies != nil
+		c.dropCopies(at)
 		switch {
 		case c.removed:
 			c.end(at, Result{}, &OutcomeUnknownError{at.seq, ErrNotAdmitted})
@@ -22,7 +24,7 @@ func (c *Client) reconsider(before, now *Config) (again map[*Pending][]byte) {
 			if at.anew(); at.frame != nil {
 				again[at], at.frame = at.frame[len(at.frame)-at.size:], nil
 			}
-		case !same || at.early || at.update.Spent() != 0: // a reset may have undone what the replicas said
+		case !same || at.early || hadCopies || at.update.Spent() != 0: // a reset may have undone what the replicas said
 			at.anew()
 			c.router.Send(c.routed(at), time.Now())
 		}

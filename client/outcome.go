@@ -31,12 +31,27 @@ func (c *Client) wants(from *link, seq uint64) bool {
 	return p != nil && p.update.Wants(from.id)
 }
 
-// reply counts a replica's reply. The result is copied only if it is the one that makes f+1.
+// reply handles a replica's reply.
 func (c *Client) reply(from *link, r *clientwire.Reply, digest [32]byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p, cfg := c.open[r.Seq], c.config()
-	if p == nil || from.gone || !p.update.Wants(from.id) {
+	p := c.open[r.Seq]
+	if p == nil || from.gone {
+		return
+	}
+	c.count(p, from, r, digest)
+	if c.open[r.Seq] == p && len(r.Result) >= clientwire.LargeResult && !c.config().SignedReplies {
+		c.takeCopy(p, from, r, digest)
+	}
+	if p.copies != nil {
+		c.awaitCopy(p, time.Now())
+	}
+}
+
+// count counts a reply, whose content has the given digest. The caller holds c.mu.
+func (c *Client) count(p *Pending, from *link, r *clientwire.Reply, digest [32]byte) {
+	cfg := c.config()
+	if !p.update.Wants(from.id) {
 		return
 	}
 	if cfg.ahead(r) && !p.claims {
@@ -51,7 +66,12 @@ func (c *Client) reply(from *link, r *clientwire.Reply, digest [32]byte) {
 		return
 	}
 	c.reports.reach(outcome.Position{Epoch: r.Epoch, Ordinal: r.Ordinal})
-	result := Result{Epoch: r.Epoch, Ordinal: r.Ordinal, Index: r.Index, Seq: r.Seq, Value: bytes.Clone(r.Result)}
+	result := Result{Epoch: r.Epoch, Ordinal: r.Ordinal, Index: r.Index, Seq: r.Seq}
+	if kept := p.copies.find(digest); kept != nil {
+		result.Value = kept.Result
+	} else {
+		result.Value = bytes.Clone(r.Result)
+	}
 	if cfg.Receipts {
 		result.Signed = c.signed(p)
 	}
@@ -197,6 +217,7 @@ func (c *Client) end(p *Pending, r Result, err error) {
 	if err == nil && p.seq+1 == c.numbers.Next() {
 		c.ordering.executed, c.ordering.executedAt = p.seq, now
 	}
+	c.dropCopies(p)
 	delete(c.open, p.seq)
 	c.queue.remove(p)
 	p.result, p.err, p.frame = r, err, nil

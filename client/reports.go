@@ -16,6 +16,7 @@ type report struct {
 	epoch      uint32    // of its connection
 	at         time.Time // when it arrived; zero if the replica was never connected
 	current    bool      // its connection is still up
+	digests    bool      // its connection has clientwire.DigestALPN
 	connection uint64    // identifies that connection among all of this client, from 1
 }
 

@@ -36,7 +36,8 @@ func (c *Client) review(now time.Time) (next time.Time, any bool) {
 		at := p
 		p = p.next // before at is removed
 		c.reviewUpdate(at, now)
-		for _, t := range [...]time.Time{at.verdictAt, at.expires, at.route.RetryAt(), at.route.CopyAt()} {
+		timers := [...]time.Time{at.verdictAt, at.expires, at.route.RetryAt(), at.route.CopyAt(), at.copies.deadline()}
+		for _, t := range timers {
 			if t.After(now) && t.Before(next) {
 				next = t
 			}
@@ -58,6 +59,7 @@ func (c *Client) reviewUpdate(p *Pending, now time.Time) {
 		c.conclude(p)
 	case reached(p.expires):
 		c.giveUp(p, context.DeadlineExceeded)
+	case c.awaitCopy(p, now): // it was executed, so no other replica needs it
 	case p.route.Due(now):
 		c.router.Tick(c.routed(p), now)
 	}

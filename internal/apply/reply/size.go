@@ -20,14 +20,14 @@ func (r *Reply) size() int {
 	return len(r.Result)
 }
 
-// blockBytes limits the results that share one allocation, because any one of them keeps all of it in memory.
-const blockBytes = 256 << 10
+// BlockBytes limits the results that share one allocation, because any one of them keeps all of it in memory.
+const BlockBytes = 256 << 10
 
 // CopyResults replaces the results of the replies with copies.
 func CopyResults(replies []Reply) {
 	for len(replies) > 0 {
 		count, size := 1, replies[0].size()
-		for ; count < len(replies) && size+replies[count].size() <= blockBytes; count++ {
+		for ; count < len(replies) && size+replies[count].size() <= BlockBytes; count++ {
 			size += replies[count].size()
 		}
 		block := make([]byte, 0, size)

@@ -12,7 +12,7 @@ const BatchALPN = "prime-batch"
 
 // HasQueries reports whether a connection with the given protocol name carries queries.
 func HasQueries(protocol string) bool {
-	return protocol == QueryALPN || protocol == BatchALPN || protocol == OutcomeALPN
+	return protocol == QueryALPN || protocol == BatchALPN || HasOutcomes(protocol)
 }
 
 // BatchPrefix is the length of the first number and the count, with which the body of a Batch begins.

@@ -75,6 +75,7 @@ type outbox struct {
 	state   outboxState
 	buf     *[]byte // encoded frames; nil if there are none
 	results resultQueue
+	held    heldResults
 	last    []byte // the last frame, in the state outboxEnding
 	charged int    // bytes that are queued, being written, or reserved
 }
@@ -168,7 +169,7 @@ func (o *outbox) takesAnswer(size int) bool {
 // abort drops what is queued and closes the connection, below TLS, which does not block. The caller holds o.mu.
 func (o *outbox) abort() {
 	o.charge(-o.charged)
-	o.state, o.buf, o.results = outboxStopped, nil, resultQueue{}
+	o.state, o.buf, o.results, o.held = outboxStopped, nil, resultQueue{}, heldResults{}
 	o.s.raw.Close()
 	o.changed.Broadcast()
 	o.signal()
@@ -224,6 +225,7 @@ func (o *outbox) finish(deadline time.Time, fn func([]byte) []byte) {
 		return
 	}
 	o.state, o.last = outboxEnding, fn(nil)
+	o.sendHeld(time.Now())
 	o.changed.Broadcast()
 	o.signal()
 	_ = o.s.raw.SetDeadline(deadline) // fails if the connection is gone: so be it
@@ -278,8 +280,9 @@ func (o *outbox) write() {
 	o.shared.writers.Add(1)
 	defer o.shared.writers.Add(-1)
 	for {
+		o.announce()
 		o.mu.Lock()
-		frames, state, results := o.buf, o.state, len(o.results.entries) > 0
+		frames, state, results, held := o.buf, o.state, len(o.results.entries) > 0, len(o.held.entries) > 0
 		o.buf = nil
 		o.mu.Unlock()
 		if frames != nil {
@@ -297,6 +300,11 @@ func (o *outbox) write() {
 			select {
 			case <-o.wake:
 			case <-time.After(spacePoll):
+			}
+		case held:
+			select {
+			case <-o.wake:
+			case <-time.After(time.Second):
 			}
 		default:
 			<-o.wake

@@ -11,7 +11,7 @@ func (s *session) admit() bool {
 	cfg := &s.g.cfg
 	protocol := s.conn.ConnectionState().NegotiatedProtocol
 	s.queries = clientwire.HasQueries(protocol)
-	s.outcomes = protocol == clientwire.OutcomeALPN
+	s.outcomes, s.digests = clientwire.HasOutcomes(protocol), protocol == clientwire.DigestALPN
 	if protocol == clientwire.BatchALPN || s.outcomes && cfg.batching() {
 		s.batches = wire.BatchLimits{Updates: min(cfg.BatchUpdates, wire.MaxBatchUpdates), UpdateBytes: cfg.UpdateBytes}
 	}

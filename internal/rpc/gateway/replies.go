@@ -40,11 +40,16 @@ func (s *session) readWatch() error {
 	}
 	seq, err := clientwire.ParsePing(body[:])
 	s.watch(seq)
+	s.fetch(seq, s.tell)
+	return err
+}
+
+// fetch passes a stored result to send, and charges the client for it.
+func (s *session) fetch(seq uint64, send func(reply.Reply)) {
 	r, known := s.g.replies.Get(reply.Key{Client: s.client, Seq: seq})
 	if s.charge(memberCost + len(r.Result)); known {
-		s.tell(r)
+		send(r)
 	}
-	return err
 }
 
 // reportProgress sends a Progress, if the client knows that frame.
@@ -66,7 +71,7 @@ func (s *session) tell(r reply.Reply) {
 	if r.Refused == 0 && s.lane != nil {
 		s.lane.countExecuted(r.Seq)
 	}
-	if !s.quiet || r.Refused != 0 || r.Claim {
+	if r.Refused != 0 || r.Claim || !s.quiet && !s.out.hold(r) {
 		s.deliver(r)
 	}
 }

@@ -46,6 +46,7 @@ type resultQueue struct {
 type queuedResult struct {
 	reply.Reply
 	size    int // of the result
+	slack   int // the most other bytes that share its allocation
 	since   time.Time
 	retried bool // the client has asked for it again, so its caller was still waiting
 }
@@ -58,7 +59,7 @@ func (e *queuedResult) stale(now time.Time) bool {
 	return now.Sub(e.since) > staleAfter
 }
 
-func (e *queuedResult) cost() int { return entryBytes + len(e.Result) }
+func (e *queuedResult) cost() int { return entryBytes + len(e.Result) + e.slack }
 
 func (o *outbox) chargeResults(n int) {
 	o.results.bytes += n
@@ -96,8 +97,6 @@ func (o *outbox) queueResult(r reply.Reply) bool {
 		return true
 	case o.frameBytes()+e.size <= roundBytes:
 		return false
-	case q.numbers == nil:
-		q.numbers = map[uint64]time.Time{}
 	case len(q.entries) >= max(minEntries, 2*o.s.g.cfg.Window): // a client that still waits will retry
 		oldest := q.remove(0)
 		delete(q.numbers, oldest.Seq)
@@ -107,11 +106,18 @@ func (o *outbox) queueResult(r reply.Reply) bool {
 	if o.shared.hasSpace(q.bytes, e.size) {
 		e.Result = bytes.Clone(r.Result) // the original may be part of a larger allocation
 	}
-	q.entries, q.numbers[r.Seq] = append(q.entries, e), e.since
-	q.shares.arrived += e.size
+	q.add(e)
 	o.chargeResults(e.cost())
 	o.signal()
 	return true
+}
+
+func (q *resultQueue) add(e queuedResult) {
+	if q.numbers == nil {
+		q.numbers = map[uint64]time.Time{}
+	}
+	q.entries, q.numbers[e.Seq] = append(q.entries, e), e.since
+	q.shares.arrived += e.size
 }
 
 func (q *resultQueue) remove(i int) queuedResult {
@@ -171,6 +177,7 @@ func (o *outbox) releaseResults() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	before := o.results.bytes
+	o.sendHeld(time.Now())
 	for i := range o.results.entries {
 		e := &o.results.entries[i]
 		o.chargeResults(-len(e.Result))

@@ -69,7 +69,8 @@ func TestEveryRequestHasACost(t *testing.T) {
 		kinds = append(kinds, "operator "+m[1])
 	}
 	for _, m := range matches(t, "../../rpc/clientwire/*.go", `\bKind(\w+) +Kind = `) {
-		replies := []string{"Welcome", "Reject", "Reply", "Refused", "Pong", "Answer", "Result", "Denied", "Progress"}
+		replies := []string{"Welcome", "Reject", "Reply", "Refused", "Pong", "Answer", "Result", "Denied", "Progress",
+			"Digest"}
 		if !slices.Contains(replies, m[1]) {
 			kinds = append(kinds, "client "+m[1])
 		}
@@ -372,10 +373,16 @@ func (c *costs) clientRequests() {
 		query := clientwire.Query{AtLeast: atLeast, Payload: u.Payload}
 		send("Query", clientwire.AppendQuery(nil, &query), clientwire.KindAnswer)
 	}
-	conn, _ = c.dial(clientwire.OutcomeALPN)
+	conn, _ = c.dial(clientwire.DigestALPN)
 	exchange(clientwire.AppendHello(nil, hello), clientwire.KindWelcome)
 	exchange(nil, clientwire.KindProgress)
 	send("Watch", clientwire.AppendWatch(nil, u.Seq), clientwire.KindResult)
+	send("Fetch", clientwire.AppendPing(nil, clientwire.KindFetch, u.Seq), clientwire.KindResult)
+	c.measure("client Release", func() int {
+		release := clientwire.AppendPing(nil, clientwire.KindRelease, u.Seq)
+		return exchange(clientwire.AppendPing(release, clientwire.KindPing, 1), clientwire.KindProgress) +
+			exchange(nil, clientwire.KindPong)
+	})
 }
 
 // batchRequests measures the batch with the most members: forged, new and repeated.
