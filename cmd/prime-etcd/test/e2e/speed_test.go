@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,9 +33,17 @@ const (
 
 type operation func(ctx context.Context, kv clientv3.KV, key string) error
 
-func putOne(ctx context.Context, kv clientv3.KV, key string) error {
-	_, err := kv.Put(ctx, key, strings.Repeat("v", speedValue))
-	return err
+func putOf(bytes int) operation {
+	value := strings.Repeat("v", bytes)
+	return func(ctx context.Context, kv clientv3.KV, key string) error {
+		_, err := kv.Put(ctx, key, value)
+		return err
+	}
+}
+
+// onOneKey makes the gets of a size find the value of its puts.
+func onOneKey(do operation) operation {
+	return func(ctx context.Context, kv clientv3.KV, _ string) error { return do(ctx, kv, speedKey(0)) }
 }
 
 func getOne(ctx context.Context, kv clientv3.KV, key string) error {
@@ -69,12 +78,13 @@ func latency(name string, do operation) gauge {
 }
 
 // rate is the operations a second of many clients, each of which waits for its answer.
-func rate(name string, do operation) gauge {
+func rate(name string, clients int, do operation) gauge {
+	name = fmt.Sprintf("%s, %d clients", name, clients)
 	return gauge{name, "%.0f", func(ctx context.Context, kvs []*clientv3.Client, long time.Duration) (float64, error) {
 		var all sync.WaitGroup
 		var count atomic.Int64
-		errs, begun := make([]error, manyClients), time.Now()
-		for who := range manyClients {
+		errs, begun := make([]error, clients), time.Now()
+		for who := range clients {
 			all.Go(func() {
 				for first := true; errs[who] == nil && (first || time.Since(begun) < long); first = false {
 					errs[who] = do(ctx, kvs[who%len(kvs)], speedKey(rand.IntN(speedKeys)))
@@ -116,65 +126,147 @@ func leaderOf(t *testing.T, m *testcluster.Members) (leader string) {
 	return must(leader, err)
 }
 
-// TestSpeed measures four replicas and a front beside three members of etcd, in turn, PRIME_ETCD_SPEED times. Clients
-// of etcd use all members, as they do unless told otherwise, or only the leader, which is faster. Without the variable
-// each is only tried.
+// contender is a cluster that is measured.
+type contender struct {
+	name      string
+	endpoints []string
+	processes []testcluster.Process
+}
+
+// contenders starts new clusters: four replicas and a frontend, three members of etcd, and the same as the first with
+// the program in PRIME_ETCD_BASELINE, if that is set.
+func contenders(t *testing.T) (all []contender, etcd *testcluster.Members) {
+	c, etcd := testcluster.Start(t, testcluster.Options{}), testcluster.StartEtcd(t, 3, "")
+	all = []contender{{"prime-etcd", c.Endpoints(), c.Processes()}, {"etcd", etcd.Endpoints, etcd.Processes}}
+	if program := os.Getenv("PRIME_ETCD_BASELINE"); program != "" {
+		c := testcluster.Start(t, testcluster.Options{Program: program})
+		all = append(all, contender{"baseline", c.Endpoints(), c.Processes()})
+	}
+	return all, etcd
+}
+
+// TestSpeed measures the contenders in turn, PRIME_ETCD_SPEED times. Clients of etcd use all members, as they do unless
+// told otherwise, or only the leader, which is faster. PRIME_ETCD_SIZES lists other value sizes than the default ones.
+// Without PRIME_ETCD_SPEED, each measurement is only tried.
 func TestSpeed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
 	rounds, _ := strconv.Atoi(os.Getenv("PRIME_ETCD_SPEED"))
-	long, idle := time.Second, time.Duration(max(1, rounds/3))*leaseSeconds/3*time.Second // whole renewal periods
+	long, periods, sizes := time.Second, time.Duration(max(1, rounds/3)), "16 9001 100003 600011 1572000"
 	if rounds < 1 {
 		t.Parallel()
-		rounds, long, idle = 1, 0, 100*time.Millisecond
+		rounds, long, periods, sizes = 1, 0, 0, "1572000"
 	}
-	c, m := testcluster.Start(t, testcluster.Options{}), testcluster.StartEtcd(t, 3, "")
-	stores := [][]*clientv3.Client{connect(t, c.Endpoints()...), connect(t, m.Endpoints...), connect(t, leaderOf(t, m))}
-	gauges := []gauge{latency("lone put", putOne), latency("lone linearizable get", getOne),
-		rate("puts/s, 100 clients", putOne), rate("linearizable gets/s, 100 clients", getOne)}
-	table := "\n| | prime-etcd | etcd | ratio (least to most) | etcd's leader alone | ratio |\n|---|--:|--:|--:|--:|--:|\n"
+	t.Run("usual", func(t *testing.T) {
+		all, etcd := contenders(t)
+		all = append(all, contender{name: "etcd's leader alone", endpoints: []string{leaderOf(t, etcd)}})
+		put := putOf(speedValue)
+		compareSpeed(t, all, rounds, long, latency("lone put", put), latency("lone linearizable get", getOne),
+			rate("puts/s", manyClients, put), rate("linearizable gets/s", manyClients, getOne))
+	})
+	t.Run("leases", func(t *testing.T) {
+		all, _ := contenders(t)
+		t.Run("one", func(t *testing.T) { leaseCost(t, all, 1, leaseSeconds, periods*leaseSeconds/3*time.Second) })
+		t.Run("many", func(t *testing.T) { leaseCost(t, all, 300, 10, periods*7*time.Second) })
+	})
+	for size := range strings.FieldsSeq(cmp.Or(os.Getenv("PRIME_ETCD_SIZES"), sizes)) {
+		t.Run("bytes="+size, func(t *testing.T) {
+			bytes := must(strconv.Atoi(size))
+			put, get, clients := onOneKey(putOf(bytes)), onOneKey(getOne), min(manyClients, 1+(6<<20)/(1+bytes))
+			all, _ := contenders(t)
+			compareSpeed(t, all, rounds, long/4, latency(size+" B: lone put", put), latency(size+" B: lone get", get),
+				rate(size+" B: puts/s", clients, put), rate(size+" B: gets/s", clients, get))
+		})
+	}
+}
+
+func compareSpeed(t *testing.T, all []contender, rounds int, long time.Duration, gauges ...gauge) {
+	var stores [][]*clientv3.Client
+	for _, c := range all {
+		stores = append(stores, connect(t, c.endpoints...))
+	}
+	table := tableHead(all)
 	for _, g := range gauges {
-		var figures [3][]float64
-		var ratios, toLeader []float64
+		figures := make([][]float64, len(all))
 		for round := range rounds {
 			for turn := range stores {
 				i := (round + turn) % len(stores)
 				figure, err := g.measure(testcluster.Within(t), stores[i], long)
 				if err != nil && long > 0 { // on a machine that is slow enough, both stores give requests up
-					t.Fatalf("%s of store %d: %v", g.name, i, err)
+					t.Fatalf("%s of %s: %v", g.name, all[i].name, err)
 				}
 				figures[i] = append(figures[i], figure)
 			}
-			ratios = append(ratios, figures[0][round]/figures[1][round])
-			toLeader = append(toLeader, figures[0][round]/figures[2][round])
 		}
-		table += fmt.Sprintf("| %s | "+g.format+" | "+g.format+" | %.2f (%.2f to %.2f) | "+g.format+" | %.2f |\n", g.name,
-			median(figures[0]), median(figures[1]), median(ratios), slices.Min(ratios), slices.Max(ratios),
-			median(figures[2]), median(toLeader))
+		table += tableRow(g.name, g.format, figures)
 	}
-	c.Stop()
-	m.Stop()
-	t.Log(table + idleShares(t, idle))
+	t.Log(table)
 }
 
-// idleShares is the row of clusters that have one lease that is kept alive. They are new ones, which have no garbage.
-func idleShares(t *testing.T, long time.Duration) string {
-	c, m := testcluster.Start(t, testcluster.Options{}), testcluster.StartEtcd(t, 3, "")
-	for _, endpoints := range [][]string{c.Endpoints(), m.Endpoints} {
-		client := testcluster.Client(t, endpoints...)
-		must(client.KeepAlive(t.Context(), must(client.Grant(testcluster.Within(t), leaseSeconds)).ID))
+func tableHead(all []contender) string {
+	head := "\n| | " + all[0].name + " |"
+	for _, c := range all[1:] {
+		head += " " + c.name + " | ratio (least to most) |"
 	}
-	used := func(processes []testcluster.Process) (sum time.Duration) {
-		for _, p := range processes {
-			sum += must(p.Usage()).CPU
+	return head + "\n|---|" + strings.Repeat("--:|", 2*len(all)-1) + "\n"
+}
+
+// tableRow shows the median of each contender's figures, and how the first one's relate to them in the same round.
+func tableRow(name, format string, figures [][]float64) string {
+	row := fmt.Sprintf("| %s | "+format+" |", name, median(figures[0]))
+	for _, other := range figures[1:] {
+		var ratios []float64
+		for round := range other {
+			ratios = append(ratios, figures[0][round]/other[round])
 		}
-		return sum
+		row += fmt.Sprintf(" "+format+" | %.2f (%.2f to %.2f) |", median(other), median(ratios), slices.Min(ratios),
+			slices.Max(ratios))
 	}
-	<-time.After(long / 6) // the start is over
-	ours, theirs := used(c.Processes()), used(m.Processes)
+	return row + "\n"
+}
+
+// leaseCost measures the CPU time of idle clusters whose leases are kept alive, each on its own stream. long should be
+// a multiple of the renewal period.
+func leaseCost(t *testing.T, all []contender, leases int, seconds int64, long time.Duration) {
+	var clients []*clientv3.Client
+	for _, c := range all {
+		clients = append(clients, testcluster.Client(t, c.endpoints...))
+	}
+	var granting sync.WaitGroup
+	for range leases {
+		for _, client := range clients {
+			granting.Go(func() {
+				lessor := clientv3.NewLease(client)
+				t.Cleanup(func() { _ = lessor.Close() })
+				lease, err := lessor.Grant(testcluster.Within(t), seconds)
+				if err == nil {
+					_, err = lessor.KeepAlive(t.Context(), lease.ID)
+				}
+				if err != nil && long > 0 {
+					t.Error(err)
+				}
+			})
+		}
+		<-time.After(min(long/2, 3500*time.Millisecond) / time.Duration(leases)) // spreads the renewals
+	}
+	granting.Wait()
+	used := func() (each []time.Duration) {
+		for _, c := range all {
+			var sum time.Duration
+			for _, p := range c.processes {
+				sum += must(p.Usage()).CPU
+			}
+			each = append(each, sum)
+		}
+		return each
+	}
+	before := used()
 	<-time.After(long)
-	ours, theirs = used(c.Processes())-ours, used(m.Processes)-theirs
-	return fmt.Sprintf("| idle with one lease, of a processor | %.1f %% | %.1f %% | %.2f | | |\n",
-		100*ours.Seconds()/long.Seconds(), 100*theirs.Seconds()/long.Seconds(), ours.Seconds()/theirs.Seconds())
+	var figures [][]float64
+	for i, after := range used() {
+		figures = append(figures, []float64{100 * (after - before[i]).Seconds() / long.Seconds()})
+	}
+	name := fmt.Sprintf("CPU while idle, leases of %d s: %d", seconds, leases)
+	t.Log(tableHead(all) + tableRow(name, "%.1f %%", figures))
 }
