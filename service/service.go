@@ -45,7 +45,7 @@ type Program struct {
 	// Check refuses a configuration that the program cannot run: before Open, and before the replica votes for a
 	// reconfiguration. It may be called concurrently.
 	Check func(prime.Config) error
-	// Options are passed to [prime.Open] at each start, and override those of Main. A cluster with proof = "bls" needs
+	// Options are passed to [prime.Open] at each start, after those of Main. A cluster with proof = "bls" needs
 	// [prime.WithThreshold]. Do not pass listeners or a transport, which the first replica would close.
 	Options []prime.Option
 }

@@ -51,7 +51,7 @@ type Application struct {
 
 	Work func(*prime.Replica) error // runs on its own goroutine after Opened; an error stops the replica; it may be nil
 
-	Options  []prime.Option         // override the process's own
+	Options  []prime.Option         // follow the process's own
 	Troubles func() []prime.Trouble // its own health warnings; it may be nil
 	Metrics  []prometheus.Collector // its own metrics
 }
@@ -157,12 +157,8 @@ func (c *runner) replica(on *invocation.Invocation, cfg config.Config) error {
 		return err
 	}
 	defer application.close(on.Log)
-	troubles := c.known
-	if application.Troubles != nil {
-		troubles = func() []prime.Trouble { return append(c.known(), application.Troubles()...) }
-	}
-	options := []prime.Option{prime.WithLogger(on.Log), prime.WithControlSocket(), prime.WithTroubles(troubles),
-		prime.WithConfigCheck(c.program.Check)}
+	options := []prime.Option{prime.WithLogger(on.Log), prime.WithControlSocket(), prime.WithTroubles(c.known),
+		prime.WithTroubles(application.Troubles), prime.WithConfigCheck(c.program.Check)}
 	r, err := prime.Open(cfg, application.Application, append(options, application.Options...)...)
 	if err != nil {
 		return err
