@@ -1,4 +1,7 @@
 // Command lockservice is a replicated lock service with leases and fencing tokens, and its client. See README.md.
+//
+//	lockservice -dir DATA_DIRECTORY
+//	lockservice call CLUSTER_FILE KEY_FILE REQUEST
 package main
 
 import (
@@ -6,7 +9,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"log"
+	"log/slog"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -14,19 +19,16 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/service"
 )
 
 func main() {
-	switch args := os.Args[1:]; {
-	case len(args) == 3 && args[0] == "serve":
-		serve(args[1], args[2])
-	case len(args) > 3 && args[0] == "call":
+	if args := os.Args[1:]; len(args) > 3 && args[0] == "call" {
 		result := call(args[1], args[2], strings.Join(args[3:], " "))
 		fmt.Printf("%s\n", result)
 		os.Exit(exitStatus(result))
-	default:
-		log.Fatal("usage: lockservice serve DATA_DIRECTORY DATABASE_FILE | call CLUSTER_FILE KEY_FILE REQUEST")
 	}
+	service.Main(service.Program{Open: open})
 }
 
 // exitStatus is 1 for a refused request, so that a script does not use a lock that it has not acquired.
@@ -38,7 +40,7 @@ func exitStatus(result []byte) int {
 	return 1
 }
 
-// must ends the process on an error. No cleanup is needed: a replica and its database recover from any crash.
+// must ends the process on an error.
 func must[T any](value T, err error) T {
 	if err != nil {
 		log.Fatal(err)
@@ -46,12 +48,13 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// serve runs one replica until it stops by itself or is killed.
-func serve(dir, file string) {
-	cfg, db := must(prime.LoadConfig(dir)), must(openStore(file))
-	replica := must(prime.Open(cfg, app.Durable(db)))
-	<-replica.Done()
-	log.Fatal(replica.Err())
+// open opens the database in the replica's data directory.
+func open(cfg prime.Config, _ *slog.Logger) (app.Application, error) {
+	db, err := openStore(filepath.Join(cfg.Dir, "locks.db"))
+	if err != nil {
+		return nil, err
+	}
+	return app.Durable(db), nil
 }
 
 // call sends one request and returns the reply. The key identifies the lock's owner, and is created on first use.

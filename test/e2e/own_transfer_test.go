@@ -22,7 +22,7 @@ type speakers struct {
 // begin runs one of them.
 func (s *speakers) begin(i int) speaker {
 	s.t.Helper()
-	s.of[i] = speaker{spawn(s.t, "own-transfer", append([]string{s.folder(i)}, s.args...)...)}
+	s.of[i] = speaker{spawn(s.t, "own-transfer", "-dir", s.folder(i), "-addresses", strings.Join(s.args, ","))}
 	return s.of[i]
 }
 
