@@ -197,6 +197,7 @@ func TestAlerts(t *testing.T) {
 	t.Parallel()
 	tool := promtool(t)
 	healthy := readyStatus(t)
+	healthy.Troubles = nil // warnings depend on the machine, and on the test cluster's open settings
 	rules, err := filepath.Abs(filepath.Join(monitoring, "alerts.yml"))
 	if err != nil {
 		t.Fatal(err)
