@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"strconv"
 
@@ -36,7 +37,15 @@ type member struct {
 
 // start makes a cluster in a new folder and returns when updates can be submitted. change is called with the setup of
 // each replica.
-func start(ctx context.Context, self string, e engine, s setup, change func(*setup)) (*cluster, error) {
+func (b *bench) start(ctx context.Context, name string, s setup, change func(*setup)) (*cluster, error) {
+	s.Program, s.Prime = b.self, b.prime
+	if name == previousName {
+		name, s.Program, s.Prime = secureName, filepath.Join(b.previous, "peers"), filepath.Join(b.previous, "prime")
+	}
+	e, err := engineNamed(name)
+	if err != nil {
+		return nil, err
+	}
 	within := ""
 	if !s.Durable {
 		within = memoryFolder()
@@ -47,7 +56,7 @@ func start(ctx context.Context, self string, e engine, s setup, change func(*set
 	}
 	c := &cluster{dir: dir}
 	s.Engine, s.Dir = e.name, dir
-	s.Addresses, err = s.WAN.Network.addresses()
+	s.Addresses, err = s.WAN.Network.addresses(cmp.Or(s.Replicas, replicas))
 	if err == nil && s.WAN.Network.emulated() {
 		if s.WAN.Network.Regions != "" { // these links have no queues, and BBR's pacing would only delay a batch
 			e.congestion = "cubic"
@@ -63,7 +72,7 @@ func start(ctx context.Context, self string, e engine, s setup, change func(*set
 		if change != nil {
 			change(&own)
 		}
-		err = c.add(ctx, self, own)
+		err = c.add(ctx, own)
 	}
 	for _, p := range c.processes {
 		if err == nil {
@@ -90,8 +99,8 @@ func memoryFolder() string {
 }
 
 // add starts one replica.
-func (c *cluster) add(ctx context.Context, self string, s setup) error {
-	cmd := exec.CommandContext(ctx, cmp.Or(s.Program, self), "replica")
+func (c *cluster) add(ctx context.Context, s setup) error {
+	cmd := exec.CommandContext(ctx, s.Program, "replica")
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {

@@ -19,7 +19,7 @@ const quietPart = "quiet"
 func (b *bench) afterQuiet(ctx context.Context) ([]run, error) {
 	var clusters []*cluster
 	for _, e := range engines() {
-		c, err := start(ctx, b.self, e, setup{Durable: true}, nil)
+		c, err := b.start(ctx, e.name, setup{Durable: true}, nil)
 		if err != nil {
 			return nil, err
 		}

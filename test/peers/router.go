@@ -38,9 +38,9 @@ func (n network) String() string {
 }
 
 // addresses returns the value of setup.Addresses.
-func (n network) addresses() (list []string, err error) {
+func (n network) addresses(onLoopback int) (list []string, err error) {
 	if !n.emulated() {
-		return freeAddresses(2 * replicas)
+		return freeAddresses(2 * onLoopback)
 	}
 	for id := 1; id <= n.Sites; id++ {
 		list = append(list, siteAddress(id)+":7100", siteAddress(id)+":7101")

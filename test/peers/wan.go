@@ -67,7 +67,7 @@ func (s scenario) part(engine string) part {
 }
 
 var (
-	wanEngines = []string{primeName, secureName, smartName, smartSecureName, raftName}
+	wanEngines = []string{primeName, secureName, previousName, smartName, smartSecureName, raftName}
 	networks   = []network{
 		{4, 10, 50 * time.Millisecond, ""}, {7, 10, 50 * time.Millisecond, ""},
 		{4, 50, 25 * time.Millisecond, ""}, {7, 50, 25 * time.Millisecond, ""},
@@ -100,14 +100,14 @@ func (n network) scenarios() []scenario {
 	return all
 }
 
-// wanParts returns the parts of --wan, optionally with the clusters of two releases.
-func wanParts(mixed bool) (all []part) {
+// wanParts returns the parts of --wan.
+func wanParts() (all []part) {
 	for _, n := range networks {
 		for _, s := range n.scenarios() {
 			for _, e := range wanEngines {
 				switch {
 				case s.Condition == slowLeader && e == raftName: // its leader can delay updates without limit
-				case s.Condition.mixed() && (!mixed || e != primeName && e != secureName):
+				case s.Condition.mixed() && e != primeName && e != secureName:
 				default:
 					all = append(all, s.part(e))
 				}
@@ -150,16 +150,12 @@ const connectTime = 2 * time.Second
 
 // measureWAN starts a cluster on an emulated network, measures it, and compares its replicas.
 func (b *bench) measureWAN(ctx context.Context, p part) (_ run, err error) {
-	e, err := engineNamed(p.engine)
-	if err != nil {
-		return run{}, err
-	}
 	limit := readyLimit + b.warmUp + b.duration + settleLimit
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("the run did not end within %s", limit))
 	defer cancel()
 	defer func() { err = errors.Join(context.Cause(ctx), err) }()
-	s, cond := setup{Durable: true, WAN: p.scenario, Prime: b.prime}, p.scenario.Condition
-	c, err := start(ctx, b.self, e, s, func(s *setup) {
+	s, cond := setup{Durable: true, WAN: p.scenario}, p.scenario.Condition
+	c, err := b.start(ctx, p.engine, s, func(s *setup) {
 		s.Late = cond == slowLeader && s.ID == 1
 		if cond == oldLeader && s.ID <= 2 || cond == newLeader && s.ID > 2 {
 			s.Program = filepath.Join(b.previous, "peers")

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"math"
 	"net"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -14,13 +12,12 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 )
 
 func wanPart(t *testing.T, name string) part {
 	t.Helper()
-	all := wanParts(true)
+	all := wanParts()
 	i := slices.IndexFunc(all, func(p part) bool { return p.name == name })
 	if i < 0 {
 		t.Fatalf("there is no part %s", name)
@@ -149,7 +146,7 @@ func TestWANFlags(t *testing.T) {
 		}
 	}
 	for args, want := range map[string]string{
-		"--previous old": "add --wan", "--wan --only mixed": "add --previous", "--wan --prime ./missing": "make build",
+		"--wan --replicas 7": "n7/", "--wan --only mixed": "add --previous", "--wan --prime ./missing": "make build",
 		"--wan --only raft --previous missing": "--previous:",
 	} {
 		f := parse(args)
@@ -206,8 +203,7 @@ func TestRouter(t *testing.T) {
 // TestWANEngines runs each engine on emulated links. Its replicas must agree, and the updates must cross the links.
 func TestWANEngines(t *testing.T) {
 	needSites(t)
-	b := bench{self: os.Args[0], payload: 300, duration: time.Second}
-	b.prime = proctest.Build(t, proctest.Program{Package: "./cmd/prime", Dir: filepath.Join("..", "..")})
+	b := newBench(t)
 	for _, name := range []string{
 		"n7/10mbit/rate-30/prime", "n4/10mbit/rate-30/prime-secure", "n4/10mbit/killed-leader/smartbft",
 		"n7/10mbit/rate-30/smartbft-secure", "n4/10mbit/one-replica/raft",

@@ -13,7 +13,9 @@ import (
 const maxLate = 0.02
 
 // wanRatios are the pairs of engines whose peak throughputs are compared.
-var wanRatios = [][2]string{{primeName, smartName}, {primeName, raftName}, {secureName, smartSecureName}}
+var wanRatios = [][2]string{
+	{primeName, smartName}, {primeName, raftName}, {secureName, smartSecureName}, {secureName, previousName},
+}
 
 // printWAN writes a Markdown table for each network, and one with the ratios.
 func (r *results) printWAN(w io.Writer) {
