@@ -80,7 +80,7 @@ func (r *Replica) resume(now clock.Instant, m *Resumed, out *effect.Output) {
 	r.preorder.Resume(m.Wall, t.Request, t.Ack, t.Summary, t.Propose, t.Fetch, t.Retransmit)
 	r.floor = clock.Ordered{} // instants before an absence say nothing about the time that has passed
 	r.keepTime(now)
-	r.order.Resume(t.Matrix, t.Propose, t.Patience())
+	r.order.Resume(t.Matrix, t.Propose, r.cfg.patience())
 	if r.recon != nil {
 		r.recon.SetWait(t.Recon)
 	}

@@ -61,7 +61,7 @@ func (s *State) estimateTransit(offers []*wire.Envelope) {
 		busy, bytes = busy|o.origins, max(bytes, o.bytes)
 	}
 	if b.transit = 0; bytes > 0 && s.cfg.Rates.Bytes > 0 && busy.Len() >= s.cfg.Group.OneCorrect() {
-		b.transit = min(b.ordering/2+s.cfg.Rates.ByteCost(bytes), MostTransit)
+		b.transit = min(b.ordering/2+s.cfg.Rates.ByteCost(bytes), max(MostTransit, s.cfg.Transit))
 	}
 }
 

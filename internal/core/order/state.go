@@ -26,6 +26,7 @@ type Config struct {
 	Rates         wire.OriginRates // zero before rules 7
 	Horizon       time.Duration    // from which the bursts of inlined requests derive
 	Patience      time.Duration    // of a leader whose last proposal is not ordered yet
+	Transit       time.Duration    // replaces MostTransit if it is longer
 	InFlight      int              // numbers of a lane that an ordinal may have with one that it names
 	NamedBytes    int              // of the offers in one proposal; 0: the rules know none
 	OwnNamedBytes int              // of those in this replica's own proposals that are not ordered; at most NamedBytes

@@ -31,7 +31,7 @@ func (s *State) sendAcks(now clock.Instant, out *effect.Output) {
 			s.lanes[i].acked = seq
 		}
 	}
-	s.ack.Done(now)
+	s.ack.Done(now.Add(s.offers.leader.Pause))
 	s.emitAcks(s.cfg.Group.All(), parts, out)
 }
 

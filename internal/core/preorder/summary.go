@@ -34,8 +34,8 @@ func (s *State) sendSummary(now clock.Instant, out *effect.Output) {
 	s.number++
 	// The time may decrease: a clock that was corrected must not go on counting as ahead.
 	s.lastTime = s.cfg.Wall + int64(now)
-	s.summary.Done(now)
-	s.restateAt = now.Add(restateEvery)
+	s.summary.Done(now.Add(s.offers.leader.Pause))
+	s.restateAt = now.Add(restateEvery + 4*s.offers.leader.Pause)
 	m := &wire.Summary{Number: s.number, Time: s.lastTime, Vector: vector}
 	out.Sends = append(out.Sends, effect.Send{To: s.cfg.Group.All(), Class: wire.Bounded, Msg: m})
 }

@@ -1,6 +1,8 @@
 package bound_test
 
 import (
+	"cmp"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -110,6 +112,43 @@ func TestRecovery(t *testing.T) {
 	} {
 		if got := terms.Recovery(c.outage); (got - c.want).Abs() > time.Microsecond {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+// TestOnlySharedMachinesWaitLonger compares B, the bound under a correct leader, and R with those of release 1.8.0.
+// Only the preset local with more than four replicas may differ, whatever suspect.delta is.
+func TestOnlySharedMachinesWaitLonger(t *testing.T) {
+	for _, c := range []struct {
+		preset config.Preset
+		f      int
+		delta  time.Duration // 0: that of a new cluster
+		want   string
+	}{
+		{config.PresetLAN, 1, 0, "475 346 1905"},
+		{config.PresetLAN, 2, 0, "484 355 2305"},
+		{config.PresetLAN, 4, 0, "495 366 3105"},
+		{config.PresetLAN, 4, time.Second, "1470 366 3105"},
+		{config.PresetWAN, 2, 0, "3034 2426 13700"},
+		{config.PresetWAN, 4, time.Second, "4809 3301 25977"},
+		{config.PresetLocal, 1, time.Second, "2922 1530 2785"},
+		{config.PresetLocal, 4, 0, "4351 3692 5905"}, // 1.8.0 had 2422 1530 3985
+	} {
+		n := 3*c.f + 1
+		node, _ := c.preset.NodeFor(n)
+		node.Suspect.Delta = cmp.Or(c.delta, node.Suspect.Delta)
+		cluster := config.Cluster{F: c.f, Rules: feature.Newest, Limits: c.preset.Limits(n)}
+		for id := 1; id <= n; id++ {
+			cluster.Replicas = append(cluster.Replicas, config.Replica{ID: id, PublicKey: make([]byte, 32)})
+		}
+		shared, err := host.NewShared(cluster)
+		if err != nil {
+			t.Fatal(err)
+		}
+		b := bound.Published(bound.SettingsOf(shared.CoreConfig(host.LocalOf(node, cluster))), 0)
+		got := fmt.Sprint(int(b.View/ms), int(b.CorrectLeader/ms), int(b.Recovery(bound.Outage{})/ms))
+		if got != c.want {
+			t.Errorf("%s, n = %d, delta %v: %q ms, want %s", c.preset, n, node.Suspect.Delta, got, c.want)
 		}
 	}
 }

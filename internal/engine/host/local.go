@@ -38,10 +38,13 @@ type Local struct {
 // could harm the cluster. The caller adds the clock, the seed, the log and the known changes.
 func LocalOf(n config.Node, c config.Cluster) Local {
 	n, _ = n.Safe()
-	q := n.Queues
+	q, pacing := n.Queues, core.Pacing{Uplink: int(min(n.Network.UplinkBits/8, 1<<31-1))}
+	if n.Preset == config.PresetLocal && len(c.Replicas) > 4 {
+		pacing.Patience = (n.Suspect.Delta - n.Suspect.Check) / 2 // half of the pause that peers allow a leader
+		pacing.Named = q.RequestBytes                             // twice the usual amount, since there are no links
+	}
 	return Local{
-		Self: group.ID(n.ID), Timing: TimingOf(n, c),
-		Pacing:     core.Pacing{Uplink: int(min(n.Network.UplinkBits/8, 1<<31-1))},
+		Self: group.ID(n.ID), Timing: TimingOf(n, c), Pacing: pacing,
 		EagerBytes: q.RequestBytes, HistoryBytes: q.HistoryBytes,
 		PendingBytes: max(q.SubmitBytes, c.Limits.UpdateBytes+UpdateOverhead), // the largest update always fits
 	}
