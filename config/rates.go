@@ -44,6 +44,9 @@ func (p Preset) Limits(replicas int) Limits {
 		l.NamedBytes, l.ProposalRate = WANNamedBytes, wanProposalRate
 		l.OriginRate = wanUplink / max(1, replicas-1) / kib * kib
 	}
+	if p == PresetLocal && replicas > 4 { // the default shrinks with the group, to spare links that one machine lacks
+		l.NamedBytes = 256 * kib
+	}
 	return l
 }
 

@@ -1,10 +1,11 @@
 package main
 
 import (
+	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime/config"
 )
@@ -20,20 +21,28 @@ func TestInitWithoutReplicasSubmit(t *testing.T) {
 	}
 }
 
-// Only replicas that share a machine get a longer suspect.delta in a larger cluster.
-func TestInitScalesLocalDelta(t *testing.T) {
+// Only replicas that share a machine get longer timers and larger proposals in a larger cluster.
+func TestInitScalesLocalSettings(t *testing.T) {
 	t.Parallel()
-	for flags, want := range map[string]time.Duration{
-		"--f 1":              50 * time.Millisecond,
-		"--f 2":              200 * time.Millisecond,
-		"--f 10":             time.Second,
-		"--f 2 --preset lan": 25 * time.Millisecond,
+	hosts := filepath.Join(t.TempDir(), "hosts")
+	if err := os.WriteFile(hosts, []byte("1 a\n2 b\n3 c\n4 d\n5 e\n6 f\n7 g\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for flags, want := range map[string]string{
+		"--f 1":                                 "50ms 200ms 0",
+		"--f 2":                                 "200ms 500ms 256",
+		"--f 10":                                "1s 1s 256",
+		"--f 2 --preset lan":                    "25ms 100ms 0",
+		"--f 2 --preset wan":                    "100ms 500ms 8",
+		"--f 2 --uplink-mbit 10000":             "200ms 500ms 0",
+		"--f 2 --preset local --hosts " + hosts: "200ms 500ms 0",
 	} {
 		dir := filepath.Join(t.TempDir(), "c")
 		must(t, append([]string{"init", "--dir", dir}, strings.Fields(flags)...)...)
 		c, err := config.Load(filepath.Join(dir, "r2"))
-		if err != nil || c.Node.Suspect.Delta != want {
-			t.Errorf("%s: suspect.delta is %s, want %s; error: %v", flags, c.Node.Suspect.Delta, want, err)
+		got := fmt.Sprint(c.Node.Suspect.Delta, c.Node.Suspect.Ping, c.Cluster.Limits.NamedBytes>>10)
+		if err != nil || got != want {
+			t.Errorf("%s: delta, ping and named KiB are %s, want %s; error: %v", flags, got, want, err)
 		}
 		must(t, "config", "check", "--dir", filepath.Join(dir, "r2"))
 	}

@@ -3,10 +3,12 @@ package main
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/capacity"
+	"github.com/primebft/prime/internal/sys/address"
 )
 
 // uplinkFlag is the speed of the links between replicas.
@@ -28,9 +30,13 @@ func (f uplinkFlag) uplink() (capacity.Uplink, error) {
 	return capacity.Uplink(*f.UplinkMbit) * capacity.Mbit, nil
 }
 
-// fitLimits adapts the limits of a new cluster to the uplink, if the flag gives one.
+// fitLimits adapts the limits of a new cluster to the uplink, if the flag gives one, and to its addresses.
 func (f clusterFlags) fitLimits(c *config.Cluster) error {
 	u, err := f.uplink()
+	remote := func(r config.Replica) bool { return !address.Loopback(r.PeerAddress) }
+	if c.Limits.NamedBytes > config.WANNamedBytes && (u != 0 || slices.ContainsFunc(c.Replicas, remote)) {
+		c.Limits.NamedBytes = 0 // the value of the preset local is too large for real links
+	}
 	if u == 0 {
 		return err
 	}
