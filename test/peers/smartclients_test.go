@@ -49,8 +49,8 @@ func TestSmartBFTReplies(t *testing.T) {
 // TestBusiestProcess checks that the largest CPU time is divided by the updates of all processes.
 func TestBusiestProcess(t *testing.T) {
 	r := newRun(part{}, []done{
-		{CPU: time.Millisecond, Latencies: []uint32{1, 1, 1}},
-		{CPU: 5 * time.Millisecond, Latencies: []uint32{1}},
+		{CPU: time.Millisecond, Weighted: 3},
+		{CPU: 5 * time.Millisecond, Weighted: 1},
 		{CPU: 2 * time.Millisecond},
 	}, time.Second, 0)
 	if r.CPU != 2000 || r.Busiest != 1250 {
