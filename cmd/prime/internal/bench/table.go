@@ -14,7 +14,7 @@ import (
 // tableDuration is how long each leg of the table takes unless it is told.
 const tableDuration = 4 * time.Second
 
-// table measures and prints the table of which docs/reference/performance.md shows an excerpt.
+// table measures and prints a table of several sizes and loads.
 func (c *Command) table(on *commandline.Invocation) error {
 	if c.Dir != "" || c.JSON || c.Rate != 0 {
 		return commandline.UsageError(errors.New(
