@@ -152,7 +152,7 @@ func awaitCheckpoint(ctx context.Context, o CheckpointOptions) (*snapshot.Checkp
 	}
 	defer s.Close()
 	s.mu.Lock()
-	ticket := follower.Ticket(0)
+	ticket, question := follower.Ticket(0), s.state.LastQuestion()
 	if o.Fresh {
 		ticket = s.state.Join()
 	}
@@ -163,6 +163,9 @@ func awaitCheckpoint(ctx context.Context, o CheckpointOptions) (*snapshot.Checkp
 		here, done, cluster, err := s.newest(ticket, &newest)
 		if done || err != nil {
 			return here, newest.Load(), cluster, err
+		}
+		if o.Behind != nil && s.provenBehind(ticket, question) {
+			o.Behind(cluster)
 		}
 		select {
 		case <-s.news:
@@ -192,6 +195,14 @@ func (s *Session) behind(ticket follower.Ticket, ordinal uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.state.Passed(ordinal) < ticket
+}
+
+// provenBehind is like behind for the newest checkpoint, but false until the replicas have answered since a question.
+func (s *Session) provenBehind(ticket follower.Ticket, question uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c, known := s.state.Lacks()
+	return known && s.state.QuorumAnswered(question) && s.state.Passed(c.Ordinal) < ticket
 }
 
 // newest goes on with fetching the newest checkpoint, once that has what the read of a ticket waits for.

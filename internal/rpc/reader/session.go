@@ -240,7 +240,7 @@ func (s *Session) hear(l *link, a *follower.Answer) {
 		s.end(fmt.Errorf("%w, or more than f replicas are faulty: %s send records that do not follow ordinal %d", ErrGivenUp,
 			p.Liars, p.Taken))
 	}
-	if s.step(); a.Topic != follower.Marks {
+	if s.step(); a.Topic != follower.Marks || s.o.Wants == follower.OnlyCheckpoint {
 		signal(s.news)
 	}
 }
