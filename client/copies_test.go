@@ -46,7 +46,9 @@ func runWithCopies(t *testing.T, name string, receipts bool, test func(*testing.
 			cfg.Retry, cfg.Home, cfg.Receipts = 0, 2, receipts
 			c.client = dial(t, cfg)
 			all(t, c.client)
-			c.set(func(r *gatewaytest.Replica, p *reply.Reply) bool { return r.ID == 1 || delay(r, p, time.Millisecond) })
+			c.set(func(r *gatewaytest.Replica, p *reply.Reply) bool {
+				return r.ID == 1 || delay(r, p, time.Millisecond)
+			})
 			c.submit(1)
 			<-time.After(10 * time.Millisecond)
 			c.set(func(*gatewaytest.Replica, *reply.Reply) bool { return true })

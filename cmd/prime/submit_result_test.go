@@ -40,6 +40,24 @@ func TestSubmitResult(t *testing.T) {
 	}
 }
 
+func TestSubmitLinesStopAtAFailure(t *testing.T) {
+	t.Parallel()
+	_, asClient := echoCluster(t)
+	args, before := append(asClient, "--result", "-"), strings.Repeat("a\n", 100)
+	var out, errOut strings.Builder
+	code := run(args, strings.NewReader(before+strings.Repeat("b", 70_000)+"\nc\n"), &out, &errOut)
+	if code != exitFailed || out.String() != before || !strings.HasPrefix(errOut.String(), "prime: line 101: ") ||
+		strings.Count(errOut.String(), "\n") != 1 {
+		t.Errorf("an oversized line: exit %d, %d bytes\n%s", code, out.Len(), &errOut)
+	}
+	errOut.Reset()
+	code = run(args, strings.NewReader(before), brokenWriter{}, &errOut)
+	if code != exitFailed || !strings.Contains(errOut.String(), errUnprinted.Error()) ||
+		strings.Count(errOut.String(), "\n") != 1 {
+		t.Errorf("a broken output: exit %d\n%s", code, &errOut)
+	}
+}
+
 // TestSubmitResultUnavailable: a script must not take a lost result for an empty one.
 func TestSubmitResultUnavailable(t *testing.T) {
 	t.Parallel()

@@ -12,6 +12,7 @@ func FuzzOutcomeFrames(f *testing.F) {
 	f.Add(AppendResult(nil, &Reply{Payload: wire.Digest{1}, Result: []byte("done")})[HeaderSize:])
 	f.Add(AppendDenied(nil, Refused{Seq: 7, Why: Unavailable, Before: 3, Since: 2})[HeaderSize:])
 	f.Add(AppendProgress(nil, Progress{Ordinal: 1, Time: 2, Claims: true})[HeaderSize:])
+	f.Add(AppendDigest(nil, Digest{Seq: 7, Content: wire.Digest{1}})[HeaderSize:])
 	f.Fuzz(func(t *testing.T, body []byte) {
 		check := func(frame []byte, err error) {
 			if err == nil && !bytes.Equal(frame[HeaderSize:], body) {
@@ -24,6 +25,8 @@ func FuzzOutcomeFrames(f *testing.F) {
 		check(AppendDenied(nil, d), err)
 		p, err := ParseProgress(body)
 		check(AppendProgress(nil, p), err)
+		digest, err := ParseDigest(body)
+		check(AppendDigest(nil, digest), err)
 	})
 }
 
