@@ -261,6 +261,7 @@ func (a *ageing) series(t *testing.T, healthy prime.Status) []map[string]string 
 		}
 		if a.age != nil {
 			a.age(minute, &s)
+			s.Health = node.Assess((*node.Status)(&s))
 		}
 		seen := map[string]string{`up{job="prime"}`: "1"}
 		if a.down && minute > 0 {
