@@ -26,8 +26,8 @@ type keygenCmd struct {
 // Help is shown below the flags.
 func (*keygenCmd) Help() string {
 	return `Writes the private key DIR/replica.key, which stays on this machine, and the public key file
-DIR/rI.public.toml, which you copy to all other machines. When every machine has all public key files, run prime
-join on each. With --proof bls, run prime deal first.
+DIR/rI.public.toml, which you pass to prime init with those of the other replicas. Alternatively, copy all public key
+files to every machine, and run prime join on each. --proof bls requires that way, and prime deal before prime join.
 
 Example, on the second of four machines:
   prime keygen --dir /var/lib/prime/r2 --id 2 --host 192.0.2.2
@@ -53,9 +53,9 @@ func (c *keygenCmd) Run(g *globals) error {
 		return usageError(fmt.Errorf("--id %d: must be from 1 to %d", c.ID, group.MaxReplicas))
 	}
 	var dealing func(ed25519.PrivateKey) ([]byte, error)
-	next := "prime join"
+	next := "pass it to prime init"
 	if config.Proof(c.Proof) == config.ProofBLS {
-		dealing, next = bls.DealingKey, "prime deal"
+		dealing, next = bls.DealingKey, "copy it to every machine, then run prime deal on each"
 	}
 	device, err := permanentIn(g.ctx, c.Device)
 	if err != nil {
@@ -78,6 +78,6 @@ func (c *keygenCmd) Run(g *globals) error {
 		fmt.Fprintf(g.out, "the identity key of r%d is in %s\n", c.ID, secret.Redact(c.Device))
 	}
 	fmt.Fprintf(g.out, "created %s with the private key of r%d\nfor a running cluster, give this file to an "+
-		"operator; for a new one, copy it to every machine, then run %s on each: %s\n", c.Dir, c.ID, next, public)
+		"operator; for a new one, %s: %s\n", c.Dir, c.ID, next, public)
 	return nil
 }

@@ -19,7 +19,7 @@ const module = "github.com/primebft/prime"
 var importable = []string{"context", "encoding/json", "errors", "fmt", "io", "log", "net/http", "os", "sync", "time",
 	"log/slog", "strings", "unicode/utf8", module + "/api",
 	module, module + "/admin", module + "/app", module + "/client", module + "/config", module + "/follow",
-	module + "/receipt", module + "/manage", "crypto"}
+	module + "/receipt", module + "/manage", module + "/service", "crypto"}
 
 // TestGoBlocksCompile builds the Go blocks of the README, the install page and docs/develop.
 func TestGoBlocksCompile(t *testing.T) {

@@ -32,6 +32,32 @@ const fakeMake = `#!/bin/sh
 for target; do grep -q "^$target:" Makefile || { echo "make: no target $target" >&2; exit 2; }; done
 `
 
+// fakeMachines stands in for the machines of the install page, inside the script's namespaces. It replaces the commands
+// that need other machines, other users or systemd.
+const fakeMachines = `
+[ $$ = 1 ] || exit 1 # outside the namespaces, the next lines would change the real machine
+mount -t tmpfs tmpfs /var/lib
+mkdir "$TMPDIR/operator" "$TMPDIR/home" && cd "$TMPDIR/operator"
+for i in 1 2 3 4; do ip address add 192.0.2.$i/32 dev lo; done
+useradd() { :; }
+install() { mkdir "${@: -1}"; }
+systemctl() { prime run --dir "/var/lib/prime/${3#prime@}" --admin off >/dev/null 2>&1 & }
+ssh() { (cd "$TMPDIR/home" && eval "${*:2}") | tee -a printed; }
+scp() { cp "${1#*:}" "$2"; }
+`
+
+// checkMachines checks that no replica's key has reached the operator, and that the operator's key works.
+const checkMachines = `
+for i in 1 2 3 4; do
+	key=$(grep -A1 BEGIN /var/lib/prime/r$i/replica.key | tail -1)
+	[ -z "$(grep -rlF -e "$key" .)" ]
+	tar -tf "$TMPDIR/home/r$i-keys.tar" replica.key
+done
+prime clients keygen second.key >second.txt
+prime change --dir plant-7 --operator-key plant-7/operator.key --add-client second.txt
+prime submit --dir plant-7 --key second.key hello
+`
+
 func TestMain(m *testing.M) {
 	if script := os.Getenv(scriptVariable); script != "" {
 		fmt.Println(execScript(script))
@@ -53,9 +79,12 @@ func TestShellBlocksRun(t *testing.T) {
 		path, sections string
 		blocks         int    // the least number of shell blocks
 		preinstalled   string // a directory for PATH; the other pages must build prime themselves
+		before, after  string // shell commands around the blocks
 	}{
 		{path: "README.md", blocks: 1},
 		{path: "docs/operate/install.md", sections: "(?i)(one|single).machine", blocks: 1, preinstalled: installed},
+		{path: "docs/operate/install.md", sections: "several machines", blocks: 6, preinstalled: installed,
+			before: fakeMachines, after: checkMachines},
 		{path: "docs/develop/other-languages.md", blocks: 6, preinstalled: installed},
 	} {
 		t.Run(filepath.Base(page.path), func(t *testing.T) {
@@ -66,7 +95,7 @@ func TestShellBlocksRun(t *testing.T) {
 					blocks = append(blocks, b)
 				}
 			}
-			script, count := makeScript(blocks)
+			script, count := makeScript(blocks, page.before, page.after)
 			if count < page.blocks {
 				t.Fatalf("%s has %d shell blocks to run, want at least %d", page.path, count, page.blocks)
 			}
@@ -84,7 +113,7 @@ func TestTutorialRuns(t *testing.T) {
 	t.Parallel()
 	runGo(t, root, "mod", "tidy", "-diff") // downloads the modules that the tutorial's go mod tidy reads
 	blocks := tutorial(t)
-	script, _ := makeScript(blocks)
+	script, _ := makeScript(blocks, "", "")
 	output := runScript(t, script, "")
 	checkOutput(t, blocks, output)
 	const want = "go: creating new go.mod: module example.com/kv\n" +
@@ -98,8 +127,8 @@ func TestTutorialRuns(t *testing.T) {
 func marker(b block) string { return fmt.Sprintf("=== block at line %d of %s\n", b.line, b.page) }
 
 // makeScript joins the blocks of a page, and counts its shell blocks.
-func makeScript(blocks []block) (script string, count int) {
-	script = "set -euo pipefail\ntrap 'echo \"failed: $BASH_COMMAND\" >&2' ERR\n"
+func makeScript(blocks []block, before, after string) (script string, count int) {
+	script = "set -euo pipefail\ntrap 'echo \"failed: $BASH_COMMAND\" >&2' ERR\n" + before
 	for _, b := range blocks {
 		if name, saved := b.savedAs(); saved {
 			script += fmt.Sprintf("cat >%s <<'END_OF_BLOCK'\n%sEND_OF_BLOCK\n", name, b.text)
@@ -108,6 +137,7 @@ func makeScript(blocks []block) (script string, count int) {
 			count++
 		}
 	}
+	script += after
 	return script + `[ -z "$(jobs -r)" ] || { echo "the page leaves processes running:"; jobs -r; exit 1; }` + "\n", count
 }
 
