@@ -183,21 +183,6 @@ func (db *DB) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 	return results, nil
 }
 
-// commit commits, and limits the size of SQLite's WAL.
-func (db *DB) commit() error {
-	c := db.conn
-	if err := c.exec("COMMIT"); err != nil || c.walPages < min(checkpointPages, db.maxWAL) {
-		return err
-	}
-	if s := db.snapshot; s != nil && s.isOpen() {
-		if c.walPages < db.maxWAL {
-			return nil
-		}
-		<-s.released
-	}
-	return c.checkpoint()
-}
-
 // QueryFrom answers a query with Rules.Query. After a local fault it returns false, and Position returns the error.
 func (db *DB) QueryFrom(client [32]byte, payload []byte) (result []byte, ok bool) {
 	if db.rules.Query == nil {

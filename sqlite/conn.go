@@ -140,8 +140,10 @@ func (c *conn) violatesDeferredKey() bool {
 	return libc.AtomicLoadNInt32(out, 0) != 0
 }
 
-// checkpoint copies SQLite's WAL into the file, as far as readers allow. It does not wait for them.
-func (c *conn) checkpoint() error { return c.exec("PRAGMA wal_checkpoint(PASSIVE)") }
+// errno returns the error of the last system call that has failed.
+func (c *conn) errno() syscall.Errno {
+	return syscall.Errno(libc.AtomicLoadNInt32(libc.X__errno_location(c.tls), 0))
+}
 
 // check converts the result code of the last call.
 func (c *conn) check(rc int32) error {
@@ -170,11 +172,6 @@ func cCopy[T string | []byte](tls *libc.TLS, data T) uintptr {
 		to[copy(to, data)] = 0
 	}
 	return p
-}
-
-func onCommit(_ *libc.TLS, _, db, _ uintptr, pages int32) int32 {
-	connOf(db).walPages = pages
-	return lib.SQLITE_OK
 }
 
 // stepsPerCall is the number of instructions of SQLite's virtual machine between two calls of onProgress.

@@ -59,11 +59,12 @@ type DB struct {
 	activity atomic.Int32
 	fault    atomic.Pointer[error] // the first local error; every later call returns it
 
-	mu       sync.Mutex
-	conn     *conn // nil after Close
-	version  int
-	snapshot *snapshot // the last one; may be nil
-	maxWAL   int32     // pages
+	mu      sync.Mutex
+	conn    *conn // nil after Close
+	version int
+	copy    task  // of the WAL, by a snapshot or by copier; nil once the rest has been copied
+	copier  task  // the last goroutine that copies the WAL
+	maxWAL  int32 // pages
 }
 
 // The activities of a DB. Running SQL ends in the last two.
@@ -80,10 +81,6 @@ const (
 	fileFormat    = 1
 	stateTable    = "prime_state"
 )
-
-// The size of SQLite's WAL, in pages of 4 KiB, from which it is copied into the file, and from which Apply waits for an
-// open snapshot, which prevents that.
-const checkpointPages, maxWALPages = 4096, 1 << 18
 
 // Open opens or creates the file, whose directory must exist. SQLite keeps path-wal and path-shm beside it.
 //
@@ -253,10 +250,12 @@ func (db *DB) Empty() (empty bool, err error) {
 }
 
 // Clear implements [app.Database].
-func (db *DB) Clear() error { return db.use((*conn).clear) }
+func (db *DB) Clear() error { return db.use(func(*conn) error { return db.clear() }) }
 
 // clear keeps only the position. A crash leaves the content, or an empty database without a position.
-func (c *conn) clear() error {
+func (db *DB) clear() error {
+	db.copier.wait()
+	c := db.conn
 	s, err := c.state()
 	if err != nil {
 		return err
@@ -296,6 +295,7 @@ func (db *DB) Close() error {
 	db.activity.Store(closed)
 	db.mu.Lock()
 	defer db.mu.Unlock()
+	db.copier.wait()
 	if db.conn != nil {
 		db.conn.close()
 		db.conn = nil

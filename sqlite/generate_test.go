@@ -62,19 +62,19 @@ var grammar = map[string]string{
 		"SELECT group_concat(<c>), sum(<c>), avg(<c>) FROM <t> GROUP BY <c> | SELECT * FROM v<n> | " +
 		"SELECT x.id, y.id FROM <t> x JOIN <t> y USING (<c>) | SELECT * FROM u<n> | SELECT DISTINCT <e> FROM <t> | " +
 		"SELECT id, row_number() OVER (ORDER BY <c>) FROM <t> | SELECT value FROM json_each('[1,2]') | " +
-		"exec SELECT 1 | columns SELECT * FROM (SELECT a, a, a, a, a, a FROM t1)",
+		"SELECT rowid, oid FROM <t> | exec SELECT 1 | columns SELECT * FROM (SELECT a, a, a, a, a, a FROM t1)",
 	// These fail, or depend on the connection, without a refusal of their text.
 	"risk": "<insert> (9223372036854775807, 1, 2, 3), (NULL, 4, 5, 6) RETURNING id | " +
 		"UPDATE <t> SET id = 9223372036854775807 WHERE a = <n> | " +
 		"INSERT OR IGNORE INTO <t> (id, b) SELECT 9223372036854775807, b FROM <t> | " +
-		"INSERT INTO log <endless> | <endless> | SELECT zeroblob(20000000) | ?INSERT INTO log VALUES (<n>)",
+		"INSERT INTO log <endless> | <endless> | SELECT zeroblob(20000000)",
 	"endless": "WITH RECURSIVE r(i) AS (SELECT 1 UNION ALL SELECT i FROM r) SELECT count(*) FROM r",
 	"refused": "SELECT random() | INSERT INTO log VALUES (randomblob(4)) | SELECT CURRENT_TIMESTAMP | " +
 		"SELECT datetime('now') | SELECT last_insert_rowid() | SELECT changes(), total_changes() | SELECT pow(2, 0.3) | " +
 		"INSERT OR ROLLBACK INTO t1 (id) VALUES (1) | PRAGMA page_count | SELECT * FROM pragma_freelist_count | " +
 		"SELECT rootpage FROM sqlite_schema | SELECT count(*) FROM dbstat | SELECT * FROM [prime_state] | " +
 		"EXPLAIN SELECT * FROM log | ANALYZE | COMMIT | SAVEPOINT s | RELEASE call | ATTACH '' AS x | " +
-		"CREATE TEMP TABLE y (x) | DROP TABLE log",
+		"CREATE TEMP TABLE y (x) | DROP TABLE log | ?INSERT INTO log VALUES (<n>)",
 	"line": "<write> | <write> | <write> | <write> | <write> | <read> | <read> | <read>",
 	"update": "<line> | <line> | <line>\n<line> | <line>\n<line>\n<line>\nsteps | <line>\n<line>\nsteps | " +
 		"<line>\n<line> | <write>\nfail | ?<read> | <risk> | <write>\n<risk>\n<line> | ",

@@ -29,7 +29,7 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"exhausted counter", "stmt.go", "rc == lib.SQLITE_FULL &&", "false &&"},
 	{"deferred keys", "apply.go", "c.violatesDeferredKey()", "false"},
 	{"lost transaction", "apply.go", "case !c.inTransaction():", "case false:"},
-	{"cached writes", "tx.go", "s.writes && tx.access == readOnly", "s.writes && tx.access == readOnly && !s.cached"},
+	{"writes in Query", "tx.go", "s.writes && tx.access == readOnly", "false"},
 	{"cached steps", "stmt.go", "VM_STEP, 1)", "VM_STEP, 0)"},
 	{"stale count", "tx.go", "err == nil && s.writes:", "err == nil:"},
 	{"nil payload", "tx.go", "case bool:", "case []byte:\nif typed == nil {\nv = nil\n}\ncase bool:"},
@@ -60,7 +60,7 @@ func TestPlantedBugs(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			out, _ := exec.Command("go", "test", "-vet=off", "-overlay", overlay, "-run", "^TestReplicasAgree$").CombinedOutput()
+			out, _ := exec.Command("go", "test", "-vet=off", "-overlay", overlay, "-run", "Agree$").CombinedOutput()
 			found := regexp.MustCompile(`--- FAIL: TestReplicasAgree/(seed\d+).*\n\s*(.{1,150})`).FindSubmatch(out)
 			if found == nil {
 				t.Fatalf("not found:\n%s", out)

@@ -22,7 +22,7 @@ func (db *DB) Restore(from io.Reader) error {
 	var invalid error
 	err := db.use(func(c *conn) error {
 		// The original has checked its rows. The order of tables is not that of their foreign keys.
-		err := cmp.Or(c.clear(), c.script("PRAGMA foreign_keys = OFF", "PRAGMA ignore_check_constraints = ON", "BEGIN"))
+		err := cmp.Or(db.clear(), c.script("PRAGMA foreign_keys = OFF", "PRAGMA ignore_check_constraints = ON", "BEGIN"))
 		if err != nil {
 			return err
 		}
@@ -34,7 +34,7 @@ func (db *DB) Restore(from io.Reader) error {
 		}
 		if invalid != nil {
 			db.rollback()
-			err = c.clear()
+			err = db.clear()
 		}
 		return cmp.Or(err, c.script("PRAGMA foreign_keys = ON", "PRAGMA ignore_check_constraints = OFF",
 			"PRAGMA writable_schema = RESET"))
@@ -77,7 +77,7 @@ func (r *restorer) restore() error {
 	if err := cmp.Or(c.checkSchema(), c.store(s)); err != nil {
 		return err
 	}
-	return r.db.commit()
+	return cmp.Or(c.exec("COMMIT"), c.checkpoint())
 }
 
 func (r *restorer) header() (state, error) {
@@ -180,7 +180,7 @@ func (r *restorer) rows(table string) error {
 		}
 		if r.source.n-r.committed >= restoreBytes {
 			r.committed = r.source.n
-			if err := cmp.Or(r.db.commit(), c.exec("BEGIN")); err != nil {
+			if err := cmp.Or(c.exec("COMMIT"), c.checkpoint(), c.exec("BEGIN")); err != nil {
 				return err
 			}
 		}

@@ -111,16 +111,16 @@ type snapshot struct {
 	conn     *conn
 	state    state
 	release  sync.Once
-	released chan struct{}
+	copier   task // that may have been running when the snapshot began
+	released task
 }
 
 // Snapshot implements [app.Database]. It only starts a read transaction: updates continue while another goroutine
 // writes the snapshot, until they have added 1 GiB to SQLite's WAL.
 func (db *DB) Snapshot() (app.Snapshot, error) {
-	s := &snapshot{db: db, released: make(chan struct{})}
+	s := &snapshot{db: db, released: make(task)}
 	err := db.use(func(c *conn) (err error) {
-		// If the WAL has been copied completely, the next commit starts it again in spite of this reader.
-		if err := c.checkpoint(); err != nil {
+		if err := db.finishCopy(); err != nil { // the next commit then starts the WAL again, in spite of this reader
 			return err
 		}
 		s.conn, err = connect(db.path, nil)
@@ -131,7 +131,7 @@ func (db *DB) Snapshot() (app.Snapshot, error) {
 		if err == nil {
 			s.state, err = s.conn.state() // the first read fixes what the transaction sees
 		}
-		db.snapshot = s
+		db.copy, s.copier = s.released, db.copier
 		return err
 	})
 	if err != nil {
@@ -143,37 +143,19 @@ func (db *DB) Snapshot() (app.Snapshot, error) {
 	return s, nil
 }
 
-func (s *snapshot) isOpen() bool {
-	select {
-	case <-s.released:
-		return false
-	default:
-		return true
-	}
-}
-
-// Release copies the WAL that has accumulated, so that Apply need not. The second pass copies what Apply has added
-// during the first.
+// Release copies the WAL that has accumulated, so that Apply need not.
 func (s *snapshot) Release() {
 	s.release.Do(func() {
 		defer close(s.released)
-		defer s.conn.close()
-		if s.db.failed() != nil {
-			return
-		}
-		err := s.conn.exec("ROLLBACK")
-		for pass := 0; pass < 2 && err == nil; pass++ {
-			err = s.conn.checkpoint()
-		}
-		if err != nil {
-			_ = s.db.fail(err) // the next call returns it
-		}
+		s.conn.close()
+		s.copier.wait()
+		s.db.copyWAL()
 	})
 }
 
 // WriteTo writes the snapshot. Prime only skips a checkpoint if that fails, so a local fault also fails the DB.
 func (s *snapshot) WriteTo(to io.Writer) (int64, error) {
-	if !s.isOpen() {
+	if s.released.ended() {
 		return 0, errors.New("cannot write the snapshot: it has been released")
 	}
 	sum := &summingWriter{to: to}

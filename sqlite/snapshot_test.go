@@ -179,3 +179,17 @@ func TestSnapshotsAndWAL(t *testing.T) {
 		}
 	})
 }
+
+func TestWALIsCopied(t *testing.T) {
+	t.Parallel()
+	db := open(t, script("CREATE TABLE t (x)"))
+	db.do("INSERT INTO t VALUES (zeroblob(9000000)), (zeroblob(9000000))")
+	db.copier.wait()
+	if info, err := os.Stat(db.path); err != nil || info.Size() < 18000000 {
+		t.Errorf("the file lacks the rows: %v", err)
+	}
+	db.do("INSERT INTO t VALUES (1)")
+	if db.do("INSERT INTO t VALUES (2)"); db.conn.walPages > 10 {
+		t.Errorf("the WAL still has %d pages", db.conn.walPages)
+	}
+}

@@ -100,7 +100,7 @@ func (c *conn) begin(r role) {
 
 // end returns the error of that call.
 func (c *conn) end(rc int32) error {
-	if rc == lib.SQLITE_FULL && libc.AtomicLoadNInt32(libc.X__errno_location(c.tls), 0) == 0 {
+	if rc == lib.SQLITE_FULL && c.errno() == 0 {
 		// No system call has failed, so the disk is not full. INSERT OR IGNORE can exhaust an AUTOINCREMENT counter.
 		return errLastRowID
 	}
