@@ -42,7 +42,7 @@ func (t *tally) Restore(from io.Reader) error {
 	return err
 }
 
-// A program passes the result of Durable to prime.Open. docs/develop/database.md has a database in bbolt.
+// A program passes the result of Durable to prime.Open. examples/lockservice has a database in bbolt.
 func ExampleDurable() {
 	a := app.Durable(new(tally))
 

@@ -172,14 +172,3 @@ func (c *cluster) exactlyOnce(when string, got census) {
 		c.t.Fatalf("%s: %+v after %d updates", when, got, c.sent.Load())
 	}
 }
-
-// TestManual checks that the manual shows the store that these tests run.
-func TestManual(t *testing.T) {
-	page, err := os.ReadFile("../../docs/develop/database.md")
-	must(t, err)
-	source, err := os.ReadFile("kv/kv.go")
-	must(t, err)
-	if !bytes.Contains(page, source) {
-		t.Error("docs/develop/database.md does not contain kv/kv.go")
-	}
-}

@@ -32,6 +32,8 @@ var layers = [][]string{
 var (
 	// testTools are the directories of the simulator and the lab.
 	testTools = []string{"apptest", "primetest", "sim", "internal/sim", "internal/lab"}
+	// examples are the directories of the example programs.
+	examples = []string{"examples", "sqlite/examples"}
 	// clientPackages are the public packages for programs that run outside a replica.
 	clientPackages = []string{"client", "follow", "receipt", "app/remote"}
 	// coreShared are the packages of the core that every sub-protocol may import.
@@ -47,6 +49,9 @@ func within(pkg string, dirs ...string) bool {
 
 // groupOf returns the group of a package and its index in layers. The group is empty if the package has no layer.
 func groupOf(pkg string) (group string, layer int) {
+	if within(pkg, examples...) {
+		return "", 0
+	}
 	longest := 0
 	for i, groups := range layers {
 		for _, g := range groups {
@@ -142,9 +147,9 @@ var importRules = []struct {
 }, {
 	text: "examples import only public packages", // TestExamplesCanBeCopied checks the Example functions
 	forbids: func(from, to string) bool {
-		return within(from, "examples") && strings.Contains(to, "internal/")
+		return within(from, examples...) && strings.Contains(to, "internal/")
 	},
-	planted: [][2]string{{"examples/app-socket", "internal/sys/ports"}},
+	planted: [][2]string{{"examples/app-socket", "internal/sys/ports"}, {"sqlite/examples/ca", "internal/sys/vfs"}},
 }}
 
 // violations returns the chains of imports that break importRules[rule].
@@ -188,7 +193,8 @@ func TestGroups(t *testing.T) {
 	t.Parallel()
 	g := readImports(t)
 	for pkg := range g {
-		if group, _ := groupOf(pkg); group == "" && !within(pkg, testTools...) && !within(pkg, "cmd", "examples", "test") {
+		if group, _ := groupOf(pkg); group == "" && !within(pkg, testTools...) && !within(pkg, examples...) &&
+			!within(pkg, "cmd", "test") {
 			t.Errorf("%s has no layer: move it into a group, or add it to layers", pkg)
 		}
 		if rest, ok := strings.CutPrefix(pkg, "internal/"); ok {

@@ -53,7 +53,7 @@ func unlimitedReads(file *ast.File) (names []string) {
 // TestWholeReadsAreLimited checks that commands and libraries read whole files only with vfs.ReadAll.
 func TestWholeReadsAreLimited(t *testing.T) {
 	t.Parallel()
-	tools := []string{"test", "examples", "cmd/dist", "cmd/prime-etcd/test"} // none of this is installed
+	tools := append([]string{"test", "cmd/dist", "cmd/prime-etcd/test"}, examples...) // none of this is installed
 	// These read no file.
 	streams := []string{
 		"cmd/prime/internal/proxy/request.go: io.ReadAll",          // a request's body, which chargedReader limits
