@@ -61,7 +61,7 @@ func TestMigrationFromC(t *testing.T) {
 	const page = "docs/operate/from-c.md"
 	runGo(t, root, "list", "-deps", "./cmd/prime", "./cmd/prime-classic") // downloads modules; the script has no network
 	blocks := readBlocks(t, page)
-	script, _ := makeScript(blocks)
+	script, _ := makeScript(blocks, "", "")
 	for _, command := range []string{"\n./gen_keys\n", "./prime -i ", "./client -l 127.0.0.1 -i 1 -s 1"} {
 		if !strings.Contains(script, command) {
 			t.Errorf("%s does not run %q", page, command)
