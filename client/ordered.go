@@ -205,11 +205,11 @@ func (c *Client) routeMember(ctx context.Context, b *orderedBatch, i int, execut
 				later.expires = at
 			}
 		}
-	case !c.makeSendable(p, b.updates[i].Payload):
-	case b.frame != nil:
+	case b.frame != nil: // a member that has ended still passes the retry timer on
+		c.makeSendable(p, b.updates[i].Payload)
 		p.route = b.members[i-1].route
 		p.route.StopMeasuring()
-	default:
+	case c.makeSendable(p, b.updates[i].Payload):
 		expires := c.timeout(ctx)
 		for _, later := range b.members[i:] {
 			later.expires = expires

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/session"
 	"github.com/primebft/prime/internal/proto/claim"
 	"github.com/primebft/prime/internal/proto/group"
@@ -252,5 +253,31 @@ func TestSubmitOrderedStopsAtAnError(t *testing.T) {
 			t.Errorf("%d reported and %d noted: %v", reported, noted, err)
 		}
 		c.wantLines(t, lines[:6])
+	})
+}
+
+// r3 and r4 answer only when asked, as after a lost connection. r1 answers the second member first, and not the third.
+func TestLaterMembersAreRetried(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		c, lines := newOrderedCluster(t, true), numberedLines(3)
+		if _, err := c.client.Submit(t.Context(), []byte("first")); err != nil {
+			t.Fatal(err)
+		}
+		c.Replicas[0].OnReply = func(p *reply.Reply) bool {
+			result := string(p.Result)
+			return result == "ok:line 1" || result == "ok:line 0" && delay(c.Replicas[0], p, time.Millisecond)
+		}
+		for _, r := range c.Replicas[2:] {
+			var stored []reply.Reply
+			r.OnReply = func(p *reply.Reply) bool { c.locked(func() { stored = append(stored, *p) }); return false }
+			r.OnSubmit = func(wire.Update) error {
+				c.locked(func() { r.Replies().Put(stored) })
+				return gatewaytest.ErrSwallow
+			}
+		}
+		if err := c.client.SubmitOrdered(t.Context(), lines, nil, client.Via(1)); err != nil {
+			t.Error(err)
+		}
+		c.wantLines(t, lines)
 	})
 }
