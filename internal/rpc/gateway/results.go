@@ -66,10 +66,13 @@ func (o *outbox) chargeResults(n int) {
 	o.charge(n)
 }
 
-// hasResult reports whether the result that a retry asks for is queued or being written.
+// hasResult reports whether the result that a retry asks for is queued or being written. It queues a held one.
 func (o *outbox) hasResult(seq uint64) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if i := o.held.index(seq); i >= 0 {
+		o.unhold(i, true)
+	}
 	return o.results.noteRetry(seq)
 }
 
