@@ -212,7 +212,8 @@ func (t traits) versions() []int {
 // rounds makes the inputs and checks them.
 func (c *checker) rounds() *Defect {
 	g := newGenerator(c.options, c.traits.versions(), !c.traits.transfers)
-	if c.traits.callers = g.Clients[:1]; c.traits.knowsCaller {
+	c.traits.callers = g.Clients[:1]
+	if c.traits.knowsCaller {
 		c.traits.callers, g.callers = g.Clients[:min(len(g.Clients), 2)], g.Clients[:min(len(g.Clients), maxCallers)]
 	}
 	if len(g.Queries) > maxQueries {

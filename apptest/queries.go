@@ -57,25 +57,25 @@ func (s *session) checkMigrations() {
 		}
 		r := s.in.entries[n-1].Record // time stands still, so that nothing expires
 		r.Index, r.Total, r.Seq, r.Origin, r.Client = 1, 1, uint64(n), 1, s.trace.traits.callers[0]
-		harmless := []string{"\xff"}
-		for _, q := range s.in.queries {
-			if !s.query(a, r.Client, q).refused {
-				harmless = append(harmless, q)
-			}
-		}
-		probe := func() *trace {
-			for _, payload := range harmless {
+		probe := func(payloads ...string) *trace {
+			for _, payload := range payloads {
 				r.Ordinal, r.Seq, r.Payload = r.Ordinal+1, r.Seq+1, []byte(payload)
 				s.apply(a, n, []app.Record{r})
 			}
 			return s.answers(a, n)
 		}
-		probe()
+		harmless := slices.DeleteFunc(slices.Clone(s.in.queries), func(q string) bool {
+			return s.query(a, r.Client, q).refused
+		})
+		untouched, first, second := probe(), probe("\xfe"), probe("\xff")
+		if compare(untouched, first) == nil && compare(untouched, second) == nil { // the application rejects them
+			harmless = append(harmless, "\xff")
+		}
 		r.Epoch, r.Ordinal = r.Epoch+1, r.Ordinal+1
 		s.call("Version", func() error { return a.Application.(app.Versioned).Version(version, r.Ordinal) })
 		s.apply(a, n, []app.Record{{Epoch: r.Epoch, Ordinal: r.Ordinal, Index: 1, Total: 1, Time: r.Time}})
-		before, after := s.answers(a, n), probe()
-		if f := compare(after, before); f != nil && compare(after, probe()) == nil {
+		before, after := probe(), probe(harmless...)
+		if f := compare(after, before); f != nil && compare(after, probe(harmless...)) == nil {
 			s.fail(MigrationSkipped, "version %d begins with a no-op; the answer to %s is then %s, but %s after an update "+
 				"that should have no effect", version, quote([]byte(f.at.query), 0), f.got.quote(0), f.want.quote(0))
 		}

@@ -67,6 +67,22 @@ func (m *migrating) Deliver(batch []app.Record) (results [][]byte) {
 	return results
 }
 
+// tagging is a store that also keeps its last write, whatever its payload, with the version that executed it.
+type tagging struct{ migrating }
+
+func newTagging(int, string) (app.Application, error) {
+	return &tagging{migrating{store: newStore()}}, nil
+}
+
+func (t *tagging) Deliver(batch []app.Record) [][]byte {
+	return app.Func(func(r app.Record) []byte {
+		if _, query := t.Query(r.Payload); !query {
+			t.Data["k9"] = fmt.Sprintf("%d %.20x", t.version, r.Payload)
+		}
+		return t.execute(r)
+	}).Deliver(batch)
+}
+
 // expiring returns a store that calls expire in the first ordinal after 30 days without an update.
 func expiring(expire func(*store)) factory {
 	return vary(func(v *variant) {
@@ -105,6 +121,7 @@ func services() []correct {
 	return []correct{
 		{"QueryFrom", newPrivate(sender, unmarked), ""},
 		{"migrates on any record", newMigrating(func(*store, app.Record) bool { return true }), ""},
+		{"executes any payload by its version", newTagging, ""},
 		{"expiry", expiring(func(s *store) { clear(s.Data) }), ""},
 	}
 }
