@@ -40,7 +40,7 @@ type Program struct {
 	// program, return an error that wraps a *config.Problem.
 	Open func(prime.Config, *slog.Logger) (app.Application, error)
 	// Opened runs on its own goroutine after each start, and may block. Its work should end with [prime.Replica.Done].
-	// An error that it returns before then stops the replica.
+	// An error that it returns before then stops the replica, and ends the process.
 	Opened func(*prime.Replica) error
 	// Check refuses a configuration that the program cannot run: before Open, and before the replica votes for a
 	// reconfiguration. It may be called concurrently.

@@ -1,7 +1,6 @@
 package service_test
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -50,7 +49,7 @@ func TestMain(m *testing.M) {
 	failing := flag.String("fail", "", "the callback that fails")
 	fail := func(name string) error {
 		if *failing == name {
-			return errors.New(name + " has failed")
+			return fmt.Errorf("%s has failed: %w", name, syscall.EACCES) // as a storage error, it would cause a restart
 		}
 		return nil
 	}

@@ -20,10 +20,15 @@ import (
 var passing = []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EACCES, syscall.EPERM, syscall.EMFILE,
 	syscall.ENFILE, syscall.ESTALE}
 
+// workError is the error of Application.Work. It says nothing about the data directory, whatever it wraps.
+type workError struct{ error }
+
+func (e workError) Unwrap() error { return e.error }
+
 // lasts reports whether the replica has ended for good: it was told to, or starting it again would not help. Whoever
 // starts a replica that cannot run wants to hear that at once.
 func (c *runner) lasts(err error) bool {
-	if err == nil || !c.runs || c.program.NoWait {
+	if _, work := errors.AsType[workError](err); work || err == nil || !c.runs || c.program.NoWait {
 		return true
 	}
 	return !slices.ContainsFunc(passing, func(p error) bool { return errors.Is(err, p) })

@@ -196,7 +196,7 @@ func (c *runner) serve(on *invocation.Invocation, cfg config.Config, r *prime.Re
 	if work != nil {
 		go func() {
 			if err := work(r); err != nil {
-				failed <- err
+				failed <- workError{err}
 			}
 		}()
 	}
@@ -206,7 +206,8 @@ func (c *runner) serve(on *invocation.Invocation, cfg config.Config, r *prime.Re
 	case <-on.Context.Done():
 		on.Log.Info("stopping", "drain", cfg.Node.Timing.Drain)
 	}
-	if !errors.Is(r.Err(), errkind.ErrReset) && c.lasts(cmp.Or(r.Err(), failure)) {
+	// The work may have failed only because the replica is stopping, in order to restart.
+	if failure == nil && !errors.Is(r.Err(), errkind.ErrReset) && c.lasts(r.Err()) {
 		systemd.Tell("STOPPING=1")
 	}
 	if err := r.Close(); err != nil && r.Err() == nil {
