@@ -58,15 +58,15 @@ func TestJoinEtcd(t *testing.T) {
 			public[3], "--clients", clients)
 	}
 	wantResult(t, join("any"), exitUsage, "--app etcd: requires")
-	wantResult(t, join(frontends), exitDone, "then: prime-etcd replica --dir", "warning: r3, r4 are on the same host")
+	wantResult(t, join(frontends), exitDone, "with: prime-etcd replica --dir", "warning: r3, r4 are on the same host")
 	cfg, err := config.Load(in("r1"))
 	if err != nil || !etcdconf.LooksLikeEtcd(cfg.Cluster) || !slices.Equal(cfg.Cluster.Readers, [][32]byte{key}) {
 		t.Fatalf("%v: %+v", err, cfg.Cluster)
 	}
 	running := in("r1", config.ClusterFile)
-	wantResult(t, command("join", "--dir", in("r2"), "--running", running), exitDone, "then: prime-etcd replica --dir")
+	wantResult(t, command("join", "--dir", in("r2"), "--running", running), exitDone, "with: prime-etcd replica --dir")
 	wantResult(t, command("run", "--dir", in("r2")), exitUsage, "prime-etcd replica --dir")
-	wantResult(t, command("join", "--dir", in("r3"), "--running", running, "--app", "socket"), exitDone, "then: prime run")
+	wantResult(t, command("join", "--dir", in("r3"), "--running", running, "--app", "socket"), exitDone, "with: prime run")
 
 	cfg.Cluster.ApplicationVersion = 1
 	for _, cfg.Node.App.Kind = range []string{"echo", "digest", "store"} {

@@ -1,12 +1,15 @@
 package main
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/alecthomas/kong"
 
@@ -28,6 +31,18 @@ type joinFile struct {
 	Node      string             `json:"node"`    // the text of node.toml, except for the id
 }
 
+// clusterID is the ID that the cluster must have: a hash of the whole file, except for the ID that is listed in it. The
+// new operator key makes it unique. A replica with a modified file thus belongs to another cluster, and neither its peers
+// nor the operator accept it. The digest alone would miss operators, addresses and node.toml.
+func (f joinFile) clusterID(listed [32]byte) [32]byte {
+	before, after, _ := strings.Cut(f.Cluster, hex.EncodeToString(listed[:]))
+	b := fmt.Appendf(nil, "prime: cluster made from join.json\x00%d %x", f.Operators.Quorum, f.Operators.Keys)
+	for _, text := range []string{before, after, f.Node} {
+		b = fmt.Appendf(b, " %d %s", len(text), text)
+	}
+	return sha256.Sum256(b)
+}
+
 // createPublic creates the directory of a cluster whose replicas have their own keys. It returns the operator's key file.
 func createPublic(dir string, cluster config.Cluster, node config.Node) (config.Cluster, string, error) {
 	cluster, err := config.CreatePublic(dir, cluster, node)
@@ -41,8 +56,11 @@ func createPublic(dir string, cluster config.Cluster, node config.Node) (config.
 	node.ID = 1
 	f := joinFile{Cluster: string(cluster.Encode()), Node: string(node.Encode())}
 	if f.Operators, err = reconfig.ReadOperators(dir); err == nil {
+		cluster.ID = f.clusterID(cluster.ID)
+		f.Cluster = string(cluster.Encode())
 		text, _ := json.MarshalIndent(f, "", "  ") // only strings and numbers
-		err = fsutil.WriteNew(filepath.Join(dir, joinFileName), append(text, '\n'), 0o644)
+		err = errors.Join(fsutil.Replace(filepath.Join(dir, config.ClusterFile), []byte(f.Cluster)),
+			fsutil.WriteNew(filepath.Join(dir, joinFileName), append(text, '\n'), 0o644))
 	}
 	if err = errors.Join(err, fsutil.SyncFolder(dir)); err != nil {
 		err = errors.Join(err, fsutil.DiscardFolder(dir))
@@ -67,6 +85,10 @@ func (c *joinCmd) joinFrom(g *globals, command *kong.Context) error {
 	if err := errors.Join(badCluster, badNode); err != nil {
 		return err
 	}
+	if cluster.ID != f.clusterID(cluster.ID) {
+		return usageError(errors.New("--from: the file was modified after prime init created it; pass the original, " +
+			"or run prime init again with other flags"))
+	}
 	joined, err := config.JoinCreated(c.Dir, cluster, node)
 	if err == nil {
 		err = clusterdir.Install(c.Dir, f.Operators)
@@ -74,6 +96,7 @@ func (c *joinCmd) joinFrom(g *globals, command *kong.Context) error {
 	if err != nil {
 		return err
 	}
+	newcluster.Warn(g.err, joined.Cluster, false)
 	return c.print(g, joined, true)
 }
 

@@ -1,6 +1,9 @@
 package main
 
 import (
+	"crypto/ed25519"
+	"crypto/elliptic"
+	"encoding/hex"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -54,9 +57,13 @@ func TestInitFromPublicFiles(t *testing.T) {
 		}
 	}
 	for want, args := range map[string][]string{"damaged": {at("cut")}, "another kind": {at("empty")},
-		"prime init created": {at("r1/replica.key")}, "--running": {at("later")}, "no such file": {at("none")},
+		"prime init created": {at("r1/replica.key")}, "was modified": {at("later")}, "no such file": {at("none")},
 		"only --dir": {from, "--app", "echo"}, "has all settings": {from, files[0]}} {
 		refuses(want, "r1/node.toml", append([]string{"join", "--dir", at("r1"), "--from"}, args...)...)
+	}
+	if _, err := config.JoinCreated(at("r1"), config.Cluster{Epoch: 2}, config.Node{}); err == nil ||
+		!strings.Contains(err.Error(), "--running") {
+		t.Errorf("joining a later epoch: %v", err)
 	}
 	refuses("no replica of the new cluster", "r5/node.toml", "join", "--dir", at("r5"), "--from", from)
 
@@ -73,4 +80,66 @@ func TestInitFromPublicFiles(t *testing.T) {
 		}
 	}
 	refuses("has joined a cluster", "r1/"+config.JoinedFile, "join", "--dir", at("r1"), "--from", from)
+}
+
+// publicFiles creates the directories r1 to r4 in root, and returns their public key files.
+func publicFiles(t *testing.T, root string) (files []string) {
+	t.Helper()
+	for i := 1; i <= 4; i++ {
+		dir := filepath.Join(root, fmt.Sprint("r", i))
+		must(t, "keygen", "--dir", dir, "--id", fmt.Sprint(i))
+		files = append(files, filepath.Join(dir, fmt.Sprintf("r%d.public.toml", i)))
+	}
+	return files
+}
+
+// The digest covers neither operators, addresses nor node.toml, so the cluster ID must.
+func TestJoinRefusesModifiedFile(t *testing.T) {
+	t.Parallel()
+	other := hex.EncodeToString(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)).Public().(ed25519.PublicKey))
+	for name, change := range map[string][2]string{
+		"operator": {`"keys": [`, `"keys": ["` + other + `",`},
+		"client":   {`\nclients = [`, `\nclients = [\"` + other + `\",`},
+		"address":  {"127.0.0.1:7102", "127.0.0.1:7202"},
+		"storage":  {`#mode = \"durable\"`, `mode = \"ephemeral\"`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			root := t.TempDir()
+			must(t, append([]string{"init", "--dir", filepath.Join(root, "c")}, publicFiles(t, root)...)...)
+			from := filepath.Join(root, "c", joinFileName)
+			text, _ := os.ReadFile(from)
+			if err := os.WriteFile(from, []byte(strings.Replace(string(text), change[0], change[1], 1)), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			join := []string{"join", "--dir", filepath.Join(root, "r1"), "--from", from}
+			if r := command(join...); r.code != exitUsage || !strings.Contains(r.err, "was modified") {
+				t.Fatalf("%+v", r)
+			}
+			if err := os.WriteFile(from, text, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			must(t, join...)
+		})
+	}
+}
+
+// A device_key that was added to a public key file would become the replica's identity key.
+func TestJoinRefusesForeignIdentityKey(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	files, curve := publicFiles(t, root), elliptic.P256().Params()
+	text, _ := os.ReadFile(files[0])
+	text = fmt.Appendf(text, "device_key = \"%x\"\n", elliptic.MarshalCompressed(curve, curve.Gx, curve.Gy))
+	if err := os.WriteFile(files[0], text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c := filepath.Join(root, "c")
+	must(t, append([]string{"init", "--dir", c}, files...)...)
+	for _, args := range [][]string{files, {"--from", filepath.Join(c, joinFileName)},
+		{"--running", filepath.Join(c, config.ClusterFile)}} {
+		r := command(append([]string{"join", "--dir", filepath.Join(root, "r1")}, args...)...)
+		if r.code != exitUsage || !strings.Contains(r.err, "another identity key") {
+			t.Errorf("%v: %+v", args, r)
+		}
+	}
 }
