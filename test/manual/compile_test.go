@@ -44,10 +44,10 @@ func TestGoBlocksCompile(t *testing.T) {
 			if strings.Contains(b.text, "/internal/") {
 				t.Errorf("%s:%d: imports an internal package, which readers cannot import", page, b.line)
 			}
-			if strings.Contains(b.text, "go.etcd.io/bbolt") { // only the module test/database requires it
+			if other := otherModule(b.text); other != "" {
 				file := filepath.Join(t.TempDir(), "block.go")
 				writeFile(t, file, b.text)
-				runGo(t, filepath.Join(root, "test", "database"), "build", "-o", os.DevNull, file)
+				runGo(t, filepath.Join(root, other), "build", "-o", os.DevNull, file)
 				continue
 			}
 			dir, source := fmt.Sprint("page", i), fmt.Sprintf("//line %s:%d\n%s", page, b.line+1, b.text)
@@ -63,6 +63,17 @@ func TestGoBlocksCompile(t *testing.T) {
 		t.Errorf("only %d Go blocks found", found)
 	}
 	runGo(t, clone, "build", "./blocks/...")
+}
+
+// otherModule returns the directory of a module that can build source, or "" if the main module can.
+func otherModule(source string) string {
+	switch {
+	case strings.Contains(source, module+"/sqlite"):
+		return "sqlite"
+	case strings.Contains(source, "go.etcd.io/bbolt"): // in the pages of the latest release
+		return "test/database"
+	}
+	return ""
 }
 
 // TestTutorialCompiles vets each state of the tutorial's programs, also on systems where its script cannot run.

@@ -54,7 +54,7 @@ for i in 1 2 3 4; do
 	tar -tf "$TMPDIR/home/r$i-keys.tar" replica.key
 done
 prime clients keygen second.key >second.txt
-prime change --dir plant-7 --operator-key plant-7/operator.key --add-client second.txt
+prime change --dir plant-7 --operator-key plant-7/operator.key --add-client second.txt --yes
 prime submit --dir plant-7 --key second.key hello
 `
 
@@ -121,6 +121,19 @@ func TestTutorialRuns(t *testing.T) {
 	if line := missingLine(output, want); line != "" {
 		t.Errorf("the tutorial did not print %q", line)
 	}
+}
+
+// TestSQLServiceRuns builds and runs the service of the database page, in a module outside the clone.
+func TestSQLServiceRuns(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs real clusters")
+	}
+	t.Parallel()
+	runGo(t, root, "mod", "tidy", "-diff") // downloads the modules that the page's go mod tidy reads
+	runGo(t, filepath.Join(root, "sqlite"), "mod", "tidy", "-diff")
+	blocks := readBlocks(t, "docs/develop/database.md")
+	script, _ := makeScript(blocks, "", "")
+	checkOutput(t, blocks, runScript(t, script, ""))
 }
 
 // marker is printed before each shell block.
