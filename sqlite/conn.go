@@ -70,7 +70,7 @@ func cFunc[F any](f F) uintptr { return *(*uintptr)(unsafe.Pointer(&f)) }
 
 var initialize = sync.OnceFunc(lib.PatchIssue199) // the page size on linux/arm64, which the driver would set
 
-// connect opens an existing file, or ":memory:". Every setting that affects results is fixed here.
+// connect opens an existing file, ":memory:", or a temporary file for "". It fixes each setting that affects results.
 func connect(path string, interrupted func() bool) (*conn, error) {
 	initialize()
 	c := &conn{tls: libc.NewTLS(), interrupted: interrupted, steps: -1}
@@ -132,12 +132,10 @@ func (c *conn) close() {
 
 func (c *conn) inTransaction() bool { return lib.Xsqlite3_get_autocommit(c.tls, c.db) == 0 }
 
-// violatesDeferredKey reports whether COMMIT would fail because of a deferred foreign key.
+// violatesDeferredKey reports whether COMMIT would fail because of a deferred foreign key. sqlite3_db_status misses a
+// negative count of violations, which keys of different types can cause.
 func (c *conn) violatesDeferredKey() bool {
-	out := c.tls.Alloc(8)
-	defer c.tls.Free(8)
-	lib.Xsqlite3_db_status(c.tls, c.db, lib.SQLITE_DBSTATUS_DEFERRED_FKS, out, out+4, 0)
-	return libc.AtomicLoadNInt32(out, 0) != 0
+	return libc.AtomicLoadNInt64(c.db+unsafe.Offsetof(lib.Tsqlite3{}.FnDeferredCons), 0) != 0
 }
 
 // errno returns the error of the last system call that has failed.

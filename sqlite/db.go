@@ -102,6 +102,10 @@ func Open(path string, r Rules) (*DB, error) {
 	if err := rehearse(r.Migrations); err != nil {
 		return nil, &invalidRules{&config.Problem{File: path, What: "cannot use " + err.Error()}, err}
 	}
+	if err := tryTemporaryFile(); err != nil {
+		return nil, fmt.Errorf("cannot write a temporary file for SQLite: %w; set SQLITE_TMPDIR to a writable "+
+			"directory with free space", err)
+	}
 	if err := db.open(path); err != nil {
 		if db.conn != nil {
 			db.conn.close()
@@ -110,6 +114,16 @@ func Open(path string, r Rules) (*DB, error) {
 	}
 	db.scanner = sql.OpenDB(scanDriver{})
 	return db, nil
+}
+
+// tryTemporaryFile fails at the start, instead of the first update or sort that is too large for memory.
+func tryTemporaryFile() error {
+	c, err := connect("", nil)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	return c.script("PRAGMA cache_size = 1", "CREATE TABLE t AS SELECT zeroblob(65536)")
 }
 
 // invalidRules is a config.Problem, so that a service exits with status 2, which also wraps its cause.

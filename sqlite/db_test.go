@@ -118,6 +118,9 @@ func TestMigrationKeepsRows(t *testing.T) {
 	_, err = Open(filepath.Join(t.TempDir(), "test.db"), script(first, "ALTER TABLE t ADD y AS (x ->> 'k')"))
 	wantError(t, err, "malformed JSON")
 	_, err = Open(filepath.Join(t.TempDir(), "test.db"), script(first,
+		"ALTER TABLE t ADD y NOT NULL DEFAULT (CAST(NULL AS INT))"))
+	wantError(t, err, "NULL in the NOT NULL column y")
+	_, err = Open(filepath.Join(t.TempDir(), "test.db"), script(first,
 		"CREATE TRIGGER r AFTER DELETE ON t BEGIN DELETE FROM typo; END"))
 	wantError(t, err, "no such table")
 

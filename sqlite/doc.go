@@ -27,6 +27,8 @@
 //   - Date and time functions, CURRENT_TIMESTAMP and arguments of type time.Time. Store Record.Time as an integer.
 //   - random(), randomblob() and mathematical functions such as pow(). Most string, aggregate, window and JSON
 //     functions are allowed.
+//   - json_group_array(), json_group_object() and json_pretty(), whose memory has no limit. In the definition of a
+//     table or an index, also the functions that build JSON from values, such as json_array() and json_set().
 //   - last_insert_rowid() and changes(). Use RETURNING, and the result of [Tx.Exec].
 //   - PRAGMA, ATTACH, ANALYZE, VACUUM, EXPLAIN, transaction statements and the keyword ROLLBACK.
 //   - Temporary and virtual tables, and the names dbstat, prime_state, sqlite_* and pragma_*, even as strings.
@@ -40,10 +42,11 @@
 //
 // The limits count work and not time, so they are reached at the same point on all replicas. One call may take
 // Rules.MaxSteps steps, and read 64 MiB of rows; beyond that it fails, even if it ignores the error. A value or a row
-// has at most 16 MiB. The limits catch mistakes, but SQL that a client has written could still fill the disk: pass a
-// client's data only as arguments.
+// has at most 16 MiB. A step on a large value can take long, so limit the size of a client's data, above all of a LIKE
+// or GLOB pattern. Pass that data only as arguments: SQL that a client has written could stall every replica.
 //
-// Memory does not grow with the database. Large sorts use temporary files in $SQLITE_TMPDIR, $TMPDIR or /var/tmp.
+// Memory does not grow with the database. Large updates and sorts use temporary files in $SQLITE_TMPDIR, $TMPDIR or
+// /var/tmp, and Open fails if it cannot write one.
 //
 // # Migrations
 //

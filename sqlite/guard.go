@@ -70,11 +70,14 @@ var (
 		substring trim trunc typeof unhex unicode unistr unistr_quote unlikely upper zeroblob
 		avg count group_concat string_agg sum total
 		cume_dist dense_rank first_value lag last_value lead nth_value ntile percent_rank rank row_number
-		-> ->> json json_array json_array_insert json_array_length json_error_position json_extract json_group_array
-		json_group_object json_insert json_object json_patch json_pretty json_quote json_remove json_replace json_set
-		json_type json_valid`)
-	timeFunctions = setOf(`current_date current_time current_timestamp date datetime julianday strftime time timediff
-		unixepoch`)
+		-> ->> json json_array json_array_insert json_array_length json_error_position json_extract json_insert
+		json_object json_patch json_quote json_remove json_replace json_set json_type json_valid`)
+	// These also see whether a text argument comes from another JSON function. A stored value has lost that subtype.
+	subtypeFunctions = setOf(`json_array json_array_insert json_insert json_object json_quote json_replace json_set`)
+	// SQLite applies its limit on values to these only at the end, and runs out of memory at 2 GiB on all replicas.
+	unboundedFunctions = setOf(`json_group_array json_group_object json_pretty`)
+	timeFunctions      = setOf(`current_date current_time current_timestamp date datetime julianday strftime time
+		timediff unixepoch`)
 	mathFunctions = setOf(`acos acosh asin asinh atan atan2 atanh cos cosh degrees exp ln log log10 log2 mod pi pow
 		power radians sin sinh sqrt tan tanh`)
 )
@@ -92,6 +95,8 @@ func checkFunction(name string) error {
 			"pass Record.Time as an argument, store it as an integer, and format it in Go")
 	case mathFunctions[name]:
 		return refuse(construct, "can round differently on another processor", "use integer arithmetic")
+	case unboundedFunctions[name]:
+		return refuse(construct, "has no limit on its memory", "use group_concat(), or encode the JSON in Go")
 	case name == "random" || name == "randomblob":
 		return refuse(construct, "differs between replicas", "let the client send the value, or use a counter")
 	case name == "last_insert_rowid":
@@ -125,7 +130,12 @@ func authorize(r role, action int32, first, second, database string) error {
 		if r == migrating && strings.HasPrefix(second, "sqlite_") {
 			return nil
 		}
-		return checkFunction(strings.ToLower(second))
+		name := strings.ToLower(second)
+		if r == restoring && subtypeFunctions[name] { // views and triggers are compiled in other roles
+			return refuse(name+"() in a table or an index", "can give another result after a restore",
+				"compute the value in the statement that writes the row")
+		}
+		return checkFunction(name)
 	case lib.SQLITE_SELECT:
 		if r == restoring {
 			return errors.New("its schema has a SELECT statement")

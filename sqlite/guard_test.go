@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	lib "modernc.org/sqlite/lib"
+
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 )
@@ -32,6 +34,9 @@ func TestRefusalsNameConstructAndRemedy(t *testing.T) {
 		{"SELECT pow(2, 0.5)", "pow()", "integer arithmetic"},
 		{"SELECT last_insert_rowid()", "last_insert_rowid()", "RETURNING"},
 		{"SELECT changes()", "changes()", "Tx.Exec"},
+		{"SELECT json_group_array(x) FROM t", "json_group_array()", "group_concat"},
+		{"SELECT json_group_object(id, x) FROM t", "json_group_object()", "group_concat"},
+		{"SELECT json_pretty('[]')", "json_pretty()", "in Go"},
 		{"SELECT load_extension('x')", "load_extension()", "in Go"},
 		{"SELECT sqlite_version()", "sqlite_version", "your own"},
 		{"INSERT OR rollback INTO t VALUES (1, 1)", "ROLLBACK", "ABORT"},
@@ -77,6 +82,20 @@ func TestAllowedFunctionsExist(t *testing.T) {
 	}
 }
 
+func TestSubtypeFunctionsAreListed(t *testing.T) {
+	t.Parallel()
+	db := open(t, script(oneTable+"; CREATE VIEW v AS SELECT json_array(json('[1]'))"))
+	names, err := db.conn.texts("SELECT name FROM pragma_function_list WHERE flags & ?", lib.SQLITE_SUBTYPE)
+	must(t, err)
+	reads := setOf(strings.Join(names, " "))
+	for name := range allowedFunctions {
+		if reads[name] != subtypeFunctions[name] {
+			t.Errorf("%s reads subtypes: %v", name, reads[name])
+		}
+	}
+	db.expect("'[[1]]'", "SELECT * FROM v")
+}
+
 func TestOpenRefusesMigrations(t *testing.T) {
 	t.Parallel()
 	for migration, want := range map[string]string{
@@ -85,6 +104,8 @@ func TestOpenRefusesMigrations(t *testing.T) {
 		"CREATE INDEX i ON t (pow(x, 2))":                                                    "pow()",
 		"ALTER TABLE t ADD y CHECK (y > random())":                                           "random()",
 		"ALTER TABLE t ADD y AS (sin(x))":                                                    "sin()",
+		"CREATE TABLE u (x, y AS (json_array(x)) STORED)":                                    "json_array()",
+		"CREATE INDEX i ON t (json_quote(x))":                                                "json_quote()",
 		"CREATE VIEW v AS SELECT date('now')":                                                "date()",
 		"CREATE TRIGGER r AFTER UPDATE OF x ON t BEGIN SELECT 1; SELECT pi(); END":           "pi()",
 		"CREATE TRIGGER r AFTER DELETE ON t BEGIN SELECT 1; SELECT RAISE(ROLLBACK, ''); END": "ROLLBACK",
@@ -176,11 +197,29 @@ func TestLimits(t *testing.T) {
 	}
 }
 
+// It changes a global variable of SQLite, so it is not parallel.
 func TestExhaustedCounterIsNoFullDisk(t *testing.T) {
-	t.Parallel()
 	db := open(t, script("CREATE TABLE t (id INTEGER PRIMARY KEY AUTOINCREMENT, x UNIQUE)"))
 	db.expect("1 | rejected | 0 | rejected | 1 | 1;5", "exec INSERT INTO t VALUES (1, 1)",
 		"INSERT INTO t VALUES (9223372036854775807, 2), (NULL, 3)",
 		"exec INSERT OR IGNORE INTO t VALUES (9223372036854775807, 1)", "INSERT INTO t VALUES (NULL, 2)",
 		"exec INSERT INTO t VALUES (5, 5)", "SELECT id FROM t")
+
+	// The search for a temporary directory leaves an errno.
+	lib.Xsqlite3_temp_directory = cCopy(db.conn.tls, filepath.Join(t.TempDir(), "missing"))
+	defer func() { lib.Xsqlite3_temp_directory = 0 }()
+	must(t, db.conn.exec("PRAGMA cache_size = 1"))
+	db.expect("rejected", "INSERT INTO t (x) "+endless+
+		"SELECT DISTINCT printf('%01000000d', i) FROM (SELECT i FROM r LIMIT 3) ORDER BY 1")
+}
+
+// SQLite counts violations. The parent '01' matches the children of '1' in one direction only, so the count ends at -1.
+func TestNegativeCountOfDeferredKeys(t *testing.T) {
+	t.Parallel()
+	db := open(t, script(`CREATE TABLE parent (k TEXT PRIMARY KEY);
+		CREATE TABLE child (k INTEGER REFERENCES parent DEFERRABLE INITIALLY DEFERRED);
+		INSERT INTO parent VALUES ('1'); INSERT INTO child VALUES (1), (1)`))
+	const negative = "INSERT INTO child VALUES (2); INSERT INTO parent VALUES ('01')"
+	db.expect("rejected", negative)
+	db.expect("rejected | rejected", negative, "INSERT INTO child VALUES (3)")
 }

@@ -195,14 +195,22 @@ func (c *conn) checkRows(before []object) error {
 }
 
 // checkTable reads each row. ADD COLUMN leaves existing rows as they are, but Restore computes their generated columns,
-// which may fail, and stores their defaults, which may make them too large.
+// which may fail, and stores their defaults, which may be NULL or make them too large.
 func (c *conn) checkTable(name string) error {
+	notNull, err := c.rows(`SELECT "notnull" FROM pragma_table_xinfo(?)`, name)
+	if err != nil {
+		return err
+	}
 	return c.each("SELECT * FROM "+quote(name), nil, func(s *stmt) error {
 		size := 0
 		for i := range s.columns {
 			v, err := s.column(i)
 			if err != nil {
 				return err
+			}
+			if v.kind == lib.SQLITE_NULL && notNull[i][0] != int64(0) {
+				return fmt.Errorf("a row of table %s has NULL in the NOT NULL column %s; change its default", name,
+					s.columns[i])
 			}
 			size += len(v.bytes) + 16 // at least the header and a number
 		}

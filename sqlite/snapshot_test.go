@@ -192,4 +192,11 @@ func TestWALIsCopied(t *testing.T) {
 	if db.do("INSERT INTO t VALUES (2)"); db.conn.walPages > 10 {
 		t.Errorf("the WAL still has %d pages", db.conn.walPages)
 	}
+	// The copy by an earlier snapshot must not count as that of a WAL which has grown since.
+	db.dump()
+	db.do("INSERT INTO t VALUES (3)")
+	previous := db.copier
+	if db.do("INSERT INTO t VALUES (zeroblob(9000000)), (zeroblob(9000000))"); db.copier == previous {
+		t.Error("Apply has copied the WAL itself")
+	}
 }

@@ -35,10 +35,10 @@ func (t task) wait() {
 // commit commits, and limits the size of the WAL.
 func (db *DB) commit() error {
 	c := db.conn
-	if err := c.exec("COMMIT"); err != nil || c.walPages < min(checkpointPages, db.maxWAL) {
+	if err := c.exec("COMMIT"); err != nil {
 		return err
 	}
-	if db.copy == nil {
+	if db.copy == nil && c.walPages >= min(checkpointPages, db.maxWAL) {
 		done := make(task)
 		db.copy, db.copier = done, done
 		go func() {
