@@ -12,7 +12,8 @@ fail() {
 module=github.com/primebft/prime
 source=internal/sys/build/build.go
 version=$(sed -n 's/^const Version = "\(.*\)"$/\1/p' "$source")
-tags=("v$version" "cmd/prime-pkcs11/v$version" "cmd/prime-etcd/v$version")
+nested=(cmd/prime-pkcs11 cmd/prime-etcd sqlite)
+tags=("v$version" "${nested[@]/%//v$version}")
 
 [[ $version =~ ^1\.[0-9]+\.[0-9]+$ ]] || fail "the version is $version; set it to 1.MINOR.PATCH in $source"
 [ "$(grep -m1 '^## ' CHANGELOG.md)" = "## $version" ] || fail "the first heading in CHANGELOG.md must be '## $version'"
@@ -32,20 +33,20 @@ for setting in user.name user.email user.signingKey gpg.format tag.gpgSign; do
 done
 git -C "$clone" tag -a -m "Prime $version" "v$version"
 
-# `go install` refuses a module with a replace directive. So the tag of a nested module is on an extra commit, outside
-# any branch, in which it requires this release. The go command computes the checksums from the clone, with an empty
-# module cache: the user's cache must not keep a version that may never be published.
+# `go install` refuses a replace directive, and `go get` ignores it. So the tag of a nested module is on an extra commit,
+# outside any branch, in which it requires this release. The go command computes the checksums from the clone, with an
+# empty module cache: the user's cache must not keep a version that may never be published.
 download=$(cd "$work" && GOMODCACHE=$work/modules GOFLAGS=-modcacherw GOPROXY=direct GOSUMDB=off GOWORK=off \
 	GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.file://$clone.insteadOf" \
 	GIT_CONFIG_VALUE_0="https://$module" go mod download -json "$module@v$version") ||
 	fail "the go command does not accept $module@v$version: $download"
 field() { sed -n "s/^[[:space:]]*\"$1\": \"\([^\"]*\)\".*/\1/p" <<<"$download"; }
-for nested in prime-pkcs11 prime-etcd; do
-	go -C "$clone/cmd/$nested" mod edit -dropreplace "$module" -require "$module@v$version"
+for dir in "${nested[@]}"; do
+	go -C "$clone/$dir" mod edit -dropreplace "$module" -require "$module@v$version"
 	printf '%s\n' "$module v$version $(field Sum)" "$module v$version/go.mod $(field GoModSum)" \
-		>>"$clone/cmd/$nested/go.sum"
-	git -C "$clone" commit -q -a -m "$nested: require Prime $version"
-	git -C "$clone" tag -a -m "$nested $version" "cmd/$nested/v$version"
+		>>"$clone/$dir/go.sum"
+	git -C "$clone" commit -q -a -m "${dir#cmd/}: require Prime $version"
+	git -C "$clone" tag -a -m "${dir#cmd/} $version" "$dir/v$version"
 done
 
 git fetch -q --atomic "$clone" 'refs/tags/*:refs/tags/*'

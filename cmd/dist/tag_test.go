@@ -112,7 +112,7 @@ func TestTags(t *testing.T) {
 		t.Errorf("HEAD and the tag must stay at %s", head)
 	}
 	run, _ := c.user("")
-	for _, nested := range []string{"", "/cmd/prime-etcd", "/cmd/prime-pkcs11"} {
+	for _, nested := range []string{"", "/cmd/prime-etcd", "/cmd/prime-pkcs11", "/sqlite"} {
 		if got := run("go", "list", "-m", "-f", "{{.Version}}", module+nested+"@latest"); got != "v"+testVersion {
 			t.Errorf("the latest version of %s is %s", module+nested, got)
 		}
@@ -122,7 +122,7 @@ func TestTags(t *testing.T) {
 		t.Fatal(err)
 	}
 	required := module + " v" + testVersion
-	for _, nested := range []string{"cmd/prime-etcd", "cmd/prime-pkcs11"} {
+	for _, nested := range []string{"cmd/prime-etcd", "cmd/prime-pkcs11", "sqlite"} {
 		at := nested + "/v" + testVersion + ":" + nested + "/"
 		if text := c.git("show", at+"go.mod"); strings.Contains(text, "replace ") || !strings.Contains(text, required) {
 			t.Errorf("%s must require %s, and replace nothing:\n%s", nested, required, text)
