@@ -30,12 +30,12 @@ func TestInitScalesLocalSettings(t *testing.T) {
 	}
 	for flags, want := range map[string]string{
 		"--f 1":                                 "50ms 200ms 0",
-		"--f 2":                                 "200ms 500ms 256",
+		"--f 2":                                 "200ms 350ms 256",
 		"--f 10":                                "1s 1s 256",
 		"--f 2 --preset lan":                    "25ms 100ms 0",
 		"--f 2 --preset wan":                    "100ms 500ms 8",
-		"--f 2 --uplink-mbit 10000":             "200ms 500ms 0",
-		"--f 2 --preset local --hosts " + hosts: "200ms 500ms 0",
+		"--f 2 --uplink-mbit 10000":             "200ms 350ms 0",
+		"--f 2 --preset local --hosts " + hosts: "200ms 350ms 0",
 	} {
 		dir := filepath.Join(t.TempDir(), "c")
 		must(t, append([]string{"init", "--dir", dir}, strings.Fields(flags)...)...)
