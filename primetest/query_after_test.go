@@ -12,7 +12,7 @@ import (
 
 // A waiting query outlasts a reconfiguration, delays no other query, and ends with the next ordinal, also while a
 // replica is cut off.
-func TestQueryAfter(t *testing.T) { vtime.Test(t, testQueryAfter) }
+func TestQueryAfter(t *testing.T) { vtime.TestOn(t, vtime.NewNetwork(), testQueryAfter) }
 
 func testQueryAfter(t *testing.T) {
 	c := primetest.New(t, newMirror)
@@ -30,7 +30,7 @@ func testQueryAfter(t *testing.T) {
 	c.Reconfigure(config.Edits{AddClients: [][32]byte{client.PublicKey(client.NewKey())}})
 	c.Kill(4)
 	for now := uint64(0); now <= distant; {
-		time.Sleep(730 * time.Millisecond)
+		vtime.Elapse(730 * time.Millisecond)
 		began := time.Now()
 		if _, err := conn.Query(t.Context(), nil); err != nil || time.Since(began) > 100*time.Millisecond {
 			t.Errorf("another query took %s: %v", time.Since(began), err)

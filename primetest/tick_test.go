@@ -38,7 +38,7 @@ func (l *timeline) all() []app.Record {
 func wantTicks(t *testing.T, l *timeline, interval time.Duration, count int) {
 	t.Helper()
 	before, last := len(l.all()), time.Now().UnixNano()
-	time.Sleep(time.Duration(count) * interval)
+	vtime.Elapse(time.Duration(count) * interval)
 	got := l.all()[before:]
 	if len(got) > 4*(count+1) {
 		t.Errorf("%d records in %d intervals", len(got), count)
@@ -53,8 +53,9 @@ func wantTicks(t *testing.T, l *timeline, interval time.Duration, count int) {
 
 func TestTicks(t *testing.T) {
 	const interval = 3 * time.Second
-	for name, option := range map[string]primetest.Option{"secure": nil, "replicas submit": primetest.WithReplicasSubmit()} {
-		vtime.Run(t, name, func(t *testing.T) {
+	options := map[string]primetest.Option{"secure": nil, "replicas submit": primetest.WithReplicasSubmit()}
+	for name, option := range options {
+		test := func(t *testing.T) {
 			c := primetest.New(t, newTimeline, option, primetest.WithReplicaOptions(prime.WithTick(interval)))
 			wantTicks(t, c.App(2), interval, 3)
 			c.Kill(1) // the leader
@@ -63,7 +64,7 @@ func TestTicks(t *testing.T) {
 			wantTicks(t, c.App(2), interval, 3)
 
 			c.Kill(3) // ticks must not pile up without a quorum
-			time.Sleep(10 * interval)
+			vtime.Elapse(10 * interval)
 			before := len(c.App(2).all())
 			c.Restart(1) // its log has heartbeats
 			c.Restart(3)
@@ -72,21 +73,22 @@ func TestTicks(t *testing.T) {
 				t.Errorf("%d records after the outage", count)
 			}
 			wantTicks(t, c.App(1), interval, 3)
-		})
+		}
+		t.Run(name, func(t *testing.T) { vtime.TestOn(t, vtime.NewNetwork(), test) })
 	}
 }
 
-func TestNoTicksByDefault(t *testing.T) { vtime.Test(t, testNoTicksByDefault) }
+func TestNoTicksByDefault(t *testing.T) { vtime.TestOn(t, vtime.NewNetwork(), testNoTicksByDefault) }
 
 func testNoTicksByDefault(t *testing.T) {
 	c := primetest.New(t, newTimeline)
-	time.Sleep(20 * time.Second)
+	vtime.Elapse(20 * time.Second)
 	if got := c.App(1).all(); len(got) > 0 {
 		t.Errorf("an idle cluster has ordered %+v", got)
 	}
 }
 
-func TestTickRefusals(t *testing.T) { vtime.Test(t, testTickRefusals) }
+func TestTickRefusals(t *testing.T) { vtime.TestOn(t, vtime.NewNetwork(), testTickRefusals) }
 
 func testTickRefusals(t *testing.T) {
 	c := primetest.New(t, newTimeline, primetest.WithSize(0, 0))

@@ -19,7 +19,7 @@ type beats struct {
 
 // beat introduces a heartbeat if ordered time is stale, or if the application needs a record to migrate.
 func (l *loop) beat(now clock.Instant) {
-	b, migrates := &l.beats, l.awaitsMigration()
+	b, migrates := &l.app.beats, l.awaitsMigration()
 	age := time.Duration(time.Now().UnixNano() - l.host.Ordered().Time).Abs() // ordered time may be ahead
 	switch {
 	case !migrates && b.interval == 0:
