@@ -78,8 +78,9 @@ func (c *copyCluster) submit(count int) (took time.Duration, copies float64) {
 
 func TestOneCopyOfALargeResult(t *testing.T) {
 	runWithCopies(t, "default", false, func(t *testing.T, c *copyCluster) {
-		if _, copies := c.submit(100); copies > 1.5 { // a replica on trial answers in full
-			t.Errorf("%.2f copies", copies)
+		_, copies := c.submit(100)
+		if t.Logf("%.2f copies", copies); copies > 1.5 { // a replica on trial answers in full
+			t.Error("want at most 1.5")
 		}
 		sent := c.network.BytesSent()
 		<-time.After(time.Minute)

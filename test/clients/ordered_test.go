@@ -56,8 +56,8 @@ func TestSubmitOrdered(t *testing.T) {
 			<-time.After(linkDelay)
 			fault(c)
 			c.must(<-done)
-			if ordinals > 200 {
-				t.Errorf("%d ordinals, want at most 200", ordinals)
+			if t.Logf("%d ordinals", ordinals); ordinals > 200 {
+				t.Error("want at most 200")
 			}
 		})
 	}
