@@ -60,10 +60,14 @@ func UpdateStatement(cluster [32]byte, u *Update) []byte {
 
 // AppendUpdateStatement appends UpdateStatement to b.
 func AppendUpdateStatement(b []byte, cluster [32]byte, u *Update) []byte {
+	return AppendHashedUpdateStatement(b, cluster, u.Client, u.Seq, sha256.Sum256(u.Payload))
+}
+
+// AppendHashedUpdateStatement is AppendUpdateStatement for a caller that has the SHA-256 of the payload.
+func AppendHashedUpdateStatement(b []byte, cluster [32]byte, client ClientID, seq uint64, payload Digest) []byte {
 	b = append(b, domainUpdate...)
 	b = append(b, cluster[:]...)
-	b = append(b, u.Client[:]...)
-	b = binary.LittleEndian.AppendUint64(b, u.Seq)
-	sum := sha256.Sum256(u.Payload)
-	return append(b, sum[:]...)
+	b = append(b, client[:]...)
+	b = binary.LittleEndian.AppendUint64(b, seq)
+	return append(b, payload[:]...)
 }
