@@ -32,8 +32,8 @@ type joinFile struct {
 }
 
 // clusterID is the ID that the cluster must have: a hash of the whole file, except for the ID that is listed in it. The
-// new operator key makes it unique. A replica with a modified file thus belongs to another cluster, and neither its peers
-// nor the operator accept it. The digest alone would miss operators, addresses and node.toml.
+// new operator key makes it unique. A replica with a modified file thus belongs to another cluster, and connects
+// neither to its peers nor to the operator's clients. The digest alone would miss operators, addresses and node.toml.
 func (f joinFile) clusterID(listed [32]byte) [32]byte {
 	before, after, _ := strings.Cut(f.Cluster, hex.EncodeToString(listed[:]))
 	b := fmt.Appendf(nil, "prime: cluster made from join.json\x00%d %x", f.Operators.Quorum, f.Operators.Keys)

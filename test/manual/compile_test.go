@@ -17,7 +17,7 @@ const module = "github.com/primebft/prime"
 
 // importable are the packages that a Go block without a package clause may use.
 var importable = []string{"context", "encoding/json", "errors", "fmt", "io", "log", "net/http", "os", "sync", "time",
-	"log/slog", "strings", "unicode/utf8", module + "/api",
+	"log/slog", "maps", "strings", "unicode/utf8", module + "/api",
 	module, module + "/admin", module + "/app", module + "/client", module + "/config", module + "/follow",
 	module + "/receipt", module + "/manage", module + "/service", "crypto"}
 
