@@ -38,28 +38,33 @@ type resolver struct {
 // guest is a machine that is admitted for a while, although no peer is configured there.
 type guest struct {
 	addrs  []netip.Addr
-	expiry *time.Timer
+	until  time.Time
+	cancel context.CancelFunc
 }
 
 // guestAddresses is how many addresses of one guest are admitted.
 const guestAddresses = 8
 
 // Admit lets a host connect from addrs for a while, as if a peer were there. It is for the members of the next
-// configuration, which ask Questions. A later call for the same host replaces this one.
+// configuration, which ask Questions. A later call for the same host replaces addrs, and never shortens the time.
 func (m *Mesh) Admit(host string, addrs []netip.Addr, lifetime time.Duration) {
-	r, g := &m.resolver, &guest{}
+	r, g := &m.resolver, &guest{until: time.Now().Add(lifetime)}
 	for _, addr := range addrs[:min(len(addrs), guestAddresses)] {
 		g.addrs = append(g.addrs, addr.Unmap().WithZone(""))
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if previous := r.guests[host]; previous != nil {
-		previous.expiry.Stop()
+		if previous.until.After(g.until) {
+			g.until = previous.until
+		}
+		previous.cancel()
 	} else if r.guests == nil {
 		r.guests = map[string]*guest{}
 	}
-	r.guests[host] = g
-	g.expiry = time.AfterFunc(lifetime, func() {
+	visit, cancel := context.WithDeadline(m.ctx, g.until) // a timer of its own would retain a closed mesh
+	r.guests[host], g.cancel = g, cancel
+	context.AfterFunc(visit, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		g.addrs = nil

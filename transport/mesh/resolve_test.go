@@ -4,10 +4,12 @@ import (
 	"context"
 	"crypto/ed25519"
 	"net/netip"
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 )
 
 // TestPeerAtNewAddress: packets from an unknown address have the peers' names resolved again, at a bounded rate, and a
@@ -54,7 +56,7 @@ func TestPeerAtNewAddress(t *testing.T) {
 func TestGuestsAreLimitedAndExpire(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := &Mesh{gate: newGate([]int{1}, 5)}
+		m := &Mesh{gate: newGate([]int{1}, 5), ctx: t.Context()}
 		var addrs []netip.Addr
 		for i := range guestAddresses + 1 {
 			addrs = append(addrs, netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}))
@@ -65,13 +67,31 @@ func TestGuestsAreLimitedAndExpire(t *testing.T) {
 			t.Error("the gate does not have exactly the guest's first addresses")
 		}
 		m.Admit("new", addrs[1:], time.Minute)
+		m.Admit("new", addrs[1:], time.Second) // for another change, which expires sooner
 		<-time.After(30 * time.Second)
 		if m.gate.knows(addrs[0]) || !admitted(guestAddresses) {
-			t.Error("the second call has not replaced the first")
+			t.Error("the guest does not have its latest addresses and its latest deadline")
 		}
 		<-time.After(time.Minute)
 		if m.gate.knows(addrs[1]) {
 			t.Error("the guest is still admitted")
+		}
+	})
+}
+
+// A mesh refers to its handler, which has the whole state of an epoch.
+func TestGuestsDoNotRetainAClosedMesh(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &Mesh{gate: newGate([]int{1}, 5)}
+		m.ctx, m.cancel = context.WithCancel(t.Context())
+		m.Admit("new", []netip.Addr{netip.IPv6Loopback()}, 72*time.Hour)
+		if err := m.Close(); err != nil {
+			t.Fatal(err)
+		}
+		closed := weak.Make(m)
+		synctest.Wait()
+		if runtime.GC(); closed.Value() != nil {
+			t.Error("the mesh is still reachable")
 		}
 	})
 }
