@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/sys/chans"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // A source supplies an ordinary change for each epoch in which a call tries to commit it.
@@ -26,8 +27,30 @@ type source interface {
 
 var errInEffect = errors.New("the change is in effect")
 
+const (
+	// longestFill is for how many empty ordinals a change may pause updates by default: about a minute on a LAN.
+	longestFill = 60_000
+	// fillTimeout is the timeout that a longer pause requires for each ordinal. The default timeout is never enough.
+	fillTimeout = epochTimeout / longestFill
+)
+
+// checkPause refuses to end an epoch of rules 1 whose checkpoints are rare, unless the caller waits for the next one.
+func (p *plan) checkPause() error {
+	ordinals := p.running.Limits.CheckpointOrdinals
+	needed := time.Duration(ordinals) * fillTimeout
+	if p.running.Rules > config.ReleaseRules || ordinals <= longestFill || p.timeout(epochTimeout) >= needed {
+		return nil
+	}
+	return errkind.Invalid(fmt.Errorf("under rules 1, the change would pause updates for up to %d ordinals "+
+		"(limits.checkpoint_ordinals); accept that with --timeout %dm, or force the change "+
+		`(see "How a change proceeds" in docs/operate/reconfigure.md)`, ordinals, needed/time.Minute+1))
+}
+
 // commit has a change confirmed, signed and committed, and waits for the next epoch.
 func (p *plan) commit(s source, question string) (*Result, error) {
+	if err := p.checkPause(); err != nil {
+		return nil, err
+	}
 	voters, err := p.awaitVoters(s, 0)
 	if errors.Is(err, errInEffect) {
 		return p.finish()

@@ -107,7 +107,7 @@ func TestRareCheckpointsUnderFirstRules(t *testing.T) {
 		c.submit(0, 1)
 		manager := manage.Cluster{Dir: c.all[0].dir, Confirm: func(string, manage.Plan) error { return nil }}
 		change := manage.Change{Edits: config.Edits{Settings: []string{fmt.Sprint("rules=", config.NewestRules)}}}
-		if _, err := manager.Reconfigure(t.Context(), change, o.key); !strings.Contains(fmt.Sprint(err), "stop 2 replicas") {
+		if _, err := manager.Reconfigure(t.Context(), change, o.key); !strings.Contains(fmt.Sprint(err), "force the") {
 			t.Fatalf("got %v, want a refusal that names the remedy", err)
 		}
 		c.submit(2)

@@ -36,8 +36,6 @@ const (
 	configCopies = 5
 	// triedUnit is the precision of peerinfo.Report.Tried, which unauthenticated peers can read.
 	triedUnit = 16 << 20
-	// longestFill is for how many empty ordinals a change may pause updates: about a minute on a LAN.
-	longestFill = 60_000
 )
 
 // awaitTrial returns the verdict of a recent trial of a change, or operator.ErrLater if that takes longer than wait.
@@ -62,9 +60,6 @@ func (m member) rehearse(ctx context.Context, d *reconfig.Document) (waited time
 	watching.Go(func() { cancel(m.watchTrial(ctx)) })
 	defer watching.Wait()
 	defer cancel(nil)
-	if err := checkEpochEnd(&m.cfg.Cluster); err != nil && d.Change.Renewal == nil {
-		return 0, err
-	}
 	m.admitNewHosts(ctx, d)
 	next, stays := m.configAfter(d)
 	if stays && d.Change.Renewal == nil {
@@ -132,16 +127,6 @@ func (m member) configAfter(d *reconfig.Document) (next config.Config, stays boo
 
 func (m member) cannotRun(next config.Config, why error) error {
 	return fmt.Errorf("r%d could not run epoch %d: %w", m.cfg.Node.ID, next.Cluster.Epoch, why)
-}
-
-// checkEpochEnd refuses to end an epoch of rules 1 whose checkpoints are rare, because updates would wait for the next.
-func checkEpochEnd(c *config.Cluster) error {
-	if c.Rules > config.ReleaseRules || c.Limits.CheckpointOrdinals <= longestFill {
-		return nil
-	}
-	return fmt.Errorf("under rules 1, the change would pause updates for up to %d ordinals (limits.checkpoint_ordinals); "+
-		"stop %d replicas, name them in --absent, and force a change to rules=%d with --survivors",
-		c.Limits.CheckpointOrdinals, c.F+c.K+1, config.NewestRules)
 }
 
 // checkDescriptors refuses a larger cluster whose links would leave no descriptor for a client.
