@@ -46,7 +46,7 @@ func (c Cluster) Edit(e Edits) (Cluster, error) {
 		return Cluster{}, join(problems)
 	}
 	c.adoptRates(before, e.Settings)
-	if p := cmp.Or(c.misfit(), c.keepShares(before), c.slowEnd(before)); p != nil {
+	if p := cmp.Or(c.misfit(), c.keepShares(before), c.slowEnd(before), c.overfull(before)); p != nil {
 		return Cluster{}, p
 	}
 	if c.Limits.CheckpointOrdinals == 0 {
@@ -243,6 +243,19 @@ func (c *Cluster) slowEnd(before Cluster) *Problem {
 	}
 	return fault("limits.checkpoint_ordinals", fmt.Sprintf("set rules=%d as well, or write at most %d", NewestRules, most),
 		"under rules 1, the next change would pause updates for up to %d ordinals", c.Limits.CheckpointOrdinals)
+}
+
+// largestEdited leaves room below maxFile for the keys that rotations add, and for both texts of a rebased change.
+const largestEdited = maxFile - 128*kib
+
+// overfull refuses more keys in a configuration that a key rotation could then make too large to be read.
+func (c *Cluster) overfull(before Cluster) *Problem {
+	keys := func(c *Cluster) int { return len(c.Clients) + len(c.Readers) + len(c.Replicas) }
+	if keys(c) <= keys(&before) || len(c.EncodeSigned()) <= largestEdited {
+		return nil
+	}
+	return fault("clients", "remove clients or readers, or let processes share a key",
+		"with %d keys, %s would be larger than %s", keys(c), ClusterFile, sizeText(largestEdited))
 }
 
 // cutOff finds replicas that only their own machine can reach in a cluster of several machines.

@@ -1,6 +1,8 @@
 package config
 
 import (
+	"crypto/ed25519"
+	"encoding/binary"
 	"fmt"
 	"reflect"
 	"slices"
@@ -277,5 +279,28 @@ func TestRareCheckpointsUnderFirstRules(t *testing.T) {
 	c.Limits.CheckpointOrdinals = 1000000
 	if _, err := c.Edit(Edits{Settings: []string{"name=other"}}); err != nil {
 		t.Errorf("with the value that the cluster has: %v", err)
+	}
+}
+
+// A replica that has lost its disk returns only by a key rotation, which makes the configuration longer.
+func TestEditLeavesRoomForRotations(t *testing.T) {
+	t.Parallel()
+	c := running(t, 1, 0)
+	c.AnyClient, c.Clients = false, make([][32]byte, 1)
+	const keyLine = 70
+	c.Clients = make([][32]byte, (maxFile-len(c.EncodeSigned()))/keyLine-1)
+	for i := range c.Clients {
+		binary.LittleEndian.PutUint32(c.Clients[i][:], uint32(i))
+	}
+	added := [][32]byte{[32]byte(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)).Public().(ed25519.PublicKey))}
+	if _, err := c.Edit(Edits{AddClients: added}); !strings.Contains(fmt.Sprint(err), "remove clients or readers") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+	if _, err := c.Edit(Edits{AddClients: added, RemoveClients: c.Clients[:1]}); err != nil {
+		t.Errorf("with as many keys as before: %v", err)
+	}
+	c.Clients = c.Clients[:57_000]
+	if _, err := c.Edit(Edits{AddClients: added}); err != nil {
+		t.Errorf("with the documented number of keys: %v", err)
 	}
 }
