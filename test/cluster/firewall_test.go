@@ -30,6 +30,7 @@ type firewall struct {
 	*memnet.Network
 	rejected sync.Map
 	sources  sync.Map // by source address: the *net.TCPAddr to which it is translated, or nil if it is rejected
+	proxied  sync.Map // by the address of a proxy: where it connects to, from its own host
 }
 
 func (f *firewall) Dial(ctx context.Context, from net.Addr, network, to string) (vnet.Stream, error) {
@@ -43,6 +44,10 @@ func (f *firewall) Dial(ctx context.Context, from net.Addr, network, to string) 
 		} else if listed {
 			from = translated.(*net.TCPAddr)
 		}
+	}
+	if behind, proxied := f.proxied.Load(to); proxied {
+		host, _, _ := net.SplitHostPort(to)
+		from, to = &net.TCPAddr{IP: net.ParseIP(host)}, behind.(string)
 	}
 	return f.Network.Dial(ctx, from, network, to)
 }
@@ -172,6 +177,57 @@ func TestWrongSourcesAreRefused(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Connections arrive from the new address of r3 or r4 itself, which only its peers would admit.
+func TestProxiesAtNewAddressesAreRefused(t *testing.T) {
+	for name, socketsStay := range map[string]bool{"new sockets": false, "listen_peers": true} {
+		t.Run(name, func(t *testing.T) {
+			runWalled(t, func(w *walled, p *plan) {
+				for _, r := range w.running.Replicas[2:] {
+					at, cfg := fmt.Sprintf("127.0.0.%d:900", r.ID), p.config(w.t, r.ID)
+					if w.proxied.Store(at, at); socketsStay {
+						cfg.Node.ListenPeers = r.PeerAddress
+						w.must(os.WriteFile(filepath.Join(cfg.Dir, config.NodeFile), cfg.Node.Encode(), 0o644))
+						w.proxied.Store(at, r.PeerAddress)
+					}
+				}
+			}, func(w *walled) {
+				file, _ := w.sign(config.Edits{Settings: twoPeersMove})
+				_, err := w.manager.Submit(w.t.Context(), file)
+				if !strings.Contains(fmt.Sprint(err), "r1 could not run epoch 2: it would reach fewer than 3 replicas") {
+					w.t.Fatalf("got %v, want a refusal", err)
+				}
+				submitRounds(w.t, w.all[0], "refused", 1)
+			})
+		})
+	}
+}
+
+// r4 has left a machine, which may be compromised. The change that took it there has not expired.
+func TestEarlierChangeAdmitsNoHost(t *testing.T) {
+	runWalled(t, nil, func(w *walled) {
+		t, left := w.t, &net.TCPAddr{IP: net.IPv4(127, 0, 3, 4)}
+		file, _ := w.sign(config.Edits{Settings: []string{"r4.peers=127.0.3.4:900"}})
+		_, err := w.manager.Submit(t.Context(), file)
+		w.must(err)
+		r, err := w.manager.Reconfigure(t.Context(),
+			manage.Change{Edits: config.Edits{Settings: []string{"r4.peers=127.0.3.5:900"}}}, w.o.key)
+		w.must(err)
+		reachAll(t, w.all, 3)
+		d, err := clusterdir.ReadChange(file)
+		w.must(err)
+		_, _ = askReplica(t, w.o, r.Next, 1, func(ctx context.Context, c *operator.Conn) (bool, error) {
+			return c.Prepare(ctx, d) // only its effect matters
+		})
+		conn, err := w.Dial(t.Context(), left, "tcp", r.Next.Replicas[0].PeerAddress)
+		w.must(err)
+		defer conn.Close()
+		w.must(conn.SetReadDeadline(time.Now().Add(time.Second / 2)))
+		if _, err := conn.Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Error("r1 waits for a handshake from that machine")
+		}
+	})
 }
 
 // The new r1 would dial its peers, whose firewalls do not list its machine yet.

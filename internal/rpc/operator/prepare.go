@@ -65,7 +65,7 @@ func (c *Conn) Prepare(ctx context.Context, d *reconfig.Document) (overlay bool,
 }
 
 // CheckPeerPort verifies that a replica answers at its peer address. With a change, it also verifies that the replica
-// would admit this connection's source afterwards: a running port still admits the previous addresses.
+// would admit this connection's source afterwards: a running port admits both epochs' addresses.
 func (who *Asker) CheckPeerPort(ctx context.Context, r config.Replica, own crypto.Signer, d *reconfig.Document) error {
 	cert, err := clientwire.Certificate(own)
 	if err != nil {
@@ -85,7 +85,7 @@ func (who *Asker) CheckPeerPort(ctx context.Context, r config.Replica, own crypt
 	c := &Conn{conn: conn, raw: conn.NetConn(), in: bufio.NewReader(conn)}
 	a, err := c.ask(ctx, &question{Ask: askPrepare, Change: d.Encode(), Source: true}, smallFrame)
 	if err == nil && a.Unlisted.IsValid() {
-		return fmt.Errorf("connections arrive there from %s, which is no replica's address after the change",
+		return fmt.Errorf("connections arrive there from %s, which it would not admit after the change",
 			a.Unlisted.WithZone("")) // a zone may be any text
 	}
 	return nil

@@ -218,7 +218,7 @@ func (m member) tryPeerPort(ctx context.Context, next *operator.Asker, d *reconf
 	assumed bool) error {
 	now := m.replica.opening.asker(m.cfg)
 	if now == nil || next == nil || now.From.Host == next.From.Host {
-		return next.CheckPeerPort(ctx, r, m.cfg.Key, nil)
+		return next.CheckPeerPort(ctx, r, m.cfg.Key, d)
 	}
 	if err := next.From.Check(ctx, r.PeerAddress); err != nil {
 		return err

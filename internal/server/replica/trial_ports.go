@@ -60,7 +60,9 @@ func (m member) Prepare(ctx context.Context, d *reconfig.Document) (overlay bool
 	if release, err = m.openPorts(ctx, d, &next); err != nil {
 		return false, nil, m.cannotRun(next, err)
 	}
-	m.admitNewHosts(ctx, d)
+	if m.lifecycle.Config().CheckChange(d) == nil { // an earlier change may name a machine that has since been removed
+		m.admitNewHosts(ctx, d)
+	}
 	release = sync.OnceFunc(release)
 	time.AfterFunc(prepareTime, release)
 	return next.Node.Network.Overlay != "" && probeOverlay(ctx, next, d) == nil, release, nil
@@ -68,7 +70,8 @@ func (m member) Prepare(ctx context.Context, d *reconfig.Document) (overlay bool
 
 // AdmitsSource implements operator.Preparer.
 func (m member) AdmitsSource(ctx context.Context, d *reconfig.Document, from netip.Addr) bool {
-	return slices.Contains(peerSources(ctx, &d.Change.Next), from)
+	next, _ := m.configAfter(d)
+	return slices.Contains(peerSources(ctx, &next), from)
 }
 
 // admitNewHosts opens the running peer port to the hosts that operators have signed into a change, until that expires.
@@ -126,7 +129,7 @@ func (m member) openPorts(ctx context.Context, d *reconfig.Document, next *confi
 	for i, p := range moved { // before the lock, because it resolves names
 		moved[i].sources = []netip.Addr{{}}
 		if p.listen != "" && p.socket == m.replica.opening.peers {
-			moved[i].sources = peerSources(ctx, &next.Cluster)
+			moved[i].sources = peerSources(ctx, next)
 		}
 	}
 	t.mu.Lock()
@@ -158,9 +161,13 @@ func (m member) openPorts(ctx context.Context, d *reconfig.Document, next *confi
 	}, nil
 }
 
-// peerSources returns the IP addresses of all replicas, as far as their names resolve.
-func peerSources(ctx context.Context, c *config.Cluster) []netip.Addr {
-	return slices.Concat(resolveAll(ctx, peerHosts(c))...)
+// peerSources returns the IP addresses of the other replicas, as far as their names resolve.
+func peerSources(ctx context.Context, cfg *config.Config) []netip.Addr {
+	hosts := peerHosts(&cfg.Cluster)
+	if own := cfg.Node.ID - 1; own < len(hosts) {
+		hosts = slices.Delete(hosts, own, own+1)
+	}
+	return slices.Concat(resolveAll(ctx, hosts)...)
 }
 
 func peerHosts(c *config.Cluster) (hosts []string) {
