@@ -186,6 +186,6 @@ func (c *submitCmd) failedOutside(g *globals, seq uint64, err error) error {
 	if !c.JSON || c.Number == nil {
 		return end
 	}
-	u := undecided{Outcome: word, Seq: seq, Number: number, Error: err.Error()}
+	u := undecided{Outcome: word, Seq: seq, Number: number, Line: c.line, Error: err.Error()}
 	return errors.Join(json.NewEncoder(g.out).Encode(u), end)
 }

@@ -56,6 +56,12 @@ func TestSubmitLinesStopAtAFailure(t *testing.T) {
 		strings.Count(errOut.String(), "\n") != 1 {
 		t.Errorf("a broken output: exit %d\n%s", code, &errOut)
 	}
+	out.Reset()
+	args = append(asClient, "--json", "--number", "0", "-")
+	run(args, strings.NewReader("a\n"+strings.Repeat("b", 70_000)), &out, &errOut)
+	if !strings.Contains(out.String(), `"line":2,`) {
+		t.Errorf("a script cannot tell which line has failed:\n%s", &out)
+	}
 }
 
 // TestSubmitResultUnavailable: a script must not take a lost result for an empty one.

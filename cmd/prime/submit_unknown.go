@@ -160,7 +160,8 @@ func (c *submitCmd) printExecuted(g *globals, out *bufio.Writer, number updateNu
 		return fmt.Errorf("update %d was %w", number.seq, errExecuted)
 	}
 	if c.JSON {
-		return json.NewEncoder(out).Encode(undecided{Outcome: "executed", Seq: number.seq, Number: number.String()})
+		u := undecided{Outcome: "executed", Seq: number.seq, Number: number.String(), Line: c.line}
+		return json.NewEncoder(out).Encode(u)
 	}
 	_, err := fmt.Fprintf(g.err, "prime: update %d was %v\n", number.seq, errExecuted)
 	return err
