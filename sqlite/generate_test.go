@@ -14,7 +14,7 @@ var grammar = map[string]string{
 	"c": "a | b | c",
 	"n": "1 | 2 | 3 | 4 | 5 | 6",
 	"v": `<n> | <n> | <n> | <n> | <n> | NULL | 1.0 | -0.0 | 2.5 | 9e999 | '' | 'a' | 'A' | '1' | '1e3' | x'' | x'00ff' | ` +
-		`'2020-01-01 10:00:00' | '{"k":1}' | TRUE | -9223372036854775808 | CAST(x'6100ff' AS TEXT)`,
+		`'2020-01-01 10:00:00' | '{"k":1}' | TRUE | -9223372036854775808 | CAST(x'6100ff' AS TEXT) | json('[1]')`,
 	"id": "NULL | NULL | NULL | <n> | <n>0 | -<n>",
 	"e":  "<v> | <c> | <c> + <n> | <c> || <v> | abs(<c>) | round(<c> / 3.0, 2) | json_extract(<c>, '$.k') | upper(<c>)",
 	"w":  "1 | <c> = <n> | <c> > <v> | a > 0 AND b > 0 | a = <n> OR b = <n> | id % 2 | <c> IN (SELECT <c> FROM <t>)",
@@ -23,7 +23,8 @@ var grammar = map[string]string{
 	"constraint": " |  |  |  |  | UNIQUE | UNIQUE ON CONFLICT REPLACE | NOT NULL DEFAULT <n> | CHECK (a IS NOT 5) | " +
 		"REFERENCES t1 ON DELETE CASCADE | REFERENCES t1 ON DELETE SET NULL | REFERENCES t1 DEFERRABLE INITIALLY DEFERRED",
 	"columns": "a <type>, b <type> <constraint>, c <type> <constraint><extra>",
-	"extra":   " |  |  | , rowid DEFAULT 7 | , oid, _rowid_ | , g AS (<c> || 1) STORED | , g AS (length(<c>))",
+	"extra": " |  |  | , rowid DEFAULT 7 | , oid, _rowid_ | , g AS (<c> || 1) STORED | , g AS (length(<c>)) | " +
+		", g AS (json_array(a, b, c)) STORED",
 	"table": "(id INTEGER PRIMARY KEY, <columns>) | (id INTEGER PRIMARY KEY AUTOINCREMENT, <columns>) | " +
 		"(id INTEGER PRIMARY KEY AUTOINCREMENT, a, b UNIQUE, c) | (id INTEGER PRIMARY KEY DESC, <columns>) | " +
 		"(id UNIQUE, <columns>) | (id DEFAULT 0, <columns>, PRIMARY KEY (a DESC, b)) WITHOUT ROWID | " +

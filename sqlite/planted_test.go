@@ -14,6 +14,7 @@ import (
 // plantedBugs each remove the answer to one hazard.
 var plantedBugs = []struct{ name, file, old, new string }{
 	{"functions", "guard.go", "case allowedFunctions[name]:", "case true:"},
+	{"subtypes", "guard.go", "r == restoring && subtypeFunctions[name]", "false"},
 	{"statements", "guard.go", `switch word = strings.ToUpper(word); word {`, `switch "" {`},
 	{"internal tables", "guard.go", `name := strings.ToLower(strings.Trim(token, "'\"` + "`" + `[]"))`, `name := ""`},
 	{"rollback", "guard.go", `strings.EqualFold(token, "ROLLBACK")`, "false"},

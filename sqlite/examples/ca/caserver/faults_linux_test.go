@@ -65,7 +65,10 @@ func TestFaults(t *testing.T) {
 	c.underLoad("a wiped replica", func() { c.wipe(2) })
 	c.underLoad("the upgrade", c.upgrade)
 	c.backUpAndRestore()
-	c.underLoad("the restore", func() { c.wantRevocation("2", `{"id":2}`) })
+	c.underLoad("the restore", func() {
+		c.wantRevocation("2", `{"id":2}`)
+		c.retired++
+	})
 	if mountErr != nil {
 		t.Skipf("passed without the full disk, which needs a mount: %v", mountErr)
 	}
@@ -78,6 +81,7 @@ type cluster struct {
 	replicas [5]*proctest.Process
 	keys     []ed25519.PrivateKey // the issuer's, and then the owners'
 	owners   atomic.Int64         // that the load has used
+	retired  int                  // certificates, by updates of the second version
 
 	mu   sync.Mutex
 	sent map[string]update // by name
@@ -204,6 +208,7 @@ func (c *cluster) upgrade() {
 	c.wantRevocation("1", `{"error":"invalid request"}`)
 	c.prime("change", "--dir", c.dir, "--operator-key", c.dir+"/operator.key", "--yes", "application_version=1")
 	c.wantRevocation("1", `{"id":1}`)
+	c.retired++
 }
 
 // wantRevocation submits an update that only the second version knows.
@@ -331,6 +336,12 @@ func (c *cluster) check(id int) error {
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(c.dirOf(id), "ca.db")+"?mode=ro")
 	c.must(err)
 	defer db.Close()
+	if c.retired > 0 { // each replica has migrated, and not only the f+1 that have answered
+		var n int
+		if err := db.QueryRow("SELECT count(*) FROM certs WHERE reason != 0").Scan(&n); err != nil || n != c.retired {
+			return fmt.Errorf("r%d has %d of %d retired certificates: %v", id, n, c.retired, err)
+		}
+	}
 	rows, err := db.Query("SELECT name, id FROM certs")
 	if err != nil {
 		return err
