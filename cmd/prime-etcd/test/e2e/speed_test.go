@@ -153,10 +153,10 @@ func TestSpeed(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	rounds, _ := strconv.Atoi(os.Getenv("PRIME_ETCD_SPEED"))
-	long, periods, sizes := time.Second, time.Duration(max(1, rounds/3)), "16 9001 100003 600011 1572000"
+	long, sizes := time.Second, "16 9001 100003 600011 1572000"
 	if rounds < 1 {
 		t.Parallel()
-		rounds, long, periods, sizes = 1, 0, 0, "1572000"
+		rounds, long, sizes = 1, 0, "1572000"
 	}
 	t.Run("usual", func(t *testing.T) {
 		all, etcd := contenders(t)
@@ -167,8 +167,8 @@ func TestSpeed(t *testing.T) {
 	})
 	t.Run("leases", func(t *testing.T) {
 		all, _ := contenders(t)
-		t.Run("one", func(t *testing.T) { leaseCost(t, all, 1, leaseSeconds, periods*leaseSeconds/3*time.Second) })
-		t.Run("many", func(t *testing.T) { leaseCost(t, all, 300, 10, periods*7*time.Second) })
+		t.Run("one", func(t *testing.T) { leaseCost(t, all, 1, leaseSeconds, max(1, rounds/3), long*leaseSeconds/3) })
+		t.Run("many", func(t *testing.T) { leaseCost(t, all, 300, 10, rounds, long*7/2) })
 	})
 	for size := range strings.FieldsSeq(cmp.Or(os.Getenv("PRIME_ETCD_SIZES"), sizes)) {
 		t.Run("bytes="+size, func(t *testing.T) {
@@ -226,9 +226,9 @@ func tableRow(name, format string, figures [][]float64) string {
 	return row + "\n"
 }
 
-// leaseCost measures the CPU time of idle clusters whose leases are kept alive, each on its own stream. long should be
-// a multiple of the renewal period.
-func leaseCost(t *testing.T, all []contender, leases int, seconds int64, long time.Duration) {
+// leaseCost measures the CPU time of idle clusters whose leases are kept alive, each on its own stream. A round takes
+// long, which should be the renewal period.
+func leaseCost(t *testing.T, all []contender, leases int, seconds int64, rounds int, long time.Duration) {
 	var clients []*clientv3.Client
 	for _, c := range all {
 		clients = append(clients, testcluster.Client(t, c.endpoints...))
@@ -248,7 +248,7 @@ func leaseCost(t *testing.T, all []contender, leases int, seconds int64, long ti
 				}
 			})
 		}
-		<-time.After(min(long/2, 3500*time.Millisecond) / time.Duration(leases)) // spreads the renewals
+		<-time.After(min(long, 3500*time.Millisecond) / time.Duration(leases)) // spreads the renewals
 	}
 	granting.Wait()
 	used := func() (each []time.Duration) {
@@ -261,11 +261,18 @@ func leaseCost(t *testing.T, all []contender, leases int, seconds int64, long ti
 		}
 		return each
 	}
-	before := used()
-	<-time.After(long)
-	var figures [][]float64
-	for i, after := range used() {
-		figures = append(figures, []float64{100 * (after - before[i]).Seconds() / long.Seconds()})
+	figures := make([][]float64, len(all))
+	for range rounds {
+		before := used()
+		<-time.After(long)
+		for i, after := range used() {
+			figures[i] = append(figures[i], 100*(after-before[i]).Seconds()/long.Seconds())
+		}
+	}
+	for i, client := range clients {
+		if long > 0 && len(must(client.Leases(testcluster.Within(t))).Leases) < leases {
+			t.Errorf("%s has lost leases, so its figure is too low", all[i].name)
+		}
 	}
 	name := fmt.Sprintf("CPU while idle, leases of %d s: %d", seconds, leases)
 	t.Log(tableHead(all) + tableRow(name, "%.1f %%", figures))
