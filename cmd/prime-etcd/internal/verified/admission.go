@@ -162,7 +162,7 @@ func (s *Store) executePart(ctx context.Context, part store.Request, by way, tim
 	o.Response, o.Err = s.sender.submit(limited, part, by)
 	if errors.Is(o.Err, store.ErrClock) { // a Byzantine replica may have held it, or time, back
 		s.sender.freshen(limited)
-		o.Response, o.Err = s.sender.submit(limited, part, way{lease: by.lease, urgent: true})
+		o.Response, o.Err = s.sender.submit(limited, part, min(max(by, urgent), forLeases))
 	}
 	if errors.Is(o.Err, context.DeadlineExceeded) {
 		o.Err = cmp.Or(ctx.Err(), etcderrors.ErrTimeout)

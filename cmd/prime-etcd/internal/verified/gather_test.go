@@ -26,7 +26,7 @@ func TestWritesGatherWhileAnUpdateIsInFlight(t *testing.T) {
 			d := &sender{calls: map[uint64]*call{}}
 			d.most.Store(64 << 10)
 			q := &d.queues[1]
-			if c.way.lease {
+			if c.way == forLeases {
 				q = &d.queues[0]
 			}
 			q.news = make(chan struct{}, 1)
@@ -52,7 +52,6 @@ func TestWritesGatherWhileAnUpdateIsInFlight(t *testing.T) {
 }
 
 func TestPatientRenewalsAreSpaced(t *testing.T) {
-	patient := way{lease: true, urgent: true, patient: true}
 	for name, c := range map[string]struct {
 		first way
 		pause time.Duration
@@ -74,7 +73,7 @@ func TestPatientRenewalsAreSpaced(t *testing.T) {
 			<-time.After(c.pause)
 			for _, by := range c.next {
 				renewal := &call{way: by}
-				renewal.gone.Store(by.patient) // it is sent all the same
+				renewal.gone.Store(by == patient) // it is sent all the same
 				d.enqueue(renewal)
 			}
 			begun, taken := time.Now(), d.take(q)
@@ -86,6 +85,21 @@ func TestPatientRenewalsAreSpaced(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A client dies while its renewal is queued behind updates that cannot be ordered.
+func TestAbandonedRenewalIsNotSentAfterAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &sender{calls: map[uint64]*call{}}
+		d.most.Store(64 << 10)
+		renewal := &call{way: patient}
+		d.enqueue(renewal)
+		renewal.gone.Store(true)
+		<-time.After(time.Second)
+		if len(d.take(&d.queues[0])) > 0 {
+			t.Error("the lease of a client that left long ago is renewed")
+		}
+	})
 }
 
 func TestOnlyLeasesWithTimeToSpareCanWait(t *testing.T) {

@@ -44,22 +44,32 @@ const (
 var errNotAdmitted = status.Error(codes.PermissionDenied,
 	"prime-etcd: this frontend's key may not write; an operator must add it to the cluster's clients")
 
-// way is how a request comes into the order.
-type way struct {
-	lease   bool // in the queue of leases
-	urgent  bool // through f+1 replicas, so that no liar can hold it up
-	patient bool // it may wait for RenewalSpacing
-}
+// way is how a request comes into the order. Each value includes the ones before it.
+type way int
 
-var ordinary, forLeases = way{}, way{lease: true, urgent: true}
+const (
+	ordinary  way = iota
+	urgent        // through f+1 replicas, so that a Byzantine one cannot delay it
+	forLeases     // in the queue of leases
+	patient       // it may wait for RenewalSpacing
+)
 
 // call is a request that somebody waits for.
 type call struct {
 	store.Item
-	way
+	way     way
+	queued  time.Time
 	outcome chan store.Outcome // takes the first
 	gone    atomic.Bool        // nobody waits any more
 }
+
+// wanted reports whether a call is still to be sent. A patient renewal is sent even if its caller has just left, since
+// it would have been sent before that without waiting. Any later, it would prolong the lease of a dead client.
+func (c *call) wanted() bool {
+	return !c.gone.Load() || c.way == patient && time.Since(c.queued) <= 2*RenewalSpacing
+}
+
+func (c *call) impatient() bool { return c.way != patient }
 
 func (c *call) tell(o store.Outcome) {
 	select {
@@ -167,14 +177,14 @@ func (d *sender) enqueue(c *call) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	q := &d.queues[1]
-	if c.lease {
+	if c.way >= forLeases {
 		q = &d.queues[0]
 	}
 	if q.bytes+len(c.Request) > queueBytes {
 		return false
 	}
 	d.calls[c.ID], q.calls, q.bytes = c, append(q.calls, c), q.bytes+len(c.Request)+queueOverhead
-	q.spacing = q.spacing && c.patient
+	c.queued, q.spacing = time.Now(), q.spacing && c.way == patient
 	if d.due(q) {
 		q.signal()
 	}
@@ -237,12 +247,12 @@ func (d *sender) take(q *queue) (calls []*call) {
 		}
 		q.calls[0] = nil
 		q.calls, q.bytes = q.calls[1:], q.bytes-len(c.Request)-queueOverhead
-		if !c.gone.Load() || c.patient { // without waiting, it would have been sent before its caller left
+		if c.wanted() {
 			calls, room = append(calls, c), room-len(c.Request)-store.ItemOverhead
 		}
 	}
 	q.inFlight += len(calls)
-	if len(calls) > 0 && len(q.calls) == 0 && !slices.ContainsFunc(calls, func(c *call) bool { return !c.patient }) {
+	if len(calls) > 0 && len(q.calls) == 0 && !slices.ContainsFunc(calls, (*call).impatient) {
 		q.spacing = true
 		d.gatherFor(q, RenewalSpacing)
 	}
@@ -304,11 +314,11 @@ func (d *sender) dial() bool {
 
 // send submits an update, and returns when it was executed.
 func (d *sender) send(calls []*call) error {
-	items, begun, urgent := make([]store.Item, len(calls)), time.Now(), false
+	items, begun, by := make([]store.Item, len(calls)), time.Now(), ordinary
 	for i, c := range calls {
-		items[i], urgent = c.Item, urgent || c.urgent
+		items[i], by = c.Item, max(by, c.way)
 	}
-	if urgent {
+	if by >= urgent {
 		d.fresh.Store(&begun)
 		return d.order(d.s.life, items, client.Urgent())
 	}

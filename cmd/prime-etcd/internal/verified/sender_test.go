@@ -43,7 +43,7 @@ func TestVoidWriteStaysOutOfTheLeaseQueue(t *testing.T) {
 		case <-d.queues[0].news:
 			t.Error("a write is in the queue of leases")
 		case <-d.queues[1].news:
-			if !d.take(&d.queues[1])[0].urgent {
+			if d.take(&d.queues[1])[0].way != urgent {
 				t.Error("the liar may get it again")
 			}
 		}

@@ -191,11 +191,11 @@ func (s *Store) Renew(ctx context.Context, user string, id int64) (ttl int64, er
 // RenewPatiently is Renew, but may wait for RenewalSpacing to share an update, if the lease has time to spare. Do not
 // use it if the renewal of another lease waits for this one.
 func (s *Store) RenewPatiently(ctx context.Context, user string, id int64) (ttl int64, err error) {
-	by := forLeases
-	if l, ok := s.View().Lease(id, false); ok {
-		by.patient = canWait(time.Duration(l.TTL)*time.Second, s.Remaining(l), s.sender.roundTrip())
+	l, ok := s.View().Lease(id, false)
+	if ok && canWait(time.Duration(l.TTL)*time.Second, s.Remaining(l), s.sender.roundTrip()) {
+		return s.renew(ctx, user, id, patient)
 	}
-	return s.renew(ctx, user, id, by)
+	return s.Renew(ctx, user, id)
 }
 
 func (s *Store) renew(ctx context.Context, user string, id int64, by way) (ttl int64, err error) {
