@@ -66,6 +66,7 @@ type Server struct {
 	metrics   *metrics
 	upkeep    upkeep
 	refusals  refusals
+	renewers  renewers
 
 	port    *oneport.Switch
 	watches *watch.Server

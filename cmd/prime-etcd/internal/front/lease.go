@@ -7,7 +7,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"sync"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -15,7 +14,6 @@ import (
 	"go.etcd.io/etcd/server/v3/lease"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
-	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 )
 
 type leaseService struct {
@@ -98,10 +96,6 @@ type renewal struct {
 	err    error
 }
 
-// streamPause is how long a stream must have had no answer for its renewals to wait for others. A client that sends
-// the next renewal only after an answer, or on a new stream, would otherwise wait once for each of its leases.
-const streamPause = 4 * verified.RenewalSpacing
-
 // LeaseKeepAlive answers in the order of the requests, but submits several at once: a client renews all its leases on
 // one stream, and each renewal takes as long as a write.
 func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error {
@@ -112,7 +106,8 @@ func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error
 	asked := make(chan int64)
 	go receiveRenewals(ctx, end, client, asked)
 	var waiting []*renewal
-	answered := time.Now()
+	connection := l.s.renewers.open(ctx)
+	defer connection.close()
 	for asked != nil || len(waiting) > 0 {
 		var first chan struct{}
 		if len(waiting) > 0 {
@@ -130,7 +125,7 @@ func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error
 			}
 			r := &renewal{done: make(chan struct{})}
 			waiting = append(waiting, r)
-			patient := time.Since(answered) >= streamPause && len(waiting) < l.s.limits.renewalsOfStream
+			patient := connection.paused() && len(waiting) < l.s.limits.renewalsOfStream
 			renewing.Go(func() {
 				defer close(r.done)
 				r.answer, r.err = l.renew(ctx, id, patient)
@@ -139,10 +134,11 @@ func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error
 			if err := waiting[0].err; err != nil {
 				return err
 			}
+			connection.answer()
 			if err := client.Send(waiting[0].answer); err != nil {
 				return err
 			}
-			waiting, answered = waiting[1:], time.Now()
+			waiting = waiting[1:]
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

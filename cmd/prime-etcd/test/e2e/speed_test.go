@@ -153,10 +153,10 @@ func TestSpeed(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	rounds, _ := strconv.Atoi(os.Getenv("PRIME_ETCD_SPEED"))
-	long, sizes := time.Second, "16 9001 100003 600011 1572000"
+	long, leases, sizes := time.Second, 300, "16 9001 100003 600011 1572000"
 	if rounds < 1 {
 		t.Parallel()
-		rounds, long, sizes = 1, 0, "1572000"
+		rounds, long, leases, sizes = 1, 0, 3, "1572000"
 	}
 	t.Run("usual", func(t *testing.T) {
 		all, etcd := contenders(t)
@@ -168,7 +168,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("leases", func(t *testing.T) {
 		all, _ := contenders(t)
 		t.Run("one", func(t *testing.T) { leaseCost(t, all, 1, leaseSeconds, max(1, rounds/3), long*leaseSeconds/3) })
-		t.Run("many", func(t *testing.T) { leaseCost(t, all, 300, 10, rounds, long*7/2) })
+		t.Run("many", func(t *testing.T) { leaseCost(t, all, leases, 10, rounds, long*7/2) })
 	})
 	for size := range strings.FieldsSeq(cmp.Or(os.Getenv("PRIME_ETCD_SIZES"), sizes)) {
 		t.Run("bytes="+size, func(t *testing.T) {
@@ -226,22 +226,22 @@ func tableRow(name, format string, figures [][]float64) string {
 	return row + "\n"
 }
 
-// leaseCost measures the CPU time of idle clusters whose leases are kept alive, each on its own stream. A round takes
+// leaseCost measures the CPU time of idle clusters whose leases are kept alive, each by its own client. A round takes
 // long, which should be the renewal period.
 func leaseCost(t *testing.T, all []contender, leases int, seconds int64, rounds int, long time.Duration) {
-	var clients []*clientv3.Client
-	for _, c := range all {
-		clients = append(clients, testcluster.Client(t, c.endpoints...))
+	clients := make([][]*clientv3.Client, leases)
+	for i := range clients {
+		for _, c := range all {
+			clients[i] = append(clients[i], testcluster.Client(t, c.endpoints...))
+		}
 	}
 	var granting sync.WaitGroup
-	for range leases {
-		for _, client := range clients {
+	for i := range leases {
+		for _, client := range clients[i] {
 			granting.Go(func() {
-				lessor := clientv3.NewLease(client)
-				t.Cleanup(func() { _ = lessor.Close() })
-				lease, err := lessor.Grant(testcluster.Within(t), seconds)
+				lease, err := client.Grant(testcluster.Within(t), seconds)
 				if err == nil {
-					_, err = lessor.KeepAlive(t.Context(), lease.ID)
+					_, err = client.KeepAlive(t.Context(), lease.ID)
 				}
 				if err != nil && long > 0 {
 					t.Error(err)
@@ -269,7 +269,7 @@ func leaseCost(t *testing.T, all []contender, leases int, seconds int64, rounds 
 			figures[i] = append(figures[i], 100*(after-before[i]).Seconds()/long.Seconds())
 		}
 	}
-	for i, client := range clients {
+	for i, client := range clients[0] {
 		if long > 0 && len(must(client.Leases(testcluster.Within(t))).Leases) < leases {
 			t.Errorf("%s has lost leases, so its figure is too low", all[i].name)
 		}

@@ -14,16 +14,19 @@ import (
 func TestRenewalsShareUpdates(t *testing.T) {
 	const clients, interval = 40, 25 * time.Millisecond
 	betweenSites(t, time.Millisecond, func(s *site) {
-		leases := pb.NewLeaseClient(s.client(s.fronts[0]).ActiveConnection())
+		var connections []pb.LeaseClient
+		for range clients {
+			connections = append(connections, pb.NewLeaseClient(s.client(s.fronts[0]).ActiveConnection()))
+		}
 		renew := func(stream pb.Lease_LeaseKeepAliveClient, id int64) {
 			err := stream.Send(&pb.LeaseKeepAliveRequest{ID: id})
 			if r, failed := stream.Recv(); err != nil || r.GetTTL() <= 0 {
 				t.Errorf("lease %d: %v, errors %v and %v", id, r, err, failed)
 			}
 		}
-		// open returns a new lease of 4 s, and a stream.
-		open := func() (pb.Lease_LeaseKeepAliveClient, int64) {
-			lease, err := leases.LeaseGrant(s.ctx, &pb.LeaseGrantRequest{TTL: 4})
+		// open returns a new lease, and a stream.
+		open := func(leases pb.LeaseClient, ttl int64) (pb.Lease_LeaseKeepAliveClient, int64) {
+			lease, err := leases.LeaseGrant(s.ctx, &pb.LeaseGrantRequest{TTL: ttl})
 			stream, failed := leases.LeaseKeepAlive(s.ctx)
 			if err != nil || failed != nil {
 				t.Error(err, failed)
@@ -37,7 +40,7 @@ func TestRenewalsShareUpdates(t *testing.T) {
 				all.Go(func() {
 					<-time.After(time.Duration(i) * interval)
 					begun := time.Now()
-					stream, id := open()
+					stream, id := open(connections[i], 4)
 					<-time.After(age - time.Since(begun))
 					renew(stream, id)
 				})
@@ -52,15 +55,20 @@ func TestRenewalsShareUpdates(t *testing.T) {
 		if early > most || late < 2*most {
 			t.Errorf("%d updates for early renewals, want at most %d; %d for late ones, want %d", early, most, late, 2*most)
 		}
-		stream, id := open()
-		<-time.After(time.Second)
-		begun := time.Now()
-		for range clients {
-			renew(stream, id)
-		}
-		took := time.Since(begun)
-		if t.Logf("%d and %d updates; in sequence %v", early, late, took); took > clients*verified.RenewalSpacing*3/4 {
-			t.Errorf("%d renewals in sequence took %v", clients, took)
+		for _, streams := range []int{1, clients} { // of one connection
+			var renewals []func()
+			for range streams {
+				stream, id := open(connections[0], 60)
+				renewals = append(renewals, func() { renew(stream, id) })
+			}
+			<-time.After(time.Second)
+			begun := time.Now()
+			for i := range clients {
+				renewals[i%streams]()
+			}
+			if took := time.Since(begun); took > clients*verified.RenewalSpacing*3/4 {
+				t.Errorf("%d renewals in sequence on %d streams took %v", clients, streams, took)
+			}
 		}
 	})
 }
