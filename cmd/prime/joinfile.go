@@ -43,7 +43,7 @@ func (f joinFile) clusterID(listed [32]byte) [32]byte {
 	return sha256.Sum256(b)
 }
 
-// createPublic creates the directory of a cluster whose replicas have their own keys. It returns the operator's key file.
+// createPublic creates the directory of a cluster whose replicas have their own keys. It returns operator.key's path.
 func createPublic(dir string, cluster config.Cluster, node config.Node) (config.Cluster, string, error) {
 	cluster, err := config.CreatePublic(dir, cluster, node)
 	if err != nil {
