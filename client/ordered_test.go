@@ -57,7 +57,7 @@ func newOrderedCluster(t *testing.T, signed bool) *orderedCluster {
 		}
 	}
 	cfg := configOf(c.Cluster, "alice")
-	cfg.SignedUpdates = signed
+	cfg.SignedUpdates, cfg.Retry = signed, 0
 	c.client = dial(t, cfg)
 	all(t, c.client)
 	return c
@@ -280,4 +280,35 @@ func TestLaterMembersAreRetried(t *testing.T) {
 		}
 		c.wantLines(t, lines)
 	})
+}
+
+// All replicas refuse for a while. A batch that is given up meanwhile has an unknown outcome, and ends the call.
+func TestSubmitOrderedDuringOverload(t *testing.T) {
+	for name, opts := range map[string][]client.Option{"patient": nil, "fail fast": {client.FailFast()}} {
+		vtime.Run(t, name, func(t *testing.T) {
+			c, lines, began := newOrderedCluster(t, true), numberedLines(200), time.Now()
+			for _, r := range c.Replicas {
+				correct := r.OnSubmit
+				r.OnSubmit = func(u wire.Update) error {
+					if c.Executed() > 0 && time.Since(began) < 5*time.Second {
+						return gateway.ErrOverloaded
+					}
+					return correct(u)
+				}
+			}
+			unknown := 0
+			err := c.client.SubmitOrdered(t.Context(), lines, func(_ int, _ client.Result, err error) {
+				if errors.Is(err, client.ErrOutcomeUnknown) {
+					unknown++
+				}
+			}, opts...)
+			if opts == nil && err != nil || opts != nil && (!errors.Is(err, client.ErrOverloaded) || unknown < 2) {
+				t.Errorf("%d unknown outcomes: %v", unknown, err)
+			}
+			if opts != nil {
+				lines = lines[:1]
+			}
+			c.wantLines(t, lines)
+		})
+	}
 }
