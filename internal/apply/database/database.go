@@ -254,8 +254,10 @@ func (s *Store) clear(next Point) error {
 	if err != nil {
 		return err
 	}
-	s.log.Warn("clearing the application's database",
-		"why", cmp.Or(s.why, "the records that continue its state are unavailable"))
+	if len(s.last) > 0 { // otherwise claim has found it empty
+		s.log.Warn("clearing the application's database",
+			"why", cmp.Or(s.why, "the records that continue its state are unavailable"))
+	}
 	s.enter(distrusted, "a Restore was interrupted")
 	if err := s.store(invalid()); err != nil || cleared {
 		return err

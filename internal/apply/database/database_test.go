@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"strings"
 	"testing"
 	"testing/iotest"
 
@@ -46,5 +47,22 @@ func TestInterruptedRestoreIsNotResumed(t *testing.T) {
 	}
 	if err := s.Install(stored, from(iotest.ErrReader(io.EOF))); restores != 2 || err != nil || s.Ahead() {
 		t.Errorf("at the old position: %d restores, ahead %v, %v", restores, s.Ahead(), err)
+	}
+}
+
+func TestOnlyAUsedDatabaseIsClearedWithAWarning(t *testing.T) {
+	used := encode([32]byte{1}, Point{At: app.Position{Ordinal: 4, Index: 1}, Epoch: 1})
+	for _, position := range [][]byte{nil, used} {
+		var log strings.Builder
+		s := New(&positionOnly{position})
+		if err := s.Open([32]byte{1}, slog.New(slog.NewTextHandler(&log, nil))); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.clear(Point{At: app.Position{Ordinal: 8, Index: 1}, Epoch: 1}); err != nil {
+			t.Fatal(err)
+		}
+		if warned := strings.Contains(log.String(), "clearing"); warned != (position != nil) {
+			t.Errorf("with position %x, the log is %q", position, &log)
+		}
 	}
 }
