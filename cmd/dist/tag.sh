@@ -33,7 +33,7 @@ for setting in user.name user.email user.signingKey gpg.format tag.gpgSign; do
 done
 git -C "$clone" tag -a -m "Prime $version" "v$version"
 
-# `go install` refuses a replace directive, and `go get` ignores it. So the tag of a nested module is on an extra commit,
+# `go install` refuses a replace directive, and `go get` ignores it. So a nested module is tagged on an extra commit,
 # outside any branch, in which it requires this release. The go command computes the checksums from the clone, with an
 # empty module cache: the user's cache must not keep a version that may never be published.
 download=$(cd "$work" && GOMODCACHE=$work/modules GOFLAGS=-modcacherw GOPROXY=direct GOSUMDB=off GOWORK=off \
