@@ -204,6 +204,24 @@ func TestProxiesAtNewAddressesAreRefused(t *testing.T) {
 	}
 }
 
+// The other replicas' connections arrive from r4's machine, which none of them would admit without r4.
+func TestRemovalOfATranslatingHostIsRefused(t *testing.T) {
+	runWalled(t, nil, func(w *walled) {
+		var spread config.Edits
+		for id := 1; id <= 4; id++ {
+			spread.Settings = append(spread.Settings, fmt.Sprintf("r%d.peers=127.0.2.%[1]d:90%[1]d", id))
+		}
+		_, err := w.manager.Reconfigure(w.t.Context(), manage.Change{Edits: spread}, w.o.key)
+		w.must(err)
+		reachAll(w.t, w.all, 2)
+		for id := 1; id <= 3; id++ {
+			w.sources.Store(fmt.Sprint("127.0.2.", id), &net.TCPAddr{IP: net.IPv4(127, 0, 2, 4)})
+		}
+		file, _ := w.sign(config.Edits{Remove: []int{4}, Settings: []string{"f=0", "k=1"}})
+		w.refusedUntil(file, "it would reach fewer than 2 replicas", w.sources.Clear)
+	})
+}
+
 // r4 has left a machine, which may be compromised. The change that took it there has not expired.
 func TestEarlierChangeAdmitsNoHost(t *testing.T) {
 	runWalled(t, nil, func(w *walled) {

@@ -125,7 +125,7 @@ func (m member) tryAliases(ctx context.Context, next *config.Cluster) error {
 func (m member) tryPeers(ctx context.Context, next config.Config, d *reconfig.Document) error {
 	g, err := next.Cluster.Group()
 	moves := func(r config.Replica) bool { return m.moves(next, r) }
-	if err != nil || !slices.ContainsFunc(next.Cluster.Replicas, moves) {
+	if err != nil || !slices.ContainsFunc(next.Cluster.Replicas, moves) && !m.dropsHost(next) {
 		return err
 	}
 	others := slices.DeleteFunc(slices.Clone(next.Cluster.Replicas), func(r config.Replica) bool {
@@ -161,6 +161,13 @@ func (m member) tryPeers(ctx context.Context, next config.Config, d *reconfig.Do
 		why = append(why, err.Error())
 	}
 	return fmt.Errorf("%s; correct the addresses, node.toml or the firewall", strings.Join(why, "; "))
+}
+
+// dropsHost reports whether the peer ports would stop admitting a host, which may be a NAT for other replicas.
+func (m member) dropsHost(next config.Config) bool {
+	kept := peerHosts(&next.Cluster)
+	dropped := func(host string) bool { return !slices.Contains(kept, host) }
+	return m.replica.opening.hasPeerPort(next) && slices.ContainsFunc(peerHosts(&m.cfg.Cluster), dropped)
 }
 
 // moves reports whether the replica must reach a member of the next epoch in a new way. An overlay finds it by its id.
