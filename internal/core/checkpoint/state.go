@@ -34,7 +34,7 @@ type State struct {
 	// made; zero if there is none.
 	offered effect.Stable
 
-	passed   []uint64        // by sender: the ordinal, not beyond stable, of the last vote that came when it was of no more use
+	passed   []uint64        // by sender: the highest ordinal of a vote that arrived after it was stable
 	answerAt []clock.Instant // by peer: when it may be sent a proof again
 	alarmed  uint64          // highest ordinal at which this replica was found to have diverged
 
@@ -116,10 +116,10 @@ func (s *State) OnVote(now clock.Instant, env *wire.Envelope, out *effect.Output
 	m, i := env.Msg.(*wire.Checkpoint), env.Sender.Index()
 	if m.Ordinal <= s.stable.Ordinal {
 		s.contradicted(env, out)
-		if s.passed[i] == m.Ordinal && env.Sender != s.cfg.Self {
+		if m.Ordinal <= s.passed[i] && env.Sender != s.cfg.Self {
 			s.Help(now, env.Sender, out)
 		}
-		s.passed[i] = m.Ordinal
+		s.passed[i] = max(s.passed[i], m.Ordinal)
 		return
 	}
 	if s.enter(env, out) {

@@ -347,3 +347,17 @@ func TestProofOfKnownVotesIsNew(t *testing.T) {
 		t.Errorf("known: %v, proven to %d", out.Known, s.Proven())
 	}
 }
+
+// A replica repeats all its votes together, and needs the proof even if several of them are late.
+func TestRepeatedVotesAreAnswered(t *testing.T) {
+	t.Parallel()
+	s := first()
+	hears(s, 0, vote(1, 6, digest(6)), vote(2, 6, digest(6)), vote(4, 6, digest(6)))
+	late := []*wire.Envelope{vote(3, 5, digest(5)), vote(3, 6, digest(6))}
+	if out := hears(s, 0, late...); len(out.Sends) != 0 {
+		t.Errorf("votes that are only late got %d answers", len(out.Sends))
+	}
+	if out := hears(s, 0, late...); len(out.Sends) != 1 || out.Sends[0].Msg != s.Stable().Proof {
+		t.Errorf("repeated votes got %+v, want the proof once", out.Sends)
+	}
+}
