@@ -72,7 +72,7 @@ dist: build etcd ## Build release archives, packages and images into dist/
 except = $$($(GO) list ./... | grep -vxF "$$($(GO) list $1)")
 
 # In the gate, property tests have a fixed seed. In all other targets they draw one, and print it if they fail.
-test test-slow test-virtual test-race test-programs oldest-go: export RAPID_SEED := 1
+test test-slow test-virtual test-race test-programs: export RAPID_SEED := 1
 test test-slow test-virtual test-programs test-long real-time: export CGO_ENABLED := 0
 
 # The compiler, the linker and the quick tests are short-lived, so they collect garbage less often.

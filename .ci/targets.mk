@@ -28,7 +28,7 @@ ETCDLONG := CGO_ENABLED=0 $(GO) -C cmd/prime-etcd test -count=1 -vet=off -v -tim
 
 ##@ CI stages
 .PHONY: packages test-slow test-virtual test-race test-programs vet race-packages tokens lockservice test-long
-.PHONY: real-time etcd-test oldest-go cross nightly-tests nightly-models nightly-sim
+.PHONY: real-time etcd-test cross nightly-tests nightly-models nightly-sim
 
 # What people install is opened, installed, upgraded and removed, on a Debian that is booted for it. With
 # SHORT=-short only one system's files are made a second time, to see that they have the same bytes.
@@ -95,18 +95,13 @@ real-time: ## Run the suites of real processes, and the virtual clusters again o
 etcd-test: ## Run the tests of prime-etcd, including the long ones
 	cd cmd/prime-etcd && export CGO_ENABLED=0 && $(GO) vet ./... && $(GO) test -count=1 -vet=off -timeout 30m ./...
 
-# Only the library allows an older Go than the one that CI and releases use: see TestOldestGoIsTested.
-PACKAGES ?= ./...
-oldest-go: ## Run the library's quick tests with the oldest Go that go.mod allows; downloads that Go
-	CGO_ENABLED=0 GOTOOLCHAIN=go$$(sed -n 's/^go //p' go.mod)+auto $(GO) $(QUICK) $(PACKAGES)
-
 # Everything must build for the systems that we promise, without cgo.
 cross: ## Check that prime and prime-etcd build for every supported platform
 	set -e; for system in $(SYSTEMS); do for program in prime prime-etcd; do \
 		CGO_ENABLED=0 GOOS=$${system%-*} GOARCH=$${system#*-} $(GO) -C cmd/$$program build -o /dev/null .; \
 	done; done
 
-nightly-tests: test test-all race packages upgrades cross oldest-go attacks leaks ## Part of nightly: all test suites
+nightly-tests: test test-all race packages upgrades cross attacks leaks ## Part of nightly: all test suites
 nightly-models: sizes explore latency sweep swarm ## Part of nightly: experiments, explorer, latency bound and sweeps
 nightly-sim: year rebuilt abandoned outcomes overload overload-variants wide-area ## Part of nightly: long simulations
 	$(MAKE) sim SIMSEEDS=1-20000 SIMTIME=3600

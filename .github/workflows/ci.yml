@@ -53,7 +53,7 @@ jobs:
           || '["long-race","long","real-time","etcd","packages","fuzz random-sim"]') }}
     # These stages expect to be root on Debian: they install packages, create network namespaces and boot systemd.
     container:
-      image: golang:1.26.8-bookworm
+      image: golang:1.27.5-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -65,20 +65,6 @@ jobs:
       - run: .ci/run ${{ github.event_name == 'schedule' && 'nightly' || matrix.part }}
         env:
           NIGHTLY: ${{ matrix.part }}
-
-  oldest-go:
-    if: github.event_name != 'schedule'
-    runs-on: ubuntu-latest
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          fetch-depth: 0
-          persist-credentials: false
-      - uses: actions/setup-go@v6
-        with:
-          go-version-file: go.mod
-      - run: make oldest-go
 
   govulncheck:
     runs-on: ubuntu-latest

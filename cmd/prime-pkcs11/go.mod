@@ -1,6 +1,6 @@
 module github.com/primebft/prime/cmd/prime-pkcs11
 
-go 1.26.8
+go 1.27.5
 
 replace github.com/primebft/prime => ../..
 

@@ -3,39 +3,21 @@ package lint
 import (
 	"bytes"
 	"fmt"
-	"go/version"
 	"maps"
 	"regexp"
 	"strings"
 	"testing"
 )
 
-// leastGo is the first Go without the known faults of crypto/tls, on which every link between replicas and clients
-// stands.
-const leastGo = "go1.26.6"
-
-// TestGoVersion: no Go that is too old builds the project.
+// TestGoVersion checks that every module requires the Go with which the workflow tests it.
 func TestGoVersion(t *testing.T) {
-	t.Parallel()
-	line := regexp.MustCompile(`(?m)^go (\S+)$`).FindSubmatch(files(t, "go.mod")["go.mod"])
-	if line == nil {
-		t.Fatal("go.mod names no version of Go")
-	}
-	if got := "go" + string(line[1]); version.Compare(got, leastGo) < 0 {
-		t.Errorf("go.mod allows %s: %s is the first without known faults in crypto/tls", got, leastGo)
-	}
-}
-
-// TestOldestGoIsTested: the workflow tests each module with the oldest Go that its go.mod allows. The library has a job
-// for that, because a higher version would be forced on its users. All other modules require the Go of the main job.
-func TestOldestGoIsTested(t *testing.T) {
 	t.Parallel()
 	workflow := files(t, "ci.yml")[".github/workflows/ci.yml"]
 	image := regexp.MustCompile(`image: golang:(\d+\.\d+\.\d+)`).FindSubmatch(workflow)
-	if image == nil || !bytes.Contains(workflow, []byte("run: make oldest-go\n")) {
-		t.Fatal("the workflow must name an exact version of Go, and run make oldest-go")
+	if image == nil {
+		t.Fatal("the workflow must name an exact version of Go")
 	}
-	for path, text := range files(t, "/go.mod") {
+	for path, text := range files(t, "go.mod") {
 		if !bytes.Contains(text, fmt.Appendf(nil, "\ngo %s\n", image[1])) {
 			t.Errorf("%s must require Go %s, with which it is tested", path, image[1])
 		}
