@@ -139,6 +139,17 @@ func TestCorrectApplications(t *testing.T) {
 	}
 }
 
+// Go 1.27 compresses a state to other bytes than Go 1.26, so the replica would contradict those of the earlier build.
+func TestRemedyForAnotherCompressor(t *testing.T) {
+	const byEarlierGo = "\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff" +
+		"\x2a\x2e\x49\x2c\x49\x05\x04\x00\x00\xff\xff\xfb\xd2\x93\xa3\x05\x00\x00\x00"
+	a := &formatted{format: formats["gzip"]}
+	err := new(Guard).Restore(a, compared(strings.NewReader(byEarlierGo)))
+	if string(a.state) != "state" || err == nil || !strings.Contains(err.Error(), "#upgrade-go-or-a-library") {
+		t.Errorf("restored %q: %v", a.state, err)
+	}
+}
+
 // A conversion from an earlier format looks like a Restore that loses a part. The error names a remedy that works.
 func TestRemedyForAnEarlierFormat(t *testing.T) {
 	a := &formatted{format: format{io.Writer.Write, func(from io.Reader) ([]byte, error) {

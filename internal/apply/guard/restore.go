@@ -23,7 +23,8 @@ var (
 	ErrDiffers = errors.New("after Restore, the application writes another snapshot than it has read; Restore must " +
 		"replace the whole state and lose nothing (in a database, Clear must remove it), and snapshots must be " +
 		"deterministic; correct that and restart, or, if Restore has converted an earlier format, return " +
-		"app.ErrNoSnapshot from the next Snapshot")
+		"app.ErrNoSnapshot from the next Snapshot; if a newer Go or compressor has changed the bytes, see " +
+		"docs/operate/upgrade.md#upgrade-go-or-a-library")
 
 	errReturned = errors.New("the reader of Restore is valid only until Restore returns")
 )
