@@ -214,7 +214,7 @@ func TestHang(t *testing.T) {
 	}
 }
 
-// TestWarning: a snapshot that loses only malformed payloads is a warning, and a defect once the workload has one.
+// TestWarning: a snapshot that loses only malformed payloads is a warning, and a defect once the workload has them.
 func TestWarning(t *testing.T) {
 	t.Parallel()
 	newApp := vary(func(v *variant) {
@@ -226,7 +226,9 @@ func TestWarning(t *testing.T) {
 	if err != nil || report.Defect != nil || len(report.Warnings) != 1 {
 		t.Fatal(report, err)
 	}
-	options.Updates = append(options.Updates, string(report.Warnings[0].Input[0][0].Payload))
+	for _, r := range report.Warnings[0].Input[0] {
+		options.Updates = append(options.Updates, string(r.Payload))
+	}
 	if report, err = apptest.Run(newApp, options); err != nil || report.Defect == nil {
 		t.Error(report, err)
 	}

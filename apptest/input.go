@@ -285,10 +285,19 @@ func (g *generator) malformed(valid []string) []string {
 	g.random.Shuffle(len(other), func(i, j int) { other[i], other[j] = other[j], other[i] })
 	all := slices.Concat([]string{"", " ", "\x00", "\xff", "null", "{}", "[]", strings.Repeat("\xff", 64),
 		valid[0] + strings.Repeat("a", 4<<10)}, short[:min(len(short), maxMalformed/2)], other)
-	all = slices.DeleteFunc(distinct(all), func(s string) bool {
+	all = slices.DeleteFunc(distinct(withTwins(all)), func(s string) bool {
 		return len(s) > g.UpdateBytes || slices.Contains(valid, s)
 	})
 	return all[:min(len(all), maxMalformed)]
+}
+
+// withTwins follows each payload that is not UTF-8 with one that differs only in the invalid byte. A lossy encoding,
+// such as JSON, merges the two. For one alone, it writes the same snapshot again after Restore.
+func withTwins(payloads []string) (all []string) {
+	for _, p := range payloads {
+		all = append(all, p, strings.ReplaceAll(p, "\xff", "\xfe"))
+	}
+	return all
 }
 
 // maxLarge is the number of valid payloads that are enlarged.

@@ -13,7 +13,7 @@ type Report struct {
 	Defect *Defect // the first defect, or nil
 	// Warnings are defects of Restore and Query that only the checker's malformed payloads show, for example a JSON
 	// snapshot that alters keys which are not UTF-8. A client that sends such a payload has the same effect. To make
-	// a warning a defect, add its payload to Options.Updates.
+	// a warning a defect, add its payloads to Options.Updates.
 	Warnings   []Defect
 	Checked    []string // the experiments that passed
 	NotChecked []string // the properties that were not checked, each with the reason
