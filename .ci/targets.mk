@@ -292,7 +292,7 @@ etcd-kubernetes: ## Time a Kubernetes workload on etcd and on prime-etcd (SCRIPT
 		$(ETCDLONG) TestControlPlanes
 
 # The same updates on Prime and on other engines, in half an hour; PEERS has flags of the comparison. It prints
-# the tables of docs/reference/performance.md and draws bin/peers.svg.
+# the figures for docs/reference/performance.md and draws bin/peers.svg.
 peers: build ## Compare performance with other replication engines
 	cd test/peers && CGO_ENABLED=0 $(GO) run -trimpath . --prime ../../bin/prime --plot ../../bin/peers.svg $(PEERS)
 
