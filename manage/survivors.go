@@ -68,7 +68,7 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 	}
 	responding := p.findOtherEpochs()
 	if err := p.checkCompeting(p.running.Epoch+1, c.givesUp); err != nil {
-		return nil, err
+		return nil, errors.Join(err, c.releaseLeaving(p))
 	}
 	left, edits, err := c.lose(p.running, responding)
 	if err != nil {
@@ -117,6 +117,25 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 		return nil, err
 	}
 	return c.signForced(p, chosen, form)
+}
+
+// releaseLeaving lets survivors of an ended epoch follow one that is already in the next. They would otherwise wait for
+// the lost replicas, and the survivors would stay in different epochs. The error says when to repeat the command.
+func (c *Change) releaseLeaving(p *plan) error {
+	var leaving []*survivor
+	for _, m := range p.running.Members {
+		if m.Err == nil && m.State.Doing == node.StateLeaving {
+			leaving = append(leaving, &survivor{Member: m})
+		}
+	}
+	if len(leaving) == 0 || c.DryRun || p.maySign() != nil {
+		return nil
+	}
+	appeal, err := p.signers[0].Appeal(p.running.Cluster)
+	if err != nil {
+		return err
+	}
+	return p.seal(leaving, appeal)
 }
 
 // signForced creates and signs the confirmed change, and then writes or submits it.

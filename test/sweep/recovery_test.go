@@ -82,3 +82,12 @@ func TestSwarm(t *testing.T) {
 	}
 	Run(t, o)
 }
+
+// In most runs of this seed, the quorum is lost when one survivor has entered the next epoch and the other has not.
+func TestSurvivorsInTwoEpochs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("repeats a long scenario")
+	}
+	Run(t, Options{Applications: recoveryApplications(), Fault: noFault, Scenarios: 4, list: swarmScenarios,
+		Scenario: "swarm-40557,own-transfer,secure,one,none"})
+}
