@@ -68,7 +68,7 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 	}
 	responding := p.findOtherEpochs()
 	if err := p.checkCompeting(p.running.Epoch+1, c.givesUp); err != nil {
-		return nil, errors.Join(err, c.releaseLeaving(p))
+		return nil, c.releaseLeaving(p, err)
 	}
 	left, edits, err := c.lose(p.running, responding)
 	if err != nil {
@@ -120,22 +120,32 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 }
 
 // releaseLeaving lets survivors of an ended epoch follow one that is already in the next. They would otherwise wait for
-// the lost replicas, and the survivors would stay in different epochs. The error says when to repeat the command.
-func (c *Change) releaseLeaving(p *plan) error {
+// the lost replicas, and the survivors would stay in different epochs. It returns the refusal with its remedies.
+func (c *Change) releaseLeaving(p *plan, refusal error) error {
 	var leaving []*survivor
+	responding := 0
 	for _, m := range p.running.Members {
-		if m.Err == nil && m.State.Doing == node.StateLeaving {
+		if m.Err != nil || m.State.Config != p.running.Digest() || c.givesUp(m) {
+			continue
+		}
+		responding++
+		if m.State.Doing == node.StateLeaving {
 			leaving = append(leaving, &survivor{Member: m})
 		}
 	}
-	if len(leaving) == 0 || c.DryRun || p.maySign() != nil {
-		return nil
+	sizes, err := p.running.Group()
+	if err != nil || !errors.Is(refusal, errLaterEpoch) || len(leaving) == 0 || responding >= sizes.Quorum() ||
+		c.DryRun || p.maySign() != nil {
+		return refusal
 	}
 	appeal, err := p.signers[0].Appeal(p.running.Cluster)
-	if err != nil {
-		return err
+	if err == nil {
+		err = p.seal(leaving, appeal)
 	}
-	return p.seal(leaving, appeal)
+	if err == nil { // it was not leaving after all
+		return refusal
+	}
+	return fmt.Errorf("%w\nif the refusal stays: %w", err, refusal)
 }
 
 // signForced creates and signs the confirmed change, and then writes or submits it.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/ed25519"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -99,6 +100,9 @@ func (p *plan) shownBy(m survey.Member, epoch uint32) *reconfig.Document {
 	return nil
 }
 
+// errLaterEpoch is the conflict with a replica that reports a later epoch, and shows no competing forced change.
+var errLaterEpoch = errors.New("a replica is in a later epoch")
+
 // checkCompeting refuses a forced reconfiguration into an epoch that a replica has reached by another change, unless
 // the operator treats that replica as lost.
 func (p *plan) checkCompeting(epoch uint32, lost func(survey.Member) bool) error {
@@ -113,7 +117,8 @@ func (p *plan) checkCompeting(epoch uint32, lost func(survey.Member) bool) error
 		case p.isLater(m):
 			return errkind.Mark(fmt.Errorf("r%d reports epoch %d, so this change may discard a newer state; update "+
 				"cluster.toml %s and create the change again, or, if it is faulty, name r%d in "+
-				"--remove-replica or --replace-replica", m.ID, m.State.Epoch, reconfig.SeeTrustedFiles, m.ID), ErrConflict)
+				"--remove-replica or --replace-replica", m.ID, m.State.Epoch, reconfig.SeeTrustedFiles, m.ID),
+				ErrConflict, errLaterEpoch)
 		}
 	}
 	return p.stopped(notDecided, p.ctx.Err())

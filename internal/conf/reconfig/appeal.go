@@ -9,7 +9,7 @@ import (
 const domainAppeal = "prime-appeal-v1\x00"
 
 // Appeal is an operator's word to the survivors of an epoch that too many replicas are lost. It lets them make a
-// checkpoint, and has no other effect, however often somebody repeats it.
+// checkpoint, and leave an epoch that has ended once its quorum is gone. Repeating it has no further effect.
 type Appeal struct {
 	Operator  ed25519.PublicKey
 	Signature []byte
