@@ -92,6 +92,7 @@ func runSwarm(c *cluster, seed uint64) {
 	}
 	s.check()
 	c.operation.targets = []string{c.members[0].name}
+	c.advance(1) // a database that has lost its position notices that in a call, and then fetches a checkpoint
 	c.checkStableCheckpoint(c.replicas())
 }
 
