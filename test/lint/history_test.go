@@ -1,7 +1,6 @@
 package lint
 
 import (
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -10,7 +9,7 @@ import (
 
 // versionedPages are the user pages that may name versions: those about versions, generated ones, and measurements.
 var versionedPages = []string{
-	"docs/operate/upgrade.md", "docs/reference/compatibility.md", "docs/reference/older-versions.md",
+	"CHANGELOG.md", "docs/operate/upgrade.md",
 	"docs/reference/cli.md", "docs/reference/configuration.md", "docs/reference/performance.md",
 }
 
@@ -33,20 +32,13 @@ func versionLines(page string) []string {
 // TestUserPagesNameNoVersions keeps the history of releases out of the pages that a new user reads.
 func TestUserPagesNameNoVersions(t *testing.T) {
 	t.Parallel()
-	dirs := []string{"docs", "docs/develop", "docs/etcd", "docs/operate", "docs/reference", "docs/security"}
-	checked := 0
-	for file, text := range files(t, ".md") {
-		forUsers := file == "README.md" || slices.Contains(dirs, path.Dir(file)) && file != "docs/CONTRIBUTING.md"
-		if !forUsers || slices.Contains(versionedPages, file) {
+	for file, text := range userPages(t) {
+		if slices.Contains(versionedPages, file) {
 			continue
 		}
-		checked++
 		for _, line := range versionLines(string(text)) {
-			t.Errorf("%s names a version; move the passage to docs/reference/older-versions.md:\n%s", file, line)
+			t.Errorf("%s names a version; move the passage to docs/operate/upgrade.md:\n%s", file, line)
 		}
-	}
-	if checked < 40 {
-		t.Errorf("only %d user pages found", checked)
 	}
 }
 

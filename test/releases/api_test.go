@@ -34,7 +34,7 @@ func TestAPI(t *testing.T) {
 	}
 }
 
-var removal = regexp.MustCompile("(?m)^\\| `([\\w.]+)` is removed\\. \\| \\S")
+var removal = regexp.MustCompile("(?m)^- `([\\w.]+)` is removed\\. \\S")
 
 // announced reports whether a change is a removal for which the changelog's newest release has an upgrade step.
 func announced(change, changelog string) bool {
@@ -50,10 +50,10 @@ func announced(change, changelog string) bool {
 
 func TestAnnouncedRemovals(t *testing.T) {
 	t.Parallel()
-	const changelog = "\n## 2\n| `p.A` is removed. | Use B. |\n| `p.B` is new. | Use it. |\n" +
-		"\n## 1\n| `p.C` is removed. | Use B. |\n"
+	const changelog = "\n## 2\n- `p.A` is removed. Use B.\n- `p.B` is new. Use it.\n- `p.D` is removed.\n" +
+		"\n## 1\n- `p.C` is removed. Use B.\n"
 	for change, want := range map[string]bool{"p.A: removed": true, "p.A: changed": false, "q.A: removed": false,
-		"p.B: removed": false, "p.C: removed": false} {
+		"p.B: removed": false, "p.C: removed": false, "p.D: removed": false} {
 		if got := announced(change, changelog); got != want {
 			t.Errorf("announced(%q) = %v", change, got)
 		}

@@ -16,7 +16,7 @@ type Costs struct {
 	VerifyReplica time.Duration `json:"verify_replica_ns"`
 }
 
-// DefaultCosts were measured with experiment.Calibrate, and rounded. docs/reference/performance.md lists them.
+// DefaultCosts were measured with experiment.Calibrate, and rounded. docs/internals/experiments.md lists them.
 func DefaultCosts() Costs {
 	return Costs{
 		Sign: 23 * time.Microsecond, Verify: 50 * time.Microsecond, VerifyReplica: 17 * time.Microsecond,

@@ -64,7 +64,7 @@ func away(t *testing.T, profile string, node config.Node, clients int, long time
 }
 
 // TestComingBack: a replica that was away under a steady load is back at once: within 2 s of what it was away for, and for about the bytes
-// that the others sent meanwhile. docs/reference/performance.md has the figures, "Recovery".
+// that the others sent meanwhile. docs/internals/experiments.md has the figures, "Recovery".
 func TestComingBack(t *testing.T) {
 	simtest.NotUnderRace(t)
 	if testing.Short() {

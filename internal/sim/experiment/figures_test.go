@@ -12,14 +12,14 @@ import (
 	"github.com/primebft/prime/internal/sys/figures"
 )
 
-// TestManualFigures checks the simulated tables of the performance page, or writes them with -rewrite (make figures).
+// TestManualFigures checks the tables of the experiments page, or writes them with -rewrite (make figures).
 // The large ones need PRIME_EVERY_SIZE.
 //
 //make:sizes
 func TestManualFigures(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
-	const file = "../../../docs/reference/performance.md"
+	const file = "../../../docs/internals/experiments.md"
 	for _, c := range []struct {
 		name  string
 		large bool

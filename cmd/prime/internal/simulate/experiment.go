@@ -230,7 +230,7 @@ func (p *progress) end() {
 	}
 }
 
-// printExperiment writes a table for people, in the form of docs/reference/performance.md.
+// printExperiment writes a table for people, in the form of docs/internals/experiments.md.
 func printExperiment(w io.Writer, r *experimentReport) error {
 	fmt.Fprintf(w, "%s, %d-byte updates, auth %s, %d cores; signing takes %s, verifying a replica's signature %s and a "+
 		"client's %s\n", r.WAN, r.PayloadBytes, r.Auth,
