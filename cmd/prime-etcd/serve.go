@@ -54,6 +54,15 @@ Clients at a non-loopback address need a certificate (--trusted-ca-file) or a lo
 
 Flags with etcd's names can also be set as ETCD_* variables or in --config-file (docs/etcd/configuration.md).
 
+By default, loopback addresses and sockets are advertised only if there are no others, and a wildcard address is
+replaced by an address of the machine. An https metrics URL has the TLS settings of clients. The certificate of
+--auto-tls is replaced when it expires. --client-crl-file has one list in DER format, or several in PEM format. As in
+etcd, --grpc-keepalive-min-time does not apply where TLS, gRPC and HTTP share a port.
+
+SIGHUP reopens log files, and rotation keeps all old files by default. The line "ready" and a fatal error always go to
+standard error, as plain text. A slow call other than Lock or Campaign is logged as "request stats", with its key but
+no value or password, at most once a minute per method.
+
 Example:
   prime-etcd serve --dir demo/front1
   prime-etcd serve --dir demo/front1 --cert-file front.crt --key-file front.pem --trusted-ca-file ca.crt`

@@ -64,15 +64,16 @@ func TestTableHasEveryFlagOfEtcd(t *testing.T) {
 	}
 }
 
+// TestManualNamesEverySetting checks the refused settings. TestServeHasTheFlagsOfTheTable finds the others in the help.
 func TestManualNamesEverySetting(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/etcd/configuration.md")
+	page, err := os.ReadFile("../../../../docs/etcd/reference.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	quoted := regexp.MustCompile("`--([a-z0-9-]+\\*?)").FindAllStringSubmatch(string(page), -1)
 	seen := map[string]bool{}
 	for _, s := range All() {
-		named := false
+		named := s.Instead == ""
 		for _, m := range quoted {
 			matches, _ := filepath.Match(m[1], s.Flag)
 			named = named || matches

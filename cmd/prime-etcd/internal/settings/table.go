@@ -75,7 +75,7 @@ var table = []struct {
 		discovery-fallback discovery-config discovery discovery-proxy max-learners`,
 		Setting{Instead: "cluster.toml lists the replicas; create it with prime-etcd init, and use prime change later"}},
 	{"strict-reconfig-check", Setting{Accepts: []string{"true"}, Instead: "prime change always checks; remove it"}},
-	{"force-new-cluster", Setting{Instead: "see docs/etcd/recovery.md to recover from the loss of a quorum"}},
+	{"force-new-cluster", Setting{Instead: "see docs/operate/disaster-recovery.md#recover-from-quorum-loss"}},
 	{`heartbeat-interval election-timeout initial-election-tick-advance pre-vote raft-read-timeout raft-write-timeout`,
 		Setting{Instead: "replicas measure their leader instead; set preset or [suspect] in a replica's node.toml"}},
 
