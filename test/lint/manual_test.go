@@ -53,10 +53,10 @@ func TestUnitInManual(t *testing.T) {
 func TestTroublesInManual(t *testing.T) {
 	t.Parallel()
 	list := names(`(?m)^\t[A-Z]\w+ += "([a-z-]+)"`, string(files(t, "names.go")["internal/sys/health/names.go"]))
-	_, page, _ := strings.Cut(string(files(t, ".md")["docs/operate/health.md"]), "\n## Health warnings\n")
+	_, page, _ := strings.Cut(string(files(t, ".md")["docs/operate/monitoring.md"]), "\n## Health warnings\n")
 	for _, name := range list {
 		if !strings.Contains(page, "\n| `"+name+"` |") {
-			t.Errorf("docs/operate/health.md does not say what to do about the trouble %s", name)
+			t.Errorf("docs/operate/monitoring.md does not say what to do about the trouble %s", name)
 		}
 	}
 	if len(list) < 8 {
