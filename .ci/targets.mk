@@ -121,7 +121,7 @@ race: ## Run all packages under the race detector
 	CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 90m ./...
 	cd cmd/prime-etcd && CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 90m ./...
 
-# docs/internals/sweep.md lists the flags. `make test-all` runs the first few hundred scenarios.
+# `go doc ./test/sweep` lists the flags. `make test-all` runs the first few hundred scenarios.
 SWEEP ?= -complete
 sweep: ## Inject a crash or I/O error at each file operation of whole replicas (SWEEP='-stop -fault=eio')
 	CGO_ENABLED=0 $(GO) test -C test/sweep -vet=off -timeout 0 -run '^TestSweep$$' -scenarios=10000 $(SWEEP)
@@ -129,7 +129,7 @@ sweep: ## Inject a crash or I/O error at each file operation of whole replicas (
 	$(if $(filter -complete,$(SWEEP)),CGO_ENABLED=0 $(GO) test -C cmd/prime-etcd/test/pauses -timeout 0 \
 		-run '^TestRepair$$' -every-write)
 
-# docs/internals/recovery-checks.md describes these two targets.
+# `go doc ./test/sweep` describes these two targets.
 RECOVERY := CGO_ENABLED=0 $(GO) test -C test/sweep -vet=off -timeout 0
 recovery: ## Disturb each phase of the recovery of each kind of application (ONLY='installing.*')
 	$(RECOVERY) -run '^TestRecoveryMatrix$$' -operation='$(ONLY)'
@@ -150,7 +150,7 @@ sizes: ## Simulate the cost of attacks, including the largest experiments
 bugs: ## Check that the simulator or the tests find every planted bug
 	PRIME_EVERY_BUG=1 $(GO) test -count=1 -timeout 90m $(call marked,bugs)
 
-# docs/internals/explorer.md states the bounds; `make test-all` runs a small instance.
+# `go doc ./internal/sim/world` states the bounds; `make test-all` runs a small instance.
 explore: ## Explore all runs with few faults around view changes and early votes
 	PRIME_EXPLORE=1 $(GO) test -count=1 -v -timeout 90m $(call marked,explore)
 
@@ -180,7 +180,7 @@ soak: ## Run a soak test of six real replicas with random faults (YEARS=1h SEED=
 	@dir=$$(mktemp -d) && PRIME_YEARS=$(YEARS) PRIME_YEARS_SEED=$(SEED) PRIME_YEARS_DIR=$$dir \
 		$(GO) test -count=1 -v -timeout 0 -run TestYears ./test/years && rm -r $$dir
 
-# docs/internals/party-checks.md describes these three targets. The gate runs a small instance of each.
+# `go doc ./test/succession` describes these three targets. The gate runs a small instance of each.
 REPLICAS ?= 4
 PARTIES := CGO_ENABLED=0 GOMAXPROCS=1 GOGC=400 GODEBUG=gcshrinkstackoff=1,madvdontneed=0 \
 	$(GO) test -C test/succession -vet=off -v -timeout 0 -run
@@ -195,7 +195,7 @@ abandoned: ## Show every signed and abandoned change to every party
 outcomes: ## Compare the results and errors of callers with the stream, in 1,000 scenarios (SEED=1)
 	$(MAKE) sweep SWEEP='-operation=callers,callers-6,callers-7 -scenarios=1000 -seed=$(SEED)'
 
-# docs/internals/intruder.md describes these two targets.
+# `go doc ./test/succession` describes these two targets.
 intruder: ## Check that rejuvenation evicts an intruder, in virtual time (SEED=1 REPLICAS=4 ROUNDS=3)
 	$(PARTIES) '^TestYear$$/intruder' -rounds=$(or $(ROUNDS),3) -seed=$(SEED) -replicas=$(REPLICAS)
 

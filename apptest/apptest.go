@@ -1,12 +1,3 @@
-// Package apptest checks that an application is safe to replicate. It needs no cluster.
-//
-// [Check] builds a stream of records from your updates and queries, and delivers it to new instances of the application
-// many times. Each experiment changes one thing that differs between real replicas, such as the clock, the batch
-// boundaries or a restore from a snapshot. Results, query answers and snapshots must stay the same. If they do not, the
-// report has the first record that differs, the likely [Cause], a shrunk input and the command that repeats the check.
-//
-// Most instances run in a [testing/synctest] bubble, in which the checker controls the clock. See [Options.RealClock]
-// and docs/develop/checking.md.
 package apptest
 
 import (

@@ -1,4 +1,3 @@
-// Package succession tests, in virtual time, when replicas and commands accept that a later epoch has begun.
 package succession
 
 import (

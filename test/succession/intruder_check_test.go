@@ -17,7 +17,7 @@ import (
 	"github.com/primebft/prime/manage"
 )
 
-// The violations that the check reports; see docs/internals/intruder.md.
+// The violations that the check reports; see the package comment.
 var (
 	errOverdue     = errors.New("a replica was not cleaned within n regular turns")
 	errSessionKey  = errors.New("the intruder has the session key of a cleaned replica")

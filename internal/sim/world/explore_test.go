@@ -14,7 +14,7 @@ import (
 // exploreVariable selects the full exploration, which make explore runs.
 const exploreVariable = "PRIME_EXPLORE"
 
-// The bounds of the full exploration, and of the small instance that make test-all runs. docs/internals/explorer.md
+// The bounds of the full exploration, and of the small instance that make test-all runs. The package comment
 // states them.
 var (
 	fullBounds  = []bounds{{deviations: 1}, {deviations: 2, horizon: 60}}

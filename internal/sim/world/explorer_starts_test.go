@@ -196,7 +196,7 @@ var (
 	slowLeader = phase{do: submits(4), holds: func(e *kernel.Event) bool { return e.From == 1 }, until: allIn(2)}
 )
 
-// startStates are the states that the explorer begins with. docs/internals/explorer.md lists them.
+// startStates are the states that the explorer begins with.
 var startStates = []*startState{
 	{name: "byzantine-leader", byzantine: 1, window: 1, want: "r2 v1! e1 p0 c0, r3 v1! e1 p0 c0, r4 v1! e1 p0 c0",
 		phases: from()},

@@ -16,7 +16,7 @@ import (
 )
 
 // The explorer runs real cores and hosts on one fixed schedule, and enumerates every way to deviate from it at most d
-// times. It keeps no states: each run starts from scratch, under the simulator's checkers. docs/internals/explorer.md
+// times. It keeps no states: each run starts from scratch, under the simulator's checkers. The package comment
 // describes what that covers.
 
 // The fixed schedule, and the deviations from it.

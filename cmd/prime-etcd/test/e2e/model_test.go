@@ -1,6 +1,3 @@
-// Package e2e runs prime-etcd as people do: its commands, histories under faults, a move from etcd and back, Kubernetes
-// on top of it, and measurements. Each test is short unless a variable of the environment says otherwise; the Makefile
-// has targets for the long forms.
 package e2e
 
 import (

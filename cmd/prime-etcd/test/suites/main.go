@@ -1,9 +1,3 @@
-// Command suites runs the tests of etcd and of Kubernetes' storage against fronts of prime-etcd. It fetches their
-// modules, copies them, and replaces the functions that start etcd by those in testdata. Each test has to pass and to
-// have connected to a front, or be in testdata/left-out.txt with a reason. Run it in cmd/prime-etcd:
-//
-//	go run ./test/suites
-//	go run ./test/suites -v -run 'clientv3/lease TestLeaseGrant$'
 package main
 
 import (
