@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"log/slog"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -15,6 +16,7 @@ func NewMesh(cfg config.Config, maxFrame int) (*mesh.Mesh, error) {
 		Self: cfg.Node.ID, ClusterID: c.ID, ConfigDigest: c.Digest(), Epoch: c.Epoch, Key: cfg.Key,
 		Listen: c.Replicas[cfg.Node.ID-1].PeerAddress, Network: cfg.Node.Network,
 		MaxFrame: func(transport.Class) int { return maxFrame },
+		Logger:   slog.New(slog.DiscardHandler), // workers start and stop in any order, so failed dials are expected
 	}
 	for _, r := range c.Replicas {
 		o.Peers = append(o.Peers, mesh.Peer{ID: r.ID, Address: r.PeerAddress, PublicKey: r.PublicKey})
