@@ -11,7 +11,8 @@ import (
 	"github.com/primebft/prime/internal/sys/memlimit"
 )
 
-// metrics are all metrics of a replica: the only list of them. Peers are r1..rn.
+// metrics are all metrics of a replica: the only list of them. Peers are r1..rn. Each is read from Status at a
+// scrape, so there is no second set of counters that could differ.
 var metrics = []metric{
 	{"prime_ready", "1 if /readyz reports the replica as ready.", gauge, nil,
 		func(s *sample) { s.putIf(len(readiness(s.Status)) == 0) }},

@@ -3,7 +3,8 @@
 // with any of them. See docs/develop/go.md.
 //
 // The errors of the same name in the packages api, prime, client and follow match each other with errors.Is, and their
-// OutcomeUnknownError types with errors.As.
+// OutcomeUnknownError types with errors.As. They are not aliases, which would change their messages and break a
+// type switch that lists two of them.
 package api
 
 import "context"

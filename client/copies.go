@@ -9,8 +9,9 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
-// One replica, the sender, sends large results, and the others send digests (docs/spec/outcomes.md). A digest is only a
-// short form of a reply: it is counted when the client has a copy with that digest. Client.mu guards all state here.
+// One replica, the sender, sends large results, and the others send digests (docs/spec/client-protocol.md). A digest is
+// only a short form of a reply: it is counted when the client has a copy with that digest. Client.mu guards all state
+// here.
 
 const (
 	// maxKept is how many bytes of one replica's copies may wait for digests.

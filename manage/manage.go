@@ -1,6 +1,6 @@
 // Package manage administers a cluster from code: it reconfigures the cluster, collects operators' signatures, and
 // takes, checks and restores backups. The commands prime change, prime backup and prime restore are built on it, so
-// both have the same checks and use the same files.
+// both have the same checks and use the same files. Each command is one call, so a program cannot skip a check.
 //
 // Start with [Cluster]. Keys are Ed25519 keys behind [crypto.Signer], so a device or a key service can hold them.
 //

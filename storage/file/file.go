@@ -40,7 +40,8 @@ type Options struct {
 	Note func(Cut)
 	// Mark is the path of a file, outside of the log's folder, that says up to where the log was durable. With it Open
 	// refuses a log that has less. It is made if it is not there, and must be kept, copied and removed with the log.
-	// Empty: there is none.
+	// Empty: there is none. A number inside the log would be cut off with it. The file is written after each commit and
+	// not synced, because a mark that lags is still true.
 	Mark string
 	// Spare is where another log's Spare is, which a new log begins with; empty: nowhere. Only a log with a Salt may
 	// begin with that of a log with one.

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// bug is a planted bug (docs/adr/0005): it replaces text that occurs exactly once in a file.
+// bug is a planted bug: it replaces text that occurs exactly once in a file. An overlay keeps hooks out of the
+// production code, and can express any bug.
 type bug struct {
 	file, old, new string
 	test           string // pattern of the test that must fail

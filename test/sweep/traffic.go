@@ -77,8 +77,8 @@ func (c *cluster) submitUpdate(update uint64, options ...client.Option) {
 		case u.Verdict == outcomecheck.Never && errors.Is(u.Err, client.ErrOverloaded):
 			return u.Err
 		case !c.ownsNumbers && errors.Is(u.Err, client.ErrResultLost):
-			// The client cannot know that no other process has used its number (docs/spec/outcomes.md). None has, so the
-			// checker must find this update in the stream.
+			// The client cannot know that no other process has used its number (docs/spec/client-protocol.md). None
+			// has, so the checker must find this update in the stream.
 			u.Verdict = outcomecheck.Executed
 		case u.Verdict != outcomecheck.Executed:
 			c.fatalf("an update of the client failed: %v; %v", u.Err, c.converged())

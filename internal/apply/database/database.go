@@ -1,5 +1,6 @@
 // Package database resumes an application that stores its own state (app.Database). Replicas, followers and the
-// application socket all call such an application through a Store. See docs/adr/0065-databases.md.
+// application socket all call such an application through a Store. See
+// docs/adr/0019-two-ways-to-an-applications-state.md.
 //
 // After a start, the stream begins at a checkpoint or at its first record, which is usually before the stored position.
 // The Store is then ahead: it skips records and checkpoints up to that position, and checks that they lead to it.

@@ -14,7 +14,7 @@ import (
 )
 
 // This file has the calls that give an application its state: from a checkpoint, and after a long transfer from the
-// spool (docs/adr/0104-long-transfers.md).
+// spool (docs/spec/recovery.md).
 
 var (
 	// errUnread says that the data of a checkpoint could not be read.

@@ -10,7 +10,7 @@ import (
 )
 
 // A follower compares its state with each stable checkpoint. A checkpoint becomes stable after the follower has passed
-// its ordinal, so the follower must know beforehand where to take snapshots (docs/adr/0062-follower-integrity.md).
+// its ordinal, so the follower must know beforehand where to take snapshots (docs/spec/checkpoints.md).
 
 const (
 	// AskDue, as the Index of a question for digests, asks for DueBit.

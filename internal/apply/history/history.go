@@ -1,5 +1,5 @@
 // Package history keeps the records of a stream, for applications that have no other way to their state than to be
-// given every record again (docs/adr/0030-histories.md).
+// given every record again (docs/spec/checkpoints.md).
 //
 // A history is a head with its version, and the records in the canonical form that the digest of the stream is computed
 // over. It has no checksums of its own: that digest, which a quorum of replicas vouches for, shows whether it is right.

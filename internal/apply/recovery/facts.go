@@ -65,7 +65,7 @@ type Transfers struct {
 	Spool     Spool
 }
 
-// Spool describes the records that are kept on disk during a long transfer (docs/adr/0104-long-transfers.md).
+// Spool describes the records that are kept on disk during a long transfer (docs/spec/recovery.md).
 type Spool struct {
 	Phase   SpoolPhase
 	Base    transfer.Target // the checkpoint that they follow; without a spool, that of the last one

@@ -6,7 +6,7 @@ import (
 )
 
 // A checkpoint can take longer to fetch and restore than the peers keep the updates after it. The replica therefore
-// spools those, and computes the next checkpoint that it needs instead of fetching it (docs/adr/0104-long-transfers.md).
+// spools those, and computes the next checkpoint that it needs instead of fetching it (docs/spec/recovery.md).
 
 // Transfer is the part of a Plan that the epoch's fetcher carries out.
 type Transfer struct {

@@ -7,7 +7,7 @@ import (
 )
 
 // PledgeState says whether a replica of a cluster with resets has pledged to follow the key rotation that ends its
-// epoch. Pledges keep a rotation and a reset from succeeding the same epoch (docs/adr/0084-rejoining.md).
+// epoch. Pledges keep a rotation and a reset from succeeding the same epoch (docs/spec/reconfiguration.md).
 type PledgeState string
 
 // The states of a pledge.

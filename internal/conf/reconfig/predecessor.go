@@ -10,7 +10,7 @@ import (
 )
 
 // From rules 7 on, a configuration contains a digest of the reconfiguration that produced it (begun_by). Change.Before
-// covers that digest, so each reconfiguration names its predecessor (docs/adr/0072-filters-and-predecessors.md).
+// covers that digest, so each reconfiguration names its predecessor (docs/spec/reconfiguration.md).
 
 const domainBegunBy = "prime-begun-by-v1\x00"
 

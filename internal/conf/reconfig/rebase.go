@@ -13,7 +13,7 @@ import (
 // A series is an epoch together with the epochs that key rotations begin after it. A change that names a series can end
 // any later epoch of it: Rebase gives the change that epoch's number and keys, and the operators' signatures of the
 // original stay valid. Every change by operators starts a new series, so at most one change of a series takes effect,
-// and only once (docs/adr/0092-rebased-changes.md).
+// and only once (docs/spec/reconfiguration.md).
 
 // SeriesOf returns the digest of the first configuration in the series of c. It is zero before rules 8.
 func SeriesOf(c *config.Cluster) [32]byte {

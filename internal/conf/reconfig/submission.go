@@ -12,7 +12,7 @@ import (
 )
 
 // A forced reconfiguration has a one-time submission key, which replicas never receive. Its signatures show that an
-// operator is submitting the change now, or has completed it (docs/adr/0091-submission-keys.md).
+// operator is submitting the change now, or has completed it (docs/adr/0031-survivors.md).
 
 const (
 	domainSubmission = "prime-submission-v1\x00"

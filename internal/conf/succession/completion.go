@@ -8,7 +8,7 @@ import (
 )
 
 // A forced reconfiguration may leave at most f witnesses. Its completion takes their place: it is the operators' own
-// statement that the epoch has begun (docs/adr/0091-submission-keys.md).
+// statement that the epoch has begun (docs/adr/0031-survivors.md).
 
 // completionRules is the first protocol version whose replicas all store completions.
 const completionRules = 8

@@ -6,8 +6,10 @@ import (
 )
 
 // This file decides which messages are dropped unverified. A consumer that has fallen behind would otherwise spend its
-// time on messages that it then ignores, and never catch up. Only the consumer says what it no longer needs
-// (docs/adr/0072-filters-and-predecessors.md).
+// time on messages that it then ignores, and never catch up. Only the consumer says what it no longer needs, because a
+// filter that drew its own conclusions could disagree with the core. For example, a valid VC-PROOF does not make the
+// shares of its view needless: replicas need them to challenge the leader. The filter lags behind the core, so the core
+// must not depend on it.
 
 // SetNeeds tells the pool which messages the consumer still has a use for.
 func (p *Pool) SetNeeds(n wire.Needs) {

@@ -17,7 +17,7 @@ import (
 //  2. A replica follows its own schedule if a quorum endorses its anchor, or f+1 peers have voted for its cut.
 //  3. Otherwise it fetches the checkpoint that f+1 peers have voted for, which names the cut.
 //
-// Earlier releases send only the vote, which therefore counts as an endorsement (docs/adr/0070-checkpoint-schedule.md).
+// Earlier releases send only the vote, which therefore counts as an endorsement (docs/adr/0016-checkpoints.md).
 
 // cutAgreement is that state. It is nil under later protocol versions, where the decision itself is the cut.
 type cutAgreement struct {

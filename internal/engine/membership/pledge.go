@@ -3,7 +3,7 @@ package membership
 import "github.com/primebft/prime/internal/conf/reconfig"
 
 // In a cluster that allows resets, the replicas that have decided a key rotation can all lose their memory, and would
-// then reset the same epoch. So they store pledges before any of them leaves it (docs/adr/0084-rejoining.md).
+// then reset the same epoch. So they store pledges before any of them leaves it (docs/spec/reconfiguration.md).
 
 // admit returns the change by which the replica may leave its epoch now; nil if it must stay. decided is the change
 // that it would follow if there were no resets, and may be nil.

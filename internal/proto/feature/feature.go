@@ -74,7 +74,7 @@ const (
 	// SequencedReports: the reports that replicas exchange over an overlay network have sequence numbers.
 	SequencedReports Feature = 6
 	// OneExecutionRule: all logs follow the standard execution rule, so no file records which one applies
-	// (docs/adr/0053-one-constructor.md).
+	// (docs/adr/0027-one-host-for-node-and-simulator.md).
 	OneExecutionRule Feature = 6
 	// RequestedCheckpoints: a replica can make a checkpoint due, for a backup (docs/adr/0051-backups.md).
 	RequestedCheckpoints Feature = 6
@@ -92,7 +92,7 @@ const (
 	// PredecessorDigests: a reconfiguration names the digest of its predecessor.
 	PredecessorDigests Feature = 7
 	// Rejoining: a restarted ephemeral replica rotates its key, also in a cluster that allows resets
-	// (docs/adr/0084-rejoining.md).
+	// (docs/spec/reconfiguration.md).
 	Rejoining Feature = 7
 	// SignedBatches: one signature of a client can cover several updates (docs/adr/0088-signed-batches.md).
 	SignedBatches Feature = 7

@@ -7,7 +7,7 @@ import (
 )
 
 // Tally counts what replicas answer to one query, however often it is asked, and says what can be believed
-// (docs/adr/0049-followers.md, points 6 and 8). It keeps one mark and one result of each replica. Every answer that it
+// (docs/spec/client-protocol.md#read-algorithm). It keeps one mark and one result of each replica. Every answer that it
 // is given has to be to a Query that left after the read began.
 type Tally struct {
 	Floor uint64 // no answer from before this ordinal counts; set it before Add

@@ -10,7 +10,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 )
 
-// The three steps of submitting a forced reconfiguration (docs/adr/0091-submission-keys.md).
+// The three steps of submitting a forced reconfiguration (docs/adr/0031-survivors.md).
 const (
 	askOffer    = "offer"
 	askAccept   = "accept"

@@ -68,7 +68,7 @@ func (s *SpoolStatus) Hold() transfer.Hold {
 }
 
 // Spool stores the certified records after a checkpoint, while that is fetched and restored
-// (docs/adr/0104-long-transfers.md). It has a session and a goroutine of its own.
+// (docs/spec/recovery.md). It has a session and a goroutine of its own.
 type Spool struct {
 	o      SpoolOptions
 	life   context.Context

@@ -20,7 +20,7 @@ import (
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
-// OpenHistory opens the history of an application without snapshots (docs/adr/0030-histories.md). It waits for the
+// OpenHistory opens the history of an application without snapshots (docs/spec/checkpoints.md). It waits for the
 // disk, and must precede Run.
 func (s *Service) OpenHistory(a app.Application) (err error) {
 	cfg := &s.o.Config

@@ -19,7 +19,7 @@ import (
 	"github.com/primebft/prime/internal/sys/health"
 )
 
-// This file does the I/O of a long transfer (docs/adr/0104-long-transfers.md). Package recovery makes the decisions.
+// This file does the I/O of a long transfer (docs/spec/recovery.md). Package recovery makes the decisions.
 
 // longTransfer is the epoch's session of the spool. The lock of the Service guards it, and only the fetcher starts and
 // ends a spool.

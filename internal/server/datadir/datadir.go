@@ -1,7 +1,7 @@
 // Package datadir owns the data directory of a replica. It reads the state files once, under the directory's lock, and
 // keeps the resulting value current as it writes them. Files lists everything that the directory can contain.
 //
-// Three rules hold throughout (docs/adr/0075-data-directory.md):
+// Three rules hold throughout:
 //
 //   - A file is absent only if the file system says that it does not exist. Any other error fails the operation.
 //   - A file is replaced atomically, and is durable before the value changes.
@@ -9,6 +9,20 @@
 //
 // The contents of the write-ahead log and of checkpoints belong to their own packages. operators.toml is read when it
 // is needed, because operators install it while the replica runs.
+//
+// The directory is synced before it is read, because a killed process can leave a rename that is visible but not
+// durable. Each JSON state file has a checksum, or a damaged digit would be a valid epoch or ordinal. Configuration
+// files have none, because operators edit them. A damaged file in epochs is not fetched again, because the last one
+// decides which peers the replica trusts. One file for all state would not do: operators read, create and archive
+// several.
+//
+// These changes span several files:
+//
+//   - The next epoch is committed by epochs/N.json, and completed by the configuration files, cluster.toml last.
+//   - State loss is committed by renewal.json, and completed by removing ending.json and writing the new key.
+//   - A key rotation ends with epochs/N.json, and is completed by creating new, and removing the old keys and
+//     renewal.json.
+//   - A first start or an accepted copy is committed by started, and completed by removing new or moved.
 package datadir
 
 import (

@@ -10,7 +10,8 @@ import (
 
 // Up to release 3, a durable replica that was opened with its own transport executed updates by another rule than all
 // other durable replicas: it took no update for a reconfiguration certificate or a filler. Its log does not record
-// that, so a file beside the log does (docs/adr/0053-one-constructor.md). Earlier releases ignore the file.
+// that, so a file beside the log does (docs/adr/0027-one-host-for-node-and-simulator.md). Earlier releases ignore the
+// file.
 
 const (
 	// standardRule is the name of the execution rule of all current replicas.

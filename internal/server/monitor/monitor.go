@@ -1,5 +1,11 @@
 // Package monitor measures a running replica and assesses its health. The node reports events to a Monitor, which
 // counts and logs them. The package never calls the node.
+//
+// Health follows from the age of unfinished work. Timing a call when it returns would not reveal one that hangs, and a
+// replica with a hung disk still executes what its peers order. Ages count ticks, so a paused machine adds at most one.
+// A peer counts towards the quorum while it answers pings or commits: peers' reports of their condition could keep each
+// other stalled. More than f peers that answer pings but withhold votes are noticed only by a replica whose updates
+// wait, and a call that is far slower than its estimate cannot be told from one that hangs.
 package monitor
 
 import (

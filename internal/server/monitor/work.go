@@ -8,7 +8,7 @@ import (
 	"github.com/primebft/prime/internal/sys/choice"
 )
 
-// Limits on the age of unfinished work, in seconds (docs/adr/0080-health.md).
+// Limits on the age of unfinished work, in seconds.
 const (
 	hungAfter = 10 // a file operation, a log write or an application call
 	// stalledAfter applies to accepted updates. It exceeds hungAfter, so that a local cause is reported first.

@@ -6,7 +6,7 @@ import (
 	"github.com/primebft/prime/internal/state/snapshot"
 )
 
-// Mark returns the replica's read index (docs/adr/0049-followers.md); false if it must not answer a barrier.
+// Mark returns the replica's read index (docs/spec/reader-protocol.md); false if it must not answer a barrier.
 func (n *Node) Mark() (mark uint64, ok bool) {
 	mark = n.loop.published.readIndex.Load()
 	return max(mark, 1) - 1, mark > 0

@@ -36,4 +36,10 @@
 //
 // Latency injects one outage, and only in the seeds with a power loss: 25 to 36, and some of 97 to 144. Whichever fault
 // is drawn, its report says "power loss", and the updates that the replica had accepted may be lost.
+//
+// # Why package world is separate
+//
+// The cluster checks a replica's output when the host releases it. The message checkers of world need each step of the
+// core when it becomes durable, and report false violations if they see the host's output instead. A fault or check
+// that world needs too must be added there separately.
 package cluster

@@ -1,5 +1,5 @@
 // Package merkle cuts a checkpoint into blocks of one size and proves each of them by a hash tree (SRDS 2014 section 4;
-// docs/adr/0018-state-transfer.md).
+// docs/adr/0016-checkpoints.md).
 //
 // A checkpoint is one stream of bytes: the head, which is the engine's part, filled up with zeros to whole blocks, then the
 // application's bytes. A Manifest says how long these are and what the root of the tree over all blocks is; the digest of a

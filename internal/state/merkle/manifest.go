@@ -11,7 +11,7 @@ import (
 
 // Sizes of blocks, bytes.
 const (
-	Size    = 256 << 10 // of those that this version makes; see docs/adr/0018-state-transfer.md for why
+	Size    = 256 << 10 // of new checkpoints; smaller blocks cost CPU time, larger ones amplify small changes
 	MinSize = 512
 	MaxSize = 4 << 20
 )

@@ -1,5 +1,5 @@
 // Package transfer brings a checkpoint from other replicas to one that lacks it (SRDS 2014 section 4;
-// docs/adr/0018-state-transfer.md).
+// docs/adr/0016-checkpoints.md).
 //
 // The digest of the checkpoint is certified by a quorum, so it is right whoever sends what. With it the Fetcher checks the
 // manifest, with the manifest's root the leaves, and with the leaves every block; the f digests that the paper has beside each block

@@ -3,6 +3,10 @@
 // Its functions have the signatures and errors of package os. Each passes its path to the FS that is mounted over it.
 // The default is the operating system, and only tests mount another. Intercept observes or fails the calls in a
 // directory.
+//
+// A file system is mounted by path, and not passed as a parameter. Public functions such as config.Load take only
+// paths, and one forgotten parameter would silently bypass the injected faults. A path does not identify its caller, so
+// a test must close a killed replica before it starts the next. Code that needs a descriptor does not run in memory.
 package vfs
 
 import (

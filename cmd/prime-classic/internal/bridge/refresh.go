@@ -4,7 +4,7 @@ import "time"
 
 // A master that has missed signature shares answers no client until its next state transfer. No daemon can see that,
 // so all masters get a transfer in turn. A lost transfer leaves an application without state, so its bridge first
-// probes that enough others have it. See docs/adr/0098-c-applications-recover.md.
+// probes that enough others have it. See docs/spec/classic.md.
 
 const (
 	// Each replica has one turn per round. A refresh takes two requests, and a round leaves a third for restarts.

@@ -12,7 +12,7 @@ import (
 	"github.com/primebft/prime/internal/sys/chans"
 )
 
-// sessions extends tokens when they are used (docs/adr/0063-etcd-shared-frontend-state.md). This frontend knows the
+// sessions extends tokens when they are used (docs/spec/etcd.md). This frontend knows the
 // exact time of each use. It reports a use to the others once that gains a tenth of the token's lifetime.
 type sessions struct {
 	ttl    time.Duration

@@ -12,7 +12,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
 )
 
-// RaiseMode selects what a Raise request does (docs/adr/0064-raised-revisions.md).
+// RaiseMode selects what a Raise request does (docs/spec/etcd.md).
 type RaiseMode int64
 
 // The modes.

@@ -11,7 +11,7 @@ import (
 )
 
 // NewestVersion is the newest store version that this build executes, and the version of new clusters. A released
-// version never changes: TestRecordedHistories pins each (docs/adr/0061-store-versions.md).
+// version never changes: TestRecordedHistories pins each (docs/adr/0052-etcd.md).
 const NewestVersion = 2
 
 // ErrVersion is the outcome of a request that exists only from version 1 on, in a cluster at version 0.

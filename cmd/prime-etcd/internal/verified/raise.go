@@ -23,7 +23,7 @@ import (
 const historyPause = 5 * time.Second
 
 // rollback is what a frontend knows about restores and forced reconfigurations. Both discard revisions that clients
-// may have seen, so the frontend raises the revision before it serves (docs/adr/0064-raised-revisions.md).
+// may have seen, so the frontend raises the revision before it serves (docs/spec/etcd.md).
 type rollback struct {
 	forced atomic.Uint32 // the newest known epoch that began with a checkpoint chosen by operators
 	newest atomic.Uint32 // the newest epoch that forced accounts for; 0 in store version 0
