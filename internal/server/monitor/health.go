@@ -20,8 +20,7 @@ const (
 // Conditions lists all conditions by rising severity.
 var Conditions = []Condition{OK, Busy, Stalled, Unavailable, Unhealthy}
 
-// Down reports whether the replica uses up one of the failures that the cluster tolerates. Busy does not count,
-// or a compromised replica could postpone its rejuvenation by submitting load.
+// Down reports whether the replica uses up one of the failures that the cluster tolerates.
 func (c Condition) Down() bool { return c == Unavailable || c == Unhealthy }
 
 // Health is the assessment of a replica.
