@@ -11,7 +11,7 @@ import (
 )
 
 // A replica that lags drops messages beyond its windows, although a quorum may need its votes for them. So it records
-// what it dropped, and requests it again when the window gets there (docs/adr/0055-requesting-dropped-messages.md).
+// what it dropped, and requests it again when the window gets there (docs/spec/ordering.md).
 
 // dropped is what has been dropped. It is not persisted: after a restart, retransmission and STATUS make up for it.
 type dropped struct {

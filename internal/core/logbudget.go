@@ -12,7 +12,7 @@ import (
 
 // Only a message that changes the state is logged, and windows limit how often most kinds can do that. But a summary, a
 // NEW-LEADER and a CHECKPOINT replace their predecessors, so a Byzantine replica could count up at line speed.
-// Beyond the windows, each of these kinds has a budget for each peer (docs/adr/0097-charged-work.md). A correct peer
+// Beyond the windows, each of these kinds has a budget for each peer (docs/adr/0069-rates.md). A correct peer
 // draws on it only while this replica is far behind.
 const (
 	logDivisor = 4 // of limits.origin_rate

@@ -10,7 +10,7 @@ import (
 
 // The cluster's rates know nothing of the application, and a Byzantine origin has no admission control. So every origin
 // has the same limit on its updates per second, which follows the application's speed and backlog. An origin that wants
-// less is not affected, and no limit outlasts the backlog (docs/adr/0097-charged-work.md). Rations only delay votes, so
+// less is not affected, and no limit outlasts the backlog (docs/adr/0069-rates.md). Rations only delay votes, so
 // they are not logged.
 
 // These keep the cluster going after a few calls that took unusually long.

@@ -14,7 +14,8 @@ import (
 const maxReplicasPerCPU = 4
 
 // shareCPUs limits this process to its share of the CPUs if the whole cluster runs on this machine. Otherwise each
-// replica's scheduler would wake threads for CPUs that the other replicas are using (docs/adr/0068-speed.md).
+// replica's scheduler would wake threads for CPUs that the other replicas are using. The cost is that the leader
+// cannot use idle CPUs, and that Go no longer follows changes of a cgroup's limit.
 func shareCPUs(cfg config.Config, log *slog.Logger) {
 	cpus := runtime.GOMAXPROCS(0)
 	if share := cpuShare(cfg, cpus); share < cpus && os.Getenv("GOMAXPROCS") == "" {

@@ -150,7 +150,7 @@ func (p *partner) due(now clock.Instant) clock.Instant {
 	return p.told.Add(idleEvery)
 }
 
-// hear processes an authentic report, which a node may have replayed (docs/adr/0057-replays-and-link-limits.md).
+// hear processes an authentic report, which a node may have replayed (docs/spec/overlay.md).
 func (p *partner) hear(now clock.Instant, s *sealed, self uint64) {
 	c := s.control()
 	fresh := p.fresh(now, s.life, c.answer)

@@ -2,7 +2,7 @@ package order
 
 import "github.com/primebft/prime/internal/proto/wire"
 
-// What a replica does that may have forgotten proposals and PREPAREs (docs/adr/0048-early-votes.md).
+// What a replica does that may have forgotten proposals and PREPAREs (docs/spec/ordering.md).
 
 // Reserved is for how many ordinals beyond what its log says is executed a replica lets PREPAREs leave early. It
 // belongs to the rules, and may never fall: a start has to abstain from all that an earlier program has let leave.

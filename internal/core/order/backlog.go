@@ -44,7 +44,7 @@ func (s *State) SetUnread(age time.Duration) { s.backlog.unread = age }
 func (s *State) SetOrdering(took time.Duration) { s.backlog.ordering = took }
 
 // estimateTransit is called with the offers of each accepted proposal. Votes often overtake a large proposal, and a
-// RECALL would then bring up to f+k+1 needless copies (docs/adr/0100-throughput.md).
+// RECALL would then bring up to f+k+1 needless copies (docs/spec/latency-bound.md).
 //
 // A Byzantine leader can add this wait to the time of the votes, from which its own limit follows. The wait is
 // therefore only half of that time, and needs a busy origin that is correct if the leader is not.

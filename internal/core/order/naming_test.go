@@ -69,7 +69,8 @@ func TestTimeOf(t *testing.T) {
 	}
 }
 
-// TestExtend is rule 3 of ADR 47. Lane r1 was eligible up to 1, and the rows of time 10 take lane r2 to 2.
+// TestExtend checks when an inlined offer becomes eligible (docs/spec/ordering.md). Lane r1 was eligible up to 1, and
+// the rows of time 10 take lane r2 to 2.
 func TestExtend(t *testing.T) {
 	t.Parallel()
 	type offers = []*wire.Envelope

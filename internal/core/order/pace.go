@@ -11,8 +11,9 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
-// A leader with nothing in flight waits only half of Config.Propose (docs/adr/0068-speed.md). A longer interval
-// or a larger group means that ordinals are expensive, and then the whole interval applies.
+// A leader with nothing in flight waits only half of Config.Propose. A longer interval
+// or a larger group means that ordinals are expensive, and then the whole interval applies. With a quarter of
+// the interval, clients are split over more ordinals, and a single one can outrun limits.history in a short outage.
 const (
 	promptInterval = 2 * time.Millisecond // longest Config.Propose that is shortened
 	promptReplicas = 14                   // largest group in which it is

@@ -9,7 +9,7 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
-// Flow control (docs/adr/0056-overload.md). Every replica verifies and logs every request, and limits.in_flight
+// Flow control (docs/spec/ordering.md). Every replica verifies and logs every request, and limits.in_flight
 // requests can hold many seconds of that work. Peers would take the wait for loss, and the leader's proposals would
 // wait for large WAL commits. So an origin keeps only as much work in flight as a quorum acknowledges within a target
 // latency. The window does not wait for ordering, so a Byzantine leader can neither close nor shrink it. None of this

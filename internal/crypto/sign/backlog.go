@@ -9,7 +9,7 @@ import (
 )
 
 // This file decides which messages bypass a backlog and which are dropped from it. A replica of a saturated cluster has
-// no spare CPU time, so it could never verify a long backlog in order (docs/adr/0056-overload.md).
+// no spare CPU time, so it could never verify a long backlog in order.
 
 // longBacklog is the number of unverified messages in a lane from which catch-up messages bypass it. If they always
 // did, a leader that lags only briefly would start to catch up, and be replaced more often.

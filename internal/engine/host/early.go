@@ -11,7 +11,7 @@ import (
 )
 
 // Proposals and PREPAREs are promises about one view, and a view can be ended. So they leave before they are durable,
-// where a start would know what it may have forgotten (docs/adr/0048-early-votes.md).
+// where a start would know what it may have forgotten (docs/spec/ordering.md).
 
 // early is what may leave before it is durable.
 type early struct {

@@ -4,7 +4,7 @@
 //
 // Classes have strict priority, TIMELY first, except that RECON and BULK are each guaranteed a share of a paced link.
 // Within a class, sources get equal bytes, and a source's frames that yield go after its others. TIMELY is policed per
-// source. The schedulers of several peers can share an Uplink. See docs/adr/0006-one-connection-per-class.md.
+// source. The schedulers of several peers can share an Uplink. See docs/adr/0008-sealed-datagrams.md.
 package schedule
 
 import (

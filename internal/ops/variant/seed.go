@@ -1,5 +1,9 @@
 // Package variant builds a program whose code is laid out as a seed says, and measures how much the layouts of two
 // programs differ. Behaviour stays the same: only places change.
+//
+// Only the linker varies the program, so a variant builds in seconds, and Prime's tests apply to it. The compiler's own
+// seed (-d=ssa/check/seed) is a debugging aid and recompiles everything, disabling inlining slows the code, and a
+// position-independent executable would need the system's loader.
 package variant
 
 import (

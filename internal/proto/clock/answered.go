@@ -3,7 +3,8 @@ package clock
 import "time"
 
 // Patience is how long an Answered waits at most, whatever is under way. Between machines of one site an answer
-// is there much sooner, and between sites things are spaced further apart anyway.
+// is there much sooner, and between sites things are spaced further apart anyway. With 8 ms, overloaded machines
+// order fewer updates. Making requests wait in the same way was tried and gained nothing.
 const Patience = 16 * time.Millisecond
 
 // Answered is a Pacer for what is answered: when Most are under way the next waits for an answer, for Patience

@@ -48,7 +48,7 @@ const (
 // Features of version 4.
 const (
 	// Offers: a proposal names and carries requests that were offered to the leader
-	// (docs/adr/0047-offered-requests.md).
+	// (docs/spec/ordering.md).
 	Offers Feature = 4
 	// IdleReplicas: a replica that has nothing to order sends fewer messages.
 	IdleReplicas Feature = 4
@@ -60,7 +60,7 @@ const (
 
 // Features of version 5.
 const (
-	// EarlyVotes: proposals and PREPAREs do not wait for the disk (docs/adr/0048-early-votes.md).
+	// EarlyVotes: proposals and PREPAREs do not wait for the disk (docs/spec/ordering.md).
 	EarlyVotes Feature = 5
 )
 
@@ -94,7 +94,7 @@ const (
 	// Rejoining: a restarted ephemeral replica rotates its key, also in a cluster that allows resets
 	// (docs/spec/reconfiguration.md).
 	Rejoining Feature = 7
-	// SignedBatches: one signature of a client can cover several updates (docs/adr/0088-signed-batches.md).
+	// SignedBatches: one signature of a client can cover several updates (docs/adr/0007-signatures.md).
 	SignedBatches Feature = 7
 )
 
@@ -108,7 +108,7 @@ const (
 	// That replica needs such proof itself, by the preceding epoch's f.
 	ProvenMembers Feature = 8
 	// ChargedWork: only the first reconfiguration certificate of a request counts, client signatures in inlined requests
-	// count against the rates, and origins share the application's time (docs/adr/0097-charged-work.md).
+	// count against the rates, and origins share the application's time (docs/adr/0069-rates.md).
 	ChargedWork Feature = 8
 )
 

@@ -59,5 +59,5 @@
 // Read controller.go, window.go and overload.go, and then assured.go and trips.go. measure.go connects the controller
 // to the Queue. For the path of an entry, read Queue.Push, Queue.Run (dispatch.go) and fair.go.
 //
-// docs/spec/admission.md explains the rules, and docs/internals/overload.md names the test that needs each of them.
+// docs/spec/admission.md explains the rules, and names the test that needs each of them.
 package admission

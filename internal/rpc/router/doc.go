@@ -1,7 +1,7 @@
 // Package router decides to which replicas the Go client sends an update, and when. One replica suffices to introduce
 // an update, and every further copy adds load, but that replica may be faulty. The router therefore sends an update to
 // one replica, measures the latency, and turns to others if the update is refused or late. Its decisions affect only
-// latency and load: package outcome verifies the results. See docs/adr/0087-choosing-replicas.md.
+// latency and load: package outcome verifies the results. See docs/spec/client-protocol.md.
 //
 // Start at [Router.Send], then read [Router.Tick] and [Router.Finish]. The router reads no clock and does no I/O: it is
 // given the time, and queues frames on a [Link]. The client serializes all calls, except where [Probe] says otherwise.

@@ -11,7 +11,7 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
-// What origins and leaders do with offers (docs/adr/0047-offered-requests.md).
+// What origins and leaders do with offers (docs/spec/ordering.md).
 
 // longAgo is the time of an offer that any proposal may name.
 const longAgo = math.MinInt64

@@ -8,7 +8,7 @@ import (
 )
 
 // TestPatientLeader: at one site, where nothing but the leader is slow, a leader that delays for as long as it
-// keeps its place makes the median latency no more than twice what six ways take without an attack (ADR 36). It can
+// keeps its place makes the median latency no more than twice what six ways take without an attack. It can
 // always deny updates the four ways. What a leader may ever take, which is made for machines that stand still, does not
 // matter there.
 func TestPatientLeader(t *testing.T) {

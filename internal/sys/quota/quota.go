@@ -1,4 +1,4 @@
-// Package quota shares a rate of work between the parties that use a port (docs/adr/0058-quotas-at-ports.md).
+// Package quota shares a rate of work between the parties that use a port (docs/internals/limits.md).
 //
 // Each party has a debt, which does not end with its connections. The debts of all parties drain at equal shares of the
 // rate, so a party that is alone gets all of it. A party waits only for its own debt, and a waiter reserves nothing.

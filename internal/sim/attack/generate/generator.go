@@ -5,6 +5,11 @@
 // The generator finds fields by reflection, so a new field needs no change here. A new kind needs an entry in
 // prototypes, and a case in Generator.repair if its fields depend on each other. TestEveryFieldReachesItsExtremes fails
 // until it has them.
+//
+// Some mutations are not repaired, so that a check missing from the decoder shows. Most attacks avoid provable
+// equivocation, because a blacklisted replica is ignored. Many also withhold votes and repairs, or the adversary's own
+// core would hide a stall. Faults that need several exact values at once are found rarely, and messages that are merely
+// expensive never, because these runs do not measure CPU time.
 package generate
 
 import (

@@ -1,6 +1,6 @@
 // Package shape is a Byzantine replica that shapes its traffic. All its messages are valid and consistent, so it is
 // never proven faulty, but a Strategy decides their size, order, rate and recipients. Strategies can be drawn, mutated,
-// printed and parsed, so that a search can look for the worst one (docs/adr/0071-searching-adversary.md).
+// printed and parsed, so that a search can look for the worst one (docs/internals/latency-simulation.md).
 package shape
 
 import (
