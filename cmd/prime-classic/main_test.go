@@ -128,6 +128,7 @@ func TestRefreshDefault(t *testing.T) {
 		"plain:false plain:false", "refresh:true plain:false", "no-refresh:false plain:false refresh:true",
 		"1.8.0 plain:true plain:true", "1.8.0 no-refresh:false plain:false", "1.8.0 refresh:true lose-log plain:true",
 		"plain:false damage plain:error no-refresh:false plain:false",
+		"plain:false damage refresh:true refresh:true",
 	} {
 		dir := t.TempDir()
 		for step := range strings.FieldsSeq(history) {

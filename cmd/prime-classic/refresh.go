@@ -39,9 +39,9 @@ func (f refreshFlags) refreshes(dir string, log *slog.Logger) (bool, error) {
 		}
 	case err != nil:
 		return false, err
-	case stored != "on" && stored != "off":
+	case stored != "on" && stored != "off" && !f.Refresh:
 		return false, &config.Problem{File: file, What: `it contains neither "on" nor "off"`,
-			Remedy: "write one of them into it, or start with --no-refresh"}
+			Remedy: "start with --refresh or --no-refresh"}
 	}
 	if setting != stored {
 		if err := fsutil.Replace(file, []byte(setting+"\n")); err != nil {

@@ -51,6 +51,8 @@ type cli struct {
 	Backup     backupCmd     `cmd:"" group:"Recovery commands:" help:"Back up a running cluster, or verify a backup."`
 	Restore    restoreCmd    `cmd:"" group:"Recovery commands:" help:"Initialize a new cluster from a backup."`
 
+	ConfirmMove confirmMoveCmd `cmd:"" group:"Recovery commands:" help:"Confirm that a copied directory is current."`
+
 	Topology topologyCmd `cmd:"" group:"Overlay network commands:" help:"Create, import, validate, show or sign an overlay network topology."`
 	Overlay  overlayCmd  `cmd:"" group:"Overlay network commands:" help:"Run one node of an overlay network between sites."`
 

@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/shell"
 	"github.com/primebft/prime/storage"
 )
 
@@ -200,11 +201,16 @@ func errNoRotation(cfg config.Config, why string) error {
 }
 
 func ifNew(cfg config.Config) string {
-	return "if it has never run, create the file " + filepath.Join(cfg.Dir, config.NewFile) +
+	action := "create the file "
+	if len(cfg.Cluster.Replicas) == 1 {
+		action = "run " + shell.Command("prime", "first-start", "--dir", cfg.Dir) + ", which creates "
+	}
+	return "if it has never run, " + action + filepath.Join(cfg.Dir, config.NewFile) +
 		" (in Go, call config.MarkNew once)"
 }
 
 func ifMoved(cfg config.Config) string {
-	return "if the copy is complete and the replica has not run since it was made, create the file " +
+	return "if the copy is complete and the replica has not run since it was made, run " +
+		shell.Command("prime", "confirm-move", "--dir", cfg.Dir) + ", which creates " +
 		filepath.Join(cfg.Dir, datadir.MovedFile)
 }
