@@ -26,21 +26,21 @@ func TestMetricsPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const head = "| metric | labels | kind | meaning |\n|---|---|---|---|\n"
+	const head = "| metric and labels | kind | meaning |\n|---|---|---|\n"
 	before, _, _ := bytes.Cut(page, []byte(head))
 	want := bytes.NewBuffer(bytes.Clone(before))
 	want.WriteString(head)
-	fmt.Fprintf(want, "| `%s` | | gauge | %s |\n", answeringName, answeringHelp)
+	fmt.Fprintf(want, "| `%s` | gauge | %s |\n", answeringName, answeringHelp)
 	for _, m := range metrics {
 		kind := map[prometheus.ValueType]string{gauge: "gauge", counter: "counter"}[m.kind]
 		if kind == "" {
 			kind = "histogram"
 		}
 		labels := ""
-		for _, l := range m.labels {
-			labels += " `" + l + "`"
+		if len(m.labels) > 0 {
+			labels = "{" + strings.Join(m.labels, ",") + "}"
 		}
-		fmt.Fprintf(want, "| `%s` |%s | %s | %s |\n", m.name, labels, kind, m.help)
+		fmt.Fprintf(want, "| `%s%s` | %s | %s |\n", m.name, labels, kind, m.help)
 	}
 	if *rewrite {
 		if err := os.WriteFile(path, want.Bytes(), 0o644); err != nil {

@@ -36,8 +36,12 @@ func configurationPage(t *testing.T) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
+	refusals, err := os.ReadFile(filepath.Join("testdata", "refusals.txt")) // written by test/matrix
+	if err != nil {
+		t.Fatal(err)
+	}
 	tables := strings.NewReplacer("{cluster.toml}\n", clusterTable(), "{node.toml}\n", nodeTable(),
-		"{safe ranges}\n", safeTable())
+		"{refusals}\n", string(refusals))
 	return []byte(tables.Replace(string(text)))
 }
 
@@ -50,22 +54,24 @@ func clusterTable() string {
 	c.secureByDefault()
 	chosen := func(s setting[Cluster]) bool { return slices.Contains(chosenSettings, s.path()) }
 	first := slices.DeleteFunc(slices.Clone(clusterSettings), func(s setting[Cluster]) bool { return !chosen(s) })
+	var maintained []string
 	for _, s := range slices.Concat(first, slices.DeleteFunc(slices.Clone(clusterSettings), chosen)) {
 		if !s.offered() {
 			continue
 		}
-		value := "`" + s.at(&c).literal() + "`"
-		if s.path() == "id" {
-			value = "random"
+		if s.table == "" && s.key != "rules" && !chosen(s) && !slices.Contains(rareSettings, s.key) {
+			maintained = append(maintained, "`"+s.key+"`")
+			continue
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.path(), value, flat(s.doc))
+		fmt.Fprintf(&b, "| `%s` | `%s` | %s |\n", s.path(), s.at(&c).literal(), flat(s.doc))
 	}
 	b.WriteString("| `clients` | the key of `client.key` | Public keys that may submit updates, or `\"any\"`. |\n" +
 		"| `readers` | the key of `client.key` | Public keys that may read every update, or `\"any\"`. " +
-		"Replicas always may. Requires rules 4 or later. |\n" +
+		"Replicas always may. |\n" +
 		"| `[[replica]]` | | One table per replica, by ascending `id`: its addresses `peers` and `clients`, and its " +
-		"`public_key`. `local_clients` is a [forwarded port](../operate/install.md#forwarded-ports). " +
-		"Prime adds `share_key`, `identity` and `device_key` where needed. |\n")
+		"`public_key`. `local_clients` is a [forwarded port](../operate/install.md#forwarded-ports). |\n")
+	fmt.Fprintf(&b, "\nPrime maintains %s, and each\nreplica's `share_key`, `identity` and `device_key`.\n",
+		strings.Join(maintained, ", "))
 	return b.String()
 }
 
@@ -89,19 +95,6 @@ func nodeTable() string {
 			values = values[:1]
 		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.path(), strings.Join(values, ", "), flat(s.doc))
-	}
-	return b.String()
-}
-
-// safeTable has the settings of node.toml that have unsafe values.
-func safeTable() string {
-	var b strings.Builder
-	b.WriteString("| setting | safe range | reason |\n|---|---|---|\n")
-	n := LAN()
-	for _, row := range safeRanges {
-		if row.within != nil {
-			fmt.Fprintf(&b, "| `%s` | %s | %s |\n", row.setting, row.within(&n).text, row.reason)
-		}
 	}
 	return b.String()
 }

@@ -34,8 +34,9 @@ const (
 	sameApp      = "must be equal at all replicas; `prime config check` compares the replicas in a cluster's directory"
 )
 
-// safeRanges has one row for each of nodeSettings. The values in use, the warning at start, the report of Check and
-// the table in docs/reference/configuration.md all come from it.
+// safeRanges has one row for each of nodeSettings. The values in use, the warning at start and the report of Check
+// all come from it. Within these ranges, a replica allows a leader at most 10 s, or suspect.k_lat round trips plus 5 s
+// if that is more. Stricter [suspect] values do no harm, because one vote cannot replace a leader.
 var safeRanges = []safeRange{
 	{"preset", nil, "every preset is within all safe ranges"},
 	{"id", nil, "must match the replica's key"},

@@ -26,9 +26,9 @@ type backupTakeCmd struct {
 	Dir     string        `required:"" placeholder:"DIR" help:"Cluster directory, or a copy of cluster.toml."`
 	Key     string        `placeholder:"FILE" help:"Private key of a reader. Default: DIR/client.key. Not needed if any key may read."`
 	Newest  bool          `help:"Use the newest existing checkpoint instead of waiting. Later updates are not included."`
-	Timeout time.Duration `default:"3h" help:"Time limit for the whole backup. Without this flag, the limit applies only to the time without progress."`
+	Timeout time.Duration `default:"3h" help:"Time limit for the whole backup. The default limits only the time without progress."`
 	JSON    bool          `name:"json" help:"Print the result as JSON."`
-	File    string        `arg:"" help:"File to create. It must not exist. - is a file name, not standard output."`
+	File    string        `arg:"" help:"New file to create. - is not standard output."`
 }
 
 // Help is shown below the flags.

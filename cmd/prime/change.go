@@ -40,22 +40,22 @@ type askFlags struct {
 type changeMakeCmd struct {
 	changeFlags
 	Settings       []string      `arg:"" optional:"" name:"setting=value" help:"Settings of cluster.toml, for example limits.sessions=20000, clients=any or clients=none."`
-	AddClient      []string      `sep:"none" placeholder:"KEY|FILE" help:"Add a client's public key, or a file with one key per line, to the allowlist."`
-	RemoveClient   []string      `sep:"none" placeholder:"KEY|FILE" help:"Revoke a public key, both as a client and as a reader. With --add-reader, it stays a reader."`
+	AddClient      []string      `sep:"none" placeholder:"KEY|FILE" help:"Authorize a client's public key, or a file with one key per line."`
+	RemoveClient   []string      `sep:"none" placeholder:"KEY|FILE" help:"Revoke a key as client and reader. With --add-reader, it stays a reader."`
 	AddReader      []string      `sep:"none" placeholder:"KEY|FILE" help:"Authorize a public key to read every update."`
-	RemoveReader   []string      `sep:"none" placeholder:"KEY|FILE" help:"Revoke a public key, both as a reader and as a client. With --add-client, it stays a client."`
+	RemoveReader   []string      `sep:"none" placeholder:"KEY|FILE" help:"Revoke a key as reader and client. With --add-client, it stays a client."`
 	AddReplica     []string      `sep:"none" placeholder:"FILE" help:"Add a replica, given its public key file from prime keygen."`
-	ReplaceReplica []string      `sep:"none" placeholder:"FILE" help:"Replace the replica that has the same ID as this public key file."`
+	ReplaceReplica []string      `sep:"none" placeholder:"FILE" help:"Replace the replica with the ID of this public key file."`
 	RemoveReplica  []string      `placeholder:"rN" help:"Remove a replica. The highest-numbered replica takes over its ID."`
 	AddOperator    []string      `sep:"none" placeholder:"KEY|FILE" help:"Authorize an operator's public key to sign later changes."`
 	RemoveOperator []string      `sep:"none" placeholder:"KEY|FILE" help:"Revoke an operator's public key for later changes."`
 	Quorum         int           `placeholder:"N" help:"Number of operator signatures that later changes require."`
 	Absent         []string      `placeholder:"rN" help:"Proceed without the vote of this replica. It catches up automatically later."`
 	OperatorKey    string        `placeholder:"FILE" help:"Your operator private key."`
-	Out            string        `placeholder:"FILE" help:"Write the signed change to a new file for other operators, instead of submitting it."`
+	Out            string        `placeholder:"FILE" help:"Only write the signed change to a new file, for other operators."`
 	Valid          time.Duration `help:"How long the signed change stays valid. Default: 15m, or 72h with --out."`
-	Timeout        time.Duration `default:"10m" help:"How long to wait for the next epoch to start. Collecting the votes, and finding out why a change failed, take extra time."`
-	DryRun         bool          `help:"Show what would change, without changing anything."`
+	Timeout        time.Duration `default:"10m" help:"How long to wait for the next epoch. Collecting votes and diagnosing a failure take extra time."`
+	DryRun         bool          `help:"Only show what would change."`
 	Survivors      bool          `help:"Force a reconfiguration with the surviving replicas after permanent quorum loss."`
 	From           string        `placeholder:"rN" help:"With --survivors: continue from this replica's state, even if too few others confirm it."`
 	frontendFlags

@@ -38,7 +38,7 @@ func (c *changeSignCmd) Run(g *globals) error {
 type changeSubmitCmd struct {
 	changeFlags
 	Absent  []string      `placeholder:"rN" help:"Also proceed without the vote of this replica."`
-	Timeout time.Duration `default:"10m" help:"How long to wait for the next epoch to start. Collecting the votes, and finding out why a change failed, take extra time."`
+	Timeout time.Duration `default:"10m" help:"How long to wait for the next epoch. Collecting votes and diagnosing a failure take extra time."`
 	File    string        `arg:"" help:"Change file with enough operator signatures."`
 }
 

@@ -14,9 +14,9 @@ import (
 
 // keygenCmd is prime keygen.
 type keygenCmd struct {
-	Dir      string `required:"" placeholder:"DIR" help:"Replica directory to create. It must be empty or not exist."`
+	Dir      string `required:"" placeholder:"DIR" help:"New or empty replica directory."`
 	ID       int    `name:"id" required:"" help:"Replica ID, from 1 to n."`
-	Host     string `default:"127.0.0.1" help:"Host name or address at which the other machines reach this one."`
+	Host     string `default:"127.0.0.1" help:"Host name or address at which others reach this machine."`
 	BasePort int    `default:"7100" help:"Replica i listens for replicas on this port + 2(i-1), and for clients on the next port."`
 	Proof    string `enum:"list,bls" default:"list" help:"list or bls, as for prime join. With bls, the public key file includes an encryption key for dealings."`
 	Device   string `placeholder:"DEVICE" help:"Create the identity key in a TPM 2.0 (usually /dev/tpmrm0) or a token (pkcs11:... URI)."`

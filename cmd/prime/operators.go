@@ -77,7 +77,7 @@ func readOperators(flag string, quorum int, words []string) (o reconfig.Operator
 // operatorsKeygenCmd is prime operators keygen.
 type operatorsKeygenCmd struct {
 	JSON bool   `name:"json" help:"Print the result as JSON."`
-	File string `arg:"" help:"File to create. It must not exist."`
+	File string `arg:"" help:"New file to create."`
 }
 
 // Help is shown below the flags.

@@ -10,8 +10,10 @@ import (
 )
 
 // cliReference returns the Markdown reference of a program: its global flags, and then the usage, summary, arguments
-// and flags of every visible command, under the headings of its help.
+// and flags of every visible command, under the headings of its help. Testing and import commands get only
+// their summary.
 func cliReference(program *kong.Node) string {
+	const testingGroup = "Testing and analysis commands:"
 	var b strings.Builder
 	described := map[string]string{}
 	b.WriteString("## Global flags\n")
@@ -21,13 +23,31 @@ func cliReference(program *kong.Node) string {
 		if g := command.ClosestGroup(); g != nil && g.Title != group {
 			group = g.Title
 			fmt.Fprintf(&b, "\n## %s\n", strings.TrimSuffix(group, ":"))
+			if group == testingGroup {
+				b.WriteString("\nRun a command with `--help` for its flags and the meaning of its output.\n\n")
+			}
+		}
+		if group == testingGroup {
+			b.WriteString(wrapItem("- `" + command.FullPath() + "`: " + markdown(command.Help)))
+			continue
 		}
 		fmt.Fprintf(&b, "\n### %s\n\n%s\n\n", command.FullPath(), markdown(command.Help))
-		fmt.Fprintf(&b, "`%s %s`\n", program.Name, command.Summary())
+		if command.Name == "import" { // used once, and described with the migration
+			b.WriteString("Run the command with `--help` for its flags.\n")
+			continue
+		}
+		usage := strings.TrimSuffix(command.Summary(), " [flags]")
+		if slices.ContainsFunc(command.Flags, plainJSON) {
+			usage += " [--json]"
+		}
+		fmt.Fprintf(&b, "`%s %s`\n", program.Name, usage)
 		flagList(&b, command, described)
 	}
 	return b.String()
 }
+
+// plainJSON reports whether f is a --json whose help says no more than the page's introduction.
+func plainJSON(f *kong.Flag) bool { return f.Name == "json" && f.Help == "Print the result as JSON." }
 
 // flagList writes the positional arguments and visible flags of one command. described maps each flag and its help to
 // the first command that has it; later commands refer to that one, unless the flag is required.
@@ -39,7 +59,7 @@ func flagList(b *strings.Builder, n *kong.Node, described map[string]string) {
 	}
 	shared := map[string][]string{}
 	for _, f := range n.Flags {
-		if f.Hidden {
+		if f.Hidden || plainJSON(f) || strings.HasPrefix(f.Help, "For tests:") {
 			continue
 		}
 		name := "--" + f.Name

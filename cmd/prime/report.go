@@ -26,7 +26,7 @@ import (
 
 // reportCmd is prime report.
 type reportCmd struct {
-	Dir     string `required:"" placeholder:"DIR" help:"Replica directory (such as demo/r1) or cluster directory (demo)."`
+	Dir     string `required:"" placeholder:"DIR" help:"Replica or cluster directory."`
 	Out     string `placeholder:"FILE" help:"Archive to create. Default: prime-report-NAME-TIME.tar.gz in the current directory."`
 	Log     string `placeholder:"FILE" help:"The replica's log file, if its log is not in the systemd journal."`
 	Clients bool   `help:"Keep client addresses in the log."`

@@ -28,7 +28,7 @@ const statusTimeout = 5 * time.Second
 
 // statusCmd is prime status.
 type statusCmd struct {
-	Dir  string `required:"" placeholder:"DIR" help:"Replica directory (such as demo/r1) or cluster directory (demo)."`
+	Dir  string `required:"" placeholder:"DIR" help:"Replica or cluster directory."`
 	JSON bool   `name:"json" help:"Print the full status as JSON."`
 	Wait bool   `help:"First wait until the replica or the whole cluster is healthy."`
 

@@ -21,7 +21,7 @@ import (
 
 // topCmd is prime top.
 type topCmd struct {
-	Dir   string        `required:"" placeholder:"DIR" help:"Cluster directory (such as demo), or one of its replica directories."`
+	Dir   string        `required:"" placeholder:"DIR" help:"Cluster directory, or one of its replica directories."`
 	Every time.Duration `default:"1s" help:"Refresh interval."`
 }
 

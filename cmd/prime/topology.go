@@ -30,7 +30,7 @@ type topologyCmd struct {
 
 // networkFlags is what the folder of a network is made with.
 type networkFlags struct {
-	Dir         string `required:"" placeholder:"DIR" help:"Directory to create. It must not exist."`
+	Dir         string `required:"" placeholder:"DIR" help:"New directory to create."`
 	Cluster     string `placeholder:"DIR" help:"Directory of the cluster whose operators sign the topology."`
 	OperatorKey string `placeholder:"FILE" help:"Your operator private key. Default: operator.key in --cluster, or a new key without --cluster."`
 	JSON        bool   `name:"json" help:"Print the result as JSON."`

@@ -17,7 +17,7 @@ import (
 
 // watchCmd is prime watch.
 type watchCmd struct {
-	Dir   string `required:"" placeholder:"DIR" help:"Directory of a running replica, for example demo/r1."`
+	Dir   string `required:"" placeholder:"DIR" help:"Directory of a running replica."`
 	From  uint64 `placeholder:"ORDINAL" help:"First ordinal to print. Default: only new records."`
 	Count uint64 `placeholder:"N" help:"Exit after this many records, including no-ops. Default: no limit."`
 	JSON  bool   `name:"json" help:"Print one JSON object per record, with the payload in base64."`

@@ -26,7 +26,7 @@ const heapAtFullLoad = 1 << 30
 
 // Flags are those of a command that runs a replica.
 type Flags struct {
-	Dir      string `required:"" placeholder:"DIR" help:"Replica directory, for example demo/r1."`
+	Dir      string `required:"" placeholder:"DIR" help:"Replica directory."`
 	Settings string `placeholder:"DIR" help:"Read-only directory that supplies the settings and keys missing from --dir."`
 	Admin    string `placeholder:"HOST:PORT" help:"Address for metrics and health checks, or \"off\". Overrides admin.listen in node.toml."`
 }

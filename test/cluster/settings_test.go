@@ -5,7 +5,6 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -45,16 +44,30 @@ func TestOnePingZeroKeepsDeadLeader(t *testing.T) {
 	}
 }
 
-// TestEveryOptionHasAVerdict fails when an option of Open is missing from the table in docs/reference/configuration.md.
+// verdicts has, for each option of Open, the words in which its doc comment states its effect on the cluster. They are
+// empty if it has none.
+var verdicts = map[string]string{
+	"WithTransport":        "refuses to vote",
+	"WithWrappedTransport": "acts like a faulty network",
+	"WithListeners":        "",
+	"WithoutClients":       "Clients still need replies",
+	"WithControlSocket":    "",
+	"WithoutControlSocket": "",
+	"WithLogger":           "pauses the replica",
+	"WithTroubles":         "",
+	"WithConfigCheck":      "refuses to vote",
+	"WithTick":             "written to every replica's log",
+	"WithThreshold":        "",
+	"WithChecks":           "stops the replica",
+	"WithDisk":             "makes it faulty",
+}
+
+// TestEveryOptionHasAVerdict fails when an option of Open is missing from verdicts, or its comment omits its effect.
 func TestEveryOptionHasAVerdict(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs/reference/configuration.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	files, _ := filepath.Glob(filepath.Join("..", "..", "*.go"))
 	options := 0
 	for _, name := range slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") }) {
-		file, err := parser.ParseFile(token.NewFileSet(), name, nil, 0)
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -64,13 +77,15 @@ func TestEveryOptionHasAVerdict(t *testing.T) {
 				fmt.Sprint(f.Type.Results.List[0].Type) != "Option" {
 				continue
 			}
-			if options++; !strings.Contains(string(page), "\n| `"+f.Name.Name+"` |") {
-				t.Errorf("%s has no row in config/testdata/configuration.txt: say whether it can harm a cluster", f.Name)
+			options++
+			verdict, listed := verdicts[f.Name.Name]
+			if !listed || !strings.Contains(strings.ReplaceAll(f.Doc.Text(), "\n", " "), verdict) {
+				t.Errorf("%s: say in verdicts and in its doc comment whether it can harm a cluster", f.Name)
 			}
 		}
 	}
-	if rows := strings.Count(string(page), "\n| `With"); rows != options {
-		t.Errorf("%d options, and %d rows", options, rows)
+	if len(verdicts) != options {
+		t.Errorf("%d options, and %d verdicts", options, len(verdicts))
 	}
 }
 

@@ -110,9 +110,6 @@ func settingDefaults(page string) map[string]string {
 	row := regexp.MustCompile("(?m)^\\| `([a-z_]+\\.[a-z_]+)` \\| ([^|]+) \\|")
 	number := regexp.MustCompile(`^([\d.]+)([A-Za-z]*)$`)
 	for _, m := range row.FindAllStringSubmatch(page, -1) {
-		if _, ok := defaults[m[1]]; ok {
-			continue // the table of safe ranges
-		}
 		defaults[m[1]] = ""
 		presets := strings.Split(m[2], ", ") // one value, or those of local, lan and wan
 		if v := number.FindStringSubmatch(strings.Trim(presets[len(presets)/2], "`\"")); v != nil && v[1] != "0" {

@@ -68,7 +68,7 @@ func TestWholeReadsAreLimited(t *testing.T) {
 			if i := slices.Index(streams, s.path+": "+name); i >= 0 {
 				streams = slices.Delete(streams, i, i+1)
 			} else {
-				t.Errorf("%s uses %s: use vfs.ReadAll, and state the limit in docs/reference/file-sizes.md",
+				t.Errorf("%s uses %s: use vfs.ReadAll, and state the limit in docs/reference/files.md",
 					s.path, name)
 			}
 		}

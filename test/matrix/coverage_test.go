@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the generated tables of docs/reference/combinations.md")
+var rewrite = flag.Bool("rewrite", false, "write the generated tables")
 
 // pair is two values of different dimensions.
 type pair [2]value
@@ -79,22 +79,22 @@ func TestEveryPairIsCovered(t *testing.T) {
 	}
 }
 
-// TestManualHasTheMatrix: the tables of docs/reference/combinations.md are those that TestMatrix asserts.
-func TestManualHasTheMatrix(t *testing.T) {
-	const begin, end = "<!-- generated: go test ./test/matrix -run TestManual -rewrite -->\n", "<!-- end -->\n"
-	file := filepath.Join(root, "docs/reference/combinations.md")
-	text, err := os.ReadFile(file)
-	must(t, err)
-	before, rest, _ := strings.Cut(string(text), begin)
-	got, after, ok := strings.Cut(rest, end)
-	if !ok {
-		t.Fatalf("%s lacks the lines %q and %q", file, begin, end)
-	}
-	want := "\n" + pairTable() + "\n" + limitTable() + "\n"
-	if *rewrite {
-		must(t, os.WriteFile(file, []byte(before+begin+want+end+after), 0o644))
-	} else if got != want {
-		t.Errorf("%s is out of date; run this test with -rewrite. It should have:\n%s", file, want)
+// TestTablesAreCurrent: the table of pairs, and the refusals that the manual's configuration page includes, are those
+// that TestMatrix asserts.
+func TestTablesAreCurrent(t *testing.T) {
+	for name, want := range map[string]string{
+		"test/matrix/testdata/pairs.txt": pairTable(),
+		"config/testdata/refusals.txt":   limitTable(),
+	} {
+		file := filepath.Join(root, name)
+		if *rewrite {
+			must(t, os.WriteFile(file, []byte(want), 0o644))
+		}
+		got, err := os.ReadFile(file)
+		must(t, err)
+		if string(got) != want {
+			t.Errorf("%s is out of date; run this test with -rewrite. It should have:\n%s", name, want)
+		}
 	}
 }
 
@@ -138,10 +138,25 @@ func (p pair) cell() string {
 	return cmp.Or(strings.Join(working, ", "), "none")
 }
 
+// limitTable has one row for the operations that the same replicas refuse in the same way.
 func limitTable() string {
-	table := header("refused", "replica", "the error contains", "remedy")
-	for _, l := range limits {
-		table += row(string(l.operation), l.who, "`"+l.reason+"`", l.remedy)
+	table := header("replica", "cannot", "the error contains", "remedy")
+	for i, l := range limits {
+		same := func(m limit) bool { return m.who == l.who && m.reason == l.reason && m.remedy == l.remedy }
+		if slices.IndexFunc(limits, same) < i {
+			continue
+		}
+		var refused []string
+		for _, m := range limits {
+			if same(m) {
+				refused = append(refused, verbs[m.operation])
+			}
+		}
+		table += row(l.who, strings.Join(refused, " or "), "`"+l.reason+"`", l.remedy)
 	}
 	return table
+}
+
+var verbs = map[operation]string{
+	restart: "restart", vote: "vote", follow: "enter the next epoch", rotate: "rotate its key",
 }

@@ -1,6 +1,8 @@
 // Package matrix tests which settings of a replica work together. Real processes cover every pair of storage mode,
 // transport, kind of application and client port, through a restart, a reconfiguration and a key rotation.
-// docs/reference/combinations.md is generated from the same table.
+// testdata/pairs.txt shows the operations that each pair allows, in a cluster without resets. It and the refusals in
+// docs/reference/configuration.md are generated from the same table. Some pairs need internal packages: only prime run
+// serves the application socket, and it has no equivalent of WithTransport or WithoutClients.
 package matrix
 
 import (

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// value is one value of a dimension, by its name in the manual.
+// value is one value of a dimension, by its name in testdata/pairs.txt.
 type value string
 
 const (
@@ -64,7 +64,7 @@ func (s setup) certifies(other setup) bool {
 	return reachable && s.limit(vote) == nil
 }
 
-// operation is something that the matrix does to each replica, by its name in the manual.
+// operation is something that the matrix does to each replica.
 type operation string
 
 const (
@@ -90,22 +90,23 @@ func is(v value) func(setup) bool { return func(s setup) bool { return s.has(v) 
 
 // limits lists all refusals. If several apply to an operation, the replica reports the first.
 var limits = []limit{
-	{restart, "ephemeral; own transport, or no port at all", setup.cannotRejoin, "data directory has been used",
-		"Set `storage.mode = \"durable\"`: the replica comes back with a new key.",
+	{restart, "ephemeral, with `WithTransport` or no port", setup.cannotRejoin, "data directory has been used",
+		"Make it durable.",
 		func(s *setup) { s.storage = durable }},
-	{vote, "no client port", is(noPort), "connection refused",
-		"Name the replica in `--absent`.", nil},
-	{vote, "own transport", is(own), "WithTransport",
-		"Name the replica in `--absent`, or restart it without the option.", nil},
-	{vote, "ephemeral; in process, no snapshots", func(s setup) bool { return s.has(ephemeral) && s.has(embeddedPlain) },
-		"its application has no snapshots", "Name the replica in `--absent`.", nil},
-	{follow, "own transport", is(own), "the epoch that the replica's transport serves has ended",
-		"The replica stops. Open it again with a transport for the new configuration.", nil},
-	{rotate, "ephemeral; own transport, or no port at all", setup.cannotRejoin, "data directory has been used",
-		"Set `storage.mode = \"durable\"`: the replica comes back with a new key.",
+	{vote, "`WithoutClients`", is(noPort), "connection refused",
+		"Name it in `--absent`.", nil},
+	{vote, "`WithTransport`", is(own), "WithTransport",
+		"Name it in `--absent`, or omit the option.", nil},
+	{vote, "ephemeral, embedded, without snapshots",
+		func(s setup) bool { return s.has(ephemeral) && s.has(embeddedPlain) },
+		"its application has no snapshots", "Name it in `--absent`.", nil},
+	{follow, "`WithTransport`", is(own), "the epoch that the replica's transport serves has ended",
+		"Reopen it with a new transport.", nil},
+	{rotate, "ephemeral, with `WithTransport` or no port", setup.cannotRejoin, "data directory has been used",
+		"Make it durable.",
 		func(s *setup) { s.storage = durable }},
-	{rotate, "own transport", is(own), "WithTransport",
-		"Start the replica without the option until it has its new key.",
+	{rotate, "`WithTransport`", is(own), "WithTransport",
+		"Omit the option until it has a new key.",
 		func(s *setup) { s.transport = direct }},
 }
 

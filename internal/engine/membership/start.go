@@ -4,7 +4,7 @@ package membership
 //
 // The invariant is that a replica never signs with a key in an epoch in which it has lost messages signed with that
 // key. So a replica with a known loss is silent, and one whose directory leaves doubt asks its peers or is refused. The
-// exceptions are the cases of accept below. docs/reference/data-directory.md has the resulting table.
+// exceptions are the cases of accept below. docs/spec/reconfiguration.md has the resulting table.
 func Start(s Situation) Plan {
 	if r := s.CheckMarker(); r != NotRefused {
 		return Plan{Refusal: r}

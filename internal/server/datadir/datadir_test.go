@@ -2,7 +2,6 @@ package datadir
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -41,29 +40,35 @@ func open(t *testing.T, path string) *Dir {
 }
 
 var (
-	rewrite = flag.Bool("rewrite", false, "regenerate the table in docs/reference/data-directory.md")
+	rewrite = flag.Bool("rewrite", false, "regenerate the table in docs/reference/files.md")
 	quiet   = slog.New(slog.DiscardHandler)
 )
 
-// TestDataDirectoryPageOmitsNoFiles: the manual's table is generated from Files.
+// TestDataDirectoryPageOmitsNoFiles: the manual's list is generated from Files. It describes the files that need a
+// backup or protection, and names the others.
 func TestDataDirectoryPageOmitsNoFiles(t *testing.T) {
-	const page, head = "../../../docs/reference/data-directory.md", "| file | content | back up |"
-	table := head + " if it is damaged |\n|---|---|---|---|\n"
+	const page, head = "../../../docs/reference/files.md", "| file | content |\n|---|---|\n"
+	table, others := head, []string{"The replica manages the other files:"}
 	for _, f := range Files {
-		backup, remedy := "", cmp.Or(f.Remedy, "no action is needed")
-		if f.Backup {
-			backup = "yes"
+		names := "`" + strings.Join(f.Names, "`, `") + "`"
+		last := len(others) - 1
+		switch {
+		case f.Backup:
+			table += fmt.Sprintf("| %s | %s (**back up**) |\n", names, f.Content)
+		case f.Holds == UserData || f.Holds == Secrets:
+			table += fmt.Sprintf("| %s | %s |\n", names, f.Content)
+		case len(others[last])+len(names) > 118:
+			others = append(others, names+",")
+		default:
+			others[last] += " " + names + ","
 		}
-		if f.Repair == ByOperator {
-			remedy = "**no start:** " + remedy
-		}
-		table += fmt.Sprintf("| `%s` | %s | %s | %s |\n", strings.Join(f.Names, "`, `"), f.Content, backup, remedy)
 	}
+	table += "\n" + strings.TrimSuffix(strings.Join(others, "\n"), ",") + ".\n"
 	got, err := os.ReadFile(page)
 	must(t, err)
 	before, rest, _ := strings.Cut(string(got), head)
-	_, after, _ := strings.Cut(rest, "\n\n")
-	if want := before + table + "\n" + after; *rewrite {
+	_, after, _ := strings.Cut(rest, "\n## ")
+	if want := before + table + "\n## " + after; *rewrite {
 		must(t, os.WriteFile(page, []byte(want), 0o644))
 	} else if string(got) != want {
 		t.Error("the page is out of date; run go test ./internal/server/datadir -rewrite")

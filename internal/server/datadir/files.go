@@ -65,7 +65,7 @@ const (
 	newKey  = "the replica gets a new key"
 )
 
-// Files lists the entries of a data directory. docs/reference/data-directory.md is generated from it.
+// Files lists the entries of a data directory. The list in docs/reference/files.md is generated from it.
 var Files = []File{
 	{Names: []string{config.ClusterFile, reconfig.OperatorsFile}, Holds: Metadata, Backup: true, Repair: ByOperator,
 		Content: "the cluster's configuration, and the operators' public keys", Remedy: "get it from an operator"},
@@ -106,7 +106,7 @@ var Files = []File{
 	{Names: []string{EmbeddedFile}, Content: "that a program with an embedded application ran the replica last",
 		Holds: Metadata},
 	{Names: []string{RefreshFile}, Content: "whether prime-classic requests periodic transfers by default",
-		Repair: ByOperator, Remedy: "write on or off into it", Holds: Metadata},
+		Repair: ByOperator, Remedy: "start prime-classic with --refresh or --no-refresh", Holds: Metadata},
 	{Names: []string{firstUseFile}, Content: "that a new replica has not yet seen its `app.Resumer` empty",
 		Holds: Metadata},
 	{Names: []string{recovery.RecordFile}, Content: "the application states that diverged", state: true,
@@ -121,9 +121,9 @@ var Files = []File{
 		Remedy: "remove it", Holds: Metadata},
 	{Names: []string{formerFile}, Holds: Metadata, Content: "the configuration of the previous epoch"},
 	{Names: []string{config.ClusterFile + ".instead-of-*", reconfig.OperatorsFile + ".instead-of-*"}, Holds: Metadata,
-		Content: "the substitute for a [mounted file](#mounts)", Repair: ByOperator, Remedy: "update the mounted file"},
+		Content: "the substitute for a mounted file", Repair: ByOperator, Remedy: "update the mounted file"},
 	{Names: []string{config.NewFile, MovedFile}, Holds: Metadata,
-		Content: "statements for the [state-loss check](#the-check-for-lost-state); never copy them"},
+		Content: "confirmations for the state-loss check"},
 	{Names: []string{config.JoinedFile}, Content: "that the replica was added to a running cluster, or restored",
 		Holds: Metadata},
 	{Names: []string{"epochs.before-reset"}, Content: "the reconfigurations from before resets were enabled",

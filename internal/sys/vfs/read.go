@@ -8,7 +8,7 @@ import (
 	"io/fs"
 )
 
-// Size limits in bytes. docs/reference/file-sizes.md lists the limits of all files.
+// Size limits in bytes. docs/reference/files.md lists the limits that users can meet.
 const (
 	MaxFile   = 16 << 20  // a file that has no limit of its own
 	MaxSecret = 64 << 10  // a private key, a key share, a token or a PIN
