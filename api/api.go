@@ -1,6 +1,7 @@
 // Package api defines [Conn], one interface for submitting updates and queries through an embedded replica, a follower
 // or a remote client, with its results and errors. It links none of the three, so code that is written against it works
-// with any of them. See docs/develop/go.md.
+// with any of them. [Update.Do] submits an update, retries it safely, and returns its [Outcome].
+// See docs/develop/go.md.
 //
 // The errors of the same name in the packages api, prime, client and follow match each other with errors.Is, and their
 // OutcomeUnknownError types with errors.As. They are not aliases, which would change their messages and break a
@@ -12,7 +13,8 @@ import "context"
 // Conn submits updates and queries to a cluster. It is safe for concurrent use. It is returned by the Conn method of
 // prime.Replica, follow.Follower and client.Client, and works until that value is closed.
 //
-// A replica's Conn trusts that replica. The other two trust only results or records on which f+1 replicas agree.
+// A replica's Conn submits with the replica's key, and trusts that replica. The other two submit with their own keys,
+// and trust only results or records on which f+1 replicas agree. A follower answers queries from its own copy.
 //
 // Give each call a context with a deadline: without a quorum, a call may wait for as long as its context allows. Do not
 // call a Conn from the application's Deliver or Query method, because the call would wait for that method to return.

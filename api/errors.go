@@ -8,7 +8,7 @@ import (
 )
 
 // Errors of a [Conn]. Test for them with errors.Is, not with ==. The packages prime, client and follow have further
-// errors that only their own Conn returns. [OutcomeOf] says whether the update was executed.
+// errors that only their own Conn returns. [OutcomeOf] and [Retryable] classify them all.
 var (
 	// ErrOutcomeUnknown means that an update has no result yet, but may have been executed or may be executed later.
 	// Use errors.As with [*OutcomeUnknownError] to get the number for Resume. Test for this error first, because it
@@ -18,16 +18,19 @@ var (
 	// If a client or follower has sent the update, the error also matches [ErrOutcomeUnknown], because a Byzantine
 	// replica can refuse it and still introduce it later.
 	ErrOverloaded = errkind.Overloaded.New("overloaded")
-	// ErrOversized means that the payload exceeds limits.update_bytes, which is 64 KiB in a new cluster.
+	// ErrOversized means that the payload exceeds limits.update_bytes, which is 64 KiB in a new cluster and at most
+	// 1 MiB.
 	ErrOversized = errkind.Oversized.New("payload is too large")
-	// ErrResultLost means that the update was executed, but its result is too large or no longer available.
+	// ErrResultLost means that the update was executed, but its result exceeds 1 MiB or is no longer stored. Read the
+	// application's state instead.
 	ErrResultLost = errkind.ResultLost.New("update executed, but its result is not available")
 	// ErrResultsDiffer means that the update was executed, but a client or follower got different results from correct
-	// replicas. It is the Cause of an [OutcomeUnknownError].
+	// replicas, so the application is not deterministic. It is the Cause of an [OutcomeUnknownError].
 	ErrResultsDiffer = errors.New("the replicas' results differ")
 	// ErrSessionExpired means that the replicas refuse the update's sequence number. The update is never executed,
 	// unless the error is from Resume or also matches [ErrOutcomeUnknown]. The next Submit gets a valid number.
-	// A reset or a forced reconfiguration can undo this outcome, like any other.
+	// From Resume, it means that the replicas no longer remember the first attempt, or have executed its number with
+	// another payload: read the application's state to find out.
 	ErrSessionExpired = errkind.SessionExpired.New("session expired")
 	// ErrNoQuery means that the application's Query method returned false for the payload, or panicked.
 	ErrNoQuery = errkind.NoQuery.New("the application does not accept the payload as a query: submit it as an update")

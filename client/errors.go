@@ -10,7 +10,7 @@ import (
 )
 
 // Errors of an update that has no result. Test for them with errors.Is, which also matches the errors of the same name
-// in the packages api, prime and follow. api.OutcomeOf says whether the update was executed.
+// in the packages api, prime and follow. api.OutcomeOf and api.Retryable classify them.
 var (
 	// ErrOutcomeUnknown means that the update may have been executed, or may be executed later. Test for it first,
 	// because the error also matches its cause. To retry without a duplicate, call Resume with the number in
@@ -36,7 +36,7 @@ var (
 	// lacks the votes. Except from Resume, it is the Cause of an [OutcomeUnknownError].
 	ErrBadSignature = errors.New("client: signature refused")
 	// ErrNotAdmitted means that the client's key is not admitted, was removed, or may only read. For an update in
-	// flight, it is the Cause of an [OutcomeUnknownError].
+	// flight, it is the Cause of an [OutcomeUnknownError]. An operator adds a key with prime change --add-client.
 	ErrNotAdmitted = errors.New("client: the cluster does not admit this client: ask an operator to add its public key")
 	// ErrClosed means that the client is closed.
 	ErrClosed = errkind.Closed.New("client: closed")

@@ -2,11 +2,11 @@ package client_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log"
 	"time"
 
+	"github.com/primebft/prime/api"
 	"github.com/primebft/prime/client"
 )
 
@@ -24,14 +24,10 @@ func Example() {
 
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	r, err := c.Submit(ctx, []byte("open breaker 7"), client.Urgent())
-	var unknown *client.OutcomeUnknownError
-	switch {
-	case errors.As(err, &unknown):
-		fmt.Println("outcome unknown; retry with Resume:", unknown.Seq)
-	case err != nil:
-		log.Fatal(err)
-	default:
-		fmt.Printf("%d.%d: %s\n", r.Ordinal, r.Index, r.Value)
+	update := api.Update{Payload: []byte("open breaker 7")}
+	r, outcome, err := update.Do(ctx, c.Conn())
+	if err != nil {
+		log.Fatalf("%s (%v): %v", update.Payload, outcome, err)
 	}
+	fmt.Printf("%d.%d: %s\n", r.Ordinal, r.Index, r.Value)
 }

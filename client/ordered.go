@@ -29,7 +29,7 @@ const maxOrdered = 64
 // It calls report, unless that is nil, with the index and the outcome of each update, in order. Result.Seq is also set
 // with an error, if the update has a number. After a batch with an error, it returns the first one, and the updates
 // that it has not reported were never sent. To continue in order, [Client.Resume] those with an unknown outcome one at
-// a time.
+// a time. Pass the errors of report to api.OutcomeOf: the returned error says nothing about the other updates.
 func (c *Client) SubmitOrdered(ctx context.Context, payloads [][]byte, report func(i int, r Result, err error),
 	opts ...Option) error {
 	for done := 0; done < len(payloads); {

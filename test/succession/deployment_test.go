@@ -112,8 +112,7 @@ func deployOn(t *testing.T, e equipment, n int, configure func(*config.Cluster),
 			shared: client.NewKey(), epoch: 1}
 		size, err := group.ForSize(n)
 		d.must(err)
-		d.outcomes, err = outcomecheck.New()
-		d.must(err)
+		d.outcomes = outcomecheck.New()
 		var devices []*config.Device
 		c := testcluster.New(t, testcluster.Options{F: size.F(), K: size.K(), Dir: root + "/cluster",
 			Configure: func(c *config.Cluster, node *config.Node) {

@@ -112,8 +112,7 @@ const intruderSite site = "intruder"
 // runOwnCluster runs a cluster with the real one's ID on the intruder's machines, up to epoch 3 and the count 100. It
 // uses the two stolen session keys, and only the public keys of the operator, the client and the replica cut.
 func (x *intruder) runOwnCluster(cut *deployedReplica) *deployment {
-	outcomes, err := outcomecheck.New()
-	x.must(err)
+	outcomes := outcomecheck.New()
 	own := &deployment{equipment: equipment{databases: true}, t: x.t, disk: x.disk, epoch: 1, outcomes: outcomes}
 	c, writer := x.firstCluster(), client.NewKey()
 	c.Clients = append(slices.Clone(c.Clients), client.PublicKey(writer))

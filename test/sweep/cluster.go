@@ -110,9 +110,7 @@ func (c *cluster) survivesWithout(m *machine) bool {
 }
 
 func (c *cluster) setUp() {
-	var err error
-	c.outcomes, err = outcomecheck.New()
-	c.must(err)
+	c.outcomes = outcomecheck.New()
 	n := c.operation.group().N()
 	c.network, c.injector = memnet.New(), newInjector(c)
 	c.cleanups = append(c.cleanups, vnet.Use(c.network), vfs.Mount(operatorRoot, memfs.New(operatorRoot)))

@@ -411,10 +411,8 @@ func (c *cluster) runOtherCluster() disk {
 	d := c.newestDisk()
 	c.closeClient()
 	stopAll(c.members...)
-	var err error
 	c.history.entries = nil
-	c.outcomes, err = outcomecheck.New()
-	c.must(err)
+	c.outcomes = outcomecheck.New()
 	c.create(c.machines[4:8])
 	c.operation.targets = []string{"m8", "m5"}
 	return d

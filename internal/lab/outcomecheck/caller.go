@@ -23,7 +23,7 @@ type Caller struct {
 
 // Update is a call of Submit, and the calls of Resume for it. One goroutine at a time may use it.
 type Update struct {
-	Verdict Verdict
+	Verdict api.Outcome
 	Err     error // of the last call
 
 	identity // the number is 0 until a call has reported it

@@ -1,5 +1,5 @@
 // Package outcomecheck compares every result and error that callers received with the final stream. It takes the
-// meaning of an error from the manual's table, and shares no code with the clients.
+// meaning of an error from [api.OutcomeOf], as programs do.
 //
 // Keys and payloads may repeat, so an execution does not identify its update. [Checker.Check] looks for a one-to-one
 // assignment of executions to updates in which:
@@ -22,10 +22,23 @@ import (
 	"github.com/primebft/prime/app"
 )
 
+// The verdicts of an update, which are what its caller was told.
+const (
+	Executed = api.Executed
+	Never    = api.NotExecuted
+	Unknown  = api.Unknown
+)
+
+// method is the call that has returned an outcome.
+type method string
+
+const (
+	submit method = "Submit"
+	resume method = "Resume"
+)
+
 // Checker collects the executions and outcomes of one cluster. It is safe for concurrent use.
 type Checker struct {
-	table table
-
 	mu         sync.Mutex
 	updates    []*Update
 	executions []*execution
@@ -59,11 +72,8 @@ func (e *execution) String() string {
 		e.index, e.epoch)
 }
 
-// New returns a checker with the manual's table.
-func New() (*Checker, error) {
-	t, err := manualTable()
-	return &Checker{table: t, positions: map[position]*execution{}}, err
-}
+// New returns a checker for a new cluster.
+func New() *Checker { return &Checker{positions: map[position]*execution{}} }
 
 // Execute records that an application has executed an update. Every copy of the application may call it.
 func (c *Checker) Execute(r app.Record, result []byte) {
@@ -95,7 +105,7 @@ func (c *Checker) violate(format string, args ...any) {
 func (c *Checker) report(u *Update, m method, r api.Result, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	verdict, seq := c.table.verdict(m, err), r.Seq
+	verdict, seq := api.OutcomeOf(err, m == resume), r.Seq
 	if unknown, ok := errors.AsType[*api.OutcomeUnknownError](err); ok {
 		seq = unknown.Seq
 	}
@@ -103,8 +113,6 @@ func (c *Checker) report(u *Update, m method, r api.Result, err error) {
 	shown.Value = r.Value[:min(len(r.Value), 64)]
 	u.Err, u.history = err, u.history+fmt.Sprintf("; %s: %+v, error %v", m, shown, err)
 	switch e := c.positions[position{r.Epoch, r.Ordinal, r.Index}]; {
-	case verdict == "":
-		c.violate("the manual does not list the error: %v", u)
 	case verdict == Unknown && seq == 0 && u.seq == 0:
 		c.violate("an unknown outcome lacks the number to resume: %v", u)
 	case seq != 0 && u.seq != 0 && seq != u.seq:
@@ -201,7 +209,7 @@ func unmatched[A, B comparable](vertices []A, edges map[A][]B) (left []A) {
 func (c *Checker) String() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	counts := map[Verdict]int{}
+	counts := map[api.Outcome]int{}
 	for _, u := range c.updates {
 		counts[u.Verdict]++
 	}

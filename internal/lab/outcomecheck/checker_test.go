@@ -27,14 +27,6 @@ func (c call) Submit(context.Context, []byte) (api.Result, error) {
 	return api.Result{Ordinal: c.result, Seq: c.result}, c.err
 }
 
-func newChecker(t *testing.T) *Checker {
-	c, err := New()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return c
-}
-
 func TestFalseOutcomes(t *testing.T) {
 	unknown := func(seq uint64) error { return &api.OutcomeUnknownError{Seq: seq, Cause: api.ErrOversized} }
 	one, both := []uint64{1}, []uint64{1, 2}
@@ -56,7 +48,7 @@ func TestFalseOutcomes(t *testing.T) {
 		"another payload":         {[]call{first, {payload: "other", result: 1}}, "another update"},
 		"one execution for two":   {[]call{{err: api.ErrResultLost}, first}, "no execution of its own"},
 	} {
-		c := newChecker(t)
+		c := New()
 		for _, call := range x.calls {
 			call.checker = c
 			c.Submit(t.Context(), Caller{Conn: call}, []byte(call.payload))
@@ -69,26 +61,12 @@ func TestFalseOutcomes(t *testing.T) {
 
 func TestOnlyRollbackAllowsSecondExecution(t *testing.T) {
 	for kept, valid := range map[uint64]bool{4: true, 5: false} {
-		c := newChecker(t)
+		c := New()
 		c.Submit(t.Context(), Caller{Conn: call{checker: c, executes: []uint64{5}, result: 5}}, nil)
 		c.Rollback(1, kept)
 		c.Execute(app.Record{Epoch: 1, Ordinal: 6, Seq: 5}, nil)
 		if err := c.Check(); (err == nil) != valid {
 			t.Errorf("after a rollback to ordinal %d: %v", kept, err)
-		}
-	}
-}
-
-func TestTableDecides(t *testing.T) {
-	const head = "| error | was it executed? | action |\n|---|---|---|\n"
-	parsed, err := parseTable(head + "| `ErrClosed` from `Resume` | unknown | a |\n| `ErrClosed` | yes | b |\n")
-	if err != nil || parsed.verdict(resume, api.ErrClosed) != Unknown ||
-		parsed.verdict(submit, api.ErrClosed) != Executed || parsed.verdict(submit, api.ErrOversized) != "" {
-		t.Errorf("got %v, %v", parsed, err)
-	}
-	for _, rows := range []string{"", "| `ErrNew` | no | a |\n", "| `ErrClosed` | no, unless | a |\n"} {
-		if _, err := parseTable(head + rows); err == nil {
-			t.Errorf("%q was accepted", rows)
 		}
 	}
 }

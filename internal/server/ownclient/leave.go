@@ -2,6 +2,8 @@ package ownclient
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 )
@@ -26,10 +28,20 @@ func (c *Client) attach(ctx context.Context, seq uint64) {
 	if l == nil {
 		l = &leaver{done: ctx.Done(), seqs: map[uint64]struct{}{}}
 		c.leavers[l.done] = l
-		l.stop = context.AfterFunc(ctx, func() { c.leave(l, context.Cause(ctx)) })
+		l.stop = context.AfterFunc(ctx, func() { c.leave(l, contextError(ctx)) })
 	}
 	l.seqs[seq] = struct{}{}
 	w.leaver = l
+}
+
+// contextError matches both the error and the cause of a context that has ended, because api.Retryable knows only the
+// former.
+func contextError(ctx context.Context) error {
+	cause := context.Cause(ctx)
+	if errors.Is(cause, ctx.Err()) {
+		return cause
+	}
+	return fmt.Errorf("%w: %w", ctx.Err(), cause)
 }
 
 // leave gives up the updates of a context that has ended.

@@ -41,11 +41,11 @@ func (e *OutcomeUnknown) Error() string {
 // Unwrap makes errors.Is find ErrOutcomeUnknown and the cause.
 func (e *OutcomeUnknown) Unwrap() []error { return []error{ErrOutcomeUnknown, e.Cause} }
 
-// unknown returns the error of an accepted update. Of a cause that tells programs to submit the update again, only the
-// text remains.
+// unknown returns the error of an accepted update. Of a cause that tells programs to submit the update again, or that
+// it was executed, only the text remains. The cause of a context can be the error of another update.
 func unknown(seq uint64, cause error) error {
 	for _, refusal := range []error{node.ErrApplication, node.ErrOverloaded, node.ErrReplicaUpdates,
-		node.ErrFalseDecision} {
+		node.ErrFalseDecision, outcome.ErrResultsDiffer} {
 		if errors.Is(cause, refusal) {
 			cause = errors.New(cause.Error())
 		}
