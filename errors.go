@@ -60,7 +60,7 @@ var (
 	// ErrStorage means that a durable replica cannot use its write-ahead log, and therefore stopped or refuses to
 	// start.
 	ErrStorage = node.ErrStorage
-	// ErrRemoved means that operators have removed this replica from the cluster.
+	// ErrRemoved means that operators have removed this replica from the cluster. Do not restart it.
 	ErrRemoved = replica.ErrRemoved
 	// ErrGivenUp means that a reset or a forced reconfiguration has discarded updates that this replica executed. Load
 	// its configuration again, and open it with an empty application.

@@ -17,11 +17,12 @@ const (
 	// renumber replicas, so this event cancels earlier EventFaulty events. Those that still apply are repeated.
 	EventEpoch EventKind = "epoch"
 	// EventLeader reports the leader of View in Replica. Replica is 0 during a view change and while the replica
-	// restores its state.
+	// restores its state. It is no lock: in different views, two replicas can consider themselves the leader.
 	EventLeader EventKind = "leader"
 	// EventQuorum reports that the replica has a quorum of voting replicas, including itself.
 	EventQuorum EventKind = "quorum"
-	// EventQuorumLost reports that too few replicas are connected and voting.
+	// EventQuorumLost reports that too few replicas are connected and voting. It can come seconds late, because a
+	// crashed peer counts until its link times out. Reconnecting within 2 s of a reconfiguration does not count.
 	EventQuorumLost EventKind = "quorum-lost"
 	// EventBehind reports that the application's state is known to be stale: the replica is replaying its write-ahead
 	// log or fetching missed ordinals or a checkpoint, or the application lags by more than Status.Ages.BehindOrdinals.

@@ -25,7 +25,7 @@ const (
 )
 
 var errNotEmpty = errors.New("it has content that Prime has not written; start with an empty database, and import " +
-	"the content with updates (docs/develop/database.md)")
+	"the content with updates (docs/develop/application-state.md#importing-existing-data)")
 
 // errDiffers follows a comparison, which may take a database that Clear has yet to initialize for one with content.
 var errDiffers = fmt.Errorf("%w; if it is empty, add the method Empty() (bool, error) to it", errNotEmpty)

@@ -25,8 +25,17 @@ import (
 //
 // reports whether such a database has no content. Without it, Prime compares its snapshots before and after Clear.
 //
+// Keep all state in the database. If Query needs the time, store Record.Time with each write, but not with a query that
+// is submitted as an update. Migrate data in Apply, because Version is called again at each start. Return copies of
+// bytes that are valid only during a transaction.
+//
+// A database may lose its last transactions, but must never keep part of one, or a later one without an earlier one. A
+// replica then delivers the records again, and a follower stops until it is restarted. If the database is a server that
+// can restart while the replica runs, also compare the position in Apply, commit synchronously in Clear and Restore,
+// and read only through Query: a direct read after a barrier is not checked.
+//
 // A Database may also have the methods that [Querier], [CallerQuerier], [Versioned] and [Interrupter] add to
-// Application. See docs/develop/database.md.
+// Application. See docs/develop/application-state.md.
 type Database interface {
 	// Position reads the position of the last Apply that was committed, or returns nothing if there was none. Prime calls
 	// it before each batch and after each query, to detect lost transactions, so it must not return a cached value.
@@ -59,6 +68,10 @@ type Database interface {
 //
 // To add behaviour, wrap the Database and not the result of Durable. Prime does not recognize a wrapped result: it
 // rebuilds that database at each start, and refuses one that was used without the wrapper.
+//
+// A follower resumes from its database as long as the replicas hold the records that it lacks. Set its DataDir, or it
+// may download a checkpoint at each start. It cannot be Stateless. Behind a follower's application socket, the database
+// is rebuilt at each start, unless it equals the newest checkpoint and is not [Versioned].
 func Durable(db Database) Snapshotter {
 	d := &durable{db: db}
 	switch q := db.(type) {

@@ -16,6 +16,10 @@ const PageBytes = 256 << 10
 // This requires the page to stay at one offset in the snapshot, which is a multiple of PageBytes. At other offsets, or
 // with a writer or reader that is not the replica's, the page is written and read in full.
 //
+// Put growing data last, and create a new Page when you modify its bytes. Verify your own files: Prime does not read
+// unchanged pages, so it does not notice corruption in them. Pages do not change the snapshot's digest, so replicas
+// with and without pages can share a cluster.
+//
 // The zero value is ready to use. A Page must always represent the same bytes, and must not be copied. It is safe for
 // concurrent use.
 type Page struct{ digest atomic.Pointer[[32]byte] }

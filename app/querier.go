@@ -22,6 +22,9 @@ type Querier interface {
 //
 // The cluster's clients may query such an application as well as its readers, so QueryFrom must check what the key may
 // see. Replicas, readers and backups still have the whole state. remote.Serve refuses a CallerQuerier.
+//
+// In a running cluster, let the answers depend on the caller only from a new application version on. Until then,
+// QueryFrom must show nothing that clients could not get with an update.
 type CallerQuerier interface {
 	Application
 	// QueryFrom is [Querier]'s Query for the authenticated Ed25519 public key of the caller. The Query method of a

@@ -52,6 +52,8 @@ func WayOf(a Application) Way {
 // of Go. See docs/operate/divergence.md for the effect of differing snapshots.
 //
 // To add snapshots to the application of an existing cluster, implement [LateSnapshotter].
+//
+// A snapshot that is still being written when the next checkpoint is due is aborted.
 type Snapshotter interface {
 	Application
 	// Snapshot captures the state after the last Deliver, or the initial state before the first. It is called by the
@@ -79,6 +81,10 @@ type Snapshot interface {
 // missed records, or after Replica.RequestTransfer, the replica requests a transfer point: a record that has the same
 // position on every replica. The other applications send their state at that position to the requester, which accepts
 // f+1 equal copies. Its delivery then resumes with the next record.
+//
+// The channel must be authenticated. Label each copy with its position, and keep copies that arrive before the call of
+// TransferPoint. Each replica gets at most one transfer point in ten seconds, or in limits.checkpoint_interval if that
+// is longer. An application that stores its state should also be a [Resumer].
 //
 // All methods are called by the goroutine that calls Deliver. The transfer point is also delivered, as the last record
 // of a batch.
@@ -109,7 +115,15 @@ type Transferrer interface {
 //
 // A position does not identify its cluster. A durable replica of a new cluster stops if its embedded application has a
 // position before its first record; if it first starts after a reconfiguration, a transfer replaces the state.
-// To detect other mix-ups, store the cluster's ID, and check it before prime.Open.
+// To detect other mix-ups, store the cluster's ID, and check it before prime.Open or pass it in
+// remote.Options.Cluster. A follower cannot run a Resumer.
+//
+// A request for a transfer survives a restart. In a TransferPoint for its own replica, the application must therefore
+// return nil at once if its state is already at that position, unless it has found the state corrupt.
+//
+// If replicas log "no state transfer can finish", stop all that do, and only then copy the newest stored state to each.
+// It must be at or after their last checkpoint; if none is, create a new cluster. If the application always waits for
+// f+1 copies, start the replicas together, within its timeout, and repeat that after a failure.
 type Resumer interface {
 	Transferrer
 	// LastRecord makes the state durable, and returns the epoch and position of the last record that it contains, or

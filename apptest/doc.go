@@ -6,7 +6,9 @@
 // report has the first record that differs, the likely [Cause], a shrunk input and the command that repeats the check.
 //
 // Most instances run in a [testing/synctest] bubble, in which the checker controls the clock. See [Options.RealClock]
-// and docs/develop/checking.md.
+// and docs/develop/testing.md.
+//
+// The instances' directories are in $TMPDIR or, if that is not set, in /dev/shm if it has 1 GiB free.
 //
 // # Experiments
 //
@@ -26,4 +28,15 @@
 // whose bytes have changed. Some experiments are repeated with empty, truncated, damaged and maximal payloads, and with
 // a stream that is ten times as long. If identical runs differ, the checker infers the cause from up to 256 samples.
 // That cause can be wrong, but the difference is real.
+//
+// # Limits
+//
+//   - Snapshots are held in memory, and those over 64 MiB are not checked.
+//   - The clock, which starts in 2030, cannot advance while a goroutine of the application waits for I/O. Those
+//     experiments are then omitted. The instance that showed this is not closed, nor is one that hangs.
+//   - All instances share one process. Dependence on the host name, the environment, the CPU or a package variable that
+//     is set once goes unnoticed, as does a result that is wrong in all runs alike.
+//   - Query is compared with Deliver only while Record.Time does not advance.
+//   - A Restore that reads all bytes of a snapshot passes, even if it does not see io.EOF.
+//   - Gap and TransferPoint are not called, and a database is not interrupted inside Apply.
 package apptest

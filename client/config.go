@@ -19,7 +19,8 @@ import (
 )
 
 // Config configures a client. [FromCluster] and [Load] derive it from a cluster's configuration. A zero number or
-// duration selects the default in parentheses. Those of Retry and Timeout grow with [Client.RoundTrip].
+// duration selects the default in parentheses. Those of Retry and Timeout grow with [Client.RoundTrip], so leave
+// them unset between distant sites.
 //
 // A new epoch replaces Epoch, F, Replicas and SignedUpdates. UpdateBytes and Window follow the cluster's limits, unless
 // the program has set other values. Those are reduced only while a lower limit of the cluster requires it.

@@ -6,7 +6,8 @@
 // Config.DataDir, it resumes from its own copy after a restart.
 //
 // The follower calls the application from its own goroutine, so the application must lock state that the program reads
-// directly. The follower's key must be one of the cluster's readers. See docs/develop/reads.md.
+// directly. Delivery waits for a slow snapshot, so use app.Pages for a large state.
+// The follower's key must be one of the cluster's readers. See docs/develop/reads.md.
 package follow
 
 import (
@@ -34,7 +35,8 @@ var (
 	ErrClosed error = reader.ErrClosed
 	// ErrNotReader means that the key is not, or no longer, one of the cluster's readers.
 	ErrNotReader error = reader.ErrNotReader
-	// ErrGivenUp means that a reset or a forced reconfiguration discarded updates that the application has applied.
+	// ErrGivenUp means that a reset or a forced reconfiguration discarded updates that the application has applied,
+	// or that too few replicas remember an epoch that the follower has skipped.
 	// Open a new follower with an empty application and with Status().Cluster.
 	ErrGivenUp error = reader.ErrGivenUp
 	// ErrDiverged means that the application's snapshot differs from a checkpoint that f+1 replicas attest to, so reads

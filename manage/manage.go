@@ -3,6 +3,7 @@
 // both have the same checks and use the same files. Each command is one call, so a program cannot skip a check.
 //
 // Start with [Cluster]. Keys are Ed25519 keys behind [crypto.Signer], so a device or a key service can hold them.
+// A signer receives the whole message, not a hash, and its signature is verified before it is used.
 //
 // Errors match the variables of this package with [errors.Is]. Their text is that of the commands: a flag in a message,
 // such as --absent, stands for the field of the same name. The package never prints.

@@ -68,6 +68,7 @@ func saveSignatures(file string, d *reconfig.Document) error {
 
 // Submit submits a change file that enough operators have signed, and waits until a quorum runs the next epoch. It is
 // prime change submit, and needs no key. It succeeds if the change has been committed, so it can be repeated.
+// If later changes have followed, and too few replicas have the history to tell, the error is [ErrUnavailable].
 // From rules 8 on, key rotations before or during the call do not invalidate the file.
 func (c Cluster) Submit(ctx context.Context, file string) (*Result, error) {
 	return c.SubmitWithout(ctx, file)

@@ -31,6 +31,10 @@ type Trust struct {
 
 // LoadTrust reads a cluster.toml, given its path or directory. It also reads operators.toml and the epochs directory
 // beside it, if they exist. A replica's data directory has all three.
+//
+// A replica prunes no roster, but keeps only the last 32 MiB of the documents that [Backward] needs, and none from
+// before it joined. After a forced reconfiguration with at most f survivors, only a survivor has the earlier rosters.
+// The file cluster.toml.epoch-N of prime change lists retired keys, so it is read only if path names it.
 func LoadTrust(path string) (t Trust, err error) {
 	if info, err := vfs.Stat(path); err == nil && info.IsDir() {
 		path = filepath.Join(path, config.ClusterFile)

@@ -8,7 +8,7 @@
 //	go mod edit -replace github.com/primebft/prime/sqlite=../prime/sqlite
 //	go mod tidy
 //
-// See docs/develop/database.md for a whole service, and docs/spec/sqlite.md for the stored formats.
+// See docs/develop/application-state.md for a whole service, and docs/spec/sqlite.md for the stored formats.
 //
 // # Failures
 //

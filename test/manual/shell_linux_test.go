@@ -123,7 +123,7 @@ func TestTutorialRuns(t *testing.T) {
 	}
 }
 
-// TestSQLServiceRuns builds and runs the service of the database page, in a module outside the clone.
+// TestSQLServiceRuns builds and runs the SQL service of the manual, in a module outside the clone.
 func TestSQLServiceRuns(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs real clusters")
@@ -131,7 +131,7 @@ func TestSQLServiceRuns(t *testing.T) {
 	t.Parallel()
 	runGo(t, root, "mod", "tidy", "-diff") // downloads the modules that the page's go mod tidy reads
 	runGo(t, filepath.Join(root, "sqlite"), "mod", "tidy", "-diff")
-	blocks := readBlocks(t, "docs/develop/database.md")
+	blocks := readBlocks(t, "docs/develop/application-state.md")
 	script, _ := makeScript(blocks, "", "")
 	checkOutput(t, blocks, runScript(t, script, ""))
 }
