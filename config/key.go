@@ -63,6 +63,11 @@ func ReadPermanent(path string) (Permanent, error) {
 	return readKey(path, "make a key with prime init or prime keygen, or correct the path")
 }
 
+// ParsePermanent is ReadPermanent for the content of a file; file is its name in messages.
+func ParsePermanent(file string, data []byte) (Permanent, error) {
+	return parseKeyFile(file, data, nil)
+}
+
 var hexKey = regexp.MustCompile(`^(0x)?[[:xdigit:]]{64,}\s*$`)
 
 // readKey reads a private key, or where it is. remedy is for a file that does not exist.
@@ -155,7 +160,7 @@ func private(path string, f vfs.File) *Problem {
 }
 
 func checkKeyMode(path string, info fs.FileInfo) *Problem {
-	if exposes(info) {
+	if info != nil && exposes(info) {
 		return &Problem{File: path, What: fmt.Sprintf("a private key with mode %04o: others can get at it", info.Mode().Perm()),
 			Remedy: shell.Command("chmod", "600", shell.Name(path)) + ", and replace the key if it may have been read"}
 	}

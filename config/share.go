@@ -79,11 +79,11 @@ func ReadShare(path string) (Share, error) {
 	if err != nil {
 		return Share{}, unreadable(path, err, "")
 	}
-	return parseShare(path, data)
+	return ParseShare(path, data)
 }
 
-// parseShare is ReadShare for text that has been read.
-func parseShare(path string, data []byte) (Share, error) {
+// ParseShare is ReadShare for the content of a file; path is its name in messages.
+func ParseShare(path string, data []byte) (Share, error) {
 	block, _ := pem.Decode(textfile.Text(data))
 	if block == nil || block.Type != pemShare || len(block.Bytes) != secretShare {
 		return Share{}, explainPEM(&Problem{File: path, What: "it is not a key share",

@@ -254,7 +254,7 @@ func FuzzShareFile(f *testing.F) {
 		if _, err := parseDealing("x"+DealingFile, data); err != nil {
 			wellNamed(t, err)
 		}
-		s, err := parseShare(ShareFile, data)
+		s, err := ParseShare(ShareFile, data)
 		if err != nil {
 			wellNamed(t, err)
 			return

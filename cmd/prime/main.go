@@ -47,6 +47,7 @@ type cli struct {
 	Proxy  proxyCmd  `cmd:"" group:"Client commands:" help:"Serve updates and queries over HTTP, for any language."`
 
 	Recover    recoverCmd    `cmd:"" group:"Recovery commands:" help:"Make a replica rotate its session key and fetch fresh state at its next start."`
+	Archive    archiveCmd    `cmd:"" group:"Recovery commands:" help:"Save, verify or edit a replica's key archive."`
 	Rejuvenate rejuvenateCmd `cmd:"" group:"Recovery commands:" help:"Rejuvenate replicas one at a time (proactive recovery)."`
 	Backup     backupCmd     `cmd:"" group:"Recovery commands:" help:"Back up a running cluster, or verify a backup."`
 	Restore    restoreCmd    `cmd:"" group:"Recovery commands:" help:"Initialize a new cluster from a backup."`

@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/crypto/identity"
 	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/ops/keyarchive"
 	"github.com/primebft/prime/internal/running"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sys/fsutil"
@@ -24,6 +25,9 @@ type recoverCmd struct {
 	Device string `xor:"scope" placeholder:"DEVICE" help:"Also move the identity key to this device, as in prime keygen."`
 
 	Application bool `xor:"scope" help:"Replace only the application's state. Keep the session key and write-ahead log."`
+
+	Archive string `placeholder:"FILE|-" help:"Rebuild --dir, which must be empty or not exist, from this key archive."`
+	Trusted string `placeholder:"DIR" help:"For --archive: directory with current cluster.toml and operators.toml."`
 
 	JSON bool `name:"json" help:"Print the result as JSON."`
 }
@@ -47,11 +51,17 @@ Example:
   prime recover --dir /var/lib/prime/r2 --why "restored from a snapshot"
   prime run --dir /var/lib/prime/r2
 
+After a lost disk, --archive rebuilds the directory from the file that prime archive saved. The cluster's configuration
+comes from --trusted, so the archive may be older than any reconfiguration.
+
+Example after a lost disk:
+  prime recover --dir /var/lib/prime/r2 --archive r2-keys.tar --trusted plant-7
+
 With --application, the replica keeps its key and its votes, and only installs the other replicas' application state.
 Use this after you have corrected a faulty application, or if the file "contradicted" is damaged.
 
 With --device, the replica also gets a new identity key in a TPM 2.0 or a token, and the old identity key becomes
-useless. replica.key then refers to the device; keep a copy of the new file.
+useless. replica.key then refers to the device; save a new key archive.
 
 Example with a TPM:
   prime recover --dir /var/lib/prime/r2 --device /dev/tpmrm0 --why "moving the key to the TPM"`
@@ -89,8 +99,42 @@ func stripLocalAddresses(file string) error {
 	return fsutil.Replace(file, c.Encode())
 }
 
-// Run notes it in the folder.
+// rebuild is prime recover --archive.
+func (c *recoverCmd) rebuild(g *globals) error {
+	switch {
+	case c.Archive == "":
+		return usageError(errors.New("--trusted: there is no archive to verify; add --archive, or omit --trusted"))
+	case c.Trusted == "":
+		return usageError(errors.New("--archive: " + needsTrusted))
+	case c.Application:
+		return usageError(errors.New("--application: a rebuilt replica fetches all state; omit --application"))
+	}
+	files, err := keyarchive.Read(c.Archive, g.in)
+	if err != nil {
+		return err
+	}
+	a, err := verifyArchive(g, files, c.Trusted)
+	if err != nil {
+		return err
+	}
+	err = a.Restore(c.Dir, func(staged string) error {
+		cfg, err := config.Load(staged)
+		if err != nil {
+			return err
+		}
+		return c.discardState(g, cfg)
+	})
+	if err != nil {
+		return err
+	}
+	return c.print(g, a.Config)
+}
+
+// Run records the recovery in the data directory.
 func (c *recoverCmd) Run(g *globals) error {
+	if c.Archive != "" || c.Trusted != "" {
+		return c.rebuild(g)
+	}
 	running.RestoreKeyModes(c.Dir, g.log)
 	cfg, err := config.Load(c.Dir)
 	if err != nil {
@@ -99,15 +143,23 @@ func (c *recoverCmd) Run(g *globals) error {
 	if c.Application {
 		return c.replaceApplicationState(g, cfg)
 	}
+	if err := c.discardState(g, cfg); err != nil {
+		return err
+	}
+	return c.print(g, cfg)
+}
+
+// discardState makes the replica in cfg.Dir rotate its key and fetch the state at its next start.
+func (c *recoverCmd) discardState(g *globals, cfg config.Config) error {
 	device, err := permanentIn(g.ctx, c.Device)
 	if err != nil {
 		return err
 	}
-	keys, err := config.ReadKeys(c.Dir)
+	keys, err := config.ReadKeys(cfg.Dir)
 	if err != nil {
 		return err
 	}
-	if err := stripLocalAddresses(clusterdir.File(c.Dir)); err != nil {
+	if err := stripLocalAddresses(clusterdir.File(cfg.Dir)); err != nil {
 		return err
 	}
 	if err := prime.Forget(cfg, c.Why); err != nil {
@@ -119,10 +171,12 @@ func (c *recoverCmd) Run(g *globals) error {
 			"kept_as", datadir.UnusedKeyPrefix+"N")
 	}
 	if device != nil {
-		if err := identity.Await(c.Dir, *device, cfg.Node.ID); err != nil {
-			return err
-		}
+		return identity.Await(cfg.Dir, *device, cfg.Node.ID)
 	}
+	return nil
+}
+
+func (c *recoverCmd) print(g *globals, cfg config.Config) error {
 	if c.JSON {
 		return g.printJSON(recovered{Replica: cfg.Node.ID, Why: c.Why})
 	}

@@ -14,12 +14,12 @@ import (
 // stagingDir is where the content of an existing directory is prepared, inside that directory.
 const stagingDir = ".prime-new"
 
-// lostFound belongs to the file system of a volume.
-const lostFound = "lost+found"
+// LostFound belongs to the file system of a volume.
+const LostFound = "lost+found"
 
 // fillEmpty is NewFolder for a directory that exists. The lost+found of a new file system does not count as content,
 // and neither does the staging directory of an interrupted call.
-func fillEmpty(dir string, mode fs.FileMode, fill func(tmp string) error) error {
+func fillEmpty(dir string, mode fs.FileMode, fill func(tmp string) error, allowed []string) error {
 	d, err := vfs.Open(dir)
 	if err != nil {
 		return err
@@ -32,7 +32,10 @@ func fillEmpty(dir string, mode fs.FileMode, fill func(tmp string) error) error 
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != lostFound && e.Name() != stagingDir }) {
+	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool {
+		return e.Name() == LostFound || slices.Contains(allowed, e.Name())
+	})
+	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != stagingDir }) {
 		if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == stagingDir }) {
 			return &Fault{"its creation was interrupted", "remove its content, including " + stagingDir + ", and try again"}
 		}
@@ -57,7 +60,7 @@ func fillEmpty(dir string, mode fs.FileMode, fill func(tmp string) error) error 
 func DiscardFolder(dir string) error {
 	entries, err := vfs.ReadDir(dir)
 	for _, e := range entries {
-		if e.Name() != lostFound {
+		if e.Name() != LostFound {
 			err = errors.Join(err, vfs.RemoveAll(filepath.Join(dir, e.Name())))
 		}
 	}
