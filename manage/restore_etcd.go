@@ -94,13 +94,17 @@ func (c *restorer) finishEtcd(d *reconfig.Document, v *Restored) (left []string,
 	if err := c.keepNames(next); err != nil {
 		c.warn("the frontends' names were not copied: %v", err)
 	}
+	left = append(left, "stop the clients that hold a lock or lead an election before a frontend starts: "+
+		"their leases are restored, but not the locks that they took after the backup")
 	if len(v.Frontends) > 0 {
 		left = append(left, "the frontends in this directory are ready; start each with: "+
 			shell.Command("prime-etcd", "serve", "--dir", shell.Name(v.Frontends[0])))
 	}
-	left = append(left, fmt.Sprintf("copy the updated %s into the directory of every other frontend, and restart it; "+
-		"review the authorized keys with: %s", filepath.Join(c.options.Dir, config.ClusterFile),
-		shell.Command("prime-etcd", "frontends", "--dir", shell.Name(c.options.Dir))))
+	if len(c.signers) > 0 { // only the operator's files are trusted, and not those of one replica
+		left = append(left, fmt.Sprintf("copy the updated %s into the directory of every other frontend, and restart it; "+
+			"review the authorized keys with: %s", filepath.Join(c.options.Dir, config.ClusterFile),
+			shell.Command("prime-etcd", "frontends", "--dir", shell.Name(c.options.Dir))))
+	}
 	const kept = "the revisions and history are kept, so watchers that saw later revisions can miss writes"
 	switch {
 	case next.ApplicationVersion == 0:
