@@ -100,6 +100,26 @@ func TestRunKeepsEmbeddedState(t *testing.T) {
 	wantResult(t, command("status", "--dir", dir), exitFailed, "start it with prime run")
 }
 
+// TestRunKeepsSocketState checks that a built-in application does not replace the state of one at the socket.
+//
+//make:test-slow
+func TestRunKeepsSocketState(t *testing.T) {
+	t.Parallel()
+	dir := newStoppedReplica(t)
+	marker := filepath.Join(dir, "application.process")
+	wantResult(t, runOnce(t, dir, "socket"), exitDone)
+	for _, kind := range []string{"echo", "digest", "store"} {
+		wantResult(t, runOnce(t, dir, kind), exitUsage, `set it to "socket"`, "remove "+marker)
+	}
+
+	// After the application has moved into a program, only that program's marker remains.
+	embedOnce(t, dir)
+	if err := os.Remove(filepath.Join(dir, "application.embedded")); err != nil {
+		t.Fatal(err)
+	}
+	wantResult(t, runOnce(t, dir, "echo"), exitDone)
+}
+
 // TestAdviceForEmbeddedReplica checks that no command advises prime run for the replica of an embedding program.
 func TestAdviceForEmbeddedReplica(t *testing.T) {
 	t.Parallel()

@@ -69,6 +69,7 @@ var alterations = map[string]alteration{
 	"last-run.json":               plant(`{"planted": true}`),
 	"lock":                        plant("99999999\n"),
 	"application.embedded":        plantText,
+	"application.process":         plantText,
 	"classic-refresh":             plant("on\n"),
 	"application.unchecked":       plantText,
 	"application-differs.txt":     plantText,

@@ -20,6 +20,7 @@ const (
 	PledgeFile      = "pledge.json"
 	ApplicationFile = "application.json"
 	EmbeddedFile    = "application.embedded"
+	ProcessFile     = "application.process"
 	GivenUpFile     = "given-up.json"
 	MovedFile       = "moved"
 	RefreshFile     = "classic-refresh"
@@ -103,7 +104,7 @@ var Files = []File{
 		Repair: ByOperator, Remedy: "remove it once the other replicas run a later epoch", Holds: Metadata},
 	{Names: []string{ApplicationFile}, Content: "how the application transfers state", state: true, Repair: ByReplica,
 		Remedy: "the replica rebuilds it when it starts", Holds: Metadata},
-	{Names: []string{EmbeddedFile}, Content: "that a program with an embedded application ran the replica last",
+	{Names: []string{EmbeddedFile, ProcessFile}, Content: "that an embedded or a separate application ran here last",
 		Holds: Metadata},
 	{Names: []string{RefreshFile}, Content: "whether prime-classic requests periodic transfers by default",
 		Repair: ByOperator, Remedy: "start prime-classic with --refresh or --no-refresh", Holds: Metadata},

@@ -107,8 +107,8 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 		_ = o.last.End(err) // the caller reports err
 		return nil, errors.Join(err, o.close())
 	}
-	if err := o.dir.RecordEmbedded(a); err != nil {
-		o.Log.Warn("cannot record whether a program embeds this replica; the next start retries", "error", err)
+	if err := o.dir.RecordApplication(a); err != nil {
+		o.Log.Warn("cannot record the kind of application; the next start retries", "error", err)
 	}
 	r.epoch.Store(t)
 	r.own = ownclient.New(t.node, t.cfg, t.scheme)

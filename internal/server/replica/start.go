@@ -54,7 +54,7 @@ func (o *opening) openDir(cfg config.Config, a app.Application) (err error) {
 		_, unread := o.dir.Chain() // the decision may have needed the chain
 		err = cmp.Or(unread, o.errMarker(cfg, s.CheckMarker()))
 	}
-	if err = cmp.Or(o.dir.CheckEmbedded(a), err); err == nil {
+	if err = cmp.Or(o.dir.CheckApplication(a), err); err == nil {
 		err = o.dir.Repair(cfg, s.CanRotate(), o.Log)
 	}
 	if err != nil {
