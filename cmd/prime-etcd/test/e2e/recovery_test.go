@@ -252,10 +252,16 @@ func (s *site) restoreTwice(web1 testcluster.Process, want map[string]string, se
 	s.destroy(s.replicas[:3]...)
 	check(t, web1.Kill())
 	s.install("plant-2", "")
-	s.run("prime restore --dir plant-2 --operator-key operator.key --signed restore.json --trust plant --yes " +
-		"monday.backup")
+	steps := s.run("prime restore --dir plant-2 --operator-key operator.key --signed restore.json --trust plant " +
+		"--yes monday.backup")
+	if !strings.Contains(steps, "plant-2/cluster.toml") || !strings.Contains(steps, "hold a lock") {
+		t.Errorf("the operator's steps lack the frontends' file or the locks:\n%s", steps)
+	}
 	for id := 1; id <= 4; id++ {
-		s.run("prime restore --dir r%d --signed restore.json monday.backup", id)
+		out := s.run("prime restore --dir r%d --signed restore.json monday.backup", id)
+		if strings.Contains(out, "other frontend") {
+			t.Errorf("a replica offers its cluster.toml to the frontends:\n%s", out)
+		}
 	}
 	s.wantFrontends("plant-2", "web1")
 	s.concatenate("web1/cluster.toml", "plant-2/cluster.toml")
