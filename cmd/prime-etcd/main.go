@@ -25,7 +25,7 @@ type cli struct {
 	Local        localCmd     `cmd:"" group:"Basic commands:" help:"Run a whole cluster and a frontend on this machine."`
 	Init         initCmd      `cmd:"" group:"Basic commands:" help:"Create the keys and configuration of a cluster's replicas and frontends."`
 	Replica      replicaCmd   `cmd:"" group:"Basic commands:" help:"Run one replica."`
-	Serve        serveCmd     `cmd:"" group:"Basic commands:" help:"Run a frontend, which serves the etcd API to clients."`
+	Serve        serveCmd     `cmd:"" emptyok:"" group:"Basic commands:" help:"Run a frontend, which serves the etcd API to clients."`
 	Keygen       keygenCmd    `cmd:"" group:"Frontend commands:" help:"Create the key and directory of a frontend."`
 	Frontends    frontendsCmd `cmd:"" group:"Frontend commands:" help:"List the authorized frontends by name."`
 	Import       importCmd    `cmd:"" group:"Maintenance commands:" help:"Import an etcd snapshot into an empty store."`

@@ -19,7 +19,7 @@ type verifyCmd struct {
 	File              string   `arg:"" help:"Receipt created by prime submit --receipt."`
 	Dir               string   `placeholder:"DIR" help:"Trusted configuration of any epoch: a cluster or replica directory, or your own copy of cluster.toml."`
 	Changes           []string `sep:"none" placeholder:"PATH" help:"Untrusted source of further reconfigurations: a later receipt, or a replica directory."`
-	Payload           *string  `placeholder:"TEXT" help:"Also verify that the receipt answers this update. - reads its exact bytes from standard input."`
+	Payload           *string  `emptyok:"" placeholder:"TEXT" help:"Also verify that the receipt answers this update. - reads its exact bytes from standard input."`
 	AcceptRetiredKeys bool     `help:"Accept signing keys that were since rotated or replaced. An attacker who has stolen such keys can forge the receipt."`
 	JSON              bool     `name:"json" help:"Print JSON, with the application's result in base64."`
 }

@@ -56,7 +56,8 @@ func Run(on *Invocation, commands any, args []string, others ...any) int {
 	if len(args) == 0 || args[0] == "help" { // people try it
 		args = append(slices.Clone(args[min(1, len(args)):]), "--help")
 	}
-	command, err := parser.Parse(gatherArguments(parser, args))
+	gathered := gatherArguments(parser, args)
+	command, err := parser.Parse(gathered)
 	if errors.Is(err, ErrShown) {
 		return ExitDone
 	}
@@ -67,6 +68,9 @@ func Run(on *Invocation, commands any, args []string, others ...any) int {
 		fmt.Fprintf(secret.Writer{To: on.Err}, "%s: %v\n%[1]s: see %[1]s --help, or %[1]s COMMAND --help for an example\n",
 			on.Program.Name, explainSingleDash(parser, args, err))
 		return ExitUsage
+	}
+	if err := refuseEmpty(command, gathered); err != nil {
+		return on.Report(err)
 	}
 	return on.Report(command.Run(others...))
 }
