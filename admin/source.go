@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -65,7 +66,7 @@ func (s *source) ask() *question {
 	q := &question{done: make(chan struct{})}
 	s.asked, s.answered = q, time.Time{}
 	go func() {
-		q.status = s.replica.Status()
+		q.status = withoutPanics(s.replica.Status())
 		if s.callers != nil {
 			q.status.Connections = append(slices.Clip(q.status.Connections), s.callers.Usage("admin"))
 		}
@@ -75,4 +76,22 @@ func (s *source) ask() *question {
 		close(q.done)
 	}()
 	return q
+}
+
+// withoutPanics removes the text of an application's panic, which can quote a payload: callers are not authenticated.
+func withoutPanics(s prime.Status) prime.Status {
+	cut := func(text string) string {
+		if before, _, found := strings.Cut(text, "panicked: "); found {
+			return before + "panicked; see the replica's log"
+		}
+		return text
+	}
+	s.State, s.Health.Reasons, s.Troubles = cut(s.State), slices.Clone(s.Health.Reasons), slices.Clone(s.Troubles)
+	for i, reason := range s.Health.Reasons {
+		s.Health.Reasons[i] = cut(reason)
+	}
+	for i, t := range s.Troubles {
+		s.Troubles[i].Text = cut(t.Text)
+	}
+	return s
 }
