@@ -29,7 +29,7 @@ type attempt struct {
 
 // Do submits the update, or resumes it if Seq is set, and repeats that after each [Retryable] error until ctx ends. It
 // returns the outcome, and the result or the last error. If it returns before ctx has ended, repeating it does not
-// help until the error's cause is removed.
+// help until the error's cause is removed. The error of an [Unknown] outcome matches [ErrOutcomeUnknown].
 //
 // Calling Do again is always safe, also with another Conn that has the same key. It can resolve an [Unknown] outcome
 // only while the replicas remember the number, so do not delay it.
@@ -58,6 +58,9 @@ func (u *Update) try(ctx context.Context, conn Conn) (a attempt) {
 	a.outcome = OutcomeOf(a.err, u.Seq != 0)
 	if unknown, ok := errors.AsType[*OutcomeUnknownError](a.err); ok && u.Seq == 0 {
 		u.Seq = unknown.Seq
+	}
+	if a.outcome == Unknown && !errors.Is(a.err, ErrOutcomeUnknown) { // the caller cannot see that it is from Resume
+		a.err = &OutcomeUnknownError{Seq: u.Seq, Cause: a.err}
 	}
 	if a.outcome == Executed || a.outcome == Unknown && u.Seq == 0 {
 		u.final = &a

@@ -113,8 +113,11 @@ func TestDo(t *testing.T) {
 					t.Errorf("%s: got %s, want %s", name, got, want)
 				}
 				last := c.errs[min(len(conn.calls), len(c.errs))-1]
-				if err != last || (err == nil) != (string(result.Value) == "x") {
+				if !errors.Is(err, last) || (err == nil) != (string(result.Value) == "x") {
 					t.Errorf("%s: got %q, %v; want the error %v", name, result.Value, err, last)
+				}
+				if alone := api.OutcomeOf(err, false); alone != outcome {
+					t.Errorf("%s: the outcome is %q, but the error %q alone means %q", name, outcome, err, alone)
 				}
 			}
 		})
