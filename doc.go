@@ -72,5 +72,5 @@
 //
 // [Replica.Status] and [Replica.Events] report the leader, the epoch, the quorum, lag, and faulty peers.
 //
-// docs/reference/compatibility.md says which names later releases keep.
+// docs/operate/upgrade.md#compatibility says which names later releases keep.
 package prime

@@ -49,7 +49,7 @@ func WayOf(a Application) Way {
 //
 // Snapshots must be deterministic: the same records must yield the same bytes on every replica. Do not write maps in
 // iteration order, local times or addresses. Do not compress them: the output of compress/gzip changes between releases
-// of Go. See docs/operate/divergence.md for the effect of differing snapshots.
+// of Go. See docs/operate/recover-cluster.md#when-application-states-differ for the effect of differing snapshots.
 //
 // To add snapshots to the application of an existing cluster, implement [LateSnapshotter].
 //

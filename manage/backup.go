@@ -102,7 +102,7 @@ func (c *call) backup(file string, options BackupOptions) (*Backup, error) {
 	case errors.Is(err, ErrNoCheckpoint) && options.Newest:
 		if missing := missingQuorum(ctx, o.Cluster, true); missing != nil {
 			return nil, fmt.Errorf("%w, and %s; start the other replicas, or see %s", err, missing.Error(),
-				`"Recover from quorum loss" in docs/operate/disaster-recovery.md`)
+				`"Recover from quorum loss" in docs/operate/recover-cluster.md`)
 		}
 		return nil, fmt.Errorf("%w; omit --newest to wait for the first checkpoint", err)
 	case errors.Is(err, ErrNoCheckpoint):

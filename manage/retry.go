@@ -43,7 +43,7 @@ func (p *plan) checkPause() error {
 	}
 	return errkind.Invalid(fmt.Errorf("under rules 1, the change would pause updates for up to %d ordinals "+
 		"(limits.checkpoint_ordinals); accept that with --timeout %dm, or force the change "+
-		"(docs/reference/older-versions.md#raise-the-protocol-version)", ordinals, needed/time.Minute+1))
+		"(docs/operate/upgrade.md#raise-the-protocol-version)", ordinals, needed/time.Minute+1))
 }
 
 // commit has a change confirmed, signed and committed, and waits for the next epoch.

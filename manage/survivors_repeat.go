@@ -30,7 +30,7 @@ func (p *plan) repeatForced() (*Result, error) {
 		for _, m := range missed {
 			if err := p.give(m); err != nil && !p.completed {
 				left = append(left, fmt.Sprintf(`r%d has missed the change, and does not accept it (%v); if it stays behind, `+
-					`see "Too few witnesses" in docs/operate/disaster-recovery.md`, m.ID, err))
+					`see "Too few witnesses" in docs/operate/recover-cluster.md`, m.ID, err))
 			}
 		}
 		if p.key == nil && p.document.NeedsKey() && !p.completed {

@@ -73,7 +73,7 @@ empty, and no frontend may be running in this directory. To restart an interrupt
 The request size limit is raised if an imported value needs that.
 
 The import raises the store's revision and discards the history, so that watchers list again. If etcd has lost its
-quorum, stop a surviving member and import its data directory (docs/etcd/recovery.md). The import replays the member's
+quorum, stop a surviving member and import its data directory (docs/etcd/operate.md). The import replays the member's
 write-ahead log, repairs the inconsistencies that etcd tolerates, and reports each repair. It changes no file of etcd.
 
 Examples:

@@ -39,7 +39,7 @@ func (*initCmd) Help() string {
 	return `Creates DIR/cluster.toml, a directory for each replica (DIR/r1 and so on) and one for each frontend
 (DIR/front1 and so on). Each contains a private key, so copy it to its machine over a confidential channel. A
 frontend's key gives full access to the store, and DIR/operator.key signs reconfigurations (prime change). Do not
-store either on a replica's machine. To create each key on its own machine instead, see docs/etcd/install.md.
+store either on a replica's machine. To create each key on its own machine instead, see docs/etcd/start.md.
 
 Example:
   prime-etcd init --dir plant --hosts hosts.txt --fronts 3`

@@ -52,7 +52,7 @@ over if the cluster discards state that the frontend has already applied.
 
 Clients at a non-loopback address need a certificate (--trusted-ca-file) or a login (etcdctl auth enable).
 
-Flags with etcd's names can also be set as ETCD_* variables or in --config-file (docs/etcd/configuration.md).
+Flags with etcd's names can also be set as ETCD_* variables or in --config-file (docs/etcd/reference.md#configuration).
 
 By default, loopback addresses and sockets are advertised only if there are no others, and a wildcard address is
 replaced by an address of the machine. An https metrics URL has the TLS settings of clients. The certificate of

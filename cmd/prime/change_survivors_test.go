@@ -75,7 +75,7 @@ func (c *changeable) replacements(t *testing.T, ids ...int) (args []string) {
 	return args
 }
 
-// TestChangeBySurvivors is the flow of docs/operate/disaster-recovery.md for a cluster that has lost too many replicas.
+// TestChangeBySurvivors is the flow of docs/operate/recover-cluster.md for a cluster that has lost too many replicas.
 func TestChangeBySurvivors(t *testing.T) {
 	t.Parallel()
 	c := serveChangeable(t, group.MustNew(1, 1))

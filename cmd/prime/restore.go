@@ -28,7 +28,7 @@ func (*restoreCmd) Help() string {
 clients, readers and limits from the backup, and continues with the next epoch and the next ordinal. It keeps its own
 clients and readers, and those of its access settings that are stricter. It has a new cluster ID and new keys, so it
 cannot be confused with the cluster that was backed up. Give clients the cluster.toml that this command writes. For
-prime-etcd, see docs/etcd/recovery.md.
+prime-etcd, see docs/etcd/operate.md.
 
 --trust is required with --operator-key.
 

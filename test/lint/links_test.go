@@ -52,10 +52,16 @@ func TestLinksInMessages(t *testing.T) {
 	t.Parallel()
 	pages := files(t, ".md")
 	cited := regexp.MustCompile(`\b(docs/[\w./-]+\.md)(?:#([\w-]+))?`)
+	titled := regexp.MustCompile(`"([A-Z][\w ]+)\\?" in (docs/[\w./-]+\.md)`)
 	found, anchors := 0, 0
 	for file, text := range files(t, ".go", ".yml", ".yaml", ".json", ".html", ".service", ".toml", ".py", ".sh") {
 		if frozenCore.MatchString(file) {
 			continue // their comments cite the pages of their release
+		}
+		for _, m := range titled.FindAllStringSubmatch(string(text), -1) {
+			if !strings.Contains(string(pages[m[2]]), "# "+m[1]+"\n") {
+				t.Errorf("%s: %s has no section %q", file, m[2], m[1])
+			}
 		}
 		for _, m := range cited.FindAllStringSubmatch(string(text), -1) {
 			found++

@@ -9,7 +9,7 @@ import (
 	"github.com/primebft/prime/manage"
 )
 
-// TestBackupChecksTheRepair follows docs/operate/divergence.md, but r3 and r4 still run the faulty program. Step 8
+// TestBackupChecksTheRepair follows docs/operate/recover-cluster.md, but r3 and r4 still run the faulty program. Step 8
 // says that the backup "succeeds only if a quorum has equal states".
 func TestBackupChecksTheRepair(t *testing.T) {
 	runMixed(t, []program{{}, {}, {encoding: 1}, {encoding: 1}}, func(c *mixedCluster) {

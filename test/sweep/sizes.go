@@ -17,7 +17,7 @@ const (
 
 	runUpdates     = 160
 	runResultBytes = 8 << 10
-	replayRecords  = 128 // the most in one batch of a replay (docs/operate/memory.md)
+	replayRecords  = 128 // the most in one batch of a replay (docs/operate/capacity.md#memory)
 )
 
 // sized returns the number of an update with the given sizes. Such a number may be submitted more than once: the

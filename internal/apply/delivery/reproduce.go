@@ -17,7 +17,7 @@ type Origin struct {
 }
 
 // mayBeFaulty reports whether the checkpoint may come from a faulty build, whose snapshots the corrected one restores
-// but does not write (docs/operate/divergence.md). Followers take no part in a repair.
+// but does not write (docs/operate/recover-cluster.md). Followers take no part in a repair.
 func (a *Adapter) mayBeFaulty(c *jump) bool {
 	if a.inFollower() {
 		return false

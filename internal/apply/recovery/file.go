@@ -26,7 +26,7 @@ const (
 const RecordRemedy = "run `prime recover --application`, and the replica will install its peers' state"
 
 // Procedure names the manual's procedure for states that differ.
-const Procedure = "docs/operate/divergence.md"
+const Procedure = "docs/operate/recover-cluster.md#when-application-states-differ"
 
 // ErrDiffers says that the replica was overruled again after it had installed its peers' state.
 var ErrDiffers = errors.New("the application's state diverges from that of the other replicas")

@@ -25,11 +25,11 @@ const OperatorsFile = "operators.toml"
 const TrustedFilesRemedy = "get the current files from an operator " + SeeTrustedFiles
 
 // SeeTrustedFiles refers to the manual's list of the sources of cluster.toml and operators.toml.
-const SeeTrustedFiles = `(see "Get trusted files" in docs/operate/disaster-recovery.md)`
+const SeeTrustedFiles = `(see "Get trusted files" in docs/operate/recover-cluster.md)`
 
 // QuorumLossRemedy is the remedy if too many replicas have lost their data directories.
 const QuorumLossRemedy = "replace the lost replicas with prime change --survivors --replace-replica " +
-	`(see "Recover from quorum loss" in docs/operate/disaster-recovery.md)`
+	`(see "Recover from quorum loss" in docs/operate/recover-cluster.md)`
 
 const (
 	// maxOperators is how many operators a cluster may have.

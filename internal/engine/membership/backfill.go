@@ -14,7 +14,7 @@ import (
 // lacksCompletion is the status of a replica that cannot join without the completion of a forced reconfiguration.
 const lacksCompletion = "no peer shows that the forced reconfiguration was completed; submit it again, or, if its " +
 	"key is lost, make another change and set this replica up again; " +
-	`see "Finish an interrupted change" in docs/operate/disaster-recovery.md`
+	`see "Finish an interrupted change" in docs/operate/recover-cluster.md`
 
 // fetchDecided stores the change that the cluster has decided, if the replica missed the vote. Without the document it
 // cannot make the epoch's last checkpoint, for which its peers may need it.

@@ -17,7 +17,7 @@ const firstStartTime = 10 * time.Second
 
 // BlankRemedy is what an operator can do for a replica that has no write-ahead log and is not marked as new.
 const BlankRemedy = "If it has lost its data, it needs a quorum of peers that have theirs; without one, see " +
-	`"Recover from quorum loss" in docs/operate/disaster-recovery.md. Only if it has never run, confirm that with ` +
+	`"Recover from quorum loss" in docs/operate/recover-cluster.md. Only if it has never run, confirm that with ` +
 	"prime first-start (in Go, call config.MarkNew once before the first Open)"
 
 // checkingDirectory is the status of a replica during a BoundedCheck.

@@ -246,7 +246,7 @@ func (t *epochTracker) holdStart(began clock.Instant) (until clock.Instant, hold
 func (p phase) startStatus() string {
 	if p == phaseEnded {
 		return "its epoch has ended, and it cannot confirm a later one yet; start that epoch's replicas, or see " +
-			`"Start absent replicas" in docs/operate/disaster-recovery.md`
+			`"Start absent replicas" in docs/operate/recover-cluster.md`
 	}
 	return checkingDirectory
 }

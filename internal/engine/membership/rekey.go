@@ -116,7 +116,7 @@ func (m *Member) collect() string {
 	if able < m.group.Quorum() && m.cfg.Roll == nil {
 		return "too many replicas have lost their state, or the end of their write-ahead logs, for any of them to get a " +
 			"new key. Restore the missing files and restart the replicas; if the files are lost, force a reconfiguration " +
-			`with prime change --survivors (see "Recover from quorum loss" in docs/operate/disaster-recovery.md). ` + said
+			`with prime change --survivors (see "Recover from quorum loss" in docs/operate/recover-cluster.md). ` + said
 	}
 	if able-unreachable < m.group.Quorum() && m.cfg.Roll == nil {
 		return said + "; start the missing peers, or, if they have lost their data too, " + reconfig.QuorumLossRemedy

@@ -20,7 +20,7 @@ import (
 const requestEvery = time.Second
 
 var errStatesDiffer = errors.New("no checkpoint can become stable, because the replicas' application states differ; " +
-	"prime status lists the replicas that agree; see docs/operate/divergence.md")
+	"prime status lists the replicas that agree; see docs/operate/recover-cluster.md#when-application-states-differ")
 
 // requester asks replicas for a checkpoint until it is stopped. It does not trust the answers: the read barrier decides
 // when a checkpoint is new enough. Its context ends with an error if no checkpoint can become stable.

@@ -82,5 +82,5 @@ func CheckForced(next config.Cluster, settings []string) error {
 	return errkind.Invalid(errors.New("--survivors: at store version 0, prime-etcd would reuse the discarded " +
 		"revisions, and watchers would miss writes; add application_version=1, or application_version=0 if the " +
 		"application is not prime-etcd or a replica or frontend lacks store version 1 " +
-		"(docs/reference/older-versions.md#store-versions)"))
+		"(docs/operate/upgrade.md#switch-the-store-version)"))
 }

@@ -226,7 +226,7 @@ func (r *Replica) noteBlank(t *epochRuntime, witness group.ID) {
 func (r *Replica) warnOutdated(t *epochRuntime) {
 	r.opening.Log.Warn("peers no longer have the reconfigurations that this replica missed", "epoch", t.cfg.Cluster.Epoch,
 		"remedy", "if it stays behind, restore it from its saved keys with the current cluster.toml and operators.toml "+
-			`(see "After a long absence" in docs/operate/disaster-recovery.md)`)
+			`(see "After a long absence" in docs/operate/recover-replica.md)`)
 }
 
 // warnUnwitnessed logs once per epoch, and nothing that the peer has sent, because a Byzantine peer can cause the call.
@@ -239,7 +239,7 @@ func (r *Replica) warnUnwitnessed(t *epochRuntime) {
 	r.opening.Log.Warn("a peer shows a reconfiguration that too few replicas confirm", "epoch", c.Epoch,
 		"remedy", "ask the operators. If they abandoned that change, the peer is faulty. If they forced it, start the "+
 			"other replicas of its epoch and submit it again. Otherwise restore this replica's keys with the current "+
-			`cluster.toml and operators.toml (see "Too few witnesses" in docs/operate/disaster-recovery.md)`)
+			`cluster.toml and operators.toml (see "Too few witnesses" in docs/operate/recover-cluster.md)`)
 }
 
 // handleStateLoss begins a key rotation after the peers have shown that the replica has lost state.

@@ -53,7 +53,7 @@ func (r *Replica) confirmFirstStart() (string, error) {
 			t.node.State()), nil
 	case witness != 0:
 		return "", fmt.Errorf("cannot start r%d as a new replica: r%d reports that it has run before; see \"Recover "+
-			"from quorum loss\" in docs/operate/disaster-recovery.md, or, if the cluster is new, stop the faulty r%[2]d",
+			"from quorum loss\" in docs/operate/recover-cluster.md, or, if the cluster is new, stop the faulty r%[2]d",
 			self, witness)
 	}
 	if err := r.opening.dir.MarkNew(); err != nil {

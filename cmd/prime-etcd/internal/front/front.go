@@ -1,5 +1,5 @@
 // Package front serves etcd's API from a verified follower: gRPC, the JSON gateway, probes and metrics. It reads the
-// follower's copy of the store, submits what writes, and says who the user is. docs/etcd/api.md lists the calls.
+// follower's copy of the store, submits what writes, and says who the user is. docs/etcd/reference.md lists the calls.
 package front
 
 import (

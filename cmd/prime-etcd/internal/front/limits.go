@@ -29,7 +29,7 @@ func (s *Server) messageLimit() int { return s.store.View().Limits().RequestByte
 // bodyLimit is the largest JSON message that is accepted now: base64, and space for names.
 func (s *Server) bodyLimit() int64 { return 2 * int64(s.messageLimit()) }
 
-// limits are what clients can take of a front. docs/etcd/api.md says what happens at each.
+// limits are what clients can take of a front. docs/etcd/reference.md says what happens at each.
 type limits struct {
 	connections              int
 	calls, callsOfConnection int // a stream is a call

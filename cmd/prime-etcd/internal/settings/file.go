@@ -116,7 +116,8 @@ func (f *fileReader) read(keys map[string]any, place, flagPrefix string) {
 			f.problems = append(f.problems, fmt.Errorf("%s%s: %s", place, key, problem))
 		case value == "":
 		case !known || s.Flag == configFile:
-			f.problems = append(f.problems, fmt.Errorf("%s%s: unknown setting; see docs/etcd/configuration.md", place, key))
+			f.problems = append(f.problems, fmt.Errorf("%s%s: unknown setting; see docs/etcd/reference.md#configuration",
+				place, key))
 		case isMap && s.Instead == "":
 			f.problems = append(f.problems, fmt.Errorf("%s%s: has nested keys; specify a value or a list", place, key))
 		case slices.ContainsFunc(f.settings, func(g given) bool { return g.Flag == s.Flag }):

@@ -28,7 +28,7 @@ const (
 )
 
 // table has every flag of etcd 3.5 to 3.7, and the keys of their configuration files that have no flag, without the
-// prefix "experimental-". Each row lists flags that are treated alike. docs/etcd/configuration.md describes them.
+// prefix "experimental-". Each row lists flags that are treated alike. docs/etcd/reference.md describes them.
 var table = []struct {
 	flags string
 	Setting
@@ -75,7 +75,7 @@ var table = []struct {
 		discovery-fallback discovery-config discovery discovery-proxy max-learners`,
 		Setting{Instead: "cluster.toml lists the replicas; create it with prime-etcd init, and use prime change later"}},
 	{"strict-reconfig-check", Setting{Accepts: []string{"true"}, Instead: "prime change always checks; remove it"}},
-	{"force-new-cluster", Setting{Instead: "see docs/operate/disaster-recovery.md#recover-from-quorum-loss"}},
+	{"force-new-cluster", Setting{Instead: "see docs/operate/recover-cluster.md#recover-from-quorum-loss"}},
 	{`heartbeat-interval election-timeout initial-election-tick-advance pre-vote raft-read-timeout raft-write-timeout`,
 		Setting{Instead: "replicas measure their leader instead; set preset or [suspect] in a replica's node.toml"}},
 

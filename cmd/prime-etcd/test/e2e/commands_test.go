@@ -104,7 +104,7 @@ func TestBadInput(t *testing.T) {
 	}
 }
 
-// TestLocal: the commands of docs/etcd/getting-started.md.
+// TestLocal: the commands of docs/etcd/start.md.
 // What was put is there at the next start, and nothing runs in between.
 //
 //make:test-programs
@@ -145,7 +145,7 @@ func buildPrime(t *testing.T) func(args ...string) *exec.Cmd {
 }
 
 // TestWithPrime: prime shows, changes and backs up such a cluster, and runs none of its replicas. A front is added as
-// docs/etcd/getting-started.md says, and is taken away again.
+// docs/etcd/start.md says, and is taken away again.
 func TestWithPrime(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

@@ -191,7 +191,7 @@ func (s *site) loseQuorum(dir string, seen int64) int64 {
 	return r.CompactRevision
 }
 
-// TestInstallToRestore follows docs/etcd/install.md, docs/etcd/operations.md and docs/etcd/recovery.md, with TLS and
+// TestInstallToRestore follows docs/etcd/start.md and docs/etcd/operate.md, with TLS and
 // authentication.
 func TestInstallToRestore(t *testing.T) {
 	if testing.Short() {

@@ -130,7 +130,7 @@ func (p *pair) run(operations int) error {
 	return err
 }
 
-// any does an operation, unless docs/etcd/api.md says that a front answers it otherwise.
+// any does an operation, unless docs/etcd/reference.md says that a front answers it otherwise.
 func (p *pair) any() error {
 	o := p.operation()
 	switch r := o.request.(type) {

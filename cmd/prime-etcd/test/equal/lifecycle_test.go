@@ -50,7 +50,7 @@ type session struct {
 }
 
 // TestLifeCyclesAreEtcds changes users, roles and the authentication setting, and restarts the servers with repeated
-// flags, while streams are open. It expects exactly the differences that docs/etcd/api.md lists.
+// flags, while streams are open. It expects exactly the differences that docs/etcd/reference.md lists.
 func TestLifeCyclesAreEtcds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

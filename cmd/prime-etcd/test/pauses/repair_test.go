@@ -30,7 +30,8 @@ func (s misspelling) Deliver(batch []app.Record) [][]byte {
 
 var everyWrite = flag.Bool("every-write", false, "TestRepair: cut the power at each write of each replica in turn")
 
-// TestRepair follows docs/operate/divergence.md after r2 and r4 have stored another value than r1 and r3. One replica
+// TestRepair follows docs/operate/recover-cluster.md after r2 and r4 have stored another value than r1 and r3.
+// One replica
 // loses power at one write to its data directory. The last run for each replica has too few writes, and so no fault.
 func TestRepair(t *testing.T) {
 	step := 50
