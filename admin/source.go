@@ -78,20 +78,23 @@ func (s *source) ask() *question {
 	return q
 }
 
-// withoutPanics removes the text of an application's panic, which can quote a payload: callers are not authenticated.
-func withoutPanics(s prime.Status) prime.Status {
-	cut := func(text string) string {
-		if before, _, found := strings.Cut(text, "panicked: "); found {
-			return before + "panicked; see the replica's log"
-		}
-		return text
+// hidePanic removes the text of an application's panic, which can quote a payload: callers are not authenticated.
+func hidePanic(text string) string {
+	if before, _, found := strings.Cut(text, "panicked: "); found {
+		return before + "panicked; see the log"
 	}
-	s.State, s.Health.Reasons, s.Troubles = cut(s.State), slices.Clone(s.Health.Reasons), slices.Clone(s.Troubles)
+	return text
+}
+
+// withoutPanics applies hidePanic to a copy of the status.
+func withoutPanics(s prime.Status) prime.Status {
+	s.State = hidePanic(s.State)
+	s.Health.Reasons, s.Troubles = slices.Clone(s.Health.Reasons), slices.Clone(s.Troubles)
 	for i, reason := range s.Health.Reasons {
-		s.Health.Reasons[i] = cut(reason)
+		s.Health.Reasons[i] = hidePanic(reason)
 	}
 	for i, t := range s.Troubles {
-		s.Troubles[i].Text = cut(t.Text)
+		s.Troubles[i].Text = hidePanic(t.Text)
 	}
 	return s
 }

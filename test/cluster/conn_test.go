@@ -310,6 +310,30 @@ func testQueriesUnsupportedLocally(t *testing.T) {
 	}
 }
 
+func TestFollowerHealthHidesPanics(t *testing.T) { vtime.Test(t, testFollowerHealthHidesPanics) }
+
+func testFollowerHealthHidesPanics(t *testing.T) {
+	const payload = "hunter2"
+	p, cfg := planForReader(t, 0)
+	r := p.open(t, 1, echo)
+	f := openFollower(t, cfg, app.Func(func(r app.Record) []byte {
+		if string(r.Payload) == payload {
+			panic(payload)
+		}
+		return nil
+	}))
+	if _, err := r.Submit(within(t), []byte(payload)); err != nil {
+		t.Fatal(err)
+	}
+	<-f.Done()
+	w := httptest.NewRecorder()
+	admin.FollowerHandler(f).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/healthz", nil))
+	if body := w.Body.String(); strings.Contains(body, payload) || !strings.Contains(body, "panicked") ||
+		!strings.Contains(f.Err().Error(), payload) {
+		t.Errorf("/healthz says %q, and Err %q; only Err may have the panic's text", body, f.Err())
+	}
+}
+
 func TestFollowerMetrics(t *testing.T) { vtime.Test(t, testFollowerMetrics) }
 
 func testFollowerMetrics(t *testing.T) {
