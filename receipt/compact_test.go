@@ -21,6 +21,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/textfile/textfiletest"
 	"github.com/primebft/prime/receipt"
 )
@@ -91,7 +92,10 @@ func TestCompactReceiptAfterManyEpochs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
+	vtime.Test(t, testCompactReceiptAfterManyEpochs) // a fetch waits only briefly for the last replica
+}
+
+func testCompactReceiptAfterManyEpochs(t *testing.T) {
 	const epochs, quiet = 300, 100 // only r1 changes its key in the first epochs
 	ledgers := []*succession.Ledger{{}, {}, {}}
 	ports := gatewaytest.New(t, group.MustNew(1, 0), func(id group.ID, cfg *gateway.Config) {

@@ -38,7 +38,8 @@ func (*reportCmd) Help() string {
 	return `Collects diagnostic information in one archive: the status of all replicas, settings, reconfiguration
 history, metrics, the end of the log, recent errors and details of the machine. It works whether or not the replicas
 are running. Private keys, payloads and results are never included, nor are the texts of panics and of the
-application's errors, which can quote them. Review the archive before you share it.
+application's errors, which can quote them. Only the last 2 MiB of a file are read. Review the archive before you share
+it.
 
 Example:
   prime report --dir demo/r1
