@@ -119,7 +119,9 @@ func (c *recoverCmd) rebuild(g *globals) error {
 	}
 	err = a.Restore(c.Dir, func(staged string) error {
 		cfg, err := config.Load(staged)
-		if err != nil {
+		// A replica that is rebuilt to wait for a new key never takes part in a reset. So where resets are allowed, it
+		// learns of its loss from its peers instead.
+		if err != nil || cfg.Cluster.Reset != config.ResetForbidden && c.Device == "" {
 			return err
 		}
 		return c.discardState(g, cfg)

@@ -64,3 +64,29 @@ func TestLostDisksWithOldArchives(t *testing.T) {
 	c.sh(`mkdir swapped; cp r3/*.toml swapped; cp r3/session-*.key swapped/replica.key`)
 	refuse(t, 2, []string{"archive", "--dir", filepath.Join(c.dir, "swapped"), "-"}, "not the identity key")
 }
+
+// Without a quorum to certify new keys, rebuilt replicas must take part in the reset.
+func TestLostDisksResetEphemeralCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	c := newGroup(t, 1, 0, "--storage", "ephemeral", "--reset", "automatic")
+	c.start(1, 2, 3, 4)
+	must(t, "status", "--dir", c.dir, "--wait")
+	must(t, "submit", "--dir", c.dir, "before")
+	c.kill(3, 4)
+	for _, id := range []int{3, 4} {
+		archive := c.folder(id) + "-keys.tar"
+		must(t, "archive", "--dir", c.folder(id), archive)
+		if err := os.RemoveAll(c.folder(id)); err != nil {
+			t.Fatal(err)
+		}
+		must(t, "recover", "--dir", c.folder(id), "--archive", archive, "--trusted", c.dir)
+	}
+	c.start(3, 4)
+	for id := 1; id <= 4; id++ {
+		c.inEpoch(id, 2)
+	}
+	must(t, "submit", "--dir", c.dir, "after")
+}
