@@ -14,9 +14,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/ops/keyarchive"
-	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/fsutil"
-	"github.com/primebft/prime/internal/sys/secret"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -153,7 +151,7 @@ func (c *archiveCmd) write(g *globals, a *keyarchive.Archive) error {
 	err = fsutil.WriteNew(c.File, data, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return &config.Problem{File: c.File, What: "it exists already, and was left unchanged",
-			Remedy: "choose another name, or edit that archive with --from"}
+			Remedy: "move it away, or choose another name"}
 	}
 	return err
 }
@@ -161,10 +159,7 @@ func (c *archiveCmd) write(g *globals, a *keyarchive.Archive) error {
 func (c *archiveCmd) print(g *globals, a *keyarchive.Archive) error {
 	cfg := a.Config
 	r := archived{Replica: cfg.Node.ID, Cluster: cfg.Cluster.Name, Epoch: cfg.Cluster.Epoch, App: cfg.Node.App.Kind,
-		Settings: a.Settings(), Files: a.Names(), File: c.File}
-	if cfg.Device != nil {
-		r.Device = figures.Printable(secret.Redact(cfg.Device.At))
-	}
+		Settings: a.Settings(), Files: a.Names(), File: c.File, Device: a.Device()}
 	if c.JSON {
 		return g.printJSON(r)
 	}
@@ -173,17 +168,25 @@ func (c *archiveCmd) print(g *globals, a *keyarchive.Archive) error {
 		out = g.err
 	}
 	if c.Trusted != "" {
-		fmt.Fprintf(out, "verified the identity key of r%d for epoch %d of cluster %s\n", r.Replica, r.Epoch, r.Cluster)
+		key := "the identity key"
+		if r.Device != "" {
+			key = "only the public half of the identity key"
+		}
+		fmt.Fprintf(out, "verified %s of r%d for epoch %d of cluster %s\n", key, r.Replica, r.Epoch, r.Cluster)
 	}
 	if c.File != "-" || c.Trusted != "" { // the receiving command of a pipe prints them
-		fmt.Fprintf(out, "review the settings, which cannot be verified:\n  %s\n", strings.Join(r.Settings, "\n  "))
-		if r.Device != "" {
-			fmt.Fprintf(out, "  the identity key is in %s\n", r.Device)
-		}
+		printUnverified(out, a)
 	}
 	if c.File != "" && c.File != "-" {
 		fmt.Fprintf(out, "wrote %s with %s of r%d; keep it secret, and away from the replicas' machines\n", c.File,
 			strings.Join(r.Files, ", "), r.Replica)
 	}
 	return nil
+}
+
+func printUnverified(out io.Writer, a *keyarchive.Archive) {
+	fmt.Fprintf(out, "review the settings, which cannot be verified:\n  %s\n", strings.Join(a.Settings(), "\n  "))
+	if device := a.Device(); device != "" {
+		fmt.Fprintf(out, "  the identity key is in %s\n", device)
+	}
 }

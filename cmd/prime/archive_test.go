@@ -3,6 +3,7 @@ package main
 import (
 	"archive/tar"
 	"bytes"
+	"crypto/elliptic"
 	"errors"
 	"io/fs"
 	"maps"
@@ -120,7 +121,7 @@ func TestArchiveIsSavedEditedAndRestored(t *testing.T) {
 		}
 	}
 	piped(must(t, "archive", "--dir", s.r2, "-"), "archive", "--from", "-", "--trusted", s.trusted, s.file)
-	s.refuses("exists already", "archive", "--dir", filepath.Join(s.trusted, "r1"), s.file)
+	s.refuses("move it away", "archive", "--dir", filepath.Join(s.trusted, "r1"), s.file)
 	s.check(os.RemoveAll(s.r2))
 
 	net, node := filepath.Join(t.TempDir(), "net"), filepath.Join(t.TempDir(), "edited.toml")
@@ -156,7 +157,9 @@ func TestRecoverIgnoresOtherEntries(t *testing.T) {
 	s.files["cluster.toml"], s.files["operators.toml"] = other["cluster.toml"], other["operators.toml"]
 	s.pack(s.files, tar.Header{Name: "epochs", Typeflag: tar.TypeSymlink, Linkname: ".."})
 	s.refuses("another name", s.edit()...)
-	must(t, s.recovery()...)
+	if r := command(s.recovery()...); r.code != exitDone || !strings.Contains(r.err, "has other files") {
+		t.Fatalf("want a warning, got %+v", r)
+	}
 	s.wantRebuilt()
 	inside, _ := os.ReadDir(s.rebuilt)
 	if beside, _ := os.ReadDir(filepath.Dir(s.rebuilt)); len(beside) != 1 || len(inside) != len(s.list(s.rebuilt)) {
@@ -270,11 +273,42 @@ func TestInterruptedRecoveryFromArchive(t *testing.T) {
 func TestOnlyReplicaIsNotRebuilt(t *testing.T) {
 	t.Parallel()
 	s := newArchiveSite(t)
-	s.trusted = filepath.Join(t.TempDir(), "alone")
+	s.trusted, s.rebuilt = filepath.Join(t.TempDir(), "alone"), filepath.Join(t.TempDir(), "r1")
 	mustWithoutTolerance(t, "init", "--dir", s.trusted, "--f", "0")
 	must(t, "archive", "--dir", filepath.Join(s.trusted, "r1"), s.file)
 	s.refuses(s.rebuilt+": cannot recover the only replica", s.recovery()...)
 	if _, err := os.Stat(s.rebuilt); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the directory was created: %v", err)
+	}
+}
+
+// With another replica's archive, the rebuilt replica would replace the session key of a healthy one.
+func TestRecoverRefusesArchiveOfAnotherDirectory(t *testing.T) {
+	t.Parallel()
+	s := newArchiveSite(t)
+	must(t, "archive", "--dir", filepath.Join(s.trusted, "r3"), s.file)
+	s.refuses("the archive has the key of r3", s.recovery()...)
+	s.rebuilt = filepath.Join(filepath.Dir(s.rebuilt), "data")
+	must(t, s.recovery()...)
+}
+
+// Anybody can write the replica.key of a key in a device, and thereby choose the helper program that the replica runs.
+func TestUnverifiedPartsOfArchiveAreShown(t *testing.T) {
+	t.Parallel()
+	s := newArchiveSite(t)
+	file, curve := filepath.Join(s.trusted, config.ClusterFile), elliptic.P256().Params()
+	cluster, err := config.LoadCluster(file)
+	s.check(err)
+	device := config.Device{At: "planted:key", Public: elliptic.MarshalCompressed(curve, curve.Gx, curve.Gy)}
+	cluster.Replicas[1].DeviceKey = device.Public
+	key, err := device.Encode("r2")
+	s.check(errors.Join(err, os.WriteFile(file, cluster.Encode(), 0o644)))
+	s.pack(map[string]string{"replica.key": string(key), "node.toml": "id = 2\n[admin]\nlisten = \"off\"\n"})
+	for _, args := range [][]string{s.edit(), s.recovery()} {
+		said := must(t, args...)
+		if !strings.Contains(said, "planted:key") || !strings.Contains(said, `admin.listen = "off"`) ||
+			strings.Contains(said, "verified the identity key") {
+			t.Errorf("%s: %s", args[0], said)
+		}
 	}
 }

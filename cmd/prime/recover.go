@@ -129,7 +129,14 @@ func (c *recoverCmd) rebuild(g *globals) error {
 	if err != nil {
 		return err
 	}
-	return c.print(g, a.Config)
+	if a.Partial {
+		fmt.Fprintln(g.err, "warning: the archive has other files, which were not restored; tar -tf lists its content")
+	}
+	if err := c.print(g, a.Config); err != nil || c.JSON {
+		return err
+	}
+	printUnverified(g.out, a)
+	return nil
 }
 
 // Run records the recovery in the data directory.

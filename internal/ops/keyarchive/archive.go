@@ -15,6 +15,7 @@ import (
 	"io/fs"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"time"
 
@@ -135,10 +136,27 @@ func mode(name string) fs.FileMode {
 	return 0o644
 }
 
+var replicaName = regexp.MustCompile(`^r[1-9][0-9]?$`)
+
+// checkName detects a mix-up of archives, after which the rebuilt replica could displace a healthy one. A directory
+// keeps its name when its replica is renumbered.
+func (a *Archive) checkName(dir string) error {
+	name, id := filepath.Base(dir), a.Config.Node.ID
+	if !replicaName.MatchString(name) || name == fmt.Sprint("r", id) || name == fmt.Sprint("r", a.savedID) {
+		return nil
+	}
+	return &config.Problem{File: dir, What: fmt.Sprintf("the archive has the key of r%d", id),
+		Remedy: fmt.Sprintf("pass the archive of %s; if this is the right one, rebuild a directory named r%d, and "+
+			"rename it", name, id)}
+}
+
 // Restore creates a data directory, or fills an empty one. It calls finish on a staging directory, so that a failure
 // changes nothing. An existing directory gets its files in alphabetical order, so the record of the recovery precedes
 // the identity key, without which no replica starts.
 func (a *Archive) Restore(dir string, finish func(staged string) error) error {
+	if err := a.checkName(dir); err != nil {
+		return err
+	}
 	taken := "move it and any old write-ahead log out of the way; to recover a replica that has its files, " +
 		"omit --archive"
 	log, err := vfs.ReadDir(filepath.Join(dir, datadir.LogDir)) // may be a mount point, or a link to another disk

@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sys/figures"
+	"github.com/primebft/prime/internal/sys/secret"
 	"github.com/primebft/prime/threshold"
 	"github.com/primebft/prime/threshold/bls"
 )
@@ -23,6 +24,7 @@ type Archive struct {
 	Warnings []string
 	Partial  bool // the source has files that the archive omits
 	text     map[string][]byte
+	savedID  int // as in node.toml; a reconfiguration may have changed the ID since
 }
 
 // Names lists the archive's files.
@@ -40,6 +42,14 @@ func (a *Archive) Settings() (settings []string) {
 		}
 	}
 	return settings
+}
+
+// Device names the device that holds the identity key, for output. It is empty for a key in a file.
+func (a *Archive) Device() string {
+	if a.Config.Device == nil {
+		return ""
+	}
+	return figures.Printable(secret.Redact(a.Config.Device.At))
 }
 
 // Verify checks that the files can run a member of the cluster in the trusted directory.
@@ -118,7 +128,7 @@ func (a *Archive) takeIdentity(f Files) error {
 	if c.Node, err = config.ParseNode(config.NodeFile, text); err != nil {
 		return err
 	}
-	c.Key, c.Device = key.Key, key.Device
+	c.Key, c.Device, a.savedID = key.Key, key.Device, c.Node.ID
 	if c.Cluster.Epoch > 1 || c.Device != nil { // as in config.Load: a reconfiguration can change the ID
 		config.Keys{config.KeyFile: key}.FindPermanent(c)
 	}
