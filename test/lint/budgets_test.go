@@ -9,7 +9,45 @@ import (
 )
 
 // wordBudgets has the most words that each user page may have, as wc -w counts them.
-var wordBudgets = map[string]int{}
+var wordBudgets = map[string]int{
+	"README.md":                         700,
+	"CHANGELOG.md":                      2050,
+	"docs/README.md":                    200,
+	"docs/SECURITY.md":                  150,
+	"docs/concepts.md":                  1400,
+	"docs/develop/administration.md":    350,
+	"docs/develop/application-state.md": 1950,
+	"docs/develop/go.md":                1400,
+	"docs/develop/other-languages.md":   1250,
+	"docs/develop/reads.md":             900,
+	"docs/develop/receipts.md":          700,
+	"docs/develop/testing.md":           850,
+	"docs/etcd/operate.md":              1450,
+	"docs/etcd/reference.md":            2550,
+	"docs/etcd/start.md":                1250,
+	"docs/operate/backup.md":            800,
+	"docs/operate/capacity.md":          2050,
+	"docs/operate/from-c.md":            1450,
+	"docs/operate/install.md":           1700,
+	"docs/operate/keys.md":              1000,
+	"docs/operate/monitoring.md":        2000,
+	"docs/operate/overlay.md":           800,
+	"docs/operate/reconfigure.md":       1350,
+	"docs/operate/recover-cluster.md":   2000,
+	"docs/operate/recover-replica.md":   1050,
+	"docs/operate/rejuvenation.md":      1350,
+	"docs/operate/troubleshooting.md":   1350,
+	"docs/operate/upgrade.md":           2000,
+	"docs/reference/cli.md":             3350,
+	"docs/reference/configuration.md":   2300,
+	"docs/reference/files.md":           1500,
+	"docs/reference/metrics.md":         1000,
+	"docs/reference/performance.md":     1350,
+	"docs/security/audit.md":            750,
+	"docs/security/threat-model.md":     3350,
+	"docs/tutorial-upgrade.md":          950,
+	"docs/tutorial.md":                  1050,
+}
 
 const (
 	manualBudget = 55_000 // words, for the sum of wordBudgets
@@ -28,4 +66,43 @@ func userPages(t *testing.T) map[string][]byte {
 			slices.Contains([]string{"docs/adr", "docs/internals", "docs/spec"}, path.Dir(file))
 	})
 	return pages
+}
+
+// TestWordBudgets keeps the manual short.
+func TestWordBudgets(t *testing.T) {
+	t.Parallel()
+	pages, sum := userPages(t), 0
+	for file, text := range pages {
+		if words := len(strings.Fields(string(text))); words > wordBudgets[file] {
+			t.Errorf("%s has %d words, and a budget of %d; keep only what a user can act on", file, words, wordBudgets[file])
+		}
+	}
+	for file, budget := range wordBudgets {
+		sum += budget
+		if pages[file] == nil {
+			t.Errorf("%s has a budget, but is not a user page", file)
+		}
+	}
+	if sum > manualBudget {
+		t.Errorf("the budgets add up to %d words, want at most %d", sum, manualBudget)
+	}
+}
+
+// TestFewDecisionRecords checks that records are merged or edited, and do not accumulate.
+func TestFewDecisionRecords(t *testing.T) {
+	t.Parallel()
+	pages, records := files(t, ".md"), 0
+	for file := range pages {
+		name, isRecord := strings.CutPrefix(file, "docs/adr/")
+		if !isRecord || name == "README.md" {
+			continue
+		}
+		records++
+		if !strings.Contains(string(pages["docs/adr/README.md"]), "]("+name+")") {
+			t.Errorf("docs/adr/README.md does not link to %s", name)
+		}
+	}
+	if records == 0 || records > maxRecords {
+		t.Errorf("there are %d decision records, want 1 to %d", records, maxRecords)
+	}
 }
