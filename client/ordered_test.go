@@ -69,6 +69,12 @@ func (c *orderedCluster) locked(f func()) {
 	f()
 }
 
+// verified returns the batches that any replica has verified so far.
+func (c *orderedCluster) verified() (batches []wire.Batch) {
+	c.locked(func() { batches = slices.Clone(c.batches) })
+	return batches
+}
+
 func numberedLines(count int) (all [][]byte) {
 	for i := range count {
 		all = append(all, fmt.Append(nil, "line ", i))
@@ -124,10 +130,10 @@ func TestSubmitOrderedSharesSignatures(t *testing.T) {
 			next++
 		})
 		c.wantLines(t, lines)
-		if err != nil || next != len(lines) || len(c.batches) > len(lines)/50 {
-			t.Errorf("%d reports and %d signatures: %v", next, len(c.batches), err)
+		if err != nil || next != len(lines) || len(c.verified()) > len(lines)/50 {
+			t.Errorf("%d reports and %d signatures: %v", next, len(c.verified()), err)
 		}
-		for _, b := range c.batches {
+		for _, b := range c.verified() {
 			if after := b[len(b)-1].Seq + 1; len(b) > 1 && claim.First(after) == after {
 				t.Errorf("the batch from %d to %d is followed by a claim's number", b[0].Seq, after-1)
 			}
@@ -162,8 +168,8 @@ func TestReplaysCannotReverseABatch(t *testing.T) {
 				t.Errorf("update %d: %v", i, err)
 			}
 		})
-		if !errors.Is(err, context.DeadlineExceeded) || len(numbers) != len(c.batches[1]) {
-			t.Fatalf("%d reports for %d sent updates: %v", len(numbers), len(c.batches[1]), err)
+		if !errors.Is(err, context.DeadlineExceeded) || len(numbers) != len(c.verified()[1]) {
+			t.Fatalf("%d reports for %d sent updates: %v", len(numbers), len(c.verified()[1]), err)
 		}
 		if _, err := c.client.Submit(t.Context(), []byte("other"), client.Via(2)); err != nil {
 			t.Fatal(err)
@@ -192,8 +198,8 @@ func TestBatchFollowsAnExecutedNumber(t *testing.T) {
 			<-time.After(pause)
 			c.locked(func() { c.batches = nil })
 			err := c.client.SubmitOrdered(t.Context(), numberedLines(5), nil, client.Via(2))
-			if err != nil || len(c.batches) != 2 || len(c.batches[0]) != 1 {
-				t.Errorf("after %s: %v: %v", pause, c.batches, err)
+			if err != nil || len(c.verified()) != 2 || len(c.verified()[0]) != 1 {
+				t.Errorf("after %s: %v: %v", pause, c.verified(), err)
 			}
 		}
 	})
@@ -235,7 +241,7 @@ func TestBatchOutlivesItsLimits(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.wantLines(t, lines)
-			if alone := len(c.batches[len(c.batches)-1]) == 1; alone != (replicas == 4) {
+			if alone := len(c.verified()[len(c.verified())-1]) == 1; alone != (replicas == 4) {
 				t.Errorf("the last update was sent alone: %t", alone)
 			}
 		})
