@@ -12,7 +12,7 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
-// What liars make of replicas that forget PREPAREs (docs/spec/ordering.md).
+// Attacks of Byzantine replicas on replicas that lose PREPAREs in a crash (docs/spec/ordering.md).
 
 // falseAbstention has others time every ordinal, and helps to order none.
 func falseAbstention() Behaviour {

@@ -2,8 +2,8 @@ package world
 
 import "github.com/primebft/prime/internal/proto/clock"
 
-// marksHold checks what barriers rest on (docs/spec/reader-protocol.md): with what liars may say, at most 2f+k marks
-// are below an ordinal that a correct replica has executed. A replica that gives no mark counts for nothing.
+// marksHold checks the invariant of barriers (docs/spec/reader-protocol.md): including false ones, at most 2f+k read
+// indexes are below an ordinal that a correct replica has executed. A replica that reports none is not counted.
 func (w *world) marksHold() {
 	if w.machine != nil { // the cores that hosts know stand still
 		return
