@@ -1,6 +1,6 @@
 # Four replicas on one machine. README.md says how to make their folders.
 x-replica: &replica
-  image: prime:1.9.0
+  image: prime:1.10.0
   user: ${PRIME_USER:?the owner of the folders, as README.md says}
   restart: unless-stopped
   stop_grace_period: 30s

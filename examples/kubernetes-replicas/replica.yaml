@@ -33,7 +33,7 @@ spec:
                 matchLabels: {app: prime}
       containers:
         - name: prime
-          image: prime:1.9.0
+          image: prime:1.10.0
           # What changes is written to /data; /settings is only read.
           args: [run, --dir, /data/replica, --settings, /settings, --admin, ":8100"]
           ports:

@@ -21,7 +21,7 @@ spec:
       initContainers:
         - name: proxy
           restartPolicy: Always # a sidecar starts before the caller and stops after it (Kubernetes 1.29 or later)
-          image: prime:1.9.0
+          image: prime:1.10.0
           command: [/usr/bin/prime]
           args: [proxy, --dir=/settings, --key=/settings/client.key, --socket=/run/prime/proxy/proxy.sock,
                  "--admin=:8300"]

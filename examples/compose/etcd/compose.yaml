@@ -1,6 +1,6 @@
 # prime-etcd on one machine: four replicas and two frontends. ../README.md says how to create their keys.
 x-container: &container
-  image: prime:1.9.0
+  image: prime:1.10.0
   entrypoint: [/usr/bin/prime-etcd]
   user: ${PRIME_USER:?the owner of the keys, as README.md says}
   restart: unless-stopped

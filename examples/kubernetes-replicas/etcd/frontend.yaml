@@ -40,7 +40,7 @@ spec:
                   matchLabels: {app: prime-etcd-frontend}
       containers:
         - name: frontend
-          image: prime:1.9.0
+          image: prime:1.10.0
           command: [/usr/bin/prime-etcd]
           args:
             - serve

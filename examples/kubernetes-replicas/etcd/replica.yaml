@@ -34,7 +34,7 @@ spec:
                 matchLabels: {app: prime-etcd-replica}
       containers:
         - name: replica
-          image: prime:1.9.0
+          image: prime:1.10.0
           command: [/usr/bin/prime-etcd]
           args: [replica, --dir, /data/replica, --settings, /settings, --admin, ":8100"]
           ports:

@@ -11,7 +11,7 @@ import (
 // Version is that of this source, as semantic versions have it; the newest heading of CHANGELOG.md names it, too. It is
 // not taken from a tag: a tag that is set later must not change what a revision is built to. Between releases it is the
 // next one with "-dev". The major version must stay 1, because the module's path has no /vN suffix.
-const Version = "1.9.0"
+const Version = "1.10.0"
 
 const module = "github.com/primebft/prime"
 
