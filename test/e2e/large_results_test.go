@@ -16,7 +16,7 @@ import (
 	"github.com/primebft/prime/internal/lab/proctest"
 )
 
-// TestExamplesWithLargeResults runs the example applications, also as users have copied them from release 8. Only the
+// TestExamplesWithLargeResults runs the example applications, also as users have copied them from release 9. Only the
 // first statement of query is added, which apply also calls: a payload that is a number returns that many bytes.
 func TestExamplesWithLargeResults(t *testing.T) {
 	if testing.Short() {
@@ -26,7 +26,7 @@ func TestExamplesWithLargeResults(t *testing.T) {
 		{"python3", "python/prime_application.py", "def query(self, payload):", "\n        return b'x' * int(payload)"},
 		{"node", "node/prime_application.js", "  query(payload) {", `return Buffer.alloc(Number(String(payload)), "x");`},
 	} {
-		for name, commit := range map[string]string{"current": "", "release8": "fc56d867"} {
+		for name, commit := range map[string]string{"current": "", "release9": "8da2d641"} {
 			t.Run(l.interpreter+"-"+name, func(t *testing.T) {
 				if _, err := exec.LookPath(l.interpreter); err != nil {
 					t.Skip(err)

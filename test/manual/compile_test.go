@@ -67,11 +67,8 @@ func TestGoBlocksCompile(t *testing.T) {
 
 // otherModule returns the directory of a module that can build source, or "" if the main module can.
 func otherModule(source string) string {
-	switch {
-	case strings.Contains(source, module+"/sqlite"):
+	if strings.Contains(source, module+"/sqlite") {
 		return "sqlite"
-	case strings.Contains(source, "go.etcd.io/bbolt"): // in the pages of the latest release
-		return "test/database"
 	}
 	return ""
 }

@@ -37,7 +37,8 @@ var (
 	release5 = &release{name: "release 5", commit: "c437ab510f83e8c4d1d5f69c5eb0ab74777a60a9"}
 	release6 = &release{name: "release 6", commit: "c24f30fe2013fffcb0c28a98b68fd62704e2c390"}
 	release7 = &release{name: "release 7", commit: "adb1f0ece0225a986feb9d12f3fbb4e27026091a"}
-	latest   = &release{name: "release 8", commit: "fc56d8674f7850c4d4cae3b55abfce9946735e74"}
+	release8 = &release{name: "release 8", commit: "fc56d8674f7850c4d4cae3b55abfce9946735e74"}
+	latest   = &release{name: "release 9", commit: "8da2d64196dc201eb3821160317ce8b97c5db053"}
 	today    = &release{name: "today"}
 )
 

@@ -15,18 +15,10 @@ import (
 )
 
 var (
-	commandLine = regexp.MustCompile(`(?m)^  ([a-z]+(?: [a-z]+)?)  +[A-Z]`)
+	commandLine = regexp.MustCompile(`(?m)^  ([a-z][a-z-]*(?: [a-z]+)?)  +[A-Z]`)
 	flagLine    = regexp.MustCompile(`(?m)^  (?:-\w, |    )?--(\[no-\])?([a-z-]+(?:=\S+)?)`)
 	// placeholder is help text that stands for a value without a default. Defaults are quoted or numeric.
 	placeholder = regexp.MustCompile(`=[^"\d].*$`)
-)
-
-// The changelog has an upgrade step for each of these differences from the latest release.
-var (
-	removedCommands = []string{"config export"}
-	changedDefaults = map[string]string{`auth="replica"`: `auth="client"`}
-	// hiddenFlags are missing from the help, but must still be accepted in this form.
-	hiddenFlags = map[string]string{"secure": "--secure", "rules=VALUE": "--rules=8"}
 )
 
 // TestFlags: prime has every command and flag of the latest release, with the same default.
@@ -38,9 +30,7 @@ func TestFlags(t *testing.T) {
 	}
 	commands := [][]string{nil}
 	for _, m := range commandLine.FindAllStringSubmatch(latest.prime(t, "--help"), -1) {
-		if !slices.Contains(removedCommands, m[1]) {
-			commands = append(commands, strings.Fields(m[1]))
-		}
+		commands = append(commands, strings.Fields(m[1]))
 	}
 	if len(commands) < 16 {
 		t.Fatalf("only %d commands found: %v", len(commands), commands)
@@ -48,9 +38,7 @@ func TestFlags(t *testing.T) {
 	for _, command := range commands {
 		has := flags(today.prime(t, append(command, "--help")...))
 		for flag := range flags(latest.prime(t, append(command, "--help")...)) {
-			if given, hidden := hiddenFlags[flag]; hidden {
-				today.prime(t, append(command, given, "--help")...)
-			} else if !has[flag] && !has[changedDefaults[flag]] {
+			if !has[flag] {
 				t.Errorf("prime %s had the flag --%s, and has %v", strings.Join(command, " "), flag, slices.Sorted(maps.Keys(has)))
 			}
 		}
@@ -144,7 +132,9 @@ func (c *replicas) demand(fields map[string]bool, r *release, who string) {
 func (c *replicas) fields(r *release) map[string]bool {
 	c.t.Helper()
 	found := map[string]bool{}
-	for _, args := range [][]string{{"submit", "x"}, {"watch", "--from", "1", "--count", "1"}, {"status"}} {
+	for _, args := range [][]string{
+		{"submit", "--key", c.clientKey(), "x"}, {"watch", "--from", "1", "--count", "1"}, {"status"},
+	} {
 		text := r.prime(c.t, append(args, "--json", "--dir", c.folder(1))...)
 		var v any
 		if err := json.Unmarshal([]byte(text), &v); err != nil {

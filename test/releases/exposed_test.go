@@ -6,7 +6,9 @@ import (
 	"go/token"
 	"go/types"
 	"io"
+	"maps"
 	"os"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -19,10 +21,18 @@ var notPublic = regexp.MustCompile(`/(internal|cmd|test|examples)(/|$)`)
 // publicPackages returns the importable packages of a source tree, by import path.
 func publicPackages(t *testing.T, source string) map[string]*types.Package {
 	t.Helper()
-	list, err := buildCommand(source, "go", "list", "-export", "-f",
-		`{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}} {{.Export}}{{end}}`, "./...").Output()
+	packages := importPackages(t, source, "./...")
+	maps.Copy(packages, importPackages(t, filepath.Join(source, "sqlite"), "."))
+	return packages
+}
+
+// importPackages returns the importable packages that match a pattern in the module of dir.
+func importPackages(t *testing.T, dir, pattern string) map[string]*types.Package {
+	t.Helper()
+	list, err := buildCommand(dir, "go", "list", "-export", "-f",
+		`{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}} {{.Export}}{{end}}`, pattern).Output()
 	if err != nil {
-		t.Fatalf("go list in %s: %v", source, err)
+		t.Fatalf("go list in %s: %v", dir, err)
 	}
 	files, packages := map[string]string{}, map[string]*types.Package{}
 	from := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {

@@ -11,17 +11,17 @@ import (
 	"github.com/primebft/prime/internal/lab/proctest"
 )
 
-// TestExportedFiles: clients of the latest release and of today write, query and get receipts with a file from that
-// release's prime config export. They follow a reconfiguration and a key rotation, and restart from the saved file.
+// TestExportedFiles: clients of the latest release and of today write, query and get receipts with a file from
+// prime config export of release 8. They follow a reconfiguration and a key rotation, and restart from the saved file.
 func TestExportedFiles(t *testing.T) {
 	programs := []string{latest.program(t, "querier"), today.program(t, "querier")}
-	c := newCluster(t, latest, "--secure")
+	c := newCluster(t, release8, "--secure")
 	c.application("echo")
 	c.start(today, c.all...)
 	var clients []*proctest.Process
 	startClients := func() {
 		for _, rules := range []string{"1", "5", "7", "8"} {
-			text := latest.prime(t, "config", "export", "--dir", c.folder(1), "--rules", rules)
+			text := release8.prime(t, "config", "export", "--dir", c.folder(1), "--rules", rules)
 			for _, program := range programs {
 				file := filepath.Join(t.TempDir(), config.ClusterFile)
 				if err := os.WriteFile(file, []byte(text), 0o600); err != nil {

@@ -44,6 +44,7 @@ func TestFolders(t *testing.T) {
 		{by: release5, name: "signing clients", flags: signing, stopped: true, always: true},
 		{by: release6, name: "signing clients", flags: signing, stopped: true, always: true},
 		{by: release7, name: "signing clients", flags: signing, stopped: true, always: true},
+		{by: release8, name: "killed", always: true},
 		{by: latest, name: "killed", always: true},
 	} {
 		t.Run(s.by.name+"/"+s.name, func(t *testing.T) {

@@ -128,7 +128,7 @@ func TestMinimalRefusesOldData(t *testing.T) {
 // checkpoint whose client sessions only a frozen core can read.
 func TestMinimalRefusesOldCheckpoint(t *testing.T) {
 	needMinimal(t)
-	c := newCluster(t, latest, "--rules", "1")
+	c := newCluster(t, release8, "--rules", "1")
 	c.start(today, c.all...)
 	today.prime(t, "submit", "--dir", c.folder(1), "--timeout", patience.String(), "before")
 	c.kill(2, 3, 4)

@@ -87,9 +87,9 @@ func TestRostersAfterRelease5(t *testing.T) {
 // TestForcedChangeAfterUpgrade forces a reconfiguration with one survivor, on directories and with a change file of an
 // earlier release, and brings back an absent replica. A file of release 5 has no completion, so it is submitted twice.
 func TestForcedChangeAfterUpgrade(t *testing.T) {
-	for _, old := range []*release{release5, latest} {
+	for old, flags := range map[*release][]string{release5: nil, release8: nil, latest: {"--replicas-submit"}} {
 		t.Run(old.name, func(t *testing.T) {
-			c := newCluster(t, old)
+			c := newCluster(t, old, flags...)
 			c.start(old, c.all...)
 			c.reach(2, c.submit(1, "kept").Ordinal)
 			c.kill(c.all[1:]...)

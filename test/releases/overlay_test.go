@@ -1,17 +1,12 @@
 package releases
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"testing"
 
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/proctest"
-	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sys/ports"
 )
 
@@ -49,8 +44,8 @@ func (c *replicas) startOverlay(r *release) (nodes []*proctest.Process) {
 }
 
 // TestUpgradeWithOverlay: a rolling upgrade under load loses no acknowledged update if the overlay is the only path.
-// Replicas of both versions exchange reports, since every quorum needs both while one replica is down. The status
-// names the peers that get plaintext, also after a downgrade. The nodes stay at the old release.
+// Replicas of both versions exchange reports, since every quorum needs both while one replica is down. The nodes
+// stay at the old release.
 func TestUpgradeWithOverlay(t *testing.T) {
 	if !every() {
 		t.Skip(onlyEvery)
@@ -61,49 +56,13 @@ func TestUpgradeWithOverlay(t *testing.T) {
 	c.start(latest, c.all...)
 	client := c.client(latest, 4, 100)
 	client.more(50)
-	c.roll(client, 1, 2)
-	c.expectPlaintext(3, 4)
-	c.roll(client, 3, 4)
-	c.expectPlaintext()
+	c.roll(client, c.all...)
 
 	c.stop(2)
 	c.start(latest, 2)
-	c.expectPlaintext(2)
 	c.stop(3) // every quorum needs the downgraded replica
 	client.more(20)
 	c.start(today, 3)
 	c.roll(client, 2)
-	c.expectPlaintext()
 	c.finishUpgrade(client)
-}
-
-// expectPlaintext waits until r1 is connected to all peers and names these, whether it is asked in its directory or at
-// its client port.
-func (c *replicas) expectPlaintext(peers ...int) {
-	c.t.Helper()
-	remote := c.t.TempDir()
-	text, err := os.ReadFile(filepath.Join(c.dir, config.ClusterFile))
-	if err == nil {
-		err = os.WriteFile(filepath.Join(remote, config.ClusterFile), text, 0o600)
-	}
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	for _, dir := range []string{c.dir, remote} {
-		wait.Until(c.t, fmt.Sprint("r1 to send plaintext to ", peers), func() bool {
-			var status struct {
-				Replicas []struct {
-					Connected int
-					Plaintext []int `json:"plaintext_peers"`
-				}
-			}
-			if err := json.Unmarshal([]byte(today.prime(c.t, "status", "--dir", dir, "--json")), &status); err != nil {
-				c.t.Fatal(err)
-			}
-			return status.Replicas[0].Connected == len(c.all) && slices.Equal(status.Replicas[0].Plaintext, peers)
-		})
-		if text := today.prime(c.t, "status", "--dir", dir); strings.Contains(text, "r1: PLAINTEXT") != (peers != nil) {
-			c.t.Errorf("r1 sends plaintext to %v, and the status is:\n%s", peers, text)
-		}
-	}
 }

@@ -31,7 +31,7 @@ func awayFor(t *testing.T, senders *release) *replicas {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, latest, "--readers", "any")
+	c := newCluster(t, latest, "--readers", "any", "--replicas-submit")
 	c.application("socket")
 	for name, value := range map[string]string{"ordinal_window": "16", "history": "16", "checkpoint_ordinals": "128",
 		"deliver_bytes": `"4MiB"`, "watch_bytes": `"1MiB"`} {

@@ -16,20 +16,24 @@ import (
 	"github.com/primebft/prime/internal/sys/health"
 )
 
+// formerDefaults are the flags of prime init for the access settings that releases up to 8 chose by default.
+var formerDefaults = []string{"--replicas-submit", "--clients", "any", "--auth", "replica"}
+
 // TestUpgrade: a rolling upgrade from the latest release, a reconfiguration and the downgrade of a replica, all under
 // load, lose no acknowledged update. Checkpoints are frequent, so that replicas of both releases compare theirs.
 func TestUpgrade(t *testing.T) {
 	for name, x := range map[string]struct {
+		creator     *release
 		flags       []string
 		client      *release
 		reconfigure bool // under rules 1, every reconfiguration raises the rules
 	}{
-		"default": {nil, latest, true},
-		"secure":  {[]string{"--secure"}, today, true},
-		"rules 1": {[]string{"--rules", "1"}, latest, false},
+		"default":         {latest, nil, latest, true},
+		"former defaults": {latest, formerDefaults, today, true},
+		"rules 1":         {release8, []string{"--rules", "1"}, latest, false}, // later releases cannot create it
 	} {
 		t.Run(name, func(t *testing.T) {
-			upgradeAndDowngrade(t, newCluster(t, latest, x.flags...), x.client, x.reconfigure)
+			upgradeAndDowngrade(t, newCluster(t, x.creator, x.flags...), x.client, x.reconfigure)
 		})
 	}
 }
@@ -62,7 +66,7 @@ func upgradeAndDowngrade(t *testing.T, c *replicas, submitting *release, reconfi
 // TestUpgradeWithPrograms: a client, a follower and socket applications of the latest release work throughout a rolling
 // upgrade and a reconfiguration under load. The follower gets the replicas' stream, and verifies a later checkpoint.
 func TestUpgradeWithPrograms(t *testing.T) {
-	c := newCluster(t, latest, "--secure")
+	c := newCluster(t, latest)
 	c.application("socket")
 	c.set("checkpoint_ordinals", "64")
 	c.setIn(c.dir, "checkpoint_ordinals", "64") // a follower needs the replicas' configuration
@@ -113,13 +117,13 @@ func TestUpgradeWithPrograms(t *testing.T) {
 		longestGap(acknowledged))
 }
 
-// TestSecureAfterUpgrade: after a rolling upgrade, a default cluster of the latest release warns that a replica can
-// forge updates, and stays ready. The command in the warning secures it. A client of that release submits all the time,
+// TestSecureAfterUpgrade: after a rolling upgrade, a cluster with the former defaults warns that a replica can forge
+// updates, and stays ready. The command in the warning secures it. A client of the latest release submits all the time,
 // and none of its updates is lost or repeated.
 //
 //make:test-programs
 func TestSecureAfterUpgrade(t *testing.T) {
-	c := newCluster(t, latest)
+	c := newCluster(t, latest, formerDefaults...)
 	c.start(latest, c.all...)
 	operator := t.TempDir()
 	public := latest.prime(t, "clients", "keygen", c.clientKey())

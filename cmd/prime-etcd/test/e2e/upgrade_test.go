@@ -23,7 +23,7 @@ type release string
 
 const (
 	release3 release = "5dac647c8bfbb275dd752bf8d4d88cd2c2ab2fce" // the baseline of TestCompactionCost
-	latest   release = "fc56d8674f7850c4d4cae3b55abfce9946735e74"
+	latest   release = "8da2d64196dc201eb3821160317ce8b97c5db053"
 )
 
 // source unpacks the release from the repository's history, and returns the directory of its prime-etcd.
