@@ -127,7 +127,7 @@ func TestCorrect(t *testing.T) {
 			options := workload
 			options.Seed = seed(t)
 			report, err := apptest.Run(c.newApp, options)
-			if err != nil || report.Defect != nil || len(report.Warnings) > 0 {
+			if err != nil || report.Defect != nil {
 				t.Fatalf("error %v and:\n%s", err, report)
 			}
 			if !strings.Contains(strings.Join(report.NotChecked, "\n"), c.notChecked) {
@@ -214,23 +214,16 @@ func TestHang(t *testing.T) {
 	}
 }
 
-// TestWarning: a snapshot that loses only malformed payloads is a warning, and a defect once the workload has them.
-func TestWarning(t *testing.T) {
+// A snapshot that loses only payloads which the checker has made up is a defect, because any client can send them.
+func TestFoundDefectFailsTheCheck(t *testing.T) {
 	t.Parallel()
 	newApp := vary(func(v *variant) {
 		v.deliver = app.Func(func(r app.Record) []byte { v.Data[string(r.Payload)] = "1"; return nil }).Deliver
 		v.query = func([]byte) ([]byte, bool) { return nil, false }
 	})
-	options := apptest.Options{Updates: []string{"a"}, Count: 10}
-	report, err := apptest.Run(newApp, options)
-	if err != nil || report.Defect != nil || len(report.Warnings) != 1 {
+	report, err := apptest.Run(newApp, apptest.Options{Updates: []string{"a"}, Count: 10})
+	if err != nil || report.Defect == nil || report.Defect.Cause != apptest.SnapshotIncomplete {
 		t.Fatal(report, err)
-	}
-	for _, r := range report.Warnings[0].Input[0] {
-		options.Updates = append(options.Updates, string(r.Payload))
-	}
-	if report, err = apptest.Run(newApp, options); err != nil || report.Defect == nil {
-		t.Error(report, err)
 	}
 }
 

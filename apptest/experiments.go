@@ -40,7 +40,6 @@ type experiment struct {
 	cause Cause // of a difference; empty if the run is the same as the reference run
 	needs need
 	also  round // rounds besides the ordinary one
-	warns bool  // a difference with payloads that the checker has made up is a warning
 	variation
 }
 
@@ -84,7 +83,7 @@ var experiments = []experiment{
 	{name: "deliver each epoch as a batch", cause: BatchBoundaries, also: long,
 		variation: variation{batches: endOfEpoch}},
 	{name: "pass updates to Query before Deliver", cause: QueryChangesState, needs: needsQueries, also: malformed,
-		warns: true, variation: variation{batches: endOfOrdinal, agree: true}},
+		variation: variation{batches: endOfOrdinal, agree: true}},
 	{name: "replace the queries among the updates by no-ops", cause: QueryChangesState, needs: needsQueries,
 		variation: variation{batches: endOfOrdinal, dropQueries: true, noSnapshots: true}},
 	{name: "begin each application version with a no-op", cause: MigrationSkipped, needs: needsQueries | needsVersions,
@@ -98,7 +97,7 @@ var experiments = []experiment{
 	{name: "fail the last write of each snapshot", cause: SnapshotChangesState, needs: needsSnapshots,
 		variation: variation{discard: failLastByte}},
 	{name: "restore each snapshot into a new instance", cause: SnapshotIncomplete, needs: needsSnapshots,
-		also: malformed | long | large, warns: true, variation: variation{restore: intoNew}},
+		also: malformed | long | large, variation: variation{restore: intoNew}},
 	{name: "restore from a reader that returns short reads", cause: RestoreReads, needs: needsSnapshots,
 		variation: variation{restore: shortReads}},
 	{name: "restore into an instance that has missed records", cause: RestoreKeepsState, needs: needsSnapshots,
@@ -319,11 +318,7 @@ func (c *checker) round(kind round, in input, first *trace) *Defect {
 			c.report.Checked = append(c.report.Checked, e.name)
 			continue
 		}
-		d := c.investigate(e, in, f)
-		if kind&(malformed|large) == 0 || !e.warns || d.Cause != e.cause && d.Cause != QueryDisagrees {
-			return d
-		}
-		c.report.Warnings = append(c.report.Warnings, *d)
+		return c.investigate(e, in, f)
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func (h *hexLines) Restore(from io.Reader) error {
 
 func TestLargestPayloadIsTried(t *testing.T) {
 	report, err := apptest.Run(newHexLines, apptest.Options{Updates: []string{"put a 1", "put b 2"}})
-	if err != nil || report.Defect == nil && len(report.Warnings) == 0 {
-		t.Fatalf("neither a defect nor a warning: %v, %v", report, err)
+	if err != nil || report.Defect == nil {
+		t.Fatalf("no defect: %v, %v", report, err)
 	}
 }

@@ -10,11 +10,7 @@ import (
 
 // Report is the result of [Run].
 type Report struct {
-	Defect *Defect // the first defect, or nil
-	// Warnings are defects of Restore and Query that only the checker's malformed payloads show, for example a JSON
-	// snapshot that alters keys which are not UTF-8. A client that sends such a payload has the same effect. To make
-	// a warning a defect, add its payloads to Options.Updates.
-	Warnings   []Defect
+	Defect     *Defect  // the first defect, or nil
 	Checked    []string // the experiments that passed
 	NotChecked []string // the properties that were not checked, each with the reason
 	Seed       uint64   // Options.Seed
@@ -136,9 +132,6 @@ func (r Report) String() string {
 			b.WriteString(": " + r.Command)
 		}
 		b.WriteString("\n")
-	}
-	for _, w := range r.Warnings {
-		fmt.Fprintf(&b, "warning, with a malformed payload: %s", w)
 	}
 	for _, line := range r.NotChecked {
 		fmt.Fprintf(&b, "not checked: %s\n", line)
