@@ -93,12 +93,14 @@ func (c *archiveCmd) Run(g *globals) error {
 	if err != nil {
 		return err
 	}
-	for name, path := range map[string]string{config.NodeFile: c.Node, topology.FileName: c.Topology} {
-		if path == "" {
-			continue
+	if c.Node != "" {
+		if err := files.ReplaceNode(c.Node); err != nil {
+			return usageError(fmt.Errorf("--node: %w; correct the path", err))
 		}
-		if err := files.Replace(name, path); err != nil {
-			return usageError(fmt.Errorf("--%s: %w; correct the path", strings.TrimSuffix(name, ".toml"), err))
+	}
+	if c.Topology != "" {
+		if err := files.Replace(topology.FileName, c.Topology); err != nil {
+			return usageError(fmt.Errorf("--topology: %w; correct the path", err))
 		}
 	}
 	a, err := verifyArchive(g, files, cmp.Or(c.Trusted, c.Dir))

@@ -312,3 +312,40 @@ func TestUnverifiedPartsOfArchiveAreShown(t *testing.T) {
 		}
 	}
 }
+
+// A second prime init with the same public key files creates another cluster with the same keys.
+func TestArchiveOfAnotherClusterIsRefused(t *testing.T) {
+	t.Parallel()
+	s := newArchiveSite(t)
+	must(t, "archive", "--dir", s.r2, s.file)
+	file := filepath.Join(s.trusted, config.ClusterFile)
+	other, err := config.LoadCluster(file)
+	other.ID[0]++
+	s.check(errors.Join(err, os.WriteFile(file, other.Encode(), 0o644)))
+	for _, args := range [][]string{s.edit()[:5], s.edit(), s.recovery()} {
+		s.refuses("the key was saved in the cluster with ID", args...)
+	}
+}
+
+func TestArchiveKeepsTheApplication(t *testing.T) {
+	t.Parallel()
+	s, node := newArchiveSite(t, "--app", "socket"), filepath.Join(t.TempDir(), "node.toml")
+	must(t, "archive", "--dir", s.r2, s.file)
+	s.check(os.WriteFile(node, []byte("id = 2\n"), 0o600))
+	s.refuses(`with kind = "socket" under [app]`, s.edit("--node", node)...)
+	s.check(os.WriteFile(node, []byte("id = 2\n[app]\nkind = \"socket\"\n"), 0o600))
+	if r := decode[archived](t, must(t, s.edit("--node", node, "--json")...)); r.App != "socket" {
+		t.Errorf("an explicit kind: %+v", r)
+	}
+}
+
+// Without its last argument, prime archive only verifies, and prime restore only prepares a directory.
+func TestEmptyArgumentsAreRefused(t *testing.T) {
+	t.Parallel()
+	s := newArchiveSite(t)
+	must(t, "archive", "--dir", s.r2, s.file)
+	for _, args := range [][]string{s.edit()[:5], {"backup", "--dir", s.trusted}, {"restore", "--dir", s.r2},
+		{"init", "--dir", s.rebuilt}} {
+		s.refuses("the argument is empty", append(args, "")...)
+	}
+}

@@ -12,7 +12,7 @@ type emptyFlags struct {
 	Yes     bool
 	Preset  string   `enum:"lan," default:""`
 	Payload *string  `emptyok:""`
-	Rest    []string `arg:"" optional:""`
+	Rest    []string `arg:"" optional:"" emptyok:""`
 	ran     bool
 }
 

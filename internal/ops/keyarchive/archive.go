@@ -66,6 +66,23 @@ func (f Files) Replace(name, path string) error {
 	return err
 }
 
+// ReplaceNode takes node.toml from another path. It refuses to replace the replica's application by the default one,
+// which a file without app.kind selects.
+func (f Files) ReplaceNode(path string) error {
+	kind := func() string {
+		node, _ := config.ParseNode(config.NodeFile, f.text[config.NodeFile]) // Verify reports an invalid file
+		return node.App.Kind
+	}
+	former, unset := kind(), config.LAN().App.Kind
+	err := f.Replace(config.NodeFile, path)
+	if err != nil || former == "" || former == unset || kind() != unset {
+		return err
+	}
+	return &config.Problem{File: path, Field: "app.kind",
+		What:   fmt.Sprintf("the replica would run the default application %q instead of %q", unset, former),
+		Remedy: fmt.Sprintf("pass the whole node.toml, with kind = %q under [app]", former)}
+}
+
 // Read reads an archive from a file, or from stdin if the name is "-". It ignores all entries except the known names.
 // The last entry of a name counts, as after tar -r.
 func Read(name string, stdin io.Reader) (f Files, err error) {

@@ -73,7 +73,7 @@ func (f Files) Verify(trusted string) (*Archive, error) {
 			f.source, own.Epoch, reconfig.TrustedFilesRemedy))
 	}
 	if err = a.takeIdentity(f); err == nil {
-		err = errors.Join(a.takeShare(f), a.takeTopology(f, operators))
+		err = errors.Join(a.checkCluster(own, file), a.takeShare(f), a.takeTopology(f, operators))
 	}
 	if err == nil {
 		err = a.Config.Validate()
@@ -90,6 +90,20 @@ func (f Files) Verify(trusted string) (*Archive, error) {
 		a.Partial = a.Partial || !kept
 	}
 	return a, nil
+}
+
+// checkCluster refuses an archive that was saved in another cluster with the same identity key, as after a second
+// prime init with the same public key files. own is the archive's configuration, and may be empty.
+func (a *Archive) checkCluster(own config.Cluster, trustedFile string) error {
+	key, trusted := config.Permanent{Key: a.Config.Key, Device: a.Config.Device}, a.Config.Cluster
+	if own.ID == trusted.ID || !slices.ContainsFunc(own.Replicas, key.Of) {
+		return nil
+	}
+	return &config.Problem{File: config.ClusterFile, Field: "id",
+		What: fmt.Sprintf("the key was saved in the cluster with ID %.8x, but %s has ID %.8x", own.ID[:], trustedFile,
+			trusted.ID[:]),
+		Remedy: "pass the directory of the replica's cluster to --trusted; if the key has moved to the other cluster, " +
+			"save a new archive, or replace the replica"}
 }
 
 // take copies a file that the replica needs.
