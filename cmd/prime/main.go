@@ -76,7 +76,8 @@ const (
 	exitFailed = commandline.ExitFailed
 	exitUsage  = commandline.ExitUsage
 
-	exitUnknown = 3 // of prime submit: an update may still be executed
+	exitUnknown  = 3 // of prime submit: an update may still be executed
+	exitExecuted = 4 // of prime submit: an update was executed, but its result or receipt is missing
 )
 
 // globals is what every command gets.

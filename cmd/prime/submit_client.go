@@ -41,6 +41,7 @@ func (c *submitCmd) runAsClient(g *globals) error {
 		return c.failedOutside(g, c.repeated(), err)
 	}
 	defer cl.Close()
+	defer notifyBrokenPipe()()
 	if c.Text != "-" {
 		if c.repeated() == 0 && ballot.False(&wire.Update{Payload: []byte(c.Text)}) {
 			return c.failedOutside(g, 0, errInvalidCertificate)
@@ -48,7 +49,6 @@ func (c *submitCmd) runAsClient(g *globals) error {
 		result, err := c.submitOutside(g.ctx, cl)
 		return c.concludeAsClient(g, cl, result, err)
 	}
-	defer notifyBrokenPipe()()
 	ctx, stop := context.WithCancel(g.ctx)
 	defer stop()
 	for groups := readGroups(ctx, g.in); ; {
@@ -131,11 +131,8 @@ func (c *submitCmd) submitLines(g *globals, cl *client.Client, ballot *reconfig.
 			stop()
 			if !errors.Is(err, errReported) {
 				fmt.Fprintf(g.err, "prime: line %d: %v\n", s.line, err)
-				err = errReported
 			}
-			if failed == nil || errors.Is(err, errUnknown) {
-				failed = err
-			}
+			failed = exitAfter(failed, err)
 		}, client.Urgent())
 		stop()
 	}
@@ -193,7 +190,7 @@ func (c *submitCmd) connect(ctx context.Context, cfg client.Config) (*client.Cli
 func (c *submitCmd) concludeAsClient(g *globals, cl *client.Client, result client.Result, err error) error {
 	out := bufio.NewWriter(g.out)
 	if c.Receipt == "" && errors.Is(err, client.ErrResultLost) && !errors.Is(err, client.ErrOutcomeUnknown) {
-		return errors.Join(c.printExecuted(g, out, c.number(result.Seq)), out.Flush())
+		return cmp.Or(c.printExecuted(g, out, c.number(result.Seq)), unprinted(out.Flush()))
 	}
 	if err != nil {
 		return c.failedOutside(g, result.Seq, err)

@@ -15,7 +15,6 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/rpc/outcome"
-	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 	"github.com/primebft/prime/receipt"
@@ -164,13 +163,14 @@ func (c *submitCmd) failedOutside(g *globals, seq uint64, err error) error {
 	word, number := "refused", c.number(seq).String()
 	switch verdict := outcome.Of(err, c.repeated() != 0); {
 	case errors.As(err, new(*unreceipted)):
-		word = "executed"
+		word, err = "executed", executedError{err}
 	case verdict == outcome.Executed:
-		if word = "executed"; c.Receipt != "" {
+		if c.Receipt != "" {
 			err = &unreceipted{why: err}
 		}
+		word, err = "executed", executedError{err}
 	case c.repeated() != 0 && errors.Is(err, client.ErrSessionExpired):
-		word, number, err = "expired", "", errkind.Mark(err, errExpired)
+		word, number, err = "expired", "", expired(err)
 	case verdict == outcome.Unknown:
 		why := err.Error()
 		if errors.Is(err, client.ErrOutcomeUnknown) && errors.Is(err, context.DeadlineExceeded) {

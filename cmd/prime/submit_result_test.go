@@ -52,7 +52,7 @@ func TestSubmitLinesStopAtAFailure(t *testing.T) {
 	}
 	errOut.Reset()
 	code = run(args, strings.NewReader(before), brokenWriter{}, &errOut)
-	if code != exitFailed || !strings.Contains(errOut.String(), errUnprinted.Error()) ||
+	if code != exitExecuted || !strings.Contains(errOut.String(), errUnprinted.Error()) ||
 		strings.Count(errOut.String(), "\n") != 1 {
 		t.Errorf("a broken output: exit %d\n%s", code, &errOut)
 	}
@@ -91,4 +91,27 @@ func TestEscapeControls(t *testing.T) {
 			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
 	}
+}
+
+// A script may submit again after exit code 1, so an executed update must have another.
+func TestExecutedUpdateHasItsOwnExitCode(t *testing.T) {
+	t.Parallel()
+	asReplica, asClient := echoCluster(t)
+	for _, submit := range [][]string{asReplica, asClient} {
+		for _, args := range [][]string{{"a"}, {"--result", "a"}, {"--json", "--number", "0", "a"}, {"-"}} {
+			var errOut strings.Builder
+			code := run(append(submit, args...), strings.NewReader("a\nb\n"), brokenWriter{}, &errOut)
+			if code != exitExecuted || !strings.Contains(errOut.String(), "the update was executed") {
+				t.Errorf("%q %q: exit %d\n%s", submit, args, code, &errOut)
+			}
+		}
+	}
+}
+
+func TestNumberWithAnotherPayloadIsExplained(t *testing.T) {
+	t.Parallel()
+	_, submit := echoCluster(t)
+	first := decode[submitted](t, must(t, append(submit, "--json", "a")...))
+	number := updateNumber{seq: first.Seq, key: first.Client[:8]}
+	wantResult(t, command(append(submit, "--number", number.String(), "b")...), exitUnknown, "another payload")
 }

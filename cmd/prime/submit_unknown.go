@@ -43,20 +43,45 @@ func (u unknownOutcome) Unwrap() error { return u.error }
 // errExpired marks the outcome of a resubmitted update whose number the replicas have forgotten.
 var errExpired = errors.New("the number has expired")
 
+// expired explains the refusal of a resubmitted update. Replicas give the same one for both causes.
+func expired(err error) error {
+	return errkind.Mark(fmt.Errorf("not executed now, because the number is too old or belongs to an update with "+
+		"another payload; check that both are the original ones, or %s: %w", lookInStream, err), errExpired)
+}
+
 // isUnknownOutcome reports whether the update that failed with err may have been executed, or may still be.
 func isUnknownOutcome(err error) bool {
 	return errors.As(err, new(*unknownError)) || errors.Is(err, errExpired)
 }
 
+// executedError is a failure after an update was executed. It has its own exit code, so that no script takes it for a
+// refusal and submits the update again.
+type executedError struct{ error }
+
+func (executedError) ExitCode() int   { return exitExecuted }
+func (e executedError) Unwrap() error { return e.error }
+
 // exitFor returns the error that ends the command after err has been reported.
 func exitFor(err error) error {
-	if isUnknownOutcome(err) {
+	switch {
+	case isUnknownOutcome(err), errors.Is(err, errUnknown):
 		return errUnknown
+	case errors.As(err, new(executedError)):
+		return executedError{errReported}
 	}
 	return errReported
 }
 
-var errUnprinted = errors.New("the update was executed, but its result cannot be printed")
+// exitAfter adds a reported failure to the exit of the earlier lines. An unknown outcome takes precedence over an
+// execution, and that over a refusal.
+func exitAfter(earlier, err error) error {
+	if next := exitFor(err); earlier == nil || next != errReported && earlier != errUnknown {
+		return next
+	}
+	return earlier
+}
+
+var errUnprinted error = executedError{errors.New("the update was executed, but its result cannot be printed")}
 
 // unprinted explains an error in printing a result. It returns nil for nil.
 func unprinted(err error) error {
@@ -96,7 +121,7 @@ func (c *submitCmd) judge(client *control.Client, s *submission, err error) erro
 	case isFailure && f.Code == control.Lost:
 		return errExecuted
 	case isFailure && f.Code == control.Expired && c.repeated() != 0:
-		return errkind.Mark(err, errExpired)
+		return expired(err)
 	case isUnknown:
 	case c.repeated() != 0: // whatever became of it this time
 		unknown = &unknownError{why: err.Error()}
@@ -157,14 +182,14 @@ func (c *submitCmd) printExecuted(g *globals, out *bufio.Writer, number updateNu
 		number = *c.Number
 	}
 	if c.Result {
-		return fmt.Errorf("update %d was %w", number.seq, errExecuted)
+		return executedError{fmt.Errorf("update %d was %w", number.seq, errExecuted)}
 	}
 	if c.JSON {
 		u := undecided{Outcome: "executed", Seq: number.seq, Number: number.String(), Line: c.line}
-		return json.NewEncoder(out).Encode(u)
+		return unprinted(json.NewEncoder(out).Encode(u))
 	}
 	_, err := fmt.Fprintf(g.err, "prime: update %d was %v\n", number.seq, errExecuted)
-	return err
+	return unprinted(err)
 }
 
 // printFailure tells a script that says --number what became of an update.

@@ -109,7 +109,7 @@ func TestNoReceipt(t *testing.T) {
 		replica.OnReply = func(r *reply.Reply) bool { r.Result = []byte{byte(i)}; return true }
 	}
 	r := c.submitWithReceipt("receipt.json", "--json", "--number", "0", "x")
-	if u := decode[undecided](t, r.out); r.code != exitFailed || u.Outcome != "executed" || u.Seq == 0 {
+	if u := decode[undecided](t, r.out); r.code != exitExecuted || u.Outcome != "executed" || u.Seq == 0 {
 		t.Errorf("%+v", r)
 	}
 	if _, err := os.Stat(c.path("receipt.json")); err == nil {
