@@ -67,7 +67,7 @@ func TestOverview(t *testing.T) {
 	}
 	for _, want := range []string{`^cluster plant, epoch 1: 1 of 4 replicas respond, 3 are needed; too few .*\n`,
 		`\nr1 +[a-z]+ +\d+\.\d+\S* +1 +1 +r1 +0 +0 +[12] of 4 +0\n`, `\nr2 +stopped\n`, `\nr3 +stopped\n`, `\nr4 +away\n`,
-		`\nr2: It was stopped at `, `\nr2: start it with the program that embeds the replica\n`,
+		`\nr2: the replica was shut down on request at `, `\nr2: start it with the program that embeds the replica\n`,
 		`\nr3: start it with prime run --dir \S+r3\n`,
 		`\nr3: \S+node.toml.*id`, `\nr4: .*refused`,
 	} {

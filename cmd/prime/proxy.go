@@ -19,7 +19,7 @@ import (
 // proxyCmd is prime proxy.
 type proxyCmd struct {
 	Dir string `required:"" placeholder:"DIR" help:"Directory with a copy of the cluster's cluster.toml."`
-	Key string `placeholder:"FILE" help:"Private key of a client. For queries, it must also be a reader. Default: DIR/client.key."`
+	Key string `placeholder:"FILE" help:"Private key of a client. Default: DIR/client.key."`
 	proxy.Endpoint
 	Receipts bool `help:"Have the replicas sign all results, so that callers can ask for receipts."`
 
@@ -33,6 +33,9 @@ func (*proxyCmd) Help() string {
 	return `Serves updates, queries and receipts over HTTP, and returns only results on which f+1 replicas agree. Every
 caller acts with the proxy's key, so run it beside the caller, and never on a replica's machine. It prints the line
 "ready" on standard error when it has connected. See docs/develop/other-languages.md.
+
+If the application answers each caller differently (QueryFrom, module sqlite), every client may query. Only other
+applications require a reader's key for queries. A reader can also download all data.
 
 Example:
   prime proxy --dir demo --socket proxy.sock &

@@ -127,17 +127,17 @@ func (r Run) Text() string {
 	at := func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
 	switch {
 	case r.Ended.IsZero() && strings.HasPrefix(r.Error, "SIGABRT"):
-		return fmt.Sprintf("It started at %s, hung, and was terminated by SIGABRT, probably from a service manager's "+
-			"watchdog", at(r.Started))
+		return fmt.Sprintf("the replica started at %s, hung, and was terminated by SIGABRT, probably from a service "+
+			"manager's watchdog", at(r.Started))
 	case r.Ended.IsZero() && r.Error != "":
-		return fmt.Sprintf("It started at %s, and crashed: %s", at(r.Started), figures.Printable(r.Error))
+		return fmt.Sprintf("the replica started at %s, and crashed: %s", at(r.Started), figures.Printable(r.Error))
 	case r.Ended.IsZero():
-		return fmt.Sprintf("It started at %s, and stopped without recording why: it was killed, or the machine ran out of "+
-			"memory or lost power", at(r.Started))
+		return fmt.Sprintf("the replica started at %s, and stopped without recording why: it was killed, or the machine "+
+			"ran out of memory or lost power", at(r.Started))
 	case r.Error == "":
-		return fmt.Sprintf("It was stopped at %s", at(r.Ended))
+		return fmt.Sprintf("the replica was shut down on request at %s", at(r.Ended))
 	}
-	return fmt.Sprintf("It stopped at %s: %s", at(r.Ended), figures.Printable(r.Error))
+	return fmt.Sprintf("the replica stopped at %s: %s", at(r.Ended), figures.Printable(r.Error))
 }
 
 // CrashFile, in a replica's folder, has what the program printed when it found itself wrong, or hung and was ended:

@@ -27,7 +27,7 @@ func TestEnds(t *testing.T) {
 		{errors.New("the disk is full"), "the disk is full"},
 		{errors.New("\x1b[2Jwiped\nover two lines"), " [2Jwiped over two lines"},
 		{errors.New("\x01" + strings.Repeat("ä\x02", 9000)), "ä ä"},
-		{nil, "was stopped"},
+		{nil, "shut down on request"},
 	} {
 		k, err := lastrun.Begin(dir, "1.2.3")
 		if err != nil {
