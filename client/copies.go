@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
@@ -26,9 +27,15 @@ type sending struct {
 	heardAt time.Time // when it last sent a large result or a digest
 	kept    int       // bytes of its copies
 
-	excluded  bool          // it has withheld or falsified a copy
-	delays    time.Duration // for which it has kept the client waiting, beyond those of the other replicas
-	chargedTo time.Time     // concurrent waits count once
+	chargedTo time.Time // concurrent waits count once
+	senderRecord
+}
+
+// senderRecord is the part of sending that outlasts a link.
+type senderRecord struct {
+	excluded bool          // it has withheld or falsified a copy
+	delays   time.Duration // for which it has kept the client waiting, beyond those of the other replicas
+	longest  time.Duration // of the waits in its latest turn as the sender
 }
 
 // largeResult is what a pending update has of a large result.
@@ -84,20 +91,19 @@ func (l *link) maySend() bool { return l != nil && l.report.current && !l.gone &
 // a Byzantine one cannot delay the client for much longer than a correct one does.
 func (c *Client) chooseSender(now time.Time) *link {
 	var best *link
-	candidates, retry := 0, c.retryInterval()
+	retry := c.retryInterval()
+	limit, enough := c.waitLimit()
+	eligible := func(l *link) bool { return l.maySend() && l.sending.longest <= limit }
 	for _, l := range c.links {
-		if !l.maySend() {
-			continue
-		}
-		candidates++
-		if now.Sub(l.sending.heardAt) < retry && (best == nil || l.sending.delays < best.sending.delays) {
+		active := eligible(l) && now.Sub(l.sending.heardAt) < retry
+		if active && (best == nil || l.sending.delays < best.sending.delays) {
 			best = l
 		}
 	}
 	switch s := c.sender; {
-	case candidates < c.enough():
+	case !enough:
 		c.sender = nil
-	case s.maySend() && (best == nil || s.sending.delays <= best.sending.delays+retry/turnShare):
+	case eligible(s) && (best == nil || s.sending.delays <= best.sending.delays+retry/turnShare):
 	case best == nil:
 		c.sender = nil
 	default:
@@ -105,9 +111,26 @@ func (c *Client) chooseSender(now time.Time) *link {
 		for _, l := range c.links { // an absent replica saves up no credit
 			l.sending.delays = max(0, l.sending.delays-least)
 		}
-		c.sender = best
+		c.sender, best.sending.longest = best, 0
 	}
 	return c.sender
+}
+
+// waitLimit returns the longest single wait after which a replica still gets turns, and whether f+1 replicas may send.
+// Totals alone would let a Byzantine replica cause one long wait for every few hundred short ones of correct replicas.
+// The limit follows from the (f+1)-th shortest record, so it leaves f+1 replicas, and f cannot raise it.
+func (c *Client) waitLimit() (limit time.Duration, enough bool) {
+	waits := make([]time.Duration, 0, group.MaxReplicas)
+	for _, l := range c.links {
+		if l.maySend() {
+			waits = append(waits, l.sending.longest)
+		}
+	}
+	if len(waits) < c.enough() {
+		return 0, false
+	}
+	slices.Sort(waits)
+	return 2*waits[c.enough()-1] + c.retryInterval()/turnShare, true
 }
 
 // noteCopy asks a replica that has sent a large result for digests, unless it is the sender.
@@ -206,6 +229,7 @@ func (c *Client) endWait(w *largeResult, now time.Time) {
 	if w.sender != nil && !w.fetchAt.IsZero() {
 		s := &w.sender.sending
 		s.delays += min(now.Sub(w.since), now.Sub(s.chargedTo))
+		s.longest = max(s.longest, now.Sub(w.since))
 		s.chargedTo, s.excluded = now, s.excluded || now.Sub(w.since) >= c.retryInterval()
 	}
 	w.fetchAt = time.Time{}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -189,4 +190,38 @@ func TestLargeResultsThatDiffer(t *testing.T) {
 			t.Errorf("%.20q: %v", r.Value, err)
 		}
 	})
+}
+
+// r1 sends each result just before Config.Retry has passed, so it is never excluded. The correct replicas take 0 to
+// 100 ms, as between sites. Their short waits add up to those of r1, which must not make it the sender again.
+func TestAlmostLateSenderDelaysOnlyOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	for name, silent := range map[string]bool{"control, silent": true, "almost late": false} {
+		runWithCopies(t, name, false, func(t *testing.T, c *copyCluster) {
+			c.set(func(r *gatewaytest.Replica, p *reply.Reply) bool {
+				if r.ID != 1 {
+					return delay(r, p, rand.N(100*time.Millisecond))
+				}
+				return !silent && delay(r, p, copyTimeout-10*time.Millisecond)
+			})
+			const calls = 2000
+			var slow []int
+			for i := range calls {
+				began := time.Now()
+				// Via prevents early copies, which these replicas refuse while they delay a result.
+				if _, err := c.client.Submit(t.Context(), []byte("x"), client.Via(2)); err != nil {
+					t.Fatal(err)
+				}
+				if time.Since(began) > copyTimeout/2 {
+					slow = append(slow, i)
+				}
+			}
+			if t.Logf("calls that took over %v: %v of %d", copyTimeout/2, slow, calls); len(slow) > 1 {
+				t.Errorf("one faulty replica has delayed %d calls, want at most 1", len(slow))
+			}
+			<-time.After(2 * copyTimeout)
+		})
+	}
 }

@@ -37,7 +37,10 @@ func (c *Client) Reserve(ctx context.Context) (uint64, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.numbers.DropOld(c.clusterTime()) // Resume cannot replace an expired number, as Submit does
-	switch err := c.await(ctx, func() bool { return c.canNumber(new(Pending)) }); {
+	c.ordering.outsideLine++
+	err := c.await(ctx, func() bool { return c.canNumber(new(Pending)) })
+	c.ordering.outsideLine--
+	switch {
 	case errors.Is(err, context.DeadlineExceeded) && !c.numbers.Available():
 		return 0, fmt.Errorf("%w: %w", err, errNoNumbers)
 	case err != nil:

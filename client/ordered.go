@@ -92,7 +92,7 @@ func (c *Client) formBatch(ctx context.Context, first *Pending, payloads [][]byt
 	defer c.mu.Unlock()
 	b, cfg, bytes := first.batch, c.config(), first.size
 	b.members, b.updates = []*Pending{first}, wire.Batch{{Client: c.id, Seq: first.seq, Payload: payloads[0]}}
-	overtakes := c.backlog.count > 0 || first.route.Urgent && c.limiter.InLine() > 0
+	overtakes := c.ordering.outsideLine > 0 || c.backlog.count > 0 || first.route.Urgent && c.limiter.InLine() > 0
 	anchored := c.ordering.executed == first.seq-1 && time.Since(c.ordering.executedAt) < c.retryInterval()
 	if c.closed || c.removed || overtakes || !anchored || reconfig.IsCertificate(payloads[0]) {
 		return b
@@ -120,6 +120,9 @@ type ordering struct {
 	executed   uint64 // the last number that was the newest one when it got its result
 	executedAt time.Time
 	inFlight   *orderedBatch // the number after it must not be used until it has ended; may be nil
+	// outsideLine counts the calls that wait without a place in the limiter's line, such as urgent ones and Reserve.
+	// They would race with the next batch, so none is formed while they wait.
+	outsideLine int
 }
 
 // runBatch sends a batch, and waits until all members have ended.

@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
 
@@ -315,6 +316,52 @@ func TestSubmitOrderedDuringOverload(t *testing.T) {
 				lines = lines[:1]
 			}
 			c.wantLines(t, lines)
+		})
+	}
+}
+
+// Other updates wait while an ordered batch is in flight, so they must get their turn before the next one. That includes
+// an urgent update and Reserve, which do not wait in the line.
+func TestUrgentUpdateBesideSubmitOrdered(t *testing.T) {
+	const roundTrip = 150 * time.Millisecond
+	submit := func(options ...client.Option) func(context.Context, *client.Client) error {
+		return func(ctx context.Context, c *client.Client) error {
+			_, err := c.Submit(ctx, []byte("other"), options...)
+			return err
+		}
+	}
+	for name, call := range map[string]func(context.Context, *client.Client) error{
+		"control, ordinary": submit(),
+		"urgent":            submit(client.Urgent()),
+		"reserve": func(ctx context.Context, c *client.Client) error {
+			if _, err := c.Reserve(ctx); !errors.Is(err, errors.ErrUnsupported) { // it has waited for a number by then
+				return err
+			}
+			return nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			network := memnet.New()
+			network.Latency = roundTrip / 2
+			vtime.TestOn(t, network, func(t *testing.T) {
+				c := newOrderedCluster(t, true)
+				ctx, stop := context.WithCancel(t.Context())
+				var loading sync.WaitGroup
+				defer loading.Wait()
+				defer stop()
+				loading.Go(func() { _ = c.client.SubmitOrdered(ctx, numberedLines(100_000), nil) })
+				var waits []time.Duration
+				for range 4 {
+					<-time.After(1010 * time.Millisecond)
+					began := time.Now()
+					err := call(t.Context(), c.client)
+					took := time.Since(began).Round(time.Millisecond)
+					if waits = append(waits, took); err != nil || took > 5*roundTrip {
+						t.Errorf("the call took %v, or %d round trips: %v", took, took/roundTrip, err)
+					}
+				}
+				t.Log(waits)
+			})
 		})
 	}
 }

@@ -49,7 +49,9 @@ func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
 	if (p.seq == 0 || p.again) && (behind || !admitted()) && !p.route.Urgent && !p.postponed() {
 		c.awaitInLine(ctx, p, admitted) // a call that waits only for buffer space must not hold up smaller updates
 	}
+	c.ordering.outsideLine++
 	err := c.watchCapacity(ctx, p, func() bool { return c.fits(p) }, func() bool { return c.yields(p) })
+	c.ordering.outsideLine--
 	now := time.Now()
 	late := err == nil && c.limiter.TooLate(&p.call, now) || errors.Is(err, context.DeadlineExceeded)
 	if late {

@@ -118,6 +118,9 @@ func (r *Router) Finish(u Update, ending Ending, now time.Time) {
 // recordSuccess gives the ranking the update's latency. A replica on trial becomes current if this wins its trial.
 func (r *Router) recordSuccess(u Update, now time.Time) {
 	r.ranking.Done(u.attempt, r.elapsed(now))
+	if usual := r.ranking.Usual(); usual > 0 { // a slow Dial must not lengthen the wait after every later reset
+		r.expected = min(r.expected, usual)
+	}
 	if u.attempt.Replica == home && !r.forwardedAfterOverflow(u) {
 		r.home.lastServed, r.home.lateSince = u.Began, time.Time{}
 	}
@@ -126,7 +129,7 @@ func (r *Router) recordSuccess(u Update, now time.Time) {
 // recordMiss counts an update against the measured replica. A replica on trial loses its trial. The current replica is
 // replaced by the one that was asked last, or by a later one if that is silent or is the current replica itself.
 func (r *Router) recordMiss(u Update, now time.Time) {
-	successor := r.firstResponsive(max(home, r.lastAsked(u.Route)))
+	successor := r.firstResponsive(max(home, r.lastAsked(u.Route)), now)
 	replaced := r.ranking.Missed(u.attempt, successor, r.elapsed(now))
 	if replaced {
 		r.scheduleMove(r.cfg.Links[u.attempt.Replica], now)

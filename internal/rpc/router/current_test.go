@@ -223,3 +223,28 @@ func TestRefusingHomeGetsNoExtraTime(t *testing.T) {
 	f.NoteOverloaded(2, f.now)
 	check(retry + homeGrace)
 }
+
+// During a view change, each early copy sends r2 another Ping. If the results arrive while one is in flight, the client
+// must not take r2 for silent, and move to r3, which it has never pinged, and which may be the dead leader.
+func TestPingInFlightIsNoSilence(t *testing.T) {
+	for name, inFlight := range map[string]bool{"control, answered": false, "in flight": true} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.links[2].silent = true
+			f.call(2*ms, Executed)
+			f.call(2*ms, Executed)
+			first := f.submit(Route{})
+			f.elapse(40 * ms)
+			second := f.submit(Route{})
+			f.elapse(40 * ms)
+			f.wantSent(first, 1, 2) // and r2 has answered that Ping
+			f.links[1].silent = inFlight
+			for len(f.sent[second.Seq]) < 2 {
+				f.elapse(ms)
+			}
+			f.now = f.now.Add(100 * time.Microsecond)
+			f.finish(first, Executed)
+			f.wantCurrent("0.1 ms after the second Ping to r2", 2)
+		})
+	}
+}

@@ -15,6 +15,7 @@ type Probe struct {
 	unanswered atomic.Bool // no frame has arrived since the Ping
 	backlogged atomic.Bool // the replica may not be reading the connection, so its silence proves nothing
 
+	sentAt   time.Time // of the Ping
 	deadline time.Time
 	timeout  time.Duration // from the Ping to the first deadline
 }
@@ -38,6 +39,11 @@ func (p *Probe) armed() bool { return p.unanswered.Load() && !p.backlogged.Load(
 
 func (p *Probe) failed(now time.Time) bool { return p.armed() && !now.Before(p.deadline) }
 
+// silent reports whether the replica has had time to answer its Ping, and has not.
+func (p *Probe) silent(now time.Time) bool {
+	return p.unanswered.Load() && now.Sub(p.sentAt) >= p.timeout/4
+}
+
 // extendTo postpones the deadline of an armed probe.
 func (p *Probe) extendTo(deadline time.Time) {
 	if p.armed() && p.deadline.Before(deadline) {
@@ -54,7 +60,7 @@ func (r *Router) probeHolders(u Update, now time.Time) {
 		}
 		p.unanswered.Store(true)
 		p.timeout = r.ranking.Delay() / 2
-		p.deadline = now.Add(p.timeout)
+		p.sentAt, p.deadline = now, now.Add(p.timeout)
 		sent := l.Ping()
 		if !sent {
 			p.Heard()
@@ -101,11 +107,11 @@ func (r *Router) scheduleMove(former Link, now time.Time) {
 	r.pending.ReviewBy(time.Time{})
 }
 
-// firstResponsive returns the first index, starting at from, whose replica has no unanswered Ping, or from if all have
-// one. The replica that got a copy last need not be the one that introduced the update.
-func (r *Router) firstResponsive(from int) int {
+// firstResponsive returns the first index, starting at from, whose replica is not silent, or from if all are. The
+// replica that got a copy last need not be the one that introduced the update.
+func (r *Router) firstResponsive(from int, now time.Time) int {
 	for step := range r.cfg.Links {
-		if i := (from + step) % len(r.cfg.Links); !r.cfg.Links[i].Probe().unanswered.Load() {
+		if i := (from + step) % len(r.cfg.Links); !r.cfg.Links[i].Probe().silent(now) {
 			return i
 		}
 	}
