@@ -2,6 +2,9 @@ package clients
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -58,6 +61,50 @@ func TestCauseOfContextIsNoOutcome(t *testing.T) {
 			cancel()
 			if outcome != api.Unknown || cause != api.ErrResultsDiffer && !api.Retryable(err, true) {
 				t.Errorf("%v: %v", outcome, err)
+			}
+		}
+	}, primetest.WithReplicasSubmit())
+}
+
+// lostReply is a connection whose caller times out just after the update was executed.
+type lostReply struct {
+	api.Conn
+	timeOut func()
+}
+
+func (c lostReply) Submit(ctx context.Context, payload []byte) (api.Result, error) {
+	result, err := c.Conn.Submit(ctx, payload)
+	if err != nil {
+		return result, err
+	}
+	c.timeOut()
+	return api.Result{}, &api.OutcomeUnknownError{Seq: result.Seq, Cause: context.DeadlineExceeded}
+}
+
+// A program whose key was replaced, or that fails over to another kind of Conn, calls Do with another key.
+func TestUpdateIsNotRepeatedUnderAnotherKey(t *testing.T) {
+	run(t, "every pair", func(t *testing.T, c *cluster) {
+		follower, _ := c.Follower()
+		conns := []api.Conn{c.Client().Conn(), c.Client().Conn(), follower.Conn(), c.Replica(1).Conn()}
+		for i, first := range conns {
+			update := api.Update{Payload: fmt.Append(nil, "update ", i)}
+			ctx, timeOut := context.WithCancel(t.Context())
+			if _, outcome, err := update.Do(ctx, lostReply{first, timeOut}); outcome != api.Unknown {
+				t.Fatalf("conn %d: the first attempt is %v: %v", i, outcome, err)
+			}
+			stored := api.Update{Payload: update.Payload, Seq: update.Seq, Key: update.Key}
+			for j, other := range slices.Delete(slices.Clone(conns), i, i+1) {
+				for _, u := range []*api.Update{&update, &stored} {
+					if _, outcome, err := u.Do(t.Context(), other); outcome != api.Unknown || !errors.Is(err, api.ErrOtherKey) {
+						t.Errorf("conn %d, other %d: %v: %v", i, j, outcome, err)
+					}
+				}
+			}
+			if _, outcome, err := update.Do(t.Context(), first); outcome != api.Executed {
+				t.Errorf("conn %d, same key: %v: %v", i, outcome, err)
+			}
+			if count := c.executions()[string(update.Payload)]; count != 1 {
+				t.Errorf("conn %d: the update was executed %d times", i, count)
 			}
 		}
 	}, primetest.WithReplicasSubmit())

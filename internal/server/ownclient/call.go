@@ -3,10 +3,15 @@ package ownclient
 import (
 	"context"
 	"sync"
+
+	"github.com/primebft/prime/internal/sys/keybind"
 )
 
 // Do is Submit that waits for the outcome. ctx alone bounds the wait.
 func (c *Client) Do(ctx context.Context, q Request) (Result, error) {
+	if err := keybind.Check(ctx, c.id, q.Number); err != nil {
+		return Result{}, err
+	}
 	k := calls.Get().(*call)
 	c.Submit(ctx, q, k.done)
 	result, err := k.wait()
