@@ -238,6 +238,9 @@ func (p *plan) seal(left []*survivor, appeal reconfig.Appeal) error {
 			if err != nil && strings.Contains(err.Error(), node.ErrEpochOver.Error()) { // the error has its remedy
 				errs[i] = fmt.Errorf("r%d has no state to continue from: %w", s.ID, err)
 				return
+			} else if err != nil && s.State.Doing == node.StateRenewing && s.State.Executed == 0 {
+				errs[i] = fmt.Errorf("r%d has no state to continue from: %w; %s", s.ID, err, survivorRemedy)
+				return
 			} else if err != nil {
 				errs[i] = fmt.Errorf("r%d has no state to continue from: %w; if it is lost too, replace it with "+
 					"--replace-replica, or add --remove-replica r%d", s.ID, err, s.ID)

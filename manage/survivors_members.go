@@ -21,6 +21,11 @@ import (
 
 // Which replicas a forced reconfiguration keeps, and whether they can order updates.
 
+// survivorRemedy applies to a replica that waits for a new key, and does not offer its write-ahead log.
+const survivorRemedy = "if a replica still has its write-ahead log, and no intruder has had its disk, stop it, run " +
+	"prime recover --survivor --dir DIR, start it, and repeat this command; otherwise name it in --replace-replica or " +
+	"--remove-replica"
+
 func names(ids []int) string { return strings.Join(figures.Replicas(ids), " ") }
 
 // givesUp reports whether the operator has named a replica for removal or replacement.
@@ -159,11 +164,13 @@ func (p *plan) checkQuorum() error {
 		return err
 	}
 	ready := len(p.running.fresh(p.next))
-	var blank, doubting []int
+	var blank, doubting, retired []int
 	for _, m := range p.kept(p.running.Members) {
 		switch {
 		case errors.As(m.Err, new(*clientwire.OtherKeyError)):
 			blank = append(blank, m.ID)
+		case m.State.KeyRetired:
+			retired, doubting = append(retired, m.ID), append(doubting, m.ID)
 		case isEmpty(m.State) && m.Err != nil: // a survivor whose directory is blank refuses the change itself
 			blank, doubting = append(blank, m.ID), append(doubting, m.ID)
 		case doubtsState(m.State) && !isEmpty(m.State):
@@ -178,6 +185,9 @@ func (p *plan) checkQuorum() error {
 	case sizes.N()-len(blank) < sizes.Quorum():
 		return errkind.Invalid(fmt.Errorf("--absent: %s lost the data directory or the session key, so the next epoch "+
 			"would have no quorum; %s", names(blank), reconfig.QuorumLossRemedy))
+	case sizes.N()-len(blank)-len(retired) < sizes.Quorum():
+		return errkind.Invalid(fmt.Errorf("--survivors: the next epoch would have no quorum: %s discarded the state and "+
+			"the session key, as after prime recover; %s", names(retired), survivorRemedy))
 	case len(doubting) > 0 && len(absent) > 0:
 		return errkind.Invalid(fmt.Errorf("--absent: %s lost part or all of the write-ahead log, or started from a copy, "+
 			"and can start the next epoch only if all of its replicas are available; remove or replace %s",

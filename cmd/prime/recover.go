@@ -26,6 +26,8 @@ type recoverCmd struct {
 
 	Application bool `xor:"scope" help:"Replace only the application's state. Keep the session key and write-ahead log."`
 
+	Survivor bool `xor:"scope" help:"Trust the disk, although it may be old, and offer its state to a forced change."`
+
 	Archive string `placeholder:"FILE|-" help:"Rebuild --dir, which must be empty or not exist, from this key archive."`
 	Trusted string `placeholder:"DIR" help:"For --archive: directory with current cluster.toml and operators.toml."`
 
@@ -33,7 +35,8 @@ type recoverCmd struct {
 }
 
 const recoverInTurn = `Recover one replica at a time, or the cluster can lose its quorum permanently.
-Before you recover the next one, wait until prime status shows all replicas as "running".`
+Before you recover the next one, wait until prime status shows all replicas as "running".
+If too few other replicas have a current state, see --survivor.`
 
 // Help is shown below the flags.
 func (*recoverCmd) Help() string {
@@ -48,7 +51,7 @@ After an intrusion, see docs/operate/rejuvenation.md.
 A replica that has rotated its key in the last ten minutes stays "renewing" until they have passed.
 
 Example:
-  prime recover --dir /var/lib/prime/r2 --why "restored from a snapshot"
+  prime recover --dir /var/lib/prime/r2 --why "proven faulty"
   prime run --dir /var/lib/prime/r2
 
 After a lost disk, --archive rebuilds the directory from the file that prime archive saved. The cluster's configuration
@@ -56,6 +59,11 @@ comes from --trusted, so the archive may be older than any reconfiguration.
 
 Example after a lost disk:
   prime recover --dir /var/lib/prime/r2 --archive r2-keys.tar --trusted plant-7
+
+With --survivor, you declare the disk trustworthy, though perhaps old. Use this if too few other replicas have a current
+state, as after all disks were restored from snapshots, and never after an intrusion. The replica keeps its state and
+session key, but signs nothing until prime change --survivors has begun the next epoch. The flag also undoes an earlier
+prime recover that is still waiting for a quorum.
 
 With --application, the replica keeps its key and its votes, and only installs the other replicas' application state.
 Use this after you have corrected a faulty application, or if the file "contradicted" is damaged.
@@ -72,6 +80,7 @@ type recovered struct {
 	Replica     int    `json:"replica"`
 	Why         string `json:"why"`
 	Application bool   `json:"application,omitempty"`
+	Survivor    bool   `json:"survivor,omitempty"`
 }
 
 func (c *recoverCmd) replaceApplicationState(g *globals, cfg config.Config) error {
@@ -83,10 +92,28 @@ func (c *recoverCmd) replaceApplicationState(g *globals, cfg config.Config) erro
 		return err
 	}
 	if c.JSON {
-		return g.printJSON(recovered{cfg.Node.ID, c.Why, true})
+		return g.printJSON(recovered{Replica: cfg.Node.ID, Why: c.Why, Application: true})
 	}
 	fmt.Fprintf(g.out, "r%d will replace its application's state with that of the other replicas at its next start; "+
 		"start it with %s\n%s\n", cfg.Node.ID, clusterdir.RunCommand(c.Dir), recoverInTurn)
+	return nil
+}
+
+// markSurvivor is prime recover --survivor.
+func (c *recoverCmd) markSurvivor(g *globals, cfg config.Config) error {
+	dir, err := datadir.Open(c.Dir)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(dir.MarkSurvivor(cfg, c.Why), dir.Close()); err != nil {
+		return err
+	}
+	if c.JSON {
+		return g.printJSON(recovered{Replica: cfg.Node.ID, Why: c.Why, Survivor: true})
+	}
+	fmt.Fprintf(g.out, "r%d keeps its state, and waits for a forced reconfiguration; start it with %s\n"+
+		"When all survivors have started, run prime change --survivors on an operator's machine.\n",
+		cfg.Node.ID, clusterdir.RunCommand(c.Dir))
 	return nil
 }
 
@@ -108,6 +135,8 @@ func (c *recoverCmd) rebuild(g *globals) error {
 		return usageError(errors.New("--archive: " + needsTrusted))
 	case c.Application:
 		return usageError(errors.New("--application: a rebuilt replica fetches all state; omit --application"))
+	case c.Survivor:
+		return usageError(errors.New("--survivor: a rebuilt replica has no state to offer; omit --survivor"))
 	}
 	files, err := keyarchive.Read(c.Archive, g.in)
 	if err != nil {
@@ -151,6 +180,9 @@ func (c *recoverCmd) Run(g *globals) error {
 	}
 	if c.Application {
 		return c.replaceApplicationState(g, cfg)
+	}
+	if c.Survivor {
+		return c.markSurvivor(g, cfg)
 	}
 	if err := c.discardState(g, cfg); err != nil {
 		return err

@@ -119,3 +119,31 @@ func TestRecoverApplicationChecksInput(t *testing.T) {
 		}
 	}
 }
+
+// A directory without a log has nothing to offer, and an earlier prime recover stays in force there.
+func TestSurvivorNeedsLog(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "c")
+	must(t, "init", "--dir", dir)
+	replica := filepath.Join(dir, "r1")
+	must(t, "recover", "--dir", replica)
+	loss := func() datadir.Loss {
+		text, _ := os.ReadFile(filepath.Join(replica, datadir.RenewalFile))
+		return decode[datadir.Loss](t, string(text))
+	}
+	wantResult(t, command("recover", "--dir", replica, "--survivor"), exitUsage, "no write-ahead log of epoch 1")
+	if l := loss(); !l.RetiresKey() {
+		t.Errorf("the refused command left %+v", l)
+	}
+	if err := os.Mkdir(filepath.Join(replica, datadir.LogDir), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	said := must(t, "recover", "--dir", replica, "--survivor")
+	if l := loss(); !l.Survivor || !strings.Contains(said, "prime change --survivors") {
+		t.Errorf("the command left %+v, and printed %q", l, said)
+	}
+	must(t, "recover", "--dir", replica)
+	if l := loss(); l.Survivor || !l.RetiresKey() {
+		t.Errorf("prime recover left %+v", l)
+	}
+}

@@ -65,6 +65,8 @@ type Report struct {
 	Draining bool `json:"draining,omitempty"`
 	// AwaitsState says that its application waits for a state, whatever Doing says.
 	AwaitsState bool `json:"awaits_state,omitempty"`
+	// KeyRetired says that it signs in no epoch until a quorum has certified a new key. Release 9 does not send it.
+	KeyRetired bool `json:"key_retired,omitempty"`
 	// Tried is the size of its state at its last successful trial of a change in this epoch, rounded down to a multiple
 	// of 16 MiB. Release 8 does not send it.
 	Tried uint64 `json:"tried_bytes,omitempty"`

@@ -87,6 +87,9 @@ const (
 type Loss struct {
 	OnlyLog bool   // nothing was wrong but the log, which may return with its disk
 	Epoch   uint32 // the epoch whose votes are lost; 0 if the key must not be used in any epoch
+	// Survivor says that the operator trusts the log, although it may be old. The replica offers it to a forced
+	// reconfiguration.
+	Survivor bool
 }
 
 // Covers reports whether a record of l also prevents every signature that a record of other would prevent.

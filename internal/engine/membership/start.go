@@ -185,7 +185,9 @@ func (s *Situation) lostEarlier() bool {
 // awaitKey plans the start of a replica that needs a new key.
 func (d *decision) awaitKey() {
 	s := &d.s
-	if d.Role = Silent; s.Log == LogDamaged && s.HasKey {
+	d.Role = Silent
+	offersLog := s.Log == LogDamaged || s.Loss.Survivor && s.first() && s.Log == LogUntried
+	if offersLog && s.HasKey {
 		d.Role = Salvages
 	}
 	copied := s.first() && s.Copied
@@ -194,7 +196,7 @@ func (d *decision) awaitKey() {
 		d.Record, d.Loss = UnusableNewKey, s.Loss
 	}
 	// If the old key may be used again in a later epoch, the directory must still be checked as a copy there.
-	if copied && s.Loss == (Loss{}) {
+	if copied && s.Loss.Epoch == 0 && !s.Loss.OnlyLog {
 		d.settle()
 	}
 }

@@ -25,7 +25,7 @@ func allDirectories() (all []Directory) {
 	for e := uint32(thisEpoch - 1); e <= thisEpoch+1; e++ {
 		markers = append(markers, Directory{Marker: EphemeralMarker, Marked: e},
 			Directory{Marker: DurableMarker, Marked: e}, Directory{Marker: DurableMarker, Marked: e, Copied: true})
-		losses = append(losses, Loss{false, e}, Loss{true, e})
+		losses = append(losses, Loss{Epoch: e}, Loss{OnlyLog: true, Epoch: e})
 	}
 	for _, d := range markers {
 		for b := range 16 {
@@ -178,6 +178,31 @@ func TestRejoiningForEveryInput(t *testing.T) {
 		case p.Role != Signs && p.Record == NoCause && s.Rotation != RotationPending:
 			t.Fatalf("%+v is silent without a new key: %+v", s, p)
 		}
+	}
+}
+
+// The operator's trust in a log changes only whether the replica replays it. It does not let the replica sign.
+func TestSurvivorForEveryInput(t *testing.T) {
+	t.Parallel()
+	salvaged := 0
+	for distrusted := range allSituations {
+		if !distrusted.Durable || !distrusted.lost() || distrusted.Loss != (Loss{}) {
+			continue
+		}
+		s := distrusted
+		s.Loss.Survivor = true
+		got, want := Start(s), Start(distrusted)
+		if want.Role == Silent && s.first() && s.Log == LogUntried && s.HasKey {
+			want.Role = Salvages
+			salvaged++
+		}
+		want.Loss.Survivor = want.Record == UnusableNewKey
+		if got != want {
+			t.Fatalf("%+v:\n got %+v\nwant %+v", s, got, want)
+		}
+	}
+	if salvaged == 0 {
+		t.Error("no survivor replays its log")
 	}
 }
 

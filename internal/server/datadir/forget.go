@@ -16,6 +16,11 @@ const UnusedKeyPrefix = config.NextKeyFile + ".unused-"
 // Forget records a complete loss. Unlike RecordLoss, it keeps no key that waits for certification, because an intruder
 // may have left it.
 func (d *Dir) Forget(cfg config.Config, why string) error {
+	return d.declareLoss(cfg, membership.Loss{}, why)
+}
+
+// declareLoss records a loss that an operator has declared.
+func (d *Dir) declareLoss(cfg config.Config, extent membership.Loss, why string) error {
 	if err := d.endIdentityMove(cfg); err != nil {
 		return fmt.Errorf("%w: cannot rename %s: %w; the data directory must be writable", ErrStorage,
 			config.NextKeyFile, err)
@@ -23,7 +28,7 @@ func (d *Dir) Forget(cfg config.Config, why string) error {
 	if err := d.withdrawFirstUse(); err != nil {
 		return err
 	}
-	return d.replaceLoss(cfg, membership.Loss{}, why)
+	return d.replaceLoss(cfg, extent, why)
 }
 
 // endIdentityMove installs the next identity key if the configuration lists it, and otherwise sets it aside. The file

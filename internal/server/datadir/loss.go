@@ -26,9 +26,18 @@ type Loss struct {
 	OnlyLog bool      `json:"log,omitempty"`   // see membership.Loss
 	Epoch   uint32    `json:"epoch,omitempty"` // likewise
 	Born    int64     `json:"born,omitempty"`  // as in the marker
+
+	Survivor bool `json:"survivor,omitempty"` // see membership.Loss
+	// Offered is the digest of the configuration that operators last asked a survivor to force, in hexadecimal.
+	Offered string `json:"offered,omitempty"`
 }
 
-func (l *Loss) extent() membership.Loss { return membership.Loss{OnlyLog: l.OnlyLog, Epoch: l.Epoch} }
+func (l *Loss) extent() membership.Loss {
+	return membership.Loss{OnlyLog: l.OnlyLog, Epoch: l.Epoch, Survivor: l.Survivor}
+}
+
+// RetiresKey reports whether the replica must not use its session key even after a forced change. l may be nil.
+func (l *Loss) RetiresKey() bool { return l != nil && l.Epoch == 0 && !l.OnlyLog && !l.Survivor }
 
 // Precedes reports whether the loss concerns only an epoch before that of cfg. l may be nil.
 func (l *Loss) Precedes(cfg config.Config) bool {
@@ -133,10 +142,8 @@ func (d *Dir) writeLoss(cfg config.Config, extent membership.Loss, why string) e
 	if err != nil {
 		return err
 	}
-	err = d.replace(RenewalFile, func(born int64) ([]byte, error) {
-		return json.MarshalIndent(Loss{Why: why, Since: time.Now().UTC(), Session: hex.EncodeToString(public),
-			OnlyLog: extent.OnlyLog, Epoch: extent.Epoch, Born: born}, "", "  ")
-	})
+	err = d.storeLoss(Loss{Why: why, Since: time.Now().UTC(), Session: hex.EncodeToString(public),
+		OnlyLog: extent.OnlyLog, Epoch: extent.Epoch, Survivor: extent.Survivor})
 	if err == nil {
 		err = d.dropEnding(extent)
 	}
@@ -148,6 +155,13 @@ func (d *Dir) writeLoss(cfg config.Config, extent membership.Loss, why string) e
 			"and have free space", ErrStorage, err)
 	}
 	return d.reloadKeys()
+}
+
+func (d *Dir) storeLoss(l Loss) error {
+	return d.replace(RenewalFile, func(born int64) ([]byte, error) {
+		l.Born = born
+		return json.MarshalIndent(l, "", "  ")
+	})
 }
 
 // dropEnding removes the record of the epoch's end, which the peers know better. It stays with a log that may return.

@@ -68,6 +68,9 @@ func (o *opening) openDir(cfg config.Config, a app.Application) (err error) {
 
 // planStart decides how the replica starts the epoch of cfg, and prepares the directory for that.
 func (o *opening) planStart(cfg config.Config, a attempt) (p membership.Plan, err error) {
+	if err := o.dir.LimitLoss(cfg); err != nil {
+		return p, err
+	}
 	s, err := o.dir.Situation(cfg)
 	if err != nil {
 		return p, err

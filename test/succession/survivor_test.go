@@ -1,0 +1,141 @@
+package succession
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/manage"
+)
+
+// markSurvivor is prime recover --survivor.
+func markSurvivor(cfg config.Config, why string) error {
+	dir, err := datadir.Open(cfg.Dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.MarkSurvivor(cfg, why), dir.Close())
+}
+
+// recoverAll stops the replicas, runs a form of prime recover in their directories, and starts them.
+func (c *storedCluster) recoverAll(command func(config.Config, string) error, ids ...int) {
+	c.t.Helper()
+	for _, id := range ids {
+		c.Kill(id)
+		cfg, err := prime.LoadConfig(c.Dir(id))
+		c.must(errors.Join(err, command(cfg, "a test")))
+	}
+	for _, id := range ids {
+		c.Restart(id)
+	}
+	vtime.Elapse(10 * time.Second)
+}
+
+// force makes a forced reconfiguration that keeps all replicas.
+func (c *storedCluster) force(from int) error {
+	manager, key := c.Operator()
+	manager.Confirm = func(string, manage.Plan) error { return nil }
+	_, err := manager.Reconfigure(c.limit(), manage.Change{Survivors: true, From: from}, key)
+	return err
+}
+
+// wantRefusal checks that a forced reconfiguration names the remedy, and begins no epoch.
+func (c *storedCluster) wantRefusal(from int) {
+	c.t.Helper()
+	epoch := c.Replica(1).Status().Epoch
+	if err := c.force(from); !strings.Contains(fmt.Sprint(err), "prime recover --survivor --dir") {
+		c.t.Fatalf("the forced change returned %v", err)
+	}
+	if now := c.Replica(1).Status().Epoch; now != epoch {
+		c.t.Fatalf("the refused change has begun epoch %d", now)
+	}
+}
+
+// wantResumed checks that all replicas continue from a state.
+func (c *storedCluster) wantResumed(state string) {
+	c.t.Helper()
+	c.conn = c.Client()
+	c.submit("z")
+	for _, id := range c.IDs() {
+		c.wantState(id, state+"z")
+		c.must(c.failure(id))
+	}
+}
+
+// Survivors sign nothing in their epoch, even if they all agree, and resume after a forced change.
+func TestSurvivorsResume(t *testing.T) {
+	runStored(t, recognized, func(c *storedCluster, _ hosting) {
+		c.submit("a")
+		c.Checkpoint()
+		c.submit("b")
+		c.recoverAll(markSurvivor, c.IDs()...)
+		for _, id := range c.IDs() {
+			if s := c.Replica(id).Status(); !strings.HasPrefix(s.State, "renewing") || s.Counters.Signed != 0 {
+				c.t.Fatalf("r%d is %s, and has signed %d messages", id, s.State, s.Counters.Signed)
+			}
+		}
+		c.must(c.force(0))
+		c.wantResumed("ab")
+	})
+}
+
+// An operator has run prime recover on all replicas, and follows the errors of the forced change.
+func TestRecoverEverywhere(t *testing.T) {
+	for _, changes := range []int{0, 1} {
+		t.Run(fmt.Sprint("epoch ", changes+1), func(t *testing.T) {
+			runStored(t, recognized, func(c *storedCluster, _ hosting) {
+				c.submit("a")
+				for range changes {
+					c.Reconfigure(config.Edits{Settings: []string{"limits.sessions=20000"}})
+				}
+				c.submit("b")
+				c.recoverAll(prime.Forget, c.IDs()...)
+				c.wantRefusal(0)
+				c.recoverAll(markSurvivor, 1)
+				c.wantRefusal(1) // the others could not sign in the next epoch
+				c.recoverAll(markSurvivor, 2, 3, 4)
+				c.must(c.force(0))
+				c.wantResumed("ab")
+			})
+		})
+	}
+}
+
+// The disk of r1 is from before an ordinary change, so r1 may have signed in its epoch.
+func TestSurvivorDoesNotSignInALaterEpoch(t *testing.T) {
+	runStored(t, []hosting{embedded}, func(c *storedCluster, _ hosting) {
+		c.submit("a")
+		c.Kill(1)
+		c.Reconfigure(config.Edits{Settings: []string{"limits.sessions=20000"}})
+		c.submit("b")
+		c.Kill(4)
+		c.recoverAll(markSurvivor, 1)
+		c.Wait("r1 in epoch 2", func() bool { return c.Replica(1).Status().Epoch == 2 })
+		vtime.Elapse(time.Minute)
+		if s := c.Replica(1).Status(); !strings.HasPrefix(s.State, "renewing") || s.Counters.Signed != 0 {
+			c.t.Fatalf("r1 is %s, and has signed %d messages", s.State, s.Counters.Signed)
+		}
+		c.Restart(4)
+		c.wantResumed("ab")
+	})
+}
+
+// A single survivor in a running cluster gets a new key from its peers.
+func TestSurvivorAmongRunningPeers(t *testing.T) {
+	runStored(t, recognized, func(c *storedCluster, _ hosting) {
+		c.submit("a")
+		before, _ := c.Config().Replica(4)
+		c.recoverAll(markSurvivor, 4)
+		c.Wait("a key rotation", func() bool { return c.Replica(4).Status().Epoch == 2 })
+		if after, _ := c.Config().Replica(4); after.PublicKey.Equal(before.PublicKey) {
+			c.t.Error("r4 has kept its key")
+		}
+		c.wantResumed("a")
+	})
+}
