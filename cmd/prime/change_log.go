@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"encoding/hex"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,6 +29,9 @@ func (*changeLogCmd) Help() string {
 Session key rotations are listed too. Given a replica directory, the command reads the history from disk, whether or
 not the replica is running, and shows when that replica started each epoch. Otherwise it queries the replicas.
 
+A replica that was rebuilt or added may lack earlier changes. If epochs are missing, the command lists the others, names
+the missing ones, and exits with 1.
+
 Example:
   prime change log --dir /var/lib/prime/r1`
 }
@@ -46,7 +51,7 @@ type loggedChange struct {
 
 // Run shows the changes.
 func (c *changeLogCmd) Run(g *globals) error {
-	chain, err := c.chain(g)
+	chain, current, err := c.chain(g)
 	if err != nil {
 		return err
 	}
@@ -57,7 +62,7 @@ func (c *changeLogCmd) Run(g *globals) error {
 			all[i].Began = &at
 		}
 		var operators *reconfig.Operators
-		was, known := config.Cluster{}, i > 0
+		was, known := config.Cluster{}, i > 0 && chain[i-1].Change.Epoch+1 == d.Change.Epoch
 		if known {
 			was, operators = chain[i-1].Change.Next, &chain[i-1].Change.Operators
 		} else {
@@ -70,10 +75,11 @@ func (c *changeLogCmd) Run(g *globals) error {
 			all[i].Changed = append(all[i].Changed, clusterdir.OperatorDifferences(operators, &d.Change.Operators)...)
 		}
 	}
+	incomplete := checkEpochs(all, current)
 	if c.JSON {
-		return g.printJSON(all)
+		return cmp.Or(g.printJSON(all), incomplete)
 	}
-	if len(all) == 0 {
+	if len(all) == 0 && incomplete == nil {
 		fmt.Fprintln(g.out, "no reconfigurations are recorded")
 	}
 	for _, l := range all {
@@ -87,28 +93,49 @@ func (c *changeLogCmd) Run(g *globals) error {
 			fmt.Fprintln(g.out, "  the previous configuration is not available, so the differences cannot be shown")
 		}
 	}
-	return nil
+	return incomplete
 }
 
-// chain is the changes that are known, the oldest first.
-func (c *changeLogCmd) chain(g *globals) ([]*reconfig.Document, error) {
+// checkEpochs returns an error that names the epochs up to the current one whose changes are not in the log.
+func checkEpochs(log []loggedChange, current uint32) error {
+	var missing []string
+	next := uint32(2)
+	for _, l := range append(slices.Clip(log), loggedChange{Epoch: current + 1}) {
+		if l.Epoch == next+1 {
+			missing = append(missing, fmt.Sprint("epoch ", next))
+		} else if l.Epoch > next {
+			missing = append(missing, fmt.Sprintf("epochs %d to %d", next, l.Epoch-1))
+		}
+		next = l.Epoch + 1
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the log is incomplete: the changes of %s are missing, as after a replica was rebuilt or added; "+
+		"run the command in the directory of an older replica, if one is left", strings.Join(missing, ", "))
+}
+
+// chain returns the changes that are known, the oldest first, and the current epoch.
+func (c *changeLogCmd) chain(g *globals) ([]*reconfig.Document, uint32, error) {
 	if _, err := os.Stat(filepath.Join(c.Dir, config.NodeFile)); err == nil {
 		known, err := reconfig.OpenChain(c.Dir)
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
-		return known.After(0), nil
+		own, err := config.LoadCluster(clusterdir.File(c.Dir))
+		return known.After(0), own.Epoch, err
 	}
 	known, operators, err := clusterdir.Load(clusterdir.File(c.Dir))
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	ctx := addressbook.With(g.ctx, addressbook.Load(clusterdir.File(c.Dir)))
 	running, err := survey.Find(ctx, known, operators)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	return running.History(ctx)
+	chain, err := running.History(ctx)
+	return chain, running.Epoch, err
 }
 
 // former finds the configuration with this digest beside the running one, where prime change leaves it.

@@ -292,12 +292,12 @@ func (c *Running) Print(out io.Writer) {
 	_ = w.Flush()
 }
 
-// History returns all changes that one of the replicas knows, if they lead to the running configuration.
+// History returns the longest of the Histories, because a rebuilt or faulty replica gives only the last changes.
 func (c *Running) History(ctx context.Context) ([]*reconfig.Document, error) {
-	return First(ctx, c.with(c.Digest()), c.history)
+	return slices.MaxFunc(c.Histories(ctx), func(a, b []*reconfig.Document) int { return len(a) - len(b) }), ctx.Err()
 }
 
-// Histories returns the History of each replica, which is nil if it gives none.
+// Histories returns the changes that each replica knows, or nil unless they lead to the running configuration.
 func (c *Running) Histories(ctx context.Context) [][]*reconfig.Document {
 	chains := make([][]*reconfig.Document, len(c.Members))
 	quorum := choice.AtLeast(len(c.Members)-c.F-c.K, func(err error) bool { return err == nil })

@@ -1,0 +1,29 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/primebft/prime/internal/proto/group"
+)
+
+func TestChangeLogNamesMissingEpochs(t *testing.T) {
+	t.Parallel()
+	c := serveChangeable(t, group.MustNew(1, 0))
+	for i := range 3 {
+		wantResult(t, c.change(fmt.Sprint("name=c", i)), exitDone, "")
+	}
+	c.mu.Lock()
+	c.chain = c.chain[2:]
+	c.mu.Unlock()
+	r := command("change", "log", "--dir", c.dir, "--json")
+	wantResult(t, r, exitFailed, "epochs 2 to 3 are missing")
+	if log := decode[[]loggedChange](t, r.out); len(log) != 1 || log[0].Epoch != 4 {
+		t.Errorf("%+v", log)
+	}
+	gaps := checkEpochs([]loggedChange{{Epoch: 2}, {Epoch: 4}}, 7)
+	if !strings.Contains(fmt.Sprint(gaps), "of epoch 3, epochs 5 to 7 are missing") || checkEpochs(nil, 1) != nil {
+		t.Error(gaps)
+	}
+}
