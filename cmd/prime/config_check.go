@@ -9,11 +9,14 @@ import (
 	"strings"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/running"
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/threshold/bls"
 )
@@ -76,7 +79,7 @@ func checkDirectory(dir string) error {
 		_, err := topology.Open(dir)
 		errs = append(errs, asProblem(dir, err))
 	default:
-		errs = append(errs, checkOperators(dir))
+		errs = append(errs, checkOperators(dir), checkClientKey(dir))
 		entries, _ := os.ReadDir(dir) // config.Check reports a directory that cannot be read
 		for _, e := range entries {
 			switch sub := filepath.Join(dir, e.Name()); {
@@ -123,6 +126,21 @@ func checkOperators(dir string) error {
 	return nil
 }
 
+// checkClientKey reads client.key, which a directory need not have.
+func checkClientKey(dir string) error {
+	if !exists(dir, config.ClientKeyFile) {
+		return nil
+	}
+	_, err := config.ReadKey(filepath.Join(dir, config.ClientKeyFile))
+	return asProblem(dir, err)
+}
+
+// isClientDirectory reports whether dir has a client's key, and no files of replicas or operators.
+func isClientDirectory(dir string) bool {
+	hasKey := exists(dir, config.ClientKeyFile) || exists(dir, config.FrontendKeyFile)
+	return hasKey && !exists(dir, reconfig.OperatorsFile) && len(clusterdir.Members(dir)) == 0
+}
+
 // classicAddresses is the file that prime-classic reads from its working directory.
 const classicAddresses = "address.config"
 
@@ -152,7 +170,24 @@ func checkApplication(cfg config.Config) error {
 	case "socket":
 		return appsocket.Check(cfg.Dir, cfg.Node.App.Socket)
 	}
-	return nil
+	if !namesBuiltIn(cfg.Node) || exists(cfg.Dir, datadir.EmbeddedFile) { // an embedding program ignores app.kind
+		return nil
+	}
+	dir, err := datadir.Read(cfg.Dir)
+	if err != nil {
+		return err
+	}
+	return dir.CheckApplication(builtIn{})
+}
+
+// builtIn stands for any application of prime run, without its memory.
+type builtIn struct {
+	app.Application
+	datadir.BuiltIn
+}
+
+func namesBuiltIn(n config.Node) bool {
+	return slices.Contains([]string{"echo", "digest", "store"}, n.App.Kind)
 }
 
 // checkFrontend reads what prime-etcd serve reads from a frontend's directory.

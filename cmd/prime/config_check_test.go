@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/server/datadir"
 )
 
 // TestConfigCheckReadsWhatAStartReads: a damaged file is reported once, for the replica's and the cluster's directory.
@@ -111,4 +112,35 @@ func TestConfigCheckFindsCurlyQuotes(t *testing.T) {
 	if entries, _ := os.ReadDir("data"); len(entries) != 2 || exists(".", "new") {
 		t.Errorf("the check has created files: %v", entries)
 	}
+}
+
+func TestCheckOfAClientDirectory(t *testing.T) {
+	t.Parallel()
+	cluster, dir := filepath.Join(t.TempDir(), "c"), t.TempDir()
+	must(t, "init", "--dir", cluster, "--preset", "geo", "--uplink-mbit", "50")
+	for _, name := range []string{config.ClusterFile, config.ClientKeyFile} {
+		if err := os.Rename(filepath.Join(cluster, name), filepath.Join(dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if out := must(t, "config", "check", "--dir", dir); out != dir+": no fault\n" {
+		t.Errorf("advice for a client:\n%s", out)
+	}
+	if err := os.WriteFile(filepath.Join(dir, config.ClientKeyFile), []byte("junk"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	wantResult(t, command("config", "check", "--dir", dir), exitUsage, config.ClientKeyFile)
+}
+
+func TestCheckPredictsTheRefusalOfABuiltInApplication(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "c")
+	must(t, "init", "--dir", dir)
+	for replica, marker := range map[string]string{"r1": datadir.ProcessFile, "r2": datadir.EmbeddedFile} {
+		if err := os.WriteFile(filepath.Join(dir, replica, marker), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantResult(t, command("config", "check", "--dir", filepath.Join(dir, "r1")), exitUsage, `set it to "socket"`)
+	wantResult(t, command("config", "check", "--dir", filepath.Join(dir, "r2")), exitDone, "prime run refuses")
 }
