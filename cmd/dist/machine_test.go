@@ -147,7 +147,7 @@ func (m *machine) status(replica string) (s struct {
 	Ordinal        uint64
 }) {
 	text := m.try("prime", "status", "--json", "--dir", "/var/lib/prime/"+replica)
-	_ = json.Unmarshal([]byte(text), &s)
+	_ = json.NewDecoder(strings.NewReader(text)).Decode(&s) // an error message may follow
 	return s
 }
 

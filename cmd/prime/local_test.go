@@ -146,7 +146,7 @@ func TestResultsDiffer(t *testing.T) {
 		t.Errorf("submit: %+v", r)
 	}
 	said := "2 clients report that replicas RETURNED DIFFERENT RESULTS at ordinal 7"
-	if out := must(t, "status", "--dir", dir); !strings.Contains(out, said) {
+	if out := command("status", "--dir", dir).out; !strings.Contains(out, said) {
 		t.Errorf("status: %s", out)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/forgery"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/survey"
@@ -79,6 +80,10 @@ type standing struct {
 	otherKey bool     // another key answers at its address
 	notes    []string // what else is wrong, for people
 
+	digest   [32]byte // of the configuration that it runs; zero if that is not known
+	mismatch string   // why that configuration is not the operator's; empty if it is, or may be an earlier one
+	absent   bool     // it is stopped, and has missed a forced reconfiguration
+
 	votes *prime.CheckpointVotes // unlike Troubles, also known for a replica on another machine; may be nil
 }
 
@@ -87,6 +92,7 @@ type place struct {
 	member config.Replica // ID 0: it is none of the newest configuration
 	dir    string         // empty: its folder is elsewhere
 	fault  error          // of that folder
+	own    config.Cluster // in that folder
 }
 
 // isCluster reports whether a folder is that of a cluster, and not of a replica.
@@ -117,6 +123,7 @@ func places(dir string, newest config.Cluster) (all []place) {
 		p := place{dir: folder}
 		cfg, failed := config.Load(folder)
 		if p.fault = failed; failed == nil {
+			p.own = cfg.Cluster
 			self, _ := cfg.Cluster.Replica(cfg.Node.ID)
 			i := slices.IndexFunc(newest.Replicas, func(r config.Replica) bool {
 				return slices.Equal(r.Permanent(), self.Permanent())
@@ -172,20 +179,52 @@ func (o *overview) refresh(ctx context.Context, dir string, limit time.Duration)
 	}
 	ctx = addressbook.With(ctx, book)
 	o, err = lookAt(ctx, dir, cluster, limit)
-	if err != nil || o.Epoch == cluster.Epoch && !slices.ContainsFunc(o.Replicas, standing.hasOtherKey) {
+	if err != nil || o.Epoch == cluster.Epoch && !slices.ContainsFunc(o.Replicas, standing.differs) {
 		return o, err
 	}
 	search := succession.Search{Dialer: operator.Dialer{}, Anchor: cluster, DialTimeout: limit, Pending: true, Book: book}
 	if own, operators, err := clusterdir.Load(clusterdir.File(dir)); err == nil && own.Epoch == cluster.Epoch {
 		search.Operators = operators
 	}
-	if current, _ := search.Find(ctx); current.Epoch > cluster.Epoch { // after a failure, the table has the remedy
+	current, _ := search.Find(ctx) // after a failure, the table has the remedy
+	if current.Digest() != cluster.Digest() {
 		return lookAt(ctx, dir, current, limit)
 	}
 	return o, nil
 }
 
-func (s standing) hasOtherKey() bool { return s.otherKey }
+// differs reports whether the replica's answer does not fit the operator's configuration.
+func (s standing) differs() bool { return s.otherKey || s.mismatch != "" }
+
+// compare notes whether a member runs another configuration than the operator's. The digest covers the cluster's ID.
+func (s *standing) compare(cluster config.Cluster) {
+	switch {
+	case !s.Answers || s.Replica == 0:
+	case s.Epoch > cluster.Epoch:
+		s.mismatch = fmt.Sprintf("reports epoch %d, which cannot be verified from %s", s.Epoch, config.ClusterFile)
+	case s.Epoch == cluster.Epoch && s.digest != [32]byte{} && s.digest != cluster.Digest():
+		s.mismatch = "has another cluster ID or other settings than " + config.ClusterFile
+	}
+}
+
+// lastForcedEpoch returns the last epoch that a forced reconfiguration began, as far as this machine knows, or 0.
+func lastForcedEpoch(dir string, cluster config.Cluster) (epoch uint32) {
+	if cluster.Survivors != [32]byte{} {
+		return cluster.Epoch
+	}
+	for _, folder := range clusterdir.Members(dir) {
+		chain, err := reconfig.OpenChain(folder)
+		if err != nil {
+			continue // prime config check reports it
+		}
+		for _, d := range chain.After(epoch) {
+			if d.Change.Survivors != nil {
+				epoch = d.Change.Epoch
+			}
+		}
+	}
+	return epoch
+}
 
 // lookAt asks the replicas of one configuration.
 func lookAt(ctx context.Context, dir string, cluster config.Cluster, limit time.Duration) (*overview, error) {
@@ -213,6 +252,10 @@ func lookAt(ctx context.Context, dir string, cluster config.Cluster, limit time.
 		if s.Answers && s.Replica != 0 {
 			o.Answering++
 		}
+		s.compare(cluster)
+		if was := all[i].own.Epoch; s.State == stateStopped && was > 0 && was < cluster.Epoch {
+			s.absent = was < lastForcedEpoch(dir, cluster)
+		}
 		most, o.Epoch = max(most, s.Ordinal), max(o.Epoch, s.Epoch)
 	}
 	for i := range o.Replicas {
@@ -233,7 +276,9 @@ func (o *overview) mayFail() int {
 		if c == "" && s.State != "" {
 			c = node.StateCondition(s.word())
 		}
-		if s.Answers && s.Replica != 0 && !c.Down() && c != monitor.Stalled && s.Connected >= o.Quorum && s.Behind == 0 {
+		isMember := s.Answers && s.Replica != 0 && s.mismatch == ""
+		keepsUp := s.Connected >= o.Quorum && s.Behind == 0
+		if isMember && keepsUp && !c.Down() && c != monitor.Stalled {
 			spare++
 		}
 	}
@@ -248,6 +293,9 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 	var here error
 	if p.dir != "" {
 		if here = s.askFolder(ctx); here == nil {
+			if p.own.Epoch == s.Epoch {
+				s.digest = p.own.Digest()
+			}
 			return s
 		}
 	}
@@ -258,7 +306,7 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 			s.Answers, s.State, s.Version, s.Epoch, s.Leader = true, state.Doing, state.Version, state.Epoch, state.Leader
 			s.Ordinal, s.Connected = state.Executed, len(state.Connected)+1
 			s.Health, s.notes = monitor.Condition(state.Health), voteNotes(state.Votes)
-			s.votes, s.Plaintext = state.Votes, state.Plaintext
+			s.votes, s.Plaintext, s.digest = state.Votes, state.Plaintext, state.Config
 			return s
 		}
 	}
@@ -267,7 +315,7 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 	case errors.As(there, &other): // what is in the folder here must not run beside it
 		s.otherKey = true
 		s.Why = "a replica with another key is running at its address; get the current cluster.toml from an operator, " +
-			"or, if yours is current, run prime status on that machine"
+			"or, if yours is current, check whether another cluster uses that port, and run prime status on that machine"
 	case errors.Is(here, control.ErrNotRunning):
 		s.State, s.Why = stateStopped, lastWords(p.dir)
 		if p.fault != nil { // it would not start
@@ -306,9 +354,15 @@ func (s *standing) askFolder(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	_, err = s.read(text)
+	return err
+}
+
+// read takes a replica's own status, and returns it decoded.
+func (s *standing) read(text json.RawMessage) (*prime.Status, error) {
 	var said prime.Status
 	if err := json.Unmarshal(text, &said); err != nil {
-		return fmt.Errorf("cannot parse the replica's response: %w", err)
+		return nil, fmt.Errorf("cannot parse the replica's response: %w; use the same version of prime as the replica", err)
 	}
 	s.Answers, s.Status = true, text
 	s.State, s.Version, s.Epoch, s.View = said.State, said.Version, said.Epoch, said.View
@@ -325,7 +379,7 @@ func (s *standing) askFolder(ctx context.Context) error {
 	}
 	s.Troubles, s.votes = append(s.Troubles, said.Troubles...), said.Votes
 	s.Health, s.notes = said.Health.Condition, append(said.Work.Assess().Reasons, wrongs(&said)...)
-	return nil
+	return &said, nil
 }
 
 // wrongs is what is wrong with a replica that answers, besides its state and troubles.

@@ -101,7 +101,14 @@ func (o *overview) notes() (lines []string) {
 		if s.Why != "" {
 			add("%s", s.Why)
 		}
-		if s.State == stateStopped && s.Replica != 0 {
+		switch {
+		case s.mismatch != "":
+			add("it %s; %s", s.mismatch, reconfig.TrustedFilesRemedy)
+		case s.Replica == 0:
+		case s.absent:
+			add("it has missed a forced reconfiguration; start such replicas only one at a time, as in " +
+				"docs/operate/recover-cluster.md#start-absent-replicas")
+		case s.State == stateStopped:
 			add("start it with %s", clusterdir.RunCommand(s.Dir))
 		}
 		if s.Replica == 0 {
@@ -122,19 +129,34 @@ func (o *overview) notes() (lines []string) {
 	if w := o.Warning; w.Text != "" {
 		lines = append(lines, "all: "+troubleLabel(prime.Trouble{Name: w.Name})+" "+w.Text)
 	}
-	mayLackData := func(s standing) bool { return s.otherKey || s.word() == node.StateRenewing }
-	resets := o.config.Reset == config.ResetAutomatic || o.config.Reset == config.ResetOperator
-	if o.MayFail < 0 && !resets && slices.ContainsFunc(o.Replicas, mayLackData) {
-		lines = append(lines, "a replica that has lost its data is renewing or has another key, and needs a quorum to "+
-			"rejoin; start any stopped replicas, or, if too few still have their data, "+reconfig.QuorumLossRemedy)
-	} else if !resets && o.quorumUnreachable() {
-		lines = append(lines, "too few replicas are reachable for a quorum; check the network and start the others, or, "+
-			"if their data is lost for good, "+reconfig.QuorumLossRemedy)
+	if advice := o.quorumAdvice(); advice != "" {
+		lines = append(lines, advice)
 	}
 	if o.MayFail < 0 && slices.ContainsFunc(o.Replicas, func(s standing) bool { return s.State == node.StateStarting }) {
 		lines = append(lines, "if a replica stays starting, prime status in its data directory shows the cause and remedy")
 	}
 	return lines
+}
+
+// quorumAdvice says how to regain a quorum. A forced reconfiguration can lose updates, so it is advised only to an
+// operator whose configuration the responding replicas share.
+func (o *overview) quorumAdvice() string {
+	resets := o.config.Reset == config.ResetAutomatic || o.config.Reset == config.ResetOperator
+	mismatch := slices.ContainsFunc(o.Replicas, func(s standing) bool { return s.mismatch != "" })
+	mayLackData := func(s standing) bool { return s.otherKey || s.word() == node.StateRenewing }
+	switch {
+	case resets, mismatch, o.Answering == 0:
+	case o.MayFail < 0 && slices.ContainsFunc(o.Replicas, mayLackData):
+		return "a replica that has lost its data is renewing or has another key, and needs a quorum to rejoin; start any " +
+			"stopped replicas, or, if too few still have their data, " + reconfig.QuorumLossRemedy
+	case o.quorumUnreachable() && o.config.Survivors != [32]byte{}:
+		return "too few replicas are reachable for a quorum; a forced reconfiguration began this epoch, so join and start " +
+			"its new replicas, and check the network (see docs/operate/recover-cluster.md)"
+	case o.quorumUnreachable():
+		return "too few replicas are reachable for a quorum; check the network and start the others, or, if their data is " +
+			"lost for good, " + reconfig.QuorumLossRemedy
+	}
+	return ""
 }
 
 // quorumUnreachable reports whether some replicas respond, but a quorum needs machines that do not.

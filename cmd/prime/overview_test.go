@@ -62,7 +62,7 @@ func TestOverview(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := command("status", "--dir", dir)
-	if r.code != exitFailed || r.err != "" {
+	if r.code != exitFailed || !strings.Contains(r.err, "r2 is stopped, r3 is stopped, r4 is away") {
 		t.Errorf("exit %d, and it says %q: some replicas do not answer", r.code, r.err)
 	}
 	for _, want := range []string{`^cluster plant, epoch 1: 1 of 4 replicas respond, 3 are needed; too few .*\n`,
@@ -89,7 +89,7 @@ func TestOverview(t *testing.T) {
 			t.Errorf("r%d: %+v", i+1, s)
 		}
 	}
-	if one := command("status", "--dir", filepath.Join(dir, "r1")); one.code != exitDone || !strings.HasPrefix(one.out,
+	if one := command("status", "--dir", filepath.Join(dir, "r1")); one.code != exitFailed || !strings.HasPrefix(one.out,
 		"replica") {
 		t.Errorf("of one replica: exit %d\n%s", one.code, one.out)
 	}
@@ -108,7 +108,7 @@ func TestOverviewFromElsewhere(t *testing.T) {
 	if err := r.Ready(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	out := must(t, "status", "--dir", dir) // where only cluster.toml is
+	out := must(t, "status", "--dir", dir, "--wait") // where only cluster.toml is
 	if !regexp.MustCompile(`\nr1 +running +\d+\.\d+\S* +1 +r1 +\d+ +0 +1 of 1\n`).MatchString(out) {
 		t.Errorf("asked over the network:\n%s", out)
 	}

@@ -67,6 +67,7 @@ func TestOverviewNamesQuorumLoss(t *testing.T) {
 		{MayFail: -1, Replicas: []standing{{State: stateAway}}}:  false,
 		{MayFail: 0, Replicas: []standing{{otherKey: true}}}:     false,
 	} {
+		o.Answering = 1
 		if notes := strings.Join(o.notes(), "\n"); strings.Contains(notes, "--survivors") != want {
 			t.Errorf("%+v: %q", o.Replicas, notes)
 		}

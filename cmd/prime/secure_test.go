@@ -216,7 +216,7 @@ func TestWarningNamesTheChange(t *testing.T) {
 			t.Fatalf("warning %+v, status:\n%s", w, out)
 		}
 	}
-	if o := decode[overview](t, must(t, "status", "--dir", dir, "--json")); o.Warning.Text != w.Text {
+	if o := decode[overview](t, must(t, "status", "--dir", dir, "--wait", "--json")); o.Warning.Text != w.Text {
 		t.Errorf("JSON has %+v", o.Warning)
 	}
 	_, list := clientList(t)

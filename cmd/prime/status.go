@@ -41,12 +41,12 @@ func (*statusCmd) Help() string {
 peers and its queues. Waits at most 5 s for a response.
 
 Given a cluster directory, shows all replicas in one table, with the reason why any has stopped. Replicas whose
-directories are on other machines are queried at their client addresses. Exits with 0 if all replicas respond, and
-with 1 otherwise. prime top shows the same table continuously.
+directories are on other machines are queried at their client addresses. prime top shows the same table
+continuously.
 
---wait waits until a replica has the health ok and has caught up. In a cluster, all replicas must also be in one epoch
-and connected to each other. Of the health warnings, only states-differ and checkpoint-overdue count. After the timeout,
-it shows the status and exits with 1.
+Exits with 0 only if the replica is healthy: it has the health ok, and has caught up. In a cluster, every replica must
+be healthy, connected to all others, and in the epoch and cluster of cluster.toml. Of the health warnings, only
+states-differ and checkpoint-overdue count. Otherwise the command shows the status, and exits with 1, also with --json.
 
 Example:
   prime status --dir demo --wait
@@ -62,11 +62,15 @@ func (c *statusCmd) Run(g *globals) error {
 	case c.Timeout != nil:
 		return usageError(errors.New("--timeout: limits the wait for a healthy cluster; add --wait"))
 	}
-	return c.show(g)
+	problems, err := c.show(g)
+	if err != nil || len(problems) == 0 {
+		return err
+	}
+	return fmt.Errorf("not healthy: %s; see docs/operate/troubleshooting.md", strings.Join(problems, ", "))
 }
 
-// show shows the status as it is now.
-func (c *statusCmd) show(g *globals) error {
+// show shows the status as it is now, and returns the reasons why it is not healthy.
+func (c *statusCmd) show(g *globals) (problems []string, err error) {
 	if isCluster(c.Dir) {
 		return c.cluster(g)
 	}
@@ -75,33 +79,34 @@ func (c *statusCmd) show(g *globals) error {
 	defer cancel()
 	client, err := dial(ctx, c.Dir, statusTimeout)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer client.Close()
 	text, err := client.Status(ctx)
 	if err != nil {
-		return err
+		return nil, err
+	}
+	var replica standing
+	s, err := replica.read(text)
+	if err != nil {
+		return nil, err
 	}
 	if c.JSON {
-		return g.printJSON(text)
+		return replica.problems(), g.printJSON(text)
 	}
-	var s prime.Status
-	if err := json.Unmarshal(text, &s); err != nil {
-		return fmt.Errorf("cannot parse the replica's response: %w; use the same version of prime as the replica", err)
-	}
-	err = printStatus(g.out, &s)
+	err = printStatus(g.out, s)
 	// A replica of an earlier release does not report the warning.
 	if cluster, unread := newestCopy(c.Dir); unread == nil && !slices.ContainsFunc(s.Troubles, isForgery) {
 		printForgery(g.out, cluster, c.Dir)
 	}
-	return err
+	return replica.problems(), err
 }
 
 // cluster shows all replicas.
-func (c *statusCmd) cluster(g *globals) error {
+func (c *statusCmd) cluster(g *globals) (problems []string, err error) {
 	o, err := look(g.ctx, c.Dir, statusTimeout)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	restored := restoredIn(c.Dir, o)
 	if c.JSON {
@@ -116,10 +121,7 @@ func (c *statusCmd) cluster(g *globals) error {
 		}
 		_, err = fmt.Fprintln(g.out, strings.Join(lines, "\n"))
 	}
-	if err == nil && o.Answering < o.members {
-		return fmt.Errorf("%w: a replica does not respond", errReported)
-	}
-	return err
+	return o.problems(), err
 }
 
 // restoredIn is the backup with which the cluster of a folder began, as the folder says, or a replica in it; nil if

@@ -31,7 +31,8 @@ func (c *statusCmd) wait(g *globals) error {
 		return usageError(errors.New("--timeout: must be a positive duration, such as 30s"))
 	}
 	if _, err := os.Stat(c.Dir); err != nil {
-		return cmp.Or(c.show(g), err) // show has the remedy
+		_, remedy := c.show(g)
+		return cmp.Or(remedy, err)
 	}
 	probe := c.replicaProblems
 	if isCluster(c.Dir) {
@@ -41,10 +42,11 @@ func (c *statusCmd) wait(g *globals) error {
 	if err != nil {
 		return err
 	}
-	if err = c.show(g); len(problems) == 0 {
+	_, err = c.show(g)
+	if len(problems) == 0 {
 		return err
 	}
-	if err != nil && !errors.Is(err, errReported) {
+	if err != nil {
 		return fmt.Errorf("not healthy after %s: %w", timeout, err)
 	}
 	return fmt.Errorf("not healthy after %s: %s; see docs/operate/troubleshooting.md, or raise --timeout", timeout,
@@ -70,10 +72,15 @@ func awaitHealth(ctx context.Context, timeout time.Duration, probe healthProbe) 
 // replicaProblems is the probe of a replica directory.
 func (c *statusCmd) replicaProblems(ctx context.Context) ([]string, error) {
 	s := (&place{dir: c.Dir}).ask(ctx, statusTimeout)
+	return s.problems(), nil
+}
+
+// problems is problem for a replica that is shown alone.
+func (s *standing) problems() []string {
 	if problem := s.problem(); problem != "" {
-		return []string{"the replica " + problem}, nil
+		return []string{"the replica " + problem}
 	}
-	return nil, nil
+	return nil
 }
 
 // clusterProblems returns the probe of a cluster directory.
@@ -97,7 +104,7 @@ func (o *overview) problems() (problems []string) {
 		case s.Replica == 0: // the directory of a removed replica
 		case problem != "":
 			problems = append(problems, s.name()+" "+problem)
-		case s.Epoch < o.Epoch:
+		case s.Epoch < o.config.Epoch:
 			problems = append(problems, fmt.Sprintf("%s is still in epoch %d", s.name(), s.Epoch))
 		case s.Connected < o.members:
 			problems = append(problems, fmt.Sprintf("%s is connected to %d of %d", s.name(), s.Connected, o.members))
@@ -111,6 +118,8 @@ func (s *standing) problem() string {
 	switch {
 	case !s.Answers, s.State != "" && s.word() != node.StateRunning: // release 2 reports no state to other machines
 		return "is " + s.word()
+	case s.mismatch != "":
+		return s.mismatch
 	case s.Health != "" && s.Health != monitor.OK:
 		return "is " + figures.Printable(string(s.Health))
 	case s.Behind > 0:

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/server/monitor"
 )
 
@@ -47,7 +49,12 @@ func TestStatusWaitWithoutQuorum(t *testing.T) {
 	must(t, "init", "--dir", dir, "--base-port", strconv.Itoa(freePorts(t, 8)))
 	r1 := filepath.Join(dir, "r1")
 	openReplica(t, r1)
-	must(t, "status", "--dir", r1)
+	for _, args := range [][]string{{"status", "--dir", r1}, {"status", "--dir", r1, "--json"}} {
+		r := command(args...)
+		if r.code != exitFailed || r.out == "" || !strings.Contains(r.err, "not healthy: the replica is ") {
+			t.Errorf("%q: %+v", args, r)
+		}
+	}
 	wantResult(t, command("status", "--dir", r1, "--wait", "--timeout", "1ns"), exitFailed, "1ns: the replica is ")
 }
 
@@ -100,11 +107,13 @@ func TestClusterProblems(t *testing.T) {
 		{warn("states-differ"), "r2 has the warning states-differ"},
 		{warn("checkpoint-overdue"), "r2 has the warning checkpoint-overdue"},
 		{func(s *standing) { s.Epoch = 1 }, "r2 is still in epoch 1"},
+		{func(s *standing) { s.Epoch = 3 }, "r2 reports epoch 3, which cannot be verified from cluster.toml"},
 		{func(s *standing) { s.Connected = 3 }, "r2 is connected to 3 of 4"},
 	} {
 		s := standing{Replica: 2, Answers: true, State: "running", Health: monitor.OK, Epoch: 2, Connected: 4}
 		c.change(&s)
-		o := overview{Epoch: 2, members: 4, Replicas: []standing{s}}
+		o := overview{members: 4, Replicas: []standing{s}, config: config.Cluster{Epoch: 2}}
+		o.Replicas[0].compare(o.config)
 		if got := strings.Join(o.problems(), ", "); got != c.want {
 			t.Errorf("%+v: %q, want %q", s, got, c.want)
 		}
@@ -129,5 +138,64 @@ func TestQuorumLossWithUnreachableMachines(t *testing.T) {
 		if notes := strings.Join(o.notes(), "\n"); strings.Contains(notes, "--survivors") != want {
 			t.Errorf("%s:\n%s", states, notes)
 		}
+	}
+}
+
+// A second prime init with the same public key files creates another cluster, whose clients the replicas reject.
+func TestStatusOfAnotherCluster(t *testing.T) {
+	t.Parallel()
+	dir, remote := filepath.Join(t.TempDir(), "demo"), t.TempDir()
+	mustWithoutTolerance(t, "init", "--dir", dir, "--f", "0", "--base-port", strconv.Itoa(freePorts(t, 2)))
+	openReplica(t, filepath.Join(dir, "r1"))
+	must(t, "status", "--dir", dir, "--wait")
+	other, err := config.LoadCluster(filepath.Join(dir, config.ClusterFile))
+	other.ID[0]++
+	for _, dir := range []string{remote, dir} {
+		if err := errors.Join(err, os.WriteFile(filepath.Join(dir, config.ClusterFile), other.Encode(), 0o644)); err != nil {
+			t.Fatal(err)
+		}
+		wantResult(t, command("status", "--dir", dir), exitFailed, "r1 has another cluster ID")
+		wantResult(t, command("status", "--dir", dir, "--wait", "--timeout", "1ns"), exitFailed, "r1 has another cluster ID")
+	}
+}
+
+// An idle replica whose application has exited would get no update executed.
+func TestStatusWithoutApplication(t *testing.T) {
+	t.Parallel()
+	if h := (&monitor.Work{Detached: true}).Assess(); h.Condition != monitor.Unavailable {
+		t.Errorf("%+v", h)
+	}
+}
+
+func TestForcedChangeIsAdvisedOnlyForQuorumLoss(t *testing.T) {
+	t.Parallel()
+	away, other := standing{Replica: 3, State: stateAway}, standing{Replica: 4, State: stateAway, otherKey: true}
+	for name, o := range map[string]overview{
+		"another cluster on the ports": {Replicas: []standing{other, other, other, other}},
+		"an outdated cluster.toml":     {Answering: 1, Replicas: []standing{{Replica: 1, mismatch: "x"}, other, other}},
+		"replacements not yet started": {Answering: 2, Replicas: []standing{away, away},
+			config: config.Cluster{Survivors: [32]byte{1}}},
+	} {
+		o.Quorum, o.MayFail, o.members = 3, -1, 4
+		if notes := strings.Join(o.notes(), "\n"); strings.Contains(notes, "--survivors") {
+			t.Errorf("%s:\n%s", name, notes)
+		}
+	}
+}
+
+// A quorum of replicas that missed a forced reconfiguration could resume the old epoch.
+func TestAbsentReplicasAreNotStartedTogether(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "demo")
+	must(t, "init", "--dir", dir, "--base-port", strconv.Itoa(freePorts(t, 8)))
+	file := filepath.Join(dir, config.ClusterFile)
+	forced, err := config.LoadCluster(file)
+	forced.Epoch, forced.Survivors = 2, [32]byte{1}
+	if err := errors.Join(err, os.WriteFile(file, forced.Encode(), 0o644)); err != nil {
+		t.Fatal(err)
+	}
+	r := command("status", "--dir", dir)
+	if strings.Contains(r.out, "start it with") || strings.Count(r.out, "has missed a forced reconfiguration") != 4 {
+		t.Errorf("%+v", r)
 	}
 }

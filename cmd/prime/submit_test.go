@@ -167,7 +167,7 @@ func TestEmbedded(t *testing.T) {
 	if out := must(t, "watch", "--dir", dir, "--from", "1", "--count", "1"); !strings.Contains(out, "open breaker 7") {
 		t.Errorf("watch: %s", out)
 	}
-	if out := must(t, "status", "--dir", dir); !strings.Contains(out, "r1, running") {
+	if out := must(t, "status", "--dir", dir, "--wait"); !strings.Contains(out, "r1, running") {
 		t.Errorf("status: %s", out)
 	}
 	if err := r.Close(); err != nil {

@@ -48,12 +48,12 @@ func (c *cluster) counts(replica int, before uint64) {
 // restoredAt demands that prime status of a folder says from when the state is.
 func restoredAt(t *testing.T, dir string, want moment) {
 	t.Helper()
-	got := decoded[struct{ Restored moment }](t, "status", "--dir", dir).Restored
+	got := decoded[struct{ Restored moment }](t, "status", "--dir", dir, "--wait").Restored
 	if got.Ordinal != want.Ordinal || !got.Time.Equal(want.Time) {
 		t.Errorf("%s is restored from %+v, and the backup is of %+v", dir, got, want)
 	}
 	says := "from a backup as of " + want.Time.Local().Format(time.DateTime)
-	if out := must(t, "status", "--dir", dir); !strings.Contains(out, says) {
+	if out := statusOf(t, dir); !strings.Contains(out, says) {
 		t.Errorf("no %q in\n%s", says, out)
 	}
 }

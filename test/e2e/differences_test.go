@@ -27,7 +27,7 @@ func TestDifferencesBetweenPeers(t *testing.T) {
 	shows := func(id int, text string, want bool, flags ...string) {
 		t.Helper()
 		wait.For(t, func() error {
-			status := must(t, append([]string{"status", "--dir", c.folder(id)}, flags...)...)
+			status := statusOf(t, c.folder(id), flags...)
 			if regexp.MustCompile(text).MatchString(status) == want {
 				return nil
 			}

@@ -48,7 +48,7 @@ func mount(t *testing.T, source, target, kind string, flags uintptr, data string
 func (c *cluster) lacks(i int) []string {
 	c.t.Helper()
 	var s struct{ Troubles []struct{ Name string } }
-	if err := json.Unmarshal([]byte(must(c.t, "status", "--dir", c.folder(i), "--json")), &s); err != nil {
+	if err := json.Unmarshal([]byte(statusOf(c.t, c.folder(i), "--json")), &s); err != nil {
 		c.t.Fatal(err)
 	}
 	names := []string{}

@@ -191,9 +191,19 @@ type status struct {
 	} `json:"counters"`
 }
 
+// statusOf returns the output of prime status for a replica or cluster that responds, but need not be healthy.
+func statusOf(t *testing.T, dir string, flags ...string) string {
+	t.Helper()
+	r := prime(t, nil, append([]string{"status", "--dir", dir}, flags...)...)
+	if r.code != 0 && !strings.HasPrefix(r.err, "prime: not healthy: ") {
+		t.Fatalf("prime status --dir %s: exit %d\n%s%s", dir, r.code, r.out, r.err)
+	}
+	return r.out
+}
+
 func (c *cluster) status(i int) status {
 	c.t.Helper()
-	text := must(c.t, "status", "--dir", c.folder(i), "--json")
+	text := statusOf(c.t, c.folder(i), "--json")
 	var s status
 	if err := json.Unmarshal([]byte(text), &s); err != nil || strings.Contains(text, "null") {
 		c.t.Fatalf("%v in %s", err, text)

@@ -38,7 +38,7 @@ func TestRateLimitsAreVisible(t *testing.T) {
 	proctest.Start(t, submit)
 	r2 := c.control(2)
 	wait.For(t, func() error {
-		out := must(t, "status", "--dir", c.folder(2))
+		out := statusOf(t, c.folder(2))
 		if strings.Contains(out, "requests of r2; see limits.origin_rate") &&
 			fullStatus(t, r2).Admission.Bottleneck == "rate" {
 			return nil

@@ -35,7 +35,7 @@ start 1
 refused 'check --protocol' ./client -i 1 -s 12
 until metrics >scraped && grep -qx 'prime_classic_dropped_total{reason="malformed"} 1' scraped; do sleep 0.1; done
 refused 'admit no clients' ../prime change --dir cluster clients=any --operator-key cluster/operator.key --yes
-../prime status --dir cluster/r2 >shown
+../prime status --dir cluster/r2 >shown || true # no application is connected
 grep -q 'application_version=2' shown
 ../prime change --dir cluster application_version=2 --operator-key cluster/operator.key --yes
 ./client -i 3 -s 12 -c 20 --protocol 3.3

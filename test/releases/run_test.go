@@ -30,7 +30,8 @@ func (r *release) prime(t *testing.T, args ...string) string {
 	var errs strings.Builder
 	c.Stderr = &errs
 	out, err := c.Output()
-	if err != nil {
+	// Without --wait, the tests ask for a status only to read it.
+	if err != nil && !strings.HasPrefix(errs.String(), "prime: not healthy: ") {
 		t.Fatalf("%s: %v\n%s%s", c, err, out, errs.String())
 	}
 	return string(out)

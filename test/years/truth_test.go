@@ -151,7 +151,7 @@ func (w *world) settle() {
 	w.until(patience, "all replicas are running", func() string { return w.members.unsettled(reached) })
 	cluster := w.config(w.correct()[0].folder)
 	for _, m := range w.correct() {
-		text := w.must("status", "--dir", m.folder, "--json")
+		text := w.must("status", "--dir", m.folder, "--json", "--wait")
 		v, err := viewOf([]byte(text))
 		if err != nil {
 			w.wrong("%s: %v", m.name, err)

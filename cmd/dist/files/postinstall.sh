@@ -15,6 +15,6 @@ running=$(systemctl list-units --plain --no-legend --state=active 'prime@*' 'pri
 	cut -d ' ' -f 1)
 if [ -n "$running" ]; then
 	echo "Prime is installed. These services run the previous version until you restart them."
-	echo "Restart one replica of the cluster at a time, and the next one when prime status says that its health is ok:"
+	echo "Restart one replica of the cluster at a time, and the next one when prime status --wait succeeds for it:"
 	for unit in $running; do echo "  systemctl restart $unit"; done
 fi

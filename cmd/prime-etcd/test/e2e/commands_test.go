@@ -154,7 +154,7 @@ func TestWithPrime(t *testing.T) {
 	prime, c := buildPrime(t), testcluster.Start(t, testcluster.Options{})
 	ctx, first := testcluster.Within(t), c.Fronts[0]
 	must(testcluster.Client(t, first.URL).Put(ctx, "before", "the change"))
-	must(testcluster.Output(prime("status", "--dir", c.Dir)))
+	must(testcluster.Output(prime("status", "--dir", c.Dir, "--wait")))
 	refusedBy(t, prime("run", "--dir", c.Replica(1).Folder), 2, "prime-etcd replica --dir")
 
 	var made struct {

@@ -41,7 +41,8 @@ func TestFirstFileAfterTwoRoundsOfRotations(t *testing.T) {
 	if got := write(); got != before+1 {
 		t.Errorf("revision %d after %d", got, before)
 	}
-	if status := s.run("prime status --dir first"); !strings.Contains(status, fmt.Sprint("epoch ", 1+2*len(s.replicas))) {
+	status := s.run("prime status --dir first --wait")
+	if !strings.Contains(status, fmt.Sprint("epoch ", 1+2*len(s.replicas))) {
 		t.Errorf("the status lacks the current epoch:\n%s", status)
 	}
 	const key = "--key c/front1/front.key"
