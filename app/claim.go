@@ -22,6 +22,9 @@ const (
 	hasContent = "\x02full" // followed by the name of the snapshot that was restored
 
 	maxPosition = 128
+
+	// legacyDir is where release 9 saved a copy if it had no other directory. It is only read.
+	legacyDir = "/var/tmp"
 )
 
 var errNotEmpty = errors.New("it has content that Prime has not written; start with an empty database, and import " +
@@ -36,14 +39,14 @@ func undecided(cause error) error {
 }
 
 // Claim precedes Clear, and returns an error if the database has content that Prime has not written. It reports whether
-// it has cleared the database itself. dir may be empty; it is the preferred place for a copy of the content. Package
-// internal/apply/database calls Claim.
-func (d *durable) Claim(dir string, follower bool) (cleared bool, err error) {
+// it has cleared the database itself. dir is the place for a copy of the content; if it is empty, a database that needs
+// a copy is refused. Package internal/apply/database calls Claim.
+func (d *durable) Claim(dir string) (cleared bool, err error) {
 	position, err := d.db.Position()
 	if err != nil {
 		return false, fmt.Errorf("Position: %w", err)
 	}
-	c := &claim{db: d.db, follower: follower, dirs: []string{dir, "/var/tmp"}} // unlike /tmp, it survives a reboot
+	c := &claim{db: d.db, dir: dir}
 	n := min(len(position), len(copyInline))
 	switch kind, rest := string(position[:n]), bytes.Clone(position[n:]); kind {
 	case "", hasContent:
@@ -61,11 +64,10 @@ func (d *durable) Claim(dir string, follower bool) (cleared bool, err error) {
 
 // claim is one check of a database.
 type claim struct {
-	db       Database
-	dirs     []string
-	file     string // of the copy; empty if that is in the position
-	cleared  bool
-	follower bool
+	db      Database
+	dir     string
+	file    string // of the copy; empty if that is in the position
+	cleared bool
 }
 
 // examine returns nil if the database is empty. refused names the content that an earlier check has found, if any.
@@ -81,8 +83,6 @@ func (c *claim) examine(refused string) error {
 	}
 	content, err := imageOf(c.db)
 	switch {
-	case c.follower && refused == "" && content.size == 0 && errors.Is(err, ErrNoSnapshot):
-		return nil // it declares itself another form of the cluster's state, such as an index
 	case err != nil && !content.lacksState(err):
 		return undecided(fmt.Errorf("its snapshot failed: %w", err))
 	case content.size == 0:
@@ -185,27 +185,26 @@ func copyPath(dir, name string) string {
 	return filepath.Join(dir, "database-"+filepath.Base(name)+".gz")
 }
 
-// save writes a durable copy to the first directory that takes it.
+// save writes a durable copy. It uses no temporary directory, which a service manager may erase at the next start.
 func (c *claim) save(content *image) (path string, err error) {
-	for _, dir := range c.dirs {
-		if dir == "" {
-			continue
-		}
-		path = copyPath(dir, content.name())
-		err = vfs.WriteDurably(path, func(to io.Writer) error {
-			_, err := to.Write(content.packed.Bytes())
-			return err
-		})
-		if err == nil {
-			return path, nil
-		}
+	if c.dir == "" {
+		return "", errors.New("cannot save a copy without a data directory (set follow.Config.DataDir, and do not " +
+			"wrap the result of app.Durable)")
 	}
-	return "", fmt.Errorf("cannot save a copy: %w", err)
+	path = copyPath(c.dir, content.name())
+	err = vfs.WriteDurably(path, func(to io.Writer) error {
+		_, err := to.Write(content.packed.Bytes())
+		return err
+	})
+	if err != nil {
+		return "", fmt.Errorf("cannot save a copy: %w", err)
+	}
+	return path, nil
 }
 
 // load reads the copy that save has written.
 func (c *claim) load(name string) ([]byte, error) {
-	for _, dir := range c.dirs {
+	for _, dir := range []string{c.dir, legacyDir} {
 		if dir == "" {
 			continue
 		}
@@ -222,5 +221,5 @@ func (c *claim) load(name string) ([]byte, error) {
 		}
 		return packed, nil
 	}
-	return nil, fmt.Errorf("%s is missing", copyPath(cmp.Or(c.dirs...), name))
+	return nil, fmt.Errorf("%s is missing", copyPath(cmp.Or(c.dir, legacyDir), name))
 }

@@ -12,6 +12,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/primebft/prime/internal/sim/memfs"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // blob is a database whose snapshot is its content. Clear and Restore take two transactions each.
@@ -64,7 +67,7 @@ func (b *blob) Restore(from io.Reader) error {
 }
 
 func claimOf(db Database, dir string) error {
-	_, err := (&durable{db: db}).Claim(dir, false)
+	_, err := (&durable{db: db}).Claim(dir)
 	return err
 }
 
@@ -137,6 +140,29 @@ func TestClaimNeverClearsLargeContent(t *testing.T) {
 	b := &blob{content: noise(maxPacked + 1<<17)}
 	if err := claimOf(b, t.TempDir()); !errors.Is(err, errTooLarge) || b.writes > 0 {
 		t.Errorf("%v, after %d writes", err, b.writes)
+	}
+}
+
+// Without a directory, content that does not fit into the position has no durable place.
+func TestClaimNeedsDirectoryForCopy(t *testing.T) {
+	t.Parallel()
+	b := &blob{content: noise(1000)}
+	if err := claimOf(b, ""); !strings.Contains(fmt.Sprint(err), "DataDir") || b.writes > 0 {
+		t.Errorf("%v, after %d writes", err, b.writes)
+	}
+}
+
+// Release 9 was interrupted after Clear, and had no directory.
+func TestClaimResumesFromLegacyDirectory(t *testing.T) {
+	defer vfs.Mount(legacyDir, memfs.New(legacyDir))()
+	content := noise(1000)
+	b := &blob{content: content, crashAt: 4}
+	if err := claimOf(b, legacyDir); !errors.Is(err, errCrashed) || b.content != "" {
+		t.Fatalf("%d bytes are left: %v", len(b.content), err)
+	}
+	b.crashAt = 0
+	if err := claimOf(b, ""); !errors.Is(err, errNotEmpty) || b.content != content {
+		t.Errorf("%d bytes are left: %v", len(b.content), err)
 	}
 }
 

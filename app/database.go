@@ -23,7 +23,8 @@ import (
 //
 //	Empty() (bool, error)
 //
-// reports whether such a database has no content. Without it, Prime compares its snapshots before and after Clear.
+// reports whether such a database has no content. Without it, Prime compares its snapshots before and after Clear, and
+// refuses a database that returns [ErrNoSnapshot].
 //
 // Keep all state in the database. If Query needs the time, store Record.Time with each write, but not with a query that
 // is submitted as an update. Migrate data in Apply, because Version is called again at each start. Return copies of
@@ -145,7 +146,7 @@ type durable struct {
 func noPosition() []byte { return binary.LittleEndian.AppendUint64([]byte{0}, rand.Uint64()) }
 
 func (d *durable) clear() error {
-	cleared, err := d.Claim("", false)
+	cleared, err := d.Claim("")
 	if err != nil {
 		return err
 	}

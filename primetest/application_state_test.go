@@ -175,20 +175,37 @@ type indexRows struct{ *rows }
 
 func (indexRows) Snapshot() (app.Snapshot, error) { return nil, app.ErrNoSnapshot }
 
-// A follower starts with a new database that never has a snapshot. A replica cannot tell whether that is empty.
-func TestNewDatabaseWithoutSnapshots(t *testing.T) { vtime.Test(t, testNewDatabaseWithoutSnapshots) }
+// declaringIndex also says whether it is empty.
+type declaringIndex struct{ indexRows }
 
-func testNewDatabaseWithoutSnapshots(t *testing.T) {
+func (d declaringIndex) Empty() (bool, error) { return len(d.data) == 0, nil }
+
+// Only the method Empty tells whether a database without snapshots may be cleared.
+func TestFollowerKeepsExistingDatabase(t *testing.T) {
+	vtime.Test(t, testFollowerKeepsExistingDatabase)
+}
+
+func testFollowerKeepsExistingDatabase(t *testing.T) {
 	long(t)
 	c := primetest.New(t, func(int, string) (app.Application, error) {
 		return app.Durable(&rows{data: map[string]string{}}), nil
 	})
 	submitText(t, c.Client(), "x")
 	c.Kill(4)
-	index := func() app.Application { return app.Durable(indexRows{&rows{data: map[string]string{}}}) }
-	readAfterOpen(t, c, index, func(host, _ string, err error) {
-		if (err == nil) != (host == "follower") {
-			t.Errorf("%s: %v", host, err)
+	var existing *rows
+	readAfterOpen(t, c, func() app.Application {
+		existing = &rows{data: map[string]string{"report/2019": "the only copy"}}
+		return app.Durable(indexRows{existing})
+	}, func(host, _ string, err error) {
+		if err == nil || !strings.Contains(err.Error(), "add the method Empty") || len(existing.data) != 1 {
+			t.Errorf("%s: the database has %v, and the error is %v", host, existing.data, err)
+		}
+	})
+	readAfterOpen(t, c, func() app.Application {
+		return app.Durable(declaringIndex{indexRows{&rows{data: map[string]string{}}}})
+	}, func(host, _ string, err error) {
+		if err != nil {
+			t.Errorf("%s, with an empty database: %v", host, err)
 		}
 	})
 }

@@ -1,7 +1,6 @@
 package database
 
 import (
-	"cmp"
 	"compress/gzip"
 	"errors"
 	"fmt"
@@ -43,15 +42,21 @@ func (s *Store) preserve(next Point) error {
 	if err != nil && (unknown || s.Follower && errors.Is(err, app.ErrNoSnapshot)) {
 		return nil // it is the rest of an interrupted Restore, or another form of the state, such as an index
 	}
-	dir, prefix := cmp.Or(s.Dir, "/var/tmp"), fmt.Sprintf("database-%x-", s.cluster[:4])
-	path := filepath.Join(dir, fmt.Sprintf("%s%d-%x.gz", prefix, had.At.Ordinal, uint64(had.Time)))
+	prefix := fmt.Sprintf("database-%x-", s.cluster[:4])
+	path := filepath.Join(s.Dir, fmt.Sprintf("%s%d-%x.gz", prefix, had.At.Ordinal, uint64(had.Time)))
 	if err == nil {
 		defer taken.Release()
+	}
+	if s.Dir == "" { // a service manager may erase a temporary directory at the next start
+		return failure("it may have the only copy of the records up to %s, and cannot be saved without a data directory; "+
+			"set follow.Config.DataDir, or %s", had.At, moveAside)
+	}
+	if err == nil {
 		err = save(taken, path, prefix)
 	}
 	if err != nil {
 		return failure("it may have the only copy of the records up to %s, and cannot be saved in %s: %w; correct that, "+
-			"or %s", had.At, dir, err, moveAside)
+			"or %s", had.At, s.Dir, err, moveAside)
 	}
 	s.log.Warn("saved the snapshot of the application's database, which may be the only copy of its state", "file", path)
 	known := s.chained && had.Time != UnknownTime // the socket tells neither the time nor the epoch of a checkpoint

@@ -76,6 +76,7 @@ func TestOnlyCopyIsSavedOrKept(t *testing.T) {
 		"too many copies": {fill(mostCopies), point(6, 2, 60), mostCopies, "must remove first"},
 		"no directory": {func(s *Store, _ *precious) { s.Dir += "/missing" },
 			point(6, 2, 60), 0, "cannot be saved"},
+		"no data directory": {func(s *Store, _ *precious) { s.Dir = "" }, point(6, 2, 60), 0, "follow.Config.DataDir"},
 		"no snapshot": {func(_ *Store, db *precious) { db.failure = app.ErrNoSnapshot },
 			point(6, 2, 60), 0, "cannot be saved"},
 		"a follower's index": {func(s *Store, db *precious) { s.Follower, db.failure = true, app.ErrNoSnapshot },
@@ -91,6 +92,21 @@ func TestOnlyCopyIsSavedOrKept(t *testing.T) {
 			!strings.Contains(fmt.Sprint(err), c.refusal) {
 			t.Errorf("%s: cleared %v, %d files, %v", name, db.cleared, len(files), err)
 		}
+	}
+}
+
+// forgetful is a database without snapshots, whose Clear also removes the position.
+type forgetful struct{ precious }
+
+func (f *forgetful) Clear() error            { f.position = nil; return nil }
+func (f *forgetful) Restore(io.Reader) error { return errors.New("interrupted") }
+
+func TestInterruptedRestoreLeavesAPosition(t *testing.T) {
+	db := &forgetful{precious{positionOnly: positionOnly{invalid()}, failure: app.ErrNoSnapshot}}
+	s := New(db)
+	err := errors.Join(s.Open([32]byte{1}, slog.New(slog.DiscardHandler)), s.Install(point(6, 2, 60), fromNothing))
+	if !strings.Contains(fmt.Sprint(err), "interrupted") || len(db.position) == 0 {
+		t.Errorf("the position is %q after %v", db.position, err)
 	}
 }
 

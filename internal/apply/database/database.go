@@ -235,8 +235,8 @@ func (s *Store) Settle(p Point) error {
 // claim returns an error if the database has content that Prime has not written. It may clear an empty database.
 func (s *Store) claim() (cleared bool, err error) {
 	cleared, err = app.Durable(s.db).(interface {
-		Claim(string, bool) (bool, error)
-	}).Claim(s.Dir, s.Follower)
+		Claim(string) (bool, error)
+	}).Claim(s.Dir)
 	if err != nil {
 		return false, &Error{err}
 	}
@@ -265,6 +265,13 @@ func (s *Store) clear(next Point) error {
 	}
 	if err := s.db.Clear(); err != nil {
 		return failure("Clear: %w", err)
+	}
+	// If Clear removes the position, the rest of an interrupted Restore would look like content that Prime has not written.
+	switch position, err := s.db.Position(); {
+	case err != nil:
+		return failure("Position: %w", err)
+	case len(position) == 0:
+		return s.store(invalid())
 	}
 	return nil
 }
