@@ -12,8 +12,8 @@ import (
 // needs no lock. It orders nothing, and waits while the replica is behind or has no quorum. Only ctx limits the wait.
 // An [app.CallerQuerier] gets the key with which the replica submits.
 //
-// The error is [api.ErrNoQuery], [api.ErrQueriesUnsupported], [ErrOversized], or one of Barrier's. Retrying is always
-// safe.
+// The error is [api.ErrNoQuery], [api.ErrQueryFailed], [api.ErrQueriesUnsupported], [ErrOversized], or one of
+// Barrier's. Retrying is always safe.
 func (r *Replica) Query(ctx context.Context, payload []byte) (api.Answer, error) {
 	return r.running.Query(ctx, payload)
 }

@@ -32,8 +32,12 @@ var (
 	// From Resume, it means that the replicas no longer remember the first attempt, or have executed its number with
 	// another payload: read the application's state to find out.
 	ErrSessionExpired = errkind.SessionExpired.New("session expired")
-	// ErrNoQuery means that the application's Query method returned false for the payload, or panicked.
-	ErrNoQuery = errkind.NoQuery.New("the application does not accept the payload as a query: submit it as an update")
+	// ErrNoQuery means that the application's Query method returned false for the payload.
+	ErrNoQuery = errkind.NoQuery.New("the application does not accept the payload as a query; check the payload")
+	// ErrQueryFailed means that the application's Query method panicked. The state is unchanged. Do not submit the
+	// payload as an update, because a panic in Deliver stops every replica.
+	ErrQueryFailed = errkind.QueryFailed.New(
+		"the query failed: the application panicked; fix the payload or the application, whose log has the stack")
 	// ErrQueriesUnsupported means that no application can answer queries, usually because it is not an app.Querier.
 	ErrQueriesUnsupported = errkind.QueriesUnsupported.New("queries are not supported")
 	// ErrNotReader means that the key of a client or follower is not one of the cluster's readers.

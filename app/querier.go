@@ -13,8 +13,8 @@ type Querier interface {
 	//
 	// Query is called between batches by the goroutine that calls Deliver, and only while the application is following
 	// the stream. It delays delivery, so it should be fast. The payload is valid only during the call. The result is
-	// copied, and is not sent if it exceeds 1 MiB. A panic is treated as ok = false, so that a reader cannot stop a
-	// replica; the first panic is logged.
+	// copied, and is not sent if it exceeds 1 MiB. A panic fails only the query, with api.ErrQueryFailed, so that a
+	// reader cannot stop a replica; the first panic is logged.
 	Query(payload []byte) (result []byte, ok bool)
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/errkind"
@@ -16,8 +17,11 @@ import (
 // Errors of Query. Test for them with errors.Is.
 var (
 	// ErrNoQuery means that the application does not recognize the payload as a query. Nothing was executed.
-	ErrNoQuery = errkind.NoQuery.New(
-		"client: the application does not accept the payload as a query: submit it as an update")
+	ErrNoQuery = errkind.NoQuery.New("client: the application does not accept the payload as a query; check the payload")
+	// ErrQueryFailed means that the application panicked in the query. Do not submit the payload as an update, because
+	// a panic in Deliver stops every replica.
+	ErrQueryFailed = errkind.QueryFailed.New(
+		"client: the query failed: the application panicked; fix the payload or the application, whose log has the stack")
 	// ErrQueriesUnsupported means that too few replicas answer queries: their application is not an app.Querier,
 	// or Config.Replicas is incomplete. The error names the cause.
 	ErrQueriesUnsupported = errkind.QueriesUnsupported.New("client: the cluster does not support queries")
@@ -54,9 +58,9 @@ type Answer struct {
 //
 // While the replicas are too busy for earlier queries, a new one waits for those, as long as they keep finishing.
 //
-// If the context has no deadline, Config.Timeout applies. The error is [ErrNoQuery], [ErrQueriesUnsupported],
-// [ErrNotReader], [ErrOversized], [ErrAnswerTooLarge], [ErrClosed], or the context's error with each replica's last
-// response, if the query was sent. Retrying is always safe.
+// If the context has no deadline, Config.Timeout applies. The error is [ErrNoQuery], [ErrQueryFailed],
+// [ErrQueriesUnsupported], [ErrNotReader], [ErrOversized], [ErrAnswerTooLarge], [ErrClosed], or the context's error
+// with each replica's last response, if the query was sent. Retrying is always safe.
 func (c *Client) Query(ctx context.Context, payload []byte) (Answer, error) {
 	return c.query(ctx, question{payload: payload})
 }
@@ -92,6 +96,8 @@ func (c *Client) query(ctx context.Context, q question) (Answer, error) {
 		}
 		switch a, err := order(ctx, q); {
 		case errors.Is(err, ErrNotAdmitted):
+			mayOrder = false
+		case a.Ordered && string(a.Value) == app.QueryFailed: // only a read can tell a failure from this text
 			mayOrder = false
 		case errors.Is(err, ErrOverloaded):
 			order = c.orderWhileReading

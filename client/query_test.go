@@ -11,8 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -74,6 +76,28 @@ func stale(i int, q query, a *answer) {
 	case i == 3:
 		a.Status = 0
 	}
+}
+
+// A query that begins to panic while it is being ordered fails. The result that reports the panic is not its answer.
+func TestOrderedQueryThatPanicsFails(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		var cluster *gatewaytest.Cluster
+		cluster = readable(t, four(), true, func(i int, q query, a *answer) {
+			if unequal(i, q, a); cluster.Executed() > 0 {
+				bare(a, clientwire.QueryFailed)
+			}
+		})
+		for _, r := range cluster.Replicas {
+			r.OnReply = func(r *reply.Reply) bool {
+				r.Result = []byte(app.QueryFailed)
+				return true
+			}
+		}
+		a, err := dial(t, configOf(cluster, "alice")).Query(t.Context(), []byte("q"))
+		if !errors.Is(err, client.ErrQueryFailed) || cluster.Executed() != 1 {
+			t.Errorf("got %+v and the error %v, after %d updates", a, err, cluster.Executed())
+		}
+	})
 }
 
 // TestQuery: whatever one replica says, the answer is the true one, and nothing is ordered.
@@ -234,7 +258,8 @@ func testQueryFails(t *testing.T) {
 	c := dial(t, configOf(cluster, "alice"))
 	for s, want := range map[clientwire.Status]error{
 		clientwire.NoQuery: client.ErrNoQuery, clientwire.AnswerTooBig: client.ErrAnswerTooLarge,
-		clientwire.NoQuerier: client.ErrQueriesUnsupported, clientwire.NotReader: client.ErrNotReader,
+		clientwire.QueryFailed: client.ErrQueryFailed,
+		clientwire.NoQuerier:   client.ErrQueriesUnsupported, clientwire.NotReader: client.ErrNotReader,
 		clientwire.QueryTooBig: client.ErrOversized,
 	} {
 		status.Store(uint32(s))

@@ -38,16 +38,33 @@ type reading struct {
 	mu      sync.Mutex
 	query   clientwire.Query // of this round
 	tally   *clientwire.Tally
-	on      []uint64  // by link: the connection on which it was asked in this round; 0: none
-	heard   group.Set // replicas that have answered this round
-	marked  group.Set // … and those that had given a mark when it began
-	began   time.Time // zero before the first
-	due     time.Time // when the next one begins
+	sent    []sentQuery // by link
+	heard   group.Set   // replicas that have answered this round, or whose earlier answer still counts
+	marked  group.Set   // … and those that had given a mark when it began
+	began   time.Time   // zero before the first
+	due     time.Time   // when the next one begins
+	owed    bool        // a connected replica has yet to answer this round
 	rounds  int
 	unequal int
 
 	deferred bool // see Tally.Deferred; as of the last round. Only the goroutine of the query uses it
 }
+
+// sentQuery is the last copy of a query that a replica was sent. A replica answers each copy, so it gets no other while
+// it may be executing this one.
+type sentQuery struct {
+	connection uint64 // 0: the replica is to be asked
+	atLeast    uint64
+	state      queryState
+}
+
+type queryState int
+
+const (
+	queryAnswered queryState = iota
+	queryOwed                // sent in this round
+	queryOverdue             // sent in an earlier round, and still unanswered
+)
 
 func newReading(cfg *Config, links []*link, q question, mayOrder bool, retry time.Duration) (*reading, error) {
 	g, err := wholeGroup(cfg)
@@ -61,7 +78,7 @@ func newReading(cfg *Config, links []*link, q question, mayOrder bool, retry tim
 	}
 	return &reading{
 		cfg: cfg, links: links, group: g, epoch: epoch, mayOrder: mayOrder, retry: retry, wake: make(chan struct{}, 1),
-		query: clientwire.Query{Payload: q.payload}, tally: tally, on: make([]uint64, len(links)),
+		query: clientwire.Query{Payload: q.payload}, tally: tally, sent: make([]sentQuery, len(links)),
 	}, nil
 }
 
@@ -74,11 +91,11 @@ func (r *reading) hear(from *link, a *clientwire.Answer) {
 	r.mu.Lock()
 	before := r.tally.Marked()
 	r.tally.Add(from.id, a)
-	switch {
-	case !a.Status.OfState() || a.AsOf >= r.query.AtLeast:
-		r.heard = r.heard.With(from.id)
-	case r.tally.Marked() != before: // it has only been asked for its mark; any other is late for an earlier round
-		r.on[at] = 0
+	switch sent := &r.sent[at]; {
+	case a.Status.OfState() && a.AsOf >= r.query.AtLeast, !a.Status.OfState() && sent.state != queryOverdue:
+		r.heard, sent.state = r.heard.With(from.id), queryAnswered
+	case sent.state == queryOverdue, r.tally.Marked() != before: // asked in an earlier round, or only for its mark
+		*sent = sentQuery{}
 	}
 	r.mu.Unlock()
 	signal(r.wake)
@@ -92,6 +109,8 @@ func (r *reading) look(now time.Time) (a Answer, due time.Time, err error) {
 		switch b.Status {
 		case clientwire.NoQuery:
 			return a, due, ErrNoQuery
+		case clientwire.QueryFailed:
+			return a, due, ErrQueryFailed
 		case clientwire.AnswerTooBig:
 			return a, due, ErrAnswerTooLarge
 		}
@@ -99,25 +118,29 @@ func (r *reading) look(now time.Time) (a Answer, due time.Time, err error) {
 	}
 	switch barrier, ok := r.tally.Barrier(); {
 	case r.began.IsZero():
-		r.begin(now, r.tally.Floor)
+		r.begin(now, r.tally.Floor, 0)
 	case ok && barrier < r.query.AtLeast && r.tally.Marked() != r.marked: // what was asked for may never come
-		r.begin(now, barrier)
+		r.begin(now, barrier, r.tally.Recent())
 	case !now.Before(r.due):
-		if r.tally.Orderable() {
-			r.unequal++
+		usable := r.tally.Recent()
+		if ok && r.conflicts(usable) {
+			usable = 0
+			if r.tally.Orderable() {
+				r.unequal++
+			}
 		}
 		if r.mayOrder && r.unequal >= mostUnequal {
 			return a, due, errUnequal
 		}
 		r.rounds++
 		r.deferred = r.tally.Deferred()
-		r.begin(now, barrier)
+		r.begin(now, barrier, usable)
 	}
-	owed := r.ask()
+	r.owed = r.ask()
 	if why, ok := r.tally.Refused(); ok {
 		return a, due, fmt.Errorf("%w%s", refusal(why), r.said())
 	}
-	r.pace(now, owed)
+	r.pace(now, r.owed)
 	return a, r.due, nil
 }
 
@@ -131,11 +154,26 @@ func refusal(why clientwire.Status) error {
 	return ErrQueriesUnsupported
 }
 
-// begin begins a round.
-func (r *reading) begin(now time.Time, atLeast uint64) {
+// conflicts reports whether the recent answers, which do not match, should be replaced. Until a quorum has answered
+// the round, a replica that is still executing the query may yet match one of them.
+func (r *reading) conflicts(recent group.Set) bool {
+	return recent.Len() >= r.group.OneCorrect() && (r.heard.Len() >= r.group.Quorum() || !r.owed)
+}
+
+// begin begins a round. It asks neither the replicas whose answers are still usable, nor those that owe one.
+func (r *reading) begin(now time.Time, atLeast uint64, usable group.Set) {
 	r.query.AtLeast, r.heard, r.marked = atLeast, 0, r.tally.Marked()
 	r.began, r.due = now, now.Add(r.retry)
-	clear(r.on)
+	for i, l := range r.links {
+		switch sent := &r.sent[i]; {
+		case sent.state != queryAnswered && sent.atLeast <= atLeast:
+			sent.state = queryOverdue
+		case sent.state == queryAnswered && sent.connection != 0 && usable.Has(l.id):
+			r.heard = r.heard.With(l.id)
+		default:
+			*sent = sentQuery{}
+		}
+	}
 }
 
 // pace brings the next round forward. Once a quorum has answered, the others get as long again, because their marks may
@@ -167,12 +205,12 @@ func (r *reading) ask() (owed bool) {
 		if why != 0 {
 			r.tally.Add(l.id, &clientwire.Answer{Epoch: r.epoch, Status: why})
 		} else if l.up && l.connection.group == r.group {
-			if r.on[i] != l.connection.number && len(l.buf) <= r.cfg.BufferBytes {
+			if r.sent[i].connection != l.connection.number && len(l.buf) <= r.cfg.BufferBytes {
 				q := r.query
 				if !r.tally.Marked().Has(l.id) {
 					q.AtLeast = r.tally.Floor // its mark may be the one that undoes a lie, and must not wait for that
 				}
-				l.buf, r.on[i] = clientwire.AppendQuery(l.buf, &q), l.connection.number
+				l.buf, r.sent[i] = clientwire.AppendQuery(l.buf, &q), sentQuery{l.connection.number, q.AtLeast, queryOwed}
 				signal(l.wake)
 			}
 			owed = owed || !r.heard.Has(l.id)

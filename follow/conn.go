@@ -39,8 +39,9 @@ func (c conn) Query(ctx context.Context, payload []byte) (api.Answer, error) {
 // goroutine that calls Deliver call the application's Query, so the application needs no lock. An
 // [app.CallerQuerier] gets the public key of Config.Key.
 //
-// The error is [api.ErrNoQuery], [api.ErrQueriesUnsupported], [api.ErrOversized], or that of Err or ctx. It is
-// [context.DeadlineExceeded] if a new application version has had no record for 5 seconds. Retrying is always safe.
+// The error is [api.ErrNoQuery], [api.ErrQueryFailed], [api.ErrQueriesUnsupported], [api.ErrOversized], or that of Err
+// or ctx. It is [context.DeadlineExceeded] if a new application version has had no record for 5 seconds. Retrying is
+// always safe.
 func (f *Follower) Query(ctx context.Context, payload []byte) (api.Answer, error) {
 	return f.running.Query(ctx, payload)
 }

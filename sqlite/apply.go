@@ -3,6 +3,8 @@ package sqlite
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"runtime/debug"
 
 	lib "modernc.org/sqlite/lib"
 
@@ -115,11 +117,19 @@ func (a *attempt) resultOf(result []byte, failure error) []byte {
 	return bytes.Clone(result)
 }
 
-func (a *attempt) query(client [32]byte, payload []byte) (result []byte, ok bool, err error) {
+// query calls Rules.Query. If the payload is an update, a panic counts as an error: the function cannot have written.
+func (a *attempt) query(client [32]byte, payload []byte, update bool) (result []byte, ok bool, err error) {
 	if a.db.rules.Query == nil {
 		return nil, false, nil
 	}
 	failure, err := a.call("Query", readOnly, func(tx *Tx) (err error) {
+		if update {
+			defer func() {
+				if p := recover(); p != nil {
+					err = fmt.Errorf("panic: %v\n\n%s", p, debug.Stack())
+				}
+			}()
+		}
 		result, ok, err = a.db.rules.Query(tx, client, bytes.Clone(payload))
 		return err
 	})
@@ -139,7 +149,7 @@ func (a *attempt) execute(r app.Record) (result []byte, err error) {
 	if !r.Update() {
 		return nil, nil
 	}
-	result, ok, err := a.query(r.Client, r.Payload)
+	result, ok, err := a.query(r.Client, r.Payload, true)
 	if ok || err != nil {
 		return result, err
 	}
@@ -191,7 +201,7 @@ func (db *DB) QueryFrom(client [32]byte, payload []byte) (result []byte, ok bool
 	// Only a record stores a migration. A query that precedes it, as in a new cluster, migrates and rolls back.
 	err := db.use(func(*conn) error {
 		return db.transact("BEGIN", func(a *attempt) (err error) {
-			result, ok, err = a.query(client, payload)
+			result, ok, err = a.query(client, payload, false)
 			return err
 		})
 	})

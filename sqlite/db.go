@@ -25,7 +25,7 @@ import (
 // Rules is the part of a service that its author writes. It must be the same on all replicas, except for Log.
 //
 // The functions must be deterministic, and must keep all state in the database: they may be called again for the same
-// record. If one returns an error, its changes are undone. A panic stops the replica.
+// record. If one returns an error, its changes are undone. A panic stops the replica, except in Query.
 type Rules struct {
 	// Migrations has one SQL script for each application version, from 0. The script of a version runs before its first
 	// record. Append to the list, and never edit it. A version without a schema change has an empty script.
@@ -34,7 +34,8 @@ type Rules struct {
 	Execute func(*Tx, app.Record) ([]byte, error)
 	// Query answers a read, and cannot write. It returns false if the payload is no query. Every client of the cluster
 	// may call it, so check client, which is the caller's public key. A query may also arrive as an update, so each
-	// update is offered to Query first. It may be nil.
+	// update is offered to Query first. A panic fails a read with api.ErrQueryFailed, and gives an update the result
+	// Rejected. It may be nil.
 	Query func(tx *Tx, client [32]byte, payload []byte) (result []byte, ok bool, err error)
 	// Advance runs first in each ordinal, with the agreed timestamp in Unix nanoseconds, for example to delete expired
 	// rows. With prime.WithTick it also runs in an idle cluster. It may be nil.

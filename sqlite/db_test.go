@@ -44,6 +44,27 @@ func TestFailedUpdateChangesNothing(t *testing.T) {
 	db.expect("2,2 | 2", "SELECT * FROM t", "SELECT * FROM child")
 }
 
+// A panic of Query reaches the replica in a read, which reports the failure. In an update, it is a result.
+func TestPanicInQuery(t *testing.T) {
+	t.Parallel()
+	rules := script(oneTable)
+	query := rules.Query
+	rules.Query = func(tx *Tx, client [32]byte, payload []byte) ([]byte, bool, error) {
+		if string(payload) == "?panic" {
+			panic(tx.QueryRow("SELECT * FROM t"))
+		}
+		return query(tx, client, payload)
+	}
+	db := open(t, rules)
+	db.expect("1 | rejected | 1,1", "exec INSERT INTO t VALUES (1, 1)", "?panic", "SELECT * FROM t")
+	func() {
+		defer func() { _ = recover() }()
+		db.QueryFrom([32]byte{1}, []byte("?panic"))
+		t.Error("the panic has not reached the replica")
+	}()
+	db.expect("1,1", "?SELECT * FROM t")
+}
+
 func TestQuery(t *testing.T) {
 	t.Parallel()
 	db := open(t, script(oneTable))

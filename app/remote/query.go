@@ -23,9 +23,7 @@ func (s *session) answer(w *wire, kind byte, body []byte) (err error) {
 	}
 	s.out = s.out[:0]
 	for _, payload := range q.Payloads {
-		result, ok := s.query(a, payload)
-		result = result[:min(len(result), appsocket.MaxResult+1)] // enough for the replica to say that it is too large
-		s.out = appsocket.Answer{NoQuery: !ok, Result: result}.Append(s.out)
+		s.out = s.query(a, payload).Append(s.out)
 		if len(s.out) > appsocket.MaxResult || time.Since(began) >= q.Budget {
 			break
 		}
@@ -39,14 +37,17 @@ func (s *session) answer(w *wire, kind byte, body []byte) (err error) {
 	return w.write(s.out)
 }
 
-// query is one call of Query, in which a panic counts as no query, as it does in a replica.
-func (s *session) query(a app.Querier, payload []byte) (result []byte, ok bool) {
+// query is one call of Query. A panic fails only that query, as it does in a replica.
+func (s *session) query(a app.Querier, payload []byte) (answer appsocket.Answer) {
+	answer = appsocket.Answer{Failed: s.failures, NoQuery: !s.failures} // unless Query returns
 	defer func() {
 		if p := recover(); p != nil && !s.panicked {
 			s.panicked = true
-			s.options.Log.Error("the application panicked in a query, which is left unanswered; this is logged once",
+			s.options.Log.Error("the application panicked in a query, whose caller gets an error; this is logged once",
 				"error", p, "stack", string(debug.Stack()))
 		}
 	}()
-	return a.Query(payload)
+	result, ok := a.Query(payload)
+	result = result[:min(len(result), appsocket.MaxResult+1)] // enough for the replica to say that it is too large
+	return appsocket.Answer{NoQuery: !ok, Result: result}
 }

@@ -37,8 +37,8 @@ func TestQueries(t *testing.T) {
 	serve(t, socket, readable{&versioned{ledger: &ledger{t: t}}}, Options{})
 	want(t, s.Deliver(batch(1, 5)), 1, 5)
 	for _, payload := range []string{"set", "panic"} {
-		if _, ok, asked := s.Ask([]byte(payload)); ok || !asked {
-			t.Errorf("%s: %v, %v", payload, ok, asked)
+		if result, ok, asked := s.Ask([]byte(payload)); ok || !asked || s.QueryFailed(result) != (payload == "panic") {
+			t.Errorf("%s: %q, %v, %v", payload, result, ok, asked)
 		}
 	}
 	if result, ok, _ := s.Ask([]byte("all")); !ok || len(result) <= appsocket.MaxResult {
@@ -65,7 +65,8 @@ func TestSeveralQueriesPerRoundTrip(t *testing.T) {
 	if trips != 11 { // 1, 2, 4 ... 256, 256 and the rest
 		t.Errorf("1,000 queries took %d round trips, want 11", trips)
 	}
-	if got := ask("last set panic last", time.Hour); fmt.Sprintf("%s", got) != "[5   5]" || got[1] != nil {
+	got := ask("last set panic last", time.Hour)
+	if fmt.Sprintf("%s", got) != "[5  \x00 5]" || got[1] != nil || !s.QueryFailed(got[2]) {
 		t.Errorf("results %q", got)
 	}
 	if got := ask("last last", 0); len(got) != 1 {
@@ -76,8 +77,8 @@ func TestSeveralQueriesPerRoundTrip(t *testing.T) {
 	}
 }
 
-// After a refusal of its Attach, Serve tries single queries, for one connection. A second refusal is an error.
-func TestFallbackToSingleQueries(t *testing.T) {
+// After a refusal of its Attach, Serve reports no failed queries, for one connection. A second refusal is an error.
+func TestFallbackToOlderReplica(t *testing.T) {
 	t.Parallel()
 	l, err := unixsock.Listen(t.TempDir(), appsocket.SocketName)
 	if err != nil {
@@ -94,7 +95,7 @@ func TestFallbackToSingleQueries(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, body, _ := frame.NewReader(bufio.NewReader(sock), appsocket.MaxFrame).Next()
-		if a, err := appsocket.ParseAttach(body); err != nil || !a.Queries || a.Several != (i%2 == 0) {
+		if a, err := appsocket.ParseAttach(body); err != nil || !a.Several || a.Fails != (i%2 == 0) {
 			t.Errorf("connection %d: %+v, error %v", i+1, a, err)
 		}
 		_, _ = sock.Write(response)

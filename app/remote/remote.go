@@ -100,11 +100,12 @@ func Serve(ctx context.Context, socket string, a app.Application, o Options) err
 		return err
 	}
 	s.noteState()
-	for pause := firstPause; ; {
+	for pause, failures := firstPause, true; ; {
 		sock, err := unixsock.Dial(ctx, dir, name)
 		if err == nil {
 			before := s.frames
-			err = s.rebuild(s.converse(ctx, sock))
+			err = s.rebuild(s.converse(ctx, sock, failures))
+			failures = err != errOlderReplica
 			if s.frames > before {
 				pause = firstPause
 			}
@@ -115,7 +116,7 @@ func Serve(ctx context.Context, socket string, a app.Application, o Options) err
 			return context.Cause(ctx)
 		case errors.As(err, &lost):
 			o.Log.Warn("lost the connection to the replica; reconnecting", "after", s.last.String(), "why", lost.cause)
-		case !errors.Is(err, unixsock.ErrNotRunning) && err != errSingleQueries:
+		case !errors.Is(err, unixsock.ErrNotRunning) && err != errOlderReplica:
 			return err
 		}
 		if chans.Sleep(ctx, pause) != nil {
@@ -125,8 +126,8 @@ func Serve(ctx context.Context, socket string, a app.Application, o Options) err
 	}
 }
 
-// errSingleQueries ends a connection whose Attach was refused, perhaps because the replica does not know Queries.
-var errSingleQueries = errors.New("the replica may support only single queries")
+// errOlderReplica ends a connection whose Attach was refused, perhaps because the replica predates Attach.Fails.
+var errOlderReplica = errors.New("the replica may not support reports of failed queries")
 
 // lostError is the end of a connection without a reason: another is tried.
 type lostError struct{ cause error }
@@ -142,7 +143,7 @@ type session struct {
 	last     appsocket.Position // last record that the application has dealt with
 	panicked bool               // at a query, and that was logged
 	blank    bool               // its state is unusable: part of a snapshot, a failed transfer, or discarded
-	single   bool               // the next Attach does not ask for Queries; see errSingleQueries
+	failures bool               // this connection reports failed queries
 	forgot   bool               // it was asked for a result that it has not kept
 	kept     []kept             // results that may have to be sent again: those of the last frame
 	frames   uint64             // frames of records dealt with
@@ -162,8 +163,8 @@ type kept struct {
 	result []byte
 }
 
-// converse is one connection.
-func (s *session) converse(ctx context.Context, sock vnet.Stream) error {
+// converse is one connection. With failures, it offers to report failed queries.
+func (s *session) converse(ctx context.Context, sock vnet.Stream, failures bool) error {
 	defer func() { _ = sock.Close() }()
 	ended := make(chan struct{})
 	defer close(ended)
@@ -175,7 +176,8 @@ func (s *session) converse(ctx context.Context, sock vnet.Stream) error {
 	w := &wire{sock: sock, frames: frame.NewReader(bufio.NewReaderSize(sock, 64<<10), appsocket.MaxFrame)}
 	defer w.enough()
 	a := s.attach()
-	a.Several, s.single = a.Queries && !s.single, false
+	s.failures = a.Queries && failures
+	a.Several, a.Fails = a.Queries, s.failures
 	if err := w.write(a.Append(nil)); err != nil {
 		return err
 	}
@@ -191,9 +193,8 @@ func (s *session) converse(ctx context.Context, sock vnet.Stream) error {
 		case err != nil && failed == nil:
 			return &lostError{err}
 		case err == nil && kind == appsocket.KindRefused:
-			if r, _ := appsocket.ParseRefused(body); a.Several && !welcomed && r != nil && r.Code == appsocket.Protocol {
-				s.single = true
-				return errSingleQueries
+			if r, _ := appsocket.ParseRefused(body); a.Fails && !welcomed && r != nil && r.Code == appsocket.Protocol {
+				return errOlderReplica
 			}
 			return refused(body)
 		case failed != nil:

@@ -176,7 +176,7 @@ func testConn(t *testing.T) {
 				t.Errorf("the %s answers %+v after ordinal %d", reader, answers[want+reader], first.Ordinal)
 			}
 		}
-		for payload, want := range map[string]error{"add": api.ErrNoQuery, "panic": api.ErrNoQuery,
+		for payload, want := range map[string]error{"add": api.ErrNoQuery, "panic": api.ErrQueryFailed,
 			strings.Repeat("x", 1<<17): api.ErrOversized} {
 			if _, err := c.Query(ctx, []byte(payload)); !errors.Is(err, want) {
 				t.Errorf("%s: query %.5s: %v, want %v", name, payload, err, want)

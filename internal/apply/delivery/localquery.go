@@ -26,6 +26,8 @@ func (a Answer) Public(epoch uint32) (api.Answer, error) {
 		return api.Answer{Epoch: epoch, Ordinal: a.AsOf, Value: a.Result}, nil
 	case NoQuery:
 		return api.Answer{}, api.ErrNoQuery
+	case Panicked:
+		return api.Answer{}, api.ErrQueryFailed
 	}
 	return api.Answer{}, fmt.Errorf("%w: the application has no Query method; implement app.Querier",
 		api.ErrQueriesUnsupported)

@@ -83,7 +83,7 @@ func (a *Applier) answerOne(e *epoch, q *waiting, asOf uint64) error {
 	answer, defect, err := a.adapter.Query(q.Caller, q.Payload, asOf, e.Version)
 	if defect != nil && !e.panicked {
 		e.panicked = true
-		e.Log.Error("the application panicked in a query, which is left unanswered; this is logged once per epoch",
+		e.Log.Error("the application panicked in a query, whose caller gets an error; this is logged once per epoch",
 			"error", defect.What, "stack", string(defect.Stack))
 	}
 	q.Then(answer)
@@ -114,11 +114,7 @@ func (p *process) answerSeveral(e *epoch, first *waiting, asOf uint64, limit int
 	}
 	e.queries.putBack(group[len(results):])
 	for i, result := range results {
-		answer := Answer{Outcome: Answered, AsOf: asOf, Result: result}
-		if result == nil {
-			answer.Outcome = NoQuery
-		}
-		group[i].Then(answer)
+		group[i].Then(p.answerOf(result, asOf))
 	}
 	return len(results), nil
 }

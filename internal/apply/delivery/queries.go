@@ -24,7 +24,7 @@ const queryCalm = 5 * time.Second
 // Outcome is what became of a query.
 type Outcome int
 
-// The outcomes. The first two are what the application said.
+// The outcomes. The first two and the last come from the application.
 const (
 	Answered   Outcome = iota
 	NoQuery            // the payload is none
@@ -32,12 +32,13 @@ const (
 	Crowded            // the query gave way to others
 	NoQuerier          // the application answers no queries
 	Unmigrated         // the application has had no record of the running version, in which it could migrate its data
+	Panicked           // the application panicked in the query
 )
 
 // Answer is the outcome of a query.
 type Answer struct {
 	Outcome Outcome
-	AsOf    uint64 // Answered, NoQuery: the last ordinal that the application had dealt with
+	AsOf    uint64 // Answered, NoQuery, Panicked: the last ordinal that the application had dealt with
 	Result  []byte // Answered; only valid during the call that it is given to
 }
 

@@ -156,7 +156,7 @@ func running(t *testing.T, d *stepper) (stop func()) {
 func put(d *stepper, from uint64, payload string) <-chan string {
 	said := make(chan string, 1)
 	d.Query(Query{From: from, Payload: []byte(payload), Then: func(a Answer) {
-		names := []string{"answered", "no query", "not yet", "crowded", "no querier", "unmigrated"}
+		names := []string{"answered", "no query", "not yet", "crowded", "no querier", "unmigrated", "panicked"}
 		said <- fmt.Sprintf("%s %q as of %d", names[a.Outcome], a.Result, a.AsOf)
 	}})
 	return said
@@ -179,7 +179,7 @@ func TestQueriesWaitForTheirOrdinal(t *testing.T) {
 	d.records.append(delivery(1, 1, 1))
 	wantAnswer(t, put(d, 1, "last"), `answered "1" as of 1`)
 	wantAnswer(t, put(d, 0, "set"), `no query "" as of 1`)
-	wantAnswer(t, put(d, 0, "panic"), `no query "" as of 1`)
+	wantAnswer(t, put(d, 0, "panic"), `panicked "" as of 1`)
 	d.records.append(delivery(2, 0, 0))
 	wantAnswer(t, second, `answered "2" as of 2`)
 	stop()

@@ -16,7 +16,8 @@ type severalSocket struct {
 	trips []string // the payloads of each, and its budget
 }
 
-func (*severalSocket) QueryRoom() int { return 4 }
+func (*severalSocket) QueryRoom() int          { return 4 }
+func (*severalSocket) QueryFailed([]byte) bool { return false }
 
 func (s *severalSocket) AskSeveral(payloads [][]byte, budget time.Duration) (results [][]byte) {
 	s.trips = append(s.trips, fmt.Sprintf("%s %v", payloads, budget))

@@ -94,6 +94,7 @@ type Attach struct {
 	Newest  uint32  // version of itself that it knows; 0: it has no versions
 	Queries bool    // it answers them
 	Several bool    // with Queries: it also accepts KindQueries
+	Fails   bool    // with Several: it reports failed queries, so a replica that does not know those must refuse it
 	Since   uint32  // first application version with snapshots; 0 unless it is an app.LateSnapshotter
 }
 
@@ -164,6 +165,8 @@ func (a *Attach) Append(b []byte) []byte {
 		b = binary.LittleEndian.AppendUint32(b, a.Newest)
 	}
 	switch {
+	case a.Queries && a.Several && a.Fails:
+		b = append(b, 3)
 	case a.Queries && a.Several:
 		b = append(b, 2)
 	case a.Queries:
@@ -201,10 +204,10 @@ func ParseAttach(body []byte) (Attach, error) {
 	}
 	if c.Len() > 0 {
 		queries := c.U8()
-		if queries > 2 || queries == 0 && c.Len() == 0 {
-			return Attach{}, errors.New("the queries byte must be 1, 2, or omitted")
+		if queries > 3 || queries == 0 && c.Len() == 0 {
+			return Attach{}, errors.New("the queries byte must be 1, 2, 3, or omitted")
 		}
-		a.Queries, a.Several = queries > 0, queries == 2
+		a.Queries, a.Several, a.Fails = queries > 0, queries >= 2, queries == 3
 	}
 	if c.Len() > 0 {
 		if a.Since = c.U32(); !c.Short() && (a.Since == 0 || a.Since > a.Newest || a.Way != app.EnginesWay) {

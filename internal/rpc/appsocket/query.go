@@ -48,13 +48,17 @@ func ParseQueries(body []byte) (Queries, error) {
 // Answer is what an application says to a query.
 type Answer struct {
 	NoQuery bool   // the payload is none
+	Failed  bool   // the application panicked
 	Result  []byte // otherwise
 }
 
 // Append appends the frame of a.
 func (a Answer) Append(b []byte) []byte {
 	b, start := frame.Begin(b, KindAnswer)
-	if a.NoQuery {
+	switch {
+	case a.Failed:
+		return frame.End(append(b, 2), start)
+	case a.NoQuery:
 		return frame.End(append(b, 1), start)
 	}
 	return frame.End(append(append(b, 0), a.Result...), start)
@@ -83,7 +87,15 @@ func (s *Server) Ask(payload []byte) (result []byte, ok, asked bool) {
 	if len(results) == 0 {
 		return nil, false, false
 	}
-	return results[0], results[0] != nil, true
+	return results[0], results[0] != nil && !s.QueryFailed(results[0]), true
+}
+
+// failedQuery stands for the result of a query that failed. It is recognized by its address.
+var failedQuery = []byte{0}
+
+// QueryFailed reports whether a result of Ask or AskSeveral stands for a query that failed.
+func (*Server) QueryFailed(result []byte) bool {
+	return len(result) == 1 && &result[0] == &failedQuery[0]
 }
 
 // QueryRoom is how many queries AskSeveral should be given: about twice as many as the process has had time for. Slow
@@ -162,6 +174,8 @@ func (o *owner) answered(body bodyReader) error {
 		return violation("an answer after results of more than %d bytes; send Answered instead", MaxResult)
 	case a.NoQuery:
 		a.Result = nil
+	case a.Failed:
+		a.Result = failedQuery
 	}
 	q.results, q.size = append(q.results, a.Result), q.size+len(a.Result)
 	if len(q.Payloads) == 1 {

@@ -56,7 +56,7 @@ func TestQueries(t *testing.T) {
 	wantAsked(t, done, `"" false true`)
 	done = ask(s, "the last")
 	p.next(KindQuery)
-	p.send([]byte{2, 0, 0, 0, KindAnswer, 2})
+	p.send([]byte{2, 0, 0, 0, KindAnswer, 3})
 	p.refused(Protocol)
 	wantAsked(t, done, unasked)
 }
@@ -175,7 +175,7 @@ func TestQueryVectors(t *testing.T) {
 	if _, err := ParseAttach(body); err == nil {
 		t.Error("an Attach that ends with 0 was accepted")
 	}
-	for _, body := range []string{"", "\x02", "\x01x"} {
+	for _, body := range []string{"", "\x03", "\x01x", "\x02x"} {
 		if got, err := parseAnswer([]byte(body)); err == nil {
 			t.Errorf("%q: %+v", body, got)
 		}

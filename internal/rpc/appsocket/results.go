@@ -91,9 +91,9 @@ func (b *bodyReader) answer() (Answer, error) {
 	if err != nil {
 		return Answer{}, err
 	}
-	a := Answer{NoQuery: first[0] == 1}
-	if first[0] > 1 || a.NoQuery && b.left > 0 {
-		return Answer{}, violation("an answer to a query must be 0 and the result, or 1 alone")
+	a := Answer{NoQuery: first[0] == 1, Failed: first[0] == 2}
+	if first[0] > 2 || first[0] > 0 && b.left > 0 {
+		return Answer{}, violation("an answer to a query must be 0 and the result, or 1 or 2 alone")
 	}
 	a.Result, err = b.result(b.left)
 	return a, err

@@ -18,7 +18,10 @@ const LargeResult = 32 << 10
 const DigestsOnly uint64 = 0
 
 // HasOutcomes reports whether a connection with the given protocol name has the frames of OutcomeALPN.
-func HasOutcomes(protocol string) bool { return protocol == OutcomeALPN || protocol == DigestALPN }
+func HasOutcomes(protocol string) bool { return protocol == OutcomeALPN || HasDigests(protocol) }
+
+// HasDigests reports whether a connection with the given protocol name has the frames of DigestALPN.
+func HasDigests(protocol string) bool { return protocol == DigestALPN || protocol == FailureALPN }
 
 // Digest stands for the Result frame whose content has the SHA-256 Content.
 type Digest struct {

@@ -219,7 +219,7 @@ func TestOutOfRange(t *testing.T) {
 		"answer, flags":        change(all["answer"], 17, 3),
 		"answer, unsaid mark":  change(all["answer"], 17, 0),
 		"answer, status 0":     change(all["answer, no mark"], 34, 0),
-		"answer, status 9":     change(all["answer, no mark"], 34, 9),
+		"answer, status 10":    change(all["answer, no mark"], 34, 10),
 		"answer, of no state":  change(all["answer, mark alone"], 26, 1),
 		"answer, no query":     change(all["answer"], 34, byte(NoQuery)),
 		"answer, huge result":  AppendAnswer(nil, &Answer{Status: Answered, Result: make([]byte, MaxResult+1)}),

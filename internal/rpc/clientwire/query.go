@@ -10,6 +10,9 @@ import (
 // which replicas choose that do not. Only on such a connection are there Query, Answer and the reason NotClient.
 const QueryALPN = "prime-query"
 
+// FailureALPN is the protocol name of a connection that has everything of DigestALPN, and the status QueryFailed.
+const FailureALPN = "prime-failure"
+
 // QueryPrefix is how many bytes of a Query's body come before the payload.
 const QueryPrefix = 8 + 8
 
@@ -22,7 +25,7 @@ const (
 // Status is what became of a query at one replica. The numbers are part of the format and are never reused.
 type Status uint8
 
-// The first three are what the application said, as of an ordinal. The next two may pass. The last three last.
+// Statuses 1 to 3 and 9 come from the application, as of an ordinal. 4 and 5 are temporary, and 6 to 8 are lasting.
 const (
 	Answered     Status = 1 // the result is the application's
 	NoQuery      Status = 2 // the application says that the payload is no query
@@ -32,20 +35,22 @@ const (
 	NoQuerier    Status = 6 // the application answers no queries
 	NotReader    Status = 7 // the key may not read
 	QueryTooBig  Status = 8 // the payload is larger than an update may be
+	QueryFailed  Status = 9 // the application panicked; sent only with FailureALPN
 
-	lastStatus = QueryTooBig
+	lastStatus = QueryFailed
 )
 
 // OfState reports whether the application said it, as of an ordinal.
-func (s Status) OfState() bool { return s >= Answered && s <= AnswerTooBig }
+func (s Status) OfState() bool { return s >= Answered && s <= AnswerTooBig || s == QueryFailed }
 
 // Lasting reports whether asking again cannot help until somebody changes something.
-func (s Status) Lasting() bool { return s >= NoQuerier }
+func (s Status) Lasting() bool { return s >= NoQuerier && s <= QueryTooBig }
 
 // String is the status for people.
 func (s Status) String() string {
 	names := [...]string{"no answer", "answered", "no query", "answer too large", "not caught up yet", "too many queries",
-		"its application does not support queries", "the key is not an admitted reader", "query too large"}
+		"its application does not support queries", "the key is not an admitted reader", "query too large",
+		"the query failed"}
 	if int(s) >= len(names) {
 		return "unknown status"
 	}

@@ -92,6 +92,17 @@ func (t *Tally) fresh() (all group.Set) {
 	return all
 }
 
+// Recent is the replicas whose answers are not known to be too old. Unlike fresh, it needs no barrier.
+func (t *Tally) Recent() (all group.Set) {
+	least, _ := t.Barrier()
+	for i := range t.said {
+		if s := &t.said[i]; s.status != 0 && s.asOf >= least {
+			all = all.With(group.FromIndex(i))
+		}
+	}
+	return all
+}
+
 // Believed is what f+1 replicas say alike, each as of the barrier at least; false if there is nothing yet.
 func (t *Tally) Believed() (Belief, bool) {
 	fresh := t.fresh()

@@ -219,7 +219,8 @@ func Start(ln net.Listener, cfg Config, backend Backend) (*Gateway, error) {
 	if cfg.batching() {
 		g.tls.NextProtos = append([]string{clientwire.BatchALPN}, g.tls.NextProtos...)
 	}
-	g.tls.NextProtos = append([]string{clientwire.DigestALPN, clientwire.OutcomeALPN}, g.tls.NextProtos...)
+	g.tls.NextProtos = append([]string{clientwire.FailureALPN, clientwire.DigestALPN, clientwire.OutcomeALPN},
+		g.tls.NextProtos...)
 	g.waiting.Limit, g.asked = cfg.Handshakes, NewAsked(cfg.Log)
 	g.asked.clients.Limit = max(cfg.Conns, mostAsking)
 	g.asked.clients.Share = g.asked.clients.Limit / 2

@@ -11,7 +11,8 @@ func (s *session) admit() bool {
 	cfg := &s.g.cfg
 	protocol := s.conn.ConnectionState().NegotiatedProtocol
 	s.queries = clientwire.HasQueries(protocol)
-	s.outcomes, s.digests = clientwire.HasOutcomes(protocol), protocol == clientwire.DigestALPN
+	s.outcomes, s.digests = clientwire.HasOutcomes(protocol), clientwire.HasDigests(protocol)
+	s.failures = protocol == clientwire.FailureALPN
 	if protocol == clientwire.BatchALPN || s.outcomes && cfg.batching() {
 		s.batches = wire.BatchLimits{Updates: min(cfg.BatchUpdates, wire.MaxBatchUpdates), UpdateBytes: cfg.UpdateBytes}
 	}
@@ -59,6 +60,8 @@ func (s *session) query(size int) error {
 func (s *session) answer(number uint64, a clientwire.Answer) {
 	a.Number, a.Epoch = number, s.g.cfg.Epoch
 	switch size := len(a.Result); {
+	case a.Status == clientwire.QueryFailed && !s.failures: // an unknown status would end the connection
+		a.Status = clientwire.NoQuery
 	case size > clientwire.MaxResult:
 		a.Status, a.Result = clientwire.AnswerTooBig, nil
 	case size > 0 && !s.out.takesAnswer(size):

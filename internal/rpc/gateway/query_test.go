@@ -68,6 +68,28 @@ func (p *peer) answer() clientwire.Answer {
 	return a
 }
 
+// A client that has not negotiated the status of a failed query would close its connection on receiving it.
+func TestFailedQueryNeedsItsProtocol(t *testing.T) {
+	for protocol, want := range map[string]clientwire.Status{
+		clientwire.DigestALPN: clientwire.NoQuery, clientwire.FailureALPN: clientwire.QueryFailed,
+	} {
+		vtime.Run(t, protocol, func(t *testing.T) {
+			c := withReaders(t, 0)
+			c.Replicas[0].OnQuery = func(_ clientwire.Query, a clientwire.Answer, say func(clientwire.Answer)) {
+				a.Status, a.Result = clientwire.QueryFailed, nil
+				say(a)
+			}
+			p := knock(t, c.Replicas[0], "alice", protocol)
+			p.send(clientwire.AppendHello(nil, clientwire.Hello{Version: clientwire.Version, Cluster: c.ID}))
+			p.frame() // Welcome
+			p.frame() // Progress
+			if a := p.query(1, 0, "q").answer(); a.Status != want {
+				t.Errorf("got the status %q, want %q", a.Status, want)
+			}
+		})
+	}
+}
+
 // TestQueries: an answer has the epoch that runs, whatever the client's is; a query that is too large is skipped.
 func TestQueries(t *testing.T) { vtime.Test(t, testQueries) }
 

@@ -144,7 +144,7 @@ func (f *Follower) answer(q query) error {
 	a, defect, err := f.adapter.Query(q.key, q.payload, applied, q.since.version)
 	if defect != nil && !f.panicked {
 		f.panicked = true
-		f.o.Log.Error("the application panicked in a query, which is left unanswered; this is logged once",
+		f.o.Log.Error("the application panicked in a query, whose caller gets an error; this is logged once",
 			"error", defect.What, "stack", string(defect.Stack))
 	}
 	a.Result = bytes.Clone(a.Result)

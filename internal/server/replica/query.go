@@ -10,6 +10,7 @@ import (
 var statuses = [...]clientwire.Status{
 	delivery.Answered:   clientwire.Answered,
 	delivery.NoQuery:    clientwire.NoQuery,
+	delivery.Panicked:   clientwire.QueryFailed,
 	delivery.NotYet:     clientwire.NotYet,
 	delivery.Crowded:    clientwire.Busy,
 	delivery.NoQuerier:  clientwire.NoQuerier,

@@ -19,6 +19,7 @@ const (
 	Overloaded
 	Oversized
 	QueriesUnsupported
+	QueryFailed
 	ResultLost
 	SessionExpired
 )

@@ -82,6 +82,7 @@ var errorKinds = []errorKind{
 	{client.ErrOversized, http.StatusRequestEntityTooLarge, "too-large"},
 	{client.ErrBadSignature, http.StatusUnprocessableEntity, "refused"},
 	{client.ErrNoQuery, http.StatusUnprocessableEntity, "not-a-query"},
+	{client.ErrQueryFailed, http.StatusUnprocessableEntity, "query-failed"},
 	{client.ErrOverloaded, http.StatusServiceUnavailable, "overloaded"},
 	{outcome.ErrCongested, http.StatusServiceUnavailable, "overloaded"},
 	{context.DeadlineExceeded, http.StatusGatewayTimeout, "timeout"},

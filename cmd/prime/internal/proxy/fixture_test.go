@@ -53,6 +53,9 @@ func (c *counter) Deliver(batch []app.Record) (results [][]byte) {
 }
 
 func (c *counter) Query(payload []byte) ([]byte, bool) {
+	if string(payload) == "panic" {
+		panic("a mistake")
+	}
 	return []byte(strconv.Itoa(c.count)), string(payload) == "get"
 }
 

@@ -195,6 +195,7 @@ func TestRefusalsExecuteNothing(t *testing.T) {
 		c.fails("400 bad-request no", "POST /v1/tickets", host.Filler)
 		c.fails("501 unsupported no", update+"?receipt=true", "add")
 		c.fails("422 not-a-query no", "POST /v1/queries", "add")
+		c.fails("422 query-failed no", "POST /v1/queries", "panic")
 		c.fails("413 too-large no", update, strings.Repeat("x", f.config.UpdateBytes+1))
 		c.fails("413 too-large no", "POST /v1/tickets", strings.Repeat("x", maxBody+1), "Transfer-Encoding", "chunked")
 		c.want("0", update, "get")

@@ -127,7 +127,7 @@ func (g *progress) track(op operation, request func() (response, error)) (respon
 	defer g.mu.Unlock()
 	delete(b.waiting, &begun)
 	answered := api.OutcomeOf(err, false) == api.Executed || errors.Is(err, errNoReceipt) ||
-		errors.Is(err, client.ErrNoQuery) || errors.Is(err, client.ErrAnswerTooLarge)
+		errors.Is(err, client.ErrNoQuery) || errors.Is(err, client.ErrQueryFailed) || errors.Is(err, client.ErrAnswerTooLarge)
 	if answered {
 		// A query or a repeated ticket needs no ordering, so only its position can show that ordering works.
 		if g.advance(out.at) || op == opUpdate || op == opTicket {
