@@ -253,6 +253,12 @@ func TestWatchCommand(t *testing.T) {
 	if code := runContext(ctx, []string{"watch", "--dir", dir}, nil, out, &errs); code != 0 || errs.Len() > 0 {
 		t.Errorf("interrupted: exit %d: %s", code, errs.String())
 	}
+	ctx, cancel = context.WithCancel(t.Context())
+	defer cancel()
+	short := []string{"watch", "--dir", dir, "--count", "1000000000"}
+	if code := runContext(ctx, short, nil, signalWriter{cancel}, io.Discard); code != exitFailed {
+		t.Errorf("interrupted before --count: exit %d", code)
+	}
 	in, out = io.Pipe()
 	_ = in.Close()
 	if code := runContext(t.Context(), []string{"watch", "--dir", dir}, nil, out, &errs); code != 0 || errs.Len() > 0 {

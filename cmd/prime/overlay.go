@@ -1,14 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/running"
+	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/overlay"
 	"github.com/primebft/prime/transport/overlay/daemon"
 )
@@ -31,6 +35,8 @@ func (*overlayCmd) Help() string {
 	return `Runs an overlay node (docs/operate/overlay.md) until SIGINT or SIGTERM. It prints the line "ready" on
 standard error when it accepts replicas. A replica at the node's site uses the overlay if the [network] section of
 its node.toml has overlay = "topology.toml".
+
+--status exits with 1 if the node does not respond, or if all of its links are down.
 
 Example:
   prime topology make --dir net --cluster demo --sites 2
@@ -75,7 +81,7 @@ func (c *overlayCmd) ask(g *globals) error {
 		return err
 	}
 	if c.JSON {
-		return json.NewEncoder(g.out).Encode(s)
+		return cmp.Or(json.NewEncoder(g.out).Encode(s), checkLinks(s.Links))
 	}
 	fmt.Fprintf(g.out, "node %d, start %d, topology %d\n\n", s.Node, s.Epoch, s.Serial)
 	fmt.Fprintf(g.out, "%-6s %-22s %-10s %9s %7s %10s\n", "link", "address", "state", "round trip", "lost", "sent")
@@ -101,7 +107,15 @@ func (c *overlayCmd) ask(g *globals) error {
 				x.Replica, x.Node, x.Dropped, x.Expired, x.Sent)
 		}
 	}
-	return nil
+	return checkLinks(s.Links)
+}
+
+// checkLinks returns an error if a node has links and all are down, so that it forwards nothing.
+func checkLinks(links []transport.Peer) error {
+	if len(links) == 0 || slices.ContainsFunc(links, func(p transport.Peer) bool { return p.Connected }) {
+		return nil
+	}
+	return errors.New("the node is isolated: all of its links are down; check the other nodes and the firewall")
 }
 
 func list(ids []group.ID) string {

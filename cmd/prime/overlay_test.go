@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/sys/ports"
+	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/overlay"
 )
 
@@ -207,4 +208,12 @@ func TestOverlayTakesTopology(t *testing.T) {
 		text, err := os.ReadFile(filepath.Join(dir, "r2", "topology.toml"))
 		return err == nil && bytes.Contains(text, []byte("\nserial = 7"))
 	})
+}
+
+func TestIsolatedNodeFailsItsStatus(t *testing.T) {
+	t.Parallel()
+	down, up := transport.Peer{}, transport.Peer{Connected: true}
+	if checkLinks([]transport.Peer{down, down}) == nil || checkLinks([]transport.Peer{down, up}) != nil {
+		t.Error("the status must fail exactly if all links are down")
+	}
 }

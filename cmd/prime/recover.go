@@ -35,7 +35,7 @@ type recoverCmd struct {
 }
 
 const recoverInTurn = `Recover one replica at a time, or the cluster can lose its quorum permanently.
-Before you recover the next one, wait until prime status shows all replicas as "running".
+Before you recover the next one, wait until prime status --wait succeeds in the cluster's directory.
 If too few other replicas have a current state, see --survivor.`
 
 // Help is shown below the flags.
