@@ -4,7 +4,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/alecthomas/kong"
@@ -50,7 +49,7 @@ Example:
 // explicitTimeout returns --timeout if the command line has it. Otherwise it returns 0, so that package manage limits
 // only the time without progress.
 func (c *backupTakeCmd) explicitTimeout(line *kong.Context) time.Duration {
-	if slices.ContainsFunc(line.Path, func(p *kong.Path) bool { return p.Flag != nil && p.Flag.Name == "timeout" }) {
+	if hasFlag(line, "timeout") {
 		return c.Timeout
 	}
 	return 0

@@ -90,7 +90,8 @@ func TestJoinWarnsOfTheRunningRates(t *testing.T) {
 		for _, name := range []string{config.NodeFile, config.ClusterFile, "operators.toml"} {
 			_ = os.Remove(filepath.Join(r1, name)) // join fails if one remains
 		}
-		r := command("join", "--dir", r1, "--running", filepath.Join(dir, config.ClusterFile), "--preset=wan", flag)
+		r := command("join", "--dir", r1, "--running", filepath.Join(dir, config.ClusterFile), "--preset=wan",
+			"--app=echo", flag)
 		if r.code != exitDone || !strings.Contains(r.err, want) || want == "" && strings.Contains(r.err, "uplink") {
 			t.Errorf("%s: want %q: %+v", flag, want, r)
 		}

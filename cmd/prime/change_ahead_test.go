@@ -32,7 +32,7 @@ func TestReplicasThatJoinAhead(t *testing.T) {
 	joined := decode[struct {
 		Replica int `json:"replica"`
 		clusterView
-	}](t, must(t, "join", "--dir", folder, "--running", file, "--json"))
+	}](t, must(t, "join", "--dir", folder, "--running", file, "--app=echo", "--preset=lan", "--json"))
 	d, err := clusterdir.ReadChange(file)
 	if err != nil {
 		t.Fatal(err)

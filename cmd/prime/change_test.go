@@ -131,7 +131,8 @@ func TestReplaceReplica(t *testing.T) {
 			t.Fatalf("exit %d, no %q in\n%s%s", r.code, says, r.out, r.err)
 		}
 	}
-	out := must(t, "join", "--dir", folder, "--running", c.path(config.ClusterFile), "--json")
+	out := must(t, "join", "--dir", folder, "--running", c.path(config.ClusterFile), "--app=echo", "--preset=lan",
+		"--json")
 	joined := decode[clusterView](t, out)
 	if digest := c.now().Digest(); joined.Digest != hex.EncodeToString(digest[:]) {
 		t.Errorf("joined %+v", joined)
@@ -393,7 +394,7 @@ func TestChangeAfterItsCommand(t *testing.T) {
 		copied() != 2 || c.changes() != 1 {
 		t.Errorf("exit %d, %d changes, and the copy is of epoch %d\n%s%s", r.code, c.changes(), copied(), r.out, r.err)
 	}
-	must(t, "join", "--dir", folder, "--running", c.path(config.ClusterFile))
+	must(t, "join", "--dir", folder, "--running", c.path(config.ClusterFile), "--app=echo", "--preset=lan")
 	must(t, "config", "check", "--dir", folder)
 	if r = command(args...); r.code != exitDone || strings.Contains(r.out, left) {
 		t.Errorf("once more: exit %d\n%s%s", r.code, r.out, r.err)

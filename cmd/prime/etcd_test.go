@@ -63,10 +63,10 @@ func TestJoinEtcd(t *testing.T) {
 	if err != nil || !etcdconf.LooksLikeEtcd(cfg.Cluster) || !slices.Equal(cfg.Cluster.Readers, [][32]byte{key}) {
 		t.Fatalf("%v: %+v", err, cfg.Cluster)
 	}
-	running := in("r1", config.ClusterFile)
-	wantResult(t, command("join", "--dir", in("r2"), "--running", running), exitDone, "with: prime-etcd replica --dir")
+	running := []string{"join", "--running", in("r1", config.ClusterFile), "--preset", "lan", "--dir"}
+	wantResult(t, command(append(running, in("r2"), "--app", "etcd")...), exitDone, "with: prime-etcd replica --dir")
 	wantResult(t, command("run", "--dir", in("r2")), exitUsage, "prime-etcd replica --dir")
-	wantResult(t, command("join", "--dir", in("r3"), "--running", running, "--app", "socket"), exitDone, "with: prime run")
+	wantResult(t, command(append(running, in("r3"), "--app", "socket")...), exitDone, "with: prime run")
 
 	cfg.Cluster.ApplicationVersion = 1
 	for _, cfg.Node.App.Kind = range []string{"echo", "digest", "store"} {

@@ -37,7 +37,7 @@ func TestReplicaFilesGetAnnouncedAddresses(t *testing.T) {
 	book := addressbook.New(elsewhere(announced), nil)
 	book.Enter(announced, true)
 	given, own := c.path(config.ClusterFile), filepath.Join(dir, config.ClusterFile)
-	for _, step := range [][]string{{given, "join", "--running", given}, {own, "recover"}} {
+	for _, step := range [][]string{{given, "join", "--running", given, "--app=echo", "--preset=lan"}, {own, "recover"}} {
 		if err := os.WriteFile(step[0], book.Rewrite(announced.Encode()), 0o600); err != nil {
 			t.Fatal(err)
 		}

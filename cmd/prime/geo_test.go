@@ -36,7 +36,7 @@ func TestInitAndJoinAgreeOnGeo(t *testing.T) {
 	}
 	run("init", "c")
 	run("join", "1", append(files, "--operator", operatorKeyOf(t, filepath.Join(root, "c")))...)
-	run("join", "2", "--running", filepath.Join(root, "1", config.ClusterFile))
+	run("join", "2", "--app=echo", "--running", filepath.Join(root, "1", config.ClusterFile))
 	for _, dir := range []string{"c/r1", "1", "2"} {
 		cfg := loadReplica(t, filepath.Join(root, dir))
 		if l, n := cfg.Cluster.Limits, cfg.Node; l.ProposalRate != 50 || l.NamedBytes != 128<<10 || n.Preset != "wan" ||

@@ -136,7 +136,7 @@ func TestJoinRefusesForeignIdentityKey(t *testing.T) {
 	c := filepath.Join(root, "c")
 	must(t, append([]string{"init", "--dir", c}, files...)...)
 	for _, args := range [][]string{files, {"--from", filepath.Join(c, joinFileName)},
-		{"--running", filepath.Join(c, config.ClusterFile)}} {
+		{"--running", filepath.Join(c, config.ClusterFile), "--app=echo", "--preset=lan"}} {
 		r := command(append([]string{"join", "--dir", filepath.Join(root, "r1")}, args...)...)
 		if r.code != exitUsage || !strings.Contains(r.err, "another identity key") {
 			t.Errorf("%v: %+v", args, r)

@@ -19,7 +19,8 @@ func TestUplinkFlagWritesTheSetting(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "c")
 		r1 := filepath.Join(dir, "r1")
 		for _, args := range [][]string{
-			{"init", "--dir", dir}, {"join", "--dir", r1, "--running", filepath.Join(dir, config.ClusterFile)},
+			{"init", "--dir", dir},
+			{"join", "--dir", r1, "--running", filepath.Join(dir, config.ClusterFile), "--app=echo", "--preset=lan"},
 		} {
 			r := command(append(args, strings.Fields(flags)...)...)
 			text, err := os.ReadFile(filepath.Join(r1, config.NodeFile))

@@ -76,6 +76,16 @@ type Report struct {
 	Votes *CheckpointVotes `json:"checkpoint_votes,omitempty"`
 	// Plaintext is the peers with transport.Peer.Plaintext. Release 8 does not send it.
 	Plaintext []int `json:"plaintext_peers,omitempty"`
+	// Setup is for replicas that join. Release 9 does not send it.
+	Setup Setup `json:"setup,omitzero"`
+}
+
+// Setup is the part of a replica's node.toml that a new member needs too.
+type Setup struct {
+	App        string `json:"app"`                   // app.kind; "embedded" if a program ignores a built-in kind
+	StoreBytes int    `json:"store_bytes,omitempty"` // only for the application "store"
+	Preset     string `json:"preset"`                // as prime join --preset takes it
+	Paced      bool   `json:"paced,omitempty"`       // network.uplink_bits is set
 }
 
 // Digest is a digest that JSON has in hexadecimal digits.

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/conf/peerinfo"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/server/datadir"
 )
@@ -58,6 +60,23 @@ func (o *opening) noteApplication(cfg config.Config, a app.Application) {
 		o.results = &resultGate{}
 		o.results.current, o.results.change = context.WithCancel(context.Background())
 	}
+}
+
+// reportedSetup returns the settings that a new member copies from this replica.
+func (o *opening) reportedSetup(n config.Node) peerinfo.Setup {
+	s := peerinfo.Setup{App: n.App.Kind, Preset: string(n.Preset), Paced: n.Network.UplinkBits != 0}
+	switch {
+	case o.builtIn == notBuiltIn && slices.Contains([]string{"echo", "digest", "store"}, s.App):
+		s.App = config.AppEmbedded
+	case s.App == "store":
+		s.StoreBytes = n.App.StoreBytes
+	}
+	wan := config.WAN()
+	tuned := n.Timing.Propose != wan.Timing.Propose || n.Queues.RequestBytes != wan.Queues.RequestBytes
+	if n.Preset == config.PresetWAN && s.Paced && tuned { // node.toml has no name for this preset
+		s.Preset = "geo"
+	}
+	return s
 }
 
 // count applies the reports of one epoch: whether a quorum has the same application, and whether f+1 have another.
