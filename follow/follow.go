@@ -18,6 +18,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
@@ -35,8 +36,8 @@ var (
 	ErrClosed error = reader.ErrClosed
 	// ErrNotReader means that the key is not, or no longer, one of the cluster's readers.
 	ErrNotReader error = reader.ErrNotReader
-	// ErrGivenUp means that a reset or a forced reconfiguration discarded updates that the application has applied,
-	// or that too few replicas remember an epoch that the follower has skipped.
+	// ErrGivenUp means that a reset, a forced reconfiguration or a return of all replicas to older data discarded
+	// updates that the application has applied, or that too few replicas remember an epoch that the follower has skipped.
 	// Open a new follower with an empty application and with Status().Cluster.
 	ErrGivenUp error = reader.ErrGivenUp
 	// ErrDiverged means that the application's snapshot differs from a checkpoint that f+1 replicas attest to, so reads
@@ -59,6 +60,9 @@ type Config struct {
 	// instead of in a temporary directory. The next start verifies them against f+1 replicas, and fetches only the rest.
 	// One follower at a time may use it. It has no effect on an application without snapshots, or with Stateless.
 	DataDir string
+	// HoldRollback keeps Status.Rollback in DataDir until [Follower.AcknowledgeRollback], so that a program that
+	// crashes before it has handled a rollback is told again. Otherwise, only one run reports it.
+	HoldRollback bool
 	// Stateless is for applications that only observe the stream. They start after the newest stable checkpoint, and
 	// receive no state. Other applications without snapshots start at ordinal 1.
 	Stateless bool
@@ -129,7 +133,7 @@ func Start(cfg Config, a app.Application) (*Follower, error) {
 	}
 	book := reconfig.OpenBook(cfg.Cluster, nil, cfg.ClusterFile, defaultlog.Or(cfg.Log))
 	running, err := reader.Follow(reader.FollowerOptions{App: a, Dir: cfg.Dir, Stateless: cfg.Stateless,
-		DataDir: cfg.DataDir, OnJump: cfg.OnJump,
+		DataDir: cfg.DataDir, OnJump: cfg.OnJump, HoldRollback: cfg.HoldRollback,
 		Options: reader.Options{Cluster: cfg.Cluster, Key: cfg.Key, OnChange: cfg.OnChange, Log: cfg.Log,
 			ClusterFile: cfg.ClusterFile, SkipEpochs: cfg.SkipEpochs, Book: book}})
 	if err != nil {
@@ -197,7 +201,22 @@ type Status struct {
 	Fetched, Blocks int
 	// Received counts the bytes of records and checkpoints that came from replicas, and not from the follower's disk.
 	Received uint64
+	// Rollback is the position that the previous run saved in Config.DataDir, if the cluster has discarded it. The
+	// application has the cluster's state, but reads of that run may have shown updates that no longer exist. The value
+	// is final after the first barrier. It is also nil if the replicas no longer hold the records of that ordinal.
+	Rollback *Position
 }
+
+// Position is a place in the stream that f+1 replicas have confirmed.
+type Position struct {
+	Epoch   uint32
+	Ordinal uint64
+	Digest  [32]byte  // stream digest up to Ordinal
+	Time    time.Time // when the follower got there, or the ordinal's agreed timestamp if that is later
+}
+
+// AcknowledgeRollback declares that the program has handled Status.Rollback; see Config.HoldRollback.
+func (f *Follower) AcknowledgeRollback() { f.running.AcknowledgeRollback() }
 
 // Status returns the follower's progress.
 func (f *Follower) Status() Status {
@@ -205,6 +224,7 @@ func (f *Follower) Status() Status {
 	r.Cluster = *f.book.Reachable(&r.Cluster)
 	s := Status{Cluster: r.Cluster, Known: r.Certified, Sender: int(r.Sender), Verified: f.running.Verified()}
 	s.Applied, s.Digest = f.running.Position()
+	s.Rollback = (*Position)(f.running.Rollback())
 	s.Fetched, s.Blocks, s.Received = r.Transfer.Done, r.Transfer.Blocks, r.Received
 	for id := range r.Liars.All() {
 		s.Liars = append(s.Liars, int(id))

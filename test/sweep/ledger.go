@@ -194,6 +194,13 @@ func (h *history) discard(epoch uint32, after uint64) []entry {
 	return before[i:]
 }
 
+// discards reports whether a fork has discarded an ordinal that was executed in an epoch.
+func (h *history) discards(epoch uint32, ordinal uint64) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.ContainsFunc(h.forks, func(f fork) bool { return epoch < f.epoch && ordinal > f.after })
+}
+
 // branches returns the history, followed by each earlier one from which a fork has discarded updates.
 func (h *history) branches() [][]entry {
 	h.mu.Lock()

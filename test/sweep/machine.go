@@ -238,6 +238,9 @@ func (m *machine) runFollower(p *Process, a app.Application, log *slog.Logger) e
 	cfg.Dir, cfg.DataDir, cfg.Strict, cfg.Log = m.dir, m.dir, true, log
 	f, err := follow.Open(ctx, cfg, a)
 	if err == nil {
+		if lost := f.Status().Rollback; lost != nil && !m.cluster.history.discards(lost.Epoch, lost.Ordinal) {
+			p.Fatalf("reports a rollback of ordinal %d, but there was none", lost.Ordinal)
+		}
 		m.serving.Store(&service{Process: p, follower: f})
 		select {
 		case <-f.Done():

@@ -38,6 +38,7 @@ type barriers struct {
 type round struct {
 	ticket Ticket
 	number uint64 // of the first question that left after them
+	floor  uint64 // an ordinal that was certified before that
 	left   clock.Instant
 	heard  group.Set
 	marks  []uint64 // the lowest of each replica that was heard, by its index
@@ -81,6 +82,9 @@ func (r *round) target(g group.Group) (uint64, bool) {
 // Passed is the last read that may go on, now that the application has everything up to an ordinal.
 func (s *State) Passed(applied uint64) Ticket {
 	b := &s.barriers
+	if s.expected.verdict == HistoryPending {
+		return b.passed
+	}
 	for k := len(b.rounds) - 1; k >= 0; k-- {
 		if target, ok := b.rounds[k].target(s.group); ok && target <= applied {
 			b.passed = b.rounds[k].ticket
@@ -129,7 +133,8 @@ func (s *State) askMarks(now clock.Instant) (due clock.Instant) {
 	number := s.ask(s.group.All(), Question{Topic: Marks})
 	if b.joined > b.asked {
 		b.rounds = b.rounds[:min(len(b.rounds), mostRounds-1)]
-		b.rounds = append(b.rounds, round{ticket: b.joined, number: number, left: now, marks: make([]uint64, s.group.N())})
+		b.rounds = append(b.rounds, round{ticket: b.joined, number: number, floor: s.stream.floor(), left: now,
+			marks: make([]uint64, s.group.N())})
 		b.asked = b.joined
 	}
 	b.askAt, b.nextAt = now.Add(askAgain), now.Add(max(leastGap, b.trip/4))

@@ -35,6 +35,8 @@ type State struct {
 	stream      stream
 	checkpoints checkpoints
 	schedule    schedule
+	expected    expectation
+	rolledBack  bool // see Progress
 	replaying   bool // see Replay
 	bulk        bool // see PreferThroughput
 }
@@ -54,6 +56,7 @@ func (s *State) begin(g group.Group) {
 	s.barriers.begin()
 	s.stream.begin(g)
 	s.schedule.begin()
+	s.expected.begin(g)
 	s.checkpoints = checkpoints{named: make([][]Checkpoint, g.N())}
 }
 
@@ -89,6 +92,7 @@ func (s *State) Connected(id group.ID, is bool) {
 		s.barriers.askAt, s.checkpoints.askAt = 0, 0
 	}
 	s.stream.forgetQuestions(id)
+	s.expected.numbers[id.Index()] = 0
 }
 
 // Hear takes an answer of a replica.
@@ -97,7 +101,9 @@ func (s *State) Hear(now clock.Instant, from group.ID, a *Answer) {
 	case Marks:
 		s.answered[from.Index()] = min(a.Number, s.number)
 		s.barriers.hear(now, s.group, from, a)
+		s.checkBarriers()
 	case Digests:
+		s.expected.hear(s.group, from, a)
 		s.hearFlags(from, a)
 		s.stream.hearDigests(now, from, a)
 	case Records:
@@ -115,6 +121,10 @@ func (s *State) Hear(now clock.Instant, from group.ID, a *Answer) {
 func (s *State) Advance(now clock.Instant) (questions []Question, due clock.Instant) {
 	s.questions = s.questions[:0]
 	due = s.askMarks(now)
+	if s.expected.verdict == HistoryPending {
+		s.askHistory()
+		return s.questions, due
+	}
 	if s.lacksState() {
 		due = min(due, s.askCheckpoints(now))
 	} else if s.schedule.on {

@@ -165,6 +165,9 @@ type Progress struct {
 	Connected group.Set
 	// Diverged says that more than f senders seem to lie. So it is the follower that has another stream than they.
 	Diverged bool
+	// RolledBack says that a barrier was below an ordinal that had been certified before. The owner must let no more
+	// reads pass.
+	RolledBack bool
 }
 
 // Progress says how far the follower is.
@@ -174,5 +177,5 @@ func (s *State) Progress() Progress {
 		faulty = 0
 	}
 	return Progress{Taken: t.taken, Sum: t.sum, Certified: t.top(), Sender: t.sender.id, Liars: faulty,
-		Connected: s.connected, Diverged: faulty.Len() >= s.group.OneCorrect()}
+		Connected: s.connected, Diverged: faulty.Len() >= s.group.OneCorrect(), RolledBack: s.rolledBack}
 }

@@ -24,6 +24,7 @@ const (
 	keptName        = "follower"        // in FollowerOptions.DataDir
 	checkpointsName = "checkpoints"     // in either
 	journalName     = "records"         // in the latter
+	positionName    = "position"        // likewise
 )
 
 // directory is the locked directory of a follower that can restore checkpoints.
@@ -32,7 +33,8 @@ type directory struct {
 	temporary bool
 	lock      *dirlock.Folder
 	store     *snapshot.Store
-	journal   *journal // nil if the directory is temporary
+	journal   *journal      // nil if the directory is temporary
+	position  *positionFile // likewise
 }
 
 // openDirectory creates a temporary directory, or opens the one in o.DataDir. It discards a copy that cannot be opened,
@@ -59,6 +61,9 @@ func openDirectory(o *FollowerOptions) (d *directory, err error) {
 			err = errors.Join(vfs.RemoveAll(filepath.Join(d.path, checkpointsName)),
 				vfs.RemoveAll(filepath.Join(d.path, journalName)), d.open(o))
 		}
+	}
+	if err == nil && !d.temporary {
+		d.position, err = openPosition(filepath.Join(d.path, positionName), o)
 	}
 	if err != nil {
 		return nil, errors.Join(err, d.close())
@@ -97,6 +102,9 @@ func (d *directory) close() (err error) {
 	}
 	if d.journal != nil {
 		d.journal.close()
+	}
+	if d.position != nil {
+		d.position.close()
 	}
 	if d.temporary {
 		err = vfs.RemoveAll(d.path)

@@ -28,6 +28,8 @@ type FollowerOptions struct {
 	DataDir   string               // in which the copy is kept between runs, instead; empty: it is not kept
 	Stateless bool                 // the application is given no state, and misses what is before a checkpoint
 	OnJump    func(ordinal uint64) // is told when the stream continues after a checkpoint; nil forbids gaps
+	// HoldRollback keeps a discarded position in DataDir until AcknowledgeRollback.
+	HoldRollback bool
 }
 
 // Follower runs an application with the stream that f+1 replicas vouch for.
@@ -76,7 +78,7 @@ func Follow(o FollowerOptions) (*Follower, error) {
 	if o.Stateless && f.adapter.Persistent() {
 		return nil, errors.New("an app.Database needs every record, so it cannot be used with Stateless; unset Stateless")
 	}
-	o.Wants, o.Applied = follower.FromCheckpoint, f.Applied
+	o.Wants, o.Applied, o.recheck = follower.FromCheckpoint, f.Applied, true
 	if o.Dir != "" || o.DataDir == "" {
 		removeAbandoned(o.Dir, o.Log)
 	}
@@ -90,6 +92,9 @@ func Follow(o FollowerOptions) (*Follower, error) {
 			return nil, err
 		}
 		o.Store, o.cache = f.dir.store, true
+		if p := f.dir.position; p != nil && !p.initial.Discarded {
+			o.expected = Position{Ordinal: p.initial.Ordinal, Digest: p.initial.Digest}
+		}
 	}
 	if f.Session, err = newSession(o.Options, news); err != nil {
 		return nil, errors.Join(err, f.closeDirectory())
@@ -104,6 +109,7 @@ func Follow(o FollowerOptions) (*Follower, error) {
 		}
 		f.abandon()
 		f.invalidateDiverged()
+		f.saveVerdict()
 	}()
 	return f, nil
 }
@@ -330,6 +336,7 @@ func (f *Follower) deliver(batch []app.Record, due []uint64, version int, sum [3
 	}
 	f.lastEpoch, f.lastVersion = epoch, version
 	f.begun.Store(true)
+	f.savePosition(epoch, last, sum, batch[len(batch)-1].Time)
 	for len(batch) > 0 {
 		end := len(batch)
 		if len(due) > 0 && due[0] != last {
@@ -351,6 +358,7 @@ func (f *Follower) deliver(batch []app.Record, due []uint64, version int, sum [3
 
 // jump lets the application go on after a checkpoint; here is nil if it needs no state of it.
 func (f *Follower) jump(e *epoch, c follower.Checkpoint, here *snapshot.Checkpoint) (err error) {
+	f.savePosition(e.number, c.Ordinal, c.Sum, 0)
 	var open func() (io.ReadCloser, error)
 	if here != nil && c.Snapshot {
 		open = func() (io.ReadCloser, error) { return here.Application(), nil }

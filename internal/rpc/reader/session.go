@@ -56,7 +56,9 @@ type Options struct {
 	Book        *addressbook.Book // the reader's own addresses; may be nil
 	SkipEpochs  bool              // OnChange gets only the epochs that the reader enters
 
-	cache bool // the checkpoints in Store may be removed to make space for another one
+	cache    bool     // the checkpoints in Store may be removed to make space for another one
+	recheck  bool     // a barrier follows each new connection, to notice a rollback without a read
+	expected Position // see follower.State.Expect; ordinal 0: none
 	// keeps reports whether the transfer of a checkpoint continues in the next epoch; nil: it does.
 	keeps func(follower.Checkpoint) bool
 }
@@ -130,6 +132,9 @@ func newSession(o Options, news chan struct{}) (*Session, error) {
 	s.timer = time.AfterFunc(time.Hour, s.Step)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if o.expected.Ordinal != 0 {
+		s.state.Expect(o.expected.Ordinal, o.expected.Digest)
+	}
 	s.enter(o.Cluster, follower.Checkpoint{})
 	if o.Member == nil {
 		s.running.Go(s.followEpochs)
@@ -240,6 +245,10 @@ func (s *Session) hear(l *link, a *follower.Answer) {
 		s.end(fmt.Errorf("%w, or more than f replicas are faulty: %s send records that do not follow ordinal %d", ErrGivenUp,
 			p.Liars, p.Taken))
 	}
+	if p.RolledBack {
+		s.end(fmt.Errorf("%w, or more than f replicas are faulty: a quorum of replicas is behind ordinal %d", ErrGivenUp,
+			p.Certified))
+	}
 	if s.step(); a.Topic != follower.Marks || s.o.Wants == follower.OnlyCheckpoint {
 		signal(s.news)
 	}
@@ -251,6 +260,9 @@ func (s *Session) connected(l *link) {
 	l.moved, s.searchErr = false, nil
 	if l.why, l.admission = "", (operator.Admission{}); l.epoch == s.epoch {
 		s.state.Connected(l.id, true)
+		if s.o.recheck && s.state.Progress().Certified > 0 {
+			s.state.Join()
+		}
 		s.step()
 	}
 }
