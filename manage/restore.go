@@ -204,7 +204,7 @@ func (c *restorer) sign(folders []*backup.Folder, from *backup.File) (*reconfig.
 		return nil, err
 	}
 	d, err := from.Change(made.Cluster, made.Operators, c.OwnSettings, c.access(made.Cluster, from),
-		classicVersion(folders), c.etcdVersion)
+		classicVersion(folders), c.etcdVersion(made.Cluster))
 	if err != nil {
 		return nil, err
 	}

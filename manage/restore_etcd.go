@@ -26,10 +26,18 @@ func (c *restorer) isEtcd(folders []*backup.Folder, from *backup.File) (bool, er
 	return is, err
 }
 
-// etcdVersion is the edit that raises store version 0, in which frontends cannot raise the revision.
-func (c *restorer) etcdVersion(next *config.Cluster) {
-	if c.etcd && !c.KeepRevisions {
-		next.ApplicationVersion = max(next.ApplicationVersion, 1)
+// etcdVersion returns the edit that raises the store version. Version 0 cannot raise the revision, and version 2 cannot
+// end the restored leases, so it becomes 3 if the new cluster was made for that. Version 1 stays: its raised revisions
+// are higher than those of later versions, and clients may have seen them after an earlier restore.
+func (c *restorer) etcdVersion(made config.Cluster) func(*config.Cluster) {
+	return func(next *config.Cluster) {
+		switch {
+		case !c.etcd || c.KeepRevisions:
+		case next.ApplicationVersion == 0:
+			next.ApplicationVersion = 1
+		case next.ApplicationVersion == 2 && made.ApplicationVersion >= etcdconf.EndsLeases:
+			next.ApplicationVersion = etcdconf.EndsLeases
+		}
 	}
 }
 
@@ -96,6 +104,10 @@ func (c *restorer) finishEtcd(d *reconfig.Document, v *Restored) (left []string,
 	}
 	left = append(left, "stop the clients that hold a lock or lead an election before a frontend starts: "+
 		"their leases are restored, but not the locks that they took after the backup")
+	if next.ApplicationVersion >= etcdconf.EndsLeases && !c.KeepRevisions {
+		left = append(left, fmt.Sprintf("the store has version %d: check that prime-etcd version lists it at every "+
+			"replica and frontend; restored leases cannot be renewed, and expire after one TTL", next.ApplicationVersion))
+	}
 	if len(v.Frontends) > 0 {
 		left = append(left, "the frontends in this directory are ready; start each with: "+
 			shell.Command("prime-etcd", "serve", "--dir", shell.Name(v.Frontends[0])))

@@ -21,7 +21,7 @@ type rootFlags struct {
 	Timeout time.Duration `help:"Time limit for the whole command. Default: none."`
 	JSON    bool          `name:"json" help:"Print the result as JSON."`
 
-	prepare func(*verified.Store) // called before the first barrier; may be nil
+	prepare func(*verified.Store) // called before the first barrier; nil means ServeNoClients
 }
 
 // act does something with a copy of the store that has caught up.
@@ -44,6 +44,8 @@ func (f rootFlags) act(on *commandline.Invocation, do func(context.Context, *ver
 	return folder.follow(func(s *verified.Store) error {
 		if f.prepare != nil {
 			f.prepare(s)
+		} else {
+			s.ServeNoClients()
 		}
 		err := folder.catchUp(ctx, s)
 		if err == nil {

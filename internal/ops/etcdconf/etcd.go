@@ -14,7 +14,10 @@ import (
 )
 
 // EtcdVersion is the store version of a new prime-etcd cluster: the newest.
-const EtcdVersion = 2
+const EtcdVersion = 3
+
+// EndsLeases is the first store version in which a raise of the revision makes the existing leases unrenewable.
+const EndsLeases = 3
 
 // EtcdName is the default name of a prime-etcd cluster.
 const EtcdName = "prime-etcd"

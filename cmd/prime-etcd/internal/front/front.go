@@ -66,7 +66,6 @@ type Server struct {
 	metrics   *metrics
 	upkeep    upkeep
 	refusals  refusals
-	renewers  renewers
 
 	port    *oneport.Switch
 	watches *watch.Server

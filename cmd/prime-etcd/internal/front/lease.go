@@ -106,8 +106,6 @@ func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error
 	asked := make(chan int64)
 	go receiveRenewals(ctx, end, client, asked)
 	var waiting []*renewal
-	connection := l.s.renewers.open(ctx)
-	defer connection.close()
 	for asked != nil || len(waiting) > 0 {
 		var first chan struct{}
 		if len(waiting) > 0 {
@@ -125,16 +123,14 @@ func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error
 			}
 			r := &renewal{done: make(chan struct{})}
 			waiting = append(waiting, r)
-			patient := connection.paused() && len(waiting) < l.s.limits.renewalsOfStream
 			renewing.Go(func() {
 				defer close(r.done)
-				r.answer, r.err = l.renew(ctx, id, patient)
+				r.answer, r.err = l.renew(ctx, id)
 			})
 		case <-first:
 			if err := waiting[0].err; err != nil {
 				return err
 			}
-			connection.answer()
 			if err := client.Send(waiting[0].answer); err != nil {
 				return err
 			}
@@ -164,7 +160,7 @@ func receiveRenewals(ctx context.Context, fail func(error), client pb.Lease_Leas
 	}
 }
 
-func (l leaseService) renew(ctx context.Context, id int64, patient bool) (*pb.LeaseKeepAliveResponse, error) {
+func (l leaseService) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveResponse, error) {
 	// The header is of before: a client must not see the lease alive at a revision at which it was revoked.
 	answer := &pb.LeaseKeepAliveResponse{Header: l.s.fill(nil), ID: id}
 	user, err := l.s.writer(ctx)
@@ -176,11 +172,7 @@ func (l leaseService) renew(ctx context.Context, id int64, patient bool) (*pb.Le
 	}
 	limited, cancel := context.WithTimeout(ctx, l.s.store.Stretch(l.s.limits.request))
 	defer cancel()
-	renew := l.s.store.Renew
-	if patient {
-		renew = l.s.store.RenewPatiently
-	}
-	switch ttl, err := renew(limited, user, id); {
+	switch ttl, err := l.s.store.Renew(limited, user, id); {
 	case err == nil:
 		answer.TTL = ttl
 	case !errors.Is(err, lease.ErrLeaseNotFound):

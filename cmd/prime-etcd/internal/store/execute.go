@@ -113,6 +113,9 @@ func (v *View) renew(c call, who *auth.AuthInfo, id int64) Outcome {
 	if err := v.mayUseLease(unlimited(), who, id); err != nil {
 		return Outcome{Err: err}
 	}
+	if !v.leases.renewable(id) {
+		return Outcome{&pb.LeaseKeepAliveResponse{ID: id}, lease.ErrLeaseNotFound}
+	}
 	v.leases.start = c.start
 	ttl, err := v.leases.Renew(lease.LeaseID(id))
 	return Outcome{&pb.LeaseKeepAliveResponse{ID: id, TTL: ttl}, err}

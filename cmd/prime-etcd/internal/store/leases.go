@@ -30,7 +30,10 @@ type Lease struct {
 }
 
 // grant is what a snapshot has of a lease. Its keys know it.
-type grant struct{ id, ttl, deadline int64 }
+type grant struct {
+	id, ttl, deadline int64
+	unrenewable       bool // see endRenewals; only the trailer of a snapshot has it
+}
 
 type held struct {
 	grant
@@ -201,7 +204,7 @@ func (l *lessor) Grant(id lease.LeaseID, ttl int64) (*lease.Lease, error) {
 		return nil, lease.ErrLeaseExists
 	}
 	ttl = max(ttl, leastTTL)
-	l.add(grant{int64(id), ttl, l.start + ttl*second})
+	l.add(grant{id: int64(id), ttl: ttl, deadline: l.start + ttl*second})
 	l.counts.granted.Add(1)
 	return lease.NewLease(id, ttl), nil
 }

@@ -112,7 +112,7 @@ func (m *metadata) encode(w *codec.Writer) {
 func decodeMetadata(r *codec.Reader) (m metadata) {
 	m.compacted = r.Int()
 	for range r.Count() {
-		m.leases = append(m.leases, grant{r.Int(), r.Int(), r.Int()})
+		m.leases = append(m.leases, grant{id: r.Int(), ttl: r.Int(), deadline: r.Int()})
 	}
 	for range r.Count() {
 		m.alarms = append(m.alarms, &pb.AlarmMember{MemberID: uint64(r.Int()), Alarm: pb.AlarmType(r.Int())})

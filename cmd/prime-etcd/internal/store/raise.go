@@ -21,6 +21,7 @@ const (
 	RaiseAlways                        // raise the revision in any case
 	RaiseNever                         // keep revisions and history, and make RolledBack false
 	RaiseChecked                       // only record that no epoch up to the given one needs a raise
+	raiseUnlessSince                   // see RaiseUnlessSince
 )
 
 // fallbackStep is added to a revision that is already ahead of the clock.
@@ -45,6 +46,24 @@ func Raise(mode RaiseMode, forced uint32, clock time.Time) Request {
 	w.Int(int64(forced))
 	w.Int(clock.UnixMicro())
 	return Request(w)
+}
+
+// RaiseUnlessSince is Raise with RaiseAlways, but has no effect if the revision was raised after a time. It needs store
+// version 3.
+func RaiseUnlessSince(since, clock time.Time) Request {
+	w := codec.Writer(Raise(raiseUnlessSince, 0, clock))
+	w.Int(since.UnixMilli())
+	return Request(w)
+}
+
+// RaisedSince reports whether the revision was raised after a time. Versions before 3 do not record that, but only a
+// raise takes the revision up to the clock. Any goroutine may call it.
+func (s *Store) RaisedSince(since, clock time.Time) bool {
+	if s.CurrentVersion() >= 3 {
+		return s.lastRaise.Load() > since.UnixMilli()
+	}
+	revision := s.View().KV.Rev()
+	return s.AboveClock(revision, since) && !s.AboveClock(revision, clock.Add(2*mostAhead*time.Millisecond))
 }
 
 // origin is the section that tells whether the state has been rolled back since the revision was last raised.
@@ -98,14 +117,19 @@ func (s *Store) RolledBack(forced uint32) bool {
 
 func (s *Store) raise(c call, r *codec.Reader) Outcome {
 	mode, forced, clock := RaiseMode(r.Int()), r.Int(), r.Int()
+	lastMode, since := RaiseChecked, int64(0)
+	if mode == raiseUnlessSince && s.CurrentVersion() >= 3 {
+		lastMode, since = mode, r.Int()
+	}
 	switch {
-	case r.End() != nil, mode < 0, mode > RaiseChecked, forced < 0, forced > int64(s.origin.epoch):
+	case r.End() != nil, mode < 0, mode > lastMode, forced < 0, forced > int64(s.origin.epoch):
 		return Outcome{Err: errNoRequest}
 	case mode == RaiseChecked:
 		state := s.origin.state.Load()
 		s.origin.state.Store(&originState{state.cluster, max(state.raised, uint32(forced))})
 		return Outcome{}
-	case mode == RaiseIfRolledBack && !s.RolledBack(uint32(forced)):
+	case mode == RaiseIfRolledBack && !s.RolledBack(uint32(forced)),
+		mode == raiseUnlessSince && s.lastRaise.Load() > since:
 		return Outcome{} // another frontend was first
 	case mode == RaiseAlways && s.imported != nil:
 		return Outcome{Err: errImporting}
@@ -115,6 +139,11 @@ func (s *Store) raise(c call, r *codec.Reader) Outcome {
 		// c.start has been checked against ordered time. It is later than the clock if ordered time is ahead.
 		if err := s.raiseTo(min(clock, (c.start+1)*1000)); err != nil {
 			return Outcome{Err: err}
+		}
+		if s.CurrentVersion() >= 3 {
+			s.lastRaise.Store(c.start)
+			s.o.Log.Info("made the existing leases unrenewable, so that holders of locks learn of a rollback", "leases",
+				s.View().leases.endRenewals(c.start))
 		}
 	}
 	if _, own := s.CheckedEpoch(); !own && s.CurrentVersion() >= 2 {

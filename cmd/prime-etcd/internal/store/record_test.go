@@ -23,7 +23,7 @@ func init() {
 
 // TestRecord records the history and the digests of a version that has not been released:
 //
-//	PRIME_ETCD_RECORD=2 go test -run 'TestRecord$' ./internal/store
+//	PRIME_ETCD_RECORD=3 go test -run 'TestRecord$' ./internal/store
 func TestRecord(t *testing.T) {
 	version, err := strconv.Atoi(os.Getenv("PRIME_ETCD_RECORD"))
 	if err != nil {
@@ -38,6 +38,7 @@ func TestRecord(t *testing.T) {
 	g.recordCompactions()
 	g.recordAuth()
 	g.recordVersion1()
+	g.recordVersion3()
 	var packed bytes.Buffer
 	w, _ := gzip.NewWriterLevel(&packed, gzip.BestCompression)
 	_, err = w.Write(g.recorded)
@@ -164,4 +165,21 @@ func (g *group) recordVersion1() {
 	}
 	g.do(txn(append(slices.Repeat(ops(deleteOp("x", "y")), 199), putOp("ops"))...))
 	g.pass(time.Minute)
+}
+
+// recordVersion3 renews leases after raises, with snapshots in between.
+func (g *group) recordVersion3() {
+	before := g.now
+	g.must(grantLease(200, 60))
+	g.must(put("locked", nil, 200))
+	for i := range 3 * digestEvery {
+		g.pass(time.Second)
+		g.execute([]Request{RaiseUnlessSince(before, g.now), Renew("", 200), Renew("", 201)}[i%3])
+		switch i {
+		case 10:
+			g.must(grantLease(201, 20))
+		case 2 * digestEvery:
+			g.execute(Raise(RaiseAlways, 0, g.now))
+		}
+	}
 }

@@ -100,6 +100,10 @@ func (s *Store) restore(from io.Reader) error {
 	s.time.Store(now)
 	s.quota.Store(quota)
 	s.authDisabled.Store(t.authDisabled) // before the new view can be read with a token that has ended
+	s.lastRaise.Store(t.lastRaise)
+	for i := range m.leases {
+		m.leases[i].unrenewable = t.unrenewable[m.leases[i].id]
+	}
 	m.compacting = t.compacting()
 	s.install(revisions, &m)
 	return s.restoreTrailer(t)

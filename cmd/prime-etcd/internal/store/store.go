@@ -74,6 +74,7 @@ type Store struct {
 	frontends frontendList
 
 	authDisabled atomic.Int64                  // how often authentication was disabled in version 2
+	lastRaise    atomic.Int64                  // when the revision was last raised in version 3, in Unix milliseconds
 	rights       atomic.Pointer[chan struct{}] // see RightsChanged; not part of the state
 
 	leaseCounts leaseCounters

@@ -12,7 +12,7 @@ import (
 
 // NewestVersion is the newest store version that this build executes, and the version of new clusters. A released
 // version never changes: TestRecordedHistories pins each (docs/adr/0052-etcd.md).
-const NewestVersion = 2
+const NewestVersion = 3
 
 // ErrVersion is the outcome of a request that exists only from version 1 on, in a cluster at version 0.
 var ErrVersion = status.Error(codes.FailedPrecondition, "prime-etcd: this request needs store version 1; upgrade all "+
@@ -26,7 +26,7 @@ const (
 	expireKind                        // any number of: lease, deadline
 	tokensKind                        // wall clock, uses of tokens
 	frontendKind                      // running; if so: name, host, URLs, and from version 2 on optionally a key
-	raiseKind                         // mode, forced epoch, wall clock
+	raiseKind                         // mode, forced epoch, wall clock; for raiseUnlessSince also a time
 )
 
 // handler returns the function that executes a request kind of version 1, or nil for any other kind. A handler must
@@ -83,6 +83,10 @@ func (s *Store) Version(version int, from uint64) error {
 		return nil
 	}
 	s.o.Log.Info("store version changed", "version", version, "from_ordinal", from)
+	if version < 3 {
+		s.lastRaise.Store(0)
+		s.View().leases.allowRenewals()
+	}
 	if version < 2 && s.authDisabled.Swap(0) > 0 {
 		s.NotifyRights()
 	}
@@ -114,7 +118,9 @@ func (s *Store) resetSections() {
 type trailer struct {
 	version      int64
 	sections     [][]byte
-	authDisabled int64 // from version 2 on
+	authDisabled int64          // from version 2 on
+	lastRaise    int64          // from version 3 on
+	unrenewable  map[int64]bool // likewise
 }
 
 // compacting reports whether the snapshot was taken during a compaction.
@@ -133,6 +139,10 @@ func (s *Store) encodeTrailer(w *codec.Writer) {
 	if s.CurrentVersion() >= 2 {
 		w.Int(s.authDisabled.Load())
 	}
+	if s.CurrentVersion() >= 3 {
+		w.Int(s.lastRaise.Load())
+		encodeUnrenewable(w, s.View().leases.grants())
+	}
 }
 
 // decodeTrailer reads the rest of a snapshot.
@@ -149,6 +159,9 @@ func (s *Store) decodeTrailer(r *codec.Reader) (t trailer, err error) {
 	}
 	if t.version >= 2 {
 		t.authDisabled = r.Int()
+	}
+	if t.version >= 3 {
+		t.lastRaise, t.unrenewable = r.Int(), decodeUnrenewable(r)
 	}
 	return t, r.End()
 }

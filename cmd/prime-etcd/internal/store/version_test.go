@@ -21,7 +21,7 @@ import (
 
 func TestUnknownVersion(t *testing.T) {
 	g := newGroup(t, 0)
-	const want = "supports versions up to 2; install a newer one"
+	const want = "supports versions up to 3; install a newer one"
 	if err := g.front.Version(NewestVersion+1, 1); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("Version: %v", err)
 	}

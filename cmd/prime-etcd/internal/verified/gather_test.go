@@ -51,48 +51,12 @@ func TestWritesGatherWhileAnUpdateIsInFlight(t *testing.T) {
 	}
 }
 
-func TestPatientRenewalsAreSpaced(t *testing.T) {
-	for name, c := range map[string]struct {
-		first way
-		pause time.Duration
-		next  []way
-		wait  time.Duration
-	}{
-		"all are patient":        {patient, RenewalSpacing / 4, []way{patient, patient}, RenewalSpacing * 3 / 4},
-		"after a pause":          {patient, 2 * RenewalSpacing, []way{patient}, 0},
-		"one is not":             {patient, 0, []way{patient, forLeases, patient}, 0},
-		"after one that was not": {forLeases, 0, []way{patient}, 0},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			d := &sender{calls: map[uint64]*call{}}
-			d.most.Store(64 << 10)
-			q := &d.queues[0]
-			q.news = make(chan struct{}, 1)
-			d.enqueue(&call{way: c.first})
-			d.release(q, len(d.take(q)))
-			<-time.After(c.pause)
-			for _, by := range c.next {
-				renewal := &call{way: by}
-				renewal.gone.Store(by == patient) // it is sent all the same
-				d.enqueue(renewal)
-			}
-			begun, taken := time.Now(), d.take(q)
-			for ; len(taken) == 0; taken = d.take(q) {
-				<-q.news
-			}
-			if waited := time.Since(begun); len(taken) != len(c.next) || waited != c.wait {
-				t.Errorf("%s: %d requests after %v, want %d after %v", name, len(taken), waited, len(c.next), c.wait)
-			}
-		})
-	}
-}
-
 // A client dies while its renewal is queued behind updates that cannot be ordered.
 func TestAbandonedRenewalIsNotSentAfterAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &sender{calls: map[uint64]*call{}}
 		d.most.Store(64 << 10)
-		renewal := &call{way: patient}
+		renewal := &call{way: forLeases}
 		d.enqueue(renewal)
 		renewal.gone.Store(true)
 		<-time.After(time.Second)
@@ -100,15 +64,4 @@ func TestAbandonedRenewalIsNotSentAfterAnOutage(t *testing.T) {
 			t.Error("the lease of a client that left long ago is renewed")
 		}
 	})
-}
-
-func TestOnlyLeasesWithTimeToSpareCanWait(t *testing.T) {
-	const ms = time.Millisecond
-	for _, c := range []struct{ ttl, roundTrip, least time.Duration }{
-		{2000 * ms, 0, 1350 * ms}, {10000 * ms, ms, 5390 * ms}, {60000 * ms, 300 * ms, 42350 * ms},
-	} {
-		if canWait(c.ttl, c.least, c.roundTrip) || !canWait(c.ttl, c.least+ms, c.roundTrip) {
-			t.Errorf("%+v: want waiting only above that time", c)
-		}
-	}
 }

@@ -12,13 +12,6 @@ const (
 	overdue = 150 * time.Millisecond
 )
 
-// canWait reports whether a lease still has half of its TTL, the most that a stall can take, after its renewal has
-// waited and a slow leader has ordered it.
-func canWait(ttl, left, roundTrip time.Duration) bool {
-	ordering := 250*time.Millisecond + 40*roundTrip
-	return left-RenewalSpacing-ordering > ttl/2
-}
-
 // StopServing declares that the frontend accepts no more clients, so that it no longer expires their leases. Requests
 // still work.
 func (s *Store) StopServing() { s.draining.Store(true) }

@@ -22,6 +22,9 @@ import (
 // historyPause is the pause after too few replicas have answered a request for past epochs.
 const historyPause = 5 * time.Second
 
+// raiseOverride ends the errors of a raise that the frontend refuses.
+const raiseOverride = "stop the frontend and run prime-etcd bump-revision"
+
 // rollback is what a frontend knows about restores and forced reconfigurations. Both discard revisions that clients
 // may have seen, so the frontend raises the revision before it serves (docs/spec/etcd.md).
 type rollback struct {
@@ -31,6 +34,9 @@ type rollback struct {
 	served atomic.Bool   // a barrier has completed
 
 	trustClock atomic.Bool // see TrustClock
+
+	positionChecked atomic.Bool   // raiseIfPositionLost has succeeded
+	checking        chan struct{} // has a token while it runs
 
 	wake chan struct{} // makes checkEpochs check the newest epoch
 
@@ -168,7 +174,7 @@ func lastForced(first uint32, history []succession.Past, log *slog.Logger) uint3
 		switch epoch := first + uint32(i); past.Kind {
 		case succession.Unknown:
 			log.Warn("assuming that a reconfiguration has discarded writes: no frontend has seen it, and fewer than "+
-				"f+1 replicas provide it; watchers must list again", "epoch", epoch)
+				"f+1 replicas provide it; watchers must list again, and leases end", "epoch", epoch)
 			return epoch
 		case succession.Forced:
 			return epoch
@@ -214,6 +220,9 @@ func (s *Store) raiseIfRolledBack(ctx context.Context) error {
 			return fmt.Errorf("cannot raise the revision after a restore: %w", err)
 		}
 	}
+	if err := s.raiseIfPositionLost(ctx); err != nil {
+		return err
+	}
 	if !s.rollback.served.Load() && !s.rollback.served.Swap(true) {
 		s.rollback.signal()
 	}
@@ -222,11 +231,10 @@ func (s *Store) raiseIfRolledBack(ctx context.Context) error {
 
 func (s *Store) raise(ctx context.Context, mode store.RaiseMode) error {
 	if mode == store.RaiseIfRolledBack {
-		const override = "stop the frontend and run prime-etcd bump-revision"
-		if err := s.checkClock(ctx, override); err != nil {
+		if err := s.checkClock(ctx, raiseOverride); err != nil {
 			return err
 		}
-		err := s.checkRevision(s.View().KV.Rev(), override)
+		err := s.checkRevision(s.View().KV.Rev(), raiseOverride)
 		if err != nil && s.store.RolledBack(s.rollback.forced.Load()) { // unless another frontend has just raised it
 			return err
 		}
@@ -263,7 +271,8 @@ func (s *Store) checkRevision(old int64, override string) error {
 		"all that clients have seen", old, override)
 }
 
-// BumpRevision raises the revision and marks it compacted, so that all watchers list again.
+// BumpRevision raises the revision and marks it compacted, so that all watchers list again. From store version 3
+// on, it also makes the existing leases unrenewable.
 func (s *Store) BumpRevision(ctx context.Context) error { return s.raise(ctx, store.RaiseAlways) }
 
 // TrustClock allows a raise to the frontend's clock even if ordered time is ahead of it. Call it before the first
@@ -271,5 +280,6 @@ func (s *Store) BumpRevision(ctx context.Context) error { return s.raise(ctx, st
 func (s *Store) TrustClock() { s.rollback.trustClock.Store(true) }
 
 // KeepRevisions accepts the revisions and history that remain after a restore or a forced reconfiguration, for all
-// frontends, if it began the given epoch or an earlier one. Call it before the first barrier.
+// frontends, if it began the given epoch or an earlier one. An epoch that has not begun also accepts a rollback that
+// only this frontend has seen. Call it before the first barrier.
 func (s *Store) KeepRevisions(epoch uint32) { s.rollback.keep.Store(epoch) }

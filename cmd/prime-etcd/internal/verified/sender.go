@@ -5,7 +5,6 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,8 +28,6 @@ const (
 	updatesAtOnce = 2
 	// maxGather is the longest that writes wait for others although another update could be sent.
 	maxGather = 25 * time.Millisecond
-	// RenewalSpacing is the least time between two updates that contain only patient renewals.
-	RenewalSpacing = 100 * time.Millisecond
 	// queueBytes is the most that waits in one queue, each request with queueOverhead.
 	queueBytes    = 64 << 20
 	queueOverhead = 1 << 10
@@ -51,25 +48,15 @@ const (
 	ordinary  way = iota
 	urgent        // through f+1 replicas, so that a Byzantine one cannot delay it
 	forLeases     // in the queue of leases
-	patient       // it may wait for RenewalSpacing
 )
 
 // call is a request that somebody waits for.
 type call struct {
 	store.Item
 	way     way
-	queued  time.Time
 	outcome chan store.Outcome // takes the first
 	gone    atomic.Bool        // nobody waits any more
 }
-
-// wanted reports whether a call is still to be sent. A patient renewal is sent even if its caller has just left, since
-// it would have been sent before that without waiting. Any later, it would prolong the lease of a dead client.
-func (c *call) wanted() bool {
-	return !c.gone.Load() || c.way == patient && time.Since(c.queued) <= 2*RenewalSpacing
-}
-
-func (c *call) impatient() bool { return c.way != patient }
 
 func (c *call) tell(o store.Outcome) {
 	select {
@@ -102,8 +89,7 @@ type queue struct {
 
 	inFlight int         // requests that were taken, and whose update has not ended
 	target   int         // see sender.release
-	spacing  bool        // the last update was recent, and all requests in it and since were patient
-	expiry   *time.Timer // of target or spacing
+	expiry   *time.Timer // of target
 }
 
 func newSender(s *Store) *sender {
@@ -184,7 +170,6 @@ func (d *sender) enqueue(c *call) bool {
 		return false
 	}
 	d.calls[c.ID], q.calls, q.bytes = c, append(q.calls, c), q.bytes+len(c.Request)+queueOverhead
-	c.queued, q.spacing = time.Now(), q.spacing && c.way == patient
 	if d.due(q) {
 		q.signal()
 	}
@@ -194,7 +179,7 @@ func (d *sender) enqueue(c *call) bool {
 // due reports whether the waiting requests should be sent. The caller holds d.mu.
 func (d *sender) due(q *queue) bool {
 	full := q.bytes-len(q.calls)*queueOverhead >= d.room()
-	return full || !q.spacing && (q.inFlight == 0 || len(q.calls) >= q.target)
+	return full || q.inFlight == 0 || len(q.calls) >= q.target
 }
 
 // release records the end of an update with so many requests. Their callers return one by one, and the first would get
@@ -225,7 +210,7 @@ func (d *sender) gatherFor(q *queue, limit time.Duration) {
 	q.expiry = time.AfterFunc(limit, func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		q.target, q.spacing = 0, false
+		q.target = 0
 		q.signal()
 	})
 }
@@ -247,15 +232,11 @@ func (d *sender) take(q *queue) (calls []*call) {
 		}
 		q.calls[0] = nil
 		q.calls, q.bytes = q.calls[1:], q.bytes-len(c.Request)-queueOverhead
-		if c.wanted() {
+		if !c.gone.Load() {
 			calls, room = append(calls, c), room-len(c.Request)-store.ItemOverhead
 		}
 	}
 	q.inFlight += len(calls)
-	if len(calls) > 0 && len(q.calls) == 0 && !slices.ContainsFunc(calls, (*call).impatient) {
-		q.spacing = true
-		d.gatherFor(q, RenewalSpacing)
-	}
 	return calls
 }
 

@@ -70,6 +70,7 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 	s.life, s.end = context.WithCancelCause(context.Background())
 	s.sender = newSender(s)
 	s.rollback.skip, s.rollback.wake = make(chan struct{}, 1), make(chan struct{}, 1)
+	s.rollback.checking = make(chan struct{}, 1)
 	s.rollback.note(cfg.Cluster)
 	s.admitted.Store(&cfg.Cluster.Clients)
 	s.store, err = store.Open(store.Options{Dir: dir, Log: cfg.Log, Cluster: cfg.Cluster.ID, Waiting: s.sender.waiting,
@@ -78,7 +79,7 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 		return nil, errors.Join(err, vfs.RemoveAll(dir))
 	}
 	s.clock = &calendar{wall: wall, ordered: s.store.Time, monotonic: clock.NewReal()}
-	cfg.Dir, cfg.OnChange = dir, s.changed
+	cfg.Dir, cfg.OnChange, cfg.HoldRollback = dir, s.changed, true
 	cfg.SkipEpochs = true // changed must run before the follower enters the epoch
 	if s.follower, err = follow.Start(cfg, s.store); err != nil {
 		return nil, errors.Join(err, s.store.Close(), vfs.RemoveAll(dir))
@@ -185,22 +186,8 @@ func (s *Store) DoWithin(ctx context.Context, r *pb.InternalRaftRequest, timeout
 
 // Renew gives a lease its time again, and returns how many seconds of it are left.
 func (s *Store) Renew(ctx context.Context, user string, id int64) (ttl int64, err error) {
-	return s.renew(ctx, user, id, forLeases)
-}
-
-// RenewPatiently is Renew, but may wait for RenewalSpacing to share an update, if the lease has time to spare. Do not
-// use it if the renewal of another lease waits for this one.
-func (s *Store) RenewPatiently(ctx context.Context, user string, id int64) (ttl int64, err error) {
-	l, ok := s.View().Lease(id, false)
-	if ok && canWait(time.Duration(l.TTL)*time.Second, s.Remaining(l), s.sender.roundTrip()) {
-		return s.renew(ctx, user, id, patient)
-	}
-	return s.Renew(ctx, user, id)
-}
-
-func (s *Store) renew(ctx context.Context, user string, id int64, by way) (ttl int64, err error) {
 	begun := time.Now()
-	response, err := s.execute(ctx, store.Renew(user, id), by)
+	response, err := s.execute(ctx, store.Renew(user, id), forLeases)
 	if err != nil {
 		return 0, err
 	}
@@ -238,11 +225,15 @@ func (s *Store) Import(ctx context.Context, path string, keepRevisions bool,
 	}
 	// The store gives an import up after a minute without a step, and a part is no step.
 	keepAlive := func(int) { _, _ = s.execute(ctx, store.EmptyLoad(id), ordinary) } // the next step reports a failure
-	return store.ReadSnapshot(path, id, size, raise, func(r store.Request, done, total int64) error {
+	imported, err := store.ReadSnapshot(path, id, size, raise, func(r store.Request, done, total int64) error {
 		_, err := s.executeParts(ctx, r, ordinary, size, noTimeout, keepAlive)
 		if err == nil && progress != nil {
 			progress(done, total)
 		}
 		return err
 	})
+	if err == nil { // the import has replaced the revision
+		s.follower.AcknowledgeRollback()
+	}
+	return imported, err
 }

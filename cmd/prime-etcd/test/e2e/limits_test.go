@@ -43,7 +43,7 @@ func TestLiveSettings(t *testing.T) {
 	check(t, json.Unmarshal([]byte(testcluster.PrimeEtcd.Must(t, "limits", "--json", "--dir", running.Dir,
 		"--max-request-bytes", "5MiB")), &got))
 	if got["max_request_bytes"] != 5<<20 || got["max_txn_ops"] != 200 || got["quota_bytes"] != 3<<30 ||
-		got["store_version"] != 2 {
+		got["store_version"] != 3 {
 		t.Errorf("the settings are %v", got)
 	}
 	// A write may time out on a busy machine.

@@ -6,69 +6,72 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
-	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 )
 
-// Renewals share updates, unless a lease has little time left or a client waits for each answer.
-func TestRenewalsShareUpdates(t *testing.T) {
-	const clients, interval = 40, 25 * time.Millisecond
-	betweenSites(t, time.Millisecond, func(s *site) {
-		var connections []pb.LeaseClient
-		for range clients {
-			connections = append(connections, pb.NewLeaseClient(s.client(s.fronts[0]).ActiveConnection()))
-		}
-		renew := func(stream pb.Lease_LeaseKeepAliveClient, id int64) {
-			err := stream.Send(&pb.LeaseKeepAliveRequest{ID: id})
-			if r, failed := stream.Recv(); err != nil || r.GetTTL() <= 0 {
-				t.Errorf("lease %d: %v, errors %v and %v", id, r, err, failed)
-			}
-		}
-		// open returns a new lease, and a stream.
-		open := func(leases pb.LeaseClient, ttl int64) (pb.Lease_LeaseKeepAliveClient, int64) {
-			lease, err := leases.LeaseGrant(s.ctx, &pb.LeaseGrantRequest{TTL: ttl})
-			stream, failed := leases.LeaseKeepAlive(s.ctx)
-			if err != nil || failed != nil {
-				t.Error(err, failed)
-			}
-			return stream, lease.GetID()
-		}
-		// updates counts those for one renewal by each client, one after the other, when the leases have an age.
-		updates := func(age time.Duration) int {
-			var all sync.WaitGroup
-			for i := range clients {
-				all.Go(func() {
-					<-time.After(time.Duration(i) * interval)
+// One thread renews its leases in turn, each on its own connection, and then pauses for a second. If renewals waited for
+// others, the round would outlast the one short lease. The control has one connection for all leases.
+func TestRenewalsInTurnKeepAShortLease(t *testing.T) {
+	const long, shortTTL = 60, 5
+	for _, name := range []string{"control", "a connection each"} {
+		t.Run(name, func(t *testing.T) {
+			betweenSites(t, time.Millisecond, func(s *site) {
+				var leases pb.LeaseClient
+				var renewals []func() int64
+				for i := range long + 1 {
+					if i == 0 || name != "control" {
+						leases = pb.NewLeaseClient(s.client(s.fronts[0]).ActiveConnection())
+					}
+					ttl := int64(300)
+					if i == long {
+						ttl = shortTTL
+					}
+					lease, err := leases.LeaseGrant(s.ctx, &pb.LeaseGrantRequest{TTL: ttl})
+					s.check(err)
+					stream, err := leases.LeaseKeepAlive(s.ctx)
+					s.check(err)
+					renewals = append(renewals, func() int64 {
+						s.check(stream.Send(&pb.LeaseKeepAliveRequest{ID: lease.ID}))
+						r, err := stream.Recv()
+						s.check(err)
+						return r.TTL
+					})
+				}
+				for round := range 3 {
+					<-time.After(time.Second)
 					begun := time.Now()
-					stream, id := open(connections[i], 4)
-					<-time.After(age - time.Since(begun))
-					renew(stream, id)
-				})
-			}
-			<-time.After(age - interval/2)
-			before := s.replicas[0].Status().Updates.Executed
-			all.Wait()
-			return int(s.replicas[0].Status().Updates.Executed - before)
+					for _, renew := range renewals {
+						if renew() <= 0 {
+							s.t.Fatalf("the lease of %d s has expired in round %d, which took %v", shortTTL, round+1,
+								time.Since(begun))
+						}
+					}
+					s.t.Logf("round %d took %v", round+1, time.Since(begun))
+				}
+			})
+		})
+	}
+}
+
+// Renewals that arrive while others are being ordered share an update.
+func TestRenewalsShareUpdates(t *testing.T) {
+	const leases = 200
+	betweenSites(t, time.Millisecond, func(s *site) {
+		f := s.fronts[0]
+		lease, err := s.client(f).Grant(s.ctx, 60)
+		s.check(err)
+		before := s.replicas[0].Status().Updates.Executed
+		var all sync.WaitGroup
+		for i := range leases {
+			all.Go(func() {
+				<-time.After(time.Duration(i) * time.Millisecond)
+				if _, err := f.store.Renew(s.ctx, "", int64(lease.ID)); err != nil {
+					t.Error(err)
+				}
+			})
 		}
-		most := int(clients*interval/verified.RenewalSpacing) + 4 // the frontend also advances ordered time
-		early, late := updates(1300*time.Millisecond), updates(2*time.Second)
-		if early > most || late < 2*most {
-			t.Errorf("%d updates for early renewals, want at most %d; %d for late ones, want %d", early, most, late, 2*most)
-		}
-		for _, streams := range []int{1, clients} { // of one connection
-			var renewals []func()
-			for range streams {
-				stream, id := open(connections[0], 60)
-				renewals = append(renewals, func() { renew(stream, id) })
-			}
-			<-time.After(time.Second)
-			begun := time.Now()
-			for i := range clients {
-				renewals[i%streams]()
-			}
-			if took := time.Since(begun); took > clients*verified.RenewalSpacing*3/4 {
-				t.Errorf("%d renewals in sequence on %d streams took %v", clients, streams, took)
-			}
+		all.Wait()
+		if updates := s.replicas[0].Status().Updates.Executed - before; updates > leases/4 {
+			t.Errorf("%d renewals took %d updates, want at most %d", leases, updates, leases/4)
 		}
 	})
 }

@@ -65,6 +65,7 @@ type replica struct {
 type frontend struct {
 	key     ed25519.PrivateKey
 	address string
+	dataDir string // may be empty
 	store   *verified.Store
 	stop    func()
 }
@@ -183,7 +184,8 @@ func (s *site) awaitReplicas() {
 // serve is prime-etcd serve.
 func (s *site) serve(f *frontend) {
 	log := s.log.With("on", f.address)
-	state, err := verified.Start(follow.Config{Cluster: s.cluster, Key: f.key, Dir: s.t.TempDir(), Log: log})
+	state, err := verified.Start(follow.Config{Cluster: s.cluster, Key: f.key, Dir: s.t.TempDir(), Log: log,
+		DataDir: f.dataDir})
 	s.check(err)
 	server, err := front.New(front.Options{Store: state, Log: log, CatchingUp: true})
 	s.check(err)
