@@ -67,12 +67,10 @@ type LargeFile interface {
 }
 
 // System is the disk of the machine.
-type System struct {
-	extraBytes int64 // raises maxSegment for a log with very large segments
-}
+type System struct{}
 
-// maxSegment is the size limit of a segment file, in bytes. A file exceeds Options.SegmentBytes by one commit.
-const maxSegment = 4 << 30
+// maxWhole is the size of the largest file that System reads whole, in bytes. A log streams a larger segment.
+const maxWhole = 64 << 20
 
 var _ Disk = System{}
 
@@ -210,13 +208,13 @@ func (System) Reserve(path string, size int64) error {
 func (System) Rename(from, to string) error { return vfs.Rename(from, to) }
 
 // Read implements Disk.
-func (s System) Read(path string, into []byte) ([]byte, error) {
+func (System) Read(path string, into []byte) ([]byte, error) {
 	f, err := vfs.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
-	content, err := vfs.ReadInto(into, f, maxSegment+s.extraBytes)
+	content, err := vfs.ReadInto(into, f, maxWhole)
 	if vfs.IsTooLarge(err) {
 		err = fmt.Errorf("%w; restore the file, or run prime recover", err)
 	}

@@ -114,7 +114,7 @@ func Open(dir string, o Options) (*Log, error) {
 		o.SegmentBytes = vfs.SegmentBytes(dir, 16<<20)
 	}
 	if o.Disk == nil {
-		o.Disk = System{extraBytes: min(o.SegmentBytes, 1<<60) &^ (1<<30 - 1)} // whole GiB
+		o.Disk = System{}
 	}
 	if o.Note == nil {
 		o.Note = func(Cut) {}
@@ -375,7 +375,7 @@ func (l *Log) Read(from uint64, each func(number uint64, r storage.Record) error
 		if i+1 < len(segments) && segments[i+1].first <= from {
 			continue
 		}
-		b, err := l.disk.Read(s.path, memory)
+		b, _, err := l.readSegment(s.path, s.first, memory)
 		if err != nil {
 			return fmt.Errorf("log: %w", err)
 		}

@@ -85,7 +85,7 @@ func (l *Log) loadSegment(s *segment, last bool) error {
 	if s.first != l.next {
 		return damaged(s.path, l.next, fmt.Sprintf("the segment that should begin with it begins with record %d", s.first))
 	}
-	b, err := l.disk.Read(s.path, l.loading)
+	b, rest, err := l.readSegment(s.path, s.first, l.loading)
 	if err != nil {
 		return fmt.Errorf("log: %w", err)
 	}
@@ -111,7 +111,7 @@ func (l *Log) loadSegment(s *segment, last bool) error {
 	s.head = *h
 	at := l.through(b, h)
 	s.bytes = int64(at)
-	torn := len(bytes.TrimLeft(b[at:], "\x00")) > 0
+	torn := rest.data || len(bytes.TrimLeft(b[at:], "\x00")) > 0
 	switch {
 	case !torn && last && at == h.size() && l.next > l.known:
 		s.bytes = 0
@@ -120,7 +120,7 @@ func (l *Log) loadSegment(s *segment, last bool) error {
 		return nil
 	case !last:
 		return damaged(s.path, l.next, fmt.Sprintf("it is unreadable at byte %d, and later segments exist", at))
-	case proves(b[at:], l.next, h.salt):
+	case rest.proof || proves(b[at:], l.next, h.salt):
 		return damaged(s.path, l.next,
 			fmt.Sprintf("it is unreadable at byte %d, and later records show that it had been committed", at))
 	}
@@ -128,7 +128,7 @@ func (l *Log) loadSegment(s *segment, last bool) error {
 		return err
 	}
 	if h.format == Format || !ended(b, at) {
-		l.opts.Note(Cut{Path: s.path, Offset: int64(at), Bytes: int64(len(b) - at), Number: l.next})
+		l.opts.Note(Cut{Path: s.path, Offset: int64(at), Bytes: int64(len(b)-at) + rest.bytes, Number: l.next})
 	}
 	if at == h.size() {
 		s.bytes = 0

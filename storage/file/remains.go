@@ -33,11 +33,11 @@ func Remains(dir string, o Options) (*Log, error) {
 			break
 		}
 		s := segment{path: filepath.Join(dir, name), first: first}
-		b, err := l.disk.Read(s.path, nil)
+		b, rest, err := l.readSegment(s.path, first, nil)
 		if err != nil {
 			return nil, fmt.Errorf("log: %w", err)
 		}
-		if !l.remains(s, b) {
+		if !l.remains(s, b) || rest.data {
 			break
 		}
 	}

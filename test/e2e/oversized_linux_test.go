@@ -81,16 +81,10 @@ func TestOversizedArguments(t *testing.T) {
 func TestOversizedDataDirectory(t *testing.T) {
 	program := proctest.Build(t, proctest.Prime)
 	dir := oversizedFixture(t, program)
-	segments, _ := filepath.Glob(filepath.Join(dir, "c/r1/journal/*.log"))
-	if len(segments) == 0 {
-		t.Fatal("the replica has no WAL")
-	}
-	segment := "journal/" + filepath.Base(segments[0])
 	for name, limit := range map[string]string{
 		"cluster.toml": "4 MiB", "node.toml": "4 MiB", "cluster.started.toml": "16 MiB", "replica.key": "64 KiB",
 		"operators.toml": "32 KiB", "contradicted": "1 MiB", "application-differs.txt": "16 MiB",
-		"epochs/2.json": "8320 KiB", "epochs/removed.json": "16 MiB", "epochs/rosters.bin": "4 GiB",
-		segment: "4 GiB", "journal.end": "4 GiB",
+		"epochs/2.json": "8320 KiB", "epochs/removed.json": "16 MiB", "journal.end": "64 MiB",
 	} {
 		file := filepath.Join(dir, "c/r1", name)
 		existed := os.Rename(file, filepath.Join(dir, "original")) == nil

@@ -1,10 +1,13 @@
 package succession
 
 import (
+	"bufio"
 	"bytes"
+	"errors"
 	"math"
 	"os"
 	"path/filepath"
+	"runtime"
 	"syscall"
 	"testing"
 
@@ -143,13 +146,51 @@ func TestStoreRetries(t *testing.T) {
 	}
 }
 
+// recordsIn parses a file through the smallest buffer.
+func recordsIn(t *testing.T, file []byte, cluster [32]byte) map[uint32]Signed {
+	t.Helper()
+	records, err := parseRecords(bufio.NewReaderSize(bytes.NewReader(file), maxRecord), cluster)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return records
+}
+
+func TestRecordsAcrossBuffers(t *testing.T) {
+	l, first := new(Ledger), firstRoster(1, 0)
+	enterRotations(l, first, 2, 4)
+	records := l.Range(0, 9).Records()
+	for gap := maxRecord - len(records); gap <= maxRecord; gap++ {
+		if got := recordsIn(t, append(make([]byte, gap), records...), first.Cluster); len(got) != 3 {
+			t.Fatalf("%d records after %d zeros, want 3", len(got), gap)
+		}
+	}
+}
+
+func TestHugeFileIsStreamed(t *testing.T) {
+	l, first, dir := new(Ledger), firstRoster(1, 0), t.TempDir()
+	enterRotations(l, first, 2, 4)
+	path := filepath.Join(dir, File)
+	if err := errors.Join(os.Mkdir(filepath.Dir(path), 0o700), os.WriteFile(path, l.Range(0, 9).Records(), 0o600),
+		os.Truncate(path, 128<<20)); err != nil {
+		t.Fatal(err)
+	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	s, err := OpenStore(dir, first.Cluster)
+	runtime.ReadMemStats(&after)
+	if used := after.TotalAlloc - before.TotalAlloc; err != nil || len(s.Range(0, 9)) != 3 || used > 16<<20 {
+		t.Errorf("reading has allocated %d bytes: %v", used, err)
+	}
+}
+
 func TestDamageLosesOneRecord(t *testing.T) {
 	l, first := new(Ledger), firstRoster(1, 0)
 	enterRotations(l, first, 2, 4)
 	file := l.Range(0, 9).Records()
 	for i := range file {
 		damaged := bytes.Clone(file)
-		if damaged[i]++; len(parseRecords(damaged, first.Cluster)) != 2 {
+		if damaged[i]++; len(recordsIn(t, damaged, first.Cluster)) != 2 {
 			t.Fatalf("byte %d", i)
 		}
 	}

@@ -149,7 +149,7 @@ func FuzzRosters(f *testing.F) {
 		if got, err := ParseChain(b); err == nil && !bytes.Equal(got.Encode(), b) {
 			t.Error("a chain has two encodings")
 		}
-		if got := parseRecords(slices.Concat(b, chain.Records()), trusted.Cluster); !got[2].Equal(chain[0].Roster) {
+		if got := recordsIn(t, slices.Concat(b, chain.Records()), trusted.Cluster); !got[2].Equal(chain[0].Roster) {
 			t.Error("damage hides a later record")
 		}
 	})

@@ -1,7 +1,9 @@
 package succession
 
 import (
+	"bufio"
 	"bytes"
+	"crypto/ed25519"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -12,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/iolock"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -24,8 +27,9 @@ import (
 const File = "epochs/rosters.bin"
 
 const (
-	checksumSize = 16      // the first bytes of SHA-256
-	maxFile      = 4 << 30 // bytes of File: millions of epochs
+	checksumSize = 16 // the first bytes of SHA-256
+	maxRecord    = fixedSize + 1 + group.MaxReplicas*(ed25519.PublicKeySize+signatureSize) + checksumSize
+	readSize     = 256 << 10 // bytes of File that are in memory at a time
 )
 
 // Store is a ledger with its file. It is safe for concurrent use.
@@ -39,32 +43,54 @@ type Store struct {
 // OpenStore reads the rosters of a cluster in a data directory. It writes nothing, so a replica may be running there.
 func OpenStore(dir string, cluster [32]byte) (*Store, error) {
 	s := &Store{path: filepath.Join(dir, File)}
-	b, err := fsutil.ReadUpTo(s.path, maxFile)
+	records, err := readRecords(s.path, cluster)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("cannot read the signed rosters: %w; check the disk and the owner of the file", err)
 	}
-	records := parseRecords(b, cluster)
 	for _, epoch := range slices.Sorted(maps.Keys(records)) {
 		s.all = append(s.all, records[epoch])
 	}
 	return s, nil
 }
 
-// parseRecords returns the last intact record of each epoch.
-func parseRecords(b []byte, cluster [32]byte) map[uint32]Signed {
+func readRecords(path string, cluster [32]byte) (map[uint32]Signed, error) {
+	f, err := vfs.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	if !info.Mode().IsRegular() { // a device may have no end
+		return nil, fmt.Errorf("%s is not a regular file", path)
+	}
+	return parseRecords(bufio.NewReaderSize(f, int(min(info.Size(), readSize))+maxRecord), cluster)
+}
+
+// parseRecords returns the last intact record of each epoch. The reader's buffer must hold at least maxRecord bytes.
+func parseRecords(from *bufio.Reader, cluster [32]byte) (map[uint32]Signed, error) {
 	records := map[uint32]Signed{}
 	for {
-		start := bytes.Index(b, cluster[:])
-		if start < 0 {
-			return records
+		b, err := from.Peek(max(maxRecord, from.Buffered()))
+		if err != nil && err != io.EOF {
+			return nil, err
 		}
-		b = b[start:]
-		s, rest, err := cutSigned(b)
-		if err != nil || !bytes.HasPrefix(rest, checksum(b[:len(b)-len(rest)])) {
-			b = b[1:]
-			continue
+		skip := bytes.Index(b, cluster[:])
+		switch {
+		case skip < 0 && err == io.EOF:
+			return records, nil
+		case skip < 0:
+			skip = len(b) - len(cluster) + 1 // the rest may be the beginning of an ID
+		case skip == 0:
+			skip = 1
+			s, rest, err := cutSigned(b)
+			if size := len(b) - len(rest); err == nil && bytes.HasPrefix(rest, checksum(b[:size])) {
+				records[s.Epoch], skip = s, size+checksumSize
+			}
 		}
-		records[s.Epoch], b = s, rest[checksumSize:]
+		_, _ = from.Discard(skip) // these bytes are buffered
 	}
 }
 
