@@ -9,6 +9,7 @@ package admin
 
 import (
 	"encoding/json"
+	"net"
 	"net/http"
 	"strings"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/sys/address"
 )
 
 // Replica is what is asked how it is, at each request and never in between; *prime.Replica is one.
@@ -26,7 +28,22 @@ type Replica interface {
 
 // Handler serves everything about a replica, and about the process that it is in. Whoever can reach it learns the
 // cluster's addresses. If r has a method Metrics() []prometheus.Collector, those metrics are served too.
-func Handler(r Replica) http.Handler { return newSource(r).handler() }
+//
+// On a loopback address without TLS, the Host header must be localhost, an IP address or the machine's name. Other
+// requests get status 421, to prevent DNS rebinding.
+func Handler(r Replica) http.Handler { return checkHost(newSource(r).handler()) }
+
+// checkHost refuses requests that a web page may have sent by DNS rebinding. own lists further names of the server.
+func checkHost(next http.Handler, own ...string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+		if r.TLS == nil && address.Rebound(local, r.Host, own...) {
+			http.Error(w, address.ReboundText, http.StatusMisdirectedRequest)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
 
 func (s *source) handler() http.Handler {
 	if own, ok := s.replica.(interface{ Metrics() []prometheus.Collector }); ok {

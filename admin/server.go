@@ -28,7 +28,8 @@ type Server struct {
 }
 
 // Serve begins to answer at a listener, which it closes in the end. If log is nil, warnings go to slog.Default().
-func Serve(l net.Listener, r Replica, log *slog.Logger) *Server {
+// It accepts the given host names in addition to those that [Handler] accepts.
+func Serve(l net.Listener, r Replica, log *slog.Logger, hosts ...string) *Server {
 	log = defaultlog.Or(log)
 	callers := &listener{Listener: l, callers: preauth.List{Limit: mostConns, Share: mostConns / 2}}
 	source := newSource(r)
@@ -36,7 +37,7 @@ func Serve(l net.Listener, r Replica, log *slog.Logger) *Server {
 	s := &Server{served: make(chan struct{}), listener: callers, http: http.Server{
 		ReadTimeout: readTime, WriteTimeout: writeTime, IdleTimeout: idleTime, MaxHeaderBytes: mostHeader,
 		ErrorLog:  slog.NewLogLogger(log.Handler(), slog.LevelDebug), // it tells of what strangers do wrong
-		Handler:   newTurns().limit(source.handler()),
+		Handler:   checkHost(newTurns().limit(source.handler()), hosts...),
 		ConnState: noteState,
 	}}
 	go func() {

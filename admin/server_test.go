@@ -96,7 +96,7 @@ func TestServerHasFewConnections(t *testing.T) {
 	for i := range 10 * mostConns {
 		c := newAsker(t, address)
 		if i%3 == 1 { // it may have had to give way already
-			_, _ = io.WriteString(c.conn, "GET /healthz HTTP/1.1\r\nHost: x\r\nX-Half: ")
+			_, _ = io.WriteString(c.conn, "GET /healthz HTTP/1.1\r\nHost: localhost\r\nX-Half: ")
 		} else if i%12 == 2 && c.ask("") != http.StatusOK {
 			t.Errorf("connection %d is not answered", i+1)
 		}
@@ -133,7 +133,7 @@ func newAsker(t *testing.T, address string) *asker {
 
 // ask sends one request, with more lines in its header, and returns the status of the answer.
 func (c *asker) ask(header string) int {
-	if _, err := io.WriteString(c.conn, "GET /healthz HTTP/1.1\r\nHost: x\r\n"+header+"\r\n"); err != nil {
+	if _, err := io.WriteString(c.conn, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n"+header+"\r\n"); err != nil {
 		c.t.Error(err)
 		return 0
 	}
@@ -155,7 +155,7 @@ func (c *asker) read() int {
 func TestServerHasTimes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		for _, said := range []string{"", "GET /healthz HTTP/1.1\r\nHo", "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"} {
+		for _, said := range []string{"", "GET /healthz HTTP/1.1\r\nHo", "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n"} {
 			ours, theirs := net.Pipe()
 			s := Serve(&single{conn: theirs, closed: make(chan struct{})}, stub(inOrder), slog.New(slog.DiscardHandler))
 			began := time.Now()
@@ -205,7 +205,7 @@ func TestActiveRequestIsNotEvicted(t *testing.T) {
 				s.listener.callers.Add(idle)
 			}
 		}
-		_, _ = io.WriteString(ours, strings.Repeat("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n", 2))
+		_, _ = io.WriteString(ours, strings.Repeat("GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n", 2))
 		for i := range 2 {
 			synctest.Wait() // the response waits for its reader
 			fill()

@@ -219,7 +219,7 @@ func (p ports) exposed(verifies bool) bool {
 // ownNames returns the hosts in the client addresses and in the advertised URLs.
 func (p ports) ownNames(advertised []string) (names []string) {
 	for _, e := range p {
-		if host, _, err := net.SplitHostPort(e.address); err == nil && e.forClients() && e.network == "tcp" {
+		if host, _, err := net.SplitHostPort(e.address); err == nil && e.network == "tcp" {
 			names = append(names, host)
 		}
 	}

@@ -77,7 +77,7 @@ func (c *proxyCmd) Run(on *commandline.Invocation) error {
 			return err
 		}
 		if admin != nil {
-			stop := p.ServeAdmin(admin, on.Log)
+			stop := p.ServeAdmin(admin, on.Log, c.Admin)
 			defer stop()
 			on.Log.Info("serving metrics and readiness", "at", "http://"+admin.Addr().String())
 		}

@@ -17,6 +17,7 @@ import (
 // replica starts. Without the usual one the replica goes on: another program on this machine may have it.
 type adminPort struct {
 	usual    string // address to try when the replica has started; empty if another was chosen, or none
+	chosen   string // the configured address, whose host name is valid in requests
 	listener net.Listener
 	server   *admin.Server
 }
@@ -39,7 +40,7 @@ func (f Flags) listen(cfg *config.Config) (*adminPort, error) {
 		return nil, fmt.Errorf("cannot serve metrics and health at %s: %w; choose another port with admin.listen in "+
 			"node.toml, or --admin", at, err)
 	}
-	return &adminPort{listener: l}, nil
+	return &adminPort{chosen: at, listener: l}, nil
 }
 
 // monitored is a replica with its application's metrics.
@@ -64,7 +65,7 @@ func (p *adminPort) serve(r monitored, log *slog.Logger) {
 	}
 	if p.listener != nil {
 		log.Info("serving metrics and health", "at", "http://"+p.listener.Addr().String())
-		p.server = admin.Serve(p.listener, r, log)
+		p.server = admin.Serve(p.listener, r, log, p.chosen)
 	}
 }
 

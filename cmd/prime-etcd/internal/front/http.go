@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/netip"
 	"path"
 	"slices"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	"go.etcd.io/etcd/pkg/v3/httputil"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/oneport"
+	"github.com/primebft/prime/internal/sys/address"
 )
 
 // connKey finds the oneport.Info of an HTTP request's connection.
@@ -107,31 +107,37 @@ func isProbe(r *http.Request) bool {
 // acceptsHost reports whether a request without TLS is safe from DNS rebinding, by which a web page makes its own name
 // resolve to the frontend.
 func (s *Server) acceptsHost(r *http.Request) bool {
-	host := httputil.GetHostname(r)
-	if len(s.o.Hosts) > 0 {
-		return listed(s.o.Hosts, host)
+	local, tcp := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	switch {
+	case len(s.o.Hosts) > 0:
+		return listed(s.o.Hosts, httputil.GetHostname(r))
+	case !tcp:
+		return true
+	case isProbe(r):
+		return !address.Rebound(local, r.Host, s.o.OwnNames...)
 	}
-	_, tcp := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	_, notIP := netip.ParseAddr(strings.Trim(host, "[]"))
-	matches := func(name string) bool { return strings.EqualFold(name, host) }
-	return !tcp || isProbe(r) || notIP == nil || host == "" || matches("localhost") ||
-		slices.ContainsFunc(s.o.OwnNames, matches)
+	return address.OwnHost(r.Host, s.o.OwnNames...)
+}
+
+// refuseHost answers a request whose Host header is not accepted.
+func (s *Server) refuseHost(w http.ResponseWriter, r *http.Request) {
+	host := httputil.GetHostname(r)
+	s.refusals.log("host", "refused an HTTP request whose Host is not in --host-whitelist",
+		"host", fmt.Sprintf("%.100s", host), "client", r.RemoteAddr)
+	http.Error(w, fmt.Sprintf("the Host header %q is not allowed, to prevent DNS rebinding; use TLS, or add the name "+
+		"to --host-whitelist", host), http.StatusMisdirectedRequest)
 }
 
 // controlAccess applies the host whitelist and CORS. It returns false if it has answered the request.
 func (s *Server) controlAccess(w http.ResponseWriter, r *http.Request) bool {
 	if r.TLS == nil && !s.acceptsHost(r) {
-		host := httputil.GetHostname(r)
-		s.refusals.log("host", "refused an HTTP request whose Host is not in --host-whitelist",
-			"host", fmt.Sprintf("%.100s", host), "client", r.RemoteAddr)
-		http.Error(w, fmt.Sprintf("the Host header %q is not allowed, to prevent DNS rebinding; use TLS, or add the name "+
-			"to --host-whitelist", host), http.StatusMisdirectedRequest)
+		s.refuseHost(w, r)
 		return false
 	}
 	// A frontend runs on the machine of its clients, where the pages in a browser can reach it.
 	probe, origin := isProbe(r), r.Header.Get("Origin")
 	switch {
-	case slices.Contains(s.o.CORS, "*"), len(s.o.CORS) == 0 && probe:
+	case slices.Contains(s.o.CORS, "*"):
 		allowOrigin(w.Header(), "*")
 	case slices.Contains(s.o.CORS, origin):
 		allowOrigin(w.Header(), origin)

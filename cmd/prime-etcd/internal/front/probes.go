@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,6 +13,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"google.golang.org/grpc/status"
+
+	"github.com/primebft/prime/internal/sys/address"
 )
 
 var errNotOrdering = errors.New("the replicas report that they cannot order updates; run prime status")
@@ -20,7 +23,14 @@ var errNotOrdering = errors.New("the replicas report that they cannot order upda
 func (s *Server) Probes() http.Handler {
 	mux := http.NewServeMux()
 	s.handleProbes(mux)
-	return mux
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+		if r.TLS == nil && address.Rebound(local, r.Host, s.o.OwnNames...) && !s.acceptsHost(r) {
+			s.refuseHost(w, r)
+			return
+		}
+		mux.ServeHTTP(w, r)
+	})
 }
 
 // probe is one of the checks of /livez or /readyz, by etcd's name for it.

@@ -36,8 +36,8 @@ type Transport struct {
 	NoGateway bool // do not serve /v3/
 	Profiling bool // serve /debug/pprof/
 
-	// Hosts lists the host names that HTTP requests without TLS may have, or "*". If it is empty, probes may have any,
-	// and other requests localhost, an IP address, or one of OwnNames.
+	// Hosts lists the host names that HTTP requests without TLS may have, or "*". If it is empty, requests may have
+	// localhost, an IP address, the machine's name or one of OwnNames. Except on loopback, probes may have any.
 	Hosts    []string
 	OwnNames []string
 

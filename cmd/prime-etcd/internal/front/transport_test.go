@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
@@ -179,13 +180,18 @@ func TestHTTPAccessControl(t *testing.T) {
 	usual := serve(t, Options{Store: s, Transport: Transport{OwnNames: []string{"front.example"}}})
 	strict := serve(t, Options{Store: s, Transport: Transport{CORS: []string{site}, Hosts: []string{"127.0.0.1"}}})
 	open := serve(t, Options{Store: s, Transport: Transport{CORS: []string{"*"}, Profiling: true}})
+	metrics := httptest.NewServer(usual.Probes())
+	defer metrics.Close()
+	probes := running{url: metrics.URL}
 	for _, test := range []struct {
 		f                          running
 		method, path, host, origin string
 		code                       int
 		allowed                    string
 	}{
-		{usual, "GET", "/version", "any.example", site, 200, "*"},
+		{usual, "GET", "/version", "", site, 200, ""},
+		{probes, "GET", "/metrics", "page.example", "", 421, ""},
+		{probes, "GET", "/metrics", "front.example", "", 200, ""},
 		{usual, "POST", "/v3/kv/range", "", site, 403, ""},
 		{usual, "GET", "/v3/watch", "", site, 403, ""},
 		{usual, "GET", "/debug/vars", "", "", 200, ""},
@@ -203,8 +209,8 @@ func TestHTTPAccessControl(t *testing.T) {
 		{usual, "POST", "/v3/kv/range", "[::1]", "", 200, ""},
 		{usual, "POST", "/v3/kv/range", "[::1]:2379", "", 200, ""},
 		{usual, "POST", "/v3/kv/range", "front.example:2379", "", 200, ""},
-		{usual, "GET", "/metrics", "any.example", "", 200, "*"},
-		{usual, "GET", "/readyz/linearizable_read", "any.example", "", 200, "*"},
+		{usual, "GET", "/metrics", "any.example", "", 421, ""},
+		{usual, "GET", "/readyz/linearizable_read", "localhost", "", 200, ""},
 		{open, "POST", "/v3/kv/range", "page.example", "", 421, ""},
 		{open, "GET", "/debug/pprof/", "", "", 200, "*"},
 		{open, "POST", "/v3/kv/range", "", site, 200, "*"},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/sys/address"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // maxAdminConnections is separate from maxConnections, so that peers of the admin endpoint cannot displace callers.
@@ -36,7 +37,8 @@ func (e Endpoint) OpenAdmin() (net.Listener, error) {
 }
 
 // ServeAdmin serves /readyz and /metrics without a token, until stop is called. No request on l reaches the cluster.
-func (p *Proxy) ServeAdmin(l net.Listener, log *slog.Logger) (stop func()) {
+// hosts lists names that the Host header may have on a loopback address.
+func (p *Proxy) ServeAdmin(l net.Listener, log *slog.Logger, hosts ...string) (stop func()) {
 	open := newConnections(false)
 	open.list.Limit = maxAdminConnections
 	server := newServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -44,7 +46,12 @@ func (p *Proxy) ServeAdmin(l net.Listener, log *slog.Logger) (stop func()) {
 		if to.handle != nil {
 			to = route{operation: opOther}
 		}
-		p.answer(w, r, to, (*Proxy).serveAdmin)
+		p.answer(w, r, to, func(p *Proxy, w http.ResponseWriter, r *http.Request, to route) error {
+			if rebound(r, hosts...) {
+				return errHost
+			}
+			return p.serveAdmin(w, r, to)
+		})
 	}), open, log)
 	var serving sync.WaitGroup
 	serving.Go(func() {
@@ -56,6 +63,15 @@ func (p *Proxy) ServeAdmin(l net.Listener, log *slog.Logger) (stop func()) {
 		server.Close()
 		serving.Wait()
 	}
+}
+
+var errHost = errkind.Mark(errors.New(address.ReboundText), errBrowser)
+
+// rebound reports whether a web page may have sent the request by DNS rebinding. Without TLS, it has no header that
+// shows its origin.
+func rebound(r *http.Request, own ...string) bool {
+	local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	return r.TLS == nil && address.Rebound(local, r.Host, own...)
 }
 
 func (p *Proxy) serveAdmin(w http.ResponseWriter, r *http.Request, to route) error {

@@ -44,13 +44,36 @@ func TestAdminEndpointCannotUseKey(t *testing.T) {
 			if strings.HasPrefix(path, "/v1/") {
 				want = http.StatusNotFound
 			}
-			fmt.Fprintf(conn, "%s %s HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer %s\r\nContent-Length: 3\r\n\r\nadd",
+			fmt.Fprintf(conn, "%s %s HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer %s\r\nContent-Length: 3\r\n\r\nadd",
 				to.method, strings.Replace(path, "{ticket}", ticket, 1), testToken)
 			admin.wantRaw(conn, want, 0)
 		}
 		admin.fails("405 wrong-method no", "POST /readyz", "")
 		wantReady("1")
 		c.want("0", "POST /v1/queries", "get")
+	})
+}
+
+func TestForeignHostNeedsTheToken(t *testing.T) {
+	runWithoutCluster(t, func(t *testing.T, f *fixture) {
+		c := f.startUnconnected()
+		admin := c.admin()
+		for _, test := range []struct {
+			to            *caller
+			path, headers string
+			want          int
+		}{
+			{admin, "/metrics", "Host: page.example", http.StatusForbidden},
+			{admin, "/readyz", "Host: page.example", http.StatusForbidden},
+			{admin, "/metrics", "Host: localhost:8300", http.StatusOK},
+			{c, "/readyz", "Host: page.example", http.StatusForbidden},
+			{c, "/readyz", "Host: 127.0.0.1", http.StatusServiceUnavailable},
+			{c, "/metrics", "Host: page.example\r\nAuthorization: Bearer " + testToken, http.StatusOK},
+		} {
+			conn := test.to.dial()
+			fmt.Fprintf(conn, "GET %s HTTP/1.1\r\n%s\r\n\r\n", test.path, test.headers)
+			test.to.wantRaw(conn, test.want, 0)
+		}
 	})
 }
 

@@ -113,10 +113,14 @@ func (p *Proxy) serve(w http.ResponseWriter, r *http.Request, to route) error {
 	switch {
 	case r.Header["Origin"] != nil || r.Header["Sec-Fetch-Site"] != nil:
 		return errBrowser
-	case !p.authenticate(r) && to.operation != opReady:
+	case p.authenticate(r):
+	case to.operation != opReady:
 		w.Header().Set("WWW-Authenticate", "Bearer")
 		return errToken
-	case to.operation == opOther:
+	case rebound(r):
+		return errHost
+	}
+	if to.operation == opOther {
 		return errNotFound
 	}
 	if err := to.checkMethod(w, r); err != nil {

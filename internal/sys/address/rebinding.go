@@ -1,0 +1,44 @@
+package address
+
+import (
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+)
+
+// By DNS rebinding, a web page makes its own name resolve to a server that only the browser's machine can reach, and
+// then reads the responses. Only the Host header reveals this. All HTTP servers check it with these functions.
+
+// HostName returns the host of a Host header or an address, without its port, brackets and final dot.
+func HostName(hostPort string) string {
+	host, _, err := net.SplitHostPort(hostPort)
+	if err != nil {
+		host = strings.Trim(hostPort, "[]")
+	}
+	return strings.TrimSuffix(host, ".")
+}
+
+// OwnHost reports whether a Host header names nothing that a web page's DNS server can control: an IP address,
+// localhost, this machine, or one of the server's own names or addresses.
+func OwnHost(header string, own ...string) bool {
+	host := HostName(header)
+	matches := func(name string) bool { return strings.EqualFold(HostName(name), host) }
+	if _, err := netip.ParseAddr(host); err == nil || host == "" || matches("localhost") {
+		return true
+	}
+	machine, _ := os.Hostname() // empty if it is unknown
+	return matches(machine) || slices.ContainsFunc(own, matches)
+}
+
+// Rebound reports whether a request without TLS has arrived at a loopback address under a foreign name. At other
+// addresses, monitoring systems use names that the server cannot know.
+func Rebound(local net.Addr, header string, own ...string) bool {
+	tcp, ok := local.(*net.TCPAddr)
+	return ok && tcp.IP.IsLoopback() && !OwnHost(header, own...)
+}
+
+// ReboundText is the response to a request for which Rebound is true. Its status is 421.
+const ReboundText = "the Host header is not allowed on a loopback address, to prevent DNS rebinding; use localhost " +
+	"or an IP address, also as the Host that a reverse proxy sends"
