@@ -48,6 +48,29 @@ func TestExamplesFollowOnlyPrivateLinks(t *testing.T) {
 	}
 }
 
+// TestExamplesCheckAncestors changes the directory above the socket's.
+func TestExamplesCheckAncestors(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	examples := map[string]string{"python3": "python/prime_application.py", "node": "node/prime_application.js"}
+	for mode, want := range map[os.FileMode]bool{0o777: false, 0o777 | os.ModeSticky: true, 0o775: true} {
+		for interpreter, file := range examples {
+			t.Run(interpreter+"/"+mode.String(), func(t *testing.T) {
+				if _, err := exec.LookPath(interpreter); err != nil {
+					t.Skip(err)
+				}
+				change := func(dir, _ string) error { return os.Chmod(filepath.Dir(dir), mode) }
+				out, attached := runAtLink(t, change, interpreter, "../../examples/"+file)
+				if attached != want || strings.Contains(out, "another user could replace") == want {
+					t.Errorf("attached: %v; output: %s", attached, out)
+				}
+			})
+		}
+	}
+}
+
 // runAtLink runs an example at a link to a socket that closes its first connection.
 // It returns the output, and whether the example connected.
 func runAtLink(t *testing.T, change func(dir, link string) error, interpreter, file string) (string, bool) {

@@ -11,7 +11,7 @@
 const { once } = require("node:events");
 const fs = require("node:fs");
 const net = require("node:net");
-const { dirname, resolve } = require("node:path");
+const { dirname, isAbsolute, join, resolve } = require("node:path");
 const { setTimeout: sleep } = require("node:timers/promises");
 
 const [ATTACH, RESULTS, DATA, RESTORED, ANSWER] = [1, 2, 3, 4, 7];
@@ -89,11 +89,45 @@ function follow(path) {
   return follow(target);
 }
 
+/** Another user may control a socket. */
+class UnsafeSocket extends Error {}
+
+/** Throws if another user could replace the socket, or a directory or link on the way to it. @param {string} path */
+function checkPath(path) {
+  const user = process.geteuid?.() ?? 0;
+  const owner = fs.statSync(dirname(path)).uid;
+  if (![0, user || owner].includes(fs.statSync(path).uid)) {
+    throw new UnsafeSocket(`another user serves ${path}; remove it, or run as that user`);
+  }
+  const names = (isAbsolute(path) ? path : `${process.cwd()}/${path}`).split("/");
+  for (let at = "/"; names.length > 0; ) {
+    const step = join(at, names.shift() ?? "");
+    const [above, entry] = [fs.lstatSync(at), fs.lstatSync(step)];
+    const volume = above.uid === 0 && above.dev !== fs.lstatSync(dirname(at)).dev; // Kubernetes gives volumes mode 0777
+    const exposed = (above.mode & 0o1002) === 0o0002 && !volume; // all users can write, and it is not sticky
+    if (exposed || ![0, user, owner].includes(entry.uid)) {
+      throw new UnsafeSocket(
+        `another user could replace ${step}, and thus the socket ${path}; ` +
+          "use a directory whose ancestors only you and root can change",
+      );
+    }
+    if (entry.isSymbolicLink()) {
+      const target = fs.readlinkSync(step);
+      names.unshift(...target.split("/"));
+      if (isAbsolute(target)) at = "/";
+    } else {
+      at = step;
+    }
+  }
+}
+
 /** Waits until the replica listens. @param {string} path */
 async function connect(path) {
   for (;;) {
     try {
-      const socket = net.connect(follow(path));
+      const target = follow(path);
+      checkPath(path);
+      const socket = net.connect(target);
       await once(socket, "connect");
       return socket;
     } catch (error) {

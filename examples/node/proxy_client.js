@@ -8,6 +8,7 @@
 
 const fs = require("node:fs");
 const http = require("node:http");
+const { dirname, isAbsolute, join } = require("node:path");
 const readline = require("node:readline");
 const { buffer } = require("node:stream/consumers");
 const { setTimeout: sleep } = require("node:timers/promises");
@@ -85,6 +86,9 @@ class Client {
           if (isProbe) silent.set(socketPath, true);
           const response = await exchange({ socketPath, method, path }, payload).catch((cause) => {
             if (isProbe || !silent.has(socketPath)) silent.set(socketPath, false);
+            if (cause instanceof UnsafeSocket) {
+              throw new PrimeError({ ...noResponse, error: "unsafe-socket", message: cause.message }, ticket);
+            }
             error = new PrimeError({ ...noResponse, message: String(cause) }, ticket);
           });
           if (response) {
@@ -105,12 +109,45 @@ class Client {
   }
 }
 
+/** Another user may control a socket. */
+class UnsafeSocket extends Error {}
+
+/** Throws if another user could replace the socket, or a directory or link on the way to it. @param {string} path */
+function checkPath(path) {
+  const user = process.geteuid?.() ?? 0;
+  const owner = fs.statSync(dirname(path)).uid;
+  if (![0, user || owner].includes(fs.statSync(path).uid)) {
+    throw new UnsafeSocket(`another user serves ${path}; remove it, or run as that user`);
+  }
+  const names = (isAbsolute(path) ? path : `${process.cwd()}/${path}`).split("/");
+  for (let at = "/"; names.length > 0; ) {
+    const step = join(at, names.shift() ?? "");
+    const [above, entry] = [fs.lstatSync(at), fs.lstatSync(step)];
+    const volume = above.uid === 0 && above.dev !== fs.lstatSync(dirname(at)).dev; // Kubernetes gives volumes mode 0777
+    const exposed = (above.mode & 0o1002) === 0o0002 && !volume; // all users can write, and it is not sticky
+    if (exposed || ![0, user, owner].includes(entry.uid)) {
+      throw new UnsafeSocket(
+        `another user could replace ${step}, and thus the socket ${path}; ` +
+          "use a directory whose ancestors only you and root can change",
+      );
+    }
+    if (entry.isSymbolicLink()) {
+      const target = fs.readlinkSync(step);
+      names.unshift(...target.split("/"));
+      if (isAbsolute(target)) at = "/";
+    } else {
+      at = step;
+    }
+  }
+}
+
 /**
  * Sends one request.
- * @param {http.RequestOptions} options @param {string | Buffer} payload
+ * @param {http.RequestOptions & {socketPath: string}} options @param {string | Buffer} payload
  * @returns {Promise<{status: number, body: Buffer}>}
  */
 async function exchange(options, payload) {
+  checkPath(options.socketPath);
   const request = http.request({ ...options, agent });
   // A working proxy responds within 30 seconds.
   const timer = setTimeout(() => request.destroy(new Error("no response within 40 seconds")), 40_000);

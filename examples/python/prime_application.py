@@ -72,6 +72,32 @@ class Accounts:
         self.balances = json.loads(snapshot)
 
 
+class UnsafeSocket(Exception):
+    """Another user may control a socket."""
+
+
+def check_path(path: str) -> None:
+    """Raises UnsafeSocket if another user could replace the socket, or a directory or link on the way to it."""
+    user = os.geteuid()
+    owner = os.stat(os.path.dirname(path) or ".").st_uid
+    if os.stat(path).st_uid not in (0, user or owner):
+        raise UnsafeSocket(f"another user serves {path}; remove it, or run as that user")
+    at, names = "/", (path if os.path.isabs(path) else os.path.join(os.getcwd(), path)).split("/")
+    while names:
+        step = os.path.normpath(os.path.join(at, names.pop(0)))
+        above, entry = os.lstat(at), os.lstat(step)
+        volume = above.st_uid == 0 and os.path.ismount(at)  # Kubernetes gives volumes mode 0777
+        exposed = above.st_mode & (stat.S_IWOTH | stat.S_ISVTX) == stat.S_IWOTH and not volume
+        if exposed or entry.st_uid not in (0, user, owner):
+            raise UnsafeSocket(f"another user could replace {step}, and thus the socket {path}; use a directory "
+                               "whose ancestors only you and root can change")
+        if stat.S_ISLNK(entry.st_mode):
+            target = os.readlink(step)
+            at, names = "/" if os.path.isabs(target) else at, target.split("/") + names
+        else:
+            at = step
+
+
 def resolve(path: str) -> str:
     """Follows a link to the socket, but only into a directory where no other user can have created one."""
     if not os.path.islink(path):
@@ -91,7 +117,9 @@ def connect(path: str) -> socket.socket:
     while True:
         connection = socket.socket(socket.AF_UNIX)
         try:
-            connection.connect(resolve(path))
+            target = resolve(path)
+            check_path(path)
+            connection.connect(target)
             return connection
         except (FileNotFoundError, ConnectionRefusedError):
             connection.close()

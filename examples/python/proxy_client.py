@@ -11,6 +11,7 @@ import json
 import os
 import re
 import socket
+import stat
 import sys
 import time
 
@@ -55,6 +56,8 @@ class Client:
             for address in self.sockets:
                 try:
                     status, body = exchange(address, method, path, payload)
+                except UnsafeSocket as cause:
+                    raise PrimeError("unsafe-socket", "unknown" if ticket else "no", str(cause), ticket) from None
                 except (OSError, http.client.HTTPException) as cause:
                     error = PrimeError("no-response", "unknown" if ticket else "no", f"{address}: {cause}", ticket)
                     continue
@@ -70,8 +73,35 @@ class Client:
             time.sleep(0.2)
 
 
+class UnsafeSocket(Exception):
+    """Another user may control a socket."""
+
+
+def check_path(path: str) -> None:
+    """Raises UnsafeSocket if another user could replace the socket, or a directory or link on the way to it."""
+    user = os.geteuid()
+    owner = os.stat(os.path.dirname(path) or ".").st_uid
+    if os.stat(path).st_uid not in (0, user or owner):
+        raise UnsafeSocket(f"another user serves {path}; remove it, or run as that user")
+    at, names = "/", (path if os.path.isabs(path) else os.path.join(os.getcwd(), path)).split("/")
+    while names:
+        step = os.path.normpath(os.path.join(at, names.pop(0)))
+        above, entry = os.lstat(at), os.lstat(step)
+        volume = above.st_uid == 0 and os.path.ismount(at)  # Kubernetes gives volumes mode 0777
+        exposed = above.st_mode & (stat.S_IWOTH | stat.S_ISVTX) == stat.S_IWOTH and not volume
+        if exposed or entry.st_uid not in (0, user, owner):
+            raise UnsafeSocket(f"another user could replace {step}, and thus the socket {path}; use a directory "
+                               "whose ancestors only you and root can change")
+        if stat.S_ISLNK(entry.st_mode):
+            target = os.readlink(step)
+            at, names = "/" if os.path.isabs(target) else at, target.split("/") + names
+        else:
+            at = step
+
+
 def exchange(address: str, method: str, path: str, payload: bytes) -> tuple[int, bytes]:
     """Sends one request, and returns the status and the body of the response."""
+    check_path(address)
     with socket.socket(socket.AF_UNIX) as unix:
         unix.settimeout(40)  # a working proxy responds within 30 seconds
         unix.connect(address)

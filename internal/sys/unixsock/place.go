@@ -5,7 +5,8 @@
 // in the folder is a symbolic link to it. Whoever dials names the folder in either case.
 //
 // Permissions are 0600, and both sides also ask the kernel who is at the other end: a connection from anybody but the owner
-// or root is closed, and a client does not speak to a socket that somebody else serves.
+// or root is closed, and a client does not speak to a socket that somebody else serves. Both sides refuse a
+// directory whose path another user could redirect.
 package unixsock
 
 import (
@@ -85,7 +86,7 @@ func checkDir(dir string, uid uint32) error {
 		return fmt.Errorf("%s must be a directory with mode 0700 that belongs to user %d: remove it, or use a data "+
 			"directory with a shorter path", dir, uid)
 	}
-	return nil
+	return CheckAncestors(dir)
 }
 
 // makeDir creates a directory that passes checkDir, unless it exists. If root creates it, it belongs to uid.
@@ -105,9 +106,10 @@ func makeDir(dir string, uid uint32) error {
 // CheckDirectory refuses a directory in which another user could bind a socket's path while its server is down. The
 // sticky bit does not prevent that. Root, this process's user and the owner of dataDir, which may be "", are trusted.
 // So is the group, which Kubernetes' fsGroup makes a writer. dataDir itself passes: its writers control the replica.
+// Every directory must also pass CheckAncestors.
 func CheckDirectory(dir, dataDir string) error {
 	if dataDir != "" && filepath.Clean(dir) == filepath.Clean(dataDir) {
-		return nil
+		return CheckAncestors(dir)
 	}
 	info, err := vfs.Stat(dir)
 	if err != nil {
@@ -117,14 +119,13 @@ func CheckDirectory(dir, dataDir string) error {
 	if data, err := vfs.Stat(dataDir); dataDir != "" && err == nil && owner(data) == owner(info) {
 		uid = owner(data)
 	}
-	const refusal = "another user could replace a socket in %q: %s; use a private directory, or %s"
 	switch {
 	case info.Mode()&0o002 != 0:
 		return fmt.Errorf(refusal, dir, "all users can write to it", "run chmod o-w on it unless it is shared")
 	case !trusted(owner(info), uid):
 		return fmt.Errorf(refusal, dir, fmt.Sprint("it belongs to user ", owner(info)), "run as that user")
 	}
-	return nil
+	return CheckAncestors(dir)
 }
 
 // follow is where to dial: the socket in the folder, or what the link there points to, if that is in a directory that only

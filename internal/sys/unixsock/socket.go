@@ -1,6 +1,7 @@
 package unixsock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,9 @@ type Listener struct {
 func Check(folder, name string) error {
 	p, err := locate(folder, name)
 	if err != nil {
+		return err
+	}
+	if err := CheckAncestors(folder); err != nil {
 		return err
 	}
 	if p.indirect() {
@@ -76,6 +80,9 @@ func socketAt(path string) (string, error) {
 func Listen(folder, name string) (*Listener, error) {
 	p, err := locate(folder, name)
 	if err != nil {
+		return nil, err
+	}
+	if err := CheckAncestors(folder); err != nil {
 		return nil, err
 	}
 	if p.indirect() {
@@ -198,8 +205,8 @@ func (l *Listener) Close() error {
 	return l.inner.Close() // removes the socket, too
 }
 
-// Dial connects to the socket of this name in folder. ErrNotRunning means that nobody serves it. Whoever answers is the
-// folder's owner or root.
+// Dial connects to the socket of this name in folder. ErrNotRunning means that nobody serves it. The server must be this
+// process's user or root. Root also accepts the directory's owner.
 func Dial(ctx context.Context, folder, name string) (vnet.Stream, error) {
 	p, err := locate(folder, name)
 	if err != nil {
@@ -207,6 +214,9 @@ func Dial(ctx context.Context, folder, name string) (vnet.Stream, error) {
 	}
 	path, err := p.follow()
 	if err != nil {
+		return nil, err
+	}
+	if err := CheckAncestors(folder); err != nil {
 		return nil, err
 	}
 	c, err := vnet.Dial(ctx, nil, "unix", path)
@@ -223,9 +233,11 @@ func Dial(ctx context.Context, folder, name string) (vnet.Stream, error) {
 		_ = c.Close()
 		return nil, fmt.Errorf("%s is not a Unix socket", path)
 	}
+	// A Listener admits no other user than root, so a server that does may have replaced the whole directory.
+	expected := cmp.Or(uint32(os.Geteuid()), p.uid)
 	uid, err := peerUID(conn)
-	if err == nil && !trusted(uid, p.uid) && uid != uint32(os.Geteuid()) {
-		err = fmt.Errorf("user %d serves %s, which belongs to user %d: not trusted", uid, path, p.uid)
+	if err == nil && !trusted(uid, expected) {
+		err = fmt.Errorf("user %d serves %s instead of user %d: not trusted; stop that process", uid, path, expected)
 	}
 	if err != nil {
 		_ = conn.Close()

@@ -56,7 +56,12 @@ func TestSocketInSharedDirectory(t *testing.T) {
 	}
 	check(t, os.Chmod(dir, 0o777))
 	refused("chmod o-w")
-	l, _, err := Endpoint{Socket: filepath.Join(dir, "new", "s")}.Open() // as in the sidecar's emptyDir
+	below := Endpoint{Socket: filepath.Join(dir, "new", "s")}
+	if _, _, err := below.Open(); err == nil || !strings.Contains(err.Error(), "all users can rename") {
+		t.Errorf("a subdirectory that any user can replace: %v", err)
+	}
+	check(t, os.Chmod(dir, 0o777|os.ModeSticky))
+	l, _, err := below.Open()
 	check(t, err)
 	check(t, l.Close())
 	if os.Geteuid() == 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-tpm/tpm2/transport"
 	"github.com/google/go-tpm/tpm2/transport/linuxtpm"
 
+	"github.com/primebft/prime/internal/sys/unixsock"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/internal/sys/vnet"
 )
@@ -28,6 +29,9 @@ func with(ctx context.Context, path string, do func(transport.TPM) error) error 
 		return explain(path, err)
 	}
 	if info.Mode()&fs.ModeSocket != 0 {
+		if err := unixsock.CheckAncestors(path); err != nil {
+			return explain(path, err)
+		}
 		return explain(path, do(socket{ctx, path}))
 	}
 	device, err := linuxtpm.Open(path)
