@@ -36,7 +36,7 @@ func TestTransferUnderLoad(t *testing.T) {
 	c.set("node.toml", "store_bytes", fmt.Sprintf("%q", cmp.Or(os.Getenv("PRIME_LARGE"), "32MiB")))
 	c.start(1, 2, 3, 4)
 	load := spawn(t, "prime", "bench", "--dir", c.dir, "--origin", "1", "--rate", "100", "--payload", "3000",
-		"--duration", "1h")
+		"--duration", "1h", "--write-to-service")
 	defer load.Kill()
 	wait.Within(t, 5*patience, func() error { return unless(c.status(1).Checkpoints.Stable > 0, "no checkpoint") })
 	t.Run("replica", c.wipeUnderLoad)
