@@ -11,6 +11,7 @@ import (
 
 	"github.com/ThalesGroup/crypto11"
 	"github.com/miekg/pkcs11"
+	"github.com/primebft/prime/internal/sys/textfile"
 	"github.com/primebft/prime/internal/sys/vfs"
 	pkcs11uri "github.com/stefanberger/go-pkcs11uri"
 )
@@ -80,7 +81,7 @@ func readPIN(uri *pkcs11uri.Pkcs11URI) (string, error) {
 	}
 	defer f.Close()
 	pin, err := vfs.ReadAll(f, vfs.MaxSecret)
-	return strings.TrimRight(string(pin), "\r\n"), err // editors add a line break
+	return strings.TrimRight(string(textfile.Text(pin)), "\n"), err // editors add a line break
 }
 
 // attributes returns the values of the URI attributes that describe a token, its slot and its library.

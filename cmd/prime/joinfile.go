@@ -18,6 +18,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/textfile"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -110,7 +111,12 @@ func readJoinFile(name string, in io.Reader) (f joinFile, err error) {
 	if err != nil {
 		return f, err
 	}
-	if json.Unmarshal(text, &f) != nil || f.Operators.Validate() != nil { // their errors could quote a private key
+	text = textfile.Text(text)
+	err = textfile.ExplainJSON(text, json.Unmarshal(text, &f))
+	if _, edited := errors.AsType[*textfile.Fault](err); edited {
+		return f, err
+	}
+	if err != nil || f.Operators.Validate() != nil { // their errors could quote a private key
 		return f, errors.New("the file is damaged, or of another kind")
 	}
 	return f, f.Operators.CheckNew()

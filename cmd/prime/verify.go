@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/textfile"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/receipt"
 )
@@ -104,7 +106,7 @@ func (c *verifyCmd) Run(g *globals) error {
 	}
 	if c.Payload != nil && (verdict.Signers != nil || errors.Is(err, receipt.ErrRetired)) {
 		if mismatch := r.CheckPayload(payload); mismatch != nil {
-			verdict, err = receipt.Verdict{}, mismatch
+			verdict, err = receipt.Verdict{}, explainMismatch(r, payload, mismatch)
 		}
 		r.Update = sha256.Sum256(payload)
 	}
@@ -136,6 +138,17 @@ func (c *verifyCmd) readPayload(g *globals) ([]byte, error) {
 		err = errors.New("standard input is larger than any update (1 MiB); pass only the submitted bytes")
 	}
 	return payload, err
+}
+
+// explainMismatch names the cause if the receipt covers the payload's text, but not its bytes. That is no match,
+// because an application may distinguish the two.
+func explainMismatch(r *receipt.Receipt, payload []byte, mismatch error) error {
+	text := textfile.Text(payload)
+	if r.CheckPayload(text) != nil && r.CheckPayload(bytes.TrimSuffix(text, []byte("\n"))) != nil {
+		return mismatch
+	}
+	return fmt.Errorf("%w: it differs from the update only in line ends, a byte order mark or UTF-16 encoding; pass "+
+		"the exact bytes, for example as --payload TEXT", receipt.ErrPayload)
 }
 
 // readReceipt reads a receipt's file.

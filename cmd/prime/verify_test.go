@@ -134,4 +134,10 @@ func TestCompactReceipt(t *testing.T) {
 			t.Errorf("%q: %+v", other, r)
 		}
 	}
+	for name, text := range windowsForms("x\n") {
+		r := command(append(args, "--payload", text)...)
+		if r.code != exitFailed || !strings.Contains(r.out+r.err, "only in line ends") {
+			t.Errorf("%s: %+v", name, r)
+		}
+	}
 }

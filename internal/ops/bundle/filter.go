@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/primebft/prime/internal/sys/secret"
+	"github.com/primebft/prime/internal/sys/textfile"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -70,6 +71,7 @@ func (f *filter) learn(path string) {
 	if err != nil {
 		return
 	}
+	text = textfile.Text(text)
 	for line := range bytes.Lines(text) {
 		if line = bytes.TrimSpace(line); !bytes.HasPrefix(line, []byte("#")) { // what a key is for may be said
 			f.keep(line)

@@ -3,8 +3,10 @@
 package textfile
 
 import (
+	"bufio"
 	"bytes"
 	"fmt"
+	"io"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -22,6 +24,17 @@ var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 func Text(data []byte) []byte {
 	data, _, _ = transform.Bytes(encoding.BOMOverride(transform.Nop), data) // the decoders replace invalid input
 	return []byte(lineEnds.Replace(string(data)))
+}
+
+// Stream decodes a stream as Text decodes a file, but keeps its line ends. Without a byte order mark, it changes no
+// byte. It waits for the first byte, and returns the error of that read.
+func Stream(from io.Reader) (io.Reader, error) {
+	in := bufio.NewReader(from)
+	first, err := in.Peek(1)
+	if err != nil || first[0] < 0xef { // the decoder would hold back a first line of two bytes
+		return io.MultiReader(in), err // hides this buffer, which a caller's bufio.Reader would adopt with its size
+	}
+	return transform.NewReader(in, encoding.BOMOverride(transform.Nop)), nil
 }
 
 // Words returns the text of a list or a script, without quotes, # comments, and the byte order marks of files that
