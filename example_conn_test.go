@@ -33,7 +33,7 @@ func ExampleReplica_Conn() {
 
 	key := client.NewKey()
 	settings := settingsFor(key)
-	settings.Auth, settings.NoReplicaUpdates = config.AuthClient, false // like prime init --replicas-submit
+	settings.AllowReplicaUpdates = true // like prime init --replicas-submit
 	cluster, members := makeCluster(filepath.Join(dir, "cluster"), settings)
 
 	var replicas []*prime.Replica

@@ -41,7 +41,7 @@ type Cluster struct {
 	Epoch        uint32     // number of this configuration, from 1
 	Rules        int        // what replicas do; 0 is ReleaseRules, and NewestRules in a new cluster
 	F, K         int        // f compromised, k unavailable
-	Auth         Auth       // leave it empty for Create and Join, which then also set NoReplicaUpdates
+	Auth         Auth       // empty is AuthClient for Create and Join
 	Verification string     // VerificationRule
 	Proof        Proof      // what challenges a new leader; empty is ProofList
 	AnyClient    bool       // any key may be a client; otherwise only those listed
@@ -65,7 +65,11 @@ type Cluster struct {
 	Readers   [][32]byte // Ed25519 public keys that may read; replicas' own keys always may
 
 	// NoReplicaUpdates is replicas_submit = false: the application gets no update under a replica's own key.
+	// Create and Join set it, unless AllowReplicaUpdates is set or Auth is AuthReplica.
 	NoReplicaUpdates bool
+	// AllowReplicaUpdates is prime init --replicas-submit for Create and Join, which clear it. It is not stored, and
+	// does not override NoReplicaUpdates.
+	AllowReplicaUpdates bool
 
 	// RotatedFrom is the Digest of the configuration since which only key rotations and resets have begun epochs. It lets
 	// a signed change survive rotations. It is zero before rules 8, in a new cluster, and after a change by operators.

@@ -99,7 +99,8 @@ func TestOnlyPrivateKeysAreCalledKey(t *testing.T) {
 func TestEveryFieldIsASetting(t *testing.T) {
 	t.Parallel()
 	tables(t, &Node{}, nodeSettings, nil)
-	tables(t, &Cluster{}, clusterSettings, []string{"AnyClient", "Clients", "AnyReader", "Readers", "Replicas", "ID"})
+	tables(t, &Cluster{}, clusterSettings, []string{"AnyClient", "Clients", "AnyReader", "Readers", "Replicas", "ID",
+		"AllowReplicaUpdates"})
 	tables(t, &Replica{}, publicSettings, []string{"LocalAddress", "FormerAddress", "PublicKey", "ShareKey", "Identity"})
 	tables(t, &Replica{}, ownReplicaSettings, []string{"PublicKey", "DealingKey", "FormerAddress"}) // hex32 has no pointer
 }

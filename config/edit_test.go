@@ -222,7 +222,8 @@ func TestDifferencesAreComplete(t *testing.T) {
 	varied := 0
 	vary(reflect.ValueOf(&is).Elem(), "", func(field string) {
 		varied++
-		shared := !strings.HasSuffix(field, "LocalAddress") && !strings.HasSuffix(field, "FormerAddress")
+		shared := !strings.HasSuffix(field, "LocalAddress") && !strings.HasSuffix(field, "FormerAddress") &&
+			!strings.HasSuffix(field, "AllowReplicaUpdates")
 		if (len(was.Differences(is)) > 0) != shared || (len(is.Differences(was)) > 0) != shared {
 			t.Errorf("%s is shown: %v", field, !shared)
 		}

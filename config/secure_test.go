@@ -15,7 +15,7 @@ func TestNewClustersAreSecure(t *testing.T) {
 	for given, want := range map[access]access{
 		{}:                  {AuthClient, false, true},
 		{anyClient: true}:   {AuthClient, true, true},
-		{auth: AuthClient}:  {auth: AuthClient},
+		{auth: AuthClient}:  {AuthClient, false, true},
 		{auth: AuthReplica}: {auth: AuthReplica},
 	} {
 		c := Cluster{Name: "new", Auth: given.auth, AnyClient: given.anyClient, Limits: DefaultLimits()}
@@ -32,6 +32,20 @@ func TestNewClustersAreSecure(t *testing.T) {
 			stored, err := LoadCluster(filepath.Join(dir, ClusterFile))
 			if got := (access{stored.Auth, stored.AnyClient, stored.NoReplicaUpdates}); err != nil || got != want {
 				t.Errorf("%+v is stored as %+v, want %+v: %v", given, got, want, err)
+			}
+		}
+	}
+}
+
+func TestExplicitClientAuthIsSecure(t *testing.T) {
+	t.Parallel()
+	for _, auth := range []Auth{"", AuthClient} {
+		for _, optOut := range []bool{false, true} {
+			c := Cluster{Name: "new", Auth: auth, AllowReplicaUpdates: optOut, Limits: DefaultLimits(),
+				Replicas: []Replica{Addresses(1, BasePort, Host{Host: "192.0.2.1"})}}
+			c, err := Create(filepath.Join(t.TempDir(), "c"), c, LAN())
+			if err != nil || c.Auth != AuthClient || c.IsSecure() == optOut || c.AllowReplicaUpdates {
+				t.Errorf("Auth %q and AllowReplicaUpdates %t give %q, secure %t: %v", auth, optOut, c.Auth, c.IsSecure(), err)
 			}
 		}
 	}

@@ -68,7 +68,7 @@ func newCluster(t *testing.T, edit func(*config.Limits)) *cluster {
 	base, err := ports.Reserve(8)
 	must(t, err)
 	plan := config.Cluster{Name: "database", F: 1, Auth: config.AuthClient, AnyClient: true, AnyReader: true,
-		Limits: config.DefaultLimits()}
+		AllowReplicaUpdates: true, Limits: config.DefaultLimits()}
 	if plan.Limits.CheckpointOrdinals, plan.Limits.OrdinalWindow = 8, 8; edit != nil {
 		edit(&plan.Limits)
 	}

@@ -69,6 +69,7 @@ func Create(tb TB, o Options) (*Cluster, error) {
 	}
 	c := &Cluster{tb: tb, Group: size, Dir: o.Dir, Node: config.Local(), Config: config.Cluster{
 		Name: "test", F: o.F, K: o.K, Auth: config.AuthReplica, AnyClient: true, Limits: config.DefaultLimits(),
+		AllowReplicaUpdates: true, // NoReplicaUpdates alone decides
 	}}
 	if c.Dir == "" {
 		c.Dir = filepath.Join(tb.TempDir(), "cluster")

@@ -51,6 +51,7 @@ func Start[O any, A Answer](ctx context.Context, dir string, g group.Group, auth
 	}
 	if _, err = config.Create(dir, config.Cluster{
 		Name: config.DefaultName, F: g.F(), K: g.K(), Auth: auth, AnyClient: true, Limits: limits, Replicas: members,
+		AllowReplicaUpdates: true,
 	}, config.Local()); err != nil {
 		return nil, err
 	}
