@@ -20,7 +20,7 @@ func NewKey() ed25519.PrivateKey {
 // commands accept. It never replaces a file: if the file exists, the error wraps fs.ErrExist.
 func CreateKey(file string) (ed25519.PrivateKey, error) {
 	key := NewKey()
-	err := config.WriteKey(file, key, fmt.Sprintf("client %x", PublicKey(key)))
+	err := config.WriteClientKey(file, key)
 	if err == nil {
 		err = fsutil.SyncFolder(filepath.Dir(file))
 	}

@@ -22,29 +22,38 @@ import (
 const pemType = "PRIVATE KEY"
 
 // WriteKey writes a private key to a new file that only its owner can read: PEM, PKCS #8, under a comment. It never replaces
-// a file, and returns when the key is on disk. who is named in the comment: "replica r1".
+// a file, and returns when the key is on disk. who is named in the comment: "replica r1". On Linux, root gives the file to
+// the directory's owner, so use it only for the key of the server that runs there.
 func WriteKey(path string, key ed25519.PrivateKey, who string) error {
-	return writeKey(path, key, fmt.Sprintf(
-		"Private key of %s (Ed25519). Whoever reads it can speak as %s: keep it here, mode 0600.\n", who, who))
+	return writeKey(path, key, keyComment(who), 0)
 }
 
-// WriteOperatorKey is WriteKey for an operator, who signs changes of clusters.
+// WriteClientKey is WriteKey for a client or reader. The file belongs to the calling user in every directory.
+func WriteClientKey(path string, key ed25519.PrivateKey) error {
+	return writeKey(path, key, keyComment(fmt.Sprintf("client %x", key.Public())), vfs.KeepOwner)
+}
+
+func keyComment(who string) string {
+	return fmt.Sprintf("Private key of %s (Ed25519). Whoever reads it can speak as %[1]s: keep it here, mode 0600.\n", who)
+}
+
+// WriteOperatorKey is WriteClientKey for an operator, who signs changes of clusters.
 func WriteOperatorKey(path string, key ed25519.PrivateKey) error {
 	err := writeKey(path, key, "Private key of an operator (Ed25519). Whoever reads it can change the cluster: "+
-		"keep it away from the replicas' machines, mode 0600.\n")
+		"keep it away from the replicas' machines, mode 0600.\n", vfs.KeepOwner)
 	if errors.Is(err, fs.ErrExist) {
 		return &Problem{File: path, What: "it exists already, and was not touched", Remedy: "choose another name"}
 	}
 	return err
 }
 
-func writeKey(path string, key ed25519.PrivateKey, comment string) error {
+func writeKey(path string, key ed25519.PrivateKey, comment string, owner fs.FileMode) error {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		return fmt.Errorf("private key for %s: %w", path, err)
 	}
 	text := pem.EncodeToMemory(&pem.Block{Type: pemType, Bytes: der})
-	return fsutil.WriteNew(path, append([]byte(comment), text...), 0o600)
+	return fsutil.WriteNew(path, append([]byte(comment), text...), 0o600|owner)
 }
 
 // ReadKey reads a private key, and refuses one that anybody but its owner can read or write. Errors never show the content.

@@ -16,7 +16,7 @@ import (
 
 // The files that contain the submission key of a forced reconfiguration, and the copy that does not.
 
-const keyFileMode = 0o600
+const keyFileMode = 0o600 | vfs.KeepOwner
 
 const missingKeyRemedy = "submit the file that --out named, or use the --dir of the interrupted command; if the " +
 	"key is lost, update cluster.toml to the survivors' highest epoch " + reconfig.SeeTrustedFiles +

@@ -23,7 +23,7 @@ func serverDir(id int) string { return filepath.Join(clusterDir, fmt.Sprint("ser
 func writeServerDir(notes io.Writer, id int, defFile string) error {
 	dir := serverDir(id)
 	for _, sub := range []string{keysDir, clusterDir} {
-		if err := vfs.MkdirAll(filepath.Join(dir, sub), 0o700); err != nil {
+		if err := vfs.MkdirAll(filepath.Join(dir, sub), 0o700|vfs.KeepOwner); err != nil {
 			return err
 		}
 	}

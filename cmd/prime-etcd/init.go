@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // mostFronts is how many fronts init makes at most; more come by keygen.
@@ -118,7 +119,8 @@ func (c *initCmd) create() (made, error) {
 		m.Replicas = append(m.Replicas, madeReplica{r.ID, replicaFolder(c.Dir, r.ID), r.PeerAddress, r.ClientAddress})
 	}
 	for i, key := range keys {
-		front, err := makeFront(frontFolder(c.Dir, i+1), names[i].Name, cluster.Encode(), key)
+		// The directory's owner runs the replicas, and must not get a key that is root in the store.
+		front, err := makeFront(frontFolder(c.Dir, i+1), 0o700|vfs.KeepOwner, names[i].Name, cluster.Encode(), key)
 		if err != nil {
 			return made{}, errors.Join(err, fsutil.DiscardFolder(c.Dir))
 		}

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 
 	"github.com/primebft/prime/client"
@@ -57,7 +58,7 @@ func (c *keygenCmd) Run(on *commandline.Invocation) error {
 		}
 		cluster = addressbook.Encode(loaded)
 	}
-	front, err := makeFront(c.Dir, c.Name, cluster, client.NewKey())
+	front, err := makeFront(c.Dir, 0o700, c.Name, cluster, client.NewKey())
 	if err != nil {
 		return err
 	}
@@ -78,8 +79,9 @@ func (c *keygenCmd) Run(on *commandline.Invocation) error {
 }
 
 // makeFront creates the directory of a frontend. cluster is its cluster.toml, or nil if there is none yet.
-func makeFront(dir, frontName string, cluster []byte, key ed25519.PrivateKey) (madeFront, error) {
-	err := fsutil.NewFolder(dir, 0o700, func(tmp string) error {
+func makeFront(dir string, mode fs.FileMode, frontName string, cluster []byte,
+	key ed25519.PrivateKey) (madeFront, error) {
+	err := fsutil.NewFolder(dir, mode, func(tmp string) error {
 		line := etcdconf.EncodeFrontends(etcdconf.Frontend{Key: client.PublicKey(key), Name: frontName})
 		err := errors.Join(config.WriteKey(filepath.Join(tmp, keyFile), key, "a front of "+name),
 			fsutil.WriteNew(filepath.Join(tmp, publicFile), line, 0o644))

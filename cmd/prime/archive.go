@@ -150,7 +150,7 @@ func (c *archiveCmd) write(g *globals, a *keyarchive.Archive) error {
 		}
 		return vfs.WriteDurably(target, writeTo)
 	}
-	err = fsutil.WriteNew(c.File, data, 0o600)
+	err = fsutil.WriteNew(c.File, data, 0o600|vfs.KeepOwner)
 	if errors.Is(err, fs.ErrExist) {
 		return &config.Problem{File: c.File, What: "it exists already, and was left unchanged",
 			Remedy: "move it away, or choose another name"}

@@ -70,7 +70,7 @@ func (c *reportCmd) Run(g *globals) error {
 	if name == "" {
 		name = options.Name + ".tar.gz"
 	}
-	file, err := vfs.OpenOS(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := vfs.OpenOS(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600|vfs.KeepOwner)
 	if errors.Is(err, os.ErrExist) {
 		return usageError(fmt.Errorf("--out: %s exists; choose another name", name))
 	}

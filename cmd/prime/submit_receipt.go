@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/outcome"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/receipt"
 )
 
@@ -73,7 +74,7 @@ func (c *submitCmd) outsider() (none client.Config, cluster config.Cluster, err 
 
 // checkReceiptFile demands that the receipt's file can be made.
 func (c *submitCmd) checkReceiptFile() error {
-	switch err := fsutil.WriteNew(c.Receipt, nil, 0o600); {
+	switch err := fsutil.WriteNew(c.Receipt, nil, 0o600|vfs.KeepOwner); {
 	case errors.Is(err, fs.ErrExist):
 		return usageError(fmt.Errorf("--receipt: %s already exists, so nothing was submitted; choose another name",
 			c.Receipt))
@@ -122,7 +123,7 @@ func (c *submitCmd) writeReceipt(g *globals, result client.Result) error {
 		fmt.Fprintf(g.err, "prime: %s does not name the update, because a signer's version is too old; upgrade the "+
 			"replicas\n", c.Receipt)
 	}
-	if err := fsutil.WriteNew(c.Receipt, r.Encode(), 0o600); err != nil {
+	if err := fsutil.WriteNew(c.Receipt, r.Encode(), 0o600|vfs.KeepOwner); err != nil {
 		return err
 	}
 	return fsutil.SyncFolder(filepath.Dir(c.Receipt))

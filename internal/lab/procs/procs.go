@@ -104,7 +104,7 @@ func (o *Options) create(dir string) (*Cluster, error) {
 	}
 	plan := config.Cluster{
 		Name: config.DefaultName, F: o.Group.F(), K: o.Group.K(), Auth: o.Auth, Proof: o.Proof, AnyClient: true, Limits: o.Limits,
-		Replicas: members, AnyReader: o.AnyReader,
+		Replicas: members, AnyReader: o.AnyReader, AllowReplicaUpdates: true,
 	}
 	var keys []ed25519.PrivateKey
 	for range o.SecureClients {
@@ -130,7 +130,7 @@ func (o *Options) create(dir string) (*Cluster, error) {
 	}
 	c := &Cluster{Dir: dir, Config: made, ClientKeys: keys}
 	if len(keys) > 0 { // so that a cluster that is kept can be used
-		err = config.WriteKey(filepath.Join(dir, config.ClientKeyFile), keys[0], "a client")
+		err = config.WriteClientKey(filepath.Join(dir, config.ClientKeyFile), keys[0])
 	}
 	return c, errors.Join(err, o.vary(c))
 }

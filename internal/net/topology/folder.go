@@ -103,7 +103,7 @@ func New(t Topology) (*Topology, map[int]ed25519.PrivateKey, error) {
 // Create makes the folder of a network, or nothing at all: dir/topology.toml, dir/operators.toml, and for every
 // node with a key in keys a folder dir/n1, dir/n2 … that Open reads once enough operators have signed.
 func Create(dir string, t *Topology, operators reconfig.Operators, keys map[int]ed25519.PrivateKey) error {
-	err := fsutil.NewFolder(dir, 0o755, func(tmp string) error {
+	err := fsutil.NewFolder(dir, 0o755|vfs.KeepOwner, func(tmp string) error {
 		return errors.Join(fsutil.WriteNew(filepath.Join(tmp, reconfig.OperatorsFile), operators.Encode(), 0o644),
 			Update(tmp, t, operators, keys))
 	})

@@ -51,7 +51,7 @@ func Take(ctx context.Context, path string, o Options) error {
 	if _, err := vfs.Lstat(path); err == nil {
 		return fmt.Errorf("%s: %w", path, fs.ErrExist)
 	}
-	work, err := vfs.MkdirTemp(filepath.Dir(path), "."+filepath.Base(path)+".new-")
+	work, err := vfs.MkdirTempMode(filepath.Dir(path), "."+filepath.Base(path)+".new-", 0o700|vfs.KeepOwner)
 	if err != nil {
 		return fmt.Errorf("cannot create %s: %s", path, fsutil.Reason(err))
 	}

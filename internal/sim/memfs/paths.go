@@ -116,7 +116,7 @@ func (m *FS) OpenFile(path string, flag int, perm fs.FileMode) (opened vfs.File,
 		case p.node == nil && flag&os.O_CREATE == 0:
 			return syscall.ENOENT
 		case p.node == nil:
-			p.node = newInode(perm&^umask, p.dir.device)
+			p.node = newInode(perm&^(umask|vfs.KeepOwner), p.dir.device)
 			m.change(edit{p.dir, p.name, p.node})
 		case flag&os.O_EXCL != 0:
 			return syscall.EEXIST
@@ -167,7 +167,7 @@ func (m *FS) ReadDir(dir string) (entries []fs.DirEntry, err error) {
 // Mkdir implements vfs.FS.
 func (m *FS) Mkdir(dir string, perm fs.FileMode) error {
 	return m.at(Op{Kind: vfs.KindMkdir, Path: dir}, false, func(p place) error {
-		return m.add(p, newInode(fs.ModeDir|perm&^umask, p.dir.device))
+		return m.add(p, newInode(fs.ModeDir|perm&^(umask|vfs.KeepOwner), p.dir.device))
 	})
 }
 

@@ -42,7 +42,7 @@ func fillEmpty(dir string, mode fs.FileMode, fill func(tmp string) error, allowe
 		return errTaken
 	}
 	tmp := filepath.Join(dir, stagingDir)
-	if err := errors.Join(vfs.RemoveAll(tmp), vfs.Mkdir(tmp, 0o700)); err != nil {
+	if err := errors.Join(vfs.RemoveAll(tmp), vfs.Mkdir(tmp, 0o700|mode&vfs.KeepOwner)); err != nil {
 		return &Fault{"it cannot be written: " + Reason(err), "correct --dir or its permissions"}
 	}
 	defer vfs.RemoveAll(tmp)
@@ -52,7 +52,7 @@ func fillEmpty(dir string, mode fs.FileMode, fill func(tmp string) error, allowe
 	if err := moveEntries(tmp, dir); err != nil {
 		return err
 	}
-	_ = d.Chmod(mode) // a volume may belong to another user; private files have their own mode
+	_ = d.Chmod(mode &^ vfs.KeepOwner) // a volume may belong to another user; private files have their own mode
 	return errors.Join(vfs.Remove(tmp), d.Sync())
 }
 

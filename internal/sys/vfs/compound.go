@@ -78,8 +78,11 @@ func CreateTemp(dir, pattern string) (f File, err error) {
 }
 
 // MkdirTemp is os.MkdirTemp.
-func MkdirTemp(dir, pattern string) (string, error) {
-	return makeTemp(dir, pattern, func(path string) error { return Mkdir(path, 0o700) })
+func MkdirTemp(dir, pattern string) (string, error) { return MkdirTempMode(dir, pattern, 0o700) }
+
+// MkdirTempMode is MkdirTemp with the given permissions.
+func MkdirTempMode(dir, pattern string, perm fs.FileMode) (string, error) {
+	return makeTemp(dir, pattern, func(path string) error { return Mkdir(path, perm) })
 }
 
 // tempAttempts is how many random names are tried.

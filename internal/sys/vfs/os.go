@@ -10,8 +10,13 @@ import (
 )
 
 // OS is the operating system's file system. On Linux, a file or directory that root creates in another user's directory
-// belongs to that user, and root follows that user's links only to files that the user can access.
+// belongs to that user, unless it has KeepOwner. Root follows that user's links only to files that the user can access.
 type OS struct{}
+
+// KeepOwner is added to the permissions of a new file or directory that must stay with root in another user's directory.
+// It is for everything private that a service does not need itself, such as the keys of operators and clients. The
+// directory cannot decide this: its owner can make it look like a replica's.
+const KeepOwner = fs.ModeExclusive
 
 // ErrOwner is wrapped by a permission error for a file of another user.
 var ErrOwner = errors.New("run as that user, or correct the owner with chown -R")
@@ -56,7 +61,7 @@ func (OS) ReadDir(dir string) ([]fs.DirEntry, error) {
 // Mkdir implements FS.
 func (OS) Mkdir(dir string, perm fs.FileMode) error {
 	err := change(dir, func(dir string) error { return os.Mkdir(dir, perm) })
-	if err == nil {
+	if err == nil && perm&KeepOwner == 0 {
 		Give(dir)
 	}
 	return err

@@ -176,7 +176,7 @@ func (e *entry) open(flag int, perm fs.FileMode) (int, error) {
 			return -1, err
 		}
 		fd, err := openAt(e.dir, e.name, flag|unix.O_EXCL, perm)
-		if err == nil {
+		if err == nil && perm&KeepOwner == 0 {
 			e.give(fd)
 		}
 		if err != unix.EEXIST || flag&unix.O_EXCL != 0 {

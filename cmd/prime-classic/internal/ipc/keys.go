@@ -145,7 +145,7 @@ func (o Owner) Generate(dir string) (bool, error) {
 		}
 		text := fmt.Appendf(nil, "%X\n%X\n%X\n%X\n%X\n%X\n%X\n%X\n", k.N, k.E, k.D, k.Primes[0], k.Primes[1],
 			k.Precomputed.Dp, k.Precomputed.Dq, k.Precomputed.Qinv)
-		if err := fsutil.WriteNew(o.PrivateFile(dir), text, 0o600); err != nil {
+		if err := fsutil.WriteNew(o.PrivateFile(dir), text, 0o600|vfs.KeepOwner); err != nil {
 			return false, err
 		}
 	}
