@@ -1,6 +1,7 @@
 package follower
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/primebft/prime/internal/proto/clock"
@@ -12,10 +13,18 @@ import (
 const mostHeld = 16 << 20
 
 // A sender may owe a certified ordinal for a time that doubles whenever one is replaced for that, between these two.
-// It shrinks only when an ordinal has come, so that it grows until the largest does: by a sixty-fourth, or see wasSlow.
+// It never shrinks while an ordinal is missing, so that it grows until the largest comes. Afterwards it shrinks by a
+// sixty-fourth, and see wasSlow, delivered and relax.
 const (
 	leastPatience = 20 * time.Millisecond
 	mostPatience  = 10 * time.Second
+)
+
+// While no sender owes records, the patience halves in each patienceHalfLife. One slow answer keeps it above
+// idlePatience only for records that are large enough to need that.
+const (
+	patienceHalfLife = 2 * time.Second
+	idlePatience     = time.Second
 )
 
 // slowestRate is the lowest rate in bytes per second at which a follower makes progress. A reader's connection times
@@ -24,8 +33,11 @@ const slowestRate = 4000
 
 // patienceLimit returns the longest time that a sender may get. That is mostPatience, unless an answer with the missing
 // records needs longer at slowestRate, as it can if many readers share a replica's network.reader_bits.
-func (s *State) patienceLimit() time.Duration {
-	return max(mostPatience, time.Duration(min(s.Missing(), BatchBytes))*time.Second/slowestRate)
+func (s *State) patienceLimit() time.Duration { return max(mostPatience, s.slowestAnswer()) }
+
+// slowestAnswer returns the time of an answer with the missing records at slowestRate.
+func (s *State) slowestAnswer() time.Duration {
+	return time.Duration(min(s.Missing(), BatchBytes)) * time.Second / slowestRate
 }
 
 // slowAnswer is a time after which the next sender takes over although this one was in time. Patience shrinks slowly
@@ -51,6 +63,10 @@ type sender struct {
 	slow   group.Set // the senders that were slow since one has brought an ordinal quickly
 
 	patience time.Duration
+	before   time.Duration // the patience before a sender was late for the missing ordinals; 0: none was
+	needed   time.Duration // twice the time that the last ordinals took
+	idleFrom clock.Instant // when those came; 0 while a sender owes more
+	idle     time.Duration // the time without such a debt that has yet to halve the patience
 	owes     uint64        // what was certified when its time began; 0: nothing
 	since    clock.Instant // when that was
 	had      uint64        // the last ordinal that was verified then
@@ -86,6 +102,7 @@ func (s *State) askRecords(now clock.Instant) (due clock.Instant) {
 	if late := from.owes != 0 && now >= from.deadline(); late && from.attempt.Trial {
 		from.spent = true
 	} else if late {
+		from.before = cmp.Or(from.before, from.patience)
 		from.spent, from.patience = true, min(2*from.patience, s.patienceLimit())
 	}
 	if !s.chooseSender(now) {
@@ -109,11 +126,37 @@ func (s *State) askRecords(now clock.Instant) (due clock.Instant) {
 	}
 	if from.owes == 0 {
 		from.owes, from.since, from.had, from.sent = t.top(), now, t.verifiedTo(), 0
+		s.relax(now)
 		if from.patience > mostPatience {
 			from.patience = min(from.patience, s.patienceLimit())
 		}
 	}
 	return from.deadline()
+}
+
+// delivered follows the answer that completes what a sender owed. If that was quick, the senders that were late before
+// it were at fault and not the links, so their doublings are undone.
+func (f *sender) delivered(now clock.Instant, took time.Duration) {
+	f.needed, f.idleFrom = 2*max(took, f.longest), now
+	if f.before != 0 {
+		f.patience, f.before = min(f.patience, max(f.before, f.needed)), 0
+	}
+}
+
+// relax shrinks the patience for the time in which no records were missing, so that a quiet cluster forgets a pause of
+// the network.
+func (s *State) relax(now clock.Instant) {
+	from := &s.stream.sender
+	if from.idleFrom == 0 {
+		return
+	}
+	idle := from.idle + now.Sub(from.idleFrom)
+	from.idleFrom, from.idle = 0, idle%patienceHalfLife
+	least := max(leastPatience, min(from.needed, max(idlePatience, s.slowestAnswer())))
+	if s.bulk {
+		least = max(least, bulkPatience)
+	}
+	from.patience = min(from.patience, max(least, from.patience>>(idle/patienceHalfLife)))
 }
 
 // deadline is when the sender loses its place if it still owes records.
@@ -171,7 +214,7 @@ func (t *stream) hearRecords(now clock.Instant, id group.ID, a *Answer) {
 	}
 	t.forgetful = t.forgetful.Without(id)
 	had, slow := t.verified, from.owes != 0 && now >= from.since.Add(slowAnswer)
-	took := now.Sub(from.since)
+	owed, took := from.owes != 0, now.Sub(from.since)
 	if slow {
 		t.wasSlow(took)
 	}
@@ -190,6 +233,9 @@ func (t *stream) hearRecords(now clock.Instant, id group.ID, a *Answer) {
 		from.spent, from.patience = true, min(from.patience, max(from.patience/2, 2*from.longest))
 	} else if !slow && t.verified > had {
 		from.slow = 0
+	}
+	if owed && from.owes == 0 && t.verified > had {
+		from.delivered(now, took)
 	}
 	if t.joinAhead(); slow && t.verified > had {
 		t.beginRanges(took)

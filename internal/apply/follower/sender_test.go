@@ -109,8 +109,8 @@ func TestAnswerThatTakesAMinute(t *testing.T) {
 	}
 	now := clock.Instant(200 * time.Second)
 	s.stream.certified = append(s.stream.certified, Digest{Bytes: 1000})
-	if due := s.askRecords(now); due != now.Add(mostPatience) {
-		t.Errorf("the sender gets %v for 1,000 bytes, want %v", due.Sub(now), mostPatience)
+	if due := s.askRecords(now); due > now.Add(mostPatience) {
+		t.Errorf("the sender gets %v for 1,000 bytes, want at most %v", due.Sub(now), mostPatience)
 	}
 }
 
@@ -119,5 +119,86 @@ func TestBarelyTimelySenderIsReplaced(t *testing.T) {
 	t.Parallel()
 	if got := takenIn(connected(FromBeginning), 300, 60, 1, by(18, 1, 1, 1)); got < 60 {
 		t.Errorf("%d of 60 ordinals in 300 ms; r1 alone sends 15", got)
+	}
+}
+
+// quietCluster orders single ordinals of 100 bytes for a follower.
+type quietCluster struct {
+	*State
+	now   time.Duration
+	chain app.Chain
+}
+
+// order certifies one ordinal after a pause, and returns how long the follower takes to get it. delay is the time of an
+// answer with records, by replica and by the time since the certification.
+func (c *quietCluster) order(pause time.Duration, delay func(id group.ID, since time.Duration) time.Duration) (
+	took time.Duration) {
+	c.now += pause
+	records := []app.Record{{Ordinal: c.stream.taken + 1, Index: 1, Total: 1, Payload: make([]byte, 100)}}
+	c.chain.Add(records[0])
+	c.stream.certified = append(c.stream.certified, Digest{c.chain.Sum, Size(records)})
+	c.stream.sender.number = 0 // the open question is asked again, so that every answer has its delay
+	var open Question
+	for arrives := time.Duration(0); ; took += time.Millisecond {
+		for _, q := range asked(c.State, c.now+took, Records) {
+			open, arrives = q, took+delay(q.To, took)
+		}
+		if took >= arrives {
+			c.Hear(clock.Instant(c.now+took), open.To, &Answer{Topic: Records, Number: open.Number, Records: records})
+		}
+		if len(c.Take()) > 0 {
+			c.now += took
+			c.Advance(clock.Instant(c.now))
+			return took
+		}
+	}
+}
+
+// pausedSender is the delay while the current sender is paused, and the others take a given time.
+func (c *quietCluster) pausedSender(usual time.Duration) func(group.ID, time.Duration) time.Duration {
+	paused := c.stream.sender.id
+	return func(id group.ID, _ time.Duration) time.Duration {
+		if id == paused {
+			return time.Hour
+		}
+		return usual
+	}
+}
+
+func TestPausesDoNotAccumulate(t *testing.T) {
+	t.Parallel()
+	for _, usual := range []time.Duration{time.Millisecond, 100 * time.Millisecond} {
+		c := &quietCluster{State: connected(FromBeginning)}
+		c.order(time.Second, c.pausedSender(usual))
+		for i := range 30 {
+			if took := c.order(100*time.Millisecond, c.pausedSender(usual)); took > leastPatience+4*usual {
+				t.Fatalf("pause %d delays an ordinal by %v, on links that take %v", i+1, took, usual)
+			}
+		}
+	}
+}
+
+// All answers are held up for 8 s once. A minute later, a paused sender must not get that time.
+func TestPatienceShrinksWithTime(t *testing.T) {
+	t.Parallel()
+	c := &quietCluster{State: connected(FromBeginning)}
+	c.order(time.Second, func(_ group.ID, since time.Duration) time.Duration { return 8*time.Second - since })
+	if took := c.order(time.Minute, c.pausedSender(time.Millisecond)); took > idlePatience+time.Millisecond {
+		t.Errorf("the first pause delays an ordinal by %v", took)
+	}
+	if took := c.order(time.Minute, c.pausedSender(time.Millisecond)); took > leastPatience+time.Millisecond {
+		t.Errorf("the second pause delays an ordinal by %v", took)
+	}
+}
+
+func TestQuietClusterKeepsThePatienceThatItsLinksNeed(t *testing.T) {
+	t.Parallel()
+	const usual = 200 * time.Millisecond
+	c := &quietCluster{State: connected(FromBeginning)}
+	for i := range 20 {
+		took := c.order(time.Minute, func(group.ID, time.Duration) time.Duration { return usual })
+		if i > 0 && took != usual {
+			t.Fatalf("ordinal %d takes %v, and an answer %v", i+1, took, usual)
+		}
 	}
 }
