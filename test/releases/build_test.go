@@ -53,11 +53,14 @@ func TestMain(m *testing.M) { os.Exit(proctest.Main(m)) }
 var programs = map[string]string{
 	"prime":      "./cmd/prime",
 	"app-socket": "./examples/app-socket",
+	"classic":    "./cmd/prime-classic",
 	"client":     "./test/releases/testdata/client",
+	"database":   "./test/releases/testdata/database",
 	"follower":   "./test/releases/testdata/follower",
 	"mapped":     "./test/releases/testdata/mapped",
 	"querier":    "./test/releases/testdata/querier",
 	"replica":    "./test/releases/testdata/replica",
+	"sql":        "../test/releases/testdata/sql/sql.go", // from the module sqlite
 }
 
 // need builds the programs that run a release's replicas, so that a test does not build them under load.
@@ -72,7 +75,11 @@ func (r *release) program(t *testing.T, name string) string {
 	t.Helper()
 	// With -trimpath, each release is compiled once, wherever it is unpacked.
 	flags := append([]string{"-trimpath"}, r.flags...)
-	return proctest.Build(t, proctest.Program{Package: programs[name], Dir: r.source(t), Flags: flags})
+	dir := r.source(t)
+	if name == "sql" {
+		dir = filepath.Join(dir, "sqlite")
+	}
+	return proctest.Build(t, proctest.Program{Package: programs[name], Dir: dir, Flags: flags})
 }
 
 // source returns the directory of a release's source. It skips the test if the history lacks the release.
@@ -119,7 +126,7 @@ func unpack(commit, archive, dir string) error {
 	if err := os.CopyFS(dir, files); err != nil {
 		return err
 	}
-	for _, program := range []string{"client", "follower", "querier", "replica"} {
+	for _, program := range []string{"client", "follower", "querier", "replica", "sql"} {
 		to := filepath.Join(dir, "test", "releases", "testdata", program)
 		if err := os.RemoveAll(to); err != nil {
 			return err

@@ -28,7 +28,7 @@ func TestStored(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	archives, err := filepath.Glob(filepath.Join("testdata", "stored", "*", "*.tar.gz"))
-	if err != nil || len(archives) < 20 {
+	if err != nil || len(archives) < 24 {
 		t.Fatalf("only %d archives are there: %v", len(archives), err)
 	}
 	for _, archive := range archives {
@@ -51,6 +51,7 @@ func TestStored(t *testing.T) {
 			s.live()
 			s.goOn()
 			s.checkCopies()
+			s.checkSaved()
 		})
 	}
 }
@@ -58,6 +59,7 @@ func TestStored(t *testing.T) {
 // kept is an update that was acknowledged when the folders were written.
 type kept struct {
 	Replica int    `json:"replica"` // whose client submitted it
+	Key     string `json:"key"`     // the file of the listed client that did instead
 	Payload string `json:"payload"`
 	Epoch   uint32 `json:"epoch"`
 	Ordinal uint64 `json:"ordinal"`
@@ -80,6 +82,11 @@ type archived struct {
 		Kind   string                `json:"kind"`
 		Copies map[string]string     `json:"copies"` // SHA-256 of each copy of a disputed checkpoint
 		Spool  struct{ Replica int } `json:"spool"`  // it has a fetched checkpoint, and the later records in its spool
+
+		Repeat  []kept           `json:"repeat"`  // the last update of each listed client
+		Tables  tables           `json:"tables"`  // of the program sql
+		Rebuilt []int            `json:"rebuilt"` // the replicas that distrust their databases
+		Saved   map[string]saved `json:"saved"`   // by file
 	}
 	build *release // that runs the replicas
 	lives int
@@ -118,8 +125,10 @@ func openArchived(t *testing.T, dir string) *archived {
 		s.kind, s.program = "echo", []string{"replica"}
 	case "newmap":
 		s.kind, s.program = "mapped", []string{"mapped"}
+	case "sql":
+		s.program = sqlProgram
 	}
-	if s.told.Kind == "forwarded" { // nothing listens at the announced client addresses
+	if s.told.Kind == "forwarded" || s.told.Kind == "joined" { // nothing listens at the announced client addresses
 		s.manager = dir
 	}
 	move(t, dir)
@@ -230,6 +239,7 @@ func (s *archived) checkCopies() {
 // again submits updates that were acknowledged under their numbers: they must not be executed again.
 func (s *archived) again() {
 	s.t.Helper()
+	repeat := slices.Clone(s.told.Repeat)
 	for _, id := range s.all {
 		var last kept
 		for _, a := range s.told.Acknowledged {
@@ -237,15 +247,21 @@ func (s *archived) again() {
 				last = a
 			}
 		}
-		if last.Seq == 0 {
-			continue
+		if last.Seq != 0 {
+			repeat = append(repeat, last)
 		}
+	}
+	for _, last := range repeat {
 		var got struct {
 			kept
 			Outcome string `json:"outcome"`
 		}
-		text := today.prime(s.t, "submit", "--dir", s.folder(id), "--json", "--timeout", patience.String(), "--number",
-			fmt.Sprint(last.Seq), last.Payload)
+		as := []string{"--dir", s.folder(last.Replica)}
+		if last.Key != "" {
+			as = []string{"--dir", s.dir, "--key", filepath.Join(s.dir, last.Key)}
+		}
+		text := today.prime(s.t, append([]string{"submit", "--json", "--timeout", patience.String(), "--number",
+			fmt.Sprint(last.Seq), last.Payload}, as...)...)
 		if err := json.Unmarshal([]byte(text), &got); err != nil {
 			s.t.Fatalf("%v in %s", err, text)
 		}
@@ -263,7 +279,7 @@ func (s *archived) goOn() {
 	last := s.told.Acknowledged[len(s.told.Acknowledged)-1].Ordinal
 	for _, id := range s.all {
 		u := update{Payload: fmt.Sprintf("life %d, r%d: %d", s.lives, id, len(s.more))}
-		text := today.prime(s.t, "submit", "--dir", s.folder(id), "--json", "--timeout", patience.String(), u.Payload)
+		text := s.submitJSON(id, u.Payload)
 		var got struct {
 			*update
 			Result []byte `json:"result"`
@@ -309,6 +325,8 @@ func (s *archived) executed() {
 			for _, w := range parsed[watched](s.t, lines) {
 				count[string(w.Payload)]++
 			}
+		case "sql":
+			count = s.checkDatabase(id)
 		default:
 			continue
 		}

@@ -2,6 +2,7 @@ package releases
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -50,6 +51,17 @@ func (c *replicas) clientKey() string { return filepath.Join(c.dir, config.Clien
 func (c *replicas) hasClientKey() bool {
 	_, err := os.Stat(c.clientKey())
 	return err == nil
+}
+
+// submitJSON runs prime submit --json at a replica, or as the listed client if the cluster has one.
+func (c *replicas) submitJSON(id int, args ...string) string {
+	c.t.Helper()
+	command := []string{"submit", "--json", "--timeout", patience.String(), "--dir", c.folder(id)}
+	if c.hasClientKey() { // the replicas may not submit
+		command[len(command)-1] = cmp.Or(c.manager, c.folder(id))
+		command = append(command, "--key", c.clientKey())
+	}
+	return today.prime(c.t, append(command, args...)...)
 }
 
 // more waits until so many more updates were acknowledged.
@@ -132,12 +144,7 @@ func (c *replicas) check(acknowledged []update) {
 	}
 	ids := slices.Sorted(maps.Keys(c.running))
 	var last update
-	args := []string{"submit", "--dir", c.folder(ids[0]), "--json", "--timeout", patience.String(),
-		fmt.Sprint("the last one, after ", len(all))}
-	if c.hasClientKey() { // the replicas may not submit
-		args = append(args, "--key", c.clientKey())
-	}
-	text := today.prime(c.t, args...)
+	text := c.submitJSON(ids[0], fmt.Sprint("the last one, after ", len(all)))
 	if err := json.Unmarshal([]byte(text), &last); err != nil {
 		c.t.Fatalf("%v in %s", err, text)
 	}

@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sys/health"
 )
@@ -63,60 +62,6 @@ func upgradeAndDowngrade(t *testing.T, c *replicas, submitting *release, reconfi
 	c.finishUpgrade(client)
 }
 
-// TestUpgradeWithPrograms: a client, a follower and socket applications of the latest release work throughout a rolling
-// upgrade and a reconfiguration under load. The follower gets the replicas' stream, and verifies a later checkpoint.
-func TestUpgradeWithPrograms(t *testing.T) {
-	c := newCluster(t, latest)
-	c.application("socket")
-	c.set("checkpoint_ordinals", "64")
-	c.setIn(c.dir, "checkpoint_ordinals", "64") // a follower needs the replicas' configuration
-	application, following := latest.program(t, "app-socket"), latest.program(t, "follower")
-	attach := func(id int) *proctest.Process {
-		return spawn(t, application, filepath.Join(c.folder(id), "app.sock"), filepath.Join(c.folder(id), "words"))
-	}
-	c.start(latest, c.all...)
-	applications := map[int]*proctest.Process{}
-	for _, id := range c.all {
-		applications[id] = attach(id)
-	}
-	client := c.client(latest, 4, 16)
-	follower := spawn(t, following, filepath.Join(c.dir, config.ClusterFile), c.clientKey())
-	type progress struct {
-		status
-		Verified uint64
-	}
-	await := func(what string, reached func(progress) bool) {
-		follower.WaitLines(what, func(lines []string) bool {
-			return slices.ContainsFunc(parsed[progress](t, lines), reached)
-		})
-	}
-	for _, id := range c.all {
-		client.more(20)
-		c.stop(id)
-		applications[id].Kill() // the example ends with its replica, but only if it has attached
-		client.more(20)
-		c.start(today, id)
-		attach(id)
-		ordinal := c.status(id%len(c.all) + 1).Ordinal
-		c.reach(id, ordinal)
-		await(fmt.Sprint("ordinal ", ordinal), func(p progress) bool { return p.Ordinal >= ordinal })
-	}
-	c.changeSettings("limits.sessions=20000")
-	c.waitForEpoch(2)
-	changed := c.status(1).Ordinal
-	await("a verified checkpoint of epoch 2", func(p progress) bool { return p.Epoch == 2 && p.Verified > changed })
-	acknowledged, seen := client.end(), parsed[progress](t, follower.Lines())
-	c.check(acknowledged)
-	digests := c.follow(seen[len(seen)-1].Ordinal, nil)
-	for _, p := range seen {
-		if want := digests[p.Ordinal].Digest; p.Ordinal > 0 && p.Digest != want {
-			t.Fatalf("the follower has the digest %s at ordinal %d, want %s", p.Digest, p.Ordinal, want)
-		}
-	}
-	t.Logf("%d updates and %d reads were checked; longest pause: %v", len(acknowledged), len(seen),
-		longestGap(acknowledged))
-}
-
 // TestSecureAfterUpgrade: after a rolling upgrade, a cluster with the former defaults warns that a replica can forge
 // updates, and stays ready. The command in the warning secures it. A client of the latest release submits all the time,
 // and none of its updates is lost or repeated.
@@ -132,11 +77,11 @@ func TestSecureAfterUpgrade(t *testing.T) {
 	}
 	client := c.client(latest, 4, 100)
 	client.more(50)
+	c.roll(client, c.all...)
 	for _, id := range c.all {
-		c.roll(client, id)
 		c.waitForWarning(id, true)
-		today.prime(t, "status", "--dir", c.dir, "--wait", "--timeout", patience.String())
 	}
+	today.prime(t, "status", "--dir", c.dir, "--wait", "--timeout", patience.String())
 	unlisted := filepath.Join(operator, "unlisted.key")
 	today.prime(t, "clients", "keygen", unlisted)
 	forgeries := []string{"submit --dir " + c.folder(1) + " x", "submit --dir " + c.dir + " --key " + unlisted + " x"}

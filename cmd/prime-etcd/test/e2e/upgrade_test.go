@@ -4,17 +4,19 @@ import (
 	"archive/zip"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/proctest"
 )
 
@@ -73,9 +75,22 @@ func replayIn(t *testing.T, source string) {
 	}
 }
 
+// roundsDuring runs rounds until an event has ended, so that all of it happens under load.
+func (h *history) roundsDuring(clients []*clientv3.Client, name string, event func(context.Context) error) {
+	ctx, ended := testcluster.Within(h.t), make(chan error, 1)
+	start := sync.OnceFunc(func() { go func() { ended <- event(ctx) }() })
+	for len(ended) == 0 {
+		h.round(clients, name, func(context.Context) error { start(); return nil })
+	}
+	if err := <-ended; err != nil {
+		h.t.Fatalf("%s: %v", name, err)
+	}
+}
+
 // TestUpgradeFromRelease runs six clients and three watches while the replicas and then two of three frontends of the
-// latest release are upgraded one at a time, and during a reconfiguration. The history is linearizable, also across
-// compactions, checkpoints and later restarts, and a token of the release stays valid.
+// latest release are upgraded one at a time, and during a reconfiguration. The last frontend and the store version
+// follow. The cluster has the default settings. The history is linearizable, also across compactions, checkpoints and
+// later restarts, and a token of the release stays valid.
 func TestUpgradeFromRelease(t *testing.T) {
 	if os.Getenv("PRIME_ETCD_UPGRADE") == "" {
 		t.Skip("only in make etcd-upgrade, which sets PRIME_ETCD_UPGRADE")
@@ -84,8 +99,7 @@ func TestUpgradeFromRelease(t *testing.T) {
 	replayIn(t, source)
 	check(t, os.Symlink(buildRelease(t, source), installed))
 	c := testcluster.Start(t, testcluster.Options{Fronts: 3, Program: installed,
-		ServeFlags: []string{"--bcrypt-cost", "4", "--auth-token-ttl", "86400"},
-		Limits:     func(l *config.Limits) { l.CheckpointOrdinals = 100 }})
+		ServeFlags: []string{"--bcrypt-cost", "4", "--auth-token-ttl", "86400"}})
 	upgraded, forgotten := c.Fronts[:2], c.Fronts[2]
 	var clients []*clientv3.Client
 	token := enableRoot(testcluster.Within(t), testcluster.Client(t, forgotten.URL))
@@ -97,7 +111,7 @@ func TestUpgradeFromRelease(t *testing.T) {
 	}
 	h := &history{t: t, begun: time.Now(), told: map[int64]string{}, failed: map[string]int{}}
 	step := func(name string, do func(context.Context) error) {
-		h.round(clients, name, do)
+		h.roundsDuring(clients, name, do)
 		// Only what every watch has seen is compacted.
 		ctx := testcluster.Within(t)
 		last := h.insist(ctx, clients[0], request{kind: put, value: name})
@@ -111,19 +125,33 @@ func TestUpgradeFromRelease(t *testing.T) {
 		return func(ctx context.Context) error { p.Stop(); return p.Again(ctx) }
 	}
 
+	run := func(args ...string) func(context.Context) error {
+		return func(context.Context) error {
+			_, err := testcluster.Output(prime(append(args, "--dir", c.Dir)...))
+			return err
+		}
+	}
+	change := func(setting string) func(context.Context) error {
+		return run("change", "--operator-key", filepath.Join(c.Dir, "operator.key"), "--yes", setting)
+	}
+
 	check(t, errors.Join(os.Remove(installed), os.Symlink(testcluster.PrimeEtcd.Path(t), installed)))
-	for _, p := range []testcluster.Process{c.Replica(1), c.Replica(2), c.Replica(3), c.Replica(4), upgraded[0].Process,
-		upgraded[1].Process} {
-		step("the upgrade of "+p.Name(), restart(p))
+	for i, r := range c.Replicas {
+		step("the upgrade of "+r.Name(), restart(r))
+		step("the wait for "+r.Name(), run("status", "--wait", "--timeout", testcluster.Patience.String()))
+		if i == 1 { // a quorum needs equal snapshots from both releases
+			step("a backup", run("backup", "--key", filepath.Join(forgotten.Dir, "front.key"), t.TempDir()+"/backup"))
+		}
+	}
+	for _, f := range upgraded {
+		step("the upgrade of "+f.Name(), restart(f.Process))
 	}
 	clients = append(clients, rootClient(t, forgotten.URL))
-	step("a reconfiguration", func(context.Context) error {
-		_, err := testcluster.Output(prime("change", "--dir", c.Dir, "--operator-key",
-			filepath.Join(c.Dir, "operator.key"), "--yes", "limits.sessions=12345"))
-		return err
-	})
+	step("a reconfiguration", change("limits.sessions=12345"))
 	step("a restart of r1", restart(c.Replica(1)))
 	step("a restart of front1", restart(upgraded[0].Process))
+	step("the upgrade of front3", restart(forgotten.Process))
+	step("the newest store version", change(fmt.Sprint("application_version=", store.NewestVersion)))
 
 	testcluster.PrimeEtcd.Must(t, "limits", "--dir", upgraded[0].Dir, "--max-txn-ops", "500")
 	t.Logf("linearizable: %d operations in %d rounds; failed: %v", h.answered, h.rounds, h.failed)
