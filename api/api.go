@@ -45,6 +45,6 @@ type Result struct {
 type Answer struct {
 	Epoch   uint32 // epoch in which the query was answered
 	Ordinal uint64 // the answer reflects the state after this ordinal or a later one
-	Ordered bool   // a remote client submitted the query as an update, which was executed at Ordinal
+	Ordered bool   // a remote client submitted the query as an update, which was executed in the next ordinal
 	Value   []byte // the application's answer, which the caller may modify
 }

@@ -38,6 +38,11 @@ var (
 	// ErrNotAdmitted means that the client's key is not admitted, was removed, or may only read. For an update in
 	// flight, it is the Cause of an [OutcomeUnknownError]. An operator adds a key with prime change --add-client.
 	ErrNotAdmitted = errors.New("client: the cluster does not admit this client: ask an operator to add its public key")
+	// ErrGivenUp means that the cluster has lost a result or an answer that this client had accepted: all replicas were
+	// restored from copies, or more than f are faulty. A query detects that. All calls then fail, until a reset or a
+	// forced reconfiguration; a new Client accepts the loss. For an update in flight, it is the Cause of an
+	// [OutcomeUnknownError].
+	ErrGivenUp = errkind.GivenUp.New("client: the cluster has rolled back acknowledged updates")
 	// ErrClosed means that the client is closed.
 	ErrClosed = errkind.Closed.New("client: closed")
 )

@@ -42,8 +42,10 @@ func (c *Client) followState() following {
 	return c.following
 }
 
-// behind reports whether the client has an epoch to find or to save.
-func (c *Client) behind() bool { return c.outdated() || c.followState().unsaved != nil }
+// behind reports whether the client has an epoch to find, to save or to judge.
+func (c *Client) behind() bool {
+	return c.outdated() || c.followState().unsaved != nil || c.currentFloor().earlier.wanted
+}
 
 // outdated reports whether f+1 replicas show signs of a later epoch. One suffices if too few others are left to serve
 // the client. So f Byzantine replicas cannot cause searches in a working cluster.
@@ -85,6 +87,7 @@ func (c *Config) search() succession.Search {
 
 // advance enters a later epoch if there are signs of one, and then saves it.
 func (c *Client) advance(ctx context.Context) error {
+	c.judgeEarlierFloor(ctx)
 	if !c.outdated() {
 		return c.save(ctx)
 	}
@@ -209,6 +212,7 @@ func (c *Client) enterEpoch(found *succession.Found) error {
 	c.mu.Lock()
 	c.following.unsaved = found // also while Close waits for it
 	c.cfg.Store(&cfg)
+	c.floor.enter(before, found)
 	c.rebuildLinks()
 	c.removed = !found.Submits(c.id)
 	again := c.reconsider(before, &cfg)

@@ -62,9 +62,12 @@ func (c *Client) Reserve(ctx context.Context) (uint64, error) {
 // for that at most five times Config.Retry.
 func (c *Client) Renumber(ctx context.Context) error {
 	c.mu.Lock()
-	claims := c.numbers.Mode() == numbering.ByBlocks
+	claims, err := c.numbers.Mode() == numbering.ByBlocks, c.floor.err
 	c.numbers.DropOld(c.clusterTime())
 	c.mu.Unlock()
+	if err != nil {
+		return err
+	}
 	if !claims {
 		return c.awaitSurvey(ctx)
 	}

@@ -183,7 +183,7 @@ func TestStuckQueryHoldsOthersBackOnlyBriefly(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var rs readings
-		rs.noteDeferred(false, true)
+		rs.noteDeferred(false, true, false)
 		for _, x := range []struct{ timeout, want time.Duration }{
 			{2 * time.Second, time.Second / 2}, {time.Hour, 3 * time.Second / 2}, {time.Hour, 0},
 		} {

@@ -62,6 +62,7 @@ type orderedBatch struct {
 // submitBatch submits at least the first payload, and returns the updates when all have ended. Like Submit, it replaces
 // numbers that can never be executed.
 func (c *Client) submitBatch(ctx context.Context, payloads [][]byte, opts []Option) []*Pending {
+	var excluded []*Pending // the previous attempt
 	for expires := c.timeout(ctx); ; {
 		first := &Pending{expires: expires, batch: new(orderedBatch)}
 		err := c.checkSize(ctx, len(payloads[0]))
@@ -74,6 +75,12 @@ func (c *Client) submitBatch(ctx context.Context, payloads [][]byte, opts []Opti
 				_, err = first.Result()
 			}
 		}
+		if excluded != nil && errors.Is(err, ErrGivenUp) { // the rollback may have undone the exclusion
+			for i, p := range excluded {
+				excluded[i] = &Pending{seq: p.seq, err: &OutcomeUnknownError{p.seq, err}}
+			}
+			return excluded
+		}
 		if err != nil {
 			return []*Pending{{seq: first.seq, err: err}}
 		}
@@ -83,6 +90,7 @@ func (c *Client) submitBatch(ctx context.Context, payloads [][]byte, opts []Opti
 		if slices.ContainsFunc(b.members, mayExecute) || first.note != nil || !time.Now().Before(first.call.LastTry()) {
 			return b.members
 		}
+		excluded = slices.Clone(b.members)
 	}
 }
 
@@ -94,7 +102,7 @@ func (c *Client) formBatch(ctx context.Context, first *Pending, payloads [][]byt
 	b.members, b.updates = []*Pending{first}, wire.Batch{{Client: c.id, Seq: first.seq, Payload: payloads[0]}}
 	overtakes := c.ordering.outsideLine > 0 || c.backlog.count > 0 || first.route.Urgent && c.limiter.InLine() > 0
 	anchored := c.ordering.executed == first.seq-1 && time.Since(c.ordering.executedAt) < c.retryInterval()
-	if c.closed || c.removed || overtakes || !anchored || reconfig.IsCertificate(payloads[0]) {
+	if c.refusal(ctx) != nil || overtakes || !anchored || reconfig.IsCertificate(payloads[0]) {
 		return b
 	}
 	for _, payload := range payloads[1:min(len(payloads), maxOrdered, c.limiter.BatchLimit(time.Now()))] {

@@ -66,6 +66,7 @@ func (c *Client) count(p *Pending, from *link, r *clientwire.Reply, digest [32]b
 		return
 	}
 	c.reports.reach(outcome.Position{Epoch: r.Epoch, Ordinal: r.Ordinal})
+	c.floor.raise(r.Epoch, r.Ordinal)
 	result := Result{Epoch: r.Epoch, Ordinal: r.Ordinal, Index: r.Index, Seq: r.Seq}
 	if kept := p.copies.find(digest); kept != nil {
 		result.Value = kept.Result

@@ -45,7 +45,7 @@ var (
 type Answer struct {
 	Epoch   uint32 // epoch of the replicas that answered
 	Ordinal uint64 // the answer reflects the state after this ordinal or a later one
-	Ordered bool   // the query was submitted as an update, and executed at Ordinal
+	Ordered bool   // the query was submitted as an update, and executed in the next ordinal
 	Value   []byte // the application's answer
 }
 
@@ -56,11 +56,11 @@ type Answer struct {
 // Concurrent writes can keep the replicas' answers from matching. Query then submits the payload as an update, and can
 // fail like Submit. With a read-only key, it retries instead, and returns [ErrAnswersDiffer] when it times out.
 //
-// While the replicas are too busy for earlier queries, a new one waits for those, as long as they keep finishing.
+// While the replicas are too busy for earlier queries, a new one waits for those, as long as they keep getting answers.
 //
 // If the context has no deadline, Config.Timeout applies. The error is [ErrNoQuery], [ErrQueryFailed],
-// [ErrQueriesUnsupported], [ErrNotReader], [ErrOversized], [ErrAnswerTooLarge], [ErrClosed], or the context's error
-// with each replica's last response, if the query was sent. Retrying is always safe.
+// [ErrQueriesUnsupported], [ErrNotReader], [ErrOversized], [ErrAnswerTooLarge], [ErrGivenUp], [ErrClosed], or the
+// context's error with each replica's last response, if the query was sent. Retrying is always safe.
 func (c *Client) Query(ctx context.Context, payload []byte) (Answer, error) {
 	return c.query(ctx, question{payload: payload})
 }
@@ -71,7 +71,8 @@ func (c *Client) Query(ctx context.Context, payload []byte) (Answer, error) {
 //
 // In an idle cluster, the error is the context's, or [context.DeadlineExceeded] after Config.Timeout; call it again.
 // A reset or a forced reconfiguration reuses ordinals, so follow a timeout with Query to get the current one.
-// A waiting query counts against the 2 MiB that a replica holds per key, with its payload and 1 KiB.
+// A waiting query counts against the 2 MiB that a replica holds per key, with its payload and 1 KiB. Further ones wait
+// in the client, and can be a second late if other processes with the key use all of that space.
 func (c *Client) QueryAfter(ctx context.Context, ordinal uint64, payload []byte) (Answer, error) {
 	return c.query(ctx, question{payload, max(ordinal, ordinal+1)}) // no cluster reaches the largest ordinal
 }
@@ -137,10 +138,11 @@ func orderedAnswer(r Result, err error) (Answer, error) {
 	if err != nil {
 		return Answer{}, err
 	}
-	return Answer{Epoch: r.Epoch, Ordinal: r.Ordinal, Ordered: true, Value: r.Value}, nil
+	// The answer lacks the later updates of its own ordinal, so QueryAfter must not skip that one.
+	return Answer{Epoch: r.Epoch, Ordinal: r.Ordinal - 1, Ordered: true, Value: r.Value}, nil
 }
 
-// readAnyEpoch is like read, and starts again in each new epoch.
+// readAnyEpoch is like read, and starts again in each new epoch, and after a barrier below the floor.
 func (c *Client) readAnyEpoch(ctx context.Context, q question, mayOrder bool) (Answer, error) {
 	for {
 		if a, err := c.read(ctx, q, mayOrder); !errors.Is(err, errChanged) {
@@ -152,39 +154,64 @@ func (c *Client) readAnyEpoch(ctx context.Context, q question, mayOrder bool) (A
 // read asks the replicas of one epoch until their answers can be believed.
 func (c *Client) read(ctx context.Context, q question, mayOrder bool) (Answer, error) {
 	c.mu.Lock()
-	cfg, links := c.config(), c.links
+	cfg, links, before := c.config(), c.links, c.floor
 	c.mu.Unlock()
 	r, err := newReading(cfg, links, q, mayOrder, c.retryInterval())
 	if err != nil {
 		return Answer{}, err
 	}
+	r.floor = before.forRead(r.epoch)
 	c.readings.add(r)
 	defer c.readings.remove(r)
 	timer := time.NewTimer(r.retry)
 	defer timer.Stop()
 	for {
+		known := c.watchFloor()
 		switch {
 		case c.life.Err() != nil:
 			return Answer{}, ErrClosed
+		case known.err != nil:
+			return Answer{}, known.err
 		case ctx.Err() != nil:
 			return Answer{}, r.givenUp(ctx.Err())
 		case c.config() != cfg || running(cfg, links) != r.epoch:
 			return Answer{}, errChanged
 		}
 		wasDeferred := r.deferred
+		r.reached = known.forRead(r.epoch).ordinal
 		a, due, err := r.look(time.Now())
-		c.readings.noteDeferred(wasDeferred, r.deferred)
+		c.readings.noteDeferred(wasDeferred, r.deferred, true)
+		if below, ok := errors.AsType[belowFloor](err); ok {
+			c.checkRollback(ctx, r, below.barrier)
+			return Answer{}, errChanged
+		}
 		if due.IsZero() {
+			c.noteAnswer(r, a, err)
 			return a, err
 		}
 		timer.Reset(time.Until(due))
+		if !r.displaced {
+			known.raised = nil
+		}
 		select {
+		case <-known.raised:
 		case <-r.wake:
 		case <-timer.C:
 		case <-ctx.Done():
 		case <-c.life.Done():
 		}
 	}
+}
+
+// noteAnswer records the end of a reading, if it has an answer.
+func (c *Client) noteAnswer(r *reading, a Answer, err error) {
+	if err != nil {
+		return
+	}
+	r.answered = true
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.floor.raise(a.Epoch, a.Ordinal)
 }
 
 // running is the epoch whose answers count: the client's. For one that has none it is the latest that f+1 replicas have
@@ -227,14 +254,14 @@ type readings struct {
 
 	deferred int           // how many of them the replicas have deferred
 	resumed  chan struct{} // closed when that falls to zero; nil while it is zero
-	progress time.Time     // when that last fell, or rose from zero
+	progress time.Time     // when one of them was last served, or their number rose from zero
 }
 
 // awaitDeferred holds a new query back while earlier ones are deferred. A repeated query joins the end of the replicas'
 // queues, so new ones could otherwise overtake it until its deadline.
 //
-// The wait ends if no deferred query has finished for the given time, or for a quarter of the time until the context's
-// deadline, because the replicas may lack space only for its large answer. The error is the context's.
+// The wait ends if no deferred query has been served for the given time, or for a quarter of the time until the
+// context's deadline, because the replicas may lack space only for its large answer. The error is the context's.
 func (rs *readings) awaitDeferred(ctx context.Context, patience time.Duration) error {
 	deadline, _ := ctx.Deadline()
 	patience = min(patience, time.Until(deadline)/4)
@@ -256,14 +283,15 @@ func (rs *readings) awaitDeferred(ctx context.Context, patience time.Duration) e
 	return nil
 }
 
-// noteDeferred records a change of reading.deferred.
-func (rs *readings) noteDeferred(was, is bool) {
+// noteDeferred records a change of reading.deferred. A query that ends without being served is no progress, or a series
+// of unanswerable ones would hold all others back.
+func (rs *readings) noteDeferred(was, is, served bool) {
 	if was == is {
 		return
 	}
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if !is || rs.deferred == 0 {
+	if !is && served || rs.deferred == 0 {
 		rs.progress = time.Now()
 	}
 	if is {
@@ -291,7 +319,7 @@ func (rs *readings) add(r *reading) {
 }
 
 func (rs *readings) remove(r *reading) {
-	rs.noteDeferred(r.deferred, false)
+	rs.noteDeferred(r.deferred, false, r.answered)
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	delete(rs.open, r.query.Number)

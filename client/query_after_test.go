@@ -56,7 +56,7 @@ func testQueryAfterIsOrdered(t *testing.T) {
 	bob := dial(t, configOf(cluster, "bob"))
 	time.AfterFunc(time.Second, func() { _, _ = bob.Submit(t.Context(), []byte("x")) }) // the ordinal shows it
 	a, err := dial(t, configOf(cluster, "alice")).QueryAfter(t.Context(), 0, []byte("q"))
-	if err != nil || !a.Ordered || a.Ordinal != 2 {
+	if err != nil || !a.Ordered || a.Ordinal != 1 {
 		t.Errorf("%+v, %v", a, err)
 	}
 }

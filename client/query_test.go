@@ -169,7 +169,7 @@ func TestQueryIsOrdered(t *testing.T) { vtime.Test(t, testQueryIsOrdered) }
 func testQueryIsOrdered(t *testing.T) {
 	cluster := readable(t, four(), true, unequal)
 	a, err := dial(t, configOf(cluster, "alice")).Query(t.Context(), []byte("q"))
-	if err != nil || string(a.Value) != "ok:q" || !a.Ordered || a.Ordinal != 1 || cluster.Executed() != 1 {
+	if err != nil || string(a.Value) != "ok:q" || !a.Ordered || a.Ordinal != 0 || cluster.Executed() != 1 {
 		t.Errorf("%+v, %v", a, err)
 	}
 	only := readable(t, four(), false, func(i int, q query, a *answer) {
@@ -353,4 +353,29 @@ func TestPythonQuery(t *testing.T) {
 	if err == nil || out != want || cluster.Executed() != 1 {
 		t.Fatalf("%v\n%s", err, out)
 	}
+}
+
+// Queries that the replicas never answer time out one after another. That must not look like progress, for which new
+// queries wait.
+func TestTimeoutsHoldNoQueryBack(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		cluster := readable(t, four(), true, func(_ int, q query, a *answer) {
+			if len(q.Payload) > 0 {
+				bare(a, clientwire.NotYet)
+			}
+		})
+		cfg := configOf(cluster, "alice")
+		cfg.Retry, cfg.Timeout, cfg.BackoffMin = 2*time.Second, 12*time.Second, time.Second
+		c := dial(t, cfg)
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		for range 15 {
+			calls.Go(func() { _, _ = c.Query(t.Context(), []byte("unanswerable")) })
+			<-time.After(time.Second)
+		}
+		began := time.Now()
+		if _, err := c.Query(t.Context(), nil); err != nil || time.Since(began) > cfg.Retry {
+			t.Errorf("a query took %v: %v", time.Since(began), err)
+		}
+	})
 }

@@ -16,6 +16,8 @@ const (
 	leastWait   = time.Millisecond // for the replicas beyond a quorum, and the first pause between rounds
 	// waitingRound outlasts the second for which replicas hold a query, so that they hold only one copy of it.
 	waitingRound = 2 * time.Second
+	// displacedRound is that second. A query that replicas have no space to hold is not repeated more often than others.
+	displacedRound = time.Second
 )
 
 // question is what a caller asks.
@@ -32,6 +34,7 @@ type reading struct {
 	group    group.Group
 	epoch    uint32
 	mayOrder bool
+	floor    readFloor     // the client's, when the read began
 	retry    time.Duration // the longest round
 	wake     chan struct{} // a token when there is something new
 
@@ -47,7 +50,11 @@ type reading struct {
 	rounds  int
 	unequal int
 
-	deferred bool // see Tally.Deferred; as of the last round. Only the goroutine of the query uses it
+	// Only the goroutine of the query uses these.
+	deferred  bool   // see Tally.Deferred; as of the last round
+	displaced bool   // see Tally.Displaced; the next round begins early if the client learns of the ordinal
+	reached   uint64 // the highest ordinal that the client knows to be executed
+	answered  bool
 }
 
 // sentQuery is the last copy of a query that a replica was sent. A replica answers each copy, so it gets no other while
@@ -105,6 +112,9 @@ func (r *reading) hear(from *link, a *clientwire.Answer) {
 func (r *reading) look(now time.Time) (a Answer, due time.Time, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if index, ok := r.tally.ReadIndex(); ok && index < max(r.floor.ordinal, r.floor.earlier) {
+		return a, due, belowFloor{index}
+	}
 	if b, ok := r.tally.Believed(); ok {
 		switch b.Status {
 		case clientwire.NoQuery:
@@ -132,7 +142,9 @@ func (r *reading) look(now time.Time) (a Answer, due time.Time, err error) {
 		if r.mayOrder && r.unequal >= mostUnequal {
 			return a, due, errUnequal
 		}
-		r.rounds++
+		if r.heard.Len() < r.group.Quorum() || !r.tally.Waiting() { // a wait for an ordinal lengthens no later pause
+			r.rounds++
+		}
 		r.deferred = r.tally.Deferred()
 		r.begin(now, barrier, usable)
 	}
@@ -180,10 +192,17 @@ func (r *reading) begin(now time.Time, atLeast uint64, usable group.Set) {
 // make it needless; they may be silent for ever, too. After the first rounds there are pauses, which grow.
 func (r *reading) pace(now time.Time, owed bool) {
 	wait := time.Duration(0)
-	switch quorum := r.heard.Len() >= r.group.Quorum(); {
+	quorum := r.heard.Len() >= r.group.Quorum()
+	r.displaced = quorum && r.reached < r.tally.Floor && r.tally.Displaced()
+	switch {
+	case r.displaced:
+		r.due = r.began.Add(displacedRound)
+		return
 	case quorum && r.tally.Waiting(): // until the next round, no replica would report the ordinal
 		r.due = r.began.Add(r.cfg.BackoffMin)
 		return
+	case owed && quorum && r.tally.Floor > 0: // most of the round may have been the wait for the ordinal
+		wait = max(leastWait, min(now.Sub(r.began), r.cfg.BackoffMin))
 	case owed && quorum:
 		wait = max(leastWait, now.Sub(r.began))
 	case owed || r.heard == 0:

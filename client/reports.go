@@ -98,6 +98,7 @@ func (c *Client) summarize() {
 	}
 	c.reports.readOnly = readOnly >= c.enough()
 	c.locate(positions)
+	c.noteRunningEpoch()
 	c.numbers.Decide(claims, len(positions)-claims, c.clusterTime())
 	c.wake()
 }

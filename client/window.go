@@ -151,6 +151,8 @@ func (c *Client) refusal(ctx context.Context) error {
 	switch {
 	case c.closed:
 		return ErrClosed
+	case c.floor.err != nil:
+		return c.floor.err
 	case c.removed, c.reports.readOnly:
 		return ErrNotAdmitted
 	case ctx.Err() != nil:

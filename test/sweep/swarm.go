@@ -160,11 +160,12 @@ func (s *swarm) sound() []*machine {
 // hasSpare reports whether a quorum remains if one more replica loses its state.
 func (s *swarm) hasSpare() bool { return len(s.sound()) > s.operation.group().Quorum() }
 
-// startLoad submits a number of updates in the background.
+// startLoad submits a number of updates in the background, and reads after each.
 func (s *swarm) startLoad(updates int) {
 	s.traffic.Go(func() {
 		for range updates {
 			s.submit()
+			s.traffic.Go(s.read)
 			time.Sleep(40 * time.Millisecond)
 		}
 	})
@@ -188,6 +189,7 @@ func (s *swarm) check() {
 	})
 	s.traffic.Wait()
 	s.settle("in the swarm")
+	s.read()
 	keys := s.sessionKeys()
 	for m, key := range keys {
 		if before, known := s.keys[m]; known && key != before && !m.mayLose.Load() {

@@ -21,6 +21,7 @@ type Tally struct {
 // said is what one replica has answered.
 type said struct {
 	mark   uint64 // the lowest
+	latest uint64 // the last mark
 	last   Status // 0: nothing
 	status Status // the last that was of its state; 0: none
 	asOf   uint64
@@ -48,6 +49,9 @@ func (t *Tally) Add(from group.ID, a *Answer) {
 	if a.Marked && (!t.marked.Has(from) || a.Mark < s.mark) {
 		s.mark, t.marked = a.Mark, t.marked.With(from)
 	}
+	if a.Marked {
+		s.latest = a.Mark
+	}
 	if s.last = a.Status; a.Status.OfState() && a.AsOf >= s.asOf {
 		s.status, s.asOf, s.result = a.Status, a.AsOf, bytes.Clone(a.Result)
 	}
@@ -62,18 +66,32 @@ func (t *Tally) Last(of group.ID) Status { return t.said[of.Index()].last }
 // Barrier is an ordinal that is not below any that a correct replica had executed when the read began; false before a
 // quorum has given marks. Later marks may lower it, but not below Floor.
 func (t *Tally) Barrier() (ordinal uint64, ok bool) {
-	ordinal, ok = t.readIndex()
+	ordinal, ok = t.ReadIndex()
 	return max(ordinal, t.Floor), ok
 }
 
 // Waiting reports whether the cluster may not have reached Floor yet.
 func (t *Tally) Waiting() bool {
-	index, _ := t.readIndex()
-	return index < t.Floor && !t.Orderable()
+	reached := t.count(func(s *said) bool { return s.latest >= t.Floor })
+	return reached < t.group.OneCorrect() && !t.Orderable()
 }
 
-// readIndex is Barrier without the floor.
-func (t *Tally) readIndex() (ordinal uint64, ok bool) {
+// Displaced reports whether the query waits for Floor, and a correct replica has no space to hold it meanwhile.
+func (t *Tally) Displaced() bool {
+	return t.Waiting() && t.count(func(s *said) bool { return s.last == Busy }) >= t.group.OneCorrect()
+}
+
+func (t *Tally) count(matches func(*said) bool) (replicas int) {
+	for i := range t.said {
+		if matches(&t.said[i]) {
+			replicas++
+		}
+	}
+	return replicas
+}
+
+// ReadIndex is Barrier without the floor.
+func (t *Tally) ReadIndex() (ordinal uint64, ok bool) {
 	marks := make([]uint64, 0, group.MaxReplicas)
 	for id := range t.marked.All() {
 		marks = append(marks, t.said[id.Index()].mark)
@@ -133,15 +151,11 @@ func (t *Tally) Orderable() bool {
 	return count >= t.group.OneCorrect()
 }
 
-// Deferred reports whether the query lacks results, and a correct replica has had no time or space for it.
+// Deferred reports whether the query lacks results, and a correct replica has had no time or space for it. A query that
+// waits for Floor is never deferred, because it need not ever end.
 func (t *Tally) Deferred() bool {
-	count, waiting := 0, t.Waiting()
-	for i := range t.said {
-		if last := t.said[i].last; last == Busy || last == NotYet && !waiting {
-			count++
-		}
-	}
-	return count >= t.group.OneCorrect() && !t.Orderable()
+	unserved := t.count(func(s *said) bool { return s.last == Busy || s.last == NotYet })
+	return unserved >= t.group.OneCorrect() && !t.Orderable() && !t.Waiting()
 }
 
 // Refused is a lasting reason that so many replicas give that the others are no quorum; false if there is none.

@@ -25,6 +25,8 @@ var (
 	errNoOrdering = errors.New("the replicas report that they cannot order updates; run prime status")
 	errNoReceipt  = errors.New("the update was executed, but its receipt is not available; retry with the ticket")
 
+	errRolledBack = errors.New("the cluster has rolled back updates that this proxy had acknowledged; see its log, " +
+		"tell an operator, and restart the proxy to accept the loss")
 	errReceiptsOff = errors.New("this proxy does not collect receipts; start it with --receipts")
 	errWrongTicket = errors.New("the ticket is malformed, or belongs to another payload, client key or cluster; " +
 		"send the ticket with its own payload; if the cluster was restored or the key replaced since, the update may " +
@@ -69,6 +71,7 @@ var errorKinds = []errorKind{
 	{errNoQuorum, http.StatusServiceUnavailable, "unavailable"},
 	{errNoOrdering, http.StatusServiceUnavailable, "unavailable"},
 	{errStalled, http.StatusServiceUnavailable, "unavailable"},
+	{client.ErrGivenUp, http.StatusBadGateway, "rolled-back"},
 	{errNoReceipt, http.StatusServiceUnavailable, "no-receipt"},
 	{errReceiptsOff, http.StatusNotImplemented, "unsupported"},
 	{errors.ErrUnsupported, http.StatusNotImplemented, "unsupported"},

@@ -30,7 +30,10 @@ const keyRefusal = "is not a client of this cluster"
 // checkReady returns the reason why requests cannot complete, or nil. It names no key or address, because /readyz needs
 // no token.
 func (p *Proxy) checkReady() error {
+	c := p.client.Load()
 	switch _, quorum := p.connections(); {
+	case c != nil && c.Err() != nil:
+		return errRolledBack
 	case !quorum && p.revoked():
 		return errRevoked
 	case !quorum:

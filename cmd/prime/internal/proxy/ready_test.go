@@ -1,9 +1,12 @@
 package proxy
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"os/exec"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -168,5 +171,46 @@ func TestIdleProxyNoticesStall(t *testing.T) {
 		f.Heal()
 		vtime.Elapse(stalledAfter)
 		c.ok("GET /readyz", "")
+	})
+}
+
+// A proxy that has seen a later state fails all requests and its probe, until it is restarted.
+func TestRolledBackCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
+		whileStopped := func(do func(dir string) error) {
+			vtime.Elapse(time.Second)
+			for _, id := range f.IDs() {
+				check(t, f.Replica(id).Close())
+				f.Kill(id)
+				check(t, do(f.Dir(id)))
+			}
+			for _, id := range f.IDs() {
+				f.Restart(id)
+			}
+			vtime.Elapse(20 * time.Second)
+		}
+		c := f.start()
+		c.want("1", "POST /v1/updates", "add")
+		whileStopped(func(dir string) error { return exec.Command("cp", "-a", dir, dir+".copy").Run() })
+		for range 20 {
+			c.ok("POST /v1/updates", "add")
+		}
+		ticket := c.ok("POST /v1/tickets", "add")
+		whileStopped(func(dir string) error { return errors.Join(os.RemoveAll(dir), os.Rename(dir+".copy", dir)) })
+		for _, e := range []errorBody{
+			c.fails("502 rolled-back no", "POST /v1/queries", "get"),
+			c.fails("502 rolled-back no", "POST /v1/updates", "add"),
+			c.fails("502 rolled-back no", "POST /v1/tickets", "add"),
+			c.fails("502 rolled-back unknown", "PUT /v1/updates/"+ticket, "add"),
+			c.fails("503 unavailable no", "GET /readyz", ""),
+		} {
+			if !strings.Contains(e.Message, "proxy to accept the loss") {
+				t.Errorf("no remedy: %s", e.Message)
+			}
+		}
+		f.start().want("1", "POST /v1/queries", "get")
 	})
 }
