@@ -12,7 +12,6 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/api"
 	"github.com/primebft/prime/client"
-	"github.com/primebft/prime/config"
 )
 
 // Query makes counter an app.Querier. Deliver returns the same for this payload, as that interface requires.
