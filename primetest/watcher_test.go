@@ -72,18 +72,8 @@ func TestWatcherSeesTheLastUpdateOfABurst(t *testing.T) {
 	vtime.TestOn(t, network, func(t *testing.T) {
 		c := primetest.New(t, func(int, string) (*tally, error) { return &tally{after: map[uint64]int64{}}, nil })
 		c.Kill(4) // three replicas differ more often than four, which shortens the test
-		dial := func(key crypto.Signer) *client.Client {
-			cfg := client.FromCluster(c.Config(), c.ClientKey())
-			cfg.Home, cfg.Key = 2, key
-			conn, err := client.Dial(t.Context(), cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { _ = conn.Close() })
-			return conn
-		}
 		watcherKey := &observedKey{Signer: c.ClientKey()}
-		watcher, writer := dial(watcherKey), dial(c.ClientKey())
+		watcher, writer := dialSecond(t, c, watcherKey), dialSecond(t, c, c.ClientKey())
 
 		var shown atomic.Int64
 		var answers []client.Answer
@@ -133,21 +123,38 @@ func TestWatcherSeesTheLastUpdateOfABurst(t *testing.T) {
 		watching.Wait()
 
 		c.WaitConverged()
-		replica, ordered, stale := c.App(1), 0, 0
-		replica.mu.Lock()
-		defer replica.mu.Unlock()
-		for _, a := range answers {
-			count, _ := strconv.ParseInt(string(a.Value), 10, 64)
-			if a.Ordered {
-				ordered++
-			}
-			if count < replica.after[a.Ordinal] {
-				stale++
-			}
-		}
-		t.Logf("%d answers, of which %d were ordered", len(answers), ordered)
-		if stale > 0 {
-			t.Errorf("%d answers lack updates of the ordinal that they name", stale)
-		}
+		checkOrdinals(t, c.App(1), answers)
 	})
+}
+
+// checkOrdinals checks that each answer reflects all updates of the ordinal that it names.
+func checkOrdinals(t *testing.T, replica *tally, answers []client.Answer) {
+	ordered, stale := 0, 0
+	replica.mu.Lock()
+	defer replica.mu.Unlock()
+	for _, a := range answers {
+		count, _ := strconv.ParseInt(string(a.Value), 10, 64)
+		if a.Ordered {
+			ordered++
+		}
+		if count < replica.after[a.Ordinal] {
+			stale++
+		}
+	}
+	t.Logf("%d answers, of which %d were ordered", len(answers), ordered)
+	if stale > 0 {
+		t.Errorf("%d answers lack updates of the ordinal that they name", stale)
+	}
+}
+
+// dialSecond returns a client whose home is r2.
+func dialSecond(t *testing.T, c *primetest.Cluster[*tally], key crypto.Signer) *client.Client {
+	cfg := client.FromCluster(c.Config(), c.ClientKey())
+	cfg.Home, cfg.Key = 2, key
+	conn, err := client.Dial(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
 }

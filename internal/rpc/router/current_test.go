@@ -248,3 +248,14 @@ func TestPingInFlightIsNoSilence(t *testing.T) {
 		})
 	}
 }
+
+// Dial may have waited for the cluster to start. That time must not stand for the latency after every later reset.
+func TestSlowDialIsForgotten(t *testing.T) {
+	f := newFixture(t)
+	f.Expect(10 * time.Second)
+	f.call(2*ms, Executed)
+	f.ReturnHome()
+	u := f.submit(Route{})
+	f.elapse(400 * ms)
+	f.wantSent(u, 1, 2)
+}
