@@ -197,7 +197,7 @@ func (c *cluster) create(replicas []*machine) {
 		}
 	}
 	if c.scenario.Variant == variantTLS {
-		plan.Auth = config.AuthClient
+		plan.Auth, plan.AllowReplicaUpdates = config.AuthClient, true
 	}
 	if c.scenario.Variant == variantSecure {
 		plan.Secure(client.PublicKey(c.clientKey))
