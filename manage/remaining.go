@@ -95,5 +95,9 @@ func (p *plan) etcdRollback() []string {
 		return []string{"watchers of prime-etcd may miss writes: restart them, or change to application_version=1 and " +
 			"run " + bump}
 	}
-	return []string{"the first frontend of prime-etcd raises the revision before it serves, so that watchers list again"}
+	const raises = "the first frontend of prime-etcd raises the revision before it serves, so that watchers list again"
+	if p.next.ApplicationVersion < etcdconf.EndsLeases {
+		return []string{raises + "; restart the clients that hold a lock, because they do not learn of its loss"}
+	}
+	return []string{raises + "; existing leases cannot be renewed, and expire after one TTL"}
 }

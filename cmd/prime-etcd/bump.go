@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 
@@ -34,6 +35,12 @@ Example:
   prime-etcd bump-revision --dir demo/front1`
 }
 
+// leastRaised is below every revision that a raise has produced since May 2025, and above those that writes reach.
+const leastRaised = 1_000_000_000_000
+
+var errAlreadyRaised = errors.New("--skip: no raise is due, and the revision has been raised before; if a frontend " +
+	"has started since the restore, it has discarded the history: restore the backup again with --keep-revisions")
+
 // bumped is the JSON output.
 type bumped struct {
 	Revision  int64 `json:"revision"`
@@ -57,6 +64,9 @@ func (c *bumpCmd) Run(on *commandline.Invocation) error {
 		}
 		kv := s.View().KV
 		result = bumped{kv.Rev(), max(0, kv.FirstRev())}
+		if c.Skip && !s.KeptRevisions() && result.Compacted >= leastRaised {
+			return errAlreadyRaised
+		}
 		return err
 	})
 	if err != nil {

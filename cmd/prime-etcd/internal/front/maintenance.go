@@ -66,8 +66,9 @@ func (m maintenanceService) Alarm(ctx context.Context, r *pb.AlarmRequest) (answ
 		return submit[*pb.AlarmResponse](ctx, m.s, &pb.InternalRaftRequest{Alarm: r})
 	}
 	err = m.s.read(ctx, linearizable, anyUser, func(v *store.View) error {
-		if m.s.cannotOrder() { // etcd orders this call, and etcdctl endpoint health relies on that
-			return status.Error(codes.Unavailable, "prime-etcd: "+errNotOrdering.Error())
+		err := m.s.checkWrites()
+		if err != nil { // etcd orders this call, and etcdctl endpoint health relies on that
+			return status.Error(codes.Unavailable, "prime-etcd: "+err.Error())
 		}
 		answer = &pb.AlarmResponse{Header: m.s.header(v.KV.Rev())}
 		for _, alarm := range v.Alarms() {

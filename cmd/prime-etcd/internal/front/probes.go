@@ -19,6 +19,9 @@ import (
 
 var errNotOrdering = errors.New("the replicas report that they cannot order updates; run prime status")
 
+var errReadOnly = errors.New("this frontend's key may read but not write; if it is meant to serve clients, an " +
+	"operator can authorize it with prime change --add-frontend")
+
 // Probes serves /health, /livez, /readyz and /metrics alone, for a port that asks for no certificate.
 func (s *Server) Probes() http.Handler {
 	mux := http.NewServeMux()
@@ -83,11 +86,22 @@ func (s *Server) readLatest(ctx context.Context) error {
 	if err := s.barrier(ctx); err != nil {
 		return err
 	}
-	if s.cannotOrder() {
-		return errNotOrdering
+	if err := s.checkWrites(); err != nil {
+		return err
 	}
 	if s.o.Exposed && s.anonymous(ctx) && !s.store.View().Auth.IsAuthEnabled() {
 		return errors.New(AnonymousRefusal)
+	}
+	return nil
+}
+
+// checkWrites returns why a write would fail although reads work, or nil.
+func (s *Server) checkWrites() error {
+	switch {
+	case !s.store.MayWrite():
+		return errReadOnly
+	case s.cannotOrder():
+		return errNotOrdering
 	}
 	return nil
 }

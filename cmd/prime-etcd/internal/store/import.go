@@ -71,7 +71,7 @@ func (s *Store) load(r *codec.Reader) (err error) {
 			return fmt.Errorf("key %.100q has the invalid revision %d", e.Key, e.Main)
 		case s.CurrentVersion() == 0 && e.Size() > 2*RequestBytes:
 			return fmt.Errorf("key %.100q has more than 3 MiB, the limit of store version 0; run prime change "+
-				"application_version=1, and import again", e.Key)
+				"application_version=%d, and import again", e.Key, NewestVersion)
 		case len(e.Key)+len(e.Value) > MaxRequestBytes:
 			return errEntrySize(e)
 		}

@@ -15,8 +15,8 @@ import (
 const NewestVersion = 3
 
 // ErrVersion is the outcome of a request that exists only from version 1 on, in a cluster at version 0.
-var ErrVersion = status.Error(codes.FailedPrecondition, "prime-etcd: this request needs store version 1; upgrade all "+
-	"replicas and frontends, then run prime change application_version=1")
+var ErrVersion = status.Errorf(codes.FailedPrecondition, "prime-etcd: this request needs store version 1; upgrade all "+
+	"replicas and frontends, then run prime change application_version=%d", NewestVersion)
 
 var _ app.Versioned = (*Store)(nil)
 

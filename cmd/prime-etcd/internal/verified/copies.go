@@ -39,8 +39,11 @@ func (s *Store) raiseIfPositionLost(ctx context.Context) error {
 		r.positionChecked.Store(true)
 		return nil
 	}
-	skip := r.keep.Load() > status.Cluster.Epoch // bump-revision --skip
-	if !skip && !s.discardedByOperators(ctx, status) {
+	switch {
+	case s.discardedByOperators(ctx, status):
+	case r.keep.Load() > status.Cluster.Epoch: // bump-revision --skip
+		r.kept.Store(true)
+	default:
 		if err := s.raiseAfter(ctx, status.Rollback); err != nil {
 			return err
 		}

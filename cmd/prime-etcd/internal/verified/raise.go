@@ -31,6 +31,7 @@ type rollback struct {
 	forced atomic.Uint32 // the newest known epoch that began with a checkpoint chosen by operators
 	newest atomic.Uint32 // the newest epoch that forced accounts for; 0 in store version 0
 	keep   atomic.Uint32 // see KeepRevisions; 0: no epoch
+	kept   atomic.Bool   // see KeptRevisions
 	served atomic.Bool   // a barrier has completed
 
 	trustClock atomic.Bool // see TrustClock
@@ -209,6 +210,7 @@ func (s *Store) raiseIfRolledBack(ctx context.Context) error {
 		mode := store.RaiseIfRolledBack
 		if keep := s.rollback.keep.Load(); keep > 0 && s.rollback.forced.Load() <= keep {
 			mode = store.RaiseNever
+			s.rollback.kept.Store(true)
 		}
 		switch err := s.raise(ctx, mode); {
 		case errors.Is(err, store.ErrVersion): // the cluster has returned to version 0
@@ -283,3 +285,6 @@ func (s *Store) TrustClock() { s.rollback.trustClock.Store(true) }
 // frontends, if it began the given epoch or an earlier one. An epoch that has not begun also accepts a rollback that
 // only this frontend has seen. Call it before the first barrier.
 func (s *Store) KeepRevisions(epoch uint32) { s.rollback.keep.Store(epoch) }
+
+// KeptRevisions reports whether KeepRevisions has prevented a raise that was due.
+func (s *Store) KeptRevisions() bool { return s.rollback.kept.Load() }

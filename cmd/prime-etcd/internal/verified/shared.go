@@ -25,3 +25,6 @@ func (s *Store) Admits(key [32]byte) bool { return slices.Contains(*s.admitted.L
 
 // RightsChanged is as for store.Store. A new configuration closes the channel too, since it may revoke a frontend.
 func (s *Store) RightsChanged() <-chan struct{} { return s.store.RightsChanged() }
+
+// MayWrite reports whether the newest known configuration admits the frontend's own key.
+func (s *Store) MayWrite() bool { return s.Admits(s.sender.key) }

@@ -207,7 +207,7 @@ const importPartSeconds = 5
 // keepRevisions is set. progress may be nil.
 func (s *Store) Import(ctx context.Context, path string, keepRevisions bool,
 	progress func(done, total int64)) (store.Imported, error) {
-	const override = "add --keep-revisions and then run prime-etcd bump-revision"
+	const override = "add --keep-revisions and then run prime-etcd bump-revision, which ends the imported leases"
 	raise := func(old int64) (int64, error) {
 		if err := s.checkRevision(old, override); err != nil {
 			return 0, err

@@ -83,10 +83,29 @@ func TestRestoreRaisesRevisionUnlessKept(t *testing.T) {
 				if dir != "raised" { // before the first frontend
 					s.run("prime change --dir %s --operator-key %[1]s/operator.key --yes limits.sessions=5001", dir)
 				}
+				want := map[int]int{0: 1, 2: 3}[version]
+				if dir == "kept" {
+					want = version
+				}
+				if got := must(config.LoadCluster(s.path(dir + "/cluster.toml"))).ApplicationVersion; got != want {
+					t.Errorf("%s: store version %d, want %d", dir, got, want)
+				}
 				s.wantRevisions(dir, dir == "kept")
 			}
 		})
 	}
+}
+
+// bump-revision --skip fails if it comes too late to keep the history.
+func TestSkipAfterTheRaiseFails(t *testing.T) {
+	s := newSite(t)
+	s.backUpVersion(2)
+	s.run("prime-etcd init --dir c --base-port %d", s.port)
+	s.run("prime restore --dir c --operator-key c/operator.key --trust old --yes old.backup")
+	s.startReplicas("c/")
+	s.run("prime-etcd bump-revision --skip --dir c/front1")
+	s.run("prime-etcd bump-revision --dir c/front1")
+	refused(t, 1, "has been raised before", "bump-revision", "--skip", "--dir", s.path("c/front1"))
 }
 
 // --keep-revisions applies to its restore, and not to a later forced reconfiguration.
