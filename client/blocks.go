@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -104,10 +105,44 @@ func (c *Client) claimBlock(life context.Context, losses numbering.Losses) *Pend
 // watch has all replicas send a number's stored result, and future ones of its topic. The caller holds c.mu.
 func (c *Client) watch(seq uint64) {
 	topic := claim.TopicOf(seq)
+	if seq != claim.First(seq) && !slices.Contains(c.watched, topic) {
+		c.noteNewTopic(topic)
+	}
 	c.watched = slices.DeleteFunc(c.watched, func(other claim.Topic) bool { return other == topic })
 	c.watched = append(c.watched[max(0, len(c.watched)+1-maxWatched):], topic)
 	for _, l := range c.links {
 		l.watch(seq)
+	}
+}
+
+// newTopic is a subscription that may still be on its way to a replica.
+type newTopic struct {
+	topic claim.Topic
+	until time.Time // an update that is sent before this time can be executed before the Watch arrives
+}
+
+// noteNewTopic records by how much each replica gets a Watch later than the nearest one. The caller holds c.mu.
+func (c *Client) noteNewTopic(topic claim.Topic) {
+	trips, nearest := make([]time.Duration, len(c.links)), time.Duration(math.MaxInt64)
+	for i, l := range c.links {
+		l.mu.Lock()
+		if trips[i] = l.trips.shortest(); l.up {
+			nearest = min(nearest, trips[i])
+		}
+		l.mu.Unlock()
+	}
+	for i, l := range c.links {
+		l.newTopic = newTopic{topic, time.Now().Add(trips[i] - nearest)}
+	}
+}
+
+// watchEarly asks for an update's result at the replicas that may not have its topic yet. A Watch fetches only the
+// stored result of its own number, so the others would be missing until a retry. The caller holds c.mu.
+func (c *Client) watchEarly(seq uint64, now time.Time) {
+	for _, l := range c.links {
+		if l.newTopic.topic == claim.TopicOf(seq) && now.Before(l.newTopic.until) {
+			l.watch(seq)
+		}
 	}
 }
 

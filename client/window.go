@@ -192,6 +192,8 @@ func (c *Client) add(p *Pending) {
 	c.numbers.NotePending(p.seq)
 	if p.again || !slices.Contains(c.watched, claim.TopicOf(p.seq)) {
 		c.watch(p.seq)
+	} else {
+		c.watchEarly(p.seq, time.Now())
 	}
 	if len(c.open) == 0 {
 		signal(c.queue.due)
