@@ -104,6 +104,7 @@ cross: ## Check that prime and prime-etcd build for every supported platform
 nightly-tests: test test-all race packages upgrades cross attacks leaks ## Part of nightly: all test suites
 nightly-models: sizes explore latency sweep swarm ## Part of nightly: experiments, explorer, latency bound and sweeps
 nightly-sim: year rebuilt abandoned outcomes overload overload-variants wide-area ## Part of nightly: long simulations
+	$(MAKE) mixed-calls
 	$(MAKE) sim SIMSEEDS=1-20000 SIMTIME=3600
 	$(GO) run ./cmd/prime sim --generated --seeds 1-3000
 	$(GO) run ./cmd/prime sim --life --seeds 1-10 --seed-timeout 20m
@@ -112,7 +113,7 @@ nightly-sim: year rebuilt abandoned outcomes overload overload-variants wide-are
 ##@ Long checks
 .PHONY: test-all race sweep database attacks sizes bugs explore upgrades rejuvenation leaks reads soak year abandoned
 .PHONY: outcomes intruder rebuilt etcd-histories etcd-upgrade etcd-move etcd-equal etcd-suites etcd-relist latency
-.PHONY: overload overload-variants wide-area recovery swarm
+.PHONY: overload overload-variants wide-area recovery swarm mixed-calls
 
 test-all: vet test-slow test-virtual test-race race-packages tokens test-long real-time
 test-all: etcd-test lockservice ## Run the long tests and the race detector; needs a C compiler
@@ -194,6 +195,10 @@ abandoned: ## Show every signed and abandoned change to every party
 
 outcomes: ## Compare the results and errors of callers with the stream, in 1,000 scenarios (SEED=1)
 	$(MAKE) sweep SWEEP='-operation=callers,callers-6,callers-7 -scenarios=1000 -seed=$(SEED)'
+
+mixed-calls: ## Mix every kind of call on one client, beside a faulty replica (CALLSEEDS=1-500)
+	CGO_ENABLED=0 GOGC=400 $(GO) test -count=1 -vet=off -timeout 0 ./test/clients -run '^TestMixedCalls$$' \
+		-seeds $(or $(CALLSEEDS),1-500)
 
 # `go doc ./test/succession` describes these two targets.
 intruder: ## Check that rejuvenation evicts an intruder, in virtual time (SEED=1 REPLICAS=4 ROUNDS=3)
