@@ -375,7 +375,7 @@ func (l *Log) Read(from uint64, each func(number uint64, r storage.Record) error
 		if i+1 < len(segments) && segments[i+1].first <= from {
 			continue
 		}
-		b, _, err := l.readSegment(s.path, s.first, memory)
+		b, err := l.readSegment(s.path, s.first, memory, nil)
 		if err != nil {
 			return fmt.Errorf("log: %w", err)
 		}

@@ -24,48 +24,51 @@ type remainder struct {
 	proof bool // it shows that the first missing record had been committed: see proves
 }
 
-// readSegment returns a segment up to at least one page after its last intact record, and describes the rest.
-func (l *Log) readSegment(path string, first uint64, into []byte) ([]byte, remainder, error) {
+// readSegment returns a segment up to at least one page after its last intact record. It describes what it omits in
+// rest, unless that is nil.
+func (l *Log) readSegment(path string, first uint64, into []byte, rest *remainder) ([]byte, error) {
 	b, unread := l.disk.Read(path, into)
 	if !vfs.IsTooLarge(unread) {
-		return b, remainder{}, unread
+		return b, unread
 	}
 	f, err := vfs.Open(path)
 	if err != nil {
-		return nil, remainder{}, err
+		return nil, err
 	}
 	defer func() { _ = f.Close() }()
 	info, err := f.Stat()
 	if err != nil {
-		return nil, remainder{}, err
+		return nil, err
 	}
 	if !info.Mode().IsRegular() {
-		return nil, remainder{}, unread
+		return nil, unread
 	}
-	return streamSegment(f, info.Size(), first)
+	return streamSegment(f, info.Size(), first, rest)
 }
 
-func streamSegment(f io.ReaderAt, size int64, first uint64) (b []byte, rest remainder, err error) {
-	b = make([]byte, min(size, PageBytes))
+func streamSegment(f io.ReaderAt, size int64, first uint64, rest *remainder) ([]byte, error) {
+	b := make([]byte, min(size, PageBytes))
 	if _, err := f.ReadAt(b, 0); err != nil {
-		return nil, rest, err
+		return nil, err
 	}
 	h, err := parseHead(b)
 	if err != nil || h.format != Format && h.format != Salted {
-		return b, remainder{bytes: size - int64(len(b)), data: true}, nil // the caller refuses this header
+		return b, nil // the caller refuses this header
 	}
 	length, next, err := skipIntact(io.NewSectionReader(f, int64(h.size()), size), first, h.salt)
 	if err != nil {
-		return nil, rest, err
+		return nil, err
 	}
 	end := int64(h.size()) + length
 	b = make([]byte, min(size, end+PageBytes))
 	if _, err := f.ReadAt(b, 0); err != nil {
-		return nil, rest, err
+		return nil, err
 	}
-	rest, err = examineRest(io.NewSectionReader(f, end, size-end), next, h.salt)
-	rest.bytes = size - int64(len(b))
-	return b, rest, err
+	if rest != nil {
+		*rest, err = examineRest(io.NewSectionReader(f, end, size-end), next, h.salt)
+		rest.bytes = size - int64(len(b))
+	}
+	return b, err
 }
 
 // skipIntact returns the length of the intact records at the beginning of a stream, and the number of the next record.

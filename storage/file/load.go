@@ -85,7 +85,8 @@ func (l *Log) loadSegment(s *segment, last bool) error {
 	if s.first != l.next {
 		return damaged(s.path, l.next, fmt.Sprintf("the segment that should begin with it begins with record %d", s.first))
 	}
-	b, rest, err := l.readSegment(s.path, s.first, l.loading)
+	var rest remainder
+	b, err := l.readSegment(s.path, s.first, l.loading, &rest)
 	if err != nil {
 		return fmt.Errorf("log: %w", err)
 	}

@@ -33,7 +33,8 @@ func Remains(dir string, o Options) (*Log, error) {
 			break
 		}
 		s := segment{path: filepath.Join(dir, name), first: first}
-		b, rest, err := l.readSegment(s.path, first, nil)
+		var rest remainder
+		b, err := l.readSegment(s.path, first, nil, &rest)
 		if err != nil {
 			return nil, fmt.Errorf("log: %w", err)
 		}
