@@ -95,7 +95,7 @@ func TestExposedPortsAndOwnNames(t *testing.T) {
 		}
 		all[0].listener, all[1].listener = boundTo{address: "192.0.2.7:2"}, boundTo{address: test.bound}
 		names := strings.Join(ports(all).ownNames([]string{"http://etcd.example:3", "unix://socket:4"}), " ")
-		if got := ports(all).exposed(test.verifies); got != test.exposed || names != "front etcd.example" {
+		if got := ports(all).exposed(test.verifies); got != test.exposed || names != "metrics front etcd.example" {
 			t.Errorf("%+v: exposed: %v, names: %s", test, got, names)
 		}
 	}

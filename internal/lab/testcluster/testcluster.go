@@ -69,7 +69,6 @@ func Create(tb TB, o Options) (*Cluster, error) {
 	}
 	c := &Cluster{tb: tb, Group: size, Dir: o.Dir, Node: config.Local(), Config: config.Cluster{
 		Name: "test", F: o.F, K: o.K, Auth: config.AuthReplica, AnyClient: true, Limits: config.DefaultLimits(),
-		AllowReplicaUpdates: true, // NoReplicaUpdates alone decides
 	}}
 	if c.Dir == "" {
 		c.Dir = filepath.Join(tb.TempDir(), "cluster")
@@ -84,6 +83,7 @@ func Create(tb TB, o Options) (*Cluster, error) {
 	if o.Configure != nil {
 		o.Configure(&c.Config, &c.Node)
 	}
+	c.Config.AllowReplicaUpdates = true // NoReplicaUpdates alone decides
 	var secrets [][]byte
 	if c.Config.Proof == config.ProofBLS && o.Deal != nil {
 		if secrets, err = o.Deal(&c.Config); err != nil {
