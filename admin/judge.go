@@ -13,7 +13,7 @@ import (
 var states = []string{
 	node.StateRunning, node.StateRestoring, node.StateDraining, node.StateApplicationWaits, node.StateApplicationBehind,
 	node.StateApplicationFailed, node.StateStarting, node.StateJoining, node.StateLeaving, node.StateRenewing,
-	node.StateResetting, node.StateCutOff, node.StateCrashed, node.StateClosed,
+	node.StateResetting, node.StateCutOff, node.StateCrashed, node.StateClosed, node.StateWaiting,
 }
 
 // state is the word of a replica's state, without details.

@@ -208,6 +208,8 @@ func (db *DB) fail(err error) error {
 			return fmt.Errorf("the %s has been interrupted", db)
 		case lib.SQLITE_CORRUPT, lib.SQLITE_NOTADB:
 			remedy = "move it aside with its -wal and -shm files and restart, so that it is rebuilt from the cluster"
+		case lib.SQLITE_FULL: // with the path, the replica can name the file system
+			err = &sqlError{e.code, err.Error(), &fs.PathError{Op: "write", Path: db.path, Err: e.cause}}
 		}
 	}
 	err = fmt.Errorf("SQLite failed on %s: %w; %s", db.path, err, remedy)

@@ -318,7 +318,9 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 			"or, if yours is current, check whether another cluster uses that port, and run prime status on that machine"
 	case errors.Is(here, control.ErrNotRunning):
 		s.State, s.Why = stateStopped, lastWords(p.dir)
-		if p.fault != nil { // it would not start
+		if lastrun.IsSupervised(p.dir) {
+			s.State, s.Why = node.StateWaiting, waitingText(p.dir)
+		} else if p.fault != nil { // it would not start
 			s.Why = strings.ReplaceAll(p.fault.Error(), "\n", "; ")
 		}
 	case here != nil:
@@ -399,6 +401,15 @@ func wrongs(s *prime.Status) (notes []string) {
 		notes = append(notes, differText(s))
 	}
 	return notes
+}
+
+// waitingText describes a replica whose process waits to restart it.
+func waitingText(dir string) string {
+	text := "its process is running, and restarts the replica when the disk is writable and has space"
+	if run, _ := lastrun.Read(dir); run.Failure != nil && run.Failure.Cause != "" { // a read-only disk has no record
+		text += ": " + figures.Printable(run.Failure.Cause)
+	}
+	return text
 }
 
 // lastWords is why the replica of a folder stopped, as far as the folder says it.

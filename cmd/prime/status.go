@@ -146,6 +146,8 @@ func troubleLabel(t prime.Trouble) string {
 		return "DIFFERS"
 	case health.Forgeable, health.ReplicasSubmit:
 		return "INSECURE"
+	case health.Restart:
+		return "FAILED"
 	}
 	return "LACKS"
 }

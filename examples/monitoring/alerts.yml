@@ -11,7 +11,7 @@ groups:
           summary: "{{ $labels.instance }} is down or not responding"
           runbook: docs/operate/monitoring.md#primedown
       - alert: PrimeNoQuorum
-        expr: prime_connected_replicas < prime_quorum_replicas
+        expr: prime_connected_replicas < prime_quorum_replicas unless on(instance) prime_state{state="waiting"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:

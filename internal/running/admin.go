@@ -5,9 +5,6 @@ import (
 	"log/slog"
 	"net"
 
-	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/primebft/prime"
 	"github.com/primebft/prime/admin"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/address"
@@ -22,15 +19,28 @@ type adminPort struct {
 	server   *admin.Server
 }
 
-// listen opens the port if it was chosen, here or in cfg.
-func (f Flags) listen(cfg *config.Config) (*adminPort, error) {
-	if f.Admin != "" {
-		cfg.Node.Admin.Listen = f.Admin
+// keepListening prepares the port for a run of the replica. It stays open between runs, unless its address changes.
+func (c *runner) keepListening(cfg *config.Config) (err error) {
+	if c.Admin != "" {
+		cfg.Node.Admin.Listen = c.Admin
 		for _, p := range config.Problems(cfg.Validate()) { // the rest has been read and checked
 			p.File, p.Field = "", "--admin"
-			return nil, p
+			return p
 		}
 	}
+	if c.port != nil && c.port.listener != nil && c.portAddress == cfg.ListenAdmin() {
+		return nil
+	}
+	if c.port != nil {
+		c.port.close()
+	}
+	c.portAddress = cfg.ListenAdmin()
+	c.port, err = listen(cfg)
+	return err
+}
+
+// listen opens the port if it was chosen.
+func listen(cfg *config.Config) (*adminPort, error) {
 	at := cfg.ListenAdmin()
 	if at == "" || cfg.Node.Admin.Listen == "" {
 		return &adminPort{usual: at}, nil
@@ -43,17 +53,11 @@ func (f Flags) listen(cfg *config.Config) (*adminPort, error) {
 	return &adminPort{chosen: at, listener: l}, nil
 }
 
-// monitored is a replica with its application's metrics.
-type monitored struct {
-	*prime.Replica
-	metrics []prometheus.Collector
-}
-
-// Metrics is called by admin.Handler.
-func (m monitored) Metrics() []prometheus.Collector { return m.metrics }
-
-// serve begins to answer.
-func (p *adminPort) serve(r monitored, log *slog.Logger) {
+// serve begins to answer, unless it does so already.
+func (p *adminPort) serve(r admin.Replica, log *slog.Logger) {
+	if p.server != nil {
+		return
+	}
 	if p.usual != "" {
 		l, err := address.Listen(p.usual)
 		if err != nil {

@@ -1,14 +1,22 @@
 package running
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
+	"github.com/primebft/prime"
 	"github.com/primebft/prime/internal/running/invocation"
+	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/health"
+	"github.com/primebft/prime/internal/sys/lastrun"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/storage/file"
 )
@@ -42,9 +50,21 @@ const (
 	probeEvery = 2 * time.Second
 )
 
-// awaitMachine waits until the replica's folder takes files again, or the process is told to stop.
-func (c *runner) awaitMachine(on *invocation.Invocation) {
-	defer NewSupervisor(on.Log).Inform(func() string { return "waiting until " + c.Dir + " is writable again" })()
+// awaitMachine waits until the replica's folder takes files again, or the process is told to stop. failure is why the
+// replica has stopped.
+func (c *runner) awaitMachine(on *invocation.Invocation, failure error) {
+	cause, _, _ := strings.Cut(fsutil.DescribeFull(failure, c.Dir), "\n")
+	on.Log.Warn("replica stopped; it restarts when its data directory is writable again", "why", cause)
+	why := fmt.Sprintf("the replica has stopped, and restarts when %s is writable and has %d MiB of free space: %s",
+		c.Dir, probeBytes>>20, cause)
+	c.observed.pause(node.StateWaiting, monitor.Unhealthy, why)
+	if c.release == nil {
+		var err error
+		if c.release, err = lastrun.Supervise(c.Dir); err != nil {
+			on.Log.Warn("cannot show the wait to prime status", "error", err)
+		}
+	}
+	defer NewSupervisor(on.Log).Inform(func() string { return "waiting; unhealthy: " + why })()
 	again := time.NewTicker(probeEvery)
 	defer again.Stop()
 	for {
@@ -78,4 +98,18 @@ func probe(dir string) error {
 		}
 	}
 	return nil
+}
+
+// awaitRecovery reports whether a replica gets past the failure of its previous run before it stops, or ctx ends.
+func awaitRecovery(ctx context.Context, r *prime.Replica) bool {
+	for slices.ContainsFunc(r.Status().Troubles, func(t prime.Trouble) bool { return t.Name == health.Restart }) {
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-r.Done():
+			return false
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
 }

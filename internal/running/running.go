@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/running/invocation"
+	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/hugepages"
@@ -75,6 +76,11 @@ type runner struct {
 	drain   atomic.Int64           // timing.drain, once the configuration is loaded
 	// ownProcess is false in tests that share their process, and with it the crash output and the runtime's settings.
 	ownProcess bool
+
+	port        *adminPort // nil before the first run
+	portAddress string
+	observed    observed
+	release     func() // ends lastrun.Supervise; nil before the first wait
 }
 
 // Replica runs a replica until it is told to stop, or cannot go on.
@@ -125,16 +131,17 @@ func (c *runner) run(on *invocation.Invocation, cfg config.Config) error {
 	if c.ownProcess {
 		shareCPUs(cfg, on.Log)
 	}
+	defer c.close()
 	for {
 		err := c.replica(on, cfg)
 		switch {
 		case errors.Is(err, errkind.ErrReset):
 			on.Log.Info("restarting the replica because the cluster was reset")
+			c.observed.pause(node.StateStarting, monitor.Unavailable, "the replica is restarting after a cluster reset")
 		case c.lasts(err):
 			return err
 		default:
-			on.Log.Warn("replica stopped; it restarts when its data directory is writable again", "why", err)
-			c.awaitMachine(on)
+			c.awaitMachine(on, err)
 		}
 		if on.Context.Err() != nil {
 			return nil
@@ -145,13 +152,21 @@ func (c *runner) run(on *invocation.Invocation, cfg config.Config) error {
 	}
 }
 
+// close frees what outlives a run of the replica.
+func (c *runner) close() {
+	if c.port != nil {
+		c.port.close()
+	}
+	if c.release != nil {
+		c.release()
+	}
+}
+
 // replica runs the replica until it ends. errkind.ErrReset: it has to start again.
 func (c *runner) replica(on *invocation.Invocation, cfg config.Config) error {
-	operators, err := c.listen(&cfg)
-	if err != nil {
+	if err := c.keepListening(&cfg); err != nil {
 		return err
 	}
-	defer operators.close()
 	application, err := c.program.Open(cfg, on.Log)
 	if err != nil {
 		return err
@@ -167,7 +182,8 @@ func (c *runner) replica(on *invocation.Invocation, cfg config.Config) error {
 	if c.ownProcess {
 		keepCrashes(cfg.Dir, on.Log)
 	}
-	operators.serve(monitored{r, application.Metrics}, on.Log)
+	c.observed.follow(r, application.Metrics)
+	c.port.serve(&c.observed, on.Log)
 	if application.Opened != nil {
 		if err := application.Opened(r); err != nil {
 			return errors.Join(err, r.CloseNow())
@@ -184,7 +200,7 @@ func (c *runner) serve(on *invocation.Invocation, cfg config.Config, r *prime.Re
 	systemd.Tell("READY=1") // a machine's boot must not wait for the other machines: STATUS says how far this one is
 	go func() {
 		defer close(ready)
-		if r.Ready(on.Context) == nil {
+		if r.Ready(on.Context) == nil && awaitRecovery(on.Context, r) {
 			fmt.Fprintln(on.Err, "ready")
 		}
 	}()

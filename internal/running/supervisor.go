@@ -12,6 +12,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/internal/server/monitor"
+	"github.com/primebft/prime/internal/sys/health"
 )
 
 // statusEvery is how often systemd is told how the replica is, if it does not want to hear more often that it lives.
@@ -85,6 +86,11 @@ func oneLine(s *prime.Status) string {
 		ExcludedText(s), s.View, s.Ordinal, s.Connected, len(s.Peers)+1)
 	if s.Health.Condition != monitor.OK {
 		text += "; " + string(s.Health.Condition)
+	}
+	for _, t := range s.Troubles {
+		if t.Name == health.Restart {
+			text += ": " + t.Text
+		}
 	}
 	return text
 }

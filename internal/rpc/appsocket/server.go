@@ -77,6 +77,8 @@ type Server struct {
 	discarded func(way app.Way, epoch uint32, ordinal uint64, condemned bool) bool
 	wrong     bool     // that of the process that attached last may be, so the next jump replaces it
 	condemned Position // of a state that a process has to replace at a transfer point; zero if there is none
+
+	unfinished unfinished
 }
 
 // New makes the application of one replica.
@@ -419,12 +421,16 @@ func (s *Server) acknowledge(result []byte) {
 	s.last = PositionOf(&s.rest()[0])
 	s.results = append(s.results, result)
 	s.count++
+	s.unfinished.noteProgress(s.last)
 }
 
 func (s *Server) detach(o *owner) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.owner == o {
+		if o.sent > s.count {
+			s.unfinished.noteDisconnect(s.offered)
+		}
 		s.owner = nil
 		s.wake()
 	}

@@ -47,6 +47,8 @@ func Assess(s *Status) monitor.Health {
 		switch t.Name {
 		case health.ClassicState:
 			h.Add(monitor.Unavailable, "%s", t.Text)
+		case health.Restart:
+			h.Add(monitor.Unhealthy, "%s", t.Text)
 		case health.EpochEnd:
 			h.Add(monitor.Stalled, "%s", t.Text)
 		}
@@ -65,7 +67,7 @@ func StateCondition(word string) monitor.Condition {
 		return monitor.OK
 	case StateCutOff:
 		return monitor.Stalled
-	case StateCrashed, StateApplicationFailed:
+	case StateCrashed, StateApplicationFailed, StateWaiting:
 		return monitor.Unhealthy
 	}
 	return monitor.Unavailable

@@ -17,6 +17,7 @@ const (
 	StateDraining          = "draining"
 	StateRestoring         = "restoring" // the write-ahead log is being replayed
 	StateCrashed           = "crashed"
+	StateWaiting           = "waiting" // reported by a process whose replica has stopped, and will restart
 	StateClosed            = "closed"
 	StateStarting          = string(membership.Confirming)
 	StateRenewing          = string(membership.Rekeying)

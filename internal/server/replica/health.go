@@ -33,6 +33,9 @@ func (r *Replica) assess(s *node.Status) monitor.Health {
 	if _, err := r.opening.results.check(); err == errOutvoted || err != nil && !h.Condition.Down() {
 		h.Add(monitor.Unavailable, "%v", err)
 	}
+	if h.Condition == monitor.OK && r.interrupted() {
+		h.Add(monitor.Busy, "the application has yet to apply the records that a restart has interrupted")
+	}
 	return h
 }
 
@@ -42,6 +45,7 @@ func (r *Replica) nodeStatus(n *node.Node) node.Status {
 	if own := r.opening.Troubles; own != nil {
 		s.Troubles = append(s.Troubles, own()...)
 	}
+	r.addApplicationLoop(&s)
 	s.Health = r.assess(&s)
 	return s
 }

@@ -56,6 +56,9 @@ type Replica struct {
 	renewals renewals
 	known    quota.Known
 
+	lastFailure *lastFailure // of an earlier run; may be nil
+	appFailure  error        // of an application beside which the replica has continued; owned by run
+
 	epoch     atomic.Pointer[epochRuntime] // never nil after Open; during a change, the epoch that has ended
 	epochLock chan struct{}                // full during an epoch change, and from Close's handover or a stop onwards
 	forced    chan *reconfig.Document      // a forced reconfiguration that the replica has accepted
@@ -102,6 +105,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	}
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	r.renewals.last.Pause = o.Renewals
+	r.inheritFailure()
 	t, err := r.openFirstEpoch(cfg)
 	if err != nil {
 		_ = o.last.End(err) // the caller reports err
@@ -121,6 +125,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	}
 	t.workers.Go(func() { r.removeOldLogs(t) })
 	r.retiring.Go(r.keepRosters)
+	r.retiring.Go(r.watchRecovery)
 	go r.supervise()
 	if err != nil {
 		return nil, errors.Join(err, r.CloseNow())

@@ -106,7 +106,8 @@ func (r *Replica) runEpoch(t *epochRuntime) (*reconfig.Document, error) {
 			t.node.NotifyChange()
 		case <-appDone:
 			if appDone = nil; !chans.Closed(t.node.Stopping()) { // the replica still orders, but has no more results
-				r.own.End(fmt.Errorf("%w: %s", node.ErrApplication, t.node.State()))
+				r.appFailure = fmt.Errorf("%w: %s", node.ErrApplication, t.node.State())
+				r.own.End(r.appFailure)
 			}
 		case err := <-t.aborted:
 			return nil, err

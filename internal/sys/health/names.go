@@ -8,6 +8,7 @@ const (
 	Descriptors = "descriptors"  // the process may open too few files
 	Folder      = "folder"       // the replica's folder takes no writing
 	Memory      = "memory-disk"  // a durable replica is on a disk that forgets
+	Restart     = "restart"      // the replica or its application has restarted, and is not past its failure yet
 	Device      = "device"       // a device with the replica's key does not answer
 	Path        = "path"         // small packets get through to a peer, and large ones do not
 	Loopback    = "loopback"     // the host name of the replica has bound a port to a loopback address

@@ -31,6 +31,8 @@ type Run struct {
 	Started time.Time `json:"started"`           // or refused to
 	Ended   time.Time `json:"ended,omitzero"`    // zero: it runs, or had no time to say anything
 	Error   string    `json:"error,omitempty"`   // why it ended; empty: it was told to
+
+	Failure *Failure `json:"failure,omitempty"` // of this run or an earlier one
 }
 
 // Keeper writes down how a run ends. On nil it does nothing.
@@ -50,7 +52,7 @@ func Refused(dir, version string, why error) error {
 
 // Begin notes that a replica starts in its folder, which the caller has locked.
 func Begin(dir, version string) (*Keeper, error) {
-	k := &Keeper{run: Run{Version: version, Started: time.Now().UTC()}}
+	k := &Keeper{run: Run{Version: version, Started: time.Now().UTC(), Failure: inherit(dir)}}
 	var err error
 	if k.file, err = vfs.OpenFile(filepath.Join(dir, File), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return nil, err
