@@ -194,6 +194,10 @@ func mismatchRemedy(dir string, cluster, replica Cluster) string {
 		return "that file has an earlier epoch; while the cluster runs, update it with " +
 			shell.Command("prime", "change", "--dir", shell.Name(dir), "--operator-key", "KEY")
 	}
+	if replica.ID == cluster.ID && replica.Epoch < cluster.Epoch {
+		return "the replica has missed a change, and updates its file itself when it runs; " +
+			shell.Command("prime", "status", "--dir", shell.Name(dir)) + " shows the next step"
+	}
 	return "replace it with that file, if that is the correct one"
 }
 

@@ -144,3 +144,17 @@ func TestCheckPredictsTheRefusalOfABuiltInApplication(t *testing.T) {
 	wantResult(t, command("config", "check", "--dir", filepath.Join(dir, "r1")), exitUsage, `set it to "socket"`)
 	wantResult(t, command("config", "check", "--dir", filepath.Join(dir, "r2")), exitDone, "prime run refuses")
 }
+
+// A replica adopts a change with its history and state, so copying the file over its own is no remedy.
+func TestCheckOfAReplicaThatMissedAChange(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "c")
+	must(t, "init", "--dir", dir)
+	file := filepath.Join(dir, config.ClusterFile)
+	later, err := config.LoadCluster(file)
+	later.Epoch++
+	if err := errors.Join(err, os.WriteFile(file, later.Encode(), 0o644)); err != nil {
+		t.Fatal(err)
+	}
+	wantResult(t, command("config", "check", "--dir", dir), exitUsage, "updates its file itself")
+}
