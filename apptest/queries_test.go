@@ -3,6 +3,7 @@ package apptest_test
 import (
 	"fmt"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/primebft/prime/app"
@@ -123,5 +124,22 @@ func services() []correct {
 		{"migrates on any record", newMigrating(func(*store, app.Record) bool { return true }), ""},
 		{"executes any payload by its version", newTagging, ""},
 		{"expiry", expiring(func(s *store) { clear(s.Data) }), ""},
+	}
+}
+
+// A Map recovers from a panic of its query function in an update, but the update is then lost.
+func TestMapQueryPanicsOnUpdate(t *testing.T) {
+	t.Parallel()
+	report, err := apptest.Run(func(int, string) (*app.Map, error) {
+		return app.NewMap(func(map[string]string, app.Record) []byte { return nil },
+			func(_ map[string]string, payload []byte) ([]byte, bool) {
+				if string(payload) == "del a" {
+					panic("a mistake")
+				}
+				return nil, false
+			}), nil
+	}, apptest.Options{Updates: []string{"del a"}})
+	if d := report.Defect; err != nil || d == nil || !strings.Contains(d.Stack, "queries_test.go:") {
+		t.Error(report, err)
 	}
 }

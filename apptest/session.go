@@ -378,6 +378,11 @@ func (s *session) apply(a *instance, n int, batch []app.Record) []value {
 	if len(results) != len(original) {
 		s.fail(ResultCount, "Deliver returned %d results for %d records", len(results), len(original))
 	}
+	for k, result := range results {
+		if _, queries := a.Application.(app.Querier); queries && string(result) == app.QueryFailed {
+			s.query(a, original[k].Client, string(original[k].Payload)) // repeats the panic that Map has recovered
+		}
+	}
 	values := s.trace.copyResults(results)
 	if s.overwrite {
 		for k, r := range original {
