@@ -94,8 +94,12 @@ func TestForcedChangeAfterUpgrade(t *testing.T) {
 			c.reach(2, c.submit(1, "kept").Ordinal)
 			c.kill(c.all[1:]...)
 			file := filepath.Join(t.TempDir(), "change.json")
-			old.prime(t, "change", "--survivors", "--from=r1", "--absent=r2,r3", "--out", file, "--dir", c.dir, "--yes",
-				"--operator-key", c.operatorKey())
+			change := []string{"change", "--survivors", "--from=r1", "--absent=r2,r3", "--out", file, "--dir", c.dir,
+				"--yes", "--operator-key", c.operatorKey()}
+			if old == latest { // earlier releases lowered f by themselves
+				change = append(change, "f=0")
+			}
+			old.prime(t, change...)
 			c.stop(1)
 			c.running[1] = spawn(t, today.program(t, "prime"), "run", "--dir", c.folder(1))
 			c.someone("finished replaying")
