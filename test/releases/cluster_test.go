@@ -29,7 +29,7 @@ type replicas struct {
 	running  map[int]*proctest.Process
 	detach   map[int]context.CancelFunc // ends the application that startTally has attached
 	operator string                     // public key that was installed, of whoever may change the cluster; "": none
-	manager  string                     // directory whose cluster.toml has the addresses for commands; "": the first replica's
+	manager  string                     // directory with the addresses for commands; "": a replica's
 	since    status                     // what is known of the stream before anything was watched: its state at an ordinal
 	watchers []*proctest.Process        // each prints a part of the stream; the newest, what its end is
 }
