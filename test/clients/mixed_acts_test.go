@@ -139,9 +139,13 @@ func (m *mix) watchInExcess() {
 func (m *mix) streamInOrder() {
 	var others sync.WaitGroup
 	defer others.Wait()
-	m.submitOrdered(16*64, func() {
-		others.Go(m.submitUrgent)
-		others.Go(m.reserveAndResume)
+	m.submitOrdered(20*64, func() {
+		others.Go(func() {
+			for _, call := range []func(){m.submitUrgent, m.reserveAndResume, m.submitUrgent} {
+				<-time.After(2 * m.healthyLatency()) // until the batches are full again
+				call()
+			}
+		})
 	})
 	others.Go(func() { m.callEveryKind(2 * m.roundTrip()) })
 	m.submitOrdered(3*64, nil)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -167,6 +168,9 @@ func runMix(t *testing.T, seed uint64) {
 	m.network.Latency = m.plan.linkDelay
 	m.behaviour.Store(&correct)
 	t.Log(m.plan)
+	if m.plan.hardened { // on one thread, a goroutine that has to be woken loses every race
+		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	}
 	defer vfs.Mount("/m", memfs.New("/m"))()
 	vtime.TestOn(t, m.network, func(t *testing.T) {
 		m.t, m.ctx = t, t.Context()
