@@ -200,6 +200,9 @@ func (m *mix) pauseBriefly() {
 		m.callEveryKind(time.Second)
 		return
 	}
+	for _, outage := range m.events.outages { // the frames that it has held would look like new updates
+		<-time.After(time.Until(outage.to))
+	}
 	for range 3 {
 		m.submitInTurn(24) // pays for the early copies of the previous pause
 		m.pauseOnce()
