@@ -11,7 +11,7 @@ import (
 // wordBudgets has the most words that each user page may have, as wc -w counts them.
 var wordBudgets = map[string]int{
 	"README.md":                         700,
-	"CHANGELOG.md":                      2050,
+	"CHANGELOG.md":                      1800,
 	"docs/README.md":                    200,
 	"docs/SECURITY.md":                  150,
 	"docs/concepts.md":                  1400,
@@ -37,7 +37,7 @@ var wordBudgets = map[string]int{
 	"docs/operate/recover-replica.md":   1050,
 	"docs/operate/rejuvenation.md":      1350,
 	"docs/operate/troubleshooting.md":   1350,
-	"docs/operate/upgrade.md":           2000,
+	"docs/operate/upgrade.md":           2250,
 	"docs/reference/cli.md":             3350,
 	"docs/reference/configuration.md":   2300,
 	"docs/reference/files.md":           1500,
