@@ -88,7 +88,7 @@ func (c *Client) behindLine(p *Pending) bool {
 func (c *Client) watchCapacity(ctx context.Context, p *Pending, ready, dormant func() bool) error {
 	resumed, stop := c.limiter.Watch(&p.call)
 	defer stop()
-	return c.awaitEvents(ctx, ready, dormant, resumed)
+	return c.awaitEvents(ctx, p.seq == 0, ready, dormant, resumed)
 }
 
 // awaitInLine is like await, but first waits for the call's turn. The caller's next await reports any error.
@@ -115,20 +115,23 @@ func (c *Client) awaitInLine(ctx context.Context, p *Pending, ready func() bool)
 
 // await waits until ready returns true, or no update can be submitted. It releases c.mu meanwhile.
 func (c *Client) await(ctx context.Context, ready func() bool) error {
-	return c.awaitEvents(ctx, ready, never, nil)
+	return c.awaitEvents(ctx, true, ready, never, nil)
 }
 
 func never() bool { return false }
 
 // awaitEvents is like await, and also wakes up for resumed. It ignores changes of the queue while dormant returns true.
-func (c *Client) awaitEvents(ctx context.Context, ready, dormant func() bool, resumed <-chan struct{}) error {
+// A failed claim ends the wait only if the call needs a number, and none is left.
+func (c *Client) awaitEvents(ctx context.Context, needsNumber bool, ready, dormant func() bool,
+	resumed <-chan struct{}) error {
 	for failure := c.claimFailure; ; {
 		if err := c.refusal(ctx); err != nil || ready() {
 			return err
 		}
-		if c.claimFailure != failure {
+		if c.claimFailure != failure && needsNumber && !c.numbers.Available() {
 			return c.claimFailure
 		}
+		failure = c.claimFailure
 		if c.queueChanged == nil {
 			c.queueChanged = make(chan struct{})
 		}
