@@ -70,6 +70,30 @@ func TestLargeUpdateIsNotOvertakenForever(t *testing.T) {
 	})
 }
 
+// Calls that never yield take the space of each update that ends.
+func TestLargeUpdateIsNotStarvedByCallsThatDoNotYield(t *testing.T) {
+	t.Parallel()
+	for name, option := range map[string]Option{"Urgent": Urgent(), "FailFast": FailFast()} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := unconnected(t, 1024, func(cfg *Config) { cfg.UpdateBytes, cfg.BufferBytes = 4, 64 })
+				var small []<-chan *Pending
+				for range 64 {
+					small = append(small, startCall(t, c, 1, option))
+				}
+				large := startCall(t, c, 4)
+				for ended := 0; len(large) == 0; ended++ {
+					if ended > limiter.MaxOvertakes+4 {
+						t.Fatalf("the large update still waits after %d others", ended)
+					}
+					succeed(c, <-small[0])
+					small = append(small[1:], startCall(t, c, 1, option))
+				}
+			})
+		})
+	}
+}
+
 func TestFailFastDoesNotWaitForALargeUpdate(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

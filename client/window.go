@@ -208,13 +208,23 @@ func (c *Client) add(p *Pending) {
 // fits reports whether there is room for p: in memory, and for a new number in the session's window, so that no number falls
 // out of it before its outcome is known.
 func (c *Client) fits(p *Pending) bool {
-	if c.yields(p) || c.queue.bytes > 0 && c.queue.bytes+p.size > c.config().BufferBytes {
+	if c.yields(p) || c.queue.bytes > 0 && c.queue.bytes+p.size > c.bufferFor(p) {
 		return false
 	}
 	if p.seq != 0 {
 		return len(c.open) < 2*c.config().Window && !c.delayed(p)
 	}
 	return c.windowOpen() && c.canNumber(p) && !c.delayed(p)
+}
+
+// bufferFor returns how much of the buffer p may fill. Urgent and FailFast updates never yield, so they leave space for
+// a call that has been overtaken too often, unless that would take most of the buffer.
+func (c *Client) bufferFor(p *Pending) int {
+	cfg := c.config()
+	if c.limiter.MustYield(&p.call) && cfg.UpdateBytes <= cfg.BufferBytes/2 {
+		return cfg.BufferBytes - cfg.UpdateBytes
+	}
+	return cfg.BufferBytes
 }
 
 // patient reports whether p may be held back although the window and the buffer have space for it.
