@@ -11,6 +11,13 @@ import (
 // By DNS rebinding, a web page makes its own name resolve to a server that only the browser's machine can reach, and
 // then reads the responses. Only the Host header reveals this. All HTTP servers check it with these functions.
 
+// reservedHosts are not in the public DNS. A container, such as one of Prometheus, reaches the loopback address of its
+// machine under the last two with Docker Desktop and Podman.
+var reservedHosts = []string{"localhost", "host.docker.internal", "host.containers.internal"}
+
+// machineAddress is the address that /etc/hosts has for the machine's fully qualified name on Debian and Ubuntu.
+var machineAddress = net.IPv4(127, 0, 1, 1)
+
 // HostName returns the host of a Host header or an address, without its port, brackets and final dot.
 func HostName(hostPort string) string {
 	host, _, err := net.SplitHostPort(hostPort)
@@ -21,11 +28,12 @@ func HostName(hostPort string) string {
 }
 
 // OwnHost reports whether a Host header names nothing that a web page's DNS server can control: an IP address,
-// localhost, this machine, or one of the server's own names or addresses.
+// localhost or a name below it, this machine, or one of the server's own names or addresses.
 func OwnHost(header string, own ...string) bool {
 	host := HostName(header)
 	matches := func(name string) bool { return strings.EqualFold(HostName(name), host) }
-	if _, err := netip.ParseAddr(host); err == nil || host == "" || matches("localhost") {
+	reserved := slices.ContainsFunc(reservedHosts, matches) || strings.HasSuffix(strings.ToLower(host), ".localhost")
+	if _, err := netip.ParseAddr(host); err == nil || host == "" || reserved {
 		return true
 	}
 	machine, _ := os.Hostname() // empty if it is unknown
@@ -36,7 +44,12 @@ func OwnHost(header string, own ...string) bool {
 // addresses, monitoring systems use names that the server cannot know.
 func Rebound(local net.Addr, header string, own ...string) bool {
 	tcp, ok := local.(*net.TCPAddr)
-	return ok && tcp.IP.IsLoopback() && !OwnHost(header, own...)
+	if !ok || !tcp.IP.IsLoopback() || OwnHost(header, own...) {
+		return false
+	}
+	machine, _ := os.Hostname()
+	label, _, _ := strings.Cut(HostName(header), ".")
+	return !tcp.IP.Equal(machineAddress) || !strings.EqualFold(label, machine)
 }
 
 // ReboundText is the response to a request for which Rebound is true. Its status is 421.
