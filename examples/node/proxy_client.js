@@ -125,7 +125,7 @@ function checkPath(path) {
     const [above, entry] = [fs.lstatSync(at), fs.lstatSync(step)];
     const volume = above.uid === 0 && above.dev !== fs.lstatSync(dirname(at)).dev; // Kubernetes gives volumes mode 0777
     const exposed = (above.mode & 0o1002) === 0o0002 && !volume; // all users can write, and it is not sticky
-    if (exposed || ![0, user, owner].includes(entry.uid)) {
+    if (exposed || ![0, fs.statSync("/").uid, user, owner].includes(entry.uid)) {
       throw new UnsafeSocket(
         `another user could replace ${step}, and thus the socket ${path}; ` +
           "use a directory whose ancestors only you and root can change",

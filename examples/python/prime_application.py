@@ -88,7 +88,7 @@ def check_path(path: str) -> None:
         above, entry = os.lstat(at), os.lstat(step)
         volume = above.st_uid == 0 and os.path.ismount(at)  # Kubernetes gives volumes mode 0777
         exposed = above.st_mode & (stat.S_IWOTH | stat.S_ISVTX) == stat.S_IWOTH and not volume
-        if exposed or entry.st_uid not in (0, user, owner):
+        if exposed or entry.st_uid not in (0, os.stat("/").st_uid, user, owner):
             raise UnsafeSocket(f"another user could replace {step}, and thus the socket {path}; use a directory "
                                "whose ancestors only you and root can change")
         if stat.S_ISLNK(entry.st_mode):

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -28,6 +29,12 @@ func CheckAncestors(dir string) error {
 	if err != nil {
 		return err
 	}
+	top, err := vfs.Lstat("/")
+	if err != nil {
+		return err
+	}
+	// In a user namespace that does not map root, as in many sandboxes, root's directories have the owner of "/".
+	users := []uint32{0, owner(top), owner(info), uint32(os.Geteuid())}
 	at, names := "/", strings.Split(abs, "/")
 	for links := 0; len(names) > 0; {
 		path := filepath.Join(at, names[0]) // at has no links, so this is also correct for ".."
@@ -36,7 +43,7 @@ func CheckAncestors(dir string) error {
 			at = path
 			continue
 		}
-		entry, err := checkEntry(dir, path, owner(info))
+		entry, err := checkEntry(dir, path, users)
 		if err != nil {
 			return err
 		}
@@ -58,9 +65,9 @@ func CheckAncestors(dir string) error {
 	return nil
 }
 
-// checkEntry refuses a name on the way to dir that a user other than uid could replace. It returns nil for a name
+// checkEntry refuses a name on the way to dir that a user outside users could replace. It returns nil for a name
 // that does not exist, which is possible above a file system that a test has mounted.
-func checkEntry(dir, path string, uid uint32) (fs.FileInfo, error) {
+func checkEntry(dir, path string, users []uint32) (fs.FileInfo, error) {
 	above := filepath.Dir(path)
 	parent, err := vfs.Lstat(above)
 	var entry fs.FileInfo
@@ -73,7 +80,7 @@ func checkEntry(dir, path string, uid uint32) (fs.FileInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	foreign := func(info fs.FileInfo) bool { return !trusted(owner(info), uid) && owner(info) != uint32(os.Geteuid()) }
+	foreign := func(info fs.FileInfo) bool { return !slices.Contains(users, owner(info)) }
 	shared, sticky := parent.Mode()&0o002 != 0, parent.Mode()&fs.ModeSticky != 0
 	switch {
 	case foreign(parent):

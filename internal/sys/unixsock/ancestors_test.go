@@ -6,7 +6,10 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // TestAncestors changes a/b/c, or puts a link on the way to it, after a server has started there.
@@ -64,5 +67,24 @@ func TestAncestors(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// unmappedRoot shows the files of root as a user namespace does that has no ID for root.
+type unmappedRoot struct{ vfs.OS }
+
+func (u unmappedRoot) Lstat(path string) (fs.FileInfo, error) {
+	info, err := u.OS.Lstat(path)
+	if err == nil && owner(info) == 0 {
+		info.Sys().(*syscall.Stat_t).Uid = 65534
+	}
+	return info, err
+}
+
+func TestAncestorsInAUserNamespace(t *testing.T) {
+	dir := t.TempDir()
+	defer vfs.Mount("/", unmappedRoot{})()
+	if err := CheckAncestors(dir); err != nil {
+		t.Error(err)
 	}
 }
