@@ -94,7 +94,11 @@ func (c *archiveCmd) Run(g *globals) error {
 		return err
 	}
 	if c.Node != "" {
-		if err := files.ReplaceNode(c.Node); err != nil {
+		err := files.ReplaceNode(c.Node)
+		if _, hasRemedy := errors.AsType[*config.Problem](err); hasRemedy {
+			return usageError(fmt.Errorf("--node: %w", err))
+		}
+		if err != nil {
 			return usageError(fmt.Errorf("--node: %w; correct the path", err))
 		}
 	}

@@ -66,7 +66,8 @@ func (c *watchCmd) Run(g *globals) error {
 	case errors.Is(err, syscall.EPIPE), errors.Is(err, io.ErrClosedPipe): // whoever read has seen what it wanted
 		return nil
 	case g.ctx.Err() != nil && seen < c.Count:
-		return errors.Join(out.Flush(), fmt.Errorf("interrupted after %d of %d records", seen, c.Count))
+		return errors.Join(out.Flush(), fmt.Errorf("interrupted after %d of %d records; continue with --from, or omit "+
+			"--count to watch until interrupted", seen, c.Count))
 	case errors.Is(err, errEnough), g.ctx.Err() != nil:
 		return out.Flush()
 	}

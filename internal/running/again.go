@@ -50,7 +50,7 @@ const (
 	probeEvery = 2 * time.Second
 )
 
-// awaitMachine waits until the replica's folder takes files again, or the process is told to stop. failure is why the
+// awaitMachine waits until the data directory is writable again, or the process is told to stop. failure is why the
 // replica has stopped.
 func (c *runner) awaitMachine(on *invocation.Invocation, failure error) {
 	cause, _, _ := strings.Cut(fsutil.DescribeFull(failure, c.Dir), "\n")

@@ -37,6 +37,8 @@ var (
 	ErrGivenUp = errkind.GivenUp.New("the cluster has rolled back updates that the follower has applied")
 )
 
+const rollbackRemedy = "tell an operator, and start a new follower with an empty application to accept the loss"
+
 // ErrBehind accompanies the context's error if a barrier waited for the application, and not for a quorum.
 var ErrBehind = errors.New("a quorum has responded, but the local state has not caught up")
 
@@ -242,12 +244,12 @@ func (s *Session) hear(l *link, a *follower.Answer) {
 			"records from it", "replica", id)
 	}
 	if p.Diverged {
-		s.end(fmt.Errorf("%w, or more than f replicas are faulty: %s send records that do not follow ordinal %d", ErrGivenUp,
-			p.Liars, p.Taken))
+		s.end(fmt.Errorf("%w, or more than f replicas are faulty: %s send records that do not follow ordinal %d; %s",
+			ErrGivenUp, p.Liars, p.Taken, rollbackRemedy))
 	}
 	if p.RolledBack {
-		s.end(fmt.Errorf("%w, or more than f replicas are faulty: a quorum of replicas is behind ordinal %d", ErrGivenUp,
-			p.Certified))
+		s.end(fmt.Errorf("%w, or more than f replicas are faulty: a quorum of replicas is behind ordinal %d; %s",
+			ErrGivenUp, p.Certified, rollbackRemedy))
 	}
 	if s.step(); a.Topic != follower.Marks || s.o.Wants == follower.OnlyCheckpoint {
 		signal(s.news)
