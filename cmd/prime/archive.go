@@ -94,11 +94,7 @@ func (c *archiveCmd) Run(g *globals) error {
 		return err
 	}
 	if c.Node != "" {
-		err := files.ReplaceNode(c.Node)
-		if _, hasRemedy := errors.AsType[*config.Problem](err); hasRemedy {
-			return usageError(fmt.Errorf("--node: %w", err))
-		}
-		if err != nil {
+		if err := files.ReplaceNode(c.Node); err != nil {
 			return usageError(fmt.Errorf("--node: %w; correct the path", err))
 		}
 	}
