@@ -27,6 +27,19 @@ func (r *Router) mayCopy(u Update, now time.Time) bool {
 	return holders.Len() <= r.cfg.Spare // among f+k+1 replicas, one works
 }
 
+// refillCopyBudget pays for one early copy in each half of the retry interval. A client with few updates would
+// otherwise carry the debt of one fault to the next, however far apart they are.
+func (r *Router) refillCopyBudget(now time.Time) {
+	if r.copyDebt == 0 || !r.cfg.Adaptive {
+		r.refilledAt = now
+		return
+	}
+	period := r.cfg.Retry / 2
+	periods := now.Sub(r.refilledAt) / period
+	r.copyDebt = max(0, r.copyDebt-int(min(periods, copyBurst))*copyCost)
+	r.refilledAt = r.refilledAt.Add(periods * period)
+}
+
 // scheduleCopy sets the copy timer.
 func (r *Router) scheduleCopy(u Update, now time.Time) {
 	if !r.cfg.Adaptive {

@@ -50,6 +50,6 @@
 //   - Retries visit the replicas in link order. No replica gets a second turn, even by reconnecting, while a ready one
 //     has not had its first.
 //   - A replica cannot cause a copy by refusing an update that it was not sent.
-//   - Early copies that add load are limited to copyBurst, plus one for every copyCost executed updates. None is sent
-//     during an overload.
+//   - Early copies that add load are limited to copyBurst, plus one for every copyCost executed updates, and two in
+//     each retry interval while new updates arrive. None is sent during an overload.
 package router

@@ -67,6 +67,8 @@ type Router struct {
 	expected time.Duration   // see Expect
 	copyDebt int             // executed updates that are owed for early copies
 	home     homeHistory
+
+	refilledAt time.Time // up to when refillCopyBudget has paid
 }
 
 // New returns a router without links. Call Reset before any other method.

@@ -31,6 +31,7 @@ func (r *Router) Send(u Update, now time.Time) {
 		}
 	}
 	if first {
+		r.refillCopyBudget(now)
 		r.involveHome(u, now)
 	}
 	r.scheduleCopy(u, now)

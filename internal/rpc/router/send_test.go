@@ -97,6 +97,18 @@ func TestExecutedUpdatesPayForEarlyCopies(t *testing.T) {
 	}
 }
 
+// In a quiet cluster, the current replica pauses during every second update.
+func TestRepeatedPausesKeepGettingEarlyCopies(t *testing.T) {
+	f := newFixture(t)
+	for pause := range 4 * copyBurst {
+		f.call(ms, Executed)
+		if u := f.call(60*ms, Executed); len(f.sent[u.Seq]) < 2 {
+			t.Fatalf("in pause %d, the update went only to %v", pause+1, f.sent[u.Seq])
+		}
+		f.elapse(time.Second)
+	}
+}
+
 // The timer is set for three replicas that may be working on the update. All refuse it, and r1 is not connected.
 func TestRetryComesSoonerOnceAllHaveRefused(t *testing.T) {
 	f := newFixture(t, fixedRetry)
