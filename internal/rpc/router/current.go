@@ -21,6 +21,7 @@ func (r *Router) chooseFirst(u Update, now time.Time) int {
 	if via := slices.IndexFunc(r.cfg.Links, func(l Link) bool { return int(l.ID()) == u.Via }); via >= 0 {
 		return via
 	}
+	r.ranking.ForgetMisses(r.elapsed(now))
 	current := r.Current(now)
 	u.attempt = choice.Attempt{Replica: current, Began: r.elapsed(now)}
 	if u.Urgent || u.Repeat || !r.ready(current) { // its latency would not be that of this replica

@@ -109,6 +109,16 @@ func TestRepeatedPausesKeepGettingEarlyCopies(t *testing.T) {
 	}
 }
 
+func TestWaitShrinksAfterAMissWithoutFurtherUpdates(t *testing.T) {
+	f := newFixture(t)
+	f.call(ms, Executed)
+	f.call(time.Second, Executed)
+	f.now = f.now.Add(30 * time.Second)
+	if u := f.call(60*ms, Executed); len(f.sent[u.Seq]) < 2 {
+		t.Errorf("the late update went only to %v", f.sent[u.Seq])
+	}
+}
+
 // The timer is set for three replicas that may be working on the update. All refuse it, and r1 is not connected.
 func TestRetryComesSoonerOnceAllHaveRefused(t *testing.T) {
 	f := newFixture(t, fixedRetry)
