@@ -56,11 +56,11 @@ func RaiseUnlessSince(since, clock time.Time) Request {
 	return Request(w)
 }
 
-// RaisedSince reports whether the revision was raised after a time. Versions before 3 do not record that, but only a
-// raise takes the revision up to the clock. Any goroutine may call it.
+// RaisedSince reports whether the revision was raised after a time. Imports and versions before 3 do not record that,
+// but only a raise takes the revision up to the clock. Any goroutine may call it.
 func (s *Store) RaisedSince(since, clock time.Time) bool {
-	if s.CurrentVersion() >= 3 {
-		return s.lastRaise.Load() > since.UnixMilli()
+	if last := s.lastRaise.Load(); last != 0 {
+		return last > since.UnixMilli()
 	}
 	revision := s.View().KV.Rev()
 	return s.AboveClock(revision, since) && !s.AboveClock(revision, clock.Add(2*mostAhead*time.Millisecond))

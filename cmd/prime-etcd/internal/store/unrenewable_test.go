@@ -110,3 +110,19 @@ func TestOneRaiseForAllFrontends(t *testing.T) {
 		}
 	}
 }
+
+// One frontend raises the revision in an earlier version. Another one starts only after the switch to version 3.
+func TestRaiseBeforeTheSwitchCounts(t *testing.T) {
+	for _, version := range []int{1, 2} {
+		g := inCluster(t, 1, time.Unix(1_800_000_000, 0), nil)
+		g.version = version
+		before := g.now
+		g.pass(time.Second)
+		g.raise(RaiseAlways, g.now)
+		g.version = 3
+		g.pass(time.Second)
+		if !g.front.RaisedSince(before, g.now) || g.front.RaisedSince(g.now, g.now) {
+			t.Errorf("the raise in version %d counts for the wrong positions", version)
+		}
+	}
+}
