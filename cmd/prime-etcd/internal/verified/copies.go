@@ -12,14 +12,15 @@ import (
 	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // If all replicas return to copies of their directories, neither the cluster ID nor the epoch shows it. Only the
 // position that the frontend's follower saved in an earlier run does.
 
-var errCannotRaise = fmt.Errorf("store version 0 has no such request, so watchers would miss writes; run prime change "+
-	"application_version=%d, or restart all clients that watch and run prime-etcd bump-revision --skip",
-	store.NewestVersion)
+var errCannotRaise = fmt.Errorf("store version 0 has no such request, so watchers would miss writes; upgrade all "+
+	"replicas and frontends and run prime change application_version=%d, or restart all clients that watch and run "+
+	"prime-etcd bump-revision --skip in this frontend's directory", store.NewestVersion)
 
 // raiseIfPositionLost raises the revision if the cluster has discarded the saved position, and only then lets the
 // follower replace that. A barrier must have passed, and a raise for a forced reconfiguration must have been made.
@@ -39,8 +40,11 @@ func (s *Store) raiseIfPositionLost(ctx context.Context) error {
 		r.positionChecked.Store(true)
 		return nil
 	}
+	history, err := s.epochsSince(ctx, status.Rollback.Epoch)
 	switch {
-	case s.discardedByOperators(ctx, status):
+	case err != nil:
+		return err
+	case discardedByOperators(history, status.Rollback.Ordinal):
 	case r.keep.Load() > status.Cluster.Epoch: // bump-revision --skip
 		r.kept.Store(true)
 	default:
@@ -53,14 +57,30 @@ func (s *Store) raiseIfPositionLost(ctx context.Context) error {
 	return nil
 }
 
-// discardedByOperators reports whether a forced reconfiguration is known to have discarded the saved position. The
+// epochsSince returns the epochs after the given one, and retries until a quorum has answered.
+func (s *Store) epochsSince(ctx context.Context, epoch uint32) ([]succession.Past, error) {
+	for {
+		search := succession.Search{Dialer: operator.Dialer{Key: s.cfg.Key}, Anchor: s.Status().Cluster}
+		history, err := search.History(ctx, epoch+1, search.Anchor.Epoch)
+		if err == nil {
+			return history, nil
+		}
+		if ctx.Err() == nil {
+			s.cfg.Log.Warn("cannot check past reconfigurations; retrying before serving", "error", err)
+		}
+		if err := chans.Sleep(ctx, historyPause); err != nil {
+			return nil, err
+		}
+		if err := s.follower.Barrier(ctx); err != nil { // it fails if the copy has ended
+			return nil, err
+		}
+	}
+}
+
+// discardedByOperators reports whether one of the epochs is forced and has discarded an ordinal, or is unknown. The
 // store then records whether a raise is due, and operators may have declined it.
-func (s *Store) discardedByOperators(ctx context.Context, status follow.Status) bool {
-	search := succession.Search{Dialer: operator.Dialer{Key: s.cfg.Key}, Anchor: status.Cluster}
-	history, err := search.History(ctx, status.Rollback.Epoch+1, status.Cluster.Epoch)
-	return err == nil && slices.ContainsFunc(history, func(p succession.Past) bool {
-		return p.Kind == succession.Forced && p.Kept() < status.Rollback.Ordinal
-	})
+func discardedByOperators(history []succession.Past, ordinal uint64) bool {
+	return slices.ContainsFunc(history, func(p succession.Past) bool { return p.Kept() < ordinal })
 }
 
 // raiseAfter raises the revision, unless another frontend has done so since the time of a discarded position.

@@ -19,6 +19,20 @@ func TestLastForced(t *testing.T) {
 	}
 }
 
+func TestWhichEpochsExplainALostPosition(t *testing.T) {
+	for past, want := range map[succession.Past]bool{
+		{Kind: succession.Ordinary}:             false,
+		{Kind: succession.Rotation}:             false,
+		{Kind: succession.Forced, Rollback: 20}: false,
+		{Kind: succession.Forced, Rollback: 19}: true,
+		{Kind: succession.Unknown}:              true,
+	} {
+		if got := discardedByOperators([]succession.Past{past}, 20); got != want {
+			t.Errorf("%+v explains the loss of ordinal 20: %t, want %t", past, got, want)
+		}
+	}
+}
+
 func TestSkippedEpochsAreSearched(t *testing.T) {
 	var r rollback
 	for _, step := range []struct{ epoch, gap uint32 }{{3, 3}, {4, 3}, {4, 3}, {6, 6}, {7, 6}} {
