@@ -3,6 +3,7 @@ package pauses
 import (
 	"errors"
 	"fmt"
+	"math"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,7 +14,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -113,4 +116,46 @@ func (s *site) restoreCopies(version int) {
 	if _, err := etcd.KeepAliveOnce(s.ctx, session.ID); err != nil || put("new") != before+1 {
 		s.t.Errorf("the second frontend has raised the revision again; the renewal of a new lease: %v", err)
 	}
+}
+
+// Store version 0 cannot raise the revision. The frontend refuses to serve, and each remedy that it names works.
+func TestRestoredCopiesInVersion0(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	synctest.Test(t, func(t *testing.T) {
+		<-time.After(30 * 365 * 24 * time.Hour) // as above
+		s := newSiteAtVersion(t, 0, time.Millisecond)
+		first, second := &s.fronts[0], &s.fronts[1]
+		restore := s.copyReplicas()
+		for i, f := range []*frontend{first, second} {
+			f.stop()
+			f.dataDir = fmt.Sprint(root, "/front", i)
+			s.serve(f)
+			_, err := s.client(*f).Put(s.ctx, "lost", "")
+			s.check(err)
+			f.stop()
+		}
+		restore()
+		catchUp := func(keep uint32) error {
+			state, err := verified.Start(follow.Config{Cluster: s.cluster, Key: first.key, Dir: t.TempDir(),
+				DataDir: first.dataDir})
+			s.check(err)
+			state.KeepRevisions(keep)
+			return errors.Join(state.Barrier(s.ctx), state.Close())
+		}
+		for range 2 {
+			if err := catchUp(0); err == nil || !strings.Contains(err.Error(), "upgrade all replicas and frontends") {
+				t.Fatalf("the frontend starts with: %v", err)
+			}
+		}
+		s.check(catchUp(math.MaxUint32)) // bump-revision --skip
+		s.check(catchUp(0))
+
+		s.change(config.Edits{Settings: []string{fmt.Sprint("application_version=", store.NewestVersion)}})
+		s.awaitReplicas()
+		if s.serve(second); second.store.View().KV.FirstRev() <= 3 {
+			t.Error("the revision was not raised after the switch")
+		}
+	})
 }

@@ -89,6 +89,11 @@ func newSite(t *testing.T) *site { return newSiteWith(t, roundTrip) }
 
 // newSiteWith is newSite with another round trip, and with options for all replicas.
 func newSiteWith(t *testing.T, roundTrip time.Duration, options ...prime.Option) *site {
+	return newSiteAtVersion(t, 1, roundTrip, options...)
+}
+
+// newSiteAtVersion is newSiteWith with another store version.
+func newSiteAtVersion(t *testing.T, version int, roundTrip time.Duration, options ...prime.Option) *site {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	t.Cleanup(cancel)
 	s := &site{t: t, ctx: ctx, log: slog.New(slog.NewTextHandler(t.Output(), nil)), near: memnet.New(),
@@ -107,7 +112,7 @@ func newSiteWith(t *testing.T, roundTrip time.Duration, options ...prime.Option)
 	plan := config.Cluster{Name: "plant", F: 1, Limits: config.DefaultLimits(),
 		Clients: append(s.fronts[0].keys(), s.fronts[1].keys()...)}
 	etcdconf.ForEtcd(&plan)
-	plan.Rules, plan.ApplicationVersion = 6, 1
+	plan.Rules, plan.ApplicationVersion = 6, version
 	for i := range s.replicas {
 		plan.Replicas = append(plan.Replicas, addresses(i+1, i+1))
 		s.replicas[i] = replica{dir: filepath.Join(s.manager.Dir, fmt.Sprint("r", i+1)), storeDir: t.TempDir()}
