@@ -109,12 +109,20 @@ func (t *transferrer) install(c *jump) error {
 		t.pass(t.o.Running, c.at) // the epoch in between may have been forced
 	case t.state() != recovery.Ahead || t.has.Less(c.at):
 		t.reportGap(t.has, app.Position{Ordinal: c.at.Ordinal + 1, Index: 1})
+	case t.beginsEpoch(c):
+		t.set(recovery.Current)
 	case c.begins != 0 && c.at == t.has:
 		t.pass(c.begins-1, c.at)
 	default:
 		t.pass(max(t.o.Running, c.begins), c.at)
 	}
 	return nil
+}
+
+// beginsEpoch reports whether the running epoch begins with the stored state, perhaps after epochs without records.
+func (t *transferrer) beginsEpoch(c *jump) bool {
+	first := c.begins == t.o.Running && c.at == t.has
+	return first && t.o.Keeps != nil && t.o.Keeps(t.epoch, t.has.Ordinal)
 }
 
 // capture has the application flush its state, because the log is truncated up to the checkpoint.

@@ -143,6 +143,20 @@ func (c *Chain) MayBeForced(after, last uint32) bool {
 	return after < last
 }
 
+// Keeps reports whether the chain has every change after one epoch and up to another, and none of them discards an
+// ordinal.
+func (c *Chain) Keeps(after, last uint32, ordinal uint64) bool {
+	if c != nil {
+		for _, d := range c.After(after) {
+			s := d.Change.Survivors
+			if d.Change.Epoch == after+1 && d.Change.Reset == nil && (s == nil || s.Ordinal >= ordinal) {
+				after++
+			}
+		}
+	}
+	return after >= last
+}
+
 // first is the epoch before the first change that was ever kept here; false if there was none.
 func (c *Chain) first() (epoch uint32, any bool) {
 	c.mu.Lock()
