@@ -3,14 +3,20 @@ package succession
 import (
 	"errors"
 	"fmt"
+	"log/slog"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
 )
 
@@ -137,5 +143,97 @@ func TestSurvivorAmongRunningPeers(t *testing.T) {
 			c.t.Error("r4 has kept its key")
 		}
 		c.wantResumed("a")
+	})
+}
+
+// forceReplacing forces a change that replaces replicas, and returns a function that starts the new ones.
+func (c *storedCluster) forceReplacing(ids ...int) (start func()) {
+	c.t.Helper()
+	manager, key := c.Operator()
+	manager.Confirm = func(string, manage.Plan) error { return nil }
+	change, epoch := manage.Change{Survivors: true}, c.Config().Epoch
+	dir := func(id int) string { return fmt.Sprintf("%s/epoch%d-r%d", root, epoch+1, id) }
+	for _, id := range ids {
+		r, err := testcluster.Addresses(id)
+		c.must(err)
+		r, _, err = config.Keygen(dir(id), r)
+		c.must(err)
+		change.Replace = append(change.Replace, r)
+	}
+	result, err := manager.Reconfigure(c.limit(), change, key)
+	c.must(err)
+	vtime.Elapse(10 * time.Second)
+	return func() {
+		operators, err := reconfig.ReadOperators(c.Dir(1))
+		c.must(err)
+		for _, id := range ids {
+			_, err := config.JoinRunning(dir(id), result.Next, config.Local())
+			c.must(errors.Join(err, vfs.WriteFile(filepath.Join(dir(id), reconfig.OperatorsFile), operators.Encode(), 0o644)))
+			cfg, err := prime.LoadConfig(dir(id))
+			c.must(err)
+			c.servers[id], c.served[id] = dbServer{}, nil
+			r, err := prime.Open(cfg, app.Durable(&c.servers[id]), prime.WithoutControlSocket(),
+				prime.WithLogger(slog.New(slog.DiscardHandler)))
+			c.must(err)
+			c.t.Cleanup(func() { _ = r.CloseNow() })
+		}
+	}
+}
+
+// Two restored replicas continue with two new ones.
+func TestSurvivorsWithReplacedReplicas(t *testing.T) {
+	runStored(t, recognized, func(c *storedCluster, _ hosting) {
+		c.submit("a")
+		c.Kill(3)
+		c.Kill(4)
+		c.recoverAll(markSurvivor, 1, 2)
+		c.forceReplacing(3, 4)()
+		c.wantResumed("a")
+	})
+}
+
+// Copied directories have new files, which a start detects.
+func TestSurvivorsInCopies(t *testing.T) {
+	runStored(t, []hosting{embedded}, func(c *storedCluster, _ hosting) {
+		c.submit("a")
+		c.Kill(4)
+		c.recoverAll(func(cfg config.Config, why string) error {
+			c.must(vfs.Rename(cfg.Dir, cfg.Dir+".old"))
+			cluster{t: c.t}.copyTree(cfg.Dir+".old", cfg.Dir)
+			return markSurvivor(cfg, why)
+		}, 1, 2, 3)
+		c.forceReplacing(4)()
+		c.wantResumed("a")
+	})
+}
+
+// The forced epoch never gets a quorum, so its logs stay empty. The operator repeats the whole procedure.
+func TestSurvivorsOfAnEmptyEpoch(t *testing.T) {
+	runStored(t, recognized, func(c *storedCluster, _ hosting) {
+		c.submit("a")
+		c.Kill(3)
+		c.Kill(4)
+		c.recoverAll(markSurvivor, 1, 2)
+		c.forceReplacing(3, 4)
+		c.recoverAll(markSurvivor, 1, 2)
+		c.forceReplacing(3, 4)()
+		c.wantResumed("a")
+	})
+}
+
+// No checkpoint has a copy of a state that the application transfers itself, so an unusable log must not discard it.
+func TestSurvivorWithoutLogKeepsResumer(t *testing.T) {
+	runResumers(t, []hosting{embedded}, func(c *storedCluster, disks *[5]storedCount) {
+		c.wantCount(1)
+		vtime.Elapse(2 * time.Second)
+		for _, id := range c.IDs() {
+			c.Kill(id)
+		}
+		c.recoverAll(func(cfg config.Config, why string) error {
+			return errors.Join(markSurvivor(cfg, why), vfs.RemoveAll(filepath.Join(cfg.Dir, datadir.LogDir)))
+		}, 1)
+		if disks[1] != disks[2] {
+			c.t.Errorf("r1 has %+v, and r2 has %+v", disks[1], disks[2])
+		}
 	})
 }

@@ -72,7 +72,9 @@ func (l *loop) seal() (r sealResult) {
 		return sealResult{target: t}
 	}
 	// After a restart with an empty log, the replica loads no state until a quorum answers.
-	if executed == 0 && l.state.phase() == asking && l.start.plan.Intact() {
+	loss, _ := l.dir.Loss() // a damaged one has failed the start
+	trusted := l.start.plan.Intact() || loss != nil && loss.Survivor
+	if executed == 0 && l.state.phase() == asking && trusted {
 		if t := l.checkpoints.StoredInitial(); t.Ordinal != 0 {
 			return sealResult{target: t}
 		}
