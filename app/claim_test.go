@@ -166,6 +166,24 @@ func TestClaimResumesFromLegacyDirectory(t *testing.T) {
 	}
 }
 
+// forgetful is a database whose Clear also removes the position.
+type forgetful struct{ blob }
+
+func (f *forgetful) Clear() error { return f.write(func() { f.content, f.position = "", nil }) }
+
+// A wrapper hides the database from the replica, which then calls Restore of the adapter.
+func TestInterruptedRestoreStartsOver(t *testing.T) {
+	t.Parallel()
+	for crashAt := 1; crashAt <= 5; crashAt++ {
+		db := &forgetful{blob{content: "old", position: noPosition(), crashAt: crashAt}}
+		_ = (&durable{db: db}).Restore(strings.NewReader("snapshot"))
+		db.crashAt = 0
+		if err := (&durable{db: db}).Restore(strings.NewReader("snapshot")); err != nil || db.content != "snapshot" {
+			t.Errorf("after a crash at write %d, the content is %q: %v", crashAt, db.content, err)
+		}
+	}
+}
+
 // declaring is a database with the method Empty.
 type declaring struct{ blob }
 

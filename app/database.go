@@ -167,8 +167,15 @@ func (d *durable) clear() error {
 			return err
 		}
 	}
-	d.last = []byte{}
-	return nil
+	// If Clear removes the position, the rest of an interrupted Restore would look like content that Prime has not written.
+	position, err = d.db.Position()
+	if err == nil && len(position) == 0 {
+		_, err = d.db.Apply(nil, noPosition())
+	}
+	if err == nil {
+		d.last = []byte{}
+	}
+	return err
 }
 
 // check returns an error if the database has lost a batch.
