@@ -146,6 +146,21 @@ func TestKilledLoopIsNotReady(t *testing.T) {
 	})
 }
 
+// A replica that was killed needs neither an operator nor a new update, however often that happens.
+func TestKilledReplicaRecoversInAnIdleCluster(t *testing.T) {
+	inRestartLoop(t, func(l *restartLoop) {
+		l.wantRecovery()
+		for range 3 {
+			l.must(vfs.WriteFile(loopFile, l.running, 0o600))
+			r := l.open(4, fillingDatabase{&l.db, false})
+			l.running, _ = vfs.ReadFile(loopFile)
+			l.must(r.CloseNow())
+		}
+		l.must(vfs.WriteFile(loopFile, l.running, 0o600))
+		l.wantRecovery()
+	})
+}
+
 func TestWhenAFailureIsPassed(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
