@@ -2,6 +2,7 @@ package succession
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -75,7 +76,9 @@ func checkRenewingIsShown(t *testing.T, stored bool) {
 		t.Errorf("r4 waits for a new key, but its state is %q, with the reasons %q", s.State, s.Health.Reasons)
 	}
 	manager, key := c.Operator()
-	if _, err := manager.Reconfigure(ctx, manage.Change{Survivors: true, DryRun: true}, key); err != nil {
-		t.Errorf("a forced change is refused: %v", err)
+	// They could not sign in the next epoch either, so the change must replace them.
+	change := manage.Change{Survivors: true, DryRun: true}
+	if _, err := manager.Reconfigure(ctx, change, key); !strings.Contains(fmt.Sprint(err), "r3 r4 discarded the state") {
+		t.Errorf("a forced change that keeps them returns %v", err)
 	}
 }
