@@ -101,8 +101,14 @@ func probe(dir string) error {
 }
 
 // awaitRecovery reports whether a replica gets past the failure of its previous run before it stops, or ctx ends.
+// It does not wait for a separate application to connect, because a script may start that after the line "ready".
 func awaitRecovery(ctx context.Context, r *prime.Replica) bool {
-	for slices.ContainsFunc(r.Status().Troubles, func(t prime.Trouble) bool { return t.Name == health.Restart }) {
+	for {
+		s := r.Status()
+		failed := slices.ContainsFunc(s.Troubles, func(t prime.Trouble) bool { return t.Name == health.Restart })
+		if !failed || s.Work.Detached {
+			return true
+		}
 		select {
 		case <-time.After(100 * time.Millisecond):
 		case <-r.Done():
@@ -111,5 +117,4 @@ func awaitRecovery(ctx context.Context, r *prime.Replica) bool {
 			return false
 		}
 	}
-	return true
 }

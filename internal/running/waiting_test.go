@@ -13,11 +13,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/running/invocation"
 	"github.com/primebft/prime/internal/sys/lastrun"
 )
@@ -89,5 +91,33 @@ func TestWaitingReplicaIsReported(t *testing.T) {
 	stop()
 	if err := <-ended; err != nil || lastrun.IsSupervised(dir) || get("/healthz", http.StatusOK, "") == nil {
 		t.Errorf("the process has left its port or lock behind, or has failed: %v", err)
+	}
+}
+
+// After a failure, the replica waits for the application, which a script may start only after the line "ready".
+func TestReadyDoesNotWaitForASeparateApplication(t *testing.T) {
+	top := t.TempDir()
+	create(t, filepath.Join(top, "c"), 0)
+	cfg, err := config.Load(filepath.Join(top, "c", "r1"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	last, err := lastrun.Begin(cfg.Dir, "")
+	last.Fail(lastrun.Failure{Cause: "a test", Epoch: 1, Ordinal: 1})
+	if err := errors.Join(err, last.End(nil)); err != nil {
+		t.Fatal(err)
+	}
+	log := slog.New(slog.DiscardHandler)
+	socket := appsocket.New(appsocket.Info{Replica: 1, Cluster: cfg.Cluster.ID, Epoch: 1, Replays: true}, log)
+	r, err := prime.Open(cfg, socket, prime.WithLogger(log), prime.WithoutControlSocket(),
+		prime.WithListeners(anyPort(t), anyPort(t)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.CloseNow()
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	if !awaitRecovery(ctx, r) {
+		t.Errorf("the replica waits for its application: %+v", r.Status().Health)
 	}
 }
