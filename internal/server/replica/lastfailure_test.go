@@ -49,7 +49,8 @@ type restartLoop struct {
 
 const loopFile = "/loop/cluster/r4/" + lastrun.File
 
-func inRestartLoop(t *testing.T, test func(*restartLoop)) {
+// inCluster creates the directories of four replicas.
+func inCluster(t *testing.T, test func(*restartLoop)) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
@@ -62,13 +63,20 @@ func inRestartLoop(t *testing.T, test func(*restartLoop)) {
 		}
 		_, err := config.Create("/loop/cluster", cluster, config.Local())
 		l.must(err)
+		test(l)
+	})
+}
+
+func inRestartLoop(t *testing.T, test func(*restartLoop)) {
+	inCluster(t, func(l *restartLoop) {
 		var peer *Replica
 		for id := 1; id <= 3; id++ {
 			peer = l.open(id, new(emptyDatabase))
 			defer peer.CloseNow()
 		}
 		r := l.open(4, fillingDatabase{&l.db, true})
-		l.must(errors.Join(r.Ready(t.Context()), <-submitAndWait(peer)))
+		l.must(errors.Join(r.Ready(l.t.Context()), <-submitAndWait(peer)))
+		var err error
 		l.running, err = vfs.ReadFile(loopFile)
 		l.must(err)
 		<-r.Done()
@@ -82,10 +90,12 @@ func (l *restartLoop) must(err error) {
 	}
 }
 
-func (l *restartLoop) open(id int, db app.Database) *Replica {
+func (l *restartLoop) open(id int, db app.Database) *Replica { return l.openWith(id, app.Durable(db)) }
+
+func (l *restartLoop) openWith(id int, a app.Application) *Replica {
 	cfg, err := config.Load(fmt.Sprint("/loop/cluster/r", id))
 	l.must(err)
-	r, err := Open(cfg, app.Durable(db), Options{Log: slog.New(slog.DiscardHandler)})
+	r, err := Open(cfg, a, Options{Log: slog.New(slog.DiscardHandler)})
 	l.must(err)
 	return r
 }
@@ -158,6 +168,58 @@ func TestKilledReplicaRecoversInAnIdleCluster(t *testing.T) {
 		}
 		l.must(vfs.WriteFile(loopFile, l.running, 0o600))
 		l.wantRecovery()
+	})
+}
+
+// failingSender is an app.Transferrer that takes a second for a transfer point, and then returns err.
+type failingSender struct {
+	app.Func
+	err error
+}
+
+func (failingSender) Reset(uint32)          {}
+func (failingSender) Gap(_, _ app.Position) {}
+
+func (s failingSender) TransferPoint(app.Position, int) error {
+	vtime.Elapse(time.Second)
+	return s.err
+}
+
+// This failure does not stop the replica, so an operator restarts it with a clean stop.
+func TestFailedApplicationOutlastsARestart(t *testing.T) {
+	inCluster(t, func(l *restartLoop) {
+		open := func(id int, err error) *Replica {
+			return l.openWith(id, failingSender{func(app.Record) []byte { return nil }, err})
+		}
+		var peer *Replica
+		for id := 1; id <= 3; id++ {
+			peer = open(id, nil)
+			defer peer.CloseNow()
+		}
+		for run := range 2 {
+			r := open(4, errors.New("a test"))
+			if run == 0 {
+				l.must(errors.Join(r.Ready(l.t.Context()), peer.Ready(l.t.Context())))
+				peer.RequestTransfer()
+			}
+			for range 1000 {
+				vtime.Elapse(10 * time.Millisecond)
+				if h := r.Status().Health; run > 0 && h.Condition != monitor.Unhealthy {
+					l.t.Errorf("after the restart, r4 is %+v", h)
+					break
+				}
+			}
+			if s := r.Status(); !strings.HasPrefix(s.State, node.StateApplicationFailed) {
+				l.t.Errorf("in run %d, r4 is %s", run, s.State)
+			}
+			l.must(r.CloseNow())
+		}
+		r := open(4, nil)
+		defer r.CloseNow()
+		vtime.Elapse(20 * time.Second)
+		if h := r.Status().Health; h.Condition != monitor.OK {
+			l.t.Errorf("with a correct application, r4 is %+v", h)
+		}
 	})
 }
 
