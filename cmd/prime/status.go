@@ -142,7 +142,7 @@ func restoredIn(dir string, o *overview) *reconfig.Restored {
 // troubleLabel is the word before a health warning.
 func troubleLabel(t prime.Trouble) string {
 	switch t.Name {
-	case health.PeerAddresses, health.PeerOperators, health.PeerApplication, health.StatesDiffer:
+	case health.PeerAddresses, health.PeerOperators, health.PeerApplication, health.StatesDiffer, health.ReplayDiffers:
 		return "DIFFERS"
 	case health.Forgeable, health.ReplicasSubmit:
 		return "INSECURE"

@@ -182,7 +182,7 @@ func (m *machine) run(p *Process) error {
 		return err
 	}
 	a = p.withVersions(a)
-	log := slog.New(untilKilled{m.log.Handler(), p.killed})
+	log := slog.New(untilKilled{replayAlarm{m.log.Handler(), m}, p.killed})
 	if m.id == 0 {
 		return m.runFollower(p, a, log)
 	}

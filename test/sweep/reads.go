@@ -3,9 +3,11 @@ package sweep
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/internal/apply/delivery"
 )
 
 // readTime limits a read that only looks for a false alarm.
@@ -25,4 +27,22 @@ func (s *swarm) read() {
 	if _, err := s.client.Query(ctx, nil); errors.Is(err, client.ErrGivenUp) {
 		s.fatalf("the client reports a rollback, but there was none: %v", err)
 	}
+}
+
+// replayAlarm fails the scenario if a replica logs that its replay differs, because no scenario changes results.
+type replayAlarm struct {
+	slog.Handler
+	machine *machine
+}
+
+func (h replayAlarm) Handle(ctx context.Context, r slog.Record) error {
+	err := h.Handler.Handle(ctx, r)
+	if r.Message == delivery.ChangedMessage {
+		h.machine.cluster.fatalf("%s reports a changed application, but it is the same", h.machine.name)
+	}
+	return err
+}
+
+func (h replayAlarm) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return replayAlarm{h.Handler.WithAttrs(attrs), h.machine}
 }

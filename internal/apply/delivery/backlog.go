@@ -197,6 +197,7 @@ func (r *Records) fill(t *turn, recordLimit func(first *app.Record) int) bool {
 		return false
 	}
 	span := r.span(from, to, recordLimit(&r.entry(from).records[0]))
+	span = beforeTransferPoint(span)
 	b.given, b.queued, t.version = r.markAt(b.taken.ordinal+uint64(len(span))), span[0].queued, span[0].version
 	for i := range span {
 		t.batch = append(t.batch, span[i].records...)

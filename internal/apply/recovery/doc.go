@@ -22,5 +22,7 @@
 //     Install that began afterwards has replaced it.
 //   - A dispute outlasts restarts, epochs and installations. It ends when a quorum confirms a later checkpoint that this
 //     process has computed, or when the state is overruled or replaced by force.
+//   - A state whose results differ from those of the first execution is never read, and the same program does not
+//     compute it again.
 //   - Clients see no replayed state before it has matched a checkpoint.
 package recovery

@@ -41,6 +41,7 @@ type model struct {
 	stream    Range
 	transfers Transfers
 	leased    [mostOrdinals + 1]bool
+	changed   uint64
 
 	profile  profile
 	end      uint64 // the last ordinal that the cluster executes
@@ -92,7 +93,7 @@ func (w *model) checkpoint(ordinal uint64) transfer.Target {
 // facts fills f, and reuses its memory.
 func (w *model) facts(f *Facts) *Facts {
 	*f = Facts{Trust: w.trust, Application: w.app, Epoch: w.epoch, Stream: w.stream, Transfers: w.transfers,
-		Leased: f.Leased[:0]}
+		Leased: f.Leased[:0], Changed: w.changed}
 	for ordinal, leased := range w.leased {
 		if leased {
 			f.Leased = append(f.Leased, w.checkpoint(uint64(ordinal)))
@@ -298,8 +299,12 @@ func (w *model) callSteps(p *Plan, f *Facts, step stepper, reached func(Kind, Ou
 			reached(c.Kind, o)
 			effect(w)
 			w.doomed = min(w.doomed, doomed)
-			w.machine.Done(o, w.at, w.facts(f))
-			w.trust = f.Trust
+			at := w.at
+			if o == Changed {
+				at = max(w.at, c.Target.Ordinal) + 1
+			}
+			w.machine.Done(o, at, w.facts(f))
+			w.trust, w.changed = f.Trust, f.Changed
 		})
 	}
 	if c.Kind == None {
@@ -330,6 +335,9 @@ func (w *model) callSteps(p *Plan, f *Facts, step stepper, reached func(Kind, Ou
 	}
 	if c.Kind == Install && restores && w.app.Way == app.EnginesWay {
 		end(Incomplete, fault, func(w *model) { damage(w); w.leased[c.Target.Ordinal] = false })
+	}
+	if c.Kind == Apply && w.app.State != Transferring || c.Kind == Install && w.profile == plain {
+		end(Changed, fault, damage)
 	}
 	if c.Kind == Match {
 		end(Differed, fault, damage)

@@ -47,6 +47,13 @@ func (s *Server) Distrusted() bool {
 	return s.wrong
 }
 
+// Resumes reports whether the process that attached last has stated its position, and so gets no record twice.
+func (s *Server) Resumes() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.declared != nil && s.declared.Resume
+}
+
 // Way is how the application comes to state that it lacks, as the process said that attached last.
 func (s *Server) Way() app.Way {
 	s.mu.Lock()

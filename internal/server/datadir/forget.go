@@ -16,6 +16,9 @@ const UnusedKeyPrefix = config.NextKeyFile + ".unused-"
 // Forget records a complete loss. Unlike RecordLoss, it keeps no key that waits for certification, because an intruder
 // may have left it.
 func (d *Dir) Forget(cfg config.Config, why string) error {
+	if err := d.remove(ResultsFile); err != nil { // an intruder's checksums would make a correct replay differ
+		return fmt.Errorf("%w: cannot remove %s: %w; the data directory must be writable", ErrStorage, ResultsFile, err)
+	}
 	return d.declareLoss(cfg, membership.Loss{}, why)
 }
 

@@ -11,7 +11,7 @@ type Condition string
 // The conditions. A replica is ready only if it is OK.
 const (
 	OK          Condition = "ok"
-	Busy        Condition = "busy"        // it votes, but is in a view change or its application has a backlog
+	Busy        Condition = "busy"        // it votes, but changes its view, has a backlog or checks a replay
 	Stalled     Condition = "stalled"     // it has no local fault, but no quorum, or the cluster executes nothing
 	Unavailable Condition = "unavailable" // it is starting, stopping or catching up
 	Unhealthy   Condition = "unhealthy"   // it has a local fault

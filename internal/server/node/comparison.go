@@ -33,6 +33,9 @@ func (l *loop) compareStates(out *host.Output) error {
 	if len(out.Dissent) == 0 && out.Confirmed == 0 {
 		return nil
 	}
+	if out.Confirmed != 0 {
+		applier.EndComparison(out.Confirmed)
+	}
 	before := applier.Trust()
 	m := applier.Judge(func(t *recovery.Trust) { keeper.Compare(t, out) })
 	if *m == *before {
@@ -144,6 +147,7 @@ func ids(set group.Set) []int {
 // busy replica requests none, because one is soon due anyway.
 func (l *loop) watchCheckpoints() {
 	p := l.reportVotes()
+	l.watchReplay()
 	wanted := l.app.deliver.Plan().AskCheckpoint
 	if !wanted || l.app.recheck.since == 0 {
 		l.app.recheck = backoff{since: l.now}
@@ -162,6 +166,34 @@ func (l *loop) watchCheckpoints() {
 		l.app.recheck.attempted(l.now)
 	}
 }
+
+// watchReplay runs once a second. It reports a replay that has differed, and limits the wait for a quorum's checkpoint,
+// which a Byzantine replica can prevent while another is down. The replica's own work does not count as waiting.
+func (l *loop) watchReplay() {
+	applier := l.app.deliver
+	if text := applier.ChangedResults(); text != "" {
+		l.pipeline.warnings.Begin(health.ReplayDiffers, text)
+	} else {
+		l.pipeline.warnings.End(health.ReplayDiffers)
+	}
+	s := applier.Standing()
+	interval := min(max(l.cfg.Cluster.Rates().Checkpoint, core.RequestPause), longestInterval)
+	switch {
+	case !s.Comparing:
+		l.app.compared = 0
+	case !l.shared.IsCheckpointRequest([]byte(host.CheckpointRequest)):
+		applier.EndComparison(math.MaxUint64)
+	case s.BacklogAge > time.Second || applier.Taking() || !l.checkpoints.WritingSince().IsZero():
+	case l.app.compared < 2*core.RequestPause+interval:
+		l.app.compared += time.Second
+	default:
+		l.log.Warn("no quorum has confirmed the state after the replay; the next checkpoint compares it")
+		applier.EndComparison(math.MaxUint64)
+	}
+}
+
+// longestInterval is the longest checkpoint interval that a restart waits for.
+const longestInterval = time.Minute
 
 // backoff limits the requests of a disputed replica whose own checkpoints fail, because its peers write each of them.
 type backoff struct {

@@ -30,6 +30,7 @@ const (
 	NotAdmitted     = "not-admitted"      // the change that adds the replica has not taken effect
 
 	StatesDiffer      = "states-differ"      // more than f peers have other checkpoints
+	ReplayDiffers     = "replay-differs"     // a replay has returned other results than the first execution
 	CheckpointOverdue = "checkpoint-overdue" // checkpoints do not become stable
 	CheckpointSpace   = "checkpoint-space"   // the disk has no room for the next checkpoint
 	CheckpointWrites  = "checkpoint-writes"  // checkpoints write far more than the log

@@ -1,0 +1,120 @@
+package delivery
+
+import (
+	"encoding/hex"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/reply"
+)
+
+// execution is one run of a replica, with its file of results.
+type execution struct {
+	t     *testing.T
+	check *replayCheck
+	epoch uint32
+}
+
+func beginExecution(t *testing.T, path string) *execution {
+	t.Helper()
+	check, err := openReplayCheck(&epoch{Options: Options{ResultsFile: path, Log: slog.New(slog.DiscardHandler)}}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(check.results.close)
+	return &execution{t, check, 1}
+}
+
+// run executes ordinals with one update each, and returns the one that differs, or 0.
+func (x *execution) run(from, to uint64, result []byte) uint64 {
+	var batch []app.Record
+	var results [][]byte
+	for ordinal := from; ordinal <= to; ordinal++ {
+		r := app.Record{Epoch: x.epoch, Ordinal: ordinal, Index: 1, Total: 1, Origin: 1, Client: [32]byte{1}}
+		batch = append(batch, r)
+		results = append(results, result)
+	}
+	if changed, ok := errors.AsType[*changedResults](x.check.compare(batch, results)); ok {
+		return changed.ordinal
+	}
+	return 0
+}
+
+func (x *execution) expect(from, to uint64, result []byte, differs uint64) {
+	x.t.Helper()
+	if got := x.run(from, to, result); got != differs {
+		x.t.Fatalf("the ordinals %d to %d differ at %d, want %d", from, to, got, differs)
+	}
+}
+
+func TestReplayCheck(t *testing.T) {
+	first, other := []byte("first"), []byte("other")
+	for name, test := range map[string]func(t *testing.T, restart func() *execution, path string){
+		"a stored state keeps its difference": func(_ *testing.T, restart func() *execution, _ string) {
+			restart().expect(3, 5, other, 3)
+			restart().expect(1, 5, unknown, 3)
+			restart().expect(6, 6, first, 3)
+			restart().expect(1, 5, first, 0)
+			restart().expect(1, 5, unknown, 0)
+		},
+		"a replay that is longer than the ring": func(_ *testing.T, restart func() *execution, _ string) {
+			restart().expect(1, resultSlots+5, first, 0)
+			restart().expect(1, resultSlots+5, first, 0)
+			x := restart()
+			x.expect(1, 1, other, 0)
+			x.expect(2, resultSlots+5, first, 6)
+		},
+		"an ordinal of another epoch is new": func(_ *testing.T, restart func() *execution, _ string) {
+			restart().expect(6, resultSlots+5, first, 0)
+			x := restart()
+			x.epoch = 2
+			x.expect(3, 5, other, 0)
+			x.expect(3, 5, first, 3)
+		},
+		"oversized results are equal": func(_ *testing.T, restart func() *execution, _ string) {
+			restart().expect(6, 6, make([]byte, reply.MaxResult+1), 0)
+			restart().expect(6, 6, make([]byte, reply.MaxResult+9), 0)
+			restart().expect(6, 6, make([]byte, reply.MaxResult), 6)
+		},
+		"a damaged slot omits only its comparison": func(t *testing.T, restart func() *execution, path string) {
+			content, _ := os.ReadFile(path)
+			content[slotOf(2)*slotBytes+20]++
+			if err := os.WriteFile(path, content[:len(content)-1], 0o600); err != nil {
+				t.Fatal(err)
+			}
+			restart().expect(5, 5, other, 0)
+			restart().expect(2, 3, other, 3)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			path := filepath.Join(t.TempDir(), "results")
+			restart := func() *execution { return beginExecution(t, path) }
+			restart().expect(1, 5, first, 0)
+			test(t, restart, path)
+		})
+	}
+}
+
+// The file is stored data: later releases must read these bytes.
+func TestStoredResults(t *testing.T) {
+	const stored = "010000000000000000000000000000000000000000000000000000005d4cdc55" + // the mark
+		"0000000000000000000000000000000000000000000000000000000000000000" +
+		"0100000000000000000000000000000001000000bdab585e739667b1071cdee9"
+	path := filepath.Join(t.TempDir(), "results")
+	beginExecution(t, path).expect(1, 1, []byte("first"), 0)
+	beginExecution(t, path).expect(1, 1, []byte("other"), 1)
+	content, err := os.ReadFile(path)
+	if got := hex.EncodeToString(content); got != stored {
+		t.Errorf("the file has %s (%v), want %s", got, err, stored)
+	}
+}
+
+func TestUnreadableResultsAreNoEmptyRecord(t *testing.T) {
+	if _, err := readResultLog(t.TempDir(), slog.New(slog.DiscardHandler)); err == nil {
+		t.Error("a directory was read as a file of results")
+	}
+}
