@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/app/remote"
 	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // storedAccount is the state of an account that outlives its program.
@@ -126,7 +127,7 @@ func (a *transferredAccount) TransferPoint(at app.Position, requester int) error
 		a.d.points.Store(at, a.state.balance.Load())
 		return nil
 	}
-	time.Sleep(time.Second)
+	vtime.Elapse(time.Second)
 	balance, sent := a.d.points.Load(at)
 	if !sent {
 		return errors.New("no state has arrived")
@@ -191,7 +192,7 @@ func TestRestartedDatabaseTakesNoSnapshot(t *testing.T) {
 			d.stores[4] = before
 			d.snapshots.Store(0)
 			d.roll(original)
-			time.Sleep(10 * time.Second)
+			vtime.Elapse(10 * time.Second)
 			d.expect("501")
 			if count := d.snapshots.Load(); count != 0 {
 				t.Errorf("the restarts have caused %d snapshots", count)
