@@ -143,7 +143,7 @@ func TestLabRestartRefused(t *testing.T) {
 		t.Setenv("TMPDIR", t.TempDir())
 		r := command("lab", "--event", c.script, "--storage", c.storage, "--duration", "2s", "--rate", "50", "--json")
 		var report scenario.Report
-		if err := json.Unmarshal([]byte(r.out), &report); err != nil || r.code != exitDone {
+		if err := json.Unmarshal([]byte(r.out), &report); err != nil || r.code != exitFailed {
 			t.Fatalf("exit %d, %v\n%s%s", r.code, err, r.out, r.err)
 		}
 		last := report.Events[len(report.Events)-1]

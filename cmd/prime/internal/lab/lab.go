@@ -2,6 +2,7 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,7 +53,7 @@ func (*Command) Help() string {
 	return `Starts each replica as a separate process on this machine, puts load on the cluster, injects the events, and
 prints a report. The event verbs are ` + scenario.Verbs + `.
 A target is r1, leader, follower or all; with --topology, n1 is a node. Exits with 1 if running, correct replicas
-disagree or have lost an acknowledged update. See docs/internals/lab.md.
+disagree or have lost an acknowledged update, or if an event was not carried out. See docs/internals/lab.md.
 
 Example:
   prime lab --event "at 5s attack leader delay; at 10s kill leader" --plot lab.svg
@@ -94,7 +95,8 @@ func (c *Command) Run(on *commandline.Invocation) error {
 		}
 		report.Virtual = inVirtual
 		runs = append(runs, report)
-		failures = append(failures, load.Verdict(&report.Report, why), soakVerdict(report, c.Rounds))
+		failures = append(failures, load.Verdict(&report.Report, why), cmp.Or(soakVerdict(report, c.Rounds),
+			eventVerdict(report)))
 	}
 	var shown any = runs[0]
 	if c.Trials > 1 {
@@ -366,4 +368,14 @@ func others(n int, ids []int) []int {
 		}
 	}
 	return rest
+}
+
+// eventVerdict is the error of a run that has not tested what its script describes.
+func eventVerdict(r *scenario.Report) error {
+	for _, e := range r.Events {
+		if e.Problem != "" {
+			return fmt.Errorf("the event %q was not carried out: %s; correct the script, or repeat the run", e.What, e.Problem)
+		}
+	}
+	return nil
 }
