@@ -59,7 +59,7 @@ func TestKillAndRestartOne(t *testing.T) {
 		}
 		total++
 	}
-	text := c.whole(c.agree(total, 1, 2, 3, 4))
+	text := c.whole("", c.agree(total, 1, 2, 3, 4)) // r1 restarted before the first checkpoint
 	for victim := 1; victim <= 4; victim++ {
 		for i := 1; i <= 4; i++ {
 			for n := 1; n <= 120 && i != victim; n++ {
@@ -81,11 +81,19 @@ func TestKillAndRestartAll(t *testing.T) {
 	}
 	c := durable(t)
 	var acknowledged []string
+	var text string
 	for round := range 3 {
 		c.start(1, 2, 3, 4)
-		payload := fmt.Sprintf("round %d", round)
-		must(t, "submit", "--dir", c.folder(1+round), payload)
-		acknowledged = append(acknowledged, payload)
+		// The next start drops the records up to the checkpoint that checks this replay, so read them before the kill.
+		// A replica's update is ordered after its requests for that checkpoint.
+		for i := 1; i <= 4; i++ {
+			payload := fmt.Sprintf("round %d at r%d", round, i)
+			must(t, "status", "--dir", c.folder(i), "--wait", "--timeout", patience.String())
+			must(t, "submit", "--dir", c.folder(i), payload)
+			acknowledged = append(acknowledged, payload)
+		}
+		place := c.agree(uint64(len(acknowledged)), 1, 2, 3, 4)
+		text = c.whole(text, place)
 		var streams []*stream
 		for i := 1; i <= 4; i++ {
 			s := c.stream(i)
@@ -93,7 +101,7 @@ func TestKillAndRestartAll(t *testing.T) {
 			s.send(200)
 			streams = append(streams, s)
 		}
-		c.agree(uint64(len(acknowledged)+50), 1) // some are ordered, others under way
+		c.agree(place.Delivered+50, 1) // some are ordered, others under way
 		c.kill(1, 2, 3, 4)
 		for _, s := range streams {
 			_ = s.p.Stdin.Close()
@@ -105,11 +113,11 @@ func TestKillAndRestartAll(t *testing.T) {
 	}
 	c.start(1, 2, 3, 4)
 	must(t, "submit", "--dir", c.folder(2), "after all")
-	text := c.whole(c.agree(uint64(len(acknowledged)+1), 1, 2, 3, 4))
+	text = c.whole(text, c.agree(uint64(len(acknowledged)+1), 1, 2, 3, 4))
 	for _, payload := range append(acknowledged, "after all") {
 		once(t, text, payload)
 	}
-	if len(acknowledged) < 3*10 {
+	if len(acknowledged) < 3*(10+3) {
 		t.Errorf("only %d updates were acknowledged", len(acknowledged))
 	}
 }
@@ -117,23 +125,38 @@ func TestKillAndRestartAll(t *testing.T) {
 // positions are the lines that prime submit prints, one for each update that was acknowledged, in order.
 var positions = regexp.MustCompile(`(?m)^\d+\.\d+$`)
 
-// whole is the stream up to a place as every replica has it.
-func (c *cluster) whole(place status) string {
+// whole returns the stream up to a place. A replica holds only the records after the checkpoint that it has restored,
+// so known must have those before r1's. The records of each replica must agree with all others.
+func (c *cluster) whole(known string, place status) string {
 	c.t.Helper()
-	var first string
 	for i := 1; i <= 4; i++ {
-		text := must(c.t, "watch", "--dir", c.folder(i), "--from", "1", "--count", fmt.Sprint(place.Delivered))
-		if first == "" {
-			first = text
-		}
-		if text != first {
-			c.t.Fatalf("r1 and r%d have different streams", i)
-		}
-		if s := c.status(i); s.State != "running" || len(s.Blacklist) > 0 || s.Storage.Bytes == 0 {
+		s := c.status(i)
+		if s.State != "running" || len(s.Blacklist) > 0 || s.Storage.Bytes == 0 {
 			c.t.Errorf("r%d: %+v", i, s)
 		}
+		restored := s.Checkpoints.Restored
+		var text string
+		var ordinal, count uint64
+		for line := range strings.Lines(known) {
+			var epoch, next uint64
+			if _, err := fmt.Sscan(line, &epoch, &next); err != nil {
+				c.t.Fatalf("%v in %q", err, line)
+			}
+			if next <= restored {
+				text, ordinal, count = text+line, next, count+1
+			}
+		}
+		if ordinal != restored {
+			c.t.Fatalf("r%d has restored ordinal %d, but the stream was read only up to %d", i, restored, ordinal)
+		}
+		text += must(c.t, "watch", "--dir", c.folder(i), "--from", fmt.Sprint(restored+1),
+			"--count", fmt.Sprint(place.Delivered-count))
+		if !strings.HasPrefix(text, known) {
+			c.t.Fatalf("r%d has another stream than was read before", i)
+		}
+		known = text
 	}
-	return first
+	return known
 }
 
 // once demands that an update took effect once.
