@@ -46,7 +46,8 @@ continuously.
 
 Exits with 0 only if the replica is healthy: it has the health ok, and has caught up. In a cluster, every replica must
 be healthy, connected to all others, and in the epoch and cluster of cluster.toml. Of the health warnings, only
-states-differ and checkpoint-overdue count. Otherwise the command shows the status, and exits with 1, also with --json.
+states-differ and checkpoint-overdue count. Otherwise the command shows the status, and exits with 1. For one
+replica, --json without --wait only reads the status, which includes the health, and exits with 0 if it responds.
 
 Example:
   prime status --dir demo --wait
@@ -92,7 +93,7 @@ func (c *statusCmd) show(g *globals) (problems []string, err error) {
 		return nil, err
 	}
 	if c.JSON {
-		return replica.problems(), g.printJSON(text)
+		return nil, g.printJSON(text)
 	}
 	err = printStatus(g.out, s)
 	// A replica of an earlier release does not report the warning.

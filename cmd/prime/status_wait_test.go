@@ -49,12 +49,15 @@ func TestStatusWaitWithoutQuorum(t *testing.T) {
 	must(t, "init", "--dir", dir, "--base-port", strconv.Itoa(freePorts(t, 8)))
 	r1 := filepath.Join(dir, "r1")
 	openReplica(t, r1)
-	for _, args := range [][]string{{"status", "--dir", r1}, {"status", "--dir", r1, "--json"}} {
-		r := command(args...)
-		if r.code != exitFailed || r.out == "" || !strings.Contains(r.err, "not healthy: the replica is ") {
-			t.Errorf("%q: %+v", args, r)
-		}
+	r := command("status", "--dir", r1)
+	if r.code != exitFailed || r.out == "" || !strings.Contains(r.err, "not healthy: the replica is ") {
+		t.Errorf("%+v", r)
 	}
+	r = command("status", "--dir", r1, "--json")
+	if r.code != exitDone || !strings.Contains(r.out, `"condition"`) || strings.Contains(r.out, `"condition": "ok"`) {
+		t.Errorf("--json: %+v", r)
+	}
+	wantResult(t, command("status", "--dir", r1, "--json", "--wait", "--timeout", "1ns"), exitFailed, "not healthy")
 	wantResult(t, command("status", "--dir", r1, "--wait", "--timeout", "1ns"), exitFailed, "1ns: the replica is ")
 }
 

@@ -187,6 +187,9 @@ func (c *submitCmd) failedOutside(g *globals, seq uint64, err error) error {
 	if !c.JSON || c.Number == nil {
 		return end
 	}
+	if word == "executed" && c.repeated() != 0 { // the script reads the outcome, and may repeat the command safely
+		end = errReported
+	}
 	u := undecided{Outcome: word, Seq: seq, Number: number, Line: c.line, Error: err.Error()}
 	return errors.Join(json.NewEncoder(g.out).Encode(u), end)
 }

@@ -112,6 +112,10 @@ func TestNoReceipt(t *testing.T) {
 	if u := decode[undecided](t, r.out); r.code != exitExecuted || u.Outcome != "executed" || u.Seq == 0 {
 		t.Errorf("%+v", r)
 	}
+	again := c.submitWithReceipt("receipt.json", "--json", "--number", decode[undecided](t, r.out).Number, "x")
+	if again.code != exitFailed || decode[undecided](t, again.out).Outcome != "executed" {
+		t.Errorf("the resubmission: %+v", again)
+	}
 	if _, err := os.Stat(c.path("receipt.json")); err == nil {
 		t.Error("there is a file")
 	}
