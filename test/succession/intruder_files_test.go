@@ -3,7 +3,9 @@ package succession
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"maps"
 	"path/filepath"
@@ -70,6 +72,7 @@ var alterations = map[string]alteration{
 	"lock":                        plant("99999999\n"),
 	"application.embedded":        plantText,
 	"application.process":         plantText,
+	"application.results":         (*tampering).plantDifference,
 	"classic-refresh":             plant("on\n"),
 	"application.unchecked":       plantText,
 	"application-differs.txt":     plantText,
@@ -155,6 +158,12 @@ var plantText = plant("planted by the intruder\n")
 
 func plant(text string) alteration {
 	return func(m *tampering, name string) { m.must(m.dir.Write(name, []byte(text))) }
+}
+
+// plantDifference marks the first ordinal, so that a replica which keeps the file discards its state.
+func (m *tampering) plantDifference(name string) {
+	mark := append([]byte{1}, make([]byte, 27)...)
+	m.write(name, binary.LittleEndian.AppendUint32(mark, crc32.Checksum(mark, crc32.MakeTable(crc32.Castagnoli))))
 }
 
 func (m *tampering) addClient(name string)   { m.write(name, m.falseCluster(m.cfg.Cluster).Encode()) }
