@@ -102,7 +102,7 @@ func TestRecoverApplicationChecksInput(t *testing.T) {
 		if r := command("recover", "--dir", replica, "--application"); r.code == exitDone {
 			t.Error("the command has changed a locked directory")
 		}
-		if err := errors.Join(prepare(d, cfg), d.Close()); err != nil {
+		if err := errors.Join(prepare(d, cfg), d.Write(datadir.ResultsFile, nil), d.Close()); err != nil {
 			t.Fatal(err)
 		}
 		if r := command("recover", "--dir", replica, "--application", "--device", "/dev/null"); r.code != exitUsage {
@@ -116,6 +116,9 @@ func TestRecoverApplicationChecksInput(t *testing.T) {
 		}
 		if _, err := os.Stat(filepath.Join(replica, datadir.RenewalFile)); err == nil {
 			t.Errorf("%q: a key rotation is pending", want)
+		}
+		if kept := exists(replica, datadir.ResultsFile); kept != (want != "") {
+			t.Errorf("%q: the checksums of results are kept: %t", want, kept)
 		}
 	}
 }

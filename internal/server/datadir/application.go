@@ -102,6 +102,9 @@ func (d *Dir) CondemnApplication(cfg config.Config) error {
 	case damage == nil && usage.Way != "" && usage.Way != app.EnginesWay.String():
 		return refuse("the application has no snapshots", "omit --application")
 	}
+	if err := d.remove(ResultsFile); err != nil { // those of the wrong state would make a correct replay differ
+		return err
+	}
 	return recovery.Condemn(recoveryFiles{d})
 }
 

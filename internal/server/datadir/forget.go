@@ -17,7 +17,7 @@ const UnusedKeyPrefix = config.NextKeyFile + ".unused-"
 // may have left it.
 func (d *Dir) Forget(cfg config.Config, why string) error {
 	if err := d.remove(ResultsFile); err != nil { // an intruder's checksums would make a correct replay differ
-		return fmt.Errorf("%w: cannot remove %s: %w; the data directory must be writable", ErrStorage, ResultsFile, err)
+		return fmt.Errorf("%w: %w", ErrStorage, err)
 	}
 	return d.declareLoss(cfg, membership.Loss{}, why)
 }
