@@ -89,6 +89,9 @@ func (c *replayCheck) compareOrdinal(records []app.Record, results [][]byte) err
 	if c.mark != 0 && (now.ordinal > c.mark || now.ordinal == c.mark && !executed) { // a stored state has the difference
 		return &changedResults{c.mark, c.mark}
 	}
+	if c.mark != 0 && executed && c.discardsMarked(now) {
+		c.endDifference()
+	}
 	c.rebuilt = executed && (c.rebuilt || now.ordinal == 1)
 	if !executed || !updates {
 		return nil
@@ -112,10 +115,22 @@ func (c *replayCheck) compareOrdinal(records []app.Record, results [][]byte) err
 		c.results.set(index, now)
 	}
 	if now.ordinal == c.mark {
-		c.setMark(0)
-		c.differed.Store(0)
+		c.endDifference()
 	}
 	return nil
+}
+
+// discardsMarked reports whether an ordinal up to the mark shows that a reset or a rollback has discarded the marked one.
+func (c *replayCheck) discardsMarked(now slot) bool {
+	marked := c.results.get(slotOf(c.mark))
+	replaces := now.ordinal == c.mark && !now.sameOrdinal(marked)
+	return replaces || marked.ordinal == c.mark && now.epoch > marked.epoch
+}
+
+// endDifference removes the mark and the health warning.
+func (c *replayCheck) endDifference() {
+	c.setMark(0)
+	c.differed.Store(0)
 }
 
 // summarize returns the slot of an ordinal. It covers what clients can learn: not no-ops, and not oversized results,

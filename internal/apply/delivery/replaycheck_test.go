@@ -75,6 +75,23 @@ func TestReplayCheck(t *testing.T) {
 			x.expect(3, 5, other, 0)
 			x.expect(3, 5, first, 3)
 		},
+		"a later epoch discards the marked ordinal": func(t *testing.T, restart func() *execution, _ string) {
+			restart().expect(4, 5, other, 4)
+			x := restart()
+			x.epoch = 2
+			if x.expect(1, 1, other, 0); x.check.differed.Load() != 0 {
+				t.Error("the health warning remains")
+			}
+		},
+		"a no-op replaces the marked ordinal": func(t *testing.T, restart func() *execution, _ string) {
+			restart().expect(4, 5, other, 4)
+			x := restart()
+			noOp := app.Record{Epoch: 1, Ordinal: 4, Index: 1, Total: 1, Time: 9}
+			if err := x.check.compare([]app.Record{noOp}, [][]byte{nil}); err != nil {
+				t.Fatal(err)
+			}
+			x.expect(5, 6, first, 0)
+		},
 		"oversized results are equal": func(_ *testing.T, restart func() *execution, _ string) {
 			restart().expect(6, 6, make([]byte, reply.MaxResult+1), 0)
 			restart().expect(6, 6, make([]byte, reply.MaxResult+9), 0)
