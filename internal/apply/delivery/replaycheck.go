@@ -203,6 +203,11 @@ func (a *Adapter) deliverChecked(batch []app.Record, version int) ([][]byte, err
 	return results, nil
 }
 
+// replacesDifference reports whether an installation must discard a state whose replay has differed.
+func (a *Adapter) replacesDifference(c *jump) bool {
+	return c.mode == recovery.Replace && a.check != nil && a.check.mark != 0
+}
+
 // installChecked is install in a replica. It fails if the state still contains a difference afterwards.
 func (a *Adapter) installChecked(to *jump) error {
 	c := a.check

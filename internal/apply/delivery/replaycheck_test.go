@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/apply/reply"
 )
 
@@ -133,5 +134,26 @@ func TestStoredResults(t *testing.T) {
 func TestUnreadableResultsAreNoEmptyRecord(t *testing.T) {
 	if _, err := readResultLog(t.TempDir(), slog.New(slog.DiscardHandler)); err == nil {
 		t.Error("a directory was read as a file of results")
+	}
+}
+
+// A process that kept its state would get the same installation again, without a pause.
+func TestProcessWithItsOwnTransferGivesUpADifference(t *testing.T) {
+	for name, edit := range map[string]func(*Options){
+		"the replica has no record of a delivery":  func(o *Options) { o.Undelivered = true },
+		"a forced reconfiguration continues there": func(o *Options) { o.Forced = Branch{Epoch: 1, Ordinal: 5} },
+	} {
+		path := filepath.Join(t.TempDir(), "results")
+		beginExecution(t, path).expect(1, 5, []byte("first"), 0)
+		beginExecution(t, path).expect(5, 5, []byte("other"), 5)
+		socket := newScriptedSocket()
+		s := newStepper(socket, func(o *Options) { o.Way, o.ResultsFile = app.OwnWay, path; edit(o) })
+		to := &jump{at: app.Position{Ordinal: 5, Index: 1}, content: Nothing, mode: recovery.Replace}
+		if err := s.adapter.install(to); err != nil || socket.jumps != "Replace 5" {
+			t.Errorf("%s: the socket got %q (%v)", name, socket.jumps, err)
+		}
+		if !socket.discarded(app.OwnWay, 1, 5, true) {
+			t.Errorf("%s: the process keeps its state", name)
+		}
 	}
 }

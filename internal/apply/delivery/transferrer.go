@@ -104,9 +104,8 @@ func (t *transferrer) pass(epoch uint32, at app.Position) {
 }
 
 func (t *transferrer) install(c *jump) error {
-	differs := c.mode == recovery.Replace && t.check != nil && t.check.mark != 0
 	switch t.skipTo(c.at); {
-	case differs:
+	case t.replacesDifference(c):
 		t.reportGap(app.Position{}, app.Position{Ordinal: c.at.Ordinal + 1, Index: 1})
 	case t.state() == recovery.Ahead && t.has.Less(c.at) && t.epoch != 0 && t.epoch < t.o.Running:
 		t.pass(t.o.Running, c.at) // the epoch in between may have been forced
