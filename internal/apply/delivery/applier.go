@@ -29,6 +29,7 @@ type Applier struct {
 	done     chan struct{}
 	call     atomic.Pointer[call] // nil between calls of the application
 	outgrown atomic.Bool          // see measure
+	logged   atomic.Uint64        // see NoteLogged
 	attached atomic.Int64         // when observe last found the application attached, by Options.Clock
 
 	rehearsals chan rehearsal // see TryRestore

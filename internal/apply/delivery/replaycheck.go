@@ -35,7 +35,7 @@ func (c *changedResults) Error() string {
 // replayCheck compares results with a resultLog. Only the application's goroutine uses the fields that are not atomic.
 type replayCheck struct {
 	results *resultLog
-	logged  atomic.Uint64 // the last ordinal that came from the write-ahead log; the recorder sets it
+	logged  uint64 // the last ordinal that came from the write-ahead log
 	// differed is the ordinal of the last difference, until a replay returns the recorded results there.
 	differed atomic.Uint64
 
@@ -99,7 +99,7 @@ func (c *replayCheck) compareOrdinal(records []app.Record, results [][]byte) err
 	index := slotOf(now.ordinal)
 	before := c.results.get(index)
 	repeated := before.sameOrdinal(now)
-	if c.rebuilt && (repeated || now.ordinal <= c.logged.Load()) {
+	if c.rebuilt && (repeated || now.ordinal <= c.logged) {
 		c.replayed = now.ordinal
 	}
 	switch {
@@ -238,6 +238,14 @@ func (a *Adapter) installChecked(to *jump) error {
 		changed.least = max(changed.least, to.at.Ordinal+1)
 	}
 	return err
+}
+
+// NoteLogged says that the ordinals up to one come from the write-ahead log. It precedes their delivery.
+func (a *Applier) NoteLogged(ordinal uint64) { a.logged.Store(ordinal) }
+
+// awaitsCheck reports whether the application has yet to execute ordinals of the log. The caller holds the lock.
+func (a *Applier) awaitsCheck() bool {
+	return a.plan.Phase == recovery.Following && a.records.backlog.taken.ordinal < a.logged.Load()
 }
 
 // EndComparison ends the comparison of a replay up to an ordinal with the peers: a quorum has confirmed the replica's

@@ -111,6 +111,7 @@ func (l *loop) replayLog() (next phase, err error) {
 		}
 		if n := len(out.Deliver); n > 0 {
 			l.published.replayed.Store(out.Deliver[n-1].Ordinal)
+			l.app.deliver.NoteLogged(out.Deliver[n-1].Ordinal)
 		}
 		l.deliver(out.Deliver)
 		l.faults.recordEvidence(out.Evidence)
