@@ -184,8 +184,10 @@ func (l *loop) watchReplay() {
 	case !l.shared.IsCheckpointRequest([]byte(host.CheckpointRequest)):
 		applier.EndComparison(math.MaxUint64)
 	case s.BacklogAge > time.Second || applier.Taking() || !l.checkpoints.WritingSince().IsZero():
+	case connected(l.faults.net.Peers()) < l.shared.Group().Quorum(): // it is not ready anyway
 	case l.app.compared < 2*core.RequestPause+interval:
 		l.app.compared += time.Second
+		l.app.recheck.pause = 0 // a request that precedes the end of the interval has no effect
 	default:
 		l.log.Warn("no quorum has confirmed the state after the replay; the next checkpoint compares it")
 		applier.EndComparison(math.MaxUint64)
