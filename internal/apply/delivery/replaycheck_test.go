@@ -80,7 +80,8 @@ func TestReplayCheck(t *testing.T) {
 			restart().expect(4, 5, other, 4)
 			x := restart()
 			x.epoch = 2
-			if x.expect(1, 1, other, 0); x.check.differed.Load() != 0 {
+			x.expect(1, 1, other, 0)
+			if x.check.differed.Load() != 0 {
 				t.Error("the health warning remains")
 			}
 		},
@@ -155,5 +156,19 @@ func TestProcessWithItsOwnTransferGivesUpADifference(t *testing.T) {
 		if !socket.discarded(app.OwnWay, 1, 5, true) {
 			t.Errorf("%s: the process keeps its state", name)
 		}
+	}
+}
+
+func TestReplicaIsBusyUntilTheLogIsReplayed(t *testing.T) {
+	s := newStepper(app.Func(func(app.Record) []byte { return nil }), nil).roomy()
+	s.NoteLogged(3)
+	s.execute(1, 3)
+	if !s.Standing().Comparing {
+		t.Error("the replica does not wait for the replay")
+	}
+	s.settle()
+	s.execute(4, 4)
+	if s.Standing().Comparing {
+		t.Error("the replica waits for a new ordinal")
 	}
 }
