@@ -30,7 +30,7 @@ Session key rotations are listed too. Given a replica directory, the command rea
 not the replica is running, and shows when that replica started each epoch. Otherwise it queries the replicas.
 
 A replica that was rebuilt or added may lack earlier changes. If epochs are missing, the command lists the others, names
-the missing ones, and exits with 1.
+the missing ones, and exits with 1. For a replica directory, --json only reads that replica's record, and exits with 0.
 
 Example:
   prime change log --dir /var/lib/prime/r1`
@@ -76,6 +76,10 @@ func (c *changeLogCmd) Run(g *globals) error {
 		}
 	}
 	incomplete := checkEpochs(all, current)
+	if c.JSON && incomplete != nil && c.readsReplica() { // a replica that was added never has the earlier changes
+		fmt.Fprintln(g.err, "prime:", incomplete)
+		incomplete = nil
+	}
 	if c.JSON {
 		return cmp.Or(g.printJSON(all), incomplete)
 	}
@@ -115,9 +119,15 @@ func checkEpochs(log []loggedChange, current uint32) error {
 		"run the command in the directory of an older replica, if one is left", strings.Join(missing, ", "))
 }
 
+// readsReplica reports whether the directory is a replica's.
+func (c *changeLogCmd) readsReplica() bool {
+	_, err := os.Stat(filepath.Join(c.Dir, config.NodeFile))
+	return err == nil
+}
+
 // chain returns the changes that are known, the oldest first, and the current epoch.
 func (c *changeLogCmd) chain(g *globals) ([]*reconfig.Document, uint32, error) {
-	if _, err := os.Stat(filepath.Join(c.Dir, config.NodeFile)); err == nil {
+	if c.readsReplica() {
 		known, err := reconfig.OpenChain(c.Dir)
 		if err != nil {
 			return nil, 0, err

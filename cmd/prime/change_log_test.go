@@ -1,10 +1,14 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/group"
 )
 
@@ -25,5 +29,22 @@ func TestChangeLogNamesMissingEpochs(t *testing.T) {
 	gaps := checkEpochs([]loggedChange{{Epoch: 2}, {Epoch: 4}}, 7)
 	if !strings.Contains(fmt.Sprint(gaps), "of epoch 3, epochs 5 to 7 are missing") || checkEpochs(nil, 1) != nil {
 		t.Error(gaps)
+	}
+}
+
+func TestChangeLogOfAnAddedReplica(t *testing.T) {
+	t.Parallel()
+	c := serveChangeable(t, group.MustNew(1, 0))
+	wantResult(t, c.change("name=later"), exitDone, "")
+	dir := t.TempDir()
+	current, err := os.ReadFile(filepath.Join(c.dir, config.ClusterFile))
+	err = errors.Join(err, os.WriteFile(filepath.Join(dir, config.ClusterFile), current, 0o600),
+		os.WriteFile(filepath.Join(dir, config.NodeFile), nil, 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantResult(t, command("change", "log", "--dir", dir), exitFailed, "epoch 2 are missing")
+	if r := command("change", "log", "--dir", dir, "--json"); r.code != exitDone || !strings.Contains(r.err, "epoch 2") {
+		t.Errorf("--json: %+v", r)
 	}
 }
