@@ -292,8 +292,13 @@ func (c *Running) Print(out io.Writer) {
 	_ = w.Flush()
 }
 
-// History returns the longest of the Histories, because a rebuilt or faulty replica gives only the last changes.
+// History returns all changes since the first epoch. If the first replica that responds has only the last ones, as a
+// rebuilt or faulty replica may, it returns the longest of the Histories.
 func (c *Running) History(ctx context.Context) ([]*reconfig.Document, error) {
+	chain, err := First(ctx, c.with(c.Digest()), c.history)
+	if err != nil || len(chain) == int(c.Epoch)-1 {
+		return chain, err
+	}
 	return slices.MaxFunc(c.Histories(ctx), func(a, b []*reconfig.Document) int { return len(a) - len(b) }), ctx.Err()
 }
 

@@ -46,7 +46,8 @@ func TestWhichRaisesEndLeases(t *testing.T) {
 		if err := g.execute(Raise(c.mode, 0, g.now)).Err; err != nil {
 			t.Fatal(err)
 		}
-		if g.renews(7) != c.renews || g.renews(7) != c.renews { // the second time after a snapshot
+		first, afterSnapshot := g.renews(7), g.renews(7)
+		if first != c.renews || afterSnapshot != c.renews {
 			t.Errorf("%+v: the opposite happened", c)
 		}
 	}
