@@ -5,7 +5,7 @@ VIRTUAL := ./test/cluster ./primetest ./internal/server/node ./manage ./client .
 	./test/clients ./test/health ./test/leaks ./test/overload ./test/succession
 
 # Packages whose long tests run clusters in real time, mostly as processes.
-REALTIME := ./cmd/... ./internal/lab/bench/bulk $(addprefix ./test/,e2e hosts manual matrix reads releases years)
+REALTIME := ./cmd/... $(addprefix ./test/,e2e hosts manual matrix reads releases years)
 
 # Packages whose long tests mostly compute. The race detector would make them ten times slower.
 PLAIN := . ./sim/... ./test/lint ./test/sweep ./config ./storage/file ./threshold/... ./internal/lab/transport/virtual \

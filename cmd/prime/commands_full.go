@@ -19,6 +19,4 @@ type (
 	simCmd        = simulate.Command
 	modelCmd      = planning.Command
 	stallWatchCmd = load.StallWatch
-	floorNodeCmd  = bench.FloorNode
-	bulkNodeCmd   = bench.BulkNode
 )

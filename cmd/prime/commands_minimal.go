@@ -12,6 +12,4 @@ type (
 	simCmd        = commandline.Missing
 	modelCmd      = commandline.Missing
 	stallWatchCmd = commandline.Missing
-	floorNodeCmd  = commandline.Missing
-	bulkNodeCmd   = commandline.Missing
 )

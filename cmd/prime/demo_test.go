@@ -60,22 +60,19 @@ func TestDemoSurvivesAKill(t *testing.T) {
 	}
 }
 
-// TestBenchClientsAndFloor: signed updates over the client port, with the floor beside, in a cluster of f=1, k=1.
-func TestBenchClientsAndFloor(t *testing.T) {
+// TestBenchClients: signed updates over the client port, in a cluster of f=1, k=1.
+func TestBenchClients(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
 	t.Setenv("TMPDIR", t.TempDir())
-	r := command("bench", "--f", "1", "--k", "1", "--auth", "client", "--duration", "500ms", "--outstanding", "2", "--floor", "--rounds", "1", "--json")
+	r := command("bench", "--f", "1", "--k", "1", "--auth", "client", "--duration", "500ms", "--outstanding", "2", "--json")
 	if r.code != exitDone {
 		t.Fatalf("exit %d\n%s%s", r.code, r.out, r.err)
 	}
 	report := decode[bench.Report](t, r.out)
 	if !report.Agreed || report.Lost != 0 || report.Replicas != 6 || report.K != 1 || report.Auth != "client" || report.Clients != 12 {
 		t.Errorf("report %+v", report)
-	}
-	if f := report.FloorReport; f == nil || f.ThroughputPerS <= 0 || f.RoundMS <= 0 || f.TLSPerS <= 0 {
-		t.Errorf("floor %+v", f)
 	}
 	if left, err := os.ReadDir(os.Getenv("TMPDIR")); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)

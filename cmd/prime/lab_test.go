@@ -222,22 +222,6 @@ func TestLabKillAll(t *testing.T) {
 	}
 }
 
-// TestLabSoak: rounds that a seed draws; after each all are back in order.
-func TestLabSoak(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	plot := filepath.Join(t.TempDir(), "soak.svg")
-	r := labJSON(t, "--soak", "10s", "--seed", "3", "--rate", "100", "--clients", "4", "--plot", plot)
-	s := r.Soak
-	if s == nil || !s.AllBack || s.Finished != len(s.Rounds) || len(s.Problems) > 0 || len(s.Rounds) == 0 || s.OutageMS == nil || s.BackMS == nil {
-		t.Fatalf("soak %+v", s)
-	}
-	if picture, err := os.ReadFile(plot); err != nil || !strings.Contains(string(picture), "until all recovered") {
-		t.Errorf("the picture does not show the rounds, %v", err)
-	}
-}
-
 // TestLabTrials: figures of several runs in one object.
 func TestLabTrials(t *testing.T) {
 	if testing.Short() {

@@ -66,8 +66,6 @@ type cli struct {
 
 	Manpages   manpagesCmd   `cmd:"" hidden:"" help:"Write manual pages and shell completion, for packages."`
 	StallWatch stallWatchCmd `cmd:"" hidden:"" help:"Watch for stalls of the whole machine, for demo and bench."`
-	FloorNode  floorNodeCmd  `cmd:"" hidden:"" help:"Run one process of the baseline, for bench."`
-	BulkNode   bulkNodeCmd   `cmd:"" hidden:"" help:"Run one process of a state transfer, for bench."`
 }
 
 // Exit codes, of every command.

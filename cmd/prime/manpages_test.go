@@ -70,7 +70,7 @@ func TestCompletion(t *testing.T) {
 				t.Skip(shell + " is not installed")
 			}
 			for line, want := range map[string]struct{ offered, not string }{
-				"prime st":                          {"status", "floor-node"},
+				"prime st":                          {"status", "stall-watch"},
 				"prime config ch":                   {"check", "status"},
 				"prime change ":                     {"sign", "status"},
 				"prime change --op":                 {"--operator-key", "--quorum-of"},

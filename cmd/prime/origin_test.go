@@ -9,7 +9,7 @@ import (
 )
 
 func TestBenchOrigin(t *testing.T) {
-	for _, flags := range []string{"--origin=-1", "--origin=2 --table", "--origin=2 --overload", "--origin=2 --floor"} {
+	for _, flags := range []string{"--origin=-1", "--origin=2 --overload", "--origin=2 --attack=mute"} {
 		if r := command(strings.Fields("bench " + flags)...); r.code != exitUsage || !strings.Contains(r.err, "--origin") {
 			t.Errorf("%s: exit code %d, %s", flags, r.code, r.err)
 		}

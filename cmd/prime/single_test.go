@@ -10,7 +10,7 @@ import (
 
 // With --single, no two updates overlap, so throughput times median latency cannot exceed 2, at any speed.
 func TestBenchSingle(t *testing.T) {
-	for _, flag := range []string{"--rate=5", "--clients=2", "--table", "--overload", "--idle"} {
+	for _, flag := range []string{"--rate=5", "--clients=2", "--overload"} {
 		if r := command("bench", "--single", flag); r.code != exitUsage || !strings.Contains(r.err, "--single: ") {
 			t.Errorf("%s: exit code %d, %s", flag, r.code, r.err)
 		}

@@ -56,8 +56,6 @@ func TestWrongWideArea(t *testing.T) {
 		{[]string{"sim", "--seeds", "1", "--wan", "moon"}, "four-sites"},
 		{[]string{"demo", "--wan", wrong}, "wrong.toml:2: link.delay"},
 		{[]string{"bench", "--wan", few}, "replica 4 is at no site"},
-		{[]string{"bench", "--wan", "lan", "--floor"}, "omit --floor"},
-		{[]string{"bench", "--wan", "lan", "--table"}, "omit --floor and --table"},
 		{[]string{"bench", "--wan", "lan", "--dir", dir}, "omit"},
 	} {
 		if r := command(c.args...); r.code != exitUsage || !strings.Contains(r.err, c.says) {

@@ -17,11 +17,10 @@ var builders = map[string][]string{
 	"method NewHost": {"internal/engine/host/assemble.go", "internal/engine/host/assemble.go", // NewCore; a dry replay
 		"internal/server/node/open.go",
 		"internal/sim/driver/driver.go"},
-	"call core.New":       {"internal/engine/rules/rules.go"},
-	"literal core.Config": {"internal/engine/host/assemble.go"},
-	// The baseline benchmark only signs and verifies messages; it has no replica.
-	"literal wire.Limits":   {"internal/engine/host/shared.go", "internal/lab/bench/floor/node.go"},
-	"call sign.NewVerifier": {"internal/engine/host/shared.go", "internal/lab/bench/floor/node.go"},
+	"call core.New":         {"internal/engine/rules/rules.go"},
+	"literal core.Config":   {"internal/engine/host/assemble.go"},
+	"literal wire.Limits":   {"internal/engine/host/shared.go"},
+	"call sign.NewVerifier": {"internal/engine/host/shared.go"},
 }
 
 // TestOneConstructor: the daemon and the simulator each build a host in one place, with the same constructor, and no

@@ -38,14 +38,19 @@ var removal = regexp.MustCompile("(?m)^- `([\\w.]+)` is removed\\. \\S")
 
 // announced reports whether a change is a removal for which the changelog's newest release has an upgrade step.
 func announced(change, changelog string) bool {
-	_, releases, _ := strings.Cut(changelog, "\n## ")
-	newest, _, _ := strings.Cut(releases, "\n## ")
-	for _, row := range removal.FindAllStringSubmatch(newest, -1) {
+	for _, row := range removal.FindAllStringSubmatch(newestRelease(changelog), -1) {
 		if change == row[1]+": removed" {
 			return true
 		}
 	}
 	return false
+}
+
+// newestRelease returns the first section of a changelog.
+func newestRelease(changelog string) string {
+	_, releases, _ := strings.Cut(changelog, "\n## ")
+	newest, _, _ := strings.Cut(releases, "\n## ")
+	return newest
 }
 
 func TestAnnouncedRemovals(t *testing.T) {

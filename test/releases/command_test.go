@@ -1,11 +1,14 @@
 package releases
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,9 +22,12 @@ var (
 	flagLine    = regexp.MustCompile(`(?m)^  (?:-\w, |    )?--(\[no-\])?([a-z-]+(?:=\S+)?)`)
 	// placeholder is help text that stands for a value without a default. Defaults are quoted or numeric.
 	placeholder = regexp.MustCompile(`=[^"\d].*$`)
+	// namedFlag is a flag in the changelog. One without a command belongs to the previous command.
+	namedFlag = regexp.MustCompile("`(?:prime ([a-z -]+?) )?--([a-z-]+)`")
 )
 
-// TestFlags: prime has every command and flag of the latest release, with the same default.
+// TestFlags: prime has every command and flag of the latest release, with the same default, unless the changelog
+// has the step for its removal.
 //
 //make:test-programs
 func TestFlags(t *testing.T) {
@@ -35,13 +41,46 @@ func TestFlags(t *testing.T) {
 	if len(commands) < 16 {
 		t.Fatalf("only %d commands found: %v", len(commands), commands)
 	}
+	changelog, err := os.ReadFile(filepath.Join(root, "CHANGELOG.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	removed := removedFlags(string(changelog))
 	for _, command := range commands {
 		has := flags(today.prime(t, append(command, "--help")...))
 		for flag := range flags(latest.prime(t, append(command, "--help")...)) {
-			if !has[flag] {
+			name, _, _ := strings.Cut(flag, "=")
+			if !has[flag] && !slices.Contains(removed, strings.Join(command, " ")+" --"+name) {
 				t.Errorf("prime %s had the flag --%s, and has %v", strings.Join(command, " "), flag, slices.Sorted(maps.Keys(has)))
 			}
 		}
+	}
+}
+
+// removedFlags returns the flags, each as "command --flag", for whose removal the newest release has an upgrade step.
+func removedFlags(changelog string) []string {
+	var removed []string
+	for entry := range strings.SplitSeq(newestRelease(changelog), "\n- ") {
+		subject, _, found := strings.Cut(strings.Join(strings.Fields(entry), " "), " are removed. ")
+		if !found {
+			continue
+		}
+		command := ""
+		for _, m := range namedFlag.FindAllStringSubmatch(subject, -1) {
+			command = cmp.Or(m[1], command)
+			removed = append(removed, command+" --"+m[2])
+		}
+	}
+	return removed
+}
+
+func TestRemovedFlags(t *testing.T) {
+	t.Parallel()
+	const changelog = "# Changelog\n## 2\n- `prime a --b` and `--c`, and\n  `prime d e --f` are removed. Use `--g`.\n" +
+		"- `prime a --h` is new. Use it.\n- `prime a --i` and `--j` are removed.\n" +
+		"\n## 1\n- `prime a --k` and `--l` are removed. Omit them.\n"
+	if got := removedFlags(changelog); !slices.Equal(got, []string{"a --b", "a --c", "d e --f"}) {
+		t.Errorf("found %q", got)
 	}
 }
 

@@ -2,7 +2,6 @@ package inject
 
 import (
 	"encoding/binary"
-	"errors"
 	"path/filepath"
 	"time"
 
@@ -95,7 +94,3 @@ func (f WANFlag) WANSettings(sizes group.Group) (node config.Node, args []string
 	}
 	return node, []string{"--wan", source}, nil
 }
-
-// ErrFloorHasNoWAN is why a floor cannot be measured behind emulated links.
-var ErrFloorHasNoWAN = commandline.UsageError(errors.New(
-	"--wan: the baseline and the table measure this machine only; omit --floor and --table"))

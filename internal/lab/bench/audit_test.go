@@ -274,10 +274,12 @@ func TestAttackReport(t *testing.T) {
 // TestReport: what is divided by what.
 func TestReport(t *testing.T) {
 	t.Parallel()
-	a := &Leg{Duration: 6 * time.Second, Stalled: time.Second, Updates: 700, Requests: 70, CPU: 7 * time.Millisecond, Sent: map[int]classBytes{1: {1000, 2000, 700}, 2: {1000, 2300}}, MaxGap: 3 * time.Millisecond}
-	b := &Leg{Duration: 4 * time.Second, Stalled: time.Second, Updates: 300, Requests: 30, CPU: 3 * time.Millisecond, Sent: map[int]classBytes{1: {0, 2700, 300}}, RSS: map[int]int64{1: 3 << 20}}
 	var r Report
-	r.Fill(Merge([]*Leg{a, b}))
+	r.Fill(&Leg{
+		Duration: 10 * time.Second, Stalled: 2 * time.Second, Updates: 1000, PerRequest: 10, CPU: 10 * time.Millisecond,
+		Sent: map[int]classBytes{1: {1000, 4700, 1000}, 2: {1000, 2300}}, MaxGap: 3 * time.Millisecond,
+		RSS: map[int]int64{1: 3 << 20},
+	})
 	if r.DurationS != 10 || r.StalledS != 2 || r.HostStallShare != 0.2 || r.ThroughputPerS != 100 || r.ThroughputPerSUnstalled != 125 {
 		t.Errorf("%+v", r)
 	}
@@ -287,11 +289,8 @@ func TestReport(t *testing.T) {
 	if r.SentByClass != [4]float64{2, 7, 1, 0} || r.RepairBytes[1] != 1 || r.RepairBytes[2] != 0 {
 		t.Errorf("by class %v, repair %v", r.SentByClass, r.RepairBytes)
 	}
-	if got := PerSecond(100, Span{From: 0, To: int64(2 * time.Second)}, []Span{{From: 0, To: int64(time.Second)}}); got != 100 {
-		t.Errorf("100 updates in 2 s, of which 1 s stalled: %v/s", got)
-	}
 	text := string(mustJSON(&Report{Delivered: map[int]uint64{}, RSSMiB: map[int]float64{}, RepairBytes: map[int]float64{}}))
-	if strings.Contains(text, "null") || strings.Contains(text, "floor") {
+	if strings.Contains(text, "null") {
 		t.Errorf("an empty report is %s", text)
 	}
 }

@@ -56,19 +56,7 @@ type Report struct {
 
 	Failures map[string]int `json:"failures,omitempty"` // how often, by reason
 
-	*FloorReport
 	Killed []KillReport `json:"killed,omitempty"`
-}
-
-// FloorReport compares with what the same machine does without ordering anything (package floor).
-type FloorReport struct {
-	ThroughputPerS float64 `json:"floor_throughput_per_s"`
-	Ratio          float64 `json:"floor_ratio"` // ordering to floor, in unstalled time
-	RoundMS        float64 `json:"floor_round_ms"`
-	LoneMS         float64 `json:"lone_latency_ms"`
-	LatencyRatio   float64 `json:"latency_ratio"` // lone update to six rounds, medians
-	TLSPerS        float64 `json:"floor_tls_throughput_per_s"`
-	TLSRatio       float64 `json:"floor_tls_ratio"` // floor to the same bytes, copied over plain TLS and hashed
 }
 
 // KillReport is a replica that was killed on request.
@@ -123,35 +111,6 @@ func Unstalled(l *Leg) float64 {
 
 // Span is a time on the clock of package stall.
 type Span = stall.Span
-
-// PerSecond is the throughput of so many updates in a window without the stalls in it.
-func PerSecond(updates float64, window Span, stalls []Span) float64 {
-	return Ratio(updates, (stall.Total([]Span{window}) - stall.Total(stalls)).Seconds())
-}
-
-// Merge makes one leg of several with the same load, as if they had followed each other.
-func Merge(legs []*Leg) *Leg {
-	all := &Leg{Sent: map[int]classBytes{}}
-	for _, l := range legs {
-		all.Duration += l.Duration
-		all.Stalled += l.Stalled
-		all.Updates += l.Updates
-		all.Requests += l.Requests
-		all.Late += l.Late
-		all.CPU += l.CPU
-		for id, bytes := range l.Sent {
-			sum := all.Sent[id]
-			sum.add(bytes)
-			all.Sent[id] = sum
-		}
-		all.MaxGap = max(all.MaxGap, l.MaxGap)
-		all.Histogram.Merge(&l.Histogram)
-		all.RSS, all.Failed, all.Failures = l.RSS, l.Failed, l.Failures // these are of the whole session
-		all.Unfinished = all.Unfinished || l.Unfinished
-	}
-	all.PerRequest = Ratio(float64(all.Updates), float64(all.Requests))
-	return all
-}
 
 // Ratio is a/b, and 0 if b is not positive.
 func Ratio(a, b float64) float64 {

@@ -29,10 +29,9 @@ type Report struct {
 	LeftBehind []int             `json:"left_behind"`          // correct ones that need what no other holds any more
 	NoQuorumS  float64           `json:"no_quorum_s"`          // in which fewer than a quorum were running, correct and connected
 	LostNotes  int               `json:"lost_notes,omitempty"` // of replicas, for want of room
-	Soak       *SoakReport       `json:"soak,omitempty"`
-	Steady     *SteadyReport     `json:"steady,omitempty"`  // nil: there was no such update
-	Virtual    *SteadyReport     `json:"virtual,omitempty"` // the same in virtual time
-	Network    *NetworkReport    `json:"network,omitempty"` // over which the replicas spoke
+	Steady     *SteadyReport     `json:"steady,omitempty"`     // nil: there was no such update
+	Virtual    *SteadyReport     `json:"virtual,omitempty"`    // the same in virtual time
+	Network    *NetworkReport    `json:"network,omitempty"`    // over which the replicas spoke
 }
 
 // EventReport is one event of the script and what followed it.

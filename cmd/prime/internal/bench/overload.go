@@ -25,9 +25,9 @@ const (
 
 // overload runs the overload benchmark for 4 and 7 replicas, or for the size that was asked for.
 func (c *Command) overload(on *commandline.Invocation) error {
-	if c.Dir != "" || c.Rate != 0 || c.Floor || c.Table || len(c.Attack) > 0 || c.Through != "" {
+	if c.Dir != "" || c.Rate != 0 || len(c.Attack) > 0 || c.Through != "" {
 		return commandline.UsageError(errors.New(
-			"--overload: creates its own clusters and loads; omit --dir, --rate, --floor, --table, --attack and --through"))
+			"--overload: creates its own clusters and loads; omit --dir, --rate, --attack and --through"))
 	}
 	sizes := []int{4, 7}
 	if c.Replicas != 0 || c.F != nil || c.K != nil {

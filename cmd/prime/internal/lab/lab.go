@@ -2,7 +2,6 @@
 package lab
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,9 +36,6 @@ type Command struct {
 	Checkpoint int                  `placeholder:"N" help:"Number of ordinals between checkpoints. Default: 2,000, or 64 MiB of updates."`
 	App        string               `enum:"echo,digest,store" default:"echo" help:"Application: echo or digest (almost no state), or store (--state bytes)."`
 	State      commandline.ByteSize `placeholder:"SIZE" help:"With --app store: size of the state. Default: 64MiB."`
-	Soak       time.Duration        `placeholder:"TIME" help:"Instead of a script, run random kills, restarts, pauses and partitions for this long."`
-	Seed       uint64               `default:"1" help:"Random seed for --soak."`
-	Rounds     int                  `placeholder:"N" help:"With --soak: fail unless at least N rounds end with all replicas recovered."`
 	Trials     int                  `default:"1" placeholder:"N" help:"Run the script N times, each in a fresh cluster, and report medians."`
 	Topology   string               `placeholder:"FILE" help:"Connect the replicas through a local overlay network, given as a plan or a topology.toml."`
 	Map        string               `placeholder:"FILE" help:"With --topology: draw the traffic and reported faults of each link to this .svg or .png file."`
@@ -95,8 +91,7 @@ func (c *Command) Run(on *commandline.Invocation) error {
 		}
 		report.Virtual = inVirtual
 		runs = append(runs, report)
-		failures = append(failures, load.Verdict(&report.Report, why), cmp.Or(soakVerdict(report, c.Rounds),
-			eventVerdict(report)))
+		failures = append(failures, load.Verdict(&report.Report, why), eventVerdict(report))
 	}
 	var shown any = runs[0]
 	if c.Trials > 1 {
@@ -125,9 +120,6 @@ func (c *Command) read() (group.Group, []scenario.Event, error) {
 		return sizes, nil, commandline.UsageError(fmt.Errorf("--topology: its sites have %d replicas, but f=%d, k=%d need %d",
 			c.network.replicas(), sizes.F(), sizes.K(), sizes.N()))
 	}
-	if err := c.soakFlags(); err != nil {
-		return sizes, nil, err
-	}
 	if err := c.Check(sizes.N(), config.DefaultLimits(), defaultDuration); err != nil {
 		return sizes, nil, err
 	}
@@ -154,8 +146,6 @@ func (c *Command) overNetwork() (err error) {
 		return nil
 	case c.WAN != "":
 		return commandline.UsageError(errors.New("--wan: the topology already defines the latencies; omit --wan"))
-	case c.Soak > 0:
-		return commandline.UsageError(errors.New("--soak: supports only direct links; omit --topology"))
 	}
 	if c.network, err = readNetwork(c.Topology); err == nil && c.F == nil && c.K == nil && c.Replicas == 0 {
 		c.Replicas = c.network.replicas()
@@ -225,9 +215,6 @@ func (c *Command) once(on *commandline.Invocation, sizes group.Group,
 	x := newTrial(sizes, events, c.Duration)
 	if x.storage = storageFor(events); c.Storage != "auto" {
 		x.storage = storage{all: config.StorageMode(c.Storage)}
-	}
-	if c.Soak > 0 {
-		x.soak, x.seed, x.storage = scenario.NewSoak(sizes, c.Seed), c.Seed, storage{all: config.StorageDurable}
 	}
 	if c.History > 0 {
 		x.history = c.History

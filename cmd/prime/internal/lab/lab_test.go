@@ -36,23 +36,6 @@ func TestWayBack(t *testing.T) {
 	}
 }
 
-// TestSoakVerdict: a soak of too few rounds has failed, and so has one after which somebody was not back.
-func TestSoakVerdict(t *testing.T) {
-	t.Parallel()
-	r := &scenario.Report{Soak: &scenario.SoakReport{Finished: 29, AllBack: true,
-		Rounds: make([]scenario.RoundReport, 29)}}
-	if err := soakVerdict(r, 30); err == nil || !strings.Contains(err.Error(), "29 rounds") {
-		t.Error(err)
-	}
-	if err := soakVerdict(r, 29); err != nil {
-		t.Error(err)
-	}
-	r.Soak.Finished, r.Soak.AllBack = 28, false
-	if err := soakVerdict(r, 0); err == nil || !strings.Contains(err.Error(), "28 of 29") {
-		t.Error(err)
-	}
-}
-
 // TestLabUsage: wrong flags and scripts are told, with the remedy, before anything is started.
 func TestLabUsage(t *testing.T) {
 	t.Parallel()
@@ -67,10 +50,9 @@ func TestLabUsage(t *testing.T) {
 		{[]string{"--event", "at 1s attack r1 delay share=x"}, []string{"share=1200"}},
 		{[]string{"--replicas", "2"}, []string{"--replicas"}}, {[]string{"--plot", "x.pdf"}, []string{"--plot", "svg or png"}},
 		{[]string{"--trials", "0"}, []string{"--trials"}}, {[]string{"--trials", "2", "--dir", "x"}, []string{"--dir"}},
-		{[]string{"--duration", "3h"}, []string{"--duration"}}, {[]string{"--soak", "1s"}, []string{"--soak"}},
-		{[]string{"--soak", "1m", "--event", "at 1s heal"}, []string{"--soak", "--event"}}, {[]string{"--history", "3"}, []string{"--history", "64"}}, {[]string{"--wan", "moon"}, []string{"--wan"}},
+		{[]string{"--duration", "3h"}, []string{"--duration"}},
+		{[]string{"--history", "3"}, []string{"--history", "64"}}, {[]string{"--wan", "moon"}, []string{"--wan"}},
 		{[]string{"--checkpoint", "3"}, []string{"--checkpoint", "64"}}, {[]string{"--state", "1MiB"}, []string{"--state", "store"}},
-		{[]string{"--rounds", "3"}, []string{"--rounds", "--soak"}},
 	} {
 		r := prime.Run(append([]string{"lab"}, c.args...)...)
 		if r.Code != commandline.ExitUsage {

@@ -13,8 +13,5 @@ func (x *trial) fill(r *scenario.Report) error {
 		return err
 	}
 	r.Fill(&x.log, bound.SettingsOf(shared.CoreConfig(host.LocalOf(x.node, x.cluster.Config))))
-	if x.soak != nil {
-		r.Soak = x.log.Soaked(x.seed, x.played)
-	}
 	return nil
 }

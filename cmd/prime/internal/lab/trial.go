@@ -30,9 +30,7 @@ type trial struct {
 	cluster  *procs.Cluster
 	session  *bench.Session
 	say      func(format string, args ...any)
-	started  chan struct{}  // closed when the window is known
-	soak     *scenario.Soak // instead of events: rounds as they come; nil: there are none
-	seed     uint64         // of it
+	started  chan struct{} // closed when the window is known
 	storage  storage
 	history  int
 	// checkpoint is how many ordinals lie between two of them, 0: the usual number; app is the application, with no kind: the usual one.
@@ -49,7 +47,6 @@ type trial struct {
 	attacks  map[int]string
 	cut      map[int]bool         // in a group without a quorum
 	links    bool                 // were changed
-	played   []scenario.Played    // rounds of the soak
 	sides    [][]int              // of the partition, while there is one
 	apart    bool                 // it is between sites: their nodes do not hear each other
 	behind   map[int]bool         // correct replicas that need what no other holds
@@ -234,10 +231,6 @@ func (x *trial) play(ctx context.Context) {
 	if x.network != nil {
 		x.network.before = x.network.look(ctx)
 	}
-	if x.soak != nil {
-		x.playSoak(ctx)
-		return
-	}
 	for i := range x.events {
 		timer := time.NewTimer(time.Until(x.clock.At(x.log.Window.From + int64(x.events[i].At))))
 		select {
@@ -266,9 +259,7 @@ func (x *trial) happen(e *scenario.Event) {
 	number := len(x.log.Happened) - 1
 	x.tell(h.Text())
 	x.mu.Unlock()
-	if x.soak == nil {
-		x.say("at %s: %s", e.At, h.Text())
-	}
+	x.say("at %s: %s", e.At, h.Text())
 	for _, id := range h.Replicas {
 		if err := x.does(number, e, id, h.To); err != nil {
 			x.mu.Lock()
