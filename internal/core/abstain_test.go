@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/core/section"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -50,7 +51,7 @@ func TestAbstentionIsRemembered(t *testing.T) {
 			c.step(3, c.resumed(false))
 		},
 	} {
-		c := newClaim(t, "group f=1 rules=5", "drop")
+		c := newClaim(t, "group f=1", "drop")
 		between(c)
 		for o := uint64(1); o <= 5; o++ {
 			c.tell(1, c.proposal(1, o))
@@ -67,7 +68,7 @@ func TestAbstentionIsRemembered(t *testing.T) {
 // TestAbstentionEndsByItself: the replica has its four ordinals ordered although no client wants anything.
 func TestAbstentionEndsByItself(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 rules=5 judged"+quietly, "advance 100ms")
+	c := newClaim(t, "group f=1 judged"+quietly, "advance 100ms")
 	c.step(3, c.resumed(true))
 	c.expect(c.do("advance 2s"), "r3: deliver 4: \n", "not", "deliver 6", "suspected")
 	if c.machines[2].Abstains() != 0 {
@@ -80,7 +81,7 @@ func TestAbstentionEndsByItself(t *testing.T) {
 func TestLeaderThatResignsIsFollowed(t *testing.T) {
 	t.Parallel()
 	for unclean, view := range map[bool]int{false: 1, true: 2} {
-		c := newClaim(t, "group f=1 rules=5 judged"+quietly, "advance 100ms")
+		c := newClaim(t, "group f=1 judged"+quietly, "advance 100ms")
 		c.step(1, c.resumed(unclean))
 		c.expect(c.do("submit r1 a")+c.do("advance 18ms"), fmt.Sprintf("r3: ordered ordinal=1 view=%d", view),
 			"r3: deliver 1: a(r1)")
@@ -94,7 +95,7 @@ func TestLeaderThatResignsIsFollowed(t *testing.T) {
 // tenth of the window the view ends, for which the leader's own vote is needed.
 func TestViewShortOfVotesEnds(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 rules=5 judged"+quietly, "advance 100ms", "drop from=r4", "drop to=r4")
+	c := newClaim(t, "group f=1 judged"+quietly, "advance 100ms", "drop from=r4", "drop to=r4")
 	c.step(3, c.resumed(true))
 	c.expect(c.do("submit r2 a")+c.do("advance 1s"), "r1: proposed", "not", "deliver", "r1: suspected", "r2: suspected",
 		"r3: suspected")
@@ -105,7 +106,7 @@ func TestViewShortOfVotesEnds(t *testing.T) {
 // ten times as long as a leader may.
 func TestPretendedAbstentionReplacesNoLeader(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 rules=5 judged"+quietly, "advance 100ms", "late type=COMMIT by=200ms")
+	c := newClaim(t, "group f=1 judged"+quietly, "advance 100ms", "late type=COMMIT by=200ms")
 	c.inject(4, c.group.Others(4), &wire.Abstain{View: 1, Ordinal: 1000})
 	c.expect(c.do("submit r2 a")+c.do("advance 2s"), "r3: deliver 1: a(r2)", "not", "suspected")
 }
@@ -117,7 +118,7 @@ func TestReportNeedsItsProposals(t *testing.T) {
 	for _, x := range []struct {
 		rules   int
 		carried bool
-	}{{4, false}, {5, false}, {5, true}} {
+	}{{4, false}, {5, false}, {feature.Newest, false}, {feature.Newest, true}} {
 		c := newClaim(t, fmt.Sprintf("group f=1 rules=%d", x.rules), "drop")
 		p, others := c.sign(1, c.proposal(1, 1)), []group.ID{1, 2, 4}
 		for _, id := range others {

@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -38,7 +39,7 @@ func restored(t *testing.T, g group.Group, id group.ID, log []recorded) *core.Re
 			Sessions: 16, SessionWindow: 64, OrdinalWindow: 8, History: 16},
 		Timing: core.Timing{Request: time.Millisecond, Ack: time.Millisecond, Summary: time.Millisecond,
 			Matrix: time.Millisecond, Propose: time.Millisecond, Retransmit: 200 * time.Millisecond,
-			Fetch: 20 * time.Millisecond}, Check: true,
+			Fetch: 20 * time.Millisecond}, Check: true, Rules: feature.Newest,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +76,7 @@ func (c *claim) finds(r *core.Replica, self group.ID, doubt group.Set, others ..
 // for another ordinal 1, with r5 and r6.
 func TestCopyWithoutItsVotes(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 k=1"+quietly)
+	c := newClaim(t, "group f=1 k=1 without=offers"+quietly)
 	r2 := c.recordsR2()
 	c.do("drop type=PRE-PREPARE from=r1")
 	c.do("submit r3 a")
@@ -139,7 +140,7 @@ func TestCopyWithoutItsCommit(t *testing.T) {
 // one ordinal after the other. A copy of its folder from before that is found out.
 func TestCopyWithManyVotesMissing(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 k=1 history=100"+quietly)
+	c := newClaim(t, "group f=1 k=1 history=100 without=offers"+quietly)
 	r2 := c.recordsR2()
 	c.do("drop from=r6")
 	c.do("drop to=r6")

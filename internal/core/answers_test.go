@@ -6,6 +6,7 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -131,7 +132,7 @@ func TestFreeProposalsCannotBeSavedUp(t *testing.T) {
 	t.Parallel()
 	// 22 are free in a horizon of 16 intervals, and two more fit the budget for RECALLs.
 	for pause, want := range map[clock.Instant]int{0: 24, millis(50): 100} {
-		a := &aged{claim: lanClaim(t, 7)}
+		a := &aged{claim: lanClaim(t, feature.Newest)}
 		cfg := a.configs[2]
 		cfg.Limits.OriginRate, cfg.Limits.ProposalRate = answeredRate, 20
 		var err error

@@ -63,7 +63,7 @@ func (c *claim) wantInstalled() {
 // r4 is Byzantine. It sends its REPLAY-COMMIT only to r3, which installs the view before it has committed itself.
 func TestSelectiveWindowDoesNotStallViewChange(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 rules=6", "drop type=STATUS", "drop type=REPLAY-PREPARE to=r3",
+	c := newClaim(t, "group f=1", "drop type=STATUS", "drop type=REPLAY-PREPARE to=r3",
 		"drop type=REPLAY-COMMIT from=r4 to=(r1,r2)")
 	c.changeView()
 	c.do("advance 15ms")
@@ -74,7 +74,7 @@ func TestSelectiveWindowDoesNotStallViewChange(t *testing.T) {
 // have answered r3's STATUS, and does not vote for the REPLAY, which names its report.
 func TestLateCertificateDoesNotStallViewChange(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 rules=6", "drop type=REPORT from=r3", "drop type=(PRE-PREPARE,PREPARE,COMMIT)",
+	c := newClaim(t, "group f=1", "drop type=REPORT from=r3", "drop type=(PRE-PREPARE,PREPARE,COMMIT)",
 		"drop type=(CERTIFICATE,REPLAY-PREPARE,REPLAY-COMMIT,WINDOW) from=r4")
 	certificate := core.Input{Message: c.sign(3, c.commitCertificate(1, 1))}
 	c.step(4, certificate)

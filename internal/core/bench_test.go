@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -54,6 +55,7 @@ func newBenchWorld(b *testing.B) *benchWorld {
 			Limits: core.Limits{UpdateBytes: 1 << 16, RequestBytes: 1 << 18, RequestUpdates: 1024, InFlight: 64,
 				PendingBytes: 1 << 24, Sessions: 1 << 16, SessionWindow: 1024, OrdinalWindow: 64, History: 256},
 			Timing: core.Timing{Retransmit: time.Second, Fetch: 20 * time.Millisecond},
+			Rules:  feature.Newest,
 		})
 		if err != nil {
 			b.Fatal(err)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -54,7 +55,7 @@ func (c *claim) wantLead(origin group.ID, want time.Duration) {
 // ordered time advances at half speed.
 func TestWrongClocksAreCorrected(t *testing.T) {
 	t.Parallel()
-	for _, rules := range []int{2, 6} {
+	for _, rules := range []int{2, feature.Newest} {
 		for _, wrong := range []time.Duration{day, tenYears, -day, -tenYears} {
 			for count := 1; count <= 4; count++ {
 				t.Run(fmt.Sprint(rules, wrong, count), func(t *testing.T) {
@@ -80,7 +81,7 @@ func TestWrongClocksAreCorrected(t *testing.T) {
 // afterwards.
 func TestRealTimeCatchesUp(t *testing.T) {
 	t.Parallel()
-	for _, rules := range []int{2, 6} {
+	for _, rules := range []int{2, feature.Newest} {
 		c := clocked(t, rules)
 		c.setClocks(20*time.Second, 1, 2, 3, 4)
 		c.orderedLead(2)
@@ -97,7 +98,7 @@ func TestRealTimeCatchesUp(t *testing.T) {
 // TestClocksWrongInTurn: a clock that was corrected does not count as ahead any more.
 func TestClocksWrongInTurn(t *testing.T) {
 	t.Parallel()
-	c := clocked(t, 2)
+	c := clocked(t, feature.Newest)
 	for id := range c.group.All().All() {
 		c.setClocks(day, id)
 		c.wantLead(2, 0)
@@ -107,8 +108,8 @@ func TestClocksWrongInTurn(t *testing.T) {
 }
 
 // aheadByTenYears is a cluster whose clocks were ahead and are correct again.
-func aheadByTenYears(t *testing.T, rules int) *claim {
-	c := clocked(t, rules)
+func aheadByTenYears(t *testing.T) *claim {
+	c := clocked(t, feature.Newest)
 	c.setClocks(tenYears, 1, 2, 3, 4)
 	c.do("advance 2s")
 	c.orderedLead(2)
@@ -119,7 +120,7 @@ func aheadByTenYears(t *testing.T, rules int) *claim {
 // TestSessionsAgeWhileTimeIsAhead: a share of the session table that is full of new clients has space again later.
 func TestSessionsAgeWhileTimeIsAhead(t *testing.T) {
 	t.Parallel()
-	c := aheadByTenYears(t, 6)
+	c := aheadByTenYears(t)
 	submit := func(client rune) string {
 		return c.do(fmt.Sprintf("submit r3 %c%d", client, c.machines[2].State().Time/1000)) + c.do("advance 100ms")
 	}
@@ -134,7 +135,7 @@ func TestSessionsAgeWhileTimeIsAhead(t *testing.T) {
 // TestTransferPointsWhileTimeIsAhead: an application can ask for the state of others more than once.
 func TestTransferPointsWhileTimeIsAhead(t *testing.T) {
 	t.Parallel()
-	c := aheadByTenYears(t, 6)
+	c := aheadByTenYears(t)
 	for range 2 {
 		c.expect(c.do("transfer-point r2")+c.do(fmt.Sprint("advance ", 3*core.TransferPause)), "transfer-point(r2)")
 	}
@@ -144,7 +145,7 @@ func TestTransferPointsWhileTimeIsAhead(t *testing.T) {
 // A replica whose time leads the others' after these have restarted returns to the fast path.
 func TestOffersWhileTimeIsAhead(t *testing.T) {
 	t.Parallel()
-	c := aheadByTenYears(t, 6)
+	c := aheadByTenYears(t)
 	before := c.machines[3].State().Time
 	c.do("advance 12s")
 	c.setClocks(0, 1, 2, 3) // as a restart does

@@ -14,13 +14,13 @@ import (
 // what it has. Here no summary reaches it any other way.
 func TestClaim54MatricesTellTheLeader(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1"+quietly, "drop type=PO-SUMMARY to=r1", "submit r2 a")
+	c := newClaim(t, "group f=1 without=offers"+quietly, "drop type=PO-SUMMARY to=r1", "submit r2 a")
 	c.expect(c.do("advance 20ms"), "r1: deliver 1: a(r2)", "r4: deliver 1: a(r2)")
 	if len(c.says(2, wire.KindSummaryMatrix)) == 0 {
 		t.Error("no matrix was sent")
 	}
 	// With summaries no matrix is needed (docs/spec/divergence.md, 5.1).
-	c = newClaim(t, "group f=1"+quietly, "submit r2 a", "advance 20ms")
+	c = newClaim(t, "group f=1 without=offers"+quietly, "submit r2 a", "advance 20ms")
 	if said := c.says(2, wire.KindSummaryMatrix); len(said) != 0 {
 		t.Errorf("matrices are sent at %v although the leader has proposed", said[0].at)
 	}
@@ -32,7 +32,8 @@ func TestClaim54LeaderWorkIsIndependentOfLoad(t *testing.T) {
 	t.Parallel()
 	sizes := map[wire.Kind]int{}
 	for _, updates := range []int{1, 10, 300} {
-		c := newClaim(t, "group f=1 inflight=64 window=64 history=64"+quietly, "drop type=PO-SUMMARY to=r1")
+		c := newClaim(t, "group f=1 inflight=64 window=64 history=64 without=offers"+quietly,
+			"drop type=PO-SUMMARY to=r1")
 		for id := range c.group.All().All() {
 			var all []string
 			for i := range updates {
@@ -83,7 +84,8 @@ func whole(sizes map[wire.Kind]int, env *wire.Envelope, rows wire.Rows, t *testi
 func TestClaim54OnlyTheNextOrdinalCounts(t *testing.T) {
 	t.Parallel()
 	for _, both := range []bool{false, true} {
-		c := newClaim(t, "group f=1 judged"+quietly, "advance 100ms", "drop type=PRE-PREPARE from=r1", "submit r2 a", "advance 4ms")
+		c := newClaim(t, "group f=1 judged without=offers"+quietly, "advance 100ms", "drop type=PRE-PREPARE from=r1",
+			"submit r2 a", "advance 4ms")
 		rows, ordinals := make(wire.Rows, 4), []uint64{2}
 		for _, s := range c.said {
 			if s.env.Kind == wire.KindSummary && s.env.Sender == s.by {
@@ -115,7 +117,8 @@ func TestClaim54OnlyTheNextOrdinalCounts(t *testing.T) {
 // Otherwise it could withhold it.
 func TestDefect9NewLeaderIsShownEverythingAgain(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1"+quietly, "drop type=PRE-PREPARE from=r1", "drop type=PO-SUMMARY to=r2", "submit r3 a", "advance 10ms")
+	c := newClaim(t, "group f=1 without=offers"+quietly, "drop type=PRE-PREPARE from=r1", "drop type=PO-SUMMARY to=r2",
+		"submit r3 a", "advance 10ms")
 	if len(c.says(3, wire.KindSummaryMatrix)) == 0 {
 		t.Fatal("the old leader was not shown anything")
 	}

@@ -15,7 +15,8 @@ const quietly = " quiet=(request-sent,preordered,executed,collected,fetched)"
 // Section 5.2: a PRE-PREPARE carries the leader's newest summaries, row i signed by i or empty.
 func TestClaim52ProposalIsTheNewestSummaries(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1", "drop from=r4", "submit r2 a b", "advance 4ms", "submit r3 c", "advance 20ms")
+	c := newClaim(t, "group f=1 without=offers", "drop from=r4", "submit r2 a b", "advance 4ms", "submit r3 c",
+		"advance 20ms")
 	newest, number := map[group.ID]*wire.Envelope{}, 0
 	c2 := c.says(1, wire.KindPrePrepare)
 	if len(c2) == 0 {
@@ -181,7 +182,8 @@ func members(set group.Set) string {
 // faulty replica can keep the correct ones from ordering it: here r5 is silent and r6 down.
 func TestClaim52OneReceiverIsEnough(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 k=1"+quietly, "drop from=(r5,r6)", "drop type=PRE-PREPARE from=r1 to=(r3,r4,r5,r6)", "submit r3 a")
+	c := newClaim(t, "group f=1 k=1 without=offers"+quietly, "drop from=(r5,r6)",
+		"drop type=PRE-PREPARE from=r1 to=(r3,r4,r5,r6)", "submit r3 a")
 	c.do("advance 20ms")
 	got := c.says(1, wire.KindPrePrepare)
 	if len(got) == 0 {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -74,6 +75,7 @@ func lonely(t *testing.T, self group.ID, g group.Group) *core.Replica {
 		Limits: core.Limits{UpdateBytes: 100, RequestBytes: 1000, RequestUpdates: 10, InFlight: 8, PendingBytes: 10000,
 			Sessions: 64, SessionWindow: 64, OrdinalWindow: 8, History: 16},
 		Timing: core.Timing{Retransmit: time.Hour, Fetch: time.Hour},
+		Rules:  feature.Newest,
 	})
 	if err != nil {
 		t.Fatal(err)

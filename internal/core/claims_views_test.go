@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -72,7 +73,7 @@ func TestClaimA2AllFollowInOneRound(t *testing.T) {
 	t.Parallel()
 	c := newClaim(t, "group f=1 k=1"+quietly, "drop type=NEW-LEADER to=(r1,r3,r4,r5,r6)", "drop type=NEW-LEADER-PROOF from=r2 to=(r4,r5,r6)",
 		"vote view=2 from=(r1,r2,r3,r4)")
-	c.expect(c.do("advance 1ms"), "r2: preinstalled view=2", "not", "r1:", "r3:", "r4:")
+	c.expect(c.do("advance 1ms"), "r2: preinstalled view=2", "not", "r1: preinstalled", "r3:", "r4:")
 	c.expect(c.do("advance 1ms"), "r1: preinstalled view=2", "r3: preinstalled view=2", "not", "r4:", "r5:", "r6:")
 	c.expect(c.do("advance 1ms"), "r4: preinstalled view=2", "r5: preinstalled view=2", "r6: preinstalled view=2")
 }
@@ -92,6 +93,7 @@ func TestClaimA2NoTimers(t *testing.T) {
 				Timing: core.Timing{Request: time.Millisecond, Ack: time.Millisecond, Summary: time.Millisecond,
 					Matrix: time.Millisecond, Propose: time.Millisecond, Retransmit: 50 * time.Millisecond * scale,
 					Fetch: 20 * time.Millisecond * scale},
+				Rules: feature.Newest,
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -253,7 +255,7 @@ func inChange(t *testing.T, f, k int) (*claim, func(group.ID, wire.Message) []wi
 // is committed the whole window is executed at once.
 func TestClaimA3WindowIsOneBatch(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1"+quietly, "drop type=PREPARE", "submit r2 a", "advance 16ms", "allow",
+	c := newClaim(t, "group f=1 without=offers"+quietly, "drop type=PREPARE", "submit r2 a", "advance 16ms", "allow",
 		"drop type=COMMIT", "submit r3 b", "advance 8ms")
 	log := c.do("vote view=2 from=(r1,r2,r3)") + c.do("advance 15ms")
 	for id := range c.group.All().All() {

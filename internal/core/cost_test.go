@@ -7,6 +7,7 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -33,7 +34,7 @@ type cost struct{ work, answers, bytes int }
 // newAged executes so many ordinals. Each of the last 32 has a full window of requests of r4, the first of which has
 // 1 MiB, and r4 says that it holds them all. A full window of ordinals is accepted beyond them.
 func newAged(t *testing.T, ordinals uint64, adjust ...func(*core.Config)) *aged {
-	a := &aged{claim: lanClaim(t, 5), base: make(wire.Vector, 4)}
+	a := &aged{claim: lanClaim(t, feature.Newest), base: make(wire.Vector, 4)}
 	cfg := a.configs[2]
 	cfg.Limits.History, cfg.Limits.RequestBytes, cfg.Limits.UpdateBytes = agedHistory, 1<<20, 1<<20
 	for _, f := range adjust {

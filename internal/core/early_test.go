@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -69,6 +70,7 @@ func second(t *testing.T) *Replica {
 		Limits: Limits{UpdateBytes: 50, RequestBytes: 100, RequestUpdates: 3, InFlight: 3, PendingBytes: 1000, Sessions: 2,
 			SessionWindow: 64, OrdinalWindow: 3, History: 2},
 		Timing: Timing{Retransmit: 50 * time.Millisecond, Fetch: 5 * time.Millisecond},
+		Rules:  feature.Newest,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 // only once per retransmission interval.
 func TestEvidenceAgainstLeaderIsForwardedAgain(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 rules=7 retransmit=200ms", "drop")
+	c := newClaim(t, "group f=1 retransmit=200ms", "drop")
 	equivocate := func(ordinal uint64, want int) {
 		t.Helper()
 		other := c.proposal(1, ordinal)
@@ -35,7 +35,7 @@ func TestEvidenceAgainstLeaderIsForwardedAgain(t *testing.T) {
 // r1 to r3. r4 holds the ordered request, so it gets no fragments, and needs r5's acknowledgement to preorder it.
 func TestLosingRequestDoesNotStallHolder(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=2 rules=7 recon", "drop type=STATUS", "drop from=(r6,r7) to=(r4,r5)")
+	c := newClaim(t, "group f=2", "drop type=STATUS", "drop from=(r6,r7) to=(r4,r5)")
 	request := func(text string) *wire.Envelope {
 		return c.sign(7, &wire.PreorderRequest{Seq: 1, Updates: []wire.Update{update(text)}})
 	}

@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // configured is a group of four whose replicas' configurations are altered.
 func configured(t *testing.T, alter func(*core.Config)) *claim {
-	c := newClaim(t, "group f=1 rules=5"+quietly)
+	c := newClaim(t, "group f=1"+quietly)
 	for i := range c.configs {
 		alter(&c.configs[i])
 		r, err := core.New(c.configs[i])
@@ -43,11 +44,11 @@ func TestWhichProposalsAreFlooded(t *testing.T) {
 		rules    int
 		copies   int
 	}{
-		"one site":                 {2 * time.Millisecond, true, 5, 0},
-		"a large group":            {10 * time.Millisecond, true, 5, 0},
-		"no offers":                {2 * time.Millisecond, false, 5, 6},
-		"between sites":            {60 * time.Millisecond, true, 5, 0},
-		"between sites, no offers": {60 * time.Millisecond, false, 5, 0},
+		"one site":                 {2 * time.Millisecond, true, feature.Newest, 0},
+		"a large group":            {10 * time.Millisecond, true, feature.Newest, 0},
+		"no offers":                {2 * time.Millisecond, false, feature.Newest, 6},
+		"between sites":            {60 * time.Millisecond, true, feature.Newest, 0},
+		"between sites, no offers": {60 * time.Millisecond, false, feature.Newest, 0},
 		"between sites, rules 3":   {60 * time.Millisecond, false, 3, 6},
 	} {
 		c := configured(t, func(cfg *core.Config) { cfg.Timing.Propose, cfg.Rules = x.interval, x.rules })
@@ -81,7 +82,7 @@ func TestWithheldSmallProposal(t *testing.T) {
 func TestEquivocationWithoutFlooding(t *testing.T) {
 	t.Parallel()
 	for _, first := range []group.Set{group.SetOf(2), group.SetOf(2, 3)} {
-		c := newClaim(t, "group f=1 rules=5"+quietly, "drop to=r1")
+		c := newClaim(t, "group f=1"+quietly, "drop to=r1")
 		a := c.inject(1, first, c.naming(1, c.offer(1, 1, update("a"))))
 		c.inject(1, group.SetOf(4), c.naming(1, c.offer(1, 1, update("b"))))
 		c.inject(1, c.group.Others(1), &wire.Commit{Vote: c.votes(a)})

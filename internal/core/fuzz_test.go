@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/jobs"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -26,6 +27,7 @@ func FuzzStep(f *testing.F) {
 			Limits: core.Limits{UpdateBytes: 50, RequestBytes: 100, RequestUpdates: 3, InFlight: 3, PendingBytes: 1000,
 				Sessions: 2, SessionWindow: 64, OrdinalWindow: 3, History: 2, Recon: true, CheckpointOrdinals: 2},
 			Timing: core.Timing{Retransmit: 50 * time.Millisecond, Fetch: 5 * time.Millisecond},
+			Rules:  feature.Newest,
 		})
 		if err != nil {
 			t.Fatal(err)

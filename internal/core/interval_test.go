@@ -6,6 +6,7 @@ import (
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -13,7 +14,7 @@ import (
 // withInterval returns a replica with the default history and distance of checkpoints. Every update requests one.
 func withInterval(t *testing.T, interval time.Duration) *Replica {
 	t.Helper()
-	r, err := New(Config{Self: 1, Group: group.MustNew(0, 0), Epoch: 1, Incarnations: []uint32{1}, Rules: 7,
+	r, err := New(Config{Self: 1, Group: group.MustNew(0, 0), Epoch: 1, Incarnations: []uint32{1}, Rules: feature.Newest,
 		Timing: Timing{Retransmit: time.Second, Fetch: time.Second},
 		Limits: Limits{UpdateBytes: 1, RequestBytes: 1, RequestUpdates: 1, InFlight: 1, PendingBytes: 1, Sessions: 64,
 			SessionWindow: 64, OrdinalWindow: 64, History: 32768, CheckpointOrdinals: 2000, CheckpointBytes: 64 << 20,

@@ -7,6 +7,7 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -28,7 +29,7 @@ func (c *claim) millisUntil(text string) (took int) {
 func TestOriginOverrunsALane(t *testing.T) {
 	t.Parallel()
 	for _, ahead := range []uint64{0, 64, 128} {
-		c := lanClaim(t, 5)
+		c := lanClaim(t, feature.Newest)
 		c.do("advance 300ms")
 		c.do("drop from=r3 to=r4")
 		seq := uint64(0)
@@ -51,9 +52,9 @@ func TestOriginOverrunsALane(t *testing.T) {
 // r3 falls silent, and r2's last request needs r4's ack and summary. It does not wait for a retransmission.
 func TestCorrectOriginOverrunsALane(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 rules=3 recon inflight=8 window=64 history=1024 retransmit=2s",
-		"late type=COMMIT to=r4 by=35ms")
-	const updates = 36
+	c := newClaim(t, "group f=1 without=offers inflight=8 window=64 history=1024 retransmit=2s",
+		"late type=COMMIT to=r4 by=60ms")
+	const updates = 61
 	log := ""
 	for seq := 1; seq < updates; seq++ {
 		log += c.do(fmt.Sprint("submit r2 a", seq)) + c.do("advance 1ms")
@@ -71,7 +72,7 @@ func TestCorrectOriginOverrunsALane(t *testing.T) {
 // moves that window by one, and the next needs all of it. So r3 cannot wait until it has moved by a quarter.
 func TestNeededAcksAreRequestedAtOnce(t *testing.T) {
 	t.Parallel()
-	c := lanClaim(t, 5)
+	c := lanClaim(t, feature.Newest)
 	var asked []wire.Want
 	step := func(e *wire.Envelope) {
 		var out effect.Output

@@ -2,12 +2,14 @@ package core_test
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"testing"
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/core/section"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -25,7 +27,7 @@ func (c *claim) commitCertificate(view, ordinal uint64) *wire.Certificate {
 // The leader then needs r3's COMMIT, because no STATUS arrives.
 func TestSelectiveVotesDoNotStallLeader(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 rules=6", "drop type=STATUS", "drop from=r4 to=r1", "drop type=PREPARE from=(r2,r4) to=r3")
+	c := newClaim(t, "group f=1", "drop type=STATUS", "drop from=r4 to=r1", "drop type=PREPARE from=(r2,r4) to=r3")
 	c.inject(1, c.group.All(), c.proposal(1, 1))
 	c.do("advance 4ms")
 	for i, r := range c.machines[:3] {
@@ -43,17 +45,18 @@ func TestLateVotes(t *testing.T) {
 		before            func(*claim)
 		prepares, commits int
 	}{
-		"current view":      {rules: 6, view: 1, prepares: 1, commits: 1},
-		"another view":      {rules: 6, view: 2},
+		"current view":      {view: 1, prepares: 1, commits: 1},
+		"another view":      {view: 2},
 		"release 3's rules": {rules: 5, view: 1},
-		"abstaining":        {rules: 6, view: 1, commits: 1, before: func(c *claim) { c.step(3, c.resumed(true)) }},
-		"prepared another proposal": {rules: 6, view: 1, prepares: 1, commits: 1, before: func(c *claim) {
+		"rules 6":           {rules: 6, view: 1, prepares: 1, commits: 1},
+		"abstaining":        {view: 1, commits: 1, before: func(c *claim) { c.step(3, c.resumed(true)) }},
+		"prepared another proposal": {view: 1, prepares: 1, commits: 1, before: func(c *claim) {
 			other := c.proposal(1, 1)
 			other.Rows[0] = c.sign(1, c.summary(1, 0))
 			c.tell(1, other)
 		}},
 	} {
-		c := newClaim(t, fmt.Sprintf("group f=1 rules=%d", test.rules), "drop")
+		c := newClaim(t, fmt.Sprintf("group f=1 rules=%d", cmp.Or(test.rules, feature.Newest)), "drop")
 		if test.before != nil {
 			test.before(c)
 		}
@@ -74,7 +77,7 @@ func TestLateVotesAreReplayed(t *testing.T) {
 	t.Parallel()
 	for ordinal, justified := range map[uint64]bool{2: true, 3: false} {
 		for _, kind := range []wire.Kind{wire.KindPrepare, wire.KindCommit} {
-			c := newClaim(t, "group f=1 rules=6", "drop")
+			c := newClaim(t, "group f=1", "drop")
 			vote := c.votes(c.sign(1, c.proposal(1, ordinal)))
 			facts := &core.Facts{Said: []wire.Message{&wire.Commit{Vote: vote}}}
 			if kind == wire.KindPrepare {
@@ -91,7 +94,7 @@ func TestLateVotesAreReplayed(t *testing.T) {
 // A late PREPARE is sent for a proposal that is not accepted, and a snapshot has to keep the two apart.
 func TestLateVotesSurviveASnapshot(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 rules=6", "drop")
+	c := newClaim(t, "group f=1", "drop")
 	c.tell(4, c.commitCertificate(1, 2))
 	save := func() []byte {
 		w := section.NewWriter(wire.Header{Sender: 3, Epoch: 1, Incarnation: 1}, 10, 1000)

@@ -74,7 +74,7 @@ func checkLogged(t *testing.T, s *script, id group.ID, m *wire.Envelope) {
 func TestFloodsAreNotLogged(t *testing.T) {
 	t.Parallel()
 	const rate, far = 64 << 10, 1 << 30
-	c := newClaim(t, "group f=1 rules=8 recon")
+	c := newClaim(t, "group f=1")
 	cfg := c.configs[2]
 	cfg.Limits.OriginRate = rate
 	beyond := func(i uint64) wire.PreorderID {
@@ -131,8 +131,8 @@ func TestFloodsAreNotLogged(t *testing.T) {
 // TestOnlyTheFirstCertificateCounts executes a request with two certificates, and has a correct origin submit two.
 func TestOnlyTheFirstCertificateCounts(t *testing.T) {
 	t.Parallel()
-	for version, want := range map[string]string{"7": "abc", "8": "ab"} {
-		c, counted := newClaim(t, "group f=1 rules="+version+quietly), ""
+	for version, want := range map[string]string{" rules=7": "abc", " rules=8": "ab", "": "ab"} {
+		c, counted := newClaim(t, "group f=1"+version+quietly), ""
 		for _, r := range c.machines {
 			r.Certificates(func(payload []byte) bool { return payload[0] != 'a' })
 		}
@@ -148,7 +148,7 @@ func TestOnlyTheFirstCertificateCounts(t *testing.T) {
 		c.do("advance 20ms")
 		c.step(2, core.Input{Submit: []wire.Update{update("d"), update("e")}})
 		if c.do("advance 50ms"); counted != want+"de" {
-			t.Errorf("rules %s: %q could end the epoch, want %q", version, counted, want+"de")
+			t.Errorf("group%s: %q could end the epoch, want %q", version, counted, want+"de")
 		}
 	}
 }

@@ -79,7 +79,7 @@ func (c *claim) count(kind wire.Kind) (n int) {
 
 func TestOfferTakesFourWays(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 rules=4 judged"+quietly, "advance 10ms", "submit r2 a")
+	c := newClaim(t, "group f=1 judged"+quietly, "advance 10ms", "submit r2 a")
 	c.expect(c.do("advance 3s"), "14ms r1: deliver 1: a(r2)", "14ms r2: deliver 1: a(r2)", "14ms r3: deliver 1: a(r2)",
 		"14ms r4: deliver 1: a(r2)", "not", "released", "deliver 2", "suspected")
 	if sent := c.says(2, wire.KindPreorderRequest); len(sent) != 1 || sent[0].to != group.SetOf(1, 2) {
@@ -102,7 +102,7 @@ func TestOffersAreReleased(t *testing.T) {
 		"when the view ends":      {"vote view=2 from=(r1,r3,r4)", "12ms"},
 		"before a larger request": {large, "11ms"},
 	} {
-		c := newClaim(t, "group f=1 rules=4 named=2000 judged"+quietly, "drop type=CLOCK", "advance 10ms", "submit r2 a")
+		c := newClaim(t, "group f=1 named=2000 judged"+quietly, "drop type=CLOCK", "advance 10ms", "submit r2 a")
 		c.expect(c.do("advance 1ms"), "not", "released")
 		if acks := c.count(wire.KindPreorderAck); acks > 0 {
 			t.Errorf("%s: %d PO-ACKs are sent for what is withheld", name, acks)
@@ -116,7 +116,7 @@ func TestOffersAreReleased(t *testing.T) {
 // acknowledged another request. The two convict their origin.
 func TestNameBeatsWhatIsBound(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 rules=4", "drop")
+	c := newClaim(t, "group f=1", "drop")
 	c.preorder(4, "x")
 	named := c.offer(4, 1, update("y"))
 	c.commit(c.tell(1, c.naming(1, named)), 1, 2, 4)
@@ -139,7 +139,7 @@ func TestEveryNameHasToCount(t *testing.T) {
 		later    int64
 		prepares int
 	}{"the next": {1, 0, 1}, "in a gap": {2, 0, 0}, "before its time": {1, 1, 0}} {
-		c := newClaim(t, "group f=1 rules=4", "drop")
+		c := newClaim(t, "group f=1", "drop")
 		second := c.sign(4, &wire.PreorderRequest{Seq: x.seq, NotBefore: c.wall() + x.later})
 		if c.tell(1, c.naming(1, c.offer(2, 1), second)); len(c.prepares()) != x.prepares {
 			t.Errorf("%s: r3 prepares %v", name, c.prepares())
@@ -151,7 +151,7 @@ func TestEveryNameHasToCount(t *testing.T) {
 // ahead. CLOCKs bring the time.
 func TestNewClientAfterIdleMinutes(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 rules=4 retransmit=10s"+quietly, "advance 10ms", "submit r2 a", "advance 11m")
+	c := newClaim(t, "group f=1 retransmit=10s"+quietly, "advance 10ms", "submit r2 a", "advance 11m")
 	text := fmt.Sprintf("b%d", c.wall()/1000)
 	c.expect(c.do("submit r3 "+text)+c.do("advance 4ms"), "r4: deliver 2: "+text+"(r3)", "not", "refused", "released")
 }
@@ -161,7 +161,7 @@ func TestNewClientAfterIdleMinutes(t *testing.T) {
 func TestUpdatesThatNeedFreshTime(t *testing.T) {
 	t.Parallel()
 	start := func(line string) *claim {
-		c := newClaim(t, "group f=1 rules=4"+quietly, line)
+		c := newClaim(t, "group f=1"+quietly, line)
 		for _, r := range c.machines {
 			r.Meant(func(payload []byte) bool { return string(payload) == "end" })
 		}
@@ -194,7 +194,7 @@ func TestUpdatesThatNeedFreshTime(t *testing.T) {
 // TestWaitingOfferIsExaminedOnce: an offer with a future time waits at the leader, and must not slow its steps.
 func TestWaitingOfferIsExaminedOnce(t *testing.T) {
 	t.Parallel()
-	c, examined := newClaim(t, "group f=1 rules=4"+quietly, "advance 10ms"), 0
+	c, examined := newClaim(t, "group f=1"+quietly, "advance 10ms"), 0
 	for _, r := range c.machines {
 		r.Meant(func(payload []byte) bool {
 			if string(payload) == "waits" {
@@ -223,7 +223,7 @@ func TestRoomForOffers(t *testing.T) {
 		"the first is ordered": {0, []group.ID{1, 2, 4}, 3},
 	} {
 		c := newClaim(t, "group f=1")
-		c = newClaim(t, fmt.Sprintf("group f=1 rules=4 named=%d", len(c.offer(4, 1).Raw)), "drop")
+		c = newClaim(t, fmt.Sprintf("group f=1 named=%d", len(c.offer(4, 1).Raw)), "drop")
 		var proposals []*wire.Envelope
 		for o := uint64(1); o <= 3; o++ {
 			m := c.naming(o, c.offer(4, o))
@@ -242,7 +242,7 @@ func TestLargeProposalIsAskedFor(t *testing.T) {
 	t.Parallel()
 	for _, lost := range []string{"ABSTAIN", "RECALL", "PRE-PREPARE to=r4"} { // of the first there is none
 		always := []string{"drop type=STATUS", "drop type=PRE-PREPARE from=r1 to=r4"}
-		c := newClaim(t, "group f=1 rules=4 flood=1"+quietly, always[0], always[1], "drop type="+lost, "advance 10ms",
+		c := newClaim(t, "group f=1 flood=1"+quietly, always[0], always[1], "drop type="+lost, "advance 10ms",
 			"submit r2 a")
 		log := c.do("advance 20ms")
 		if got := delivered(log, "r4") != ""; got != (lost == "ABSTAIN") {
@@ -264,7 +264,7 @@ func TestLargeProposalIsAskedFor(t *testing.T) {
 // Parts are sent of the first, and none of the offer.
 func TestPartsBeforeAName(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 rules=4 recon", "drop")
+	c := newClaim(t, "group f=1", "drop")
 	c.preorder(2, "a")
 	m, own := c.naming(1, c.offer(2, 2, update("b"))), c.says(3, wire.KindSummary)[0].env
 	m.Rows[0], m.Rows[1], m.Rows[2] = c.sign(1, own.Msg), c.sign(2, own.Msg), own
@@ -279,7 +279,7 @@ func TestPartsBeforeAName(t *testing.T) {
 // leader that has died meanwhile is replaced after the first update.
 func TestIdleReplicasAreQuiet(t *testing.T) {
 	t.Parallel()
-	for _, rules := range []int{3, 4} {
+	for _, rules := range []int{3, 4, feature.Newest} {
 		c := newClaim(t, fmt.Sprintf("group f=1 judged rules=%d", rules)+quietly, "advance 10ms", "submit r2 a",
 			"advance 3s")
 		logged := map[wire.Kind]int{}

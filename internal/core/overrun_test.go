@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/core/order"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/trace"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -91,7 +92,7 @@ func (l *overrunner) Step(now clock.Instant, in core.Input, out *effect.Output) 
 
 // lanClaim is four replicas with the windows and timers of the preset lan.
 func lanClaim(t *testing.T, rules int) *claim {
-	c := newClaim(t, fmt.Sprintf("group f=1 rules=%d recon inflight=64 window=64 history=32768", rules))
+	c := newClaim(t, fmt.Sprintf("group f=1 rules=%d inflight=64 window=64 history=32768", rules))
 	c.sent = nil
 	for kind := trace.RequestSent; kind.String() != "unknown"; kind++ {
 		c.muted[kind] = true
@@ -147,13 +148,14 @@ func (c *claim) overrun(hold bool, updates int, wait time.Duration) (took []time
 // TestLeaderThatOverrunsAWindow: every message takes 1 ms and none is lost. The Byzantine leader makes r4 drop an
 // ordinal again and again, and withholds the COMMIT that would make up for r4's. r4 requests the ordinal again, so
 // each update is executed well within the bound of docs/spec/latency-bound.md, which is 170 ms here.
+// The attack needs rules without rates: from rules 7 on, replicas vote too slowly for it to reach the window's end.
 func TestLeaderThatOverrunsAWindow(t *testing.T) {
 	t.Parallel()
 	const updates, bound = 3, 25 * time.Millisecond
 	for _, x := range []struct {
 		rules int
 		hold  bool
-	}{{5, false}, {5, true}, {3, true}} {
+	}{{6, false}, {6, true}, {3, true}} {
 		c := lanClaim(t, x.rules)
 		took := c.overrun(x.hold, updates, time.Second)
 		if s := c.machines[1].Status(); len(took) < 3*updates || slices.Max(took) > bound || s.Executed < 129 {
@@ -178,7 +180,7 @@ func TestStuckOrdinalEndsTheView(t *testing.T) {
 // report the leader as slow. r2 must not join them, although the ordinal waits until votes are retransmitted.
 func TestOutageIsNotHeldAgainstTheLeader(t *testing.T) {
 	t.Parallel()
-	c := lanClaim(t, 5)
+	c := lanClaim(t, feature.Newest)
 	for _, line := range []string{"advance 300ms", "drop type=COMMIT", "submit r2 a", "advance 10ms",
 		"drop from=(r3,r4)", "drop to=(r3,r4)", "advance 5s", "allow", "drop type=COMMIT", "advance 600ms", "allow"} {
 		c.expect(c.do(line), "not", "deliver")
@@ -196,7 +198,7 @@ func TestOutageIsNotHeldAgainstTheLeader(t *testing.T) {
 // suspect.window, as with the preset wan.
 func TestLostVotesAreNotHeldAgainstTheLeader(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 rules=5 judged retransmit=2s", "advance 1s", "drop type=COMMIT", "submit r2 a",
+	c := newClaim(t, "group f=1 judged retransmit=2s", "advance 1s", "drop type=COMMIT", "submit r2 a",
 		"advance 10ms", "allow")
 	c.expect(c.do("advance 1500ms"), "not", "deliver", "suspected")
 	c.expect(c.do("advance 3s"), "r2: deliver 1: a(r2)", "not", "suspected")
@@ -207,7 +209,7 @@ func TestLostVotesAreNotHeldAgainstTheLeader(t *testing.T) {
 // covers all that the verifier may have dropped, and then no more.
 func TestDroppedByTheVerifier(t *testing.T) {
 	t.Parallel()
-	c := lanClaim(t, 5)
+	c := lanClaim(t, feature.Newest)
 	var asked [][2]uint64
 	step := func(e *wire.Envelope) {
 		var out effect.Output

@@ -13,7 +13,7 @@ import (
 
 // atOneSite is a group with the timing of the preset lan, in which no proposal with offers is flooded.
 func atOneSite(t *testing.T) *claim {
-	c := newClaim(t, "group f=1 rules=5 judged flood=1 window=64 inflight=64"+quietly)
+	c := newClaim(t, "group f=1 judged flood=1 window=64 inflight=64"+quietly)
 	ms := time.Millisecond
 	for i := range c.configs {
 		x := &c.configs[i].Timing

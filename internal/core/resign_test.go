@@ -16,7 +16,7 @@ func TestResign(t *testing.T) {
 		options string
 		replica group.ID
 		view    int
-	}{{"rules=5 judged", 1, 2}, {"rules=5 judged", 2, 1}, {"rules=4 judged", 1, 1}, {"rules=5", 1, 1}} {
+	}{{"judged", 1, 2}, {"judged", 2, 1}, {"", 1, 1}, {"rules=5 judged", 1, 2}, {"rules=4 judged", 1, 1}} {
 		c := newClaim(t, "group f=1 "+x.options+quietly, "advance 100ms")
 		resign(c, x.replica)
 		c.do("advance 18ms")
@@ -29,7 +29,7 @@ func TestResign(t *testing.T) {
 
 func TestNoResignationDuringViewChange(t *testing.T) {
 	t.Parallel()
-	c := newClaim(t, "group f=1 rules=5 judged"+quietly, "advance 100ms", "drop type=REPLAY-COMMIT")
+	c := newClaim(t, "group f=1 judged"+quietly, "advance 100ms", "drop type=REPLAY-COMMIT")
 	resign(c, 1)
 	c.expect(c.do("advance 10ms"), "r2: preinstalled view=2")
 	resign(c, 2)

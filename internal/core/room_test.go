@@ -58,7 +58,7 @@ func TestEarlyMessagesOfRoomierPrograms(t *testing.T) {
 			remind(reminded, in, f)
 		}
 	}
-	r, err := rules.Of(2)
+	r, err := rules.Of(cfg.Rules)
 	if err != nil {
 		t.Fatal(err)
 	}

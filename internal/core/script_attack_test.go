@@ -61,8 +61,8 @@ func TestEveryAttackFitsIntoAScript(t *testing.T) {
 	}
 	t.Parallel()
 	for _, b := range attack.Behaviours() {
-		if b.Name == "forged-proofs" {
-			continue // receivers refuse what it forges, and scripts verify nothing
+		if b.Name == "forged-proofs" || b.Name == "forged-names" {
+			continue // receivers refuse what they forge, and scripts verify nothing
 		}
 		for _, at := range []string{"r1", "r3"} {
 			c := newClaim(t, "group f=1 judged"+quietly, "advance 60ms", "attack "+at+" "+b.Name)

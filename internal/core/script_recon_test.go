@@ -7,9 +7,11 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
+	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/crypto/erasure"
 	"github.com/primebft/prime/internal/engine/jobs"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -17,7 +19,8 @@ import (
 // newWorker does the jobs of a replica in a world without signatures.
 func newWorker(t testing.TB, self group.ID, g group.Group) *jobs.Worker {
 	t.Helper()
-	limits := wire.Limits{N: g.N(), UpdateBytes: 1000, RequestBytes: 1000, RequestUpdates: 10, Enough: g.OneCorrect()}
+	limits := wire.Limits{N: g.N(), UpdateBytes: 1000, RequestBytes: 1000, RequestUpdates: 10, Enough: g.OneCorrect(),
+		NamedBytes: core.NamedBytes(feature.Newest, g.N(), core.Limits{})}
 	w, err := jobs.New(self, g, limits, func(*wire.Envelope) error { return nil })
 	if err != nil {
 		t.Fatal(err)

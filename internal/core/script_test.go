@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/jobs"
@@ -168,43 +169,22 @@ func parseSet(t *testing.T, names []string) (set group.Set) {
 	return set
 }
 
-// start makes a group: f, k, whether leaders are judged, whether proofs are threshold signatures, and the limits
-// inflight, window, history and checkpoint (ordinals), beat (ordered time after which a checkpoint is due); quiet names
-// events that are not shown; with recon requests are sent in parts to those who lack them. From rules=4 on, named
-// is the bytes of offers that a proposal may bring, and flood those that one has at most which is passed on unasked.
+// start makes a group. Its protocol version, rates and use of reconciliation are those of a new cluster, but its
+// windows are small. The arguments are:
+//
+//	f, k: the size of the group
+//	rules: an older protocol version
+//	without=(offers,recon): origins send no fast-path requests; missing requests are fetched whole
+//	judged, threshold: leaders are monitored; proofs are threshold signatures
+//	inflight, window, history, historybytes, retransmit: the limits and the timer of these names
+//	checkpoint, beat: the ordinals, and the ordered time, after which a checkpoint is due
+//	named, flood: the bytes of offers in a proposal, and in one that is flooded
+//	quiet=(…): the events that are not shown
 func (s *script) start(t *testing.T, d *datadriven.TestData) {
-	f, k, inflight, window, history, every := 1, 0, 8, 8, 16, 0
-	for key, at := range map[string]*int{"f": &f, "k": &k, "inflight": &inflight, "window": &window, "history": &history, "checkpoint": &every} {
-		d.MaybeScanArgs(t, key, at)
-	}
-	rules, named, flood := 0, 0, 0
-	for key, at := range map[string]*int{"rules": &rules, "named": &named, "flood": &flood} {
-		d.MaybeScanArgs(t, key, at)
-	}
-	var judged core.Suspect
-	retransmit, historyBytes, beat := "200ms", 0, "0s"
-	d.MaybeScanArgs(t, "beat", &beat)
-	d.MaybeScanArgs(t, "historybytes", &historyBytes)
-	d.MaybeScanArgs(t, "retransmit", &retransmit)
-	repeat, _ := time.ParseDuration(retransmit)
-	idle, _ := time.ParseDuration(beat)
-	if d.HasArg("judged") {
-		judged = core.Suspect{KLat: 2500, Delta: 10 * time.Millisecond, Floor: 4 * time.Millisecond, Ping: 50 * time.Millisecond,
-			Check: 5 * time.Millisecond, Window: 10 * time.Second, MaxStall: time.Second}
-	}
-	*s = script{group: group.MustNew(f, k), shared: d.HasArg("threshold"), muted: map[trace.Kind]bool{}}
-	incarnations := slices.Repeat([]uint32{1}, s.group.N())
+	cfg := scriptConfig(t, d)
+	*s = script{group: cfg.Group, shared: d.HasArg("threshold"), muted: map[trace.Kind]bool{}}
 	for id := range s.group.All().All() {
-		cfg := core.Config{
-			Rules: rules, Pacing: core.Pacing{Named: 1 << 20, Flood: flood},
-			Self: id, Group: s.group, Epoch: 1, Incarnations: incarnations, Wall: int64(1000 * time.Hour), Check: true,
-			Limits: core.Limits{UpdateBytes: 100, RequestBytes: 1000, RequestUpdates: 10, InFlight: inflight,
-				PendingBytes: 10000, Sessions: 16, SessionWindow: 64, OrdinalWindow: window, History: history, HistoryBytes: historyBytes, Recon: d.HasArg("recon"),
-				CheckpointOrdinals: every, CheckpointTime: idle, NamedBytes: named},
-			Timing: core.Timing{Request: time.Millisecond, Ack: time.Millisecond, Summary: time.Millisecond,
-				Matrix: time.Millisecond, Propose: time.Millisecond, Retransmit: repeat,
-				Fetch: 20 * time.Millisecond, Suspect: judged},
-		}
+		cfg.Self = id
 		r, err := core.New(cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -219,6 +199,43 @@ func (s *script) start(t *testing.T, d *datadriven.TestData) {
 			}
 		}
 	}
+}
+
+// scriptConfig returns the configuration that a "group" line describes, without Self.
+func scriptConfig(t *testing.T, d *datadriven.TestData) core.Config {
+	cluster := config.Cluster{F: 1, Rules: config.NewestRules, Limits: config.DefaultLimits()}
+	l := core.Limits{UpdateBytes: 100, RequestBytes: 1000, RequestUpdates: 10, InFlight: 8, PendingBytes: 10000,
+		Sessions: 16, SessionWindow: 64, OrdinalWindow: 8, History: 16}
+	pacing := core.Pacing{Named: 1 << 20}
+	for key, at := range map[string]*int{
+		"f": &cluster.F, "k": &cluster.K, "rules": &cluster.Rules, "inflight": &l.InFlight, "window": &l.OrdinalWindow,
+		"history": &l.History, "historybytes": &l.HistoryBytes, "checkpoint": &l.CheckpointOrdinals,
+		"named": &l.NamedBytes, "flood": &pacing.Flood,
+	} {
+		d.MaybeScanArgs(t, key, at)
+	}
+	timing := core.Timing{Request: time.Millisecond, Ack: time.Millisecond, Summary: time.Millisecond,
+		Matrix: time.Millisecond, Propose: time.Millisecond, Retransmit: 200 * time.Millisecond,
+		Fetch: 20 * time.Millisecond}
+	d.MaybeScanArgs(t, "retransmit", &timing.Retransmit)
+	d.MaybeScanArgs(t, "beat", &l.CheckpointTime)
+	if d.HasArg("judged") {
+		timing.Suspect = core.Suspect{KLat: 2500, Delta: 10 * time.Millisecond, Floor: 4 * time.Millisecond,
+			Ping: 50 * time.Millisecond, Check: 5 * time.Millisecond, Window: 10 * time.Second, MaxStall: time.Second}
+	}
+	var without []string
+	d.MaybeScanArgs(t, "without", &without)
+	if slices.Contains(without, "offers") {
+		pacing.Named = 1 // no request is that small
+	}
+	l.Recon = cluster.Limits.Recon && !slices.Contains(without, "recon")
+	cluster.Limits.CheckpointOrdinals = l.CheckpointOrdinals
+	rates := cluster.Rates()
+	l.OriginRate, l.UpdateRate, l.ProposalRate = rates.Origin, rates.Updates, rates.Proposals
+	l.CheckpointInterval = rates.Checkpoint
+	g := group.MustNew(cluster.F, cluster.K)
+	return core.Config{Rules: cluster.Rules, Group: g, Epoch: 1, Incarnations: slices.Repeat([]uint32{1}, g.N()),
+		Wall: int64(1000 * time.Hour), Check: true, Limits: l, Timing: timing, Pacing: pacing}
 }
 
 // submit rI TEXT…: clients of replica I submit updates, numbered by their text so that equal texts are one update.

@@ -9,13 +9,14 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/core/section"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
 func plainConfig() core.Config {
 	return core.Config{Self: 2, Group: group.MustNew(1, 0), Epoch: 1, Incarnations: []uint32{1, 1, 1, 1},
-		Wall: int64(time.Hour),
+		Wall: int64(time.Hour), Rules: feature.Newest,
 		Limits: core.Limits{UpdateBytes: 50, RequestBytes: 100, RequestUpdates: 3, InFlight: 3, PendingBytes: 1000,
 			Sessions: 2, SessionWindow: 64, OrdinalWindow: 3, History: 2},
 		Timing: core.Timing{Retransmit: 50 * time.Millisecond, Fetch: 5 * time.Millisecond}}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -13,7 +14,7 @@ import (
 // number 0 of r4's incarnation, which makes that position eligible. The state after that ordinal must be readable.
 func TestStateWithNumberZeroIsReadable(t *testing.T) {
 	t.Parallel()
-	c := lanClaim(t, 5)
+	c := lanClaim(t, feature.Newest)
 	r, m := c.machines[2], c.proposal(1, 1)
 	for id, seq := range map[group.ID]uint64{1: 0, 2: 1, 3: 1} {
 		m.Rows[id.Index()] = c.sign(id, &wire.Summary{Number: 1, Vector: wire.Vector{3: ofR4(seq).Position}})

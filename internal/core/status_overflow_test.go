@@ -2,18 +2,20 @@ package core_test
 
 import (
 	"math"
+	"strconv"
 	"testing"
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // TestStatusWithTheHighestNumber: a STATUS that asks for help, and says that its sender has preordered the highest
 // number that there is, is either refused by the decoder or has no effect.
 func TestStatusWithTheHighestNumber(t *testing.T) {
-	for _, rules := range []string{"2", "3", "4", "5"} {
+	for _, rules := range []string{"2", "3", "4", "5", strconv.Itoa(feature.Newest)} {
 		t.Run("rules "+rules, func(t *testing.T) {
 			c := newClaim(t, "group f=1 rules="+rules)
 			r, err := core.New(c.configs[2])

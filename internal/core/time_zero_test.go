@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -37,7 +38,7 @@ func TestTransferPointsBeforeTimeBegins(t *testing.T) {
 	for _, want := range []struct {
 		rules, first, second int
 		stored               int64
-	}{{4, 10, 10, 0}, {5, 10, 10, 0}, {6, 1, 0, 1}} {
+	}{{4, 10, 10, 0}, {5, 10, 10, 0}, {6, 1, 0, 1}, {feature.Newest, 1, 0, 1}} {
 		c := newClaim(t, fmt.Sprint("group f=1 rules=", want.rules), "drop")
 		got := want
 		got.first, got.second = c.transferPointsAtTimeZero(1, 1), c.transferPointsAtTimeZero(2, 2)
@@ -51,7 +52,7 @@ func TestTransferPointsBeforeTimeBegins(t *testing.T) {
 // point at time 0. A new epoch resets the interval, and has the same limit.
 func TestTransferLimitAtTimeZeroIsRestored(t *testing.T) {
 	t.Parallel()
-	start := func() *claim { return newClaim(t, "group f=1 rules=6", "drop") }
+	start := func() *claim { return newClaim(t, "group f=1", "drop") }
 	install := func(s *effect.State) *claim {
 		parsed, err := effect.ParseState(s.Append(nil), 4)
 		if err != nil {

@@ -36,7 +36,7 @@ func TestExecutionVerifiesNoVotes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newClaim(t, "group f=1 rules=5")
+	c := newClaim(t, "group f=1")
 	r, _ := core.New(c.configs[2])
 	asked := 0
 	r.EndBy(func(u *wire.Update, ordered int64) bool { // as package host sets it
