@@ -49,6 +49,7 @@ func New[A app.Application](t testing.TB, newApp func(id int, dir string) (A, er
 	t.Helper()
 	c := &Cluster[A]{t: t, newApp: newApp, settings: newSettings(options), root: t.TempDir()}
 	c.members.Store(new([]*member))
+	t.Cleanup(vfs.UseSmallSegments(c.root))
 	t.Cleanup(c.cleanup)
 	created, err := testcluster.Create(t, testcluster.Options{
 		F: c.settings.cluster.F, K: c.settings.cluster.K, Dir: c.clusterDir(), Configure: c.settings.configure,

@@ -100,7 +100,6 @@ func deployOn(t *testing.T, e equipment, n int, configure func(*config.Cluster),
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Setenv("GODEBUG", "tlsmlkem=0") // the post-quantum key exchange costs CPU time, and is not under test
 	if e.devices {
 		installDeviceHelper(t)
 	}

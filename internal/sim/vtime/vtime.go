@@ -3,16 +3,21 @@
 //
 // The network is global to the process. A test that uses this package must not call t.Parallel, and neither must its
 // parent. A goroutine that waits for a mutex does not count as blocked: to make an application hang, use a channel.
+//
+// To save CPU time, a test in virtual time has small log segments in its temporary directory, a classical key exchange
+// in TLS, and fewer garbage collections. Tests in real time keep the runtime's defaults.
 package vtime
 
 import (
 	"os"
+	"runtime/debug"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/primebft/prime/internal/sim/memnet"
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/internal/sys/vnet"
 )
 
@@ -52,6 +57,11 @@ func TestOn(t *testing.T, network vnet.Network, test func(*testing.T)) {
 	}
 	defer active.Store(false)
 	defer vnet.Use(network)()
+	defer vfs.UseSmallSegments(os.TempDir())()
+	defer useCheapKeyExchange()()
+	if os.Getenv("GOGC") == "" {
+		defer debug.SetGCPercent(debug.SetGCPercent(400))
+	}
 	skipped := false
 	synctest.Test(t, func(t *testing.T) {
 		defer func() { skipped = t.Skipped() }()
@@ -63,6 +73,14 @@ func TestOn(t *testing.T, network vnet.Network, test func(*testing.T)) {
 	if skipped { // synctest would report that the test has passed
 		t.SkipNow()
 	}
+}
+
+// useCheapKeyExchange makes TLS use X25519 alone, until restore is called. By default, each handshake also generates
+// keys for ML-KEM and P-384, and without ML-KEM it would prefer P-384, which is slower still.
+func useCheapKeyExchange() (restore func()) {
+	previous := os.Getenv("GODEBUG")
+	_ = os.Setenv("GODEBUG", "tlsmlkem=0,tlsdemote256ecc=0,"+previous) // fails only for an invalid name
+	return func() { _ = os.Setenv("GODEBUG", previous) }
 }
 
 // Elapse accounts for the duration of work, such as a restart, which takes no virtual time by itself. In a test that

@@ -11,7 +11,22 @@ import (
 
 // OS is the operating system's file system. On Linux, a file or directory that root creates in another user's directory
 // belongs to that user, unless it has KeepOwner. Root follows that user's links only to files that the user can access.
-type OS struct{}
+type OS struct {
+	// SegmentBytes is the size of log segments; 0 is the product's default. Only tests mount an OS that sets it.
+	SegmentBytes int64
+}
+
+// SegmentSize is called by [SegmentBytes].
+func (o OS) SegmentSize() int64 { return o.SegmentBytes }
+
+// UseSmallSegments gives the logs in and below dir segments of 1 MiB, until restore is called. Zero-filling and reading
+// segments of the default size takes a quarter of a short test's CPU time. It has no effect on a mounted directory.
+func UseSmallSegments(dir string) (restore func()) {
+	if !native(dir) {
+		return func() {}
+	}
+	return Mount(dir, OS{SegmentBytes: 1 << 20})
+}
 
 // KeepOwner is added to the permissions of a new file or directory that must stay with root in another user's directory.
 // It is for everything private that a service does not need itself, such as the keys of operators and clients. The
