@@ -75,18 +75,21 @@ except = $$($(GO) list ./... | grep -vxF "$$($(GO) list $1)")
 test test-slow test-virtual test-race test-programs: export RAPID_SEED := 1
 test test-slow test-virtual test-programs test-long real-time: export CGO_ENABLED := 0
 
-# The compiler, the linker and the quick tests are short-lived, so they collect garbage less often.
-test: export GOGC := 400
+# The compiler, the linker and these tests are short-lived, so they collect garbage less often.
+test test-slow test-virtual: export GOGC := 400
 
 # Long tests, and tests that need a tool, skip themselves under -short. Many tests wait for timers, so four packages
 # run at a time; the real cluster runs alone. Go caches the results, but does not notice changes outside a test's
 # module, so the comparison of prime-etcd's settings with the manual always runs.
 QUICK := test -short -vet=off -p 4
-test: ## Run the quick tests of Prime, sqlite and prime-etcd, and one real cluster; needs only Go
-	$(GO) $(QUICK) $(call except,./test/e2e ./test/sweep)
-	$(GO) -C sqlite $(QUICK) ./...
-	$(GO) -C cmd/prime-etcd $(QUICK) ./...
-	$(GO) -C cmd/prime-etcd $(QUICK) -count=1 -run Manual ./internal/settings
+# SQLite and etcd take minutes to compile, so their modules are tested if they have uncommitted changes, and in the gate.
+MODULES ?= $(foreach module,sqlite cmd/prime-etcd,$(if $(shell git status --porcelain $(module) 2>/dev/null),$(module)))
+# The packages that the caller tests in another way.
+EXCEPT ?=
+test: ## Run the quick tests and one real cluster; needs only Go (MODULES='sqlite cmd/prime-etcd' adds those)
+	$(GO) $(QUICK) $(call except,./test/e2e ./test/sweep $(EXCEPT))
+	set -e; for module in $(MODULES); do $(GO) -C $$module $(QUICK) ./...; done
+	$(if $(filter cmd/prime-etcd,$(MODULES)),$(GO) -C cmd/prime-etcd $(QUICK) -count=1 -run Manual ./internal/settings)
 	$(GO) $(QUICK) ./test/e2e
 
 check: ## Run the gate that every change must pass; needs a C compiler and the git history
@@ -129,6 +132,6 @@ lint: vet ## Run vet, and staticcheck on all modules and on the minimal build
 		(cd cmd/prime-etcd && $$tool ./...) && cd test/peers && $$tool ./... && cd ../../cmd/dist && $$tool ./...
 
 # The workflow runs each part as a job, because a job may take at most six hours.
-nightly: nightly-tests bugs nightly-models fuzz nightly-sim ## Run all tests and the long checks
+nightly: nightly-tests bugs nightly-models fuzz nightly-sim etcd-suites ## Run all tests and the long checks
 
 include .ci/targets.mk

@@ -49,7 +49,7 @@ jobs:
       matrix:
         part: >-
           ${{ fromJSON(github.event_name == 'schedule'
-          && '["nightly-tests","bugs","nightly-models","fuzz","nightly-sim"]'
+          && '["nightly-tests","bugs","nightly-models","fuzz","nightly-sim","etcd-suites"]'
           || '["long-race","long","real-time","etcd","packages","fuzz random-sim"]') }}
     # These stages expect to be root on Debian: they install packages, create network namespaces and boot systemd.
     container:
