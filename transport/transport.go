@@ -78,8 +78,7 @@ type Peer struct {
 	Demoted   uint64 `json:"demoted_frames"` // TIMELY frames beyond their source's contract, sent as BOUNDED
 	Refused   uint64 `json:"refused_links"`  // handshakes or frames of this peer that were refused
 
-	// Plaintext reports that the peer is connected over an overlay network and does not encrypt, so nodes can read
-	// the frames that they relay to and from it.
+	// Deprecated: Plaintext is always false, because all traffic between replicas is encrypted.
 	Plaintext bool `json:"plaintext,omitempty"`
 
 	Datagrams bool    `json:"datagrams"`         // frames go over sealed datagrams; otherwise over TLS

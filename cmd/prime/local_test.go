@@ -76,7 +76,7 @@ func (s *standIn) Status() (any, error) {
 		Connected:    3, Blacklist: []int{2},
 		Application: node.Application{Ordinal: 9, MissedFrom: 10, DifferAt: s.differ, DifferClients: 2},
 		Peers: []transport.Peer{
-			{ID: 1, Connected: true, Address: "h1:7100", SentBytes: 3 << 20, Plaintext: true},
+			{ID: 1, Connected: true, Address: "h1:7100", SentBytes: 3 << 20},
 			{ID: 2, Why: "connection refused"},
 		},
 		Lanes: []node.Lane{{Origin: 1, Held: 5}, {Origin: 2}, {Origin: 3, Executed: 8}},
@@ -272,7 +272,7 @@ func TestStatusCommand(t *testing.T) {
 	out := must(t, "status", "--dir", dir)
 	for _, want := range []string{"r3, running", "1, led by r1", "12 (", "40 records", strings.Repeat("ab", 32),
 		"MISSED everything from ordinal 10", "EXCLUDED by the others: it contradicted itself",
-		"proven faulty  r2", "3 of 3", "h1:7100", "3.0 MiB", "r2: connection refused", "can read the traffic with r1;"} {
+		"proven faulty  r2", "3 of 3", "h1:7100", "3.0 MiB", "r2: connection refused"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is missing in\n%s", want, out)
 		}

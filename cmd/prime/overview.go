@@ -75,8 +75,6 @@ type standing struct {
 
 	Health monitor.Condition `json:"health,omitempty"` // empty if it does not respond, or is of release 4 or earlier
 
-	Plaintext []int `json:"plaintext_peers,omitempty"` // peers whose overlay traffic with it is not encrypted
-
 	otherKey bool     // another key answers at its address
 	notes    []string // what else is wrong, for people
 
@@ -306,7 +304,7 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 			s.Answers, s.State, s.Version, s.Epoch, s.Leader = true, state.Doing, state.Version, state.Epoch, state.Leader
 			s.Ordinal, s.Connected = state.Executed, len(state.Connected)+1
 			s.Health, s.notes = monitor.Condition(state.Health), voteNotes(state.Votes)
-			s.votes, s.Plaintext, s.digest = state.Votes, state.Plaintext, state.Config
+			s.votes, s.digest = state.Votes, state.Config
 			return s
 		}
 	}
@@ -372,7 +370,6 @@ func (s *standing) read(text json.RawMessage) (*prime.Status, error) {
 		s.Version = build.Info{Version: said.Version, Revision: said.Revision}.String()
 	}
 	s.Leader, s.Ordinal, s.Connected = said.Leader, said.Executed, said.Connected
-	s.Plaintext = plaintextPeers(&said)
 	if target := said.CatchUp.Target; target > said.Executed+uint64(said.Ages.BehindOrdinals) {
 		s.Behind = target - said.Executed
 	}

@@ -119,9 +119,6 @@ func (o *overview) notes() (lines []string) {
 				add("%s %s", troubleLabel(t), troubleText(t))
 			}
 		}
-		if len(s.Plaintext) > 0 {
-			add("PLAINTEXT %s", plaintextText(s.Plaintext))
-		}
 		for _, note := range s.notes {
 			add("%s", note)
 		}

@@ -164,21 +164,6 @@ func troubleText(t prime.Trouble) string {
 // isForgery reports whether a health warning is about the cluster's settings, and so the same at every replica.
 func isForgery(t prime.Trouble) bool { return forgery.IsWarning(t.Name) }
 
-// plaintextPeers returns the peers whose overlay traffic with the replica is not encrypted.
-func plaintextPeers(s *prime.Status) (ids []int) {
-	for _, p := range s.Peers {
-		if p.Plaintext {
-			ids = append(ids, p.ID)
-		}
-	}
-	return ids
-}
-
-func plaintextText(peers []int) string {
-	return "overlay nodes can read the traffic with " + strings.Join(figures.Replicas(peers), " ") +
-		"; upgrade the replicas named"
-}
-
 // changing says that a view is not installed.
 func changing(s *prime.Status) string {
 	if s.Installed {
@@ -314,9 +299,6 @@ func printStatus(out io.Writer, s *prime.Status) error {
 	}
 	if len(s.UnavailablePeers) > 0 {
 		row("unavailable", "%s", strings.Join(figures.Replicas(s.UnavailablePeers), " "))
-	}
-	if peers := plaintextPeers(s); len(peers) > 0 {
-		row("PLAINTEXT", "%s", plaintextText(peers))
 	}
 	for _, t := range s.Troubles {
 		row(troubleLabel(t), "%s", troubleText(t))

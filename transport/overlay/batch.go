@@ -26,7 +26,6 @@ type lot struct {
 	frames [][]byte // each once
 	bytes  int
 	yields bool
-	kind   byte // packetFrames or packetEncrypted
 	to     []receiver
 }
 
@@ -59,7 +58,7 @@ func (l *lot) join(p *partner, frames [][]byte, yields bool) bool {
 	return true
 }
 
-// which is what the row of a receiver says: 0 if it has all frames.
+// which returns a bit for each frame that a receiver gets, or 0 if it gets all.
 func (l *lot) which(r *receiver) uint64 {
 	if len(r.frames) == len(l.frames) {
 		return 0
@@ -80,9 +79,6 @@ func (l *lot) receivers(i int) (to group.Set) {
 // body returns the part of a packet that follows the rows.
 func (t *Transport) body(l *lot) []byte {
 	b := make([]byte, 0, l.bytes+4*len(l.frames)+12+keySize*len(l.to)) // enough for one envelope
-	if l.kind == packetFrames {
-		return appendFrames(b, l.frames)
-	}
 	for first, i := 0, 1; i <= len(l.frames); i++ {
 		if to := l.receivers(first); i == len(l.frames) || l.receivers(i) != to {
 			b, first = t.appendEnvelope(b, to, l.frames[first:i]), i
@@ -118,14 +114,10 @@ func (t *Transport) batch(now clock.Instant, c transport.Class) bool {
 
 // pack adds frames for a peer to the first lot that has room for them, or to a new one.
 func pack(lots []*lot, p *partner, frames [][]byte, yields bool) []*lot {
-	kind := byte(packetEncrypted)
-	if !decrypts(p.life) {
-		kind = packetFrames
-	}
-	if slices.ContainsFunc(lots, func(l *lot) bool { return l.kind == kind && l.join(p, frames, yields) }) {
+	if slices.ContainsFunc(lots, func(l *lot) bool { return l.join(p, frames, yields) }) {
 		return lots
 	}
-	l := &lot{yields: yields, kind: kind}
+	l := &lot{yields: yields}
 	l.join(p, frames, yields)
 	return append(lots, l)
 }
@@ -151,15 +143,14 @@ func (t *Transport) via(p *partner) *attachment {
 // sendLot sends a packet with frames. The caller holds mu.
 func (t *Transport) sendLot(c transport.Class, l *lot) {
 	frames := t.body(l)
-	h := header{l.kind, c, t.life, len(l.to)}
+	h := header{packetEncrypted, c, t.life, len(l.to)}
 	sum := common(h, frames)
 	b := h.append(make([]byte, 0, headerSize+len(l.to)*(parcelSize+tagSize)+len(frames)))
 	to, ways := group.Set(0), map[*attachment]group.Set{}
 	for i := range l.to {
 		p := l.to[i].partner
 		x := p.leave(c, l.to[i].frames)
-		x.which = l.which(&l.to[i])
-		row := x.append(nil, l.kind)
+		row := x.append(nil)
 		b = append(append(b, row...), p.secret.tag(group.ID(t.o.Self), p.id, row, sum)...)
 		if c == transport.Bulk {
 			a := t.via(p)

@@ -144,7 +144,6 @@ func (b *Beside) Peers() []transport.Peer {
 			continue
 		}
 		o := over[at]
-		p.Plaintext = o.Plaintext // the overlay can take over at any time
 		if b.ways[p.ID].over.Load() {
 			p.Connected, p.Why, p.Address, p.QueueAge = o.Connected, o.Why, o.Address, o.QueueAge
 		}

@@ -19,7 +19,6 @@ func TestBeside(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		over.life |= uint64(i) // r2 does not decrypt
 		both[i] = NewBeside(direct.Endpoint(i+1), over)
 		if err := both[i].Start(func(_ int, _ transport.Class, b []byte) { got <- string(b) }); err != nil {
 			t.Fatal(err)
@@ -39,9 +38,6 @@ func TestBeside(t *testing.T) {
 	}
 	way("memory")
 	transporttest.Eventually(t, "the overlay to be ready", func() bool { return both[0].over.Peers()[0].Connected })
-	if !both[0].Peers()[0].Plaintext || both[1].Peers()[0].Plaintext {
-		t.Errorf("only r2 would get plaintext if the direct link failed: %+v, %+v", both[0].Peers(), both[1].Peers())
-	}
 	direct.Cut(1, 2)
 	way("overlay")
 	direct.Heal(1, 2)

@@ -49,13 +49,6 @@ func packetFor(e *end, h header, row, frames []byte) []byte {
 	return append(b, frames...)
 }
 
-// framesFor is a packet in which the first frame, of one byte, is for r1, and a large one is not.
-func framesFor(e *end, number uint64) []byte {
-	frames := appendFrames(nil, [][]byte{[]byte("x"), make([]byte, 16<<10)})
-	row := parcel{to: 1, life: ownLife, number: number, which: 1}.append(nil, packetFrames)
-	return packetFor(e, header{packetFrames, transport.Bounded, peerLife, 1}, row, frames)
-}
-
 // encryptedFor is a packet with frames of one byte for r1, each in its own envelope, and a large one for r3.
 func encryptedFor(e *end, number uint64, envelopes int) []byte {
 	sender := &Transport{}
@@ -64,7 +57,7 @@ func encryptedFor(e *end, number uint64, envelopes int) []byte {
 	for range envelopes - 1 {
 		body = sender.appendEnvelope(body, group.SetOf(1), [][]byte{[]byte("x")})
 	}
-	row := parcel{to: 1, life: ownLife, number: number}.append(nil, packetEncrypted)
+	row := parcel{to: 1, life: ownLife, number: number}.append(nil)
 	return packetFor(e, header{packetEncrypted, transport.Bounded, peerLife, 1}, row, body)
 }
 
@@ -122,11 +115,10 @@ const copies, readBuffers = 100, 192 << 10
 // missing.
 func TestCostOfEveryKind(t *testing.T) {
 	forged := func(e *end, i uint64) []byte {
-		b := framesFor(e, i)
+		b := encryptedFor(e, i, 2)
 		b[len(b)-1]++
 		return fromNode(b)
 	}
-	frames := func(e *end, i uint64) []byte { return fromNode(framesFor(e, i)) }
 	reports := func(e *end, i uint64) []byte { return fromNode(reportFor(e, i)) }
 	for _, c := range []struct {
 		kind             string
@@ -138,7 +130,6 @@ func TestCostOfEveryKind(t *testing.T) {
 		{"tellBusy", 6, func(_ *end, i uint64) []byte { return appendBusy(nil, i%2 == 0) }, 0, 0},
 		{"tellTopology", 6, func(*end, uint64) []byte { return appendTopology(nil, make([]byte, 16<<10)) }, 0, 0},
 		{"tellPacket", 6, forged, 0, copies},
-		{"packetFrames", 6, frames, copies, 0},
 		{"packetEncrypted", 6, func(e *end, i uint64) []byte { return fromNode(encryptedFor(e, i, 2)) }, copies, 0},
 		{"packetControl", 5, reports, 0, 0},
 		{"packetSequenced", 6, reports, 0, 0},
@@ -254,14 +245,19 @@ func TestTinyMessagesAreFew(t *testing.T) {
 	}
 }
 
-// TestFramesDoNotShareThePacket: a frame that waits is a copy, so it neither keeps its packet in memory nor changes
-// when the connection's buffer is reused.
+// TestFramesDoNotShareThePacket: a frame that waits is a copy, so it does not keep its decrypted packet in memory.
 func TestFramesDoNotShareThePacket(t *testing.T) {
 	t.Parallel()
 	e := connectedEnd(t, feature.SequencedReports.Since())
-	packet := framesFor(e, 1)
-	e.receive(0, 2, packet)
-	clear(packet)
+	s, err := find(1, encryptedFor(e, 1, 2))
+	if err == nil {
+		s.frames, err = e.other.decrypt(1, s.frames)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	e.other.take(&s, ownLife, MaxFrame)
+	clear(s.frames)
 	if got := e.other.in[transport.Bounded-1].waiting; len(got) != 1 || string(got[0]) != "x" {
 		t.Errorf("%q waits", got)
 	}
@@ -272,7 +268,7 @@ func TestFramesDoNotShareThePacket(t *testing.T) {
 func FuzzAuthenticPackets(f *testing.F) {
 	for _, rules := range []int{5, 6} {
 		e := connectedEnd(f, rules)
-		f.Add(reportFor(e, 1), framesFor(e, 1)[:headerSize+parcelSize+tagSize+5], rules == 6)
+		f.Add(reportFor(e, 1), encryptedFor(e, 1, 2)[:headerSize+parcelSize+tagSize+5], rules == 6)
 		f.Add(encryptedFor(e, 1, 3), reportFor(e, 1), rules == 6)
 	}
 	f.Fuzz(func(t *testing.T, first, second []byte, sequenced bool) {
@@ -299,7 +295,7 @@ func FuzzAuthenticPackets(f *testing.F) {
 
 // FuzzStreamFromNode: no stream from a node crashes a replica, or delivers a frame without a valid tag.
 func FuzzStreamFromNode(f *testing.F) {
-	forged := framesFor(&end{other: &partner{}}, 1)[:headerSize+parcelSize+tagSize+5]
+	forged := encryptedFor(connectedEnd(f, feature.Newest), 1, 2)[:headerSize+parcelSize+tagSize+5]
 	f.Add(append(appendTopology(appendBusy(appendPresent(nil, 6), true), []byte("x")), fromNode(forged)...))
 	f.Fuzz(func(t *testing.T, stream []byte) {
 		e := connectedEnd(t, feature.SequencedReports.Since())

@@ -18,10 +18,6 @@ const (
 	maxEnvelopes = 64 // in a packet
 )
 
-// decrypts reports whether a run of a replica accepts packetEncrypted. Release 8 draws only odd run identifiers. The
-// handshake authenticates the identifier, and no frame is sent before it, so there is no offer that a node could drop.
-func decrypts(life uint64) bool { return life%2 == 0 }
-
 // crypt encrypts or decrypts b in place. The initial counter is the first of the envelope's wrapped keys.
 func crypt(b, key, wrapped []byte) {
 	block, _ := aes.NewCipher(key) // fails only for a key of another size

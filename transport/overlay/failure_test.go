@@ -124,14 +124,19 @@ func TestLots(t *testing.T) {
 		{[][]byte{b, a, a}, false, true, 0b1110}, {[][]byte{a}, true, false, 0}, {[][]byte{large}, false,
 			false, 0},
 	} {
-		joins := l.join(&partner{}, c.frames, c.yields)
+		joins := l.join(&partner{id: group.ID(i + 1)}, c.frames, c.yields)
 		if joins != c.joins || joins && l.which(&l.to[len(l.to)-1]) != c.which && i > 1 {
 			t.Errorf("%d: joins %v as %b", i, joins, l.to[len(l.to)-1].which)
 		}
 	}
 	for i := range l.to {
-		got, err := split(appendFrames(nil, l.frames), l.which(&l.to[i]))
-		if err != nil || !slices.EqualFunc(got, l.to[i].frames, bytes.Equal) {
+		var got [][]byte
+		for j, frame := range l.frames {
+			if l.receivers(j).Has(l.to[i].partner.id) {
+				got = append(got, frame)
+			}
+		}
+		if !slices.EqualFunc(got, l.to[i].frames, bytes.Equal) {
 			t.Errorf("receiver %d gets %q, want %q", i, got, l.to[i].frames)
 		}
 	}
@@ -152,10 +157,10 @@ func TestPacketsProveTheirSender(t *testing.T) {
 	t.Parallel()
 	secrets := map[group.ID]*secret{2: {2}, 3: {3}}
 	frames := appendFrames(nil, [][]byte{[]byte("one"), []byte("another")})
-	h := header{packetFrames, transport.Bounded, 77, 2}
+	h := header{packetEncrypted, transport.Bounded, 77, 2}
 	b := h.append(nil)
 	for id := group.ID(2); id <= 3; id++ {
-		row := parcel{id, uint64(id), 5, uint64(id) - 2}.append(nil, packetFrames)
+		row := parcel{id, uint64(id), 5}.append(nil)
 		b = append(append(b, row...), secrets[id].tag(1, id, row, common(h, frames))...)
 	}
 	b = append(b, frames...)
@@ -164,8 +169,7 @@ func TestPacketsProveTheirSender(t *testing.T) {
 		if err != nil || p.life != 77 || p.row.U64() != uint64(id) || p.row.U64() != 5 {
 			t.Errorf("%s: %+v, %v", id, p, err)
 		}
-		want := map[group.ID]int{2: 2, 3: 1}[id] // all, and the first
-		if got, err := split(p.frames, p.row.U64()); err != nil || len(got) != want || string(got[0]) != "one" {
+		if got, err := split(p.frames); err != nil || len(got) != 2 || string(got[0]) != "one" {
 			t.Errorf("%s: %q, %v", id, got, err)
 		}
 		if _, err := open(s, 4, id, b); err == nil {
@@ -192,9 +196,9 @@ func FuzzLocal(f *testing.F) {
 		_, _ = readSend(1, b)
 		p, err := open(&secret{}, 1, 2, b)
 		if err == nil {
-			_, _ = split(p.frames, 5)
+			_, _ = split(p.frames)
 		}
-		_, _ = split(b, 0)
+		_, _ = split(b)
 		c := frame.Read(b)
 		_ = c.U64()
 	})

@@ -16,7 +16,6 @@ import (
 // What replicas send each other in packets. A packet may be for several: what they all get stands in it once,
 // and each has a row with what is for it alone and a proof of who sent it.
 const (
-	packetFrames    = 1 // frames in plaintext, for runs that do not decrypt
 	packetControl   = 2 // a report, before feature.SequencedReports
 	packetSequenced = 3 // a report with a sequence number, from feature.SequencedReports on
 	packetEncrypted = 4 // frames in envelopes
@@ -58,7 +57,7 @@ type header struct {
 
 const headerSize = 1 + 1 + 8 + 1
 
-func (h header) hasFrames() bool { return h.kind == packetFrames || h.kind == packetEncrypted }
+func (h header) hasFrames() bool { return h.kind == packetEncrypted }
 
 func (h header) append(b []byte) []byte {
 	b = append(b, h.kind, byte(h.class))
@@ -66,25 +65,20 @@ func (h header) append(b []byte) []byte {
 	return append(b, byte(h.rows))
 }
 
-// parcel is the row of a packet with frames: for whom, in which of that one's lives, the number of the first
-// frame, and which of the frames are for it.
+// parcel is the row of a packet with frames: for whom, in which of that one's lives, and the number of the first
+// frame.
 type parcel struct {
 	to     group.ID
 	life   uint64
 	number uint64
-	which  uint64 // a bit for each; 0: all, however many they are. Only packetFrames has it.
 }
 
-const parcelSize = 1 + 8 + 8 + 8
+const parcelSize = 1 + 8 + 8
 
-func (p parcel) append(b []byte, kind byte) []byte {
+func (p parcel) append(b []byte) []byte {
 	b = append(b, byte(p.to))
 	b = binary.LittleEndian.AppendUint64(b, p.life)
-	b = binary.LittleEndian.AppendUint64(b, p.number)
-	if kind == packetFrames {
-		b = binary.LittleEndian.AppendUint64(b, p.which)
-	}
-	return b
+	return binary.LittleEndian.AppendUint64(b, p.number)
 }
 
 // report is how far one class is: how many frames have been sent; how far the sender's have come here, how many
@@ -159,10 +153,8 @@ func find(self group.ID, b []byte) (p sealed, err error) {
 	p.header = header{kind: c.U8(), class: transport.Class(c.U8()), life: c.U64(), rows: int(c.U8())}
 	size := 0
 	switch p.kind {
-	case packetFrames:
-		size = parcelSize
 	case packetEncrypted:
-		size = parcelSize - 8
+		size = parcelSize
 	case packetControl:
 		size = controlSize
 	case packetSequenced:
@@ -195,17 +187,15 @@ func appendFrames(b []byte, frames [][]byte) []byte {
 	return b
 }
 
-// split takes frames apart and returns those that are meant.
-func split(b []byte, which uint64) (frames [][]byte, err error) {
+// split is the inverse of appendFrames.
+func split(b []byte) (frames [][]byte, err error) {
 	c := frame.Read(b)
-	for i := 0; c.Len() > 0; i++ {
+	for c.Len() > 0 {
 		frame := c.Bytes(int(c.U32()))
 		if len(frame) == 0 {
 			return nil, errPacket
 		}
-		if which == 0 || which>>i&1 != 0 {
-			frames = append(frames, frame)
-		}
+		frames = append(frames, frame)
 	}
 	return frames, nil
 }

@@ -192,8 +192,8 @@ func (p *partner) hear(now clock.Instant, s *sealed, self uint64) {
 
 // fresh reports whether a run of the partner has answered a recent challenge. Any run but the current one must answer a
 // challenge that was drawn after the current one was accepted. Runs do not overlap, so only a later run can.
-// Challenges expire, because a node can keep them from being replaced: it could otherwise hold back an answer of a run
-// that does not decrypt, and draw plaintext with it long after that run has ended.
+// Challenges expire, because a node can keep them from being replaced: it could otherwise hold back an answer, and
+// make a run appear connected long after it has ended.
 func (p *partner) fresh(now clock.Instant, life, answer uint64) bool {
 	asks := p.asks[:]
 	if life != p.life {
@@ -296,12 +296,12 @@ func (p *partner) has(s sealed) bool {
 
 // take takes the frames of a packet, unless it has come before or there is no room.
 func (p *partner) take(s *sealed, self uint64, largest int) {
-	life, number, which := s.row.U64(), s.row.U64(), s.row.U64() // which is 0 if the row has none
+	life, number := s.row.U64(), s.row.U64()
 	f := &p.in[s.class-1]
 	if s.life != p.life || life != self || number == 0 || f.seen.Seen(number) {
 		return
 	}
-	frames, err := split(s.frames, which)
+	frames, err := split(s.frames)
 	if err != nil || len(frames) == 0 || f.held > 2*window+len(s.frames) {
 		p.refused++
 		return

@@ -78,7 +78,7 @@ func (o *Options) check() error {
 // Transport is the transport of a replica over the overlay network.
 type Transport struct {
 	o       Options
-	life    uint64 // identifies this run; even, see decrypts
+	life    uint64 // identifies this run; even, because 1.9.0 sends plaintext to an odd one
 	clock   *clock.Real
 	handler transport.Handler
 	cert    tls.Certificate
@@ -265,7 +265,6 @@ func (t *Transport) state(now clock.Instant, p *partner) transport.Peer {
 		Queued: p.queue.Queued(), Refused: p.refused, Demoted: p.demoted, Dropped: p.dropped + p.lost,
 		QueueAge: p.queue.Ages(now),
 	}
-	s.Plaintext = s.Connected && !decrypts(p.life)
 	for i := range p.out {
 		o, f := &p.out[i], &p.in[i]
 		s.SentByClass[i] = o.bytes

@@ -74,8 +74,6 @@ type Report struct {
 	Unreached []Digest `json:"unreached,omitempty"`
 	// Votes says why its checkpoints do not become stable; nil while they do.
 	Votes *CheckpointVotes `json:"checkpoint_votes,omitempty"`
-	// Plaintext is the peers with transport.Peer.Plaintext. Release 8 does not send it.
-	Plaintext []int `json:"plaintext_peers,omitempty"`
 	// Setup is for replicas that join. Release 9 does not send it.
 	Setup Setup `json:"setup,omitzero"`
 }
