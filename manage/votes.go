@@ -269,9 +269,6 @@ func (c *transition) tryClientAddress(ctx context.Context, r config.Replica) err
 		}
 		return false, err
 	})
-	if errors.Is(err, operator.ErrOlder) { // release 8 opens no port ahead
-		return nil
-	}
 	return err
 }
 

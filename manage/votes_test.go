@@ -39,6 +39,9 @@ func testPostponedVoteTimesOut(t *testing.T) {
 	voter := survey.Member{Replica: config.Replica{ID: 1, ClientAddress: server.Address,
 		PublicKey: gatewaytest.Key("r1").Public().(ed25519.PublicKey)}}
 	c, begun := shownTransition(t, nil), time.Now()
+	for i := range c.document.Change.Next.Replicas { // the voter does not move
+		c.document.Change.Next.Replicas[i].ClientAddress = server.Address
+	}
 	alice, err := reconfig.NewSigner(gatewaytest.Key("alice"))
 	if err == nil {
 		err = alice.Sign(c.document)

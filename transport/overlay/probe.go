@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/primebft/prime/internal/net/relay"
@@ -50,7 +49,7 @@ func (n *Node) answerProbe(conn *tls.Conn) {
 }
 
 // Probe returns an error unless the node would serve a replica with this id, and now reaches at least the given number
-// of replicas. The node need not know the key. A node that does not support probes passes if it responds.
+// of replicas. The node need not know the key.
 func (a Attachment) Probe(ctx context.Context, key ed25519.PrivateKey, replica, least int) error {
 	cert, err := identity.Certificate(key)
 	if err != nil {
@@ -64,7 +63,6 @@ func (a Attachment) Probe(ctx context.Context, key ed25519.PrivateKey, replica, 
 		err = binary.Read(tls.Client(raw, identity.Dial(cert, a.Node, probeProtocol)), binary.LittleEndian, &answer)
 	}
 	switch {
-	case err != nil && strings.Contains(err.Error(), "no application protocol"): // package tls does not export the alert
 	case err != nil:
 		return fmt.Errorf("cannot reach the node at %s: %w; start it, or correct the firewall", a.Address, err)
 	case !answer.Site.Has(group.ID(replica)):

@@ -192,8 +192,8 @@ func (m member) tryPeer(ctx context.Context, next config.Config, d *reconfig.Doc
 	if err == nil {
 		defer conn.Close()
 		peerOverlay, err = conn.Prepare(ctx, d)
-		// Release 8 opens no port ahead, and a new member cannot verify a change that replaces the operators.
-		assumed = errors.Is(err, operator.ErrOlder) || err != nil && !stays && !conn.Broken()
+		// A new member cannot verify a change that replaces the operators.
+		assumed = err != nil && !stays && !conn.Broken()
 	} else if stays || !direct(next) {
 		return fmt.Errorf("r%d does not respond: %w", was.ID, err)
 	}
@@ -213,7 +213,7 @@ func (m member) tryPeer(ctx context.Context, next config.Config, d *reconfig.Doc
 		return fmt.Errorf("the overlay network does not reach r%d, which needs network.overlay, a site in the nodes' "+
 			"topology, and a running node with links", r.ID)
 	}
-	if err == nil || assumed && stays && errors.Is(err, syscall.ECONNREFUSED) {
+	if err == nil {
 		return nil
 	}
 	return fmt.Errorf("cannot reach r%d at its new address, %s: %w", r.ID, place, err)

@@ -75,7 +75,7 @@ func (m member) tryJoining(ctx context.Context, d *reconfig.Document) error {
 	case err == nil, errors.Is(err, errNothingToRestore), errors.Is(err, reader.ErrNoCheckpoint) && !m.node.Snapshots():
 		return nil
 	case errors.Is(err, reader.ErrNoCheckpoint), errors.Is(err, reader.ErrNotReader):
-		return errUnread // its peers have not tried the change yet, or run release 8
+		return errUnread // its peers have not tried the change yet
 	}
 	return fmt.Errorf("%s: %w", operator.CannotJoin, err)
 }
