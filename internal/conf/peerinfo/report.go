@@ -53,7 +53,7 @@ type Report struct {
 	// Application is the delivery.Kind of its application, or "unattached".
 	Application string `json:"application,omitempty"`
 	// BuiltIn is its app.kind if its application is built into prime run, with the size of a store, and otherwise
-	// "none". Release 8 does not send it.
+	// "none".
 	BuiltIn string `json:"builtin,omitempty"`
 	// Time is its last ordered time, carried forward as by clock.Ordered, in Unix nanoseconds.
 	Time int64 `json:"time,omitempty"`
@@ -68,9 +68,9 @@ type Report struct {
 	// KeyRetired says that it signs in no epoch until a quorum has certified a new key. Release 9 does not send it.
 	KeyRetired bool `json:"key_retired,omitempty"`
 	// Tried is the size of its state at its last successful trial of a change in this epoch, rounded down to a multiple
-	// of 16 MiB. Release 8 does not send it.
+	// of 16 MiB.
 	Tried uint64 `json:"tried_bytes,omitempty"`
-	// Unreached has the keys of the new members that it did not reach in its last trial. Release 8 does not send it.
+	// Unreached has the keys of the new members that it did not reach in its last trial.
 	Unreached []Digest `json:"unreached,omitempty"`
 	// Votes says why its checkpoints do not become stable; nil while they do.
 	Votes *CheckpointVotes `json:"checkpoint_votes,omitempty"`

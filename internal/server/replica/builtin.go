@@ -9,7 +9,6 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/conf/peerinfo"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/server/datadir"
@@ -130,11 +129,11 @@ func (g *resultGate) undecided() bool {
 }
 
 // otherBuiltIn describes a peer's application if its report shows that exactly one of the two is built in, or that they
-// are different built-in ones. Release 8 reports only the kind, and every built-in application has snapshots.
+// are different built-in ones.
 func (c *comparison) otherBuiltIn(r *membership.Report) string {
-	own, kind := c.opening.builtIn, delivery.Kind(r.Application)
+	own := c.opening.builtIn
 	switch {
-	case r.BuiltIn == own, r.BuiltIn == "" && (own == notBuiltIn || kind == "" || kind == delivery.WithSnapshots):
+	case r.BuiltIn == own:
 		return ""
 	case own == notBuiltIn:
 		return "a built-in application of prime run"

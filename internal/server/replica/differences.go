@@ -212,7 +212,7 @@ func (c *comparison) unavailablePeers() []int {
 	return ids
 }
 
-// otherAddresses describes where a peer's addresses differ. Release 3 reports none.
+// otherAddresses describes where a peer's addresses differ.
 func (c *comparison) otherAddresses(theirs []peerinfo.AddressHashes) string {
 	if len(theirs) != len(c.hashes) {
 		return ""

@@ -57,7 +57,8 @@ func newComparing(t *testing.T) *comparing {
 // hear delivers a report of a peer, some time after the last. It matches r1's files unless edit changes it.
 func (c *comparing) hear(after time.Duration, id int, edit func(*membership.Report)) {
 	operators := c.operators
-	r := membership.Report{Config: c.digest, Operators: &operators, Addresses: slices.Clone(c.hashes)}
+	r := membership.Report{Config: c.digest, Operators: &operators, Addresses: slices.Clone(c.hashes),
+		BuiltIn: c.opening.builtIn}
 	edit(&r)
 	c.now = c.now.Add(after)
 	c.observe(c.now, membership.Peer{ID: id, Key: string(seededKey(byte(id - 1)))}, &r)
@@ -85,7 +86,6 @@ func TestAddressesAreCompared(t *testing.T) {
 	t.Parallel()
 	c := newComparing(t)
 	c.hear(compareGap, 2, sameFiles)
-	c.hear(compareGap, 2, func(r *membership.Report) { r.Addresses = nil })              // release 3
 	c.hear(compareGap, 2, func(r *membership.Report) { r.Addresses = r.Addresses[1:] })  // malformed
 	c.hear(compareGap, 2, func(r *membership.Report) { otherAddress(r); r.Config[0]++ }) // another epoch
 	c.hear(compareGap, 7, otherAddress)                                                  // no member
@@ -199,30 +199,28 @@ func TestQuorumOfOneApplicationVotes(t *testing.T) {
 func TestBuiltInNeedsAQuorum(t *testing.T) {
 	t.Parallel()
 	same, other := membership.Report{BuiltIn: "echo"}, membership.Report{BuiltIn: notBuiltIn}
-	release8 := func(kind string) membership.Report { return membership.Report{Application: kind} }
 	type from = map[int]membership.Report
 	for name, x := range map[string]struct {
 		rounds []from
 		want   error
 	}{
-		"no reports":           {nil, errUnconfirmed},
-		"f+1 are equal":        {[]from{{2: same}}, errUnconfirmed},
-		"one peer repeats":     {[]from{{2: same}, {2: same}}, errUnconfirmed},
-		"a quorum":             {[]from{{2: same, 3: same}}, nil},
-		"f contradict first":   {[]from{{4: other}, {2: same, 3: same}}, nil},
-		"f change their word":  {[]from{{2: same, 3: same}, {3: other}}, nil},
-		"two against two":      {[]from{{2: same, 3: other, 4: {BuiltIn: "digest"}}}, errOutvoted},
-		"edited later":         {[]from{{2: same, 3: same, 4: same}, {3: other, 4: other}}, errOutvoted},
-		"corrected":            {[]from{{2: same, 3: other, 4: other}, {3: same}}, nil},
-		"half corrected":       {[]from{{3: other, 4: other}, {3: same}}, errUnconfirmed},
-		"beside release 8":     {[]from{{2: release8("snapshots"), 3: release8("snapshots")}}, nil},
-		"sockets of release 8": {[]from{{2: same, 3: release8(unattached), 4: release8("none-socket")}}, errOutvoted},
+		"no reports":          {nil, errUnconfirmed},
+		"f+1 are equal":       {[]from{{2: same}}, errUnconfirmed},
+		"one peer repeats":    {[]from{{2: same}, {2: same}}, errUnconfirmed},
+		"a quorum":            {[]from{{2: same, 3: same}}, nil},
+		"f contradict first":  {[]from{{4: other}, {2: same, 3: same}}, nil},
+		"f change their word": {[]from{{2: same, 3: same}, {3: other}}, nil},
+		"two against two":     {[]from{{2: same, 3: other, 4: {BuiltIn: "digest"}}}, errOutvoted},
+		"edited later":        {[]from{{2: same, 3: same, 4: same}, {3: other, 4: other}}, errOutvoted},
+		"corrected":           {[]from{{2: same, 3: other, 4: other}, {3: same}}, nil},
+		"half corrected":      {[]from{{3: other, 4: other}, {3: same}}, errUnconfirmed},
+		"peers name none":     {[]from{{2: same, 3: {}, 4: {}}}, errOutvoted},
 	} {
 		c := newComparing(t)
 		c.opening.noteApplication(config.Config{Node: config.Local()}, builtInApplication{})
 		for _, round := range x.rounds {
 			for id, r := range round {
-				c.hear(compareGap, id, func(to *membership.Report) { to.BuiltIn, to.Application = r.BuiltIn, r.Application })
+				c.hear(compareGap, id, func(to *membership.Report) { to.BuiltIn = r.BuiltIn })
 			}
 		}
 		if _, err := c.opening.results.check(); err != x.want {
