@@ -26,8 +26,8 @@ const (
 )
 
 // Layout, numbers little-endian. Every frame: version (u8), kind (u8), session (u64). An ask: digest of the checkpoint, bytes of
-// answers in this session that have arrived (u64), three counts (u16), and so many numbers (u32) that are wanted, wanted as spares,
-// and no longer wanted. MANIFEST: a manifest. LEAVES: chunk (u32), nodes in its path (u8), path, leaves. BLOCK: number (u32), bytes.
+// answers in this session that have arrived (u64), three counts (u16), and so many numbers (u32) that are wanted
+// and no longer wanted; the second count is 0. MANIFEST: a manifest. LEAVES: chunk (u32), nodes in its path (u8), path, leaves. BLOCK: number (u32), bytes.
 const (
 	headerSize = 1 + 1 + 8
 	askSize    = headerSize + 32 + 8 + 3*2
@@ -54,7 +54,6 @@ type frame struct {
 	digest   wire.Digest // asks
 	received uint64
 	wants    []uint32
-	spares   []uint32 // never answered: a fetcher that needs one asks for it in wants
 	drops    []uint32
 	manifest merkle.Manifest // MANIFEST
 	number   uint32          // LEAVES, BLOCK
@@ -77,7 +76,7 @@ func (f *frame) append(b []byte) []byte {
 	case f.kind.asks():
 		b = append(b, f.digest[:]...)
 		b = binary.LittleEndian.AppendUint64(b, f.received)
-		lists := [...][]uint32{f.wants, f.spares, f.drops}
+		lists := [...][]uint32{f.wants, nil, f.drops}
 		for _, list := range lists {
 			b = binary.LittleEndian.AppendUint16(b, uint16(len(list)))
 		}
@@ -144,10 +143,10 @@ func (f *frame) decodeAsk(b []byte) bool {
 			return false
 		}
 	}
-	if b = b[6:]; len(b) != 4*(counts[0]+counts[1]+counts[2]) {
+	if b = b[6:]; counts[1] != 0 || len(b) != 4*(counts[0]+counts[2]) {
 		return false
 	}
-	for i, list := range [...]*[]uint32{&f.wants, &f.spares, &f.drops} {
+	for i, list := range [...]*[]uint32{&f.wants, nil, &f.drops} {
 		for range counts[i] {
 			*list = append(*list, binary.LittleEndian.Uint32(b))
 			b = b[4:]

@@ -14,7 +14,7 @@ func samples() []frame {
 	return []frame{
 		{kind: manifestAsk, session: 1, digest: wire.Digest{1}, wants: []uint32{0}},
 		{kind: leavesAsk, session: 2, digest: wire.Digest{1}, wants: []uint32{0, 1}, drops: []uint32{7}},
-		{kind: blockAsk, session: 1 << 60, digest: wire.Digest{1}, received: 77, wants: numbers(0, maxNumbers), spares: numbers(5, 9),
+		{kind: blockAsk, session: 1 << 60, digest: wire.Digest{1}, received: 77, wants: numbers(0, maxNumbers),
 			drops: numbers(1, 3)},
 		{kind: manifestIs, session: 4, manifest: merkle.Manifest{Ordinal: 3, BlockSize: 4096, HeadBytes: 1, TotalBytes: 5000}},
 		{kind: leavesAre, session: 5, number: 3, path: make([]wire.Digest, 2), leaves: make([]wire.Digest, 5)},

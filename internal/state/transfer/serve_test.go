@@ -71,22 +71,6 @@ func TestCredit(t *testing.T) {
 	}
 }
 
-// TestSpares: a replica of 1.8.0 may ask for spares. It gets one once it asks for it as a wanted block.
-func TestSpares(t *testing.T) {
-	t.Parallel()
-	s, _, target := serving(t, ServerOptions{Rate: -1})
-	ask := frame{kind: blockAsk, session: 1, digest: target.Digest, wants: numbers(0, 2), spares: numbers(10, 20)}
-	s.deliver(1, 2, &ask)
-	if got := sends(s, 1)[2]; len(got) != 2 {
-		t.Fatalf("%d blocks", len(got))
-	}
-	ask.wants, ask.spares, ask.drops, ask.received = numbers(15, 16), nil, numbers(15, 16), 2*(testBlock+blockSize)
-	s.deliver(1, 2, &ask)
-	if got := sends(s, 1)[2]; len(got) != 1 || got[0].number != 15 {
-		t.Fatalf("%d blocks, the first %v", len(got), got)
-	}
-}
-
 // TestGreed: a replica that wants everything all the time gets its rate, and others get theirs.
 func TestGreed(t *testing.T) {
 	t.Parallel()
