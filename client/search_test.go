@@ -162,7 +162,7 @@ func testSearchesDoNotEvictEachOther(t *testing.T) {
 		defer conn.Close()
 		conns = append(conns, conn)
 	}
-	if _, _, err := conns[0].Current(t.Context(), 1); err != nil {
+	if _, err := conns[0].Current(t.Context(), 1); err != nil {
 		t.Errorf("the first connection was closed: %v", err)
 	}
 }

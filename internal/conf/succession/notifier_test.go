@@ -118,7 +118,7 @@ func TestNotifierFetchesMissedEpochs(t *testing.T) {
 		edit  func(*timeline, []*fakePeer)
 	}{
 		"silent replica":  {2, 0, func(_ *timeline, p []*fakePeer) { p[0].delay = time.Hour }},
-		"no rosters":      {2, 0, func(h *timeline, _ []*fakePeer) { h.eachPeer(asOldRelease) }},
+		"no rosters":      {2, 0, func(h *timeline, _ []*fakePeer) { h.eachPeer(withoutRosters) }},
 		"pruned":          {5, 0, func(h *timeline, _ []*fakePeer) { h.eachPeer(prune) }},
 		"false addresses": {2, time.Second, func(h *timeline, p []*fakePeer) { h.forge(p[0]) }},
 		"one slow replica has the documents": {2, 5 * time.Second, func(h *timeline, p []*fakePeer) {

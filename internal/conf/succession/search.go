@@ -38,9 +38,8 @@ type Dialer interface {
 // Conn is a connection to an untrusted peer. Its methods bound what they read, and return when their context ends.
 type Conn interface {
 	Key() ed25519.PublicKey
-	// Current returns the peer's statement, or nothing if it knows no epoch after the given one. A replica of 1.5.0 or
-	// earlier returns its next document instead.
-	Current(ctx context.Context, after uint32) (*Statement, *reconfig.Document, error)
+	// Current returns the peer's statement, or nothing if it knows no epoch after the given one.
+	Current(ctx context.Context, after uint32) (*Statement, error)
 	// Configuration returns the whole text that the statement about a recent epoch names.
 	Configuration(ctx context.Context, epoch uint32) (string, error)
 	// Next returns at most one document: the first after an epoch.
@@ -73,8 +72,7 @@ type Search struct {
 }
 
 // Next returns a later epoch than the anchor. That is usually the current one, but lagging replicas can confirm an
-// earlier one, and replicas of 1.5.0 advance by one epoch. The error is ErrCurrent, wraps ErrUnconfirmed, or says why
-// the confirmed configuration is unusable.
+// earlier one. The error is ErrCurrent, wraps ErrUnconfirmed, or says why the confirmed configuration is unusable.
 func (s Search) Next(ctx context.Context) (*Found, error) {
 	ctx, cancel := context.WithTimeout(ctx, searchTime)
 	p := newPoll(s)

@@ -58,7 +58,7 @@ type source struct {
 	traces  int
 	roster  Roster // trusted: the anchor, or the end of the chain that this peer has shown
 	newest  report
-	first   report // its first document after the anchor, for agreement with replicas that make no statements
+	first   report // its first document after the anchor, for agreement among replicas in different epochs
 	err     error
 }
 
@@ -200,13 +200,11 @@ func (p *poll) ask(ctx context.Context, address string, trusted Roster) (report,
 	defer c.Close()
 	limited, cancel := p.forAnswer(ctx)
 	defer cancel()
-	statement, d, err := c.Current(limited, p.after)
+	statement, err := c.Current(limited, p.after)
 	answer := report{key: c.Key()}
 	switch {
 	case err != nil:
 		return report{}, trusted, err
-	case d != nil:
-		answer.claim.document, answer.document = d.Digest(), d
 	case statement != nil && statement.Pending && !p.Pending:
 		return report{}, trusted, errors.New("waits for operators to complete a forced reconfiguration")
 	case statement != nil:

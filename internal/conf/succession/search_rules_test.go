@@ -70,7 +70,7 @@ func TestSearchCountsAddressOnce(t *testing.T) {
 		h.change(moveR2)
 		s := h.search()
 		s.Dialer = &switchingDialer{timeline: h, later: h.serve(1, 2)}
-		h.eachPeer(asOldRelease)
+		h.eachPeer(withoutRosters)
 		if _, err := s.Next(h.t.Context()); !errors.Is(err, succession.ErrUnconfirmed) {
 			h.t.Errorf("the search returned %v, want ErrUnconfirmed", err)
 		}

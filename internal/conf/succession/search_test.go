@@ -113,7 +113,7 @@ func (h *timeline) eachPeer(edit func(*fakePeer)) {
 	}
 }
 
-func asOldRelease(p *fakePeer)     { p.old, p.ledger = true, new(succession.Ledger) }
+func withoutRosters(p *fakePeer)   { p.ledger = new(succession.Ledger) }
 func withoutDocuments(p *fakePeer) { p.documents = nil }
 
 func (h *timeline) search() succession.Search { return succession.Search{Dialer: h, Anchor: h.anchor} }
@@ -149,7 +149,6 @@ func (h *timeline) Dial(ctx context.Context, address string) (succession.Conn, e
 
 type fakePeer struct {
 	key       ed25519.PublicKey
-	old       bool
 	delay     time.Duration
 	statement succession.Statement
 	text      string
@@ -161,14 +160,11 @@ func (p *fakePeer) Key() ed25519.PublicKey                                { retu
 func (p *fakePeer) Close() error                                          { return nil }
 func (p *fakePeer) Configuration(context.Context, uint32) (string, error) { return p.text, nil }
 
-func (p *fakePeer) Current(_ context.Context, after uint32) (*succession.Statement, *reconfig.Document, error) {
-	switch {
-	case p.statement.Epoch <= after:
-		return nil, nil, nil
-	case p.old:
-		return nil, p.documents[after-1], nil
+func (p *fakePeer) Current(_ context.Context, after uint32) (*succession.Statement, error) {
+	if p.statement.Epoch <= after {
+		return nil, nil
 	}
-	return &p.statement, nil, nil
+	return &p.statement, nil
 }
 
 func (p *fakePeer) Next(_ context.Context, after uint32) ([]*reconfig.Document, error) {
@@ -187,8 +183,7 @@ func (p *fakePeer) StoredRosters(_ context.Context, from, to uint32, _ successio
 }
 
 func TestSearchFinds(t *testing.T) {
-	for name, edit := range map[string]func(*fakePeer){"rosters": withoutDocuments, "old release": asOldRelease,
-		"gap": func(p *fakePeer) { p.ledger = new(succession.Ledger) }} {
+	for name, edit := range map[string]func(*fakePeer){"rosters": withoutDocuments, "gap": withoutRosters} {
 		onTimeline(t, name, func(h *timeline) {
 			h.rotate(1, 2, 3, 4)
 			h.change(moreSessions)
@@ -198,11 +193,15 @@ func TestSearchFinds(t *testing.T) {
 			h.wantCurrent(h.search())
 		})
 	}
-	onTimeline(t, "mixed releases and an inexact anchor", func(h *timeline) {
-		h.rotate(4, 4)
-		asOldRelease(h.serve(1, 2))
+	onTimeline(t, "different epochs and an inexact anchor", func(h *timeline) {
+		h.rotate(4)
+		h.serve(1)
+		h.rotate(4)
+		h.serve(2)
 		h.anchor.Name = "edited"
-		h.wantCurrent(h.search())
+		if found, err := h.search().Next(h.t.Context()); err != nil || found.Cluster.Epoch != 2 {
+			h.t.Errorf("found %+v, want epoch 2: %v", found, err)
+		}
 	})
 	onTimeline(t, "lagging replicas answer first", func(h *timeline) {
 		h.serve(1, 2)
@@ -258,14 +257,14 @@ func TestSearchThresholds(t *testing.T) {
 	onTimeline(t, "an unproven replacement", func(h *timeline) {
 		h.change(func(c *reconfig.Change) { c.Next.Replicas[1].PublicKey = h.newKey() })
 		h.serve(1, 2)
-		h.eachPeer(asOldRelease)
+		h.eachPeer(withoutRosters)
 		h.wantUnconfirmed()
 	})
 	onTimeline(t, "a rotation without a certificate", func(h *timeline) {
 		h.keys[string(h.anchor.Replicas[1].PublicKey)] = h.keys[string(h.newKey())]
 		h.rotate(2)
 		h.serve(1, 2)
-		h.eachPeer(asOldRelease)
+		h.eachPeer(withoutRosters)
 		h.wantUnconfirmed()
 	})
 	onTimeline(t, "a statement that contradicts the roster", func(h *timeline) {

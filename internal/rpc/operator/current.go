@@ -55,16 +55,12 @@ func (c unpinned) Key() ed25519.PublicKey { return c.key }
 func (c unpinned) Close() error { return c.raw.Close() }
 
 // Current implements succession.Conn.
-func (c unpinned) Current(ctx context.Context, after uint32) (*succession.Statement, *reconfig.Document, error) {
-	a, err := c.ask(ctx, &question{Ask: askChain, After: after, Original: true, Current: true}, maxFrame)
+func (c unpinned) Current(ctx context.Context, after uint32) (*succession.Statement, error) {
+	a, err := c.ask(ctx, &question{Ask: askChain, After: after, Current: true}, maxFrame)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	if len(a.Change) == 0 {
-		return a.Current, nil, nil
-	}
-	d, err := reconfig.ParseDocument(a.Change)
-	return nil, d, err
+	return a.Current, nil
 }
 
 // Configuration asks for the whole cluster.toml of a recent epoch.
@@ -115,7 +111,7 @@ func (c *conversation) describe(began *reconfig.Document) *described {
 // showCurrent answers with the statement about the newest epoch, if that is after the given one.
 func (c *conversation) showCurrent(after uint32, a *answer) error {
 	var began *reconfig.Document
-	if recent := c.member.Chain(c.server.cluster.Epoch - 1); len(recent) > 0 {
+	if recent := c.member.Chain(max(c.server.cluster.Epoch, 1) - 1); len(recent) > 0 { // Serve has epoch 0
 		began = recent[len(recent)-1]
 	}
 	d := c.describe(began)

@@ -143,7 +143,7 @@ func (c *Conn) chain(ctx context.Context, after uint32, most int) ([]*reconfig.D
 func (c *Conn) readChain(ctx context.Context, after uint32, most int, parse Parser) (chain []*reconfig.Document,
 	err error) {
 	for size := 0; size < most; {
-		a, err := c.ask(ctx, &question{Ask: askChain, After: after, Original: true}, maxFrame)
+		a, err := c.ask(ctx, &question{Ask: askChain, After: after}, maxFrame)
 		if err != nil {
 			return nil, err
 		}

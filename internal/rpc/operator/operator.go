@@ -101,7 +101,6 @@ type question struct {
 	Source   bool            `json:"source,omitempty"`   // prepare: only check the connection's source
 	Decision []byte          `json:"decision,omitempty"` // decide
 	After    uint32          `json:"after,omitempty"`    // chain: the epoch
-	Original bool            `json:"original,omitempty"` // chain: replicas of 1.8.0 may translate without it
 	Current  bool            `json:"current,omitempty"`  // chain: send a statement instead
 	Appeal   *appeal         `json:"appeal,omitempty"`   // seal
 	Digest   *Digest         `json:"digest,omitempty"`   // find: of the change

@@ -230,7 +230,7 @@ func (c *conversation) answerTo(ctx context.Context, q *question) (a *answer, er
 	case askDecide:
 		a.Ordinal, err = c.member.Decide(ctx, q.Decision)
 	case askChain:
-		if q.Current && c.server.cluster.Epoch != 0 { // the function Serve has no configuration
+		if q.Current {
 			return a, c.showCurrent(q.After, a)
 		}
 		err = c.showNext(q.After, a)

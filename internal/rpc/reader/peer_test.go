@@ -41,7 +41,7 @@ type distant struct {
 func (r *distant) Chain(after uint32) []*reconfig.Document {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.chain[min(len(r.chain), int(after)-1):]
+	return r.chain[min(len(r.chain), int(max(after, 1))-1):]
 }
 
 func (r *distant) Admit(conn net.Conn, digest [32]byte) (operator.Admission, func(*bufio.Reader)) {
