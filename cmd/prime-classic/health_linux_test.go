@@ -54,13 +54,11 @@ func checkApplicationHealth(t *testing.T, dir string) {
 
 func TestSecureByDefault(t *testing.T) {
 	install(t, fourServers)
-	expect(t, "./gen_keys --secure --servers-submit", 2, "can't be used together")
 	expect(t, "./gen_keys --servers-submit", 0, "warning: a single compromised server can forge updates")
 	expect(t, "./gen_keys", 0, "prime change application_version=2")
-	expect(t, "./gen_keys --secure", 2, "prime change application_version=2")
 	install(t, fourServers)
 	expect(t, "./gen_keys", 0)
-	expect(t, "./gen_keys --secure", 0)
+	expect(t, "./gen_keys", 0)
 	expect(t, "./gen_keys --servers-submit", 2, "exists without it")
 	if cfg, err := config.Load(replicaDir(1)); err != nil || cfg.Cluster.ApplicationVersion != 2 {
 		t.Errorf("got version %d, %v", cfg.Cluster.ApplicationVersion, err)

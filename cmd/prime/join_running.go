@@ -21,10 +21,6 @@ func (c *joinCmd) joinRunning(g *globals) (config.Config, error) {
 	if err != nil {
 		return config.Config{}, err
 	}
-	if c.Secure && !cluster.IsSecure() {
-		return config.Config{}, usageError(fmt.Errorf(
-			"--secure: in the running cluster, %s; reconfigure it first, or omit --secure", cluster.ForgeryWarning()))
-	}
 	var peers peerinfo.Setup
 	if c.App == "" || c.Preset == "" {
 		peers = agreedSetup(survey.All(g.ctx, cluster), max(cluster.F, cluster.FormerF)+1)

@@ -51,7 +51,7 @@ func TestInitSecure(t *testing.T) {
 	if !slices.Equal(v.Clients, want) || !slices.Equal(v.Readers, want) {
 		t.Errorf("clients %v and readers %v, want %v", v.Clients, v.Readers, want)
 	}
-	if v := create("--readers", "none", "--secure", "--auth", "client", "--no-replicas-submit"); len(v.Clients) != 1 || len(v.Readers) != 0 {
+	if v := create("--readers", "none", "--auth", "client", "--no-replicas-submit"); len(v.Clients) != 1 || len(v.Readers) != 0 {
 		t.Errorf("--readers none: %+v", v)
 	}
 	public, file := clientList(t)
@@ -72,32 +72,9 @@ func TestJoinSecure(t *testing.T) {
 	join := func(flags ...string) clusterView {
 		return decode[clusterView](t, must(t, slices.Concat([]string{"join", "--json", "--clients", file}, flags, files)...))
 	}
-	short, long := join("--dir", dir+"/r1"), join("--dir", dir+"/r2", "--secure", "--auth=client", "--no-replicas-submit")
+	short, long := join("--dir", dir+"/r1"), join("--dir", dir+"/r2", "--auth=client", "--no-replicas-submit")
 	if short.Digest != long.Digest || !short.Secure || !slices.Equal(short.Clients, []string{public}) {
 		t.Errorf("by default %+v, with the flags %+v", short, long)
-	}
-	must(t, "init", "--dir", dir+"/open", "--replicas-submit")
-	r := command("join", "--secure", "--dir", dir+"/r3", "--running", dir+"/open/cluster.toml")
-	if r.code != exitUsage || !strings.Contains(r.err, "can forge updates") {
-		t.Errorf("joining a cluster that is not secure: %+v", r)
-	}
-}
-
-func TestSecureRefusesContradictions(t *testing.T) {
-	t.Parallel()
-	lines := []string{"demo --auth replica", "bench --auth replica", "lab --auth replica", "bench --through socket"}
-	for _, name := range []string{"init", "join", "config import --address a"} {
-		for _, optOut := range []string{"--auth replica", "--clients any", "--replicas-submit"} {
-			lines = append(lines, name+" "+optOut)
-		}
-	}
-	for _, line := range lines {
-		dir := t.TempDir() + "/c"
-		r := command(append(strings.Fields(line), "--secure", "--dir", dir)...)
-		if r.code != exitUsage || !strings.Contains(r.err, "--secure") || !strings.Contains(r.err, "omit --") ||
-			exists(dir, "") {
-			t.Errorf("%s: %+v", line, r)
-		}
 	}
 }
 
@@ -106,7 +83,7 @@ func TestHelpShowsOnlyTheOptOuts(t *testing.T) {
 	for _, name := range []string{"init", "join", "config import", "demo", "bench", "lab"} {
 		help := must(t, append(strings.Fields(name), "--help")...)
 		creates := !slices.Contains([]string{"demo", "bench", "lab"}, name)
-		if strings.Contains(help, "--secure") || strings.Contains(help, "--[no-]replicas-submit") != creates {
+		if strings.Contains(help, "--[no-]replicas-submit") != creates {
 			t.Errorf("%s:\n%s", name, help)
 		}
 	}

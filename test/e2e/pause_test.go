@@ -60,7 +60,7 @@ func changePauses(b *testing.B, program string) (pauses []time.Duration) {
 	dir := filepath.Join(b.TempDir(), "c")
 	defer os.RemoveAll(dir)
 	base, err := ports.Reserve(8)
-	check(cmp.Or(err, run("init", "--secure", "--dir", dir, "--base-port", fmt.Sprint(base))))
+	check(cmp.Or(err, run("init", "--dir", dir, "--base-port", fmt.Sprint(base))))
 	var all []*proctest.Process
 	for i := 1; i <= 4; i++ {
 		file := filepath.Join(dir, fmt.Sprint("r", i), config.NodeFile)

@@ -8,7 +8,7 @@ import (
 )
 
 // Spire's master executes an update's content without looking at its sender, and signs nothing but transfer requests
-// with its server key. With --secure, one replica must therefore not be able to author an update.
+// with its server key. By default, one replica must therefore not be able to author an update.
 func TestOneServerKeyCannotAuthorACommand(t *testing.T) {
 	simulate(t, 1, 1, func(w *world) {
 		before := w.master(1).updates
