@@ -154,7 +154,7 @@ func (s *seat) State() operator.State {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	state := operator.State{Addresses: s.addresses,
-		Version: "1.1", Rules: s.rules, Executed: s.executed, Doing: s.doing, Leader: 1,
+		Version: "1.1", Rules: s.rules, Executed: s.executed, Doing: s.doing, Health: "ok", Leader: 1,
 		Connected: []int{1, 2, 3, 4}, Time: s.time}
 	if s.busy {
 		state.Ending = 5

@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/rpc/control"
+	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/transport"
 )
@@ -71,7 +72,8 @@ func (s *standIn) Watch(ctx context.Context, from uint64, emit func([]app.Record
 func (s *standIn) Status() (any, error) {
 	return prime.Status{
 		Replica: 3, State: "running", Excluded: "it contradicted itself",
-		View: 1, Leader: 1, Epoch: 1, Ordinal: 12, Delivered: 40,
+		Health: monitor.Health{Condition: monitor.OK},
+		View:   1, Leader: 1, Epoch: 1, Ordinal: 12, Delivered: 40,
 		StreamDigest: strings.Repeat("ab", 32),
 		Connected:    3, Blacklist: []int{2},
 		Application: node.Application{Ordinal: 9, MissedFrom: 10, DifferAt: s.differ, DifferClients: 2},

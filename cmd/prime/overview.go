@@ -73,7 +73,7 @@ type standing struct {
 	Troubles  []prime.Trouble `json:"troubles"`          // what it lacks of the machine around it; never nil
 	Status    json.RawMessage `json:"status,omitempty"`  // everything that it says in its folder
 
-	Health monitor.Condition `json:"health,omitempty"` // empty if it does not respond, or is of release 4 or earlier
+	Health monitor.Condition `json:"health,omitempty"` // empty if it does not respond
 
 	otherKey bool     // another key answers at its address
 	notes    []string // what else is wrong, for people
@@ -270,13 +270,9 @@ func (o *overview) mayFail() int {
 	spare := -o.Quorum
 	for i := range o.Replicas {
 		s := &o.Replicas[i]
-		c := s.Health
-		if c == "" && s.State != "" {
-			c = node.StateCondition(s.word())
-		}
 		isMember := s.Answers && s.Replica != 0 && s.mismatch == ""
 		keepsUp := s.Connected >= o.Quorum && s.Behind == 0
-		if isMember && keepsUp && !c.Down() && c != monitor.Stalled {
+		if isMember && keepsUp && !s.Health.Down() && s.Health != monitor.Stalled {
 			spare++
 		}
 	}
@@ -373,9 +369,7 @@ func (s *standing) read(text json.RawMessage) (*prime.Status, error) {
 	if target := said.CatchUp.Target; target > said.Executed+uint64(said.Ages.BehindOrdinals) {
 		s.Behind = target - said.Executed
 	}
-	if said.Updates.Times != nil { // earlier releases do not say it
-		s.PerS, s.MeanMS, s.CallMS = &said.Updates.PerS, said.Updates.MeanMS, said.Updates.Calls.MeanMS
-	}
+	s.PerS, s.MeanMS, s.CallMS = &said.Updates.PerS, said.Updates.MeanMS, said.Updates.Calls.MeanMS
 	s.Troubles, s.votes = append(s.Troubles, said.Troubles...), said.Votes
 	s.Health, s.notes = said.Health.Condition, append(said.Work.Assess().Reasons, wrongs(&said)...)
 	return &said, nil

@@ -59,7 +59,7 @@ func (s *standing) name() string {
 // word is the state without its details.
 func (s *standing) word() string {
 	word, _, _ := strings.Cut(s.State, ":")
-	return cmp.Or(figures.Printable(word), "answers") // release 2 does not tell others what it does
+	return figures.Printable(word)
 }
 
 // cells are the replica's row in a table of so many members.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -96,7 +95,6 @@ func (c *statusCmd) show(g *globals) (problems []string, err error) {
 		return nil, g.printJSON(text)
 	}
 	err = printStatus(g.out, s)
-	// A replica of an earlier release does not report the warning.
 	if cluster, unread := newestCopy(c.Dir); unread == nil && !slices.ContainsFunc(s.Troubles, isForgery) {
 		printForgery(g.out, cluster, c.Dir)
 	}
@@ -199,19 +197,15 @@ func boundText(s *prime.Status) string {
 	if u.BoundMS == nil {
 		return "not known yet"
 	}
-	text := fmt.Sprintf("%.0f ms per update", *u.BoundMS)
-	if u.ViewChangeMS > 0 { // earlier releases do not report the terms
-		text += fmt.Sprintf("; a view change adds %.0f ms, a restart %.0f ms, an epoch change %.0f ms",
-			u.ViewChangeMS, u.RestartMS, u.EpochChangeMS)
-	}
-	return text
+	return fmt.Sprintf("%.0f ms per update; a view change adds %.0f ms, a restart %.0f ms, an epoch change %.0f ms",
+		*u.BoundMS, u.ViewChangeMS, u.RestartMS, u.EpochChangeMS)
 }
 
 // logText is what the replica would remember if it were killed now.
 func logText(s *prime.Status) string {
 	l := &s.Storage
 	if l.MaxBytes == 0 {
-		return l.Mode + ": " + cmp.Or(l.Without, "none") // release 2 does not say why
+		return l.Mode + ": " + l.Without
 	}
 	text := fmt.Sprintf("%s, %s of %s", l.Mode, bytesText(int(l.LogBytes)), bytesText(int(l.MaxBytes)))
 	if b := l.Start; b != nil {
@@ -266,11 +260,8 @@ func differText(s *prime.Status) string {
 
 // printApplication shows how far the application is, what is wrong with it, and with which backup it began.
 func printApplication(row func(name, format string, args ...any), s *prime.Status) {
-	text := fmt.Sprintf("at ordinal %d, %s behind", s.Application.Ordinal, bytesText(s.Application.BacklogBytes))
-	if s.Application.Phase != "" { // a replica of an earlier release reports none
-		text += "; " + monitor.PhaseText(&s.Application)
-	}
-	row("application", "%s", text)
+	row("application", "at ordinal %d, %s behind; %s", s.Application.Ordinal, bytesText(s.Application.BacklogBytes),
+		monitor.PhaseText(&s.Application))
 	if s.Application.MissedFrom > 0 {
 		row("", "MISSED everything from ordinal %d on", s.Application.MissedFrom)
 	}
@@ -288,11 +279,9 @@ func printStatus(out io.Writer, s *prime.Status) error {
 	row := func(name, format string, args ...any) { fmt.Fprintf(w, "%s\t%s\n", name, fmt.Sprintf(format, args...)) }
 	row("replica", "r%d, %s, up %s in this epoch%s", s.Replica, s.State,
 		time.Duration(s.UptimeS*float64(time.Second)).Round(time.Second), running.ExcludedText(s))
-	if h := &s.Health; h.Condition != "" { // earlier releases do not report it
-		row("health", "%s; %s", h.Condition, monitor.MayFailText(h.MayFail))
-		for _, reason := range h.Reasons {
-			row("", "%s", reason)
-		}
+	row("health", "%s; %s", s.Health.Condition, monitor.MayFailText(s.Health.MayFail))
+	for _, reason := range s.Health.Reasons {
+		row("", "%s", reason)
 	}
 	if len(s.NonVotingPeers) > 0 {
 		row("not voting", "%s", strings.Join(figures.Replicas(s.NonVotingPeers), " "))

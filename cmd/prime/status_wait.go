@@ -116,11 +116,11 @@ func (o *overview) problems() (problems []string) {
 // problem says why a replica is not healthy; it is empty if the replica is.
 func (s *standing) problem() string {
 	switch {
-	case !s.Answers, s.State != "" && s.word() != node.StateRunning: // release 2 reports no state to other machines
+	case !s.Answers, s.word() != node.StateRunning:
 		return "is " + s.word()
 	case s.mismatch != "":
 		return s.mismatch
-	case s.Health != "" && s.Health != monitor.OK:
+	case s.Health != monitor.OK:
 		return "is " + figures.Printable(string(s.Health))
 	case s.Behind > 0:
 		return fmt.Sprintf("is %d ordinals behind", s.Behind)

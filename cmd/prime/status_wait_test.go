@@ -100,7 +100,6 @@ func TestClusterProblems(t *testing.T) {
 		want   string
 	}{
 		{func(*standing) {}, ""},
-		{func(s *standing) { s.Health = "" }, ""},                      // an earlier release
 		{func(s *standing) { *s = standing{State: stateStopped} }, ""}, // a removed replica
 		{func(s *standing) { s.Answers, s.State = false, stateAway }, "r2 is away"},
 		{func(s *standing) { s.State, s.Health = "renewing: waits for r3", "" }, "r2 is renewing"},

@@ -98,9 +98,6 @@ func TestMovedMemberIsSavedWithAnnouncedAddress(t *testing.T) {
 					t.Errorf("%s, %v: the current address is %s, want %s", name, step.network, got, step.current)
 				}
 				text := b.Rewrite(next.Encode())
-				if _, err := config.ParseSigned("saved", text); err != nil {
-					t.Errorf("1.8.0 cannot read the file: %v", err)
-				}
 				b = parse(t, text)
 			}
 		})

@@ -46,7 +46,7 @@ func (b *Book) Rewrite(text []byte) []byte {
 			continue
 		}
 		setting := fmt.Sprintf("\nclients = %q\nlocal_clients = %q\n", e.ClientAddress, e.own)
-		if e.state == displaced { // no setting, because parties without forwarding get it too, and 1.8.0 must read it
+		if e.state == displaced { // no setting, because parties without forwarding get it too
 			setting = fmt.Sprintf("\nclients = %q # replicas need %[1]q; also try %q\n", e.ClientAddress, e.own)
 		}
 		text = bytes.Replace(text, fmt.Appendf(nil, "\nclients = %q\n", r.ClientAddress), []byte(setting), 1)

@@ -125,8 +125,6 @@ func (j judge) problem(id int, s Answer, faulty bool) string {
 		return s.Err.Error()
 	case !j.current(s):
 		return fmt.Sprintf("it is in epoch %d, and the cluster in epoch %d", s.Epoch, j.Epoch)
-	case s.Doing == "":
-		return "its version is too old to report its status: upgrade it"
 	case s.Doing != running:
 		return "it is " + s.Doing
 	case s.Executed < reached && reached-s.Executed > uint64(j.Limits.OrdinalWindow):

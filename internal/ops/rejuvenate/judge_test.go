@@ -12,7 +12,6 @@ func TestProblems(t *testing.T) {
 	for says, wrong := range map[string]func(w *world){
 		"connection refused": func(w *world) { w.said[2].Err = errAway },
 		"it is joining":      func(w *world) { w.said[2].Doing = "joining" },
-		"too old":            func(w *world) { w.said[2].Doing = "" },
 		"in epoch 9":         func(w *world) { w.said[2].Epoch = 9 },
 		"3000 ordinals":      func(w *world) { w.said[2].Executed = 2000 },
 		"proof that it is faulty": func(w *world) {

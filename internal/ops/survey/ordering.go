@@ -95,7 +95,7 @@ func reportStall(ctx context.Context, c config.Cluster) bool {
 func orders(condition string) bool { return condition == "ok" || condition == "busy" }
 
 // MissingQuorum returns an error that matches ErrUnavailable unless f+1 replicas say that they can order. That needs no
-// connection to a quorum. A replica that does not report its condition counts as able.
+// connection to a quorum.
 //
 // Replicas notice an outage only after some seconds. A caller that will not ask again passes once, and then needs
 // responses from a quorum too.
@@ -105,7 +105,7 @@ func (c *Running) MissingQuorum(once bool) error {
 		if m.Err == nil {
 			responding++
 		}
-		if m.Err == nil && (m.State.Health == "" || orders(m.State.Health)) {
+		if m.Err == nil && orders(m.State.Health) {
 			able++
 		}
 	}
