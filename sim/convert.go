@@ -24,6 +24,6 @@ func reportOf(r world.Report) Report {
 		Drops: r.Drops, Reborn: r.Reborn, Views: r.Views, Rebound: r.Rebound, Refused: r.Refused, Away: r.Away,
 		Back: r.Back, BackMost: r.BackMost, CaughtUp: r.CaughtUp, Checkpoints: r.Checkpoints,
 		Transfers: r.Transfers, Stable: r.Stable, Repair: Repair(r.Repair), Forged: r.Forged, Hash: r.Hash,
-		Accepted: r.Accepted, Judged: r.Judged,
+		Accepted: r.Accepted, Judged: r.Judged, Default: r.Default,
 	}
 }

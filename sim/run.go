@@ -13,7 +13,8 @@ import (
 
 // Options configure [Run]. The zero value of every field is valid.
 type Options struct {
-	// Seed determines the size of the cluster, the network, the faults, the attackers and the workload.
+	// Seed determines the size of the cluster, the network, the faults, the attackers and the workload. Under the newest
+	// rules, the cluster has the default configuration, unless the seed is a multiple of five or Mixed is set.
 	Seed uint64
 	// App creates the application of a correct replica, whose ID is 1 to n. It is called again when the replica
 	// restarts. If App is nil, the simulator uses a built-in application.
@@ -28,7 +29,7 @@ type Options struct {
 	// Threshold creates real key shares for the runs whose view changes use threshold signatures. It takes effect only
 	// with RealSignatures. If it is nil, checksums stand in for threshold signatures.
 	Threshold Shares
-	// Disks makes the correct replicas durable. During the fault phase some or all of them crash and restart at
+	// Disks makes the correct replicas durable for every seed. In the fault phase some or all of them restart at
 	// arbitrary points: processes are killed, machines lose power, writes are torn and disks fill up.
 	Disks bool
 	// Mixed selects the local settings of each replica separately: durable or ephemeral storage, timers, queue sizes
@@ -79,6 +80,7 @@ type Report struct {
 	Seed      uint64
 	World     string     // description of the cluster and its attackers, for people
 	Violation *Violation // the first failed check, or nil
+	Default   bool       // the cluster had the newest rules, listed clients that sign, and durable replicas
 	Converged bool       // the replicas were required to converge and to meet the latency bound, and did
 
 	// Accepted is the number of updates that correct replicas accepted in the whole run. Judged is the number of those

@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/primebft/prime/internal/proto/feature"
 )
 
 var reseed = flag.Int("reseed", 0, "replace each regression seed that misses its bug, trying this many seeds")
@@ -38,7 +36,7 @@ func TestRegressionSeedsFindTheirBugs(t *testing.T) {
 				t.Fatalf("%s: the line seed: must end with a number: %v", m.path, err)
 			}
 			run := func(m mutant, from, to int) string {
-				m.flags = strings.Fields(fmt.Sprintf("-rules %d %s -from %d -to %d", feature.Newest, flags, from, to))
+				m.flags = strings.Fields(fmt.Sprintf("%s -from %d -to %d", flags, from, to))
 				return hunt(t, builds.program(t, m, huntPackage), m)
 			}
 			found := run(m, seed, seed)

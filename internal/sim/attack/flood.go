@@ -32,6 +32,9 @@ func (h *Host) junk() wire.Message {
 	switch h.Rand.IntN(8) {
 	case 0:
 		u := wire.Update{Client: wire.ClientID(h.digest()), Seq: ahead, Payload: []byte("flood")}
+		if u.Client[0]%2 == 0 {
+			u = wire.Update{} // a transfer point, which is valid even if clients must be listed and sign
+		}
 		return &wire.PreorderRequest{Seq: ahead, Updates: []wire.Update{u}}
 	case 1:
 		ack := &wire.PreorderAck{Incarnations: vote.Incarnations}

@@ -3,6 +3,7 @@ package driver
 import (
 	"crypto/ed25519"
 	"fmt"
+	"slices"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
@@ -60,6 +61,14 @@ func (s Setup) RunBy(program *rules.Rules) *Setup {
 func (s *Setup) Accepts(from group.ID, env *wire.Envelope) bool {
 	got, err := s.Wire.Decode(env.Raw)
 	return err == nil && sign.MayBring(from, got) && s.Verifier.Verify(got) == nil
+}
+
+// Signed returns an update with its client's signature, if the cluster needs one. The scheme must be kernel.Checksum.
+func (s *Setup) Signed(u wire.Update) wire.Update {
+	if s.Wire.SignedUpdates {
+		sign.SignUpdate(s.Scheme, slices.Concat(u.Client[:], u.Client[:]), s.Cluster.ID, &u)
+	}
+	return u
 }
 
 // NewCluster returns the configuration of a cluster that never changes, and the private keys of its replicas. Unless

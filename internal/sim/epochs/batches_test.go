@@ -94,7 +94,8 @@ func TestSignedBatches(t *testing.T) {
 	members, epochs, starts := 0, 0, 0
 	for seed := uint64(1); seed <= *batchSeeds; seed++ {
 		p := drawPlan(seed)
-		p.first.Auth, p.first.Rules, p.first.F, p.first.K, p.byzantine = config.AuthClient, config.NewestRules, 1, 0, 1
+		p.first.Rules, p.first.F, p.first.K, p.byzantine = config.NewestRules, 1, 0, 1
+		p.first.Secure(append(clientKeys(), correctClient, byzantineClient)...)
 		p.changes, p.stableAt, p.pause = 1, clock.Instant(400*time.Millisecond), 100*time.Millisecond
 		p.attacks = []string{"alter-batches", []string{"agree", "hide", "equivocate", "replay"}[seed%4]}
 		s := newSimulation(&Options{Seed: seed}, p)

@@ -9,6 +9,24 @@ import (
 	"github.com/primebft/prime/internal/sim/kernel"
 )
 
+// Numbers of the clients, for kernel.ClientID. The regular clients come first.
+const (
+	forgingClient = 1000 // submits invalid reconfiguration certificates
+	probeClients  = 2000 // plus the number of a machine
+)
+
+// clientKeys returns the keys of all clients of a run.
+func clientKeys() [][32]byte {
+	keys := [][32]byte{kernel.ClientID(forgingClient)}
+	for i := range len(clients{}.all) {
+		keys = append(keys, kernel.ClientID(i))
+	}
+	for i := range maxMachines {
+		keys = append(keys, kernel.ClientID(probeClients+1+i))
+	}
+	return keys
+}
+
 // clients each have a few updates in flight, and retry them at other replicas until they are executed.
 type clients struct {
 	all  [3]client

@@ -30,13 +30,15 @@ type order struct {
 	replica *replica // that has it; nil: none
 }
 
+const loadClients = 20
+
 func (l *load) submit() {
 	// A period that divides the replicas' own would meet their commits always, or never, by chance of phase.
 	l.sim.After(10300*time.Microsecond, l.submit)
 	sites := l.sim.newest.machines
 	l.last++
-	u := wire.Update{Client: kernel.ClientID(int(l.last % 20)), Seq: uint64(kernel.Calendar)/1000 + l.last/20,
-		Payload: make([]byte, 100)}
+	u := wire.Update{Client: kernel.ClientID(int(l.last % loadClients)),
+		Seq: uint64(kernel.Calendar)/1000 + l.last/loadClients, Payload: make([]byte, 100)}
 	o := &order{update: u, to: sites[int(l.last)%len(sites)]}
 	key := check.UpdateKey{Client: u.Client, Seq: u.Seq}
 	l.open[key] = o
@@ -67,6 +69,9 @@ func cost(t *testing.T, duration time.Duration, victim group.ID) (p99, most time
 	p.stableAt, p.changes, p.byzantine, p.scripted = 0, 0, 0, true
 	d := config.DefaultLimits()
 	p.first.F, p.first.K, p.first.Rules = 1, 1, config.NewestRules
+	for i := range loadClients {
+		p.first.Secure(kernel.ClientID(i))
+	}
 	c := &p.first.Limits
 	c.OrdinalWindow, c.History, c.CheckpointOrdinals = d.OrdinalWindow, d.History, 1000
 	s := newSimulation(&Options{Seed: 1}, p)

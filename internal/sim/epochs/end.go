@@ -80,7 +80,7 @@ func (r *replica) fill() {
 
 // submitOwn submits an update in the name of the machine.
 func (m *machine) submitOwn(s *simulation, payload []byte) {
-	u := wire.Update{Client: m.client(), Seq: m.nextSeq(), Payload: payload}
+	u := wire.Update{Client: m.identity(), Seq: m.nextSeq(), Payload: payload}
 	if m.inFlight = append(m.inFlight, u); len(m.inFlight) > 8 {
 		m.inFlight = m.inFlight[1:]
 	}
@@ -99,6 +99,9 @@ func (m *machine) submit(batch ...wire.Update) {
 	if e := r.epoch; e.Wire.SignedUpdates {
 		batch = slices.Clone(batch)
 		key := slices.Repeat(batch[0].Client[:], 2) // kernel.Checksum uses only the public half
+		if batch[0].Client == m.identity() {
+			key = m.keyIn(e)
+		}
 		sign.SignBatch(e.Scheme, key, e.Cluster.ID, batch)
 	}
 	r.Give(core.Input{Submit: batch})

@@ -2,7 +2,6 @@ package epochs
 
 import (
 	"crypto/ed25519"
-	"encoding/binary"
 	"fmt"
 	"maps"
 	"math"
@@ -240,16 +239,6 @@ func (m *machine) after(epoch uint32) *epoch {
 func (m *machine) nextSeq() uint64 {
 	m.seq = max(m.seq+1, uint64(m.Calendar())/1000)
 	return m.seq
-}
-
-// client returns the client of the machine's own updates.
-func (m *machine) client() (id wire.ClientID) {
-	if m.sim.mixture != nil {
-		return m.identity()
-	}
-	binary.LittleEndian.PutUint64(id[:], uint64(m.Number))
-	copy(id[8:], "the session of a replica")
-	return id
 }
 
 // describe is Status with the state of the check for lost state.

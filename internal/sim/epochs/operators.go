@@ -174,7 +174,7 @@ func (s *simulation) forgeCertificate() {
 			Until: next.document.Change.Until, Votes: votes}.Payload()
 	}
 	s.operators.forged = max(s.operators.forged+1, uint64(s.Calendar())/1000)
-	u := wire.Update{Client: kernel.ClientID(1000), Seq: s.operators.forged, Payload: payload}
+	u := wire.Update{Client: kernel.ClientID(forgingClient), Seq: s.operators.forged, Payload: payload}
 	m.submit(u)
 }
 

@@ -55,7 +55,7 @@ func (c *checker) probeAll() bool {
 
 // sendProbe registers an update that tests the machine's replica, and submits it.
 func (m *machine) sendProbe(register func(check.UpdateKey)) {
-	u := wire.Update{Client: kernel.ClientID(2000 + int(m.Number)), Seq: uint64(m.sim.Calendar()) / 1000,
+	u := wire.Update{Client: kernel.ClientID(probeClients + int(m.Number)), Seq: uint64(m.sim.Calendar()) / 1000,
 		Payload: []byte("works")}
 	register(check.KeyOf(&u))
 	m.sim.report.Accepted++

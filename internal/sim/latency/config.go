@@ -3,12 +3,9 @@ package latency
 import (
 	"cmp"
 	"crypto/ed25519"
-	"slices"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/capacity"
-	"github.com/primebft/prime/internal/crypto/sign"
-	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/attack/shape"
 	"github.com/primebft/prime/internal/sim/driver"
 	"github.com/primebft/prime/internal/sim/kernel"
@@ -27,13 +24,13 @@ const (
 // uplink and load to those that prime config check reports for that cluster.
 func (p *plan) newCluster() (config.Cluster, []ed25519.PrivateKey) {
 	c, keys := driver.NewCluster(p.group, config.NewestRules, p.node.Preset.Limits(p.group.N()), false)
-	if p.load == lightLoad {
-		return c, keys
-	}
 	for id := range p.group.All().All() {
 		if p.secure {
 			c.Secure(kernel.ClientID(id.Index()), shape.Client(id))
 		}
+	}
+	if p.load == lightLoad {
+		return c, keys
 	}
 	p.links.Uplink = cmp.Or(p.links.Uplink, p.links.Link.Rate) // one interface carries the traffic to all peers
 	uplink := capacity.Required(c)
@@ -44,11 +41,4 @@ func (p *plan) newCluster() (config.Cluster, []ed25519.PrivateKey) {
 	p.links.Uplink.Bits = 8 * int64(uplink)
 	p.setLoad(capacity.UnderAttack(c, uplink), c.Limits.UpdateBytes)
 	return c, keys
-}
-
-// signUpdate adds the client's signature if the cluster needs one.
-func (r *run) signUpdate(u *wire.Update) {
-	if r.plan.secure {
-		sign.SignUpdate(r.epoch.Scheme, slices.Concat(u.Client[:], u.Client[:]), r.epoch.Cluster.ID, u)
-	}
 }

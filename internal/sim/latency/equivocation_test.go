@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/attack/shape"
 	"github.com/primebft/prime/internal/sim/simtest"
 )
 
@@ -44,8 +45,9 @@ func (e *equivocator) Step(now clock.Instant, in core.Input, out *effect.Output)
 		if m, ok := msg.(*wire.PrePrepare); ok && out.Sends[i].To.Has(e.victim) &&
 			now >= e.from.Add(500*time.Millisecond) {
 			other := *m
+			u := e.self.run.epoch.Signed(wire.Update{Client: shape.Client(e.self.ID), Seq: 1, Payload: make([]byte, 3<<10)})
 			other.Offers = []*wire.Envelope{e.sign(&wire.PreorderRequest{Seq: 1 << 20, NotBefore: 1,
-				Updates: []wire.Update{{Client: wire.ClientID{1}, Seq: 1, Payload: make([]byte, 3<<10)}}})}
+				Updates: []wire.Update{u}})}
 			out.Sends[i].To, extra = out.Sends[i].To.Minus(victim), append(extra, &other)
 		}
 	}

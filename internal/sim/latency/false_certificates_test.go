@@ -29,7 +29,9 @@ func TestFalseCertificatesStayWithinTheBound(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r, err := newRun(Options{Seed: 3, Length: 5 * time.Second, Strategy: strategy}) // lan, n = 4, r4 is Byzantine
+			p := newPlan(3, 5*time.Second) // lan, n = 4, r4 is Byzantine
+			p.secure = false               // the cost of client signatures would hide that of the certificates
+			r, err := p.newRun(Options{Seed: 3, Strategy: strategy})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
@@ -26,7 +27,7 @@ func prepare(t *testing.T, seed uint64, length time.Duration, strategy string) *
 	return r
 }
 
-// TestSmallInstance is a small part of make latency: both presets and roles, all sizes, and each kind of outage.
+// TestSmallInstance is a small part of make latency: all presets, roles and sizes, and each kind of outage.
 func TestSmallInstance(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
@@ -34,7 +35,7 @@ func TestSmallInstance(t *testing.T) {
 	for _, o := range []Options{
 		{Seed: 2, Length: time.Minute}, {Seed: 4}, {Seed: 9, Length: 20 * time.Second},
 		{Seed: 18, Length: 30 * time.Second}, {Seed: 25, Length: 30 * time.Second},
-		{Seed: 43, Length: 11 * time.Second, Strategy: shape.Strategy{}},
+		{Seed: 43, Length: 11 * time.Second, Strategy: shape.Strategy{}}, {Seed: 102, Length: 3 * time.Second},
 	} {
 		r, err := Run(t.Context(), o)
 		if err != nil || r.Violation != "" {
@@ -63,8 +64,8 @@ func TestFoundStrategies(t *testing.T) {
 		{"sustained_proposals", 2, 30 * time.Second, "propose,time=1.875ms,count=160,size=262144"},
 		{"repeated_recalls", 1, 16 * time.Second,
 			"ignore,kinds=PRE-PREPARE,from=5s repeat,kinds=RECALL,time=200us,count=100000"},
-		{"tiny_updates", 3, 2 * time.Second, "request,time=700us,count=128,size=1024,updates=1024"},
-		{"tiny_signed_updates", 87, 2 * time.Second, "request,time=700us,count=128,size=1024,updates=1024"},
+		{"tiny_updates", 3 + 3*cycle, 2 * time.Second, "request,time=700us,count=128,size=1024,updates=1024"},
+		{"tiny_signed_updates", 63, 2 * time.Second, "request,time=700us,count=128,size=1024,updates=1024"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := prepare(t, c.seed, c.length, c.strategy)
@@ -79,7 +80,8 @@ func TestFoundStrategies(t *testing.T) {
 func TestSignatureFloodOnOneCore(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
-	r := prepare(t, 87, 2*time.Second, "request,time=12ms,count=128,size=1024,updates=1024")
+	r := prepare(t, 63, 2*time.Second, "request,time=12ms,count=128,size=1024,updates=1024")
+	r.plan.slow = 0 // all replicas
 	expectBound(t, r)
 	for id := range r.plan.correct().All() {
 		p := r.replicas[id.Index()].CPU
@@ -136,18 +138,30 @@ func TestViewChangeTerm(t *testing.T) {
 	}
 }
 
-// TestPlans: 144 seeds cover all combinations, and every recovery time ends while there is still load to judge.
+// TestPlans: one cycle of seeds covers all combinations with each preset, mostly in the default configuration, and
+// every recovery time ends while there is still load to judge.
 func TestPlans(t *testing.T) {
 	t.Parallel()
-	seen := map[string]bool{}
+	seen, defaults := map[string]bool{}, map[config.Preset]int{}
 	for seed := range uint64(192) {
 		r := prepare(t, seed+1, 0, "none")
-		if seen[r.plan.String()] = true; r.checker.recovered >= clock.Instant(r.plan.length) {
+		if seed < cycle {
+			seen[strings.TrimSuffix(r.plan.String(), ", secure")] = true
+			if r.report.Default {
+				defaults[r.report.Preset]++
+			}
+		}
+		if r.checker.recovered >= clock.Instant(r.plan.length) {
 			t.Errorf("seed %d: recovery ends at %v of %v", seed+1, rounded(r.checker.recovered), r.plan.length)
 		}
 	}
-	if len(seen) != 144 {
-		t.Errorf("%d combinations, want 144", len(seen))
+	if len(seen) != cycle {
+		t.Errorf("%d combinations, want %d", len(seen), cycle)
+	}
+	for _, preset := range config.Presets() {
+		if want := cycle / len(config.Presets()) * 2 / 3; defaults[preset] < want {
+			t.Errorf("%d seeds have the default configuration with %s, want at least %d", defaults[preset], preset, want)
+		}
 	}
 }
 

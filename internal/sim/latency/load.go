@@ -76,7 +76,7 @@ func (s *replica) submit(count int, payload []byte) {
 	updates := make([]wire.Update, count)
 	for i := range updates {
 		updates[i] = wire.Update{Client: kernel.ClientID(s.ID.Index()), Seq: s.run.checker.accept(s.ID), Payload: payload}
-		s.run.signUpdate(&updates[i])
+		updates[i] = s.run.epoch.Signed(updates[i])
 	}
 	if s.run.plan.secure { // the client port verifies the signatures
 		s.CPU.Charge(time.Duration(count) * s.CPU.Costs.Verify)

@@ -22,7 +22,7 @@ func TestDroppedMessagesDoNotOutrunTheRatesOnDisk(t *testing.T) {
 	r.repeat(1, r.Now.Add(length), func() time.Duration {
 		bad := r.replicas[3]
 		if junk == nil {
-			u := wire.Update{Client: wire.ClientID{0xff}, Seq: 1, Payload: make([]byte, r.epoch.Wire.UpdateBytes)}
+			u := r.epoch.Signed(wire.Update{Client: shape.Client(4), Seq: 1, Payload: make([]byte, r.epoch.Wire.UpdateBytes)})
 			junk = bad.Sign([]effect.Send{{Msg: &wire.PreorderRequest{Seq: 1 << 30, Updates: []wire.Update{u}}}})[0]
 		}
 		r.Network.Send(bad.Replica, r.Machines[1], wire.Bounded, junk)

@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/attack/shape"
 	"github.com/primebft/prime/internal/sim/cluster"
+	"github.com/primebft/prime/internal/sim/driver"
 	"github.com/primebft/prime/internal/sim/kernel"
 )
 
@@ -48,6 +49,13 @@ func lanSite() site {
 		small: 4 * time.Millisecond, large: 250 * time.Millisecond, burst: 4, stateBytes: 4 << 20}
 }
 
+// localSite has the links and the load of lanSite. The replicas do not compete for CPUs, as they would on one machine.
+func localSite(replicas int) site {
+	s := lanSite()
+	s.node, _ = config.PresetLocal.NodeFor(replicas)
+	return s
+}
+
 // wanSite has bursts of one update, because a correct replica of this preset puts no more into a request.
 func wanSite() site {
 	links, _ := wan.Preset("us-wide")
@@ -68,7 +76,7 @@ const (
 	noOutage   outageKind = iota
 	restart               // an orderly shutdown
 	powerLoss             // unsynced writes are lost, and the replica abstains afterwards
-	longOutage            // like restart; with the preset lan, the others meanwhile execute more than their history
+	longOutage            // like restart; the others may meanwhile execute more than their history (see exhausts)
 	outageKinds
 )
 
@@ -85,13 +93,28 @@ const (
 	replicaStream // plus the replica's number
 )
 
-// newPlan counts through the adversary's roles, the presets and the sizes in every 12 seeds. The first 48 seeds combine
-// these with each outage at a light load. The next 48 combine them with each published load, and the 48 after those add
-// an outage to that. A length of 0 selects the default.
+// cycle is the number of seeds that cover all combinations of preset, size, the adversary's role and scenario.
+const cycle = 144
+
+// selectCluster returns a seed's site and group, and its scenario. Scenarios 0 to 3 are the kinds of outage at a light
+// load, 4 and 5 are the published loads, and 6 and 7 add an outage to those. The first 96 seeds of a cycle alternate
+// between the presets wan and lan, and the others have the preset local.
+func selectCluster(seed uint64) (s site, g group.Group, scenario uint64) {
+	groups := [...]group.Group{group.MustNew(1, 0), group.MustNew(1, 1), group.MustNew(2, 0)}
+	i := (seed - 1) % cycle / 2 // both roles have the same cluster
+	if i < 48 {
+		return [...]func() site{wanSite, lanSite}[i%2](), groups[i/2%3], i / 6
+	}
+	g = groups[i%3]
+	return localSite(g.N()), g, (i - 48) / 3
+}
+
+// newPlan returns the plan of a seed. The adversary leads the first views if the seed is even. A length of 0 selects
+// the default.
 func newPlan(seed uint64, length time.Duration) *plan {
 	i, rng := seed-1, cluster.Stream(seed, planStream)
-	p := &plan{site: [...]func() site{wanSite, lanSite}[i/2%2](),
-		group: [...]group.Group{group.MustNew(1, 0), group.MustNew(1, 1), group.MustNew(2, 0)}[i/4%3]}
+	site, g, scenario := selectCluster(seed)
+	p := &plan{site: site, group: g, secure: driver.DefaultSeed(seed)}
 	for j := range p.group.F() {
 		p.byzantine = p.byzantine.With([...]group.ID{group.ID(p.group.N() - j), p.group.Leader(uint64(j) + 1)}[i%2])
 	}
@@ -99,10 +122,10 @@ func newPlan(seed uint64, length time.Duration) *plan {
 	p.slow = kernel.Choose(rng, 0, kernel.Choose(rng, correct...))
 	p.commit = kernel.Choose(rng, 200*time.Microsecond, time.Millisecond, 4*time.Millisecond)
 	p.snapshot = kernel.Choose(rng, 10*time.Millisecond, 100*time.Millisecond, 500*time.Millisecond)
-	p.load, p.payload, p.outage.kind = lightLoad, smallBytes, outageKind(i/12%uint64(outageKinds))
-	if part := i / 48 % 3; part > 0 {
-		p.load, p.secure = [...]loadKind{defaultRates, fittedRates}[i/12%2], i/24%2 == 1
-		p.outage.kind = [...]outageKind{noOutage, kernel.Choose(rng, restart, powerLoss)}[part-1]
+	p.load, p.payload, p.outage.kind = lightLoad, smallBytes, outageKind(scenario)
+	if scenario >= uint64(outageKinds) {
+		p.load = [...]loadKind{defaultRates, fittedRates}[scenario%2]
+		p.outage.kind = [...]outageKind{noOutage, kernel.Choose(rng, restart, powerLoss)}[scenario/2%2]
 		p.length, p.trial = p.length*3/10, p.trial/2 // a second of this load costs as much as many of the light one
 	}
 	if p.outage.kind == noOutage {
@@ -130,7 +153,7 @@ func (p *plan) leads() bool { return p.byzantine.Has(p.group.Leader(1)) }
 // exhausts reports whether the outage comes with a load that exceeds the history. Wide-area links would need most of a
 // run to carry that much.
 func (p *plan) exhausts() bool {
-	return p.outage.kind == longOutage && p.node.Preset == config.PresetLAN
+	return p.outage.kind == longOutage && p.node.Preset != config.PresetWAN
 }
 
 func (p *plan) String() string {

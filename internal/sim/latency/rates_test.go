@@ -16,23 +16,20 @@ const (
 )
 
 // TestRatesLeaveRoomForAnAttack runs the attacks that take most bandwidth at the published loads: with both kinds of
-// rates, and with and without the secure settings.
+// rates, and with every preset. Seeds that are multiples of five do not have the secure settings.
 func TestRatesLeaveRoomForAnAttack(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
 	for _, c := range []struct {
-		seed   uint64
+		seeds  []uint64
 		length time.Duration
 		attack string
 	}{
-		{49, 30 * time.Second, hide + "3"},
-		{57, 30 * time.Second, hide + "4+5 drop,kinds=RECON+PREPARE+COMMIT"},
-		{51, 2 * time.Second, inline},
+		{[]uint64{49, 61, 49 + 4*cycle}, 30 * time.Second, hide + "3"},
+		{[]uint64{57, 69, 69 + 4*cycle}, 30 * time.Second, hide + "4+5 drop,kinds=RECON+PREPARE+COMMIT"},
+		{[]uint64{51, 63, 51 + cycle, 121, 127}, 2 * time.Second, inline},
 	} {
-		for seed := c.seed; seed <= 96; seed += 12 {
-			if testing.Short() && seed != 85 {
-				continue
-			}
+		for _, seed := range c.seeds {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) { expectBound(t, prepare(t, seed, c.length, c.attack)) })
 		}
 	}

@@ -40,6 +40,7 @@ func (o Options) Replay() string {
 type Report struct {
 	Cluster   string // for people
 	Preset    config.Preset
+	Default   bool // the cluster has the default configuration
 	Replicas  int
 	Bound     time.Duration // within one view
 	Violation string        // empty if there is none; an exceeded bound takes precedence
@@ -118,7 +119,8 @@ func (p *plan) newRun(o Options) (r *run, err error) {
 		r.options.Strategy = p.drawStrategy(p.space(o.Seed, r.epoch.Wire))
 	}
 	r.checker = newChecker(r)
-	r.report = Report{Cluster: p.String(), Preset: p.node.Preset, Replicas: p.group.N(), Bound: r.checker.inView}
+	r.report = Report{Cluster: p.String(), Preset: p.node.Preset, Replicas: p.group.N(), Bound: r.checker.inView,
+		Default: driver.IsDefault(c, true)}
 	for id := range p.group.All().All() {
 		if m := r.AddMachine(p.node, p.commit, p.snapshot, replicaStream); p.byzantine.Has(id) {
 			m.Attacks = []string{} // it follows the strategy instead

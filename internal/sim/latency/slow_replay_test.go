@@ -26,7 +26,9 @@ func TestDroppedOffersDoNotSlowTheReplay(t *testing.T) {
 		return time.Duration(u.Utime.Nano())
 	}
 	replay := func(certificates bool) (took time.Duration) {
-		r, err := newRun(Options{Seed: 13, Length: 4 * time.Second, Strategy: shape.Strategy{}}) // wan, n = 4, a restart
+		p := newPlan(13, 4*time.Second) // wan, n = 4, a restart
+		p.secure = false                // like the cluster that replaces it below
+		r, err := p.newRun(Options{Seed: 13, Strategy: shape.Strategy{}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -93,6 +93,7 @@ func (x *plain) load(long, interval time.Duration) {
 	for end := x.Now.Add(long); x.Now < end; {
 		x.seq++
 		u := []wire.Update{{Client: kernel.ClientID(100), Seq: x.seq, Payload: []byte("update")}}
+		u[0] = x.epoch.Signed(u[0])
 		x.waiting = append(x.waiting, plainUpdate{check.UpdateKey{Client: u[0].Client, Seq: x.seq}, x.Now})
 		r.submit(u...)
 		over := false
@@ -124,8 +125,8 @@ func (x *plain) String() string {
 }
 
 // fullRequest has 256 KiB of copies of one update, so the application sees at most one of them.
-func fullRequest(seq uint64) *wire.PreorderRequest {
-	u := wire.Update{Client: kernel.ClientID(101), Seq: 1, Payload: make([]byte, 64<<10)}
+func (x *plain) fullRequest(seq uint64) *wire.PreorderRequest {
+	u := x.epoch.Signed(wire.Update{Client: kernel.ClientID(101), Seq: 1, Payload: make([]byte, 64<<10)})
 	return &wire.PreorderRequest{Seq: seq, Updates: slices.Repeat([]wire.Update{u}, 4)}
 }
 
@@ -150,7 +151,7 @@ func (x *plain) outage() {
 			break
 		}
 		if *fullHistory {
-			x.say(fullRequest(seq))
+			x.say(x.fullRequest(seq))
 		}
 		x.load(5*time.Millisecond, 5*time.Millisecond)
 	}

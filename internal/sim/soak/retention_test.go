@@ -53,6 +53,7 @@ func TestRecordsDoNotRetainProposals(t *testing.T) {
 	for i, first := uint64(0), x.calendar(); i < 300; i++ {
 		useful := wire.Update{Client: kernel.ClientID(101), Seq: first + i, Payload: make([]byte, 16<<10)}
 		again := wire.Update{Client: useful.Client, Seq: useful.Seq, Payload: make([]byte, 54<<10)}
+		useful, again = x.epoch.Signed(useful), x.epoch.Signed(again)
 		for _, m := range []*wire.PreorderRequest{
 			{Seq: 2*i + 2, NotBefore: kernel.Calendar, Updates: slices.Repeat([]wire.Update{again}, 2)},
 			{Seq: 2*i + 1, NotBefore: kernel.Calendar, Updates: []wire.Update{useful}},

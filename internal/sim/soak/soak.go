@@ -55,6 +55,7 @@ func (o Options) Replay() string {
 type Report struct {
 	Seed      uint64
 	Cluster   string           // description of the cluster and its faults, for people
+	Default   bool             // the cluster had the default configuration
 	Violation *check.Violation // the first failed check, or nil
 	Lasted    time.Duration    // length of the run
 	Ordinals  uint64           // ordinals executed
@@ -165,6 +166,9 @@ func Run(o Options) Report {
 
 func newSimulation(o *Options, p *plan) (*simulation, error) {
 	c, keys := driver.NewCluster(p.group, cmp.Or(o.Rules, rules.Newest), p.cluster, false)
+	if c.Rules == rules.Newest && driver.DefaultSeed(o.Seed) {
+		c.Secure(clientKeys()...)
+	}
 	setup, err := driver.NewSetup(c, p.scale, kernel.Checksum{}, nil)
 	if err != nil {
 		return nil, err
@@ -176,6 +180,7 @@ func newSimulation(o *Options, p *plan) (*simulation, error) {
 	s.Network = &cluster.PacketNetwork{Paths: kernel.NewNetwork(&p.net, p.group.N(), cluster.Stream(o.Seed, 13)),
 		Connections: true}
 	s.gauge, s.report = check.NewGauge(), Report{Seed: o.Seed, Cluster: p.String(), Bound: s.bound()}
+	s.report.Default = driver.IsDefault(c, true)
 	for id := range p.group.All().All() {
 		r := &replica{Machine: s.AddMachine(p.node, p.commit, p.snapshot, 300), sim: s,
 			pending: map[check.UpdateKey]*pendingUpdate{}}

@@ -35,12 +35,12 @@ func TestLives(t *testing.T) {
 	}
 }
 
-// TestOneSeedOneLife runs a seed twice, and expects the same.
+// TestOneSeedOneLife runs a seed twice, and expects the same result, with the default configuration.
 func TestOneSeedOneLife(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
-	o := Options{Seed: 5, Long: 20e9}
-	if a, b := Run(o), Run(o); a != b {
+	o := Options{Seed: 6, Long: 20e9}
+	if a, b := Run(o), Run(o); a != b || !a.Default {
 		t.Errorf("%+v, then %+v", a, b)
 	}
 }

@@ -117,7 +117,7 @@ func (w *world) returned() {
 		w.note(w.now, "returns from its outage", a.who, 0, nil)
 		return
 	}
-	if most := w.plan.back(); took > most && w.plan.disks == nil {
+	if most := w.plan.back(); took > most && !w.plan.diskFaults() {
 		w.fail("%s has executed only %d of %d ordinals %v after its outage ended", a.who, w.history.at[a.who.Index()],
 			a.goal, most)
 	}

@@ -114,6 +114,9 @@ func (w *world) configure() (err error) {
 	if p.auth {
 		c.Auth = config.AuthClient
 	}
+	if p.secure {
+		c.Secure(w.clientKeys()...)
+	}
 	if p.threshold {
 		c.Proof = config.ProofBLS
 	}

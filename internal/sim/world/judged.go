@@ -118,7 +118,7 @@ func (p *plan) limit() time.Duration {
 // message is lost or very late, and whoever freezes does not lead, never with more than f+k others, and for no longer than it
 // may discount.
 func (p *plan) peaceful() bool {
-	if p.disks != nil || p.uneven {
+	if p.diskFaults() || p.uneven {
 		return false
 	}
 	if !p.judged || p.leftovers() || p.net.Loss > 0 || p.net.Hiccup > 0 || len(p.net.Cuts) > 0 || len(p.net.Targets) > 0 {

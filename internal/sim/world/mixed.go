@@ -56,7 +56,7 @@ func drawMixture(rng *rand.Rand, p *plan, o *Options) {
 			r.app = usual
 		}
 	}
-	p.noReplicaUpdates = rng.IntN(2) == 0 && feature.NoReplicaUpdates.In(p.rules)
+	p.noReplicaUpdates = rng.IntN(2) == 0 && feature.NoReplicaUpdates.In(p.rules) || p.secure
 	p.drawSpecialUpdates(rng, o.RealSignatures)
 }
 

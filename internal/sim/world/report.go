@@ -16,6 +16,7 @@ type Report struct {
 	Seed                   uint64
 	World                  string
 	Violation              *check.Violation
+	Default                bool
 	Converged              bool
 	Accepted, Judged       int
 	Held                   int
@@ -63,6 +64,7 @@ func Replay(seed uint64, realSignatures bool) string {
 
 func (w *world) report() Report {
 	r := w.summary()
+	r.Default = w.isDefault()
 	r.Accepted, r.Judged = w.calm.held.accepted, w.calm.held.judged
 	if a := &w.plan.absence; a.who != 0 {
 		r.Away, r.Back, r.BackMost = w.plan.stormEnd.Sub(a.from), a.took, w.plan.back()
@@ -98,6 +100,9 @@ func (p *plan) String() string {
 		s += ", " + p.mixture()
 	} else if p.disks != nil {
 		s += ", durable"
+	}
+	if p.secure {
+		s += ", secure"
 	}
 	if a := p.absence.who; a != 0 {
 		s += fmt.Sprintf(", %s has an outage", a)

@@ -225,16 +225,17 @@ func (w *world) remember(n *node, out *host.Output) {
 	}
 	d.fresh = d.fresh[:0]
 	out.Events, out.Evidence = nil, nil
-	for len(d.owed) > 0 && d.owed[0].mark <= durable {
-		o := &d.owed[0]
+	shown := 0
+	for ; shown < len(d.owed) && d.owed[shown].mark <= durable; shown++ {
+		o := &d.owed[shown]
 		if o.kept {
 			d.done = append(d.done, o.hash)
 		}
 		w.shown = o.at
 		w.commit(n, &o.out)
 		w.shown = clock.Never
-		d.owed = d.owed[1:]
 	}
+	d.owed = slices.Delete(d.owed, 0, shown)
 	for _, ordinal := range n.Host.Needed() {
 		if d.images[ordinal] == nil {
 			w.images++

@@ -26,6 +26,9 @@ type plan struct {
 	rules    int         // by number; 0 until the world is made
 	pacing   core.Pacing // of offers
 	ambushes []ambush
+	// See useDefaults.
+	secure     bool // the cluster has the settings of config.Cluster.Secure
+	idealDisks bool // commits take no time and never fail, and no replica restarts
 	// Only with Options.Generated.
 	generated *generatedPlan
 	// Only with Options.Mixed.

@@ -26,7 +26,8 @@ const compareEvery = 64
 
 // hasTwins reports whether the replicas of a world have twins, which take their time.
 func (w *world) hasTwins() bool {
-	return w.setup.Rules.Facts && w.options.Seed%4 == 0 && w.options.Upgrade != UpgradeRelease2
+	supported := w.setup.Rules.Facts && w.options.Upgrade != UpgradeRelease2
+	return supported && w.options.Seed%4 == 0 && w.plan.diskFaults()
 }
 
 // newTwin gives a node that begins a twin that has seen nothing.

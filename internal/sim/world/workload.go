@@ -151,11 +151,8 @@ func (w *world) signUpdates(updates []wire.Update) {
 	}
 	for i := range updates {
 		u := &updates[i]
-		key := append(ed25519.PrivateKey(u.Client[:]), u.Client[:]...)
-		if w.options.RealSignatures {
-			key = ed25519.NewKeyFromSeed(u.Client[:])
-			u.Client = wire.ClientID(key[ed25519.SeedSize:])
-		}
+		key := kernel.PrivateKey(string(u.Client[:]), w.options.RealSignatures)
+		u.Client = wire.ClientID(key[ed25519.SeedSize:])
 		sign.SignUpdate(w.setup.Scheme, key, w.setup.Cluster.ID, u)
 	}
 }

@@ -46,11 +46,13 @@ type epochsSum struct {
 	BoundMS    float64    `json:"bound_ms"`   // the bound of that one
 	SlowestMS  float64    `json:"slowest_ms"` // from the end of a storm until every member was where it should be
 	judgedShare
+	defaultShare
 }
 
 // add takes one more cluster into account.
 func (s *epochsSum) add(r *epochs.Report) {
 	s.Clusters++
+	s.countDefault(r.Default, 1)
 	s.count(r.Held, r.Accepted)
 	s.VirtualS += r.Lasted.Seconds()
 	s.Epochs, s.Ordinals, s.Updates = s.Epochs+r.Epochs, s.Ordinals+r.Ordinals, s.Updates+r.Updates
@@ -89,6 +91,7 @@ func (c *Command) changeClusters(on *commandline.Invocation, first, last uint64)
 func (s *epochsSum) print(w io.Writer, resets bool) {
 	fmt.Fprintf(w, "%d clusters, %v in total, %d violations\n", s.Clusters,
 		time.Duration(s.VirtualS*1e9).Round(time.Second), len(s.Violations))
+	s.printDefault(w, s.Clusters)
 	fmt.Fprintf(w, "%d epochs ended; %d ordinals with %d updates; %d replicas joined, %d were removed\n",
 		s.Epochs, s.Ordinals, s.Updates, s.Joined, s.Removed)
 	if resets {

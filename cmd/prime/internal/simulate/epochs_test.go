@@ -20,8 +20,11 @@ func TestSimEpochs(t *testing.T) {
 	if sum.Clusters != 2 || sum.Epochs < 4 || sum.Updates == 0 || sum.Violations == nil || len(sum.Violations) != 0 {
 		t.Errorf("%+v", sum)
 	}
+	if sum.DefaultRuns != 2 {
+		t.Errorf("%d clusters had the default configuration, want 2", sum.DefaultRuns)
+	}
 	sum = commandtest.Decode[epochsSum](t, prime.Must(t, "sim", "--resets", "--seeds", "1-5", "--json"))
-	if sum.Clusters != 5 || sum.Epochs < 5 || sum.Updates == 0 || len(sum.Violations) != 0 {
+	if sum.Clusters != 5 || sum.DefaultRuns != 0 || sum.Epochs < 5 || sum.Updates == 0 || len(sum.Violations) != 0 {
 		t.Errorf("%+v", sum)
 	}
 	if r := prime.Run("sim", "--resets", "--life", "--seeds", "1"); r.Code != commandline.ExitUsage {

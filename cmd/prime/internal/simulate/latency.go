@@ -29,6 +29,7 @@ type latencySum struct {
 	Runs       int        `json:"runs"`
 	Violations violations `json:"violations"`
 	latency.Counts
+	defaultShare
 	JudgedShare    float64       `json:"judged_share"`           // of the accepted updates
 	ByzantineShare float64       `json:"byzantine_leader_share"` // of the judged updates
 	Seeds          []latencySeed `json:"seeds"`
@@ -127,6 +128,7 @@ func (c *Command) latencyOf(ctx context.Context, o latency.Options, began time.T
 func (s *latencySum) add(w io.Writer, f *latency.Finding) {
 	seed, replay, ms := f.Worst.Seed, f.Worst.Replay(), figures.Milliseconds
 	s.Runs += f.Runs
+	s.countDefault(f.Default, f.Runs)
 	s.Add(f.Counts)
 	s.JudgedShare = float64(s.Judged) / float64(max(1, s.Accepted))
 	s.ByzantineShare = float64(s.UnderAttack) / float64(max(1, s.Judged))
@@ -146,6 +148,7 @@ func (s *latencySum) add(w io.Writer, f *latency.Finding) {
 func (s *latencySum) print(w io.Writer) {
 	fmt.Fprintf(w, "%d simulations, %d violations; %.0f s of simulated time, %d view changes, %d checkpoints, "+
 		"%d state transfers\n", s.Runs, len(s.Violations), s.VirtualS, s.Views, s.Checkpoints, s.Transfers)
+	s.printDefault(w, s.Runs)
 	fmt.Fprintf(w, "%d of %d accepted updates judged (%.1f %%), %.1f %% of them under a Byzantine leader; "+
 		"%d more timed from the end of a recovery\n", s.Judged, s.Accepted, 100*s.JudgedShare, 100*s.ByzantineShare,
 		s.Deferred)

@@ -34,11 +34,13 @@ type lifeSum struct {
 	Slowest    float64    `json:"slowest_ms"`  // update, by what it was allowed,
 	SlowestMay float64    `json:"slowest_may"` // which is this
 	judgedShare
+	defaultShare
 }
 
 // add takes one more life into account.
 func (s *lifeSum) add(r *soak.Report) {
 	s.Lives++
+	s.countDefault(r.Default, 1)
 	s.count(r.Judged, r.Accepted)
 	s.VirtualS += r.Lasted.Seconds()
 	s.Ordinals, s.Updates = s.Ordinals+r.Ordinals, s.Updates+r.Updates
@@ -78,6 +80,7 @@ func (c *Command) live(on *commandline.Invocation, first, last uint64) error {
 func (s *lifeSum) print(w io.Writer) {
 	together := time.Duration(s.VirtualS * 1e9).Round(time.Second)
 	fmt.Fprintf(w, "%d soak simulations, %v in total, %d violations\n", s.Lives, together, len(s.Violations))
+	s.printDefault(w, s.Lives)
 	fmt.Fprintf(w, "every limit was cycled at least %d times; the largest WAL had %d bytes\n", s.Turns, s.LogBytes)
 	fmt.Fprintf(w, "%d ordinals; %d updates checked against the latency bound; the closest took %.0f of %.0f ms\n",
 		s.Ordinals, s.Updates, s.Slowest, s.SlowestMay)

@@ -28,12 +28,16 @@ func TestSim(t *testing.T) {
 		Violations []any
 		Events     uint64
 		VirtualS   float64 `json:"virtual_s"`
+		Default    int     `json:"default_runs"`
 	}
 	if err := json.Unmarshal([]byte(r.Out), &report); err != nil {
 		t.Fatalf("%v in %s", err, r.Out)
 	}
 	if report.Seeds != 3 || report.Violations == nil || len(report.Violations) != 0 || report.Events == 0 || report.VirtualS <= 0 {
 		t.Fatalf("%s", r.Out)
+	}
+	if report.Default != 3 {
+		t.Errorf("%d simulations had the default configuration, want 3", report.Default)
 	}
 }
 
@@ -54,7 +58,7 @@ func TestSimTrace(t *testing.T) {
 			t.Errorf("the trace does not have %q", want)
 		}
 	}
-	if !strings.Contains(r.Out, "1 simulations") {
+	if !strings.Contains(r.Out, "1 simulations") || !strings.Contains(r.Out, "0 of 1 had the default configuration") {
 		t.Errorf("the end is %q", r.Out)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/sim/driver"
 	"github.com/primebft/prime/internal/sim/epochs"
 	"github.com/primebft/prime/internal/sim/latency"
 	"github.com/primebft/prime/internal/sim/soak"
@@ -32,7 +32,8 @@ var (
 	life         = flag.Bool("life", false, "soak simulations; with -epochs, repeated rejuvenation")
 	reconfigured = flag.Bool("epochs", false, "simulate reconfigurations")
 	resets       = flag.Bool("resets", false, "simulate resets of ephemeral clusters")
-	rules        = flag.Int("rules", 0, "protocol version; 0: the newest, and also the last without the fast path")
+	rules        = flag.Int("rules", 0, "protocol version; 0: the newest")
+	other        = flag.Bool("other", false, "skip the seeds that have the default configuration")
 	search       = flag.Bool("search", false, "search for an attack that exceeds the latency bound")
 )
 
@@ -43,6 +44,9 @@ func main() {
 	}
 	code := 0
 	for seed := *from; seed <= *to && (code == 0 || *all); seed++ {
+		if *other && driver.DefaultSeed(seed) {
+			continue
+		}
 		if cluster, v := simulate(seed); v != nil {
 			fmt.Printf("seed %d (%s) at %v: %s\n", seed, cluster, v.At, v.What)
 			code = 1
@@ -81,10 +85,5 @@ func simulate(seed uint64) (cluster string, v *sim.Violation) {
 		o.Attacks = []string{*attack}
 	}
 	r := sim.Run(o)
-	if r.Violation == nil && o.Rules == 0 && o.Upgrade != sim.UpgradeRelease2 { // release 2 has no fast path
-		o.Rules = feature.Offers.Since() - 1
-		r = sim.Run(o)
-		r.World += fmt.Sprintf(", rules %d", o.Rules)
-	}
 	return r.World, r.Violation
 }
