@@ -5,5 +5,5 @@
 // Tests build programs and run processes with proctest.
 // Package testcluster runs a cluster inside a test's process, and outcomecheck checks what its callers are told.
 // Package machine gives its replicas CPUs and disks that take virtual time.
-// The directories storage and transport have the simulated disks and networks, and the conformance suites.
+// The directories storage and transport have the conformance suites and the simulated networks.
 package lab

@@ -8,10 +8,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
-	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/internal/lab/storage/storagetest"
+	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/file"
 )
@@ -26,7 +27,7 @@ func TestDiskFailsOnce(t *testing.T) {
 		finished := false
 		for seed := range uint64(12) {
 			rng := rand.New(rand.NewPCG(seed, uint64(at)))
-			disk := fault.New(rng)
+			disk := memfs.NewDisk(rng)
 			disk.FailsOnceAt = at
 			committed, _ := history(disk, seed, rng)
 			if finished = disk.Operations < at; finished {
@@ -73,7 +74,7 @@ func TestDiskFailsOnce(t *testing.T) {
 // missing and what to do, and left as it is. It opens as before once it is whole.
 func TestCutShort(t *testing.T) {
 	t.Parallel()
-	disk := fault.New(rand.New(rand.NewPCG(1, 1)))
+	disk := memfs.NewDisk(rand.New(rand.NewPCG(1, 1)))
 	open := func() (*file.Log, error) {
 		return file.Open("r/log", file.Options{SegmentBytes: 1000, Disk: disk, Mark: "r/mark",
 			Prepare: func(work func()) { work() }})
@@ -171,7 +172,7 @@ func TestMarkComesLater(t *testing.T) {
 // TestDropAfterFailure: the last record stays although the commit that began a new segment after it has failed.
 func TestDropAfterFailure(t *testing.T) {
 	t.Parallel()
-	disk := fault.New(rand.New(rand.NewPCG(1, 1)))
+	disk := memfs.NewDisk(rand.New(rand.NewPCG(1, 1)))
 	open := func() *file.Log {
 		l, err := file.Open("log", file.Options{SegmentBytes: 1000, Disk: disk})
 		if err != nil {
@@ -182,7 +183,7 @@ func TestDropAfterFailure(t *testing.T) {
 	l, next := open(), uint64(1)
 	for {
 		disk.FailsOnceAt = disk.Operations + 5 // the write after a new segment was made; others take two operations
-		if err := storagetest.Fill(l, next, next+1, 1); errors.Is(err, fault.ErrIO) {
+		if err := storagetest.Fill(l, next, next+1, 1); errors.Is(err, syscall.EIO) {
 			break
 		} else if err != nil || next > 1000 {
 			t.Fatalf("record %d: %v", next, err)

@@ -8,10 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
-	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/internal/lab/storage/storagetest"
+	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/file"
 )
@@ -25,7 +26,7 @@ func TestContract(t *testing.T) {
 	})
 	t.Run("Fault", func(t *testing.T) {
 		storagetest.Run(t, func(_ *testing.T, s storagetest.Setup) storagetest.Opener {
-			disk := fault.New(rand.New(rand.NewPCG(1, 1)))
+			disk := memfs.NewDisk(rand.New(rand.NewPCG(1, 1)))
 			return opener("log", file.Options{SegmentBytes: s.SegmentBytes, MaxBytes: s.MaxBytes, Disk: disk})
 		})
 	})
@@ -50,7 +51,7 @@ func TestPowerLoss(t *testing.T) {
 		finished := false
 		for seed := range uint64(15) {
 			rng := rand.New(rand.NewPCG(seed, uint64(at)))
-			disk := fault.New(rng)
+			disk := memfs.NewDisk(rng)
 			disk.PowerFailsAt = at
 			committed, last := history(disk, seed, rng)
 			finished = disk.Operations < at
@@ -62,7 +63,7 @@ func TestPowerLoss(t *testing.T) {
 				}
 				l, err := file.Open("log", powerOptions(disk, seed, func(file.Cut) { cuts++ }))
 				if err != nil {
-					if again < 2 && errors.Is(err, fault.ErrPower) {
+					if again < 2 && errors.Is(err, memfs.ErrDown) {
 						continue
 					}
 					t.Fatalf("power lost at operation %d, seed %d, start %d: %v", at, seed, again, err)
@@ -93,7 +94,7 @@ func TestPowerLoss(t *testing.T) {
 
 // powerOptions are those of a log whose segments grow, or are made ready before, with a mark or without, as the seed
 // says.
-func powerOptions(disk *fault.Disk, seed uint64, note func(file.Cut)) file.Options {
+func powerOptions(disk *memfs.Disk, seed uint64, note func(file.Cut)) file.Options {
 	o := file.Options{SegmentBytes: 2000, Disk: disk, Note: note}
 	if seed%2 == 1 {
 		o.Prepare = func(work func()) { work() }
@@ -108,7 +109,7 @@ func powerOptions(disk *fault.Disk, seed uint64, note func(file.Cut)) file.Optio
 }
 
 // history commits and drops until the power goes, and returns the last record committed and the last given.
-func history(disk *fault.Disk, seed uint64, rng *rand.Rand) (committed, last uint64) {
+func history(disk *memfs.Disk, seed uint64, rng *rand.Rand) (committed, last uint64) {
 	l, err := file.Open("log", powerOptions(disk, seed, nil))
 	if err != nil {
 		return 0, 0
@@ -137,7 +138,7 @@ func TestDamage(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	t.Parallel()
-	fill := func(disk *fault.Disk) {
+	fill := func(disk *memfs.Disk) {
 		l, err := file.Open("log", file.Options{SegmentBytes: 700, Disk: disk})
 		if err != nil {
 			t.Fatal(err)
@@ -146,7 +147,7 @@ func TestDamage(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	disk := fault.New(rand.New(rand.NewPCG(1, 1)))
+	disk := memfs.NewDisk(rand.New(rand.NewPCG(1, 1)))
 	fill(disk)
 	names, _ := disk.List("log")
 	if len(names) < 3 {
@@ -160,7 +161,7 @@ func TestDamage(t *testing.T) {
 			t.Fatal(err)
 		}
 		for offset := range content {
-			disk := fault.New(rand.New(rand.NewPCG(1, 1)))
+			disk := memfs.NewDisk(rand.New(rand.NewPCG(1, 1)))
 			fill(disk)
 			disk.Damage(path, offset)
 			var notes []file.Cut
@@ -250,8 +251,8 @@ func TestOwnerAndFormat(t *testing.T) {
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	for room := 0; room < 3000; room += 7 {
-		disk := fault.New(rand.New(rand.NewPCG(uint64(room), 1)))
-		disk.Room = room
+		disk := memfs.NewDisk(rand.New(rand.NewPCG(uint64(room), 1)))
+		disk.SetRoom(room)
 		open := func() (*file.Log, error) { return file.Open("log", file.Options{SegmentBytes: 600, Disk: disk}) }
 		l, err := open()
 		if err != nil {
@@ -265,7 +266,7 @@ func TestFullDisk(t *testing.T) {
 			t.Fatalf("room for %d bytes: %v", room, err)
 		}
 		committed := l.Extent().Next
-		disk.Room = -1
+		disk.SetRoom(-1)
 		if err := l.Commit([]storage.Record{storagetest.Numbered(committed)}); !errors.Is(err, storage.ErrBroken) {
 			t.Fatalf("a commit after a failed one: %v", err)
 		}
@@ -293,18 +294,18 @@ func goesOn(t *testing.T, l *file.Log, committed uint64) {
 // TestSyncFails: a sync that failed is not tried again.
 func TestSyncFails(t *testing.T) {
 	t.Parallel()
-	disk := fault.New(rand.New(rand.NewPCG(1, 1)))
+	disk := memfs.NewDisk(rand.New(rand.NewPCG(1, 1)))
 	l, err := file.Open("log", file.Options{Disk: disk})
 	if err != nil {
 		t.Fatal(err)
 	}
-	disk.SyncFailsAt = disk.Operations + 1
-	if err := l.Commit([]storage.Record{storagetest.Numbered(1)}); !errors.Is(err, fault.ErrIO) {
+	disk.FailsOnceAt = disk.Operations + 2 // after the write
+	if err := l.Commit([]storage.Record{storagetest.Numbered(1)}); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("%v", err)
 	}
-	disk.SyncFailsAt = 0
 	operations := disk.Operations
-	if err := l.Commit([]storage.Record{storagetest.Numbered(1)}); !errors.Is(err, storage.ErrBroken) || !errors.Is(err, fault.ErrIO) {
+	err = l.Commit([]storage.Record{storagetest.Numbered(1)})
+	if !errors.Is(err, storage.ErrBroken) || !errors.Is(err, syscall.EIO) {
 		t.Fatalf("%v", err)
 	}
 	if disk.Operations != operations {

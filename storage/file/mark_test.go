@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/internal/lab/storage/storagetest"
+	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/file"
 )
@@ -22,7 +22,7 @@ func TestMarkOutlivesPowerLosses(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(2000) {
 		rng := rand.New(rand.NewPCG(seed, 1))
-		disk := fault.New(rng)
+		disk := memfs.NewDisk(rng)
 		for life := range 6 {
 			l, err := file.Open("log", file.Options{Disk: disk, Mark: "mark"})
 			if errors.Is(err, storage.ErrDamaged) {
@@ -32,7 +32,7 @@ func TestMarkOutlivesPowerLosses(t *testing.T) {
 				next := l.Extent().Next
 				err = storagetest.Fill(l, next, next+1, 1)
 			}
-			if err != nil && !errors.Is(err, fault.ErrPower) {
+			if err != nil && !errors.Is(err, memfs.ErrDown) {
 				t.Fatalf("seed %d, life %d: %v", seed, life, err)
 			}
 			disk.PowerOff()

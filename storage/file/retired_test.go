@@ -4,14 +4,14 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/internal/lab/storage/storagetest"
+	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/storage/file"
 )
 
 // thrifty is a disk that counts how many segments are filled with zeros.
 type thrifty struct {
-	*fault.Disk
+	*memfs.Disk
 	zeroed *int
 }
 
@@ -25,7 +25,7 @@ func (d thrifty) Reserve(path string, size int64) error {
 func TestDroppedAreWrittenOver(t *testing.T) {
 	t.Parallel()
 	zeroed, next := 0, uint64(1)
-	disk := thrifty{fault.New(rand.New(rand.NewPCG(1, 1))), &zeroed}
+	disk := thrifty{memfs.NewDisk(rand.New(rand.NewPCG(1, 1))), &zeroed}
 	o := file.Options{SegmentBytes: 2 * file.PageBytes, Disk: disk, Mark: "mark", Salt: 7,
 		Prepare: func(work func()) { work() }, Note: func(c file.Cut) { t.Errorf("cut off: %+v", c) }}
 	const lives = 40

@@ -10,9 +10,9 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/engine/rules"
-	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/file"
 )
@@ -45,7 +45,7 @@ func newShortLog(t *testing.T, limit int64) *shortLog {
 		t.Fatal(err)
 	}
 	l := &shortLog{t: t, core: c, cfg: cfg, o: file.Options{SegmentBytes: segmentBytes, MaxBytes: limit,
-		Disk: fault.New(rand.New(rand.NewPCG(1, 1)))},
+		Disk: memfs.NewDisk(rand.New(rand.NewPCG(1, 1)))},
 		began: Began{Behaviour: rules.Facts, Wall: cfg.Wall, Limits: cfg.Limits, Timing: cfg.Timing}}
 	l.open()
 	if err := l.log.Commit([]storage.Record{l.began.Record()}); err != nil {

@@ -14,14 +14,13 @@ import (
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/storage"
-	"github.com/primebft/prime/storage/file"
 )
 
 // durableCluster is a cluster of durable replicas.
@@ -215,13 +214,13 @@ func TestDiskFull(t *testing.T) {
 
 func testDiskFull(t *testing.T) {
 	c := durableCluster(t)
-	disk := &lockedDisk{disk: fault.New(rand.New(rand.NewPCG(1, 1)))}
+	disk := memfs.NewDisk(rand.New(rand.NewPCG(1, 1)))
 	for id := 1; id <= 3; id++ {
 		c.reopen(id)
 	}
 	n := c.open(4, echo, Options{Disk: disk, SegmentBytes: 100_000, Check: true})
 	c.runAll(50, 1, 2, 3, 4)
-	disk.room(20_000)
+	disk.SetRoom(20_000)
 	for n.Err() == nil {
 		c.runAll(20, 1, 2, 3)
 	}
@@ -232,7 +231,7 @@ func testDiskFull(t *testing.T) {
 	if !strings.Contains(c.logs[3].String(), "storage.max_bytes") {
 		t.Errorf("it logged %s", c.logs[3])
 	}
-	disk.room(-1)
+	disk.SetRoom(-1)
 	n = c.open(4, echo, Options{Disk: disk, SegmentBytes: 100_000, Check: true})
 	c.runAll(20, 1, 2, 3, 4)
 	c.settle(1, 1, 2, 3, 4)
@@ -240,104 +239,6 @@ func testDiskFull(t *testing.T) {
 		t.Error(n.Err())
 	}
 }
-
-// lockedDisk is a fault.Disk for several goroutines.
-type lockedDisk struct {
-	mu   sync.Mutex
-	disk *fault.Disk
-}
-
-type lockedFile struct {
-	disk *lockedDisk
-	file file.File
-}
-
-func (d *lockedDisk) room(bytes int) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.disk.Room = bytes
-}
-
-func (d *lockedDisk) wrap(f file.File, err error) (file.File, error) {
-	if err != nil {
-		return nil, err
-	}
-	return &lockedFile{d, f}, nil
-}
-
-func (d *lockedDisk) MakeDir(dir string) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.disk.MakeDir(dir)
-}
-
-func (d *lockedDisk) List(dir string) ([]string, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.disk.List(dir)
-}
-
-func (d *lockedDisk) Create(path string) (file.File, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.wrap(d.disk.Create(path))
-}
-
-func (d *lockedDisk) Open(path string) (file.File, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.wrap(d.disk.Open(path))
-}
-
-func (d *lockedDisk) Read(path string, into []byte) ([]byte, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.disk.Read(path, into)
-}
-
-func (d *lockedDisk) Cut(path string, size int64) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.disk.Cut(path, size)
-}
-
-func (d *lockedDisk) Remove(path string) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.disk.Remove(path)
-}
-
-func (d *lockedDisk) SyncDir(dir string) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.disk.SyncDir(dir)
-}
-
-func (d *lockedDisk) Reserve(path string, size int64) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.disk.Reserve(path, size)
-}
-
-func (d *lockedDisk) Rename(from, to string) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.disk.Rename(from, to)
-}
-
-func (f *lockedFile) WriteAt(b []byte, offset int64) (int, error) {
-	f.disk.mu.Lock()
-	defer f.disk.mu.Unlock()
-	return f.file.WriteAt(b, offset)
-}
-
-func (f *lockedFile) Sync() error {
-	f.disk.mu.Lock()
-	defer f.disk.mu.Unlock()
-	return f.file.Sync()
-}
-
-func (f *lockedFile) Close() error { return f.file.Close() }
 
 // counter counts the steps of what it wraps.
 type counter struct {

@@ -32,7 +32,7 @@ func checkNotDiverged(r *Replica, out *host.Output) error {
 
 // checkWAL lets the WAL fail only on a disk that a fault has filled.
 func checkWAL(r *Replica, out *host.Output) error {
-	if out.Failed != nil && (!errors.Is(out.Failed, storage.ErrFull) || r.Machine.Disk.Room < 0) {
+	if out.Failed != nil && (!errors.Is(out.Failed, storage.ErrFull) || !r.Machine.Disk.Limited()) {
 		return fmt.Errorf("stops because of its write-ahead log: %w", out.Failed)
 	}
 	return nil

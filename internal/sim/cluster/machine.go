@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/driver"
+	"github.com/primebft/prime/internal/sim/memfs"
 )
 
 // Machine is a computer that runs one replica at a time.
@@ -21,7 +21,7 @@ type Machine struct {
 	// NewApp, if set, returns the application of each process. That may lag or diverge, so the mode checks its state.
 	NewApp func(config.Queues) *driver.Application
 
-	Disk        *fault.Disk
+	Disk        *memfs.Disk
 	Checkpoints driver.CheckpointStore
 	Commit      time.Duration // longest time for a WAL commit
 	Snapshot    time.Duration // longest time to write a checkpoint
@@ -53,7 +53,7 @@ type Stats struct {
 // AddMachine adds a machine, whose disk draws its faults from the random stream diskStreams plus its number.
 func (c *Cluster) AddMachine(node config.Node, commit, snapshot time.Duration, diskStreams uint64) *Machine {
 	m := &Machine{Cluster: c, Number: group.FromIndex(len(c.Machines)), Node: node, Commit: commit, Snapshot: snapshot}
-	m.Disk = fault.New(Stream(c.Seed, diskStreams+uint64(m.Number)))
+	m.Disk = memfs.NewDisk(Stream(c.Seed, diskStreams+uint64(m.Number)))
 	c.Machines = append(c.Machines, m)
 	return m
 }
@@ -98,7 +98,7 @@ func (m *Machine) Reboot(powerLoss bool) {
 		m.Disk.PowerOff()
 	}
 	m.Disk.Restart()
-	m.Disk.Room = -1
+	m.Disk.SetRoom(-1)
 }
 
 func (m *Machine) String() string { return fmt.Sprintf("machine %d", m.Number) }

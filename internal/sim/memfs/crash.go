@@ -28,7 +28,7 @@ func (e edit) apply(names map[string]*inode) {
 func (m *FS) change(edits ...edit) {
 	for _, e := range edits {
 		e.apply(e.dir.names)
-		e.dir.modified = time.Now()
+		e.dir.modified, e.dir.stale = time.Now(), false
 	}
 	m.pending = append(m.pending, edits)
 }
@@ -89,7 +89,10 @@ func (m *FS) PowerLoss(random *rand.Rand) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.kill()
-	if random != nil {
+	if m.weak {
+		m.pending = slices.DeleteFunc(m.pending, func(change) bool { return random.IntN(2) == 0 })
+		m.commit(func(edit) bool { return true })
+	} else if random != nil {
 		odds := 1 + random.IntN(2*len(m.pending)+2)
 		m.commit(func(edit) bool { return random.IntN(odds) == 0 })
 	}
@@ -100,6 +103,7 @@ func (m *FS) PowerLoss(random *rand.Rand) {
 		}
 		n.names, n.data = maps.Clone(n.syncedNames), n.synced.clone()
 		clear(n.dirty)
+		n.lost, n.stale = nil, false
 	})
 }
 

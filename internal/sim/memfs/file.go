@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
+	"slices"
 	"syscall"
 
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -122,7 +124,11 @@ func (f *file) Sync() error {
 	switch {
 	case f.ended != nil:
 	case err != nil:
+		if f.fs.weak {
+			f.node.lost, f.node.stale = slices.AppendSeq(f.node.lost, maps.Keys(f.node.dirty)), f.node.mode.IsDir()
+		}
 		clear(f.node.dirty)
+	case f.node.stale:
 	case f.node.mode.IsDir():
 		f.fs.commit(func(e edit) bool { return e.dir == f.node })
 	default:

@@ -89,6 +89,8 @@ type inode struct {
 
 	data, synced       content        // in the cache, and on the disk
 	dirty              map[int64]bool // pages that the next sync writes
+	lost               []int64        // pages that no sync writes any more; only on a Disk
+	stale              bool           // a directory that no sync writes until it changes; only on a Disk
 	names, syncedNames map[string]*inode
 	target             string // of a symbolic link
 }
@@ -109,6 +111,7 @@ func (n *inode) write(b []byte, offset int64) {
 func (n *inode) truncate(size int64) {
 	before := n.data.size
 	n.data.truncate(size)
+	n.lost = slices.DeleteFunc(n.lost, func(i int64) bool { return i*pageBytes >= size })
 	n.touch(size, before)
 }
 
@@ -116,7 +119,7 @@ func (n *inode) truncate(size int64) {
 func (n *inode) touch(from, to int64) {
 	n.modified = time.Now()
 	for i := from / pageBytes; from < to && i*pageBytes < to; i++ {
-		if n.data.pages[i] != n.synced.pages[i] {
+		if n.data.pages[i] != n.synced.pages[i] && !slices.Contains(n.lost, i) {
 			n.dirty[i] = true
 		}
 	}

@@ -45,6 +45,7 @@ type FS struct {
 	ops     int
 	kills   int
 	down    bool
+	weak    bool // it has the weaker guarantees of a Disk
 }
 
 var _ vfs.FS = (*FS)(nil)

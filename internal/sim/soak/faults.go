@@ -109,10 +109,10 @@ func (s *simulation) skewClock(d time.Duration, r *replica) {
 }
 
 func (s *simulation) fillDisk(d time.Duration, r *replica) {
-	r.Disk.Room = s.Rand.IntN(10_000)
+	r.Disk.SetRoom(s.Rand.IntN(10_000))
 	s.Logf("the disk of %s is full for %v", r, d)
 	s.After(d, func() {
-		r.Disk.Room = -1
+		r.Disk.SetRoom(-1)
 		r.restart(false)
 	})
 }

@@ -13,20 +13,20 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/wal"
-	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/check"
 	"github.com/primebft/prime/internal/sim/driver"
 	"github.com/primebft/prime/internal/sim/kernel"
+	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/storage/file"
 )
 
 // disk is the disk of a durable replica in a plain run, with the checkers' record of its contents. It can tear writes,
 // lose unsynced data and fill up.
 type disk struct {
-	fault *fault.Disk
+	fault *memfs.Disk
 	rng   *rand.Rand
 
 	steps        int                 // of the core, those of earlier lives that it remembers included
@@ -120,10 +120,11 @@ func drawDisks(rng *rand.Rand, p *plan) {
 func (w *world) newDisk(id group.ID) *disk {
 	d := &disk{rng: rand.New(rand.NewPCG(w.options.Seed, 200+uint64(id))), images: map[uint64]*photo{},
 		photographed: map[uint64]int{}, again: map[wire.Digest]int{}}
-	d.fault = fault.New(d.rng)
+	d.fault = memfs.NewDisk(d.rng)
 	if torn := w.plan.disks[id.Index()].torn; torn != 0 {
-		d.fault = fault.New(rand.New(rand.NewPCG(torn, 200+uint64(id))))
+		d.fault = memfs.NewDisk(rand.New(rand.NewPCG(torn, 200+uint64(id))))
 	}
+	d.fault.Discard = w.plan.idealDisks
 	for i, f := range w.plan.disks[id.Index()].falls {
 		w.queue.Push(kernel.Event{At: f.at, Kind: kernel.Tumble, Node: id, Arg: i})
 		w.queue.Push(kernel.Event{At: f.back, Kind: kernel.Rise, Node: id, Arg: i})
@@ -157,7 +158,7 @@ func (w *world) firstOpen(n *node) error {
 	for {
 		w.fuse(n)
 		err := w.open(n, n.Driver)
-		if n.disk.fault.PowerFailsAt == 0 || !errors.Is(err, fault.ErrPower) {
+		if n.disk.fault.PowerFailsAt == 0 || !errors.Is(err, memfs.ErrDown) {
 			return err
 		}
 		n.disk.fault.Restart()
@@ -186,7 +187,7 @@ func (w *world) open(n *node, r *driver.Driver) error {
 func (w *world) tumble(n *node, f *fall) {
 	d := n.disk
 	if f.full {
-		d.fault.Room = d.rng.IntN(2000)
+		d.fault.SetRoom(d.rng.IntN(2000))
 		return // the next commits find that out
 	}
 	if f.orderly {
@@ -217,7 +218,7 @@ func (w *world) fallen(n *node) {
 // rise starts a replica again with what its disk remembers.
 func (w *world) rise(n *node, f *fall) {
 	d := n.disk
-	d.fault.Room = -1
+	d.fault.SetRoom(-1)
 	if n.crashed == clock.Never {
 		return // its disk was not full after all
 	}

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/sim/kernel"
+	"github.com/primebft/prime/internal/sim/memfs"
 )
 
 // point is an end of a replica that is planned by what it does instead of by the time, so that every place where it can fall can be
@@ -50,7 +50,7 @@ func (w *world) reached(n *node, before bool) bool {
 func (w *world) powerless(n *node, err error) bool {
 	d := n.disk
 	for _, p := range w.plan.disks[n.ID.Index()].points {
-		if p.operation == 0 || p.operation != d.fault.PowerFailsAt || !errors.Is(err, fault.ErrPower) {
+		if p.operation == 0 || p.operation != d.fault.PowerFailsAt || !errors.Is(err, memfs.ErrDown) {
 			continue
 		}
 		if n.crashed == clock.Never {

@@ -190,7 +190,10 @@ func (w *world) watch(n *node) {
 					d.photographed[e.Ordinal] = d.steps + 1
 				}
 			}
-			o := owed{at: w.now, hash: said(n.Header(), out)}
+			o := owed{at: w.now}
+			if w.plan.diskFaults() { // otherwise nothing is replayed
+				o.hash = said(n.Header(), out)
+			}
 			o.out.Events, o.out.Evidence, o.out.Sends = slices.Clone(out.Events), slices.Clone(out.Evidence), binding(out.Sends)
 			if d.fresh = append(d.fresh, o); !facts {
 				d.keep()

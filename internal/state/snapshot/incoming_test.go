@@ -6,9 +6,10 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
 
-	"github.com/primebft/prime/internal/lab/storage/fault"
+	"github.com/primebft/prime/internal/sim/memfs"
 )
 
 // TestDiskFailsOnce: whichever write or sync fails, once, while checkpoints are made or fetched: what is reported
@@ -43,13 +44,13 @@ func TestDiskFailsOnce(t *testing.T) {
 			for at, failed := 1, true; failed; at++ {
 				for seed := range uint64(20) {
 					rng := rand.New(rand.NewPCG(seed, uint64(at)))
-					d := fault.New(rng)
+					d := memfs.NewDisk(rng)
 					s := mustOpen(t, d, Options{})
 					d.FailsOnceAt = at
 					err := work(s, rng)
 					if failed = d.Operations >= at; err != nil {
 						failures++
-						if !errors.Is(err, fault.ErrIO) {
+						if !errors.Is(err, syscall.EIO) {
 							t.Fatal(err)
 						}
 						if rng.IntN(2) == 0 {
@@ -87,7 +88,7 @@ func TestReplaced(t *testing.T) {
 	for at, reached := 1, true; reached; at++ {
 		for seed := range uint64(20) {
 			rng := rand.New(rand.NewPCG(seed, uint64(at)))
-			d := fault.New(rng)
+			d := memfs.NewDisk(rng)
 			s := mustOpen(t, d, Options{})
 			if _, err := write(s, 10, head, app); err != nil {
 				t.Fatal(err)
@@ -128,7 +129,7 @@ func TestNamesAreDurable(t *testing.T) {
 	head, app := content(1, 300, testBlock)
 	for seed := range uint64(20) {
 		for _, fails := range []bool{false, true} {
-			d := fault.New(rand.New(rand.NewPCG(seed, 3)))
+			d := memfs.NewDisk(rand.New(rand.NewPCG(seed, 3)))
 			s := mustOpen(t, d, Options{})
 			m, err := write(s, 10, head, app)
 			if err != nil {
@@ -141,7 +142,7 @@ func TestNamesAreDurable(t *testing.T) {
 			}
 			if fails {
 				d.FailsOnceAt = d.Operations + 1
-				if err := d.SyncDir("checkpoints"); !errors.Is(err, fault.ErrIO) {
+				if err := d.SyncDir("checkpoints"); !errors.Is(err, syscall.EIO) {
 					t.Fatal(err)
 				}
 			}
@@ -201,7 +202,7 @@ func TestIncomingPowerLoss(t *testing.T) {
 	for failsAt := 1; ; failsAt++ {
 		failed := false
 		rng := rand.New(rand.NewPCG(uint64(failsAt), 3))
-		d := fault.New(rng)
+		d := memfs.NewDisk(rng)
 		s := mustOpen(t, d, Options{})
 		d.PowerFailsAt = d.Operations + failsAt
 		for {
@@ -215,7 +216,7 @@ func TestIncomingPowerLoss(t *testing.T) {
 			if err == nil {
 				break
 			}
-			if !errors.Is(err, fault.ErrPower) {
+			if !errors.Is(err, memfs.ErrDown) {
 				t.Fatalf("power fails at %d: %v", failsAt, err)
 			}
 			failed = true

@@ -5,14 +5,14 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/primebft/prime/internal/lab/storage/fault"
+	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/state/merkle"
 )
 
 func TestOpenRemovesOnlyItsOwnFiles(t *testing.T) {
 	t.Parallel()
 	const ordinal = "00000000000000000010"
-	d := fault.New(rand.New(rand.NewPCG(1, 1)))
+	d := memfs.NewDisk(rand.New(rand.NewPCG(1, 1)))
 	if _, err := write(mustOpen(t, d, Options{Owner: [32]byte{2}}), 10, []byte("head"), nil); err != nil {
 		t.Fatal(err)
 	}

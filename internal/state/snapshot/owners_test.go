@@ -6,14 +6,14 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/primebft/prime/internal/lab/storage/fault"
+	"github.com/primebft/prime/internal/sim/memfs"
 )
 
 // TestCheckpointOfForgottenOwner checks a store with a checkpoint that stayed pinned until its configuration was
 // forgotten. The store must open without it, but still refuse a directory whose newest checkpoint has an unknown owner.
 func TestCheckpointOfForgottenOwner(t *testing.T) {
 	t.Parallel()
-	d := fault.New(rand.New(rand.NewPCG(1, 1)))
+	d := memfs.NewDisk(rand.New(rand.NewPCG(1, 1)))
 	open := func(owner byte, o Options) (*Store, error) {
 		o.Dir, o.Disk, o.BlockSize, o.Owner = "checkpoints", d, testBlock, [32]byte{owner}
 		return Open(o)

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/internal/lab/storage/fault"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/state/merkle"
 	"github.com/primebft/prime/storage/file"
 )
@@ -223,7 +223,7 @@ func TestDamage(t *testing.T) {
 	t.Parallel()
 	head, app := content(1, 600, 3*testBlock+17)
 	for at := 0; ; at += 97 {
-		d := fault.New(rand.New(rand.NewPCG(uint64(at), 1)))
+		d := memfs.NewDisk(rand.New(rand.NewPCG(uint64(at), 1)))
 		s := mustOpen(t, d, Options{})
 		m, err := write(s, 10, head, app)
 		if err != nil {
@@ -262,7 +262,7 @@ func TestDamage(t *testing.T) {
 // TestRefusals: files of another version or replica stop the replica, and say why.
 func TestRefusals(t *testing.T) {
 	t.Parallel()
-	d := fault.New(rand.New(rand.NewPCG(1, 1)))
+	d := memfs.NewDisk(rand.New(rand.NewPCG(1, 1)))
 	s := mustOpen(t, d, Options{Owner: [32]byte{1}})
 	if _, err := write(s, 10, []byte("head"), nil); err != nil {
 		t.Fatal(err)
@@ -289,9 +289,9 @@ func TestFull(t *testing.T) {
 	t.Parallel()
 	head, app := content(1, 600, 20*testBlock)
 	for room := 0; room < 16000; room += 611 {
-		d := fault.New(rand.New(rand.NewPCG(1, uint64(room))))
+		d := memfs.NewDisk(rand.New(rand.NewPCG(1, uint64(room))))
 		s := mustOpen(t, d, Options{})
-		d.Room = room
+		d.SetRoom(room)
 		if _, err := write(s, 10, head, app); !errors.Is(err, ErrFull) {
 			t.Fatalf("room for %d bytes: %v", room, err)
 		}
@@ -302,7 +302,7 @@ func TestFull(t *testing.T) {
 		if _, err := s.Incoming(m, make([]wire.Digest, 40)); !errors.Is(err, ErrFull) {
 			t.Fatalf("incoming, room for %d bytes: %v", room, err)
 		}
-		d.Room = -1
+		d.SetRoom(-1)
 		if _, err := write(s, 20, head, app); err != nil {
 			t.Fatal(err)
 		}
@@ -330,7 +330,7 @@ func powerLoss(t *testing.T, o Options, failsAt int, seed uint64) (done bool) {
 		copy(app[testBlock*int(ordinal%5):], fmt.Sprint(ordinal))
 		return head, app
 	}
-	d := fault.New(rand.New(rand.NewPCG(uint64(failsAt), seed)))
+	d := memfs.NewDisk(rand.New(rand.NewPCG(uint64(failsAt), seed)))
 	s := mustOpen(t, d, o)
 	d.PowerFailsAt = d.Operations + failsAt
 	kept := uint64(0)

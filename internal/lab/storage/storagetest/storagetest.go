@@ -8,7 +8,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/primebft/prime/internal/lab/storage/fault"
+	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/file"
 )
@@ -51,7 +51,7 @@ func Run(t *testing.T, f Factory) {
 // InMemory returns an empty log on a simulated disk. Its segments are tiny, so Drop is almost exact.
 func InMemory(t testing.TB) *file.Log {
 	t.Helper()
-	l, err := file.Open("log", file.Options{SegmentBytes: 128, Disk: fault.New(rand.New(rand.NewPCG(1, 1)))})
+	l, err := file.Open("log", file.Options{SegmentBytes: 128, Disk: memfs.NewDisk(rand.New(rand.NewPCG(1, 1)))})
 	if err != nil {
 		t.Fatal(err)
 	}
