@@ -61,7 +61,7 @@ func TestFoundStrategies(t *testing.T) {
 		{"withheld_requests", 1, 30 * time.Second,
 			"request,time=80ms,count=11,size=262144 drop,kinds=PO-REQUEST,peers=2,count=2"},
 		{"fast_proposals", 2, 10 * time.Second, "propose,time=1.106ms,count=159,size=262144"},
-		{"sustained_proposals", 2, 30 * time.Second, "propose,time=1.875ms,count=160,size=262144"},
+		{"sustained_proposals", 6, 8 * time.Second, "propose,time=1ms,count=128,size=262144"},
 		{"repeated_recalls", 1, 16 * time.Second,
 			"ignore,kinds=PRE-PREPARE,from=5s repeat,kinds=RECALL,time=200us,count=100000"},
 		{"tiny_updates", 3 + 3*cycle, 2 * time.Second, "request,time=700us,count=128,size=1024,updates=1024"},
