@@ -36,6 +36,7 @@ func TestPlantedBugs(t *testing.T) {
 	run := func(m mutant, check func(t *testing.T, found string)) {
 		t.Run(m.name, func(t *testing.T) {
 			t.Parallel()
+			skipIfPassed(t)
 			slots <- struct{}{}
 			defer func() { <-slots }()
 			check(t, hunt(t, builds.program(t, m, huntPackage), m))
@@ -67,6 +68,27 @@ const bugShares = 40
 func planted(name string) bool {
 	sum := sha256.Sum256([]byte(os.Getenv("PRIME_BUG_SEED") + name))
 	return os.Getenv("PRIME_EVERY_BUG") != "" || binary.BigEndian.Uint32(sum[:])%bugShares == 0
+}
+
+// skipIfPassed lets an interrupted run resume. If PRIME_BUG_PASSED names a directory, a test that passes leaves a file
+// there, and is skipped from then on. The directory must belong to one state of the source.
+func skipIfPassed(t *testing.T) {
+	dir := os.Getenv("PRIME_BUG_PASSED")
+	if dir == "" {
+		return
+	}
+	path := filepath.Join(dir, filepath.FromSlash(t.Name()))
+	if _, err := os.Stat(path); err == nil {
+		t.Skip("passed in an earlier run")
+	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			return
+		}
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // mutant is a planted bug.
@@ -188,7 +210,7 @@ func hunt(t *testing.T, binary string, m mutant) string {
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Minute)
 	defer cancel()
 	cmd := m.command(ctx, binary, append([]string{"-to", mutantSeeds}, m.flags...)...)
-	cmd.Env = append(cmd.Env, "GOMAXPROCS=1")
+	cmd.Env = append(cmd.Env, "GOMAXPROCS=1", "GOGC=400")
 	out, err := cmd.CombinedOutput()
 	var exit *exec.ExitError
 	switch {

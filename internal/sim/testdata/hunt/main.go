@@ -1,5 +1,5 @@
 // Command hunt simulates a range of seeds, prints the first violation, and then exits with 1. The tests of the planted
-// bugs build it with a bug. Its flags are those of prime sim, which takes much longer to build.
+// bugs build it with a bug. Most flags are those of prime sim, which takes much longer to build.
 package main
 
 import (
@@ -21,6 +21,7 @@ import (
 var (
 	from         = flag.Uint64("from", 1, "first seed")
 	to           = flag.Uint64("to", 500, "last seed")
+	first        = flag.Uint64("first", 0, "try this seed before the others, because it has found the bug before")
 	timeout      = flag.Duration("timeout", time.Minute, "real-time limit for one seed; ten times as much with -life")
 	all          = flag.Bool("all", false, "continue after a violation")
 	trace        = flag.Bool("trace", false, "print every event")
@@ -43,16 +44,24 @@ func main() {
 		panic(err)
 	}
 	code := 0
+	if *first != 0 && violates(*first) {
+		code = 1
+	}
 	for seed := *from; seed <= *to && (code == 0 || *all); seed++ {
-		if *other && driver.DefaultSeed(seed) {
-			continue
-		}
-		if cluster, v := simulate(seed); v != nil {
-			fmt.Printf("seed %d (%s) at %v: %s\n", seed, cluster, v.At, v.What)
+		if skipped := *other && driver.DefaultSeed(seed); !skipped && violates(seed) {
 			code = 1
 		}
 	}
 	os.Exit(code)
+}
+
+// violates simulates a seed, and prints its violation if it has one.
+func violates(seed uint64) bool {
+	cluster, v := simulate(seed)
+	if v != nil {
+		fmt.Printf("seed %d (%s) at %v: %s\n", seed, cluster, v.At, v.What)
+	}
+	return v != nil
 }
 
 func simulate(seed uint64) (cluster string, v *sim.Violation) {
