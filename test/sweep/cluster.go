@@ -156,7 +156,7 @@ func (c *cluster) machine(name string) *machine {
 // replicas serve only until they truncate their logs or restart in a later epoch. To save CPU time, only the default
 // variant has a follower that the fault does not hit, unless the follower is one of the callers.
 func (c *cluster) hasFollower() bool {
-	if s := c.scenario; s.Fault != noFault && s.Point.Machine != followerName && s.Variant != variantDatagrams &&
+	if s := c.scenario; s.Fault != noFault && s.Point.Machine != followerName && s.Variant != variantSecure &&
 		!c.operation.replays || c.operation.noFollower {
 		return false
 	}
@@ -178,15 +178,15 @@ func (c *cluster) replicas() []*machine { return c.members[:c.operation.group().
 // create creates a new cluster, and installs it on the replicas' machines and the follower.
 func (c *cluster) create(replicas []*machine) {
 	g := c.operation.group()
-	plan := config.Cluster{Name: "sweep", F: g.F(), K: g.K(), Auth: config.AuthReplica, AnyClient: true, AnyReader: true,
-		Limits: config.PresetLocal.Limits(g.N())}
+	plan := config.Cluster{Name: "sweep", F: g.F(), K: g.K(), Limits: config.PresetLocal.Limits(g.N())}
+	c.admit(&plan)
 	// Under older rules, a log without snapshots is first truncated at several MiB.
 	if c.operation.rules != 0 && (c.application.Way != app.NoWay || c.scenario.Variant == variantTLS) {
 		plan.Rules, plan.Limits = c.operation.rules, config.DefaultLimits()
 	}
 	if c.operation.replays {
 		plan.Limits.UpdateBytes = firstUpdateBytes
-		if v := c.scenario.Variant; v == variantTLS || v == variantNames {
+		if c.scenario.Variant == variantTLS {
 			plan.Rules = feature.SharedKeys.Since() - 1
 		}
 	}
@@ -195,12 +195,6 @@ func (c *cluster) create(replicas []*machine) {
 		if c.shortHistory() {
 			plan.Limits.History = 16
 		}
-	}
-	if c.scenario.Variant == variantTLS {
-		plan.Auth, plan.AllowReplicaUpdates = config.AuthClient, true
-	}
-	if c.scenario.Variant == variantSecure {
-		plan.Secure(client.PublicKey(c.clientKey))
 	}
 	for _, m := range replicas {
 		plan.Replicas = append(plan.Replicas, m.replica())
@@ -226,6 +220,19 @@ func (c *cluster) create(replicas []*machine) {
 		c.members = append(c.members, c.machine(followerName))
 	}
 	c.distribute(created)
+}
+
+// admit decides who may submit and read in the scenario's variant.
+func (c *cluster) admit(plan *config.Cluster) {
+	if c.scenario.secure() {
+		plan.Secure(client.PublicKey(c.clientKey))
+		plan.Readers = [][32]byte{client.PublicKey(c.clientKey), client.PublicKey(c.followerKey)}
+		return
+	}
+	plan.AnyClient, plan.AnyReader, plan.AllowReplicaUpdates = true, true, true
+	if c.scenario.Variant == variantUnsigned {
+		plan.Auth = config.AuthReplica
+	}
 }
 
 // distribute gives a configuration to the client and the stopped follower.

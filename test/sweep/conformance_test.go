@@ -16,7 +16,7 @@ import (
 // the application socket, in replicas and in the follower. The applications use every freedom of the contract in
 // package app, and fail the scenario if their host breaks it. `make sweep` selects all operations.
 func TestConformance(t *testing.T) {
-	o := Options{Fault: "none", Scope: "one", Variant: "datagrams",
+	o := Options{Fault: "none", Scope: "one", Variant: variantSecure,
 		Operation: "restart,reconfigure,transfer,repair,sizes"}
 	for _, a := range []Application{
 		{Name: "plain", Way: app.NoWay, New: func(p *Process) (app.Application, error) { return newDemanding(p), nil }},

@@ -30,12 +30,13 @@
 //     recovery;
 //   - a scope: one replica or follower, one while another replica is down, or all replicas;
 //   - an [Application]: plain, snapshots, own-transfer or database. Its writes get faults too;
-//   - a variant: datagrams (the defaults), tls, logdisk (a separate disk for the log), names (special characters in
-//     directory names) or secure (as prime init creates it).
+//   - a variant. Secure has the settings of prime init, and so have logdisk (a separate disk for the log) and names
+//     (special characters in directory names). About a fifth of the faults go to tls (no datagrams) and unsigned
+//     (auth = "replica"), in which replicas and any client may submit.
 //
 // In the operation "callers", three clients share a key, and their clocks are wrong, frozen or set back. They repeat
 // payloads, abandon calls and resume them. A reconfiguration makes refused updates valid, and a Byzantine replica then
-// introduces every update that it has seen. Its variants tls and names start under protocol version 7, where clients
+// introduces every update that it has seen. Its variant tls starts under protocol version 7, where clients
 // with one key must not submit equal payloads concurrently.
 //
 // The operation "sizes" checks the largest payloads and results, but does not measure memory. It runs only if it is
@@ -72,7 +73,8 @@
 // left unchanged. Only an application without snapshots may be refused for its own state.
 //
 // The applications are those of the sweep, embedded and behind the socket, and a transferrer that stores nothing. Some
-// cells cannot exist; -run Matrix -short -v lists them with the reasons. A cell takes about 0.5 s of CPU time.
+// cells cannot exist; -run Matrix -short -v lists them with the reasons. A cell has the variant secure, and takes about
+// 0.5 s of CPU time.
 //
 // # The swarm
 //
@@ -81,8 +83,8 @@
 // A seed selects an application, a variant, and eight actions from the table in actions.go. The next action usually
 // starts before the cluster has recovered, and half of the actions meet a power loss. Each change must begin exactly
 // one epoch. Each loss of state may add one more, in which only that replica's key changes. A forced change must keep
-// every update that the chosen survivor has executed. The operator helps a replica only as the manual says. A seed
-// takes about 2 s of CPU time.
+// every update that the chosen survivor has executed. The operator helps a replica only as the manual says. Five
+// seeds in seven have the settings of prime init. A seed takes about 2 s of CPU time.
 //
 // An obstacle from the table in obstacles.go, such as a failing snapshot or a full disk, can begin around the vote on a
 // change or a key rotation:

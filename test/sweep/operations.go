@@ -108,7 +108,7 @@ func restart(c *cluster) {
 		c.change()
 		c.settle("in the second epoch")
 	}
-	if v := c.scenario.Variant; v == variantLogDisk || v == variantDatagrams {
+	if v := c.scenario.Variant; v == variantLogDisk || v == variantSecure {
 		c.advance(18)
 	}
 	c.injector.arm()
@@ -311,7 +311,7 @@ func restore(c *cluster) {
 	file, signed := filepath.Join(operatorRoot, c.name("backup")), filepath.Join(operatorRoot, c.name("restore"))
 	ctx, trust := context.Background(), c.manager.Dir
 	c.manager.Timeout = time.Minute
-	_, err := c.manager.Backup(ctx, file, manage.BackupOptions{})
+	_, err := c.manager.Backup(ctx, file, manage.BackupOptions{Key: c.clientKey})
 	c.must(err)
 	stopAll(c.members...)
 	c.create(c.machines[4:8])

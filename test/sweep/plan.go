@@ -46,6 +46,7 @@ func (c *candidate) worth() (sum float64) {
 const (
 	tournament = 4000 // candidates that are compared for each choice
 	baseEvery  = 10   // scenarios for each run without a fault, after the first of each operation
+	otherEvery = 5    // scenarios for each one without the settings of prime init, if there is a choice
 )
 
 // turns is the order in which the faults are chosen. Errors apply to the most call sites.
@@ -60,6 +61,7 @@ type planner struct {
 	counts     map[[5]string]*int     // by feature
 	credit     int                    // scenarios until the next base
 	turn       int
+	secureOwed int // scenarios with the settings of prime init that must precede the next one without them
 }
 
 func newPlanner(o Options, f filter) *planner {
@@ -173,7 +175,11 @@ func (p *planner) choose(fault string) scenario {
 	best, most := 0, 0.0
 	for range tournament {
 		i := p.rng.IntN(len(list))
-		if worth := list[i].worth(); worth > most {
+		worth := list[i].worth()
+		if p.secureOwed > 0 && !list[i].base.secure() {
+			worth /= 1e12
+		}
+		if worth > most {
 			best, most = i, worth
 		}
 	}
@@ -184,6 +190,11 @@ func (p *planner) choose(fault string) scenario {
 		*n++
 	}
 	s := *c.base
+	if s.secure() {
+		p.secureOwed--
+	} else {
+		p.secureOwed += otherEvery - 1
+	}
 	s.Fault, s.Scope, s.Point = fault, c.scope, *c.point
 	return s
 }

@@ -15,14 +15,14 @@ import (
 func repair(c *cluster) {
 	c.boot()
 	next := c.updates.Load() + 1
-	if c.scenario.Variant == variantSecure { // the replica refuses that one, and a client submits the next
+	if c.scenario.secure() { // the replica refuses that one, and a client submits the next
 		next++
 	}
 	for _, name := range []string{"m2", "m4"} {
 		c.machine(name).flawedUpdate.Store(next)
 	}
 	c.advance(1)
-	_, err := c.manager.Backup(context.Background(), operatorRoot+"/backup", manage.BackupOptions{})
+	_, err := c.manager.Backup(context.Background(), operatorRoot+"/backup", manage.BackupOptions{Key: c.clientKey})
 	for _, m := range c.replicas() {
 		if votes := m.up().replica.Status().Votes; err == nil || votes == nil || !votes.Differ {
 			c.fatalf("%s does not warn of the divergence; the backup: %v", m.name, err)

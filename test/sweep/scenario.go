@@ -26,19 +26,19 @@ const (
 	scopeAll  = "all"
 )
 
-// The variants of a cluster.
+// The variants of a cluster. The first three have the settings of prime init.
 const (
-	variantDatagrams = "datagrams" // the defaults
-	variantTLS       = "tls"       // no datagrams, and clients sign their updates
-	variantLogDisk   = "logdisk"   // the write-ahead log has its own disk
-	variantNames     = "names"     // the directories' names consist of special characters
-	variantSecure    = "secure"    // as after prime init: one listed client signs all updates
+	variantSecure   = "secure"
+	variantLogDisk  = "logdisk"  // the write-ahead log has its own disk
+	variantNames    = "names"    // the directories' names consist of special characters
+	variantTLS      = "tls"      // no datagrams; replicas and any client submit signed updates
+	variantUnsigned = "unsigned" // replicas and any client submit updates without signatures
 )
 
 var (
 	faults   = []string{power, eio, kill, enospc, hang, damage}
 	scopes   = []string{scopeOne, scopeDown, scopeAll}
-	variants = []string{variantDatagrams, variantLogDisk, variantTLS, variantNames, variantSecure}
+	variants = []string{variantSecure, variantLogDisk, variantTLS, variantNames, variantUnsigned}
 )
 
 // scenario is one run of a cluster.
@@ -46,6 +46,9 @@ type scenario struct {
 	Operation, Application, Variant, Scope, Fault string
 	Point                                         point // zero without a fault
 }
+
+// secure reports whether the variant has the settings of prime init: only listed clients submit, and they sign.
+func (s scenario) secure() bool { return s.Variant != variantTLS && s.Variant != variantUnsigned }
 
 // point identifies a file operation in a way that is stable across runs.
 type point struct {

@@ -58,7 +58,8 @@ func swarmScenarios(o Options, f filter) (list []scenario) {
 	applications := slices.DeleteFunc(slices.Clone(o.Applications), func(a Application) bool {
 		return !f.application.MatchString(a.Name)
 	})
-	variants := []string{variantSecure, variantDatagrams, variantSecure, variantLogDisk, variantTLS}
+	variants := []string{variantSecure, variantSecure, variantLogDisk, variantTLS, variantSecure, variantUnsigned,
+		variantSecure}
 	for seed := o.Seed; len(list) < o.Scenarios && len(applications) > 0; seed++ {
 		list = append(list, scenario{Operation: fmt.Sprint(swarmPrefix, seed), Scope: scopeOne, Fault: noFault,
 			Application: applications[seed%uint64(len(applications))].Name,

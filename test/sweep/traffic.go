@@ -104,7 +104,7 @@ func (c *cluster) submitAt(m *machine) error {
 	ctx, cancel := c.context()
 	defer cancel()
 	u := c.outcomes.Submit(ctx, s.caller(), payload(c.updates.Add(1)))
-	switch secure := c.scenario.Variant == variantSecure; {
+	switch secure := c.scenario.secure(); {
 	case isClosed(s.killed):
 		return errKilled
 	case secure && u.Verdict != outcomecheck.Never:

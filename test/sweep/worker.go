@@ -61,9 +61,9 @@ func (w *worker) start() error {
 	defer out.Close()
 	w.requests, w.replies = requests, replies
 	cmd := exec.Command(binary, w.args...)
-	// The post-quantum key exchange would cost CPU time, and tests only the standard library.
+	// TLS uses X25519 alone. The post-quantum key exchange and P-384 cost more, and test only the standard library.
 	cmd.Env = append(os.Environ(), workerVariable+"=1", "GOMAXPROCS=1", "GOGC=300",
-		"GODEBUG=tlsmlkem=0,madvdontneed=0,gcshrinkstackoff=1")
+		"GODEBUG=tlsmlkem=0,tlsdemote256ecc=0,madvdontneed=0,gcshrinkstackoff=1")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = stdin, w.log, w.log, []*os.File{out}
 	w.process, err = procs.Spawn(cmd, nil)
 	return err
