@@ -121,8 +121,12 @@ func (o *observations) verify(last uint64) (map[uint64]string, error) {
 	return digests, nil
 }
 
-// submit submits an update at a replica's control socket, so the result is that of this replica's application.
+// submit submits an update through a replica: with the cluster's client, or else at the replica's control socket.
 func (c *testCluster) submit(ctx context.Context, r *replica, payload string) (control.Result, error) {
+	if c.client != nil {
+		got, err := c.submitWith(ctx, c.client, payload, client.Via(r.id))
+		return control.Result{Epoch: got.Epoch, Ordinal: got.Ordinal}, err
+	}
 	conn, err := control.Dial(ctx, r.dir)
 	if err != nil {
 		return control.Result{}, err
@@ -144,17 +148,32 @@ func (c *testCluster) submitRemotely() {
 	if len(open) < 2 {
 		return
 	}
+	conn := c.dial(open[0])
+	defer conn.Close()
+	_, err := c.submitWith(within(c.t), conn, c.seen.payload())
+	must(c.t, err)
+}
+
+// dial connects a client with the key that prime init has created.
+func (c *testCluster) dial(home *replica) *client.Client {
+	c.t.Helper()
 	key, err := config.ReadKey(filepath.Join(c.dir, config.ClientKeyFile))
 	must(c.t, err)
 	cfg := client.FromCluster(c.currentConfig(), key)
-	cfg.Home = open[0].id
+	cfg.Home, cfg.BackoffMax = home.id, 100*time.Millisecond // Via needs a connection to a replica that has restarted
 	conn, err := client.Dial(within(c.t), cfg)
 	must(c.t, err)
-	defer conn.Close()
-	payload := c.seen.payload()
-	got, err := conn.Submit(within(c.t), []byte(payload))
-	must(c.t, err)
-	c.seen.addResult(result{"a remote client", app.Position{Ordinal: got.Ordinal, Index: got.Index}, got.Value, payload})
+	return conn
+}
+
+func (c *testCluster) submitWith(ctx context.Context, conn *client.Client, payload string,
+	options ...client.Option) (client.Result, error) {
+	got, err := conn.Submit(ctx, []byte(payload), options...)
+	if err == nil {
+		at := app.Position{Ordinal: got.Ordinal, Index: got.Index}
+		c.seen.addResult(result{"a remote client", at, got.Value, payload})
+	}
+	return got, err
 }
 
 func newKey() ed25519.PrivateKey {
@@ -209,7 +228,7 @@ func (c *testCluster) awaitRunning(r *replica) {
 	})
 }
 
-// check submits an update at every running replica and with a remote client. Then it compares the streams of all
+// check submits an update through every origin, and with a new remote client. Then it compares the streams of all
 // replicas, the results of all applications, and every result that a client has received so far.
 func (c *testCluster) check() {
 	c.t.Helper()
@@ -218,7 +237,7 @@ func (c *testCluster) check() {
 	}
 	c.submitRemotely()
 	last := uint64(0)
-	for _, r := range c.running() {
+	for _, r := range c.origins() {
 		got, err := c.submit(within(c.t), r, c.seen.payload())
 		if err != nil || got.Epoch != c.epoch {
 			c.t.Fatalf("%v: update in epoch %d, want %d: %v", r, got.Epoch, c.epoch, err)
@@ -293,11 +312,11 @@ type checkpoint struct {
 // checkCheckpoints submits updates until every running replica has written a new stable checkpoint, and compares them.
 func (c *testCluster) checkCheckpoints() {
 	c.t.Helper()
-	running := c.running()
+	running, origins := c.running(), c.origins()
 	before, submitted := c.status(running[0]).Ordinal, 0
 	submit := func() uint64 { // at each replica in turn, so that none falls behind
 		submitted++
-		got, err := c.submit(within(c.t), running[submitted%len(running)], c.seen.payload())
+		got, err := c.submit(within(c.t), origins[submitted%len(origins)], c.seen.payload())
 		must(c.t, err)
 		return got.Ordinal
 	}

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/sys/ports"
@@ -39,6 +40,7 @@ type testCluster struct {
 	dir      string
 	replicas []*replica
 	nodes    []*proctest.Process // of the overlay network
+	client   *client.Client      // nil if the replicas submit
 	epoch    uint32              // in which the replicas must be
 	seen     observations
 	began    time.Time
@@ -54,8 +56,12 @@ func newCluster(t *testing.T, setups ...setup) *testCluster {
 	program(t, "member") // build it before any process runs
 	base, err := ports.Reserve(2 * len(setups))
 	must(t, err)
-	must(t, tryPrime(t, "init", "--dir", c.dir, "--k", fmt.Sprint((len(setups)-4)/2), "--base-port", fmt.Sprint(base),
-		"--replicas-submit")) // the test compares the results of each replica's own application
+	args := []string{"init", "--dir", c.dir, "--k", fmt.Sprint((len(setups) - 4) / 2), "--base-port", fmt.Sprint(base)}
+	replicasSubmit := layout(setups).replicasSubmit()
+	if replicasSubmit {
+		args = append(args, "--replicas-submit")
+	}
+	must(t, tryPrime(t, args...))
 	c.began = time.Now()
 	shared := c.config()
 	shared.Limits.CheckpointOrdinals = checkpointOrdinals
@@ -69,6 +75,10 @@ func newCluster(t *testing.T, setups ...setup) *testCluster {
 		c.startOverlay()
 	}
 	c.start(c.replicas...)
+	if !replicasSubmit {
+		c.client = c.dial(c.replicas[0])
+		t.Cleanup(func() { _ = c.client.Close() }) // it reports the updates that the load has abandoned
+	}
 	return c
 }
 
@@ -231,6 +241,11 @@ func (c *testCluster) killApplication(r *replica) {
 // running lists the replicas that are not down.
 func (c *testCluster) running() []*replica {
 	return slices.DeleteFunc(slices.Clone(c.replicas), func(r *replica) bool { return r.process == nil })
+}
+
+// origins lists the running replicas at which an update can be submitted.
+func (c *testCluster) origins() []*replica {
+	return slices.DeleteFunc(c.running(), func(r *replica) bool { return c.client != nil && r.port == noPort })
 }
 
 // layout lists the setups of all replicas.

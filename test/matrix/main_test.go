@@ -3,6 +3,9 @@
 // testdata/pairs.txt shows the operations that each pair allows, in a cluster without resets. It and the refusals in
 // docs/reference/configuration.md are generated from the same table. Some pairs need internal packages: only prime run
 // serves the application socket, and it has no equivalent of WithTransport or WithoutClients.
+//
+// The clusters have the shared settings of prime init, and a listed client signs their updates. The exceptions are in
+// layout.replicasSubmit.
 package matrix
 
 import (

@@ -57,7 +57,7 @@ func (c *testCluster) refused(r *replica, op operation, err error) {
 // certificate, and the filler. Whether they are executed depends on the epoch, and must not depend on the replica.
 func (c *testCluster) submitReserved() {
 	c.t.Helper()
-	for _, r := range c.running() {
+	for _, r := range c.origins() {
 		for _, payload := range []string{"prime-change-decision-v1" + string(make([]byte, 46)), host.Filler} {
 			ctx := within(c.t)
 			if _, err := c.submit(ctx, r, payload); ctx.Err() != nil {
@@ -100,13 +100,13 @@ func (c *testCluster) reconfigure(setting string) {
 	c.nextEpoch()
 }
 
-// load submits a bounded number of updates at every running replica, until stop is called. An update may fail while
+// load submits a bounded number of updates through every origin, until stop is called. An update may fail while
 // an epoch ends, but every acknowledged one must be in the stream.
 func (c *testCluster) load() (stop func()) {
 	const most = 500
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var clients sync.WaitGroup
-	for _, r := range c.running() {
+	for _, r := range c.origins() {
 		clients.Go(func() {
 			for i := 0; i < most && ctx.Err() == nil; i++ {
 				_, _ = c.submit(ctx, r, c.seen.payload())

@@ -124,6 +124,13 @@ type layout []setup
 // quorum is 2f+k+1, with f = 1.
 func (l layout) quorum() int { return len(l)/2 + 1 }
 
+// replicasSubmit reports whether the cluster has --replicas-submit, so that replicas without a client port introduce
+// updates too. It does if it has such a replica, and none with both a client port and a built-in transport.
+func (l layout) replicasSubmit() bool {
+	usual := func(s setup) bool { return s.has(withPort) && !s.has(own) }
+	return slices.ContainsFunc(l, is(noPort)) && !slices.ContainsFunc(l, usual)
+}
+
 // canReconfigure reports whether a quorum votes for a reconfiguration.
 func (l layout) canReconfigure() bool {
 	return len(slices.DeleteFunc(slices.Clone(l), func(s setup) bool { return s.limit(vote) != nil })) >= l.quorum()
