@@ -30,7 +30,7 @@ var bugs = map[string]bug{
 		old:      "	if c.content == History || c.at.Ordinal == 0 || early {\n",
 		new:      "	if !early && c.open != nil {\n c.content = Snapshot\n } else {\n",
 		test:     "TestApplicationGainsSnapshots",
-		evidence: "wrong result",
+		evidence: "Restore returned after reading",
 	},
 }
 
