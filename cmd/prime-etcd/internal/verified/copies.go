@@ -40,7 +40,7 @@ func (s *Store) raiseIfPositionLost(ctx context.Context) error {
 		r.positionChecked.Store(true)
 		return nil
 	}
-	history, err := s.epochsSince(ctx, status.Rollback.Epoch)
+	history, err := r.sinceLoss.await(ctx, status.Rollback.Epoch)
 	switch {
 	case err != nil:
 		return err
@@ -55,6 +55,44 @@ func (s *Store) raiseIfPositionLost(ctx context.Context) error {
 	s.follower.AcknowledgeRollback()
 	r.positionChecked.Store(true)
 	return nil
+}
+
+// epochSearch runs one search of past epochs in the background, because it can take longer than any request may: an
+// epoch counts as unknown only after 30 s if a replica is down.
+type epochSearch struct {
+	after   chan uint32   // starts the search
+	done    chan struct{} // closed when history and err are set
+	history []succession.Past
+	err     error
+}
+
+func newEpochSearch() *epochSearch {
+	return &epochSearch{after: make(chan uint32, 1), done: make(chan struct{})}
+}
+
+// run calls search after the first call of await.
+func (e *epochSearch) run(ctx context.Context, search func(context.Context, uint32) ([]succession.Past, error)) {
+	defer close(e.done)
+	select {
+	case epoch := <-e.after:
+		e.history, e.err = search(ctx, epoch)
+	case <-ctx.Done():
+		e.err = context.Cause(ctx)
+	}
+}
+
+// await returns the epochs after the given one, which must be the same in all calls.
+func (e *epochSearch) await(ctx context.Context, epoch uint32) ([]succession.Past, error) {
+	select {
+	case e.after <- epoch:
+	default:
+	}
+	select {
+	case <-e.done:
+		return e.history, e.err
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 // epochsSince returns the epochs after the given one, and retries until a quorum has answered.

@@ -38,6 +38,7 @@ type rollback struct {
 
 	positionChecked atomic.Bool   // raiseIfPositionLost has succeeded
 	checking        chan struct{} // has a token while it runs
+	sinceLoss       *epochSearch  // of the epochs after the lost position
 
 	wake chan struct{} // makes checkEpochs check the newest epoch
 

@@ -1,11 +1,15 @@
 package verified
 
 import (
+	"context"
 	"log/slog"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/succession"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 func TestLastForced(t *testing.T) {
@@ -31,6 +35,24 @@ func TestWhichEpochsExplainALostPosition(t *testing.T) {
 			t.Errorf("%+v explains the loss of ordinal 20: %t, want %t", past, got, want)
 		}
 	}
+}
+
+// The search waits 30 s for a replica that is down, and each request ends after 7 s.
+func TestSearchOfEpochsOutlastsRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		search := newEpochSearch()
+		go search.run(t.Context(), func(ctx context.Context, after uint32) ([]succession.Past, error) {
+			return make([]succession.Past, 5-after), chans.Sleep(ctx, 30*time.Second)
+		})
+		for request := 1; request <= 6; request++ {
+			ctx, cancel := context.WithTimeout(t.Context(), 7*time.Second)
+			history, err := search.await(ctx, 3)
+			cancel()
+			if found := err == nil && len(history) == 2; found != (request >= 5) {
+				t.Errorf("request %d got %d epochs: %v", request, len(history), err)
+			}
+		}
+	})
 }
 
 func TestSkippedEpochsAreSearched(t *testing.T) {

@@ -70,7 +70,7 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 	s.life, s.end = context.WithCancelCause(context.Background())
 	s.sender = newSender(s)
 	s.rollback.skip, s.rollback.wake = make(chan struct{}, 1), make(chan struct{}, 1)
-	s.rollback.checking = make(chan struct{}, 1)
+	s.rollback.checking, s.rollback.sinceLoss = make(chan struct{}, 1), newEpochSearch()
 	s.rollback.note(cfg.Cluster)
 	s.admitted.Store(&cfg.Cluster.Clients)
 	s.store, err = store.Open(store.Options{Dir: dir, Log: cfg.Log, Cluster: cfg.Cluster.ID, Waiting: s.sender.waiting,
@@ -86,6 +86,7 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 	}
 	s.running.Go(s.sender.run)
 	s.running.Go(s.searchGaps)
+	s.running.Go(func() { s.rollback.sinceLoss.run(s.life, s.epochsSince) })
 	s.running.Go(s.checkEpochs)
 	s.running.Go(s.measureLeases)
 	s.running.Go(s.driveCompactions)
