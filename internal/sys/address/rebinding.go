@@ -6,6 +6,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // By DNS rebinding, a web page makes its own name resolve to a server that only the browser's machine can reach, and
@@ -15,8 +17,8 @@ import (
 // machine under the last two with Docker Desktop and Podman.
 var reservedHosts = []string{"localhost", "host.docker.internal", "host.containers.internal"}
 
-// machineAddress is the address that /etc/hosts has for the machine's fully qualified name on Debian and Ubuntu.
-var machineAddress = net.IPv4(127, 0, 1, 1)
+// On Debian and Ubuntu, hostsFile has the machine's fully qualified name at machineAddress.
+const hostsFile, machineAddress = "/etc/hosts", "127.0.1.1"
 
 // HostName returns the host of a Host header or an address, without its port, brackets and final dot.
 func HostName(hostPort string) string {
@@ -47,9 +49,20 @@ func Rebound(local net.Addr, header string, own ...string) bool {
 	if !ok || !tcp.IP.IsLoopback() || OwnHost(header, own...) {
 		return false
 	}
-	machine, _ := os.Hostname()
-	label, _, _ := strings.Cut(HostName(header), ".")
-	return !tcp.IP.Equal(machineAddress) || !strings.EqualFold(label, machine)
+	return tcp.IP.String() != machineAddress || !OwnHost(header, machineNames()...)
+}
+
+// machineNames returns the names of machineAddress in hostsFile. DNS cannot tell them: a web page's server can resolve
+// any name to that address, including one that begins with the machine's.
+func machineNames() (names []string) {
+	text, _ := vfs.ReadFile(hostsFile) // empty if it is unreadable
+	for line := range strings.Lines(string(text)) {
+		entry, _, _ := strings.Cut(line, "#")
+		if fields := strings.Fields(entry); len(fields) > 0 && fields[0] == machineAddress {
+			names = append(names, fields[1:]...)
+		}
+	}
+	return names
 }
 
 // ReboundText is the response to a request for which Rebound is true. Its status is 421.

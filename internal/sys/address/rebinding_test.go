@@ -3,14 +3,20 @@ package address
 import (
 	"net"
 	"os"
-	"strings"
 	"testing"
+
+	"github.com/primebft/prime/internal/sim/memfs"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 func TestMonitoringNamesAreNotRebound(t *testing.T) {
-	t.Parallel()
 	machine, err := os.Hostname()
 	if err != nil {
+		t.Fatal(err)
+	}
+	defer vfs.Mount("/etc", memfs.New("/etc"))()
+	hosts := "127.0.0.1 localhost other.example\n\n127.0.1.1\tr1.plant.example r1 # old.example\n"
+	if err := vfs.WriteFile(hostsFile, []byte(hosts), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	for _, test := range []struct {
@@ -23,7 +29,10 @@ func TestMonitoringNamesAreNotRebound(t *testing.T) {
 		{"127.0.0.1", "host.docker.internal.page.example", true},
 		{"127.0.0.1", "notlocalhost", true},
 		{"127.0.0.1", machine + ".page.example", true},
-		{"127.0.1.1", machine + ".plant.example:8100", strings.Contains(machine, ".")},
+		{"127.0.1.1", "R1.plant.example:8100", false},
+		{"127.0.1.1", machine + ".page.example", true},
+		{"127.0.1.1", "other.example", true},
+		{"127.0.1.1", "old.example", true},
 		{"127.0.1.1", "page.example", true},
 	} {
 		if got := Rebound(&net.TCPAddr{IP: net.ParseIP(test.local)}, test.host); got != test.want {
