@@ -65,7 +65,7 @@ func (s stored) writeAndOpen(t *testing.T) {
 	var nodes []*proctest.Process
 	if s.overlay {
 		c.createOverlay(s.by)
-		nodes = c.startOverlay(s.by)
+		nodes = c.startOverlay(s.by, s.by)
 	}
 	atOnce, count := 4, 150
 	if s.heavy {
@@ -91,7 +91,7 @@ func (s stored) writeAndOpen(t *testing.T) {
 
 	c.install(c.all...)
 	if s.overlay {
-		c.startOverlay(today)
+		c.startOverlay(today, today)
 	}
 	c.start(today, c.all...)
 	for _, name := range []string{"started", "application.json"} { // releases 1 to 4 wrote no checksums

@@ -33,10 +33,11 @@ func (c *replicas) createOverlay(r *release) {
 	c.set("direct", "false")
 }
 
-// startOverlay runs the nodes of createOverlay.
-func (c *replicas) startOverlay(r *release) (nodes []*proctest.Process) {
+// startOverlay runs the two nodes of createOverlay, each with its release.
+func (c *replicas) startOverlay(first, second *release) (nodes []*proctest.Process) {
 	c.t.Helper()
-	for _, name := range []string{"n1", "n2"} {
+	for i, r := range []*release{first, second} {
+		name := fmt.Sprint("n", i+1)
 		nodes = append(nodes, spawn(c.t, r.program(c.t, "prime"), "overlay", "--dir", filepath.Join(c.dir, "net", name)))
 	}
 	proctest.WaitReady(nodes...)
@@ -44,15 +45,15 @@ func (c *replicas) startOverlay(r *release) (nodes []*proctest.Process) {
 }
 
 // TestUpgradeWithOverlay: a rolling upgrade under load loses no acknowledged update if the overlay is the only path.
-// Replicas of both versions exchange reports, since every quorum needs both while one replica is down. The nodes
-// stay at the old release.
+// Replicas of both versions exchange reports, since every quorum needs both while one replica is down. One node
+// is of each version, and each serves replicas of both.
 func TestUpgradeWithOverlay(t *testing.T) {
 	if !every() {
 		t.Skip(onlyEvery)
 	}
 	c := newCluster(t, latest)
 	c.createOverlay(latest)
-	c.startOverlay(latest)
+	c.startOverlay(latest, today)
 	c.start(latest, c.all...)
 	client := c.client(latest, 4, 100)
 	client.more(50)
