@@ -1,8 +1,8 @@
 # The targets that only `make help-all` shows. The Makefile includes this file.
 
-# Packages whose tests run clusters, clients and gateways in virtual time.
-VIRTUAL := ./test/cluster ./primetest ./internal/server/node ./manage ./client ./internal/rpc/gateway \
-	./test/clients ./test/health ./test/leaks ./test/overload ./test/succession
+# Packages whose tests run clusters, clients and gateways in virtual time. Each uses one core, so the longest are first.
+VIRTUAL := ./test/succession ./test/cluster ./test/overload ./primetest ./test/clients ./internal/server/node \
+	./test/health ./manage ./client ./test/leaks ./internal/rpc/gateway
 
 # Packages whose long tests run clusters in real time, mostly as processes.
 REALTIME := ./cmd/... $(addprefix ./test/,e2e hosts manual matrix reads releases years)
@@ -36,7 +36,7 @@ packages: dist ## Test installation, upgrade and removal of the packages in dist
 	cd cmd/dist && $(GO) vet . && PRIME_DIST=$(CURDIR)/dist $(GO) test $(SHORT) -count=1 -v -timeout 30m .
 
 SLOW = $(FRESH) -p 4 -run $(call marked-pattern,test-slow)
-SLOW_PACKAGES = $(call marked-packages,test-slow)
+SLOW_PACKAGES = $(filter-out $(VIRTUAL:=/),$(call marked-packages,test-slow))
 test-slow: ## Run the gate's tests that are too slow for make test, except those of test-virtual
 	$(GO) $(SLOW) $(filter-out ./cmd/prime-etcd/%,$(SLOW_PACKAGES))
 	$(GO) -C cmd/prime-etcd $(SLOW) $(patsubst ./cmd/prime-etcd/%,./%,$(filter ./cmd/prime-etcd/%,$(SLOW_PACKAGES)))
