@@ -22,7 +22,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func start(tb testing.TB) []*prime.Replica {
 	tb.Helper()
 	network := memory.NewNetwork(4)
-	c := testcluster.New(tb, testcluster.Options{F: 1})
+	c := testcluster.New(tb, testcluster.Options{F: 1, Configure: testcluster.ReplicasSubmit})
 	all := testcluster.Start(c, func(cfg config.Config) (*prime.Replica, error) {
 		return prime.Open(cfg, app.Func(func(app.Record) []byte { return nil }),
 			prime.WithTransport(network.Endpoint(cfg.Node.ID)), prime.WithoutClients())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/proto/group"
@@ -207,10 +208,10 @@ func openCluster(t *testing.T, set func(*config.Node)) []*prime.Replica {
 // submitAndCompare submits updates at every replica, and compares the digests of their streams.
 func submitAndCompare(ctx context.Context, t *testing.T, replicas []*prime.Replica) {
 	t.Helper()
-	var last prime.Result
+	var last client.Result
 	for i := range 5 * len(replicas) {
 		var err error
-		if last, err = replicas[i%len(replicas)].Submit(ctx, make([]byte, 1<<10)); err != nil {
+		if last, err = testcluster.Submit(ctx, replicas[i%len(replicas)], make([]byte, 1<<10)); err != nil {
 			t.Fatal(err)
 		}
 	}

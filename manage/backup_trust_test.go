@@ -58,7 +58,7 @@ func testRestoreWithRetiredKeys(t *testing.T) {
 	fails(t, manage.ErrInvalid)(restore(manage.TrustNone, earlier))
 	for _, anchor := range []string{earlier, current + ".epoch-1"} {
 		must(manage.CheckBackup(ctx, file, anchor))
-		if got := must(restore(old.Dir, anchor)).Next.Clients; !slices.Equal(got, successor) {
+		if got := addedClients(must(restore(old.Dir, anchor)).Next, old); !slices.Equal(got, successor) {
 			t.Errorf("with %s, the clients are %x", anchor, got)
 		}
 	}

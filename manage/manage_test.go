@@ -17,12 +17,15 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/ops/backup"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/manage"
@@ -65,6 +68,13 @@ func newCluster(t *testing.T, f, quorum int, keys ...ed25519.PrivateKey) *testcl
 	return l
 }
 
+// addedClients returns the clients of a configuration, except those that every test cluster lists.
+func addedClients(c config.Cluster, created *testcluster.Cluster) [][32]byte {
+	return slices.DeleteFunc(slices.Clone(c.Clients), func(key [32]byte) bool {
+		return slices.Contains(created.Config.Clients, key)
+	})
+}
+
 func operatorsOf(quorum int, keys ...ed25519.PrivateKey) manage.Operators {
 	operators := manage.Operators{Quorum: quorum}
 	for _, key := range keys {
@@ -85,7 +95,15 @@ func running(t *testing.T, f, quorum int, keys ...ed25519.PrivateKey) (*testclus
 	return l, replicas
 }
 
-func open(cfg config.Config) (*prime.Replica, error) { return prime.Open(cfg, new(text)) }
+// texts maps each replica from open to its application.
+var texts sync.Map
+
+func open(cfg config.Config) (*prime.Replica, error) {
+	a := new(text)
+	r, err := prime.Open(cfg, a)
+	texts.Store(r, a)
+	return r, err
+}
 
 // start opens the replica in directory rN.
 func start(t *testing.T, l *testcluster.Cluster, n int) *prime.Replica {
@@ -98,8 +116,13 @@ func wantState(t *testing.T, r *prime.Replica, update, want string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	if got, err := r.Submit(ctx, []byte(update)); err != nil || string(got.Result) != want {
-		t.Fatalf("the state is %q (%v), want %q", got.Result, err, want)
+	got, err := testcluster.Submit(ctx, r, []byte(update))
+	if err != nil || string(got.Value) != want {
+		t.Fatalf("the state is %q (%v), want %q", got.Value, err, want)
+	}
+	wait.Until(t, "it is applied", func() bool { return r.Status().Application.Ordinal >= got.Ordinal })
+	if a, _ := texts.Load(r); a.(*text).state != want {
+		t.Fatalf("the replica's own state is %q, want %q", a.(*text).state, want)
 	}
 }
 
@@ -284,7 +307,10 @@ func testReplaceAndSurvive(t *testing.T) {
 		return nil
 	}
 	ends(t, manage.OutcomeRunning, 3)(c.Reconfigure(ctx, shrinking(""), &device{key: key}))
-	wantState(t, replicas[0], "d", "abcd")
+	conn := testcluster.Dial(t, client.FromCluster(l.Load(1).Cluster, l.ClientKey())) // one survivor convinces no client
+	if got := must(conn.Submit(ctx, []byte("d"))).Value; string(got) != "abcd" {
+		t.Errorf("the state is %q, want abcd", got)
+	}
 }
 
 // TestCheckpoint checks that a requested checkpoint includes the last update, and needs a reader.
@@ -294,7 +320,7 @@ func testCheckpoint(t *testing.T) {
 	key := newKey()
 	l, replicas := running(t, 1, 1, key)
 	ctx, c := t.Context(), manage.Cluster{Dir: l.Dir}
-	last := must(replicas[0].Submit(ctx, []byte("b"))).Ordinal
+	last := must(testcluster.Submit(ctx, replicas[0], []byte("b"))).Ordinal
 	if ordinal, err := c.Checkpoint(ctx, nil); err != nil || ordinal < last {
 		t.Errorf("checkpoint of ordinal %d (%v), want at least %d", ordinal, err, last)
 	}
@@ -389,7 +415,8 @@ func testSignedRestoreOfEtcd(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	key, file := newKey(), filepath.Join(t.TempDir(), "backup")
-	old, fresh := newCluster(t, 0, 1, key), newCluster(t, 0, 1, key)
+	old, fresh := newCluster(t, 0, 1, key), testcluster.New(t, testcluster.Options{Configure: testcluster.Unsigned})
+	must(0, manage.InstallOperators(fresh.Dir, operatorsOf(1, key)))
 	wantState(t, start(t, old, 1), "prime-etcd snapshot 1", "prime-etcd snapshot 1")
 	if _, err := (manage.Cluster{Dir: old.Dir}).Backup(t.Context(), file, manage.BackupOptions{}); err != nil {
 		t.Fatal(err)

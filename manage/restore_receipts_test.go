@@ -51,6 +51,6 @@ func testReceiptsAfterRestore(t *testing.T) {
 			t.Errorf("the receipts took %s of virtual time", took)
 		}
 	}
-	check(client.FromCluster(trust.Cluster, newKey()))
-	check(client.FromCluster(must(c.Reconfigure(ctx, setting("limits.sessions=30000"), key)).Next, newKey()))
+	check(client.FromCluster(trust.Cluster, testcluster.Key(0)))
+	check(client.FromCluster(must(c.Reconfigure(ctx, setting("limits.sessions=30000"), key)).Next, testcluster.Key(1)))
 }

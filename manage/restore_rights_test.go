@@ -19,8 +19,10 @@ func TestRestoreKeepsClusterSecure(t *testing.T) { vtime.Test(t, testRestoreKeep
 
 func testRestoreKeepsClusterSecure(t *testing.T) {
 	key, first := newKey(), [][32]byte{[32]byte(newKey().Public().(ed25519.PublicKey))}
-	old, _ := running(t, 0, 1, key) // admits replicas and any key
+	old, _ := running(t, 0, 1, key)
 	ctx, file := t.Context(), filepath.Join(t.TempDir(), "backup")
+	forgeable := config.Edits{Settings: []string{"auth=replica", "replicas_submit=true", "clients=any"}}
+	must(manage.Cluster{Dir: old.Dir}.Reconfigure(ctx, manage.Change{Edits: forgeable}, key))
 	must(manage.Cluster{Dir: old.Dir}.Backup(ctx, file, manage.BackupOptions{}))
 	create := func(configure func(*config.Cluster, *config.Node)) manage.Cluster {
 		l := testcluster.New(t, testcluster.Options{Configure: configure})
@@ -31,7 +33,10 @@ func testRestoreKeepsClusterSecure(t *testing.T) {
 		c.Secure(first...)
 		c.AnyReader, c.Readers, c.ApplicationVersion = false, first, 2
 	}
-	classic := func(c *config.Cluster, n *config.Node) { c.ApplicationVersion, n.App.Kind = 2, config.AppClassic }
+	classic := func(c *config.Cluster, n *config.Node) {
+		testcluster.Unsigned(c, n)
+		c.ApplicationVersion, n.App.Kind = 2, config.AppClassic
+	}
 
 	for _, own := range []bool{false, true} {
 		fresh, options := create(secure), manage.RestoreOptions{Trust: old.Dir, OwnSettings: own}

@@ -43,7 +43,7 @@ func testRevocationIsWhole(t *testing.T) {
 
 	fresh := manage.Cluster{Dir: newCluster(t, 0, 1, key).Dir}
 	next := must(fresh.Restore(ctx, file, manage.RestoreOptions{Trust: old.Dir}, key)).Next
-	if !slices.Equal(next.Clients, successor) || next.HasReaders() || next.Auth != config.AuthClient {
+	if !slices.Equal(addedClients(next, old), successor) || next.HasReaders() || next.Auth != config.AuthClient {
 		t.Errorf("restored: %+v", next)
 	}
 	// An authorization that was signed without the newer configuration has the backup's lists.

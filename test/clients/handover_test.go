@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/wait"
@@ -71,18 +70,6 @@ func runLAN(t *testing.T, name string, test func(*testing.T, *lan), edits ...fun
 	})
 }
 
-func (c *lan) dial(home int) *client.Client {
-	cfg := client.FromCluster(c.Config, client.NewKey())
-	cfg.Home = home
-	conn, err := client.Dial(c.t.Context(), cfg)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(func() { conn.Close() })
-	<-time.After(5 * ms)
-	return conn
-}
-
 func (c *lan) stop(id int) (took time.Duration) {
 	began := time.Now()
 	if err := c.replicas[id-1].Close(); err != nil && c.Node.Timing.Drain > 0 {
@@ -107,7 +94,7 @@ func (c *lan) longestWaits(l load, event func()) []time.Duration {
 	var clients sync.WaitGroup
 	longest := make([]time.Duration, len(c.replicas))
 	for i := range longest {
-		conn := c.dial(i + 1)
+		conn := c.Dial(i + 1)
 		submit := func() {
 			began := time.Now()
 			if _, err := conn.Submit(c.t.Context(), make([]byte, l.bytes)); err != nil {
@@ -198,7 +185,7 @@ func TestCloseWithoutDrainRefusesUpdates(t *testing.T) {
 			if _, err := c.replicas[0].Conn().Submit(t.Context(), []byte("update")); err == nil {
 				t.Error("it has accepted an update")
 			}
-		}, func(_ *config.Cluster, n *config.Node) { n.Timing.Drain = 0 })
+		}, testcluster.ReplicasSubmit, func(_ *config.Cluster, n *config.Node) { n.Timing.Drain = 0 })
 	}
 }
 
@@ -259,7 +246,7 @@ func TestStoppingAllReplicas(t *testing.T) {
 				t.Error("want at most one view change, and at most a second for the handover")
 			}
 		}
-	})
+	}, testcluster.ReplicasSubmit)
 	for order, want := range map[[4]int]uint64{{1, 2, 3, 4}: 2, {4, 1, 2, 3}: 1, {4, 3, 2, 1}: 1} {
 		runLAN(t, fmt.Sprint(order), func(t *testing.T, c *lan) {
 			var took time.Duration
@@ -270,7 +257,7 @@ func TestStoppingAllReplicas(t *testing.T) {
 			if t.Logf("stopping took %v; restarted in view %d", took, view); view != want || took > 500*ms {
 				t.Errorf("want view %d, and no handover that times out", want)
 			}
-		})
+		}, testcluster.ReplicasSubmit)
 	}
 }
 

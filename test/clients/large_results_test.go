@@ -77,7 +77,7 @@ func (c limitedCluster) Write(line []byte) (int, error) {
 }
 
 func (c limitedCluster) dial(signed bool) *client.Client {
-	cfg := client.FromCluster(c.files.Config, client.NewKey())
+	cfg := client.FromCluster(c.files.Config, c.files.ClientKey())
 	cfg.SignedReplies, cfg.Log = signed, slog.New(slog.NewTextHandler(c, nil))
 	conn, err := client.Dial(c.t.Context(), cfg)
 	if err != nil {
@@ -254,7 +254,7 @@ func TestBurstWithDefaultTimeouts(t *testing.T) {
 // of the other three before they gave up, so one of these must answer.
 func TestCallsAfterARetriedBurst(t *testing.T) {
 	runLimited(t, 10, func(t *testing.T, c limitedCluster) {
-		cfg := client.FromCluster(c.files.Config, client.NewKey())
+		cfg := client.FromCluster(c.files.Config, c.files.ClientKey())
 		cfg.Replicas[3].Address = "127.0.0.1:1" // in the simulated network
 		conn, err := client.Dial(t.Context(), cfg)
 		if err != nil {

@@ -193,7 +193,7 @@ func runMix(t *testing.T, seed uint64) {
 func (m *mix) startReplicas() {
 	m.files = testcluster.New(m.t, testcluster.Options{F: 1, Dir: "/m/c",
 		Configure: func(shared *config.Cluster, local *config.Node) {
-			shared.Limits, shared.Auth, shared.AnyReader = m.plan.preset.Limits(4), config.AuthClient, true
+			shared.Limits, shared.AnyReader = m.plan.preset.Limits(4), true
 			*local, _ = m.plan.preset.NodeFor(4)
 			machine.Configure(shared, local)
 		}})
@@ -209,7 +209,7 @@ func (m *mix) startReplicas() {
 
 // dial connects the client through a relay at each replica.
 func (m *mix) dial() {
-	key := client.NewKey()
+	key := m.files.ClientKey()
 	cfg := client.FromCluster(m.files.Config, key)
 	cfg.Home, cfg.Log = m.plan.home, slog.New(slog.DiscardHandler)
 	cfg.SignedReplies, cfg.Receipts = m.plan.replies == signedReplies, m.plan.replies == receipts

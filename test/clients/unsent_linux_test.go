@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sys/stall"
@@ -24,11 +23,7 @@ func TestClientConnectionLimitsUnsentBytes(t *testing.T) {
 		return prime.Open(cfg, sizedResults{}, prime.WithLogger(nil), prime.WithoutControlSocket(),
 			prime.WithListeners(files.Listeners(cfg.Node.ID)))
 	})
-	conn, err := client.Dial(t.Context(), client.FromCluster(files.Config, client.NewKey()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
+	conn := files.Dial(0)
 	got := unsentLimits(t, netip.MustParseAddrPort(conn.Replicas()[0].Address))
 	if want := []int{stall.Piece, stall.Piece}; !slices.Equal(got, want) {
 		t.Errorf("the ends of the connection have TCP_NOTSENT_LOWAT %v, want %v", got, want)

@@ -38,6 +38,19 @@ func (a *headcount) Deliver(batch []app.Record) [][]byte {
 	return results
 }
 
+func (a *headcount) total() uint64 { return a.count.Load() }
+
+// counter is a headcount, or an application that contains one.
+type counter interface{ total() uint64 }
+
+func counterOf(a app.Application) counter {
+	if db, ok := app.DatabaseOf(a).(*headcountDatabase); ok {
+		return db.state
+	}
+	c, _ := a.(counter)
+	return c
+}
+
 // savedHeadcount is a headcount with snapshots.
 type savedHeadcount struct {
 	headcount
@@ -69,6 +82,7 @@ type counting struct {
 	*plan
 	t     *testing.T
 	all   []*resident
+	apps  []counter
 	ended []chan error // of the applications at sockets
 	count int          // updates so far
 }
@@ -81,7 +95,7 @@ func frequentCheckpoints(rules int) func(*config.Cluster, *config.Node) {
 }
 
 func newCounting(t *testing.T, p *plan) *counting {
-	c := &counting{plan: p, t: t, ended: make([]chan error, p.group.N())}
+	c := &counting{plan: p, t: t, apps: make([]counter, p.group.N()), ended: make([]chan error, p.group.N())}
 	for i := range p.group.N() {
 		name := fmt.Sprint("r", i+1)
 		c.all = append(c.all, &resident{name: name, dir: filepath.Join(p.dir, name)})
@@ -104,6 +118,7 @@ func (c *counting) launch(i int, a app.Application) {
 		options = append(options, prime.WithListeners(c.peers[i], c.clients[i]))
 	}
 	c.stop(i)
+	c.apps[i] = counterOf(a)
 	c.all[i].openWith(c.t, c.config(c.t, i+1), a, options...)
 }
 
@@ -117,16 +132,19 @@ func (c *counting) stop(i int) {
 	}
 }
 
-// submit requires that an update at each of these replicas returns the right count.
+// submit requires that an update at each of these replicas returns the right count, and that its application agrees.
 func (c *counting) submit(at ...int) {
 	c.t.Helper()
 	for _, i := range at {
 		r := c.all[i]
 		wait.Until(c.t, r.name+" accepts updates", func() bool { return r.Status().State == node.StateRunning })
 		c.count++
-		result, err := r.Submit(within(c.t), []byte("count"))
-		if err != nil || string(result.Result) != fmt.Sprint(c.count) {
-			c.t.Fatalf("%s counts %q, want %d; error %v", r.name, result.Result, c.count, err)
+		result, err := submit(within(c.t), r.Replica, []byte("count"))
+		if err != nil || string(result.Value) != fmt.Sprint(c.count) {
+			c.t.Fatalf("%s counts %q, want %d; error %v", r.name, result.Value, c.count, err)
+		}
+		if own := c.apps[i].total(); own != uint64(c.count) {
+			c.t.Fatalf("the application of %s counts %d, want %d", r.name, own, c.count)
 		}
 	}
 }

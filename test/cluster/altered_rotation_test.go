@@ -97,7 +97,7 @@ func testExpiredRotationsAreLimited(t *testing.T) {
 	}
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = config.NewestRules })
 	o, all := p.newOperators(t), p.residents(t)
-	if _, err := all[0].Submit(within(t), []byte("first")); err != nil {
+	if _, err := submit(within(t), all[0].Replica, []byte("first")); err != nil {
 		t.Fatal(err)
 	}
 	running, identity := p.config(t, 1).Cluster, p.config(t, 4).Key

@@ -31,7 +31,7 @@ func BenchmarkCluster(b *testing.B) {
 }
 
 func benchmark(b *testing.B, link string, auth config.Auth, outstanding int) {
-	p := newPlan(b, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Auth = auth })
+	p := newPlan(b, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Auth, c.NoReplicaUpdates = auth, false })
 	network := memory.NewNetwork(4)
 	all := testcluster.Start(p.cluster, func(cfg prime.Config) (*prime.Replica, error) {
 		i := cfg.Node.ID

@@ -39,8 +39,8 @@ type builtIns struct {
 	all [4]resident
 }
 
-func newBuiltIns(t *testing.T) *builtIns {
-	open := func(c *config.Cluster, _ *config.Node) { c.AnyClient, c.AnyReader = true, true }
+func newBuiltIns(t *testing.T, replicasSubmit bool) *builtIns {
+	open := func(c *config.Cluster, _ *config.Node) { c.NoReplicaUpdates, c.AnyReader = !replicasSubmit, true }
 	c := &builtIns{plan: newPlan(t, 1, 0, open)}
 	for i := range c.all {
 		_, _ = c.peers[i].Close(), c.clients[i].Close()
@@ -62,7 +62,7 @@ func (c *builtIns) start(t *testing.T, a app.Application, ids ...int) {
 func (c *builtIns) wantAnswers(t *testing.T, want string, needed bool) {
 	t.Helper()
 	for home := range len(c.all) {
-		cfg := client.FromCluster(c.config(t, 1).Cluster, client.NewKey())
+		cfg := client.FromCluster(c.config(t, 1).Cluster, testcluster.Key(home))
 		cfg.Home = home + 1
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
@@ -96,7 +96,7 @@ func (c *builtIns) wantWithheld(t *testing.T, ids ...int) {
 func TestDefaultApplicationDoesNotAnswer(t *testing.T) {
 	skipIfShort(t)
 	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
-		c := newBuiltIns(t)
+		c := newBuiltIns(t, true)
 		c.start(t, constantApp("right"), 3, 4)
 		for range 2 {
 			c.start(t, builtInApp{constantApp: "wrong"}, 1, 2)
@@ -118,13 +118,13 @@ func TestDefaultApplicationDoesNotAnswer(t *testing.T) {
 func TestBuiltInApplicationBesideAnother(t *testing.T) {
 	skipIfShort(t)
 	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
-		c := newBuiltIns(t)
+		c := newBuiltIns(t, false)
 		c.start(t, constantApp("own"), 4)
 		c.start(t, builtInApp{constantApp: "built in"}, 1, 2, 3)
 		testcluster.WaitRunning(t, &c.all[0], &c.all[1], &c.all[2], &c.all[3])
 		c.wantAnswers(t, "built in", true)
 
-		connected := dialAsNewClient(t, c.config(t, 1).Cluster)
+		connected := c.cluster.Dial(0)
 		c.start(t, constantApp("own"), 3)
 		vtime.Elapse(time.Minute)
 		c.wantWithheld(t, 1, 2)

@@ -168,10 +168,7 @@ func testClusterChanges(t *testing.T) {
 		t.Errorf("the folder has epoch %d with %d sessions", cfg.Cluster.Epoch, cfg.Cluster.Limits.Sessions)
 	}
 	ledgers[2] = &ledger{}
-	again, err := prime.Open(cfg, ledgers[2], prime.WithChecks())
-	if err != nil {
-		t.Fatal(err)
-	}
+	again := openReplica(t, cfg, ledgers[2], prime.WithChecks())
 	defer again.CloseNow()
 	if _, err := again.Records(within(t), last); err != nil {
 		t.Fatal(err)

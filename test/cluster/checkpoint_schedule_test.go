@@ -114,7 +114,7 @@ func testEpochEndsAtOneOrdinal(t *testing.T) {
 	for _, r := range c.all {
 		load.Go(func() {
 			for ctx.Err() == nil {
-				_, _ = r.Submit(ctx, []byte("count"))
+				_, _ = submit(ctx, r.Replica, []byte("count"))
 			}
 		})
 	}

@@ -2,8 +2,6 @@ package cluster
 
 import (
 	"bytes"
-	"crypto/ed25519"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"sync"
@@ -12,6 +10,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 )
@@ -53,11 +52,7 @@ func TestClients(t *testing.T) {
 
 // useClient submits updates as a new client, half of them to f+1 replicas at once.
 func useClient(t *testing.T, shared config.Cluster, number, count int) error {
-	_, key, err := ed25519.GenerateKey(rand.Reader)
-	if err != nil {
-		return err
-	}
-	c, err := client.Dial(within(t), client.FromCluster(shared, key))
+	c, err := client.Dial(within(t), client.FromCluster(shared, testcluster.Key(number)))
 	if err != nil {
 		return err
 	}
@@ -86,7 +81,7 @@ func TestResultsDiffer(t *testing.T) { vtime.Test(t, testResultsDiffer) }
 func testResultsDiffer(t *testing.T) {
 	c := primetest.New(t, func(id int, _ string) (app.Func, error) {
 		return func(app.Record) []byte { return []byte{byte(id)} }, nil
-	}, primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthReplica }))
+	})
 	result, err := c.Client().Submit(within(t), []byte("x"))
 	if !errors.Is(err, client.ErrResultsDiffer) {
 		t.Fatalf("%+v, %v", result, err)

@@ -38,6 +38,15 @@ func newCustomer(tb testing.TB, name string) *customer {
 	return c
 }
 
+// listedCustomer returns a customer with a key that the cluster lists.
+func (p *plan) listedCustomer(tb testing.TB, name string) *customer {
+	tb.Helper()
+	c := newCustomer(tb, name)
+	c.key = p.cluster.ClientKey()
+	c.id = client.PublicKey(c.key)
+	return c
+}
+
 // dial connects with a configuration of the cluster, which may be an earlier one.
 func (c *customer) dial(tb testing.TB, known config.Cluster) error {
 	tb.Helper()
@@ -100,7 +109,6 @@ func planFor(tb testing.TB, customers ...*customer) *plan {
 	return newPlan(tb, 1, 0, func(c *config.Cluster, n *config.Node) {
 		n.Storage.Mode = config.StorageDurable
 		c.Limits.OrdinalWindow, c.Limits.CheckpointOrdinals = 16, 32
-		c.AnyClient = false
 		for _, b := range customers {
 			c.Clients = append(c.Clients, b.id)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/ops/backup"
 	"github.com/primebft/prime/internal/proto/clock"
@@ -43,7 +44,10 @@ func (s statesTime) Step(now clock.Instant, in core.Input, out *effect.Output) {
 
 func dialAsNewClient(t *testing.T, running config.Cluster) *client.Client {
 	t.Helper()
-	_, key, _ := ed25519.GenerateKey(nil)
+	key := testcluster.Key(0)
+	if running.AnyClient {
+		key = client.NewKey()
+	}
 	cfg := client.FromCluster(running, key)
 	cfg.Retry = 500 * time.Millisecond // replicas that connect late answer only when they are asked
 	c, err := client.Dial(within(t), cfg)
@@ -109,6 +113,7 @@ func testClocksWereAhead(t *testing.T) {
 	skipIfShort(t)
 	p := newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
 		quick(c, n)
+		c.AnyClient = true
 		c.Rules, c.Limits.Sessions = 3, 1 // without offers, every ordinal has fresh summaries
 	})
 	o, all := p.newOperators(t), p.residents(t)

@@ -1,8 +1,6 @@
 package cluster
 
 import (
-	"crypto/ed25519"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"testing"
@@ -11,6 +9,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
 
@@ -22,7 +21,7 @@ func TestWrongClock(t *testing.T) {
 	}
 	for rules := 1; rules <= config.NewestRules; rules++ {
 		vtime.Run(t, fmt.Sprint("rules ", rules), func(t *testing.T) {
-			p := newPlan(t, 0, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = rules })
+			p := newPlan(t, 0, 0, func(c *config.Cluster, _ *config.Node) { c.Rules, c.NoReplicaUpdates = rules, false })
 			r := p.open(t, 1, echo)
 			for _, ahead := range []time.Duration{0, 9 * time.Minute, -time.Hour, 20 * time.Minute, -9 * time.Minute, 0} {
 				numberFrom(t, r, time.Now().Add(ahead))
@@ -64,19 +63,8 @@ func TestClientAfterWrongClock(t *testing.T) {
 		vtime.Run(t, fmt.Sprint("rules ", rules), func(t *testing.T) {
 			p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = rules })
 			p.openAll(t)
-			_, key, err := ed25519.GenerateKey(rand.Reader)
-			if err != nil {
-				t.Fatal(err)
-			}
-			dial := func() *client.Client {
-				c, err := client.Dial(within(t), client.FromCluster(p.config(t, 1).Cluster, key))
-				if err != nil {
-					t.Fatal(err)
-				}
-				t.Cleanup(func() { c.Close() })
-				return c
-			}
-			c := dial()
+			cfg := client.FromCluster(p.cluster.Config, p.cluster.ClientKey())
+			c := testcluster.Dial(t, cfg)
 			first, err := c.Resume(within(t), uint64(time.Now().Add(9*time.Minute).UnixMicro()), nil)
 			if err != nil {
 				t.Fatal(err)
@@ -85,7 +73,7 @@ func TestClientAfterWrongClock(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.Close()
-			c = dial()
+			c = testcluster.Dial(t, cfg)
 			_, err = c.Submit(within(t), nil)
 			if errors.Is(err, client.ErrSessionExpired) {
 				_, err = c.Submit(within(t), nil)

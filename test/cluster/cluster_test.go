@@ -16,6 +16,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/transport/transporttest"
@@ -128,8 +129,66 @@ func within(tb testing.TB) context.Context {
 	return ctx
 }
 
-// submitMany hands in count updates at a replica, all at once, and checks their results.
+// replicasSubmit is quick for a test of the replicas' own Submit, or of replicas without client ports.
+func replicasSubmit(c *config.Cluster, n *config.Node) {
+	quick(c, n)
+	testcluster.ReplicasSubmit(c, n)
+}
+
+// submit submits an update at a replica, and waits until that replica's application has it. It uses a listed client,
+// unless the cluster lets replicas submit.
+func submit(ctx context.Context, r *prime.Replica, payload []byte) (client.Result, error) {
+	own, err := r.Submit(ctx, payload)
+	if !errors.Is(err, prime.ErrReplicaUpdates) {
+		return client.Result{Epoch: own.Epoch, Ordinal: own.Ordinal, Index: own.Index, Value: own.Result}, err
+	}
+	result, err := testcluster.Submit(ctx, r, payload)
+	if err != nil {
+		return result, err
+	}
+	return result, waitApplied(ctx, r, result.Ordinal)
+}
+
+func waitApplied(ctx context.Context, r *prime.Replica, ordinal uint64) error {
+	return wait.Poll(ctx, func() error {
+		if s := r.Status(); s.Application.Ordinal < ordinal {
+			return fmt.Errorf("r%d is %s, and has applied ordinal %d of %d", s.Replica, s.State, s.Application.Ordinal,
+				ordinal)
+		}
+		return nil
+	})
+}
+
+// submitMany is submit for count updates at once. It checks their results.
 func submitMany(ctx context.Context, r *prime.Replica, name string, count int) error {
+	if err := submitManyOwn(ctx, r, name, count); !errors.Is(err, prime.ErrReplicaUpdates) {
+		return err
+	}
+	conn, err := testcluster.ClientOf(ctx, r)
+	if err != nil {
+		return err
+	}
+	pending := make([]*client.Pending, count)
+	for i := range pending {
+		if pending[i], err = conn.SubmitAsync(ctx, fmt.Appendf(nil, "%s-%d", name, i)); err != nil {
+			return fmt.Errorf("update %d of %s: %w", i, name, err)
+		}
+	}
+	var last uint64
+	for i, p := range pending {
+		result, err := p.Result()
+		if err != nil {
+			return fmt.Errorf("update %d of %s: %w", i, name, err)
+		}
+		if want := fmt.Sprintf("%s-%d", name, i); string(result.Value) != want || result.Ordinal == 0 {
+			return fmt.Errorf("update %d of %s: %+v, want %q", i, name, result, want)
+		}
+		last = max(last, result.Ordinal)
+	}
+	return waitApplied(ctx, r, last)
+}
+
+func submitManyOwn(ctx context.Context, r *prime.Replica, name string, count int) error {
 	type outcome struct {
 		i      int
 		result prime.Result

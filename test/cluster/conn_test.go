@@ -87,8 +87,8 @@ func newEndpoints(t *testing.T) *endpoints {
 	}
 	e := &endpoints{copy: &savedRegister{}, saved: make(chan uint32, 8)}
 	e.plan = newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
-		quick(c, n)
-		c.AnyReader = true
+		replicasSubmit(c, n)
+		c.AnyClient, c.AnyReader = true, true // the keys are created later
 	})
 	e.operators = e.newOperators(t)
 	for i := range 4 {
@@ -322,7 +322,7 @@ func testFollowerHealthHidesPanics(t *testing.T) {
 		}
 		return nil
 	}))
-	if _, err := r.Submit(within(t), []byte(payload)); err != nil {
+	if _, err := submit(within(t), r, []byte(payload)); err != nil {
 		t.Fatal(err)
 	}
 	<-f.Done()

@@ -72,7 +72,7 @@ func useDualStackNames(t *testing.T, network dualStack) {
 	all := p.residents(t)
 	running := o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"limits.sessions=20000"}})
 	reachAll(t, all, 2) // with the same listeners
-	c := newCustomer(t, "client")
+	c := p.listedCustomer(t, "client")
 	if err := c.dial(t, running); err != nil {
 		t.Fatal(err)
 	}

@@ -42,7 +42,7 @@ func (p *plan) setStorage(tb testing.TB, mode config.StorageMode, ids ...int) {
 // wantSameStream submits an update at the first replica, and compares the streams of all up to that update.
 func wantSameStream(tb testing.TB, all ...*resident) {
 	tb.Helper()
-	last, err := all[0].Submit(within(tb), []byte("last"))
+	last, err := submit(within(tb), all[0].Replica, []byte("last"))
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -104,11 +104,11 @@ func TestMixedStorageDeliversOneStream(t *testing.T) {
 }
 
 func testMixedStorageDeliversOneStream(t *testing.T) {
-	p := newPlan(t, 1, 0, quick)
+	p := newPlan(t, 1, 0, replicasSubmit)
 	p.setStorage(t, config.StorageEphemeral, 4)
 	all := p.residents(t)
 	payload := append([]byte("prime-change-decision-v1"), make([]byte, 46)...)
-	if _, err := all[3].Submit(within(t), payload); err != nil {
+	if _, err := submit(within(t), all[3].Replica, payload); err != nil {
 		t.Fatal(err)
 	}
 	wantSameStream(t, all...)
@@ -119,7 +119,7 @@ func testMixedStorageDeliversOneStream(t *testing.T) {
 func TestJoinedEphemeralReplica(t *testing.T) {
 	skipIfShort(t)
 	eachKind(t, func(t *testing.T, simple bool) {
-		p := newPlan(t, 1, 0, quick)
+		p := newPlan(t, 1, 0, replicasSubmit)
 		o, all := p.newOperators(t), p.residentsOf(t, simple)
 		submitRounds(t, all[0], "before", 3)
 		lose(t, all[3])
@@ -161,7 +161,7 @@ func testTwoEphemeralReplicasAtAChange(t *testing.T) {
 	p := newPlan(t, 1, 1, quick)
 	p.setStorage(t, config.StorageEphemeral, 5, 6)
 	o, all := p.newOperators(t), p.residentsOf(t, true)
-	running, c := p.config(t, 1).Cluster, newCustomer(t, "client")
+	running, c := p.config(t, 1).Cluster, p.listedCustomer(t, "client")
 	if err := c.dial(t, running); err != nil {
 		t.Fatal(err)
 	}

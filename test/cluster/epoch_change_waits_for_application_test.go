@@ -36,7 +36,7 @@ func checkOrdersWithoutProcess(t *testing.T, change bool) {
 	c.stop(2)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if _, err := c.all[0].Submit(ctx, []byte("count")); err != nil {
+	if _, err := submit(ctx, c.all[0].Replica, []byte("count")); err != nil {
 		s := c.all[3].Status()
 		t.Errorf("r1, r2 and r4 run, but order nothing: %v; r4 is %q in epoch %d, r1 is in epoch %d", err, s.State,
 			s.Epoch, c.all[0].Status().Epoch)

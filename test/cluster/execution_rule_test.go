@@ -52,7 +52,7 @@ func TestStreamDoesNotDependOnTransport(t *testing.T) {
 
 func testStreamDoesNotDependOnTransport(t *testing.T) {
 	for _, rules := range []int{5, config.NewestRules} {
-		p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = rules })
+		p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules, c.NoReplicaUpdates = rules, false })
 		certificateShaped := append([]byte("prime-change-decision-v1"), make([]byte, 46)...)
 		last, before := runOverMemory(t, p, []byte("first"), certificateShaped)
 		again := p.open(t, 2, echo)
@@ -77,7 +77,7 @@ func testExecutionRuleIsRecordedOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = 5 })
+	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules, c.NoReplicaUpdates = 5, false })
 	runOverMemory(t, p, []byte("first"))
 	file := filepath.Join(p.config(t, 2).Dir, "journal.rule")
 	// start opens and closes r2, and returns the first record that follows the standard rule.

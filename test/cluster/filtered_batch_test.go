@@ -2,13 +2,11 @@ package cluster
 
 import (
 	"context"
-	"crypto/ed25519"
 	"slices"
 	"sync/atomic"
 	"testing"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/lab/wait"
@@ -48,12 +46,7 @@ func testApplicationThatFiltersItsBatch(t *testing.T) {
 		apps[i].busy = busy
 		c.open(i, &apps[i])
 	}
-	_, key, _ := ed25519.GenerateKey(nil)
-	conn, err := client.Dial(within(t), client.FromCluster(c.config(t, 1).Cluster, key))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
+	conn := c.cluster.Dial(0)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	// The last payload yields a no-op, as a retried update, a backup or the hourly heartbeat would.
@@ -67,7 +60,7 @@ func testApplicationThatFiltersItsBatch(t *testing.T) {
 	close(busy)
 	for i, r := range c.all {
 		wait.Until(t, "the deposit is delivered", func() bool { return apps[i].deposits.Load() > 0 })
-		if _, err := r.Submit(within(t), []byte("last")); err != nil {
+		if _, err := submit(within(t), r.Replica, []byte("last")); err != nil {
 			t.Fatal(err)
 		}
 		if n := apps[i].deposits.Load(); n != 1 {

@@ -70,7 +70,7 @@ func newTaped(t *testing.T) *taped {
 func (c *taped) submit(t *testing.T) uint64 {
 	t.Helper()
 	sum := sha256.Sum256(fmt.Append(nil, c.cfg.Cluster.ID, c.last))
-	result, err := c.Submit(within(t), bytes.Repeat(sum[:], tapedUpdate/len(sum)))
+	result, err := submit(within(t), c.Replica, bytes.Repeat(sum[:], tapedUpdate/len(sum)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,21 +10,20 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // planForReader is a cluster with frequent checkpoints that one key may read, and what follows it with that key.
 func planForReader(t *testing.T, f int, changes ...func(*config.Cluster)) (*plan, follow.Config) {
-	public, key, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	key := testcluster.Key(0)
 	p := newPlan(t, f, 0, func(c *config.Cluster, n *config.Node) {
 		quick(c, n)
-		c.Limits.OrdinalWindow, c.Limits.CheckpointOrdinals, c.Readers = 8, 8, [][32]byte{[32]byte(public)}
+		c.Limits.OrdinalWindow, c.Limits.CheckpointOrdinals, c.Readers = 8, 8, [][32]byte{client.PublicKey(key)}
 		for _, change := range changes {
 			change(c)
 		}
@@ -167,7 +166,7 @@ func testStatelessFollowerReportsGap(t *testing.T) {
 	release := sync.OnceFunc(func() { close(gate) })
 	defer release()
 	for r.Status().Checkpoints.Stable < 96 { // more than a follower buffers
-		if _, err := r.Submit(within(t), make([]byte, settings.Cluster.Limits.UpdateBytes)); err != nil {
+		if _, err := submit(within(t), r, make([]byte, settings.Cluster.Limits.UpdateBytes)); err != nil {
 			t.Fatal(err)
 		}
 		wait.Until(t, "the followers have a record", func() bool {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
 
@@ -28,7 +29,7 @@ func TestSocketAfterMissedRollback(t *testing.T) {
 }
 
 func checkMissedRollback(t *testing.T, laterEdit string) {
-	c := newCounting(t, newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = config.NewestRules }))
+	c := newCounting(t, newPlan(t, 1, 0, testcluster.ReplicasSubmit)) // the test counts ordinals
 	o, apps := c.newOperators(t), make([]upgradedHeadcount, 4)
 	start := func(i int) {
 		c.openSocket(i)
@@ -74,9 +75,9 @@ func checkMissedRollback(t *testing.T, laterEdit string) {
 	c.change(o, laterEdit, 4)
 	start(3)
 	rollBack(3)
-	answer, err := c.all[3].Submit(within(t), []byte("count"))
+	answer, err := submit(within(t), c.all[3].Replica, []byte("count"))
 	if got := apps[3].count.Load(); got != 7 || err != nil {
 		t.Errorf("r4 is %s and counts %d, want 7; result %q, error %v", c.all[3].Status().Health.Condition, got,
-			answer.Result, err)
+			answer.Value, err)
 	}
 }

@@ -47,7 +47,7 @@ func testReplicasMoveToOtherAddresses(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, known := range []config.Cluster{running, next} {
-		c := newCustomer(t, fmt.Sprint("who knows epoch ", known.Epoch))
+		c := p.listedCustomer(t, fmt.Sprint("who knows epoch ", known.Epoch))
 		if err := c.dial(t, known); err != nil {
 			t.Fatal(err)
 		}

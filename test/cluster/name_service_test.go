@@ -59,7 +59,7 @@ func changeWithoutNameService(t *testing.T, names *nameService) {
 	}
 	running = o.change(t, running, edits)
 	reachAll(t, all, 2)
-	c := newCustomer(t, "client")
+	c := p.listedCustomer(t, "client")
 	if err := c.dial(t, running); err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
 
@@ -16,7 +17,7 @@ import (
 func TestResume(t *testing.T) { vtime.Test(t, testResume) }
 
 func testResume(t *testing.T) {
-	p := newPlan(t, 0, 0, nil)
+	p := newPlan(t, 0, 0, testcluster.ReplicasSubmit)
 	r := p.open(t, 1, echo)
 	type outcome struct {
 		result prime.Result
@@ -64,7 +65,7 @@ func testResume(t *testing.T) {
 func TestNumberNotNoted(t *testing.T) { vtime.Test(t, testNumberNotNoted) }
 
 func testNumberNotNoted(t *testing.T) {
-	r := newPlan(t, 0, 0, nil).open(t, 1, echo)
+	r := newPlan(t, 0, 0, testcluster.ReplicasSubmit).open(t, 1, echo)
 	reason, ended := errors.New("disk is full"), make(chan error, 1)
 	r.SubmitNoted(within(t), nil, func(uint64) error { return reason }, func(_ prime.Result, err error) { ended <- err })
 	if err := <-ended; !errors.Is(err, reason) || errors.Is(err, prime.ErrOutcomeUnknown) {
@@ -84,7 +85,7 @@ func TestResumeAfterKill(t *testing.T) {
 }
 
 func testResumeAfterKill(t *testing.T) {
-	p := newPlan(t, 1, 0, nil)
+	p := newPlan(t, 1, 0, testcluster.ReplicasSubmit)
 	r := p.open(t, 1, echo) // alone, it can accept, and not order
 	ctx, cancel := context.WithCancel(within(t))
 	ended := make(chan error, 1)

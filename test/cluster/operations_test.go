@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/ops/backup"
 	"github.com/primebft/prime/internal/rpc/operator"
@@ -31,7 +32,9 @@ func testBackupOfQuietCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Readers = [][32]byte{[32]byte(public)} })
+	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) {
+		c.Readers, c.NoReplicaUpdates = [][32]byte{[32]byte(public)}, false
+	})
 	o, all, cluster := p.newOperators(t), p.residents(t), p.config(t, 1).Cluster
 	all[0].CloseNow()
 	r := all[1]
@@ -104,7 +107,7 @@ func TestRemovedReplicaSaysSo(t *testing.T) { vtime.Test(t, testRemovedReplicaSa
 
 func testRemovedReplicaSaysSo(t *testing.T) {
 	often(t)
-	p := newPlan(t, 1, 1, quick)
+	p := newPlan(t, 1, 1, replicasSubmit)
 	o, all := p.newOperators(t), p.residents(t)
 	if err := submitMany(within(t), all[0].Replica, "before", 1); err != nil {
 		t.Fatal(err)
@@ -129,7 +132,7 @@ func TestDataDirectoryDeleted(t *testing.T) { vtime.Test(t, testDataDirectoryDel
 
 func testDataDirectoryDeleted(t *testing.T) {
 	skipIfShort(t)
-	p := newPlan(t, 0, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
+	p := newPlan(t, 0, 0, testcluster.ReplicasSubmit)
 	dir, r := p.config(t, 1).Dir, p.open(t, 1, echo)
 	if err := errors.Join(submitMany(within(t), r, "before", 1), os.Rename(dir, dir+".gone")); err != nil {
 		t.Fatal(err)

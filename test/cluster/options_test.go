@@ -20,7 +20,7 @@ import (
 func TestWrappedTransport(t *testing.T) { vtime.Test(t, testWrappedTransport) }
 
 func testWrappedTransport(t *testing.T) {
-	p := newPlan(t, 1, 0, nil)
+	p := newPlan(t, 1, 0, testcluster.ReplicasSubmit)
 	network := memory.NewNetwork(4)
 	profile := wan.Profile{Link: wan.Link{Delay: 5 * time.Millisecond, Loss: wan.Bernoulli(0.01)}}
 	var links []*emulate.Transport

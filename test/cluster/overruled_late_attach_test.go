@@ -31,10 +31,8 @@ func checkLateOverruling(t *testing.T, attachAfter time.Duration) {
 	c.submit(0, 1, 2, 3)
 	vtime.Elapse(time.Second)
 	c.stop(2)
-	apps[3].count.Add(100) // the bug
-	for c.all[0].Status().Executed < 8 {
-		c.submit(0)
-	}
+	apps[3].count.Add(100)                            // the bug
+	c.submitUntil(c.all[0].Status().Executed/8*8 + 8) // the next checkpoint
 	vtime.Elapse(2 * time.Second)
 	if s := c.all[3].Status(); s.Votes == nil || !s.Votes.Differ {
 		t.Fatalf("r4 is not disputed: %+v", s.Votes)

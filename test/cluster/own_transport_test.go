@@ -32,7 +32,11 @@ type embedded struct {
 // newEmbedded starts a cluster of four. Nothing listens at its addresses but the client ports, if it has them.
 func newEmbedded(t *testing.T, ports bool, change func(*config.Cluster, *config.Node)) *embedded {
 	t.Helper()
-	e := &embedded{plan: newPlan(t, 1, 0, change), network: memory.NewNetwork(4), ports: ports}
+	configure := func(c *config.Cluster, n *config.Node) {
+		change(c, n)
+		c.NoReplicaUpdates = ports // without client ports, only replicas can submit
+	}
+	e := &embedded{plan: newPlan(t, 1, 0, configure), network: memory.NewNetwork(4), ports: ports}
 	for _, l := range slices.Concat(e.peers, e.clients) {
 		_ = l.Close()
 	}
@@ -199,7 +203,7 @@ func testMoveWithOwnTransport(t *testing.T) {
 func TestFirstStartWithoutMarker(t *testing.T) { vtime.Test(t, testFirstStartWithoutMarker) }
 
 func testFirstStartWithoutMarker(t *testing.T) {
-	e := &embedded{plan: newPlan(t, 1, 0, quick), network: memory.NewNetwork(4)}
+	e := &embedded{plan: newPlan(t, 1, 0, replicasSubmit), network: memory.NewNetwork(4)}
 	for i := range 4 {
 		r := &resident{name: fmt.Sprint("r", i+1), dir: e.config(t, i+1).Dir}
 		e.all = append(e.all, r)
@@ -359,7 +363,7 @@ func TestEpochCannotEnd(t *testing.T) { vtime.Test(t, testEpochCannotEnd) }
 func testEpochCannotEnd(t *testing.T) {
 	skipIfShort(t)
 	const cause = "has supplied the change"
-	e, p := newEmbedded(t, false, quick), newPlan(t, 1, 0, quick)
+	e, p := newEmbedded(t, false, quick), newPlan(t, 1, 0, replicasSubmit)
 	linked := p.residents(t)[0]
 	e.all[0].SubmitAsync(within(t), e.decisionWithoutChange(t), func(prime.Result, error) {})
 	linked.SubmitAsync(within(t), p.decisionWithoutChange(t), func(prime.Result, error) {})

@@ -74,7 +74,7 @@ func makeCheckpoints(t *testing.T, r *prime.Replica, count uint64) {
 	t.Helper()
 	ctx := within(t)
 	for until := r.Status().Checkpoints.Made + count; r.Status().Checkpoints.Made < until; {
-		if _, err := r.Submit(ctx, nil); err != nil {
+		if _, err := submit(ctx, r, nil); err != nil {
 			t.Fatal(err)
 		}
 		// planForReader has one due every 8 ordinals.

@@ -28,7 +28,7 @@ func TestReplicasAskAtPortsForReplicas(t *testing.T) {
 }
 
 func askAtPortsForReplicas(t *testing.T, prepare func(*resident)) {
-	p := newPlan(t, 1, 0, quick)
+	p := newPlan(t, 1, 0, replicasSubmit) // clients cannot connect
 	var all []*resident
 	for i := range p.group.N() {
 		name := fmt.Sprint("r", i+1)

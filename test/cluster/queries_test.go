@@ -45,7 +45,7 @@ func TestQueries(t *testing.T) { vtime.Test(t, testQueries) }
 func testQueries(t *testing.T) {
 	writer, reader, other := newCustomer(t, "writer"), newCustomer(t, "reader"), newCustomer(t, "other")
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) {
-		c.AnyClient, c.Clients, c.Readers = false, [][32]byte{writer.id}, [][32]byte{reader.id, other.id}
+		c.Clients, c.Readers = [][32]byte{writer.id}, [][32]byte{reader.id, other.id}
 	})
 	var replicas []*prime.Replica
 	for i := range 4 {

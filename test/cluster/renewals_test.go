@@ -51,8 +51,8 @@ func TestDiskIsLost(t *testing.T) {
 }
 
 func diskIsLost(t *testing.T, k int, does string) {
-	p := newPlan(t, 1, k, quick)
-	if k > 0 { // a cluster without operators can do it, too
+	p := newPlan(t, 1, k, replicasSubmit) // a replica remains the same client with its new key
+	if k > 0 {                            // a cluster without operators can do it, too
 		p.newOperators(t)
 	}
 	var all []*resident

@@ -19,7 +19,7 @@ import (
 	"github.com/primebft/prime/internal/sim/vtime"
 )
 
-// TestCluster: clusters of several sizes order updates of all replicas' own clients into one stream.
+// TestCluster: clusters of several sizes order the updates that enter at all replicas into one stream.
 //
 //make:test-race
 func TestCluster(t *testing.T) {
@@ -70,7 +70,7 @@ func TestClientAuth(t *testing.T) {
 }
 
 func testClientAuth(t *testing.T) {
-	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthClient })
+	p := newPlan(t, 1, 0, testcluster.ReplicasSubmit)
 	all := p.openAll(t)
 	submitAll(t, all, 20)
 	settle(t, all, 20*len(all))
@@ -101,7 +101,7 @@ func TestKilled(t *testing.T) {
 }
 
 func testKilled(t *testing.T) {
-	all := newPlan(t, 1, 0, nil).openAll(t)
+	all := newPlan(t, 1, 0, testcluster.ReplicasSubmit).openAll(t)
 	submitAll(t, all, 50)
 	if err := all[3].CloseNow(); err != nil {
 		t.Fatal(err)
@@ -120,7 +120,7 @@ func testKilled(t *testing.T) {
 func TestOutcomeUnknown(t *testing.T) { vtime.Test(t, testOutcomeUnknown) }
 
 func testOutcomeUnknown(t *testing.T) {
-	r := newPlan(t, 1, 0, nil).open(t, 1, echo) // alone, it can accept, and not order
+	r := newPlan(t, 1, 0, testcluster.ReplicasSubmit).open(t, 1, echo) // alone, it can accept, and not order
 	ctx, cancel := context.WithCancel(within(t))
 	ended := make(chan error, 2)
 	r.SubmitAsync(ctx, []byte("cancelled"), func(_ prime.Result, err error) { ended <- err })
@@ -149,7 +149,7 @@ func TestWindow(t *testing.T) {
 
 func testWindow(t *testing.T) {
 	window := config.DefaultLimits().SessionWindow
-	p := newPlan(t, 1, 0, nil)
+	p := newPlan(t, 1, 0, testcluster.ReplicasSubmit)
 	all := []*prime.Replica{p.open(t, 1, echo)}
 	ctx, cancel := context.WithCancel(within(t))
 	outcomes := make(chan error, 2*window)
@@ -218,16 +218,16 @@ func TestRecordsAreCopies(t *testing.T) { vtime.Test(t, testRecordsAreCopies) }
 
 func testRecordsAreCopies(t *testing.T) {
 	r := newPlan(t, 0, 0, nil).open(t, 1, echo)
-	result, err := r.Submit(within(t), []byte("original"))
+	result, err := submit(within(t), r, []byte("original"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
 		records, err := r.Records(within(t), result.Ordinal)
-		if err != nil || string(records[0].Payload) != "original" {
+		if err != nil || string(records[result.Index-1].Payload) != "original" {
 			t.Fatalf("records %+v, error %v; want the submitted payload", records, err)
 		}
-		clear(records[0].Payload)
+		clear(records[result.Index-1].Payload)
 		clear(records)
 	}
 }
@@ -298,7 +298,7 @@ func testChangedCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	changed := p.config(t, 1)
-	changed.Cluster.AnyClient = false
+	changed.Cluster.Clients = nil
 	free := func() prime.Option { return prime.WithListeners(listen(t), listen(t)) }
 	_, err := prime.Open(changed, echo, free())
 	found := config.Problems(err)
@@ -328,7 +328,7 @@ func testChangedCluster(t *testing.T) {
 func TestCancelledSubmit(t *testing.T) { vtime.Test(t, testCancelledSubmit) }
 
 func testCancelledSubmit(t *testing.T) {
-	r := newPlan(t, 0, 0, nil).open(t, 1, echo)
+	r := newPlan(t, 0, 0, testcluster.ReplicasSubmit).open(t, 1, echo)
 	ctx, cancel := context.WithCancel(within(t))
 	cancel()
 	_, err := r.Submit(ctx, []byte("too late"))
@@ -377,7 +377,7 @@ func testListenersClosed(t *testing.T) {
 func TestInMemory(t *testing.T) { vtime.Test(t, testInMemory) }
 
 func testInMemory(t *testing.T) {
-	p := newPlan(t, 1, 0, nil)
+	p := newPlan(t, 1, 0, testcluster.ReplicasSubmit)
 	network := memory.NewNetwork(4)
 	all := testcluster.Start(p.cluster, func(cfg prime.Config) (*prime.Replica, error) {
 		return prime.Open(cfg, echo, prime.WithTransport(network.Endpoint(cfg.Node.ID)), prime.WithoutClients())
@@ -399,7 +399,7 @@ func testHungApplication(t *testing.T) {
 		close(returned)
 		return nil
 	})
-	r := newPlan(t, 0, 0, nil).open(t, 1, hung)
+	r := newPlan(t, 0, 0, testcluster.ReplicasSubmit).open(t, 1, hung)
 	outcome := make(chan error, 1)
 	r.SubmitAsync(context.Background(), nil, func(_ prime.Result, err error) { outcome <- err })
 	<-called
@@ -419,7 +419,8 @@ func testHungApplication(t *testing.T) {
 func TestPanic(t *testing.T) { vtime.Test(t, testPanic) }
 
 func testPanic(t *testing.T) {
-	r := newPlan(t, 0, 0, nil).open(t, 1, app.Func(func(app.Record) []byte { panic("no such account") }))
+	p := newPlan(t, 0, 0, testcluster.ReplicasSubmit)
+	r := p.open(t, 1, app.Func(func(app.Record) []byte { panic("no such account") }))
 	ctx := within(t)
 	if _, err := r.Submit(ctx, nil); !errors.Is(err, prime.ErrOutcomeUnknown) || !errors.Is(err, prime.ErrCrashed) {
 		t.Errorf("%v, want ErrOutcomeUnknown and ErrCrashed", err)

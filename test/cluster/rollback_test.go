@@ -21,7 +21,7 @@ func TestCopyRestoredInPlace(t *testing.T) {
 	}
 	for name, epoch := range map[string]uint32{"same epoch": 1, "earlier epoch": 2} {
 		vtime.Run(t, name, func(t *testing.T) {
-			p := newPlan(t, 1, 0, quick)
+			p := newPlan(t, 1, 0, replicasSubmit) // the restored replica itself must introduce updates again
 			o, all := p.newOperators(t), p.residents(t)
 			r, old := all[1], filepath.Join(t.TempDir(), "old")
 			marker, oldMarker := filepath.Join(r.dir, dirlock.MarkerFile), old+".marker"

@@ -24,7 +24,7 @@ func testClusterWhoseReplicasDoNotSubmit(t *testing.T) {
 	c := newCustomer(t, "client")
 	p := newPlan(t, 1, 0, func(cluster *config.Cluster, n *config.Node) {
 		quick(cluster, n)
-		cluster.Auth, cluster.AnyClient, cluster.Clients = config.AuthClient, false, [][32]byte{c.id}
+		cluster.NoReplicaUpdates, cluster.Clients = false, [][32]byte{c.id}
 	})
 	o, all := p.newOperators(t), p.residents(t)
 	submitRounds(t, all[1], "while it may", 1)

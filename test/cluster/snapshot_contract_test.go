@@ -68,10 +68,7 @@ func (h *diaryHost) openReplica(a app.Application) {
 	if h.replica == nil {
 		options = append(options, prime.WithListeners(h.plan.peers[0], h.plan.clients[0]))
 	}
-	r, err := prime.Open(h.plan.config(h.t, 1), a, append(options, prime.WithLogger(slog.New(slog.DiscardHandler)))...)
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	r := openReplica(h.t, h.plan.config(h.t, 1), a, append(options, prime.WithLogger(slog.New(slog.DiscardHandler)))...)
 	h.replica, h.stop = r, func() { _ = r.Close() }
 	h.t.Cleanup(h.stop)
 }
@@ -139,7 +136,7 @@ func (h *diaryHost) fill() (text []byte) {
 	for i := 0; i < 16; i++ {
 		payload := bytes.Repeat([]byte{byte('a' + i)}, 700)
 		ctx, cancel := context.WithTimeout(h.t.Context(), 5*time.Second)
-		_, err := h.replica.Submit(ctx, payload)
+		_, err := submit(ctx, h.replica, payload)
 		if cancel(); err != nil {
 			break
 		}
@@ -159,7 +156,7 @@ func (h *diaryHost) stored() bool {
 
 // backUp reports whether a backup succeeds, and fails the test if that has a wrong state.
 func (h *diaryHost) backUp(want []byte, m mistake) bool {
-	ctx, cancel := context.WithTimeout(h.t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(h.t.Context(), 15*time.Second) // replicas may delay a checkpoint by 5 s
 	defer cancel()
 	file := filepath.Join(h.t.TempDir(), "backup")
 	cluster := manage.Cluster{Dir: h.plan.config(h.t, 1).Dir}

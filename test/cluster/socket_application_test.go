@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -14,6 +13,7 @@ import (
 	"github.com/primebft/prime/app/remote"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -35,7 +35,7 @@ func (c *counting) openSocket(i int) {
 func (c *counting) serve(i int, a app.Application, after app.Position) (detach func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
-	c.ended[i] = ended
+	c.ended[i], c.apps[i] = ended, counterOf(a)
 	stop := c.all[i].Done()
 	go func() {
 		<-stop
@@ -76,15 +76,8 @@ func testResultAfterRestartsBesideSockets(t *testing.T) {
 	for i := range apps {
 		c.pair(i, &apps[i], &apps[i].headcount)
 	}
-	_, key, _ := ed25519.GenerateKey(nil)
-	dial := func() *client.Client {
-		conn, err := client.Dial(within(t), client.FromCluster(c.config(t, 1).Cluster, key))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return conn
-	}
-	conn := dial()
+	cfg := client.FromCluster(c.cluster.Config, c.cluster.ClientKey())
+	conn := testcluster.Dial(t, cfg)
 	first, err := conn.Submit(within(t), []byte("count"))
 	if _ = conn.Close(); err != nil {
 		t.Fatal(err)
@@ -95,8 +88,7 @@ func testResultAfterRestartsBesideSockets(t *testing.T) {
 		c.pair(i, &apps[i], &apps[i].headcount)
 		c.submit(i)
 	}
-	conn = dial()
-	defer conn.Close()
+	conn = testcluster.Dial(t, cfg)
 	pending, err := conn.Resume(within(t), first.Seq, []byte("count"))
 	if err != nil {
 		t.Fatal(err)

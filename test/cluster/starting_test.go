@@ -19,7 +19,7 @@ func testSubmitWhileReplicaStarts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	p := newPlan(t, 0, 0, quick)
+	p := newPlan(t, 0, 0, replicasSubmit)
 	o := p.newOperators(t)
 	r := p.residents(t)[0]
 	if err := submitMany(within(t), r.Replica, "before", 5); err != nil {

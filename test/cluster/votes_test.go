@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/datadir"
@@ -59,7 +60,7 @@ func TestNoVotesForKeysOfOthers(t *testing.T) {
 }
 
 func testNoVotesForKeysOfOthers(t *testing.T) {
-	p := newPlan(t, 1, 0, quick)
+	p := newPlan(t, 1, 0, testcluster.Unsigned) // a listed key could not even be proposed
 	o := p.newOperators(t)
 	all := p.residents(t)
 	running := p.config(t, 1).Cluster

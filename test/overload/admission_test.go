@@ -9,12 +9,12 @@ import (
 	"github.com/primebft/prime/internal/sim/vtime"
 )
 
-// runFour runs a long test on four replicas with unsigned updates. Those of the heavy clients have the given size.
+// runFour runs a long test on four replicas. The updates of the heavy clients have the given size.
 func runFour(t *testing.T, preset config.Preset, b bottleneck, size int, test func(*cluster)) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	run(t, cell{4, preset, config.AuthReplica, b}, 0, func(c *cluster) {
+	run(t, cell{4, preset, config.AuthClient, b}, 0, func(c *cluster) {
 		c.heavy.payload = make([]byte, size)
 		test(c)
 	})
@@ -35,7 +35,11 @@ func TestClusterRecoversFromABurst(t *testing.T) {
 
 // The initial windows of all replicas together hold 2.3 s of work. Only the first burst may fill them.
 func TestRepeatedBurstsKeepQueuesShort(t *testing.T) {
-	runFour(t, config.PresetLAN, applicationBound, 100, func(c *cluster) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	// The replicas submit, because a client would limit a burst.
+	run(t, cell{4, config.PresetLAN, config.AuthReplica, applicationBound}, 0, func(c *cluster) {
 		for round := range 3 {
 			for _, r := range c.replicas {
 				for range 64 {
@@ -90,7 +94,7 @@ func TestLightClientBesideASaturatedApplication(t *testing.T) {
 func TestLightClientAmongManyKeys(t *testing.T) {
 	runFour(t, config.PresetWAN, applicationBound, 100, func(c *cluster) {
 		for i := len(c.heavy.clients); i < 48; i++ {
-			c.heavy.clients = append(c.heavy.clients, c.dial(i%c.n+1))
+			c.heavy.clients = append(c.heavy.clients, c.files.Dial(i%c.n+1))
 		}
 		from := time.Now()
 		for range 60 {

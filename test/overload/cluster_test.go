@@ -45,7 +45,8 @@ func run(t *testing.T, of cell, slow int, test func(*cluster)) {
 	defer vfs.Mount("/virtual", disks)()
 	vtime.TestOn(t, network, func(t *testing.T) {
 		c := &cluster{cell: of, t: t, ctx: t.Context()}
-		c.files = testcluster.New(t, testcluster.Options{F: (c.n - 1) / 3, Dir: "/virtual/c", Configure: c.configure})
+		c.files = testcluster.New(t, testcluster.Options{F: (c.n - 1) / 3, Dir: "/virtual/c", Configure: c.configure,
+			Clients: 64})
 		c.replicas = testcluster.Start(c.files, func(cfg config.Config) (*prime.Replica, error) {
 			r := c.resources(1)
 			if slow != 0 && slow != cfg.Node.ID {
@@ -56,9 +57,9 @@ func run(t *testing.T, of cell, slow int, test func(*cluster)) {
 		})
 		c.heavy.payload, c.light.payload = make([]byte, c.resources(1).payloadBytes), []byte("light")
 		for i := range 2 * c.n {
-			c.heavy.clients = append(c.heavy.clients, c.dial(i%c.n+1))
+			c.heavy.clients = append(c.heavy.clients, c.files.Dial(i%c.n+1))
 		}
-		c.light.clients = []*client.Client{c.dial(2)}
+		c.light.clients = []*client.Client{c.files.Dial(2)}
 		t.Cleanup(c.running.Wait)
 		if *timeline > 0 {
 			c.running.Go(c.printTimeline)
@@ -68,7 +69,10 @@ func run(t *testing.T, of cell, slow int, test func(*cluster)) {
 }
 
 func (c cell) configure(shared *config.Cluster, local *config.Node) {
-	shared.Auth, shared.Limits = c.auth, c.preset.Limits(c.n)
+	shared.Limits = c.preset.Limits(c.n)
+	if c.auth == config.AuthReplica {
+		testcluster.Unsigned(shared, local)
+	}
 	if c.preset == config.PresetLAN && c.bottleneck == linkBound { // the default rates need over 1 Gbit/s
 		unfitted := config.Cluster{F: (c.n - 1) / 3, Rules: 7, Limits: shared.Limits}
 		shared.Limits = capacity.Fit(unfitted, capacity.SlowestLAN)
@@ -85,17 +89,6 @@ func (c *cluster) open(cfg config.Config, r resources) (*prime.Replica, error) {
 	}
 	options := append(m.Options(c.files, cfg.Node.ID), prime.WithLogger(log))
 	return prime.Open(cfg, application{r, m, &c.appDelay}, options...)
-}
-
-func (c *cluster) dial(home int) *client.Client {
-	cfg := client.FromCluster(c.files.Config, client.NewKey())
-	cfg.Home = home
-	conn, err := client.Dial(c.ctx, cfg)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(func() { _ = conn.Close() })
-	return conn
 }
 
 // view returns the highest view of any replica.

@@ -80,7 +80,7 @@ func (c *cluster) openWrapped(cfg config.Config,
 // wantPromptAdmission offers a load to r3. It must admit the load itself, and all calls must end within its bound.
 func (c *cluster) wantPromptAdmission(rate float64, d time.Duration) {
 	for range 4 { // one client has at most 1,024 calls in flight
-		c.heavy.clients = append(c.heavy.clients, c.dial(3))
+		c.heavy.clients = append(c.heavy.clients, c.files.Dial(3))
 	}
 	p := c.offer(rate, d)
 	c.running.Wait()

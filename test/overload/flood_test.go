@@ -83,7 +83,7 @@ func (f flood) check(t *testing.T) {
 		})
 	})
 	t.Cleanup(c.running.Wait)
-	c.heavy.clients = append(c.heavy.clients, c.dial(2), c.dial(3))
+	c.heavy.clients = append(c.heavy.clients, c.files.Dial(2), c.files.Dial(3))
 	if *timeline > 0 {
 		c.running.Go(c.printTimeline)
 	}

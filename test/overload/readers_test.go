@@ -50,7 +50,7 @@ func (p pacedReaders) catchUp(t *testing.T) {
 	c.files = testcluster.New(t, testcluster.Options{F: 1, Dir: "/virtual/c",
 		Configure: func(shared *config.Cluster, local *config.Node) {
 			c.cell.configure(shared, local)
-			shared.Auth, shared.Readers, local.Network.ReaderBits = config.AuthReplica, listed, p.bits
+			shared.Readers, local.Network.ReaderBits = listed, p.bits
 		}})
 	c.replicas = testcluster.Start(c.files, func(cfg config.Config) (*prime.Replica, error) {
 		return c.open(cfg, resources{})
@@ -69,7 +69,7 @@ func (p pacedReaders) catchUp(t *testing.T) {
 	if p.running {
 		start()
 	}
-	writer, last := c.dial(1), uint64(0)
+	writer, last := c.files.Dial(1), uint64(0)
 	for range 48 {
 		r, err := writer.Submit(c.ctx, make([]byte, 32<<10))
 		c.must(err)

@@ -46,7 +46,7 @@ func TestReplayOfLargeResultsNeedsNoMoreMemory(t *testing.T) {
 			r := testcluster.Start(c, func(cfg config.Config) (*prime.Replica, error) { return prime.Open(cfg, a) })[0]
 			defer r.Close()
 			for range count {
-				if _, err := r.Submit(t.Context(), []byte(payload)); err != nil {
+				if _, err := testcluster.Submit(t.Context(), r, []byte(payload)); err != nil {
 					t.Fatal(err)
 				}
 			}

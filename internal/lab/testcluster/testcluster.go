@@ -5,14 +5,21 @@
 //
 //	c := testcluster.New(t, testcluster.Options{F: 1})
 //	replicas := testcluster.Start(c, func(cfg config.Config) (*prime.Replica, error) { return prime.Open(cfg, echo) })
+//
+// A cluster has the settings of prime init, unless the test names others. Each cluster adds the attribute "cluster" to
+// its test, so this command counts the clusters of a suite by configuration:
+//
+//	go test -v ./test/cluster | grep -o ' cluster config: .*' | sort | uniq -c
 package testcluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"path/filepath"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/primebft/prime/config"
@@ -35,8 +42,10 @@ type Options struct {
 	// Dir is the directory to create. The default is in the test's temporary directory.
 	Dir string
 	// Configure, if set, edits the settings before they are written. The replicas already have their IDs and addresses.
-	// The defaults are config.DefaultLimits, config.Local and auth = "replica", with any key admitted as a client.
+	// The defaults are config.DefaultLimits, config.Local and config.Cluster.Secure.
 	Configure func(*config.Cluster, *config.Node)
+	// Clients is how many keys from [Key] the cluster lists, unless Configure admits clients; 0 is [DefaultClients].
+	Clients int
 	// Deal is required for proof = "bls". It sets each replica's public key share, and returns the secret shares.
 	Deal func(*config.Cluster) ([][]byte, error)
 }
@@ -48,7 +57,8 @@ type Cluster struct {
 	Config config.Cluster // of the first epoch
 	Node   config.Node    // the settings of every replica, without an ID
 
-	tb TB
+	tb      TB
+	clients atomic.Int32 // keys that ClientKey has returned
 }
 
 // New creates a cluster. It starts no replica, and leaves no socket open.
@@ -68,8 +78,9 @@ func Create(tb TB, o Options) (*Cluster, error) {
 		return nil, err
 	}
 	c := &Cluster{tb: tb, Group: size, Dir: o.Dir, Node: config.Local(), Config: config.Cluster{
-		Name: "test", F: o.F, K: o.K, Auth: config.AuthReplica, AnyClient: true, Limits: config.DefaultLimits(),
+		Name: "test", F: o.F, K: o.K, Limits: config.DefaultLimits(),
 	}}
+	c.Config.Secure()
 	if c.Dir == "" {
 		c.Dir = filepath.Join(tb.TempDir(), "cluster")
 	}
@@ -83,7 +94,7 @@ func Create(tb TB, o Options) (*Cluster, error) {
 	if o.Configure != nil {
 		o.Configure(&c.Config, &c.Node)
 	}
-	c.Config.AllowReplicaUpdates = true // NoReplicaUpdates alone decides
+	admit(&c.Config, cmp.Or(o.Clients, DefaultClients))
 	var secrets [][]byte
 	if c.Config.Proof == config.ProofBLS && o.Deal != nil {
 		if secrets, err = o.Deal(&c.Config); err != nil {
@@ -93,7 +104,27 @@ func Create(tb TB, o Options) (*Cluster, error) {
 	if c.Config, err = config.CreateWith(c.Dir, c.Config, c.Node, secrets); err != nil {
 		return nil, err
 	}
+	if t, ok := tb.(interface{ Attr(key, value string) }); ok {
+		t.Attr("cluster", "config: "+describe(c.Config, c.Node))
+	}
 	return c, nil
+}
+
+// describe returns "default" for the settings of prime init, and otherwise the first important difference.
+func describe(c config.Cluster, node config.Node) string {
+	switch {
+	case c.Rules != config.NewestRules:
+		return "older rules"
+	case node.Storage.Mode != config.Local().Storage.Mode:
+		return string(node.Storage.Mode)
+	case c.Auth != config.AuthClient:
+		return "unsigned updates"
+	case c.AnyClient:
+		return "any client"
+	case !c.IsSecure():
+		return "replicas submit"
+	}
+	return "default"
 }
 
 // Addresses returns a replica without a key, with two loopback ports that stay reserved while it is down.
@@ -153,6 +184,8 @@ type Replica interface {
 	Ready(context.Context) error
 	// CloseNow stops the replica. It may be called more than once.
 	CloseNow() error
+	// Done is closed when the replica has stopped.
+	Done() <-chan struct{}
 }
 
 // Start opens all replicas with [Open], and returns them when all run. cfg.Node.ID is the ID of the replica to open.
@@ -174,6 +207,7 @@ func Open[R Replica](tb TB, cfg config.Config, open func(config.Config) (R, erro
 		tb.Fatal(fmt.Sprintf("cannot open r%d: %v", cfg.Node.ID, err))
 	}
 	tb.Cleanup(func() { _ = r.CloseNow() }) // a test that cares about the error closes the replica itself
+	addHomeClient(tb, r, cfg)
 	return r
 }
 

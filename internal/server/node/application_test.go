@@ -188,7 +188,7 @@ func TestCheckpointRequestOfAWaitingApplication(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 0, nil)
 		n := c.open(1, echo, Options{})
-		request, update := c.update(1, []byte(host.CheckpointRequest)), c.update(1, []byte("x"))
+		request, update := c.ownUpdate(1, []byte(host.CheckpointRequest)), c.update(1, []byte("x"))
 		for _, standing := range []delivery.Standing{{State: delivery.Waiting}, {Withheld: true}} {
 			if err := n.checkBatch(wire.Batch{request}, &standing); err != nil {
 				t.Errorf("%+v: the request is refused: %v", standing, err)

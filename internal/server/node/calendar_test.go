@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/proto/clock"
-	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
 
@@ -27,8 +26,7 @@ func TestCalendarMoves(t *testing.T) {
 				n.loop.clock.Pretend(jump)
 			}
 			for id, n := range c.nodes {
-				u := wire.Update{Client: wire.ClientID{byte(id + 1)},
-					Seq: uint64(time.Now().Add(jump.Set + jump.Slept).UnixMicro())}
+				u := c.signed(c.ClientKey(), uint64(time.Now().Add(jump.Set+jump.Slept).UnixMicro()), nil)
 				outcome, _ := outcomeOf(n, u)
 				if err := n.Submit(u); err != nil {
 					t.Fatal(err)

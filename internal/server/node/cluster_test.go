@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -21,7 +22,6 @@ import (
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/transport/memory"
 	"github.com/primebft/prime/internal/lab/wait"
-	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -35,7 +35,8 @@ type cluster struct {
 	*testcluster.Cluster
 	tb    testing.TB
 	net   *memory.Network
-	nodes []*Node // nil until opened
+	nodes []*Node              // nil until opened
+	keys  []ed25519.PrivateKey // of the clients; see update
 	seqs  []uint64
 	logs  []*logBuffer
 
@@ -54,7 +55,7 @@ func newClusterWith(tb testing.TB, o testcluster.Options) *cluster {
 	n := c.Group.N()
 	c.net, c.nodes, c.seqs = memory.NewNetwork(n), make([]*Node, n), make([]uint64, n)
 	for range n {
-		c.logs = append(c.logs, new(logBuffer))
+		c.logs, c.keys = append(c.logs, new(logBuffer)), append(c.keys, c.ClientKey())
 	}
 	return c
 }
@@ -96,11 +97,20 @@ func (c *cluster) openAll() {
 
 var echo = app.Func(func(r app.Record) []byte { return r.Payload })
 
-// update is the next update of replica id's own client.
+// update is the next update of the listed client that submits at replica id.
 func (c *cluster) update(id int, payload []byte) wire.Update {
 	c.seqs[id-1]++
-	key := c.nodes[id-1].keyring.PublicKey(group.ID(id))
-	return wire.Update{Client: wire.ClientID(key), Seq: c.seqs[id-1], Payload: payload}
+	if c.Config.Auth == config.AuthReplica {
+		client := wire.ClientID(c.keys[id-1].Public().(ed25519.PublicKey))
+		return wire.Update{Client: client, Seq: c.seqs[id-1], Payload: payload}
+	}
+	return c.signed(c.keys[id-1], c.seqs[id-1], payload)
+}
+
+// ownUpdate is update under the replica's own key, as for fillers, reconfigurations and checkpoint requests.
+func (c *cluster) ownUpdate(id int, payload []byte) wire.Update {
+	c.seqs[id-1]++
+	return c.signed(c.nodes[id-1].cfg.Key, c.seqs[id-1], payload)
 }
 
 // outcomeOf subscribes to the next reply to an update, until that reply arrives or cancel is called.

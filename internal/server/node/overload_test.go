@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/crypto/sign"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -60,7 +61,7 @@ func testInvalidDecisionsDoNotStallReplicas(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
+	c := newCluster(t, 1, 0, testcluster.Unsigned) // r4 invents a client
 	for id := 1; id <= 3; id++ {
 		c.open(id, echo, Options{})
 	}
@@ -119,7 +120,7 @@ func TestCertifiedRequestReachesTheVerifier(t *testing.T) {
 }
 
 func testCertifiedRequestReachesTheVerifier(t *testing.T) {
-	c := newCluster(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthClient })
+	c := newCluster(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.AnyClient = true })
 	n := c.open(1, echo, Options{})
 	var peers []func(wire.Message, ...int) *wire.Envelope
 	for id := 2; id <= 4; id++ {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
@@ -54,7 +55,7 @@ type sharing struct {
 }
 
 func (x sharing) run(t *testing.T) {
-	c := newCluster(t, 1, 0, nil)
+	c := newCluster(t, 1, 0, testcluster.Unsigned) // r4 invents a client
 	var a *timedApplication
 	for id := 1; id <= 3; id++ {
 		a = &timedApplication{perCall: x.perCall, perUpdate: x.perUpdate}

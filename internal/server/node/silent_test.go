@@ -62,7 +62,7 @@ func (c *cluster) signed(key ed25519.PrivateKey, seq uint64, payload []byte) wir
 		c.tb.Fatal(err)
 	}
 	u := wire.Update{Client: wire.ClientID(key.Public().(ed25519.PublicKey)), Seq: seq, Payload: payload}
-	sign.SignUpdate(scheme, key, c.nodes[0].keyring.Cluster(), &u)
+	sign.SignUpdate(scheme, key, c.Config.ID, &u)
 	return u
 }
 
@@ -105,7 +105,7 @@ func TestReplicaThatSubmitsAllTheSame(t *testing.T) {
 func submitAllTheSame(t *testing.T, mode config.StorageMode) {
 	customer := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	c := newCluster(t, 1, 0, func(c *config.Cluster, n *config.Node) {
-		c.Auth, c.AnyClient, c.NoReplicaUpdates, n.Storage.Mode = config.AuthClient, false, true, mode
+		n.Storage.Mode = mode
 		c.Clients = [][32]byte{[32]byte(customer.Public().(ed25519.PublicKey))}
 	})
 	open := func(id int) *witness {

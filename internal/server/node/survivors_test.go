@@ -26,7 +26,7 @@ func decideChange(t *testing.T, hook vfs.Hook) *Node {
 		t.Fatal(err)
 	}
 	t.Cleanup(vfs.Intercept(cfg.Dir, hook))
-	c.hooks.Submit = func(payload string) { _ = c.nodes[0].Submit(c.update(1, []byte(payload))) }
+	c.hooks.Submit = func(payload string) { _ = c.nodes[0].Submit(c.ownUpdate(1, []byte(payload))) }
 	n := c.open(1, new(large), Options{Changes: chain})
 	next := cfg.Cluster
 	next.Epoch++
@@ -43,7 +43,7 @@ func decideChange(t *testing.T, hook vfs.Hook) *Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Submit(c.update(1, decision.Payload())); err != nil {
+	if err := n.Submit(c.ownUpdate(1, decision.Payload())); err != nil {
 		t.Fatal(err)
 	}
 	return n

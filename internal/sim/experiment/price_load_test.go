@@ -120,7 +120,9 @@ func clientKey(i int) ed25519.PrivateKey { return ed25519.NewKeyFromSeed(fmt.App
 
 func (l load) configure(shared *config.Cluster, local *config.Node) {
 	machine.Configure(shared, local)
-	local.Storage.Mode = config.StorageDurable
+	if l.clients == 0 {
+		testcluster.Unsigned(shared, local)
+	}
 	for i := range l.clients * replicas {
 		shared.Secure(client.PublicKey(clientKey(i)))
 	}
