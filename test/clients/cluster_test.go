@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -100,9 +101,7 @@ func (c *cluster) breakPort(id int, f portFault) {
 func (c *cluster) dial(home int, retry time.Duration) *client.Client {
 	cfg := client.FromCluster(c.Config(), c.ClientKey())
 	cfg.Home, cfg.Retry = home, retry
-	conn, err := client.Dial(c.t.Context(), cfg)
-	c.must(err)
-	c.t.Cleanup(func() { conn.Close() })
+	conn := testcluster.Dial(c.t, cfg)
 	<-time.After(20 * linkDelay)
 	return conn
 }

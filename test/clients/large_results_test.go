@@ -79,11 +79,7 @@ func (c limitedCluster) Write(line []byte) (int, error) {
 func (c limitedCluster) dial(signed bool) *client.Client {
 	cfg := client.FromCluster(c.files.Config, c.files.ClientKey())
 	cfg.SignedReplies, cfg.Log = signed, slog.New(slog.NewTextHandler(c, nil))
-	conn, err := client.Dial(c.t.Context(), cfg)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(func() { conn.Close() })
+	conn := testcluster.Dial(c.t, cfg)
 	return conn
 }
 
@@ -256,10 +252,7 @@ func TestCallsAfterARetriedBurst(t *testing.T) {
 	runLimited(t, 10, func(t *testing.T, c limitedCluster) {
 		cfg := client.FromCluster(c.files.Config, c.files.ClientKey())
 		cfg.Replicas[3].Address = "127.0.0.1:1" // in the simulated network
-		conn, err := client.Dial(t.Context(), cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		conn := testcluster.Dial(t, cfg)
 		defer conn.Close()
 		c.burst(conn, 160, 1, 160, time.Minute) // claims numbers, and opens the admission window
 		var all sync.WaitGroup

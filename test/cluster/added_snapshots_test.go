@@ -271,9 +271,7 @@ func testSnapshotsAreAddedOneByOne(t *testing.T) {
 
 // TestSnapshotsAreRemoved: a replica does not start with an application that has lost its snapshots.
 func TestSnapshotsAreRemoved(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.Test(t, testSnapshotsAreRemoved)
 }
 

@@ -38,9 +38,7 @@ func rotationOf(t *testing.T, running config.Cluster, o *operators, id int, iden
 // replicas. r4 must not confirm that copy: together with r1 it would be f+1 replicas, which clients, followers and
 // overlay nodes trust and save in their cluster.toml.
 func TestTracedChangesAreTheDecidedOnes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	for _, rules := range []int{6, config.NewestRules} {
 		vtime.Run(t, fmt.Sprint("rules ", rules), func(t *testing.T) {
 			traceAlteredRotation(t, rules)
@@ -92,9 +90,7 @@ func traceAlteredRotation(t *testing.T, rules int) {
 func TestExpiredRotationsAreLimited(t *testing.T) { vtime.Test(t, testExpiredRotationsAreLimited) }
 
 func testExpiredRotationsAreLimited(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = config.NewestRules })
 	o, all := p.newOperators(t), p.residents(t)
 	if _, err := submit(within(t), all[0].Replica, []byte("first")); err != nil {

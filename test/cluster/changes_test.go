@@ -114,9 +114,7 @@ func reach(tb testing.TB, r *prime.Replica, epoch uint32) {
 //
 //make:test-race
 func TestClusterChanges(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.Test(t, testClusterChanges)
 }
 
@@ -153,9 +151,7 @@ func testClusterChanges(t *testing.T) {
 	if err := <-submitted; err != nil {
 		t.Fatal(err)
 	}
-	if err := submitMany(within(t), all[0], "after", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[0], "after", 5)
 	last := all[0].Status().Ordinal
 	if err := all[2].Close(); err != nil {
 		t.Fatal(err)
@@ -173,9 +169,7 @@ func testClusterChanges(t *testing.T) {
 	if _, err := again.Records(within(t), last); err != nil {
 		t.Fatal(err)
 	}
-	if err := submitMany(within(t), again, "again", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, again, "again", 5)
 	for i, l := range ledgers {
 		if want := 5*count + 10; l.wait(within(t), want) != want {
 			t.Errorf("r%d has executed %d updates, and %d were submitted", i+1, l.wait(within(t), want), want)

@@ -84,9 +84,7 @@ func afterCheckpointAtRest(t *testing.T, rules int) (*counting, *operators, []re
 // TestCheckpointsStayAligned checks that such a replica makes the same checkpoints as its peers, so that they still
 // become stable while another replica is down.
 func TestCheckpointsStayAligned(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.Test(t, testCheckpointsStayAligned)
 }
 

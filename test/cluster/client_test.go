@@ -20,9 +20,7 @@ import (
 //
 //make:test-race
 func TestClients(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	for _, auth := range []config.Auth{config.AuthReplica, config.AuthClient} {
 		vtime.Run(t, string(auth), func(t *testing.T) {
 			const clients, each = 3, 8

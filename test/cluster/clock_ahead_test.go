@@ -50,12 +50,7 @@ func dialAsNewClient(t *testing.T, running config.Cluster) *client.Client {
 	}
 	cfg := client.FromCluster(running, key)
 	cfg.Retry = 500 * time.Millisecond // replicas that connect late answer only when they are asked
-	c, err := client.Dial(within(t), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
-	return c
+	return testcluster.Dial(t, cfg)
 }
 
 // wantOneShot submits an update as a program does that starts for one update.

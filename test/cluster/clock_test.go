@@ -16,9 +16,7 @@ import (
 // TestWrongClock: whatever a replica's clock showed before, or when it started, its updates are accepted, at the latest
 // when they are submitted again as the error says.
 func TestWrongClock(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	for rules := 1; rules <= config.NewestRules; rules++ {
 		vtime.Run(t, fmt.Sprint("rules ", rules), func(t *testing.T) {
 			p := newPlan(t, 0, 0, func(c *config.Cluster, _ *config.Node) { c.Rules, c.NoReplicaUpdates = rules, false })
@@ -56,9 +54,7 @@ func TestWrongClock(t *testing.T) {
 // TestClientAfterWrongClock: a client whose clock was fast when it ran before is served, at the latest when it submits
 // again as the error says.
 func TestClientAfterWrongClock(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	for rules := 1; rules <= config.NewestRules; rules++ {
 		vtime.Run(t, fmt.Sprint("rules ", rules), func(t *testing.T) {
 			p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = rules })

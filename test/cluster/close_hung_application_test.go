@@ -29,9 +29,7 @@ func (a *hangingApp) Interrupt()                      { close(a.interrupted) }
 
 // TestCloseNowWithAHungApplicationAfterAnEpochEnds: CloseNow interrupts an epoch change that waits for the application.
 func TestCloseNowWithAHungApplicationAfterAnEpochEnds(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.Test(t, testCloseNowWithAHungApplicationAfterAnEpochEnds)
 }
 

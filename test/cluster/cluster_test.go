@@ -188,6 +188,14 @@ func submitMany(ctx context.Context, r *prime.Replica, name string, count int) e
 	return waitApplied(ctx, r, last)
 }
 
+// mustSubmit is submitMany for the test's own goroutine.
+func mustSubmit(tb testing.TB, r *prime.Replica, name string, count int) {
+	tb.Helper()
+	if err := submitMany(within(tb), r, name, count); err != nil {
+		tb.Fatal(err)
+	}
+}
+
 func submitManyOwn(ctx context.Context, r *prime.Replica, name string, count int) error {
 	type outcome struct {
 		i      int

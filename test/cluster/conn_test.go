@@ -20,6 +20,7 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/receipt"
 )
@@ -82,9 +83,7 @@ type endpoints struct {
 }
 
 func newEndpoints(t *testing.T) *endpoints {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	e := &endpoints{copy: &savedRegister{}, saved: make(chan uint32, 8)}
 	e.plan = newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
 		replicasSubmit(c, n)
@@ -101,10 +100,7 @@ func newEndpoints(t *testing.T) *endpoints {
 		t.Fatal(err)
 	}
 	cfg.OnChange = func(config.Cluster) { e.saved <- epochIn(t, file) }
-	if e.client, err = client.Dial(within(t), cfg); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { e.client.Close() })
+	e.client = testcluster.Dial(t, cfg)
 	e.followed = e.loadFollower(t)
 	e.follower = openFollower(t, e.followed, e.copy)
 	return e

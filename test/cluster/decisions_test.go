@@ -18,9 +18,7 @@ import (
 func TestFalseDecisionsAreRefused(t *testing.T) { vtime.Test(t, testFalseDecisionsAreRefused) }
 
 func testFalseDecisionsAreRefused(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	cluster := primetest.New(t, func(int, string) (app.Func, error) { return echo, nil },
 		primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthReplica }),
 		primetest.WithReplicasSubmit(), primetest.WithReplicaOptions(prime.WithChecks()))

@@ -18,15 +18,11 @@ import (
 func TestDoubtSurvivesRestarts(t *testing.T) { vtime.Test(t, testDoubtSurvivesRestarts) }
 
 func testDoubtSurvivesRestarts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
 	backup := filepath.Join(t.TempDir(), "backup")
-	if err := submitMany(within(t), all[1].Replica, "before", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[1].Replica, "before", 5)
 	if err := all[1].Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -34,9 +30,7 @@ func testDoubtSurvivesRestarts(t *testing.T) {
 		t.Fatal(err)
 	}
 	all[1].open(t)
-	if err := submitMany(within(t), all[1].Replica, "since", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[1].Replica, "since", 5)
 	var err error
 	for _, r := range all {
 		err = errors.Join(err, r.CloseNow())
@@ -62,20 +56,14 @@ func testDoubtSurvivesRestarts(t *testing.T) {
 func TestHalfOfTheMachinesMove(t *testing.T) { vtime.Test(t, testHalfOfTheMachinesMove) }
 
 func testHalfOfTheMachinesMove(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
-	if err := submitMany(within(t), all[0].Replica, "before", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[0].Replica, "before", 5)
 	if err := all[0].Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := submitMany(within(t), all[1].Replica, "without r1", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[1].Replica, "without r1", 5)
 	if err := all[1].Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -107,9 +95,7 @@ func testHalfOfTheMachinesMove(t *testing.T) {
 func TestCopyOfWhoWaitsForItsKey(t *testing.T) { vtime.Test(t, testCopyOfWhoWaitsForItsKey) }
 
 func testCopyOfWhoWaitsForItsKey(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
 	if err := all[1].Close(); err != nil {
@@ -124,9 +110,7 @@ func testCopyOfWhoWaitsForItsKey(t *testing.T) {
 	}
 	all[1].open(t)
 	reachAll(t, all, 2)
-	if err := submitMany(within(t), all[1].Replica, "with its new key", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[1].Replica, "with its new key", 5)
 	if err := all[1].CloseNow(); err != nil {
 		t.Fatal(err)
 	}
@@ -141,14 +125,10 @@ func testCopyOfWhoWaitsForItsKey(t *testing.T) {
 func TestDiskComesBackTooLate(t *testing.T) { vtime.Test(t, testDiskComesBackTooLate) }
 
 func testDiskComesBackTooLate(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
-	if err := submitMany(within(t), all[1].Replica, "before", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[1].Replica, "before", 5)
 	if err := all[1].Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -158,9 +138,7 @@ func testDiskComesBackTooLate(t *testing.T) {
 	}
 	all[1].open(t)
 	reachAll(t, all, 2)
-	if err := submitMany(within(t), all[1].Replica, "without its disk", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[1].Replica, "without its disk", 5)
 	if err := all[1].Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -168,9 +146,7 @@ func testDiskComesBackTooLate(t *testing.T) {
 		t.Fatal(err)
 	}
 	all[1].open(t)
-	if err := submitMany(within(t), all[1].Replica, "with its disk", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[1].Replica, "with its disk", 5)
 	if s := all[1].Status(); s.Epoch != 2 {
 		t.Errorf("r2 is in epoch %d", s.Epoch)
 	}

@@ -47,9 +47,7 @@ func (n dualStack) Dial(ctx context.Context, from net.Addr, network, address str
 
 // Replicas whose names have addresses of both IP versions serve a client and use datagrams, whichever version works.
 func TestDualStackNames(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	for name, dropped := range map[string]string{"both": "::/128", "IPv6": "192.0.2.0/24", "IPv4": "2001:db8::/32"} {
 		t.Run(name, func(t *testing.T) {
 			network := dualStack{vtime.NewNetwork(), netip.MustParsePrefix(dropped)}

@@ -97,9 +97,7 @@ func TestMixedStorageKeepsAcknowledgedUpdates(t *testing.T) {
 // TestMixedStorageDeliversOneStream: an update that has the form of a decision is the same record at durable and
 // ephemeral replicas.
 func TestMixedStorageDeliversOneStream(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.Test(t, testMixedStorageDeliversOneStream)
 }
 

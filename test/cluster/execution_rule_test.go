@@ -44,9 +44,7 @@ func runOverMemory(t *testing.T, p *plan, payloads ...[]byte) (last uint64, dige
 // TestStreamDoesNotDependOnTransport: a durable replica delivers the same records again at its next start, whatever
 // transport it has then.
 func TestStreamDoesNotDependOnTransport(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.Test(t, testStreamDoesNotDependOnTransport)
 }
 
@@ -74,9 +72,7 @@ func TestExecutionRuleIsRecordedOnce(t *testing.T) {
 }
 
 func testExecutionRuleIsRecordedOnce(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules, c.NoReplicaUpdates = 5, false })
 	runOverMemory(t, p, []byte("first"))
 	file := filepath.Join(p.config(t, 2).Dir, "journal.rule")

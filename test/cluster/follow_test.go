@@ -219,9 +219,7 @@ func (g gated) Deliver(batch []app.Record) [][]byte {
 //
 //make:test-race
 func TestReplicaBarrier(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.Test(t, testReplicaBarrier)
 }
 
@@ -234,9 +232,7 @@ func testReplicaBarrier(t *testing.T) {
 	if err := reader.Barrier(within(t)); err != nil {
 		t.Fatal(err)
 	}
-	if err := submitMany(within(t), writer, "told", 1); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, writer, "told", 1)
 	passed := make(chan error, 1)
 	go func() { passed <- reader.Barrier(within(t)) }()
 	for range 20 { // as many round trips of another replica

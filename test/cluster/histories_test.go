@@ -102,9 +102,7 @@ func testApplicationWithoutSnapshots(t *testing.T) {
 			r.open(t)
 		}
 	}
-	if err := submitMany(within(t), all[3].Replica, "again", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[3].Replica, "again", 5)
 }
 
 // TestRecordsFromOthers: replicas whose files with the records of earlier epochs are damaged or gone get them from the
@@ -171,9 +169,7 @@ func damage(tb testing.TB, path string) bool {
 func TestOperatorsInstalledLater(t *testing.T) { vtime.Test(t, testOperatorsInstalledLater) }
 
 func testOperatorsInstalledLater(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
 	r := p.open(t, 1, &bare{ledger: &ledger{}})
 	o, running := p.newOperators(t), p.config(t, 1).Cluster

@@ -84,9 +84,7 @@ func (m *impostor) serve(tb testing.TB, address string, key ed25519.PrivateKey) 
 func TestWithdrawnEmergency(t *testing.T) { vtime.Test(t, testWithdrawnEmergency) }
 
 func testWithdrawnEmergency(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	p := newPlan(t, 1, 0, durableReplicas)
 	o := p.newOperators(t)
 	all := p.residents(t)

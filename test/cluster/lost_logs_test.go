@@ -19,9 +19,7 @@ import (
 func TestCheckpointsAreLost(t *testing.T) { vtime.Test(t, testCheckpointsAreLost) }
 
 func testCheckpointsAreLost(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
 	if err := prime.Forget(closed(t, all[1]), "it is cleaned"); err != nil {
@@ -29,18 +27,14 @@ func testCheckpointsAreLost(t *testing.T) {
 	}
 	all[1].open(t)
 	reachAll(t, all, 2)
-	if err := submitMany(within(t), all[0].Replica, "before", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[0].Replica, "before", 5)
 	closed(t, all[2])
 	if err := os.RemoveAll(filepath.Join(all[2].dir, checkpoints.Directory)); err != nil {
 		t.Fatal(err)
 	}
 	all[2].open(t)
 	reachAll(t, all, 3)
-	if err := submitMany(within(t), all[2].Replica, "after", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[2].Replica, "after", 5)
 }
 
 // closed ends a replica, and returns its configuration.
@@ -61,14 +55,10 @@ func closed(tb testing.TB, r *resident) prime.Config {
 func TestLogComesLate(t *testing.T) { vtime.Test(t, testLogComesLate) }
 
 func testLogComesLate(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
-	if err := submitMany(within(t), all[0].Replica, "before", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[0].Replica, "before", 5)
 	folder := func(r *resident) string { return filepath.Join(r.dir, node.LogFolder) }
 	for _, r := range all[2:] {
 		closed(t, r)
@@ -95,9 +85,7 @@ func testLogComesLate(t *testing.T) {
 	for _, r := range all[2:] {
 		r.open(t)
 	}
-	if err := submitMany(within(t), all[2].Replica, "after", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[2].Replica, "after", 5)
 	if s := all[3].Status(); s.Epoch != 1 {
 		t.Errorf("r4 has got a new key, in epoch %d", s.Epoch)
 	}
@@ -108,14 +96,10 @@ func testLogComesLate(t *testing.T) {
 func TestMostDisksAreLost(t *testing.T) { vtime.Test(t, testMostDisksAreLost) }
 
 func testMostDisksAreLost(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
-	if err := submitMany(within(t), all[0].Replica, "before", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[0].Replica, "before", 5)
 	for _, r := range all {
 		closed(t, r)
 	}

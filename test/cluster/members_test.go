@@ -22,9 +22,7 @@ import (
 // often marks a long test with many reconfigurations: it is skipped under -short and under the race detector.
 func often(t *testing.T) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	if underRace {
 		t.Skip("only without the race detector: make test-virtual")
 	}
@@ -237,9 +235,7 @@ func awayThroughChanges(t *testing.T, simple bool) {
 	})
 	o := p.newOperators(t)
 	all := p.residentsOf(t, simple)
-	if err := submitMany(within(t), all[3].Replica, "before", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[3].Replica, "before", 5)
 	if err := all[3].Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -251,9 +247,7 @@ func awayThroughChanges(t *testing.T, simple bool) {
 	all[3].open(t)
 	reach(t, all[3].Replica, 3)
 	want := updates.end(t) + 5
-	if err := submitMany(within(t), all[3].Replica, "after", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[3].Replica, "after", 5)
 	for _, r := range all {
 		if got := r.ledger.wait(within(t), want+5); got != want+5 {
 			t.Errorf("%s has executed %d updates, and %d were submitted", r.name, got, want+5)

@@ -17,9 +17,7 @@ func TestReplicasMoveToOtherAddresses(t *testing.T) {
 }
 
 func testReplicasMoveToOtherAddresses(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
 	o := p.newOperators(t)
 	free := func() string {
@@ -43,9 +41,7 @@ func testReplicasMoveToOtherAddresses(t *testing.T) {
 	}
 	next := o.change(t, running, edits)
 	reachAll(t, all, 2)
-	if err := submitMany(within(t), all[0].Replica, "after", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[0].Replica, "after", 5)
 	for _, known := range []config.Cluster{running, next} {
 		c := p.listedCustomer(t, fmt.Sprint("who knows epoch ", known.Epoch))
 		if err := c.dial(t, known); err != nil {

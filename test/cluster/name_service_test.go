@@ -35,9 +35,7 @@ func (n *nameService) LookupNetIP(ctx context.Context, _, host string) ([]netip.
 
 // Replicas and a client that know each other by name enter a new epoch while lookups fail, or hang.
 func TestChangeWithoutNameService(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	for _, delay := range []time.Duration{0, 20 * time.Second} {
 		t.Run(delay.String(), func(t *testing.T) {
 			names := &nameService{Network: vtime.NewNetwork(), delay: delay}

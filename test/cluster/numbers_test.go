@@ -78,9 +78,7 @@ func testNumberNotNoted(t *testing.T) {
 
 // TestResumeAfterKill: what was under way when a replica ended is executed once, although it is also submitted again.
 func TestResumeAfterKill(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.Test(t, testResumeAfterKill)
 }
 

@@ -32,9 +32,7 @@ func resumeCluster(t *testing.T) *primetest.Cluster[resumeEcho] {
 
 // If f+1 replicas say that an update was executed, and too few have its result, Resume has to end with ErrResultLost.
 func TestResumeWhenOneReplicaHasTheResult(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	for name, restarted := range map[string][]int{"none has it": {1, 2, 3, 4}, "one has it": {2, 3, 4}} {
 		vtime.Run(t, name, func(t *testing.T) {
 			c := resumeCluster(t)

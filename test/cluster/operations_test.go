@@ -109,9 +109,7 @@ func testRemovedReplicaSaysSo(t *testing.T) {
 	often(t)
 	p := newPlan(t, 1, 1, replicasSubmit)
 	o, all := p.newOperators(t), p.residents(t)
-	if err := submitMany(within(t), all[0].Replica, "before", 1); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[0].Replica, "before", 1)
 	all[2].CloseNow()
 	o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"k=0"}, Remove: []int{5, 6}}, 3)
 	removed, ctx := all[4], within(t)

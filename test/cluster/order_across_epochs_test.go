@@ -47,9 +47,7 @@ func (e epochEntries) Write(line []byte) (int, error) {
 // submits 600 updates while an epoch ends, and 400 while the next one begins. The cluster has one replica so
 // that its log line is unambiguous.
 func TestOwnUpdatesKeepTheirOrderAcrossEpochs(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	for _, auth := range []config.Auth{config.AuthReplica, config.AuthClient} {
 		vtime.Run(t, string(auth), func(t *testing.T) {
 			ending, entering := make(chan chan struct{}), make(epochEntries, 100)

@@ -103,9 +103,7 @@ func useRecordedOverlay(t *testing.T, c *primetest.Cluster[*app.Map]) *recording
 // TestOverlayNodesSeeNoPayload: the nodes record all that they forward, while a client submits small and large updates,
 // a key rotation starts a new epoch, and a replica falls so far behind that it fetches the state.
 func TestOverlayNodesSeeNoPayload(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
 		const inUpdates, inState = "<update>", "<state!>"
 		c := primetest.New(t, func(int, string) (*app.Map, error) {

@@ -136,9 +136,7 @@ func testDiskIsLostWithOwnTransport(t *testing.T) {
 // TestConfigurationInCodeWithOwnTransport: an empty directory counts as new if the program keeps the configuration. The
 // cluster starts so, and a replica that comes back so is stopped by what its peers have heard.
 func TestConfigurationInCodeWithOwnTransport(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.Test(t, testConfigurationInCodeWithOwnTransport)
 }
 
@@ -173,9 +171,7 @@ func testConfigurationInCodeWithOwnTransport(t *testing.T) {
 // TestMoveWithOwnTransport: a copy that lags behind its peers cannot be told from one that has lost state. The replica
 // stops, and still starts once the operator says that the directory was moved.
 func TestMoveWithOwnTransport(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.Test(t, testMoveWithOwnTransport)
 }
 
@@ -219,9 +215,7 @@ func testFirstStartWithoutMarker(t *testing.T) {
 // TestRestartWithOwnTransport: a replica without any port restarts in its directory. In a copy it starts only if the
 // operator says that the directory was moved, and that statement counts once.
 func TestRestartWithOwnTransport(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.Test(t, testRestartWithOwnTransport)
 }
 

@@ -15,9 +15,7 @@ import (
 // learns all the same that it has run before, and gets a new key and the others' state; the others find out when they
 // can end the epoch.
 func TestReplicasAskAtPortsForReplicas(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.Run(t, "nothing gets through to ports for clients", func(t *testing.T) {
 		// Nobody takes connections at the addresses in cluster.toml.
 		askAtPortsForReplicas(t, func(r *resident) { r.clients = listen(t) })
@@ -38,9 +36,7 @@ func askAtPortsForReplicas(t *testing.T, prepare func(*resident)) {
 		all = append(all, r)
 	}
 	testcluster.WaitRunning(t, all...)
-	if err := submitMany(within(t), all[1].Replica, "before", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[1].Replica, "before", 5)
 	lose(t, all[1])
 	all[1].identityOnly(t)
 	var err error
@@ -50,7 +46,5 @@ func askAtPortsForReplicas(t *testing.T, prepare func(*resident)) {
 	prepare(all[1])
 	all[1].open(t)
 	reachAll(t, all, 2)
-	if err := submitMany(within(t), all[1].Replica, "after", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[1].Replica, "after", 5)
 }

@@ -15,9 +15,7 @@ import (
 //
 //make:test-race
 func TestLargeOrdinalsKeepTheirUpdates(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
 		var large atomic.Int32
 		c := primetest.New(t, func(id int, _ string) (app.Func, error) {

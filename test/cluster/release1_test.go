@@ -18,9 +18,7 @@ import (
 // TestRelease1Opens: a replica that release 1 wrote, and that was killed then, has all that it once acknowledged,
 // whether it goes through its whole log or begins with an image of the core.
 func TestRelease1Opens(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	for name, a := range map[string]app.Application{"log": echo, "image": stateless{echo}} {
 		vtime.Run(t, name, func(t *testing.T) {
 			dir := t.TempDir()

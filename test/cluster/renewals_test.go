@@ -38,9 +38,7 @@ func (r *resident) identityOnly(tb testing.TB) {
 // the others' state, while updates come: with three correct others, and with four and a faulty one that says
 // nothing.
 func TestDiskIsLost(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.Run(t, "n=4", func(t *testing.T) {
 		diskIsLost(t, 0, "")
 	})
@@ -66,9 +64,7 @@ func diskIsLost(t *testing.T, k int, does string) {
 		all = append(all, r)
 	}
 	testcluster.WaitRunning(t, all...)
-	if err := submitMany(within(t), all[1].Replica, "before", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[1].Replica, "before", 5)
 	if err := all[1].Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -76,9 +72,7 @@ func diskIsLost(t *testing.T, k int, does string) {
 	updates := submitAt(t, all[0])
 	all[1].open(t)
 	reachAll(t, all, 2)
-	if err := submitMany(within(t), all[1].Replica, "after", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[1].Replica, "after", 5)
 	want := updates.end(t) + 10
 	for _, r := range all {
 		if r.wrap != nil {
@@ -116,9 +110,7 @@ func testFormerSelfIsNobody(t *testing.T) {
 		}
 		all[1].open(t)
 		reachAll(t, all, epoch)
-		if err := submitMany(within(t), all[1].Replica, "renewed", 5); err != nil {
-			t.Fatal(err)
-		}
+		mustSubmit(t, all[1].Replica, "renewed", 5)
 	}
 	renew(2)
 	renew(3)
@@ -138,9 +130,7 @@ func testFormerSelfIsNobody(t *testing.T) {
 	defer former.CloseNow()
 	former.wantRemoved(t)
 	all[1].open(t)
-	if err := submitMany(within(t), all[1].Replica, "after", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[1].Replica, "after", 5)
 }
 
 // TestDiskIsLostAgain: the permanent key and the first cluster.toml are enough, however often the replica has
@@ -153,9 +143,7 @@ func testDiskIsLostAgain(t *testing.T) {
 	p.newOperators(t)
 	all := p.residents(t)
 	backup := filepath.Join(t.TempDir(), "backup")
-	if err := submitMany(within(t), all[1].Replica, "before", 5); err != nil { // otherwise it has nothing to forget
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[1].Replica, "before", 5) // otherwise it has nothing to forget
 	if err := all[1].Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -169,9 +157,7 @@ func testDiskIsLostAgain(t *testing.T) {
 		func() { all[1].identityOnly(t) },
 		func() { all[1].restore(t, backup) },
 	} {
-		if err := submitMany(within(t), all[1].Replica, "again", 5); err != nil {
-			t.Fatal(err)
-		}
+		mustSubmit(t, all[1].Replica, "again", 5)
 		if err := all[1].Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -179,9 +165,7 @@ func testDiskIsLostAgain(t *testing.T) {
 		all[1].open(t)
 		reachAll(t, all, uint32(epoch)+3)
 	}
-	if err := submitMany(within(t), all[1].Replica, "after", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[1].Replica, "after", 5)
 }
 
 // restore puts back a replica's folder from a copy.
@@ -230,9 +214,7 @@ func testEphemeralReplicaComesBack(t *testing.T) {
 	}
 	mode(config.StorageEphemeral)
 	all := p.residents(t)
-	if err := submitMany(within(t), all[1].Replica, "ephemeral", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[1].Replica, "ephemeral", 5)
 	if err := all[1].Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -240,9 +222,7 @@ func testEphemeralReplicaComesBack(t *testing.T) {
 	for range 2 { // the second time it remembers
 		all[1].open(t)
 		reachAll(t, all, 2)
-		if err := submitMany(within(t), all[1].Replica, "durable", 5); err != nil {
-			t.Fatal(err)
-		}
+		mustSubmit(t, all[1].Replica, "durable", 5)
 		if err := all[1].Close(); err != nil {
 			t.Fatal(err)
 		}

@@ -23,9 +23,7 @@ import (
 //
 //make:test-race
 func TestCluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	for _, size := range []struct{ f, k int }{{0, 0}, {1, 0}, {1, 1}, {2, 0}} {
 		vtime.Run(t, fmt.Sprintf("f=%d k=%d", size.f, size.k), func(t *testing.T) {
 			const each = 100
@@ -63,9 +61,7 @@ func submitAll(t *testing.T, all []*prime.Replica, each int) {
 //
 //make:test-race
 func TestClientAuth(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.Test(t, testClientAuth)
 }
 
@@ -94,9 +90,7 @@ func hasReason(list []prime.Drop, reason string) bool {
 //
 //make:test-race
 func TestKilled(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.Test(t, testKilled)
 }
 
@@ -141,9 +135,7 @@ func testOutcomeUnknown(t *testing.T) {
 //
 //make:test-race
 func TestWindow(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.Test(t, testWindow)
 }
 
@@ -181,9 +173,7 @@ func TestWatch(t *testing.T) { vtime.Test(t, testWatch) }
 func testWatch(t *testing.T) {
 	p := newPlan(t, 0, 0, nil)
 	r := p.open(t, 1, echo)
-	if err := submitMany(within(t), r, "a", 20); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, r, "a", 20)
 	count := func(from uint64, stop int) (records int, last app.Record, err error) {
 		for rec, err := range r.Watch(within(t), from) {
 			if err != nil {

@@ -16,9 +16,7 @@ import (
 // TestCopyRestoredInPlace: an old copy replaces a replica's files, and the start marker keeps its birth time, as after
 // rsync or a disk snapshot. The replica gets a new key, also if the copy is from an earlier epoch.
 func TestCopyRestoredInPlace(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	for name, epoch := range map[string]uint32{"same epoch": 1, "earlier epoch": 2} {
 		vtime.Run(t, name, func(t *testing.T) {
 			p := newPlan(t, 1, 0, replicasSubmit) // the restored replica itself must introduce updates again

@@ -18,9 +18,7 @@ func TestClusterWhoseReplicasDoNotSubmit(t *testing.T) {
 }
 
 func testClusterWhoseReplicasDoNotSubmit(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	c := newCustomer(t, "client")
 	p := newPlan(t, 1, 0, func(cluster *config.Cluster, n *config.Node) {
 		quick(cluster, n)

@@ -16,15 +16,11 @@ import (
 func TestSubmitWhileReplicaStarts(t *testing.T) { vtime.Test(t, testSubmitWhileReplicaStarts) }
 
 func testSubmitWhileReplicaStarts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	p := newPlan(t, 0, 0, replicasSubmit)
 	o := p.newOperators(t)
 	r := p.residents(t)[0]
-	if err := submitMany(within(t), r.Replica, "before", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, r.Replica, "before", 5)
 	o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"limits.sessions=20000"}})
 	reach(t, r.Replica, 2)
 	for want := 6; want < 16; want++ {

@@ -118,9 +118,7 @@ func (o *operators) survive(tb testing.TB, running config.Cluster, id int, d *re
 func submitRounds(tb testing.TB, r *resident, name string, count int) {
 	tb.Helper()
 	for i := range count {
-		if err := submitMany(within(tb), r.Replica, fmt.Sprint(name, "-", i), 1); err != nil {
-			tb.Fatal(err)
-		}
+		mustSubmit(tb, r.Replica, fmt.Sprint(name, "-", i), 1)
 	}
 }
 

@@ -16,9 +16,7 @@ import (
 func TestThreshold(t *testing.T) { vtime.Test(t, testThreshold) }
 
 func testThreshold(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Proof = config.ProofBLS })
 	if _, err := prime.Open(p.config(t, 1), echo, prime.WithListeners(listen(t), listen(t))); err == nil ||
 		!strings.Contains(err.Error(), "prime.WithThreshold") {
@@ -34,17 +32,13 @@ func testThreshold(t *testing.T) {
 	for id := 1; id <= 4; id++ {
 		all = append(all, p.open(t, id, echo, prime.WithThreshold(bls.Scheme{})))
 	}
-	if err := submitMany(within(t), all[0], "before", 50); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[0], "before", 50)
 	leader := all[0].Status().Leader
 	if err := all[leader-1].CloseNow(); err != nil {
 		t.Fatal(err)
 	}
 	left := slices.Delete(slices.Clone(all), leader-1, leader)
-	if err := submitMany(within(t), left[1], "after", 50); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, left[1], "after", 50)
 	settle(t, left, 100)
 	for _, r := range left {
 		if s := r.Status(); s.ViewChanges == 0 || s.Leader == leader {

@@ -108,9 +108,7 @@ func applicationVersions(t *testing.T, simple bool) {
 	updates := 0
 	submit := func(count int) {
 		t.Helper()
-		if err := submitMany(within(t), all[0], fmt.Sprint("after-", updates), count); err != nil {
-			t.Fatal(err)
-		}
+		mustSubmit(t, all[0], fmt.Sprint("after-", updates), count)
 		updates += count
 	}
 	submit(20)

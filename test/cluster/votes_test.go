@@ -53,9 +53,7 @@ func (o *operators) vote(tb testing.TB, running config.Cluster, id int, d *recon
 // TestNoVotesForKeysOfOthers: a compromised replica cannot take a client's key for its next session key. The others
 // would take that client for it, and refuse what the client submits.
 func TestNoVotesForKeysOfOthers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	vtime.Test(t, testNoVotesForKeysOfOthers)
 }
 
@@ -100,9 +98,7 @@ func testNoVotesForKeysOfOthers(t *testing.T) {
 func TestWhatHasVotesIsThere(t *testing.T) { vtime.Test(t, testWhatHasVotesIsThere) }
 
 func testWhatHasVotesIsThere(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
 	o := p.newOperators(t)
 	all := p.residents(t)
@@ -142,9 +138,7 @@ func TestNoVoteForWhatCannotBeOpened(t *testing.T) {
 }
 
 func testNoVoteForWhatCannotBeOpened(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
 	o := p.newOperators(t)
 	cfg := p.config(t, 2)
@@ -215,15 +209,11 @@ func testWayBackByAnothersFolder(t *testing.T) {
 		all[1].open(t)
 	}
 	for epoch, files := range [][]string{nil, {config.ClusterFile, reconfig.OperatorsFile}} {
-		if err := submitMany(within(t), all[0].Replica, fmt.Sprint("in ", epoch+1), 5); err != nil {
-			t.Fatal(err)
-		}
+		mustSubmit(t, all[0].Replica, fmt.Sprint("in ", epoch+1), 5)
 		lose(files...)
 		reachAll(t, all, uint32(epoch+2))
 	}
-	if err := submitMany(within(t), all[1].Replica, "after", 5); err != nil {
-		t.Fatal(err)
-	}
+	mustSubmit(t, all[1].Replica, "after", 5)
 	for _, r := range all {
 		if got := r.ledger.wait(within(t), 15); got != 15 {
 			t.Errorf("%s has executed %d updates", r.name, got)

@@ -12,9 +12,7 @@ import (
 
 // The replicas that move could listen on these addresses, or connect to them, but their peers would not find them.
 func TestWrongAddressesAreRefused(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	skipIfShort(t)
 	swap := func(port, third, fourth string) []string {
 		return []string{"r3." + port + "=" + fourth, "r4." + port + "=" + third}
 	}

@@ -55,12 +55,7 @@ func TestServiceResumesWhenTheQuorumNeedsASlowLink(t *testing.T) {
 		t.Cleanup(calls.Wait)
 		var clients []*client.Client
 		for i := range 12 {
-			cfg := client.FromCluster(files.Config, files.ClientKey())
-			cfg.Home = i%4 + 1
-			c, err := client.Dial(t.Context(), cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
+			c := files.Dial(i%4 + 1)
 			defer c.Close()
 			clients = append(clients, c)
 		}
