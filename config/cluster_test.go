@@ -9,7 +9,6 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/proto/group"
@@ -196,7 +195,7 @@ func TestExtremesSurviveLeaderFailureOnSockets(t *testing.T) {
 func openCluster(t *testing.T, set func(*config.Node)) []*prime.Replica {
 	t.Helper()
 	c := testcluster.New(t, testcluster.Options{F: 1, Configure: func(c *config.Cluster, _ *config.Node) {
-		c.Limits = smallLimits()
+		c.Limits, c.NoReplicaUpdates = smallLimits(), false // a client would avoid a replica that cannot submit
 	}})
 	return testcluster.Start(c, func(cfg config.Config) (*prime.Replica, error) {
 		set(&cfg.Node)
@@ -208,10 +207,10 @@ func openCluster(t *testing.T, set func(*config.Node)) []*prime.Replica {
 // submitAndCompare submits updates at every replica, and compares the digests of their streams.
 func submitAndCompare(ctx context.Context, t *testing.T, replicas []*prime.Replica) {
 	t.Helper()
-	var last client.Result
+	var last prime.Result
 	for i := range 5 * len(replicas) {
 		var err error
-		if last, err = testcluster.Submit(ctx, replicas[i%len(replicas)], make([]byte, 1<<10)); err != nil {
+		if last, err = replicas[i%len(replicas)].Submit(ctx, make([]byte, 1<<10)); err != nil {
 			t.Fatal(err)
 		}
 	}

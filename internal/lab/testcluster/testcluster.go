@@ -6,10 +6,10 @@
 //	c := testcluster.New(t, testcluster.Options{F: 1})
 //	replicas := testcluster.Start(c, func(cfg config.Config) (*prime.Replica, error) { return prime.Open(cfg, echo) })
 //
-// A cluster has the settings of prime init, unless the test names others. Each cluster adds the attribute "cluster" to
-// its test, so this command counts the clusters of a suite by configuration:
+// A cluster has the settings of prime init, unless the test names others. This command counts the clusters of a suite
+// by configuration:
 //
-//	go test -v ./test/cluster | grep -o ' cluster config: .*' | sort | uniq -c
+//	PRIME_COUNT_CLUSTERS=1 go test -v ./test/cluster | grep '^cluster config' | sort | uniq -c
 package testcluster
 
 import (
@@ -18,6 +18,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"path/filepath"
 	"sync/atomic"
 	"syscall"
@@ -104,8 +105,8 @@ func Create(tb TB, o Options) (*Cluster, error) {
 	if c.Config, err = config.CreateWith(c.Dir, c.Config, c.Node, secrets); err != nil {
 		return nil, err
 	}
-	if t, ok := tb.(interface{ Attr(key, value string) }); ok {
-		t.Attr("cluster", "config: "+describe(c.Config, c.Node))
+	if os.Getenv("PRIME_COUNT_CLUSTERS") != "" {
+		fmt.Println("cluster config:", describe(c.Config, c.Node))
 	}
 	return c, nil
 }
