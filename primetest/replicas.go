@@ -142,7 +142,7 @@ func (c *Cluster[A]) start(m *member, id int) {
 	logger := c.log.loggerUntil(name, &r.killed)
 	options := slices.Concat([]prime.Option{prime.WithLogger(logger), prime.WithoutControlSocket()}, c.settings.replica,
 		[]prime.Option{
-			prime.WithListeners(peers, clients), prime.WithDisk(disk{}), withoutRotationPause(),
+			prime.WithListeners(peers, clients), intercept.Disk(disk{}), withoutRotationPause(),
 			prime.WithWrappedTransport(func(t transport.Transport) (transport.Transport, error) {
 				return c.network.attach(t, m.peerAddress, &r.killed), nil
 			}),

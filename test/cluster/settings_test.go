@@ -59,7 +59,6 @@ var verdicts = map[string]string{
 	"WithTick":             "written to every replica's log",
 	"WithThreshold":        "",
 	"WithChecks":           "stops the replica",
-	"WithDisk":             "makes it faulty",
 }
 
 // TestEveryOptionHasAVerdict fails when an option of Open is missing from verdicts, or its comment omits its effect.
@@ -95,8 +94,7 @@ func TestNilOptions(t *testing.T) { vtime.Test(t, testNilOptions) }
 func testNilOptions(t *testing.T) {
 	p := newPlan(t, 0, 0, nil)
 	r := p.open(t, 1, echo, nil, prime.WithLogger(nil), prime.WithTransport(nil), prime.WithWrappedTransport(nil),
-		prime.WithListeners(nil, nil), prime.WithTroubles(nil), prime.WithThreshold(nil),
-		prime.WithDisk(nil))
+		prime.WithListeners(nil, nil), prime.WithTroubles(nil), prime.WithThreshold(nil))
 	submitAll(t, []*prime.Replica{r}, 1)
 	if executed := r.Status().Executed; executed == 0 {
 		t.Error("nothing was executed")

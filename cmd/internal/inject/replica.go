@@ -39,7 +39,7 @@ func NewReplica(out io.Writer, n int) *Replica {
 // options make a replica one.
 func (p *Replica) options() []prime.Option {
 	wrap := func(seat node.WrapContext, inner core.Machine) core.Machine { return newMachine(p, seat, inner) }
-	return []prime.Option{prime.WithDisk(&p.disk), intercept.Core(wrap)}
+	return []prime.Option{intercept.Disk(&p.disk), intercept.Core(wrap)}
 }
 
 // Obey carries out commands until there are no more, which is when prime lab has ended.

@@ -1,11 +1,15 @@
-// Package intercept lets tests and experiments wrap the protocol core of a replica.
+// Package intercept lets tests and experiments wrap the protocol core and the disk of a replica.
 package intercept
 
 import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/server/replica"
+	"github.com/primebft/prime/storage/file"
 )
 
 // Core returns an option that wraps the protocol core, for example to inject Byzantine behaviour.
 func Core(wrap node.Wrap) prime.Option { return func(o *replica.Options) { o.Machine = wrap } }
+
+// Disk returns an option that stores the write-ahead log on d.
+func Disk(d file.Disk) prime.Option { return func(o *replica.Options) { o.Disk = d } }
