@@ -148,8 +148,11 @@ sizes: ## Simulate the cost of attacks, including the largest experiments
 	PRIME_EVERY_SIZE=1 $(GO) test -timeout 60m $(call marked,sizes)
 
 # Every planted bug, in every way that it has to be found; `make test-all` takes a fortieth of them.
+# Without uncommitted changes, a run that was interrupted or has failed resumes with the bugs that remain.
+BUGS_PASSED = $(if $(MODIFIED),,$(shell git rev-parse --path-format=absolute --git-path bugs-passed/$(REVISION)))
 bugs: ## Check that the simulator or the tests find every planted bug
-	PRIME_EVERY_BUG=1 $(GO) test -count=1 -timeout 90m $(call marked,bugs)
+	PRIME_EVERY_BUG=1 PRIME_BUG_PASSED='$(BUGS_PASSED)' $(GO) test -count=1 -timeout 90m $(call marked,bugs)
+	rm -rf '$(BUGS_PASSED)'
 
 # `go doc ./internal/sim/world` states the bounds; `make test-all` runs a small instance.
 explore: ## Explore all runs with few faults around view changes and early votes
@@ -240,7 +243,8 @@ etcd-relist: ## Check that kube-apiserver lists nothing again during rejuvenatio
 latency: build ## Check the latency bound under the default limits, and search for attacks on it
 	bin/prime sim --bound --seeds 1-192
 	bin/prime sim --bound --search --seeds 1-12
-	bin/prime sim --bound --search --seeds 61-84 --steps 24
+	bin/prime sim --bound --search --seeds 49-72 --steps 24
+	bin/prime sim --bound --search --seeds 97-102 --steps 24
 	PRIME_EVERY_BUG=1 $(GO) test -count=1 -v -timeout 40m ./internal/sim -run 'TestPlantedBugs/^search_'
 
 # docs/internals/overload.md lists the cells and flags. CELLS is a regular expression.
