@@ -31,12 +31,12 @@ func (c *cluster) refusedUntil(edit, reason string, remedy func()) {
 	if r.code != 1 || !strings.Contains(r.err, reason) || !strings.Contains(r.err, "nothing has changed") {
 		c.t.Fatalf("exit %d, want a refusal with %q\n%s%s", r.code, reason, r.out, r.err)
 	}
-	must(c.t, "submit", "--dir", c.folder(1), "refused")
+	must(c.t, "submit", "--dir", c.dir, "refused")
 	remedy()
 	if r := c.change(edit); r.code != 0 {
 		c.t.Fatalf("after the remedy: exit %d\n%s%s", r.code, r.out, r.err)
 	}
-	must(c.t, "submit", "--dir", c.folder(1), "changed")
+	must(c.t, "submit", "--dir", c.dir, "changed")
 	if now := c.status(1).Epoch; now != epoch+1 {
 		c.t.Errorf("epoch %d follows epoch %d", now, epoch)
 	}
@@ -67,7 +67,7 @@ func TestChangeIsRefusedForSnapshotsAndAddresses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), replicasSubmit)
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	c.set("node.toml", "kind", `"socket"`)
 	c.start(1, 2, 3, 4)
 	a := stateless{func(r app.Record) []byte { return r.Payload }, new(atomic.Bool)}
@@ -102,7 +102,7 @@ func TestChangeIsRefusedWithoutSpace(t *testing.T) {
 	if needRoot(t); testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), replicasSubmit)
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	c.set("node.toml", "kind", `"store"`)
 	c.set("node.toml", "store_bytes", `"12MiB"`)
 	dir := filepath.Join(c.folder(2), "checkpoints")
@@ -111,7 +111,7 @@ func TestChangeIsRefusedWithoutSpace(t *testing.T) {
 	}
 	mount(t, "tmpfs", dir, "tmpfs", 0, "size=20m") // for one checkpoint, and the change needs a second
 	c.start(1, 2, 3, 4)
-	must(t, "submit", "--dir", c.folder(1), "first")
+	must(t, "submit", "--dir", c.dir, "first")
 	c.refusedUntil("limits.sessions=20000", "r2 did not vote for the change: cannot write a checkpoint", func() {
 		mount(t, "tmpfs", dir, "tmpfs", unix.MS_REMOUNT, "size=64m")
 	})

@@ -47,14 +47,14 @@ func newKey() ed25519.PrivateKey {
 	return must(key, err)
 }
 
-// start starts durable replicas that anybody may read. Their application is the store, whose result is how many updates
-// it has had.
+// start starts a cluster with the settings of prime init, except that any key may read. Its application is the store,
+// whose result is how many updates it has had.
 func start(t *testing.T, f, k int, change func(*procs.Options)) *procs.Cluster {
 	t.Helper()
 	program := proctest.Build(t, proctest.Prime)
 	o := procs.Options{Command: []string{program}, Dir: filepath.Join(t.TempDir(), "c"), Group: group.MustNew(f, k),
-		Auth: config.AuthReplica, Node: config.Local(), Limits: config.DefaultLimits(), Ready: patience, AnyReader: true}
-	o.Node.Storage.Mode, o.Node.App.Kind, o.Node.App.StoreBytes = config.StorageDurable, "store", 4<<10
+		SecureClients: 20, Node: config.Local(), Limits: config.DefaultLimits(), Ready: patience, AnyReader: true}
+	o.Node.App.Kind, o.Node.App.StoreBytes = "store", 4<<10
 	if change != nil {
 		change(&o)
 	}
@@ -129,9 +129,10 @@ func (r *reader) read(ctx context.Context) (uint64, error) {
 	return r.count.Load(), err
 }
 
-func newClient(t *testing.T, c *procs.Cluster) *client.Client {
+// newClient connects the listed client with an index.
+func newClient(t *testing.T, c *procs.Cluster, index int) *client.Client {
 	t.Helper()
-	cfg := client.FromCluster(c.Config, newKey())
+	cfg := client.FromCluster(c.Config, c.ClientKeys[index])
 	cfg.Retry = 500 * time.Millisecond
 	connected, err := client.Dial(within(t), cfg)
 	if err != nil {

@@ -156,8 +156,8 @@ func TestHistories(t *testing.T) {
 	liar, address := newLiar(t, c)
 	readers := []*reader{newReader(t, c, address), newReader(t, c, address), newReader(t, c, address)}
 	var clients []*client.Client
-	for range 20 {
-		clients = append(clients, newClient(t, c))
+	for i := range c.ClientKeys {
+		clients = append(clients, newClient(t, c, i))
 	}
 	h, turns := &history{t: t, begun: time.Now()}, 0
 	for ; !t.Failed() && (turns < len(troubles) || time.Since(h.begun) < long); turns++ {

@@ -87,7 +87,7 @@ func TestSpeed(t *testing.T) {
 	c := start(t, 1, 0, nil)
 	liar, address := newLiar(t, c)
 	liar.mark.Store(1 << 60)
-	writer := newClient(t, c)
+	writer := newClient(t, c, 0)
 	for _, lies := range []string{"", address} {
 		r, trips := newReader(t, c, lies), trips(t, c)
 		must(increment(within(t), writer))
@@ -123,8 +123,8 @@ func TestSpeed(t *testing.T) {
 func flood(t *testing.T, c *procs.Cluster, updates int) {
 	const clients = 8
 	var all sync.WaitGroup
-	for range clients {
-		writer, open := newClient(t, c), make(chan *client.Pending, 1000)
+	for i := range clients {
+		writer, open := newClient(t, c, 1+i), make(chan *client.Pending, 1000)
 		all.Go(func() {
 			defer close(open)
 			for range updates / clients {
@@ -154,7 +154,7 @@ func TestLargeState(t *testing.T) {
 	}
 	measures(t)
 	c := start(t, 1, 0, func(o *procs.Options) { o.Node.App.StoreBytes, o.Limits.CheckpointOrdinals = 1<<30, 2000 })
-	writer := newClient(t, c)
+	writer := newClient(t, c, 0)
 	for ctx := within(t); ; {
 		must(increment(ctx, writer))
 		asked := must(operator.Dial(ctx, c.Config.Replicas[0].ClientAddress, c.Config.Replicas[0].PublicKey, newKey()))

@@ -13,7 +13,7 @@ func TestPausedHomeReplica(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	c := start(t, 1, 0, nil)
-	cfg := client.FromCluster(c.Config, newKey())
+	cfg := client.FromCluster(c.Config, c.ClientKeys[0])
 	cfg.Home = 1
 	conn, r := must(client.Dial(within(t), cfg)), newReader(t, c, "")
 	defer conn.Close()
