@@ -27,6 +27,7 @@ func (r *Replica) jump(now clock.Instant, state *effect.State, out *effect.Outpu
 	r.sessions = sessions
 	r.vector, r.time, r.link = state.Vector, state.Time, state.Chain
 	r.transfers.restored(now, state.Transfers, r.cfg.Self, r.cfg.Wall)
+	r.transfers.underway = r.transfers.wanted && r.preorder.TransferWaits() // it will be ordered after the checkpoint
 	r.since, r.checkpointed, r.unsliced = progress{}, state.Time, false
 	if s := state.Since; s.Ordinals != 0 {
 		r.since, r.checkpointed = progress{int(s.Ordinals), int(s.Bytes)}, s.Time

@@ -13,3 +13,12 @@ func TestTwinOfTransferPoints(t *testing.T) {
 		t.Error(r.Violation)
 	}
 }
+
+// TestTransferPointWaitsDuringInstallation: a replica installs a checkpoint while its transfer point waits for room in
+// the window, and introduces it in the same step. Its replay must agree that the transfer point is in flight.
+func TestTransferPointWaitsDuringInstallation(t *testing.T) {
+	t.Parallel()
+	if r := Run(Options{Seed: 284, Disks: true}); r.Violation != nil || r.Transfers == 0 {
+		t.Errorf("%d state transfers: %+v", r.Transfers, r.Violation)
+	}
+}
