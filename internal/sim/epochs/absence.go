@@ -316,8 +316,20 @@ func (a *absence) force(survivors, members []*machine) {
 	a.Logf("operators force %v to continue after ordinal %d of %d", survivors, from.Ordinal, e.History.Len())
 	a.submitForced(next, survivors, a.Rand)
 	a.await("the completion", func() bool {
-		return !slices.ContainsFunc(survivors, func(m *machine) bool { return m.dir.completions[next] == nil })
+		incomplete := slices.ContainsFunc(survivors, func(m *machine) bool { return m.dir.completions[next] == nil })
+		return !incomplete || !next.submitted
 	})
+	if !next.submitted { // a survivor has outrun the change, so operators set up the new members again
+		members = slices.Clone(members)
+		for i, m := range members {
+			if e.id(m) == 0 {
+				m.destroy()
+				members[i] = a.addMachine(false)
+			}
+		}
+		a.force(survivors, members)
+		return
+	}
 	a.awaitSuccessor(e)
 }
 

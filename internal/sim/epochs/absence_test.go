@@ -2,6 +2,7 @@ package epochs
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/primebft/prime/internal/sim/simtest"
@@ -50,5 +51,16 @@ func TestSkipDespiteForgedLedger(t *testing.T) {
 		if a.Violation != nil || m.dir.skippedTo != a.newest {
 			t.Errorf("the replica did not skip to the last epoch and resume: %+v", a.Violation)
 		}
+	}
+}
+
+// TestAbsenceWithRepeatedForce: a survivor outruns the script's forced change, so the operators make another.
+func TestAbsenceWithRepeatedForce(t *testing.T) {
+	simtest.NotUnderRace(t)
+	t.Parallel()
+	var trace strings.Builder
+	report := runAbsence(Options{Seed: 364, Trace: &trace}, nil)
+	if report.Violation != nil || !strings.Contains(trace.String(), "operators abandon their change") {
+		t.Errorf("%+v\n%s", report.Violation, &trace)
 	}
 }

@@ -53,7 +53,9 @@ func (s *simulation) submitForced(next *epoch, reached []*machine, rng *rand.Ran
 func (s *simulation) forceAgain(abandoned *epoch, rng *rand.Rand) {
 	s.Logf("a survivor has executed more ordinals; operators abandon their change")
 	abandoned.submitted = false
-	s.rescue(abandoned.before, slices.Clone(abandoned.machines), rng)
+	if s.absence == nil { // otherwise the script makes the next change
+		s.rescue(abandoned.before, slices.Clone(abandoned.machines), rng)
+	}
 }
 
 // complete gives the completion to the survivors that have accepted the change, and reports whether all have stored it.
