@@ -72,11 +72,12 @@ func TestProgramOverloadsItsReplica(t *testing.T) {
 
 func TestHungApplicationUnderLoad(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := primetest.New(t, newStickyApp, primetest.WithReplicasSubmit())
+		c := primetest.New(t, newStickyApp)
 		c.App(4).perRecord.Store(int64(time.Second))
-		submitMany(t, c.Replica(4), 1)
+		submitMany(t, c, 4, 1)
+		c.WaitConverged()
 		c.App(4).blocked.Store(true)
-		submitMany(t, c.Replica(1), 30)
+		submitMany(t, c, 1, 30)
 		<-time.After(15 * time.Second)
 		want(t, c.Replica(4), "unhealthy", 0)
 	})

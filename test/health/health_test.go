@@ -64,7 +64,7 @@ func hangingDisk(t *testing.T, c *primetest.Cluster[*stickyApp], id int, match s
 		return nil, nil
 	}))
 	c.Restart(id)
-	submitMany(t, c.Replica(id), 1)
+	submitMany(t, c, id, 1)
 	<-time.After(10 * time.Second)
 	return hung
 }
@@ -75,7 +75,7 @@ func TestHungDiskLooksUnhealthy(t *testing.T) {
 		hung := hangingDisk(t, c, 2, "")
 		want(t, c.Replica(1), "ok", 1)
 		hung.Store(true)
-		submitMany(t, c.Replica(1), 3)
+		submitMany(t, c, 1, 3)
 		<-time.After(40 * time.Second)
 		want(t, c.Replica(2), "unhealthy", 0)
 		want(t, c.Replica(1), "ok", 0)
@@ -100,9 +100,9 @@ func TestHungDiskLooksUnhealthy(t *testing.T) {
 
 func TestHungCheckpointIsALocalFault(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := primetest.New(t, newStickyApp, primetest.WithReplicasSubmit(), frequentCheckpoints)
+		c := primetest.New(t, newStickyApp, frequentCheckpoints)
 		hangingDisk(t, c, 2, "/checkpoints").Store(true)
-		submitMany(t, c.Replica(1), 70)
+		submitMany(t, c, 1, 70)
 		<-time.After(150 * time.Second)
 		want(t, c.Replica(2), "unhealthy", 0)
 	})

@@ -10,11 +10,11 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/api"
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/primetest"
 )
 
-// patientCluster has an application that takes as long for an update as its payload says.
+// patientCluster has an application that takes as long for an update as its payload says. Its replicas may
+// submit, because its tests are about the queue behind Replica.Submit, and how Close drains that queue.
 func patientCluster(t *testing.T) (*primetest.Cluster[app.Func], context.Context) {
 	c := primetest.New(t, func(int, string) (app.Func, error) {
 		return func(r app.Record) []byte {
@@ -22,7 +22,7 @@ func patientCluster(t *testing.T) (*primetest.Cluster[app.Func], context.Context
 			<-time.After(d)
 			return nil
 		}, nil
-	}, primetest.WithReplicasSubmit(), primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Rules = 6 }))
+	}, primetest.WithReplicasSubmit())
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
 	return c, ctx

@@ -42,11 +42,14 @@ func TestPeerWithoutDiskIsNoVoter(t *testing.T) {
 // Only another replica has an update waiting, so r1 itself is idle.
 func TestPeersWithHungDisksAreNoVoters(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := primetest.New(t, newStickyApp, primetest.WithReplicasSubmit())
+		c := primetest.New(t, newStickyApp)
 		hung := hangingDisk(t, c, 3, "")
 		c.Kill(4)
+		conn := clientAt(t, c, 2)
 		hung.Store(true)
-		c.Replica(2).SubmitAsync(t.Context(), nil, func(prime.Result, error) {})
+		if _, err := conn.SubmitAsync(t.Context(), nil); err != nil {
+			t.Fatal(err)
+		}
 		<-time.After(15 * time.Second)
 		wantNoQuorum(t, c.Replica(1), 3)
 		hung.Store(false)

@@ -10,8 +10,10 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -49,10 +51,22 @@ func (a *stickyApp) Interrupt()                      { a.interrupted.Store(true)
 
 func newStickyApp(int, string) (*stickyApp, error) { return new(stickyApp), nil }
 
-func submitMany(t *testing.T, r *prime.Replica, count int) {
+// clientAt returns a new listed client that waits for its home replica instead of failing over.
+func clientAt[A app.Application](t *testing.T, c *primetest.Cluster[A], id int) *client.Client {
 	t.Helper()
+	cfg := client.FromCluster(c.Config(), c.ClientKey())
+	cfg.Home, cfg.Retry, cfg.Timeout = id, 5*time.Minute, 10*time.Minute
+	conn := testcluster.Dial(t, cfg)
+	c.Wait("the client to reach its home", func() bool { return conn.Replicas()[id-1].Connected })
+	return conn
+}
+
+func submitMany(t *testing.T, c *primetest.Cluster[*stickyApp], id, count int) {
+	t.Helper()
+	conn := clientAt(t, c, id)
+	defer conn.Close()
 	for range count {
-		if _, err := r.Submit(t.Context(), []byte("update")); err != nil {
+		if _, err := conn.Submit(t.Context(), []byte("update")); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -70,9 +84,9 @@ func TestNotReadyDuringRestore(t *testing.T) {
 			a := new(stickyApp)
 			a.blocked.Store(restarted)
 			return a, nil
-		}, primetest.WithReplicasSubmit(), frequentCheckpoints)
+		}, frequentCheckpoints)
 		c.Kill(4)
-		submitMany(t, c.Replica(1), 300) // more than the peers keep
+		submitMany(t, c, 1, 300) // more than the peers keep
 		c.Checkpoint()
 		restarted = true
 		c.Restart(4)
@@ -91,7 +105,7 @@ func TestNotReadyWithAHungApplication(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := primetest.New(t, newStickyApp, primetest.WithReplicasSubmit())
 		c.App(4).blocked.Store(true)
-		submitMany(t, c.Replica(1), 3)
+		submitMany(t, c, 1, 3)
 		<-time.After(11 * time.Second)
 		want(t, c.Replica(4), "unhealthy", 0)
 		if _, err := c.Replica(4).Submit(t.Context(), nil); !errors.Is(err, prime.ErrOverloaded) {
@@ -103,7 +117,7 @@ func TestNotReadyWithAHungApplication(t *testing.T) {
 			t.Errorf("an update that helps an epoch to end: %v", err)
 		}
 		c.Kill(3)
-		submitMany(t, c.Replica(1), 3) // r4 still votes
+		submitMany(t, c, 1, 3) // r4 still votes
 		c.App(4).blocked.Store(false)
 		<-time.After(10 * time.Second)
 		want(t, c.Replica(4), "ok", 0)
