@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,7 +17,7 @@ import (
 	"github.com/primebft/prime/api"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/sys/ports"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/test/database/kv"
 )
 
@@ -49,9 +48,8 @@ func within(t *testing.T) context.Context {
 
 // cluster is the files of four replicas, and a client. The database of a replica is beside its data directory.
 type cluster struct {
+	*testcluster.Cluster
 	t      *testing.T
-	root   string
-	config config.Cluster
 	opened []embedded
 	client *client.Client
 	sent   atomic.Int64 // updates, each of which appends to a key of its own
@@ -65,25 +63,15 @@ func newCluster(t *testing.T, edit func(*config.Limits)) *cluster {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	base, err := ports.Reserve(8)
-	must(t, err)
-	plan := config.Cluster{Name: "database", F: 1, Auth: config.AuthClient, AnyClient: true, AnyReader: true,
-		AllowReplicaUpdates: true, Limits: config.DefaultLimits()}
-	if plan.Limits.CheckpointOrdinals, plan.Limits.OrdinalWindow = 8, 8; edit != nil {
-		edit(&plan.Limits)
-	}
-	for i := range 4 {
-		plan.Replicas = append(plan.Replicas, config.Replica{ID: i + 1, PeerAddress: fmt.Sprint("127.0.0.1:", base+i),
-			ClientAddress: fmt.Sprint("127.0.0.1:", base+4+i)})
-	}
-	c, node := &cluster{t: t, root: filepath.Join(t.TempDir(), "cluster")}, config.Local()
-	node.Admin.Listen = config.AdminOff
-	c.config, err = config.Create(c.root, plan, node)
-	must(t, err)
-	return c
+	files := testcluster.New(t, testcluster.Options{F: 1, Configure: func(c *config.Cluster, n *config.Node) {
+		c.AnyReader, n.Admin.Listen = true, config.AdminOff
+		c.Limits.CheckpointOrdinals, c.Limits.OrdinalWindow = 8, 8
+		if edit != nil {
+			edit(&c.Limits)
+		}
+	}})
+	return &cluster{Cluster: files, t: t}
 }
-
-func (c *cluster) dir(id int) string { return filepath.Join(c.root, fmt.Sprint("r", id)) }
 
 // connect waits until all replicas in this process run, and creates the client.
 func (c *cluster) connect() {
@@ -91,10 +79,7 @@ func (c *cluster) connect() {
 	for _, e := range c.opened {
 		must(c.t, e.Ready(within(c.t)))
 	}
-	var err error
-	c.client, err = client.Dial(within(c.t), client.FromCluster(c.config, client.NewKey()))
-	must(c.t, err)
-	c.t.Cleanup(func() { _ = c.client.Close() })
+	c.client = c.Dial(0)
 }
 
 // submit starts count updates of a size, four at a time. wait returns when all were executed.

@@ -25,7 +25,9 @@ const checkpointBytes = 16 << 20
 // checkpoint submits so many bytes that a checkpoint becomes due.
 func (k *killer) checkpoint() { k.submit(checkpointBytes/60000+1, 60000)() }
 
-func (k *killer) start(id int, kill string) { k.replicas[id] = startProcess(k.t, k.dir(id), kill) }
+func (k *killer) start(id int, kill string) {
+	k.replicas[id] = startProcess(k.t, k.ReplicaDir(id), kill)
+}
 
 func (k *killer) kill(id int) {
 	k.replicas[id].Kill()
@@ -85,7 +87,7 @@ func TestKill(t *testing.T) {
 	k.submit(4, 100)()
 	k.ask(victim, "")
 	k.kill(victim)
-	outdated, err := os.ReadFile(k.dir(victim) + ".db")
+	outdated, err := os.ReadFile(k.ReplicaDir(victim) + ".db")
 	must(t, err)
 	k.start(victim, "")
 	for i := 0; large && i < 64; i++ {
@@ -162,7 +164,7 @@ func (k *killer) killInRestore(outdated []byte, large bool) {
 		inRestore = "in-restore:2000"
 	}
 	k.kill(victim)
-	must(k.t, os.WriteFile(k.dir(victim)+".db", outdated, 0o600))
+	must(k.t, os.WriteFile(k.ReplicaDir(victim)+".db", outdated, 0o600))
 	for _, point := range []string{"before-invalidation:1", "after-invalidation:1", "after-clear:1", inRestore,
 		"after-restore:1", "after-position:1"} {
 		k.start(victim, point)

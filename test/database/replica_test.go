@@ -47,7 +47,7 @@ func open(t *testing.T, dir, file string, at func(point string) error) (e embedd
 
 func (c *cluster) open(id int, at func(point string) error) embedded {
 	c.t.Helper()
-	e, err := open(c.t, c.dir(id), c.dir(id)+".db", at)
+	e, err := open(c.t, c.ReplicaDir(id), c.ReplicaDir(id)+".db", at)
 	must(c.t, err)
 	c.opened = append(c.opened, e)
 	return e
@@ -98,7 +98,7 @@ func TestOtherHistory(t *testing.T) {
 	onlyInFull(t)
 	t.Parallel()
 	c, unused := newCluster(t, nil), filepath.Join(t.TempDir(), "unused")
-	must(t, os.CopyFS(unused, os.DirFS(c.root)))
+	must(t, os.CopyFS(unused, os.DirFS(c.Dir)))
 	must(t, filepath.Walk(unused, func(path string, info os.FileInfo, err error) error {
 		return errors.Join(err, os.Chmod(path, info.Mode()&0o700))
 	}))
@@ -106,19 +106,20 @@ func TestOtherHistory(t *testing.T) {
 	c.connect()
 	c.submit(8, 10)()
 	must(t, all[0].Barrier(within(t)))
+	must(t, c.client.Close())
 	for _, e := range all {
 		e.stop()
 	}
-	file, other := c.dir(1)+".db", newCluster(t, nil)
-	e, err := open(t, other.dir(1), file, nil)
+	file, other := c.ReplicaDir(1)+".db", newCluster(t, nil)
+	e, err := open(t, other.ReplicaDir(1), file, nil)
 	if err == nil || !strings.Contains(err.Error(), "belongs to cluster") {
 		t.Fatalf("the database of another cluster: %v", err)
 	}
 	e.stop()
 	other.open(1, nil).stop() // the failed start has left the data directory usable
 
-	c.root = unused
-	e, err = open(t, c.dir(1), file, nil)
+	c.Dir = unused
+	e, err = open(t, c.ReplicaDir(1), file, nil)
 	must(t, err)
 	all = []embedded{e, c.open(2, nil), c.open(3, nil), c.open(4, nil)}
 	must(t, all[1].Barrier(within(t)))
@@ -127,10 +128,11 @@ func TestOtherHistory(t *testing.T) {
 	if e.Barrier(brief) == nil {
 		t.Fatal("in a cluster without records, a barrier passed on a database with records")
 	}
+	conn := c.Dial(2)
 	ctx, cancel := context.WithCancel(within(t))
 	go func() { <-e.Done(); cancel() }()
 	for ctx.Err() == nil {
-		_, _ = all[1].Submit(ctx, []byte("new+."))
+		_, _ = conn.Submit(ctx, []byte("new+."))
 	}
 	if err := stopped(t, e); err == nil || !strings.Contains(err.Error(), "differ from those of the cluster") {
 		t.Fatalf("a database beside new data directories: %v", err)
@@ -144,7 +146,7 @@ func (c *cluster) startFollower(file string) (*follow.Follower, *probe, func()) 
 	db, err := bolt.Open(file, 0o600, nil)
 	must(c.t, err)
 	p := &probe{Store: kv.Store{DB: db}}
-	cfg := follow.Config{Cluster: c.config, Key: client.NewKey(), DataDir: file + ".follower"}
+	cfg := follow.Config{Cluster: c.Config, Key: client.NewKey(), DataDir: file + ".follower"}
 	f, err := follow.Open(within(c.t), cfg, app.Durable(p))
 	must(c.t, err)
 	stop := func() { _, _ = f.Close(), db.Close() }
