@@ -3,6 +3,7 @@ package hosts
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,7 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/rpc/control"
 )
 
@@ -33,6 +37,7 @@ type cluster struct {
 	t       *testing.T
 	dir     string // with the folder c for the replicas, and net for the nodes
 	clients []*control.Client
+	homes   []*client.Client // the listed clients, by home replica
 	running []*proctest.Process
 }
 
@@ -47,8 +52,7 @@ func (n *internet) start(t *testing.T, l links, edits ...func(*cluster)) *cluste
 		fmt.Fprintln(&addresses, i+1, m.address)
 	}
 	c.write("hosts", addresses.String())
-	c.prime("init", "--dir", c.file("c"), "--preset", "wan", "--hosts", c.file("hosts"),
-		"--auth", "replica", "--replicas-submit") // the load enters at the control sockets, so clients need no route
+	c.prime(append([]string{"init", "--dir", c.file("c"), "--preset", "wan", "--hosts", c.file("hosts")}, n.flags...)...)
 	if l == overTLS {
 		c.set("[network]", "datagrams = \"off\"\n")
 	} else if l != direct {
@@ -62,7 +66,7 @@ func (n *internet) start(t *testing.T, l links, edits ...func(*cluster)) *cluste
 	}
 	proctest.WaitReady(c.running...)
 	for i := range machines {
-		c.clients = append(c.clients, c.connect(i+1))
+		c.clients, c.homes = append(c.clients, c.connect(i+1)), append(c.homes, c.dial(i+1))
 	}
 	c.submitAt(1, 2, 3, 4)
 	return c
@@ -152,10 +156,13 @@ func (c *cluster) stop() {
 	for _, client := range c.clients {
 		_ = client.Close()
 	}
+	for _, conn := range c.homes {
+		_ = conn.Close()
+	}
 	for _, p := range c.running {
 		p.Kill()
 	}
-	c.clients, c.running = nil, nil
+	c.clients, c.homes, c.running = nil, nil, nil
 }
 
 // connect returns the replica's own client, at its machine.
@@ -170,35 +177,66 @@ func (c *cluster) connect(id int) *control.Client {
 	return client
 }
 
-// send submits an update at a replica. The channel has its outcome.
-func (c *cluster) send(id int) <-chan control.Outcome {
+// dial returns a listed client that waits for its home replica instead of failing over.
+func (c *cluster) dial(home int) *client.Client {
 	c.t.Helper()
-	outcome, err := c.clients[id-1].Send([]byte("update"))
+	cfg, err := client.Load(c.file("c", config.ClusterFile), c.file("c", config.ClientKeyFile))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	cfg.Home, cfg.Retry, cfg.Timeout, cfg.Log = home, patience, 2*patience, slog.New(slog.DiscardHandler)
+	conn := testcluster.Dial(c.t, cfg)
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	if err := testcluster.WaitConnected(ctx, conn, home); err != nil {
+		c.t.Fatal(err)
+	}
+	return conn
+}
+
+// update is a client's update in flight.
+type update struct {
+	*client.Pending
+	size int
+}
+
+// send submits an update of a size through a replica.
+func (c *cluster) send(id, size int) update {
+	c.t.Helper()
+	p, err := c.homes[id-1].SubmitAsync(context.Background(), make([]byte, size), client.Via(id))
 	if err != nil {
 		c.t.Fatalf("r%d: %v", id, err)
 	}
-	return outcome
+	return update{p, size}
 }
 
-// executed waits until an update is executed that was sent at a replica.
-func (c *cluster) executed(id int, outcome <-chan control.Outcome) {
+// executed waits until a replica has introduced and executed an update. A busy replica refuses updates, and the client
+// then turns to another one, so such an update is followed by a new one.
+func (c *cluster) executed(id int, u update) {
 	c.t.Helper()
-	select {
-	case o := <-outcome:
-		if o.Err != nil {
-			c.t.Fatalf("an update at r%d: %v", id, o.Err)
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	for ; ; u = c.send(id, u.size) {
+		result, err := u.Result()
+		if err != nil {
+			c.t.Fatalf("an update at r%d: %v", id, err)
 		}
-	case <-time.After(patience):
-		c.t.Fatalf("an update at r%d is not executed", id)
+		origin, err := testcluster.OriginOf(ctx, c.replica(id), result)
+		if err != nil {
+			c.t.Fatalf("r%d has not introduced and executed an update: %v", id, err)
+		}
+		if origin == id {
+			return
+		}
 	}
 }
 
 // submitAt submits an update at each of these replicas, and waits until all are executed.
 func (c *cluster) submitAt(ids ...int) {
 	c.t.Helper()
-	var under []<-chan control.Outcome
+	var under []update
 	for _, id := range ids {
-		under = append(under, c.send(id))
+		under = append(under, c.send(id, 6))
 	}
 	for i, id := range ids {
 		c.executed(id, under[i])

@@ -16,13 +16,16 @@ func TestDirectLinksAreCut(t *testing.T) {
 	// A slow start of r1 must not make r2 the leader, whose proposals r3 would pass on.
 	c := n.start(t, direct, func(c *cluster) { c.set("[suspect]", "floor = \"10s\"\n") })
 	n.ab.become(t, conduct{link: wan.Link{Down: true}})
-	cut := c.send(2)
+	cut := c.send(2, 6)
 	for range 5 {
 		c.submitAt(1, 3, 4)
 	}
 	select {
-	case o := <-cut:
-		t.Errorf("r2 hears only r3, and has executed its update: %+v", o)
+	case <-cut.Done(): // the other replicas may have executed it
+		result, err := cut.Result()
+		if err != nil || c.status(2).Ordinal >= result.Ordinal {
+			t.Errorf("r2 hears only r3, and has executed its update: %+v, %v", result, err)
+		}
 	default:
 	}
 	n.ab.become(t, honest)

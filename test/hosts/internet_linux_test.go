@@ -36,8 +36,9 @@ var honest = conduct{link: wan.Link{Delay: distance}}
 
 // internet is the machines and all that is between them.
 type internet struct {
-	hosts []*host // by machines
-	ab    *router // between the sites a and b: the one that may be compromised
+	hosts []*host  // by machines
+	ab    *router  // between the sites a and b: the one that may be compromised
+	flags []string // further flags of prime init
 }
 
 // connect makes the machines, and the ways between them. It skips the test where that is impossible.
@@ -49,6 +50,12 @@ func connect(t *testing.T) *internet {
 	n := &internet{}
 	for _, site := range []string{"a", "b", "c"} {
 		lan(t, site)
+	}
+	// The test's clients have an address at each switch, so their traffic passes no router.
+	err := ip(nil, "address add 192.0.2.100/24 dev a", "address add 198.51.100.100/24 dev b",
+		"address add 203.0.113.100/24 dev c")
+	if err != nil {
+		t.Fatal(err)
 	}
 	for _, m := range machines {
 		h := newHost(t, m.name)

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/server/node"
 )
 
@@ -37,19 +36,12 @@ func TestSlowLinkThenCrash(t *testing.T) {
 // loadUntilR2Lags submits up to 1.3 Mbit/s at r1 and r3, until r2 is so many ordinals behind.
 func (c *cluster) loadUntilR2Lags(ordinals uint64) {
 	c.t.Helper()
-	send := func(id int) <-chan control.Outcome {
-		outcome, err := c.clients[id-1].Send(make([]byte, 16<<10))
-		if err != nil {
-			c.t.Fatalf("r%d: %v", id, err)
-		}
-		return outcome
-	}
 	pace, deadline := time.Tick(200*time.Millisecond), time.Now().Add(patience)
 	for c.status(1).Executed < c.status(2).Executed+ordinals {
 		if now := <-pace; now.After(deadline) {
 			c.t.Fatalf("r1 does not get %d ordinals ahead of r2", ordinals)
 		}
-		first, second := send(1), send(3)
+		first, second := c.send(1, 16<<10), c.send(3, 16<<10)
 		c.executed(1, first)
 		c.executed(3, second)
 	}

@@ -5,8 +5,6 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-
-	"github.com/primebft/prime/internal/rpc/control"
 )
 
 // TestSlowLinkToOnePeer makes the packets from r1's machine to r2's wait in a local queue, where they occupy their
@@ -37,13 +35,9 @@ filter add dev a parent 1: protocol ip u32 match ip dst %s flowid 1:2
 // submitLarge submits 1 MB of updates at a replica, and waits until all are executed.
 func (c *cluster) submitLarge(id int) {
 	c.t.Helper()
-	var outcomes []<-chan control.Outcome
+	var outcomes []update
 	for range 100 {
-		outcome, err := c.clients[id-1].Send(make([]byte, 10_000))
-		if err != nil {
-			c.t.Fatalf("r%d: %v", id, err)
-		}
-		outcomes = append(outcomes, outcome)
+		outcomes = append(outcomes, c.send(id, 10_000))
 	}
 	for _, outcome := range outcomes {
 		c.executed(id, outcome)

@@ -51,6 +51,7 @@ func TestSideBySide(t *testing.T) {
 		t.Skip("only in make hosts, which sets PRIME_SIDE_BY_SIDE: it takes five minutes")
 	}
 	n := connect(t)
+	n.flags = []string{"--auth", "replica", "--replicas-submit"} // the table shows the latency at each replica itself
 	var rows strings.Builder
 	for _, k := range cases {
 		for _, l := range []links{direct, beside, overlay} {

@@ -1,6 +1,7 @@
 package years
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -8,7 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/lab/testcluster"
 )
 
 // trouble is what happens to one correct replica, and what its operator does then.
@@ -126,13 +129,23 @@ func (w *world) suffer(what *trouble, m *member, also meanwhile) {
 	done()
 }
 
-// takesPart has a replica order an update of its own.
+// takesPart checks that a replica introduces a client's update, and executes it.
 func (w *world) takesPart(m *member) {
 	w.t.Helper()
-	w.orders++
-	u := update{"operator", w.orders}
-	w.must("submit", "--dir", m.folder, "--timeout", "1m", string(u.payload()))
-	w.stream.acknowledge(u, zero)
+	key, err := config.ReadKey(filepath.Join(w.dir, config.ClientKeyFile))
+	w.need(err)
+	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
+	defer cancel()
+	for origin := 0; origin != m.id; {
+		w.orders++
+		u := update{"operator", w.orders}
+		origin, err = testcluster.SubmitAt(ctx, m.folder, m.id, key, u.payload())
+		if err != nil {
+			w.members.tell(w.t)
+			w.t.Fatalf("WRONG: %s introduces no update: %v", m.name, err)
+		}
+		w.stream.acknowledge(u, zero)
+	}
 }
 
 // journal is where a member that does not run has its log, or had it.

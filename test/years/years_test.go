@@ -112,8 +112,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	w.members.said, w.members.wrong = w.say, w.wrong
 	t.Cleanup(func() { w.members.killAll(); w.telling.Wait() })
 	port := w.ports(2 * 6)
-	w.must("init", "--dir", w.dir, "--f", "1", "--k", "1", "--base-port", strconv.Itoa(port),
-		"--replicas-submit") // for takesPart
+	w.must("init", "--dir", w.dir, "--f", "1", "--k", "1", "--base-port", strconv.Itoa(port))
 	for id := 1; id <= 6; id++ {
 		name := fmt.Sprint("r", id)
 		m := &member{name: name, folder: filepath.Join(w.dir, name), port: port + 2*(id-1)}
