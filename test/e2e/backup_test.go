@@ -10,6 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/internal/lab/testcluster"
+
 	"github.com/primebft/prime/internal/lab/proctest"
 )
 
@@ -36,12 +39,21 @@ func (c *cluster) stores() {
 	c.set("node.toml", "store_bytes", `"1MiB"`)
 }
 
-// counts demands that an update at a replica is the one after so many.
-func (c *cluster) counts(replica int, before uint64) {
+// counts checks that a replica counts an update as the one after so many. The client, whose key is in keyDir, knows
+// only f+1 replicas, so it needs that replica's result.
+func (c *cluster) counts(keyDir string, replica int, before uint64) {
 	c.t.Helper()
-	r := decoded[struct{ Result []byte }](c.t, "submit", "--dir", c.folder(replica), "one more")
-	if len(r.Result) != 8 || binary.BigEndian.Uint64(r.Result) != before+1 {
-		c.t.Fatalf("r%d answers %x to the update after %d", replica, r.Result, before)
+	cfg, err := client.Load(filepath.Join(c.folder(replica), "cluster.toml"), filepath.Join(keyDir, "client.key"))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	cfg.Replicas = []client.Replica{cfg.Replicas[replica-1], cfg.Replicas[replica%4]}
+	cfg.Epoch, cfg.Home, cfg.Timeout, cfg.ClusterFile = 0, replica, patience, ""
+	conn := testcluster.Dial(c.t, cfg)
+	defer conn.Close()
+	r, err := conn.Submit(c.t.Context(), []byte("one more"))
+	if err != nil || len(r.Value) != 8 || binary.BigEndian.Uint64(r.Value) != before+1 {
+		c.t.Fatalf("r%d answers %x to the update after %d: %v", replica, r.Value, before, err)
 	}
 }
 
@@ -104,10 +116,12 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 	safe := t.TempDir() // a machine that is no replica
 	file := filepath.Join(safe, "monday.backup")
-	old := newCluster(t, filepath.Join(t.TempDir(), "old"), "--readers", "any", replicasSubmit)
+	old := newCluster(t, filepath.Join(t.TempDir(), "old"), "--readers", "any")
 	old.set("cluster.toml", "checkpoint_ordinals", "64")
 	old.stores()
 	copyInto(t, safe, old.folder(1), "cluster.toml")
+	keyDir := t.TempDir() // the restored clusters admit the clients of the backup
+	copyInto(t, keyDir, old.dir, "client.key")
 	old.start(1, 2, 3, 4)
 	taken, updates := old.backUpUnderLoad(safe, file)
 	refuse(t, 2, []string{"backup", "--dir", safe, file}, "already exists")
@@ -116,12 +130,12 @@ func TestBackupAndRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	c := newCluster(t, filepath.Join(t.TempDir(), "new"), replicasSubmit)
+	c := newCluster(t, filepath.Join(t.TempDir(), "new"))
 	c.stores()
 	decoded[struct{}](t, "restore", "--dir", c.dir, "--operator-key", filepath.Join(c.dir, "operator.key"),
 		"--trust", safe, "--yes", file)
 	c.start(1, 2, 3, 4)
-	c.counts(3, updates)
+	c.counts(keyDir, 3, updates)
 	again := decoded[moment](t, "backup", "--dir", c.dir, "--newest", filepath.Join(safe, "tuesday.backup"))
 	if again.Ordinal < taken.Ordinal {
 		t.Errorf("a backup of the restored cluster is of %+v", again)
@@ -129,13 +143,13 @@ func TestBackupAndRestore(t *testing.T) {
 	restoredAt(t, c.dir, taken)
 	c.kill(1)
 	c.start(1)
-	c.counts(1, updates+1)
+	c.counts(keyDir, 1, updates+1)
 	restoredAt(t, c.folder(1), taken)
 	c.kill(1, 2, 3, 4)
 
 	c = separateMachines(t, file)
 	c.start(1, 2, 3, 4)
-	c.counts(4, updates)
+	c.counts(keyDir, 4, updates)
 	restoredAt(t, c.folder(4), taken)
 }
 
@@ -145,7 +159,7 @@ func separateMachines(t *testing.T, file string) *cluster {
 	c := &cluster{t: t, dir: t.TempDir(), base: freePorts(t, 8), run: make([]*proctest.Process, 5)}
 	desk := t.TempDir()
 	signed := filepath.Join(desk, "restore.json")
-	join := []string{"join", "--preset", "local", "--quorum", "2", replicasSubmit}
+	join := []string{"join", "--preset", "local", "--quorum", "2"}
 	keys := []string{filepath.Join(desk, "anna.key"), filepath.Join(desk, "bert.key")}
 	for _, key := range keys {
 		join = append(join, "--operator", strings.TrimSpace(must(t, "operators", "keygen", key)))

@@ -17,7 +17,7 @@ func TestChangeIsKilled(t *testing.T) {
 	c := forgetful(t, "durable", "digest")
 	sent := uint64(0)
 	submit := func() {
-		must(t, "submit", "--dir", c.folder(1), fmt.Sprint("update ", sent))
+		c.submitAt(1, fmt.Sprint("update ", sent))
 		sent++
 	}
 	for i, step := range []struct {
@@ -63,7 +63,7 @@ func TestApplicationProcessesStay(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := forgetful(t, "durable", "socket")
+	c := forgetful(t, "durable", "socket", replicasSubmit)
 	application := func(i int) {
 		spawn(t, "app-socket", filepath.Join(c.folder(i), "app.sock"), filepath.Join(c.folder(i), "words.json"))
 	}

@@ -241,9 +241,9 @@ func TestLongPath(t *testing.T) {
 	if err := os.MkdirAll(deep, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	c := newCluster(t, filepath.Join(deep, "c"), replicasSubmit)
+	c := newCluster(t, filepath.Join(deep, "c"))
 	c.start(1, 2, 3, 4)
-	must(t, "submit", "--dir", c.folder(1), "x")
+	c.submitAt(1, "x")
 	c.agree(1, 1, 2, 3, 4)
 	c.run[1].Signal(syscall.SIGTERM)
 	if code := c.run[1].WaitExit(); code != 0 {

@@ -35,7 +35,7 @@ func TestKeyInTPM(t *testing.T) {
 	must(t, "recover", "--dir", c.folder(3), "--device", device)
 	c.start(3)
 	c.inEpoch(3, 3)
-	must(t, "submit", "--dir", c.folder(3), "moved")
+	c.submitAt(3, "moved")
 	c.agree(3, 1, 2, 3, 4)
 	c.refusesClient(3, stolen.Key)
 	c.run[3].Signal(syscall.SIGTERM)
@@ -89,15 +89,15 @@ func softToken(t *testing.T, dir string) string {
 // the device has certified.
 func lostWithDevice(t *testing.T, device string) *cluster {
 	t.Helper()
-	c := joined(t, 4, map[int]string{2: device}, replicasSubmit)
+	c := joined(t, 4, map[int]string{2: device})
 	c.start(1, 2, 3, 4)
-	must(t, "submit", "--dir", c.folder(2), "before")
+	c.submitAt(2, "before")
 	first := c.keys(2)
 	c.kill(2)
 	c.identityOnly(2)
 	c.start(2)
 	c.inEpoch(2, 2)
-	must(t, "submit", "--dir", c.folder(2), "with another key")
+	c.submitAt(2, "with another key")
 	if now := c.keys(2); now["public_key"] == first["public_key"] || now["device_key"] != first["device_key"] ||
 		now["device_key"] == "" {
 		t.Errorf("r2 had %v, and has %v", first, now)
@@ -106,7 +106,7 @@ func lostWithDevice(t *testing.T, device string) *cluster {
 }
 
 // joined makes a cluster of n replicas by prime keygen and prime join; devices have the permanent keys of
-// some.
+// some. Unless the flags list clients, it creates one.
 func joined(t *testing.T, n int, devices map[int]string, flags ...string) *cluster {
 	t.Helper()
 	c := &cluster{t: t, dir: t.TempDir(), base: freePorts(t, 2*n), run: make([]*proctest.Process, n+1)}
@@ -119,6 +119,9 @@ func joined(t *testing.T, n int, devices map[int]string, flags ...string) *clust
 		}
 		must(t, args...)
 		public = append(public, filepath.Join(c.folder(i), fmt.Sprintf("r%d.public.toml", i)))
+	}
+	if !slices.Contains(flags, "--clients") {
+		flags = append(flags, "--clients", c.newClient())
 	}
 	for i := 1; i <= n; i++ {
 		must(t, slices.Concat([]string{"join", "--dir", c.folder(i), "--preset", "local"}, flags, public)...)

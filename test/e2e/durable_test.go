@@ -10,9 +10,9 @@ import (
 )
 
 // durable makes the folder of a cluster of four replicas that keep logs.
-func durable(t *testing.T) *cluster {
+func durable(t *testing.T, flags ...string) *cluster {
 	t.Helper()
-	return newCluster(t, filepath.Join(t.TempDir(), "c"), replicasSubmit)
+	return newCluster(t, filepath.Join(t.TempDir(), "c"), flags...)
 }
 
 // kill ends replicas in the middle of what they do.
@@ -52,7 +52,7 @@ func TestKillAndRestartOne(t *testing.T) {
 			s.send(60) // under way while it starts
 		}
 		c.start(victim)
-		must(t, "submit", "--dir", c.folder(victim), fmt.Sprintf("r%d is back", victim))
+		c.submitAt(victim, fmt.Sprintf("r%d is back", victim))
 		for _, s := range streams {
 			s.end()
 			total += uint64(s.sent)
@@ -79,7 +79,7 @@ func TestKillAndRestartAll(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := durable(t)
+	c := durable(t, replicasSubmit) // a client sends its lines in batches, so a kill would rarely come between them
 	var acknowledged []string
 	var text string
 	for round := range 3 {

@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/client"
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/proctest"
 )
 
@@ -36,7 +35,11 @@ func TestExamplesWithLargeResults(t *testing.T) {
 				if err := os.WriteFile(script, []byte(source), 0o600); err != nil {
 					t.Fatal(err)
 				}
-				checkLargeResults(t, language{interpreter: l.interpreter}, script)
+				var flags []string
+				if commit != "" {
+					flags = []string{replicasSubmit} // covers prime submit at the control socket
+				}
+				checkLargeResults(t, language{interpreter: l.interpreter}, script, flags)
 			})
 		}
 	}
@@ -57,10 +60,9 @@ func exampleAt(t *testing.T, commit, file string) string {
 	return string(source)
 }
 
-func checkLargeResults(t *testing.T, l language, script string) {
+func checkLargeResults(t *testing.T, l language, script string, flags []string) {
 	dir := filepath.Join(t.TempDir(), "c")
-	s := &proxyService{cluster: newCluster(t, dir, "--f", "0", "--clients", "any", "--readers", "any", replicasSubmit),
-		language: l}
+	s := &proxyService{cluster: newCluster(t, dir, append(flags, "--f", "0")...), language: l}
 	settings, socket := filepath.Join(s.folder(1), "node.toml"), filepath.Join(s.folder(1), "app.sock")
 	s.copyFile(settings, settings, `#kind = "echo"`, `kind = "socket"`)
 	start := func() *proctest.Process {
@@ -71,11 +73,7 @@ func checkLargeResults(t *testing.T, l language, script string) {
 	application := start()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
 	defer cancel()
-	cfg, err := config.LoadCluster(filepath.Join(dir, "cluster.toml"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	conn, err := client.Dial(ctx, client.FromCluster(cfg, client.NewKey()))
+	conn, err := client.Dial(ctx, s.clientConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +96,7 @@ func checkLargeResults(t *testing.T, l language, script string) {
 			t.Fatalf("an answer of %d bytes: %v", size, err)
 		}
 	}
-	r := prime(t, nil, "submit", "--dir", s.folder(1), "--json", "1048577")
+	r := prime(t, nil, "submit", "--dir", s.submitDir(1), "--json", "1048577")
 	if r.code != 0 || !strings.Contains(r.out, `"outcome":"executed"`) || strings.Contains(r.out, `"seq":0`) {
 		t.Fatalf("prime submit: exit %d, %.100q, %s", r.code, r.out, r.err)
 	}

@@ -16,7 +16,7 @@ import (
 // leaderOf is the leader of a view in a cluster of four.
 func leaderOf(view uint64) int { return int((view-1)%4) + 1 }
 
-// stream is a series of updates at one replica.
+// stream is a series of updates from one prime submit; see submitDir.
 type stream struct {
 	t    *testing.T
 	name string
@@ -27,7 +27,7 @@ type stream struct {
 func (c *cluster) stream(replica int) *stream {
 	c.t.Helper()
 	s := &stream{t: c.t, name: fmt.Sprintf("stream of r%d", replica)}
-	s.p = spawn(c.t, "prime", "submit", "--timeout", patience.String(), "--dir", c.folder(replica), "-")
+	s.p = spawn(c.t, "prime", "submit", "--timeout", patience.String(), "--dir", c.submitDir(replica), "-")
 	return s
 }
 
@@ -60,7 +60,7 @@ func TestDeadLeader(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), replicasSubmit)
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	c.start(1, 2, 3, 4)
 	streams := []*stream{c.stream(2), c.stream(3), c.stream(4)}
 	for _, s := range streams {
@@ -69,7 +69,6 @@ func TestDeadLeader(t *testing.T) {
 	before := c.agree(150, 1, 2, 3, 4)
 	leader := before.Leader
 	left := slices.DeleteFunc([]int{1, 2, 3, 4}, func(i int) bool { return i == leader })
-	streams = slices.DeleteFunc(streams, func(s *stream) bool { return s.name == fmt.Sprintf("stream of r%d", leader) })
 	for _, s := range streams {
 		s.send(20) // under way when it happens
 	}
@@ -96,11 +95,17 @@ func TestDeadLeader(t *testing.T) {
 func (c *cluster) secondLeader(place status, left []int) {
 	t := c.t
 	t.Helper()
+	s := c.stream(left[0])
+	s.send(1) // a client needs a quorum to get its sequence numbers
+	s.p.WaitOutput("a result", positions.MatchString)
+	place, first := c.agree(place.Delivered+1, left...), s.p.Output()
 	c.run[place.Leader].Kill()
 	left = slices.DeleteFunc(left, func(i int) bool { return i == place.Leader })
-	submit := spawn(t, "prime", "submit", "--timeout", patience.String(), "--dir", c.folder(left[0]), "no quorum")
-	wait.Until(t, "the update is accepted", func() bool { return c.status(left[0]).Counters.Submitted > 0 })
-	if said := submit.Output(); said != "" {
+	accepted := func() uint64 { return c.status(left[0]).Counters.Submitted + c.status(left[1]).Counters.Submitted }
+	before := accepted()
+	s.send(1)
+	wait.Until(t, "the update is accepted", func() bool { return accepted() > before })
+	if said := strings.TrimPrefix(s.p.Output(), first); said != "" {
 		t.Errorf("without a quorum: %s", said)
 	}
 	c.agree(place.Delivered, left...)

@@ -20,7 +20,7 @@ func TestMemoryIsLost(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	t.Parallel()
-	c := newGroup(t, 1, 0, replicasSubmit)
+	c := newGroup(t, 1, 0)
 	c.set("node.toml", "kind", `"store"`)
 	c.set("node.toml", "store_bytes", `"8MiB"`)
 	c.start(1, 2, 3, 4)
@@ -45,14 +45,14 @@ func TestMemoryIsLostBesideLiar(t *testing.T) {
 // comeBack has r3 lose its memory and r4 get an old copy of its folder, while updates come at another replica.
 func comeBack(t *testing.T, c *cluster, at int) {
 	t.Helper()
-	must(t, "submit", "--dir", c.folder(3), "r3 takes part")
+	c.submitAt(3, "r3 takes part")
 	c.end(4)
 	old := c.folder(4) + ".old"
 	if out, err := exec.CommandContext(t.Context(), "cp", "-a", c.folder(4), old).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	c.start(4)
-	must(t, "submit", "--dir", c.folder(4), "r4 goes on after the copy")
+	c.submitAt(4, "r4 goes on after the copy")
 	load := c.stream(at)
 	load.send(30)
 
@@ -67,7 +67,7 @@ func comeBack(t *testing.T, c *cluster, at int) {
 	c.says(3, "r4: ") // it needs r4, and says so
 	c.start(4)
 	c.inEpoch(3, 2)
-	must(t, "submit", "--dir", c.folder(3), "r3 is back")
+	c.submitAt(3, "r3 is back")
 	if s := c.status(3); s.Checkpoints.Restored == 0 {
 		t.Errorf("r3 got no state: %+v", s.Checkpoints)
 	}
@@ -84,7 +84,7 @@ func comeBack(t *testing.T, c *cluster, at int) {
 	c.inEpoch(4, 3)
 	load.send(30)
 	load.end()
-	must(t, "submit", "--dir", c.folder(4), "r4 is back")
+	c.submitAt(4, "r4 is back")
 	var correct []int
 	for id := range c.run {
 		if id > 0 && (id != 2 || len(c.run) == 5) {

@@ -207,7 +207,7 @@ func (r *troubled) listen() {
 	})
 }
 
-// load submits updates at the other replicas, so much that logs need new parts, and requires all to be acknowledged.
+// load submits updates as a client, so much that logs need new parts, and requires all to be acknowledged.
 func (r *troubled) load(name string, size, count int) {
 	r.t.Helper()
 	pad := strings.Repeat("x", size)
@@ -215,8 +215,7 @@ func (r *troubled) load(name string, size, count int) {
 	for i := range count {
 		fmt.Fprintf(&lines, "%s %d %s\n", name, i, pad)
 	}
-	done := prime(r.t, strings.NewReader(lines.String()), "submit", "--timeout", patience.String(), "--dir", r.folder(1),
-		"-")
+	done := prime(r.t, strings.NewReader(lines.String()), "submit", "--timeout", patience.String(), "--dir", r.dir, "-")
 	if done.code != 0 || strings.Count(done.out, "\n") != count {
 		r.t.Fatalf("%s: exit %d, %d of %d acknowledged\n%s", name, done.code, strings.Count(done.out, "\n"), count, done.err)
 	}

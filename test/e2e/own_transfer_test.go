@@ -66,7 +66,7 @@ func TestOwnTransfer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	s := &speakers{cluster: forgetful(t, "durable", "digest")}
+	s := &speakers{cluster: forgetful(t, "durable", "digest", replicasSubmit)}
 	base := freePorts(t, 4)
 	for i := range 4 {
 		s.args = append(s.args, fmt.Sprintf("127.0.0.1:%d", base+i))

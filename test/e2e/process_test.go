@@ -20,6 +20,7 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sys/ports"
 )
@@ -127,7 +128,7 @@ type cluster struct {
 	run  []*proctest.Process // by replica, from 1; nil: it was not started
 }
 
-// replicasSubmit is the flag for tests that submit in a replica's name, mostly to see that this replica takes part.
+// replicasSubmit is the flag for tests that submit in a replica's name, or need the result of one replica.
 const replicasSubmit = "--replicas-submit"
 
 // newCluster makes the folder of a cluster of four.
@@ -149,6 +150,45 @@ func (c *cluster) clientConfig() client.Config {
 	}
 	cfg.ClusterFile = "" // the test's commands use that file
 	return cfg
+}
+
+// submitDir returns the --dir of prime submit: that of a replica if replicas may submit, and otherwise the client's.
+func (c *cluster) submitDir(id int) string {
+	c.t.Helper()
+	cfg, err := config.LoadCluster(filepath.Join(c.folder(id), config.ClusterFile))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	if cfg.NoReplicaUpdates {
+		return c.dir
+	}
+	return c.folder(id)
+}
+
+// submitAt checks that a replica introduces a client's update, and executes it. If the client fails over, further
+// updates follow, so the payload itself is executed once.
+func (c *cluster) submitAt(id int, payload string) {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	defer cancel()
+	key, err := config.ReadKey(filepath.Join(c.dir, config.ClientKeyFile))
+	for origin := 0; origin != id && err == nil; payload = "after a failover" {
+		origin, err = testcluster.SubmitAt(ctx, c.folder(id), id, key, []byte(payload))
+	}
+	if err != nil {
+		c.t.Fatalf("r%d introduces no update: %v", id, err)
+	}
+}
+
+// newClient creates the client key of a cluster that prime join creates, and returns the file for its flag --clients.
+func (c *cluster) newClient() string {
+	c.t.Helper()
+	list := filepath.Join(c.t.TempDir(), "clients.txt")
+	public := must(c.t, "clients", "keygen", filepath.Join(c.dir, config.ClientKeyFile))
+	if err := os.WriteFile(list, []byte(public), 0o600); err != nil {
+		c.t.Fatal(err)
+	}
+	return list
 }
 
 // start starts replicas, and waits until all of them run.

@@ -17,7 +17,7 @@ func TestRateLimitsAreVisible(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := forgetful(t, "durable", "digest")
+	c := forgetful(t, "durable", "digest", replicasSubmit)
 	c.start(1, 2, 3, 4)
 	r := prime(t, nil, "change", "--dir", c.folder(1), "--operator-key", filepath.Join(c.dir, "operator.key"), "--yes",
 		"limits.origin_rate=16KiB")

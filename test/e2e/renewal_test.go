@@ -22,7 +22,7 @@ func TestRenewals(t *testing.T) {
 	for _, s := range streams {
 		s.send(30)
 	}
-	must(t, "submit", "--dir", c.folder(3), "r3 takes part") // else it may have nothing to forget
+	c.submitAt(3, "r3 takes part") // else it may have nothing to forget
 	change := []string{"change", "--dir", c.dir, "--operator-key", filepath.Join(c.dir, "operator.key"), "--yes"}
 	signed := filepath.Join(t.TempDir(), "change.json")
 	if r := prime(t, nil, append(change, "limits.sessions=20000", "--out", signed)...); r.code != 0 {
@@ -46,8 +46,8 @@ func TestRenewals(t *testing.T) {
 		s.send(30)
 		s.end()
 	}
-	must(t, "submit", "--dir", c.folder(2), "r2 is back")
-	must(t, "submit", "--dir", c.folder(3), "r3 is back")
+	c.submitAt(2, "r2 is back")
+	c.submitAt(3, "r3 is back")
 	place := c.agree(123, 1, 2, 3, 4)
 	text := must(t, "watch", "--dir", c.folder(1), "--from", "1", "--count", fmt.Sprint(place.Delivered))
 	for _, i := range []int{1, 4} {

@@ -12,7 +12,7 @@ func TestSkipsDroppedChanges(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := joined(t, 4, nil, replicasSubmit)
+	c := joined(t, 4, nil)
 	write := func(id int, name string, text []byte) {
 		if err := os.WriteFile(filepath.Join(c.folder(id), name), text, 0o644); err != nil {
 			t.Fatal(err)
@@ -27,7 +27,7 @@ func TestSkipsDroppedChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(1, 2, 3, 4)
-	must(t, "submit", "--dir", c.folder(4), "before")
+	c.submitAt(4, "before")
 	for id := 2; id <= 3; id++ {
 		stop(id)
 		must(t, "recover", "--dir", c.folder(id))
@@ -45,6 +45,6 @@ func TestSkipsDroppedChanges(t *testing.T) {
 	write(4, "cluster.toml", first)
 	c.start(4)
 	c.inEpoch(4, 4)
-	must(t, "submit", "--dir", c.folder(4), "after")
+	c.submitAt(4, "after")
 	c.agree(2, 1, 2, 3, 4)
 }

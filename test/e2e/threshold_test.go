@@ -16,7 +16,7 @@ func TestThresholdLeader(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--proof", "bls", replicasSubmit)
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--proof", "bls")
 	must(t, "config", "check", "--dir", c.dir)
 	c.losesLeader()
 }
@@ -33,15 +33,16 @@ func TestCeremony(t *testing.T) {
 		must(t, "keygen", "--dir", c.folder(i), "--id", fmt.Sprint(i), "--base-port", fmt.Sprint(c.base), "--proof", "bls")
 		files = append(files, filepath.Join(c.folder(i), fmt.Sprintf("r%d.public.toml", i)))
 	}
-	both := slices.Clone(files)
+	both, clients := slices.Clone(files), c.newClient()
 	for _, i := range all {
 		must(t, append([]string{"deal", "--dir", c.folder(i)}, files...)...)
 		both = append(both, filepath.Join(c.folder(i), fmt.Sprintf("r%d.dealing.pem", i)))
 	}
 	for _, i := range all {
 		must(t, append([]string{"join", "--dir", c.folder(i), "--preset", "local", "--proof", "bls",
-			replicasSubmit}, both...)...)
+			"--clients", clients}, both...)...)
 	}
+	copyInto(t, c.dir, c.folder(1), "cluster.toml")
 	c.losesLeader()
 }
 

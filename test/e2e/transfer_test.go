@@ -31,9 +31,9 @@ func (c *cluster) set(file, name, value string) {
 }
 
 // forgetful makes a cluster whose replicas keep the history of few ordinals and make checkpoints often.
-func forgetful(t *testing.T, mode, application string) *cluster {
+func forgetful(t *testing.T, mode, application string, flags ...string) *cluster {
 	t.Helper()
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--storage", mode, replicasSubmit)
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"), append(flags, "--storage", mode)...)
 	c.set("cluster.toml", "ordinal_window", "16")
 	c.set("cluster.toml", "history", "16")
 	c.set("cluster.toml", "checkpoint_ordinals", "32")
@@ -97,12 +97,12 @@ func TestAwayUntilHistoryIsGone(t *testing.T) {
 			if s := c.status(4); s.Checkpoints.Restored == 0 {
 				t.Errorf("nothing was transferred: %+v", s)
 			}
-			must(t, "submit", "--dir", c.folder(4), "back")
+			c.submitAt(4, "back")
 			c.kill(4)
 			c.proceed(5, 1, 2, 3)
 			c.start(4)
 			c.back(4, 1, 2, 3)
-			must(t, "submit", "--dir", c.folder(4), "back again")
+			c.submitAt(4, "back again")
 			c.agree(1, 1, 2, 3, 4)
 		})
 	}
@@ -113,7 +113,7 @@ func TestLateStart(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := forgetful(t, "ephemeral", "digest")
+	c := forgetful(t, "ephemeral", "digest", replicasSubmit)
 	c.start(1, 2, 3)
 	c.proceed(200, 1, 2, 3)
 	c.start(4)
@@ -128,7 +128,7 @@ func TestSocketApplicationComesLate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := forgetful(t, "ephemeral", "socket")
+	c := forgetful(t, "ephemeral", "socket", replicasSubmit)
 	c.start(1, 2, 3)
 	application := func(i int) {
 		spawn(t, "app-socket", filepath.Join(c.folder(i), "app.sock"), filepath.Join(c.folder(i), "words.json"))
