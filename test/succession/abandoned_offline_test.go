@@ -1,6 +1,7 @@
 package succession
 
 import (
+	"context"
 	"crypto/ed25519"
 	"errors"
 	"log/slog"
@@ -22,6 +23,7 @@ import (
 // expires unused, and the cluster continues. The change contains no new key.
 func (c cluster) abandonForce(conn *client.Client) (manage.Cluster, *reconfig.Document) {
 	c.add(conn, 5)
+	c.Checkpoint() // or the restarts would replay updates, and cause a checkpoint that replaces the one of the change
 	c.WaitConverged()
 	for id := 2; id <= 4; id++ {
 		c.Kill(id)
@@ -89,7 +91,9 @@ func TestOneReplicaCannotForgeBackup(t *testing.T) {
 		c.claim(1, d)
 		defer c.Kill(1)
 		vtime.Elapse(5 * time.Second)
-		_, err := c.Replica(1).Submit(t.Context(), []byte("an update that the cluster never saw"))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, err := c.Replica(1).Submit(ctx, []byte("an update that the cluster never saw"))
 		c.must(err)
 		own, err := prime.LoadConfig(c.Dir(1))
 		c.must(err)
