@@ -38,7 +38,7 @@ type dayTwo struct {
 	apart, window, readerKbit                 int
 	warm, down, every, change, again, restore time.Duration
 	crash, restart, damage, stay, execute     time.Duration
-	verbose, database, forgetful              bool
+	database, forgetful                       bool
 
 	state    *blockState   // of the recovering replica or follower
 	slow     time.Duration // execute, from the recovery on
@@ -86,7 +86,6 @@ func parseDayTwo(t *testing.T, settings string) *dayTwo {
 	f.DurationVar(&d.execute, "execute", 0, "how long the last replica's application takes for an update, once it is back")
 	f.BoolVar(&d.database, "database", false, "the replicas run an app.Database")
 	f.BoolVar(&d.forgetful, "forgetful", false, "the first Restore leaves a wrong state")
-	f.BoolVar(&d.verbose, "log", false, "print the log of the last replica or the follower")
 	for setting := range strings.FieldsSeq(settings) {
 		if err := f.Parse([]string{"-" + setting}); err != nil {
 			t.Fatal(err)
@@ -153,12 +152,8 @@ func (d *dayTwo) install() {
 	d.replicas = testcluster.Start(d.files, d.openReplica)
 }
 
-func (d *dayTwo) logger() *slog.Logger {
-	if !d.verbose {
-		return nil
-	}
-	return slog.New(slog.NewTextHandler(d.t.Output(), nil))
-}
+// logger is that of the last replica or the follower. A test shows its output if it fails.
+func (d *dayTwo) logger() *slog.Logger { return slog.New(slog.NewTextHandler(d.t.Output(), nil)) }
 
 func (d *dayTwo) openReplica(cfg config.Config) (*prime.Replica, error) {
 	m, id := machine.New(machine.Speed{Sync: syncTime}, &d.counts), cfg.Node.ID
