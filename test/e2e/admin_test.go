@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
@@ -18,24 +17,21 @@ import (
 // TestOperators: whoever watches a cluster sees that a replica is ready, and that it is not when too many others are
 // gone.
 func TestOperators(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
-	usual := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", c.base+2*(i-1)+1000) }
-	own := fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1))
+	c := newCluster(t)
+	usual := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", c.BasePort+2*(i-1)+1000) }
+	own := fmt.Sprintf("127.0.0.1:%d", proctest.Ports(t, 1))
 	taken, err := net.Listen("tcp", usual(3))
 	if err != nil {
 		t.Skipf("another program has the port that r3 is to find taken: %v", err)
 	}
 	defer taken.Close()
-	refuse(t, 1, []string{"run", "--dir", c.folder(3), "--admin", usual(3)}, "cannot serve metrics", "admin.listen")
-	refuse(t, 2, []string{"run", "--dir", c.folder(3), "--admin", "nowhere"}, "--admin", `"off"`)
+	refuse(t, 1, []string{"run", "--dir", c.DirOf(3), "--admin", usual(3)}, "cannot serve metrics", "admin.listen")
+	refuse(t, 2, []string{"run", "--dir", c.DirOf(3), "--admin", "nowhere"}, "--admin", `"off"`)
 
-	c.run[1] = spawn(t, "prime", "run", "--dir", c.folder(1), "--admin", own)
-	c.run[4] = spawn(t, "prime", "run", "--dir", c.folder(4), "--admin", "off")
-	c.start(2, 3) // r3 does without
-	proctest.WaitReady(c.run[1:]...)
+	c.Spawn(1, "--admin", own)
+	c.Spawn(4, "--admin", "off")
+	c.Start(2, 3) // r3 does without
+	c.WaitReady(c.IDs...)
 	awaitPage(t, own, "/readyz", http.StatusOK, "ok")
 	awaitPage(t, own, "/metrics", http.StatusOK, "\nprime_connected_replicas 4\n")
 	awaitPage(t, usual(2), "/", http.StatusOK, "<h1>r2 is")
@@ -44,9 +40,7 @@ func TestOperators(t *testing.T) {
 	} else {
 		t.Errorf("r4 was to serve nobody: %v", err)
 	}
-	for _, i := range []int{3, 4} {
-		c.run[i].Kill()
-	}
+	c.Kill(3, 4)
 	awaitPage(t, own, "/readyz", http.StatusServiceUnavailable, "connected to 2 replicas, itself included, and needs 3")
 	awaitPage(t, own, "/healthz", http.StatusOK, "ok")
 }
@@ -55,17 +49,13 @@ func TestOperators(t *testing.T) {
 //
 //make:test-programs
 func TestLocalReplicasShareCPUs(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	if os.Getenv("GOMAXPROCS") != "" {
 		t.Skip("GOMAXPROCS hides the number of available CPUs")
 	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
+	c := newCluster(t)
 	expect := func(id, cpus int) {
-		admin := fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1))
-		spawn(t, "prime", "run", "--dir", c.folder(id), "--admin", admin).WaitOutput("the metrics address",
-			func(text string) bool { return strings.Contains(text, admin) })
+		admin := fmt.Sprintf("127.0.0.1:%d", proctest.Ports(t, 1))
+		c.Spawn(id, "--admin", admin).WaitText(admin)
 		awaitPage(t, admin, "/metrics", http.StatusOK, fmt.Sprintf("\ngo_sched_gomaxprocs_threads %d\n", cpus))
 	}
 	expect(1, (runtime.GOMAXPROCS(0)+3)/4)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/server/node"
 )
 
 // numbered is so many updates, one per line.
@@ -31,9 +32,10 @@ func numbered(name string, count int) string {
 //
 //make:test-programs
 func TestCluster(t *testing.T) {
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--storage", "ephemeral", replicasSubmit)
-	c.start(1, 2, 3, 4)
-	if out := must(t, "submit", "--dir", c.folder(1), "hello world"); !regexp.MustCompile(`^[1-9][0-9]*\.[1-9][0-9]*\n$`).MatchString(out) {
+	c := blankCluster(t).create("--storage", "ephemeral", replicasSubmit)
+	c.Start(1, 2, 3, 4)
+	out := must(t, "submit", "--dir", c.DirOf(1), "hello world")
+	if !regexp.MustCompile(`^[1-9][0-9]*\.[1-9][0-9]*\n$`).MatchString(out) {
 		t.Fatalf("submit printed %q", out)
 	}
 	c.submitJSON()
@@ -41,25 +43,27 @@ func TestCluster(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := 1; i <= 4; i++ {
 		wg.Go(func() {
-			r := prime(t, strings.NewReader(numbered(fmt.Sprintf("from r%d", i), each)), "submit", "--dir", c.folder(i), "-")
-			if r.code != 0 || r.err != "" || strings.Count(r.out, "\n") != each {
-				t.Errorf("submit at r%d: exit %d, %d lines\n%s", i, r.code, strings.Count(r.out, "\n"), r.err)
+			in := strings.NewReader(numbered(fmt.Sprintf("from r%d", i), each))
+			r := prime(t, in, "submit", "--dir", c.DirOf(i), "-")
+			if r.Code != 0 || r.Err != "" || strings.Count(r.Out, "\n") != each {
+				t.Errorf("submit at r%d: exit %d, %d lines\n%s", i, r.Code, strings.Count(r.Out, "\n"), r.Err)
 			}
-			inOrder(t, r.out)
+			inOrder(t, r.Out)
 		})
 	}
 	wg.Wait()
 	place := c.agree(2+4*each, 1, 2, 3, 4)
-	if place.Leader != leaderOf(place.View) || place.Epoch != 1 || !strings.HasPrefix(place.State, "running") || len(place.Digest) != 64 {
+	if place.Leader != leaderOf(place.View) || place.Epoch != 1 || !strings.HasPrefix(place.State, "running") ||
+		len(place.StreamDigest) != 64 {
 		t.Errorf("status %+v", place)
 	}
 	c.watchAll(place)
 	c.secondProcess()
 
-	c.run[4].Kill()
-	refuse(t, 1, []string{"submit", "--dir", c.folder(4), "x"}, "no replica runs", "prime run --dir")
-	refuse(t, 1, []string{"status", "--dir", c.folder(4), "--json"}, "no replica runs")
-	must(t, "submit", "--dir", c.folder(2), "after the kill")
+	c.Procs[4].Kill()
+	refuse(t, 1, []string{"submit", "--dir", c.DirOf(4), "x"}, "no replica runs", "prime run --dir")
+	refuse(t, 1, []string{"status", "--dir", c.DirOf(4), "--json"}, "no replica runs")
+	must(t, "submit", "--dir", c.DirOf(2), "after the kill")
 	c.agree(place.Delivered+1, 1, 2, 3)
 	c.stopAll()
 }
@@ -68,7 +72,7 @@ func TestCluster(t *testing.T) {
 func (c *cluster) submitJSON() {
 	t := c.t
 	t.Helper()
-	text := must(t, "submit", "--dir", c.folder(2), "--json", "payload\nwith two lines")
+	text := must(t, "submit", "--dir", c.DirOf(2), "--json", "payload\nwith two lines")
 	var got map[string]any
 	if err := json.Unmarshal([]byte(text), &got); err != nil || strings.Count(text, "\n") != 1 {
 		t.Fatalf("%v in %q", err, text)
@@ -95,18 +99,19 @@ func inOrder(t *testing.T, out string) {
 }
 
 // watchAll reads the whole stream at two replicas, as text and as JSON, and checks that nothing is missing in it.
-func (c *cluster) watchAll(place status) {
+func (c *cluster) watchAll(place node.Status) {
 	t := c.t
 	t.Helper()
 	count := fmt.Sprint(place.Delivered)
-	text := must(t, "watch", "--dir", c.folder(1), "--from", "1", "--count", count)
-	if other := must(t, "watch", "--dir", c.folder(3), "--from", "1", "--count", count); other != text {
+	text := must(t, "watch", "--dir", c.DirOf(1), "--from", "1", "--count", count)
+	if other := must(t, "watch", "--dir", c.DirOf(3), "--from", "1", "--count", count); other != text {
 		t.Fatal("r1 and r3 show different streams")
 	}
 	if !strings.Contains(text, " hello world\n") || !strings.Contains(text, ` "payload\nwith two lines"`+"\n") {
 		t.Errorf("payloads are missing, or not quoted:\n%.2000s", text)
 	}
-	lines := bufio.NewScanner(strings.NewReader(must(t, "watch", "--dir", c.folder(2), "--from", "1", "--count", count, "--json")))
+	records := must(t, "watch", "--dir", c.DirOf(2), "--from", "1", "--count", count, "--json")
+	lines := bufio.NewScanner(strings.NewReader(records))
 	var before struct{ Ordinal, Index, Total uint64 }
 	seen := uint64(0)
 	for ; lines.Scan(); seen++ {
@@ -132,13 +137,14 @@ func (c *cluster) watchAll(place status) {
 func (c *cluster) secondProcess() {
 	t := c.t
 	t.Helper()
-	refuse(t, 1, []string{"run", "--dir", c.folder(1)}, "data directory in use", "stop it first")
+	refuse(t, 1, []string{"run", "--dir", c.DirOf(1)}, "data directory in use", "stop it first")
 	large := strings.Repeat("x", 65_537)
-	refuse(t, 1, []string{"submit", "--dir", c.folder(1), large}, "65537", "65536", "limits.update_bytes")
-	must(t, "submit", "--dir", c.folder(1), large[1:])
-	r := prime(t, strings.NewReader("first\n"+large+"\nlast\n"), "submit", "--dir", c.folder(1), "-")
-	if r.code != 1 || strings.Count(r.out, "\n") != 1 || !strings.Contains(r.err, "line 2") || !strings.Contains(r.err, "limits.update_bytes") {
-		t.Errorf("a line that is too long: exit %d\n%s%s", r.code, r.out, r.err)
+	refuse(t, 1, []string{"submit", "--dir", c.DirOf(1), large}, "65537", "65536", "limits.update_bytes")
+	must(t, "submit", "--dir", c.DirOf(1), large[1:])
+	r := prime(t, strings.NewReader("first\n"+large+"\nlast\n"), "submit", "--dir", c.DirOf(1), "-")
+	if r.Code != 1 || strings.Count(r.Out, "\n") != 1 || !strings.Contains(r.Err, "line 2") ||
+		!strings.Contains(r.Err, "limits.update_bytes") {
+		t.Errorf("a line that is too long: %v", r)
 	}
 }
 
@@ -146,14 +152,14 @@ func (c *cluster) secondProcess() {
 func (c *cluster) stopAll() {
 	t := c.t
 	t.Helper()
-	watch := spawn(t, "prime", "watch", "--dir", c.folder(1), "--from", "1")
-	watch.WaitOutput("a record", func(text string) bool { return strings.Contains(text, "after the kill") })
+	watch := spawn(t, "prime", "watch", "--dir", c.DirOf(1), "--from", "1")
+	watch.WaitText("after the kill")
 	watch.Signal(syscall.SIGINT)
 	if code := watch.WaitExit(); code != 0 {
 		t.Errorf("watch after SIGINT: exit %d", code)
 	}
-	watch = spawn(t, "prime", "watch", "--dir", c.folder(1), "--from", "1")
-	watch.WaitOutput("a record", func(text string) bool { return strings.Contains(text, "after the kill") })
+	watch = spawn(t, "prime", "watch", "--dir", c.DirOf(1), "--from", "1")
+	watch.WaitText("after the kill")
 	defer func() {
 		if code := watch.WaitExit(); code != 1 ||
 			!strings.Contains(watch.Output(), "prime: r1 has stopped: watch another replica\n") {
@@ -161,12 +167,12 @@ func (c *cluster) stopAll() {
 		}
 	}()
 	for i, s := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGTERM} {
-		p := c.run[i+1]
+		p := c.Procs[i+1]
 		p.Signal(s)
 		if code := p.WaitExit(); code != 0 {
 			t.Errorf("r%d after %v: exit %d\n%s", i+1, s, code, p.Output())
 		}
-		if _, err := os.Lstat(filepath.Join(c.folder(i+1), "control.sock")); !os.IsNotExist(err) {
+		if _, err := os.Lstat(filepath.Join(c.DirOf(i+1), "control.sock")); !os.IsNotExist(err) {
 			t.Errorf("r%d left its socket: %v", i+1, err)
 		}
 		if strings.Count("\n"+p.Output(), "\nready\n") != 1 {
@@ -177,55 +183,44 @@ func (c *cluster) stopAll() {
 
 // TestUpdatesUnderWayAtTheEnd: whoever submitted before a replica is stopped gets the result.
 func TestUpdatesUnderWayAtTheEnd(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), replicasSubmit)
-	c.start(1, 2, 3, 4)
+	c := newCluster(t, replicasSubmit)
+	c.Start(1, 2, 3, 4)
 	in, write, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer in.Close()
-	done := make(chan result)
-	go func() { done <- prime(t, in, "submit", "--dir", c.folder(2), "-") }()
+	done := make(chan proctest.Result)
+	go func() { done <- prime(t, in, "submit", "--dir", c.DirOf(2), "-") }()
 	const some = 200
 	if _, err := write.WriteString(numbered("x", some)); err != nil {
 		t.Fatal(err)
 	}
 	c.agree(some, 2)
-	c.run[2].Signal(syscall.SIGTERM)
-	if code := c.run[2].WaitExit(); code != 0 {
-		t.Errorf("exit %d\n%s", code, c.run[2].Output())
-	}
+	c.Stop(2)
 	_, _ = write.WriteString("too late\n")
 	_ = write.Close()
 	r := <-done
-	if r.code != 1 || strings.Count(r.out, "\n") != some || !strings.Contains(r.err, fmt.Sprintf("line %d", some+1)) ||
-		!strings.Contains(r.err, "another") {
-		t.Errorf("exit %d, %d results\n%s", r.code, strings.Count(r.out, "\n"), r.err)
+	if r.Code != 1 || strings.Count(r.Out, "\n") != some || !strings.Contains(r.Err, fmt.Sprintf("line %d", some+1)) ||
+		!strings.Contains(r.Err, "another") {
+		t.Errorf("exit %d, %d results\n%s", r.Code, strings.Count(r.Out, "\n"), r.Err)
 	}
 }
 
 // TestSecondSignal: a stop waits for updates that were accepted, here in vain because there is no quorum; a second signal does
 // not.
 func TestSecondSignal(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), replicasSubmit)
-	c.start(1, 2, 3, 4)
-	for _, i := range []int{1, 3} {
-		c.run[i].Kill()
-	}
-	submit := spawn(t, "prime", "submit", "--dir", c.folder(2), "x")
+	c := newCluster(t, replicasSubmit)
+	c.Start(1, 2, 3, 4)
+	c.Kill(1, 3)
+	submit := spawn(t, "prime", "submit", "--dir", c.DirOf(2), "x")
 	wait.Until(t, "the update is accepted", func() bool { return c.status(2).Counters.Submitted > 0 })
 	wait.Until(t, "r2 has ended", func() bool {
-		c.run[2].Signal(syscall.SIGTERM)
-		return !c.run[2].Running()
+		c.Procs[2].Signal(syscall.SIGTERM)
+		return !c.Procs[2].Running()
 	})
-	if ws := c.run[2].Cmd.ProcessState.Sys().(syscall.WaitStatus); !ws.Signaled() || ws.Signal() != syscall.SIGTERM {
-		t.Errorf("it ended by itself: exit %d\n%s", ws.ExitStatus(), c.run[2].Output())
+	if ws := c.Procs[2].Cmd.ProcessState.Sys().(syscall.WaitStatus); !ws.Signaled() || ws.Signal() != syscall.SIGTERM {
+		t.Errorf("it ended by itself: exit %d\n%s", ws.ExitStatus(), c.Procs[2].Output())
 	}
 	if code := submit.WaitExit(); code != 3 || !strings.Contains(submit.Output(), "may still be executed") {
 		t.Errorf("submit: exit %d: %s", code, submit.Output())
@@ -234,37 +229,31 @@ func TestSecondSignal(t *testing.T) {
 
 // TestLongPath: a folder whose path is too long for a socket works like any other.
 func TestLongPath(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	long(t)
 	deep := filepath.Join(t.TempDir(), strings.Repeat("d", 100))
 	if err := os.MkdirAll(deep, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	c := newCluster(t, filepath.Join(deep, "c"))
-	c.start(1, 2, 3, 4)
+	c := blankCluster(t)
+	c.Dir = filepath.Join(deep, "c")
+	c.create()
+	c.Start(1, 2, 3, 4)
 	c.submitAt(1, "x")
 	c.agree(1, 1, 2, 3, 4)
-	c.run[1].Signal(syscall.SIGTERM)
-	if code := c.run[1].WaitExit(); code != 0 {
-		t.Errorf("exit %d", code)
-	}
+	c.Stop(1)
 }
 
 // TestWatchIntoClosedPipe: a reader that has seen enough ends the watch without a word.
 func TestWatchIntoClosedPipe(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
-	c.start(1, 2, 3)
-	must(t, "submit", "--dir", c.dir, "x")
+	c := newCluster(t)
+	c.Start(1, 2, 3)
+	must(t, "submit", "--dir", c.Dir, "x")
 	in, out, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	_ = in.Close()
-	watch := command(t, "watch", "--dir", c.folder(1), "--from", "1")
+	watch := command(t, "watch", "--dir", c.DirOf(1), "--from", "1")
 	watch.Stdout = out
 	p := proctest.Start(t, watch)
 	_ = out.Close()

@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/primebft/prime/config"
@@ -20,42 +19,36 @@ import (
 // TestKeyInTPM: a replica whose permanent key is in a TPM loses its disk, and comes back by prime run alone.
 // One whose permanent key is in a file moves it to the TPM; the file is worth nothing then.
 func TestKeyInTPM(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	long(t)
 	device := tpmtest.Start(t)
 	c := lostWithDevice(t, device)
-	stolen, loadErr := config.Load(c.folder(3))
-	file, err := os.ReadFile(filepath.Join(c.folder(3), "replica.key"))
+	stolen, loadErr := config.Load(c.DirOf(3))
+	file, err := os.ReadFile(filepath.Join(c.DirOf(3), "replica.key"))
 	if err := errors.Join(loadErr, err); err != nil {
 		t.Fatal(err)
 	}
-	c.run[3].Signal(syscall.SIGTERM)
-	c.run[3].WaitExit()
-	must(t, "recover", "--dir", c.folder(3), "--device", device)
-	c.start(3)
-	c.inEpoch(3, 3)
+	c.Stop(3)
+	must(t, "recover", "--dir", c.DirOf(3), "--device", device)
+	c.Start(3)
+	c.WaitEpoch(3, 3)
 	c.submitAt(3, "moved")
 	c.agree(3, 1, 2, 3, 4)
 	c.refusesClient(3, stolen.Key)
-	c.run[3].Signal(syscall.SIGTERM)
-	c.run[3].WaitExit()
-	moved, err := os.ReadFile(filepath.Join(c.folder(3), "replica.key"))
+	c.Stop(3)
+	moved, err := os.ReadFile(filepath.Join(c.DirOf(3), "replica.key"))
 	if err != nil || strings.Contains(string(moved), "BEGIN PRIVATE KEY") || c.keys(3)["device_key"] == "" {
 		t.Errorf("the permanent key of r3 has not moved: %v, %v\n%s", err, c.keys(3), moved)
 	}
-	c.identityOnly(3)
-	if err := os.WriteFile(filepath.Join(c.folder(3), "replica.key"), file, 0o600); err != nil {
+	c.Wipe(3, identity...)
+	if err := os.WriteFile(filepath.Join(c.DirOf(3), "replica.key"), file, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	refuse(t, 2, []string{"run", "--dir", c.folder(3)}, "replica.key", "wrong key", "replace the replica")
+	refuse(t, 2, []string{"run", "--dir", c.DirOf(3)}, "replica.key", "wrong key", "replace the replica")
 }
 
 // TestKeyInToken: the same for a token that speaks PKCS #11, through the program for such tokens.
 func TestKeyInToken(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	long(t)
 	dir := t.TempDir()
 	uri := softToken(t, dir)
 	signer := proctest.Build(t, proctest.Program{Package: ".", Dir: "../../cmd/prime-pkcs11", Cgo: true})
@@ -77,11 +70,8 @@ func softToken(t *testing.T, dir string) string {
 		t.Fatal(err)
 	}
 	t.Setenv("SOFTHSM2_CONF", settings)
-	out, err := exec.Command("softhsm2-util", "--init-token", "--free", "--label", "prime", "--pin", "1234",
-		"--so-pin", "5678").CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	proctest.Run(t, exec.Command("softhsm2-util", "--init-token", "--free", "--label", "prime", "--pin", "1234",
+		"--so-pin", "5678")).Must()
 	return "pkcs11:token=prime;object=r2?module-path=" + libraries[0] + "&pin-source=file:" + pin
 }
 
@@ -90,13 +80,13 @@ func softToken(t *testing.T, dir string) string {
 func lostWithDevice(t *testing.T, device string) *cluster {
 	t.Helper()
 	c := joined(t, 4, map[int]string{2: device})
-	c.start(1, 2, 3, 4)
+	c.Start(1, 2, 3, 4)
 	c.submitAt(2, "before")
 	first := c.keys(2)
-	c.kill(2)
-	c.identityOnly(2)
-	c.start(2)
-	c.inEpoch(2, 2)
+	c.Kill(2)
+	c.Wipe(2, identity...)
+	c.Start(2)
+	c.WaitEpoch(2, 2)
 	c.submitAt(2, "with another key")
 	if now := c.keys(2); now["public_key"] == first["public_key"] || now["device_key"] != first["device_key"] ||
 		now["device_key"] == "" {
@@ -109,47 +99,39 @@ func lostWithDevice(t *testing.T, device string) *cluster {
 // some. Unless the flags list clients, it creates one.
 func joined(t *testing.T, n int, devices map[int]string, flags ...string) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: t.TempDir(), base: freePorts(t, 2*n), run: make([]*proctest.Process, n+1)}
-	var public []string
-	for i := 1; i <= n; i++ {
-		args := []string{"keygen", "--dir", c.folder(i), "--id", fmt.Sprint(i), "--base-port",
-			fmt.Sprint(c.base)}
-		if devices[i] != "" {
-			args = append(args, "--device", devices[i])
-		}
-		must(t, args...)
-		public = append(public, filepath.Join(c.folder(i), fmt.Sprintf("r%d.public.toml", i)))
-	}
+	c := blankCluster(t)
+	public := c.keygen(n, devices)
 	if !slices.Contains(flags, "--clients") {
 		flags = append(flags, "--clients", c.newClient())
 	}
 	for i := 1; i <= n; i++ {
-		must(t, slices.Concat([]string{"join", "--dir", c.folder(i), "--preset", "local"}, flags, public)...)
+		must(t, slices.Concat([]string{"join", "--dir", c.DirOf(i), "--preset", "local"}, flags, public)...)
 	}
 	return c
 }
 
-// identityOnly leaves in a replica's folder what its operator has a copy of.
-func (c *cluster) identityOnly(id int) {
+// keygen creates the keys of n replicas, and returns their public files. devices have the identity keys of some.
+func (c *cluster) keygen(n int, devices map[int]string, flags ...string) (public []string) {
 	c.t.Helper()
-	files, err := os.ReadDir(c.folder(id))
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	for _, f := range files {
-		if slices.Contains([]string{"cluster.toml", "node.toml", "replica.key"}, f.Name()) {
-			continue
+	for id := 1; id <= n; id++ {
+		args := []string{"keygen", "--dir", c.DirOf(id), "--id", fmt.Sprint(id), "--base-port", fmt.Sprint(c.BasePort)}
+		if devices[id] != "" {
+			args = append(args, "--device", devices[id])
 		}
-		if err := os.RemoveAll(filepath.Join(c.folder(id), f.Name())); err != nil {
-			c.t.Fatal(err)
-		}
+		must(c.t, append(args, flags...)...)
+		c.IDs = append(c.IDs, id)
+		public = append(public, filepath.Join(c.DirOf(id), fmt.Sprintf("r%d.public.toml", id)))
 	}
+	return public
 }
+
+// identity names the files of a data directory that its operator has a copy of.
+var identity = []string{"cluster.toml", "node.toml", "replica.key"}
 
 // keys are the public keys that the cluster has for a replica, by their names in cluster.toml.
 func (c *cluster) keys(id int) map[string]string {
 	c.t.Helper()
-	text, err := os.ReadFile(filepath.Join(c.folder(id), "cluster.toml"))
+	text, err := os.ReadFile(filepath.Join(c.DirOf(id), "cluster.toml"))
 	if err != nil {
 		c.t.Fatal(err)
 	}

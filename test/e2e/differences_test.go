@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/primebft/prime/internal/lab/wait"
@@ -14,11 +13,8 @@ import (
 // TestDifferencesBetweenPeers: an address that r1 spells differently, and operators that r3 lacks, show in the status
 // and in the log of a cluster that orders normally. The warnings end when the files are corrected.
 func TestDifferencesBetweenPeers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	t.Parallel()
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
+	c := newCluster(t)
 	write := func(path string, text []byte) {
 		if err := os.WriteFile(path, text, 0o600); err != nil {
 			t.Fatal(err)
@@ -27,14 +23,14 @@ func TestDifferencesBetweenPeers(t *testing.T) {
 	shows := func(id int, text string, want bool, flags ...string) {
 		t.Helper()
 		wait.For(t, func() error {
-			status := statusOf(t, c.folder(id), flags...)
+			status := c.Status(c.DirOf(id), flags...)
 			if regexp.MustCompile(text).MatchString(status) == want {
 				return nil
 			}
 			return fmt.Errorf("r%d: %q in the status is not %v:\n%s", id, text, want, status)
 		})
 	}
-	file, operators := filepath.Join(c.folder(1), "cluster.toml"), filepath.Join(c.folder(3), "operators.toml")
+	file, operators := filepath.Join(c.DirOf(1), "cluster.toml"), filepath.Join(c.DirOf(3), "operators.toml")
 	original, err := os.ReadFile(file)
 	if err == nil {
 		err = os.Rename(operators, operators+".old")
@@ -43,13 +39,13 @@ func TestDifferencesBetweenPeers(t *testing.T) {
 		t.Fatal(err)
 	}
 	write(file, regexp.MustCompile(`(?s)^(.*\npeers = ")127.0.0.1`).ReplaceAll(original, []byte("${1}localhost")))
-	c.start(1, 2, 3, 4)
+	c.Start(1, 2, 3, 4)
 
 	shows(1, `DIFFERS +r2, r3, r4 have other addresses for peers of r4 \(here "localhost:`, true)
 	shows(2, `DIFFERS +r1 has other addresses for peers of r4 \(here "127.0.0.1:`, true)
 	shows(2, `"peer-addresses"`, true, "--json")
 	shows(2, `DIFFERS +r3 has no readable operators.toml`, true)
-	c.run[2].WaitOutput("the warning", func(log string) bool { return strings.Contains(log, "r1 has other addresses") })
+	c.Procs[2].WaitText("r1 has other addresses")
 
 	shows(1, `DIFFERS +r3 has no readable operators.toml`, true)
 	write(file, original)
@@ -58,7 +54,7 @@ func TestDifferencesBetweenPeers(t *testing.T) {
 	}
 	shows(1, "operators.toml", false)
 	shows(1, "r2, r3, r4 have other addresses", true) // it votes by the addresses that it was started with
-	c.end(1)
-	c.start(1)
+	c.Stop(1)
+	c.Start(1)
 	shows(2, "DIFFERS", false)
 }

@@ -2,38 +2,18 @@ package e2e
 
 import (
 	"fmt"
-	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
+
+	"github.com/primebft/prime/internal/server/node"
 )
-
-// durable makes the folder of a cluster of four replicas that keep logs.
-func durable(t *testing.T, flags ...string) *cluster {
-	t.Helper()
-	return newCluster(t, filepath.Join(t.TempDir(), "c"), flags...)
-}
-
-// kill ends replicas in the middle of what they do.
-func (c *cluster) kill(ids ...int) {
-	c.t.Helper()
-	for _, i := range ids {
-		c.run[i].Signal(syscall.SIGKILL)
-	}
-	for _, i := range ids {
-		c.run[i].WaitExit()
-	}
-}
 
 // TestKillAndRestartOne: under load each replica in turn, the leader too, is killed and started again; it continues, nobody
 // convicts it, nothing that was acknowledged is lost or done twice, and all streams are equal.
 func TestKillAndRestartOne(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := durable(t)
-	c.start(1, 2, 3, 4)
+	c := newCluster(t)
+	c.Start(1, 2, 3, 4)
 	total := uint64(0)
 	for victim := 1; victim <= 4; victim++ {
 		var streams []*stream
@@ -47,11 +27,11 @@ func TestKillAndRestartOne(t *testing.T) {
 		for _, s := range streams {
 			s.send(60)
 		}
-		c.kill(victim)
+		c.Kill(victim)
 		for _, s := range streams {
 			s.send(60) // under way while it starts
 		}
-		c.start(victim)
+		c.Start(victim)
 		c.submitAt(victim, fmt.Sprintf("r%d is back", victim))
 		for _, s := range streams {
 			s.end()
@@ -76,20 +56,17 @@ func TestKillAndRestartOne(t *testing.T) {
 //
 //make:test-programs
 func TestKillAndRestartAll(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := durable(t, replicasSubmit) // a client sends its lines in batches, so a kill would rarely come between them
+	c := newCluster(t, replicasSubmit) // a client sends its lines in batches, so a kill would rarely come between them
 	var acknowledged []string
 	var text string
 	for round := range 3 {
-		c.start(1, 2, 3, 4)
+		c.Start(1, 2, 3, 4)
 		// The next start drops the records up to the checkpoint that checks this replay, so read them before the kill.
 		// A replica's update is ordered after its requests for that checkpoint.
 		for i := 1; i <= 4; i++ {
 			payload := fmt.Sprintf("round %d at r%d", round, i)
-			must(t, "status", "--dir", c.folder(i), "--wait", "--timeout", patience.String())
-			must(t, "submit", "--dir", c.folder(i), payload)
+			must(t, "status", "--dir", c.DirOf(i), "--wait", "--timeout", patience.String())
+			must(t, "submit", "--dir", c.DirOf(i), payload)
 			acknowledged = append(acknowledged, payload)
 		}
 		place := c.agree(uint64(len(acknowledged)), 1, 2, 3, 4)
@@ -102,7 +79,7 @@ func TestKillAndRestartAll(t *testing.T) {
 			streams = append(streams, s)
 		}
 		c.agree(place.Delivered+50, 1) // some are ordered, others under way
-		c.kill(1, 2, 3, 4)
+		c.Kill(1, 2, 3, 4)
 		for _, s := range streams {
 			_ = s.p.Stdin.Close()
 			s.p.WaitExit()
@@ -111,8 +88,8 @@ func TestKillAndRestartAll(t *testing.T) {
 			}
 		}
 	}
-	c.start(1, 2, 3, 4)
-	must(t, "submit", "--dir", c.folder(2), "after all")
+	c.Start(1, 2, 3, 4)
+	must(t, "submit", "--dir", c.DirOf(2), "after all")
 	text = c.whole(text, c.agree(uint64(len(acknowledged)+1), 1, 2, 3, 4))
 	for _, payload := range append(acknowledged, "after all") {
 		once(t, text, payload)
@@ -127,11 +104,11 @@ var positions = regexp.MustCompile(`(?m)^\d+\.\d+$`)
 
 // whole returns the stream up to a place. A replica holds only the records after the checkpoint that it has restored,
 // so known must have those before r1's. The records of each replica must agree with all others.
-func (c *cluster) whole(known string, place status) string {
+func (c *cluster) whole(known string, place node.Status) string {
 	c.t.Helper()
 	for i := 1; i <= 4; i++ {
 		s := c.status(i)
-		if s.State != "running" || len(s.Blacklist) > 0 || s.Storage.Bytes == 0 {
+		if s.State != "running" || len(s.Blacklist) > 0 || s.Storage.LogBytes == 0 {
 			c.t.Errorf("r%d: %+v", i, s)
 		}
 		restored := s.Checkpoints.Restored
@@ -149,7 +126,7 @@ func (c *cluster) whole(known string, place status) string {
 		if ordinal != restored {
 			c.t.Fatalf("r%d has restored ordinal %d, but the stream was read only up to %d", i, restored, ordinal)
 		}
-		text += must(c.t, "watch", "--dir", c.folder(i), "--from", fmt.Sprint(restored+1),
+		text += must(c.t, "watch", "--dir", c.DirOf(i), "--from", fmt.Sprint(restored+1),
 			"--count", fmt.Sprint(place.Delivered-count))
 		if !strings.HasPrefix(text, known) {
 			c.t.Fatalf("r%d has another stream than was read before", i)

@@ -19,7 +19,7 @@ import (
 // control connects to the control socket of a replica until the test ends.
 func (c *cluster) control(id int) *control.Client {
 	c.t.Helper()
-	conn, err := control.Dial(c.t.Context(), c.folder(id))
+	conn, err := control.Dial(c.t.Context(), c.DirOf(id))
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -41,12 +41,9 @@ func fullStatus(t *testing.T, conn *control.Client) (s node.Status) {
 
 // TestFloodIsNotLogged has r4 flood acknowledgements beyond the window. The log of r2 must not grow with them.
 func TestFloodIsNotLogged(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newGroup(t, 1, 0, replicasSubmit)
+	c := newCluster(t, replicasSubmit)
 	c.compromise(4, "flood:PO-ACK")
-	c.start(1, 2, 3)
+	c.Start(1, 2, 3)
 	r2 := c.control(2)
 	// The start, view changes and acknowledgements within the window are logged, but do not grow with the flood.
 	const step, maxBytesEach = 4000, 16 // the digest alone has 32 bytes
@@ -61,7 +58,7 @@ func TestFloodIsNotLogged(t *testing.T) {
 			}
 			return dropped >= least
 		})
-		must(t, "submit", "--dir", c.folder(2), "flushes the log")
+		must(t, "submit", "--dir", c.DirOf(2), "flushes the log")
 		logged := fullStatus(t, r2).Storage.LogBytes
 		t.Logf("r2 has dropped %d acknowledgements, and logged %d bytes", dropped, logged)
 		if logged > maxBytesEach*dropped {
@@ -90,22 +87,20 @@ func (a *slowApplication) Deliver(batch []app.Record) [][]byte {
 // TestFloodingOriginIsRationed gives r4 an application that takes no time, so its admission control lets a flood pass.
 // The other replicas must limit that flood to the speed of their applications, and keep serving their own clients.
 func TestFloodingOriginIsRationed(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	// A ration allows a backlog of a few seconds, at 500 updates/s. A slower machine only lowers that number.
 	const flood, maxBacklog, perRecord = 30_000, 6000, 2 * time.Millisecond
-	c := newGroup(t, 1, 0, replicasSubmit)
-	c.set("node.toml", "kind", `"socket"`)
+	c := newCluster(t, replicasSubmit)
+	c.Set("kind", `"socket"`)
 	var served sync.WaitGroup
 	t.Cleanup(served.Wait)
 	var apps []*slowApplication
 	for i, d := range []time.Duration{perRecord, perRecord, perRecord, 0} {
 		a := &slowApplication{perRecord: d, stop: t.Context().Done()}
 		apps = append(apps, a)
-		served.Go(func() { _ = remote.Serve(t.Context(), filepath.Join(c.folder(i+1), "app.sock"), a, remote.Options{}) })
+		socket := filepath.Join(c.DirOf(i+1), "app.sock")
+		served.Go(func() { _ = remote.Serve(t.Context(), socket, a, remote.Options{}) })
 	}
-	c.start(1, 2, 3, 4)
+	c.Start(1, 2, 3, 4)
 	for id := 1; id <= 3; id++ { // each replica measures its application
 		s := c.stream(id)
 		s.send(64)

@@ -29,26 +29,20 @@ func readerKey(t *testing.T) (file string, public ed25519.PublicKey) {
 
 // TestFollow: a key reads once operators let it. prime follow prints the stream, and runs an application.
 func TestFollow(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
-	c.start(1, 2, 3, 4)
+	c := newCluster(t)
+	c.Start(1, 2, 3, 4)
 	key, public := readerKey(t)
 	first := filepath.Join(t.TempDir(), "cluster.toml")
-	if text, err := os.ReadFile(filepath.Join(c.folder(1), "cluster.toml")); os.WriteFile(first, text, 0o600) != nil {
+	if text, err := os.ReadFile(filepath.Join(c.DirOf(1), "cluster.toml")); os.WriteFile(first, text, 0o600) != nil {
 		t.Fatal(err)
 	}
 	follow := []string{"follow", "--cluster", first, "--key", key}
 	refuse(t, 1, follow, "may not read", fmt.Sprintf("prime change --add-reader %x", public))
-	if r := prime(t, nil, "change", "--dir", c.dir, "--operator-key", filepath.Join(c.dir, "operator.key"), "--yes",
-		"--add-reader", fmt.Sprintf("%x", public)); r.code != 0 {
-		t.Fatalf("%+v", r)
-	}
+	c.Change(c.Dir, "--add-reader", fmt.Sprintf("%x", public)).Must()
 	stream := spawn(t, "prime", follow...)
 	proctest.WaitReady(stream)
-	must(t, "submit", "--dir", c.dir, "open breaker 7")
-	stream.WaitOutput("the update", func(text string) bool { return strings.Contains(text, " open breaker 7\n") })
+	must(t, "submit", "--dir", c.Dir, "open breaker 7")
+	stream.WaitText(" open breaker 7\n")
 	if stream.Signal(syscall.SIGINT); stream.WaitExit() != 0 {
 		t.Errorf("after SIGINT: %s", stream.Output())
 	}
@@ -58,38 +52,32 @@ func TestFollow(t *testing.T) {
 		Ordinal uint64
 		Digest  string
 	}
-	if err := json.Unmarshal([]byte(r.out), &at); err != nil || r.code != 0 || at.Ordinal < place.Ordinal ||
-		at.Ordinal == place.Ordinal && at.Digest != place.Digest {
-		t.Errorf("%+v; the replicas are at %d, with the digest %s", r, place.Ordinal, place.Digest)
+	if err := json.Unmarshal([]byte(r.Out), &at); err != nil || r.Code != 0 || at.Ordinal < place.Ordinal ||
+		at.Ordinal == place.Ordinal && at.Digest != place.StreamDigest {
+		t.Errorf("%+v; the replicas are at %d, with the digest %s", r, place.Ordinal, place.StreamDigest)
 	}
 }
 
 // TestFollowFailsAtGap checks that prime follow skips the records that it missed in a pause only with --skip.
 func TestFollowFailsAtGap(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 2), run: make([]*proctest.Process, 2)}
-	must(t, "init", "--dir", c.dir, "--base-port", fmt.Sprint(c.base), "--f", "0")
-	c.set("cluster.toml", "ordinal_window", "4")
-	c.set("cluster.toml", "checkpoint_ordinals", "4")
-	c.set("node.toml", "watch_bytes", `"256 KiB"`)
-	c.start(1)
-	key := filepath.Join(c.dir, "client.key")
+	c := newCluster(t, "--f", "0")
+	c.Set("ordinal_window", "4")
+	c.Set("checkpoint_ordinals", "4")
+	c.Set("watch_bytes", `"256 KiB"`)
+	c.Start(1)
+	key := c.ClientKey()
 	submit := func(lines string) {
-		if r := prime(t, strings.NewReader(lines), "submit", "--dir", c.folder(1), "--key", key, "-"); r.code != 0 {
-			t.Fatal(r.err)
-		}
+		prime(t, strings.NewReader(lines), "submit", "--dir", c.DirOf(1), "--key", key, "-").Must()
 	}
-	follow := []string{"follow", "--cluster", filepath.Join(c.folder(1), "cluster.toml"), "--key", key}
+	follow := []string{"follow", "--cluster", filepath.Join(c.DirOf(1), "cluster.toml"), "--key", key}
 	complete, skipping := spawn(t, "prime", follow...), spawn(t, "prime", append(follow, "--skip")...)
 	for _, p := range []*proctest.Process{complete, skipping} {
 		proctest.WaitReady(p)
 		p.Signal(syscall.SIGSTOP)
 	}
 	// The followers may have requested the first ordinals already.
-	held := []string{"watch", "--dir", c.folder(1), "--from", "16", "--count", "1"}
-	for c.status(1).Ordinal < 24 || prime(t, nil, held...).code == 0 {
+	held := []string{"watch", "--dir", c.DirOf(1), "--from", "16", "--count", "1"}
+	for c.status(1).Ordinal < 24 || prime(t, nil, held...).Code == 0 {
 		submit(strings.Repeat(strings.Repeat("x", 60000)+"\n", 8))
 	}
 	submit("last\n")
@@ -98,5 +86,5 @@ func TestFollowFailsAtGap(t *testing.T) {
 	if code := complete.WaitExit(); code != 1 || !strings.Contains(complete.Output(), "--skip") {
 		t.Errorf("exit code %d: %s", code, complete.Output())
 	}
-	skipping.WaitOutput("the last update", func(text string) bool { return strings.Contains(text, " last\n") })
+	skipping.WaitText(" last\n")
 }

@@ -18,9 +18,7 @@ import (
 // TestExamplesWithLargeResults runs the example applications, also as users have copied them from release 9. Only the
 // first statement of query is added, which apply also calls: a payload that is a number returns that many bytes.
 func TestExamplesWithLargeResults(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	long(t)
 	for _, l := range []struct{ interpreter, file, method, statement string }{
 		{"python3", "python/prime_application.py", "def query(self, payload):", "\n        return b'x' * int(payload)"},
 		{"node", "node/prime_application.js", "  query(payload) {", `return Buffer.alloc(Number(String(payload)), "x");`},
@@ -61,13 +59,11 @@ func exampleAt(t *testing.T, commit, file string) string {
 }
 
 func checkLargeResults(t *testing.T, l language, script string, flags []string) {
-	dir := filepath.Join(t.TempDir(), "c")
-	s := &proxyService{cluster: newCluster(t, dir, append(flags, "--f", "0")...), language: l}
-	settings, socket := filepath.Join(s.folder(1), "node.toml"), filepath.Join(s.folder(1), "app.sock")
-	s.copyFile(settings, settings, `#kind = "echo"`, `kind = "socket"`)
+	s := &proxyService{cluster: newCluster(t, append(flags, "--f", "0")...), language: l}
+	s.Set("kind", `"socket"`)
+	socket := filepath.Join(s.DirOf(1), "app.sock")
 	start := func() *proctest.Process {
-		s.run[1] = spawn(t, "prime", "run", "--dir", s.folder(1))
-		defer proctest.WaitReady(s.run[1])
+		defer proctest.WaitReady(s.Spawn(1))
 		return s.script(script, socket)
 	}
 	application := start()
@@ -97,13 +93,13 @@ func checkLargeResults(t *testing.T, l language, script string, flags []string) 
 		}
 	}
 	r := prime(t, nil, "submit", "--dir", s.submitDir(1), "--json", "1048577")
-	if r.code != 0 || !strings.Contains(r.out, `"outcome":"executed"`) || strings.Contains(r.out, `"seq":0`) {
-		t.Fatalf("prime submit: exit %d, %.100q, %s", r.code, r.out, r.err)
+	if r.Code != 0 || !strings.Contains(r.Out, `"outcome":"executed"`) || strings.Contains(r.Out, `"seq":0`) {
+		t.Fatalf("prime submit: exit %d, %.100q, %s", r.Code, r.Out, r.Err)
 	}
 	application.Kill()
 	s.script(script, socket)
 	submit(1, 1, nil)
-	s.run[1].Kill()
+	s.Procs[1].Kill()
 	start()
 	submit(1, 2, nil)
 }

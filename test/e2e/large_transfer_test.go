@@ -20,22 +20,18 @@ import (
 // TestTransferUnderLoad wipes a replica and takes a backup while a steady load replaces the history. PRIME_LARGE sets
 // the size of the state, such as 1GiB.
 func TestTransferUnderLoad(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 8), run: make([]*proctest.Process, 5)}
-	must(t, "init", "--dir", c.dir, "--base-port", fmt.Sprint(c.base), "--readers", "any")
-	c.set("cluster.toml", "history", "512")
+	c := newCluster(t, "--readers", "any")
+	c.Set("history", "512")
 	if os.Getenv("PRIME_LARGE") == "" {
-		c.set("cluster.toml", "checkpoint_ordinals", "512")
+		c.Set("checkpoint_ordinals", "512")
 	} else { // checkpoints are 30 s apart, and 1 GiB takes about 50 s
-		c.set("cluster.toml", "checkpoint_ordinals", "3000")
-		c.set("node.toml", "rate_bits", "0\nuplink_bits = 60_000_000\nreader_bits = 40_000_000")
+		c.Set("checkpoint_ordinals", "3000")
+		c.Set("rate_bits", "0\nuplink_bits = 60_000_000\nreader_bits = 40_000_000")
 	}
-	c.set("node.toml", "kind", `"store"`)
-	c.set("node.toml", "store_bytes", fmt.Sprintf("%q", cmp.Or(os.Getenv("PRIME_LARGE"), "32MiB")))
-	c.start(1, 2, 3, 4)
-	load := spawn(t, "prime", "bench", "--dir", c.dir, "--origin", "1", "--rate", "100", "--payload", "3000",
+	c.Set("kind", `"store"`)
+	c.Set("store_bytes", fmt.Sprintf("%q", cmp.Or(os.Getenv("PRIME_LARGE"), "32MiB")))
+	c.Start(1, 2, 3, 4)
+	load := spawn(t, "prime", "bench", "--dir", c.Dir, "--origin", "1", "--rate", "100", "--payload", "3000",
 		"--duration", "1h", "--write-to-service")
 	defer load.Kill()
 	wait.Within(t, 5*patience, func() error { return unless(c.status(1).Checkpoints.Stable > 0, "no checkpoint") })
@@ -44,17 +40,17 @@ func TestTransferUnderLoad(t *testing.T) {
 }
 
 func (c *cluster) wipeUnderLoad(t *testing.T) {
-	c.kill(4)
+	c.Kill(4)
 	for _, name := range []string{"checkpoints", "wal"} {
-		if err := os.RemoveAll(filepath.Join(c.folder(4), name)); err != nil {
+		if err := os.RemoveAll(filepath.Join(c.DirOf(4), name)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	must(t, "recover", "--dir", c.folder(4), "--why", "rejuvenation")
+	must(t, "recover", "--dir", c.DirOf(4), "--why", "rejuvenation")
 	begun, from := time.Now(), c.status(1).Ordinal
-	c.run[4] = spawn(c.t, "prime", "run", "--dir", c.folder(4))
-	c.run[4].Timeout = 10 * patience
-	proctest.WaitReady(c.run[4])
+	c.Spawn(4)
+	c.Procs[4].Timeout = 10 * patience
+	proctest.WaitReady(c.Procs[4])
 	wait.Within(t, 10*patience, func() error {
 		theirs, own := c.status(1), c.status(4)
 		return unless(own.State == "running" && own.Application.Ordinal+16 > theirs.Ordinal, "r4 has not rejoined")
@@ -69,7 +65,7 @@ func (c *cluster) wipeUnderLoad(t *testing.T) {
 
 func (c *cluster) backUpOnce(t *testing.T) {
 	begun, from := time.Now(), c.status(1).Ordinal
-	backup := spawn(t, "prime", "backup", "--dir", filepath.Join(c.folder(1), "cluster.toml"), "--json",
+	backup := spawn(t, "prime", "backup", "--dir", filepath.Join(c.DirOf(1), "cluster.toml"), "--json",
 		filepath.Join(t.TempDir(), "backup"))
 	if backup.Timeout = 10 * patience; backup.WaitExit() != 0 {
 		t.Fatal("the backup has failed")

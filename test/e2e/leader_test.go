@@ -1,9 +1,7 @@
 package e2e
 
 import (
-	"encoding/json"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -11,6 +9,8 @@ import (
 
 	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/transport"
 )
 
 // leaderOf is the leader of a view in a cluster of four.
@@ -57,11 +57,8 @@ func (s *stream) end() {
 //
 //make:test-programs
 func TestDeadLeader(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
-	c.start(1, 2, 3, 4)
+	c := newCluster(t)
+	c.Start(1, 2, 3, 4)
 	streams := []*stream{c.stream(2), c.stream(3), c.stream(4)}
 	for _, s := range streams {
 		s.send(50)
@@ -75,7 +72,7 @@ func TestDeadLeader(t *testing.T) {
 	after := c.killLeader(before, streams, left)
 	var texts []string
 	for _, i := range left {
-		text := must(t, "watch", "--dir", c.folder(i), "--from", "1", "--count", fmt.Sprint(after.Delivered))
+		text := must(t, "watch", "--dir", c.DirOf(i), "--from", "1", "--count", fmt.Sprint(after.Delivered))
 		texts = append(texts, text)
 		for _, s := range streams {
 			for n := range s.sent {
@@ -92,14 +89,14 @@ func TestDeadLeader(t *testing.T) {
 }
 
 // secondLeader: with two of four replicas gone there is no quorum, and nothing is acknowledged, nor forgotten.
-func (c *cluster) secondLeader(place status, left []int) {
+func (c *cluster) secondLeader(place node.Status, left []int) {
 	t := c.t
 	t.Helper()
 	s := c.stream(left[0])
 	s.send(1) // a client needs a quorum to get its sequence numbers
 	s.p.WaitOutput("a result", positions.MatchString)
 	place, first := c.agree(place.Delivered+1, left...), s.p.Output()
-	c.run[place.Leader].Kill()
+	c.Procs[place.Leader].Kill()
 	left = slices.DeleteFunc(left, func(i int) bool { return i == place.Leader })
 	accepted := func() uint64 { return c.status(left[0]).Counters.Submitted + c.status(left[1]).Counters.Submitted }
 	before := accepted()
@@ -112,10 +109,10 @@ func (c *cluster) secondLeader(place status, left []int) {
 }
 
 // killLeader kills the leader while streams are under way, and expects that those who are left replace it and order everything.
-func (c *cluster) killLeader(before status, streams []*stream, left []int) (after status) {
+func (c *cluster) killLeader(before node.Status, streams []*stream, left []int) (after node.Status) {
 	c.t.Helper()
 	leader := before.Leader
-	c.run[leader].Kill()
+	c.Procs[leader].Kill()
 	sent := uint64(0)
 	for _, s := range streams {
 		s.send(50) // ordered only if there is a leader again
@@ -124,7 +121,7 @@ func (c *cluster) killLeader(before status, streams []*stream, left []int) (afte
 	}
 	after = c.agree(sent, left...)
 	if after.View <= before.View || after.Leader != leaderOf(after.View) || after.Leader == leader || !after.Installed ||
-		after.Changes == 0 {
+		after.ViewChanges == 0 {
 		c.t.Errorf("before %+v, after %+v", before, after)
 	}
 	return after
@@ -134,15 +131,13 @@ func (c *cluster) killLeader(before status, streams []*stream, left []int) (afte
 func (c *cluster) restartLeader(delivered uint64) {
 	t := c.t
 	t.Helper()
-	var before status
+	var before node.Status
 	wait.Until(t, "the leader is connected to all peers", func() bool {
-		type peer struct{ Connected bool }
-		var peers []peer
 		before = c.status(c.status(1).Leader)
-		return json.Unmarshal(before.Peers, &peers) == nil && !slices.Contains(peers, peer{false}) &&
+		return !slices.ContainsFunc(before.Peers, func(p transport.Peer) bool { return !p.Connected }) &&
 			before.Leader == before.Replica && before.Installed
 	})
-	leader, s := c.run[before.Leader], c.stream(leaderOf(before.View+2))
+	leader, s := c.Procs[before.Leader], c.stream(leaderOf(before.View+2))
 	logged := len(leader.Output())
 	s.send(50)
 	leader.Signal(syscall.SIGTERM)
@@ -151,7 +146,7 @@ func (c *cluster) restartLeader(delivered uint64) {
 	}
 	s.send(50)
 	s.end()
-	c.start(before.Leader)
+	c.Start(before.Leader)
 	if after := c.agree(delivered+100, 1, 2, 3, 4); after.View <= before.View {
 		t.Errorf("before %+v, after %+v", before, after)
 	}

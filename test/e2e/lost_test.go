@@ -2,9 +2,7 @@ package e2e
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
-	"syscall"
 	"testing"
 )
 
@@ -16,14 +14,11 @@ var memory = []string{"journal", "journal.end", "checkpoints", "started"}
 //
 //make:rejuvenation
 func TestMemoryIsLost(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	t.Parallel()
-	c := newGroup(t, 1, 0)
-	c.set("node.toml", "kind", `"store"`)
-	c.set("node.toml", "store_bytes", `"8MiB"`)
-	c.start(1, 2, 3, 4)
+	c := newCluster(t)
+	c.Set("kind", `"store"`)
+	c.Set("store_bytes", `"8MiB"`)
+	c.Start(1, 2, 3, 4)
 	comeBack(t, c, 1)
 }
 
@@ -34,11 +29,11 @@ func TestMemoryIsLostBesideLiar(t *testing.T) {
 	if !every {
 		t.Skip("only with PRIME_EVERY_RENEWAL: six replicas with 1 GiB of state each")
 	}
-	c := newGroup(t, 1, 1, replicasSubmit)
-	c.set("node.toml", "kind", `"store"`)
-	c.set("node.toml", "store_bytes", `"1GiB"`)
+	c := newCluster(t, "--k", "1", replicasSubmit)
+	c.Set("kind", `"store"`)
+	c.Set("store_bytes", `"1GiB"`)
 	c.compromise(2, "false-measures+selective")
-	c.start(1, 3, 4, 5, 6)
+	c.Start(1, 3, 4, 5, 6)
 	comeBack(t, c, 1)
 }
 
@@ -46,57 +41,48 @@ func TestMemoryIsLostBesideLiar(t *testing.T) {
 func comeBack(t *testing.T, c *cluster, at int) {
 	t.Helper()
 	c.submitAt(3, "r3 takes part")
-	c.end(4)
-	old := c.folder(4) + ".old"
-	if out, err := exec.CommandContext(t.Context(), "cp", "-a", c.folder(4), old).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	c.start(4)
+	c.Stop(4)
+	old := c.DirOf(4) + ".old"
+	c.sh("cp -a r4 r4.old")
+	c.Start(4)
 	c.submitAt(4, "r4 goes on after the copy")
 	load := c.stream(at)
 	load.send(30)
 
-	c.kill(3)
+	c.Kill(3)
 	for _, name := range memory {
-		if err := os.RemoveAll(filepath.Join(c.folder(3), name)); err != nil {
+		if err := os.RemoveAll(filepath.Join(c.DirOf(3), name)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c.end(4)
-	c.run[3] = spawn(t, "prime", "run", "--dir", c.folder(3))
+	c.Stop(4)
+	c.Spawn(3)
 	c.says(3, "r4: ") // it needs r4, and says so
-	c.start(4)
-	c.inEpoch(3, 2)
+	c.Start(4)
+	c.WaitEpoch(2, 3)
 	c.submitAt(3, "r3 is back")
 	if s := c.status(3); s.Checkpoints.Restored == 0 {
 		t.Errorf("r3 got no state: %+v", s.Checkpoints)
 	}
 	load.send(30)
 
-	c.end(4)
-	if err := os.RemoveAll(c.folder(4)); err != nil {
+	c.Stop(4)
+	if err := os.RemoveAll(c.DirOf(4)); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Rename(old, c.folder(4)); err != nil {
+	if err := os.Rename(old, c.DirOf(4)); err != nil {
 		t.Fatal(err)
 	}
-	c.start(4)
-	c.inEpoch(4, 3)
+	c.Start(4)
+	c.WaitEpoch(3, 4)
 	load.send(30)
 	load.end()
 	c.submitAt(4, "r4 is back")
 	var correct []int
-	for id := range c.run {
-		if id > 0 && (id != 2 || len(c.run) == 5) {
+	for _, id := range c.IDs {
+		if id != 2 || len(c.IDs) == 4 {
 			correct = append(correct, id)
 		}
 	}
 	c.agree(94, correct...)
-}
-
-// end stops a replica as its operator does.
-func (c *cluster) end(id int) {
-	c.t.Helper()
-	c.run[id].Signal(syscall.SIGTERM)
-	c.run[id].WaitExit()
 }

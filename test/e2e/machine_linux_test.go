@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"io/fs"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/sys/health"
 )
 
 // What the machine around a replica may lack at any moment, with real processes, mounts and limits.
@@ -44,25 +44,12 @@ func mount(t *testing.T, source, target, kind string, flags uintptr, data string
 	t.Cleanup(func() { _ = unix.Unmount(target, unix.MNT_DETACH) })
 }
 
-// lacks is the troubles that a replica has, by name.
-func (c *cluster) lacks(i int) []string {
-	c.t.Helper()
-	var s struct{ Troubles []struct{ Name string } }
-	if err := json.Unmarshal([]byte(statusOf(c.t, c.folder(i), "--json")), &s); err != nil {
-		c.t.Fatal(err)
-	}
-	names := []string{}
-	for _, l := range s.Troubles {
-		names = append(names, l.Name)
-	}
-	return names
-}
-
 // untilLacks waits until a replica has a trouble, or has it no more.
 func (c *cluster) untilLacks(i int, name string, want bool) {
 	c.t.Helper()
 	wait.For(c.t, func() error {
-		if troubles := c.lacks(i); slices.Contains(troubles, name) != want {
+		troubles := c.status(i).Troubles
+		if slices.ContainsFunc(troubles, func(w health.Trouble) bool { return w.Name == name }) != want {
 			return fmt.Errorf("r%d: trouble %s is to be %v: %v", i, name, want, troubles)
 		}
 		return nil
@@ -72,18 +59,15 @@ func (c *cluster) untilLacks(i int, name string, want bool) {
 // TestHungByItsWatchdog: a process that is ended because it hangs ends by a signal, and not with the exit code of a
 // configuration that was refused: that is never started again. Its folder says what happened.
 func TestHungByItsWatchdog(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--f", "0")
-	c.start(1)
-	c.run[1].Signal(syscall.SIGABRT)
-	c.run[1].WaitExit()
-	how := c.run[1].Cmd.ProcessState.Sys().(syscall.WaitStatus)
+	c := newCluster(t, "--f", "0")
+	c.Start(1)
+	c.Procs[1].Signal(syscall.SIGABRT)
+	c.Procs[1].WaitExit()
+	how := c.Procs[1].Cmd.ProcessState.Sys().(syscall.WaitStatus)
 	if !how.Signaled() || how.Signal() != syscall.SIGABRT {
 		t.Errorf("it ended by %v, exit code %d", how.Signal(), how.ExitStatus())
 	}
-	text, err := os.ReadFile(filepath.Join(c.folder(1), "crash.txt"))
+	text, err := os.ReadFile(filepath.Join(c.DirOf(1), "crash.txt"))
 	if err != nil || !strings.HasPrefix(string(text), "SIGABRT") {
 		t.Errorf("the folder says %.80q, %v", text, err)
 	}
@@ -92,13 +76,10 @@ func TestHungByItsWatchdog(t *testing.T) {
 // TestMountedClusterFile: cluster.toml is mounted into each folder as a file of its own, as containers get it. The
 // cluster changes all the same, and goes on after all have been started again.
 func TestMountedClusterFile(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	needRoot(t)
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
+	c := newCluster(t)
 	for i := 1; i <= 4; i++ {
-		path := filepath.Join(c.folder(i), "cluster.toml")
+		path := filepath.Join(c.DirOf(i), "cluster.toml")
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -109,20 +90,16 @@ func TestMountedClusterFile(t *testing.T) {
 		}
 		mount(t, source, path, "", unix.MS_BIND, "")
 	}
-	c.start(1, 2, 3, 4)
-	prime(t, nil, "change", "--dir", c.dir, "--operator-key", filepath.Join(c.dir, "operator.key"), "--yes",
-		"limits.sessions=20000")
+	c.Start(1, 2, 3, 4)
+	c.Change(c.Dir, "limits.sessions=20000")
 	for range 2 {
 		for i := 1; i <= 4; i++ {
-			c.inEpoch(i, 2)
+			c.WaitEpoch(2, i)
 			c.untilLacks(i, "cluster-file", true)
 		}
-		must(t, "submit", "--dir", c.dir, "x")
-		for i := 1; i <= 4; i++ {
-			c.run[i].Signal(syscall.SIGTERM)
-			c.run[i].WaitExit()
-		}
-		c.start(1, 2, 3, 4)
+		must(t, "submit", "--dir", c.Dir, "x")
+		c.Stop(1, 2, 3, 4)
+		c.Start(1, 2, 3, 4)
 	}
 }
 
@@ -141,12 +118,12 @@ type troubled struct {
 func newTroubled(t *testing.T) *troubled {
 	t.Helper()
 	needRoot(t)
-	c := durable(t)
-	r := &troubled{cluster: c, id: 4, disk: c.folder(4)}
+	c := newCluster(t)
+	r := &troubled{cluster: c, id: 4, disk: c.DirOf(4)}
 	kept := filepath.Join(t.TempDir(), "r4")
-	copyFolder(t, r.disk+"/.", kept)
+	proctest.Run(t, exec.Command("cp", "-a", r.disk+"/.", kept)).Must()
 	mount(t, "tmpfs", r.disk, "tmpfs", 0, "size=600m,mode=700")
-	copyFolder(t, kept+"/.", r.disk)
+	proctest.Run(t, exec.Command("cp", "-a", kept+"/.", r.disk)).Must()
 	r.permit(0o700)
 	for _, path := range []string{r.disk, program(t, "prime")} {
 		for dir := filepath.Dir(path); len(dir) > len(os.TempDir()); dir = filepath.Dir(dir) {
@@ -156,14 +133,6 @@ func newTroubled(t *testing.T) *troubled {
 		}
 	}
 	return r
-}
-
-// copyFolder copies files as they are.
-func copyFolder(t *testing.T, from, to string) {
-	t.Helper()
-	if text, err := exec.Command("cp", "-a", from, to).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, text)
-	}
 }
 
 // permit gives the replica's folders to its user, who may do that there.
@@ -193,7 +162,7 @@ func (r *troubled) begin() {
 	cmd := exec.Command("sh", "-c", `ulimit -n 256; exec "$0" run --dir "$1" --admin off`, program(r.t, "prime"), r.disk)
 	cmd.Stderr = r.in
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
-	r.run[r.id] = proctest.Start(r.t, cmd)
+	r.Procs[r.id] = proctest.Start(r.t, cmd)
 	r.listen()
 }
 
@@ -202,9 +171,8 @@ func (r *troubled) listen() {
 	if err := r.log.SetReadDeadline(time.Time{}); err != nil {
 		r.t.Fatal(err)
 	}
-	r.reading.Go(func() {
-		_, _ = io.Copy(r.run[r.id].Capture(), r.log)
-	})
+	capture := r.Procs[r.id].Capture()
+	r.reading.Go(func() { _, _ = io.Copy(capture, r.log) })
 }
 
 // load submits updates as a client, so much that logs need new parts, and requires all to be acknowledged.
@@ -215,9 +183,10 @@ func (r *troubled) load(name string, size, count int) {
 	for i := range count {
 		fmt.Fprintf(&lines, "%s %d %s\n", name, i, pad)
 	}
-	done := prime(r.t, strings.NewReader(lines.String()), "submit", "--timeout", patience.String(), "--dir", r.dir, "-")
-	if done.code != 0 || strings.Count(done.out, "\n") != count {
-		r.t.Fatalf("%s: exit %d, %d of %d acknowledged\n%s", name, done.code, strings.Count(done.out, "\n"), count, done.err)
+	done := prime(r.t, strings.NewReader(lines.String()), "submit", "--timeout", patience.String(), "--dir", r.Dir, "-")
+	if done.Code != 0 || strings.Count(done.Out, "\n") != count {
+		r.t.Fatalf("%s: exit %d, %d of %d acknowledged\n%s", name, done.Code, strings.Count(done.Out, "\n"), count,
+			done.Err)
 	}
 }
 
@@ -225,13 +194,10 @@ func (r *troubled) load(name string, size, count int) {
 // folder, and has a full disk, one after the other, under load. The others lose nothing, and it comes back by itself
 // each time.
 func TestOneTroubleAfterAnother(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	r := newTroubled(t)
 	r.begin()
-	r.start(1, 2, 3)
-	proctest.WaitReady(r.run[4])
+	r.Start(1, 2, 3)
+	proctest.WaitReady(r.Procs[4])
 	r.load("before", 100, 50)
 
 	// Nobody reads: the pipe is full, and there is something to log.
@@ -240,8 +206,8 @@ func TestOneTroubleAfterAnother(t *testing.T) {
 	}
 	r.reading.Wait() // a last read would make room again
 	fill(t, r.in)
-	r.kill(3)
-	r.start(3)
+	r.Kill(3)
+	r.Start(3)
 	r.untilLacks(4, "log-reader", true)
 	r.load("hung reader", 100, 50)
 	r.agree(100, 1, 2, 3, 4)
@@ -251,7 +217,7 @@ func TestOneTroubleAfterAnother(t *testing.T) {
 	// Strangers take what they can get, and the log needs new files.
 	var strangers []net.Conn
 	for range 300 {
-		if conn, err := net.DialTimeout("tcp", fmt.Sprintf("127.0.0.1:%d", r.base+7), time.Second); err == nil {
+		if conn, err := net.DialTimeout("tcp", fmt.Sprintf("127.0.0.1:%d", r.BasePort+7), time.Second); err == nil {
 			strangers = append(strangers, conn)
 		}
 	}
@@ -269,15 +235,16 @@ func TestOneTroubleAfterAnother(t *testing.T) {
 	} {
 		trouble.begin()
 		r.untilLacks(4, "folder", true)
-		for i := 0; !strings.Contains(r.run[4].Output()[seen:], "when its data directory is writable again"); i++ {
+		for i := 0; !strings.Contains(r.Procs[4].Output()[seen:], "when its data directory is writable again"); i++ {
 			if i == 20 {
 				t.Fatalf("%s: the replica never needed its disk", name)
 			}
 			r.load(fmt.Sprint(name, i), 60_000, 300)
 		}
 		trouble.end()
-		seen = len(r.run[4].Output())
-		r.run[4].WaitOutput("ready again", func(text string) bool { return strings.Contains("\n"+text[seen:], "\nready\n") })
+		seen = len(r.Procs[4].Output())
+		r.Procs[4].WaitOutput("ready again",
+			func(text string) bool { return strings.Contains("\n"+text[seen:], "\nready\n") })
 		r.load(name+" is over", 100, 10)
 		r.agree(r.status(1).Delivered, 1, 2, 3, 4)
 	}

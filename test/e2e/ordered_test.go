@@ -5,7 +5,6 @@ import (
 	"crypto/ed25519"
 	"fmt"
 	"io"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,26 +13,23 @@ import (
 
 // TestLinesInOrder types one line, and then pipes 2,000. The client's home replica is Byzantine, or is killed midway.
 func TestLinesInOrder(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	for _, fault := range []string{"killed", "alter-batches"} {
 		t.Run(fault, func(t *testing.T) {
-			c := newCluster(t, filepath.Join(t.TempDir(), "c"))
+			c := newCluster(t)
 			home := int(c.clientConfig().Key.Public().(ed25519.PublicKey)[0])%4 + 1
 			correct, midway := slices.Delete([]int{1, 2, 3, 4}, home-1, home), func() {}
 			if fault == "killed" {
-				c.start(1, 2, 3, 4)
-				midway = func() { c.kill(home) }
+				c.Start(1, 2, 3, 4)
+				midway = func() { c.Kill(home) }
 			} else {
-				c.start(correct...)
+				c.Start(correct...)
 				c.compromise(home, fault)
 			}
 			const count = 2000
 			piped := numbered("piped", count)
 			c.pipe(piped, midway)
 			delivered := c.agree(count+1, correct...).Delivered
-			stream := must(t, "watch", "--dir", c.folder(correct[0]), "--from", "1", "--count", fmt.Sprint(delivered))
+			stream := must(t, "watch", "--dir", c.DirOf(correct[0]), "--from", "1", "--count", fmt.Sprint(delivered))
 			if got := regexp.MustCompile(`piped \d+\n`).FindAllString(stream, -1); strings.Join(got, "") != piped {
 				t.Errorf("the stream has %d lines, want each once and in order:\n%s", len(got), stream)
 			}
@@ -44,7 +40,7 @@ func TestLinesInOrder(t *testing.T) {
 // pipe submits one line, and after its result the given ones. They must share ordinals.
 func (c *cluster) pipe(piped string, midway func()) {
 	t, count := c.t, strings.Count(piped, "\n")
-	submit := command(t, "submit", "--dir", c.dir, "--timeout", patience.String(), "-")
+	submit := command(t, "submit", "--dir", c.Dir, "--timeout", patience.String(), "-")
 	in, _ := submit.StdinPipe()
 	out, _ := submit.StdoutPipe()
 	if err := submit.Start(); err != nil {

@@ -2,9 +2,7 @@ package e2e
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -14,24 +12,16 @@ import (
 // oversizedFixture returns a directory with a cluster c of one replica, which has run once.
 func oversizedFixture(t *testing.T, program string) string {
 	t.Helper()
-	dir := t.TempDir()
-	must := func(args ...string) {
-		t.Helper()
-		cmd := exec.Command(program, args...)
-		cmd.Dir = dir
-		if code := proctest.Start(t, cmd).WaitExit(); code != 0 {
-			t.Fatalf("%s: exit code %d", args, code)
-		}
-	}
-	must("init", "--dir", "c", "--f", "0", "--base-port", strconv.Itoa(freePorts(t, 2)))
-	must("keygen", "--dir", "joining", "--id", "1")
-	replica := proctest.Start(t, exec.Command(program, "run", "--dir", filepath.Join(dir, "c/r1"), "--admin", "off"))
-	proctest.WaitReady(replica)
-	must("submit", "--dir", "c", "--receipt", "receipt", "x")
+	c := proctest.NewCluster(t, program)
+	dir := filepath.Dir(c.Dir)
+	c.Init("--f", "0")
+	c.Run("keygen", "--dir", filepath.Join(dir, "joining"), "--id", "1").Must()
+	proctest.WaitReady(c.Spawn(1, "--admin", "off"))
+	c.Run("submit", "--dir", c.Dir, "--receipt", filepath.Join(dir, "receipt"), "x").Must()
 	if info, err := os.Stat(filepath.Join(dir, "receipt")); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the receipt: %v, %v; want mode 0600, because it contains the result", info, err)
 	}
-	replica.Kill()
+	c.Kill(1)
 	token := []byte(strings.Repeat("0123456789abcdef", 4))
 	if err := os.WriteFile(filepath.Join(dir, "token"), token, 0o600); err != nil {
 		t.Fatal(err)

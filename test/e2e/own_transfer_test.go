@@ -22,7 +22,7 @@ type speakers struct {
 // begin runs one of them.
 func (s *speakers) begin(i int) speaker {
 	s.t.Helper()
-	s.of[i] = speaker{spawn(s.t, "own-transfer", "-dir", s.folder(i), "-addresses", strings.Join(s.args, ","))}
+	s.of[i] = speaker{spawn(s.t, "own-transfer", "-dir", s.DirOf(i), "-addresses", strings.Join(s.args, ","))}
 	return s.of[i]
 }
 
@@ -54,20 +54,15 @@ func (s *speakers) say(i int, word string, times, want int) {
 
 // gap waits until an application has been told that records are lost.
 func (p speaker) gap() {
-	p.WaitOutput("a gap", func(text string) bool {
-		return strings.Contains(text, "are lost; waiting for the state of others")
-	})
+	p.WaitText("are lost; waiting for the state of others")
 }
 
 // TestOwnTransfer: applications that move their state themselves. One that was away until nobody holds what it missed is told so, and takes
 // over what the others hand it at a transfer point, although a helper is killed in the middle, and although it is killed itself; from then
 // on it has been given every record once: it counts as the others do.
 func TestOwnTransfer(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	s := &speakers{cluster: forgetful(t, "durable", "digest", replicasSubmit)}
-	base := freePorts(t, 4)
+	base := proctest.Ports(t, 4)
 	for i := range 4 {
 		s.args = append(s.args, fmt.Sprintf("127.0.0.1:%d", base+i))
 	}

@@ -1,20 +1,16 @@
 package e2e
 
 import (
-	"cmp"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/proctest"
-	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // BenchmarkChangePause measures the longest delay of an update during prime change, with 100 MiB of state. It
@@ -51,28 +47,14 @@ func changePauses(b *testing.B, program string) (pauses []time.Duration) {
 			b.Fatal(err)
 		}
 	}
-	run := func(args ...string) error {
-		if out, err := exec.Command(program, args...).CombinedOutput(); err != nil {
-			return fmt.Errorf("%w: %s", err, out)
-		}
-		return nil
-	}
-	dir := filepath.Join(b.TempDir(), "c")
-	defer os.RemoveAll(dir)
-	base, err := ports.Reserve(8)
-	check(cmp.Or(err, run("init", "--dir", dir, "--base-port", fmt.Sprint(base))))
-	var all []*proctest.Process
-	for i := 1; i <= 4; i++ {
-		file := filepath.Join(dir, fmt.Sprint("r", i), config.NodeFile)
-		text, err := os.ReadFile(file)
-		store := strings.NewReplacer("#kind = ", "kind = \"store\"\n#", "#store_bytes = ", "store_bytes = \"100MiB\"\n#")
-		check(cmp.Or(err, os.WriteFile(file, []byte(store.Replace(string(text))), 0o644)))
-		p := proctest.Start(b, exec.Command(program, "run", "--dir", filepath.Dir(file), "--admin", "off"))
-		defer p.Kill()
-		all = append(all, p)
-	}
-	proctest.WaitReady(all...)
-	cfg, err := client.Load(filepath.Join(dir, config.ClusterFile), filepath.Join(dir, config.ClientKeyFile))
+	c := proctest.NewCluster(b, program)
+	defer os.RemoveAll(c.Dir)
+	c.Init()
+	c.Set("kind", `"store"`)
+	c.Set("store_bytes", `"100MiB"`)
+	c.Start(c.IDs...)
+	defer c.Kill(c.IDs...)
+	cfg, err := client.Load(filepath.Join(c.Dir, config.ClusterFile), c.ClientKey())
 	check(err)
 	cfg.ClusterFile = ""
 	conn, err := client.Dial(b.Context(), cfg)
@@ -92,10 +74,7 @@ func changePauses(b *testing.B, program string) (pauses []time.Duration) {
 			submit()
 		}
 		done := make(chan error, 1)
-		go func() {
-			done <- run("change", "--dir", dir, "--operator-key", filepath.Join(dir, "operator.key"), "--yes",
-				fmt.Sprint("limits.sessions=", 20000+change))
-		}()
+		go func() { done <- c.Change(c.Dir, fmt.Sprint("limits.sessions=", 20000+change)).Check() }()
 		var longest time.Duration
 		for len(done) == 0 {
 			longest = max(longest, submit())

@@ -24,11 +24,11 @@ type socketProxy struct {
 // spawnProxy returns when the proxy listens.
 func (c *cluster) spawnProxy(flag string) *socketProxy {
 	socket := filepath.Join(c.t.TempDir(), "s")
-	p := &socketProxy{t: c.t, Process: spawn(c.t, "prime", "proxy", "--dir", c.dir, "--socket", socket,
-		"--key", filepath.Join(c.dir, "client.key"), flag)}
+	p := &socketProxy{t: c.t, Process: spawn(c.t, "prime", "proxy", "--dir", c.Dir, "--socket", socket,
+		"--key", c.ClientKey(), flag)}
 	p.http.Transport = &http.Transport{DisableKeepAlives: true,
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket) }}
-	p.WaitOutput("its socket", func(output string) bool { return strings.Contains(output, "serving the HTTP API") })
+	p.WaitText("serving the HTTP API")
 	return p
 }
 
@@ -65,12 +65,9 @@ func (c *cluster) awaitHome(p *socketProxy, home int) {
 
 // TestProxyHome gives one key each home in turn, and keeps the last through a reconfiguration.
 func TestProxyHome(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	t.Parallel()
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
-	c.start(1, 2, 3, 4)
+	c := newCluster(t)
+	c.Start(1, 2, 3, 4)
 	for home := 1; home <= 3; home++ {
 		p := c.spawnProxy(fmt.Sprint("--home=", home))
 		c.awaitHome(p, home)
@@ -78,12 +75,8 @@ func TestProxyHome(t *testing.T) {
 	}
 	p := c.spawnProxy("--home=4")
 	c.awaitHome(p, 4)
-	r := prime(t, nil, "change", "--dir", c.dir, "--yes", "limits.sessions=20000",
-		"--operator-key", filepath.Join(c.dir, "operator.key"))
-	if r.code != 0 {
-		t.Fatal(r.err)
-	}
-	c.inEpoch(4, 2)
+	c.Change(c.Dir, "limits.sessions=20000").Must()
+	c.WaitEpoch(2, 4)
 	c.awaitHome(p, 4)
 	p.Kill()
 
@@ -96,27 +89,24 @@ func TestProxyHome(t *testing.T) {
 
 // TestProxyStartWait sends a body that never arrives, so a 503 shows that the proxy has waited for nothing.
 func TestProxyStartWait(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	t.Parallel()
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
+	c := newCluster(t)
 	p := c.spawnProxy("--start-wait=0")
 	body, sender := io.Pipe()
 	defer sender.Close()
 	p.post(body, http.StatusServiceUnavailable, `"executed":"no"`)
-	c.start(1, 2, 3, 4)
+	c.Start(1, 2, 3, 4)
 	p.WaitLine("ready")
 	p.post(strings.NewReader("hello"), http.StatusOK, "hello")
 }
 
 func TestProxyRefusesWrongFlags(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
+	c := blankCluster(t).create()
 	for flag, remedy := range map[string]string{
 		"--home=5": "from 1 to 4", "--home=-1": "from 1 to 4", "--start-wait=-1s": "use 0",
 	} {
-		refuse(t, 2, []string{"proxy", "--dir", c.dir, "--key", filepath.Join(c.dir, "client.key"),
-			"--socket", filepath.Join(c.dir, "s"), flag}, flag, remedy)
+		refuse(t, 2, []string{"proxy", "--dir", c.Dir, "--key", c.ClientKey(),
+			"--socket", filepath.Join(c.Dir, "s"), flag}, flag, remedy)
 	}
 }

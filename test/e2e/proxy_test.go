@@ -38,9 +38,6 @@ type proxyService struct {
 // TestProxyExamples runs the examples through faults, while r1 falsifies the result of every update. Each update must
 // take effect once.
 func TestProxyExamples(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	for _, l := range []language{
 		{"python3", "python", ".py", "return str(self.balances[to]).encode()", `return b"-1"`},
 		{"node", "node", ".js", "return Buffer.from(String(balance))", `return Buffer.from("-1")`},
@@ -58,20 +55,19 @@ func TestProxyExamples(t *testing.T) {
 }
 
 func newProxyService(t *testing.T, l language) *proxyService {
-	s := &proxyService{cluster: newCluster(t, filepath.Join(t.TempDir(), "c")), language: l}
+	s := &proxyService{cluster: newCluster(t), language: l}
+	s.Set("kind", `"socket"`)
 	for id := 1; id <= 4; id++ {
-		settings := filepath.Join(s.folder(id), "node.toml")
-		s.copyFile(settings, settings, `#kind = "echo"`, `kind = "socket"`)
 		statement := l.honest
 		if id == 1 {
 			statement = l.falsified
 		}
-		s.copyFile(l.example("prime_application"), s.folder(id)+l.extension, l.honest, statement)
+		s.copyFile(l.example("prime_application"), s.DirOf(id)+l.extension, l.honest, statement)
 	}
 	s.startReplicas(1, 2, 3, 4)
 	for i := range s.proxies {
 		dir := t.TempDir()
-		s.copyFile(filepath.Join(s.dir, "cluster.toml"), filepath.Join(dir, "cluster.toml"), "", "")
+		s.copyFile(filepath.Join(s.Dir, "cluster.toml"), filepath.Join(dir, "cluster.toml"), "", "")
 		s.sockets = append(s.sockets, filepath.Join(dir, "s"))
 		s.startProxy(i)
 	}
@@ -100,15 +96,15 @@ func (s *proxyService) script(args ...string) *proctest.Process {
 // startReplicas also starts their applications, which exit when their replicas stop.
 func (s *proxyService) startReplicas(ids ...int) {
 	for _, id := range ids {
-		s.run[id] = spawn(s.t, "prime", "run", "--dir", s.folder(id))
-		s.script(s.folder(id)+s.extension, filepath.Join(s.folder(id), "app.sock"))
+		s.Spawn(id)
+		s.script(s.DirOf(id)+s.extension, filepath.Join(s.DirOf(id), "app.sock"))
 	}
-	proctest.WaitReady(s.run[1:]...)
+	s.WaitReady(s.IDs...)
 }
 
 func (s *proxyService) startProxy(i int) {
 	s.proxies[i] = spawn(s.t, "prime", "proxy", "--dir", filepath.Dir(s.sockets[i]), "--socket", s.sockets[i],
-		"--key", filepath.Join(s.dir, "client.key"))
+		"--key", s.ClientKey())
 	s.proxies[i].WaitLine("ready")
 }
 
@@ -128,23 +124,16 @@ func (s *proxyService) underLoad(fault func()) {
 }
 
 func (s *proxyService) injectFaults() {
-	s.underLoad(func() { s.run[4].Signal(syscall.SIGSTOP) })
-	s.underLoad(func() { s.run[4].Signal(syscall.SIGCONT) })
-	s.underLoad(func() {
-		if r := prime(s.t, nil, "change", "--dir", s.dir, "--yes", "limits.sessions=20000",
-			"--operator-key", filepath.Join(s.dir, "operator.key")); r.code != 0 {
-			s.t.Fatal(r.err)
-		}
-	})
+	s.underLoad(func() { s.Procs[4].Signal(syscall.SIGSTOP) })
+	s.underLoad(func() { s.Procs[4].Signal(syscall.SIGCONT) })
+	s.underLoad(func() { s.Change(s.Dir, "limits.sessions=20000").Must() })
 	for rotation := range 8 {
 		s.underLoad(func() {
 			id := 1 + rotation%4
-			s.run[id].Kill()
-			must(s.t, "recover", "--dir", s.folder(id))
+			s.Procs[id].Kill()
+			must(s.t, "recover", "--dir", s.DirOf(id))
 			s.startReplicas(id)
-			for id := 1; id <= 4; id++ {
-				s.inEpoch(id, uint32(3+rotation))
-			}
+			s.WaitEpoch(uint32(3+rotation), s.IDs...)
 		})
 	}
 	for kill := range 20 {
@@ -154,7 +143,7 @@ func (s *proxyService) injectFaults() {
 		})
 	}
 	s.underLoad(func() {
-		s.kill(1, 2, 3, 4)
+		s.Kill(1, 2, 3, 4)
 		s.startReplicas(1, 2, 3, 4)
 	})
 }

@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 )
 
@@ -28,15 +27,12 @@ func keyFile(t *testing.T, folder string) string {
 
 // TestStartsThatAreRefused: one clear line, the right code, and a folder that starts once the fault is gone.
 func TestStartsThatAreRefused(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
-	run := []string{"run", "--dir", c.folder(1)}
-	refuse(t, 2, []string{"run", "--dir", filepath.Join(c.dir, "r9")}, "r9")
-	refuse(t, 2, []string{"submit", "--dir", filepath.Join(c.dir, "r9"), "x"}, "r9")
+	c := newCluster(t)
+	run := []string{"run", "--dir", c.DirOf(1)}
+	refuse(t, 2, []string{"run", "--dir", filepath.Join(c.Dir, "r9")}, "r9")
+	refuse(t, 2, []string{"submit", "--dir", filepath.Join(c.Dir, "r9"), "x"}, "r9")
 
-	key := keyFile(t, c.folder(1))
+	key := keyFile(t, c.DirOf(1))
 	if err := os.Chmod(key, 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +45,7 @@ func TestStartsThatAreRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	other, err := os.ReadFile(keyFile(t, c.folder(2)))
+	other, err := os.ReadFile(keyFile(t, c.DirOf(2)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +57,7 @@ func TestStartsThatAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for port := c.base; port < c.base+2; port++ { // for peers, and for clients
+	for port := c.BasePort; port < c.BasePort+2; port++ { // for peers, and for clients
 		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 		if err != nil {
 			t.Fatal(err)
@@ -70,7 +66,7 @@ func TestStartsThatAreRefused(t *testing.T) {
 		_ = l.Close()
 	}
 
-	control := filepath.Join(c.folder(1), "control.sock")
+	control := filepath.Join(c.DirOf(1), "control.sock")
 	if err := os.WriteFile(control, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -79,61 +75,35 @@ func TestStartsThatAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	c.start(1, 2, 3) // none of this has used the folder up
-	must(t, "submit", "--dir", c.dir, "x")
+	c.Start(1, 2, 3) // none of this has used the folder up
+	must(t, "submit", "--dir", c.Dir, "x")
 }
 
 // TestApplicationSocket runs the example application as a process: it is killed and comes back, a second one is refused, and
 // the replica ends with and without it.
 func TestApplicationSocket(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), replicasSubmit)
-	for i := 1; i <= 2; i++ {
-		toml := filepath.Join(c.folder(i), "node.toml")
-		text, err := os.ReadFile(toml)
-		if err != nil {
-			t.Fatal(err)
-		}
-		changed := strings.Replace(string(text), `#kind = "echo"`, `kind = "socket"`, 1)
-		if changed == string(text) {
-			t.Fatalf("no application to replace in\n%s", text)
-		}
-		if err := os.WriteFile(toml, []byte(changed), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	c.start(1, 2, 3, 4)
-	socket, state := filepath.Join(c.folder(1), "app.sock"), filepath.Join(c.dir, "words.json")
+	c := newCluster(t, replicasSubmit)
+	c.SetIn(filepath.Join(c.Dir, "r[12]"), "kind", `"socket"`)
+	c.Start(1, 2, 3, 4)
+	socket, state := filepath.Join(c.DirOf(1), "app.sock"), filepath.Join(c.Dir, "words.json")
 	application := spawn(t, "app-socket", socket, state)
-	count := func(want string) {
-		t.Helper()
-		if out := must(t, "submit", "--dir", c.folder(1), "--json", "word"); !strings.Contains(out, `"result":"`+want+`"`) {
-			t.Fatalf("%s, want the result %s", out, want)
-		}
-	}
-	count("MQ==") // 1 in base64
-	count("Mg==")
+	c.countWord(1, "1")
+	c.countWord(1, "2")
 	second := spawn(t, "app-socket", socket, state+"2")
 	if code := second.WaitExit(); code != 1 || !strings.Contains(second.Output(), "another process") {
 		t.Errorf("a second application: exit %d: %s", code, second.Output())
 	}
-	count("Mw==")
+	c.countWord(1, "3")
 	application.Kill()
 	// r3 still orders, but withholds the result of echo, which no quorum runs.
-	r := prime(t, nil, "submit", "--dir", c.folder(3), "--result", "without it, the others go on")
-	if r.out != "" || !strings.Contains(r.err, "executed") {
-		t.Errorf("submit at r3: exit %d\n%s%s", r.code, r.out, r.err)
+	r := prime(t, nil, "submit", "--dir", c.DirOf(3), "--result", "without it, the others go on")
+	if r.Out != "" || !strings.Contains(r.Err, "executed") {
+		t.Errorf("submit at r3: %v", r)
 	}
 	application = spawn(t, "app-socket", socket, state)
-	count("NA==")
-	for i := 1; i <= 2; i++ { // the application of r2 never came
-		c.run[i].Signal(syscall.SIGTERM)
-		if code := c.run[i].WaitExit(); code != 0 {
-			t.Errorf("r%d: exit %d\n%s", i, code, c.run[i].Output())
-		}
-	}
+	c.countWord(1, "4")
+	c.Stop(1)
+	c.Stop(2) // its application never attached
 	if code := application.WaitExit(); code != 0 {
 		t.Errorf("the application, when its replica stopped: exit %d: %s", code, application.Output())
 	}

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/internal/crypto/identity/tpm/tpmtest"
+	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/sys/shell"
 )
 
@@ -29,10 +30,8 @@ func (c *cluster) exampleScript() string {
 func (c *cluster) sh(commands string) {
 	c.t.Helper()
 	cmd := exec.Command("sh", "-exc", commands)
-	cmd.Dir = c.dir
-	if out, err := cmd.CombinedOutput(); err != nil {
-		c.t.Fatalf("%v\n%s", err, out)
-	}
+	cmd.Dir = c.Dir
+	proctest.Run(c.t, cmd).Must()
 }
 
 // The example script rebuilds six replicas with TPMs under load. Since their archives and the scheduler's files were
@@ -52,17 +51,14 @@ func TestExampleScriptWithTPMs(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := joined(t, 7, devices, "--f", "2", "--clients", clients, "--operator", alice)
-	copyInto(t, c.dir, office, "client.key")
+	copyInto(t, c.Dir, office, "client.key")
 	script := c.exampleScript()
 	c.sh("cp r1/cluster.toml r1/operators.toml .; " + shell.Command("cp", "cluster.toml", "operators.toml", office))
-	c.start(1, 2, 3, 4, 5, 6, 7)
-	r := prime(t, nil, "change", "--dir", office, "--operator-key", key, "--yes", "f=1", "k=1",
-		"--remove-replica", "r2", "--add-operator", bob)
-	if r.code != 0 {
-		t.Fatalf("exit %d\n%s%s", r.code, r.out, r.err)
-	}
-	c.run[2].WaitExit()
-	c.inEpoch(1, 2)
+	c.Start(1, 2, 3, 4, 5, 6, 7)
+	c.Run("change", "--dir", office, "--operator-key", key, "--yes", "f=1", "k=1", "--remove-replica", "r2",
+		"--add-operator", bob).Must()
+	c.Procs[2].WaitExit()
+	c.WaitEpoch(2, 1)
 	must(t, "submit", "--dir", office, "--receipt", receipt, "first")
 	c.sh(`rm -r r2; touch r7/planted r7/epochs/planted; echo '# planted' >>r7/node.toml
 		sed -i 's/^Device: .*/&.planted/' r7/replica.key; grep planted r7/replica.key`)
@@ -76,8 +72,8 @@ func TestExampleScriptWithTPMs(t *testing.T) {
 		for t in archive/*/untrusted-epochs-*.tar; do mkdir $t.d; tar -C $t.d -xf $t; done`)
 	recent := filepath.Join(office, "recent.json")
 	must(t, "submit", "--dir", office, "--receipt", recent, "last")
-	verify := []string{"verify", "--dir", filepath.Join(c.dir, "rejuvenation"), "--accept-retired-keys", receipt}
-	histories, _ := filepath.Glob(filepath.Join(c.dir, "archive", "*", "*.d"))
+	verify := []string{"verify", "--dir", filepath.Join(c.Dir, "rejuvenation"), "--accept-retired-keys", receipt}
+	histories, _ := filepath.Glob(filepath.Join(c.Dir, "archive", "*", "*.d"))
 	for _, dir := range append(histories, recent) {
 		verify = append(verify, "--changes", dir)
 	}
@@ -86,9 +82,6 @@ func TestExampleScriptWithTPMs(t *testing.T) {
 
 // No peer runs here, so the script must never succeed.
 func TestExampleScriptFails(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs sh: make test-all runs it")
-	}
 	t.Parallel()
 	edited := func(setting string) string {
 		key, _, _ := strings.Cut(setting, " ")
@@ -115,15 +108,15 @@ func TestExampleScriptFails(t *testing.T) {
 		{"journalctl -u prime-etcd-replica@r1", edited(`kind = "etcd"`), "SITE_PROGRAM=false", true},
 	} {
 		t.Run(test.says, func(t *testing.T) {
-			c := newGroup(t, 1, 0)
+			c := newCluster(t)
 			cmd := exec.Command("sh", "-c", c.exampleScript())
 			c.sh(test.before)
 			t.Cleanup(c.endAll)
-			cmd.Env = append(os.Environ(), "PRIME_REPLICA=r1", "PRIME_DIR="+c.folder(1), "PRIME_CONFIG_DIR="+c.dir,
+			cmd.Env = append(os.Environ(), "PRIME_REPLICA=r1", "PRIME_DIR="+c.DirOf(1), "PRIME_CONFIG_DIR="+c.Dir,
 				"SITE_FAULT="+test.afterReimage)
 			out, err := cmd.CombinedOutput()
 			c.sh(`test -z "$(find . -name "untrusted-*" -size +128M)"`)
-			aside, _ := filepath.Glob(fmt.Sprint(c.folder(1), ".[0-9]*"))
+			aside, _ := filepath.Glob(fmt.Sprint(c.DirOf(1), ".[0-9]*"))
 			if err == nil || !bytes.Contains(out, []byte(test.says)) || (len(aside) > 0) != test.reimaged {
 				t.Errorf("%v; set aside: %v\n%s", err, aside, out)
 			}
@@ -134,18 +127,15 @@ func TestExampleScriptFails(t *testing.T) {
 // The script's process group gets a signal during the reimaging, or while the script waits for the replica. SIGTERM
 // leaves no file at all.
 func TestKilledExampleScriptLeavesNoKeys(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs sh: make test-all runs it")
-	}
 	t.Parallel()
 	const hangs = "(echo waiting for r1 >&2; exec sleep 600)"
 	for _, test := range []struct {
 		signal       syscall.Signal
 		afterReimage string
 	}{{syscall.SIGKILL, "SITE_PROGRAM=true"}, {syscall.SIGKILL, hangs}, {syscall.SIGTERM, hangs}} {
-		c, temporary := newGroup(t, 1, 0), t.TempDir()
+		c, temporary := newCluster(t), t.TempDir()
 		cmd := exec.Command("sh", "-c", "exec "+c.exampleScript())
-		cmd.Env = append(os.Environ(), "PRIME_REPLICA=r1", "PRIME_DIR="+c.folder(1), "PRIME_CONFIG_DIR="+c.dir,
+		cmd.Env = append(os.Environ(), "PRIME_REPLICA=r1", "PRIME_DIR="+c.DirOf(1), "PRIME_CONFIG_DIR="+c.Dir,
 			"SITE_FAULT="+test.afterReimage, "TMPDIR="+temporary)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		stderr, err := cmd.StderrPipe()
@@ -172,14 +162,11 @@ func TestKilledExampleScriptLeavesNoKeys(t *testing.T) {
 
 // Operators edit used-host-keys by hand, and the script must still find its last key, and append the next one.
 func TestExampleScriptReadsEditedHostKeys(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs sh: make test-all runs it")
-	}
 	t.Parallel()
-	c := newGroup(t, 1, 0)
+	c := newCluster(t)
 	cmd := exec.Command("sh", "-c", c.exampleScript())
 	c.sh(`printf 'a b' >archive/host-r1/used-host-keys; printf 'c d\n \n\n' >archive/host-r2/used-host-keys`)
-	cmd.Env = append(os.Environ(), "PRIME_REPLICA=r1", "PRIME_DIR="+c.folder(1), "PRIME_CONFIG_DIR="+c.dir,
+	cmd.Env = append(os.Environ(), "PRIME_REPLICA=r1", "PRIME_DIR="+c.DirOf(1), "PRIME_CONFIG_DIR="+c.Dir,
 		`SITE_FAULT=SITE_PROGRAM=false; echo e f >"$2"; cp "$work/known-host-r2" "$data"`)
 	if out, _ := cmd.CombinedOutput(); !bytes.Contains(out, []byte("has not rejoined")) {
 		t.Fatalf("%s", out)

@@ -40,11 +40,8 @@ mv "$PRIME_DIR.new" "$PRIME_DIR"
 // TestRejuvenation: prime rejuvenate cleans all replicas of a small cluster, one after the other, while clients
 // submit.
 func TestRejuvenation(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	t.Parallel()
-	rejuvenate(t, newGroup(t, 0, 1), 1, 3)
+	rejuvenate(t, newCluster(t, "--f", "0", "--k", "1"), 1, 3)
 }
 
 // TestWholeCycle is the same with a compromised replica, and a new program for each.
@@ -54,7 +51,7 @@ func TestWholeCycle(t *testing.T) {
 	if !every {
 		t.Skip("only with PRIME_EVERY_RENEWAL: it builds a program for each of six replicas")
 	}
-	c := newGroup(t, 1, 1)
+	c := newCluster(t, "--k", "1")
 	c.variants()
 	c.compromise(2, "delay+false-measures+selective") // the last one to be cleaned
 	rejuvenate(t, c, 1, 3)
@@ -64,50 +61,33 @@ func TestWholeCycle(t *testing.T) {
 func (c *cluster) variants() {
 	c.t.Helper()
 	seeds := map[uint64]bool{}
-	for id := 1; id < len(c.run); id++ {
-		r := primeFor(c.t, 10*time.Minute, nil, "variant", "--source", filepath.Join("..", ".."), "--compare",
-			program(c.t, "prime"), "--out", c.folder(id)+".prime", "--json")
-		var v struct{ Seed uint64 }
-		if err := json.Unmarshal([]byte(r.out), &v); err != nil || r.code != 0 || v.Seed == 0 || seeds[v.Seed] {
-			c.t.Fatalf("exit %d: %v\n%s%s", r.code, err, r.out, r.err)
+	for _, id := range c.IDs {
+		r := proctest.RunWithin(c.t, 10*time.Minute, command(c.t, "variant", "--source", filepath.Join("..", ".."),
+			"--compare", c.Program, "--out", c.DirOf(id)+".prime", "--json"))
+		v := proctest.Decode[struct{ Seed uint64 }](c.t, r.Must())
+		if v.Seed == 0 || seeds[v.Seed] {
+			c.t.Fatal(r)
 		}
 		seeds[v.Seed] = true
 	}
 }
 
-// newGroup makes the folder of a cluster for so many faults.
-func newGroup(t *testing.T, f, k int, flags ...string) *cluster {
-	t.Helper()
-	n := 3*f + 2*k + 1
-	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 2*n),
-		run: make([]*proctest.Process, n+1)}
-	must(t, append([]string{"init", "--dir", c.dir, "--base-port", fmt.Sprint(c.base), "--f", fmt.Sprint(f), "--k",
-		fmt.Sprint(k)}, flags...)...)
-	return c
-}
-
 // compromise starts a replica that misbehaves until it is cleaned.
 func (c *cluster) compromise(id int, how string) {
 	c.t.Helper()
-	c.run[id] = spawn(c.t, "prime", "run", "--dir", c.folder(id), "--puppet")
-	fmt.Fprintf(c.run[id].Stdin, "1 attack %d %s\n", id, how)
-	c.run[id].WaitOutput("obeys", func(text string) bool { return strings.Contains(text, `"number":1`) })
-	if strings.Contains(c.run[id].Output(), `"problem"`) {
-		c.t.Fatal(c.run[id].Output())
+	c.Spawn(id, "--puppet")
+	fmt.Fprintf(c.Procs[id].Stdin, "1 attack %d %s\n", id, how)
+	c.Procs[id].WaitText(`"number":1`)
+	if strings.Contains(c.Procs[id].Output(), `"problem"`) {
+		c.t.Fatal(c.Procs[id].Output())
 	}
 }
 
 // rejuvenate cleans all replicas of a cluster, of which one may run already. The stream is read at two of them.
 func rejuvenate(t *testing.T, c *cluster, first, second int) {
 	t.Helper()
-	var all, others []int
-	for id := 1; id < len(c.run); id++ {
-		if all = append(all, id); c.run[id] == nil {
-			others = append(others, id)
-		}
-	}
-	c.start(others...)
-	warnings := c.round(fmt.Sprintf(cleaning, program(t, "prime")), all, first, second)
+	c.Start(slices.DeleteFunc(slices.Clone(c.IDs), func(id int) bool { return c.Procs[id] != nil })...)
+	warnings := c.round(fmt.Sprintf(cleaning, program(t, "prime")), c.IDs, first, second)
 	if strings.Count(warnings, keyFileWarning) != 1 {
 		t.Errorf("want one warning about key files:\n%s", warnings)
 	}
@@ -122,18 +102,15 @@ func (c *cluster) round(script string, all []int, first, second int) string {
 	t.Cleanup(c.endAll)
 	seen := c.follow(first, second)
 	load := submitAll(t, c, 4)
-	r := primeFor(t, 20*time.Minute, nil, "rejuvenate", "--dir", c.dir, "--once", "--json", "--command", script)
-	if r.code != 0 {
-		t.Fatalf("exit %d\n%s%s", r.code, r.out, r.err)
-	}
+	r := proctest.RunWithin(t, 20*time.Minute,
+		command(t, "rejuvenate", "--dir", c.Dir, "--once", "--json", "--command", script))
+	events := r.Must()
 	acknowledged := load.end()
-	load.report(r.out, len(all))
-	for _, id := range all {
-		c.inEpoch(id, epoch+uint32(len(all)))
-	}
+	load.report(events, len(all))
+	c.WaitEpoch(epoch+uint32(len(all)), all...)
 	c.agree(uint64(len(acknowledged)), all...)
 	seen.demand(acknowledged)
-	return r.err
+	return r.Err
 }
 
 // follower reads the stream of a cluster while its replicas come and go.
@@ -163,7 +140,7 @@ func (c *cluster) follow(replicas ...int) *follower {
 
 // watch reads the stream of a replica until that stops.
 func (f *follower) watch(ctx context.Context, replica int) {
-	watch := exec.CommandContext(ctx, program(f.t, "prime"), "watch", "--dir", f.c.folder(replica),
+	watch := exec.CommandContext(ctx, program(f.t, "prime"), "watch", "--dir", f.c.DirOf(replica),
 		"--from", strconv.FormatUint(max(f.last[0], 1), 10))
 	out, err := watch.StdoutPipe()
 	if err = errors.Join(err, watch.Start()); err != nil {
@@ -210,12 +187,12 @@ func (f *follower) demand(payloads []string) {
 
 // endAll ends the replicas that a command has started.
 func (c *cluster) endAll() {
-	for id := 1; id < len(c.run); id++ {
-		text, err := os.ReadFile(filepath.Join(c.folder(id), "lock"))
+	for _, id := range c.IDs {
+		text, err := os.ReadFile(filepath.Join(c.DirOf(id), "lock"))
 		if pid, wrong := strconv.Atoi(strings.TrimSpace(string(text))); err == nil && wrong == nil && pid > 1 {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
-		if log, err := os.ReadFile(filepath.Join(c.folder(id), "log")); err == nil && c.t.Failed() {
+		if log, err := os.ReadFile(filepath.Join(c.DirOf(id), "log")); err == nil && c.t.Failed() {
 			c.t.Logf("r%d said since it was cleaned:\n%s", id, log)
 		}
 	}

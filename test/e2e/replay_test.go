@@ -46,18 +46,18 @@ type deployment struct {
 // deploy kills the replicas and their applications, and starts them with a limit on deposits.
 func (d *deployment) deploy(limit int, ids ...int) {
 	for _, i := range ids {
-		if d.run[i] != nil {
-			d.run[i].Kill()
+		if d.Procs[i] != nil {
+			d.Procs[i].Kill()
 			d.detach[i]()
 		}
 	}
 	for _, i := range ids {
-		d.run[i] = spawn(d.t, "prime", "run", "--dir", d.folder(i))
-		d.run[i].WaitOutput("the socket", func(text string) bool { return strings.Contains(text, "for it to attach") })
+		d.Spawn(i)
+		d.Procs[i].WaitText("for it to attach")
 		ctx, cancel := context.WithCancel(d.t.Context())
 		d.detach[i] = cancel
 		go func() {
-			_ = remote.Serve(ctx, filepath.Join(d.folder(i), "app.sock"), &deposits{limit: limit}, remote.Options{})
+			_ = remote.Serve(ctx, filepath.Join(d.DirOf(i), "app.sock"), &deposits{limit: limit}, remote.Options{})
 		}()
 	}
 }
@@ -65,8 +65,8 @@ func (d *deployment) deploy(limit int, ids ...int) {
 // deposit waits until the cluster is healthy, and checks the result of a deposit.
 func (d *deployment) deposit(amount, want string) {
 	d.t.Helper()
-	must(d.t, "status", "--dir", d.dir, "--wait")
-	if got := strings.TrimSpace(must(d.t, "submit", "--dir", d.dir, "--result", amount)); got != want {
+	must(d.t, "status", "--dir", d.Dir, "--wait")
+	if got := strings.TrimSpace(must(d.t, "submit", "--dir", d.Dir, "--result", amount)); got != want {
 		d.t.Fatalf("a deposit of %s returns %q, want %q", amount, got, want)
 	}
 }
@@ -74,26 +74,23 @@ func (d *deployment) deposit(amount, want string) {
 // A new rule is deployed without an application version, first after kill -9 of all replicas and then by a rolling
 // restart. Neither changes the acknowledged balance.
 func TestChangedRuleKeepsAcknowledgedResults(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	d := &deployment{newCluster(t, filepath.Join(t.TempDir(), "c"), "--app", "socket"), map[int]context.CancelFunc{}}
+	d := &deployment{newCluster(t, "--app", "socket"), map[int]context.CancelFunc{}}
 	d.deploy(1000, 1, 2, 3, 4)
 	d.deposit("500", "500")
-	must(t, "status", "--dir", d.dir, "--wait") // all replicas have executed it
+	must(t, "status", "--dir", d.Dir, "--wait") // all replicas have executed it
 
 	d.deploy(100, 1, 2, 3, 4)
 	for i := 1; i <= 4; i++ {
 		wait.Within(t, patience, func() error {
-			r := prime(t, nil, "status", "--dir", d.folder(i))
-			if r.code != 1 || !strings.Contains(r.out, "restart this replica with the previous application") {
-				return fmt.Errorf("the status of r%d has no remedy: exit %d\n%s%s", i, r.code, r.out, r.err)
+			r := prime(t, nil, "status", "--dir", d.DirOf(i))
+			if r.Code != 1 || !strings.Contains(r.Out, "restart this replica with the previous application") {
+				return fmt.Errorf("the status of r%d has no remedy: %v", i, r)
 			}
 			return nil
 		})
 	}
-	if r := prime(t, nil, "submit", "--dir", d.dir, "--timeout", "2s", "--result", "0"); r.code == 0 {
-		t.Fatalf("the changed applications answer %q", r.out)
+	if r := prime(t, nil, "submit", "--dir", d.Dir, "--timeout", "2s", "--result", "0"); r.Code == 0 {
+		t.Fatalf("the changed applications answer %q", r.Out)
 	}
 	d.deploy(1000, 1, 2, 3, 4)
 	d.deposit("200", "700")

@@ -11,7 +11,6 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 )
 
@@ -75,8 +74,8 @@ func (c *cluster) served(s *customer, epoch uint32) {
 func (c *cluster) says(id int, what string) {
 	c.t.Helper()
 	wait.Within(c.t, patience, func() error {
-		if r := prime(c.t, nil, "status", "--dir", c.folder(id)); !strings.Contains(r.out, what) {
-			return fmt.Errorf("r%d does not say %q:\n%s%s", id, what, r.out, r.err)
+		if r := prime(c.t, nil, "status", "--dir", c.DirOf(id)); !strings.Contains(r.Out, what) {
+			return fmt.Errorf("r%d does not say %q:\n%s%s", id, what, r.Out, r.Err)
 		}
 		return nil
 	})
@@ -86,22 +85,17 @@ func (c *cluster) says(id int, what string) {
 // their clients go on. So it is when only a quorum, or one more than the cluster can do without, has
 // forgotten the epoch.
 func TestReset(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--storage", "ephemeral", "--reset", "automatic")
-	c.start(1, 2, 3, 4)
+	c := newCluster(t, "--storage", "ephemeral", "--reset", "automatic")
+	c.Start(1, 2, 3, 4)
 	s := c.serve()
 	c.served(s, 1)
 	epoch := uint32(1)
 	for _, victims := range [][]int{{1, 2, 3, 4}, {2, 3, 4}, {1, 3}} {
-		c.kill(victims...)
-		c.start(victims...)
+		c.Kill(victims...)
+		c.Start(victims...)
 		epoch++
 		c.served(s, epoch)
-		for i := 1; i <= 4; i++ {
-			c.inEpoch(i, epoch)
-		}
+		c.WaitEpoch(epoch, c.IDs...)
 	}
 	s.stop()
 	c.agree(20, 1, 2, 3, 4)
@@ -110,49 +104,41 @@ func TestReset(t *testing.T) {
 // TestEphemeralReplicaRejoins: restarting one replica at a time keeps the state, with and without resets. A second
 // restart of one replica has to wait.
 func TestEphemeralReplicaRejoins(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	for _, policy := range []string{"forbidden", "automatic"} {
 		t.Run(policy, func(t *testing.T) {
-			c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--storage", "ephemeral", "--reset", policy,
+			c := newCluster(t, "--storage", "ephemeral", "--reset", policy,
 				replicasSubmit)
-			c.start(1, 2, 3, 4)
+			c.Start(1, 2, 3, 4)
 			for i := 1; i <= 4; i++ {
-				must(t, "submit", "--dir", c.folder(i), "kept")
+				must(t, "submit", "--dir", c.DirOf(i), "kept")
 				c.agree(uint64(i), 1, 2, 3, 4)
-				c.kill(i)
-				c.start(i)
-				for peer := 1; peer <= 4; peer++ {
-					c.inEpoch(peer, uint32(i+1))
-				}
+				c.Kill(i)
+				c.Start(i)
+				c.WaitEpoch(uint32(i+1), c.IDs...)
 			}
-			must(t, "submit", "--dir", c.folder(4), "kept")
+			must(t, "submit", "--dir", c.DirOf(4), "kept")
 			c.agree(5, 1, 2, 3, 4)
-			c.kill(4)
-			c.run[4] = spawn(t, "prime", "run", "--dir", c.folder(4))
+			c.Kill(4)
+			c.Spawn(4)
 			c.says(4, "r4 rotated its session key recently")
-			must(t, "submit", "--dir", c.folder(1), "without r4")
+			must(t, "submit", "--dir", c.DirOf(1), "without r4")
 		})
 	}
 }
 
 // TestForgottenCluster: without a policy, ephemeral replicas that have all restarted wait, and name the remedy.
 func TestForgottenCluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--storage", "ephemeral")
-	c.start(1, 2, 3, 4)
-	must(t, "submit", "--dir", c.dir, "forgotten")
-	c.kill(1, 2, 3, 4)
+	c := newCluster(t, "--storage", "ephemeral")
+	c.Start(1, 2, 3, 4)
+	must(t, "submit", "--dir", c.Dir, "forgotten")
+	c.Kill(1, 2, 3, 4)
 	for i := 1; i <= 4; i++ {
-		c.run[i] = spawn(t, "prime", "run", "--dir", c.folder(i))
+		c.Spawn(i)
 	}
 	c.says(1, `add reset = "automatic" to each replica's cluster.toml`)
-	c.kill(1, 2, 3, 4)
+	c.Kill(1, 2, 3, 4)
 	for i := 1; i <= 4; i++ {
-		file := filepath.Join(c.folder(i), config.ClusterFile)
+		file := filepath.Join(c.DirOf(i), config.ClusterFile)
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -162,27 +148,24 @@ func TestForgottenCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	change := []string{"change", "--dir", c.folder(1), "--operator-key", filepath.Join(c.dir, "operator.key"),
-		"--yes", "--survivors"}
 	for _, i := range []int{1, 2, 3} {
-		c.run[i] = spawn(t, "prime", "run", "--dir", c.folder(i))
+		c.Spawn(i)
 	}
 	for i := 1; i <= 3; i++ {
 		c.says(i, "enough replicas have lost their state, and 0 of 1 operators")
 	}
-	if r := prime(t, nil, change...); r.code != 0 || r.out != "epoch 2 is running with empty state\n" {
-		t.Errorf("exit %d\n%s%s", r.code, r.out, r.err)
+	if r := c.Change(c.DirOf(1), "--survivors"); r.Code != 0 || r.Out != "epoch 2 is running with empty state\n" {
+		t.Error(r)
 	}
-	for i := 1; i <= 3; i++ {
-		proctest.WaitReady(c.run[i])
+	c.WaitReady(1, 2, 3)
+	c.Start(4) // it has missed all of that
+	r := c.Change(c.DirOf(1), "--survivors")
+	if r.Code != 1 || !strings.Contains(r.Err, "epoch 2 may still be able to continue") {
+		t.Errorf("a cluster that runs: %v", r)
 	}
-	c.start(4) // it has missed all of that
-	if r := prime(t, nil, change...); r.code != 1 || !strings.Contains(r.err, "epoch 2 may still be able to continue") {
-		t.Errorf("a cluster that runs: exit %d\n%s%s", r.code, r.out, r.err)
-	}
-	must(t, "submit", "--dir", c.dir, "new")
+	must(t, "submit", "--dir", c.Dir, "new")
 	place := c.agree(1, 1, 2, 3, 4)
-	text := must(t, "watch", "--dir", c.folder(1), "--from", "1", "--count", fmt.Sprint(place.Delivered))
+	text := must(t, "watch", "--dir", c.DirOf(1), "--from", "1", "--count", fmt.Sprint(place.Delivered))
 	if place.Epoch != 2 || strings.Contains(text, "forgotten") {
 		t.Errorf("epoch %d: %s", place.Epoch, text)
 	}

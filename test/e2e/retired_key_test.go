@@ -15,7 +15,7 @@ import (
 // refusesClient checks that one replica opens no client session for a key.
 func (c *cluster) refusesClient(id int, key ed25519.PrivateKey) {
 	c.t.Helper()
-	cfg, loadErr := config.Load(c.folder(id))
+	cfg, loadErr := config.Load(c.DirOf(id))
 	cert, err := clientwire.Certificate(key)
 	if err := errors.Join(loadErr, err); err != nil {
 		c.t.Fatal(err)

@@ -120,13 +120,9 @@ func (echoApp) Query(payload []byte) ([]byte, bool) { return payload, true }
 func (echoApp) Snapshot() (app.Snapshot, error)     { return app.Bytes(nil), nil }
 func (echoApp) Restore(io.Reader) error             { return nil }
 
-func (s stopwatch) create(flags ...string) *cluster {
-	return newCluster(s.T, filepath.Join(s.TempDir(), "c"), flags...)
-}
-
 func (s stopwatch) start() *cluster {
-	c := s.create()
-	c.start(1, 2, 3, 4)
+	c := newCluster(s.T)
+	c.Start(1, 2, 3, 4)
 	return c
 }
 
@@ -147,8 +143,8 @@ func (s stopwatch) goClient(c *cluster) {
 
 // timeUnreplicated is the baseline of the Go client, which is the baseline of the other ways to submit and query.
 func timeUnreplicated(s stopwatch) {
-	c := s.create("--f", "0")
-	c.start(1)
+	c := newCluster(s.T, "--f", "0")
+	c.Start(1)
 	s.goClient(c)
 }
 
@@ -156,13 +152,13 @@ func timeClient(s stopwatch) { s.goClient(s.start()) }
 
 // timeEmbedded runs r1 in the test's process. Replica.Submit needs a flag.
 func timeEmbedded(s stopwatch) {
-	c := s.create(replicasSubmit)
-	cfg, err := library.LoadConfig(c.folder(1))
+	c := newCluster(s.T, replicasSubmit)
+	cfg, err := library.LoadConfig(c.DirOf(1))
 	s.check(err)
 	replica, err := library.Open(cfg, echoApp{}, library.WithLogger(slog.New(slog.DiscardHandler)))
 	s.check(err)
 	defer replica.CloseNow()
-	c.start(2, 3, 4)
+	c.Start(2, 3, 4)
 	s.calls("update", func(payload []byte) ([]byte, error) {
 		r, err := replica.Submit(s.Context(), payload)
 		return r.Result, err
@@ -175,8 +171,8 @@ func timeEmbedded(s stopwatch) {
 
 func timeProxy(s stopwatch) {
 	c := s.start()
-	socket := filepath.Join(c.dir, "proxy.sock")
-	spawn(s.T, "prime", "proxy", "--dir", c.dir, "--socket", socket).WaitLine("ready")
+	socket := filepath.Join(c.Dir, "proxy.sock")
+	spawn(s.T, "prime", "proxy", "--dir", c.Dir, "--socket", socket).WaitLine("ready")
 	send := httpCaller(socket)
 	s.calls("update", func(payload []byte) ([]byte, error) { return send("POST", "/v1/updates", payload) })
 	s.calls("query", func(payload []byte) ([]byte, error) { return send("POST", "/v1/queries", payload) })
@@ -210,33 +206,29 @@ func httpCaller(socket string) func(method, path string, body []byte) ([]byte, e
 
 // timeSocket runs the four applications in the test's process.
 func timeSocket(s stopwatch) {
-	c := s.create("--app", "socket")
+	c := newCluster(s.T, "--app", "socket")
 	for i := 1; i <= 4; i++ {
-		go remote.Serve(s.Context(), filepath.Join(c.folder(i), "app.sock"), echoApp{}, remote.Options{})
+		go remote.Serve(s.Context(), filepath.Join(c.DirOf(i), "app.sock"), echoApp{}, remote.Options{})
 	}
-	c.start(1, 2, 3, 4)
+	c.Start(1, 2, 3, 4)
 	s.goClient(c)
 }
 
 // command runs a command that must succeed.
 func (s stopwatch) command(in string, args ...string) string {
-	r := prime(s.T, strings.NewReader(in), args...)
-	if r.code != 0 {
-		s.Fatalf("prime %s: exit %d: %s", args[0], r.code, r.err)
-	}
-	return r.out
+	return prime(s.T, strings.NewReader(in), args...).Must()
 }
 
 // timeCommand times prime submit. The baseline of a single update is the start of the program.
 func timeCommand(s stopwatch) {
 	c := s.start()
 	s.time("version", func() int { return s.times(10, "version") })
-	s.time("submit", func() int { return s.times(10, "submit", "--dir", c.dir, "x") })
+	s.time("submit", func() int { return s.times(10, "submit", "--dir", c.Dir, "x") })
 	for _, size := range speedSizes {
 		const lines = 300
 		in := strings.Repeat(strings.Repeat("x", size)+"\n", lines)
 		s.time(fmt.Sprint("lines/bytes=", size), func() int {
-			return strings.Count(s.command(in, "submit", "--dir", c.dir, "-"), "\n")
+			return strings.Count(s.command(in, "submit", "--dir", c.Dir, "-"), "\n")
 		})
 	}
 }
@@ -251,7 +243,7 @@ func (s stopwatch) times(count int, args ...string) int {
 // timeFollower times updates whose callers also wait until a follower has applied them, and the follower's queries.
 func timeFollower(s stopwatch) {
 	c := s.start()
-	cfg, err := follow.Load(filepath.Join(c.dir, "cluster.toml"), filepath.Join(c.dir, "client.key"))
+	cfg, err := follow.Load(filepath.Join(c.Dir, "cluster.toml"), c.ClientKey())
 	s.check(err)
 	cfg.Dir = s.TempDir()
 	f, err := follow.Open(s.Context(), cfg, echoApp{})
@@ -270,26 +262,26 @@ func timeFollower(s stopwatch) {
 // timeState times the commands that move a whole state. Their baseline hashes the backup and writes a durable copy.
 func timeState(s stopwatch) {
 	for _, size := range []string{"333KiB", "101MiB"} {
-		old, fresh, file := s.create(), s.create(), filepath.Join(s.TempDir(), "backup")
+		old, fresh, file := newCluster(s.T), newCluster(s.T), filepath.Join(s.TempDir(), "backup")
 		for _, c := range []*cluster{old, fresh} {
-			c.set("node.toml", "kind", `"store"`)
-			c.set("node.toml", "store_bytes", `"`+size+`"`)
+			c.Set("kind", `"store"`)
+			c.Set("store_bytes", `"`+size+`"`)
 		}
-		old.start(1, 2, 3, 4)
-		s.command("", "submit", "--dir", old.dir, "x")
+		old.Start(1, 2, 3, 4)
+		s.command("", "submit", "--dir", old.Dir, "x")
 		once := func(name string, args ...string) {
 			s.time(name+"/bytes="+size, func() int { return s.times(1, args...) })
 		}
-		once("backup", "backup", "--dir", old.dir, file)
-		once("follow", "follow", "--cluster", old.dir, "--app", "store", "--state", size, "--once")
-		old.kill(1, 2, 3, 4)
-		once("restore", "restore", "--dir", fresh.dir, "--operator-key", filepath.Join(fresh.dir, "operator.key"),
-			"--trust", old.dir, "--yes", file)
+		once("backup", "backup", "--dir", old.Dir, file)
+		once("follow", "follow", "--cluster", old.Dir, "--app", "store", "--state", size, "--once")
+		old.Kill(1, 2, 3, 4)
+		once("restore", "restore", "--dir", fresh.Dir, "--operator-key", fresh.OperatorKey(),
+			"--trust", old.Dir, "--yes", file)
 		s.time("start/bytes="+size, func() int {
-			fresh.start(1, 2, 3, 4)
-			return s.times(1, "submit", "--dir", fresh.dir, "x")
+			fresh.Start(1, 2, 3, 4)
+			return s.times(1, "submit", "--dir", fresh.Dir, "x")
 		})
-		fresh.kill(1, 2, 3, 4)
+		fresh.Kill(1, 2, 3, 4)
 		s.time("copy/bytes="+size, func() int {
 			from, err := os.Open(file)
 			s.check(err)

@@ -6,43 +6,31 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-
-	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // TestThresholdLeader: in a cluster whose proofs are threshold signatures, the leader is killed under load; the others prove with
 // their key shares how the next view begins, and go on in one stream.
 func TestThresholdLeader(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--proof", "bls")
-	must(t, "config", "check", "--dir", c.dir)
+	c := newCluster(t, "--proof", "bls")
+	must(t, "config", "check", "--dir", c.Dir)
 	c.losesLeader()
 }
 
 // TestCeremony is TestThresholdLeader in a cluster whose key shares nobody has ever had together: keygen, deal and join make them.
 func TestCeremony(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 8), run: make([]*proctest.Process, 5)}
-	all := []int{1, 2, 3, 4}
-	var files []string
-	for _, i := range all {
-		must(t, "keygen", "--dir", c.folder(i), "--id", fmt.Sprint(i), "--base-port", fmt.Sprint(c.base), "--proof", "bls")
-		files = append(files, filepath.Join(c.folder(i), fmt.Sprintf("r%d.public.toml", i)))
-	}
+	long(t)
+	c := blankCluster(t)
+	files := c.keygen(4, nil, "--proof", "bls")
 	both, clients := slices.Clone(files), c.newClient()
-	for _, i := range all {
-		must(t, append([]string{"deal", "--dir", c.folder(i)}, files...)...)
-		both = append(both, filepath.Join(c.folder(i), fmt.Sprintf("r%d.dealing.pem", i)))
+	for _, i := range c.IDs {
+		must(t, append([]string{"deal", "--dir", c.DirOf(i)}, files...)...)
+		both = append(both, filepath.Join(c.DirOf(i), fmt.Sprintf("r%d.dealing.pem", i)))
 	}
-	for _, i := range all {
-		must(t, append([]string{"join", "--dir", c.folder(i), "--preset", "local", "--proof", "bls",
+	for _, i := range c.IDs {
+		must(t, append([]string{"join", "--dir", c.DirOf(i), "--preset", "local", "--proof", "bls",
 			"--clients", clients}, both...)...)
 	}
-	copyInto(t, c.dir, c.folder(1), "cluster.toml")
+	copyInto(t, c.Dir, c.DirOf(1), "cluster.toml")
 	c.losesLeader()
 }
 
@@ -50,7 +38,7 @@ func TestCeremony(t *testing.T) {
 func (c *cluster) losesLeader() {
 	t := c.t
 	t.Helper()
-	c.start(1, 2, 3, 4)
+	c.Start(1, 2, 3, 4)
 	before := c.agree(0, 1, 2, 3, 4)
 	leader := before.Leader
 	left := slices.DeleteFunc([]int{1, 2, 3, 4}, func(i int) bool { return i == leader })
@@ -65,19 +53,16 @@ func (c *cluster) losesLeader() {
 
 // TestWrongShare: a replica with another's key share does not start, and its folder is as it was.
 func TestWrongShare(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--proof", "bls")
-	share, other := filepath.Join(c.folder(1), "share.key"), filepath.Join(c.folder(2), "share.key")
-	old := filepath.Join(c.dir, "old.key")
+	c := newCluster(t, "--proof", "bls")
+	share, other := filepath.Join(c.DirOf(1), "share.key"), filepath.Join(c.DirOf(2), "share.key")
+	old := filepath.Join(c.Dir, "old.key")
 	move(t, share, old)
-	refuse(t, 2, []string{"run", "--dir", c.folder(1)}, "share.key", "it does not exist", "prime init")
+	refuse(t, 2, []string{"run", "--dir", c.DirOf(1)}, "share.key", "it does not exist", "prime init")
 	move(t, other, share)
-	refuse(t, 2, []string{"run", "--dir", c.folder(1)}, "share.key", "wrong key share", "put the replica's own")
+	refuse(t, 2, []string{"run", "--dir", c.DirOf(1)}, "share.key", "wrong key share", "put the replica's own")
 	move(t, share, other)
 	move(t, old, share)
-	must(t, "config", "check", "--dir", c.dir)
+	must(t, "config", "check", "--dir", c.Dir)
 }
 
 func move(t *testing.T, from, to string) {

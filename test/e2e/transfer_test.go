@@ -2,42 +2,21 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
-	"regexp"
-	"strings"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 )
-
-// set gives a setting another value in a file of every replica's folder.
-func (c *cluster) set(file, name, value string) {
-	c.t.Helper()
-	line := regexp.MustCompile(`(?m)^#?` + name + ` = .*$`)
-	for i := 1; i < len(c.run); i++ {
-		path := filepath.Join(c.folder(i), file)
-		text, err := os.ReadFile(path)
-		if err != nil {
-			c.t.Fatal(err)
-		}
-		if !line.Match(text) {
-			c.t.Fatalf("no %q in\n%s", name, text)
-		}
-		if err := os.WriteFile(path, line.ReplaceAll(text, []byte(name+" = "+value)), 0o600); err != nil {
-			c.t.Fatal(err)
-		}
-	}
-}
 
 // forgetful makes a cluster whose replicas keep the history of few ordinals and make checkpoints often.
 func forgetful(t *testing.T, mode, application string, flags ...string) *cluster {
 	t.Helper()
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), append(flags, "--storage", mode)...)
-	c.set("cluster.toml", "ordinal_window", "16")
-	c.set("cluster.toml", "history", "16")
-	c.set("cluster.toml", "checkpoint_ordinals", "32")
-	c.set("node.toml", "kind", fmt.Sprintf("%q", application))
+	c := newCluster(t, append(flags, "--storage", mode)...)
+	c.Set("ordinal_window", "16")
+	c.Set("history", "16")
+	c.Set("checkpoint_ordinals", "32")
+	c.Set("kind", fmt.Sprintf("%q", application))
 	return c
 }
 
@@ -81,26 +60,23 @@ func (c *cluster) back(id int, others ...int) {
 // TestAwayUntilHistoryIsGone: a replica is away until the others no longer hold what it missed. It comes back by itself: it takes over a
 // checkpoint, and `delivered` and `stream_digest` go on as at those who never were away. Killed and started again, it still has them.
 func TestAwayUntilHistoryIsGone(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	for _, application := range []string{"digest", "store"} {
 		t.Run(application, func(t *testing.T) {
 			c := forgetful(t, "durable", application)
-			c.start(1, 2, 3, 4)
+			c.Start(1, 2, 3, 4)
 			c.proceed(10, 1, 4)
 			c.agree(1, 1, 2, 3, 4)
-			c.kill(4)
+			c.Kill(4)
 			c.proceed(250, 1, 2, 3)
-			c.start(4)
+			c.Start(4)
 			c.back(4, 1, 2, 3)
 			if s := c.status(4); s.Checkpoints.Restored == 0 {
 				t.Errorf("nothing was transferred: %+v", s)
 			}
 			c.submitAt(4, "back")
-			c.kill(4)
+			c.Kill(4)
 			c.proceed(5, 1, 2, 3)
-			c.start(4)
+			c.Start(4)
 			c.back(4, 1, 2, 3)
 			c.submitAt(4, "back again")
 			c.agree(1, 1, 2, 3, 4)
@@ -110,38 +86,41 @@ func TestAwayUntilHistoryIsGone(t *testing.T) {
 
 // TestLateStart: an ephemeral replica whose first start comes when the others no longer hold the beginning takes part, too.
 func TestLateStart(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	c := forgetful(t, "ephemeral", "digest", replicasSubmit)
-	c.start(1, 2, 3)
+	c.Start(1, 2, 3)
 	c.proceed(200, 1, 2, 3)
-	c.start(4)
+	c.Start(4)
 	c.back(4, 1, 2, 3)
-	must(t, "submit", "--dir", c.folder(4), "here")
+	must(t, "submit", "--dir", c.DirOf(4), "here")
 	c.agree(1, 1, 2, 3, 4)
 }
 
 // TestSocketApplicationComesLate: the same where the applications are processes of their own: the late one is given the state of the
 // others, and goes on counting where they are.
 func TestSocketApplicationComesLate(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	c := forgetful(t, "ephemeral", "socket", replicasSubmit)
-	c.start(1, 2, 3)
-	application := func(i int) {
-		spawn(t, "app-socket", filepath.Join(c.folder(i), "app.sock"), filepath.Join(c.folder(i), "words.json"))
-	}
+	c.Start(1, 2, 3)
 	for i := 1; i <= 3; i++ {
-		application(i)
+		c.startCounter(i)
 	}
-	must(t, "submit", "--dir", c.folder(1), "word")
+	must(t, "submit", "--dir", c.DirOf(1), "word")
 	c.proceed(150, 1, 2, 3)
-	c.start(4)
-	application(4)
+	c.Start(4)
+	c.startCounter(4)
 	c.back(4, 1, 2, 3)
-	if out := must(t, "submit", "--dir", c.folder(4), "--json", "word"); !strings.Contains(out, `"result":"Mg=="`) { // 2 in base64
-		t.Errorf("%s: want the result 2", out)
+	c.countWord(4, "2")
+}
+
+// startCounter starts examples/app-socket, which counts words, at a replica's socket.
+func (c *cluster) startCounter(id int) {
+	spawn(c.t, "app-socket", filepath.Join(c.DirOf(id), "app.sock"), filepath.Join(c.DirOf(id), "words.json"))
+}
+
+// countWord submits a word at a replica, and checks the count that its application returns.
+func (c *cluster) countWord(id int, want string) {
+	c.t.Helper()
+	out := must(c.t, "submit", "--dir", c.DirOf(id), "--json", "word")
+	if got := proctest.Decode[struct{ Result []byte }](c.t, out).Result; string(got) != want {
+		c.t.Fatalf("%s, want the result %s", out, want)
 	}
 }

@@ -16,27 +16,22 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/app/remote"
+	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 )
-
-func (c *cluster) change(edit string) result {
-	return prime(c.t, nil, "change", "--dir", c.dir, "--operator-key", filepath.Join(c.dir, "operator.key"), "--yes", edit)
-}
 
 // refusedUntil checks that a change is refused with a reason while updates complete, and succeeds after a remedy.
 func (c *cluster) refusedUntil(edit, reason string, remedy func()) {
 	c.t.Helper()
 	epoch := c.status(1).Epoch
-	r := c.change(edit)
-	if r.code != 1 || !strings.Contains(r.err, reason) || !strings.Contains(r.err, "nothing has changed") {
-		c.t.Fatalf("exit %d, want a refusal with %q\n%s%s", r.code, reason, r.out, r.err)
+	r := c.Change(c.Dir, edit)
+	if r.Code != 1 || !strings.Contains(r.Err, reason) || !strings.Contains(r.Err, "nothing has changed") {
+		c.t.Fatalf("exit %d, want a refusal with %q\n%s%s", r.Code, reason, r.Out, r.Err)
 	}
-	must(c.t, "submit", "--dir", c.dir, "refused")
+	must(c.t, "submit", "--dir", c.Dir, "refused")
 	remedy()
-	if r := c.change(edit); r.code != 0 {
-		c.t.Fatalf("after the remedy: exit %d\n%s%s", r.code, r.out, r.err)
-	}
-	must(c.t, "submit", "--dir", c.dir, "changed")
+	c.Change(c.Dir, edit).Must()
+	must(c.t, "submit", "--dir", c.Dir, "changed")
 	if now := c.status(1).Epoch; now != epoch+1 {
 		c.t.Errorf("epoch %d follows epoch %d", now, epoch)
 	}
@@ -64,17 +59,14 @@ func (stateless) Restore(from io.Reader) error {
 }
 
 func TestChangeIsRefusedForSnapshotsAndAddresses(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
-	c.set("node.toml", "kind", `"socket"`)
-	c.start(1, 2, 3, 4)
+	c := newCluster(t)
+	c.Set("kind", `"socket"`)
+	c.Start(1, 2, 3, 4)
 	a := stateless{func(r app.Record) []byte { return r.Payload }, new(atomic.Bool)}
 	attach := func(i int) {
 		ctx, cancel := context.WithCancel(t.Context())
 		t.Cleanup(cancel)
-		go func() { _ = remote.Serve(ctx, filepath.Join(c.folder(i), "app.sock"), a, remote.Options{}) }()
+		go func() { _ = remote.Serve(ctx, filepath.Join(c.DirOf(i), "app.sock"), a, remote.Options{}) }()
 	}
 	for i := 1; i <= 3; i++ {
 		attach(i)
@@ -88,7 +80,7 @@ func TestChangeIsRefusedForSnapshotsAndAddresses(t *testing.T) {
 	a.broken.Store(true)
 	c.refusedUntil("limits.sessions=30000", "unsupported value: NaN", func() { a.broken.Store(false) })
 
-	at := fmt.Sprint("127.0.0.1:", freePorts(t, 1))
+	at := fmt.Sprint("127.0.0.1:", proctest.Ports(t, 1))
 	other, err := net.Listen("tcp", at)
 	if err != nil {
 		t.Fatal(err)
@@ -99,19 +91,17 @@ func TestChangeIsRefusedForSnapshotsAndAddresses(t *testing.T) {
 
 // The checkpoints are on a file system of their own, whose size the data directory does not show.
 func TestChangeIsRefusedWithoutSpace(t *testing.T) {
-	if needRoot(t); testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
-	c.set("node.toml", "kind", `"store"`)
-	c.set("node.toml", "store_bytes", `"12MiB"`)
-	dir := filepath.Join(c.folder(2), "checkpoints")
+	needRoot(t)
+	c := newCluster(t)
+	c.Set("kind", `"store"`)
+	c.Set("store_bytes", `"12MiB"`)
+	dir := filepath.Join(c.DirOf(2), "checkpoints")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	mount(t, "tmpfs", dir, "tmpfs", 0, "size=20m") // for one checkpoint, and the change needs a second
-	c.start(1, 2, 3, 4)
-	must(t, "submit", "--dir", c.dir, "first")
+	c.Start(1, 2, 3, 4)
+	must(t, "submit", "--dir", c.Dir, "first")
 	c.refusedUntil("limits.sessions=20000", "r2 did not vote for the change: cannot write a checkpoint", func() {
 		mount(t, "tmpfs", dir, "tmpfs", unix.MS_REMOUNT, "size=64m")
 	})

@@ -52,12 +52,9 @@ func readUntil(t *testing.T, lines *bufio.Scanner, text string) {
 }
 
 func runningCluster(t *testing.T) *cluster {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	t.Parallel()
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
-	c.start(1, 2, 3, 4)
+	c := newCluster(t)
+	c.Start(1, 2, 3, 4)
 	return c
 }
 
@@ -68,17 +65,17 @@ func TestBlockedLogStopsNoCommand(t *testing.T) {
 	fill(t, full)
 
 	stream, out := newPipe(t)
-	follower := background(t, out, full, "follow", "--log-level=debug", "--cluster", filepath.Join(c.dir, "cluster.toml"),
-		"--key", filepath.Join(c.dir, "client.key"))
-	must(t, "submit", "--dir", c.dir, "an update")
+	follower := background(t, out, full, "follow", "--log-level=debug",
+		"--cluster", filepath.Join(c.Dir, "cluster.toml"), "--key", c.ClientKey())
+	must(t, "submit", "--dir", c.Dir, "an update")
 	readUntil(t, bufio.NewScanner(stream), "an update")
 	_ = follower.Process.Signal(syscall.SIGTERM)
 	if err := follower.Wait(); err != nil {
 		t.Errorf("prime follow: %v", err)
 	}
 
-	done := filepath.Join(c.dir, "done")
-	scheduler := background(t, full, full, "rejuvenate", "--dir", c.dir, "--once", "--command",
+	done := filepath.Join(c.Dir, "done")
+	scheduler := background(t, full, full, "rejuvenate", "--dir", c.Dir, "--once", "--command",
 		`head -c 2000000 /dev/zero && touch "$PRIME_DIR/../done"; exit 7`)
 	if err := scheduler.Wait(); scheduler.ProcessState.ExitCode() != 1 {
 		t.Errorf("prime rejuvenate: %v", err)
@@ -95,7 +92,7 @@ func TestCommandOutlivesTheScheduler(t *testing.T) {
 	for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
 		log, w := newPipe(t)
 		lines := bufio.NewScanner(log)
-		scheduler := background(t, w, w, "rejuvenate", "--dir", c.dir, "--once", "--timeout", "2m", "--command",
+		scheduler := background(t, w, w, "rejuvenate", "--dir", c.Dir, "--once", "--timeout", "2m", "--command",
 			`echo begun; read -r word <"$PRIME_DIR/../resume"; echo "$word"`)
 		readUntil(t, lines, "begun")
 		ended := make(chan error, 1)
@@ -115,7 +112,7 @@ func TestCommandInheritsSessionAndDescriptors(t *testing.T) {
 	c := runningCluster(t)
 	const command = `cut -d ' ' -f 6 /proc/$$/stat >&3; readlink /proc/$$/fd/0 >&9; ` +
 		`[ "$(cut -d ' ' -f 5 /proc/$$/stat)" = $$ ] && echo leader >&4; exit 7`
-	c.sh(shell.Command(program(t, "prime"), "rejuvenate", "--dir", c.dir, "--once", "--command", command) +
+	c.sh(shell.Command(program(t, "prime"), "rejuvenate", "--dir", c.Dir, "--once", "--command", command) +
 		` 3>session 4>group 9>input || true`)
 	c.sh(`cut -d ' ' -f 6 /proc/$$/stat | cmp - session && grep -x leader group && grep -x /dev/null input`)
 }
@@ -125,7 +122,7 @@ func TestCommandMayLeaveADaemon(t *testing.T) {
 	c := runningCluster(t)
 	c.sh("mkfifo resume")
 	log, w := newPipe(t)
-	scheduler := background(t, w, w, "rejuvenate", "--dir", c.dir, "--once", "--command",
+	scheduler := background(t, w, w, "rejuvenate", "--dir", c.Dir, "--once", "--command",
 		`timeout 120 cat "$PRIME_DIR/../resume" & exit 7`)
 	_, _ = scheduler.Wait(), w.Close()
 	c.sh("timeout 60 sh -c 'echo still running >resume'")

@@ -2,49 +2,43 @@ package e2e
 
 import (
 	"debug/buildinfo"
-	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/primebft/prime/internal/lab/proctest"
 )
+
+// variant has the fields that prime variant and prime version print.
+type variant struct {
+	Seed      int
+	Revision  string
+	Modified  bool
+	Functions int
+	SamePlace int `json:"same_place"`
+}
 
 // TestVariant: a variant is Prime with another layout. It knows its seed and tells it to its owner.
 func TestVariant(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	long(t)
 	t.Parallel()
 	const seed = 5000600070
 	out := filepath.Join(t.TempDir(), "variant")
 	usual := program(t, "prime")
 	r := prime(t, nil, "variant", "--source", filepath.Join("..", ".."), "--out", out, "--seed", strconv.Itoa(seed),
 		"--compare", usual, "--json")
-	var made, told struct {
-		Seed      int
-		Revision  string
-		Modified  bool
-		Functions int
-		SamePlace int `json:"same_place"`
-	}
-	if err := json.Unmarshal([]byte(r.out), &made); err != nil || r.code != 0 {
-		t.Fatalf("exit %d: %v\n%s%s", r.code, err, r.out, r.err)
-	}
+	made := proctest.Decode[variant](t, r.Must())
 	if made.Seed != seed || made.Functions < 10_000 || made.SamePlace*50 > made.Functions {
 		t.Errorf("%+v", made)
 	}
-	if !strings.Contains(r.err, "building the variant") {
-		t.Errorf("it does not say what it does: %s", r.err)
+	if !strings.Contains(r.Err, "building the variant") {
+		t.Errorf("it does not say what it does: %s", r.Err)
 	}
-	text, err := exec.CommandContext(t.Context(), out, "version", "--json").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := json.Unmarshal(text, &told); err != nil {
-		t.Fatal(err)
-	}
+	text := proctest.Run(t, exec.Command(out, "version", "--json")).Must()
+	told := proctest.Decode[variant](t, text)
 	if told.Seed != seed || told.Revision != made.Revision || told.Modified != made.Modified {
 		t.Errorf("the report says %+v, and the variant %s", made, text)
 	}
@@ -63,18 +57,12 @@ func TestVariant(t *testing.T) {
 
 // TestClassicVariant: a variant of prime-classic has another layout than the plain build, and shows its seed.
 func TestClassicVariant(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	long(t)
 	t.Parallel()
 	out := filepath.Join(t.TempDir(), "prime")
 	r := prime(t, nil, "variant", "--classic", "--source", filepath.Join("..", ".."), "--out", out, "--seed=77", "--json")
-	var made struct {
-		Functions int
-		SamePlace int `json:"same_place"`
-	}
-	if err := json.Unmarshal([]byte(r.out), &made); err != nil || r.code != 0 || made.SamePlace*50 >= made.Functions {
-		t.Fatalf("exit %d: %v\n%s%s", r.code, err, r.out, r.err)
+	if made := proctest.Decode[variant](t, r.Must()); made.SamePlace*50 >= made.Functions {
+		t.Fatal(r)
 	}
 	text, err := exec.CommandContext(t.Context(), out, "--version").Output()
 	if err != nil || !strings.HasPrefix(string(text), "prime-classic ") || !strings.Contains(string(text), "seed 77\n") {

@@ -13,9 +13,7 @@ import (
 
 // No package of Prime computes large tables at the start of every command.
 func TestStartAllocatesLittle(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	long(t)
 	cmd := command(t, "version")
 	cmd.Env = append(cmd.Environ(), "GODEBUG=inittrace=1")
 	out, err := cmd.CombinedOutput()
@@ -32,16 +30,13 @@ func TestStartAllocatesLittle(t *testing.T) {
 
 // The proxy has little live data, but must not collect garbage after every few requests.
 func TestProxyCollectsRarely(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--f", "0")
-	c.start(1)
-	socket := filepath.Join(c.dir, "proxy.sock")
-	cmd := command(t, "proxy", "--dir", c.dir, "--socket", socket)
+	c := newCluster(t, "--f", "0")
+	c.Start(1)
+	socket := filepath.Join(c.Dir, "proxy.sock")
+	cmd := command(t, "proxy", "--dir", c.Dir, "--socket", socket)
 	cmd.Env = append(cmd.Environ(), "GODEBUG=gctrace=1", "GOGC=", "GOMEMLIMIT=off")
 	proxy := proctest.Start(t, cmd)
-	proxy.WaitOutput("ready", func(text string) bool { return strings.Contains(text, "ready\n") })
+	proxy.WaitText("ready\n")
 	send, payload := httpCaller(socket), bytes.Repeat([]byte("x"), 60_000)
 	for range 300 {
 		if answer, err := send("POST", "/v1/queries", payload); err != nil || !bytes.Equal(answer, payload) {

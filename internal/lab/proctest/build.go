@@ -2,11 +2,11 @@
 //
 //	func TestMain(m *testing.M) { os.Exit(proctest.Main(m)) }
 //
-//	prime := proctest.Build(t, proctest.Prime)
-//	for _, dir := range dirs {
-//		replicas = append(replicas, proctest.Start(t, exec.Command(prime, "run", "--dir", dir)))
-//	}
-//	proctest.WaitReady(replicas...)
+//	c := proctest.NewCluster(t, proctest.Build(t, proctest.Prime))
+//	c.Init()
+//	c.Start(c.IDs...)
+//	c.Kill(1)
+//	c.Run("submit", "--dir", c.Dir, "hello").Must()
 package proctest
 
 import (

@@ -12,9 +12,11 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/lab/procs"
-	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sys/chans"
 )
+
+// Timeout is the default limit of a command or a wait. It ends a failed test, and does not measure speed.
+const Timeout = 5 * time.Minute
 
 // loggedLines is the number of a process's last lines that a failed test logs.
 const loggedLines = 60
@@ -24,7 +26,7 @@ const loggedLines = 60
 type Process struct {
 	*procs.Process
 	Stdin   io.WriteCloser // a pipe to the process; nil if the command had its own standard input
-	Timeout time.Duration  // of each wait; initially wait.Timeout
+	Timeout time.Duration  // of each wait; initially [Timeout]
 
 	t      testing.TB
 	output output
@@ -43,7 +45,7 @@ func Start(t testing.TB, cmd *exec.Cmd) *Process {
 
 // TryStart is [Start] for other goroutines than the test's, and for commands that the system may refuse.
 func TryStart(t testing.TB, cmd *exec.Cmd) (p *Process, err error) {
-	p = &Process{Timeout: wait.Timeout, t: t}
+	p = &Process{Timeout: Timeout, t: t}
 	p.output.grown = make(chan struct{}, 1)
 	if cmd.Stdout == nil {
 		cmd.Stdout = &p.output
@@ -111,6 +113,12 @@ func (p *Process) WaitOutput(what string, ok func(output string) bool) {
 			cause = "timed out after " + p.Timeout.String()
 		}
 	}
+}
+
+// WaitText waits until the output contains a text.
+func (p *Process) WaitText(text string) {
+	p.t.Helper()
+	p.WaitOutput(text, func(output string) bool { return strings.Contains(output, text) })
 }
 
 // WaitLines is [Process.WaitOutput] for complete lines. It returns the lines that ok accepted.
