@@ -20,7 +20,6 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/internal/sys/ports"
 	"github.com/primebft/prime/service"
 )
 
@@ -81,10 +80,7 @@ func command(args ...string) *exec.Cmd {
 // create returns the directory of one of four replicas, which will lack a quorum, and a free address.
 func create(t *testing.T) (dir, address string) {
 	t.Helper()
-	base, err := ports.Reserve(9)
-	if err != nil {
-		t.Fatal(err)
-	}
+	base := proctest.Ports(t, 9)
 	replicas, err := config.Layout(group.MustNew(1, 0), base, nil, "")
 	if err != nil {
 		t.Fatal(err)

@@ -14,7 +14,6 @@ import (
 	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/rpc/control"
-	"github.com/primebft/prime/internal/sys/ports"
 )
 
 func TestMain(m *testing.M) { os.Exit(proctest.Main(m)) }
@@ -30,10 +29,7 @@ func newInstallation(t *testing.T) installation {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	base, err := ports.Reserve(3 * 4)
-	if err != nil {
-		t.Fatal(err)
-	}
+	base := proctest.Ports(t, 3*4)
 	in := installation{t, proctest.Build(t, proctest.Program{Package: "."}), t.TempDir(), base + 7}
 	var addresses strings.Builder
 	for i := range 4 {

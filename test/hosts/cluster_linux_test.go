@@ -34,27 +34,35 @@ const (
 
 // cluster is a replica on every machine, and with an overlay a node at every site.
 type cluster struct {
+	*proctest.Cluster
+
 	t       *testing.T
-	dir     string // with the folder c for the replicas, and net for the nodes
 	clients []*control.Client
 	homes   []*client.Client // the listed clients, by home replica
 	running []*proctest.Process
+}
+
+// newCluster returns a cluster whose files do not exist yet.
+func newCluster(t *testing.T) *cluster {
+	dir := filepath.Join(t.TempDir(), "c")
+	c := &cluster{Cluster: proctest.ClusterIn(t, proctest.Build(t, proctest.Prime), dir), t: t}
+	t.Cleanup(c.stop)
+	return c
 }
 
 // start starts a cluster, as the manual says for replicas at several sites, and waits until it executes
 // updates.
 func (n *internet) start(t *testing.T, l links, edits ...func(*cluster)) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: t.TempDir()}
-	t.Cleanup(c.stop)
+	c := newCluster(t)
 	var addresses strings.Builder
 	for i, m := range machines {
 		fmt.Fprintln(&addresses, i+1, m.address)
 	}
 	c.write("hosts", addresses.String())
-	c.prime(append([]string{"init", "--dir", c.file("c"), "--preset", "wan", "--hosts", c.file("hosts")}, n.flags...)...)
+	c.Run(append([]string{"init", "--dir", c.Dir, "--preset", "wan", "--hosts", c.file("hosts")}, n.flags...)...).Must()
 	if l == overTLS {
-		c.set("[network]", "datagrams = \"off\"\n")
+		c.Set("datagrams", `"off"`)
 	} else if l != direct {
 		c.addOverlay(n, l)
 	}
@@ -62,7 +70,7 @@ func (n *internet) start(t *testing.T, l links, edits ...func(*cluster)) *cluste
 		edit(c)
 	}
 	for i, h := range n.hosts {
-		c.run(h, "run", "--dir", c.replica(i+1))
+		c.run(h, "run", "--dir", c.DirOf(i+1))
 	}
 	proctest.WaitReady(c.running...)
 	for i := range machines {
@@ -92,35 +100,20 @@ func (c *cluster) addOverlay(n *internet, l links) {
 			m.site, strings.Join(replicas, ", "), m.address)
 	}
 	c.write("plan.toml", plan)
-	c.prime("topology", "make", "--dir", c.file("net"), "--cluster", c.file("c"), c.file("plan.toml"))
+	c.Run("topology", "make", "--dir", c.file("net"), "--cluster", c.Dir, c.file("plan.toml")).Must()
 	for i, h := range nodes {
 		c.run(h, "overlay", "--dir", c.file("net", fmt.Sprintf("n%d", i+1)))
 	}
-	uses := "overlay = \"../../net/topology.toml\"\n"
+	c.Set("overlay", `"../../net/topology.toml"`)
 	if l == overlay {
-		uses += "direct = false\n"
-	}
-	c.set("[network]", uses)
-}
-
-// set adds lines to a section of every replica's settings.
-func (c *cluster) set(section, lines string) {
-	c.t.Helper()
-	for i := range machines {
-		settings := filepath.Join("c", fmt.Sprintf("r%d", i+1), "node.toml")
-		text, err := os.ReadFile(c.file(settings))
-		if err != nil {
-			c.t.Fatal(err)
-		}
-		c.write(settings, strings.Replace(string(text), section+"\n", section+"\n"+lines, 1))
+		c.Set("direct", "false")
 	}
 }
 
+// file returns a path beside the cluster directory.
 func (c *cluster) file(names ...string) string {
-	return filepath.Join(append([]string{c.dir}, names...)...)
+	return filepath.Join(append([]string{filepath.Dir(c.Dir)}, names...)...)
 }
-
-func (c *cluster) replica(id int) string { return c.file("c", fmt.Sprintf("r%d", id)) }
 
 func (c *cluster) write(name, text string) {
 	c.t.Helper()
@@ -129,18 +122,10 @@ func (c *cluster) write(name, text string) {
 	}
 }
 
-// prime runs a command that has to succeed.
-func (c *cluster) prime(args ...string) {
-	c.t.Helper()
-	if out, err := exec.Command(proctest.Build(c.t, proctest.Prime), args...).CombinedOutput(); err != nil {
-		c.t.Fatalf("prime %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
-}
-
 // run runs a command on a machine until the cluster is stopped.
 func (c *cluster) run(h *host, args ...string) {
 	c.t.Helper()
-	cmd := exec.Command(proctest.Build(c.t, proctest.Prime), args...)
+	cmd := exec.Command(c.Program, args...)
 	var p *proctest.Process
 	if err := h.in(func() (err error) {
 		p, err = proctest.TryStart(c.t, cmd)
@@ -170,7 +155,7 @@ func (c *cluster) connect(id int) *control.Client {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	client, err := control.Dial(ctx, c.replica(id))
+	client, err := control.Dial(ctx, c.DirOf(id))
 	if err != nil {
 		c.t.Fatalf("r%d does not answer: %v", id, err)
 	}
@@ -180,7 +165,7 @@ func (c *cluster) connect(id int) *control.Client {
 // dial returns a listed client that waits for its home replica instead of failing over.
 func (c *cluster) dial(home int) *client.Client {
 	c.t.Helper()
-	cfg, err := client.Load(c.file("c", config.ClusterFile), c.file("c", config.ClientKeyFile))
+	cfg, err := client.Load(filepath.Join(c.Dir, config.ClusterFile), c.ClientKey())
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -221,7 +206,7 @@ func (c *cluster) executed(id int, u update) {
 		if err != nil {
 			c.t.Fatalf("an update at r%d: %v", id, err)
 		}
-		origin, err := testcluster.OriginOf(ctx, c.replica(id), result)
+		origin, err := testcluster.OriginOf(ctx, c.DirOf(id), result)
 		if err != nil {
 			c.t.Fatalf("r%d has not introduced and executed an update: %v", id, err)
 		}

@@ -14,7 +14,7 @@ func TestDirectLinksAreCut(t *testing.T) {
 	}
 	n := connect(t)
 	// A slow start of r1 must not make r2 the leader, whose proposals r3 would pass on.
-	c := n.start(t, direct, func(c *cluster) { c.set("[suspect]", "floor = \"10s\"\n") })
+	c := n.start(t, direct, func(c *cluster) { c.Set("floor", `"10s"`) })
 	n.ab.become(t, conduct{link: wan.Link{Down: true}})
 	cut := c.send(2, 6)
 	for range 5 {

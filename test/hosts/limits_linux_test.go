@@ -7,13 +7,11 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/rpc/control"
 )
@@ -29,9 +27,8 @@ func alone(t *testing.T) (*cluster, *host) {
 	if lacking != "" {
 		t.Skip(lacking)
 	}
-	c, h := &cluster{t: t, dir: t.TempDir()}, newHost(t, "alone")
-	t.Cleanup(c.stop)
-	c.prime("init", "--dir", c.file("c"))
+	c, h := newCluster(t), newHost(t, "alone")
+	c.Run("init", "--dir", c.Dir).Must()
 	return c, h
 }
 
@@ -80,7 +77,7 @@ func TestMemoryLimitFromCgroup(t *testing.T) {
 	}
 	for setting, want := range map[string]string{"": "4.5e+08", "700000000": "7e+08", "off": "9.223372036854776e+18"} {
 		t.Setenv("GOMEMLIMIT", setting)
-		c.run(h, "run", "--dir", c.replica(1), "--admin", adminAddress)
+		c.run(h, "run", "--dir", c.DirOf(1), "--admin", adminAddress)
 		h.exports(t, "go_gc_gomemlimit_bytes "+want, "prime_memory_limit_bytes 5e+08")
 		c.stop()
 	}
@@ -89,21 +86,20 @@ func TestMemoryLimitFromCgroup(t *testing.T) {
 // TestConnectionLimitsAreVisible checks the default limits in the metrics, and then fills the control socket.
 func TestConnectionLimitsAreVisible(t *testing.T) {
 	c, h := alone(t)
-	c.run(h, "run", "--dir", c.replica(1), "--admin", adminAddress)
+	c.run(h, "run", "--dir", c.DirOf(1), "--admin", adminAddress)
 	h.exports(t, `prime_connections{kind="clients"} 0`, `prime_connections_limit{kind="readers"} 128`,
 		`prime_connections_limit{kind="operators"} 64`, `prime_connections_limit{kind="peer-lookups"} 64`,
 		`prime_connections_limit{kind="admin"} 32`, `prime_connections_limit{kind="control"} 64`)
 	for range control.MaxClients {
 		c.clients = append(c.clients, c.connect(1))
 	}
-	if _, err := control.Dial(t.Context(), c.replica(1)); err == nil {
+	if _, err := control.Dial(t.Context(), c.DirOf(1)); err == nil {
 		t.Fatal("a connection beyond the limit was accepted")
 	}
 	h.exports(t, `prime_connections{kind="control"} 64`, `prime_connections_refused_total{kind="control"} 1`)
 	_ = c.clients[0].Close()
 	h.exports(t, `prime_connections{kind="control"} 63`)
-	out, err := exec.Command(proctest.Build(t, proctest.Prime), "status", "--dir", c.replica(1)).CombinedOutput()
-	if !strings.Contains(string(out), "control: 64 of 64, 1 refused") {
-		t.Errorf("prime status: %v\n%s", err, out)
+	if r := c.Run("status", "--dir", c.DirOf(1)); !strings.Contains(r.Out, "control: 64 of 64, 1 refused") {
+		t.Error(r)
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 var root = filepath.Join("..", "..")
@@ -107,9 +109,7 @@ func runGo(t *testing.T, dir string, args ...string) {
 	t.Helper()
 	c := exec.Command("go", args...)
 	c.Dir, c.Env = dir, goEnv()
-	if out, err := c.CombinedOutput(); err != nil {
-		t.Fatalf("go %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
+	proctest.Run(t, c).Must()
 }
 
 // missingLine returns the first line of want that got lacks, or "" if got has all of them in order.

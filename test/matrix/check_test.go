@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -157,7 +156,7 @@ func (c *testCluster) submitRemotely() {
 // dial connects a client with the key that prime init has created.
 func (c *testCluster) dial(home *replica) *client.Client {
 	c.t.Helper()
-	key, err := config.ReadKey(filepath.Join(c.dir, config.ClientKeyFile))
+	key, err := config.ReadKey(c.ClientKey())
 	must(c.t, err)
 	cfg := client.FromCluster(c.currentConfig(), key)
 	cfg.Home, cfg.BackoffMax = home.id, 100*time.Millisecond // Via needs a connection to a replica that has restarted

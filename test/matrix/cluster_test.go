@@ -15,7 +15,6 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/proctest"
-	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // checkpointOrdinals is the distance between checkpoints.
@@ -36,8 +35,9 @@ func (r *replica) String() string { return fmt.Sprintf("r%d (%v)", r.id, r.setup
 
 // testCluster is a cluster of processes, and everything that its replicas, applications and clients have reported.
 type testCluster struct {
+	*proctest.Cluster
+
 	t        *testing.T
-	dir      string
 	replicas []*replica
 	nodes    []*proctest.Process // of the overlay network
 	client   *client.Client      // nil if the replicas submit
@@ -52,27 +52,24 @@ func newCluster(t *testing.T, setups ...setup) *testCluster {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := &testCluster{t: t, dir: filepath.Join(t.TempDir(), "c"), epoch: 1, seen: newObservations()}
+	c := &testCluster{Cluster: proctest.NewCluster(t, program(t, "prime")), t: t, epoch: 1, seen: newObservations()}
 	program(t, "member") // build it before any process runs
-	base, err := ports.Reserve(2 * len(setups))
-	must(t, err)
-	args := []string{"init", "--dir", c.dir, "--k", fmt.Sprint((len(setups) - 4) / 2), "--base-port", fmt.Sprint(base)}
+	flags := []string{"--k", fmt.Sprint((len(setups) - 4) / 2)}
 	replicasSubmit := layout(setups).replicasSubmit()
 	if replicasSubmit {
-		args = append(args, "--replicas-submit")
+		flags = append(flags, "--replicas-submit")
 	}
-	must(t, tryPrime(t, args...))
+	c.Init(flags...)
 	c.began = time.Now()
-	shared := c.config()
-	shared.Limits.CheckpointOrdinals = checkpointOrdinals
-	must(t, os.WriteFile(filepath.Join(c.dir, config.ClusterFile), shared.Encode(), 0o644))
+	c.Set("checkpoint_ordinals", fmt.Sprint(checkpointOrdinals))
+	c.SetIn(c.Dir, "checkpoint_ordinals", fmt.Sprint(checkpointOrdinals))
 	for i, s := range setups {
-		r := &replica{setup: s, id: i + 1, dir: filepath.Join(c.dir, fmt.Sprint("r", i+1))}
-		must(t, os.WriteFile(filepath.Join(r.dir, config.ClusterFile), shared.Encode(), 0o644))
-		c.replicas = append(c.replicas, r)
+		c.replicas = append(c.replicas, &replica{setup: s, id: i + 1, dir: c.DirOf(i + 1)})
 	}
 	if slices.ContainsFunc(setups, setup.usesOverlay) {
-		c.startOverlay()
+		half := len(c.IDs) / 2
+		c.CreateOverlay(c.IDs[:half], c.IDs[half:])
+		c.startNodes()
 	}
 	c.start(c.replicas...)
 	if !replicasSubmit {
@@ -82,40 +79,12 @@ func newCluster(t *testing.T, setups ...setup) *testCluster {
 	return c
 }
 
-// config is the operator's copy of cluster.toml.
-func (c *testCluster) config() config.Cluster {
-	c.t.Helper()
-	shared, err := config.LoadCluster(filepath.Join(c.dir, config.ClusterFile))
-	must(c.t, err)
-	return shared
-}
-
-// startOverlay starts an overlay network of two sites with one node each.
-func (c *testCluster) startOverlay() {
-	c.t.Helper()
-	const attachOffset = 100 // replicas attach so many ports above a node's address
-	base, err := ports.Reserve(attachOffset + 2)
-	must(c.t, err)
-	plan, half := "least_weight = \"1ms\"\n", len(c.replicas)/2
-	for i, site := range [][]*replica{c.replicas[:half], c.replicas[half:]} {
-		plan += fmt.Sprintf("[[site]]\nname = \"site-%d\"\nhosts = [\"127.0.0.1:%d\"]\nreplicas = [", i+1, base+i)
-		for _, r := range site {
-			plan += fmt.Sprint(r.id, ",")
-		}
-		plan += "]\n"
-	}
-	file, network := filepath.Join(c.dir, "plan.toml"), filepath.Join(c.dir, "net")
-	must(c.t, os.WriteFile(file, []byte(plan), 0o644))
-	must(c.t, tryPrime(c.t, "topology", "make", "--dir", network, "--cluster", c.dir, file))
-	c.startNodes()
-}
-
 // startNodes starts the nodes of the overlay network, and waits until they are ready.
 func (c *testCluster) startNodes() {
 	c.t.Helper()
 	c.nodes = nil
 	for _, name := range []string{"n1", "n2"} {
-		dir := filepath.Join(c.dir, "net", name)
+		dir := filepath.Join(c.Dir, "net", name)
 		c.nodes = append(c.nodes, c.launch(name, program(c.t, "prime"), "overlay", "--dir", dir))
 	}
 	proctest.WaitReady(c.nodes...)
@@ -128,9 +97,7 @@ func (c *testCluster) launch(name string, command ...string) *proctest.Process {
 	// With a dozen processes on a few cores, more threads only cost time.
 	cmd.Env = append(cmd.Environ(), "GOMAXPROCS=1")
 	cmd.Stdout = &lineWriter{each: func(line []byte) { c.seen.addPrinted(name, line) }}
-	p := proctest.Start(c.t, cmd)
-	p.Timeout = patience
-	return p
+	return proctest.Start(c.t, cmd)
 }
 
 // lineWriter calls a function with each complete line.

@@ -10,9 +10,7 @@ package matrix
 
 import (
 	"context"
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -43,16 +41,6 @@ func within(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)
 	return ctx
-}
-
-// tryPrime runs a command of prime to its end. The error includes the command's output.
-func tryPrime(t *testing.T, args ...string) error {
-	t.Helper()
-	path := program(t, "prime")
-	if text, err := exec.CommandContext(within(t), path, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("prime %s: %w\n%s", args[0], err, text)
-	}
-	return nil
 }
 
 func must(t *testing.T, err error) {

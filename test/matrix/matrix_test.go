@@ -3,7 +3,6 @@ package matrix
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -72,14 +71,13 @@ func (c *testCluster) submitReserved() {
 // refusals: prime change reports unreachable replicas before it asks the others for their votes.
 func (c *testCluster) reconfigure(setting string) {
 	c.t.Helper()
-	args := []string{"change", "--dir", c.dir, "--operator-key", filepath.Join(c.dir, "operator.key"), "--yes",
-		setting}
+	args := []string{setting}
 	for _, port := range []value{noPort, withPort} {
 		refusing := slices.DeleteFunc(c.running(), func(r *replica) bool { return r.port != port || r.limit(vote) == nil })
 		if len(refusing) == 0 {
 			continue
 		}
-		err := tryPrime(c.t, args...)
+		err := c.Change(c.Dir, args...).Check()
 		for _, r := range refusing {
 			c.refused(r, vote, err)
 			name := fmt.Sprint("r", r.id)
@@ -95,7 +93,7 @@ func (c *testCluster) reconfigure(setting string) {
 	}
 	stop := c.load()
 	defer stop()
-	must(c.t, tryPrime(c.t, args...))
+	c.Change(c.Dir, args...).Must()
 	stop()
 	c.nextEpoch()
 }
@@ -152,7 +150,7 @@ func (c *testCluster) tryRotateKey(r *replica) error {
 	if r.has(ephemeral) && r.id%2 == 0 {
 		return c.tryStart(r)
 	}
-	if err := tryPrime(c.t, "recover", "--dir", r.dir); err != nil {
+	if err := c.Run("recover", "--dir", r.dir).Check(); err != nil {
 		return err
 	}
 	return c.tryStart(r)

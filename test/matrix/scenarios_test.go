@@ -194,9 +194,9 @@ func TestOverlayIsTriedBeforeTheVote(t *testing.T) {
 	t.Parallel()
 	s := setup{durable, overlay, embedded, withPort}
 	c := newCluster(t, s, s, s, s)
-	file, setting := filepath.Join(c.dir, "net", "topology.toml"), "limits.sessions=20000"
+	file, setting := filepath.Join(c.Dir, "net", "topology.toml"), "limits.sessions=20000"
 	must(t, os.Rename(file, file+".aside"))
-	err := tryPrime(t, "change", "--dir", c.dir, "--operator-key", filepath.Join(c.dir, "operator.key"), "--yes", setting)
+	err := c.Change(c.Dir, setting).Check()
 	for _, text := range []string{"r2 could not run epoch 2", "topology.toml", "nothing has changed"} {
 		if err == nil || !strings.Contains(err.Error(), text) {
 			t.Fatalf("got %v, want a refusal with %q", err, text)

@@ -12,7 +12,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/primebft/prime/internal/sys/ports"
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // extract unpacks an archive of plain files.
@@ -61,10 +61,7 @@ var address = regexp.MustCompile(`127\.0\.0\.1:\d+`)
 func move(t *testing.T, dir string) {
 	t.Helper()
 	const most = 2 * 6
-	base, err := ports.Reserve(most)
-	if err != nil {
-		t.Fatal(err)
-	}
+	base := proctest.Ports(t, most)
 	files, err := filepath.Glob(filepath.Join(dir, "r*", "cluster*.toml")) // the former ones, too: those are asked as well
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no replicas in %s: %v", dir, err)

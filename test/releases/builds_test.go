@@ -48,17 +48,17 @@ func TestOtherBuilds(t *testing.T) {
 				c.program = []string{"replica"}
 				c.application("echo")
 			}
-			c.set("checkpoint_ordinals", "64")
-			c.set("history_bytes", `"16MiB"`) // the smallest safe value
-			c.start(today, c.all...)
+			c.Set("checkpoint_ordinals", "64")
+			c.Set("history_bytes", `"16MiB"`) // the smallest safe value
+			c.start(today, c.IDs...)
 			client := c.client(today, 4, 30_000)
 			client.more(150)
 			for begins := c.logBegins(1); snapshots && c.logBegins(1) == begins; { // so that nobody can begin at 1
 				client.more(50)
 			}
 			for _, b := range append(builds, today) {
-				c.kill(c.all...)
-				c.start(b, c.all...)
+				c.Kill(c.IDs...)
+				c.start(b, c.IDs...)
 				client.more(150)
 			}
 			all := client.end()

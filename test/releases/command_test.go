@@ -2,18 +2,16 @@ package releases
 
 import (
 	"cmp"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 )
 
@@ -31,9 +29,6 @@ var (
 //
 //make:test-programs
 func TestFlags(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	commands := [][]string{nil}
 	for _, m := range commandLine.FindAllStringSubmatch(latest.prime(t, "--help"), -1) {
 		commands = append(commands, strings.Fields(m[1]))
@@ -99,9 +94,6 @@ func flags(help string) map[string]bool {
 //
 //make:test-programs
 func TestExitCodes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	for _, command := range []string{
 		"version", "nothing", "init", "init --dir DIR/new", "init --dir DIR/new --f 99", "config check --dir DIR",
 		"config check --dir DIR/new", "run --dir DIR", "status", "status --dir DIR/new",
@@ -116,13 +108,7 @@ func TestExitCodes(t *testing.T) {
 // code is the exit code of a command, in which DIR is an empty folder.
 func (r *release) code(t *testing.T, command string) int {
 	t.Helper()
-	c := exec.CommandContext(t.Context(), r.program(t, "prime"),
-		strings.Fields(strings.ReplaceAll(command, "DIR", t.TempDir()))...)
-	var exit *exec.ExitError
-	if err := c.Run(); err != nil && !errors.As(err, &exit) {
-		t.Fatal(err)
-	}
-	return c.ProcessState.ExitCode()
+	return r.run(t, "prime", strings.Fields(strings.ReplaceAll(command, "DIR", t.TempDir()))...).Code
 }
 
 // incidental matches the fields that a status has only during or after some event, such as a file operation. A second
@@ -136,19 +122,16 @@ var incidental = regexp.MustCompile(`^status\.(` +
 //
 //make:test-programs
 func TestJSON(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	c := newCluster(t, latest)
-	c.start(latest, c.all...)
+	c.start(latest, c.IDs...)
 	was := c.fields(latest)
 	maps.DeleteFunc(was, func(field string, _ bool) bool { return incidental.MatchString(field) })
 	if len(was) < 50 {
 		t.Fatalf("only %d fields found: %v", len(was), was)
 	}
 	c.demand(was, today, "today's command at a replica of "+latest.name)
-	c.stop(c.all...)
-	c.start(today, c.all...)
+	c.Stop(c.IDs...)
+	c.start(today, c.IDs...)
 	c.demand(was, today, "today's command")
 	c.demand(was, latest, "the command of "+latest.name+" at a replica of today")
 }
@@ -172,14 +155,10 @@ func (c *replicas) fields(r *release) map[string]bool {
 	c.t.Helper()
 	found := map[string]bool{}
 	for _, args := range [][]string{
-		{"submit", "--key", c.clientKey(), "x"}, {"watch", "--from", "1", "--count", "1"}, {"status"},
+		{"submit", "--key", c.ClientKey(), "x"}, {"watch", "--from", "1", "--count", "1"}, {"status"},
 	} {
-		text := r.prime(c.t, append(args, "--json", "--dir", c.folder(1))...)
-		var v any
-		if err := json.Unmarshal([]byte(text), &v); err != nil {
-			c.t.Fatalf("%v in %s", err, text)
-		}
-		collect(found, args[0], v)
+		text := r.prime(c.t, append(args, "--json", "--dir", c.DirOf(1))...)
+		collect(found, args[0], proctest.Decode[any](c.t, text))
 	}
 	return found
 }

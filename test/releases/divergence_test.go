@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -40,12 +39,12 @@ func (a *tally) Restore(from io.Reader) error {
 
 // startTally starts a replica with an application at its socket, which ends with the replica.
 func (c *replicas) startTally(r *release, id, stamp int) {
-	p := spawn(c.t, r.program(c.t, "prime"), "run", "--dir", c.folder(id))
-	c.running[id] = p
+	p := spawn(c.t, r.program(c.t, "prime"), "run", "--dir", c.DirOf(id))
+	c.Procs[id] = p
 	ctx, cancel := context.WithCancel(c.t.Context())
 	c.detach[id] = cancel
 	go func() {
-		_ = remote.Serve(ctx, filepath.Join(c.folder(id), "app.sock"), &tally{stamp: stamp}, remote.Options{})
+		_ = remote.Serve(ctx, filepath.Join(c.DirOf(id), "app.sock"), &tally{stamp: stamp}, remote.Options{})
 	}()
 }
 
@@ -56,38 +55,33 @@ func (c *replicas) restartTally(r *release, id int) {
 }
 
 func (c *replicas) endTally(id int) {
-	if p := c.running[id]; p != nil {
+	if p := c.Procs[id]; p != nil {
 		c.detach[id]()
 		p.Kill()
-		delete(c.running, id)
+		delete(c.Procs, id)
 	}
 }
 
 // state returns a replica's state; empty if it does not respond.
 func (c *replicas) state(id int) string {
 	var s struct{ State string }
-	text, _ := exec.Command(today.program(c.t, "prime"), "status", "--dir", c.folder(id), "--json").Output()
-	_ = json.Unmarshal(text, &s) // the output is empty without a response
+	text := c.Run("status", "--dir", c.DirOf(id), "--json").Out
+	_ = json.Unmarshal([]byte(text), &s) // the output is empty without a response
 	return s.State
 }
 
 // diverge gives r3 and r4 another state than r1 and r2, and waits until a replica of release 7 has stopped for that.
 func diverge(t *testing.T) *replicas {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	c := newCluster(t, release7, "--readers", "any")
 	c.application("socket")
 	c.detach = map[int]context.CancelFunc{}
-	for i, id := range c.all {
+	for i, id := range c.IDs {
 		c.startTally(release7, id, i/2)
 	}
-	for _, id := range c.all {
+	for _, id := range c.IDs {
 		c.ready(id)
 		// A backup is refused while the applications are not attached.
-		wait.Until(t, "the application to attach", func() bool {
-			return strings.Contains(c.running[id].Output(), "application attached")
-		})
+		c.Procs[id].WaitText("application attached")
 	}
 	c.submit(1, "stamp")
 	backup := spawn(t, append([]string{today.program(t, "prime")}, c.backupArguments()...)...)
@@ -97,19 +91,19 @@ func diverge(t *testing.T) *replicas {
 }
 
 func (c *replicas) backupArguments() []string {
-	return []string{"backup", "--dir", c.dir, "--key", c.operatorKey(), filepath.Join(c.t.TempDir(), "backup")}
+	return []string{"backup", "--dir", c.Dir, "--key", c.OperatorKey(), filepath.Join(c.t.TempDir(), "backup")}
 }
 
 // wantEqual checks that each replica has executed the first update once, and returns their common value.
 func (c *replicas) wantEqual() (value int) {
-	for _, id := range c.all {
+	for _, id := range c.IDs {
 		wait.Until(c.t, "the replica to run", func() bool { return c.state(id) == "running" })
 	}
 	c.submit(4, "add") // so that the backup needs a new checkpoint
 	today.prime(c.t, c.backupArguments()...)
-	for i, id := range c.all {
+	for i, id := range c.IDs {
 		wait.Until(c.t, "the dispute to end", func() bool {
-			return !strings.Contains(today.prime(c.t, "status", "--dir", c.folder(id), "--json"), "states-differ")
+			return !strings.Contains(today.prime(c.t, "status", "--dir", c.DirOf(id), "--json"), "states-differ")
 		})
 		var count, got int
 		_, err := fmt.Sscan(string(c.submit(id, "add").Value), &count, &got)
@@ -126,8 +120,8 @@ func TestRepairAfterRelease7(t *testing.T) {
 	c, chosen := diverge(t), 0
 	wait.Until(t, "all replicas to respond, and one application to run", func() bool {
 		var states []string
-		for _, id := range c.all {
-			if p := c.running[id]; p == nil || strings.Contains(p.Output(), "state has diverged") {
+		for _, id := range c.IDs {
+			if p := c.Procs[id]; p == nil || strings.Contains(p.Output(), "state has diverged") {
 				c.restartTally(release7, id)
 			}
 			states = append(states, c.state(id))
@@ -135,36 +129,31 @@ func TestRepairAfterRelease7(t *testing.T) {
 		if chosen = 1 + slices.Index(states, "running"); chosen == 0 || slices.Contains(states, "") {
 			return false
 		}
-		for _, id := range c.all {
+		for _, id := range c.IDs {
 			c.endTally(id)
 		}
 		t.Logf("the replicas were %q", states)
-		record, _ := os.ReadFile(filepath.Join(c.folder(chosen), "contradicted")) // it may have stopped meanwhile
+		record, _ := os.ReadFile(filepath.Join(c.DirOf(chosen), "contradicted")) // it may have stopped meanwhile
 		return !strings.Contains(string(record), `"contradicted"`)
 	})
 	survivors := []int{chosen, (chosen+1)%4 + 1} // one of each pair
-	absent := slices.DeleteFunc(slices.Clone(c.all), func(id int) bool { return slices.Contains(survivors, id) })
+	absent := slices.DeleteFunc(slices.Clone(c.IDs), func(id int) bool { return slices.Contains(survivors, id) })
 	for _, id := range survivors {
 		c.startTally(today, id, 0)
 		// The change would remove a survivor that does not respond yet.
 		wait.Until(t, "the survivor to respond", func() bool { return c.state(id) != "" })
 	}
 	wait.For(t, func() error {
-		out, err := exec.Command(today.program(t, "prime"), "change", "--dir", c.dir, "--yes", "--operator-key",
-			c.operatorKey(), "--survivors", fmt.Sprint("--from=r", chosen),
-			fmt.Sprintf("--absent=r%d,r%d", absent[0], absent[1])).CombinedOutput()
-		if err != nil {
-			return fmt.Errorf("%w: %s", err, out)
-		}
-		return nil
+		return c.Change(c.Dir, "--survivors", fmt.Sprint("--from=r", chosen),
+			fmt.Sprintf("--absent=r%d,r%d", absent[0], absent[1])).Check()
 	})
 	for _, id := range absent {
 		c.startTally(today, id, 0)
 		wait.Until(t, "the next epoch", func() bool {
-			if !c.running[id].Running() { // it was ahead of the survivors
+			if !c.Procs[id].Running() { // it was ahead of the survivors
 				c.restartTally(today, id)
 			}
-			return strings.Contains(c.running[id].Output(), "epoch=2")
+			return strings.Contains(c.Procs[id].Output(), "epoch=2")
 		})
 	}
 	c.wantEqual()

@@ -14,7 +14,7 @@ import (
 func TestRelease3LogKeepsItsExecutionRule(t *testing.T) {
 	c := newRelease3Cluster(t)
 	c.embed(true)
-	c.start(release3, c.all...)
+	c.start(release3, c.IDs...)
 	acknowledged := []update{
 		c.submit(2, "before"),
 		c.submit(2, "prime-change-decision-v1"+string(make([]byte, 46))),
@@ -22,12 +22,12 @@ func TestRelease3LogKeepsItsExecutionRule(t *testing.T) {
 	}
 	c.check(acknowledged)
 	for _, ownTransport := range []bool{true, false, true, false} {
-		c.stop(c.all...)
+		c.Stop(c.IDs...)
 		c.embed(ownTransport)
-		c.start(today, c.all...)
+		c.start(today, c.IDs...)
 		acknowledged = append(acknowledged, c.submit(2, "after a restart"))
 		c.check(acknowledged)
-		for _, id := range c.all {
+		for _, id := range c.IDs {
 			c.checkDelivered(id, acknowledged)
 		}
 	}
@@ -39,7 +39,7 @@ func (c *replicas) submit(id int, payload string) update {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
-	conn, err := control.Dial(ctx, c.folder(id))
+	conn, err := control.Dial(ctx, c.DirOf(id))
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func (c *replicas) submit(id int, payload string) update {
 func (c *replicas) checkDelivered(id int, updates []update) {
 	c.t.Helper()
 	last := updates[len(updates)-1].Ordinal
-	lines := c.running[id].WaitLines("the last update", func(lines []string) bool {
+	lines := c.Procs[id].WaitLines("the last update", func(lines []string) bool {
 		return slices.ContainsFunc(parsed[watched](c.t, lines), func(w watched) bool { return w.Ordinal >= last })
 	})
 	delivered := parsed[watched](c.t, lines)

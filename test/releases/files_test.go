@@ -3,6 +3,7 @@ package releases
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -17,24 +18,24 @@ func TestExportedFiles(t *testing.T) {
 	programs := []string{latest.program(t, "querier"), today.program(t, "querier")}
 	c := newCluster(t, release8, "--secure")
 	c.application("echo")
-	c.start(today, c.all...)
+	c.start(today, c.IDs...)
 	var clients []*proctest.Process
 	startClients := func() {
 		for _, rules := range []string{"1", "5", "7", "8"} {
-			text := release8.prime(t, "config", "export", "--dir", c.folder(1), "--rules", rules)
+			text := release8.prime(t, "config", "export", "--dir", c.DirOf(1), "--rules", rules)
 			for _, program := range programs {
 				file := filepath.Join(t.TempDir(), config.ClusterFile)
 				if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 					t.Fatal(err)
 				}
-				clients = append(clients, spawn(t, program, file, c.clientKey()))
+				clients = append(clients, spawn(t, program, file, c.ClientKey()))
 			}
 		}
 		c.useQueriers(clients...)
 	}
 	startClients()
-	c.changeSettings("limits.sessions=20000")
-	c.waitForEpoch(2)
+	c.Change(c.DirOf(1), "limits.sessions=20000").Must()
+	c.WaitEpoch(2, c.IDs...)
 	startClients()
 	c.rotateKey(1)
 	c.useQueriers(clients...)
@@ -49,7 +50,7 @@ func TestExportedFiles(t *testing.T) {
 		restarted := spawn(t, p.Cmd.Args...)
 		c.useQueriers(restarted)
 		restarted.Kill()
-		today.prime(t, "follow", "--cluster", file, "--key", c.clientKey(), "--once")
+		today.prime(t, "follow", "--cluster", file, "--key", c.ClientKey(), "--once")
 	}
 }
 
@@ -58,24 +59,17 @@ func TestExportedFiles(t *testing.T) {
 func TestLatestReleaseReadsNewFiles(t *testing.T) {
 	latest.program(t, "prime")
 	c := newCluster(t, today)
-	c.start(today, c.all...)
+	c.start(today, c.IDs...)
 	anchor, dir := t.TempDir(), t.TempDir()
-	for _, name := range []string{config.ClusterFile, "operators.toml"} {
-		text, err := os.ReadFile(filepath.Join(c.dir, name))
-		if err == nil {
-			err = os.WriteFile(filepath.Join(anchor, name), text, 0o600)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, id := range c.all[:3] {
+	proctest.Run(t, exec.Command("cp", filepath.Join(c.Dir, config.ClusterFile), filepath.Join(c.Dir, "operators.toml"),
+		anchor)).Must()
+	for _, id := range c.IDs[:3] {
 		c.rotateKey(id)
 	}
 	full, compact, backup := filepath.Join(dir, "full"), filepath.Join(dir, "compact"), filepath.Join(dir, "backup")
-	today.prime(t, "submit", "--dir", anchor, "--key", c.clientKey(), "--receipt", full, "open")
-	today.prime(t, "submit", "--dir", anchor, "--key", c.clientKey(), "--receipt", compact, "--compact", "open")
-	today.prime(t, "backup", "--dir", anchor, "--key", c.clientKey(), backup)
+	today.prime(t, "submit", "--dir", anchor, "--key", c.ClientKey(), "--receipt", full, "open")
+	today.prime(t, "submit", "--dir", anchor, "--key", c.ClientKey(), "--receipt", compact, "--compact", "open")
+	today.prime(t, "backup", "--dir", anchor, "--key", c.ClientKey(), backup)
 	for _, file := range []string{full, backup} {
 		if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), "# roster ") {
 			t.Errorf("%s has no rosters: %v", file, err)
@@ -98,7 +92,7 @@ func (c *replicas) useQueriers(all ...*proctest.Process) {
 		file := filepath.Join(c.t.TempDir(), "receipt")
 		fmt.Fprintln(p.Stdin, file)
 		p.WaitLine(file)
-		today.prime(c.t, "verify", "--dir", c.folder(1), file)
+		today.prime(c.t, "verify", "--dir", c.DirOf(1), file)
 	}
 }
 
@@ -106,9 +100,8 @@ func (c *replicas) useQueriers(all ...*proctest.Process) {
 func (c *replicas) rotateKey(id int) {
 	c.t.Helper()
 	next := c.status(id).Epoch + 1
-	c.stop(id)
-	today.prime(c.t, "recover", "--dir", c.folder(id))
-	c.running[id] = spawn(c.t, today.program(c.t, "prime"), "run", "--dir", c.folder(id))
-	c.running[id].WaitLine("ready")
-	c.waitForEpoch(next)
+	c.Stop(id)
+	today.prime(c.t, "recover", "--dir", c.DirOf(id))
+	c.Start(id)
+	c.WaitEpoch(next, c.IDs...)
 }

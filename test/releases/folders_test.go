@@ -24,9 +24,6 @@ type stored struct {
 // TestFolders: today's program opens the folders that a release wrote until its replicas were killed all at once, or
 // stopped. Everything that was acknowledged is there in its place, and ordering goes on, also under the newest rules.
 func TestFolders(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	signing := []string{"--auth", "client"}
 	for _, s := range []stored{
 		{by: release1, name: "killed", always: true},
@@ -71,31 +68,31 @@ func (s stored) writeAndOpen(t *testing.T) {
 	if s.heavy {
 		atOnce, count = 512, 10_000
 	} else {
-		c.set("checkpoint_ordinals", "64")
+		c.Set("checkpoint_ordinals", "64")
 	}
-	c.start(s.by, c.all...)
+	c.start(s.by, c.IDs...)
 	client := c.client(s.by, atOnce, 300)
 	client.more(count)
-	c.kill(1) // the leader, so that there is a view change in the logs
+	c.Kill(1) // the leader, so that there is a view change in the logs
 	client.more(count)
 	c.start(s.by, 1)
 	client.more(count)
 	if s.stopped {
-		c.stop(c.all...)
+		c.Stop(c.IDs...)
 	} else {
-		c.kill(c.all...)
+		c.Kill(c.IDs...)
 	}
 	for _, node := range nodes {
 		node.Kill()
 	}
 
-	c.install(c.all...)
+	c.install(c.IDs...)
 	if s.overlay {
 		c.startOverlay(today, today)
 	}
-	c.start(today, c.all...)
+	c.start(today, c.IDs...)
 	for _, name := range []string{"started", "application.json"} { // releases 1 to 4 wrote no checksums
-		if text, err := os.ReadFile(filepath.Join(c.folder(2), name)); !bytes.Contains(text, []byte(`"crc32c"`)) {
+		if text, err := os.ReadFile(filepath.Join(c.DirOf(2), name)); !bytes.Contains(text, []byte(`"crc32c"`)) {
 			t.Errorf("%s was not migrated: %q, %v", name, text, err)
 		}
 	}

@@ -1,28 +1,23 @@
 package releases
 
 import (
-	"context"
 	"crypto/sha256"
-	"encoding/json"
 	"fmt"
 	"io/fs"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 var minimal = &release{name: "the minimal build", flags: []string{"-tags", "prime_minimal"}}
 
 func needMinimal(t *testing.T) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	today.need(t)
 	minimal.need(t)
 }
@@ -31,16 +26,13 @@ func needMinimal(t *testing.T) {
 // the full build. It returns the exit code.
 func minimalRefuses(t *testing.T, missing, program string, args ...string) int {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	c := exec.CommandContext(ctx, minimal.program(t, program), args...)
-	out, err := c.CombinedOutput()
-	text := strings.TrimSpace(string(out))
-	if err == nil || strings.Contains(text, "\n") || !strings.Contains(text, missing) ||
+	r := minimal.run(t, program, args...)
+	text := strings.TrimSpace(r.Out + r.Err)
+	if r.Code == 0 || strings.Contains(text, "\n") || !strings.Contains(text, missing) ||
 		!strings.Contains(text, "full build") {
-		t.Errorf("%s %v: want one line with %q and the full build, got %v:\n%s", program, args, missing, err, text)
+		t.Errorf("want one line with %q and the full build; %v", missing, r)
 	}
-	return c.ProcessState.ExitCode()
+	return r.Code
 }
 
 // unchanged returns a function that checks that nothing below dir was created, modified or removed in the meantime.
@@ -74,31 +66,28 @@ func unchanged(t *testing.T, dir string) func() {
 func TestMinimalCommands(t *testing.T) {
 	needMinimal(t)
 	c := newCluster(t, minimal)
-	network := filepath.Join(c.dir, "net")
-	minimal.prime(t, "topology", "make", "--dir", network, "--cluster", c.dir, "--sites", "2")
+	network := filepath.Join(c.Dir, "net")
+	minimal.prime(t, "topology", "make", "--dir", network, "--cluster", c.Dir, "--sites", "2")
 	minimal.prime(t, "topology", "show", "--dir", network)
-	defer unchanged(t, c.dir)()
+	defer unchanged(t, c.Dir)()
 	for missing, args := range map[string][]string{
-		"command demo":  {"demo", "--dir", filepath.Join(c.dir, "demo"), "--duration", "1s"},
+		"command demo":  {"demo", "--dir", filepath.Join(c.Dir, "demo"), "--duration", "1s"},
 		"command lab":   {"lab", "script.txt"},
 		"command bench": {"bench", "--help"},
 		"command sim":   {"help", "sim"},
 		"command model": {"model"},
-		"--wan":         {"run", "--dir", c.folder(1), "--wan", "lan"},
-		"--puppet":      {"run", "--dir", c.folder(1), "--puppet"},
+		"--wan":         {"run", "--dir", c.DirOf(1), "--wan", "lan"},
+		"--puppet":      {"run", "--dir", c.DirOf(1), "--puppet"},
 		"--wan is":      {"overlay", "--dir", filepath.Join(network, "n1"), "--wan", "topology"},
 		"--puppet is":   {"overlay", "--dir", filepath.Join(network, "n1"), "--puppet"},
-		"--out":         {"topology", "show", "--dir", network, "--out", filepath.Join(c.dir, "net.svg")},
+		"--out":         {"topology", "show", "--dir", network, "--out", filepath.Join(c.Dir, "net.svg")},
 	} {
 		if code := minimalRefuses(t, missing, "prime", args...); code != 2 {
 			t.Errorf("%v: exit code %d, want 2", args, code)
 		}
 	}
 	for _, r := range []*release{minimal, today} {
-		var version struct{ Minimal bool }
-		if err := json.Unmarshal([]byte(r.prime(t, "version", "--json")), &version); err != nil {
-			t.Fatal(err)
-		}
+		version := proctest.Decode[struct{ Minimal bool }](t, r.prime(t, "version", "--json"))
 		said := strings.Contains(r.prime(t, "version"), "minimal build")
 		listed := strings.Contains(r.prime(t, "--help"), "\n  bench ")
 		if want := r == minimal; version.Minimal != want || said != want || listed == want {
@@ -115,11 +104,11 @@ func TestMinimalRefusesOldData(t *testing.T) {
 		extract(t, filepath.Join("testdata", "stored", "2", name+".tar.gz"), dir)
 		s := openArchived(t, filepath.Join(dir, name))
 		check := unchanged(t, dir)
-		if code := minimalRefuses(t, missing, "prime", "run", "--dir", s.folder(1)); code != 2 {
+		if code := minimalRefuses(t, missing, "prime", "run", "--dir", s.DirOf(1)); code != 2 {
 			t.Errorf("%s: exit code %d, want 2, which systemd does not restart", name, code)
 		}
-		minimalRefuses(t, missing, "replica", s.folder(1))
-		minimalRefuses(t, missing, "prime", "recover", "--dir", s.folder(1))
+		minimalRefuses(t, missing, "replica", s.DirOf(1))
+		minimalRefuses(t, missing, "prime", "recover", "--dir", s.DirOf(1))
 		check()
 	}
 }
@@ -129,15 +118,15 @@ func TestMinimalRefusesOldData(t *testing.T) {
 func TestMinimalRefusesOldCheckpoint(t *testing.T) {
 	needMinimal(t)
 	c := newCluster(t, release8, "--rules", "1")
-	c.start(today, c.all...)
-	today.prime(t, "submit", "--dir", c.folder(1), "--timeout", patience.String(), "before")
-	c.kill(2, 3, 4)
-	today.prime(t, "change", "--dir", c.folder(1), "--operator-key", c.operatorKey(), "--yes", "--survivors",
-		"--from", "r1", "--remove-replica", "r2,r3,r4", "f=0", fmt.Sprint("rules=", config.NewestRules))
-	today.prime(t, "submit", "--dir", c.folder(1), "--timeout", patience.String(), "after")
-	c.stop(1)
-	defer unchanged(t, c.dir)()
-	minimalRefuses(t, "checkpoint of protocol version 1", "prime", "run", "--dir", c.folder(1))
+	c.start(today, c.IDs...)
+	today.prime(t, "submit", "--dir", c.DirOf(1), "--timeout", patience.String(), "before")
+	c.Kill(2, 3, 4)
+	c.Change(c.DirOf(1), "--survivors", "--from", "r1", "--remove-replica", "r2,r3,r4", "f=0",
+		fmt.Sprint("rules=", config.NewestRules)).Must()
+	today.prime(t, "submit", "--dir", c.DirOf(1), "--timeout", patience.String(), "after")
+	c.Stop(1)
+	defer unchanged(t, c.Dir)()
+	minimalRefuses(t, "checkpoint of protocol version 1", "prime", "run", "--dir", c.DirOf(1))
 }
 
 // TestMinimalCluster: replicas of the minimal build order updates beside one of the full build, through a
@@ -145,13 +134,13 @@ func TestMinimalRefusesOldCheckpoint(t *testing.T) {
 func TestMinimalCluster(t *testing.T) {
 	needMinimal(t)
 	c := newCluster(t, minimal)
-	c.start(minimal, c.all...)
+	c.start(minimal, c.IDs...)
 	client := c.client(today, 4, 100)
 	client.more(50)
 	c.roll(client, 4)
 	c.renew()
 	client.more(20)
-	c.kill(1)
+	c.Kill(1)
 	c.start(minimal, 1)
 	client.more(20)
 	c.check(client.end())
@@ -166,9 +155,7 @@ func TestMinimalOpensStored(t *testing.T) {
 			dir := t.TempDir()
 			extract(t, filepath.Join("testdata", "stored", release, "killed.tar.gz"), dir)
 			s := openArchived(t, filepath.Join(dir, "killed"))
-			if cluster, err := config.LoadCluster(filepath.Join(s.folder(1), config.ClusterFile)); err != nil {
-				t.Fatal(err)
-			} else if cluster.Rules == 2 {
+			if s.Config(s.DirOf(1)).Rules == 2 {
 				s.live()
 				s.renew()
 				s.goOn()

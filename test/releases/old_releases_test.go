@@ -5,9 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/succession"
-	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 )
 
@@ -15,9 +13,6 @@ import (
 // under load.
 func newRelease3Cluster(t *testing.T) *replicas {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	today.need(t)
 	return newCluster(t, release3)
 }
@@ -28,7 +23,7 @@ func (c *replicas) embed(ownTransport bool) {
 	c.program, c.more = []string{"replica"}, map[int][]string{}
 	c.application("echo")
 	if ownTransport {
-		for _, id := range c.all {
+		for _, id := range c.IDs {
 			c.more[id] = []string{"own-transport"}
 		}
 	}
@@ -39,17 +34,16 @@ func (c *replicas) embed(ownTransport bool) {
 func TestEphemeralReplicaOfRelease3(t *testing.T) {
 	const ephemeral = 4
 	c := newRelease3Cluster(t)
-	c.setIn(c.folder(ephemeral), "mode", `"ephemeral"`)
-	c.start(release3, c.all...)
+	c.SetIn(c.DirOf(ephemeral), "mode", `"ephemeral"`)
+	c.start(release3, c.IDs...)
 	old := c.client(release3, 4, 100)
 	old.more(50)
 	acknowledged := old.end()
-	c.stop(c.all...)
+	c.Stop(c.IDs...)
 
-	c.setIn(c.folder(ephemeral), "mode", `"durable"`)
+	c.SetIn(c.DirOf(ephemeral), "mode", `"durable"`)
 	c.start(today, 1, 2, 3)
-	c.running[ephemeral] = spawn(t, today.program(t, "prime"), "run", "--dir", c.folder(ephemeral))
-	proctest.WaitReady(c.running[ephemeral])
+	c.Start(ephemeral)
 	if epoch := c.status(ephemeral).Epoch; epoch != 2 {
 		t.Fatalf("r%d is ready in epoch %d, want a new key in epoch 2", ephemeral, epoch)
 	}
@@ -59,19 +53,16 @@ func TestEphemeralReplicaOfRelease3(t *testing.T) {
 // TestRostersAfterRelease5: release 5 signed no rosters. The upgraded replicas sign that of their current epoch.
 func TestRostersAfterRelease5(t *testing.T) {
 	c := newCluster(t, release5)
-	first, err := config.LoadCluster(filepath.Join(c.folder(1), config.ClusterFile))
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.start(release5, c.all...)
-	release5.prime(t, "change", "--dir", c.dir, "--operator-key", c.operatorKey(), "--yes", "limits.sessions=20000")
-	c.waitForEpoch(2)
-	c.stop(c.all...)
-	c.start(today, c.all...)
+	first := c.Config(c.DirOf(1))
+	c.start(release5, c.IDs...)
+	release5.prime(t, "change", "--dir", c.Dir, "--operator-key", c.OperatorKey(), "--yes", "limits.sessions=20000")
+	c.WaitEpoch(2, c.IDs...)
+	c.Stop(c.IDs...)
+	c.start(today, c.IDs...)
 	anchor := succession.RosterOf(&first)
-	for _, id := range c.all {
+	for _, id := range c.IDs {
 		wait.For(t, func() error {
-			store, err := succession.OpenStore(c.folder(id), first.ID)
+			store, err := succession.OpenStore(c.DirOf(id), first.ID)
 			if err != nil {
 				return err
 			}
@@ -90,27 +81,27 @@ func TestForcedChangeAfterUpgrade(t *testing.T) {
 	for old, flags := range map[*release][]string{release5: nil, release8: nil, latest: {"--replicas-submit"}} {
 		t.Run(old.name, func(t *testing.T) {
 			c := newCluster(t, old, flags...)
-			c.start(old, c.all...)
+			c.start(old, c.IDs...)
 			c.reach(2, c.submit(1, "kept").Ordinal)
-			c.kill(c.all[1:]...)
+			c.Kill(c.IDs[1:]...)
 			file := filepath.Join(t.TempDir(), "change.json")
-			change := []string{"change", "--survivors", "--from=r1", "--absent=r2,r3", "--out", file, "--dir", c.dir,
-				"--yes", "--operator-key", c.operatorKey()}
+			change := []string{"change", "--survivors", "--from=r1", "--absent=r2,r3", "--out", file, "--dir", c.Dir,
+				"--yes", "--operator-key", c.OperatorKey()}
 			if old == latest { // earlier releases lowered f by themselves
 				change = append(change, "f=0")
 			}
 			old.prime(t, change...)
-			c.stop(1)
-			c.running[1] = spawn(t, today.program(t, "prime"), "run", "--dir", c.folder(1))
+			c.Stop(1)
+			c.Spawn(1)
 			c.someone("finished replaying")
-			today.prime(t, "change", "submit", "--dir", c.dir, "--yes", file)
-			c.running[2] = spawn(t, today.program(t, "prime"), "run", "--dir", c.folder(2))
+			today.prime(t, "change", "submit", "--dir", c.Dir, "--yes", file)
+			c.Spawn(2)
 			if old == release5 {
 				wait.Until(t, "r2 to respond", func() bool { return c.state(2) != "" })
-				today.prime(t, "change", "submit", "--dir", c.dir, "--yes", file)
+				today.prime(t, "change", "submit", "--dir", c.Dir, "--yes", file)
 			}
 			c.ready(2)
-			wait.Until(t, "r2 to enter epoch 2", func() bool { return c.status(2).Epoch == 2 })
+			c.WaitEpoch(2, 2)
 			if c.reach(2, c.submit(1, "after").Ordinal); c.status(2).Delivered != 2 {
 				t.Errorf("r2 has %+v, want two updates", c.status(2))
 			}

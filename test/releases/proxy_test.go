@@ -31,7 +31,7 @@ type caller struct {
 func (c *replicas) proxy(r *release) *caller {
 	c.t.Helper()
 	socket := filepath.Join(c.t.TempDir(), "s")
-	spawn(c.t, r.program(c.t, "prime"), "proxy", "--dir", c.dir, "--socket", socket).WaitLine("ready")
+	spawn(c.t, r.program(c.t, "prime"), "proxy", "--dir", c.Dir, "--socket", socket).WaitLine("ready")
 	p := &caller{t: c.t, queries: c.kind == "sql"}
 	p.http.Transport = &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", socket)

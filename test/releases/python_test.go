@@ -1,21 +1,19 @@
 package releases
 
 import (
-	"context"
 	"fmt"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // TestPythonClient: an independent implementation of the client protocol submits signed updates to a new cluster, also
 // after a replica has stopped. Package client tests its unsigned updates.
 func TestPythonClient(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	today.source(t) // skips under -short
 	interpreter, err := exec.LookPath("python3")
 	if err != nil {
 		t.Skip("python3 is not here")
@@ -25,27 +23,19 @@ func TestPythonClient(t *testing.T) {
 	}
 	c := newCluster(t, today)
 	c.application("echo")
-	c.start(today, c.all...)
-	cert, key := filepath.Join(c.dir, "client.crt"), filepath.Join(c.dir, "client.key")
+	c.start(today, c.IDs...)
+	cert, key := filepath.Join(c.Dir, "client.crt"), filepath.Join(c.Dir, "client.key")
 	certify := exec.Command("openssl", "req", "-x509", "-key", key, "-out", cert, "-days", "1", "-subj", "/CN=client")
-	if out, err := certify.CombinedOutput(); err != nil {
-		t.Fatalf("openssl: %v\n%s", err, out)
-	}
+	proctest.Run(t, certify).Must()
 	submit := func(texts ...string) string {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		args := append([]string{"testdata/python/prime_client.py", "--config", filepath.Join(c.dir, "cluster.toml"),
+		args := append([]string{"testdata/python/prime_client.py", "--config", filepath.Join(c.Dir, "cluster.toml"),
 			"--cert", cert, "--key", key}, texts...)
-		out, err := exec.CommandContext(ctx, interpreter, args...).CombinedOutput()
-		if err != nil {
-			t.Fatalf("%v\n%s", err, out)
-		}
-		return string(out)
+		return proctest.Run(t, exec.Command(interpreter, args...)).Must()
 	}
 	if out := submit("hello", "world"); !strings.Contains(out, "hello") || !strings.Contains(out, "world") {
 		t.Errorf("the echo application's results are missing:\n%s", out)
 	}
-	c.stop(4)
+	c.Stop(4)
 	if out := submit("once more"); !strings.Contains(out, "once more") {
 		t.Errorf("the result is missing:\n%s", out)
 	}
@@ -60,9 +50,9 @@ func TestProxyClient(t *testing.T) {
 	}
 	c := newCluster(t, today)
 	c.application("echo")
-	c.start(today, c.all...)
+	c.start(today, c.IDs...)
 	socket := filepath.Join(t.TempDir(), "s")
-	proxy := spawn(t, today.program(t, "prime"), "proxy", "--dir", c.dir, "--socket", socket, "--key", c.clientKey())
+	proxy := spawn(t, today.program(t, "prime"), "proxy", "--dir", c.Dir, "--socket", socket, "--key", c.ClientKey())
 	proxy.WaitLine("ready")
 	for _, verb := range []string{"submit", "query"} {
 		client := spawn(t, "python3", script, verb, socket)

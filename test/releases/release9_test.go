@@ -1,7 +1,6 @@
 package releases
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -22,16 +21,13 @@ func extractRelease9(t *testing.T, name string) string {
 	return filepath.Join(dir, filepath.Base(name))
 }
 
-func readJSON[T any](t *testing.T, file string) (v T) {
+func readJSON[T any](t *testing.T, file string) T {
 	t.Helper()
 	text, err := os.ReadFile(file)
-	if err == nil {
-		err = json.Unmarshal(text, &v)
-	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	return v
+	return proctest.Decode[T](t, string(text))
 }
 
 // TestFilesOfRelease9: the join file, receipt, backup, marker and key archive of an installation keep their meaning.
@@ -49,30 +45,30 @@ func TestFilesOfRelease9(t *testing.T) {
 	}
 
 	s := openArchived(t, dir)
-	s.set("kind", `"echo"`)
+	s.Set("kind", `"echo"`)
 	s.spawn(today, 1)
-	if p := s.running[1]; p.WaitExit() != 2 || !strings.Contains(p.Output(), "application.process") {
+	if p := s.Procs[1]; p.WaitExit() != 2 || !strings.Contains(p.Output(), "application.process") {
 		t.Fatalf("prime run does not refuse a built-in application:\n%s", p.Output())
 	}
-	s.set("kind", `"socket"`)
+	s.Set("kind", `"socket"`)
 
-	node, err := config.Load(s.folder(2))
+	node, err := config.Load(s.DirOf(2))
 	if err == nil {
-		err = os.RemoveAll(s.folder(2))
+		err = os.RemoveAll(s.DirOf(2))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	today.prime(t, "recover", "--dir", s.folder(2), "--archive", in("r2-keys.tar"), "--trusted", dir)
-	s.setIn(s.folder(2), "listen_clients", fmt.Sprintf("%q", node.Node.ListenClients)) // the archive has the old port
-	s.words[2] = attach(t, s.folder(2), 0)
-	s.running[2] = spawn(t, today.program(t, "prime"), "run", "--dir", s.folder(2))
+	today.prime(t, "recover", "--dir", s.DirOf(2), "--archive", in("r2-keys.tar"), "--trusted", dir)
+	s.SetIn(s.DirOf(2), "listen_clients", fmt.Sprintf("%q", node.Node.ListenClients)) // the archive has the old port
+	s.words[2] = attach(t, s.DirOf(2), 0)
+	s.Spawn(2)
 	for _, id := range []int{1, 3, 4} {
-		s.words[id] = attach(t, s.folder(id), 0)
+		s.words[id] = attach(t, s.DirOf(id), 0)
 	}
 	s.start(today, 1, 3, 4)
-	proctest.WaitReady(s.running[2])
-	s.waitForEpoch(3)
+	proctest.WaitReady(s.Procs[2])
+	s.WaitEpoch(3, s.IDs...)
 	s.goOn()
 }
 
@@ -97,24 +93,22 @@ func TestClaimedDatabases(t *testing.T) {
 // TestClassicOfRelease9: prime-classic continues the stream of its stored directory, and periodic transfers stay off.
 func TestClassicOfRelease9(t *testing.T) {
 	dir := extractRelease9(t, "other/classic")
-	c := &replicas{t: t, dir: filepath.Join(dir, "cluster"), all: []int{1, 2, 3, 4}}
+	c := openCluster(t, filepath.Join(dir, "cluster"))
+	c.IDs = []int{1, 2, 3, 4}
 	c.since = readJSON[struct{ Stream status }](t, filepath.Join(dir, "acknowledged.json")).Stream
-	move(t, c.dir)
 	classic := func(command string, id int, args ...string) *proctest.Process {
 		cmd := exec.Command(today.program(t, "classic"),
 			append([]string{command, "-i", fmt.Sprint(id), "--sockets", "."}, args...)...)
 		cmd.Dir = dir
-		p := proctest.Start(t, cmd)
-		p.Timeout = patience
-		return p
+		return proctest.Start(t, cmd)
 	}
 	var servers []*proctest.Process
-	for _, id := range c.all {
+	for _, id := range c.IDs {
 		servers = append(servers, classic("prime", id))
 	}
 	proctest.WaitReady(servers...)
 	c.watchWith(today, 1)
-	for i, id := range c.all {
+	for i, id := range c.IDs {
 		client := classic("client", id, "-s", fmt.Sprint(id), "-c", "1", "--timeout", patience.String())
 		if client.WaitExit() != 0 {
 			t.Fatalf("the client of r%d has failed:\n%s", id, client.Output())

@@ -19,15 +19,15 @@ func TestUpgradeWithPrograms(t *testing.T) {
 	application, following := latest.program(t, "app-socket"), latest.program(t, "follower")
 	applications := map[int]*proctest.Process{}
 	attach := func(id int) {
-		applications[id] = spawn(t, application, filepath.Join(c.folder(id), "app.sock"),
-			filepath.Join(c.folder(id), "words"))
+		applications[id] = spawn(t, application, filepath.Join(c.DirOf(id), "app.sock"),
+			filepath.Join(c.DirOf(id), "words"))
 	}
-	c.start(latest, c.all...)
-	for _, id := range c.all {
+	c.start(latest, c.IDs...)
+	for _, id := range c.IDs {
 		attach(id)
 	}
 	l := c.startLoad()
-	follower := spawn(t, following, filepath.Join(c.dir, config.ClusterFile), c.clientKey())
+	follower := spawn(t, following, filepath.Join(c.Dir, config.ClusterFile), c.ClientKey())
 	type progress struct {
 		status
 		Verified uint64
@@ -40,7 +40,7 @@ func TestUpgradeWithPrograms(t *testing.T) {
 	l.upgrade(func(id int) {
 		applications[id].Kill() // the example ends with its replica, but only if it has attached
 		attach(id)
-		ordinal := c.status(id%len(c.all) + 1).Ordinal
+		ordinal := c.status(id%len(c.IDs) + 1).Ordinal
 		await(fmt.Sprint("ordinal ", ordinal), func(p progress) bool { return p.Ordinal >= ordinal })
 	})
 	l.reconfigure("limits.sessions=20000")
@@ -67,16 +67,16 @@ func TestUpgradeOfSQLService(t *testing.T) {
 	c.application("embedded")
 	c.kind, c.program = "sql", sqlProgram
 	today.program(t, "sql") // before there is load
-	c.start(latest, c.all...)
+	c.start(latest, c.IDs...)
 	l := c.startLoad()
 	l.upgrade(func(int) {})
 	l.reconfigure("application_version=1")
 	acknowledged := l.end()
-	for _, id := range c.all {
+	for _, id := range c.IDs {
 		if len(c.checkRows(id, acknowledged)["audit"]) == 0 {
 			t.Errorf("r%d has not migrated", id)
 		}
-		if slices.Contains(c.running[id].Lines(), "cleared") {
+		if slices.Contains(c.Procs[id].Lines(), "cleared") {
 			t.Errorf("r%d has rebuilt its database", id)
 		}
 	}
@@ -105,23 +105,24 @@ func (l load) more() {
 func (l load) upgrade(started func(id int)) {
 	c := l.cluster
 	c.t.Helper()
-	for i, id := range c.all {
+	for i, id := range c.IDs {
 		l.more()
-		c.stop(id)
+		c.Stop(id)
 		l.more()
 		c.start(today, id)
 		started(id)
-		today.prime(c.t, "status", "--dir", c.dir, "--wait", "--timeout", patience.String())
-		if i+1 == len(c.all)/2 {
+		today.prime(c.t, "status", "--dir", c.Dir, "--wait", "--timeout", patience.String())
+		if i+1 == len(c.IDs)/2 {
 			c.backUp() // a quorum needs equal snapshots from both releases
 		}
 	}
 }
 
 func (l load) reconfigure(setting string) {
-	l.cluster.t.Helper()
-	l.cluster.changeSettings(setting)
-	l.cluster.waitForEpoch(2)
+	c := l.cluster
+	c.t.Helper()
+	c.Change(c.DirOf(1), setting).Must()
+	c.WaitEpoch(2, c.IDs...)
 	l.more()
 }
 
@@ -140,6 +141,6 @@ func (l load) end() []update {
 // backUp has the replicas make and compare a checkpoint.
 func (c *replicas) backUp() {
 	c.t.Helper()
-	today.prime(c.t, "backup", "--dir", c.dir, "--key", c.clientKey(), "--timeout", patience.String(),
+	today.prime(c.t, "backup", "--dir", c.Dir, "--key", c.ClientKey(), "--timeout", patience.String(),
 		filepath.Join(c.t.TempDir(), "backup"))
 }

@@ -1,38 +1,34 @@
 package releases
 
 import (
-	"context"
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // patience is how long a test waits for something that has to happen.
-const patience = 5 * time.Minute
+const patience = proctest.Timeout
 
 // spawn starts a command line.
 func spawn(t *testing.T, command ...string) *proctest.Process {
 	t.Helper()
-	p := proctest.Start(t, exec.Command(command[0], command[1:]...))
-	p.Timeout = patience
-	return p
+	return proctest.Start(t, exec.Command(command[0], command[1:]...))
 }
 
 // prime runs a command of a release's program to its end, and returns its standard output.
 func (r *release) prime(t *testing.T, args ...string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	c := exec.CommandContext(ctx, r.program(t, "prime"), args...)
-	var errs strings.Builder
-	c.Stderr = &errs
-	out, err := c.Output()
-	// Without --wait, the tests ask for a status only to read it.
-	if err != nil && !strings.HasPrefix(errs.String(), "prime: not healthy: ") {
-		t.Fatalf("%s: %v\n%s%s", c, err, out, errs.String())
+	result := r.run(t, "prime", args...)
+	if strings.HasPrefix(result.Err, "prime: not healthy: ") { // without --wait, the tests only read a status
+		return result.Out
 	}
-	return string(out)
+	return result.Must()
+}
+
+// run runs one of a release's programs to its end.
+func (r *release) run(t *testing.T, program string, args ...string) proctest.Result {
+	t.Helper()
+	return proctest.Run(t, exec.Command(r.program(t, program), args...))
 }

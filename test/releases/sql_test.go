@@ -2,15 +2,14 @@ package releases
 
 import (
 	"crypto/sha256"
-	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"reflect"
 	"slices"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 )
 
@@ -26,22 +25,9 @@ type saved struct {
 	Tables tables `json:"tables"`
 }
 
-// runSQL runs a command of the program sql, and returns its output.
-func runSQL(t *testing.T, args ...string) []byte {
+func readTables(t *testing.T, dir string) tables {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), today.program(t, "sql"), args...).CombinedOutput()
-	if err != nil {
-		t.Fatalf("sql %s: %v\n%s", args, err, out)
-	}
-	return out
-}
-
-func readTables(t *testing.T, dir string) (all tables) {
-	t.Helper()
-	if err := json.Unmarshal(runSQL(t, "dump", dir), &all); err != nil {
-		t.Fatal(err)
-	}
-	return all
+	return proctest.Decode[tables](t, today.run(t, "sql", "dump", dir).Must())
 }
 
 // rowIDs returns the IDs of each payload's rows.
@@ -57,7 +43,7 @@ func (all tables) rowIDs() map[string][]string {
 func (c *replicas) checkRows(id int, acknowledged []update) (all tables) {
 	c.t.Helper()
 	wait.For(c.t, func() error {
-		all = readTables(c.t, c.folder(id))
+		all = readTables(c.t, c.DirOf(id))
 		ids := all.rowIDs()
 		for _, u := range acknowledged {
 			if got := ids[u.Payload]; !slices.Equal(got, []string{string(u.Value)}) {
@@ -92,7 +78,7 @@ func (s *archived) checkDatabase(id int) map[string]int {
 		s.t.Errorf("the trigger of r%d has stopped at %v", id, last)
 	}
 	want := s.lives == 1 && slices.Contains(s.told.Rebuilt, id)
-	if got := slices.Contains(s.running[id].Lines(), "cleared"); got != want {
+	if got := slices.Contains(s.Procs[id].Lines(), "cleared"); got != want {
 		s.t.Errorf("r%d has rebuilt its database: %t, want %t", id, got, want)
 	}
 	return count
@@ -102,11 +88,11 @@ func (s *archived) checkDatabase(id int) map[string]int {
 func (s *archived) checkSaved() {
 	s.t.Helper()
 	for name, want := range s.told.Saved {
-		file, dir := filepath.Join(s.dir, name), s.t.TempDir()
+		file, dir := filepath.Join(s.Dir, name), s.t.TempDir()
 		if content, err := os.ReadFile(file); fmt.Sprintf("%x", sha256.Sum256(content)) != want.SHA256 {
 			s.t.Errorf("%s has changed: %v", name, err)
 		}
-		runSQL(s.t, "load", dir, file)
+		today.run(s.t, "sql", "load", dir, file).Must()
 		delete(want.Tables, "clock")
 		if got := readTables(s.t, dir); !reflect.DeepEqual(got, want.Tables) {
 			s.t.Errorf("%s restores %v, want %v", name, got, want.Tables)

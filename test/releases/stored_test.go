@@ -14,7 +14,6 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 )
 
@@ -43,7 +42,7 @@ func TestStored(t *testing.T) {
 			s.again()
 			s.goOn()
 			s.held()
-			if _, err := os.Stat(s.operatorKey()); err == nil {
+			if _, err := os.Stat(s.OperatorKey()); err == nil {
 				s.renew()
 				s.goOn()
 			}
@@ -97,7 +96,7 @@ type archived struct {
 // openArchived prepares the replicas in a folder.
 func openArchived(t *testing.T, dir string) *archived {
 	t.Helper()
-	s := &archived{replicas: &replicas{t: t, dir: dir, running: map[int]*proctest.Process{}}, words: map[int]*words{}}
+	s := &archived{replicas: openCluster(t, dir), words: map[int]*words{}}
 	s.build = today
 	text, err := os.ReadFile(filepath.Join(dir, "acknowledged.json"))
 	if err == nil {
@@ -115,7 +114,7 @@ func openArchived(t *testing.T, dir string) *archived {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.all = append(s.all, id)
+		s.IDs = append(s.IDs, id)
 	}
 	s.since, s.kind, s.program = s.told.Stream, s.told.Application, []string{"prime", "run", "--dir"}
 	switch s.kind {
@@ -131,7 +130,6 @@ func openArchived(t *testing.T, dir string) *archived {
 	if s.told.Kind == "forwarded" || s.told.Kind == "joined" { // nothing listens at the announced client addresses
 		s.manager = dir
 	}
-	move(t, dir)
 	for _, f := range folders {
 		serveNothing(t, f)
 	}
@@ -142,9 +140,9 @@ func openArchived(t *testing.T, dir string) *archived {
 func (s *archived) live() {
 	s.t.Helper()
 	s.lives++
-	for _, id := range s.all {
+	for _, id := range s.IDs {
 		if s.kind == "socket" {
-			s.words[id] = attach(s.t, s.folder(id), s.told.Pad)
+			s.words[id] = attach(s.t, s.DirOf(id), s.told.Pad)
 		}
 	}
 	switch spooled := s.told.Spool.Replica; {
@@ -160,7 +158,7 @@ func (s *archived) live() {
 		}
 		s.startOthers(outvoted)
 	default:
-		s.start(s.build, s.all...)
+		s.start(s.build, s.IDs...)
 	}
 	s.endDispute()
 }
@@ -169,7 +167,7 @@ func (s *archived) live() {
 // checkpoint, in which the snapshots are equal. An idle cluster may need a minute to make one.
 func (s *archived) endDispute() {
 	s.t.Helper()
-	other := s.all[slices.IndexFunc(s.all, func(id int) bool { return !slices.Contains(s.told.Outvoted, id) })]
+	other := s.IDs[slices.IndexFunc(s.IDs, func(id int) bool { return !slices.Contains(s.told.Outvoted, id) })]
 	for _, id := range s.told.Outvoted {
 		wait.For(s.t, func() error {
 			if !s.status(id).Work.Withheld {
@@ -185,15 +183,13 @@ func (s *archived) endDispute() {
 func (s *archived) startAlone(id int) {
 	s.t.Helper()
 	s.spawn(s.build, id)
-	s.running[id].WaitOutput("its application", func(log string) bool {
-		return strings.Contains(log, "application attached")
-	})
+	s.Procs[id].WaitText("application attached")
 }
 
 // startOthers starts the peers of a replica after startAlone, and waits until all are ready.
 func (s *archived) startOthers(first int) {
 	s.t.Helper()
-	s.start(s.build, slices.DeleteFunc(slices.Clone(s.all), func(id int) bool { return id == first })...)
+	s.start(s.build, slices.DeleteFunc(slices.Clone(s.IDs), func(id int) bool { return id == first })...)
 	s.ready(first)
 	s.watchWith(today, first)
 }
@@ -201,7 +197,7 @@ func (s *archived) startOthers(first int) {
 // fall ends everything at once.
 func (s *archived) fall() {
 	s.t.Helper()
-	s.kill(s.all...)
+	s.Kill(s.IDs...)
 	for _, w := range s.words {
 		w.detach()
 	}
@@ -210,7 +206,7 @@ func (s *archived) fall() {
 // opened demands that each replica goes on with what is in its folder: none has to begin anew.
 func (s *archived) opened() {
 	s.t.Helper()
-	for _, id := range s.all {
+	for _, id := range s.IDs {
 		is := s.status(id)
 		if is.Epoch != s.told.Stream.Epoch {
 			s.t.Fatalf("r%d was in epoch %d, and is in %d", id, s.told.Stream.Epoch, is.Epoch)
@@ -221,8 +217,8 @@ func (s *archived) opened() {
 		}
 	}
 	if id := s.told.Spool.Replica; id != 0 {
-		s.running[id].WaitOutput("a replay", func(log string) bool { return strings.Contains(log, "computed a recent") })
-		s.watchWith(today, s.all[0]) // the other's stream has a gap
+		s.Procs[id].WaitText("computed a recent")
+		s.watchWith(today, s.IDs[0]) // the other's stream has a gap
 	}
 }
 
@@ -230,7 +226,7 @@ func (s *archived) opened() {
 func (s *archived) checkCopies() {
 	s.t.Helper()
 	for file, want := range s.told.Copies {
-		if content, err := os.ReadFile(filepath.Join(s.dir, file)); fmt.Sprintf("%x", sha256.Sum256(content)) != want {
+		if content, err := os.ReadFile(filepath.Join(s.Dir, file)); fmt.Sprintf("%x", sha256.Sum256(content)) != want {
 			s.t.Errorf("%s has changed: %v", file, err)
 		}
 	}
@@ -240,7 +236,7 @@ func (s *archived) checkCopies() {
 func (s *archived) again() {
 	s.t.Helper()
 	repeat := slices.Clone(s.told.Repeat)
-	for _, id := range s.all {
+	for _, id := range s.IDs {
 		var last kept
 		for _, a := range s.told.Acknowledged {
 			if a.Replica == id && a.Seq > last.Seq {
@@ -256,9 +252,9 @@ func (s *archived) again() {
 			kept
 			Outcome string `json:"outcome"`
 		}
-		as := []string{"--dir", s.folder(last.Replica)}
+		as := []string{"--dir", s.DirOf(last.Replica)}
 		if last.Key != "" {
-			as = []string{"--dir", s.dir, "--key", filepath.Join(s.dir, last.Key)}
+			as = []string{"--dir", s.Dir, "--key", filepath.Join(s.Dir, last.Key)}
 		}
 		text := today.prime(s.t, append([]string{"submit", "--json", "--timeout", patience.String(), "--number",
 			fmt.Sprint(last.Seq), last.Payload}, as...)...)
@@ -277,7 +273,7 @@ func (s *archived) again() {
 func (s *archived) goOn() {
 	s.t.Helper()
 	last := s.told.Acknowledged[len(s.told.Acknowledged)-1].Ordinal
-	for _, id := range s.all {
+	for _, id := range s.IDs {
 		u := update{Payload: fmt.Sprintf("life %d, r%d: %d", s.lives, id, len(s.more))}
 		text := s.submitJSON(id, u.Payload)
 		var got struct {
@@ -309,7 +305,7 @@ func (s *archived) goOn() {
 func (s *archived) executed() {
 	s.t.Helper()
 	newest := s.more[len(s.more)-1].Payload
-	for _, id := range s.all {
+	for _, id := range s.IDs {
 		var count map[string]int
 		switch s.kind {
 		case "socket":
@@ -320,7 +316,7 @@ func (s *archived) executed() {
 		case "echo":
 			payload := base64.StdEncoding.EncodeToString([]byte(newest))
 			there := func(line string) bool { return strings.Contains(line, payload) }
-			lines := s.running[id].WaitLines(newest, func(all []string) bool { return slices.ContainsFunc(all, there) })
+			lines := s.Procs[id].WaitLines(newest, func(all []string) bool { return slices.ContainsFunc(all, there) })
 			count = map[string]int{}
 			for _, w := range parsed[watched](s.t, lines) {
 				count[string(w.Payload)]++

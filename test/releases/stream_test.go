@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/hex"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"os"
@@ -38,28 +37,26 @@ type submitter struct {
 func (c *replicas) client(r *release, atOnce, bytes int) *submitter {
 	c.t.Helper()
 	today.need(c.t) // before there is load
-	args := []string{r.program(c.t, "client"), filepath.Join(c.dir, config.ClusterFile), fmt.Sprint(atOnce),
+	args := []string{r.program(c.t, "client"), filepath.Join(c.Dir, config.ClusterFile), fmt.Sprint(atOnce),
 		fmt.Sprint(bytes)}
 	if c.hasClientKey() {
-		args = append(args, c.clientKey())
+		args = append(args, c.ClientKey())
 	}
 	return &submitter{spawn(c.t, args...), c.t}
 }
 
-func (c *replicas) clientKey() string { return filepath.Join(c.dir, config.ClientKeyFile) }
-
 func (c *replicas) hasClientKey() bool {
-	_, err := os.Stat(c.clientKey())
+	_, err := os.Stat(c.ClientKey())
 	return err == nil
 }
 
 // submitJSON runs prime submit --json at a replica, or as the listed client if the cluster has one.
 func (c *replicas) submitJSON(id int, args ...string) string {
 	c.t.Helper()
-	command := []string{"submit", "--json", "--timeout", patience.String(), "--dir", c.folder(id)}
+	command := []string{"submit", "--json", "--timeout", patience.String(), "--dir", c.DirOf(id)}
 	if c.hasClientKey() { // the replicas may not submit
-		command[len(command)-1] = cmp.Or(c.manager, c.folder(id))
-		command = append(command, "--key", c.clientKey())
+		command[len(command)-1] = cmp.Or(c.manager, c.DirOf(id))
+		command = append(command, "--key", c.ClientKey())
 	}
 	return today.prime(c.t, append(command, args...)...)
 }
@@ -91,11 +88,7 @@ func parsed[T any](t *testing.T, lines []string) (all []T) {
 		if !strings.HasPrefix(line, "{") {
 			continue
 		}
-		var one T
-		if err := json.Unmarshal([]byte(line), &one); err != nil {
-			t.Fatalf("%v in %s", err, line)
-		}
-		all = append(all, one)
+		all = append(all, proctest.Decode[T](t, line))
 	}
 	return all
 }
@@ -142,12 +135,8 @@ func (c *replicas) check(acknowledged []update) {
 	if len(all) != len(acknowledged) || len(all) == 0 {
 		c.t.Fatalf("%d updates were acknowledged, in %d places", len(acknowledged), len(all))
 	}
-	ids := slices.Sorted(maps.Keys(c.running))
-	var last update
-	text := c.submitJSON(ids[0], fmt.Sprint("the last one, after ", len(all)))
-	if err := json.Unmarshal([]byte(text), &last); err != nil {
-		c.t.Fatalf("%v in %s", err, text)
-	}
+	ids := slices.Sorted(maps.Keys(c.Procs))
+	last := proctest.Decode[update](c.t, c.submitJSON(ids[0], fmt.Sprint("the last one, after ", len(all))))
 	states, newest := map[int]status{}, uint64(0)
 	for _, id := range ids {
 		c.reach(id, last.Ordinal)

@@ -17,9 +17,6 @@ type stuck struct {
 // TestStuckLogs: where logs of release 1 were never shortened again, so that nothing more was ordered, today's program
 // goes on. Everything that was acknowledged is there, and the logs are shortened.
 func TestStuckLogs(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	quick := map[int][]string{1: {"1", "0"}, 2: {"1", "0"}, 3: {"1", "0"}}
 	small := map[string]string{"max_bytes": `"16MiB"`, "ordinal_window": "16", "checkpoint_ordinals": "16"}
 	for _, s := range []stuck{
@@ -41,19 +38,19 @@ func TestStuckLogs(t *testing.T) {
 			c.program, c.more = []string{"replica"}, s.snapshots
 			c.application("echo")
 			for name, value := range s.settings {
-				c.set(name, value)
+				c.Set(name, value)
 			}
 			c.start(release1, 1, 2, 3)
 			client := c.client(release1, 4, 10_000)
 			client.more(50)
 			if s.away {
-				c.kill(3)
+				c.Kill(3)
 			}
 			c.someone("log is full", "the log is half full, and a replica has sent more than its share")
-			c.kill(slices.Collect(maps.Keys(c.running))...)
+			c.Kill(slices.Collect(maps.Keys(c.Procs))...)
 			begins := c.logBegins(1)
 			c.more = quick
-			c.set("max_bytes", `"96MiB"`) // as a replica whose log was full has said
+			c.Set("max_bytes", `"96MiB"`) // as a replica whose log was full has said
 			c.start(today, 1, 2, 3)
 			client.more(50)
 			for c.logBegins(1) == begins {

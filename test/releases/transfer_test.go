@@ -28,14 +28,11 @@ func (a *slowTally) Restore(from io.Reader) error {
 
 // awayFor runs r1 to r3 with one release, and returns once they no longer hold what r4 has missed.
 func awayFor(t *testing.T, senders *release) *replicas {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	c := newCluster(t, latest, "--readers", "any", "--replicas-submit")
 	c.application("socket")
 	for name, value := range map[string]string{"ordinal_window": "16", "history": "16", "checkpoint_ordinals": "128",
 		"deliver_bytes": `"4MiB"`, "watch_bytes": `"1MiB"`} {
-		c.set(name, value)
+		c.Set(name, value)
 	}
 	c.detach = map[int]context.CancelFunc{}
 	for id := 1; id <= 3; id++ {
@@ -53,7 +50,7 @@ func awayFor(t *testing.T, senders *release) *replicas {
 func TestTransferToLatestRelease(t *testing.T) {
 	c := awayFor(t, today)
 	c.startTally(latest, 4, 0)
-	c.running[4].WaitOutput("a transfer", func(log string) bool { return strings.Contains(log, "checkpoint fetched") })
+	c.Procs[4].WaitText("checkpoint fetched")
 	c.ready(4)
 	wait.Until(t, "r4 to catch up", func() bool { return c.state(4) == "running" && c.status(4).Ordinal >= 300 })
 	c.submit(4, "add")
@@ -63,17 +60,17 @@ func TestTransferToLatestRelease(t *testing.T) {
 func TestSlowRestoreFromLatestRelease(t *testing.T) {
 	c := awayFor(t, latest)
 	a := &slowTally{gate: make(chan struct{})}
-	c.running[4] = spawn(t, today.program(t, "prime"), "run", "--dir", c.folder(4))
-	go func() { _ = remote.Serve(t.Context(), filepath.Join(c.folder(4), "app.sock"), a, remote.Options{}) }()
+	c.Spawn(4)
+	go func() { _ = remote.Serve(t.Context(), filepath.Join(c.DirOf(4), "app.sock"), a, remote.Options{}) }()
 	wait.Until(t, "the spool to have records", func() bool {
-		info, err := os.Stat(filepath.Join(c.folder(4), "checkpoints", "spool"))
+		info, err := os.Stat(filepath.Join(c.DirOf(4), "checkpoints", "spool"))
 		return err == nil && info.Size() > 1000
 	})
 	for range 1200 {
 		c.submit(1, strings.Repeat("x", 32<<10))
 	}
 	close(a.gate)
-	c.running[4].WaitOutput("a replay", func(log string) bool { return strings.Contains(log, "computed a recent") })
+	c.Procs[4].WaitText("computed a recent")
 	wait.Until(t, "r4 to catch up", func() bool { return c.state(4) == "running" })
 	c.submit(4, "add")
 	if n := a.restores.Load(); n != 1 {

@@ -1,7 +1,6 @@
 package releases
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sys/health"
 )
@@ -38,20 +38,20 @@ func TestUpgrade(t *testing.T) {
 }
 
 func upgradeAndDowngrade(t *testing.T, c *replicas, submitting *release, reconfigure bool) {
-	c.set("checkpoint_ordinals", "64") // the smallest valid value
-	c.start(latest, c.all...)
+	c.Set("checkpoint_ordinals", "64") // the smallest valid value
+	c.start(latest, c.IDs...)
 	client := c.client(submitting, 4, 100)
 	client.more(50)
-	c.roll(client, c.all...)
+	c.roll(client, c.IDs...)
 	if reconfigure {
-		c.changeSettings("limits.sessions=20000")
-		c.waitForEpoch(2)
+		c.Change(c.DirOf(1), "limits.sessions=20000").Must()
+		c.WaitEpoch(2, c.IDs...)
 	}
 	client.more(20)
 	c.check(client.updates())
 
 	// The cluster still has the protocol version of the old release, so a downgrade is possible.
-	c.stop(2)
+	c.Stop(2)
 	c.start(latest, 2)
 	c.reach(2, c.status(1).Ordinal)
 	if epoch, want := c.status(2).Epoch, c.status(1).Epoch; epoch != want {
@@ -69,22 +69,22 @@ func upgradeAndDowngrade(t *testing.T, c *replicas, submitting *release, reconfi
 //make:test-programs
 func TestSecureAfterUpgrade(t *testing.T) {
 	c := newCluster(t, latest, formerDefaults...)
-	c.start(latest, c.all...)
+	c.start(latest, c.IDs...)
 	operator := t.TempDir()
-	public := latest.prime(t, "clients", "keygen", c.clientKey())
+	public := latest.prime(t, "clients", "keygen", c.ClientKey())
 	if err := os.WriteFile(filepath.Join(operator, "clients.txt"), []byte(public), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	client := c.client(latest, 4, 100)
 	client.more(50)
-	c.roll(client, c.all...)
-	for _, id := range c.all {
+	c.roll(client, c.IDs...)
+	for _, id := range c.IDs {
 		c.waitForWarning(id, true)
 	}
-	today.prime(t, "status", "--dir", c.dir, "--wait", "--timeout", patience.String())
+	today.prime(t, "status", "--dir", c.Dir, "--wait", "--timeout", patience.String())
 	unlisted := filepath.Join(operator, "unlisted.key")
 	today.prime(t, "clients", "keygen", unlisted)
-	forgeries := []string{"submit --dir " + c.folder(1) + " x", "submit --dir " + c.dir + " --key " + unlisted + " x"}
+	forgeries := []string{"submit --dir " + c.DirOf(1) + " x", "submit --dir " + c.Dir + " --key " + unlisted + " x"}
 	for _, command := range forgeries {
 		today.prime(t, strings.Fields(command)...)
 	}
@@ -96,14 +96,12 @@ func TestSecureAfterUpgrade(t *testing.T) {
 	}
 	secure := exec.CommandContext(t.Context(), "sh", "-c", `"$0" `+command+" --yes", today.program(t, "prime"))
 	secure.Dir = operator
-	if out, err := secure.CombinedOutput(); err != nil {
-		t.Fatalf("prime %s: %v\n%s", command, err, out)
-	}
-	c.waitForEpoch(2)
+	proctest.Run(t, secure).Must()
+	c.WaitEpoch(2, c.IDs...)
 	client.more(50)
-	for _, id := range c.all {
+	for _, id := range c.IDs {
 		c.waitForWarning(id, false)
-		if cfg, err := config.Load(c.folder(id)); err != nil || !cfg.Cluster.IsSecure() {
+		if cfg, err := config.Load(c.DirOf(id)); err != nil || !cfg.Cluster.IsSecure() {
 			t.Errorf("r%d is not secure: %v", id, err)
 		}
 	}
@@ -122,13 +120,10 @@ func (c *replicas) waitForWarning(id int, want bool) (text string) {
 	c.t.Helper()
 	wait.For(c.t, func() error {
 		type trouble struct{ Name, Text string }
-		var s struct {
+		s := proctest.Decode[struct {
 			Health   struct{ Condition string }
 			Troubles []trouble
-		}
-		if err := json.Unmarshal([]byte(today.prime(c.t, "status", "--dir", c.folder(id), "--json")), &s); err != nil {
-			return err
-		}
+		}](c.t, c.Status(c.DirOf(id), "--json"))
 		i := slices.IndexFunc(s.Troubles, func(w trouble) bool {
 			return w.Name == health.Forgeable || w.Name == health.ReplicasSubmit
 		})
@@ -147,10 +142,10 @@ func (c *replicas) waitForWarning(id int, want bool) (text string) {
 func (c *replicas) roll(client *submitter, ids ...int) {
 	c.t.Helper()
 	for _, id := range ids {
-		c.stop(id)
+		c.Stop(id)
 		client.more(20)
 		c.start(today, id)
-		c.reach(id, c.status(id%len(c.all)+1).Ordinal)
+		c.reach(id, c.status(id%len(c.IDs)+1).Ordinal)
 		client.more(20)
 	}
 }
@@ -163,8 +158,8 @@ func (c *replicas) finishUpgrade(client *submitter, earlier ...update) {
 	client.more(50)
 	acknowledged := client.end()
 	c.check(append(earlier, acknowledged...))
-	for _, id := range c.all {
-		cfg, err := config.Load(c.folder(id))
+	for _, id := range c.IDs {
+		cfg, err := config.Load(c.DirOf(id))
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -173,17 +168,4 @@ func (c *replicas) finishUpgrade(client *submitter, earlier ...update) {
 		}
 	}
 	c.t.Logf("%d updates were acknowledged and checked; longest pause: %v", len(acknowledged), longestGap(acknowledged))
-}
-
-func (c *replicas) changeSettings(settings ...string) {
-	c.t.Helper()
-	command := []string{"change", "--dir", c.folder(1), "--operator-key", c.operatorKey(), "--yes"}
-	today.prime(c.t, append(command, settings...)...)
-}
-
-func (c *replicas) waitForEpoch(epoch uint32) {
-	c.t.Helper()
-	for _, id := range c.all {
-		wait.Until(c.t, fmt.Sprintf("r%d to enter epoch %d", id, epoch), func() bool { return c.status(id).Epoch == epoch })
-	}
 }

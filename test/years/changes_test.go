@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // zero is the position of an update whose client was not told where it is.
@@ -94,7 +95,7 @@ func (w *world) changeSetting() {
 // move takes a member to another address, as if its disk went to another machine.
 func (w *world) move(m *member) {
 	w.t.Helper()
-	port := w.ports(2)
+	port := proctest.Ports(w.t, 2)
 	done := w.event("address changed", fmt.Sprintf("%s: moves from port %d to %d", m.name, m.port, port))
 	w.stop(m)
 	w.operate(fmt.Sprintf("r%d.peers=127.0.0.1:%d", m.id, port),

@@ -3,7 +3,6 @@ package years
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -20,7 +19,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/procs"
-	"github.com/primebft/prime/internal/sys/ports"
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // member is a replica with its folder, whatever number the cluster gives it.
@@ -251,13 +250,8 @@ func (w *world) refused(m *member, says string) {
 
 // prime runs a command to its end, and returns all that it prints.
 func (w *world) prime(args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
-	defer cancel()
-	out, err := exec.CommandContext(ctx, w.program, args...).CombinedOutput()
-	if ctx.Err() != nil {
-		err = errors.Join(ctx.Err(), err)
-	}
-	return string(out), err
+	r := proctest.RunWithin(w.t, 2*patience, exec.Command(w.program, args...))
+	return r.Out + r.Err, r.Check()
 }
 
 // must runs a command that has to succeed.
@@ -266,19 +260,9 @@ func (w *world) must(args ...string) string {
 	out, err := w.prime(args...)
 	if err != nil {
 		w.members.tell(w.t)
-		w.t.Fatalf("WRONG: prime %s: %v\n%s", strings.Join(args, " "), err, out)
+		w.t.Fatalf("WRONG: %v", err)
 	}
 	return out
-}
-
-// ports finds free ports in a row.
-func (w *world) ports(count int) int {
-	w.t.Helper()
-	first, err := ports.Reserve(count)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	return first
 }
 
 // absent finds what prime change advises where replicas are away.
@@ -311,7 +295,7 @@ func (w *world) operate(args ...string) {
 func (w *world) newFolder(id int) (m *member, public string) {
 	w.t.Helper()
 	name := fmt.Sprint("r", id, "-", w.figures.next())
-	m = &member{name: name, folder: filepath.Join(w.dir, name), port: w.ports(2)}
+	m = &member{name: name, folder: filepath.Join(w.dir, name), port: proctest.Ports(w.t, 2)}
 	w.must("keygen", "--dir", m.folder, "--id", strconv.Itoa(id), "--base-port", strconv.Itoa(m.port-2*(id-1)))
 	return m, filepath.Join(m.folder, fmt.Sprintf("r%d.public.toml", id))
 }

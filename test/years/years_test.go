@@ -111,7 +111,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	w.say("seed %d, in %s", seed, w.dir)
 	w.members.said, w.members.wrong = w.say, w.wrong
 	t.Cleanup(func() { w.members.killAll(); w.telling.Wait() })
-	port := w.ports(2 * 6)
+	port := proctest.Ports(w.t, 2*6)
 	w.must("init", "--dir", w.dir, "--f", "1", "--k", "1", "--base-port", strconv.Itoa(port))
 	for id := 1; id <= 6; id++ {
 		name := fmt.Sprint("r", id)

@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sys/ports"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // maxReplicas is the number of replicas for which a Cluster reserves ports.
@@ -35,7 +36,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// Cluster is a cluster directory on loopback, and the processes of its replicas. It is not safe for concurrent use,
+// Cluster is a cluster directory, and the processes of its replicas. It is not safe for concurrent use,
 // except for the methods that only run a command.
 type Cluster struct {
 	Program  string           // the path of prime
@@ -48,11 +49,17 @@ type Cluster struct {
 	t testing.TB
 }
 
-// NewCluster reserves a directory name and ports. [Cluster.Init] or other commands then create the files.
+// NewCluster reserves a directory name, and ports on loopback. [Cluster.Init] or other commands create the files.
 func NewCluster(t testing.TB, program string) *Cluster {
 	t.Helper()
-	return &Cluster{Program: program, Dir: filepath.Join(t.TempDir(), "c"), BasePort: Ports(t, 2*maxReplicas),
-		Procs: map[int]*Process{}, Timeout: Timeout, t: t}
+	c := ClusterIn(t, program, filepath.Join(t.TempDir(), "c"))
+	c.BasePort = Ports(t, 2*maxReplicas)
+	return c
+}
+
+// ClusterIn is [NewCluster] for a test that chooses the directory and the addresses.
+func ClusterIn(t testing.TB, program, dir string) *Cluster {
+	return &Cluster{Program: program, Dir: dir, Procs: map[int]*Process{}, Timeout: Timeout, t: t}
 }
 
 // Init runs prime init, which must succeed.
@@ -96,7 +103,7 @@ func (c *Cluster) SetIn(dirs, name, value string) {
 	files, err := filepath.Glob(filepath.Join(dirs, "*.toml"))
 	must(c.t, err)
 	for _, file := range files {
-		text, err := os.ReadFile(file)
+		text, err := vfs.ReadFile(file)
 		must(c.t, err)
 		if line.Match(text) {
 			found = true

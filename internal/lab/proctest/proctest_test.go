@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 const echoVariable = "PRIME_PROCTEST_ECHO"
@@ -69,6 +70,29 @@ func TestWaitFailsWhenProcessEnds(t *testing.T) {
 	p.WaitLine("never")
 	if want := "exit status 3: missing output: the line never"; !strings.HasSuffix(r.failure, want) {
 		t.Errorf("failure %q, want %q", r.failure, want)
+	}
+}
+
+func TestRun(t *testing.T) {
+	r := &recorder{TB: t}
+	cmd := exec.Command(os.Args[0])
+	cmd.Env, cmd.Stdin = append(cmd.Environ(), echoVariable+"=1"), strings.NewReader("input")
+	got := Run(r, cmd)
+	if got.Code != 3 || got.Out != "input" || got.Err != "ready\n" || got.Check() == nil || r.failure != "" {
+		t.Errorf("%v; failure %q", got, r.failure)
+	}
+	got.Must()
+	if !strings.HasSuffix(r.failure, "exit code 3\ninputready\n") {
+		t.Errorf("Must fails with %q", r.failure)
+	}
+}
+
+// The timeout also ends a child process that keeps the output open.
+func TestRunTimesOut(t *testing.T) {
+	r := &recorder{TB: t}
+	RunWithin(r, 10*time.Millisecond, exec.Command("sh", "-c", "sleep 3600 & wait"))
+	if !strings.HasPrefix(r.failure, "timed out") {
+		t.Errorf("failure %q, want a timeout", r.failure)
 	}
 }
 

@@ -26,7 +26,6 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
-	"github.com/primebft/prime/internal/sys/ports"
 	"github.com/primebft/prime/sqlite/examples/ca"
 )
 
@@ -34,7 +33,7 @@ import (
 const releaseVariable = "CASERVER_TEST_RELEASE"
 
 // patience only ends a test that would hang.
-const patience = 5 * time.Minute
+const patience = proctest.Timeout
 
 func TestMain(m *testing.M) {
 	switch os.Getenv(releaseVariable) {
@@ -59,7 +58,7 @@ func TestFaults(t *testing.T) {
 		c.underLoad("a full disk", func() { c.fillDisk(4, disk) })
 	}
 	c.underLoad("kill -9 of all replicas", func() {
-		c.killAll()
+		c.Kill(c.IDs...)
 		c.start("old", 1, 2, 3, 4)
 	})
 	c.underLoad("a wiped replica", func() { c.wipe(2) })
@@ -76,12 +75,12 @@ func TestFaults(t *testing.T) {
 
 type cluster struct {
 	*testing.T
-	home     string // has the keys and the backup
-	dir      string // of the cluster
-	replicas [5]*proctest.Process
-	keys     []ed25519.PrivateKey // the issuer's, and then the owners'
-	owners   atomic.Int64         // that the load has used
-	retired  int                  // certificates, by updates of the second version
+	*proctest.Cluster
+
+	home    string               // has the keys and the backup
+	keys    []ed25519.PrivateKey // the issuer's, and then the owners'
+	owners  atomic.Int64         // that the load has used
+	retired int                  // certificates, by updates of the second version
 
 	mu   sync.Mutex
 	sent map[string]update // by name
@@ -108,68 +107,39 @@ func newCluster(t *testing.T) *cluster {
 		c.keys = append(c.keys, client.NewKey())
 		list = fmt.Appendf(list, "%x\n", client.PublicKey(c.keys[i]))
 	}
-	c.must(os.WriteFile(filepath.Join(c.home, "clients"), list, 0o600))
-	c.must(os.WriteFile(filepath.Join(c.home, "readers"), []byte(c.prime("clients", "keygen", "reader.key")), 0o600))
-	c.create("first", "--clients", "clients", "--readers", "readers")
+	clients, readers := filepath.Join(c.home, "clients"), filepath.Join(c.home, "readers")
+	c.reserve()
+	c.must(os.WriteFile(clients, list, 0o600))
+	c.must(os.WriteFile(readers, []byte(c.Cluster.Run("clients", "keygen", c.home+"/reader.key").Must()), 0o600))
+	c.Init("--app", "embedded", "--clients", clients, "--readers", readers)
 	return c
 }
 
-func (c *cluster) prime(args ...string) string {
-	c.Helper()
+// reserve switches to a new cluster directory.
+func (c *cluster) reserve() {
 	program := proctest.Program{Package: proctest.Prime.Package, Dir: "../../../.."}
-	cmd, stderr := exec.Command(proctest.Build(c, program), args...), new(strings.Builder)
-	cmd.Dir, cmd.Stderr = c.home, stderr
-	out, err := cmd.Output()
-	if err != nil {
-		c.Fatalf("prime %s: %v\n%s%s", args, err, out, stderr)
-	}
-	return string(out)
+	c.Cluster = proctest.NewCluster(c.T, proctest.Build(c.T, program))
 }
-
-func (c *cluster) create(name string, flags ...string) {
-	base, err := ports.Reserve(8)
-	c.must(err)
-	c.dir = filepath.Join(c.home, name)
-	c.prime(append([]string{"init", "--dir", c.dir, "--app", "embedded", "--base-port", fmt.Sprint(base)}, flags...)...)
-}
-
-func (c *cluster) dirOf(id int) string { return filepath.Join(c.dir, fmt.Sprint("r", id)) }
 
 func (c *cluster) start(release string, ids ...int) {
 	for _, id := range ids {
-		cmd := exec.Command(os.Args[0], "-dir", c.dirOf(id), "-admin", "off")
+		cmd := exec.Command(os.Args[0], "-dir", c.DirOf(id), "-admin", "off")
 		cmd.Env = append(os.Environ(), releaseVariable+"="+release)
-		c.replicas[id] = proctest.Start(c, cmd)
-		c.replicas[id].Timeout = patience
+		c.Procs[id] = proctest.Start(c, cmd)
 	}
-	proctest.WaitReady(c.replicas[1:]...)
-}
-
-func (c *cluster) killAll() {
-	for _, r := range c.replicas[1:] {
-		r.Signal(os.Kill)
-	}
-	for _, r := range c.replicas[1:] {
-		r.WaitExit()
-	}
+	c.WaitReady(c.IDs...)
 }
 
 // wipe leaves a replica only its key and configuration.
 func (c *cluster) wipe(id int) {
-	c.replicas[id].Kill()
-	entries, err := os.ReadDir(c.dirOf(id))
-	c.must(err)
-	for _, e := range entries {
-		if !slices.Contains([]string{"cluster.toml", "operators.toml", "node.toml", "replica.key"}, e.Name()) {
-			c.must(os.RemoveAll(filepath.Join(c.dirOf(id), e.Name())))
-		}
-	}
+	c.Kill(id)
+	c.Wipe(id, "cluster.toml", "operators.toml", "node.toml", "replica.key")
 	c.start("old", id)
 }
 
 // mountDisk moves a replica that has never run to a small disk.
 func (c *cluster) mountDisk(id int) (disk string, err error) {
-	disk, old := c.dirOf(id), c.dirOf(id)+".old"
+	disk, old := c.DirOf(id), c.DirOf(id)+".old"
 	c.must(exec.Command("cp", "-a", disk, old).Run())
 	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=300m,mode=700"); err != nil {
 		return "", err
@@ -185,8 +155,8 @@ func (c *cluster) fillDisk(id int, disk string) {
 	for block := make([]byte, 1<<20); err == nil; {
 		_, err = f.Write(block)
 	}
-	r := c.replicas[id]
-	r.WaitOutput("a wait for space", func(out string) bool { return strings.Contains(out, "is writable again") })
+	r := c.Procs[id]
+	r.WaitText("is writable again")
 	if !strings.Contains(r.Output(), "SQLite failed") {
 		c.Error("the replica has stopped, but not because of its database")
 	}
@@ -198,15 +168,12 @@ func (c *cluster) fillDisk(id int, disk string) {
 
 func (c *cluster) upgrade() {
 	for id := 1; id <= 4; id++ {
-		c.replicas[id].Signal(syscall.SIGTERM)
-		if status := c.replicas[id].WaitExit(); status != 0 {
-			c.Fatalf("r%d has exited with status %d", id, status)
-		}
+		c.Stop(id)
 		c.start("new", id)
 		c.progress()
 	}
 	c.wantRevocation("1", `{"error":"invalid request"}`)
-	c.prime("change", "--dir", c.dir, "--operator-key", c.dir+"/operator.key", "--yes", "application_version=1")
+	c.Change(c.Dir, "application_version=1").Must()
 	c.wantRevocation("1", `{"id":1}`)
 	c.retired++
 }
@@ -230,21 +197,23 @@ func (c *cluster) backUpAndRestore() {
 		c.mu.Lock()
 		earlier = maps.Clone(c.sent)
 		c.mu.Unlock()
-		c.prime("backup", "--dir", c.dir, "--key", "reader.key", "backup")
+		c.Cluster.Run("backup", "--dir", c.Dir, "--key", c.home+"/reader.key", c.home+"/backup").Must()
 	})
 	for name := range c.sent {
 		c.sent[name] = update{outcome: api.Unknown} // the backup may lack it
 	}
 	maps.Copy(c.sent, earlier)
-	c.killAll()
-	old := c.dir
-	c.create("second")
-	c.prime("restore", "--dir", c.dir, "--operator-key", c.dir+"/operator.key", "--trust", old, "--yes", "backup")
+	c.Kill(c.IDs...)
+	old := c.Dir
+	c.reserve()
+	c.Init("--app", "embedded")
+	c.Cluster.Run("restore", "--dir", c.Dir, "--operator-key", c.OperatorKey(), "--trust", old, "--yes",
+		c.home+"/backup").Must()
 	c.start("new", 1, 2, 3, 4)
 }
 
 func (c *cluster) dial(ctx context.Context, key ed25519.PrivateKey) (*client.Client, error) {
-	cluster, err := config.LoadCluster(filepath.Join(c.dir, "cluster.toml"))
+	cluster, err := config.LoadCluster(filepath.Join(c.Dir, "cluster.toml"))
 	if err != nil {
 		return nil, err
 	}
@@ -280,7 +249,7 @@ func (c *cluster) underLoad(what string, action func()) {
 	action()
 	c.progress()
 	stop()
-	c.prime("status", "--dir", c.dir, "--wait", "--timeout", patience.String())
+	c.Cluster.Run("status", "--dir", c.Dir, "--wait", "--timeout", patience.String()).Must()
 	for id := 1; id <= 4; id++ {
 		wait.For(c, func() error { return c.check(id) })
 	}
@@ -333,7 +302,7 @@ func (c *cluster) submit(ctx context.Context, conn api.Conn, payload []byte) upd
 
 // check compares a replica's database with what the clients were told.
 func (c *cluster) check(id int) error {
-	db, err := sql.Open("sqlite", "file:"+filepath.Join(c.dirOf(id), "ca.db")+"?mode=ro")
+	db, err := sql.Open("sqlite", "file:"+filepath.Join(c.DirOf(id), "ca.db")+"?mode=ro")
 	c.must(err)
 	defer db.Close()
 	if c.retired > 0 { // each replica has migrated, and not only the f+1 that have answered
