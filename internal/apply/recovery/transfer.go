@@ -111,7 +111,9 @@ func (m *Machine) replayGoal(f *Facts) transfer.Target {
 	if current && m.goal.Ordinal > s.Base.Ordinal && m.goal.Ordinal == f.Transfers.Fetching {
 		return m.goal // it is being stored; replaying further would cost a Restore
 	}
-	if t := m.need(f); t.Ordinal > s.Base.Ordinal {
+	t := m.need(f)
+	installed := m.source == fromStream && m.goal == t && m.at >= t.Ordinal // the fetcher has yet to report that
+	if t.Ordinal > s.Base.Ordinal && !installed {
 		return t
 	}
 	return transfer.Target{}

@@ -107,6 +107,8 @@ func TestTransitions(t *testing.T) {
 		"goal moved":    {all(proved, fetches(0), coreNeeds(40)), "replaying, Replay 40"},
 
 		// These are beyond the default bounds of TestEveryState.
+		"installed, before the fetcher's next report": {
+			all(proved, holds(30, 30), leases(30), calls(Succeeded)), "following, Apply, fetch 30"},
 		"replayed, with a new spool at the newest checkpoint": {
 			all(restored, calls(Succeeded), coreNeeds(0), knows(Agreed, 40), holds(50, 50), spools(40)),
 			"needing, ask"},
