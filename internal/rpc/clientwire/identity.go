@@ -11,17 +11,35 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
+	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
+// certificate is the encoded certificate of a public key.
+type certificate struct {
+	key ed25519.PublicKey
+	der []byte
+}
+
+// recentCertificates is indexed by the first byte of the key. A replica asks its peers over many short connections, and
+// signing a new certificate would add half to the CPU time of each handshake. The cache holds no private keys.
+var recentCertificates [256]atomic.Pointer[certificate]
+
 // Certificate wraps an Ed25519 key in a self-signed certificate, as TLS wants it. Only its key means anything: who looks at
 // the certificate compares the key with the one that it expects, and ignores names and dates.
 func Certificate(key crypto.Signer) (tls.Certificate, error) {
-	if _, ok := key.Public().(ed25519.PublicKey); !ok {
+	public, ok := key.Public().(ed25519.PublicKey)
+	if !ok {
 		return tls.Certificate{}, fmt.Errorf("key is %T: an Ed25519 key is needed", key.Public())
+	}
+	_, inMemory := key.(ed25519.PrivateKey) // any other signer may fail, and the caller should learn that here
+	if inMemory {
+		if c := recentCertificates[public[0]].Load(); c != nil && c.key.Equal(public) {
+			return tls.Certificate{Certificate: [][]byte{c.der}, PrivateKey: key}, nil
+		}
 	}
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1),
@@ -32,6 +50,9 @@ func Certificate(key crypto.Signer) (tls.Certificate, error) {
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		return tls.Certificate{}, fmt.Errorf("certificate of the key: %w", err)
+	}
+	if inMemory {
+		recentCertificates[public[0]].Store(&certificate{public, der})
 	}
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, nil
 }
