@@ -15,10 +15,11 @@ PLAIN := . ./sim/... ./test/lint ./test/sweep ./config ./storage/file ./threshol
 	./apptest ./internal/sim $(addprefix ./internal/sim/,check attack/shape epochs experiment latency soak world)
 
 # $(call marked,TARGET) expands to the arguments of `go test` that select the tests with the line //make:TARGET in
-# their doc comment.
-marked-files = $(or $(shell grep -rlx --include='*_test.go' '//make:$1' .),$(error no test is marked //make:$1))
-marked-names = sed -n '/^\/\/make:$1$$/,/^func /s/^func \(Test[A-Za-z0-9_]*\).*/\1/p' $(marked-files)
-marked-pattern = '^($(shell $(marked-names) | paste -sd'|' -))$$'
+# their doc comment. The line //make:TARGET CASES selects only the subtests whose names match that expression.
+marked-files = $(or $(shell grep -rlE --include='*_test.go' '^//make:$1( |$$)' .),$(error no test is marked //make:$1))
+marked-names = awk '$$1 == "//make:$1" { marked = 1; cases = $$2 == "" ? "" : "/^" $$2 "$$" } marked && /^func / { \
+	sub(/[^A-Za-z0-9_].*/, "", $$2); print "^" $$2 "$$" cases; marked = 0 }' $(marked-files)
+marked-pattern = '$(shell $(marked-names) | paste -sd'|' -)'
 marked-packages = $(sort $(dir $(marked-files)))
 marked = -run $(marked-pattern) $(marked-packages)
 
@@ -44,8 +45,11 @@ test-slow: ## Run the gate's tests that are too slow for make test, except those
 # Tests in virtual time run one after another, and would spend half of their time on syncs. If /dev/shm has 2 GB free,
 # their files go there.
 IN_MEMORY = $(if $(shell df -Pk /dev/shm 2>/dev/null | awk 'NR == 2 && $$4 > 2000000'),-exec 'env TMPDIR=/dev/shm')
+# The tests of VIRTUAL that exceed the gate's budget of CPU time. The gate runs only their marked cases.
+OVER_BUDGET = $(call marked-pattern,test-long)
 test-virtual: ## Run the clusters in virtual time, and samples of the sweep, the recovery matrix and the swarm
-	$(GO) $(FRESH) $(IN_MEMORY) -skip $(call marked-pattern,real-time) $(VIRTUAL)
+	$(GO) $(FRESH) $(IN_MEMORY) -skip $(call marked-pattern,real-time)'|'$(OVER_BUDGET) $(VIRTUAL)
+	$(GO) $(FRESH) $(IN_MEMORY) $(call marked,test-virtual)
 	$(GO) $(FRESH) -short ./test/sweep
 	$(GO) $(FRESH) -run '^TestClusterPrices$$/-100$$' ./internal/sim/experiment
 
@@ -76,9 +80,10 @@ lockservice: ## Test examples/lockservice
 
 # Signature verification has three implementations of its field arithmetic, so the two other ones are tested as well.
 test-long: export PRIME_BUG_SEED ?= $(REVISION)
-test-long: ## Run the long simulations, the sweeps, and the planted bugs that the commit selects
+test-long: ## Run the long simulations, clusters and sweeps, and the planted bugs that the commit selects
 	$(GO) $(FRESH) $(PLAIN)
 	$(GO) $(FRESH) $(call marked,gates)
+	$(GO) $(FRESH) $(IN_MEMORY) -run $(OVER_BUDGET) $(VIRTUAL)
 	$(PARTIES) '^TestSplits$$|^TestByzantineVoters' -every-split
 	GODEBUG=cpu.adx=off $(GO) $(FRESH) ./internal/crypto/edtable
 	$(GO) $(FRESH) -tags purego ./internal/crypto/edtable

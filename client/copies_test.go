@@ -194,6 +194,8 @@ func TestLargeResultsThatDiffer(t *testing.T) {
 
 // r1 sends each result just before Config.Retry has passed, so it is never excluded. The correct replicas take 0 to
 // 100 ms, as between sites. Their short waits add up to those of r1, which must not make it the sender again.
+//
+//make:test-long
 func TestAlmostLateSenderDelaysOnlyOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

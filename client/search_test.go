@@ -85,6 +85,7 @@ func (c *changing) afterRotations(count int) (config.Cluster, *rosterKeeper) {
 	return first, k
 }
 
+//make:test-long
 func TestReadOnlyFileAfter1500Rotations(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

@@ -51,6 +51,8 @@ func testBackupWithoutQuorum(t *testing.T) {
 }
 
 // TestRestoreMissesAReplica starts r4 of a restored cluster too early, and restores it later.
+//
+//make:test-long
 func TestRestoreMissesAReplica(t *testing.T) {
 	for _, recovered := range []bool{false, true} {
 		vtime.Test(t, func(t *testing.T) { testRestoreMissesAReplica(t, recovered) })

@@ -58,6 +58,7 @@ func testSecondOperatorSignsForcedChange(t *testing.T) {
 	ends(t, manage.OutcomeRunning, 3)(outdated.Submit(ctx, file))
 }
 
+//make:test-long
 func TestTwoLostDisksAfterRotations(t *testing.T) { vtime.Test(t, testTwoLostDisksAfterRotations) }
 
 func testTwoLostDisksAfterRotations(t *testing.T) {

@@ -162,6 +162,8 @@ func forEveryKind(t *testing.T, test func(t *testing.T, name string, d *deployme
 	}
 }
 
+//make:test-long
+//make:test-virtual snapshots,embedded
 func TestUnchangedProgramOfEveryKind(t *testing.T) {
 	forEveryKind(t, func(t *testing.T, _ string, d *deployment) {
 		d.restart(original, everyReplica...)
@@ -180,6 +182,9 @@ func TestUnchangedProgramOfEveryKind(t *testing.T) {
 }
 
 // A database that has lost its last transactions executes those again, and waits for no snapshot.
+//
+//make:test-long
+//make:test-virtual embedded
 func TestRestartedDatabaseTakesNoSnapshot(t *testing.T) {
 	for _, place := range []string{"embedded", "socket"} {
 		runDeployment(t, place, func(t *testing.T) {
@@ -201,6 +206,8 @@ func TestRestartedDatabaseTakesNoSnapshot(t *testing.T) {
 	}
 }
 
+//make:test-long
+//make:test-virtual resumer,embedded
 func TestOneChangedProgramOfEveryKind(t *testing.T) {
 	forEveryKind(t, func(t *testing.T, name string, d *deployment) {
 		d.restartEmpty(strict, 4)
@@ -221,6 +228,8 @@ func TestOneChangedProgramOfEveryKind(t *testing.T) {
 	})
 }
 
+//make:test-long
+//make:test-virtual snapshots,embedded
 func TestAllProgramsOfEveryKindChanged(t *testing.T) {
 	forEveryKind(t, func(t *testing.T, _ string, d *deployment) {
 		d.restartEmpty(strict, everyReplica...)

@@ -120,6 +120,9 @@ func newSeedCluster(t *testing.T, process bool) *seedCluster {
 //	ahead:  r2 and r3 start empty, and r4 gets r1's files 5 s later.
 //	reseed: all start with an old copy; they are then stopped and given r1's files, as the manual advises.
 //	one:    likewise, but only r4 gets them, and replays its transfer points since the copy was made.
+//
+//make:test-long
+//make:test-virtual exact/process=false
 func TestSeededReplicas(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs eight clusters")

@@ -37,6 +37,9 @@ func mostRuns(runs *[5]atomic.Int32) int32 {
 }
 
 // One call of Query costs a replica one execution, even if that takes longer than Config.Retry.
+//
+//make:test-long
+//make:test-virtual 1s
 func TestSlowQueryIsExecutedOnce(t *testing.T) {
 	for _, cost := range []time.Duration{time.Second, 2 * time.Second, 2500 * time.Millisecond, 5 * time.Second} {
 		t.Run(cost.String(), func(t *testing.T) {

@@ -27,6 +27,8 @@ func storedChangesMust[T any](v T, err error) T {
 
 // Release 5 offers two ways to keep receipts small: store the changes once, as JSON, or omit Configuration. After
 // ordinary replacements, such receipts must still verify with the first files. Rules 7 are the control.
+//
+//make:test-long
 func TestReceiptsVerifyWithStoredChanges(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

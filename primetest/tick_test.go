@@ -51,6 +51,8 @@ func wantTicks(t *testing.T, l *timeline, interval time.Duration, count int) {
 	}
 }
 
+//make:test-long
+//make:test-virtual secure
 func TestTicks(t *testing.T) {
 	const interval = 3 * time.Second
 	options := map[string]primetest.Option{"secure": nil, "replicas submit": primetest.WithReplicasSubmit()}

@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/sim/vtime"
 )
 
+//make:test-long
 func TestSubmitAsyncWithoutAQuorum(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

@@ -62,6 +62,9 @@ func submitWithReceipt(c *cluster) func() error {
 }
 
 // TestCommandsDoNotWaitForOneReplica lets r1, which commands ask first, stop answering after some connections.
+//
+//make:test-long
+//make:test-virtual change_without_r1_after_1000
 func TestCommandsDoNotWaitForOneReplica(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts 18 clusters")

@@ -13,6 +13,9 @@ import (
 )
 
 // Clients whose unused numbers have expired submit updates at all stages of an epoch change.
+//
+//make:test-long
+//make:test-virtual idle_blocks
 func TestExpiredNumberAcrossEpochChange(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

@@ -108,6 +108,9 @@ func (c limitedCluster) burst(conn *client.Client, calls, size, want int, within
 }
 
 // Each burst arrives within twice the time that the link needs, so the first leaves no copies in the second's way.
+//
+//make:test-long
+//make:test-virtual 1_MB_at_10_Mbit
 func TestBurstOfResultsReachesItsCallers(t *testing.T) {
 	for name, tc := range map[string]struct {
 		mbit        float64
@@ -144,6 +147,7 @@ func TestSmallResultOvertakesLargeOnes(t *testing.T) {
 	})
 }
 
+//make:test-long
 func TestBurstBeyondAllBuffers(t *testing.T) {
 	runLimited(t, 1000, func(t *testing.T, c limitedCluster) {
 		conn, other := c.dial(false), c.dial(false)
@@ -195,6 +199,8 @@ func TestCallAfterAbandonedResults(t *testing.T) {
 }
 
 // Eight calls per second take two thirds of the link. A burst of 200 needs all of it for 16 s.
+//
+//make:test-long
 func TestSteadyCallsBesideABurst(t *testing.T) {
 	for name, burst := range map[string]func(limitedCluster, *client.Client){
 		"abandoned": func(c limitedCluster, conn *client.Client) {
@@ -248,6 +254,8 @@ func TestBurstWithDefaultTimeouts(t *testing.T) {
 
 // TestCallsAfterARetriedBurst checks new calls with one replica unreachable. The callers of a burst have retried at two
 // of the other three before they gave up, so one of these must answer.
+//
+//make:test-long
 func TestCallsAfterARetriedBurst(t *testing.T) {
 	runLimited(t, 10, func(t *testing.T, c limitedCluster) {
 		cfg := client.FromCluster(c.files.Config, c.files.ClientKey())

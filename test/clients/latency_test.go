@@ -38,6 +38,9 @@ var faults = map[string]func(*cluster, int){
 }
 
 // TestOneFaultyNonLeader checks that 95 % of the updates after the first ten take at most twice the fault-free median.
+//
+//make:test-long
+//make:test-virtual r2_mute
 func TestOneFaultyNonLeader(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

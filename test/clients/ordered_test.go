@@ -12,6 +12,9 @@ import (
 )
 
 // TestSubmitOrdered: each fault strikes the client's home while a batch is in flight.
+//
+//make:test-long
+//make:test-virtual slow_port
 func TestSubmitOrdered(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

@@ -55,6 +55,9 @@ func (c *cluster) executionsFrom(ordinal uint64) map[string]int {
 }
 
 // A client restarts with a clock that repeats, as on a device without a battery or in a restored virtual machine.
+//
+//make:test-long
+//make:test-virtual equal_payload_blocks
 func TestRepeatedClockGivesNoResultOfAnotherUpdate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
@@ -137,6 +140,9 @@ func TestNotAdmittedUpdateIsNeverExecutedLater(t *testing.T) {
 }
 
 // r1 and r2 miss a raised limit, and refuse an update that another replica can introduce.
+//
+//make:test-long
+//make:test-virtual raised_blocks
 func TestOversizedUpdateIsNotExecuted(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

@@ -98,6 +98,8 @@ func TestManyClientsShareAKey(t *testing.T) {
 }
 
 // Short-lived clients make the table forget runs of the key, so that all its older numbers expire.
+//
+//make:test-long
 func TestLongLivedClientAmongShortLivedOnes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

@@ -67,6 +67,8 @@ func runCostly(t *testing.T, query time.Duration, test func(*testing.T, *primete
 }
 
 // There are more callers than the session window allows.
+//
+//make:test-long
 func TestEmbeddedCallsAreNotStarved(t *testing.T) {
 	runCostly(t, briefQuery, func(t *testing.T, c *primetest.Cluster[*costly]) {
 		replica := c.Replica(2)

@@ -28,6 +28,8 @@ func (a *hangingApp) Restore(io.Reader) error         { return nil }
 func (a *hangingApp) Interrupt()                      { close(a.interrupted) }
 
 // TestCloseNowWithAHungApplicationAfterAnEpochEnds: CloseNow interrupts an epoch change that waits for the application.
+//
+//make:test-long
 func TestCloseNowWithAHungApplicationAfterAnEpochEnds(t *testing.T) {
 	skipIfShort(t)
 	vtime.Test(t, testCloseNowWithAHungApplicationAfterAnEpochEnds)

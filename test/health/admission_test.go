@@ -40,6 +40,8 @@ func TestAbandonedUpdatesAreDropped(t *testing.T) {
 }
 
 // The program submits three times what the application executes, with timeouts that are shorter than its queue.
+//
+//make:test-long
 func TestProgramOverloadsItsReplica(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, ctx := patientCluster(t)
@@ -133,6 +135,8 @@ func TestDrainContinuesInTheNextEpoch(t *testing.T) {
 	})
 }
 
+//make:test-long
+//make:test-virtual completed
 func TestCloseBetweenEpochs(t *testing.T) {
 	for name, test := range map[string]struct {
 		updates   int

@@ -113,6 +113,8 @@ func TestReconfigurationIsNoStall(t *testing.T) {
 }
 
 // Beyond the first ordinal window, a peer's PONG counts only together with its STATUS.
+//
+//make:test-long
 func TestUsedClusterKeepsItsQuorumWhenIdle(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := primetest.New(t, newStickyApp)

@@ -40,6 +40,8 @@ func openWithSlowLink(cfg config.Config) (*prime.Replica, error) {
 // r4 falls behind under a load that the other replicas' links carry. Then r3 stops, and the load ends. The two
 // remaining links to r4 could carry everything that was submitted (16 MB) in 40 s. After twice that time, the cluster
 // must serve a light load.
+//
+//make:test-long
 func TestServiceResumesWhenTheQuorumNeedsASlowLink(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

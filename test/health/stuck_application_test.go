@@ -77,6 +77,8 @@ var frequentCheckpoints = primetest.WithConfig(func(c *config.Cluster, _ *config
 })
 
 // A rolling restart waits for /readyz. A long restore is no fault, and must not cause a restart.
+//
+//make:test-long
 func TestNotReadyDuringRestore(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		restarted := false

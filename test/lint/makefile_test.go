@@ -56,7 +56,7 @@ func TestMakeHelp(t *testing.T) {
 func TestMakeMarks(t *testing.T) {
 	t.Parallel()
 	selected := names(`\$\(call marked[a-z-]*,([a-z-]+)\)`, makefiles(t))
-	mark := regexp.MustCompile(`^// ?make:(.*)`)
+	mark := regexp.MustCompile(`^// ?make:(\S*)( [^\s']+$)?`)
 	for _, s := range tree(t) {
 		var testDocs []*ast.CommentGroup
 		for _, d := range s.file.Decls {
@@ -71,7 +71,7 @@ func TestMakeMarks(t *testing.T) {
 				case match == nil:
 				case !slices.Contains(testDocs, group):
 					t.Errorf("%s:%d: %s is not in the doc comment of a test", s.path, s.line(c.Pos()), c.Text)
-				case c.Text != "//make:"+match[1] || !slices.Contains(selected, match[1]):
+				case c.Text != "//make:"+match[1]+match[2] || !slices.Contains(selected, match[1]):
 					t.Errorf("%s:%d: the Makefile selects no tests by %q", s.path, s.line(c.Pos()), c.Text)
 				}
 			}

@@ -21,6 +21,8 @@ func runFour(t *testing.T, preset config.Preset, b bottleneck, size int, test fu
 }
 
 // The links carry about 80 updates per second.
+//
+//make:test-long
 func TestClusterRecoversFromABurst(t *testing.T) {
 	runFour(t, config.PresetWAN, linkBound, 16<<10, func(c *cluster) {
 		c.offerUntilEnded(40, c.offer(200, 15*time.Second))
@@ -79,6 +81,7 @@ func (c *cluster) checkLightClient(rate float64) {
 	}
 }
 
+//make:test-long
 func TestOneBusyClientDoesNotStarveAnother(t *testing.T) {
 	runFour(t, config.PresetWAN, linkBound, 16<<10, func(c *cluster) {
 		c.heavy.clients = c.heavy.clients[:1]
@@ -91,6 +94,8 @@ func TestLightClientBesideASaturatedApplication(t *testing.T) {
 }
 
 // 48 keys exhaust the reserve. An equal share is 2.3 updates per second, and the light client submits one.
+//
+//make:test-long
 func TestLightClientAmongManyKeys(t *testing.T) {
 	runFour(t, config.PresetWAN, applicationBound, 100, func(c *cluster) {
 		for i := len(c.heavy.clients); i < 48; i++ {
@@ -124,6 +129,8 @@ func TestLightClientAmongManyKeys(t *testing.T) {
 }
 
 // An import of 12.5 MiB waits only for limits.origin_rate.
+//
+//make:test-long
 func TestGreedyClientDoesNotDelayOthersUnderPacing(t *testing.T) {
 	runFour(t, config.PresetWAN, applicationBound, 64<<10, func(c *cluster) {
 		from := time.Now()

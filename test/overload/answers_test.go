@@ -68,6 +68,8 @@ func TestUnpacedAnswers(t *testing.T) {
 
 // TestOperatorDuringFlood checks that the commands succeed within their default timeouts, while eight other addresses
 // flood the replicas.
+//
+//make:test-long
 func TestOperatorDuringFlood(t *testing.T) {
 	for name, who := range map[string]askers{"requests": {outsiders: 8}, "handshakes": {outsiders: 8, handshakes: true}} {
 		t.Run(name, func(t *testing.T) {
@@ -148,6 +150,8 @@ func TestLargeConfigurationArrives(t *testing.T) {
 
 // TestKnownClientConnectsDuringFlood checks that hundreds of addresses do not delay the handshake of an address from
 // which a client has connected before, even in an earlier epoch.
+//
+//make:test-long
 func TestKnownClientConnectsDuringFlood(t *testing.T) {
 	runSites(t, faultFree(t, "clients=1"), func(c *sites) {
 		c.change(manage.Change{Edits: config.Edits{AddClients: [][32]byte{publicKey(client.NewKey())}}})

@@ -20,6 +20,9 @@ func faultFree(t *testing.T, settings string) scenario {
 }
 
 // TestCapacity checks the throughput between sites with the settings of the install page.
+//
+//make:test-long
+//make:test-virtual one-client
 func TestCapacity(t *testing.T) {
 	const longestP99 = 1500 * time.Millisecond
 	for _, c := range []struct {
@@ -42,6 +45,8 @@ func TestCapacity(t *testing.T) {
 }
 
 // TestLightLoad checks what 30 updates per second cost between sites.
+//
+//make:test-long
 func TestLightLoad(t *testing.T) {
 	for _, c := range []struct {
 		name, settings string
@@ -70,6 +75,8 @@ func TestSixteenReplicas(t *testing.T) {
 }
 
 // TestLargeUpdatesBehindRouters offers more than the uplinks carry, which must not overrun the routers.
+//
+//make:test-long
 func TestLargeUpdatesBehindRouters(t *testing.T) {
 	s := measureSteadyState(t, faultFree(t, "clients=4 unsigned=true for=8s"), func(c *sites, until time.Time) {
 		c.heavy.payload = make([]byte, 16<<10)

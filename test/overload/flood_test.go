@@ -49,6 +49,8 @@ type flood struct {
 
 // TestFloodingOrigins checks that f Byzantine origins neither starve nor throttle the clients of the other replicas,
 // whose applications execute 500 updates per second.
+//
+//make:test-long
 func TestFloodingOrigins(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

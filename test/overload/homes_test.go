@@ -28,6 +28,7 @@ func runFarSites(t *testing.T, attack string, test func(*sites, *verdict)) {
 	})
 }
 
+//make:test-long
 func TestClientsStayHomeUnderASlowLeader(t *testing.T) {
 	runFarSites(t, "delay-and-abstain", func(c *sites, v *verdict) {
 		vtime.Elapse(2 * time.Second)
@@ -42,6 +43,8 @@ func TestClientsStayHomeUnderASlowLeader(t *testing.T) {
 }
 
 // TestBusyClientsLeaveAFaultyHome checks the term for a faulty home with the backlog that its clients take along.
+//
+//make:test-long
 func TestBusyClientsLeaveAFaultyHome(t *testing.T) {
 	cut := func(p *memnet.Path) { p.DownUntil = time.Now().Add(time.Hour) }
 	for name, inject := range map[string]func(*sites){

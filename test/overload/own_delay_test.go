@@ -18,6 +18,8 @@ import (
 // ownDelay makes every update of r4 take longer than the preset's target. The agreed round trip does not show that.
 type ownDelay struct{ sync, distance time.Duration }
 
+//make:test-long
+//make:test-virtual disk
 func TestOwnDelayIsNoQueue(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

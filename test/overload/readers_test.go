@@ -27,6 +27,9 @@ type pacedReaders struct {
 
 // TestFollowersCatchUpWithReaderBits checks followers that lack 1.5 MiB of records, and for which one answer takes
 // longer than ten seconds. The cases are the lowest legal rate, the manual's example, and its least rate per reader.
+//
+//make:test-long
+//make:test-virtual 2500000-8
 func TestFollowersCatchUpWithReaderBits(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-virtual runs it")

@@ -34,6 +34,8 @@ func (a *listingApp) Deliver(batch []app.Record) [][]byte {
 }
 
 // Updates that were executed one at a time are replayed together.
+//
+//make:test-long
 func TestReplayOfLargeResultsNeedsNoMoreMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

@@ -15,9 +15,13 @@ import (
 // Operators sign a forced reconfiguration while half of six replicas are down. Those return, every replica refuses the
 // change, and it expires. One Byzantine replica has kept it. That must not make correct replicas follow it, not even
 // when their links fail for a few seconds.
+//
+//make:test-long
 func TestAbandonedForcedChangeIsNeverFollowed(t *testing.T) { abandonChange(t, true) }
 
 // The same holds for an ordinary change to a smaller f that was signed, and expired without being decided.
+//
+//make:test-long
 func TestAbandonedOrdinaryChangeIsNeverFollowed(t *testing.T) { abandonChange(t, false) }
 
 func abandonChange(t *testing.T, forced bool) {
@@ -63,6 +67,8 @@ func abandonChange(t *testing.T, forced bool) {
 // Operators sign the manual's forced change, which replaces r3 and r4 and keeps f = 1, and start the new machines from
 // the signed file. The lost replicas return, so the change is refused and expires, but the new machines keep waiting.
 // They are correct, and must not turn the word of the one Byzantine replica into that of f+1.
+//
+//make:test-long
 func TestSpareDoesNotConfirmAbandonedChange(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		conn := c.Client()

@@ -87,6 +87,8 @@ func (c cluster) changeSessions(sessions int) {
 }
 
 // The floor and the error outlast ordinary epochs, also missed ones, and end with a forced epoch, also a missed one.
+//
+//make:test-long
 func TestClientDetectsRestoredCopies(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		reader, _ := c.dialPausable(nil)

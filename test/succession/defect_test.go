@@ -49,6 +49,7 @@ func (l *stackLog) Write(line []byte) (int, error) {
 
 func blockForAWhile() { vtime.Elapse(40 * time.Second) }
 
+//make:test-long
 func TestBlockedApplicationIsLoggedOnce(t *testing.T) {
 	for function, blocked := range map[string]program{
 		"blockForAWhile":       {onStamp: blockForAWhile},

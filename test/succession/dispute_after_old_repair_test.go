@@ -12,6 +12,8 @@ import (
 
 // TestDisputeOutlastsAMissedEpoch: r4 is outvoted, misses an ordinary change, and returns with the same faulty program.
 // Only a quorum's confirmation may end its dispute, even if the cluster once had a forced change.
+//
+//make:test-long
 func TestDisputeOutlastsAMissedEpoch(t *testing.T) {
 	for _, everForced := range []bool{false, true} {
 		t.Run(fmt.Sprint("earlier forced change=", everForced), func(t *testing.T) {

@@ -87,6 +87,8 @@ func TestByzantineVotersAmongEqualStates(t *testing.T) {
 	}
 }
 
+//make:test-long
+//make:test-virtual within_an_epoch
 func TestMissingSnapshots(t *testing.T) {
 	skipping := func() []program { return []program{{}, {}, {skips: true}, {skips: true}} }
 	t.Run("within an epoch", func(t *testing.T) {
@@ -147,6 +149,7 @@ func TestSkippedCheckpointIsReplaced(t *testing.T) {
 	})
 }
 
+//make:test-long
 func TestSlowCheckpointStaysReady(t *testing.T) {
 	programs := []program{{write: 55 * time.Second}, {write: time.Minute}, {write: 90 * time.Second}, {write: time.Hour}}
 	runMixed(t, programs, func(c *mixedCluster) {

@@ -66,6 +66,9 @@ func (s split) value(id int) int {
 // TestSplits divides the replicas' applications in every way. Only a quorum may overrule a state, some replica must
 // warn or stop, and the cluster must be repairable. The events are: the largest group votes first or last; all replicas
 // restart during the dispute; an epoch's last checkpoint reveals it; the last replica equivocates.
+//
+//make:test-long
+//make:test-virtual (3:1|2:2),encoding=false,first
 func TestSplits(t *testing.T) {
 	for _, n := range clusterSizes() {
 		for _, groups := range partitions(n, n-1) {

@@ -57,6 +57,9 @@ type enumeration struct {
 
 // TestNoLivePartyFollowsAbandonedChange enumerates the memberships that operators can sign. The f Byzantine replicas
 // and all new machines claim that the change began an epoch, and sign its roster. `make abandoned` runs all of them.
+//
+//make:test-long
+//make:test-virtual n=4
 func TestNoLivePartyFollowsAbandonedChange(t *testing.T) {
 	enumerate(t, (*enumeration).showToLiveParties, func(s changeShape, n, _ int) bool {
 		return n == 4 && s == changeShape{1, 1, 2, keylessChange, false} ||
@@ -65,6 +68,9 @@ func TestNoLivePartyFollowsAbandonedChange(t *testing.T) {
 }
 
 // TestNoVerifierAcceptsAbandonedChange is the same enumeration for forged receipts and backups.
+//
+//make:test-long
+//make:test-virtual n=4
 func TestNoVerifierAcceptsAbandonedChange(t *testing.T) {
 	enumerate(t, (*enumeration).showToVerifiers, func(s changeShape, _, f int) bool {
 		return s.faulty == f && s.correct <= 2 && !s.rotated && s.kind != keylessChange

@@ -182,6 +182,7 @@ func (f forwarded) runParties() {
 	stop()
 }
 
+//make:test-long
 func TestForwardedPartiesOutlastRotationsAndRestarts(t *testing.T) {
 	runForwarded(t, func(t *testing.T, f forwarded) {
 		use, stop := f.startParties()
@@ -197,6 +198,8 @@ func TestForwardedPartiesOutlastRotationsAndRestarts(t *testing.T) {
 }
 
 // The files have both addresses, of which the announced one is silent. Then no replica has its former key.
+//
+//make:test-long
 func TestForwardedPartiesOutlastRotationOfAllKeys(t *testing.T) {
 	runForwarded(t, func(t *testing.T, f forwarded) {
 		f.change(settingChange("name=first"))
@@ -267,6 +270,7 @@ func TestForwardedPartiesFollowMovedReplicas(t *testing.T) {
 	})
 }
 
+//make:test-long
 func TestForwardedAddressesEnterNoChange(t *testing.T) {
 	runForwarded(t, func(t *testing.T, f forwarded) {
 		f.runParties()
@@ -323,6 +327,8 @@ func TestForwardedSchedulerInstallsAnnouncedAddresses(t *testing.T) {
 }
 
 // Operators have moved r2 by editing files. The edit enters the next change if f+1 replicas have it.
+//
+//make:test-long
 func TestChangeAfterEditedAddresses(t *testing.T) {
 	for edited := 1; edited <= 4; edited++ {
 		runForwarded(t, func(t *testing.T, f forwarded) {

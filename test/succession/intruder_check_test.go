@@ -67,6 +67,9 @@ func testYearIntruder(t *testing.T) {
 }
 
 // TestIntruderControls removes one defence at a time, and expects the violation that it prevents.
+//
+//make:test-long
+//make:test-virtual old_script
 func TestIntruderControls(t *testing.T) {
 	for _, control := range []struct {
 		name      string

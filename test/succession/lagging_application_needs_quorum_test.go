@@ -14,6 +14,8 @@ import (
 
 // TestLaggingApplicationBesideOneFault: the application of r4 pauses once, for longer than its backlog lasts. r3 is the
 // only faulty replica. r4 must recover from the checkpoints of r1 and r2, as it does if its core is behind.
+//
+//make:test-long
 func TestLaggingApplicationBesideOneFault(t *testing.T) {
 	t.Run("r3 is down", func(t *testing.T) {
 		runLagging(t, func(c *mixedCluster) { c.Kill(3) }, func(c *mixedCluster) {

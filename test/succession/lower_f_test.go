@@ -10,6 +10,9 @@ import (
 )
 
 // TestNewReplicaJoinsWithLowerF changes from four replicas to three, one of which is new and waits for confirmation.
+//
+//make:test-long
+//make:test-virtual ordinary
 func TestNewReplicaJoinsWithLowerF(t *testing.T) {
 	for _, kind := range []string{"ordinary", "rebased", "forced"} {
 		t.Run(kind, func(t *testing.T) {

@@ -14,6 +14,9 @@ import (
 
 // TestDisputedResultAfterMissedRepair checks that a disputed result stays withheld after the repair, whether the
 // replica returns in the forced epoch or in a later one.
+//
+//make:test-long
+//make:test-virtual later_changes=0
 func TestDisputedResultAfterMissedRepair(t *testing.T) {
 	for missed := range 2 {
 		t.Run(fmt.Sprint("later changes=", missed), func(t *testing.T) {

@@ -97,6 +97,8 @@ func (a *epochChecker) Deliver(batch []app.Record) [][]byte {
 }
 
 // A distant follower starts with a cluster.toml that is eight epochs old, as after eight days of rejuvenation.
+//
+//make:test-long
 func TestOnChangePrecedesRecordsOfItsEpoch(t *testing.T) {
 	n := newRoutedNetwork()
 	runOn(t, n, func(t *testing.T, c cluster) {

@@ -32,6 +32,9 @@ import (
 //     interferes with that client's network.
 //
 // In the control, the partition begins after all replicas have entered the new epoch.
+//
+//make:test-long
+//make:test-virtual during_the_turn
 func TestPartitionOutlastsTurn(t *testing.T) {
 	for name, duringTurn := range map[string]bool{"control": false, "during the turn": true} {
 		t.Run(name, func(t *testing.T) {

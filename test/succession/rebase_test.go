@@ -71,6 +71,8 @@ func TestCommittedChangeIsNoConflictAfterRotation(t *testing.T) {
 
 // A file replaces r4, although all replicas rotate their keys: before the second signature, and during the submission.
 // The new machine is set up from the file, and starts before or after all that.
+//
+//make:test-long
 func TestSignedChangeSurvivesRotations(t *testing.T) {
 	for _, early := range []bool{true, false} {
 		t.Run(fmt.Sprint("early=", early), func(t *testing.T) {
@@ -115,6 +117,7 @@ func TestSignedChangeSurvivesRotations(t *testing.T) {
 	}
 }
 
+//make:test-long
 func TestParallelClientChangesAllSucceed(t *testing.T) {
 	secureUnder(t, func(t *testing.T, c cluster) {
 		const calls = 12

@@ -85,6 +85,8 @@ func TestReplayReinstatesNoOperator(t *testing.T) {
 }
 
 // A copy of cluster.toml proves its operators, and their change files survive key rotations.
+//
+//make:test-long
 func TestClusterFileProvesOperators(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		c.add(c.Client(), 1)

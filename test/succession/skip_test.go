@@ -50,6 +50,7 @@ func TestWipedPeerServesOldChanges(t *testing.T) {
 	})
 }
 
+//make:test-long
 func TestWipedReplicaSkipsWithoutOriginalPeers(t *testing.T) {
 	deploy(t, 4, func(*config.Cluster) {}, func(d *deployment) {
 		d.rotate(d.servers[0])

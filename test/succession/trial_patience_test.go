@@ -132,6 +132,9 @@ func withRules(rules int, mode config.StorageMode) []primetest.Option {
 }
 
 // Rules 5 are the last without checkpoint requests.
+//
+//make:test-long
+//make:test-virtual rules_2_durable
 func TestTrialIsBriefForEveryKindOfCluster(t *testing.T) {
 	for _, rules := range []int{2, 5, config.NewestRules} {
 		for _, mode := range []config.StorageMode{config.StorageDurable, config.StorageEphemeral} {

@@ -8,6 +8,8 @@ import (
 )
 
 // The base is not the first epoch of its series, and every replica has lost its own roster of that epoch.
+//
+//make:test-long
 func TestTrueBaseIsRebasedAfterLostDisks(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		c.add(c.Client(), 1)
