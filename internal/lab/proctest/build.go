@@ -89,7 +89,8 @@ func (p Program) build() (string, error) {
 	if err := p.recordInputs(); err != nil {
 		return "", err
 	}
-	if _, err := p.runGo("build", "-o="+dir+string(filepath.Separator)); err != nil {
+	// Debug information would take a third of the linker's time. Stack traces do not need it.
+	if _, err := p.runGo("build", "-ldflags=-w", "-o="+dir+string(filepath.Separator)); err != nil {
 		return "", err
 	}
 	files, err := os.ReadDir(dir)
