@@ -78,7 +78,7 @@ func TestFalseReadinessIsReported(t *testing.T) {
 func TestSwarm(t *testing.T) {
 	o := Options{Applications: recoveryApplications(), Fault: noFault, Seed: 1, Scenarios: 45, list: swarmScenarios}
 	if testing.Short() {
-		o.Scenarios = len(o.Applications)
+		o.Scenarios = 3
 	}
 	Run(t, o)
 }
