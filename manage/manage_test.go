@@ -277,10 +277,7 @@ func testReplaceAndSurvive(t *testing.T) {
 	ctx := t.Context()
 	c := manage.Cluster{Dir: l.Dir, Progress: func(p manage.Progress) { steps = append(steps, p.Step) }}
 	dir := filepath.Join(l.Dir, "r5")
-	replacement, _, err := config.Keygen(dir, must(testcluster.Addresses(4)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	replacement := testcluster.Keygen(t, dir, 4)
 	replicas[3].CloseNow()
 	fails(t, manage.ErrUnavailable)(c.Reconfigure(ctx, setting("limits.sessions=20000"), key))
 	r := ends(t, manage.OutcomeRunning, 2)(c.Reconfigure(ctx,

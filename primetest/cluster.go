@@ -56,7 +56,7 @@ func New[A app.Application](t testing.TB, newApp func(id int, dir string) (A, er
 	})
 	c.check(err, "create the cluster")
 	c.config, c.operator = created.Config, c.newKey()
-	c.check(manage.InstallOperators(c.clusterDir(), c.operators()), "install the operator's key")
+	created.InstallOperator(c.operator)
 	for _, r := range c.config.Replicas {
 		c.addMember(r, created.ReplicaDir(r.ID))
 	}

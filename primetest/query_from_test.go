@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 )
@@ -37,12 +38,7 @@ func withMereClient(key ed25519.PrivateKey) primetest.Option {
 
 func dialAs(t *testing.T, cluster config.Cluster, key ed25519.PrivateKey) *client.Client {
 	t.Helper()
-	conn, err := client.Dial(t.Context(), client.FromCluster(cluster, key))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	return conn
+	return testcluster.Dial(t, client.FromCluster(cluster, key))
 }
 
 func TestQueryFromGetsTheSubmittingKey(t *testing.T) {

@@ -2,7 +2,6 @@ package primetest
 
 import (
 	"context"
-	"crypto/ed25519"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -109,10 +108,7 @@ func (c *Cluster[A]) Replace(id int) {
 func (c *Cluster[A]) newReplica(id int) config.Replica {
 	c.t.Helper()
 	dir := filepath.Join(c.root, fmt.Sprint("added", len(c.all)+1))
-	r, err := testcluster.Addresses(id)
-	c.check(err, "reserve ports")
-	r, _, err = config.Keygen(dir, r)
-	c.check(err, "create a replica")
+	r := testcluster.Keygen(c.t, dir, id)
 	c.addMember(r, dir)
 	return r
 }
@@ -155,14 +151,8 @@ func (c *Cluster[A]) reconfigure(edits config.Edits) {
 // join starts a new replica with the configuration that will have it as a member.
 func (c *Cluster[A]) join(m *member, id int, next config.Cluster) {
 	c.t.Helper()
-	_, err := config.JoinRunning(m.dir, next, c.settings.node)
-	c.check(err, fmt.Sprint("add r", id))
-	c.check(manage.InstallOperators(m.dir, c.operators()), fmt.Sprint("add r", id))
+	testcluster.Join(c.t, m.dir, next, c.settings.node, testcluster.Operators(c.operator))
 	c.start(m, id)
-}
-
-func (c *Cluster[A]) operators() manage.Operators {
-	return manage.Operators{Quorum: 1, Keys: []ed25519.PublicKey{c.operator.Public().(ed25519.PublicKey)}}
 }
 
 // manager returns the operator's view of the cluster, brought up to date with any key rotations.

@@ -6,7 +6,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -14,7 +13,6 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/byzantine"
 	"github.com/primebft/prime/internal/lab/intercept"
 	"github.com/primebft/prime/internal/lab/testcluster"
@@ -121,15 +119,8 @@ func (c *Cluster[A]) LoseDisk(id int) {
 	m := c.member(id)
 	c.Config() // this replica may be the only one that has the newest
 	c.kill(m)
-	files, err := vfs.ReadDir(m.dir)
-	err = errors.Join(err, vfs.RemoveAll(m.appDir))
-	kept := []string{config.ClusterFile, config.NodeFile, config.KeyFile, reconfig.OperatorsFile}
-	for _, f := range files {
-		if !slices.Contains(kept, f.Name()) {
-			err = errors.Join(err, vfs.RemoveAll(filepath.Join(m.dir, f.Name())))
-		}
-	}
-	c.check(err, fmt.Sprintf("delete the files of r%d", id))
+	testcluster.EraseState(c.t, m.dir)
+	c.check(vfs.RemoveAll(m.appDir), fmt.Sprintf("delete the files of r%d", id))
 }
 
 func (c *Cluster[A]) start(m *member, id int) {
@@ -142,7 +133,8 @@ func (c *Cluster[A]) start(m *member, id int) {
 	logger := c.log.loggerUntil(name, &r.killed)
 	options := slices.Concat([]prime.Option{prime.WithLogger(logger), prime.WithoutControlSocket()}, c.settings.replica,
 		[]prime.Option{
-			prime.WithListeners(peers, clients), intercept.Disk(disk{}), withoutRotationPause(),
+			prime.WithListeners(peers, clients), intercept.Disk(disk{}),
+			intercept.RotationPause(time.Nanosecond), // a replica may lose its disk twice in one test
 			prime.WithWrappedTransport(func(t transport.Transport) (transport.Transport, error) {
 				return c.network.attach(t, m.peerAddress, &r.killed), nil
 			}),
@@ -165,15 +157,6 @@ func (c *Cluster[A]) listen(address string) net.Listener {
 	l, err := testcluster.Listen(ctx, address)
 	c.check(err, "listen on "+address)
 	return l
-}
-
-// withoutRotationPause lets a replica lose its disk twice in one test. Peers otherwise enforce ten minutes between two
-// key rotations of a replica. Package prime deliberately has no option for this, hence the reflection.
-func withoutRotationPause() prime.Option {
-	return reflect.MakeFunc(reflect.TypeFor[prime.Option](), func(args []reflect.Value) []reflect.Value {
-		args[0].Elem().FieldByName("Renewals").SetInt(int64(time.Nanosecond))
-		return nil
-	}).Interface().(prime.Option)
 }
 
 var errKilled = errors.New("the test has killed this replica")

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
@@ -34,10 +33,7 @@ func TestNumbersRiseAcrossDials(t *testing.T) {
 			const commands = 100
 			key, stale := c.ClientKey(), 0
 			for range commands {
-				conn, err := client.Dial(t.Context(), client.FromCluster(c.Config(), key))
-				if err != nil {
-					t.Fatal(err)
-				}
+				conn := dialAs(t, c.Config(), key)
 				result, err := conn.Submit(t.Context(), []byte("set"))
 				conn.Close()
 				if err != nil {

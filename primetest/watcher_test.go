@@ -15,6 +15,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 )
@@ -151,10 +152,5 @@ func checkOrdinals(t *testing.T, replica *tally, answers []client.Answer) {
 func dialSecond(t *testing.T, c *primetest.Cluster[*tally], key crypto.Signer) *client.Client {
 	cfg := client.FromCluster(c.Config(), c.ClientKey())
 	cfg.Home, cfg.Key = 2, key
-	conn, err := client.Dial(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	return conn
+	return testcluster.Dial(t, cfg)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -29,10 +30,7 @@ func TestFailFastReportsOverloadBeforeDeadline(t *testing.T) {
 		c := primetest.New(inMemory{t}, func(int, string) (*failFastApp, error) { return new(failFastApp), nil })
 		var conns []*client.Client
 		for range 40 {
-			conn, err := client.Dial(t.Context(), client.FromCluster(c.Config(), c.ClientKey()))
-			if err != nil {
-				t.Fatal(err)
-			}
+			conn := testcluster.Dial(t, client.FromCluster(c.Config(), c.ClientKey()))
 			defer conn.Close()
 			conns = append(conns, conn, conn, conn, conn)
 		}

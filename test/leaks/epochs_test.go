@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"math"
 	"os"
@@ -26,21 +25,13 @@ import (
 	"github.com/primebft/prime/receipt"
 )
 
-// counter counts updates.
-type counter struct{ count int }
-
-func (c *counter) Deliver(batch []app.Record) [][]byte {
-	return app.Func(func(app.Record) []byte {
-		c.count++
-		return fmt.Append(nil, c.count)
-	}).Deliver(batch)
-}
-
-func (c *counter) Snapshot() (app.Snapshot, error) { return app.Bytes(fmt.Append(nil, c.count)), nil }
-
-func (c *counter) Restore(from io.Reader) error {
-	_, err := fmt.Fscan(from, &c.count)
-	return err
+// newCounter returns an application that counts updates.
+func newCounter(int, string) (*app.Map, error) {
+	return app.NewMap(func(state map[string]string, _ app.Record) []byte {
+		count, _ := strconv.Atoi(state["count"]) // 0 at first
+		state["count"] = strconv.Itoa(count + 1)
+		return []byte(state["count"])
+	}, nil), nil
 }
 
 // inMemory is a test whose cluster keeps its files below /m.
@@ -97,7 +88,7 @@ func TestEpochsLevelOff(t *testing.T) {
 	defer vfs.Mount("/m", disk)()
 	var samples []usage
 	vtime.TestOn(t, network, func(t *testing.T) {
-		c := primetest.New(inMemory{t}, func(int, string) (*counter, error) { return &counter{}, nil },
+		c := primetest.New(inMemory{t}, newCounter,
 			primetest.WithReplicasSubmit(), primetest.WithReplicaOptions(prime.WithLogger(slog.New(slog.DiscardHandler))))
 		client := c.Client()
 		follower, _ := c.Follower()

@@ -2,7 +2,6 @@ package overload_test
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -14,7 +13,6 @@ import (
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
-	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/transport"
 )
 
@@ -38,16 +36,7 @@ func TestBoundDuringTransfers(t *testing.T) {
 }
 
 // eraseState removes all but the configuration from the directory of a stopped replica.
-func (c *sites) eraseState(id int) {
-	dir := c.files.ReplicaDir(id)
-	entries, err := vfs.ReadDir(dir)
-	c.must(err)
-	for _, e := range entries {
-		if !slices.Contains([]string{"replica.key", "node.toml", "cluster.toml", "operators.toml"}, e.Name()) {
-			c.must(vfs.RemoveAll(dir + "/" + e.Name()))
-		}
-	}
-}
+func (c *sites) eraseState(id int) { testcluster.EraseState(c.t, c.files.ReplicaDir(id)) }
 
 func (c *sites) must(err error) {
 	if c.t.Helper(); err != nil {

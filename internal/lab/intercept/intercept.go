@@ -1,7 +1,9 @@
-// Package intercept lets tests and experiments wrap the protocol core and the disk of a replica.
+// Package intercept lets tests and experiments set the options of a replica that package prime does not offer.
 package intercept
 
 import (
+	"time"
+
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/server/replica"
@@ -13,3 +15,7 @@ func Core(wrap node.Wrap) prime.Option { return func(o *replica.Options) { o.Mac
 
 // Disk returns an option that stores the write-ahead log on d.
 func Disk(d file.Disk) prime.Option { return func(o *replica.Options) { o.Disk = d } }
+
+// RotationPause returns an option that shortens the ten minutes that a replica enforces between two key rotations of a
+// peer.
+func RotationPause(d time.Duration) prime.Option { return func(o *replica.Options) { o.Renewals = d } }
