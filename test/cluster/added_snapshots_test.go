@@ -1,25 +1,23 @@
 package cluster
 
 import (
+	"crypto/ed25519"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"testing"
 
-	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/ops/backup"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/manage"
 )
 
 // headcount counts updates and returns the count. It has no snapshots.
@@ -38,10 +36,14 @@ func (a *headcount) Deliver(batch []app.Record) [][]byte {
 	return results
 }
 
-func (a *headcount) total() uint64 { return a.count.Load() }
+func (a *headcount) total() uint64      { return a.count.Load() }
+func (a *headcount) last() app.Position { return a.after }
 
 // counter is a headcount, or an application that contains one.
-type counter interface{ total() uint64 }
+type counter interface {
+	total() uint64
+	last() app.Position
+}
 
 func counterOf(a app.Application) counter {
 	if db, ok := app.DatabaseOf(a).(*headcountDatabase); ok {
@@ -81,7 +83,6 @@ func (*lateHeadcount) SnapshotsSince() int       { return 1 }
 type counting struct {
 	*plan
 	t     *testing.T
-	all   []*resident
 	apps  []counter
 	ended []chan error // of the applications at sockets
 	count int          // updates so far
@@ -95,10 +96,14 @@ func frequentCheckpoints(rules int) func(*config.Cluster, *config.Node) {
 }
 
 func newCounting(t *testing.T, p *plan) *counting {
-	c := &counting{plan: p, t: t, apps: make([]counter, p.group.N()), ended: make([]chan error, p.group.N())}
-	for i := range p.group.N() {
-		name := fmt.Sprint("r", i+1)
-		c.all = append(c.all, &resident{name: name, dir: filepath.Join(p.dir, name)})
+	return &counting{plan: p, t: t, apps: make([]counter, len(p.all)), ended: make([]chan error, len(p.all))}
+}
+
+// startCounting starts all replicas with new applications of type A.
+func startCounting[A any](t *testing.T, p *plan) *counting {
+	c := newCounting(t, p)
+	for i := range c.all {
+		c.open(i, any(new(A)).(app.Application))
 	}
 	return c
 }
@@ -107,19 +112,15 @@ func newCounting(t *testing.T, p *plan) *counting {
 func (c *counting) open(i int, a app.Application) {
 	c.t.Helper()
 	c.launch(i, a)
-	c.opened(c.t, i+1, c.all[i].Replica)
+	c.awaitFirstStart(c.t)
 }
 
 // launch is open without any wait, for an application that has yet to attach.
 func (c *counting) launch(i int, a app.Application) {
 	c.t.Helper()
-	var options []prime.Option
-	if c.all[i].Replica == nil {
-		options = append(options, prime.WithListeners(c.peers[i], c.clients[i]))
-	}
 	c.stop(i)
 	c.apps[i] = counterOf(a)
-	c.all[i].openWith(c.t, c.config(c.t, i+1), a, options...)
+	c.all[i].openWith(c.t, c.Load(i+1), a)
 }
 
 // stop ends a replica, if it runs, and the application at its socket.
@@ -163,24 +164,17 @@ func (c *counting) agree(replicas ...int) {
 	}
 }
 
-// change reconfigures the cluster without the replicas of these numbers, and waits for the others.
-func (c *counting) change(o *operators, setting string, absent ...int) {
+// set reconfigures the cluster without the replicas of these numbers, and waits for the others.
+func (c *counting) set(setting string, absent ...int) {
 	c.t.Helper()
-	next := o.change(c.t, c.config(c.t, 1).Cluster, config.Edits{Settings: []string{setting}}, absent...)
-	reachAll(c.t, c.all[:len(c.all)-len(absent)], next.Epoch)
+	c.reconfigure(c.t, config.Edits{Settings: []string{setting}}, absent...)
 }
 
 // wantRefused requires that a replica does not start with an application.
 func (c *counting) wantRefused(i int, a app.Application, reason string) {
 	c.t.Helper()
 	c.stop(i)
-	r, err := prime.Open(c.config(c.t, i+1), a)
-	if err == nil {
-		err = errors.Join(errors.New("it starts"), r.CloseNow())
-	}
-	if !strings.Contains(err.Error(), reason) {
-		c.t.Fatalf("r%d: %v; want %q", i+1, err, reason)
-	}
+	wantRefusal(c.t, refusal(c.Load(i+1), a), reason)
 }
 
 // forgetWay makes a data directory one of release 3, which does not record the way of its application.
@@ -204,13 +198,9 @@ func eachHead(t *testing.T, test func(t *testing.T, rules int)) {
 func TestSnapshotsAreAddedAfterAChange(t *testing.T) {
 	often(t)
 	eachHead(t, func(t *testing.T, rules int) {
-		c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(rules)))
-		o := c.newOperators(t)
-		for i := range c.all {
-			c.open(i, &headcount{})
-		}
+		c := startCounting[headcount](t, newPlan(t, 1, 0, frequentCheckpoints(rules)))
 		c.submit(0, 1, 2, 3)
-		c.change(o, "limits.sessions=20000")
+		c.set("limits.sessions=20000")
 		c.submit(0, 1, 2, 3)
 		c.wantRefused(0, &savedHeadcount{}, "implement app.LateSnapshotter")
 		c.forgetWay(0)
@@ -220,7 +210,7 @@ func TestSnapshotsAreAddedAfterAChange(t *testing.T) {
 			c.submit(i)
 		}
 		c.stop(3)
-		c.change(o, "application_version=1", 4)
+		c.set("application_version=1", 4)
 		for _, i := range []int{3, 0} { // there is no checkpoint with a snapshot yet
 			a := &lateHeadcount{}
 			c.open(i, a)
@@ -237,17 +227,11 @@ func TestSnapshotsAreAddedAfterAChange(t *testing.T) {
 			c.submit(1)
 			return a.restores.Load() == 1
 		})
-		running := c.config(t, 1).Cluster
-		change := o.draft(t, running, "name=other").Change // as an earlier release would sign it
+		running := c.current()
+		change := c.draft(t, running, "name=other").Change // as an earlier release would sign it
 		change.Next.ApplicationVersion = 0
-		lowered, err := reconfig.NewDocument(change)
-		if err != nil {
-			t.Fatal(err)
-		}
-		lowered.Sign(o.key)
-		if _, err = o.vote(t, running, 1, lowered); err == nil || !strings.Contains(err.Error(), "cannot be lowered") {
-			t.Errorf("vote for a lower version: %v", err)
-		}
+		_, err := c.vote(t, running, 1, c.sign(t, change))
+		wantRefusal(t, err, "cannot be lowered")
 	})
 }
 
@@ -257,10 +241,7 @@ func TestSnapshotsAreAddedOneByOne(t *testing.T) { vtime.Test(t, testSnapshotsAr
 
 func testSnapshotsAreAddedOneByOne(t *testing.T) {
 	often(t)
-	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
-	for i := range c.all {
-		c.open(i, &headcount{})
-	}
+	c := startCounting[headcount](t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
 	c.submit(3)
 	c.wantRefused(3, &savedHeadcount{}, "cannot add snapshots to the application of r4")
 	c.open(3, &lateHeadcount{})
@@ -276,10 +257,7 @@ func TestSnapshotsAreRemoved(t *testing.T) {
 }
 
 func testSnapshotsAreRemoved(t *testing.T) {
-	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(5)))
-	for i := range c.all {
-		c.open(i, &savedHeadcount{})
-	}
+	c := startCounting[savedHeadcount](t, newPlan(t, 1, 0, frequentCheckpoints(5)))
 	c.agree(0)
 	c.wantRefused(0, &headcount{}, "cannot remove snapshots")
 	c.open(0, &savedHeadcount{})
@@ -289,12 +267,9 @@ func testSnapshotsAreRemoved(t *testing.T) {
 // startWithHistory starts a cluster, submits three updates and enables snapshots. Its newest checkpoint is then the one
 // that began the epoch, which contains the history.
 func startWithHistory(t *testing.T, p *plan) *counting {
-	c, o := newCounting(t, p), p.newOperators(t)
-	for i := range c.all {
-		c.open(i, &lateHeadcount{})
-	}
+	c := startCounting[lateHeadcount](t, p)
 	c.submit(0, 1, 2)
-	c.change(o, "application_version=1")
+	c.set("application_version=1")
 	return c
 }
 
@@ -305,13 +280,27 @@ func testFollowerIsGivenAHistory(t *testing.T) {
 	often(t)
 	p, cfg := planForReader(t, 1)
 	c := startWithHistory(t, p)
-	cfg.Cluster = c.config(t, 1).Cluster
+	cfg.Cluster = c.current()
 	a := &lateHeadcount{}
 	if err := openFollower(t, cfg, a).Barrier(within(t)); err != nil {
 		t.Fatal(err)
 	}
 	if a.count.Load() != 3 || a.restores.Load() != 0 {
 		t.Errorf("the follower counts %d updates after %d calls of Restore", a.count.Load(), a.restores.Load())
+	}
+}
+
+// restoreFrom fills the directories of a new cluster from a backup of the newest checkpoint of another.
+func (p *plan) restoreFrom(t *testing.T, old *plan, reader ed25519.PrivateKey) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "backup")
+	options := backup.Options{Cluster: old.current(), Key: reader, Log: slog.New(slog.DiscardHandler)}
+	if err := backup.Take(within(t), path, options); err != nil {
+		t.Fatal(err)
+	}
+	cluster := manage.Cluster{Dir: p.Dir}
+	if _, err := cluster.Restore(within(t), path, manage.RestoreOptions{Trust: old.ReplicaDir(1)}, p.key); err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -323,34 +312,9 @@ func testBackupOfAHistory(t *testing.T) {
 	often(t)
 	p, reader := planForReader(t, 1)
 	c := startWithHistory(t, p)
-	path := filepath.Join(t.TempDir(), "backup")
-	options := backup.Options{Cluster: c.config(t, 1).Cluster, Key: reader.Key, Log: slog.New(slog.DiscardHandler)}
-	if err := backup.Take(within(t), path, options); err != nil {
-		t.Fatal(err)
-	}
-	file, err := backup.Open(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer file.Close()
-
-	restored := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
-	o := restored.newOperators(t)
-	d, err := file.Change(restored.config(t, 1).Cluster, o.who, false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	d.Sign(o.key)
-	for i, r := range restored.all {
-		dir, err := backup.ReadFolder(r.dir)
-		if err == nil {
-			err = dir.Restore(within(t), d, file)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		restored.open(i, &lateHeadcount{})
-	}
+	empty := newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules))
+	empty.restoreFrom(t, p, reader.Key)
+	restored := startCounting[lateHeadcount](t, empty)
 	restored.count = c.count
 	restored.submit(0, 1, 2, 3)
 }
@@ -369,13 +333,10 @@ func TestSnapshotsSinceTheRunningVersion(t *testing.T) {
 
 func testSnapshotsSinceTheRunningVersion(t *testing.T) {
 	often(t)
-	c := newCounting(t, newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
+	c := startCounting[versionedHeadcount](t, newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
 		frequentCheckpoints(5)(c, n)
 		c.ApplicationVersion = 1
 	}))
-	for i := range c.all {
-		c.open(i, &versionedHeadcount{})
-	}
 	c.agree(0)
 	c.stop(0)
 	c.forgetWay(0)
@@ -391,10 +352,7 @@ func TestLateFollowerBeforeTheChange(t *testing.T) {
 func testLateFollowerBeforeTheChange(t *testing.T) {
 	often(t)
 	p, cfg := planForReader(t, 1)
-	c, o := newCounting(t, p), p.newOperators(t)
-	for i := range c.all {
-		c.open(i, &lateHeadcount{})
-	}
+	c := startCounting[lateHeadcount](t, p)
 	c.agree(0, 1, 2, 3)
 	a := &lateHeadcount{}
 	f := openFollower(t, cfg, a)
@@ -402,8 +360,8 @@ func testLateFollowerBeforeTheChange(t *testing.T) {
 		if err := f.Barrier(within(t)); err != nil || a.count.Load() != uint64(c.count) {
 			t.Fatalf("the follower counts %d of %d updates; error %v", a.count.Load(), c.count, err)
 		}
-		if c.config(t, 1).Cluster.ApplicationVersion == 0 {
-			c.change(o, "application_version=1")
+		if c.current().ApplicationVersion == 0 {
+			c.set("application_version=1")
 			c.agree(0)
 		}
 	}
@@ -417,13 +375,9 @@ func TestSnapshotsSinceTheVersionThatHasJustBegun(t *testing.T) {
 
 func testSnapshotsSinceTheVersionThatHasJustBegun(t *testing.T) {
 	often(t)
-	c := newCounting(t, newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = 5 }))
-	o := c.newOperators(t)
-	for i := range c.all {
-		c.open(i, &versionedHeadcount{})
-	}
+	c := startCounting[versionedHeadcount](t, newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = 5 }))
 	c.submit(0)
-	c.change(o, "application_version=1")
+	c.set("application_version=1")
 	c.submit(0)
 	c.stop(0)
 	c.forgetWay(0)

@@ -52,9 +52,9 @@ func traceAlteredRotation(t *testing.T, rules int) {
 			c.Limits.OriginRate, c.Limits.ProposalRate, c.Limits.CheckpointInterval = 0, 0, 0
 		}
 	})
-	o, first, identity := p.newOperators(t), p.config(t, 1).Cluster, p.config(t, 1).Key
-	second, _ := rotationOf(t, first, o, 1, identity, nil)
-	third, session := rotationOf(t, second.Change.Next, o, 1, identity, nil)
+	first, identity := p.current(), p.Load(1).Key
+	second, _ := rotationOf(t, first, &p.operators, 1, identity, nil)
+	third, session := rotationOf(t, second.Change.Next, &p.operators, 1, identity, nil)
 
 	change := second.Change // altering it needs no key
 	change.Next.Replicas = slices.Clone(change.Next.Replicas)
@@ -66,19 +66,16 @@ func traceAlteredRotation(t *testing.T, rules int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range 3 {
-		_, _ = p.peers[i].Close(), p.clients[i].Close()
-	}
 	faulty := &impostor{chain: []*reconfig.Document{altered, third}}
 	faulty.serve(t, first.Replicas[0].PeerAddress, session)
 	faulty.serve(t, first.Replicas[0].ClientAddress, identity)
 	correct := &impostor{chain: []*reconfig.Document{second, third}} // stands for r2
-	correct.serve(t, first.Replicas[1].PeerAddress, p.config(t, 2).Key)
-	correct.serve(t, first.Replicas[1].ClientAddress, p.config(t, 2).Key)
+	correct.serve(t, first.Replicas[1].PeerAddress, p.Load(2).Key)
+	correct.serve(t, first.Replicas[1].ClientAddress, p.Load(2).Key)
 
 	r4 := p.open(t, 4, &savedHeadcount{})
 	wait.Until(t, "r4 is in epoch 3", func() bool { return r4.Status().Epoch == 3 })
-	d := operator.Following(within(t), &first, o.key, first.Epoch) // as a client does
+	d := operator.Following(within(t), &first, p.key, first.Epoch) // as a client does
 	if d != nil && d.Digest() != second.Digest() {
 		t.Errorf("f+1 replicas confirm a change that was never decided: it moves r2 from %s to %s",
 			first.Replicas[1].ClientAddress, d.Change.Next.Replicas[1].ClientAddress)
@@ -91,12 +88,12 @@ func TestExpiredRotationsAreLimited(t *testing.T) { vtime.Test(t, testExpiredRot
 
 func testExpiredRotationsAreLimited(t *testing.T) {
 	skipIfShort(t)
-	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = config.NewestRules })
-	o, all := p.newOperators(t), p.residents(t)
+	p := newPlan(t, 1, 0, nil)
+	all := p.residents(t)
 	if _, err := submit(within(t), all[0].Replica, []byte("first")); err != nil {
 		t.Fatal(err)
 	}
-	running, identity := p.config(t, 1).Cluster, p.config(t, 4).Key
+	running, identity := p.current(), p.Load(4).Key
 	conn, err := operator.Dial(within(t), running.Replicas[0].ClientAddress, running.Replicas[0].PublicKey, identity)
 	if err != nil {
 		t.Fatal(err)
@@ -104,7 +101,7 @@ func testExpiredRotationsAreLimited(t *testing.T) {
 	defer conn.Close()
 	votes := 0
 	for range 20 {
-		d, _ := rotationOf(t, running, o, 4, identity, func(c *reconfig.Change) { c.Until = time.Unix(1, 0) })
+		d, _ := rotationOf(t, running, &p.operators, 4, identity, func(c *reconfig.Change) { c.Until = time.Unix(1, 0) })
 		_, err := conn.Renew(within(t), d, func(b []byte) ([]byte, error) { return ed25519.Sign(identity, b), nil })
 		if err == nil {
 			votes++
@@ -125,8 +122,8 @@ func testSurveyIgnoresAlteredAddresses(t *testing.T) {
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) {
 		c.Rules, c.Limits.OriginRate, c.Limits.ProposalRate, c.Limits.CheckpointInterval = 6, 0, 0, 0
 	})
-	o, first := p.newOperators(t), p.config(t, 1).Cluster
-	decided, _ := rotationOf(t, first, o, 4, p.config(t, 4).Key, nil)
+	first := p.current()
+	decided, _ := rotationOf(t, first, &p.operators, 4, p.Load(4).Key, nil)
 	change := decided.Change
 	change.Next.Replicas = slices.Clone(change.Next.Replicas)
 	change.Next.Replicas[1].PeerAddress = listen(t).Addr().String()
@@ -135,11 +132,10 @@ func testSurveyIgnoresAlteredAddresses(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, d := range []*reconfig.Document{altered, decided, decided, decided} {
-		_ = p.clients[i].Close()
 		m := &impostor{state: operator.State{Epoch: 2, Config: change.Next.Digest()}, chain: []*reconfig.Document{d}}
-		m.serve(t, first.Replicas[i].ClientAddress, p.config(t, i+1).Key)
+		m.serve(t, first.Replicas[i].ClientAddress, p.Load(i+1).Key)
 	}
-	running, err := survey.FindWithin(within(t), first, &o.who, patience)
+	running, err := survey.FindWithin(within(t), first, &p.who, patience)
 	if err != nil {
 		t.Fatal(err)
 	}

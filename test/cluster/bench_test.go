@@ -33,11 +33,10 @@ func BenchmarkCluster(b *testing.B) {
 func benchmark(b *testing.B, link string, auth config.Auth, outstanding int) {
 	p := newPlan(b, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Auth, c.NoReplicaUpdates = auth, false })
 	network := memory.NewNetwork(4)
-	all := testcluster.Start(p.cluster, func(cfg prime.Config) (*prime.Replica, error) {
-		i := cfg.Node.ID
-		options := []prime.Option{prime.WithListeners(p.peers[i-1], p.clients[i-1])}
+	all := testcluster.Start(p.Cluster, func(cfg prime.Config) (*prime.Replica, error) {
+		var options []prime.Option
 		if link == "memory" {
-			options = []prime.Option{prime.WithTransport(network.Endpoint(i)), prime.WithoutClients()}
+			options = []prime.Option{prime.WithTransport(network.Endpoint(cfg.Node.ID)), prime.WithoutClients()}
 		}
 		return prime.Open(cfg, app.Func(func(app.Record) []byte { return nil }), options...)
 	})

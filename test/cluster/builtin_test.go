@@ -34,42 +34,32 @@ type builtInApp struct {
 }
 
 // builtIns is a cluster whose replicas can be restarted with either application.
-type builtIns struct {
-	*plan
-	all [4]resident
-}
+type builtIns struct{ *plan }
 
-func newBuiltIns(t *testing.T, replicasSubmit bool) *builtIns {
+func newBuiltIns(t *testing.T, replicasSubmit bool) builtIns {
 	open := func(c *config.Cluster, _ *config.Node) { c.NoReplicaUpdates, c.AnyReader = !replicasSubmit, true }
-	c := &builtIns{plan: newPlan(t, 1, 0, open)}
-	for i := range c.all {
-		_, _ = c.peers[i].Close(), c.clients[i].Close()
-	}
-	return c
+	return builtIns{newPlan(t, 1, 0, open)}
 }
 
-func (c *builtIns) start(t *testing.T, a app.Application, ids ...int) {
+func (c builtIns) start(t *testing.T, a app.Application, ids ...int) {
 	for _, id := range ids {
-		r := &c.all[id-1]
+		r := c.all[id-1]
 		if r.Replica != nil {
 			lose(t, r)
 		}
-		r.openWith(t, c.config(t, id), a)
+		r.openWith(t, c.Load(id), a)
 	}
 }
 
 // wantAnswers submits and queries at each replica. A call may fail only if it is not needed.
-func (c *builtIns) wantAnswers(t *testing.T, want string, needed bool) {
+func (c builtIns) wantAnswers(t *testing.T, want string, needed bool) {
 	t.Helper()
 	for home := range len(c.all) {
-		cfg := client.FromCluster(c.config(t, 1).Cluster, testcluster.Key(home))
+		cfg := client.FromCluster(c.current(), testcluster.Key(home))
 		cfg.Home = home + 1
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
-		cl, err := client.Dial(ctx, cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		cl := testcluster.Dial(t, cfg)
 		defer cl.Close()
 		r, err := cl.Submit(ctx, []byte("update"))
 		if err != nil || string(r.Value) != want {
@@ -81,7 +71,7 @@ func (c *builtIns) wantAnswers(t *testing.T, want string, needed bool) {
 	}
 }
 
-func (c *builtIns) wantWithheld(t *testing.T, ids ...int) {
+func (c builtIns) wantWithheld(t *testing.T, ids ...int) {
 	t.Helper()
 	for _, id := range ids {
 		s := c.all[id-1].Status()
@@ -102,7 +92,7 @@ func TestDefaultApplicationDoesNotAnswer(t *testing.T) {
 			c.start(t, builtInApp{constantApp: "wrong"}, 1, 2)
 			c.wantAnswers(t, "right", false)
 			c.wantWithheld(t, 1, 2)
-			socket, err := control.Dial(within(t), c.config(t, 1).Dir)
+			socket, err := control.Dial(within(t), c.Load(1).Dir)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -121,10 +111,10 @@ func TestBuiltInApplicationBesideAnother(t *testing.T) {
 		c := newBuiltIns(t, false)
 		c.start(t, constantApp("own"), 4)
 		c.start(t, builtInApp{constantApp: "built in"}, 1, 2, 3)
-		testcluster.WaitRunning(t, &c.all[0], &c.all[1], &c.all[2], &c.all[3])
+		testcluster.WaitRunning(t, c.all...)
 		c.wantAnswers(t, "built in", true)
 
-		connected := c.cluster.Dial(0)
+		connected := c.Dial(0)
 		c.start(t, constantApp("own"), 3)
 		vtime.Elapse(time.Minute)
 		c.wantWithheld(t, 1, 2)

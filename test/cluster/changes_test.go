@@ -2,12 +2,10 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"crypto/ed25519"
-	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // operators changes clusters in tests.
@@ -25,36 +24,28 @@ type operators struct {
 	now time.Time // from which the deadline of a change counts; zero: the clock
 }
 
-// newOperators installs an operator at all replicas.
-func (p *plan) newOperators(tb testing.TB) *operators {
-	tb.Helper()
-	public, key, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	o := &operators{key: key, who: reconfig.Operators{Quorum: 1, Keys: []ed25519.PublicKey{public}}}
-	for i := range p.group.N() {
-		path := filepath.Join(p.config(tb, i+1).Dir, reconfig.OperatorsFile)
-		if err := os.WriteFile(path, o.who.Encode(), 0o644); err != nil {
-			tb.Fatal(err)
-		}
-	}
-	return o
-}
-
 // document returns the signed change that makes the edits.
 func (o *operators) document(tb testing.TB, running config.Cluster, edits config.Edits,
 	away ...int) *reconfig.Document {
+	tb.Helper()
+	return o.sign(tb, o.unsigned(tb, running, edits, away...))
+}
+
+// unsigned returns the change that makes the edits, for a test to alter.
+func (o *operators) unsigned(tb testing.TB, running config.Cluster, edits config.Edits, away ...int) reconfig.Change {
 	tb.Helper()
 	next, err := running.Edit(edits)
 	if err != nil {
 		tb.Fatal(err)
 	}
 	next.Epoch++
-	d, err := reconfig.NewDocument(reconfig.Change{
-		Cluster: running.ID, Epoch: next.Epoch, Before: running.Digest(), Next: next,
-		Until: cmp.Or(o.now, time.Now()).Add(time.Hour), Absent: away, Operators: o.who,
-	})
+	return reconfig.Change{Cluster: running.ID, Epoch: next.Epoch, Before: running.Digest(), Next: next,
+		Until: cmp.Or(o.now, time.Now()).Add(time.Hour), Absent: away, Operators: o.who}
+}
+
+func (o *operators) sign(tb testing.TB, change reconfig.Change) *reconfig.Document {
+	tb.Helper()
+	d, err := reconfig.NewDocument(change)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -66,32 +57,48 @@ func (o *operators) document(tb testing.TB, running config.Cluster, edits config
 // decision.
 func (o *operators) change(tb testing.TB, running config.Cluster, edits config.Edits, away ...int) config.Cluster {
 	tb.Helper()
-	ctx := within(tb)
 	d := o.document(tb, running, edits, away...)
-	next := d.Change.Next
-	var votes []reconfig.Vote
-	var last *operator.Conn
+	o.commit(tb, running, d, o.votes(tb, running, d))
+	return d.Change.Next
+}
+
+// votes collects the votes of all replicas that a change does not name as absent.
+func (o *operators) votes(tb testing.TB, running config.Cluster, d *reconfig.Document) (votes []reconfig.Vote) {
+	tb.Helper()
 	for _, r := range running.Replicas {
-		if slices.Contains(away, r.ID) {
-			continue
+		if !slices.Contains(d.Change.Absent, r.ID) {
+			vote, err := o.vote(tb, running, r.ID, d)
+			if err != nil {
+				tb.Fatal(err)
+			}
+			votes = append(votes, vote)
 		}
-		c, err := operator.Dial(ctx, r.ClientAddress, r.PublicKey, o.key)
-		if err != nil {
-			tb.Fatal(err)
-		}
-		defer c.Close()
-		vote, err := c.Vote(ctx, d)
-		if err != nil {
-			tb.Fatal(err)
-		}
-		votes, last = append(votes, vote), c
 	}
+	return votes
+}
+
+// commit submits a change at the replica that has voted last.
+func (o *operators) commit(tb testing.TB, running config.Cluster, d *reconfig.Document, votes []reconfig.Vote) {
+	tb.Helper()
 	decision, err := reconfig.NewDecision(running, d, votes)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	if ordinal, err := last.Decide(ctx, decision.Payload()); err != nil || ordinal == 0 {
+	decide := func(ctx context.Context, c *operator.Conn) (uint64, error) { return c.Decide(ctx, decision.Payload()) }
+	ordinal, err := askReplica(tb, o.key, running, int(votes[len(votes)-1].Replica), decide)
+	if err != nil || ordinal == 0 {
 		tb.Fatalf("decided at ordinal %d: %v", ordinal, err)
+	}
+}
+
+// reconfigure is change for the current configuration. It waits until all replicas that run are in the next epoch.
+func (p *plan) reconfigure(tb testing.TB, edits config.Edits, away ...int) config.Cluster {
+	tb.Helper()
+	next := p.change(tb, p.current(), edits, away...)
+	for i, r := range p.all {
+		if !slices.Contains(away, i+1) || !chans.Closed(r.Done()) {
+			reach(tb, r.Replica, next.Epoch)
+		}
 	}
 	return next
 }
@@ -119,60 +126,23 @@ func TestClusterChanges(t *testing.T) {
 }
 
 func testClusterChanges(t *testing.T) {
-	p := newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
-		n.Storage.Mode = config.StorageDurable
-		c.Limits.CheckpointOrdinals = 100
-	})
-	o := p.newOperators(t)
-	ledgers := make([]*ledger, p.group.N())
-	all := make([]*prime.Replica, p.group.N())
-	for i := range all {
-		ledgers[i] = &ledger{}
-		all[i] = p.open(t, i+1, ledgers[i])
-	}
-	var changed atomic.Bool
-	submitted := make(chan error, 1)
-	count := 0
-	go func() {
-		for !changed.Load() {
-			if err := submitMany(within(t), all[1], fmt.Sprint("before-", count), 5); err != nil {
-				submitted <- err
-				return
-			}
-			count++
-		}
-		submitted <- nil
-	}()
-	o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"limits.sessions=20000"}})
-	for _, r := range all {
-		reach(t, r, 2)
-	}
-	changed.Store(true)
-	if err := <-submitted; err != nil {
-		t.Fatal(err)
-	}
-	mustSubmit(t, all[0], "after", 5)
+	p, all := startPlan(t, 1, 0, durableReplicas)
+	updates := submitAt(t, all[1])
+	p.reconfigure(t, config.Edits{Settings: []string{"limits.sessions=20000"}})
+	count := updates.end(t)
+	mustSubmit(t, all[0].Replica, "after", 5)
 	last := all[0].Status().Ordinal
-	if err := all[2].Close(); err != nil {
-		t.Fatal(err)
-	}
-	if logs, err := filepath.Glob(filepath.Join(p.config(t, 3).Dir, "journal*")); err != nil || len(logs) != 2 {
+	cfg := closed(t, all[2])
+	if logs, err := filepath.Glob(filepath.Join(cfg.Dir, "journal*")); err != nil || len(logs) != 2 {
 		t.Errorf("%v, %v: want the log of epoch 2 and its mark only", logs, err)
 	}
-	cfg := p.config(t, 3)
 	if cfg.Cluster.Epoch != 2 || cfg.Cluster.Limits.Sessions != 20000 {
 		t.Errorf("the folder has epoch %d with %d sessions", cfg.Cluster.Epoch, cfg.Cluster.Limits.Sessions)
 	}
-	ledgers[2] = &ledger{}
-	again := openReplica(t, cfg, ledgers[2], prime.WithChecks())
-	defer again.CloseNow()
-	if _, err := again.Records(within(t), last); err != nil {
+	all[2].open(t)
+	if _, err := all[2].Records(within(t), last); err != nil {
 		t.Fatal(err)
 	}
-	mustSubmit(t, again, "again", 5)
-	for i, l := range ledgers {
-		if want := 5*count + 10; l.wait(within(t), want) != want {
-			t.Errorf("r%d has executed %d updates, and %d were submitted", i+1, l.wait(within(t), want), want)
-		}
-	}
+	mustSubmit(t, all[2].Replica, "again", 5)
+	wantExecuted(t, count+10, all...)
 }

@@ -50,11 +50,11 @@ func (c *counting) submitUntil(ordinal uint64) {
 
 // afterCheckpointAtRest returns a healthy cluster whose r4 has returned from an outage by the checkpoint that its peers
 // made at rest, halfway between two that were due.
-func afterCheckpointAtRest(t *testing.T, rules int) (*counting, *operators, []reluctant) {
+func afterCheckpointAtRest(t *testing.T, rules int) (*counting, []reluctant) {
 	c := newCounting(t, newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) {
 		c.Rules, c.Limits.OrdinalWindow, c.Limits.History, c.Limits.CheckpointOrdinals = rules, 8, 8, scheduleInterval
 	}))
-	o, apps := c.newOperators(t), make([]reluctant, 4)
+	apps := make([]reluctant, 4)
 	for i := range apps {
 		c.open(i, &apps[i])
 	}
@@ -78,7 +78,7 @@ func afterCheckpointAtRest(t *testing.T, rules int) (*counting, *operators, []re
 		t.Fatalf("r4 has installed the checkpoint of ordinal %d, want an unscheduled one", at)
 	}
 	c.submit(3)
-	return c, o, apps
+	return c, apps
 }
 
 // TestCheckpointsStayAligned checks that such a replica makes the same checkpoints as its peers, so that they still
@@ -89,7 +89,7 @@ func TestCheckpointsStayAligned(t *testing.T) {
 }
 
 func testCheckpointsStayAligned(t *testing.T) {
-	c, _, _ := afterCheckpointAtRest(t, config.NewestRules)
+	c, _ := afterCheckpointAtRest(t, config.NewestRules)
 	c.stop(2)
 	before := c.all[0].Status().Executed
 	c.submitUntil(before + 3*scheduleInterval)
@@ -104,9 +104,9 @@ func testEpochEndsAtOneOrdinal(t *testing.T) {
 	if testing.Short() {
 		t.Skip("under protocol version 1, peers wait five seconds before they make an unscheduled checkpoint")
 	}
-	c, o, apps := afterCheckpointAtRest(t, 1)
+	c, apps := afterCheckpointAtRest(t, 1)
 	c.submitUntil(6*scheduleInterval + scheduleInterval/2 + 1)
-	o.change(t, c.config(t, 1).Cluster, config.Edits{Settings: []string{fmt.Sprint("rules=", config.NewestRules)}})
+	c.change(t, c.current(), config.Edits{Settings: []string{fmt.Sprint("rules=", config.NewestRules)}})
 	ctx, cancel := context.WithCancel(t.Context())
 	var load sync.WaitGroup
 	for _, r := range c.all {

@@ -26,7 +26,7 @@ func TestClients(t *testing.T) {
 			const clients, each = 3, 8
 			p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Auth = auth })
 			all := p.openAll(t)
-			shared := p.config(t, 1).Cluster
+			shared := p.current()
 			var wg sync.WaitGroup
 			for i := range clients {
 				wg.Go(func() {

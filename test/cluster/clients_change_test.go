@@ -27,22 +27,16 @@ type customer struct {
 	err   chan error
 }
 
-func newCustomer(tb testing.TB, name string) *customer {
-	tb.Helper()
-	public, key, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	c := &customer{name: name, id: [32]byte(public), key: key}
-	c.knows, c.err = make(chan config.Cluster, 10), make(chan error, 1)
-	return c
+func newCustomer(name string) *customer {
+	key := client.NewKey()
+	return &customer{name: name, id: client.PublicKey(key), key: key, knows: make(chan config.Cluster, 10),
+		err: make(chan error, 1)}
 }
 
 // listedCustomer returns a customer with a key that the cluster lists.
-func (p *plan) listedCustomer(tb testing.TB, name string) *customer {
-	tb.Helper()
-	c := newCustomer(tb, name)
-	c.key = p.cluster.ClientKey()
+func (p *plan) listedCustomer(name string) *customer {
+	c := newCustomer(name)
+	c.key = p.ClientKey()
 	c.id = client.PublicKey(c.key)
 	return c
 }
@@ -106,8 +100,7 @@ func (c *customer) hears(tb testing.TB, epoch uint32) {
 // planFor is a cluster that admits these clients.
 func planFor(tb testing.TB, customers ...*customer) *plan {
 	tb.Helper()
-	return newPlan(tb, 1, 0, func(c *config.Cluster, n *config.Node) {
-		n.Storage.Mode = config.StorageDurable
+	return newPlan(tb, 1, 0, func(c *config.Cluster, _ *config.Node) {
 		c.Limits.OrdinalWindow, c.Limits.CheckpointOrdinals = 16, 32
 		for _, b := range customers {
 			c.Clients = append(c.Clients, b.id)
@@ -123,10 +116,10 @@ func TestClientsThroughChanges(t *testing.T) { vtime.Test(t, testClientsThroughC
 
 func testClientsThroughChanges(t *testing.T) {
 	often(t)
-	busy := []*customer{newCustomer(t, "anna"), newCustomer(t, "bob"), newCustomer(t, "carol")}
-	late, away, leaves := newCustomer(t, "late"), newCustomer(t, "away"), newCustomer(t, "leaves")
+	busy := []*customer{newCustomer("anna"), newCustomer("bob"), newCustomer("carol")}
+	late, away, leaves := newCustomer("late"), newCustomer("away"), newCustomer("leaves")
 	p := planFor(t, append(busy, away, leaves)...)
-	o, all, first := p.newOperators(t), p.residents(t), p.config(t, 1).Cluster
+	all, first := p.residents(t), p.current()
 	for _, c := range append(busy, leaves) {
 		if err := c.dial(t, first); err != nil {
 			t.Fatal(err)
@@ -147,9 +140,9 @@ func testClientsThroughChanges(t *testing.T) {
 		id := i + 2
 		r, public := newcomer(t, id)
 		edits.Replace = []config.Replica{public}
-		next := o.document(t, running, edits).Change.Next
-		r.join(t, o, next)
-		running = o.change(t, running, edits)
+		next := p.document(t, running, edits).Change.Next
+		r.join(t, p, next)
+		running = p.change(t, running, edits)
 		all[id-1] = r
 		reachAll(t, all, running.Epoch)
 		for _, c := range busy {
@@ -177,9 +170,5 @@ func testClientsThroughChanges(t *testing.T) {
 		}
 		want += c.count
 	}
-	for i, r := range all {
-		if got := r.ledger.wait(within(t), want); got != want {
-			t.Errorf("r%d has executed %d updates, and %d were submitted", i+1, got, want)
-		}
-	}
+	wantExecuted(t, want, all...)
 }

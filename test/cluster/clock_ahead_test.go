@@ -5,8 +5,6 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
-	"log/slog"
-	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -18,7 +16,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/wait"
-	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/operator"
@@ -111,31 +109,25 @@ func testClocksWereAhead(t *testing.T) {
 		c.AnyClient = true
 		c.Rules, c.Limits.Sessions = 3, 1 // without offers, every ordinal has fresh summaries
 	})
-	o, all := p.newOperators(t), p.residents(t)
-	running := p.config(t, 1).Cluster
+	all := p.residents(t)
+	running := p.current()
 	moveTimeAhead(t, all, running)
 	for epoch := uint32(2); epoch <= 3; epoch++ { // after a restart, and at the start of an epoch
 		all[0].warns(t, "clock", "ahead of this machine's clock")
 		wait.Until(t, "r1 reports the ordered time", func() bool {
-			state, err := askReplica(t, o, running, 1, func(ctx context.Context, c *operator.Conn) (operator.State, error) {
-				return c.State(ctx)
-			})
+			state, err := survey.Ask(within(t), running.Replicas[0], patience, (*operator.Conn).State)
 			if err != nil {
-				t.Fatalf("r1 reports the time %v: %v", o.now, err)
+				t.Fatalf("r1 reports the time %v: %v", p.now, err)
 			}
-			o.now = time.Unix(0, state.Time)
-			return o.now.After(time.Now().AddDate(9, 0, 0))
+			p.now = time.Unix(0, state.Time)
+			return p.now.After(time.Now().AddDate(9, 0, 0))
 		})
-		running = o.change(t, running, config.Edits{Settings: []string{fmt.Sprint("rules=", 2*epoch)}})
-		reachAll(t, all, epoch)
+		running = p.reconfigure(t, config.Edits{Settings: []string{fmt.Sprint("rules=", 2*epoch)}})
 	}
 	wantOneShot(t, running)
 
-	lose(t, all[1])
-	all[1].identityOnly(t)
-	all[1].open(t)
+	loseDisks(t, all[1])
 	reachAll(t, all, 4)
-	running = p.config(t, 1).Cluster
 	if _, err := all[1].Submit(within(t), nil); errors.Is(err, prime.ErrSessionExpired) { // numbered before it had state
 		submitRounds(t, all[1], "again", 1)
 	} else if err != nil && (!errors.Is(err, prime.ErrOutcomeUnknown) || errors.Is(err, context.DeadlineExceeded)) {
@@ -143,20 +135,9 @@ func testClocksWereAhead(t *testing.T) {
 	}
 
 	lose(t, all[2:]...)
-	from, edits := o.seal(t, running, 1, 2), config.Edits{}
-	for i := 2; i < 4; i++ {
-		r, public := newcomer(t, i+1)
-		all[i], edits.Replace = r, append(edits.Replace, public)
-	}
-	d := o.emergency(t, running, from, from.Ordinal, edits)
-	if err := errors.Join(o.survive(t, running, 1, d), o.survive(t, running, 2, d)); err != nil {
-		t.Fatal(err)
-	}
-	for _, r := range all[2:] {
-		r.join(t, o, d.Change.Next)
-	}
+	running = p.replaceLost(t)
 	reachAll(t, all, 5)
-	wantOneShot(t, d.Change.Next)
+	wantOneShot(t, running)
 	all[3].warns(t, "clock", "ahead of this machine's clock")
 }
 
@@ -174,36 +155,13 @@ func testBackupFromTheFuture(t *testing.T) {
 	var stated atomic.Int64
 	stated.Store(time.Now().AddDate(10, 0, 0).UnixNano())
 	p := newPlan(t, 0, 0, settings)
-	r := &resident{name: "r1", dir: p.config(t, 1).Dir, peers: p.peers[0], clients: p.clients[0],
-		wrap: func(_ node.WrapContext, m core.Machine) core.Machine { return statesTime{m, &stated} }}
+	r := p.all[0]
+	r.wrap = func(_ node.WrapContext, m core.Machine) core.Machine { return statesTime{m, &stated} }
 	r.open(t)
 	submitRounds(t, r, "before", 40)
 	wait.Until(t, "a checkpoint is stable", func() bool { return r.Status().Checkpoints.Stable > 0 })
-	path := filepath.Join(t.TempDir(), "backup")
-	options := backup.Options{Cluster: p.config(t, 1).Cluster, Key: key, Log: slog.New(slog.DiscardHandler)}
-	if err := backup.Take(within(t), path, options); err != nil {
-		t.Fatal(err)
-	}
-	file, err := backup.Open(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer file.Close()
-
-	p = newPlan(t, 0, 0, settings)
-	o := p.newOperators(t)
-	d, err := file.Change(p.config(t, 1).Cluster, o.who, false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	d.Sign(o.key)
-	dir, err := backup.ReadFolder(p.config(t, 1).Dir)
-	if err == nil {
-		err = dir.Restore(within(t), d, file)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.residents(t)[0].warns(t, "clock", "ahead of this machine's clock")
-	wantOneShot(t, d.Change.Next)
+	restored := newPlan(t, 0, 0, settings)
+	restored.restoreFrom(t, p, key)
+	restored.residents(t)[0].warns(t, "clock", "ahead of this machine's clock")
+	wantOneShot(t, restored.current())
 }

@@ -38,7 +38,6 @@ func TestWrongClock(t *testing.T) {
 			if err := r.CloseNow(); err != nil {
 				t.Fatal(err)
 			}
-			p.peers[0], p.clients[0] = listen(t), listen(t)
 			r = p.open(t, 1, echo)
 			_, err := r.Submit(within(t), nil)
 			if errors.Is(err, prime.ErrSessionExpired) {
@@ -59,7 +58,7 @@ func TestClientAfterWrongClock(t *testing.T) {
 		vtime.Run(t, fmt.Sprint("rules ", rules), func(t *testing.T) {
 			p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = rules })
 			p.openAll(t)
-			cfg := client.FromCluster(p.cluster.Config, p.cluster.ClientKey())
+			cfg := client.FromCluster(p.Config, p.ClientKey())
 			c := testcluster.Dial(t, cfg)
 			first, err := c.Resume(within(t), uint64(time.Now().Add(9*time.Minute).UnixMicro()), nil)
 			if err != nil {

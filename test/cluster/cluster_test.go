@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"path/filepath"
 	"slices"
 	"sync"
 	"syscall"
@@ -18,11 +19,13 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/transport/transporttest"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/manage"
 	"github.com/primebft/prime/threshold/bls"
 )
 
@@ -31,26 +34,50 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // patience is how long a test waits for something that has to happen.
 const patience = 60 * time.Second
 
-// plan is a test cluster whose ports are already open. The call that starts its last replica waits until all run.
+// plan is a test cluster with an operator. Unlike primetest, it lets a test start each replica by itself, with any
+// application, options and files. The call that starts its last replica waits until all run.
 type plan struct {
-	cluster  *testcluster.Cluster
-	group    group.Group
-	dir      string
-	peers    []net.Listener
-	clients  []net.Listener
-	starting []*prime.Replica // by index; nil once all have run
+	*testcluster.Cluster
+	operators
+	all     []*resident // by ID-1
+	started bool
 }
 
-// newPlan makes the folders of a cluster on loopback.
+// newPlan creates a cluster, and starts no replica.
 func newPlan(tb testing.TB, f, k int, change func(*config.Cluster, *config.Node)) *plan {
 	tb.Helper()
-	c := testcluster.New(tb, testcluster.Options{F: f, K: k, Configure: change, Deal: dealShares})
-	p := &plan{cluster: c, group: c.Group, dir: c.Dir, starting: make([]*prime.Replica, c.Group.N())}
-	for i := range c.Group.N() {
-		peers, clients := c.Listeners(i + 1)
-		p.peers, p.clients = append(p.peers, peers), append(p.clients, clients)
+	key := client.NewKey()
+	p := &plan{Cluster: testcluster.New(tb, testcluster.Options{F: f, K: k, Configure: change, Deal: dealShares}),
+		operators: operators{key: key, who: testcluster.Operators(key)}}
+	p.InstallOperator(key)
+	for _, r := range p.Config.Replicas {
+		p.all = append(p.all, &resident{name: fmt.Sprint("r", r.ID), dir: p.ReplicaDir(r.ID)})
 	}
 	return p
+}
+
+// startPlan creates a cluster, and starts its replicas with ledgers.
+func startPlan(tb testing.TB, f, k int, change func(*config.Cluster, *config.Node)) (*plan, []*resident) {
+	tb.Helper()
+	p := newPlan(tb, f, k, change)
+	return p, p.residents(tb)
+}
+
+// withoutOperators removes the operator from the directories of the replicas, before they start.
+func (p *plan) withoutOperators(tb testing.TB) *plan {
+	tb.Helper()
+	for _, r := range p.all {
+		remove(tb, filepath.Join(r.dir, reconfig.OperatorsFile))
+	}
+	return p
+}
+
+// current returns the configuration that r1 has stored.
+func (p *plan) current() config.Cluster { return p.Load(1).Cluster }
+
+// manager runs the operator's commands in the directory of r1, and confirms every question.
+func (p *plan) manager() manage.Cluster {
+	return manage.Cluster{Dir: p.ReplicaDir(1), Confirm: func(string, manage.Plan) error { return nil }}
 }
 
 func dealShares(c *config.Cluster) ([][]byte, error) {
@@ -69,31 +96,20 @@ func listen(tb testing.TB) net.Listener {
 	return transporttest.Listen(tb)
 }
 
-// config is the configuration of replica i, 1..n.
-func (p *plan) config(tb testing.TB, i int) prime.Config {
-	tb.Helper()
-	return p.cluster.Load(i)
-}
-
-// open starts replica i, which is closed when the test ends.
+// open starts replica i, 1..n, which is closed when the test ends.
 func (p *plan) open(tb testing.TB, i int, a app.Application, options ...prime.Option) *prime.Replica {
 	tb.Helper()
-	options = append([]prime.Option{prime.WithListeners(p.peers[i-1], p.clients[i-1]), prime.WithChecks()}, options...)
-	r := openReplica(tb, p.config(tb, i), a, options...)
-	p.opened(tb, i, r)
-	return r
+	p.all[i-1].openWith(tb, p.Load(i), a, append(options, prime.WithChecks())...)
+	p.awaitFirstStart(tb)
+	return p.all[i-1].Replica
 }
 
-// opened records that replica i, 1..n, has been opened. If that completes the cluster's first start, it waits until all
-// replicas run.
-func (p *plan) opened(tb testing.TB, i int, r *prime.Replica) {
+// awaitFirstStart waits until all replicas run, if the last of them has just been opened for the first time.
+func (p *plan) awaitFirstStart(tb testing.TB) {
 	tb.Helper()
-	if p.starting == nil {
-		return
-	}
-	if p.starting[i-1] = r; !slices.Contains(p.starting, nil) {
-		testcluster.WaitRunning(tb, p.starting...)
-		p.starting = nil
+	if !p.started && !slices.ContainsFunc(p.all, func(r *resident) bool { return r.Replica == nil }) {
+		p.started = true
+		testcluster.WaitRunning(tb, p.all...)
 	}
 }
 
@@ -113,7 +129,7 @@ func openReplica(tb testing.TB, cfg prime.Config, a app.Application, options ...
 // openAll starts all replicas with applications that return what they are given.
 func (p *plan) openAll(tb testing.TB) []*prime.Replica {
 	tb.Helper()
-	all := make([]*prime.Replica, p.group.N())
+	all := make([]*prime.Replica, p.Group.N())
 	for i := range all {
 		all[i] = p.open(tb, i+1, echo)
 	}
@@ -263,3 +279,22 @@ func (l *latch) Lock() {
 }
 
 func (l *latch) Unlock() { <-l.held }
+
+// refusal returns the error of prime.Open. If the replica starts, it is closed at once.
+func refusal(cfg prime.Config, a app.Application, options ...prime.Option) error {
+	r, err := prime.Open(cfg, a, options...)
+	if err == nil {
+		_ = r.CloseNow()
+	}
+	return err
+}
+
+// unusedAddress returns a loopback address at which nothing listens.
+func unusedAddress(tb testing.TB) string {
+	tb.Helper()
+	r, err := testcluster.Addresses(0)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return r.PeerAddress
+}

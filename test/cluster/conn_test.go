@@ -73,7 +73,6 @@ func (r *savedRegister) Restore(from io.Reader) error {
 // endpoints is a cluster with a client and a follower, which were loaded from their own files.
 type endpoints struct {
 	*plan
-	operators  *operators
 	replicas   []*prime.Replica
 	client     *client.Client
 	follower   *follow.Follower
@@ -89,7 +88,6 @@ func newEndpoints(t *testing.T) *endpoints {
 		replicasSubmit(c, n)
 		c.AnyClient, c.AnyReader = true, true // the keys are created later
 	})
-	e.operators = e.newOperators(t)
 	for i := range 4 {
 		e.last = &savedRegister{}
 		e.replicas = append(e.replicas, e.open(t, i+1, e.last))
@@ -111,7 +109,7 @@ func (e *endpoints) files(t *testing.T) (file, key string) {
 	dir := t.TempDir()
 	file, key = filepath.Join(dir, config.ClusterFile), filepath.Join(dir, "client.key")
 	_, err := client.CreateKey(key)
-	if err = errors.Join(err, os.WriteFile(file, e.config(t, 1).Cluster.Encode(), 0o644)); err != nil {
+	if err = errors.Join(err, os.WriteFile(file, e.current().Encode(), 0o644)); err != nil {
 		t.Fatal(err)
 	}
 	return file, key
@@ -239,15 +237,12 @@ func TestConnsFollowReconfiguration(t *testing.T) { vtime.Test(t, testConnsFollo
 func testConnsFollowReconfiguration(t *testing.T) {
 	often(t)
 	e, ctx := newEndpoints(t), within(t)
-	first, replaying := e.config(t, 1).Cluster, e.loadFollower(t)
+	first, replaying := e.current(), e.loadFollower(t)
 	withoutSnapshots := openFollower(t, replaying, &register{})
 	if _, err := e.follower.Submit(ctx, []byte("add")); err != nil {
 		t.Fatal(err)
 	}
-	e.operators.change(t, first, config.Edits{Settings: []string{"application_version=1"}})
-	for _, r := range e.replicas {
-		reach(t, r, 2)
-	}
+	e.reconfigure(t, config.Edits{Settings: []string{"application_version=1"}})
 	for name, c := range e.conns() {
 		if a := wantAnswer(t, name, c, "1 v1"); a.Epoch != 2 {
 			t.Errorf("the %s answers in epoch %d", name, a.Epoch)
@@ -277,7 +272,7 @@ func testConnsFollowReconfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantAnswer(t, "follower", e.follower.Conn(), "2 v1")
-	trust := receipt.Trust{Cluster: first, Operators: e.operators.who.Keys, Quorum: 1}
+	trust := receipt.Trust{Cluster: first, Operators: e.who.Keys, Quorum: 1}
 	for _, replicas := range []string{"running", "stopped"} { // the second receipt needs no replica
 		r, err := receipt.Get(ctx, result)
 		if err != nil {

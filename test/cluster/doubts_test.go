@@ -19,35 +19,19 @@ func TestDoubtSurvivesRestarts(t *testing.T) { vtime.Test(t, testDoubtSurvivesRe
 
 func testDoubtSurvivesRestarts(t *testing.T) {
 	skipIfShort(t)
-	p := newPlan(t, 1, 0, quick)
-	all := p.residents(t)
-	backup := filepath.Join(t.TempDir(), "backup")
+	p, all := startPlan(t, 1, 0, quick)
 	mustSubmit(t, all[1].Replica, "before", 5)
-	if err := all[1].Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.CopyFS(backup, os.DirFS(all[1].dir)); err != nil {
-		t.Fatal(err)
-	}
+	closed(t, all[1])
+	backup := all[1].copy(t)
 	all[1].open(t)
 	mustSubmit(t, all[1].Replica, "since", 5)
-	var err error
-	for _, r := range all {
-		err = errors.Join(err, r.CloseNow())
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	lose(t, all...)
 	all[1].restore(t, backup)
 	for range 2 { // nobody answers
 		all[1].open(t)
-		if err := all[1].CloseNow(); err != nil {
-			t.Fatal(err)
-		}
+		lose(t, all[1])
 	}
-	for _, r := range all {
-		r.open(t)
-	}
+	p.residents(t)
 	reachAll(t, all, 2)
 }
 
@@ -57,16 +41,11 @@ func TestHalfOfTheMachinesMove(t *testing.T) { vtime.Test(t, testHalfOfTheMachin
 
 func testHalfOfTheMachinesMove(t *testing.T) {
 	skipIfShort(t)
-	p := newPlan(t, 1, 0, quick)
-	all := p.residents(t)
+	_, all := startPlan(t, 1, 0, quick)
 	mustSubmit(t, all[0].Replica, "before", 5)
-	if err := all[0].Close(); err != nil {
-		t.Fatal(err)
-	}
+	closed(t, all[0])
 	mustSubmit(t, all[1].Replica, "without r1", 5)
-	if err := all[1].Close(); err != nil {
-		t.Fatal(err)
-	}
+	closed(t, all[1])
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	if err := submitMany(ctx, all[2].Replica, "without a quorum", 5); err == nil {
@@ -77,11 +56,7 @@ func testHalfOfTheMachinesMove(t *testing.T) {
 	}
 	for i, r := range all {
 		if i < 2 {
-			backup := filepath.Join(t.TempDir(), "moved")
-			if err := os.CopyFS(backup, os.DirFS(r.dir)); err != nil {
-				t.Fatal(err)
-			}
-			r.restore(t, backup)
+			r.copyInPlace(t)
 		}
 		r.open(t)
 	}
@@ -96,24 +71,16 @@ func TestCopyOfWhoWaitsForItsKey(t *testing.T) { vtime.Test(t, testCopyOfWhoWait
 
 func testCopyOfWhoWaitsForItsKey(t *testing.T) {
 	skipIfShort(t)
-	p := newPlan(t, 1, 0, quick)
-	all := p.residents(t)
-	if err := all[1].Close(); err != nil {
+	p, all := startPlan(t, 1, 0, quick)
+	closed(t, all[1])
+	if err := prime.Forget(p.Load(2), "a test"); err != nil {
 		t.Fatal(err)
 	}
-	if err := prime.Forget(p.config(t, 2), "a test"); err != nil {
-		t.Fatal(err)
-	}
-	backup := filepath.Join(t.TempDir(), "backup")
-	if err := os.CopyFS(backup, os.DirFS(all[1].dir)); err != nil {
-		t.Fatal(err)
-	}
+	backup := all[1].copy(t)
 	all[1].open(t)
 	reachAll(t, all, 2)
 	mustSubmit(t, all[1].Replica, "with its new key", 5)
-	if err := all[1].CloseNow(); err != nil {
-		t.Fatal(err)
-	}
+	lose(t, all[1])
 	all[1].restore(t, backup)
 	all[1].open(t)
 	reachAll(t, all, 3)
@@ -126,12 +93,9 @@ func TestDiskComesBackTooLate(t *testing.T) { vtime.Test(t, testDiskComesBackToo
 
 func testDiskComesBackTooLate(t *testing.T) {
 	skipIfShort(t)
-	p := newPlan(t, 1, 0, quick)
-	all := p.residents(t)
+	_, all := startPlan(t, 1, 0, quick)
 	mustSubmit(t, all[1].Replica, "before", 5)
-	if err := all[1].Close(); err != nil {
-		t.Fatal(err)
-	}
+	closed(t, all[1])
 	log, disk := filepath.Join(all[1].dir, node.LogFolder), filepath.Join(t.TempDir(), "disk")
 	if err := errors.Join(os.CopyFS(disk, os.DirFS(log)), os.RemoveAll(log), os.Mkdir(log, 0o700)); err != nil {
 		t.Fatal(err)
@@ -139,9 +103,7 @@ func testDiskComesBackTooLate(t *testing.T) {
 	all[1].open(t)
 	reachAll(t, all, 2)
 	mustSubmit(t, all[1].Replica, "without its disk", 5)
-	if err := all[1].Close(); err != nil {
-		t.Fatal(err)
-	}
+	closed(t, all[1])
 	if err := errors.Join(os.RemoveAll(log), os.CopyFS(log, os.DirFS(disk))); err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -57,20 +56,15 @@ func TestDualStackNames(t *testing.T) {
 }
 
 func useDualStackNames(t *testing.T, network dualStack) {
-	p := &plan{cluster: testcluster.New(t, testcluster.Options{F: 1, Configure: func(c *config.Cluster, _ *config.Node) {
+	p, all := startPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) {
 		for i := range c.Replicas {
 			name := fmt.Sprintf("r%d.test", i+1)
 			network.SetName(name, fmt.Sprint("192.0.2.", i+1)) // the choice of net.Listen
 			c.Replicas[i].PeerAddress, c.Replicas[i].ClientAddress = name+":7100", name+":7101"
 		}
-	}})}
-	p.group, p.dir = p.cluster.Group, p.cluster.Dir
-	p.peers, p.clients = make([]net.Listener, 4), make([]net.Listener, 4) // the replicas open their own
-	o := p.newOperators(t)
-	all := p.residents(t)
-	running := o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"limits.sessions=20000"}})
-	reachAll(t, all, 2) // with the same listeners
-	c := p.listedCustomer(t, "client")
+	})
+	running := p.reconfigure(t, config.Edits{Settings: []string{"limits.sessions=20000"}}) // with the same listeners
+	c := p.listedCustomer("client")
 	if err := c.dial(t, running); err != nil {
 		t.Fatal(err)
 	}

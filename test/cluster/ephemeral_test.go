@@ -12,8 +12,8 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -31,11 +31,7 @@ func skipIfShort(t *testing.T) {
 func (p *plan) setStorage(tb testing.TB, mode config.StorageMode, ids ...int) {
 	tb.Helper()
 	for _, id := range ids {
-		cfg := p.config(tb, id)
-		cfg.Node.Storage.Mode = mode
-		if err := os.WriteFile(filepath.Join(cfg.Dir, config.NodeFile), cfg.Node.Encode(), 0o600); err != nil {
-			tb.Fatal(err)
-		}
+		testcluster.Edit(tb, p.ReplicaDir(id), func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = mode })
 	}
 }
 
@@ -74,16 +70,15 @@ func TestMixedStorageKeepsAcknowledgedUpdates(t *testing.T) {
 	eachKind(t, func(t *testing.T, simple bool) {
 		p := newPlan(t, 1, 0, quick)
 		p.setStorage(t, config.StorageEphemeral, 4)
-		o, all := p.newOperators(t), p.residentsOf(t, simple)
-		updates, running := submitAt(t, all[3]), p.config(t, 1).Cluster
-		for epoch := uint32(2); epoch <= 3; epoch++ {
-			running = o.change(t, running, config.Edits{}, 4)
-			reachAll(t, all, epoch)
+		all := p.residentsOf(t, simple)
+		updates := submitAt(t, all[3])
+		for range 2 {
+			p.reconfigure(t, config.Edits{}, 4)
 		}
 		wantExecuted(t, updates.end(t), all...)
 		wantSameStream(t, all...)
 		all[3].complete(t)
-		if epoch := p.config(t, 4).Cluster.Epoch; epoch != 3 {
+		if epoch := p.Load(4).Cluster.Epoch; epoch != 3 {
 			t.Errorf("cluster.toml of the ephemeral replica has epoch %d, want 3", epoch)
 		}
 		for _, pattern := range []string{"journal*", "checkpoints", "history", "ending.json"} {
@@ -118,30 +113,23 @@ func TestJoinedEphemeralReplica(t *testing.T) {
 	skipIfShort(t)
 	eachKind(t, func(t *testing.T, simple bool) {
 		p := newPlan(t, 1, 0, replicasSubmit)
-		o, all := p.newOperators(t), p.residentsOf(t, simple)
+		all := p.residentsOf(t, simple)
 		submitRounds(t, all[0], "before", 3)
 		lose(t, all[3])
 		r, public := newcomer(t, 4)
-		running := o.change(t, p.config(t, 1).Cluster, config.Edits{Replace: []config.Replica{public}}, 4)
-		node := config.Local()
-		node.Storage.Mode = config.StorageEphemeral
-		_, err := config.JoinRunning(r.dir, running, node)
-		err = errors.Join(err, os.WriteFile(filepath.Join(r.dir, reconfig.OperatorsFile), o.who.Encode(), 0o644))
-		if err != nil {
-			t.Fatal(err)
-		}
+		running := p.change(t, p.current(), config.Edits{Replace: []config.Replica{public}}, 4)
+		p.Node.Storage.Mode = config.StorageEphemeral
 		if all[3] = r; simple {
 			r.bare = &bare{}
 		}
-		r.open(t)
+		r.join(t, p, running)
 		reachAll(t, all, 2)
 		wantExecuted(t, 3, all...)
 		if _, err := all[0].Submit(within(t), []byte(host.Filler)); !errors.Is(err, prime.ErrFalseDecision) {
 			t.Fatalf("a filler is left out of the stream, and Submit returns %v", err)
 		}
 		submitRounds(t, r, "joined", 1)
-		o.change(t, running, config.Edits{}, 4)
-		reachAll(t, all, 3)
+		p.reconfigure(t, config.Edits{}, 4)
 		wantSameStream(t, all...)
 		wantExecuted(t, 5, all...)
 		r.complete(t)
@@ -158,8 +146,8 @@ func testTwoEphemeralReplicasAtAChange(t *testing.T) {
 	skipIfShort(t)
 	p := newPlan(t, 1, 1, quick)
 	p.setStorage(t, config.StorageEphemeral, 5, 6)
-	o, all := p.newOperators(t), p.residentsOf(t, true)
-	running, c := p.config(t, 1).Cluster, p.listedCustomer(t, "client")
+	all := p.residentsOf(t, true)
+	running, c := p.current(), p.listedCustomer("client")
 	if err := c.dial(t, running); err != nil {
 		t.Fatal(err)
 	}
@@ -180,8 +168,7 @@ func testTwoEphemeralReplicasAtAChange(t *testing.T) {
 			}
 		})
 	}
-	o.change(t, running, config.Edits{}, 5, 6)
-	reachAll(t, all, 2)
+	p.reconfigure(t, config.Edits{}, 5, 6)
 	stop.Store(true)
 	clients.Wait()
 	wantExecuted(t, int(acknowledged.Load()), all...)
@@ -195,18 +182,17 @@ func TestEphemeralClusterChanges(t *testing.T) {
 	eachKind(t, func(t *testing.T, simple bool) {
 		p := newPlan(t, 1, 0, quick)
 		p.setStorage(t, config.StorageEphemeral, 1, 2, 3, 4)
-		o, all := p.newOperators(t), p.residentsOf(t, simple)
-		running := p.config(t, 1).Cluster
+		all := p.residentsOf(t, simple)
+		running := p.current()
 		if simple {
-			_, err := o.vote(t, running, 1, o.draft(t, running))
+			_, err := p.vote(t, running, 1, p.draft(t, running))
 			wantRefusal(t, err, "ephemeral", "no snapshots")
 			all[0].warns(t, "no-votes", "no snapshots")
 			return
 		}
 		updates := submitAt(t, all[1])
-		for epoch := uint32(2); epoch <= 3; epoch++ {
-			running = o.change(t, running, config.Edits{})
-			reachAll(t, all, epoch)
+		for range 2 {
+			p.reconfigure(t, config.Edits{})
 		}
 		wantExecuted(t, updates.end(t), all...)
 		wantSameStream(t, all...)
@@ -226,9 +212,7 @@ func testKeyRotationWithEphemeralReplica(t *testing.T) {
 	all := p.residents(t)
 	submitRounds(t, all[1], "before", 3)
 	updates := submitAt(t, all[3])
-	lose(t, all[1])
-	all[1].identityOnly(t)
-	all[1].open(t)
+	loseDisks(t, all[1])
 	reachAll(t, all, 2)
 	wantExecuted(t, updates.end(t)+3, all...)
 }
@@ -243,10 +227,9 @@ func testEphemeralReplicaStopsBeforeClusterFile(t *testing.T) {
 	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
 	p.setStorage(t, config.StorageEphemeral, 4)
-	o, all := p.newOperators(t), p.residents(t)
-	stale := p.config(t, 4)
-	o.change(t, stale.Cluster, config.Edits{})
-	reachAll(t, all, 2)
+	all := p.residents(t)
+	stale := p.Load(4)
+	p.reconfigure(t, config.Edits{})
 	submitRounds(t, all[3], "signed", 1)
 	lose(t, all...)
 	stale.Node.Storage.Mode = config.StorageDurable
@@ -263,30 +246,18 @@ func testEphemeralSurvivors(t *testing.T) {
 	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
 	p.setStorage(t, config.StorageEphemeral, 1, 2)
-	o, all := p.newOperators(t), p.residents(t)
-	running := p.config(t, 1).Cluster
+	all := p.residents(t)
 	submitRounds(t, all[2], "before", 3)
 	wantExecuted(t, 3, all...)
 	lose(t, all[2:]...)
-	from, edits := o.seal(t, running, 1, 2), config.Edits{}
-	for i := 2; i < 4; i++ {
-		r, public := newcomer(t, i+1)
-		all[i], edits.Replace = r, append(edits.Replace, public)
-	}
-	d := o.emergency(t, running, from, from.Ordinal, edits)
-	if err := errors.Join(o.survive(t, running, 1, d), o.survive(t, running, 2, d)); err != nil {
-		t.Fatal(err)
-	}
-	for _, r := range all[2:] {
-		r.join(t, o, d.Change.Next)
-	}
+	p.replaceLost(t)
 	reachAll(t, all, 2)
 	submitRounds(t, all[0], "after", 1)
 	wantExecuted(t, 4, all...)
 }
 
 // reopenAfterReset is runAfterReset, and requires that each replica of an earlier epoch ends at least once.
-func reopenAfterReset(t *testing.T, all []*resident, epoch uint32, open func(i int)) {
+func reopenAfterReset(t *testing.T, all []*resident, epoch uint32) {
 	t.Helper()
 	behind := make(map[int]bool)
 	for i, r := range all {
@@ -294,31 +265,32 @@ func reopenAfterReset(t *testing.T, all []*resident, epoch uint32, open func(i i
 			behind[i] = true
 		}
 	}
-	runAfterReset(t, all, epoch, func(i int) {
+	for _, i := range runAfterReset(t, all, epoch) {
 		delete(behind, i)
-		open(i)
-	})
+	}
 	for i := range behind {
 		t.Errorf("%s has entered epoch %d without ErrReset", all[i].name, epoch)
 	}
 }
 
 // runAfterReset reopens replicas after each ErrReset, until all run in an epoch. They may end in any order, because one
-// may learn of the reset only from peers that were opened again.
-func runAfterReset(t *testing.T, all []*resident, epoch uint32, open func(i int)) {
+// may learn of the reset only from peers that were opened again. It returns their indexes.
+func runAfterReset(t *testing.T, all []*resident, epoch uint32) (reopened []int) {
 	t.Helper()
 	wait.Until(t, "all run after the reset", func() bool {
 		arrived := true
 		for i, r := range all {
 			if r.Err() != nil {
 				wantEnded(t, r.Replica, errkind.ErrReset)
-				open(i)
+				r.open(t)
+				reopened = append(reopened, i)
 			}
 			s := r.Status()
 			arrived = arrived && s.Epoch == epoch && s.State == "running"
 		}
 		return arrived
 	})
+	return reopened
 }
 
 // wantEnded waits until a replica has ended by itself, and checks its error.
@@ -342,10 +314,9 @@ func testResetAfterReconfiguration(t *testing.T) {
 	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
 	p.setStorage(t, config.StorageEphemeral, 1, 2, 3, 4)
-	o, all := p.newOperators(t), p.residents(t)
-	stale := p.config(t, 1)
-	running := o.change(t, stale.Cluster, config.Edits{})
-	reachAll(t, all, 2)
+	all := p.residents(t)
+	stale := p.Load(1)
+	running := p.reconfigure(t, config.Edits{})
 	submitRounds(t, all[0], "before", 1)
 	wantExecuted(t, 1, all...)
 	lose(t, all...)
@@ -353,15 +324,13 @@ func testResetAfterReconfiguration(t *testing.T) {
 	_, err := prime.Open(stale, &ledger{})
 	wantRefusal(t, err, "has reached epoch 2")
 	for _, r := range all {
-		if err := os.WriteFile(filepath.Join(r.dir, config.ClusterFile), running.Encode(), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testcluster.Edit(t, r.dir, func(c *config.Cluster, _ *config.Node) { *c = running })
 		r.open(t)
 	}
-	reopenAfterReset(t, all, 3, func(i int) { all[i].open(t) })
+	reopenAfterReset(t, all, 3)
 	submitRounds(t, all[0], "after", 1)
 	wantExecuted(t, 1, all...)
-	running = p.config(t, 1).Cluster
-	_, err = o.vote(t, running, 1, o.draft(t, running))
+	running = p.current()
+	_, err = p.vote(t, running, 1, p.draft(t, running))
 	wantRefusal(t, err, `reset = "automatic"`)
 }

@@ -22,15 +22,15 @@ func TestEpochChangeDuringACall(t *testing.T) {
 
 func checkOrdersWithoutProcess(t *testing.T, change bool) {
 	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
-	o, apps := c.newOperators(t), make([]savedHeadcount, 4)
+	apps := make([]savedHeadcount, 4)
 	var detach func()
 	for i := range apps {
-		detach = c.pair(i, &apps[i], &apps[i].headcount)
+		detach = c.pair(i, &apps[i])
 	}
 	c.submit(0, 1, 2, 3)
 	detach()
 	if c.submit(0); change {
-		c.change(o, "limits.sessions=20000", 4)
+		c.set("limits.sessions=20000", 4)
 	}
 	vtime.Elapse(5 * time.Minute)
 	c.stop(2)

@@ -42,19 +42,17 @@ func testEndedEpochsAreFreed(t *testing.T) {
 	often(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	for _, withoutSnapshots := range []*bare{nil, {}} {
-		p, cfg := planForReader(t, 0)
-		o := p.newOperators(t)
+		p, _ := planForReader(t, 0)
 		var cores atomic.Int64
-		r := &resident{name: "r1", dir: filepath.Join(p.dir, "r1"), peers: p.peers[0], clients: p.clients[0],
-			bare: withoutSnapshots, wrap: func(_ node.WrapContext, m core.Machine) core.Machine {
-				cores.Add(1)
-				runtime.AddCleanup(m.(*core.Replica), func(int) { cores.Add(-1) }, 0)
-				return m
-			}}
+		r := p.all[0]
+		r.bare, r.wrap = withoutSnapshots, func(_ node.WrapContext, m core.Machine) core.Machine {
+			cores.Add(1)
+			runtime.AddCleanup(m.(*core.Replica), func(int) { cores.Add(-1) }, 0)
+			return m
+		}
 		r.open(t)
-		for i, running := 0, cfg.Cluster; i < 3; i++ {
-			running = o.change(t, running, config.Edits{Settings: []string{fmt.Sprint("limits.sessions=", 20000+i)}})
-			reachAll(t, []*resident{r}, running.Epoch)
+		for i := range 3 {
+			running := p.reconfigure(t, config.Edits{Settings: []string{fmt.Sprint("limits.sessions=", 20000+i)}})
 			submitRounds(t, r, fmt.Sprint("epoch ", running.Epoch), 1)
 		}
 		wait.Until(t, "only the running epoch has checkpoint files open", func() bool {

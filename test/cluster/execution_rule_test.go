@@ -20,16 +20,12 @@ import (
 func runOverMemory(t *testing.T, p *plan, payloads ...[]byte) (last uint64, digest [32]byte) {
 	t.Helper()
 	network := memory.NewNetwork(4)
-	var all []*prime.Replica
-	for i := 1; i <= 4; i++ {
-		r, err := prime.Open(p.config(t, i), echo, prime.WithTransport(network.Endpoint(i)), prime.WithoutClients())
-		if err != nil {
-			t.Fatal(err)
-		}
+	all := testcluster.Start(p.Cluster, func(cfg prime.Config) (*prime.Replica, error) {
+		return prime.Open(cfg, echo, prime.WithTransport(network.Endpoint(cfg.Node.ID)), prime.WithoutClients())
+	})
+	for _, r := range all {
 		defer r.Close()
-		all = append(all, r)
 	}
-	testcluster.WaitRunning(t, all...)
 	for _, payload := range payloads {
 		result, err := all[1].Submit(within(t), payload)
 		if err != nil {
@@ -75,7 +71,7 @@ func testExecutionRuleIsRecordedOnce(t *testing.T) {
 	skipIfShort(t)
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules, c.NoReplicaUpdates = 5, false })
 	runOverMemory(t, p, []byte("first"))
-	file := filepath.Join(p.config(t, 2).Dir, "journal.rule")
+	file := filepath.Join(p.Load(2).Dir, "journal.rule")
 	// start opens and closes r2, and returns the first record that follows the standard rule.
 	start := func(ownTransport bool) (uint64, error) {
 		t.Helper()
@@ -83,7 +79,7 @@ func testExecutionRuleIsRecordedOnce(t *testing.T) {
 		if ownTransport {
 			option = prime.WithTransport(memory.NewNetwork(4).Endpoint(2))
 		}
-		r, err := prime.Open(p.config(t, 2), echo, option, prime.WithoutClients())
+		r, err := prime.Open(p.Load(2), echo, option, prime.WithoutClients())
 		if err != nil {
 			return 0, err
 		}

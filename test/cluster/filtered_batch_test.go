@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -40,13 +39,13 @@ func TestApplicationThatFiltersItsBatch(t *testing.T) {
 
 func testApplicationThatFiltersItsBatch(t *testing.T) {
 	often(t)
-	c := newCounting(t, newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = config.NewestRules }))
+	c := newCounting(t, newPlan(t, 1, 0, nil))
 	apps, busy := make([]filtering, 4), make(chan struct{})
 	for i := range apps {
 		apps[i].busy = busy
 		c.open(i, &apps[i])
 	}
-	conn := c.cluster.Dial(0)
+	conn := c.Dial(0)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	// The last payload yields a no-op, as a retried update, a backup or the hourly heartbeat would.

@@ -14,9 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sim/memnet"
@@ -55,10 +54,9 @@ func (f *firewall) Dial(ctx context.Context, from net.Addr, network, to string) 
 // walled is four replicas behind a firewall, which open their own sockets.
 type walled struct {
 	*firewall
-	t       *testing.T
-	o       *operators
+	t *testing.T
+	*plan
 	running config.Cluster
-	all     []*resident
 	manager manage.Cluster
 }
 
@@ -67,21 +65,12 @@ func runWalled(t *testing.T, prepare func(*walled, *plan), test func(*walled)) {
 	often(t)
 	f := &firewall{Network: vtime.NewNetwork()}
 	vtime.TestOn(t, f, func(t *testing.T) {
-		p := newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
-			quick(c, n)
-			n.Storage.Mode = config.StorageDurable
-		})
-		w := &walled{firewall: f, t: t, o: p.newOperators(t), running: p.config(t, 1).Cluster,
-			manager: manage.Cluster{Dir: p.dir}}
-		w.must(os.WriteFile(filepath.Join(p.dir, reconfig.OperatorsFile), w.o.who.Encode(), 0o644))
-		for i := range p.peers {
-			w.must(errors.Join(p.peers[i].Close(), p.clients[i].Close()))
-			p.peers[i], p.clients[i] = nil, nil
-		}
+		p := newPlan(t, 1, 0, quick)
+		w := &walled{firewall: f, t: t, plan: p, running: p.Config, manager: manage.Cluster{Dir: p.Dir}}
 		if prepare != nil {
 			prepare(w, p)
 		}
-		w.all = p.residents(t)
+		p.residents(t)
 		test(w)
 	})
 }
@@ -103,7 +92,7 @@ func (w *walled) reject(settings ...string) {
 func (w *walled) sign(edits config.Edits) (file string, next config.Cluster) {
 	w.t.Helper()
 	file = filepath.Join(w.t.TempDir(), "change.json")
-	r, err := w.manager.Reconfigure(w.t.Context(), manage.Change{Edits: edits, Out: file}, w.o.key)
+	r, err := w.manager.Reconfigure(w.t.Context(), manage.Change{Edits: edits, Out: file}, w.key)
 	w.must(err)
 	return file, r.Next
 }
@@ -169,7 +158,7 @@ func TestWrongSourcesAreRefused(t *testing.T) {
 				}
 				for id := x.moving + 1; id <= 4; id++ { // the others move first, so that 127.0.0.1 is no address afterwards
 					_, err := w.manager.Reconfigure(w.t.Context(), manage.Change{Edits: config.Edits{
-						Settings: []string{fmt.Sprintf("r%d.peers=127.0.2.%[1]d:90%[1]d", id)}}}, w.o.key)
+						Settings: []string{fmt.Sprintf("r%d.peers=127.0.2.%[1]d:90%[1]d", id)}}}, w.key)
 					w.must(err)
 				}
 				file, _ := w.sign(edits)
@@ -185,10 +174,11 @@ func TestProxiesAtNewAddressesAreRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runWalled(t, func(w *walled, p *plan) {
 				for _, r := range w.running.Replicas[2:] {
-					at, cfg := fmt.Sprintf("127.0.0.%d:900", r.ID), p.config(w.t, r.ID)
+					at := fmt.Sprintf("127.0.0.%d:900", r.ID)
 					if w.proxied.Store(at, at); socketsStay {
-						cfg.Node.ListenPeers = r.PeerAddress
-						w.must(os.WriteFile(filepath.Join(cfg.Dir, config.NodeFile), cfg.Node.Encode(), 0o644))
+						testcluster.Edit(w.t, p.ReplicaDir(r.ID), func(_ *config.Cluster, n *config.Node) {
+							n.ListenPeers = r.PeerAddress
+						})
 						w.proxied.Store(at, r.PeerAddress)
 					}
 				}
@@ -211,7 +201,7 @@ func TestRemovalOfATranslatingHostIsRefused(t *testing.T) {
 		for id := 1; id <= 4; id++ {
 			spread.Settings = append(spread.Settings, fmt.Sprintf("r%d.peers=127.0.2.%[1]d:90%[1]d", id))
 		}
-		_, err := w.manager.Reconfigure(w.t.Context(), manage.Change{Edits: spread}, w.o.key)
+		_, err := w.manager.Reconfigure(w.t.Context(), manage.Change{Edits: spread}, w.key)
 		w.must(err)
 		reachAll(w.t, w.all, 2)
 		for id := 1; id <= 3; id++ {
@@ -230,15 +220,15 @@ func TestEarlierChangeAdmitsNoHost(t *testing.T) {
 		_, err := w.manager.Submit(t.Context(), file)
 		w.must(err)
 		r, err := w.manager.Reconfigure(t.Context(),
-			manage.Change{Edits: config.Edits{Settings: []string{"r4.peers=127.0.3.5:900"}}}, w.o.key)
+			manage.Change{Edits: config.Edits{Settings: []string{"r4.peers=127.0.3.5:900"}}}, w.key)
 		w.must(err)
 		reachAll(t, w.all, 3)
 		d, err := clusterdir.ReadChange(file)
 		w.must(err)
-		_, _ = askReplica(t, w.o, r.Next, 1, func(ctx context.Context, c *operator.Conn) (bool, error) {
+		_, _ = askReplica(t, w.key, r.Next, 1, func(ctx context.Context, c *operator.Conn) (bool, error) {
 			return c.Prepare(ctx, d) // only its effect matters
 		})
-		conn, err := w.Dial(t.Context(), left, "tcp", r.Next.Replicas[0].PeerAddress)
+		conn, err := w.firewall.Dial(t.Context(), left, "tcp", r.Next.Replicas[0].PeerAddress)
 		w.must(err)
 		defer conn.Close()
 		w.must(conn.SetReadDeadline(time.Now().Add(time.Second / 2)))
@@ -253,19 +243,14 @@ func TestNewMemberThatIsShutOut(t *testing.T) {
 	runWalled(t, nil, func(w *walled) {
 		first, r1 := newcomer(w.t, 1)
 		file, next := w.sign(config.Edits{Replace: []config.Replica{r1}})
-		node := config.Local()
-		node.Storage.Mode = config.StorageDurable
-		_, err := config.JoinRunning(first.dir, next, node)
-		w.must(err)
-		w.must(os.WriteFile(filepath.Join(first.dir, reconfig.OperatorsFile), w.o.who.Encode(), 0o644))
-		first.open(w.t)
+		first.join(w.t, w.plan, next)
 		d, err := clusterdir.ReadChange(file)
 		w.must(err)
 		for _, answer := range []error{syscall.EHOSTUNREACH, syscall.ECONNREFUSED} {
 			for _, r := range next.Replicas[1:] {
 				w.rejected.Store(r.PeerAddress, answer)
 			}
-			if _, err := w.o.vote(w.t, next, 1, d); !strings.Contains(fmt.Sprint(err), "open its peers' firewalls") ||
+			if _, err := w.vote(w.t, next, 1, d); !strings.Contains(fmt.Sprint(err), "open its peers' firewalls") ||
 				!strings.Contains(fmt.Sprint(err), answer.Error()) {
 				w.t.Errorf("%v: got %v", answer, err)
 			}
@@ -293,19 +278,16 @@ func TestNewMemberReadsAtThePeerPorts(t *testing.T) {
 			config.Replica{ID: 4, PeerAddress: "127.0.3.4:900", ClientAddress: "127.0.3.4:901"})
 		w.must(err)
 		file, next := w.sign(config.Edits{Replace: []config.Replica{r4}})
-		fourth.join(w.t, w.o, next)
-		w.must(fourth.Close())
-		cfg, err := prime.LoadConfig(fourth.dir)
-		w.must(err)
-		fourth.openWith(w.t, cfg, unrestorable{&ledger{}})
+		fourth.join(w.t, w.plan, next)
+		fourth.openWith(w.t, closed(w.t, fourth), unrestorable{&ledger{}})
 		d, err := clusterdir.ReadChange(file)
 		w.must(err)
 		for _, r := range w.running.Replicas {
-			_, err := w.o.vote(w.t, w.running, r.ID, d)
+			_, err := w.vote(w.t, w.running, r.ID, d)
 			w.must(err)
 			w.rejected.Store(r.ClientAddress, syscall.EHOSTUNREACH)
 		}
-		if _, err := w.o.vote(w.t, next, 4, d); !strings.Contains(fmt.Sprint(err), "unknown format") {
+		if _, err := w.vote(w.t, next, 4, d); !strings.Contains(fmt.Sprint(err), "unknown format") {
 			w.t.Fatalf("got %v, want the error of Restore", err)
 		}
 	})
@@ -330,7 +312,7 @@ func TestReplicasExchangeTheirOwnPorts(t *testing.T) {
 			edits.Settings = append(edits.Settings, fmt.Sprintf("r%d.peers=%s", r.ID, r.ClientAddress),
 				fmt.Sprintf("r%d.clients=%s", r.ID, r.PeerAddress))
 		}
-		_, err := w.manager.Reconfigure(w.t.Context(), manage.Change{Edits: edits}, w.o.key)
+		_, err := w.manager.Reconfigure(w.t.Context(), manage.Change{Edits: edits}, w.key)
 		w.must(err)
 		submitRounds(w.t, w.all[0], "changed", 1)
 	})
@@ -340,13 +322,13 @@ func TestReplicasExchangeTheirOwnPorts(t *testing.T) {
 func TestTrialFreesItsPorts(t *testing.T) {
 	runWalled(t, nil, func(w *walled) {
 		w.reject(twoPeersMove...)
-		d := w.o.document(w.t, w.running, config.Edits{Settings: twoPeersMove})
-		if _, err := w.o.vote(w.t, w.running, 1, d); err == nil {
+		d := w.document(w.t, w.running, config.Edits{Settings: twoPeersMove})
+		if _, err := w.vote(w.t, w.running, 1, d); err == nil {
 			w.t.Fatal("r1 has voted")
 		}
 		w.rejected.Clear()
 		vtime.Elapse(time.Second)
-		w.o.change(w.t, w.running, config.Edits{Settings: []string{"r3.peers=127.0.0.4:900", "r4.peers=127.0.0.3:900"}})
+		w.change(w.t, w.running, config.Edits{Settings: []string{"r3.peers=127.0.0.4:900", "r4.peers=127.0.0.3:900"}})
 		reachAll(w.t, w.all, 2)
 	})
 }
@@ -357,42 +339,29 @@ func TestPreviousAddressesAreWrittenBack(t *testing.T) {
 	runWalled(t, nil, func(w *walled) {
 		t, moves := w.t, append([]string{"r1.peers=127.0.0.1:900", "r2.peers=127.0.0.2:900"}, twoPeersMove...)
 		submitRounds(t, w.all[0], "before", 1)
-		d := w.o.document(t, w.running, config.Edits{Settings: moves})
-		var votes []reconfig.Vote
-		for _, r := range w.running.Replicas {
-			v, err := w.o.vote(t, w.running, r.ID, d)
-			w.must(err)
-			votes = append(votes, v)
-		}
-		decision, err := reconfig.NewDecision(w.running, d, votes)
-		w.must(err)
+		d := w.document(t, w.running, config.Edits{Settings: moves})
+		votes := w.votes(t, w.running, d)
 		w.reject(moves...)
-		_, err = askReplica(t, w.o, w.running, 1, func(ctx context.Context, c *operator.Conn) (uint64, error) {
-			return c.Decide(ctx, decision.Payload())
-		})
-		w.must(err)
+		w.commit(t, w.running, d, votes)
 		vtime.Elapse(10 * time.Second)
 		for _, r := range w.all {
 			if s := r.Status(); s.Epoch != 2 || s.Connected != 1 {
 				t.Fatalf("%s is in epoch %d, and connected to %d replicas", r.name, s.Epoch, s.Connected)
 			}
 			w.must(r.CloseNow())
-			cfg, err := prime.LoadConfig(r.dir)
-			w.must(err)
-			for i := range cfg.Cluster.Replicas {
-				cfg.Cluster.Replicas[i].PeerAddress = w.running.Replicas[i].PeerAddress
-			}
-			w.must(os.WriteFile(filepath.Join(r.dir, config.ClusterFile), cfg.Cluster.Encode(), 0o644))
+			testcluster.Edit(t, r.dir, func(c *config.Cluster, _ *config.Node) {
+				for i := range c.Replicas {
+					c.Replicas[i].PeerAddress = w.running.Replicas[i].PeerAddress
+				}
+			})
 		}
-		for _, r := range w.all {
-			r.open(t)
-		}
+		w.residents(t)
 		submitRounds(t, w.all[0], "after", 1)
 		var back config.Edits
 		for _, r := range w.running.Replicas {
 			back.Settings = append(back.Settings, fmt.Sprintf("r%d.peers=%s", r.ID, r.PeerAddress))
 		}
-		_, err = w.manager.Reconfigure(t.Context(), manage.Change{Edits: back}, w.o.key)
+		_, err := w.manager.Reconfigure(t.Context(), manage.Change{Edits: back}, w.key)
 		w.must(err)
 		submitRounds(t, w.all[0], "next epoch", 1)
 	})

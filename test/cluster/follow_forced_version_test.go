@@ -9,7 +9,6 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
-	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -36,12 +35,12 @@ func TestFollowerComparesAfterAForcedSwitch(t *testing.T) {
 		p, cfg := planForReader(t, 0, func(c *config.Cluster) {
 			c.Limits.UpdateBytes, c.ApplicationVersion = tapedUpdate, 1
 		})
-		o, c := p.newOperators(t), &taped{cfg: cfg}
+		c := &taped{cfg: cfg}
 		c.Replica = p.open(t, 1, &rememberingTape{})
 		c.submit(t)
-		from := o.seal(t, cfg.Cluster, 1)
-		d := o.emergency(t, cfg.Cluster, from, from.Ordinal, config.Edits{Settings: []string{"application_version=2"}})
-		if err := o.survive(t, cfg.Cluster, 1, d); err != nil {
+		from := p.seal(t, cfg.Cluster, 1)
+		d := p.emergency(t, cfg.Cluster, from, from.Ordinal, config.Edits{Settings: []string{"application_version=2"}})
+		if err := p.survive(t, cfg.Cluster, 1, d); err != nil {
 			t.Fatal(err)
 		}
 		c.cfg.Cluster = d.Change.Next
@@ -61,18 +60,14 @@ func TestForcedChangeCannotLowerVersion(t *testing.T) {
 		p, cfg := planForReader(t, 0, func(c *config.Cluster) {
 			c.Limits.UpdateBytes, c.ApplicationVersion = tapedUpdate, 1
 		})
-		o, c := p.newOperators(t), &taped{cfg: cfg}
+		c := &taped{cfg: cfg}
 		c.Replica = p.open(t, 1, &rememberingTape{})
 		c.submit(t)
-		from := o.seal(t, cfg.Cluster, 1)
-		change := o.emergency(t, cfg.Cluster, from, from.Ordinal, config.Edits{}).Change
+		from := p.seal(t, cfg.Cluster, 1)
+		change := p.emergency(t, cfg.Cluster, from, from.Ordinal, config.Edits{}).Change
 		change.Next.ApplicationVersion = 0 // as an earlier release would sign it
-		d, err := reconfig.NewDocument(change)
-		if err != nil {
-			t.Fatal(err)
-		}
-		d.Sign(o.key)
-		_, err = askReplica(t, o, cfg.Cluster, 1, func(ctx context.Context, c *operator.Conn) ([32]byte, error) {
+		d := p.sign(t, change)
+		_, err := askReplica(t, p.key, cfg.Cluster, 1, func(ctx context.Context, c *operator.Conn) ([32]byte, error) {
 			return c.Offer(ctx, d)
 		})
 		if err == nil || !strings.Contains(err.Error(), "cannot be lowered") {

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
@@ -36,18 +35,16 @@ func TestFollowerInAnEpochWithoutOrdinals(t *testing.T) {
 		vtime.Run(t, name, func(t *testing.T) {
 			often(t)
 			p, cfg := planForReader(t, 0, func(c *config.Cluster) { c.ApplicationVersion = first })
-			o, epoch := p.newOperators(t), 0
-			r := new(resident)
-			r.openWith(t, p.config(t, 1), new(savedRegister), prime.WithListeners(p.peers[0], p.clients[0]),
+			epoch := 0
+			p.open(t, 1, new(savedRegister),
 				intercept.Core(func(_ node.WrapContext, m core.Machine) core.Machine {
 					if epoch++; epoch == 1 {
 						return m
 					}
 					return withoutRequests{m}
 				}))
-			cfg.Cluster = o.change(t, cfg.Cluster, config.Edits{Settings: []string{"application_version=1"},
+			cfg.Cluster = p.reconfigure(t, config.Edits{Settings: []string{"application_version=1"},
 				AddReaders: [][32]byte{client.PublicKey(client.NewKey())}})
-			reach(t, r.Replica, 2)
 			f, began := openFollower(t, cfg, new(savedRegister)), time.Now()
 			a, err := f.Query(t.Context(), []byte("get"))
 			if first == 1 && (err != nil || string(a.Value) != "0 v1") {

@@ -193,13 +193,13 @@ func testFollowerDropsDiscardedHistory(t *testing.T) {
 	often(t)
 	p, cfg := planForReader(t, 0)
 	cfg.DataDir = t.TempDir()
-	o, r := p.newOperators(t), p.residents(t)[0]
+	r := p.residents(t)[0]
 	submitRounds(t, r, "kept", 1)
-	from := o.seal(t, cfg.Cluster, 1)
+	from := p.seal(t, cfg.Cluster, 1)
 	submitRounds(t, r, "discarded", 2)
 	f := openFollower(t, cfg, &ledger{})
-	d := o.emergency(t, cfg.Cluster, from, r.Status().Executed+4, config.Edits{})
-	if err := errors.Join(f.Close(), o.survive(t, cfg.Cluster, 1, d)); err != nil {
+	d := p.emergency(t, cfg.Cluster, from, r.Status().Executed+4, config.Edits{})
+	if err := errors.Join(f.Close(), p.survive(t, cfg.Cluster, 1, d)); err != nil {
 		t.Fatal(err)
 	}
 	<-r.Done()

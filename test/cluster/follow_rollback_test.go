@@ -14,23 +14,20 @@ import (
 
 // copied is a cluster of four replicas, with a copy of each directory after one update.
 type copied struct {
-	all    []*resident
-	copies string
+	*plan
+	copies map[*resident]string
 	cfg    follow.Config
 }
 
 func newCopied(t *testing.T) *copied {
 	often(t)
 	p, cfg := planForReader(t, 1)
-	c := &copied{all: p.residents(t), copies: t.TempDir(), cfg: cfg}
+	p.residents(t)
+	c := &copied{plan: p, copies: map[*resident]string{}, cfg: cfg}
 	c.cfg.DataDir = t.TempDir()
 	submitRounds(t, c.all[0], "kept", 1)
 	wantExecuted(t, 1, c.all...)
-	c.restart(t, func(r *resident) {
-		if err := os.CopyFS(filepath.Join(c.copies, r.name), os.DirFS(r.dir)); err != nil {
-			t.Fatal(err)
-		}
-	})
+	c.restart(t, func(r *resident) { c.copies[r] = r.copy(t) })
 	submitRounds(t, c.all[0], "lost", 3)
 	return c
 }
@@ -38,9 +35,7 @@ func newCopied(t *testing.T) *copied {
 // restart stops all replicas, calls a function for each, and starts them.
 func (c *copied) restart(t *testing.T, between func(*resident)) {
 	for _, r := range c.all {
-		if err := r.Close(); err != nil {
-			t.Fatal(err)
-		}
+		closed(t, r)
 	}
 	for _, r := range c.all {
 		between(r)
@@ -50,7 +45,7 @@ func (c *copied) restart(t *testing.T, between func(*resident)) {
 }
 
 func (c *copied) rollBack(t *testing.T) {
-	c.restart(t, func(r *resident) { r.restore(t, filepath.Join(c.copies, r.name)) })
+	c.restart(t, func(r *resident) { r.restore(t, c.copies[r]) })
 }
 
 // run runs a follower until it has a number of updates, and checks whether it reports a rollback.
@@ -112,7 +107,8 @@ func TestFollowerReportsNoFalseRollback(t *testing.T) {
 	vtime.Test(t, func(t *testing.T) {
 		often(t)
 		p, cfg := planForReader(t, 1)
-		o, c := p.newOperators(t), &copied{all: p.residents(t), cfg: cfg}
+		p.residents(t)
+		c := &copied{plan: p, cfg: cfg}
 		c.cfg.DataDir = t.TempDir()
 		lose(t, c.all[3])
 		submitRounds(t, c.all[0], "first", 10)
@@ -123,8 +119,7 @@ func TestFollowerReportsNoFalseRollback(t *testing.T) {
 		c.all[2].open(t)
 		c.restart(t, func(*resident) {})
 		c.run(t, 10, false)
-		o.change(t, cfg.Cluster, config.Edits{Settings: []string{"limits.sessions=20000"}})
-		reachAll(t, c.all, 2)
+		p.reconfigure(t, config.Edits{Settings: []string{"limits.sessions=20000"}})
 		c.run(t, 10, false)
 		c.run(t, 10, false) // with the configuration of epoch 1, and a position in epoch 2
 

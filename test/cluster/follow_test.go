@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
@@ -28,7 +27,7 @@ func planForReader(t *testing.T, f int, changes ...func(*config.Cluster)) (*plan
 			change(c)
 		}
 	})
-	return p, follow.Config{Cluster: p.config(t, 1).Cluster, Key: key, Dir: t.TempDir()}
+	return p, follow.Config{Cluster: p.current(), Key: key, Dir: t.TempDir()}
 }
 
 func openFollower(t *testing.T, cfg follow.Config, a app.Application) *follow.Follower {
@@ -68,7 +67,7 @@ func TestFollower(t *testing.T) { vtime.Test(t, testFollower) }
 func testFollower(t *testing.T) {
 	often(t)
 	p, cfg := planForReader(t, 1)
-	o, all := p.newOperators(t), p.residents(t)
+	all := p.residents(t)
 	told := 0
 	for stable := 0; stable < len(all); told++ {
 		submitRounds(t, all[0], string(rune('a'+told)), 1)
@@ -90,8 +89,7 @@ func testFollower(t *testing.T) {
 	}
 	read.has(t, told+1)
 
-	running := o.change(t, cfg.Cluster, config.Edits{Settings: []string{"limits.sessions=20000"}})
-	reachAll(t, all, 2)
+	running := p.reconfigure(t, config.Edits{Settings: []string{"limits.sessions=20000"}})
 	submitRounds(t, all[1], "changed", 2)
 	if err := f.Barrier(within(t)); err != nil {
 		t.Fatal(err)
@@ -110,7 +108,7 @@ func testFollower(t *testing.T) {
 		t.Errorf("%+v; a replica has the digest %x", s, digest)
 	}
 
-	o.change(t, running, config.Edits{RemoveReaders: running.Readers, AddClients: running.Readers}, sender)
+	p.change(t, running, config.Edits{RemoveReaders: running.Readers, AddClients: running.Readers}, sender)
 	wantEnd(t, f, follow.ErrNotReader)
 	if left, _ := os.ReadDir(cfg.Dir); f.Close() != nil || len(left) != 1 {
 		t.Errorf("the follower had %v in its folder, or cannot be closed", left)
@@ -153,10 +151,9 @@ func TestStatelessFollowerReportsGap(t *testing.T) { vtime.Test(t, testStateless
 func testStatelessFollowerReportsGap(t *testing.T) {
 	often(t)
 	p, cfg := planForReader(t, 0, func(c *config.Cluster) { c.Limits.UpdateBytes = tapedUpdate })
-	settings := p.config(t, 1)
+	settings := p.Load(1)
 	settings.Node.Queues.WatchBytes = 2 * settings.Cluster.Limits.UpdateBytes
-	r := openReplica(t, settings, app.WithMap(map[string]string{}, func(app.Record) []byte { return nil }),
-		prime.WithListeners(p.peers[0], p.clients[0]))
+	r := openReplica(t, settings, app.WithMap(map[string]string{}, func(app.Record) []byte { return nil }))
 	cfg.Stateless = true
 	gate := make(chan struct{})
 	complete := openFollower(t, cfg, gated{&ledger{}, gate})
@@ -186,13 +183,13 @@ func TestFollowerOfSurvivors(t *testing.T) { vtime.Test(t, testFollowerOfSurvivo
 func testFollowerOfSurvivors(t *testing.T) {
 	often(t)
 	p, cfg := planForReader(t, 0)
-	o, r := p.newOperators(t), p.residents(t)[0]
+	r := p.residents(t)[0]
 	submitRounds(t, r, "kept", 1)
-	from := o.seal(t, cfg.Cluster, 1)
+	from := p.seal(t, cfg.Cluster, 1)
 	submitRounds(t, r, "given up", 1)
 	f := openFollower(t, cfg, &ledger{})
-	d := o.emergency(t, cfg.Cluster, from, r.Status().Executed+4, config.Edits{})
-	if err := o.survive(t, cfg.Cluster, 1, d); err != nil {
+	d := p.emergency(t, cfg.Cluster, from, r.Status().Executed+4, config.Edits{})
+	if err := p.survive(t, cfg.Cluster, 1, d); err != nil {
 		t.Fatal(err)
 	}
 	<-r.Done()

@@ -74,7 +74,7 @@ func testFollowerComparesAcrossVersions(t *testing.T, start string) {
 	p, cfg := planForReader(t, 0, func(c *config.Cluster) {
 		c.Limits.UpdateBytes, c.ApplicationVersion = tapedUpdate, 1
 	})
-	o, c := p.newOperators(t), &taped{cfg: cfg}
+	c := &taped{cfg: cfg}
 	c.Replica = p.open(t, 1, &versionedTape{})
 	c.submit(t)
 	var early *follow.Follower
@@ -83,7 +83,7 @@ func testFollowerComparesAcrossVersions(t *testing.T, start string) {
 		early = openFollower(t, cfg, wrong)
 		wrong.damage()
 	}
-	c.cfg.Cluster = o.change(t, cfg.Cluster, config.Edits{Settings: []string{"application_version=2"}})
+	c.cfg.Cluster = p.change(t, cfg.Cluster, config.Edits{Settings: []string{"application_version=2"}})
 	wait.Until(t, "the replica has switched", func() bool { return c.Status().Epoch == 2 })
 	if early != nil {
 		wantEnd(t, early, follow.ErrDiverged)

@@ -2,16 +2,13 @@ package cluster
 
 import (
 	"bytes"
-	"errors"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
-	"time"
 
-	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
@@ -63,8 +60,7 @@ func eachKind(t *testing.T, test func(t *testing.T, simple bool)) {
 }
 
 // quick lets epochs end soon.
-func quick(c *config.Cluster, n *config.Node) {
-	n.Storage.Mode = config.StorageDurable
+func quick(c *config.Cluster, _ *config.Node) {
 	c.Limits.OrdinalWindow, c.Limits.CheckpointOrdinals = 32, 32
 }
 
@@ -77,30 +73,19 @@ func TestApplicationWithoutSnapshots(t *testing.T) {
 func testApplicationWithoutSnapshots(t *testing.T) {
 	often(t)
 	p := newPlan(t, 1, 0, quick)
-	o := p.newOperators(t)
 	all := p.residentsOf(t, true)
-	updates, running := submitAt(t, all[0]), p.config(t, 1).Cluster
+	updates := submitAt(t, all[0])
 	for epoch := uint32(2); epoch <= 3; epoch++ {
-		edits := config.Edits{Settings: []string{fmt.Sprint("limits.sessions=", 10000*epoch)}}
-		running = o.change(t, running, edits)
-		reachAll(t, all, epoch)
+		p.reconfigure(t, config.Edits{Settings: []string{fmt.Sprint("limits.sessions=", 10000*epoch)}})
 	}
 	count := updates.end(t)
 	for range 3 {
+		wantExecuted(t, count, all...)
 		for _, r := range all {
-			if got := r.ledger.wait(within(t), count); got != count {
-				t.Fatalf("%s has executed %d updates, and %d were submitted", r.name, got, count)
-			}
 			r.complete(t)
 		}
-		for _, r := range all {
-			if err := r.CloseNow(); err != nil {
-				t.Fatal(err)
-			}
-		}
-		for _, r := range all {
-			r.open(t)
-		}
+		lose(t, all...)
+		p.residents(t)
 	}
 	mustSubmit(t, all[3].Replica, "again", 5)
 }
@@ -112,17 +97,13 @@ func TestRecordsFromOthers(t *testing.T) { vtime.Test(t, testRecordsFromOthers) 
 func testRecordsFromOthers(t *testing.T) {
 	often(t)
 	p := newPlan(t, 1, 0, quick)
-	o := p.newOperators(t)
 	all := p.residentsOf(t, true)
 	updates := submitAt(t, all[0])
-	o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"limits.sessions=20000"}})
-	reachAll(t, all, 2)
+	p.reconfigure(t, config.Edits{Settings: []string{"limits.sessions=20000"}})
 	count := updates.end(t)
 	for i, harm := range []func(tb testing.TB, path string) bool{remove, damage} {
 		r := all[i+1]
-		if err := r.Close(); err != nil {
-			t.Fatal(err)
-		}
+		closed(t, r)
 		files, err := filepath.Glob(filepath.Join(r.dir, checkpoints.Directory, "*"))
 		if err != nil {
 			t.Fatal(err)
@@ -135,9 +116,7 @@ func testRecordsFromOthers(t *testing.T) {
 			t.Fatalf("%s has no records of earlier epochs in %q", r.name, files)
 		}
 		r.open(t)
-		if got := r.ledger.wait(within(t), count); got != count {
-			t.Fatalf("%s has executed %d updates, and %d were submitted; it is %s", r.name, got, count, r.Status().State)
-		}
+		wantExecuted(t, count, r)
 		r.complete(t)
 	}
 }
@@ -171,33 +150,17 @@ func TestOperatorsInstalledLater(t *testing.T) { vtime.Test(t, testOperatorsInst
 func testOperatorsInstalledLater(t *testing.T) {
 	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
-	r := p.open(t, 1, &bare{ledger: &ledger{}})
-	o, running := p.newOperators(t), p.config(t, 1).Cluster
-	next := running
-	next.Epoch, next.Limits.Sessions = 2, 20000
-	d, err := reconfig.NewDocument(reconfig.Change{
-		Cluster: running.ID, Epoch: 2, Before: running.Digest(), Next: next, Until: time.Now().Add(time.Hour),
-		Operators: o.who,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	d.Sign(o.key)
-	const want = "r1 is connected to" // the only obstacle, before and after a restart
+	r := p.all[0]
+	p.withoutOperators(t)
+	r.bare = &bare{}
+	r.open(t)
+	p.InstallOperator(p.key)
+	d := p.draft(t, p.Config, "limits.sessions=20000")
+	vote := func(ctx context.Context, c *operator.Conn) (reconfig.Vote, error) { return c.Vote(ctx, d) }
 	for range 2 {
-		c, err := operator.Dial(within(t), running.Replicas[0].ClientAddress, running.Replicas[0].PublicKey, o.key)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := c.Vote(within(t), d); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("the vote is refused with %v, want %q", err, want)
-		}
-		if err := errors.Join(c.Close(), r.Close()); err != nil {
-			t.Fatal(err)
-		}
-		if r, err = prime.Open(p.config(t, 1), &bare{ledger: &ledger{}}); err != nil {
-			t.Fatal(err)
-		}
-		defer r.CloseNow()
+		_, err := askReplica(t, p.key, p.Config, 1, vote)
+		wantRefusal(t, err, "r1 is connected to") // the only obstacle, before and after a restart
+		closed(t, r)
+		r.open(t)
 	}
 }

@@ -5,13 +5,14 @@ import (
 	"crypto/ed25519"
 	"crypto/tls"
 	"errors"
-	"os"
-	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -45,8 +46,8 @@ func (m *impostor) Chain(after uint32) (later []*reconfig.Document) {
 	return later
 }
 
-// serve answers at an address, with a key, and returns the address.
-func (m *impostor) serve(tb testing.TB, address string, key ed25519.PrivateKey) string {
+// serve answers at an address, with a key.
+func (m *impostor) serve(tb testing.TB, address string, key ed25519.PrivateKey) {
 	tb.Helper()
 	cert, err := clientwire.Certificate(key)
 	if err != nil {
@@ -75,7 +76,6 @@ func (m *impostor) serve(tb testing.TB, address string, key ed25519.PrivateKey) 
 			}()
 		}
 	}()
-	return l.Addr().String()
 }
 
 // TestWithdrawnEmergency: operators took r3 and r4 for lost, and signed a change with which r1 and r2 go on. They came
@@ -85,32 +85,22 @@ func TestWithdrawnEmergency(t *testing.T) { vtime.Test(t, testWithdrawnEmergency
 
 func testWithdrawnEmergency(t *testing.T) {
 	skipIfShort(t)
-	p := newPlan(t, 1, 0, durableReplicas)
-	o := p.newOperators(t)
-	all := p.residents(t)
-	running := p.config(t, 1).Cluster
+	p, all := startPlan(t, 1, 0, durableReplicas)
+	running := p.current()
 	submitRounds(t, all[0], "before", 3)
 	wantExecuted(t, 3, all...)
 	lose(t, all[2:]...)
-	from := o.seal(t, running, 1, 2)
-	next := running
-	next.Epoch++
-	d, err := reconfig.NewDocument(reconfig.Change{
-		Cluster: running.ID, Epoch: next.Epoch, Before: running.Digest(), Next: next, Until: time.Now(), Operators: o.who,
-		Survivors: &reconfig.Survivors{Ordinal: from.Ordinal, Digest: from.Digest, Newest: from.Ordinal,
-			Form: reconfig.FormOf(running)},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	d.Sign(o.key)
+	from := p.seal(t, running, 1, 2)
+	change := p.emergency(t, running, from, from.Ordinal, config.Edits{}).Change
+	change.Until = time.Now()
+	d := p.sign(t, change)
 	all[2].open(t)
 	all[3].open(t)
 	submitRounds(t, all[0], "after", 5) // clients have these results
-	if err := o.survive(t, running, 1, d); err == nil {
+	if err := p.survive(t, running, 1, d); err == nil {
 		t.Fatal("the change has expired, and r1 takes it")
 	}
-	key, address := p.config(t, 2).Key, running.Replicas[1].ClientAddress
+	key, address := p.Load(2).Key, running.Replicas[1].ClientAddress
 	lose(t, all[1], all[3])
 	m := &impostor{chain: []*reconfig.Document{d}, asked: make(chan struct{}, 8)}
 	m.serve(t, address, key)
@@ -138,42 +128,27 @@ func TestKeysOfFormerEpochs(t *testing.T) { vtime.Test(t, testKeysOfFormerEpochs
 
 func testKeysOfFormerEpochs(t *testing.T) {
 	p := newPlan(t, 1, 1, quick)
-	o := p.newOperators(t)
-	running := p.config(t, 1).Cluster
-	public, _, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		t.Fatal(err)
+	running := p.current()
+	change := p.unsigned(t, running, config.Edits{})
+	change.Operators, change.Next.Replicas = testcluster.Operators(client.NewKey()), slices.Clone(running.Replicas)
+	for i := range change.Next.Replicas[:5] {
+		change.Next.Replicas[i].PublicKey, _, _ = ed25519.GenerateKey(nil)
 	}
-	next := running
-	next.Epoch++
-	next.Replicas = append([]config.Replica(nil), running.Replicas...)
-	for i := range next.Replicas[:5] {
-		next.Replicas[i].PublicKey, _, _ = ed25519.GenerateKey(nil)
-	}
-	d, err := reconfig.NewDocument(reconfig.Change{
-		Cluster: running.ID, Epoch: next.Epoch, Before: running.Digest(), Next: next,
-		Until: time.Now().Add(time.Hour), Operators: reconfig.Operators{Quorum: 1, Keys: []ed25519.PublicKey{public}},
-	})
+	d, err := reconfig.NewDocument(change)
 	if err != nil {
 		t.Fatal(err)
 	}
 	// The attacker is in r6's network. Here its cluster.toml has other addresses instead.
-	cfg := p.config(t, 6)
 	m := &impostor{chain: []*reconfig.Document{d}, asked: make(chan struct{}, 8)}
-	for i := range cfg.Cluster.Replicas[:5] {
-		r := &cfg.Cluster.Replicas[i]
-		for _, address := range []*string{&r.PeerAddress, &r.ClientAddress} { // nobody answers there
-			l := listen(t)
-			*address = l.Addr().String()
-			l.Close()
+	testcluster.Edit(t, p.ReplicaDir(6), func(c *config.Cluster, _ *config.Node) {
+		for i := range c.Replicas[:5] {
+			r := &c.Replicas[i]
+			r.PeerAddress, r.ClientAddress = unusedAddress(t), unusedAddress(t)
+			if i < 2 {
+				m.serve(t, r.ClientAddress, p.Load(i+1).Key)
+			}
 		}
-		if i < 2 {
-			r.ClientAddress = m.serve(t, "127.0.0.1:0", p.config(t, i+1).Key)
-		}
-	}
-	if err := os.WriteFile(filepath.Join(cfg.Dir, config.ClusterFile), cfg.Cluster.Encode(), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	})
 	r := p.open(t, 6, echo)
 	for range 6 { // both, and again
 		select {
@@ -182,8 +157,8 @@ func testKeysOfFormerEpochs(t *testing.T) {
 			t.Fatal("it does not ask")
 		}
 	}
-	who, err := reconfig.ReadOperators(cfg.Dir)
-	if s := r.Status(); s.Epoch != 1 || err != nil || !who.Keys[0].Equal(o.who.Keys[0]) {
+	who, err := reconfig.ReadOperators(p.ReplicaDir(6))
+	if s := r.Status(); s.Epoch != 1 || err != nil || !who.Keys[0].Equal(p.who.Keys[0]) {
 		t.Errorf("r6 is in epoch %d, and its operators are %x (%v)", s.Epoch, who.Keys, err)
 	}
 }

@@ -13,14 +13,10 @@ import (
 // nothing, starts a little later. The replica must give it a state, and must not stop.
 func TestProcessAttachesAfterAFetch(t *testing.T) {
 	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
-		c := newCounting(t, newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
+		c, _ := startPairs[savedHeadcount](t, newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
 			frequentCheckpoints(config.NewestRules)(c, n)
 			c.Limits.History = 16
 		}))
-		apps := make([]savedHeadcount, 4)
-		for i := range apps {
-			c.pair(i, &apps[i], &apps[i].headcount)
-		}
 		load := func(updates int) {
 			for range updates {
 				c.submit(0)

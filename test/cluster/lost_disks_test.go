@@ -47,15 +47,13 @@ func firstStart(t *testing.T, r *resident) (string, error) {
 }
 
 // blankResidents starts all replicas as with --settings: they have never run, and nothing says so.
-func (p *plan) blankResidents(t *testing.T) (all []*resident) {
+func (p *plan) blankResidents(t *testing.T) []*resident {
 	t.Helper()
-	for i := range p.group.N() {
-		r := &resident{name: fmt.Sprint("r", i+1), dir: p.config(t, i+1).Dir, peers: p.peers[i], clients: p.clients[i]}
+	for _, r := range p.all {
 		r.identityOnly(t)
 		r.open(t)
-		all = append(all, r)
 	}
-	return all
+	return p.all
 }
 
 // TestLostDisksDoNotStartEmpty: one replica without its disk gets a new key. If there are more, none of them signs,
@@ -141,7 +139,7 @@ func TestFirstStartOfAQuorum(t *testing.T) {
 	for _, size := range []struct{ f, k int }{{1, 0}, {1, 1}, {2, 0}} {
 		runInVirtualTime(t, fmt.Sprintf("f=%d,k=%d", size.f, size.k), func(t *testing.T) {
 			p := newPlan(t, size.f, size.k, quick)
-			all, quorum := p.blankResidents(t), p.group.Quorum()
+			all, quorum := p.blankResidents(t), p.Group.Quorum()
 			for _, r := range all[:quorum] {
 				vtime.Elapse(time.Second)
 				if _, err := firstStart(t, r); err != nil {
@@ -167,17 +165,16 @@ func TestConfigurationInCodeNeedsMarkNew(t *testing.T) {
 	skipIfShort(t)
 	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
 		p := newPlan(t, 1, 0, quick)
-		all, configs := make([]*resident, 4), make([]prime.Config, 4)
+		all, configs := p.all, make([]prime.Config, 4)
 		start := func(prepare func(cfg *prime.Config)) {
 			for i := range all {
 				prepare(&configs[i])
-				all[i] = &resident{name: fmt.Sprint("r", i+1), ledger: &ledger{}}
+				all[i].ledger = &ledger{}
 				all[i].openWith(t, configs[i], all[i].ledger)
 			}
 		}
 		for i := range all {
-			_, _ = p.peers[i].Close(), p.clients[i].Close()
-			configs[i] = p.config(t, i+1)
+			configs[i] = p.Load(i + 1)
 		}
 		start(func(cfg *prime.Config) {
 			cfg.Dir = filepath.Join(t.TempDir(), "data")
@@ -207,11 +204,7 @@ func TestAllDisksLostUnderRules1(t *testing.T) {
 		all := p.residents(t)
 		lose(t, all...)
 		all[0].identityOnly(t)
-		r, err := prime.Open(p.config(t, 1), &ledger{})
-		if err == nil {
-			_ = r.CloseNow()
-		}
-		wantRefusal(t, err, "under rules 1", filepath.Join(all[0].dir, config.NewFile))
+		wantRefusal(t, refusal(p.Load(1), &ledger{}), "under rules 1", filepath.Join(all[0].dir, config.NewFile))
 	})
 }
 

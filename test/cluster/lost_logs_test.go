@@ -20,8 +20,7 @@ func TestCheckpointsAreLost(t *testing.T) { vtime.Test(t, testCheckpointsAreLost
 
 func testCheckpointsAreLost(t *testing.T) {
 	skipIfShort(t)
-	p := newPlan(t, 1, 0, quick)
-	all := p.residents(t)
+	_, all := startPlan(t, 1, 0, quick)
 	if err := prime.Forget(closed(t, all[1]), "it is cleaned"); err != nil {
 		t.Fatal(err)
 	}
@@ -43,11 +42,7 @@ func closed(tb testing.TB, r *resident) prime.Config {
 	if err := r.Close(); err != nil {
 		tb.Fatal(err)
 	}
-	cfg, err := prime.LoadConfig(r.dir)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	return cfg
+	return r.load(tb)
 }
 
 // TestLogComesLate: two of four replicas are started while the disk of their logs is not there. The others cannot give
@@ -56,8 +51,7 @@ func TestLogComesLate(t *testing.T) { vtime.Test(t, testLogComesLate) }
 
 func testLogComesLate(t *testing.T) {
 	skipIfShort(t)
-	p := newPlan(t, 1, 0, quick)
-	all := p.residents(t)
+	_, all := startPlan(t, 1, 0, quick)
 	mustSubmit(t, all[0].Replica, "before", 5)
 	folder := func(r *resident) string { return filepath.Join(r.dir, node.LogFolder) }
 	for _, r := range all[2:] {
@@ -97,8 +91,7 @@ func TestMostDisksAreLost(t *testing.T) { vtime.Test(t, testMostDisksAreLost) }
 
 func testMostDisksAreLost(t *testing.T) {
 	skipIfShort(t)
-	p := newPlan(t, 1, 0, quick)
-	all := p.residents(t)
+	_, all := startPlan(t, 1, 0, quick)
 	mustSubmit(t, all[0].Replica, "before", 5)
 	for _, r := range all {
 		closed(t, r)

@@ -29,8 +29,7 @@ func TestSocketAfterMissedRollback(t *testing.T) {
 }
 
 func checkMissedRollback(t *testing.T, laterEdit string) {
-	c := newCounting(t, newPlan(t, 1, 0, testcluster.ReplicasSubmit)) // the test counts ordinals
-	o, apps := c.newOperators(t), make([]upgradedHeadcount, 4)
+	c, apps := startPairs[upgradedHeadcount](t, newPlan(t, 1, 0, testcluster.ReplicasSubmit)) // the test counts ordinals
 	start := func(i int) {
 		c.openSocket(i)
 		vtime.Elapse(3 * time.Second)
@@ -43,10 +42,7 @@ func checkMissedRollback(t *testing.T, laterEdit string) {
 		}
 		start(i)
 	}
-	for i := range apps {
-		c.pair(i, &apps[i], &apps[i].headcount)
-	}
-	running := c.config(t, 1).Cluster
+	running := c.current()
 	c.submit(0, 0, 0)
 	c.stop(0)
 	for range 40 {
@@ -58,11 +54,11 @@ func checkMissedRollback(t *testing.T, laterEdit string) {
 		c.stop(i)
 	}
 	start(0)
-	d := o.emergency(t, running, o.seal(t, running, 1), executed, config.Edits{})
+	d := c.emergency(t, running, c.seal(t, running, 1), executed, config.Edits{})
 	c.stop(0)
 	for _, id := range []int{2, 1} {
 		start(id - 1)
-		if err := o.survive(t, running, id, d); err != nil {
+		if err := c.survive(t, running, id, d); err != nil {
 			t.Fatalf("r%d: %v", id, err)
 		}
 		vtime.Elapse(5 * time.Second)
@@ -72,7 +68,7 @@ func checkMissedRollback(t *testing.T, laterEdit string) {
 	rollBack(2)
 	c.count = 3
 	c.submit(0, 1, 2)
-	c.change(o, laterEdit, 4)
+	c.set(laterEdit, 4)
 	start(3)
 	rollBack(3)
 	answer, err := submit(within(t), c.all[3].Replica, []byte("count"))

@@ -1,11 +1,11 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
@@ -19,31 +19,16 @@ func TestReplicasMoveToOtherAddresses(t *testing.T) {
 func testReplicasMoveToOtherAddresses(t *testing.T) {
 	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
-	o := p.newOperators(t)
-	free := func() string {
-		l := listen(t)
-		defer l.Close()
-		return l.Addr().String()
-	}
-	var err error
-	for i := range p.peers { // the replicas open their sockets themselves
-		err = errors.Join(err, p.peers[i].Close(), p.clients[i].Close())
-		p.peers[i], p.clients[i] = nil, nil
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	all, running := p.residents(t), p.config(t, 1).Cluster
+	all, running := p.residents(t), p.current()
 	var edits config.Edits
 	for i := range all {
-		edits.Settings = append(edits.Settings, fmt.Sprintf("r%d.peers=%s", i+1, free()),
-			fmt.Sprintf("r%d.clients=%s", i+1, free()))
+		edits.Settings = append(edits.Settings, fmt.Sprintf("r%d.peers=%s", i+1, unusedAddress(t)),
+			fmt.Sprintf("r%d.clients=%s", i+1, unusedAddress(t)))
 	}
-	next := o.change(t, running, edits)
-	reachAll(t, all, 2)
+	next := p.reconfigure(t, edits)
 	mustSubmit(t, all[0].Replica, "after", 5)
 	for _, known := range []config.Cluster{running, next} {
-		c := p.listedCustomer(t, fmt.Sprint("who knows epoch ", known.Epoch))
+		c := p.listedCustomer(fmt.Sprint("who knows epoch ", known.Epoch))
 		if err := c.dial(t, known); err != nil {
 			t.Fatal(err)
 		}
@@ -69,10 +54,9 @@ func TestNewAddressesAreTried(t *testing.T) {
 			network := vtime.NewNetwork()
 			vtime.TestOn(t, network, func(t *testing.T) {
 				p := newPlan(t, 1, 0, quick)
-				o, running := p.newOperators(t), p.config(t, 1).Cluster
-				if x.ownSockets {
-					_ = errors.Join(p.peers[1].Close(), p.clients[1].Close())
-					p.peers[1], p.clients[1] = nil, nil
+				running := p.current()
+				if !x.ownSockets {
+					p.all[1].options = []prime.Option{prime.WithListeners(p.Listeners(2))}
 				}
 				all := p.residents(t)
 				domain := fmt.Sprintf("c%x.example", running.ID[:8]) // a process remembers the names that have resolved
@@ -90,14 +74,13 @@ func TestNewAddressesAreTried(t *testing.T) {
 					other := listen(t)
 					edits.Settings, remedy = []string{"r2.peers=" + other.Addr().String()}, func() { _ = other.Close() }
 				}
-				_, err := o.vote(t, running, x.refuser, o.document(t, running, edits))
+				_, err := p.vote(t, running, x.refuser, p.document(t, running, edits))
 				if err == nil || !strings.Contains(err.Error(), x.reason) {
 					t.Fatalf("r%d: got %v, want %q", x.refuser, err, x.reason)
 				}
 				submitRounds(t, all[0], "refused", 1)
 				remedy()
-				o.change(t, running, edits)
-				reachAll(t, all, 2)
+				p.reconfigure(t, edits)
 				submitRounds(t, all[1], "moved", 1)
 			})
 		})

@@ -46,8 +46,7 @@ func TestChangeWithoutNameService(t *testing.T) {
 
 func changeWithoutNameService(t *testing.T, names *nameService) {
 	p := newPlan(t, 1, 0, quick)
-	o := p.newOperators(t)
-	all, running := p.residents(t), p.config(t, 1).Cluster
+	all, running := p.residents(t), p.current()
 	var edits config.Edits
 	for _, r := range running.Replicas {
 		named := strings.NewReplacer("127.0.0.1", fmt.Sprintf("r%d.test", r.ID))
@@ -55,9 +54,8 @@ func changeWithoutNameService(t *testing.T, names *nameService) {
 		edits.Settings = append(edits.Settings, fmt.Sprintf("r%d.peers=%s", r.ID, named.Replace(r.PeerAddress)),
 			fmt.Sprintf("r%d.clients=%s", r.ID, named.Replace(r.ClientAddress)))
 	}
-	running = o.change(t, running, edits)
-	reachAll(t, all, 2)
-	c := p.listedCustomer(t, "client")
+	running = p.reconfigure(t, edits)
+	c := p.listedCustomer("client")
 	if err := c.dial(t, running); err != nil {
 		t.Fatal(err)
 	}
@@ -69,8 +67,7 @@ func changeWithoutNameService(t *testing.T, names *nameService) {
 	for _, r := range running.Replicas {
 		names.SetName(fmt.Sprintf("r%d.test", r.ID), "192.0.2.1") // a dial that bypasses the lookup fails too
 	}
-	o.change(t, running, config.Edits{Settings: []string{"limits.sessions=20000"}})
-	reachAll(t, all, 3)
+	p.reconfigure(t, config.Edits{Settings: []string{"limits.sessions=20000"}})
 	if err := submitMany(within(t), all[0].Replica, "after", 5); err != nil {
 		t.Errorf("replica: %v", err)
 	}

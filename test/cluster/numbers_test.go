@@ -47,7 +47,6 @@ func testResume(t *testing.T) {
 	if err := r.CloseNow(); err != nil {
 		t.Fatal(err)
 	}
-	p.peers[0], p.clients[0] = listen(t), listen(t)
 	r = p.open(t, 1, echo)
 	if err := r.Ready(within(t)); err != nil {
 		t.Fatal(err)
@@ -96,8 +95,6 @@ func testResumeAfterKill(t *testing.T) {
 	if err := r.CloseNow(); err != nil {
 		t.Fatal(err)
 	}
-	p.peers[0] = listen(t) // the others dial this one's address, or are dialled by it
-	p.clients[0] = listen(t)
 	all := p.openAll(t)
 	result, err := all[0].Resume(within(t), unknown.Seq, []byte("close"))
 	if err != nil || string(result.Result) != "close" {

@@ -3,31 +3,19 @@ package cluster
 import (
 	"context"
 	"errors"
-	"io"
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 )
 
-// resumeEcho has no state, and returns each payload.
-type resumeEcho struct{ app.Func }
-
-func (resumeEcho) Snapshot() (app.Snapshot, error) { return app.Bytes([]byte("none")), nil }
-
-func (resumeEcho) Restore(from io.Reader) error {
-	_, err := io.Copy(io.Discard, from)
-	return err
-}
-
-func resumeCluster(t *testing.T) *primetest.Cluster[resumeEcho] {
-	return primetest.New(t, func(int, string) (resumeEcho, error) {
-		return resumeEcho{func(r app.Record) []byte { return r.Payload }}, nil
-	}, primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthReplica }))
+func resumeCluster(t *testing.T) *primetest.Cluster[stateless] {
+	return primetest.New(t, func(int, string) (stateless, error) { return stateless{echo}, nil },
+		primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthReplica }))
 }
 
 // If f+1 replicas say that an update was executed, and too few have its result, Resume has to end with ErrResultLost.
@@ -38,14 +26,9 @@ func TestResumeWhenOneReplicaHasTheResult(t *testing.T) {
 			c := resumeCluster(t)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			key := c.ClientKey()
-			cfg := client.FromCluster(c.Config(), key)
+			cfg := client.FromCluster(c.Config(), c.ClientKey())
 			cfg.Retry = 100 * time.Millisecond
-			conn, err := client.Dial(ctx, cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer conn.Close()
+			conn := testcluster.Dial(t, cfg)
 			first, err := conn.Submit(ctx, []byte("pay"))
 			if err != nil {
 				t.Fatal(err)

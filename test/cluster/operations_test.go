@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -12,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/lab/testcluster"
@@ -28,14 +28,11 @@ func TestBackupOfQuietCluster(t *testing.T) { vtime.Test(t, testBackupOfQuietClu
 
 func testBackupOfQuietCluster(t *testing.T) {
 	skipIfShort(t)
-	public, key, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	key := client.NewKey()
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) {
-		c.Readers, c.NoReplicaUpdates = [][32]byte{[32]byte(public)}, false
+		c.Readers, c.NoReplicaUpdates = [][32]byte{client.PublicKey(key)}, false
 	})
-	o, all, cluster := p.newOperators(t), p.residents(t), p.config(t, 1).Cluster
+	all, cluster := p.residents(t), p.current()
 	all[0].CloseNow()
 	r := all[1]
 	last, err := r.Submit(within(t), []byte("last"))
@@ -45,7 +42,7 @@ func testBackupOfQuietCluster(t *testing.T) {
 	if _, err := r.Submit(within(t), []byte(host.CheckpointRequest)); !errors.Is(err, prime.ErrFalseDecision) {
 		t.Errorf("a program submits a checkpoint request: %v", err)
 	}
-	if _, err := askReplica(t, o, cluster, 2, func(ctx context.Context, c *operator.Conn) (bool, error) {
+	if _, err := askReplica(t, p.key, cluster, 2, func(ctx context.Context, c *operator.Conn) (bool, error) {
 		return true, c.RequestCheckpoint(ctx)
 	}); err == nil || !strings.Contains(err.Error(), "only a reader") {
 		t.Errorf("the request of a key that is no reader: %v", err)
@@ -77,7 +74,7 @@ func TestNoVoteAgainstProgramCheck(t *testing.T) { vtime.Test(t, testNoVoteAgain
 func testNoVoteAgainstProgramCheck(t *testing.T) {
 	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
-	o, running := p.newOperators(t), p.config(t, 1).Cluster
+	running := p.current()
 	tooMany := errors.New("too many sessions for this program")
 	check := prime.WithConfigCheck(func(cfg prime.Config) error {
 		if cfg.Cluster.Limits.Sessions == 30000 {
@@ -85,7 +82,7 @@ func testNoVoteAgainstProgramCheck(t *testing.T) {
 		}
 		return nil
 	})
-	cfg := p.config(t, 1)
+	cfg := p.Load(1)
 	cfg.Cluster.Limits.Sessions = 30000
 	if _, err := prime.Open(cfg, &ledger{}, check); !errors.Is(err, tooMany) {
 		t.Fatalf("Open: %v", err)
@@ -93,11 +90,11 @@ func testNoVoteAgainstProgramCheck(t *testing.T) {
 	for id := 1; id <= 4; id++ {
 		p.open(t, id, &ledger{}, check)
 	}
-	_, err := o.vote(t, running, 1, o.draft(t, running, "limits.sessions=30000"))
+	_, err := p.vote(t, running, 1, p.draft(t, running, "limits.sessions=30000"))
 	if err == nil || !strings.Contains(err.Error(), tooMany.Error()) {
 		t.Errorf("the vote for a configuration that the program refuses: %v", err)
 	}
-	if _, err := o.vote(t, running, 1, o.draft(t, running, "limits.sessions=20000")); err != nil {
+	if _, err := p.vote(t, running, 1, p.draft(t, running, "limits.sessions=20000")); err != nil {
 		t.Error(err)
 	}
 }
@@ -107,11 +104,10 @@ func TestRemovedReplicaSaysSo(t *testing.T) { vtime.Test(t, testRemovedReplicaSa
 
 func testRemovedReplicaSaysSo(t *testing.T) {
 	often(t)
-	p := newPlan(t, 1, 1, replicasSubmit)
-	o, all := p.newOperators(t), p.residents(t)
+	p, all := startPlan(t, 1, 1, replicasSubmit)
 	mustSubmit(t, all[0].Replica, "before", 1)
 	all[2].CloseNow()
-	o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"k=0"}, Remove: []int{5, 6}}, 3)
+	p.change(t, p.current(), config.Edits{Settings: []string{"k=0"}, Remove: []int{5, 6}}, 3)
 	removed, ctx := all[4], within(t)
 	wait.For(t, func() error {
 		state := removed.Status().State
@@ -131,7 +127,7 @@ func TestDataDirectoryDeleted(t *testing.T) { vtime.Test(t, testDataDirectoryDel
 func testDataDirectoryDeleted(t *testing.T) {
 	skipIfShort(t)
 	p := newPlan(t, 0, 0, testcluster.ReplicasSubmit)
-	dir, r := p.config(t, 1).Dir, p.open(t, 1, echo)
+	dir, r := p.Load(1).Dir, p.open(t, 1, echo)
 	if err := errors.Join(submitMany(within(t), r, "before", 1), os.Rename(dir, dir+".gone")); err != nil {
 		t.Fatal(err)
 	}

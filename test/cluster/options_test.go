@@ -24,7 +24,7 @@ func testWrappedTransport(t *testing.T) {
 	network := memory.NewNetwork(4)
 	profile := wan.Profile{Link: wan.Link{Delay: 5 * time.Millisecond, Loss: wan.Bernoulli(0.01)}}
 	var links []*emulate.Transport
-	all := testcluster.Start(p.cluster, func(cfg prime.Config) (*prime.Replica, error) {
+	all := testcluster.Start(p.Cluster, func(cfg prime.Config) (*prime.Replica, error) {
 		i := cfg.Node.ID
 		wrap := func(inner transport.Transport) (transport.Transport, error) {
 			l, err := emulate.Wrap(inner, profile, emulate.Options{Self: i, Replicas: 4})
@@ -53,7 +53,7 @@ func testFailedWrap(t *testing.T) {
 		t.Fatal(err)
 	}
 	reason := errors.New("no such network")
-	_, err = prime.Open(p.config(t, 1), echo, prime.WithListeners(peers, nil), prime.WithoutClients(),
+	_, err = prime.Open(p.Load(1), echo, prime.WithListeners(peers, nil), prime.WithoutClients(),
 		prime.WithWrappedTransport(func(transport.Transport) (transport.Transport, error) { return nil, reason }))
 	if !errors.Is(err, reason) {
 		t.Errorf("%v, want %v", err, reason)

@@ -3,7 +3,6 @@ package cluster
 import (
 	"bytes"
 	"context"
-	"io"
 	"log/slog"
 	"runtime"
 	"strconv"
@@ -19,18 +18,13 @@ import (
 
 // pausingApp has no state. It calls a function when a snapshot is taken, which here is at the end of an epoch.
 type pausingApp struct {
-	app.Func
+	stateless
 	snapshot func()
 }
 
 func (a pausingApp) Snapshot() (app.Snapshot, error) {
 	a.snapshot()
 	return app.Bytes([]byte("none")), nil
-}
-
-func (pausingApp) Restore(from io.Reader) error {
-	_, err := io.Copy(io.Discard, from)
-	return err
 }
 
 // epochEntries has a token for each replica that logs that it enters an epoch.
@@ -51,7 +45,7 @@ func TestOwnUpdatesKeepTheirOrderAcrossEpochs(t *testing.T) {
 	for _, auth := range []config.Auth{config.AuthReplica, config.AuthClient} {
 		vtime.Run(t, string(auth), func(t *testing.T) {
 			ending, entering := make(chan chan struct{}), make(epochEntries, 100)
-			a := pausingApp{func(app.Record) []byte { return nil }, func() {
+			a := pausingApp{stateless{echo}, func() {
 				submitted := make(chan struct{})
 				select {
 				case ending <- submitted:

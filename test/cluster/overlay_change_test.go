@@ -4,12 +4,11 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/transport/overlay/daemon"
 )
@@ -24,10 +23,9 @@ site = [
 
 // useOverlay replaces the direct links of a replica by an overlay.
 func (w *walled) useOverlay(dir, file string) {
-	cfg, err := config.Load(dir)
-	w.must(err)
-	cfg.Node.Network.Overlay, cfg.Node.Network.Direct = file, false
-	w.must(os.WriteFile(filepath.Join(dir, config.NodeFile), cfg.Node.Encode(), 0o644))
+	testcluster.Edit(w.t, dir, func(_ *config.Cluster, n *config.Node) {
+		n.Network.Overlay, n.Network.Direct = file, false
+	})
 }
 
 // startNode runs an overlay node until the test ends.
@@ -49,12 +47,12 @@ func TestNewMemberOutsideTheOverlayIsNotCounted(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var dir, file string
 			runWalled(t, func(w *walled, p *plan) {
-				dir = filepath.Join(p.dir, "net")
+				dir = filepath.Join(p.Dir, "net")
 				file = filepath.Join(dir, "topology.toml")
 				top, keys, err := topology.ParsePlan("plan", []byte(threeSites))
 				w.must(err)
-				top.Sign(w.o.key)
-				w.must(errors.Join(topology.Create(dir, top, w.o.who, keys), topology.Introduce(dir, top, p.dir)))
+				top.Sign(w.key)
+				w.must(errors.Join(topology.Create(dir, top, w.who, keys), topology.Introduce(dir, top, p.Dir)))
 				if name == "site without links" {
 					w.reject("=127.0.0.3:702")
 				}
@@ -62,17 +60,13 @@ func TestNewMemberOutsideTheOverlayIsNotCounted(t *testing.T) {
 					w.startNode(filepath.Join(dir, node))
 				}
 				for _, r := range w.running.Replicas {
-					w.useOverlay(p.cluster.ReplicaDir(r.ID), file)
+					w.useOverlay(p.ReplicaDir(r.ID), file)
 				}
 			}, func(w *walled) {
 				fifth, r5 := newcomer(w.t, 5)
 				_, r6 := newcomer(w.t, 6)
 				change, next := w.sign(config.Edits{Settings: []string{"k=1"}, Add: []config.Replica{r5, r6}})
-				node := config.Local()
-				node.Storage.Mode = config.StorageDurable
-				_, err := config.JoinRunning(fifth.dir, next, node)
-				w.must(err)
-				w.must(os.WriteFile(filepath.Join(fifth.dir, reconfig.OperatorsFile), w.o.who.Encode(), 0o644))
+				testcluster.Join(w.t, fifth.dir, next, w.Node, w.who)
 				remedy := w.rejected.Clear
 				if name == "no overlay" {
 					remedy = func() {

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/fsutil"
@@ -89,10 +90,9 @@ func useRecordedOverlay(t *testing.T, c *primetest.Cluster[*app.Map]) *recording
 	}
 	for _, id := range c.IDs() {
 		c.Kill(id)
-		cfg, err := config.Load(c.Dir(id))
-		must(err)
-		cfg.Node.Network.Overlay, cfg.Node.Network.Direct = filepath.Join(dir, "topology.toml"), false
-		must(fsutil.Replace(filepath.Join(c.Dir(id), config.NodeFile), cfg.Node.Encode()))
+		testcluster.Edit(t, c.Dir(id), func(_ *config.Cluster, n *config.Node) {
+			n.Network.Overlay, n.Network.Direct = filepath.Join(dir, "topology.toml"), false
+		})
 	}
 	for _, id := range c.IDs() {
 		c.Restart(id)

@@ -23,11 +23,7 @@ func TestOverruledBeforeTheProcessAttaches(t *testing.T) {
 }
 
 func checkLateOverruling(t *testing.T, attachAfter time.Duration) {
-	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
-	apps := make([]savedHeadcount, 4)
-	for i := range apps {
-		c.pair(i, &apps[i], &apps[i].headcount)
-	}
+	c, apps := startPairs[savedHeadcount](t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
 	c.submit(0, 1, 2, 3)
 	vtime.Elapse(time.Second)
 	c.stop(2)
@@ -38,7 +34,7 @@ func checkLateOverruling(t *testing.T, attachAfter time.Duration) {
 		t.Fatalf("r4 is not disputed: %+v", s.Votes)
 	}
 	c.stop(3)
-	c.pair(2, &apps[2], &apps[2].headcount)
+	c.pair(2, &apps[2])
 	vtime.Elapse(10 * time.Second)
 
 	var err error

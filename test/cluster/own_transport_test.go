@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"testing"
 
@@ -21,69 +20,59 @@ import (
 	"github.com/primebft/prime/transport/mesh"
 )
 
-// embedded is a cluster whose replicas are opened with WithTransport.
-type embedded struct {
-	*plan
-	network *memory.Network
-	ports   bool // its replicas have client ports
-	all     []*resident
-}
-
-// newEmbedded starts a cluster of four. Nothing listens at its addresses but the client ports, if it has them.
-func newEmbedded(t *testing.T, ports bool, change func(*config.Cluster, *config.Node)) *embedded {
+// planEmbedded creates a cluster of four whose replicas are opened with WithTransport. Nothing listens at its addresses
+// but the client ports, if it has them.
+func planEmbedded(t *testing.T, ports bool, change func(*config.Cluster, *config.Node)) *plan {
 	t.Helper()
-	configure := func(c *config.Cluster, n *config.Node) {
+	network := memory.NewNetwork(4)
+	p := newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
 		change(c, n)
 		c.NoReplicaUpdates = ports // without client ports, only replicas can submit
+	})
+	for i, r := range p.all {
+		r.links = func() []prime.Option {
+			options := []prime.Option{prime.WithTransport(network.Endpoint(i + 1))}
+			if !ports {
+				options = append(options, prime.WithoutClients())
+			}
+			return options
+		}
 	}
-	e := &embedded{plan: newPlan(t, 1, 0, configure), network: memory.NewNetwork(4), ports: ports}
-	for _, l := range slices.Concat(e.peers, e.clients) {
-		_ = l.Close()
-	}
-	for i := range 4 {
-		e.all = append(e.all, &resident{name: fmt.Sprint("r", i+1), dir: e.config(t, i+1).Dir})
-		e.start(t, i)
-	}
-	testcluster.WaitRunning(t, e.all...)
-	return e
+	return p
 }
 
-func (e *embedded) options(i int) []prime.Option {
-	options := []prime.Option{prime.WithTransport(e.network.Endpoint(i + 1))}
-	if !e.ports {
-		options = append(options, prime.WithoutClients())
-	}
-	return options
-}
-
-// start opens the replica at index i.
-func (e *embedded) start(t *testing.T, i int) {
+// newEmbedded creates such a cluster, and starts it.
+func newEmbedded(t *testing.T, ports bool, change func(*config.Cluster, *config.Node)) *plan {
 	t.Helper()
-	e.all[i].options = e.options(i)
-	e.all[i].open(t)
+	p := planEmbedded(t, ports, change)
+	p.residents(t)
+	return p
 }
 
 // refusal returns the error with which Open refuses a configuration, which must match want.
-func (e *embedded) refusal(t *testing.T, cfg prime.Config, want error) error {
+func (p *plan) refusal(t *testing.T, cfg prime.Config, want error) error {
 	t.Helper()
-	r, err := prime.Open(cfg, &ledger{}, e.options(cfg.Node.ID-1)...)
-	if err == nil {
-		_ = r.CloseNow()
-	}
+	err := refusal(cfg, &ledger{}, p.all[cfg.Node.ID-1].links()...)
 	if !errors.Is(err, want) {
 		t.Fatalf("Open returned %v, want %v", err, want)
 	}
 	return err
 }
 
+// copy returns a copy of the directory of a stopped replica.
+func (r *resident) copy(t *testing.T) string {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "copy")
+	if err := os.CopyFS(dir, os.DirFS(r.dir)); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
 // copyInPlace replaces the directory of a stopped replica by a copy.
 func (r *resident) copyInPlace(t *testing.T) {
 	t.Helper()
-	backup := filepath.Join(t.TempDir(), "copy")
-	if err := os.CopyFS(backup, os.DirFS(r.dir)); err != nil {
-		t.Fatal(err)
-	}
-	r.restore(t, backup)
+	r.restore(t, r.copy(t))
 }
 
 func touch(t *testing.T, dir, name string) {
@@ -106,7 +95,7 @@ func testMostDisksAreLostWithOwnTransport(t *testing.T) {
 	for i, r := range e.all[:3] {
 		r.identityOnly(t)
 		for range 2 { // a refused start leaves nothing that the next would accept
-			wantRefusal(t, e.refusal(t, e.config(t, i+1), prime.ErrStateLoss), "WithoutClients")
+			wantRefusal(t, e.refusal(t, e.Load(i+1), prime.ErrStateLoss), "WithoutClients")
 		}
 	}
 }
@@ -121,7 +110,7 @@ func testDiskIsLostWithOwnTransport(t *testing.T) {
 	wantExecuted(t, 3, e.all...)
 	lose(t, e.all[1])
 	e.all[1].identityOnly(t)
-	e.start(t, 1)
+	e.all[1].open(t)
 	wantEnded(t, e.all[1].Replica, prime.ErrStateLoss)
 	wantRefusal(t, e.all[1].Err(), "WithTransport")
 	if signed := e.all[1].Status().Counters.Signed; signed != 0 {
@@ -141,20 +130,17 @@ func TestConfigurationInCodeWithOwnTransport(t *testing.T) {
 }
 
 func testConfigurationInCodeWithOwnTransport(t *testing.T) {
-	e := &embedded{plan: newPlan(t, 1, 0, quick), network: memory.NewNetwork(4), ports: true}
+	e := planEmbedded(t, true, quick)
 	inCode := func(id int) prime.Config {
-		cfg := e.config(t, id)
+		cfg := e.Load(id)
 		cfg.Dir = t.TempDir()
 		return cfg
 	}
-	for _, l := range e.clients {
-		_ = l.Close()
-	}
 	for i := range 4 {
-		e.all = append(e.all, &resident{name: fmt.Sprint("r", i+1), ledger: &ledger{}})
+		e.all[i].ledger = &ledger{}
 		cfg := inCode(i + 1)
 		touch(t, cfg.Dir, config.NewFile)
-		e.all[i].openWith(t, cfg, e.all[i].ledger, e.options(i)...)
+		e.all[i].openWith(t, cfg, e.all[i].ledger, e.all[i].links()...)
 	}
 	testcluster.WaitRunning(t, e.all...)
 	submitRounds(t, e.all[1], "before", 3)
@@ -162,7 +148,7 @@ func testConfigurationInCodeWithOwnTransport(t *testing.T) {
 	lose(t, e.all[1])
 	cfg := inCode(2)
 	for range 2 { // the first start must not make the directory look used
-		e.all[1].openWith(t, cfg, &ledger{}, append(e.options(1), patientSurvey())...)
+		e.all[1].openWith(t, cfg, &ledger{}, append(e.all[1].links(), patientSurvey())...)
 		wantEnded(t, e.all[1].Replica, prime.ErrStateLoss)
 		wantRefusal(t, e.all[1].Err(), "config.MarkNew")
 	}
@@ -186,11 +172,11 @@ func testMoveWithOwnTransport(t *testing.T) {
 	submitRounds(t, e.all[0], "meanwhile", 1)
 	wantExecuted(t, 2, e.all[0], e.all[2], e.all[3])
 	r.copyInPlace(t)
-	e.start(t, 1)
+	e.all[1].open(t)
 	wantEnded(t, r.Replica, prime.ErrStateLoss)
 	wantRefusal(t, r.Err(), filepath.Join(r.dir, "moved"))
 	touch(t, r.dir, "moved")
-	e.start(t, 1)
+	e.all[1].open(t)
 	submitRounds(t, r, "after", 1)
 	wantExecuted(t, 3, e.all...)
 }
@@ -199,15 +185,13 @@ func testMoveWithOwnTransport(t *testing.T) {
 func TestFirstStartWithoutMarker(t *testing.T) { vtime.Test(t, testFirstStartWithoutMarker) }
 
 func testFirstStartWithoutMarker(t *testing.T) {
-	e := &embedded{plan: newPlan(t, 1, 0, replicasSubmit), network: memory.NewNetwork(4)}
-	for i := range 4 {
-		r := &resident{name: fmt.Sprint("r", i+1), dir: e.config(t, i+1).Dir}
-		e.all = append(e.all, r)
+	e := planEmbedded(t, false, quick)
+	for i, r := range e.all {
 		r.identityOnly(t)
 		touch(t, r.dir, "moved") // says nothing about a directory that is no copy
-		wantRefusal(t, e.refusal(t, e.config(t, i+1), prime.ErrStateLoss), filepath.Join(r.dir, config.NewFile))
+		wantRefusal(t, e.refusal(t, e.Load(i+1), prime.ErrStateLoss), filepath.Join(r.dir, config.NewFile))
 		touch(t, r.dir, config.NewFile)
-		e.start(t, i)
+		e.all[i].open(t)
 	}
 	submitRounds(t, e.all[0], "first", 1)
 }
@@ -224,7 +208,7 @@ func testRestartWithOwnTransport(t *testing.T) {
 	r := e.all[1]
 	submitRounds(t, r, "first", 1)
 	lose(t, r)
-	e.start(t, 1)
+	e.all[1].open(t)
 	submitRounds(t, r, "restarted", 1)
 	if runtime.GOOS != "linux" {
 		return // only Linux shows that a directory is a copy
@@ -232,9 +216,9 @@ func testRestartWithOwnTransport(t *testing.T) {
 	for round := range 2 {
 		lose(t, r)
 		r.copyInPlace(t)
-		wantRefusal(t, e.refusal(t, e.config(t, 2), prime.ErrStateLoss), "is a copy", filepath.Join(r.dir, "moved"))
+		wantRefusal(t, e.refusal(t, e.Load(2), prime.ErrStateLoss), "is a copy", filepath.Join(r.dir, "moved"))
 		touch(t, r.dir, "moved")
-		e.start(t, 1)
+		e.all[1].open(t)
 		submitRounds(t, r, fmt.Sprint("moved-", round), 1)
 	}
 	wantExecuted(t, 4, e.all...)
@@ -248,10 +232,10 @@ func TestKeyRotationWithOwnTransport(t *testing.T) {
 func testKeyRotationWithOwnTransport(t *testing.T) {
 	e := newEmbedded(t, true, quick)
 	lose(t, e.all[1])
-	if err := prime.Forget(e.config(t, 2), "its key was read"); err != nil {
+	if err := prime.Forget(e.Load(2), "its key was read"); err != nil {
 		t.Fatal(err)
 	}
-	wantRefusal(t, e.refusal(t, e.config(t, 2), prime.ErrStateLoss), "its key was read", "WithTransport")
+	wantRefusal(t, e.refusal(t, e.Load(2), prime.ErrStateLoss), "its key was read", "WithTransport")
 }
 
 // TestBarrierWithOwnTransport: a barrier passes if the replicas have client ports, and otherwise says why it cannot.
@@ -278,8 +262,8 @@ func TestChangeWithOwnTransport(t *testing.T) { vtime.Test(t, testChangeWithOwnT
 
 func testChangeWithOwnTransport(t *testing.T) {
 	e := newEmbedded(t, true, quick)
-	o, running := e.newOperators(t), e.config(t, 1).Cluster
-	_, err := o.vote(t, running, 1, o.draft(t, running, "limits.sessions=20000"))
+	running := e.current()
+	_, err := e.vote(t, running, 1, e.draft(t, running, "limits.sessions=20000"))
 	if wantRefusal(t, err, "WithTransport"); strings.Contains(err.Error(), "storage.mode") {
 		t.Errorf("the replica is durable, and says: %v", err)
 	}
@@ -308,20 +292,19 @@ func TestEpochEndsWithOwnTransport(t *testing.T) { vtime.Test(t, testEpochEndsWi
 
 func testEpochEndsWithOwnTransport(t *testing.T) {
 	skipIfShort(t)
-	p := newPlan(t, 1, 0, quick)
-	o, all := p.newOperators(t), p.residents(t)
+	p, all := startPlan(t, 1, 0, quick)
 	r := all[3]
 	submitRounds(t, r, "before", 1)
 	lose(t, r)
-	first := p.config(t, 4)
+	first := p.Load(4)
 	r.options = []prime.Option{withOwnLinks(t, first)}
 	r.open(t)
 	r.warns(t, "no-votes", "WithTransport")
 	submitRounds(t, r, "own", 1)
-	o.change(t, p.config(t, 1).Cluster, config.Edits{}, 4)
+	p.change(t, p.current(), config.Edits{}, 4)
 	for stored := false; !stored; { // on a slow machine it may stop before it has stored the change
 		wantEnded(t, r.Replica, prime.ErrEpochEnded)
-		cfg := p.config(t, 4)
+		cfg := p.Load(4)
 		stored, r.options = cfg.Cluster.Epoch == 2, []prime.Option{withOwnLinks(t, cfg)}
 		r.open(t)
 	}
@@ -337,11 +320,11 @@ func testEpochEndsWithOwnTransport(t *testing.T) {
 // decisionWithoutChange is a valid decision for a change that no replica has been shown.
 func (p *plan) decisionWithoutChange(t *testing.T) []byte {
 	t.Helper()
-	running := p.config(t, 1).Cluster
-	d := p.newOperators(t).draft(t, running)
+	running := p.current()
+	d := p.draft(t, running)
 	var votes []reconfig.Vote
-	for id := 1; id <= p.group.N(); id++ {
-		votes = append(votes, reconfig.NewVote(p.config(t, id).Key, running, id, d))
+	for id := 1; id <= p.Group.N(); id++ {
+		votes = append(votes, reconfig.NewVote(p.Load(id).Key, running, id, d))
 	}
 	decision, err := reconfig.NewDecision(running, d, votes)
 	if err != nil {
@@ -391,16 +374,14 @@ func testResetWithOwnTransport(t *testing.T) {
 	}
 	e := newEmbedded(t, false, automatic)
 	lose(t, e.all...)
-	wantRefusal(t, e.refusal(t, e.config(t, 1), prime.ErrFolderUsed), "WithoutClients")
+	wantRefusal(t, e.refusal(t, e.Load(1), prime.ErrFolderUsed), "WithoutClients")
 
 	e = newEmbedded(t, true, automatic)
 	submitRounds(t, e.all[0], "before", 1)
 	wantExecuted(t, 1, e.all...)
 	lose(t, e.all...)
-	for i := range e.all {
-		e.start(t, i)
-	}
-	reopenAfterReset(t, e.all, 2, func(i int) { e.start(t, i) })
+	e.residents(t)
+	reopenAfterReset(t, e.all, 2)
 	submitRounds(t, e.all[0], "after", 1)
 	wantExecuted(t, 1, e.all...)
 }
@@ -411,10 +392,10 @@ func TestDiskIsLostWithoutPorts(t *testing.T) { vtime.Test(t, testDiskIsLostWith
 
 func testDiskIsLostWithoutPorts(t *testing.T) {
 	p := newPlan(t, 1, 0, nil)
-	cfg := p.config(t, 1)
-	(&resident{dir: cfg.Dir}).identityOnly(t)
+	cfg := p.Load(1)
+	p.all[0].identityOnly(t)
 	cfg.Node.Network.Overlay, cfg.Node.Network.Direct = "topology.toml", false
-	_, err := prime.Open(cfg, &ledger{}, prime.WithListeners(p.peers[0], nil), prime.WithoutClients())
+	_, err := prime.Open(cfg, &ledger{}, prime.WithoutClients())
 	if wantRefusal(t, err, "without direct links", "WithoutClients"); !errors.Is(err, prime.ErrStateLoss) {
 		t.Errorf("got %v, want ErrStateLoss", err)
 	}
@@ -434,10 +415,7 @@ func TestDiskIsLostWithoutWitnesses(t *testing.T) {
 			wantExecuted(t, 1, all...)
 			lose(t, all[0])
 			all[0].identityOnly(t)
-			r, err := prime.Open(p.config(t, 1), &ledger{}, patientSurvey())
-			if err == nil {
-				_ = r.CloseNow()
-			}
+			err := refusal(p.Load(1), &ledger{}, patientSurvey())
 			if wantRefusal(t, err, c.cause, config.NewFile); !errors.Is(err, prime.ErrStateLoss) {
 				t.Errorf("got %v, want ErrStateLoss", err)
 			}

@@ -103,7 +103,7 @@ func testPages(t *testing.T) {
 		t.Fatalf("a follower could skip %d pages: %v", read.named.Load(), err)
 	}
 
-	own := p.config(t, 1)
+	own := p.Load(1)
 	files, _ := filepath.Glob(filepath.Join(own.Dir, "checkpoints", "*.ckpt"))
 	for _, name := range files { // whoever reads a page now finds that out
 		file, err := os.OpenFile(name, os.O_WRONLY, 0)
@@ -115,12 +115,11 @@ func testPages(t *testing.T) {
 		}
 	}
 	second := &shelf{}
-	again := &resident{name: "r1"}
-	again.openWith(t, own, second)
+	again := p.open(t, 1, second)
 	if err := again.Ready(within(t)); err != nil {
 		t.Fatal(err)
 	}
-	makeCheckpoints(t, again.Replica, 4)
+	makeCheckpoints(t, again, 4)
 	// One file each for the checkpoint that the log begins with, the stable one, and the next. Each checkpoint may scrub
 	// one page besides. The start pins all checkpoints but the newest for their fetchers, so each needs another file.
 	pinned := int64(len(files) - 1)

@@ -1,14 +1,10 @@
 package cluster
 
 import (
-	"fmt"
-	"path/filepath"
 	"testing"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sim/vtime"
-	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // TestReplicasAskAtPortsForReplicas: no replica reaches another one's port for clients. One that has lost its disk
@@ -18,33 +14,21 @@ func TestReplicasAskAtPortsForReplicas(t *testing.T) {
 	skipIfShort(t)
 	vtime.Run(t, "nothing gets through to ports for clients", func(t *testing.T) {
 		// Nobody takes connections at the addresses in cluster.toml.
-		askAtPortsForReplicas(t, func(r *resident) { r.clients = listen(t) })
+		askAtPortsForReplicas(t, func() prime.Option { return prime.WithListeners(nil, listen(t)) })
 	})
 	vtime.Run(t, "there are none", func(t *testing.T) {
-		askAtPortsForReplicas(t, func(r *resident) { r.options = []prime.Option{prime.WithoutClients()} })
+		askAtPortsForReplicas(t, prime.WithoutClients)
 	})
 }
 
-func askAtPortsForReplicas(t *testing.T, prepare func(*resident)) {
+func askAtPortsForReplicas(t *testing.T, clientPort func() prime.Option) {
 	p := newPlan(t, 1, 0, replicasSubmit) // clients cannot connect
-	var all []*resident
-	for i := range p.group.N() {
-		name := fmt.Sprint("r", i+1)
-		r := &resident{name: name, dir: filepath.Join(p.dir, name), peers: p.peers[i]}
-		prepare(r)
-		r.open(t)
-		all = append(all, r)
+	for _, r := range p.all {
+		r.links = func() []prime.Option { return []prime.Option{clientPort()} }
 	}
-	testcluster.WaitRunning(t, all...)
+	all := p.residents(t)
 	mustSubmit(t, all[1].Replica, "before", 5)
-	lose(t, all[1])
-	all[1].identityOnly(t)
-	var err error
-	if all[1].peers, err = vnet.Listen("tcp", p.peers[1].Addr().String()); err != nil {
-		t.Fatal(err)
-	}
-	prepare(all[1])
-	all[1].open(t)
+	loseDisks(t, all[1])
 	reachAll(t, all, 2)
 	mustSubmit(t, all[1].Replica, "after", 5)
 }

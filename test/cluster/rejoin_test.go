@@ -32,7 +32,7 @@ func restartInto(t *testing.T, epoch uint32, all ...*resident) {
 	for _, r := range all {
 		r.open(t)
 	}
-	runAfterReset(t, all, epoch, func(i int) { all[i].open(t) })
+	runAfterReset(t, all, epoch)
 }
 
 // TestPowerLossDuringRejoin halts the key rotation of r4 by making one file unwritable at r2 and r3, or at r3 alone.

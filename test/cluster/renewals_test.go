@@ -2,14 +2,13 @@ package cluster
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/byzantine"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/server/node"
@@ -20,17 +19,9 @@ import (
 // identityOnly leaves in a replica's folder what a copy of its keys has: the disk was lost.
 func (r *resident) identityOnly(tb testing.TB) {
 	tb.Helper()
-	files, err := os.ReadDir(r.dir)
-	if err != nil {
+	testcluster.EraseState(tb, r.dir)
+	if err := os.RemoveAll(filepath.Join(r.dir, reconfig.OperatorsFile)); err != nil {
 		tb.Fatal(err)
-	}
-	for _, f := range files {
-		if slices.Contains([]string{config.ClusterFile, config.NodeFile, config.KeyFile}, f.Name()) {
-			continue
-		}
-		if err := os.RemoveAll(filepath.Join(r.dir, f.Name())); err != nil {
-			tb.Fatal(err)
-		}
 	}
 }
 
@@ -50,39 +41,22 @@ func TestDiskIsLost(t *testing.T) {
 
 func diskIsLost(t *testing.T, k int, does string) {
 	p := newPlan(t, 1, k, replicasSubmit) // a replica remains the same client with its new key
-	if k > 0 {                            // a cluster without operators can do it, too
-		p.newOperators(t)
+	if k == 0 {                           // a cluster without operators can do it, too
+		p.withoutOperators(t)
+	} else {
+		p.all[5].wrap = behaves(t, does)
 	}
-	var all []*resident
-	for i := range p.group.N() {
-		name := fmt.Sprint("r", i+1)
-		r := &resident{name: name, dir: filepath.Join(p.dir, name), peers: p.peers[i], clients: p.clients[i]}
-		if does != "" && i+1 == p.group.N() {
-			r.wrap = behaves(t, does)
-		}
-		r.open(t)
-		all = append(all, r)
-	}
-	testcluster.WaitRunning(t, all...)
+	all := p.residents(t)
 	mustSubmit(t, all[1].Replica, "before", 5)
-	if err := all[1].Close(); err != nil {
-		t.Fatal(err)
-	}
+	closed(t, all[1])
 	all[1].identityOnly(t)
 	updates := submitAt(t, all[0])
 	all[1].open(t)
 	reachAll(t, all, 2)
 	mustSubmit(t, all[1].Replica, "after", 5)
 	want := updates.end(t) + 10
-	for _, r := range all {
-		if r.wrap != nil {
-			continue
-		}
-		if got := r.ledger.wait(within(t), want); got != want {
-			t.Errorf("%s has executed %d updates, and %d were submitted", r.name, got, want)
-		}
-	}
-	cfg := p.config(t, 2)
+	wantExecuted(t, want, all[:len(all)-k]...)
+	cfg := p.Load(2)
 	self, _ := cfg.Cluster.Replica(2)
 	if was, err := config.ReadKey(filepath.Join(all[1].dir, config.KeyFile)); err != nil || cfg.Key.Equal(was) ||
 		string(self.Identity) != string(self.Permanent()) || !self.PublicKey.Equal(cfg.Key.Public()) {
@@ -96,16 +70,12 @@ func TestFormerSelfIsNobody(t *testing.T) { vtime.Test(t, testFormerSelfIsNobody
 
 func testFormerSelfIsNobody(t *testing.T) {
 	often(t)
-	p := newPlan(t, 1, 0, quick)
-	p.newOperators(t)
-	all := p.residents(t)
+	p, all := startPlan(t, 1, 0, quick)
 	former := &resident{name: "the former r2", dir: filepath.Join(t.TempDir(), "former")}
 	renew := func(epoch uint32) {
-		if err := all[1].Close(); err != nil {
-			t.Fatal(err)
-		}
+		closed(t, all[1])
 		former.restore(t, all[1].dir)
-		if err := prime.Forget(p.config(t, 2), "a test"); err != nil {
+		if err := prime.Forget(p.Load(2), "a test"); err != nil {
 			t.Fatal(err)
 		}
 		all[1].open(t)
@@ -114,21 +84,11 @@ func testFormerSelfIsNobody(t *testing.T) {
 	}
 	renew(2)
 	renew(3)
-	if err := all[1].CloseNow(); err != nil { // whose addresses the former one has
-		t.Fatal(err)
-	}
-	cfg, err := prime.LoadConfig(former.dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Remove(filepath.Join(former.dir, config.KeyFile)); err != nil {
-		t.Fatal(err)
-	}
-	if former.Replica, err = prime.Open(cfg, &ledger{}); err != nil {
-		t.Fatal(err)
-	}
-	defer former.CloseNow()
-	former.wantRemoved(t)
+	lose(t, all[1]) // whose addresses the former one has
+	cfg := former.load(t)
+	remove(t, filepath.Join(former.dir, config.KeyFile))
+	former.openWith(t, cfg, &ledger{})
+	wantEnded(t, former.Replica, prime.ErrRemoved)
 	all[1].open(t)
 	mustSubmit(t, all[1].Replica, "after", 5)
 }
@@ -139,17 +99,10 @@ func TestDiskIsLostAgain(t *testing.T) { vtime.Test(t, testDiskIsLostAgain) }
 
 func testDiskIsLostAgain(t *testing.T) {
 	often(t)
-	p := newPlan(t, 1, 0, quick)
-	p.newOperators(t)
-	all := p.residents(t)
-	backup := filepath.Join(t.TempDir(), "backup")
+	_, all := startPlan(t, 1, 0, quick)
 	mustSubmit(t, all[1].Replica, "before", 5) // otherwise it has nothing to forget
-	if err := all[1].Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.CopyFS(backup, os.DirFS(all[1].dir)); err != nil {
-		t.Fatal(err)
-	}
+	closed(t, all[1])
+	backup := all[1].copy(t)
 	all[1].identityOnly(t)
 	all[1].open(t)
 	reachAll(t, all, 2)
@@ -158,9 +111,7 @@ func testDiskIsLostAgain(t *testing.T) {
 		func() { all[1].restore(t, backup) },
 	} {
 		mustSubmit(t, all[1].Replica, "again", 5)
-		if err := all[1].Close(); err != nil {
-			t.Fatal(err)
-		}
+		closed(t, all[1])
 		again()
 		all[1].open(t)
 		reachAll(t, all, uint32(epoch)+3)
@@ -205,26 +156,15 @@ func TestEphemeralReplicaComesBack(t *testing.T) { vtime.Test(t, testEphemeralRe
 func testEphemeralReplicaComesBack(t *testing.T) {
 	often(t)
 	p := newPlan(t, 1, 0, quick)
-	mode := func(m config.StorageMode) {
-		cfg := p.config(t, 2)
-		cfg.Node.Storage.Mode = m
-		if err := os.WriteFile(filepath.Join(cfg.Dir, config.NodeFile), cfg.Node.Encode(), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	mode(config.StorageEphemeral)
+	p.setStorage(t, config.StorageEphemeral, 2)
 	all := p.residents(t)
 	mustSubmit(t, all[1].Replica, "ephemeral", 5)
-	if err := all[1].Close(); err != nil {
-		t.Fatal(err)
-	}
-	mode(config.StorageDurable)
+	closed(t, all[1])
+	p.setStorage(t, config.StorageDurable, 2)
 	for range 2 { // the second time it remembers
 		all[1].open(t)
 		reachAll(t, all, 2)
 		mustSubmit(t, all[1].Replica, "durable", 5)
-		if err := all[1].Close(); err != nil {
-			t.Fatal(err)
-		}
+		closed(t, all[1])
 	}
 }

@@ -227,6 +227,7 @@ func TestRefusedStart(t *testing.T) { vtime.Test(t, testRefusedStart) }
 
 func testRefusedStart(t *testing.T) {
 	p := newPlan(t, 1, 0, nil)
+	p.Listeners(1)
 	for _, c := range []struct {
 		whom    string
 		options prime.Option
@@ -234,7 +235,7 @@ func testRefusedStart(t *testing.T) {
 		{"peers", prime.WithListeners(nil, listen(t))},
 		{"clients", prime.WithListeners(listen(t), nil)},
 	} {
-		_, err := prime.Open(p.config(t, 1), echo, c.options) // the plan's own listeners have the ports
+		_, err := prime.Open(p.Load(1), echo, c.options) // the test has the ports
 		if err == nil {
 			t.Fatalf("two listen on one port for %s", c.whom)
 		}
@@ -244,12 +245,12 @@ func testRefusedStart(t *testing.T) {
 			}
 		}
 	}
-	cfg := p.config(t, 1)
+	cfg := p.Load(1)
 	cfg.Node.Timing.Retransmit = 0
 	if _, err := prime.Open(cfg, echo, prime.WithListeners(listen(t), listen(t))); len(config.Problems(err)) != 1 {
 		t.Errorf("%v, want one fault of the configuration", err)
 	}
-	cfg = newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = 6 }).config(t, 1) // without rejoining
+	cfg = newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = 6 }).Load(1) // without rejoining
 	cfg.Node.Storage.Mode = config.StorageEphemeral
 	r, err := prime.Open(cfg, echo, prime.WithListeners(listen(t), listen(t)))
 	if err != nil {
@@ -273,7 +274,7 @@ func TestFolderInUse(t *testing.T) { vtime.Test(t, testFolderInUse) }
 func testFolderInUse(t *testing.T) {
 	p := newPlan(t, 1, 0, nil)
 	p.open(t, 1, echo)
-	if _, err := prime.Open(p.config(t, 1), echo); !errors.Is(err, prime.ErrFolderInUse) {
+	if _, err := prime.Open(p.Load(1), echo); !errors.Is(err, prime.ErrFolderInUse) {
 		t.Errorf("%v, want ErrFolderInUse", err)
 	}
 }
@@ -287,7 +288,7 @@ func testChangedCluster(t *testing.T) {
 	if err := p.open(t, 1, echo).CloseNow(); err != nil {
 		t.Fatal(err)
 	}
-	changed := p.config(t, 1)
+	changed := p.Load(1)
 	changed.Cluster.Clients = nil
 	free := func() prime.Option { return prime.WithListeners(listen(t), listen(t)) }
 	_, err := prime.Open(changed, echo, free())
@@ -303,7 +304,7 @@ func testChangedCluster(t *testing.T) {
 	if !errors.Is(err, prime.ErrStorage) || !strings.Contains(err.Error(), config.ClusterFile+" was edited") {
 		t.Errorf("without the copy: %v", err)
 	}
-	r, err := prime.Open(p.config(t, 1), echo, free())
+	r, err := prime.Open(p.Load(1), echo, free())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -339,12 +340,12 @@ func testListenersClosed(t *testing.T) {
 	p := newPlan(t, 0, 0, nil)
 	for _, end := range []func(peers, clients net.Listener){
 		func(peers, clients net.Listener) {
-			if _, err := prime.Open(p.config(t, 1), nil, prime.WithListeners(peers, clients)); err == nil {
+			if _, err := prime.Open(p.Load(1), nil, prime.WithListeners(peers, clients)); err == nil {
 				t.Error("no application is no error")
 			}
 		},
 		func(peers, clients net.Listener) {
-			r, err := prime.Open(p.config(t, 1), echo, prime.WithListeners(peers, clients))
+			r, err := prime.Open(p.Load(1), echo, prime.WithListeners(peers, clients))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -368,8 +369,11 @@ func TestInMemory(t *testing.T) { vtime.Test(t, testInMemory) }
 
 func testInMemory(t *testing.T) {
 	p := newPlan(t, 1, 0, testcluster.ReplicasSubmit)
+	for id := 1; id <= 4; id++ {
+		p.Listeners(id) // so that the replica could not open them
+	}
 	network := memory.NewNetwork(4)
-	all := testcluster.Start(p.cluster, func(cfg prime.Config) (*prime.Replica, error) {
+	all := testcluster.Start(p.Cluster, func(cfg prime.Config) (*prime.Replica, error) {
 		return prime.Open(cfg, echo, prime.WithTransport(network.Endpoint(cfg.Node.ID)), prime.WithoutClients())
 	})
 	submitAll(t, all, 100)

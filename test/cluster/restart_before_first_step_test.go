@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"io"
 	"testing"
 
 	"github.com/primebft/prime/app"
@@ -10,21 +9,12 @@ import (
 	"github.com/primebft/prime/primetest"
 )
 
-type firstStepSnapshots struct{ app.Func }
-
-func (firstStepSnapshots) Snapshot() (app.Snapshot, error) { return app.Bytes([]byte("none")), nil }
-
-func (firstStepSnapshots) Restore(from io.Reader) error {
-	_, err := io.Copy(io.Discard, from)
-	return err
-}
-
 // TestRestartBeforeTheFirstStepOfAnEpoch restarts a replica that has begun the log of an epoch, but is still fetching
 // that epoch's first state. The replay must not wait for the earlier records, which are fetched only after it.
 func TestRestartBeforeTheFirstStepOfAnEpoch(t *testing.T) {
 	often(t)
 	plain := app.Func(func(app.Record) []byte { return nil })
-	for name, a := range map[string]app.Application{"control": firstStepSnapshots{plain}, "without snapshots": plain} {
+	for name, a := range map[string]app.Application{"control": stateless{plain}, "without snapshots": plain} {
 		vtime.Run(t, name, func(t *testing.T) {
 			c := primetest.New(t, func(int, string) (app.Application, error) { return a, nil },
 				primetest.WithReplicasSubmit())

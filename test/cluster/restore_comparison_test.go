@@ -34,13 +34,12 @@ var (
 )
 
 // inReplicas runs a test for each way in which a replica hosts an application with snapshots.
-func inReplicas(t *testing.T, test func(t *testing.T, h *diaryHost, o *operators)) {
+func inReplicas(t *testing.T, test func(t *testing.T, h *diaryHost)) {
 	often(t)
 	for _, host := range []string{"replica", "database", "socket"} {
 		t.Run(host, func(t *testing.T) {
 			vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
-				h := newDiaryHost(t, host, mistake{})
-				test(t, h, h.plan.newOperators(t))
+				test(t, newDiaryHost(t, host, mistake{}))
 			})
 		})
 	}
@@ -48,15 +47,14 @@ func inReplicas(t *testing.T, test func(t *testing.T, h *diaryHost, o *operators
 
 // No reconfiguration stores a nil snapshot as an empty state.
 func TestNilSnapshotAtReconfiguration(t *testing.T) {
-	inReplicas(t, func(t *testing.T, h *diaryHost, o *operators) {
+	inReplicas(t, func(t *testing.T, h *diaryHost) {
 		h.start(&diary{mistake: mistake{snapshot: func(*diary, []byte) (app.Snapshot, error) { return nil, nil }}})
 		h.query(nil)
 		text := h.fill()
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
-		cluster := manage.Cluster{Dir: h.plan.config(t, 1).Dir, Confirm: func(string, manage.Plan) error { return nil }}
 		change := manage.Change{Edits: config.Edits{Settings: []string{"limits.sessions=20000"}}}
-		if _, err := cluster.Reconfigure(ctx, change, o.key); err == nil {
+		if _, err := h.plan.manager().Reconfigure(ctx, change, h.plan.key); err == nil {
 			t.Error("the reconfiguration has succeeded")
 		}
 		h.start(new(diary))
@@ -68,13 +66,13 @@ func TestNilSnapshotAtReconfiguration(t *testing.T) {
 
 // After a repair, the corrected build need not reproduce the survivor's snapshot, also in a later run.
 func TestCorrectedBuildRestoresForcedCheckpoint(t *testing.T) {
-	inReplicas(t, func(t *testing.T, h *diaryHost, o *operators) {
+	inReplicas(t, func(t *testing.T, h *diaryHost) {
 		h.start(&diary{mistake: stamping})
 		h.query(nil)
 		text := h.fill()
-		from := o.seal(t, h.cfg.Cluster, 1)
-		d := o.emergency(t, h.cfg.Cluster, from, from.Ordinal, config.Edits{})
-		if err := o.survive(t, h.cfg.Cluster, 1, d); err != nil {
+		from := h.plan.seal(t, h.cfg.Cluster, 1)
+		d := h.plan.emergency(t, h.cfg.Cluster, from, from.Ordinal, config.Edits{})
+		if err := h.plan.survive(t, h.cfg.Cluster, 1, d); err != nil {
 			t.Fatal(err)
 		}
 		wait.Until(t, "the replica has switched", func() bool { return h.replica.Status().Epoch == 2 })
@@ -88,21 +86,21 @@ func TestCorrectedBuildRestoresForcedCheckpoint(t *testing.T) {
 
 // All replicas restore a backup alike, so no later checkpoint would show a loss.
 func TestLossyRestoreOfBackup(t *testing.T) {
-	inReplicas(t, func(t *testing.T, h *diaryHost, o *operators) {
+	inReplicas(t, func(t *testing.T, h *diaryHost) {
 		old, file := newDiaryHost(t, "replica", mistake{}), filepath.Join(t.TempDir(), "backup")
 		old.start(new(diary))
 		old.query(nil)
-		text, dir := old.fill(), old.plan.config(t, 1).Dir
+		text, dir := old.fill(), old.plan.Load(1).Dir
 		_, err := manage.Cluster{Dir: dir}.Backup(within(t), file, manage.BackupOptions{Key: old.cfg.Key})
 		old.stop()
 		if err == nil {
-			_, err = manage.Cluster{Dir: h.plan.config(t, 1).Dir}.Restore(within(t), file,
-				manage.RestoreOptions{Trust: dir}, o.key)
+			_, err = manage.Cluster{Dir: h.plan.Load(1).Dir}.Restore(within(t), file,
+				manage.RestoreOptions{Trust: dir}, h.plan.key)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		h.cfg.Cluster = h.plan.config(t, 1).Cluster
+		h.cfg.Cluster = h.plan.current()
 		h.start(&diary{mistake: lossy})
 		if h.query(text) {
 			t.Error("the application answers")

@@ -20,7 +20,7 @@ func TestCopyRestoredInPlace(t *testing.T) {
 	for name, epoch := range map[string]uint32{"same epoch": 1, "earlier epoch": 2} {
 		vtime.Run(t, name, func(t *testing.T) {
 			p := newPlan(t, 1, 0, replicasSubmit) // the restored replica itself must introduce updates again
-			o, all := p.newOperators(t), p.residents(t)
+			all := p.residents(t)
 			r, old := all[1], filepath.Join(t.TempDir(), "old")
 			marker, oldMarker := filepath.Join(r.dir, dirlock.MarkerFile), old+".marker"
 			if err := errors.Join(submitMany(within(t), r.Replica, "before", 3), r.Close(),
@@ -29,8 +29,7 @@ func TestCopyRestoredInPlace(t *testing.T) {
 			}
 			r.open(t)
 			if reachAll(t, all, 1); epoch == 2 {
-				o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"limits.sessions=20000"}})
-				reachAll(t, all, 2)
+				p.reconfigure(t, config.Edits{Settings: []string{"limits.sessions=20000"}})
 			}
 			if err := errors.Join(submitMany(within(t), r.Replica, "since", 10), r.Close()); err != nil {
 				t.Fatal(err)

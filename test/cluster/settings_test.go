@@ -24,10 +24,10 @@ func TestOnePingZeroKeepsDeadLeader(t *testing.T) {
 	for _, rules := range []int{config.ReleaseRules, config.NewestRules} {
 		vtime.Run(t, fmt.Sprint("rules ", rules), func(t *testing.T) {
 			p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = rules })
-			cfg := p.config(t, 4)
+			cfg := p.Load(4)
 			cfg.Node.Suspect.Ping = 0
-			r4 := openReplica(t, cfg, echo, prime.WithListeners(p.peers[3], p.clients[3]))
-			p.opened(t, 4, r4)
+			p.all[3].openWith(t, cfg, echo)
+			r4 := p.all[3].Replica
 			all := []*prime.Replica{p.open(t, 1, echo), p.open(t, 2, echo), p.open(t, 3, echo), r4}
 			submitAll(t, all, 1)
 			all[0].CloseNow() // the first leader

@@ -19,17 +19,17 @@ func TestClusterWhoseReplicasDoNotSubmit(t *testing.T) {
 
 func testClusterWhoseReplicasDoNotSubmit(t *testing.T) {
 	skipIfShort(t)
-	c := newCustomer(t, "client")
+	c := newCustomer("client")
 	p := newPlan(t, 1, 0, func(cluster *config.Cluster, n *config.Node) {
 		quick(cluster, n)
 		cluster.NoReplicaUpdates, cluster.Clients = false, [][32]byte{c.id}
 	})
-	o, all := p.newOperators(t), p.residents(t)
+	all := p.residents(t)
 	submitRounds(t, all[1], "while it may", 1)
 	goesOn := func(epoch uint32) {
 		t.Helper()
 		reachAll(t, all, epoch)
-		if err := c.dial(t, p.config(t, 1).Cluster); err != nil {
+		if err := c.dial(t, p.current()); err != nil {
 			t.Fatal(err)
 		}
 		if err := errors.Join(c.submit(within(t)), c.Close()); err != nil {
@@ -37,35 +37,23 @@ func testClusterWhoseReplicasDoNotSubmit(t *testing.T) {
 		}
 		wantExecuted(t, 1+c.count, all...)
 	}
-	o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"replicas_submit=false"}})
+	p.change(t, p.current(), config.Edits{Settings: []string{"replicas_submit=false"}})
 	goesOn(2)
 	wantNoSubmit(t, all[1])
 
-	if err := errors.Join(all[1].Close(), prime.Forget(p.config(t, 2), "a test")); err != nil {
+	if err := errors.Join(all[1].Close(), prime.Forget(p.Load(2), "a test")); err != nil {
 		t.Fatal(err)
 	}
 	all[1].open(t)
 	goesOn(3)
 	wantNoSubmit(t, all[1])
 
-	running := p.config(t, 1).Cluster
 	lose(t, all[2:]...)
-	from, edits := o.seal(t, running, 1, 2), config.Edits{}
-	for id := 3; id <= 4; id++ {
-		r, public := newcomer(t, id)
-		all[id-1], edits.Replace = r, append(edits.Replace, public)
-	}
-	d := o.emergency(t, running, from, from.Ordinal, edits)
-	if err := errors.Join(o.survive(t, running, 1, d), o.survive(t, running, 2, d)); err != nil {
-		t.Fatal(err)
-	}
-	for _, r := range all[2:] {
-		r.join(t, o, d.Change.Next)
-	}
+	running := p.replaceLost(t)
 	goesOn(4)
 	wantNoSubmit(t, all[3])
 
-	o.change(t, d.Change.Next, config.Edits{Settings: []string{"replicas_submit=true"}})
+	p.change(t, running, config.Edits{Settings: []string{"replicas_submit=true"}})
 	goesOn(5)
 	submitRounds(t, all[1], "when it may again", 1)
 	wantExecuted(t, 2+c.count, all...)

@@ -64,11 +64,7 @@ func newDiaryHost(t *testing.T, kind string, correct mistake) *diaryHost {
 }
 
 func (h *diaryHost) openReplica(a app.Application) {
-	var options []prime.Option
-	if h.replica == nil {
-		options = append(options, prime.WithListeners(h.plan.peers[0], h.plan.clients[0]))
-	}
-	r := openReplica(h.t, h.plan.config(h.t, 1), a, append(options, prime.WithLogger(slog.New(slog.DiscardHandler)))...)
+	r := openReplica(h.t, h.plan.Load(1), a, prime.WithLogger(slog.New(slog.DiscardHandler)))
 	h.replica, h.stop = r, func() { _ = r.Close() }
 	h.t.Cleanup(h.stop)
 }
@@ -99,7 +95,7 @@ func (h *diaryHost) start(d *diary) {
 }
 
 func (h *diaryHost) serve(d *diary) {
-	dir, quiet := h.plan.config(h.t, 1).Dir, slog.New(slog.DiscardHandler)
+	dir, quiet := h.plan.Load(1).Dir, slog.New(slog.DiscardHandler)
 	server := appsocket.New(appsocket.Info{Replica: 1, Cluster: h.cfg.Cluster.ID, Epoch: 1, Replays: true}, quiet)
 	h.openReplica(server)
 	if err := server.Listen(dir, ""); err != nil {
@@ -159,7 +155,7 @@ func (h *diaryHost) backUp(want []byte, m mistake) bool {
 	ctx, cancel := context.WithTimeout(h.t.Context(), 15*time.Second) // replicas may delay a checkpoint by 5 s
 	defer cancel()
 	file := filepath.Join(h.t.TempDir(), "backup")
-	cluster := manage.Cluster{Dir: h.plan.config(h.t, 1).Dir}
+	cluster := manage.Cluster{Dir: h.plan.Load(1).Dir}
 	if _, err := cluster.Backup(ctx, file, manage.BackupOptions{Key: h.cfg.Key}); err != nil {
 		return false
 	}

@@ -22,7 +22,7 @@ import (
 // openSocket starts or restarts the replica of index i as prime run does with app.kind = "socket".
 func (c *counting) openSocket(i int) {
 	c.t.Helper()
-	cfg := c.config(c.t, i+1)
+	cfg := c.Load(i + 1)
 	info := appsocket.Info{Replica: i + 1, Cluster: cfg.Cluster.ID, Epoch: 1, Replays: true}
 	s := appsocket.New(info, slog.New(slog.DiscardHandler))
 	c.launch(i, s)
@@ -54,13 +54,22 @@ func (c *counting) serve(i int, a app.Application, after app.Position) (detach f
 	return detach
 }
 
-// pair restarts a replica beside an application that keeps its state; h is that state.
-func (c *counting) pair(i int, a app.Application, h *headcount) (detach func()) {
+// pair restarts a replica beside an application that keeps its state.
+func (c *counting) pair(i int, a app.Application) (detach func()) {
 	c.t.Helper()
 	c.openSocket(i)
-	detach = c.serve(i, a, h.after)
-	c.opened(c.t, i+1, c.all[i].Replica)
+	detach = c.serve(i, a, counterOf(a).last())
+	c.awaitFirstStart(c.t)
 	return detach
+}
+
+// startPairs starts all replicas beside new applications of type A.
+func startPairs[A any](t *testing.T, p *plan) (*counting, []A) {
+	c, apps := newCounting(t, p), make([]A, len(p.all))
+	for i := range apps {
+		c.pair(i, any(&apps[i]).(app.Application))
+	}
+	return c, apps
 }
 
 // TestResultAfterRestartsBesideSockets: the replicas restart one after the other, and their applications keep their
@@ -71,12 +80,8 @@ func TestResultAfterRestartsBesideSockets(t *testing.T) {
 
 func testResultAfterRestartsBesideSockets(t *testing.T) {
 	often(t)
-	c := newCounting(t, newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = config.NewestRules }))
-	apps := make([]savedHeadcount, 4)
-	for i := range apps {
-		c.pair(i, &apps[i], &apps[i].headcount)
-	}
-	cfg := client.FromCluster(c.cluster.Config, c.cluster.ClientKey())
+	c, apps := startPairs[savedHeadcount](t, newPlan(t, 1, 0, nil))
+	cfg := client.FromCluster(c.Config, c.ClientKey())
 	conn := testcluster.Dial(t, cfg)
 	first, err := conn.Submit(within(t), []byte("count"))
 	if _ = conn.Close(); err != nil {
@@ -85,7 +90,7 @@ func testResultAfterRestartsBesideSockets(t *testing.T) {
 	c.count++
 	for i := range apps {
 		c.submit(i) // so that its application has the first update
-		c.pair(i, &apps[i], &apps[i].headcount)
+		c.pair(i, &apps[i])
 		c.submit(i)
 	}
 	conn = testcluster.Dial(t, cfg)
@@ -150,12 +155,12 @@ func TestAbsentWithoutSnapshots(t *testing.T) {
 	for name, sockets := range map[string]int{"in the process": 0, "at the socket": 4, "mixed": 2} {
 		vtime.Run(t, name, func(t *testing.T) {
 			c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
-			o, apps := c.newOperators(t), make([]headcount, 4)
+			apps := make([]headcount, 4)
 			open := func(i int) {
 				if i < len(apps)-sockets {
 					c.open(i, &headcount{})
 				} else {
-					c.pair(i, &apps[i], &apps[i])
+					c.pair(i, &apps[i])
 				}
 			}
 			for i := range apps {
@@ -166,12 +171,12 @@ func TestAbsentWithoutSnapshots(t *testing.T) {
 			c.submit(2, 3)
 			c.stop(3)
 			c.submit(0, 1)
-			c.change(o, "limits.sessions=20000", 4)
+			c.set("limits.sessions=20000", 4)
 			c.agree(0, 1, 2) // the newest checkpoint is no longer that of the change
 			open(3)
 			reach(t, c.all[3].Replica, 2)
 			c.submit(3)
-			c.change(o, "limits.sessions=30000")
+			c.set("limits.sessions=30000")
 			c.stop(3)
 			apps[3] = headcount{} // it has lost its state
 			open(3)
@@ -187,19 +192,19 @@ func TestAbsentBesideSockets(t *testing.T) { vtime.Test(t, testAbsentBesideSocke
 func testAbsentBesideSockets(t *testing.T) {
 	often(t)
 	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
-	o, apps := c.newOperators(t), make([]headcount, 3)
+	apps := make([]headcount, 3)
 	for i := range apps {
-		c.pair(i, &apps[i], &apps[i])
+		c.pair(i, &apps[i])
 	}
 	c.open(3, &headcount{})
 	c.submit(0, 3)
 	c.stop(3)
-	c.change(o, "limits.sessions=20000", 4)
+	c.set("limits.sessions=20000", 4)
 	for range 3 {
 		c.agree(0, 1, 2)
 	}
 	for i := range 2 {
-		c.pair(i, &apps[i], &apps[i])
+		c.pair(i, &apps[i])
 		c.submit(i)
 	}
 	c.open(3, &headcount{})
@@ -214,29 +219,25 @@ func TestSocketClusterOfRelease3(t *testing.T) { vtime.Test(t, testSocketCluster
 
 func testSocketClusterOfRelease3(t *testing.T) {
 	often(t)
-	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(5)))
-	o, apps := c.newOperators(t), make([]headcount, 4)
-	for i := range apps {
-		c.pair(i, &apps[i], &apps[i])
-	}
+	c, apps := startPairs[headcount](t, newPlan(t, 1, 0, frequentCheckpoints(5)))
 	c.submit(0, 1, 2, 3)
 	c.agree(2)
-	c.pair(2, &apps[2], &apps[2])
+	c.pair(2, &apps[2])
 	c.submit(2)
-	c.change(o, "rules=6")
+	c.set("rules=6")
 	c.submit(0, 1, 2, 3)
 	began := c.all[1].Status().Executed
 	wait.Until(t, "r2 restarts after a checkpoint", func() bool {
 		c.agree(1)
-		c.pair(1, &apps[1], &apps[1])
+		c.pair(1, &apps[1])
 		c.submit(1)
 		return c.all[1].Status().Checkpoints.Restored > began
 	})
 	c.submit(3)
 	c.stop(3)
 	c.submit(0)
-	c.change(o, "limits.sessions=20000", 4)
-	c.pair(3, &apps[3], &apps[3])
+	c.set("limits.sessions=20000", 4)
+	c.pair(3, &apps[3])
 	reach(t, c.all[3].Replica, 3)
 	c.agree(3, 0, 1, 2)
 }
@@ -250,9 +251,9 @@ func TestSnapshotsAreAddedAtTheSocket(t *testing.T) {
 func testSnapshotsAreAddedAtTheSocket(t *testing.T) {
 	often(t)
 	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
-	o, apps, detach := c.newOperators(t), make([]lateHeadcount, 4), make([]func(), 4)
+	apps, detach := make([]lateHeadcount, 4), make([]func(), 4)
 	for i := range apps {
-		detach[i] = c.pair(i, &apps[i].headcount, &apps[i].headcount)
+		detach[i] = c.pair(i, &apps[i].headcount)
 	}
 	c.submit(0, 1, 2, 3)
 	for i := range apps {
@@ -264,7 +265,7 @@ func testSnapshotsAreAddedAtTheSocket(t *testing.T) {
 		detach[i] = c.serve(i, &apps[i], apps[i].after)
 		c.submit(i)
 	}
-	c.change(o, "application_version=1")
+	c.set("application_version=1")
 	for i, restores := range []int32{0, 1} {
 		c.submit(i)
 		detach[i]()
@@ -288,17 +289,17 @@ func TestMixedApplicationsRefuseAChange(t *testing.T) {
 func testMixedApplicationsRefuseAChange(t *testing.T) {
 	often(t)
 	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(5)))
-	o, apps := c.newOperators(t), make([]headcount, 4)
+	apps := make([]headcount, 4)
 	for i := range 2 {
 		c.open(i, &apps[i])
-		c.pair(i+2, &apps[i+2], &apps[i+2])
+		c.pair(i+2, &apps[i+2])
 	}
 	c.submit(0, 1, 2, 3)
 	wait.Until(t, "r1 warns of both peers", func() bool {
 		return strings.Contains(fmt.Sprint(c.all[0].Status()), "r3, r4 have another kind of application")
 	})
-	running := c.config(t, 1).Cluster
-	_, err := o.vote(t, running, 1, o.draft(t, running, "limits.sessions=20000"))
+	running := c.current()
+	_, err := c.vote(t, running, 1, c.draft(t, running, "limits.sessions=20000"))
 	if err == nil || !strings.Contains(err.Error(), "r3, r4 have another kind of application") {
 		t.Errorf("vote of r1: %v", err)
 	}

@@ -18,10 +18,9 @@ func TestSubmitWhileReplicaStarts(t *testing.T) { vtime.Test(t, testSubmitWhileR
 func testSubmitWhileReplicaStarts(t *testing.T) {
 	skipIfShort(t)
 	p := newPlan(t, 0, 0, replicasSubmit)
-	o := p.newOperators(t)
 	r := p.residents(t)[0]
 	mustSubmit(t, r.Replica, "before", 5)
-	o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"limits.sessions=20000"}})
+	p.change(t, p.current(), config.Edits{Settings: []string{"limits.sessions=20000"}})
 	reach(t, r.Replica, 2)
 	for want := 6; want < 16; want++ {
 		if err := r.Close(); err != nil {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/transport/memory"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -44,31 +43,22 @@ func TestOldRulesDirectoryAfterUpgrade(t *testing.T) {
 func testOldRulesDirectoryAfterUpgrade(t *testing.T) {
 	skipIfShort(t)
 	p := newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) { quick(c, n); c.Rules = config.ReleaseRules })
-	o, all := p.newOperators(t), p.residents(t)
+	all := p.residents(t)
 	r := all[3]
 	submitRounds(t, r, "first", 1)
 	lose(t, r)
-	backup := filepath.Join(t.TempDir(), "copy")
-	keys := &resident{dir: filepath.Join(t.TempDir(), "keys")}
-	if err := errors.Join(os.CopyFS(backup, os.DirFS(r.dir)), os.CopyFS(keys.dir, os.DirFS(r.dir))); err != nil {
-		t.Fatal(err)
-	}
+	backup, keys := r.copy(t), &resident{dir: r.copy(t)}
 	r.open(t)
-	o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"rules=5"}})
-	reachAll(t, all, 2)
+	p.reconfigure(t, config.Edits{Settings: []string{"rules=5"}})
 	submitRounds(t, r, "second", 3)
 	wantExecuted(t, 4, all...)
 	lose(t, r)
 	r.restore(t, backup)
 
 	keys.identityOnly(t)
-	cfg := p.config(t, 4)
+	cfg := p.Load(4)
 	cfg.Dir = keys.dir
-	running, err := prime.Open(cfg, &ledger{}, patientSurvey())
-	if err == nil {
-		_ = running.CloseNow()
-	}
-	if !errors.Is(err, prime.ErrStateLoss) {
+	if err := refusal(cfg, &ledger{}, patientSurvey()); !errors.Is(err, prime.ErrStateLoss) {
 		t.Errorf("with only its keys, Open returned %v, want ErrStateLoss", err)
 	}
 
@@ -86,18 +76,13 @@ func TestOldRulesCopyMissesTwoChanges(t *testing.T) {
 func testOldRulesCopyMissesTwoChanges(t *testing.T) {
 	skipIfShort(t)
 	p := newPlan(t, 1, 1, func(c *config.Cluster, n *config.Node) { quick(c, n); c.Rules = config.ReleaseRules })
-	o, all := p.newOperators(t), p.residents(t)
-	r, others := all[5], all[:5]
+	all := p.residents(t)
+	r := all[5]
 	submitRounds(t, r, "first", 1)
 	lose(t, r)
-	backup := filepath.Join(t.TempDir(), "copy")
-	if err := os.CopyFS(backup, os.DirFS(r.dir)); err != nil {
-		t.Fatal(err)
-	}
-	o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"rules=5"}}, 6)
-	reachAll(t, others, 2)
-	o.change(t, p.config(t, 1).Cluster, config.Edits{}, 6)
-	reachAll(t, others, 3)
+	backup := r.copy(t)
+	p.reconfigure(t, config.Edits{Settings: []string{"rules=5"}}, 6)
+	p.reconfigure(t, config.Edits{}, 6)
 	submitRounds(t, all[0], "second", 3)
 	r.restore(t, backup)
 	r.open(t)
@@ -113,11 +98,9 @@ func TestConfigurationInCodeAfterChange(t *testing.T) {
 
 func testConfigurationInCodeAfterChange(t *testing.T) {
 	skipIfShort(t)
-	p := newPlan(t, 1, 0, quick)
-	o, all := p.newOperators(t), p.residents(t)
-	r, cfg := all[3], p.config(t, 4)
-	o.change(t, cfg.Cluster, config.Edits{})
-	reachAll(t, all, 2)
+	p, all := startPlan(t, 1, 0, quick)
+	r, cfg := all[3], p.Load(4)
+	p.reconfigure(t, config.Edits{})
 	submitRounds(t, r, "second", 3)
 	wantExecuted(t, 3, all...)
 	lose(t, r)
@@ -142,7 +125,7 @@ func TestUnfinishedCheckIsRepeated(t *testing.T) { vtime.Test(t, testUnfinishedC
 func testUnfinishedCheckIsRepeated(t *testing.T) {
 	skipIfShort(t)
 	e := newEmbedded(t, true, quick)
-	r, cfg := e.all[1], e.config(t, 2)
+	r, cfg := e.all[1], e.Load(2)
 	submitRounds(t, r, "before", 3)
 	wantExecuted(t, 3, e.all...)
 	lose(t, e.all...)
@@ -150,9 +133,9 @@ func testUnfinishedCheckIsRepeated(t *testing.T) {
 	r.openWith(t, cfg, &ledger{})
 	lose(t, r)
 	for _, i := range []int{0, 2, 3} {
-		e.start(t, i)
+		e.all[i].open(t)
 	}
-	r.openWith(t, cfg, &ledger{}, append(e.options(1), patientSurvey())...)
+	r.openWith(t, cfg, &ledger{}, append(e.all[1].links(), patientSurvey())...)
 	wantEnded(t, r.Replica, prime.ErrStateLoss)
 	if signed := r.Status().Counters.Signed; signed != 0 {
 		t.Errorf("the replica has signed %d messages", signed)
@@ -176,12 +159,12 @@ func testResetWithEmptyDirectories(t *testing.T) {
 		lose(t, r)
 		r.identityOnly(t)
 		touch(t, r.dir, config.NewFile)
-		r.openWith(t, e.config(t, i+1), &ledger{}, append(e.options(i), patientSurvey())...)
+		r.openWith(t, e.Load(i+1), &ledger{}, append(e.all[i].links(), patientSurvey())...)
 		wantEnded(t, r.Replica, errkind.ErrReset)
 	}
-	e.start(t, 1)
-	e.start(t, 2)
-	reopenAfterReset(t, e.all, 2, func(i int) { e.start(t, i) })
+	e.all[1].open(t)
+	e.all[2].open(t)
+	reopenAfterReset(t, e.all, 2)
 	submitRounds(t, e.all[1], "after", 1)
 	wantExecuted(t, 1, e.all...)
 }
@@ -196,25 +179,13 @@ func testEphemeralWithOwnTransportAtEpochEnd(t *testing.T) {
 	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
 	p.setStorage(t, config.StorageEphemeral, 4)
-	o := p.newOperators(t)
-	var all []*resident
-	for i, name := range []string{"r1", "r2", "r3", "r4"} {
-		r := &resident{name: name, dir: p.config(t, i+1).Dir}
-		if i < 3 {
-			r.peers, r.clients = p.peers[i], p.clients[i]
-		} else {
-			_, _ = p.peers[i].Close(), p.clients[i].Close()
-			r.options = []prime.Option{withOwnLinks(t, p.config(t, 4))}
-		}
-		r.open(t)
-		all = append(all, r)
-	}
-	testcluster.WaitRunning(t, all...)
-	r := all[3]
+	r := p.all[3]
+	r.options = []prime.Option{withOwnLinks(t, p.Load(4))}
+	all := p.residents(t)
 	submitRounds(t, r, "before", 1)
-	o.change(t, p.config(t, 1).Cluster, config.Edits{}, 4)
+	p.change(t, p.current(), config.Edits{}, 4)
 	wantEnded(t, r.Replica, prime.ErrEpochEnded)
-	cfg := p.config(t, 4)
+	cfg := p.Load(4)
 	if cfg.Cluster.Epoch == 1 { // on a slow machine it may stop before it has stored the change
 		wantRefusal(t, r.Err(), "as a durable replica")
 		t.Skip("the replica stopped before it had stored the change")
@@ -240,7 +211,7 @@ func testMovedOutlastsFailedStart(t *testing.T) {
 	}
 	skipIfShort(t)
 	e := newEmbedded(t, false, quick)
-	r, cfg := e.all[1], e.config(t, 2)
+	r, cfg := e.all[1], e.Load(2)
 	submitRounds(t, r, "before", 1)
 	lose(t, r)
 	log, aside := filepath.Join(r.dir, "journal"), filepath.Join(t.TempDir(), "journal")
@@ -254,9 +225,9 @@ func testMovedOutlastsFailedStart(t *testing.T) {
 	}
 	r.copyInPlace(t)
 	touch(t, r.dir, "moved")
-	if _, err := prime.Open(cfg, nil, e.options(1)...); err == nil {
+	if _, err := prime.Open(cfg, nil, e.all[1].links()...); err == nil {
 		t.Fatal("the replica starts without an application")
 	}
-	e.start(t, 1)
+	e.all[1].open(t)
 	submitRounds(t, r, "after", 1)
 }

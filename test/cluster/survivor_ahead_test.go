@@ -28,9 +28,9 @@ func TestSurvivorBehindItsApplication(t *testing.T) {
 
 // testSurvivorBehind needs virtual time: it copies the log after an idle period, in which every record was written.
 func testSurvivorBehind(t *testing.T, kind string, checkpoint bool) {
-	c, o, restart := startKind(t, kind)
+	c, restart := startKind(t, kind)
 	if checkpoint {
-		c.change(o, "limits.sessions=20000")
+		c.set("limits.sessions=20000")
 		c.submit(0)
 	}
 	vtime.Elapse(5 * time.Second)
@@ -44,7 +44,7 @@ func testSurvivorBehind(t *testing.T, kind string, checkpoint bool) {
 	if s := c.all[0].Status(); s.Executed != logged {
 		t.Fatalf("r1 has executed ordinal %d, want %d; it is %s", s.Executed, logged, s.State)
 	}
-	err := c.forceAlone(o)
+	err := c.forceAlone()
 	if kind == "socket, stored" && !checkpoint { // there is no snapshot, and the process cannot be cleared
 		if err == nil || !strings.Contains(err.Error(), "moved aside") {
 			t.Fatalf("want the remedy for the application's files, got %v", err)
@@ -52,7 +52,7 @@ func testSurvivorBehind(t *testing.T, kind string, checkpoint bool) {
 		c.openSocket(0)
 		c.serve(0, &savedHeadcount{}, app.Position{})
 		vtime.Elapse(10 * time.Second)
-		err = c.forceAlone(o)
+		err = c.forceAlone()
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -49,9 +49,8 @@ var survivorKinds = map[string]func(c *counting, db *headcountDatabase){
 }
 
 // startKind starts a cluster in which r1 has a kind of application, and returns a function that restarts r1.
-func startKind(t *testing.T, kind string) (c *counting, o *operators, restart func()) {
+func startKind(t *testing.T, kind string) (c *counting, restart func()) {
 	c = newCounting(t, newPlan(t, 1, 0, durableReplicas))
-	o = c.newOperators(t)
 	db := &headcountDatabase{state: &savedHeadcount{}}
 	restart = func() { survivorKinds[kind](c, db) }
 	restart()
@@ -59,15 +58,14 @@ func startKind(t *testing.T, kind string) (c *counting, o *operators, restart fu
 		c.open(i, &savedHeadcount{})
 	}
 	c.submit(0, 0, 0)
-	return c, o, restart
+	return c, restart
 }
 
 // forceAlone makes r1 the whole cluster.
-func (c *counting) forceAlone(o *operators, settings ...string) error {
-	manager := manage.Cluster{Dir: c.all[0].dir, Confirm: func(string, manage.Plan) error { return nil }}
+func (c *counting) forceAlone(settings ...string) error {
 	change := manage.Change{Survivors: true, From: 1}
 	change.Settings = append(settings, "f=0")
-	_, err := manager.Reconfigure(c.t.Context(), change, o.key)
+	_, err := c.manager().Reconfigure(c.t.Context(), change, c.key)
 	return err
 }
 
@@ -76,15 +74,15 @@ func TestEveryKindSurvives(t *testing.T) {
 	often(t)
 	for kind := range survivorKinds {
 		vtime.Run(t, kind, func(t *testing.T) {
-			c, o, restart := startKind(t, kind)
+			c, restart := startKind(t, kind)
 			vtime.Elapse(5 * time.Second)
 			lose(t, c.all...)
 			restart()
 			vtime.Elapse(10 * time.Second)
-			if err := c.forceAlone(o, "application_version=1"); !strings.Contains(fmt.Sprint(err), "not version 1") {
+			if err := c.forceAlone("application_version=1"); !strings.Contains(fmt.Sprint(err), "not version 1") {
 				t.Fatalf("a version that the application lacks: %v", err)
 			}
-			if err := c.forceAlone(o); err != nil {
+			if err := c.forceAlone(); err != nil {
 				t.Fatal(err)
 			}
 			c.submit(0)
@@ -96,24 +94,20 @@ func TestEveryKindSurvives(t *testing.T) {
 func TestRareCheckpointsUnderFirstRules(t *testing.T) {
 	often(t)
 	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
-		c := newCounting(t, newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
+		c := startCounting[savedHeadcount](t, newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
 			durableReplicas(c, n)
 			c.Rules, c.Limits.CheckpointOrdinals = config.ReleaseRules, 1<<30
 		}))
-		o := c.newOperators(t)
-		for i := range c.all {
-			c.open(i, &savedHeadcount{})
-		}
 		c.submit(0, 1)
-		manager := manage.Cluster{Dir: c.all[0].dir, Confirm: func(string, manage.Plan) error { return nil }}
 		change := manage.Change{Edits: config.Edits{Settings: []string{fmt.Sprint("rules=", config.NewestRules)}}}
-		if _, err := manager.Reconfigure(t.Context(), change, o.key); !strings.Contains(fmt.Sprint(err), "force the") {
+		_, err := c.manager().Reconfigure(t.Context(), change, c.key)
+		if !strings.Contains(fmt.Sprint(err), "force the") {
 			t.Fatalf("got %v, want a refusal that names the remedy", err)
 		}
 		c.submit(2)
 		lose(t, c.all[2:]...)
 		change.Survivors, change.Absent = true, []int{3, 4}
-		if _, err := manager.Reconfigure(t.Context(), change, o.key); err != nil {
+		if _, err := c.manager().Reconfigure(t.Context(), change, c.key); err != nil {
 			t.Fatal(err)
 		}
 		c.open(2, &savedHeadcount{})

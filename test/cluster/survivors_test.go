@@ -27,26 +27,37 @@ import (
 	"github.com/primebft/prime/manage"
 )
 
-// durableReplicas is for clusters that can change.
-func durableReplicas(c *config.Cluster, n *config.Node) {
-	n.Storage.Mode = config.StorageDurable
+// durableReplicas takes a checkpoint every 100 ordinals.
+func durableReplicas(c *config.Cluster, _ *config.Node) {
 	c.Limits.CheckpointOrdinals = 100
 }
 
 // askReplica asks a replica of a configuration something as an operator.
-func askReplica[A any](tb testing.TB, o *operators, c config.Cluster, id int,
+func askReplica[A any](tb testing.TB, key ed25519.PrivateKey, c config.Cluster, id int,
 	ask func(context.Context, *operator.Conn) (A, error)) (A, error) {
 	tb.Helper()
 	r, ok := c.Replica(id)
 	if !ok {
 		tb.Fatalf("there is no r%d", id)
 	}
-	conn, err := operator.Dial(within(tb), r.ClientAddress, r.PublicKey, o.key)
+	conn, err := operator.Dial(within(tb), r.ClientAddress, r.PublicKey, key)
 	if err != nil {
 		tb.Fatal(err)
 	}
 	defer conn.Close()
 	return ask(within(tb), conn)
+}
+
+// sealAt returns one replica's checkpoint of everything that it has executed.
+func (o *operators) sealAt(tb testing.TB, running config.Cluster, id int) operator.Sealed {
+	tb.Helper()
+	s, err := askReplica(tb, o.key, running, id, func(ctx context.Context, c *operator.Conn) (operator.Sealed, error) {
+		return c.Seal(ctx, reconfig.NewAppeal(o.key, running))
+	})
+	if err != nil {
+		tb.Fatalf("r%d: %v", id, err)
+	}
+	return s
 }
 
 // seal is the checkpoint that all these replicas have of everything that they have executed.
@@ -56,13 +67,7 @@ func (o *operators) seal(tb testing.TB, running config.Cluster, ids ...int) oper
 	wait.For(tb, func() error {
 		sealed = nil
 		for _, id := range ids {
-			s, err := askReplica(tb, o, running, id, func(ctx context.Context, c *operator.Conn) (operator.Sealed, error) {
-				return c.Seal(ctx, reconfig.NewAppeal(o.key, running))
-			})
-			if err != nil {
-				tb.Fatalf("r%d: %v", id, err)
-			}
-			sealed = append(sealed, s)
+			sealed = append(sealed, o.sealAt(tb, running, id))
 		}
 		if sealed = slices.Compact(sealed); len(sealed) > 1 {
 			return fmt.Errorf("the survivors have different states: %v", sealed)
@@ -76,22 +81,31 @@ func (o *operators) seal(tb testing.TB, running config.Cluster, ids ...int) oper
 func (o *operators) emergency(tb testing.TB, running config.Cluster, from operator.Sealed, newest uint64,
 	edits config.Edits) *reconfig.Document {
 	tb.Helper()
-	next, err := running.Edit(edits)
-	if err != nil {
+	change := o.unsigned(tb, running, edits)
+	change.Until = time.Now().Add(time.Hour) // survivors check it against their clocks
+	change.Survivors = &reconfig.Survivors{
+		Ordinal: from.Ordinal, Digest: from.Digest, Newest: newest, Form: reconfig.FormOf(running),
+	}
+	return o.sign(tb, change)
+}
+
+// replaceLost forces a change by which r1 and r2 continue with a new r3 and r4, and starts those.
+func (p *plan) replaceLost(tb testing.TB) config.Cluster {
+	tb.Helper()
+	running, edits := p.current(), config.Edits{}
+	from := p.seal(tb, running, 1, 2)
+	for id := 3; id <= 4; id++ {
+		r, public := newcomer(tb, id)
+		p.all[id-1], edits.Replace = r, append(edits.Replace, public)
+	}
+	d := p.emergency(tb, running, from, from.Ordinal, edits)
+	if err := errors.Join(p.survive(tb, running, 1, d), p.survive(tb, running, 2, d)); err != nil {
 		tb.Fatal(err)
 	}
-	next.Epoch++
-	d, err := reconfig.NewDocument(reconfig.Change{
-		Cluster: running.ID, Epoch: next.Epoch, Before: running.Digest(), Next: next, Until: time.Now().Add(time.Hour),
-		Operators: o.who, Survivors: &reconfig.Survivors{
-			Ordinal: from.Ordinal, Digest: from.Digest, Newest: newest, Form: reconfig.FormOf(running),
-		},
-	})
-	if err != nil {
-		tb.Fatal(err)
+	for _, r := range p.all[2:] {
+		r.join(tb, p, d.Change.Next)
 	}
-	d.Sign(o.key)
-	return d
+	return d.Change.Next
 }
 
 // survive gives a change to a survivor.
@@ -148,33 +162,14 @@ func TestSurvivors(t *testing.T) { vtime.Test(t, testSurvivors) }
 
 func testSurvivors(t *testing.T) {
 	often(t)
-	p := newPlan(t, 1, 0, durableReplicas)
-	o := p.newOperators(t)
-	all := p.residents(t)
-	running := p.config(t, 1).Cluster
+	p, all := startPlan(t, 1, 0, durableReplicas)
 	submitRounds(t, all[2], "before", 10)
 	wantExecuted(t, 10, all...)
 	lose(t, all[2:]...)
 	waiting := make(chan error, 1)
 	go func() { waiting <- submitMany(within(t), all[0].Replica, "waiting", 5) }()
 
-	from := o.seal(t, running, 1, 2)
-	edits := config.Edits{}
-	var fresh []*resident
-	for id := 3; id <= 4; id++ {
-		r, public := newcomer(t, id)
-		fresh, edits.Replace = append(fresh, r), append(edits.Replace, public)
-	}
-	d := o.emergency(t, running, from, from.Ordinal, edits)
-	for id := 1; id <= 2; id++ {
-		if err := o.survive(t, running, id, d); err != nil {
-			t.Fatalf("r%d: %v", id, err)
-		}
-	}
-	for _, r := range fresh {
-		r.join(t, o, d.Change.Next)
-	}
-	all = append(all[:2], fresh...)
+	p.replaceLost(t)
 	if err := <-waiting; err != nil {
 		t.Fatal(err)
 	}
@@ -190,25 +185,22 @@ func TestSurvivorAlone(t *testing.T) { vtime.Test(t, testSurvivorAlone) }
 
 func testSurvivorAlone(t *testing.T) {
 	often(t)
-	p := newPlan(t, 1, 0, durableReplicas)
-	o := p.newOperators(t)
-	all := p.residents(t)
+	p, all := startPlan(t, 1, 0, durableReplicas)
 	submitRounds(t, all[1], "before", 3)
 	lose(t, all[1])
 	submitRounds(t, all[0], "without r2", 3)
 	lose(t, all[2:]...)
 
-	manager := manage.Cluster{Dir: all[0].dir, Confirm: func(string, manage.Plan) error { return nil }}
 	change := manage.Change{Survivors: true, From: 1, Absent: []int{2, 3}}
 	change.Settings = []string{"f=0"}
-	if _, err := manager.Reconfigure(within(t), change, o.key); err != nil {
+	if _, err := p.manager().Reconfigure(within(t), change, p.key); err != nil {
 		t.Fatal(err)
 	}
 	all[1].open(t)
 	submitRounds(t, all[0], "after", 3)
 	wantExecuted(t, 9, all[:2]...)
 	all[3].open(t)
-	all[3].wantRemoved(t)
+	wantEnded(t, all[3].Replica, prime.ErrRemoved)
 }
 
 // TestSurvivorsGiveUp: operators go on from an earlier state than a survivor has. What that had executed more is in a
@@ -218,20 +210,19 @@ func TestSurvivorsGiveUp(t *testing.T) { vtime.Test(t, testSurvivorsGiveUp) }
 func testSurvivorsGiveUp(t *testing.T) {
 	often(t)
 	p := newPlan(t, 0, 0, durableReplicas)
-	o := p.newOperators(t)
 	r := p.residents(t)[0]
-	running := p.config(t, 1).Cluster
+	running := p.current()
 	submitRounds(t, r, "kept", 3)
-	from := o.seal(t, running, 1)
+	from := p.seal(t, running, 1)
 	submitRounds(t, r, "given up", 2)
 	newest := r.Status().Executed
 
-	early := o.emergency(t, running, from, newest-1, config.Edits{})
-	if err := o.survive(t, running, 1, early); err == nil || !strings.Contains(err.Error(), "has executed ordinal") {
+	early := p.emergency(t, running, from, newest-1, config.Edits{})
+	if err := p.survive(t, running, 1, early); err == nil || !strings.Contains(err.Error(), "has executed ordinal") {
 		t.Errorf("a change that was made before the last update: %v", err)
 	}
-	d := o.emergency(t, running, from, newest, config.Edits{})
-	if err := o.survive(t, running, 1, d); err != nil {
+	d := p.emergency(t, running, from, newest, config.Edits{})
+	if err := p.survive(t, running, 1, d); err != nil {
 		t.Fatal(err)
 	}
 	<-r.Done()
@@ -269,21 +260,20 @@ func TestSecondEmergency(t *testing.T) { vtime.Test(t, testSecondEmergency) }
 func testSecondEmergency(t *testing.T) {
 	often(t)
 	p := newPlan(t, 0, 0, durableReplicas)
-	o := p.newOperators(t)
 	r := p.residents(t)[0]
-	running := p.config(t, 1).Cluster
+	running := p.current()
 	submitRounds(t, r, "before", 3)
-	from := o.seal(t, running, 1)
-	first := o.emergency(t, running, from, from.Ordinal, config.Edits{})
-	second := o.emergency(t, running, from, from.Ordinal, config.Edits{Settings: []string{"limits.sessions=20000"}})
+	from := p.seal(t, running, 1)
+	first := p.emergency(t, running, from, from.Ordinal, config.Edits{})
+	second := p.emergency(t, running, from, from.Ordinal, config.Edits{Settings: []string{"limits.sessions=20000"}})
 
-	stranger := *o
+	stranger := p.operators
 	_, stranger.key, _ = ed25519.GenerateKey(nil)
 	forged := stranger.emergency(t, running, from, from.Ordinal, config.Edits{})
-	if err := o.survive(t, running, 1, forged); err == nil || !strings.Contains(err.Error(), "is not an operator") {
+	if err := p.survive(t, running, 1, forged); err == nil || !strings.Contains(err.Error(), "is not an operator") {
 		t.Errorf("a change of a stranger: %v", err)
 	}
-	if err := o.survive(t, running, 1, first); err != nil {
+	if err := p.survive(t, running, 1, first); err != nil {
 		t.Fatal(err)
 	}
 	lose(t, r)
@@ -291,10 +281,10 @@ func testSecondEmergency(t *testing.T) {
 	if epoch := r.Status().Epoch; epoch != 2 {
 		t.Errorf("started again, it is in epoch %d", epoch)
 	}
-	if err := o.survive(t, p.config(t, 1).Cluster, 1, first); err != nil {
+	if err := p.survive(t, p.current(), 1, first); err != nil {
 		t.Errorf("the same change again: %v", err)
 	}
-	err := o.survive(t, p.config(t, 1).Cluster, 1, second)
+	err := p.survive(t, p.current(), 1, second)
 	for _, d := range []*reconfig.Document{first, second} {
 		digest := d.Digest()
 		if name := hex.EncodeToString(digest[:8]); err == nil || !strings.Contains(err.Error(), name) {
@@ -326,56 +316,39 @@ func TestLogsWithoutTheirEnds(t *testing.T) { vtime.Test(t, testLogsWithoutTheir
 
 func testLogsWithoutTheirEnds(t *testing.T) {
 	often(t)
-	p := newPlan(t, 1, 0, durableReplicas)
-	o := p.newOperators(t)
-	all := p.residents(t)
-	running := p.config(t, 1).Cluster
-	again := func() {
-		for _, r := range all {
-			r.open(t)
-		}
-	}
+	p, all := startPlan(t, 1, 0, durableReplicas)
+	running := p.current()
 	submitRounds(t, all[0], "first", 3)
 	wantExecuted(t, 3, all...)
 	lose(t, all...)
 	back := []func(){all[0].keepLog(t)}
-	again()
+	p.residents(t)
 	submitRounds(t, all[0], "second", 3)
 	wantExecuted(t, 6, all...)
 	lose(t, all...)
 	for _, r := range all[1:] {
 		back = append(back, r.keepLog(t))
 	}
-	again()
+	p.residents(t)
 	submitRounds(t, all[0], "lost", 3)
 	lose(t, all...)
 	for _, put := range back {
 		put()
 	}
 	for _, r := range all { // as from a backup: every file is a new one
-		backup := filepath.Join(t.TempDir(), "backup")
-		if err := os.CopyFS(backup, os.DirFS(r.dir)); err != nil {
-			t.Fatal(err)
-		}
-		r.restore(t, backup)
+		r.copyInPlace(t)
 	}
-	again()
+	p.residents(t)
 
 	newest := operator.Sealed{}
 	for id := 1; id <= 4; id++ {
-		s, err := askReplica(t, o, running, id, func(ctx context.Context, c *operator.Conn) (operator.Sealed, error) {
-			return c.Seal(ctx, reconfig.NewAppeal(o.key, running))
-		})
-		if err != nil {
-			t.Fatalf("r%d: %v", id, err)
-		}
-		if s.Ordinal > newest.Ordinal {
+		if s := p.sealAt(t, running, id); s.Ordinal > newest.Ordinal {
 			newest = s
 		}
 	}
-	d := o.emergency(t, running, newest, newest.Ordinal, config.Edits{})
+	d := p.emergency(t, running, newest, newest.Ordinal, config.Edits{})
 	for id := 1; id <= 4; id++ {
-		if err := o.survive(t, running, id, d); err != nil {
+		if err := p.survive(t, running, id, d); err != nil {
 			t.Fatalf("r%d: %v", id, err)
 		}
 	}
@@ -389,9 +362,7 @@ func TestLogWithoutItsEnd(t *testing.T) { vtime.Test(t, testLogWithoutItsEnd) }
 
 func testLogWithoutItsEnd(t *testing.T) {
 	often(t)
-	p := newPlan(t, 1, 0, durableReplicas)
-	p.newOperators(t)
-	all := p.residents(t)
+	_, all := startPlan(t, 1, 0, durableReplicas)
 	submitRounds(t, all[0], "before", 3)
 	wantExecuted(t, 3, all...)
 	lose(t, all[1])

@@ -18,12 +18,12 @@ func TestThreshold(t *testing.T) { vtime.Test(t, testThreshold) }
 func testThreshold(t *testing.T) {
 	skipIfShort(t)
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Proof = config.ProofBLS })
-	if _, err := prime.Open(p.config(t, 1), echo, prime.WithListeners(listen(t), listen(t))); err == nil ||
+	if _, err := prime.Open(p.Load(1), echo, prime.WithListeners(listen(t), listen(t))); err == nil ||
 		!strings.Contains(err.Error(), "prime.WithThreshold") {
 		t.Fatalf("opened without the scheme: %v", err)
 	}
-	foreign := p.config(t, 1)
-	foreign.Share = p.config(t, 2).Share
+	foreign := p.Load(1)
+	foreign.Share = p.Load(2).Share
 	if _, err := prime.Open(foreign, echo, prime.WithListeners(listen(t), listen(t)), prime.WithThreshold(bls.Scheme{})); err == nil ||
 		!strings.Contains(err.Error(), "wrong key share") || len(config.Problems(err)) != 1 {
 		t.Fatalf("opened with another's key share: %v", err)

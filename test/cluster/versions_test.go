@@ -8,14 +8,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/wait"
-	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
 
@@ -98,7 +95,6 @@ func TestApplicationVersions(t *testing.T) {
 
 func applicationVersions(t *testing.T, simple bool) {
 	p := newPlan(t, 1, 0, quick)
-	o := p.newOperators(t)
 	all, tallies := make([]*prime.Replica, 4), make([]*tally, 4)
 	for i := range all {
 		var a app.Application
@@ -112,7 +108,7 @@ func applicationVersions(t *testing.T, simple bool) {
 		updates += count
 	}
 	submit(20)
-	o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"application_version=2"}})
+	p.change(t, p.current(), config.Edits{Settings: []string{"application_version=2"}})
 	for _, r := range all {
 		for r.Status().Epoch < 2 {
 			submit(1)
@@ -121,7 +117,7 @@ func applicationVersions(t *testing.T, simple bool) {
 	submit(20)
 	var want map[string]int
 	for start := range 2 {
-		for i, r := range all {
+		for i := range all {
 			wait.Until(t, "all updates are counted", func() bool { return len(tallies[i].after()) >= updates })
 			got := tallies[i].after()
 			if want == nil {
@@ -135,22 +131,16 @@ func applicationVersions(t *testing.T, simple bool) {
 				t.Errorf("start %d: r%d counts up to %d in %d updates, the first has %d, and %d were submitted", start, i+1,
 					most, len(got), len(want), updates)
 			}
-			if err := r.Close(); err != nil {
-				t.Fatal(err)
-			}
+			closed(t, p.all[i])
 		}
 		for i := range all {
-			var err error
 			var a app.Application
 			tallies[i], a = newTally(2, simple)
-			if all[i], err = prime.Open(p.config(t, i+1), a); err != nil {
-				t.Fatal(err)
-			}
-			defer all[i].CloseNow()
+			all[i] = p.open(t, i+1, a)
 		}
 	}
 	if _, old := newTally(1, simple); all[0].Close() == nil {
-		if _, err := prime.Open(p.config(t, 1), old); err == nil || !strings.Contains(err.Error(), "not version 2") {
+		if _, err := prime.Open(p.Load(1), old); err == nil || !strings.Contains(err.Error(), "not version 2") {
 			t.Errorf("a program that does not know the cluster's version starts with %v", err)
 		}
 	}
@@ -162,34 +152,12 @@ func TestOldProgramRefuses(t *testing.T) { vtime.Test(t, testOldProgramRefuses) 
 func testOldProgramRefuses(t *testing.T) {
 	often(t)
 	p := newPlan(t, 0, 0, quick)
-	o := p.newOperators(t)
 	_, a := newTally(1, false)
-	r := p.open(t, 1, a)
-	if err := r.Ready(within(t)); err != nil {
-		t.Fatal(err)
-	}
-	running := p.config(t, 1).Cluster
-	for version, refused := range []bool{1: false, 2: true} {
-		if version == 0 {
-			continue
-		}
-		next := running
-		next.Epoch, next.ApplicationVersion = 2, version
-		d, err := reconfig.NewDocument(reconfig.Change{
-			Cluster: running.ID, Epoch: 2, Before: running.Digest(), Next: next, Until: time.Now().Add(time.Hour),
-			Operators: o.who,
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		d.Sign(o.key)
-		c, err := operator.Dial(within(t), running.Replicas[0].ClientAddress, running.Replicas[0].PublicKey, o.key)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		if _, err := c.Vote(within(t), d); (err != nil) != refused {
-			t.Errorf("the vote for version %d: %v", version, err)
+	p.open(t, 1, a)
+	for version, refused := range []bool{false, true} {
+		d := p.draft(t, p.Config, fmt.Sprint("application_version=", version+1))
+		if _, err := p.vote(t, p.Config, 1, d); (err != nil) != refused {
+			t.Errorf("the vote for version %d: %v", version+1, err)
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/primebft/prime"
@@ -11,18 +10,16 @@ import (
 	"github.com/primebft/prime/threshold/bls"
 )
 
-// reconfigure is prime change with the configuration of a replica.
-func (o *operators) reconfigure(t *testing.T, at *resident, edits config.Edits) error {
-	manager := manage.Cluster{Dir: at.dir, Confirm: func(string, manage.Plan) error { return nil }}
-	_, err := manager.Reconfigure(t.Context(), manage.Change{Edits: edits}, o.key)
+// tryChange is prime change.
+func (p *plan) tryChange(t *testing.T, edits config.Edits) error {
+	_, err := p.manager().Reconfigure(t.Context(), manage.Change{Edits: edits}, p.key)
 	return err
 }
 
 func TestChangeSucceedsWithoutOwnTransport(t *testing.T) {
 	skipIfShort(t)
 	vtime.Test(t, func(t *testing.T) {
-		p := newPlan(t, 1, 0, quick)
-		o, all := p.newOperators(t), p.residents(t)
+		p, all := startPlan(t, 1, 0, quick)
 		edits := config.Edits{Settings: []string{"limits.sessions=20000"}}
 		reopen := func(options ...prime.Option) {
 			lose(t, all[3])
@@ -31,11 +28,11 @@ func TestChangeSucceedsWithoutOwnTransport(t *testing.T) {
 			submitRounds(t, all[3], "reopened", 1)
 		}
 		submitRounds(t, all[3], "before", 1)
-		reopen(withOwnLinks(t, p.config(t, 4)))
-		wantRefusal(t, o.reconfigure(t, all[0], edits), "r4", "WithTransport")
+		reopen(withOwnLinks(t, p.Load(4)))
+		wantRefusal(t, p.tryChange(t, edits), "r4", "WithTransport")
 		submitRounds(t, all[0], "refused", 1)
 		reopen()
-		if err := o.reconfigure(t, all[0], edits); err != nil {
+		if err := p.tryChange(t, edits); err != nil {
 			t.Fatal(err)
 		}
 		reachAll(t, all, 2)
@@ -48,20 +45,16 @@ func TestChangeSucceedsWithoutKeyShares(t *testing.T) {
 	skipIfShort(t)
 	vtime.Test(t, func(t *testing.T) {
 		p := newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) { quick(c, n); c.Proof = config.ProofBLS })
-		o := p.newOperators(t)
-		var all []*resident
-		for i := range 4 {
-			r := &resident{name: fmt.Sprint("r", i+1), dir: p.config(t, i+1).Dir, peers: p.peers[i], clients: p.clients[i],
-				options: []prime.Option{prime.WithThreshold(bls.Scheme{})}}
-			r.open(t)
-			all = append(all, r)
+		for _, r := range p.all {
+			r.options = []prime.Option{prime.WithThreshold(bls.Scheme{})}
 		}
+		all := p.residents(t)
 		submitRounds(t, all[0], "before", 1)
 		edits := config.Edits{Remove: []int{4}, Settings: []string{"f=0", "k=1"}}
-		wantRefusal(t, o.reconfigure(t, all[0], edits), "set proof=list")
+		wantRefusal(t, p.tryChange(t, edits), "set proof=list")
 		submitRounds(t, all[0], "refused", 1)
 		edits.Settings = append(edits.Settings, "proof=list")
-		if err := o.reconfigure(t, all[0], edits); err != nil {
+		if err := p.tryChange(t, edits); err != nil {
 			t.Fatal(err)
 		}
 		reachAll(t, all[:3], 2)

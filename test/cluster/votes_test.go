@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
@@ -24,24 +23,13 @@ import (
 // draft is a change to the next epoch with other settings, which the operator has signed.
 func (o *operators) draft(tb testing.TB, running config.Cluster, settings ...string) *reconfig.Document {
 	tb.Helper()
-	next, err := running.Edit(config.Edits{Settings: settings})
-	if err != nil {
-		tb.Fatal(err)
-	}
-	next.Epoch++
-	d, err := reconfig.NewDocument(reconfig.Change{Cluster: running.ID, Epoch: next.Epoch, Before: running.Digest(),
-		Next: next, Until: time.Now().Add(time.Hour), Operators: o.who})
-	if err != nil {
-		tb.Fatal(err)
-	}
-	d.Sign(o.key)
-	return d
+	return o.document(tb, running, config.Edits{Settings: settings})
 }
 
 // vote asks a replica for its vote for a change of the operator.
 func (o *operators) vote(tb testing.TB, running config.Cluster, id int, d *reconfig.Document) (reconfig.Vote, error) {
 	tb.Helper()
-	return askReplica(tb, o, running, id, func(ctx context.Context, c *operator.Conn) (v reconfig.Vote, err error) {
+	return askReplica(tb, o.key, running, id, func(ctx context.Context, c *operator.Conn) (v reconfig.Vote, err error) {
 		wait.Until(tb, "the replica is ready to vote", func() bool {
 			v, err = c.Vote(ctx, d)
 			return !errors.Is(err, operator.ErrLater)
@@ -59,22 +47,21 @@ func TestNoVotesForKeysOfOthers(t *testing.T) {
 
 func testNoVotesForKeysOfOthers(t *testing.T) {
 	p := newPlan(t, 1, 0, testcluster.Unsigned) // a listed key could not even be proposed
-	o := p.newOperators(t)
 	all := p.residents(t)
-	running := p.config(t, 1).Cluster
-	victim := newCustomer(t, "victim")
+	running := p.current()
+	victim := newCustomer("victim")
 	if err := victim.dial(t, running); err != nil {
 		t.Fatal(err)
 	}
-	permanent := p.config(t, 1).Key
+	permanent := p.Load(1).Key
 	sign := func(statement []byte) ([]byte, error) { return ed25519.Sign(permanent, statement), nil }
-	d, err := reconfig.NewRenewal(running, o.who, 1, victim.id[:], sign)
+	d, err := reconfig.NewRenewal(running, p.who, 1, victim.id[:], sign)
 	if err != nil {
 		t.Fatal(err)
 	}
 	d.Introduce(running, permanent)
 	renew := func(id int) error {
-		_, err := askReplica(t, o, running, id, func(ctx context.Context, c *operator.Conn) (reconfig.Vote, error) {
+		_, err := askReplica(t, p.key, running, id, func(ctx context.Context, c *operator.Conn) (reconfig.Vote, error) {
 			return c.Renew(ctx, d, sign)
 		})
 		return err
@@ -99,16 +86,14 @@ func TestWhatHasVotesIsThere(t *testing.T) { vtime.Test(t, testWhatHasVotesIsThe
 
 func testWhatHasVotesIsThere(t *testing.T) {
 	skipIfShort(t)
-	p := newPlan(t, 1, 0, quick)
-	o := p.newOperators(t)
-	all := p.residents(t)
-	running := p.config(t, 1).Cluster
+	p, all := startPlan(t, 1, 0, quick)
+	running := p.current()
 	var first *reconfig.Document
 	var votes []reconfig.Vote
 	for i := range 9 {
-		d := o.draft(t, running, fmt.Sprint("limits.sessions=", 20000+i))
+		d := p.draft(t, running, fmt.Sprint("limits.sessions=", 20000+i))
 		for id := 1; id <= 4; id++ {
-			v, err := o.vote(t, running, id, d)
+			v, err := p.vote(t, running, id, d)
 			if refused := err != nil; refused != (i == 8) {
 				t.Fatalf("r%d, change %d: %v", id, i+1, err)
 			}
@@ -117,15 +102,7 @@ func testWhatHasVotesIsThere(t *testing.T) {
 			}
 		}
 	}
-	decision, err := reconfig.NewDecision(running, first, votes)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := askReplica(t, o, running, 1, func(ctx context.Context, c *operator.Conn) (uint64, error) {
-		return c.Decide(ctx, decision.Payload())
-	}); err != nil {
-		t.Fatal(err)
-	}
+	p.commit(t, running, first, votes)
 	reachAll(t, all, 2)
 	if err := submitMany(within(t), all[0].Replica, "after", 1); err != nil {
 		t.Error(err)
@@ -140,18 +117,13 @@ func TestNoVoteForWhatCannotBeOpened(t *testing.T) {
 func testNoVoteForWhatCannotBeOpened(t *testing.T) {
 	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
-	o := p.newOperators(t)
-	cfg := p.config(t, 2)
-	cfg.Node.Network.BudgetBytes = 5 << 20
-	if err := os.WriteFile(filepath.Join(cfg.Dir, config.NodeFile), cfg.Node.Encode(), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testcluster.Edit(t, p.ReplicaDir(2), func(_ *config.Cluster, n *config.Node) { n.Network.BudgetBytes = 5 << 20 })
 	p.residents(t)
-	d := o.draft(t, cfg.Cluster, "limits.ordinal_window=2000", "limits.history=2000", "limits.checkpoint_ordinals=2000")
-	if _, err := o.vote(t, cfg.Cluster, 1, d); err != nil {
+	d := p.draft(t, p.Config, "limits.ordinal_window=2000", "limits.history=2000", "limits.checkpoint_ordinals=2000")
+	if _, err := p.vote(t, p.Config, 1, d); err != nil {
 		t.Error(err)
 	}
-	_, err := o.vote(t, cfg.Cluster, 2, d)
+	_, err := p.vote(t, p.Config, 2, d)
 	if err == nil || !strings.Contains(err.Error(), "r2 could not run epoch 2: node.toml: network.budget_bytes") {
 		t.Errorf("r2 votes: %v", err)
 	}
@@ -160,7 +132,7 @@ func testNoVoteForWhatCannotBeOpened(t *testing.T) {
 // TestNextKeyIsLost: a replica that waits for a key whose private half is gone from its folder gets another one from
 // prime recover. So does one that still has it, because an intruder may know that key.
 func TestNextKeyIsLost(t *testing.T) {
-	cfg := newPlan(t, 1, 0, quick).config(t, 1)
+	cfg := newPlan(t, 1, 0, quick).Load(1)
 	next, renewal := filepath.Join(cfg.Dir, config.SessionKeyFile(2)), filepath.Join(cfg.Dir, datadir.RenewalFile)
 	var said []string
 	for _, lose := range []bool{false, false, true} {
@@ -189,13 +161,9 @@ func TestWayBackByAnothersFolder(t *testing.T) { vtime.Test(t, testWayBackByAnot
 
 func testWayBackByAnothersFolder(t *testing.T) {
 	often(t)
-	p := newPlan(t, 1, 0, quick)
-	p.newOperators(t)
-	all := p.residents(t)
+	_, all := startPlan(t, 1, 0, quick)
 	lose := func(files ...string) {
-		if err := all[1].Close(); err != nil {
-			t.Fatal(err)
-		}
+		closed(t, all[1])
 		all[1].identityOnly(t)
 		for _, name := range files {
 			text, err := os.ReadFile(filepath.Join(all[0].dir, name))
@@ -214,11 +182,7 @@ func testWayBackByAnothersFolder(t *testing.T) {
 		reachAll(t, all, uint32(epoch+2))
 	}
 	mustSubmit(t, all[1].Replica, "after", 5)
-	for _, r := range all {
-		if got := r.ledger.wait(within(t), 15); got != 15 {
-			t.Errorf("%s has executed %d updates", r.name, got)
-		}
-	}
+	wantExecuted(t, 15, all...)
 }
 
 // TestEditedAddressesDoNotShutOut: r6 was away when r2 got a new key. Its cluster.toml has another address of r1, as
@@ -229,21 +193,13 @@ func TestEditedAddressesDoNotShutOut(t *testing.T) {
 
 func testEditedAddressesDoNotShutOut(t *testing.T) {
 	often(t)
-	p := newPlan(t, 1, 1, quick)
-	p.newOperators(t)
-	all := p.residents(t)
+	_, all := startPlan(t, 1, 1, quick)
 	submitRounds(t, all[0], "before", 3)
 	lose(t, all[5])
-	cfg := p.config(t, 6)
-	unused := listen(t)
-	cfg.Cluster.Replicas[0].ClientAddress = unused.Addr().String()
-	_ = unused.Close()
-	if err := os.WriteFile(filepath.Join(cfg.Dir, config.ClusterFile), cfg.Cluster.Encode(), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	if err := all[1].Close(); err != nil {
-		t.Fatal(err)
-	}
+	testcluster.Edit(t, all[5].dir, func(c *config.Cluster, _ *config.Node) {
+		c.Replicas[0].ClientAddress = unusedAddress(t)
+	})
+	closed(t, all[1])
 	all[1].identityOnly(t)
 	all[1].open(t)
 	reachAll(t, all[:5], 2)

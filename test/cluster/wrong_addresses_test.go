@@ -1,11 +1,11 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sim/vtime"
 )
@@ -40,14 +40,13 @@ func TestWrongAddressesAreRefused(t *testing.T) {
 			vtime.TestOn(t, network, func(t *testing.T) {
 				network.Host("127.0.0.9").PowerOff()
 				p := newPlan(t, 1, 0, quick)
-				o, running := p.newOperators(t), p.config(t, 1).Cluster
-				for i := 2; x.ownSockets && i < 4; i++ {
-					_ = errors.Join(p.peers[i].Close(), p.clients[i].Close())
-					p.peers[i], p.clients[i] = nil, nil
+				running := p.current()
+				for i := 2; !x.ownSockets && i < 4; i++ {
+					p.all[i].options = []prime.Option{prime.WithListeners(p.Listeners(i + 1))}
 				}
 				all := p.residents(t)
 				edits := config.Edits{Settings: x.settings(running.Replicas[2], running.Replicas[3])}
-				_, err := o.vote(t, running, x.refuser, o.document(t, running, edits))
+				_, err := p.vote(t, running, x.refuser, p.document(t, running, edits))
 				if !strings.Contains(fmt.Sprint(err), x.reason) {
 					t.Fatalf("r%d: got %v, want %q", x.refuser, err, x.reason)
 				}
