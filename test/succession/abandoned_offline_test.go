@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/backup"
@@ -48,8 +47,7 @@ func TestOneReplicaCannotForgeReceipt(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		conn := c.Client()
 		_, d := c.abandonForce(conn)
-		own, err := prime.LoadConfig(c.Dir(1))
-		c.must(err)
+		own := c.load(1)
 		r := &receipt.Receipt{Cluster: own.Cluster.ID, Epoch: 1, Ordinal: 1, Index: 1, Client: conn.ID(), Seq: 7,
 			Result: []byte("paid 1,000,000")}
 		var tree clientwire.Tree
@@ -95,8 +93,7 @@ func TestOneReplicaCannotForgeBackup(t *testing.T) {
 		defer cancel()
 		_, err := c.Replica(1).Submit(ctx, []byte("an update that the cluster never saw"))
 		c.must(err)
-		own, err := prime.LoadConfig(c.Dir(1))
-		c.must(err)
+		own := c.load(1)
 		c.must(backup.Take(t.Context(), "/m/forged", backup.Options{Cluster: own.Cluster, Since: 1, Fresh: true,
 			Key: client.NewKey(), Log: slog.New(slog.DiscardHandler)}))
 		if b, err := manage.CheckBackup(t.Context(), "/m/forged", manager.Dir); !errors.Is(err, backup.ErrUntrusted) {

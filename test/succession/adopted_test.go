@@ -217,8 +217,7 @@ func TestUnattendedCallsFollowSignedChanges(t *testing.T) {
 		c.renewKeys(2)
 		c.succeeds(m.Reconfigure(ctx, settingChange("name=second"), key))
 		c.WaitConverged()
-		current, _ = c.Operator()
-		current.Confirm = func(string, manage.Plan) error { return nil }
+		current, _ = c.confirming()
 		c.Kill(3)
 		c.Kill(4)
 		c.succeeds(current.Reconfigure(ctx, manage.Change{Survivors: true, Absent: []int{3, 4}}, key))

@@ -2,6 +2,7 @@ package succession
 
 import (
 	"context"
+	"crypto/ed25519"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sim/memfs"
+	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -55,32 +57,71 @@ type inMemory struct{ testing.TB }
 
 func (inMemory) TempDir() string { return root }
 
-type cluster struct {
-	*primetest.Cluster[*counter]
+// fixture is a primetest cluster in memory, with the steps of an operator that primetest does not offer.
+type fixture[A app.Application] struct {
+	*primetest.Cluster[A]
 	t *testing.T
 }
 
-func run(t *testing.T, test func(*testing.T, cluster), options ...primetest.Option) {
-	network := vtime.NewNetwork()
-	network.Latency = time.Millisecond
-	runOn(t, network, test, options...)
+func newFixture[A app.Application](t *testing.T, newApp func(id int) (A, error),
+	options ...primetest.Option) fixture[A] {
+	t.Helper()
+	return fixture[A]{primetest.New(inMemory{t}, func(id int, _ string) (A, error) { return newApp(id) }, options...), t}
 }
 
-func runOn(t *testing.T, network vnet.Network, test func(*testing.T, cluster), options ...primetest.Option) {
+// inVirtualTime runs a long test on a network and a disk in memory.
+func inVirtualTime(t *testing.T, network vnet.Network, disk vfs.FS, test func(*testing.T)) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	defer vfs.Mount(root, memfs.New(root))()
-	vtime.TestOn(t, network, func(t *testing.T) {
-		newApp := func(int, string) (*counter, error) { return new(counter), nil }
-		test(t, cluster{primetest.New(inMemory{t}, newApp, options...), t})
-	})
+	defer vfs.Mount(root, disk)()
+	vtime.TestOn(t, network, test)
 }
 
-func (c cluster) must(err error) {
+// newLAN returns a network whose links take a millisecond.
+func newLAN() *memnet.Network {
+	network := vtime.NewNetwork()
+	network.Latency = time.Millisecond
+	return network
+}
+
+func (c fixture[A]) must(err error) {
 	if c.t.Helper(); err != nil {
 		c.t.Fatal(err)
 	}
+}
+
+func (c fixture[A]) limit(d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(c.t.Context(), d)
+	c.t.Cleanup(cancel)
+	return ctx
+}
+
+// load returns the configuration that a replica has stored.
+func (c fixture[A]) load(id int) config.Config {
+	c.t.Helper()
+	cfg, err := prime.LoadConfig(c.Dir(id))
+	c.must(err)
+	return cfg
+}
+
+// confirming is Operator for an operator who confirms every question.
+func (c fixture[A]) confirming() (manage.Cluster, ed25519.PrivateKey) {
+	manager, key := c.Operator()
+	manager.Confirm = func(string, manage.Plan) error { return nil }
+	return manager, key
+}
+
+type cluster struct{ fixture[*counter] }
+
+func run(t *testing.T, test func(*testing.T, cluster), options ...primetest.Option) {
+	runOn(t, newLAN(), test, options...)
+}
+
+func runOn(t *testing.T, network vnet.Network, test func(*testing.T, cluster), options ...primetest.Option) {
+	inVirtualTime(t, network, memfs.New(root), func(t *testing.T) {
+		test(t, cluster{newFixture(t, func(int) (*counter, error) { return new(counter), nil }, options...)})
+	})
 }
 
 // add submits updates, and returns the last count.
@@ -97,16 +138,20 @@ func (c cluster) add(conn *client.Client, updates int) (last uint64) {
 }
 
 // sign has the operator sign a change into changeFile.
-func (c cluster) sign(change manage.Change) (manage.Cluster, *reconfig.Document) {
+func (c fixture[A]) sign(change manage.Change) (manage.Cluster, *reconfig.Document) {
 	c.t.Helper()
-	manager, key := c.Operator()
-	manager.Confirm = func(string, manage.Plan) error { return nil }
+	manager, key := c.confirming()
 	change.Out = changeFile
 	_, err := manager.Reconfigure(c.t.Context(), change, key)
 	c.must(err)
+	return manager, c.readChange()
+}
+
+func (c fixture[A]) readChange() *reconfig.Document {
+	c.t.Helper()
 	d, err := clusterdir.ReadChange(changeFile)
 	c.must(err)
-	return manager, d
+	return d
 }
 
 // claim makes a replica Byzantine. It changes only its own directory, and says that d has begun the next epoch.
@@ -122,28 +167,26 @@ func (c cluster) claim(id int, d *reconfig.Document) {
 func spareDir(id int) string { return fmt.Sprint(root, "/spare", id) }
 
 // newSpare creates the keys of a new machine.
-func (c cluster) newSpare(id int) config.Replica {
+func (c fixture[A]) newSpare(id int) config.Replica { return testcluster.Keygen(c.t, spareDir(id), id) }
+
+// joinSpare gives a new machine the files of a signed change.
+func (c fixture[A]) joinSpare(id int, d *reconfig.Document) config.Config {
 	c.t.Helper()
-	r, err := testcluster.Addresses(id)
-	c.must(err)
-	r, _, err = config.Keygen(spareDir(id), r)
-	c.must(err)
-	return r
+	return testcluster.Join(c.t, spareDir(id), d.Change.Next, c.load(min(id, len(c.IDs()))).Node, d.Change.Operators)
+}
+
+// open starts a replica that primetest does not track.
+func (c fixture[A]) open(cfg config.Config, a app.Application) *prime.Replica {
+	c.t.Helper()
+	return testcluster.Open(c.t, cfg, func(cfg config.Config) (*prime.Replica, error) {
+		return prime.Open(cfg, a, prime.WithoutControlSocket(), prime.WithLogger(slog.New(slog.DiscardHandler)))
+	})
 }
 
 // startSpare starts a new machine from a signed change.
 func (c cluster) startSpare(id int, d *reconfig.Document) *prime.Replica {
 	c.t.Helper()
-	cfg, err := prime.LoadConfig(c.Dir(id))
-	c.must(err)
-	cfg, err = config.JoinRunning(spareDir(id), d.Change.Next, cfg.Node)
-	c.must(err)
-	c.must(manage.InstallOperators(cfg.Dir, manage.Operators{Quorum: 1, Keys: d.Change.Operators.Keys}))
-	spare, err := prime.Open(cfg, new(counter), prime.WithoutControlSocket(),
-		prime.WithLogger(slog.New(slog.DiscardHandler)))
-	c.must(err)
-	c.t.Cleanup(func() { _ = spare.CloseNow() })
-	return spare
+	return c.open(c.joinSpare(id, d), new(counter))
 }
 
 // wantFirstEpoch checks that replicas still run in epoch 1.

@@ -100,8 +100,7 @@ func TestInterruptedForcedChange(t *testing.T) {
 					}
 					return nil, nil
 				})
-				manager, key := c.Operator()
-				manager.Confirm = func(string, manage.Plan) error { return nil }
+				manager, key := c.confirming()
 				change := manage.Change{Survivors: true, Absent: []int{3}, Valid: 20 * time.Second, Edits: sized(0, 1)}
 				_, err := manager.Reconfigure(t.Context(), change, key)
 				if undo(); !errors.Is(err, manage.ErrPending) || c.keyFiles(manager.Dir) != 1 {
@@ -155,8 +154,7 @@ func TestStaleDirectoryKeepsSurvivor(t *testing.T) {
 			run(t, func(t *testing.T, c cluster) {
 				c.add(c.Client(), 2)
 				c.WaitConverged()
-				manager, key := c.Operator()
-				manager.Confirm = func(string, manage.Plan) error { return nil }
+				manager, key := c.confirming()
 				c.Kill(1)
 				c.LoseDisk(2)
 				c.Restart(2)

@@ -24,8 +24,7 @@ func TestDamagedVerdict(t *testing.T) {
 		c.submit("add")
 		vtime.Elapse(2 * time.Second)
 		c.Kill(4)
-		cfg, err := prime.LoadConfig(c.Dir(4))
-		c.must(err)
+		cfg := c.load(4)
 		refused := func(what string) {
 			r, err := prime.Open(cfg, new(stamped), prime.WithoutControlSocket())
 			if err == nil {

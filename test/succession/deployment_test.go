@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"reflect"
 	"testing"
 	"time"
 
@@ -17,12 +16,12 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/intercept"
 	"github.com/primebft/prime/internal/lab/outcomecheck"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/memfs"
-	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
 )
@@ -97,16 +96,12 @@ func deploy(t *testing.T, n int, configure func(*config.Cluster), test func(*dep
 }
 
 func deployOn(t *testing.T, e equipment, n int, configure func(*config.Cluster), test func(*deployment)) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	if e.devices {
 		installDeviceHelper(t)
 	}
-	network, disk := newDivertedNetwork(vtime.NewNetwork()), memfs.New(root)
-	network.Latency, disk.SegmentBytes = time.Millisecond, 64<<10
-	defer vfs.Mount(root, disk)()
-	vtime.TestOn(t, network, func(t *testing.T) {
+	network, disk := newDivertedNetwork(newLAN()), memfs.New(root)
+	disk.SegmentBytes = 64 << 10
+	inVirtualTime(t, network, disk, func(t *testing.T) {
 		d := &deployment{equipment: e, t: t, network: network, disk: disk, operator: client.NewKey(),
 			shared: client.NewKey(), epoch: 1}
 		size, err := group.ForSize(n)
@@ -126,7 +121,7 @@ func deployOn(t *testing.T, e equipment, n int, configure func(*config.Cluster),
 		for i, device := range devices {
 			d.installDevice(c.ReplicaDir(i+1), device)
 		}
-		d.must(manage.InstallOperators(c.Dir, d.operators()))
+		c.InstallOperator(d.operator)
 		all := d.read(c.Dir)
 		d.first = dirFiles{config.ClusterFile: all[config.ClusterFile], reconfig.OperatorsFile: all[reconfig.OperatorsFile]}
 		d.manager, d.approved = d.managerWith(d.first), c.Config
@@ -174,7 +169,7 @@ func (d *deployment) appOf(s *deployedReplica) app.Application {
 }
 
 func (d *deployment) operators() manage.Operators {
-	return manage.Operators{Quorum: 1, Keys: []ed25519.PublicKey{d.operator.Public().(ed25519.PublicKey)}}
+	return manage.Operators(testcluster.Operators(d.operator))
 }
 
 func (d *deployment) managerWith(files dirFiles) manage.Cluster {
@@ -216,12 +211,9 @@ func (d *deployment) load(s *deployedReplica) config.Config {
 
 func (d *deployment) start(s *deployedReplica, options ...prime.Option) {
 	d.t.Helper()
-	// A day lasts seconds, so the pause between two rotations shrinks too. Package prime has no option for that.
-	shortPause := reflect.MakeFunc(reflect.TypeFor[prime.Option](), func(args []reflect.Value) []reflect.Value {
-		args[0].Elem().FieldByName("Renewals").SetInt(int64(time.Millisecond))
-		return nil
-	}).Interface().(prime.Option)
-	options = append(options, shortPause, prime.WithoutControlSocket(), prime.WithLogger(partyLogger(s.dir)))
+	// A day lasts seconds, so the pause between two rotations shrinks too.
+	options = append(options, intercept.RotationPause(time.Millisecond), prime.WithoutControlSocket(),
+		prime.WithLogger(partyLogger(s.dir)))
 	if s.replayer != nil {
 		port, err := s.replayer.Listen(s.listed.ClientAddress, func() (ed25519.PrivateKey, error) {
 			cfg, err := prime.LoadConfig(s.dir)
@@ -317,9 +309,7 @@ func (d *deployment) newMachine(r config.Replica) *deployedReplica {
 
 // join is prime join --running.
 func (d *deployment) join(s *deployedReplica, next config.Cluster) {
-	_, err := config.JoinRunning(s.dir, next, config.Local())
-	d.must(err)
-	d.must(manage.InstallOperators(s.dir, d.operators()))
+	testcluster.Join(d.t, s.dir, next, config.Local(), testcluster.Operators(d.operator))
 	s.archive = d.read(s.dir)
 }
 

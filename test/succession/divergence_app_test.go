@@ -1,7 +1,6 @@
 package succession
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -102,8 +101,7 @@ func (s slowSnapshot) WriteTo(to io.Writer) (int64, error) {
 
 // mixedCluster is a cluster whose replicas run different programs.
 type mixedCluster struct {
-	*primetest.Cluster[*stamped]
-	t        *testing.T
+	fixture[*stamped]
 	group    group.Group
 	programs []program // by ID from 1; a change takes effect at the replica's next start
 	conn     *client.Client
@@ -114,36 +112,19 @@ type mixedCluster struct {
 }
 
 func runMixed(t *testing.T, programs []program, test func(*mixedCluster), options ...primetest.Option) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	network := vtime.NewNetwork()
-	network.Latency = time.Millisecond
-	defer vfs.Mount(root, memfs.New(root))()
-	vtime.TestOn(t, network, func(t *testing.T) {
-		c := &mixedCluster{t: t, programs: programs}
-		var err error
-		c.group, err = group.ForSize(len(programs))
-		c.must(err)
-		newApp := func(id int, _ string) (*stamped, error) {
+	inVirtualTime(t, newLAN(), memfs.New(root), func(t *testing.T) {
+		size, err := group.ForSize(len(programs))
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := &mixedCluster{group: size, programs: programs}
+		newApp := func(id int) (*stamped, error) {
 			return &stamped{program: programs[id-1], latent: &c.latent}, nil
 		}
-		c.Cluster = primetest.New(inMemory{t}, newApp, append(options, primetest.WithSize(c.group.F(), c.group.K()))...)
+		c.fixture = newFixture(t, newApp, append(options, primetest.WithSize(c.group.F(), c.group.K()))...)
 		c.conn = c.Client()
 		test(c)
 	})
-}
-
-func (c *mixedCluster) must(err error) {
-	if c.t.Helper(); err != nil {
-		c.t.Fatalf("%v\n%s", err, c)
-	}
-}
-
-func (c *mixedCluster) limit(d time.Duration) context.Context {
-	ctx, cancel := context.WithTimeout(c.t.Context(), d)
-	c.t.Cleanup(cancel)
-	return ctx
 }
 
 func (c *mixedCluster) submit(payload string) string {

@@ -45,7 +45,7 @@ func (c cluster) restartWithoutQuorum(survivors int, fromCopy bool) {
 	}
 }
 
-func (c cluster) copyTree(from, to string) {
+func (c fixture[A]) copyTree(from, to string) {
 	c.must(vfs.MkdirAll(to, 0o700))
 	entries, err := vfs.ReadDir(from)
 	c.must(err)

@@ -80,8 +80,7 @@ func TestFalseBaseFromRetiredKeysIsNotRebased(t *testing.T) {
 func falseBaseRotate(c cluster, id int) ed25519.PrivateKey {
 	epoch := c.Config().Epoch
 	c.Kill(id)
-	cfg, err := prime.LoadConfig(c.Dir(id))
-	c.must(err)
+	cfg := c.load(id)
 	c.must(prime.Forget(cfg, "rejuvenation"))
 	c.Restart(id)
 	c.Wait("a new key", func() bool { return c.Replica(id).Status().Epoch > epoch })
@@ -147,8 +146,7 @@ func (b *falseBase) wantRefused(c cluster) {
 		c.t.Errorf("the submission returns %v, want a refusal of the base", err)
 	}
 	vtime.Elapse(5 * time.Second)
-	cfg, err := prime.LoadConfig(c.Dir(3))
-	c.must(err)
+	cfg := c.load(3)
 	if slices.Contains(cfg.Cluster.Clients, b.client) {
 		c.t.Errorf("in epoch %d, the correct r3 admits a client that no operator has seen", cfg.Cluster.Epoch)
 	}

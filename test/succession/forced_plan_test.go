@@ -32,8 +32,7 @@ func (c cluster) forced(replaced ...int) manage.Change {
 
 // forceNow carries out a forced change without a file, and starts the replacements.
 func (c cluster) forceNow(change manage.Change) (*manage.Result, error) {
-	manager, key := c.Operator()
-	manager.Confirm = func(string, manage.Plan) error { return nil }
+	manager, key := c.confirming()
 	r, err := manager.Reconfigure(c.t.Context(), change, key)
 	if err != nil || change.DryRun || change.Out != "" {
 		return r, err

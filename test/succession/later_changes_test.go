@@ -22,10 +22,8 @@ func TestLaterChangesVerifyEarlierReceipt(t *testing.T) {
 		c.must(err)
 		c.Replace(4)
 		c.WaitConverged()
-		own, err := prime.LoadConfig(c.Dir(4))
-		c.must(err)
-		other, err := prime.LoadConfig(c.Dir(1))
-		c.must(err)
+		own := c.load(4)
+		other := c.load(1)
 		r := &receipt.Receipt{Cluster: trust.Cluster.ID, Epoch: 2, Ordinal: 1, Index: 1}
 		var tree clientwire.Tree
 		tree.Build([][]byte{clientwire.AppendContent(nil, &clientwire.Reply{Epoch: 2, Ordinal: 1, Index: 1})})

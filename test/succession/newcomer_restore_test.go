@@ -178,10 +178,9 @@ func TestNewMemberWithAnotherStoreSize(t *testing.T) {
 func TestNewMemberReadsOnlyForItsTrial(t *testing.T) {
 	runTrial(t, func(c *trialCluster) {
 		c.wantOrdering()
-		manager, key := c.Operator()
-		r, own := c.newReplacement()
-		_, err := manager.Reconfigure(c.t.Context(), manage.Change{Edits: config.Edits{Replace: []config.Replica{r}},
-			Out: changeFile, Valid: 20 * time.Second}, key)
+		edits := config.Edits{Replace: []config.Replica{c.newSpare(4)}}
+		c.fixture.sign(manage.Change{Edits: edits, Valid: 20 * time.Second})
+		own, err := config.ReadKey(filepath.Join(spareDir(4), config.KeyFile))
 		c.must(err)
 		dial := func() *operator.Conn {
 			first, _ := c.Config().Replica(1)

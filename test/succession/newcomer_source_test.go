@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -13,18 +12,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
-	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/quota"
-	"github.com/primebft/prime/manage"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -152,7 +148,7 @@ func TestNewMembersWithDifferentFaults(t *testing.T) {
 				c.wantOrdering()
 				edits := settings("f=2")
 				for id := 5; id <= 7; id++ {
-					edits.Add = append(edits.Add, c.newMember(id))
+					edits.Add = append(edits.Add, c.newSpare(id))
 				}
 				d := c.sign(edits)
 				p := &picky{fragile: &fragile{id: 5, on: c}, fixed: new(atomic.Bool),
@@ -176,22 +172,8 @@ func TestNewMembersWithDifferentFaults(t *testing.T) {
 	}
 }
 
-func (c *trialCluster) newMember(id int) config.Replica {
-	r, err := testcluster.Addresses(id)
-	c.must(err)
-	r, _, err = config.Keygen(spareDir(id), r)
-	c.must(err)
-	return r
-}
-
 func (c *trialCluster) startMember(id int, d *reconfig.Document, a app.Application, listenPeers string) {
-	cfg, err := prime.LoadConfig(c.Dir(4))
-	c.must(err)
-	cfg, err = config.JoinRunning(spareDir(id), d.Change.Next, cfg.Node)
-	c.must(err)
-	c.must(manage.InstallOperators(cfg.Dir, manage.Operators{Quorum: 1, Keys: d.Change.Operators.Keys}))
+	cfg := c.joinSpare(id, d)
 	cfg.Node.ListenPeers = listenPeers
-	testcluster.Open(c.t, cfg, func(cfg config.Config) (*prime.Replica, error) {
-		return prime.Open(cfg, a, prime.WithoutControlSocket(), prime.WithLogger(slog.New(slog.DiscardHandler)))
-	})
+	c.open(cfg, a)
 }

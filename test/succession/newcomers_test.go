@@ -1,42 +1,19 @@
 package succession
 
 import (
-	"crypto/ed25519"
-	"log/slog"
-	"path/filepath"
 	"testing"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/conf/reconfig"
-	"github.com/primebft/prime/internal/lab/testcluster"
-	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/manage"
 )
 
-// newReplacement creates the key of a new r4.
-func (c *trialCluster) newReplacement() (config.Replica, ed25519.PrivateKey) {
-	r, err := testcluster.Addresses(4)
-	c.must(err)
-	r, _, err = config.Keygen(spareDir(4), r)
-	c.must(err)
-	key, err := config.ReadKey(filepath.Join(spareDir(4), config.KeyFile))
-	c.must(err)
-	return r, key
-}
-
 // startReplacement signs the replacement of r4, and starts the new replica. edit may be nil.
 func (c *trialCluster) startReplacement(a app.Application, edit func(*config.Node)) (config.Edits, *prime.Replica) {
-	r, _ := c.newReplacement()
-	edits := config.Edits{Replace: []config.Replica{r}}
-	d := c.sign(edits)
-	cfg, err := prime.LoadConfig(c.Dir(4))
-	c.must(err)
-	cfg, err = config.JoinRunning(spareDir(4), d.Change.Next, cfg.Node)
-	c.must(err)
-	c.must(manage.InstallOperators(cfg.Dir, manage.Operators{Quorum: 1, Keys: d.Change.Operators.Keys}))
+	edits := config.Edits{Replace: []config.Replica{c.newSpare(4)}}
+	c.joinSpare(4, c.sign(edits))
 	return edits, c.openReplacement(a, edit)
 }
 
@@ -46,9 +23,7 @@ func (c *trialCluster) openReplacement(a app.Application, edit func(*config.Node
 	if edit != nil {
 		edit(&cfg.Node)
 	}
-	return testcluster.Open(c.t, cfg, func(cfg config.Config) (*prime.Replica, error) {
-		return prime.Open(cfg, a, prime.WithoutControlSocket(), prime.WithLogger(slog.New(slog.DiscardHandler)))
-	})
+	return c.open(cfg, a)
 }
 
 func (c *trialCluster) rotateKey(id int) {
@@ -57,12 +32,6 @@ func (c *trialCluster) rotateKey(id int) {
 	c.Restart(id)
 	c.Wait("the key rotation", func() bool { return c.Replica(id).Status().Epoch > epoch })
 	c.WaitConverged()
-}
-
-func (c *trialCluster) readChange() *reconfig.Document {
-	d, err := clusterdir.ReadChange(changeFile)
-	c.must(err)
-	return d
 }
 
 func (c *trialCluster) change(edits config.Edits, absent ...int) error {

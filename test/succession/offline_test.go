@@ -85,7 +85,7 @@ func TestOfflineFromFirstFile(t *testing.T) {
 
 // forceWithSpares replaces all but the first replicas by force.
 func (c cluster) forceWithSpares(survivors int) {
-	change := manage.Change{Survivors: true, From: 1}
+	change := c.forced()
 	for id := survivors + 1; id <= 4; id++ {
 		c.Kill(id)
 		change.Replace = append(change.Replace, c.newSpare(id))

@@ -14,8 +14,7 @@ func TestRecoveryUsesNoKeyFromBefore(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		c.add(c.Client(), 1)
 		c.Kill(2)
-		cfg, err := prime.LoadConfig(c.Dir(2))
-		c.must(err)
+		cfg := c.load(2)
 		c.must(prime.Forget(cfg, "")) // the intruder leaves renewal.json and session-2.key, and copies the key
 		copied, err := config.ReadKeys(c.Dir(2))
 		c.must(err)

@@ -1,7 +1,6 @@
 package succession
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -12,11 +11,9 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
-	"github.com/primebft/prime/primetest"
 )
 
 // storedCount is the durable state of an eagerResumer.
@@ -67,32 +64,16 @@ func (a eagerResumer) TransferPoint(at app.Position, requester int) error {
 // refused. In the control, the logs have every update.
 func TestResumersAheadOfForcedChange(t *testing.T) {
 	for name, ahead := range map[string]bool{"control": false, "ahead": true} {
-		for _, host := range recognized {
-			t.Run(fmt.Sprint(name, "/", host), func(t *testing.T) {
-				defer vfs.Mount(root, memfs.New(root))()
-				vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) { checkResumersAhead(t, ahead, host) })
-			})
-		}
+		t.Run(name, func(t *testing.T) {
+			runResumers(t, recognized, func(c *storedCluster) { checkResumersAhead(c, ahead) })
+		})
 	}
 }
 
-func checkResumersAhead(t *testing.T, ahead bool, host hosting) {
-	var disks [5]storedCount
-	var sent sync.Map
-	c := primetest.New(inMemory{t}, func(id int, _ string) (app.Application, error) {
-		a := eagerResumer{id, &disks[id], &sent}
-		if host == atSocket {
-			return serveAtSocket(t, id, a, make(chan error, 1))
-		}
-		return a, nil
-	})
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-	defer cancel()
-	conn := c.Client()
-	for range 5 {
-		if _, err := conn.Submit(ctx, []byte("add")); err != nil {
-			t.Fatal(err)
-		}
+func checkResumersAhead(c *storedCluster, ahead bool) {
+	t, ctx, conn := c.t, c.fixture.limit(5*time.Minute), c.conn
+	for i := range 5 {
+		c.wantCount(i + 1)
 	}
 	vtime.Elapse(2 * time.Second)
 	for _, id := range c.IDs() {
@@ -101,8 +82,8 @@ func checkResumersAhead(t *testing.T, ahead bool, host hosting) {
 	vtime.Elapse(time.Second) // a separate application ends
 	for _, id := range []int{1, 2} {
 		if ahead { // as if the log had lost the end of a sixth update
-			disks[id].count++
-			disks[id].last.Ordinal++
+			c.disks[id].count++
+			c.disks[id].last.Ordinal++
 		}
 		c.Restart(id)
 	}
@@ -120,9 +101,7 @@ func checkResumersAhead(t *testing.T, ahead bool, host hosting) {
 		c.Restart(id)
 		vtime.Elapse(10 * time.Second)
 	}
-	limited, stop := context.WithTimeout(ctx, time.Minute)
-	defer stop()
-	if r, err := conn.Submit(limited, []byte("add")); err != nil || string(r.Value) != "6" {
+	if r, err := conn.Submit(c.limit(), []byte("add")); err != nil || string(r.Value) != "6" {
 		t.Errorf("after the forced change, the count is %q, want 6; error: %v", r.Value, err)
 		for _, id := range c.IDs() {
 			t.Logf("r%d: %v", id, c.Replica(id).Status().Health.Reasons)
@@ -134,27 +113,13 @@ func checkResumersAhead(t *testing.T, ahead bool, host hosting) {
 // the newest checkpoint by chance, or it has lost its data directory.
 func TestDiscardedResumerIsReplaced(t *testing.T) {
 	for _, lost := range []bool{false, true} {
-		for _, host := range recognized {
-			t.Run(fmt.Sprint("lost=", lost, "/", host), func(t *testing.T) {
-				defer vfs.Mount(root, memfs.New(root))()
-				vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) { checkDiscardedResumer(t, lost, host) })
-			})
-		}
+		t.Run(fmt.Sprint("lost=", lost), func(t *testing.T) {
+			runResumers(t, recognized, func(c *storedCluster) { checkDiscardedResumer(c, lost) })
+		})
 	}
 }
 
-func checkDiscardedResumer(t *testing.T, lost bool, host hosting) {
-	var disks [5]storedCount
-	var sent sync.Map
-	c := &storedCluster{t: t}
-	c.Cluster = primetest.New(inMemory{t}, func(id int, _ string) (app.Application, error) {
-		a := eagerResumer{id, &disks[id], &sent}
-		if host == atSocket {
-			return serveAtSocket(t, id, a, make(chan error, 1))
-		}
-		return a, nil
-	})
-	c.conn = c.Client()
+func checkDiscardedResumer(c *storedCluster, lost bool) {
 	c.discard("", func() {
 		if lost {
 			c.LoseDisk(4)
@@ -165,15 +130,15 @@ func checkDiscardedResumer(t *testing.T, lost bool, host hosting) {
 	}
 	c.Reconfigure(config.Edits{Settings: []string{"limits.sessions=20000"}})
 	vtime.Elapse(time.Second)
-	disks[4].last = disks[1].last
+	c.disks[4].last = c.disks[1].last
 	if lost {
 		c.must(vfs.WriteFile(filepath.Join(c.Dir(4), config.ClusterFile), c.Config().Encode(), 0o644))
-		disks[4].last.Ordinal += 100
+		c.disks[4].last.Ordinal += 100
 	}
 	c.startAfterRollback(4)
 	c.submit("z")
 	vtime.Elapse(10 * time.Second)
-	if disks[4] != disks[1] {
-		t.Errorf("r4 has %+v, and r1 has %+v", disks[4], disks[1])
+	if c.disks[4] != c.disks[1] {
+		c.t.Errorf("r4 has %+v, and r1 has %+v", c.disks[4], c.disks[1])
 	}
 }

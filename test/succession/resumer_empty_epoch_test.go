@@ -2,43 +2,19 @@ package succession
 
 import (
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/vtime"
-	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
-	"github.com/primebft/prime/primetest"
 )
 
-// runResumers runs a test with a cluster of eagerResumers, whose disks it gets by replica ID.
-func runResumers(t *testing.T, hosts []hosting, test func(*storedCluster, *[5]storedCount)) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	for _, host := range hosts {
-		t.Run(string(host), func(t *testing.T) {
-			defer vfs.Mount(root, memfs.New(root))()
-			vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
-				var disks [5]storedCount
-				var sent sync.Map
-				c := &storedCluster{t: t}
-				c.Cluster = primetest.New(inMemory{t}, func(id int, _ string) (app.Application, error) {
-					a := eagerResumer{id, &disks[id], &sent}
-					if host == atSocket {
-						return serveAtSocket(t, id, a, make(chan error, 1))
-					}
-					return a, nil
-				})
-				c.conn = c.Client()
-				test(c, &disks)
-			})
-		})
-	}
+// runResumers runs a test with a cluster of eagerResumers.
+func runResumers(t *testing.T, hosts []hosting, test func(*storedCluster)) {
+	newApp := func(c *storedCluster, id int) app.Application { return eagerResumer{id, &c.disks[id], &c.sent} }
+	runHosted(t, hosts, newApp, func(c *storedCluster, _ hosting) { test(c) })
 }
 
 // wantCount submits an update to a cluster of eagerResumers, and checks its result.
@@ -53,10 +29,9 @@ func (c *storedCluster) wantCount(want int) {
 // A forced change ends an epoch without records, so the stored states name the epoch before that. They are the only
 // copies, and must outlast a restart.
 func TestResumersRestartAfterAnEmptyEpoch(t *testing.T) {
-	runResumers(t, recognized, func(c *storedCluster, disks *[5]storedCount) {
+	runResumers(t, recognized, func(c *storedCluster) {
 		c.wantCount(1)
-		manager, key := c.Operator()
-		manager.Confirm = func(string, manage.Plan) error { return nil }
+		manager, key := c.confirming()
 		edits := config.Edits{Settings: []string{"limits.sessions=20000"}}
 		_, err := manager.Reconfigure(c.limit(), manage.Change{Edits: edits}, key)
 		c.must(err)
@@ -69,14 +44,14 @@ func TestResumersRestartAfterAnEmptyEpoch(t *testing.T) {
 		c.Kill(1)
 		c.Kill(2)
 		vtime.Elapse(time.Second) // a separate application ends
-		if disks[1].epoch != 1 {
-			c.t.Fatalf("the state of r1 is of epoch %d, so the test shows nothing", disks[1].epoch)
+		if c.disks[1].epoch != 1 {
+			c.t.Fatalf("the state of r1 is of epoch %d, so the test shows nothing", c.disks[1].epoch)
 		}
 		c.Restart(1)
 		c.Restart(2)
 		vtime.Elapse(10 * time.Second)
 		for _, id := range []int{1, 2} {
-			if disks[id].last == (app.Position{}) {
+			if c.disks[id].last == (app.Position{}) {
 				c.t.Fatalf("r%d has discarded its application's state", id)
 			}
 		}

@@ -229,12 +229,11 @@ func TestRecoveryDropsForgedRosters(t *testing.T) {
 			forged[0].Signatures[i].Value[0]++
 		}
 		c.must(vfs.WriteFile(filepath.Join(c.Dir(2), succession.File), forged.Records(), 0o644))
-		cfg, err := prime.LoadConfig(c.Dir(2))
-		c.must(err)
+		cfg := c.load(2)
 		c.must(prime.Forget(cfg, "rejuvenation"))
 		c.Restart(2)
 		vtime.Elapse(5 * time.Second)
-		_, err = succession.RosterOf(&first).Next(stored()[0])
+		_, err := succession.RosterOf(&first).Next(stored()[0])
 		c.must(err)
 	})
 }

@@ -1,7 +1,6 @@
 package succession
 
 import (
-	"context"
 	"crypto/ed25519"
 	"errors"
 	"sync"
@@ -39,12 +38,6 @@ func (c cluster) wipe(id int) {
 	c.LoseDisk(id)
 	c.Restart(id)
 	c.WaitConverged()
-}
-
-func (c cluster) limit(d time.Duration) context.Context {
-	ctx, cancel := context.WithTimeout(c.t.Context(), d)
-	c.t.Cleanup(cancel)
-	return ctx
 }
 
 func TestFirstQueryAfterThirtyAddedClients(t *testing.T) {

@@ -20,7 +20,6 @@ import (
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/vtime"
-	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -119,24 +118,28 @@ const (
 
 // storedCluster has a dbServer for each replica, and one for a follower at index 0.
 type storedCluster struct {
-	*primetest.Cluster[app.Application]
-	t       *testing.T
+	fixture[app.Application]
 	conn    *client.Client
 	servers [5]dbServer
-	served  [5]chan error // the result of remote.Serve
+	served  [5]chan error  // the result of remote.Serve
+	disks   [5]storedCount // of eagerResumers
+	sent    sync.Map       // see eagerResumer
 }
 
 func runStored(t *testing.T, hosts []hosting, test func(*storedCluster, hosting), options ...primetest.Option) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
+	runHosted(t, hosts, func(c *storedCluster, id int) app.Application { return app.Durable(&c.servers[id]) }, test,
+		options...)
+}
+
+// runHosted runs a subtest for each way to host the applications from newApp.
+func runHosted(t *testing.T, hosts []hosting, newApp func(c *storedCluster, id int) app.Application,
+	test func(*storedCluster, hosting), options ...primetest.Option) {
 	for _, host := range hosts {
 		t.Run(string(host), func(t *testing.T) {
-			defer vfs.Mount(root, memfs.New(root))()
-			vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
-				c := &storedCluster{t: t}
-				c.Cluster = primetest.New(inMemory{t}, func(id int, _ string) (app.Application, error) {
-					a := app.Application(app.Durable(&c.servers[id]))
+			inVirtualTime(t, vtime.NewNetwork(), memfs.New(root), func(t *testing.T) {
+				c := new(storedCluster)
+				c.fixture = newFixture(t, func(id int) (app.Application, error) {
+					a := newApp(c, id)
 					switch {
 					case host == wrapped:
 						a = wrappedDatabase{a.(app.Snapshotter), a.(app.Querier)}
@@ -188,17 +191,7 @@ func serveAtSocket(t *testing.T, id int, a app.Application, ended chan<- error) 
 	return s, err
 }
 
-func (c *storedCluster) must(err error) {
-	if c.t.Helper(); err != nil {
-		c.t.Fatalf("%v\n%s", err, c)
-	}
-}
-
-func (c *storedCluster) limit() context.Context {
-	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
-	c.t.Cleanup(cancel)
-	return ctx
-}
+func (c *storedCluster) limit() context.Context { return c.fixture.limit(time.Minute) }
 
 // submit executes an update, and gives all replicas that run the time to store and log it.
 func (c *storedCluster) submit(text string) {

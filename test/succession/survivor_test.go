@@ -3,7 +3,6 @@ package succession
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -12,7 +11,6 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -34,8 +32,7 @@ func (c *storedCluster) recoverAll(command func(config.Config, string) error, id
 	c.t.Helper()
 	for _, id := range ids {
 		c.Kill(id)
-		cfg, err := prime.LoadConfig(c.Dir(id))
-		c.must(errors.Join(err, command(cfg, "a test")))
+		c.must(command(c.load(id), "a test"))
 	}
 	for _, id := range ids {
 		c.Restart(id)
@@ -45,8 +42,7 @@ func (c *storedCluster) recoverAll(command func(config.Config, string) error, id
 
 // force makes a forced reconfiguration that keeps all replicas.
 func (c *storedCluster) force(from int) error {
-	manager, key := c.Operator()
-	manager.Confirm = func(string, manage.Plan) error { return nil }
+	manager, key := c.confirming()
 	_, err := manager.Reconfigure(c.limit(), manage.Change{Survivors: true, From: from}, key)
 	return err
 }
@@ -149,33 +145,20 @@ func TestSurvivorAmongRunningPeers(t *testing.T) {
 // forceReplacing forces a change that replaces replicas, and returns a function that starts the new ones.
 func (c *storedCluster) forceReplacing(ids ...int) (start func()) {
 	c.t.Helper()
-	manager, key := c.Operator()
-	manager.Confirm = func(string, manage.Plan) error { return nil }
+	manager, key := c.confirming()
 	change, epoch := manage.Change{Survivors: true}, c.Config().Epoch
 	dir := func(id int) string { return fmt.Sprintf("%s/epoch%d-r%d", root, epoch+1, id) }
 	for _, id := range ids {
-		r, err := testcluster.Addresses(id)
-		c.must(err)
-		r, _, err = config.Keygen(dir(id), r)
-		c.must(err)
-		change.Replace = append(change.Replace, r)
+		change.Replace = append(change.Replace, testcluster.Keygen(c.t, dir(id), id))
 	}
 	result, err := manager.Reconfigure(c.limit(), change, key)
 	c.must(err)
 	vtime.Elapse(10 * time.Second)
 	return func() {
-		operators, err := reconfig.ReadOperators(c.Dir(1))
-		c.must(err)
 		for _, id := range ids {
-			_, err := config.JoinRunning(dir(id), result.Next, config.Local())
-			c.must(errors.Join(err, vfs.WriteFile(filepath.Join(dir(id), reconfig.OperatorsFile), operators.Encode(), 0o644)))
-			cfg, err := prime.LoadConfig(dir(id))
-			c.must(err)
+			cfg := testcluster.Join(c.t, dir(id), result.Next, config.Local(), testcluster.Operators(key))
 			c.servers[id], c.served[id] = dbServer{}, nil
-			r, err := prime.Open(cfg, app.Durable(&c.servers[id]), prime.WithoutControlSocket(),
-				prime.WithLogger(slog.New(slog.DiscardHandler)))
-			c.must(err)
-			c.t.Cleanup(func() { _ = r.CloseNow() })
+			c.open(cfg, app.Durable(&c.servers[id]))
 		}
 	}
 }
@@ -199,7 +182,7 @@ func TestSurvivorsInCopies(t *testing.T) {
 		c.Kill(4)
 		c.recoverAll(func(cfg config.Config, why string) error {
 			c.must(vfs.Rename(cfg.Dir, cfg.Dir+".old"))
-			cluster{t: c.t}.copyTree(cfg.Dir+".old", cfg.Dir)
+			c.copyTree(cfg.Dir+".old", cfg.Dir)
 			return markSurvivor(cfg, why)
 		}, 1, 2, 3)
 		c.forceReplacing(4)()
@@ -223,7 +206,7 @@ func TestSurvivorsOfAnEmptyEpoch(t *testing.T) {
 
 // No checkpoint has a copy of a state that the application transfers itself, so an unusable log must not discard it.
 func TestSurvivorWithoutLogKeepsResumer(t *testing.T) {
-	runResumers(t, []hosting{embedded}, func(c *storedCluster, disks *[5]storedCount) {
+	runResumers(t, []hosting{embedded}, func(c *storedCluster) {
 		c.wantCount(1)
 		vtime.Elapse(2 * time.Second)
 		for _, id := range c.IDs() {
@@ -232,8 +215,8 @@ func TestSurvivorWithoutLogKeepsResumer(t *testing.T) {
 		c.recoverAll(func(cfg config.Config, why string) error {
 			return errors.Join(markSurvivor(cfg, why), vfs.RemoveAll(filepath.Join(cfg.Dir, datadir.LogDir)))
 		}, 1)
-		if disks[1] != disks[2] {
-			c.t.Errorf("r1 has %+v, and r2 has %+v", disks[1], disks[2])
+		if c.disks[1] != c.disks[2] {
+			c.t.Errorf("r1 has %+v, and r2 has %+v", c.disks[1], c.disks[2])
 		}
 	})
 }

@@ -1,7 +1,6 @@
 package succession
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -11,9 +10,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/vtime"
-	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
-	"github.com/primebft/prime/primetest"
 )
 
 // positionKeeper is an app.Resumer whose only state is its position, which survives restarts.
@@ -41,30 +38,21 @@ func (a *positionKeeper) TransferPoint(at app.Position, _ int) error {
 func TestRenewingBesideAResumer(t *testing.T) {
 	for name, stored := range map[string]bool{"control": false, "with a stored state": true} {
 		t.Run(name, func(t *testing.T) {
-			defer vfs.Mount(root, memfs.New(root))()
-			vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) { checkRenewingIsShown(t, stored) })
+			inVirtualTime(t, vtime.NewNetwork(), memfs.New(root), func(t *testing.T) { checkRenewingIsShown(t, stored) })
 		})
 	}
 }
 
 func checkRenewingIsShown(t *testing.T, stored bool) {
 	var apps [5]positionKeeper
-	c := primetest.New(inMemory{t}, func(id int, _ string) (*positionKeeper, error) { return &apps[id], nil })
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-	defer cancel()
-	if _, err := c.Client().Submit(ctx, []byte("add")); err != nil {
-		t.Fatal(err)
-	}
+	c := newFixture(t, func(id int) (*positionKeeper, error) { return &apps[id], nil })
+	ctx := c.limit(5 * time.Minute)
+	_, err := c.Client().Submit(ctx, []byte("add"))
+	c.must(err)
 	c.WaitConverged()
 	for _, id := range []int{3, 4} {
 		c.Kill(id)
-		cfg, err := prime.LoadConfig(c.Dir(id))
-		if err == nil {
-			err = prime.Forget(cfg, "prime recover")
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		c.must(prime.Forget(c.load(id), "prime recover"))
 		if !stored {
 			apps[id] = positionKeeper{}
 		}

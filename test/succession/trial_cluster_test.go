@@ -1,11 +1,9 @@
 package succession
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -18,11 +16,10 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
-	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/vtime"
-	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
 	"github.com/primebft/prime/primetest"
@@ -121,8 +118,7 @@ func (d *limitedDisk) Space(dir string) (vfs.Capacity, error) {
 
 // trialCluster is a cluster whose replicas can be made unable to carry out a change.
 type trialCluster struct {
-	*primetest.Cluster[app.Application]
-	t     *testing.T
+	fixture[app.Application]
 	disk  *limitedDisk
 	conn  *client.Client
 	count int // of updates
@@ -139,26 +135,15 @@ func runTrial(t *testing.T, test func(*trialCluster), options ...primetest.Optio
 // runTrialAs is runTrial for replicas whose applications are made from a fragile one.
 func runTrialAs(t *testing.T, wrap func(*fragile) (app.Application, error), test func(*trialCluster),
 	options ...primetest.Option) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
 	c := &trialCluster{disk: &limitedDisk{FS: memfs.New(root)}}
-	network := vtime.NewNetwork()
-	network.Latency, c.disk.SegmentBytes = time.Millisecond, 64<<10
-	defer vfs.Mount(root, c.disk)()
-	vtime.TestOn(t, network, func(t *testing.T) {
-		newApp := func(id int, _ string) (app.Application, error) { return wrap(&fragile{id: id, on: c}) }
-		c.t = t
-		c.Cluster = primetest.New(inMemory{t}, newApp, options...)
+	c.disk.SegmentBytes = 64 << 10
+	inVirtualTime(t, newLAN(), c.disk, func(t *testing.T) {
+		newApp := func(id int) (app.Application, error) { return wrap(&fragile{id: id, on: c}) }
+		c.t = t // wrap may use it
+		c.fixture = newFixture(t, newApp, options...)
 		c.conn = c.Client()
 		test(c)
 	})
-}
-
-func (c *trialCluster) must(err error) {
-	if c.t.Helper(); err != nil {
-		c.t.Fatal(err)
-	}
 }
 
 func (c *trialCluster) breakSnapshots(fault snapshotFault, ids ...int) {
@@ -180,9 +165,7 @@ func (c *trialCluster) setQuota(texts ...string) {
 // wantOrdering checks that the cluster executes an update, and has lost none.
 func (c *trialCluster) wantOrdering() {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
-	defer cancel()
-	r, err := c.conn.Submit(ctx, []byte("add"))
+	r, err := c.conn.Submit(c.limit(time.Minute), []byte("add"))
 	c.must(err)
 	if c.count++; string(r.Value) != fmt.Sprint(c.count) {
 		c.t.Fatalf("update %d has the result %s", c.count, r.Value)
@@ -192,11 +175,7 @@ func (c *trialCluster) wantOrdering() {
 // sign writes a change to changeFile.
 func (c *trialCluster) sign(edits config.Edits) *reconfig.Document {
 	c.t.Helper()
-	manager, key := c.Operator()
-	_, err := manager.Reconfigure(c.t.Context(), manage.Change{Edits: edits, Out: changeFile}, key)
-	c.must(err)
-	d, err := clusterdir.ReadChange(changeFile)
-	c.must(err)
+	_, d := c.fixture.sign(manage.Change{Edits: edits})
 	return d
 }
 
@@ -259,10 +238,7 @@ func (c *trialCluster) dial(id int) *operator.Conn {
 }
 
 func (c *trialCluster) editNode(id int, edit func(*config.Node)) {
-	cfg, err := prime.LoadConfig(c.Dir(id))
-	c.must(err)
-	edit(&cfg.Node)
-	c.must(fsutil.Replace(filepath.Join(cfg.Dir, config.NodeFile), cfg.Node.Encode()))
+	testcluster.Edit(c.t, c.Dir(id), func(_ *config.Cluster, n *config.Node) { edit(n) })
 	c.Restart(id)
 	c.WaitConverged()
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
-	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/primetest"
@@ -67,11 +66,7 @@ func TestDescriptorsAreCheckedBeforeTheVote(t *testing.T) {
 		c.wantOrdering()
 		edits := settings("k=1")
 		for id := 5; id <= 6; id++ {
-			r, err := testcluster.Addresses(id)
-			c.must(err)
-			r, _, err = config.Keygen(spareDir(id), r)
-			c.must(err)
-			edits.Add = append(edits.Add, r)
+			edits.Add = append(edits.Add, c.newSpare(id))
 		}
 		c.sign(edits)
 		c.must(syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 190, Max: files.Max}))

@@ -1,21 +1,17 @@
 package succession
 
 import (
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
-	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
-	"github.com/primebft/prime/manage"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -215,20 +211,7 @@ func TestRepeatedRequestsCauseFewTrials(t *testing.T) {
 func TestStartedNewMemberIsTried(t *testing.T) {
 	runTrial(t, func(c *trialCluster) {
 		c.wantOrdering()
-		r, err := testcluster.Addresses(4)
-		c.must(err)
-		r, _, err = config.Keygen(spareDir(4), r)
-		c.must(err)
-		d := c.sign(config.Edits{Replace: []config.Replica{r}})
-		cfg, err := prime.LoadConfig(c.Dir(4))
-		c.must(err)
-		cfg, err = config.JoinRunning(spareDir(4), d.Change.Next, cfg.Node)
-		c.must(err)
-		c.must(manage.InstallOperators(cfg.Dir, manage.Operators{Quorum: 1, Keys: d.Change.Operators.Keys}))
-		testcluster.Open(c.t, cfg, func(cfg config.Config) (*prime.Replica, error) {
-			return prime.Open(cfg, &fragile{id: 4, on: c}, prime.WithoutControlSocket(),
-				prime.WithLogger(slog.New(slog.DiscardHandler)))
-		})
+		c.startReplacement(&fragile{id: 4, on: c}, nil)
 		c.Kill(3)
 		c.setQuota(spareDir(4) + "/checkpoints/")
 		if err := c.submit(3); err == nil || !strings.Contains(err.Error(), "r4: "+operator.CannotJoin) {
