@@ -13,7 +13,7 @@ import (
 
 func TestChangeWithoutCurrentOperatorsFile(t *testing.T) {
 	t.Parallel()
-	c := serveChangeable(t, group.MustNew(1, 0))
+	c := serveFirstRules(t) // a newer cluster.toml names the change that began its epoch, which proves the operators
 	file, first := c.path(reconfig.OperatorsFile), c.seats[0].operators.Encode()
 	bob := fmt.Sprintf("%x", gatewaytest.Key("bob").Public())
 	want := func(prepared error, code int, says string, args ...string) {

@@ -48,7 +48,7 @@ func TestChangeAfterChange(t *testing.T) {
 	t.Parallel()
 	c := serveChangeable(t, group.MustNew(1, 0))
 	file := c.path("first.json")
-	if r := c.change("rules=2", "--out", file); r.code != exitDone {
+	if r := c.change("limits.sessions=30000", "--out", file); r.code != exitDone {
 		t.Fatalf("exit %d\n%s", r.code, r.err)
 	}
 	first, err := clusterdir.ReadChange(file)

@@ -48,7 +48,7 @@ func TestDeadlineIsInOrderedTime(t *testing.T) {
 		if c.report(x.ordered, x.replicas); x.ahead {
 			from = x.ordered
 		}
-		r := c.change("rules=2")
+		r := c.change("limits.sessions=30000")
 		if c.wantDeadline(t, r, from); strings.Contains(r.err, "agreed time is") != x.ahead {
 			t.Errorf("%+v: %s", x, r.err)
 		}
@@ -68,7 +68,7 @@ func TestDeadlineOfSurvivorsIsByTheClock(t *testing.T) {
 func TestChangeExpiredInOrderedTime(t *testing.T) {
 	t.Parallel()
 	c := serveChangeable(t, group.MustNew(1, 0))
-	if r := c.change("--out", c.path("change.json"), "rules=2"); r.code != exitDone {
+	if r := c.change("--out", c.path("change.json"), "limits.sessions=30000"); r.code != exitDone {
 		t.Fatalf("exit %d\n%s", r.code, r.err)
 	}
 	c.report(time.Now().AddDate(10, 0, 0), 4)

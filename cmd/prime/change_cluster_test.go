@@ -12,9 +12,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/peerinfo"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/gateway"
@@ -52,23 +54,44 @@ type seat struct {
 }
 
 // serveChangeable runs the ports of a group. The first four are the replicas of a cluster, the others do not belong to
-// it.
+// it. The cluster has the settings of prime init, and lists the client alice.
 func serveChangeable(t *testing.T, sizes group.Group) *changeable {
 	t.Helper()
+	return serveEdited(t, sizes, func(c *config.Cluster) { c.Secure(client.PublicKey(gatewaytest.Key("alice"))) })
+}
+
+// serveWithoutClients is serveChangeable for a cluster that lists no client.
+func serveWithoutClients(t *testing.T) *changeable {
+	t.Helper()
+	return serveEdited(t, group.MustNew(1, 0), func(*config.Cluster) {})
+}
+
+// serveFirstRules is serveChangeable for a cluster of release 1.
+func serveFirstRules(t *testing.T) *changeable {
+	t.Helper()
+	return serveEdited(t, group.MustNew(1, 0), func(c *config.Cluster) {
+		c.Rules, c.Auth, c.Limits = config.ReleaseRules, config.AuthReplica, config.DefaultLimits()
+		c.NoReplicaUpdates = false
+	})
+}
+
+// serveEdited is serveChangeable with other settings.
+func serveEdited(t *testing.T, sizes group.Group, edit func(*config.Cluster)) *changeable {
+	t.Helper()
+	cluster := testcluster.New(t, testcluster.Options{F: 1}).Config
+	cluster.Replicas, cluster.Clients = nil, nil
+	edit(&cluster)
 	c := &changeable{dir: t.TempDir()}
 	c.ports = gatewaytest.New(t, sizes, func(id group.ID, cfg *gateway.Config) {
 		s := &seat{changeable: c, key: gatewaytest.Key(id.String()), rules: config.NewestRules, executed: 100,
 			doing: "running"}
 		c.seats = append(c.seats, s)
+		cfg.SignedUpdates = cluster.Auth == config.AuthClient
 		cfg.Operator = func(conn net.Conn) { _ = operator.Serve(conn, s) }
 	})
-	public, key, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	operators := reconfig.Operators{Quorum: 1, Keys: []ed25519.PublicKey{public}}
-	cluster := config.Cluster{Name: "test", ID: c.ports.ID, Epoch: 1, Rules: config.ReleaseRules, F: 1,
-		Auth: config.AuthReplica, Verification: config.VerificationRule, Limits: config.DefaultLimits()}
+	key := client.NewKey()
+	operators := testcluster.Operators(key)
+	cluster.ID = c.ports.ID
 	for i := range 4 {
 		cluster.Replicas = append(cluster.Replicas, c.public(i))
 	}

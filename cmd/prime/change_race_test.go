@@ -45,7 +45,7 @@ func TestTwoChangesAtOnce(t *testing.T) {
 			}
 			t.Parallel()
 			c := serveChangeable(t, group.MustNew(1, 0))
-			wins := c.rival(t, "rules=2")
+			wins := c.rival(t, "limits.sessions=30000")
 			fails := func() error { wins(); return errors.New("too late") }
 			for _, s := range c.seats {
 				switch step {
@@ -57,7 +57,7 @@ func TestTwoChangesAtOnce(t *testing.T) {
 					s.decide = func() error { wins(); return nil }
 				}
 			}
-			r := c.change("rules=2")
+			r := c.change("limits.sessions=30000")
 			if r.code != exitFailed || !strings.Contains(r.err, "another change was committed first") ||
 				strings.Contains(r.err, "may still") {
 				t.Errorf("exit %d\n%s", r.code, r.err)

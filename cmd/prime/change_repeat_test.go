@@ -35,7 +35,7 @@ func TestRepeatedChanges(t *testing.T) {
 		}
 		grow += " --add-replica " + file
 	}
-	for _, line := range []string{"rules=8", "--add-client KEY", "--remove-client KEY", "--add-frontend KEY",
+	for _, line := range []string{"--add-client KEY", "--remove-client KEY", "--add-frontend KEY",
 		"--remove-client KEY --add-reader KEY", "--remove-reader KEY", "--add-frontend KEY", "--remove-frontend KEY",
 		"--add-operator KEY", "--remove-operator KEY", grow, "k=0 --remove-replica r2 --remove-replica r5"} {
 		args := strings.Fields(strings.ReplaceAll(line, "KEY", key))

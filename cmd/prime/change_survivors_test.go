@@ -239,7 +239,7 @@ func TestOvertakenForcedChangeIsNotSent(t *testing.T) {
 		s.doing = "running"
 	}
 	c.mu.Unlock()
-	wantResult(t, c.change("rules=2", "--absent", "r1"), exitDone)
+	wantResult(t, c.change("limits.sessions=30000", "--absent", "r1"), exitDone)
 	for _, verb := range [][]string{{"submit"}, {"sign", "--operator-key", c.path("operator.key")}} {
 		r := command(append(append([]string{"change"}, verb...), "--yes", "--dir", c.dir, file)...)
 		if r.code != exitFailed || !strings.Contains(r.err, "has already begun epoch 2") || lagging.changes() > 0 {

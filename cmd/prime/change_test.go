@@ -26,8 +26,9 @@ func TestChange(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := c.change("rules=2")
-	if want := "epoch: 1 → 2\nrules: 1 → 2\nepoch 2 is running\n"; r.code != exitDone || r.out != want {
+	r := c.change("limits.sessions=30000")
+	want := "epoch: 1 → 2\nlimits.sessions: 65536 → 30000\nepoch 2 is running\n"
+	if r.code != exitDone || r.out != want {
 		t.Fatalf("exit %d\n%s\n%s", r.code, r.out, r.err)
 	}
 	for _, says := range []string{"r4  epoch 1  version 1.1", "r4 voted for the change", "is committed",
@@ -37,7 +38,7 @@ func TestChange(t *testing.T) {
 		}
 	}
 	now, err := config.LoadCluster(c.path(config.ClusterFile))
-	if err != nil || now.Digest() != c.now().Digest() || now.Rules != 2 {
+	if err != nil || now.Digest() != c.now().Digest() || now.Limits.Sessions != 30000 {
 		t.Errorf("the operator's copy: %+v, %v", now, err)
 	}
 	old := c.path(config.ClusterFile + ".epoch-1")
@@ -49,7 +50,7 @@ func TestChange(t *testing.T) {
 	}
 	v := decode[changeView](t, r.out)
 	if v.Outcome != "running" || v.Epoch != 3 || len(v.Replicas) != 4 || len(v.Left) != 0 || len(v.Differences) != 2 ||
-		v.Differences[1] != (config.Difference{Setting: "limits.sessions", From: "65536", To: "20000"}) {
+		v.Differences[1] != (config.Difference{Setting: "limits.sessions", From: "30000", To: "20000"}) {
 		t.Errorf("%+v", v)
 	}
 	log := decode[[]loggedChange](t, must(t, "change", "log", "--dir", c.dir, "--json"))
@@ -61,7 +62,7 @@ func TestChange(t *testing.T) {
 	text := must(t, "change", "log", "--dir", c.dir)
 	if !strings.Contains(text, "epoch 3, committed before ") ||
 		!strings.Contains(text, ", signed by "+log[1].Operators[0][:16]+
-			"\n  limits.sessions: 65536 → 20000\n") {
+			"\n  limits.sessions: 30000 → 20000\n") {
 		t.Error(text)
 	}
 }
@@ -94,7 +95,7 @@ func TestDecisionThatIsKeptBack(t *testing.T) {
 	t.Parallel()
 	c := serveChangeable(t, group.MustNew(1, 0))
 	c.seats[0].decide = func() error { return errors.New("not now") }
-	r := c.change("rules=2")
+	r := c.change("limits.sessions=30000")
 	if r.code != exitDone || !strings.Contains(r.err, "r1 did not confirm the change: not now\nthe change is committed") {
 		t.Errorf("exit %d\n%s", r.code, r.err)
 	}
@@ -205,15 +206,15 @@ func TestSeveralOperators(t *testing.T) {
 		code int
 		says string
 	}{
-		{append(c.words(), "rules=2", "--out", file), exitDone, "nothing has changed yet\nnext: prime change sign "},
-		{append(c.words(), "rules=2", "--out", file), exitUsage, "already exists and was not modified"},
+		{append(c.words(), "name=other", "--out", file), exitDone, "nothing has changed yet\nnext: prime change sign "},
+		{append(c.words(), "name=other", "--out", file), exitUsage, "already exists and was not modified"},
 		{submit, exitUsage, "1 operators have signed, but the cluster requires 2"},
 		{append(sign, mallory), exitUsage, "is not an operator of this cluster"},
 		{append(sign, bob), exitDone, "\nsigned; nothing has changed yet\nnext: prime change submit "},
-		{submit, exitDone, "rules: 1 → 2\nvalid until: "},
+		{submit, exitDone, "name: test → other\nepoch: 1 → 2\nvalid until: "},
 		{submit, exitDone, "epoch 2 is already running\n"},
 		{append(sign, bob), exitDone, "epoch 2 is already running\n"},
-		{append(c.words(), "rules=1", "--out", late, "--valid", "1ns"), exitDone, "nothing has changed yet"},
+		{append(c.words(), "name=late", "--out", late, "--valid", "1ns"), exitDone, "nothing has changed yet"},
 		{[]string{"change", "submit", "--dir", c.dir, "--yes", late}, exitUsage, "with a longer --valid"},
 	} {
 		if r := command(step.args...); r.code != step.code || !strings.Contains(r.out+r.err, step.says) {
@@ -259,7 +260,7 @@ func TestChangesThatCannotBe(t *testing.T) {
 		"two are away": {away(2, 4), []string{setting}, exitFailed, "needs the votes of 3 replicas, but only 2 can vote"},
 		"three are away": {away(1, 2, 3), []string{setting}, exitFailed,
 			"fewer than 2 replicas agree on the current configuration"},
-		"an old program": {func(c *changeable) { c.seats[2].rules = 1 }, []string{"rules=2"}, exitFailed,
+		"an old program": {func(c *changeable) { c.seats[2].rules = 1 }, []string{setting}, exitFailed,
 			"r3: its binary supports only protocol versions (rules) 1 to 1; upgrade it"},
 		"a replica finds a fault": {func(c *changeable) {
 			c.seats[2].vote = func() error { return errors.New("the disk is full") }
@@ -356,7 +357,7 @@ func TestStoppedChange(t *testing.T) {
 			cluster := serveChangeable(t, group.MustNew(1, 0))
 			ctx, cancel := context.WithCancel(t.Context())
 			err := &canceling{word: word, cancel: cancel}
-			code := runContext(ctx, append(cluster.words(), "rules=2"), strings.NewReader(""), new(bytes.Buffer), err)
+			code := runContext(ctx, append(cluster.words(), "name=other"), strings.NewReader(""), new(bytes.Buffer), err)
 			if code != exitFailed || !strings.HasSuffix(err.String(), c.says+"\n") || (cluster.changes() > 0) != c.changes {
 				t.Errorf("exit %d, %d changes\n%s", code, cluster.changes(), err)
 			}

@@ -107,7 +107,7 @@ func TestFrontendsByName(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	t.Parallel()
-	c := serveChangeable(t, group.MustNew(1, 0))
+	c := serveWithoutClients(t)
 	want := func(frontends ...etcdconf.Frontend) {
 		t.Helper()
 		var keys [][32]byte
@@ -122,10 +122,9 @@ func TestFrontendsByName(t *testing.T) {
 	}
 	first, firstKey := frontendFile(t, "web")
 	second, secondKey := frontendFile(t, "web")
-	rules := fmt.Sprint("rules=", config.NewestRules)
-	wantResult(t, c.change(rules, "--add-frontend", first, "--dry-run"), exitDone)
+	wantResult(t, c.change("--add-frontend", first, "--dry-run"), exitDone)
 	want()
-	wantResult(t, c.change(rules, "--add-frontend", first, "limits.sessions=20000"), exitDone)
+	wantResult(t, c.change("--add-frontend", first, "limits.sessions=20000"), exitDone)
 	wantResult(t, c.change("--add-frontend", second), exitUsage, "another frontend is named web")
 	wantResult(t, c.change("--remove-frontend", "db"), exitUsage, "is not a name")
 	wantResult(t, c.change("--remove-frontend", second), exitUsage, "is not listed")
@@ -168,14 +167,13 @@ func TestFrontendsFile(t *testing.T) {
 	}
 	web, key := frontendFile(t, "web")
 	_, other := frontendFile(t, "")
-	rules := fmt.Sprint("rules=", config.NewestRules)
 	for name, code := range map[string]int{"": exitUsage, "db": exitDone} {
 		both := etcdconf.EncodeFrontends(etcdconf.Frontend{Key: key, Name: "web"}, etcdconf.Frontend{Key: other, Name: name})
 		if err := os.WriteFile(c.path("both.pub"), both, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		says := map[string]string{"": "has no name", "db": "full access to the store: web, db"}[name]
-		wantResult(t, c.change(rules, "--add-frontend", c.path("both.pub"), "--dry-run"), code, says)
+		wantResult(t, c.change("--add-frontend", c.path("both.pub"), "--dry-run"), code, says)
 	}
 
 	declining := changeMakeCmd{changeFlags: changeFlags{Dir: c.dir}, Timeout: time.Minute}
@@ -185,13 +183,13 @@ func TestFrontendsFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = declining.reconfigure(&globals{ctx: t.Context(), in: strings.NewReader("n\n"), out: io.Discard, err: io.Discard},
-		manage.Change{Edits: config.Edits{Settings: []string{rules}}}, operator)
+		manage.Change{}, operator)
 	if !strings.Contains(fmt.Sprint(err), "not confirmed") {
 		t.Fatalf("declined: %v", err)
 	}
 	want(0)
 
-	wantResult(t, c.change(rules, "--add-frontend", web, "--out", c.path("add.json")), exitDone)
+	wantResult(t, c.change("--add-frontend", web, "--out", c.path("add.json")), exitDone)
 	want(1)
 	wantResult(t, c.change("--remove-frontend", "web"), exitDone, "warning: --remove-frontend: the key of web")
 	wantResult(t, command("change", "submit", "--dir", c.dir, "--yes", c.path("add.json")), exitDone)

@@ -26,7 +26,7 @@ func elsewhere(c config.Cluster) config.Cluster {
 
 func TestReplicaFilesGetAnnouncedAddresses(t *testing.T) {
 	t.Parallel()
-	c := rejuvenable(t)
+	c := serveChangeable(t, group.MustNew(1, 0))
 	dir := filepath.Join(t.TempDir(), "r2")
 	r, _, err := config.Keygen(dir, config.Addresses(2, config.BasePort, config.Host{Host: "127.0.0.1"}))
 	if err != nil {
@@ -80,7 +80,7 @@ func TestForwardedCommandsAfterAChange(t *testing.T) {
 func TestChangeRefusesAnAddressThatNoReplicaHas(t *testing.T) {
 	t.Parallel()
 	for differing, refused := range map[int]bool{3: false, 4: true} {
-		c := rejuvenable(t)
+		c := serveChangeable(t, group.MustNew(1, 0))
 		own, other := c.now(), elsewhere(c.now())
 		for i, s := range c.seats {
 			if s.addresses = peerinfo.HashAddresses(&own); i < differing {

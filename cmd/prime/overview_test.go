@@ -12,22 +12,20 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/server/monitor"
 )
 
 // openReplica starts the replica of a folder in this process until the test ends.
-func openReplica(t *testing.T, dir string) *prime.Replica {
+func openReplica(t *testing.T, dir string, options ...prime.Option) *prime.Replica {
 	t.Helper()
 	cfg, err := prime.LoadConfig(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := prime.Open(cfg, app.Func(func(r app.Record) []byte { return r.Payload }), prime.WithControlSocket())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = r.CloseNow() })
-	return r
+	return testcluster.Open(t, cfg, func(cfg prime.Config) (*prime.Replica, error) {
+		return prime.Open(cfg, app.Func(func(r app.Record) []byte { return r.Payload }), options...)
+	})
 }
 
 // TestOverviewOfOldFolders: nobody is told to start a folder while the replica runs elsewhere with a newer key.

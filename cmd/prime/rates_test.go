@@ -4,8 +4,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/primebft/prime/internal/proto/group"
 )
 
 func TestInitPrintsTheThroughput(t *testing.T) {
@@ -25,7 +23,7 @@ func TestInitPrintsTheThroughput(t *testing.T) {
 
 func TestChangeOfRulesPrintsTheThroughput(t *testing.T) {
 	t.Parallel()
-	r := serveChangeable(t, group.MustNew(1, 0)).change("--dry-run", "rules=7", "limits.named_bytes=8KiB")
+	r := serveFirstRules(t).change("--dry-run", "rules=7", "limits.named_bytes=8KiB")
 	if r.code != 0 || !strings.Contains(r.out, "406KiB") || !strings.Contains(r.err, "1,142 updates/s") {
 		t.Errorf("exit %d\n%s%s", r.code, r.out, r.err)
 	}
@@ -33,7 +31,7 @@ func TestChangeOfRulesPrintsTheThroughput(t *testing.T) {
 
 func TestChangeOfRulesWarnsOfOldBinaries(t *testing.T) {
 	t.Parallel()
-	c := serveChangeable(t, group.MustNew(1, 0))
+	c := serveFirstRules(t)
 	for setting, want := range map[string]bool{"rules=8": true, "limits.sessions=20000": false} {
 		if r := c.change("--dry-run", setting); r.code != 0 || strings.Contains(r.err, "cannot be undone") != want {
 			t.Errorf("%s: exit %d\n%s", setting, r.code, r.err)

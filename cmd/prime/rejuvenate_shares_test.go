@@ -7,13 +7,14 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // TestRejuvenateWarnsOfKeyShares checks that only a cluster with threshold signatures gets the warning, on stderr.
 func TestRejuvenateWarnsOfKeyShares(t *testing.T) {
 	t.Parallel()
 	for proof, want := range map[string]int{"list": 0, "bls": 1} {
-		c, dir := rejuvenable(t), filepath.Join(t.TempDir(), "c")
+		c, dir := serveChangeable(t, group.MustNew(1, 0)), filepath.Join(t.TempDir(), "c")
 		must(t, "init", "--dir", dir, "--proof", proof)
 		made, err := config.LoadCluster(filepath.Join(dir, config.ClusterFile))
 		if err != nil {

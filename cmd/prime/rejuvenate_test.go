@@ -14,25 +14,10 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 )
 
-// rejuvenable is a cluster that can renew its replicas, as an operator sees it.
-func rejuvenable(t *testing.T) *changeable {
-	t.Helper()
-	c := serveChangeable(t, group.MustNew(1, 0))
-	next := c.seats[0].runs
-	next.Rules = config.NewestRules
-	for _, s := range c.seats {
-		s.runs = next
-	}
-	if err := os.WriteFile(c.path(config.ClusterFile), next.Encode(), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return c
-}
-
 // TestRejuvenateUsage: what cannot work is said at once, with what to do.
 func TestRejuvenateUsage(t *testing.T) {
 	t.Parallel()
-	old, c := serveChangeable(t, group.MustNew(1, 0)), rejuvenable(t)
+	old, c := serveFirstRules(t), serveChangeable(t, group.MustNew(1, 0))
 	replica := filepath.Join(t.TempDir(), "c")
 	must(t, "init", "--dir", replica)
 	for _, test := range []struct{ args, says string }{
@@ -55,7 +40,7 @@ func TestRejuvenateUsage(t *testing.T) {
 // for scripts.
 func TestRejuvenateDryRun(t *testing.T) {
 	t.Parallel()
-	c := rejuvenable(t)
+	c := serveChangeable(t, group.MustNew(1, 0))
 	r := command("rejuvenate", "--dir", c.dir, "--dry-run", "--json")
 	v := decode[turnView](t, r.out)
 	if r.code != 0 || !v.Safe || v.Next != 3 || len(v.Replicas) != 4 || !v.Replicas[0].Leads || v.Epoch != 1 {
@@ -89,7 +74,7 @@ func saveSchedule(t *testing.T, c *changeable, state func(config.Cluster) string
 
 func TestRejuvenateDryRunShowsIncompleteTurn(t *testing.T) {
 	t.Parallel()
-	c := rejuvenable(t)
+	c := serveChangeable(t, group.MustNew(1, 0))
 	saveSchedule(t, c, func(cluster config.Cluster) string {
 		return fmt.Sprintf(`{"incomplete": [{"replica": 3, "permanent": "%x"}]}`, cluster.Replicas[2].Permanent())
 	})
@@ -116,7 +101,7 @@ func TestRejuvenateWarnsOfIncompleteTurn(t *testing.T) {
 		"behind, in a single run": {completing, "--once", exitFailed, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := rejuvenable(t)
+			c := serveChangeable(t, group.MustNew(1, 0))
 			saveSchedule(t, c, func(config.Cluster) string { return test.state })
 			ctx, stop := context.WithCancel(t.Context())
 			stop()
@@ -183,7 +168,7 @@ func TestRejuvenateCommand(t *testing.T) {
 		t.Skip("needs sh: make test-all runs it")
 	}
 	t.Parallel()
-	c := rejuvenable(t)
+	c := serveChangeable(t, group.MustNew(1, 0))
 	must(t, "init", "--dir", c.path("made"))
 	// Its key belongs to another cluster. Without a readable key, the directory's name decides.
 	err := errors.Join(os.Rename(c.path("made/r3"), c.path("r3")), os.Remove(c.path("r3/"+config.KeyFile)))

@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/rejuvenate"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // schedulerTurn starts a scheduler, and returns the operators.toml that its script finds.
@@ -44,7 +45,7 @@ func schedulerTurn(t *testing.T, c *changeable) (operators []byte, err error) {
 
 func TestSchedulerSavesOnlyProvenOperators(t *testing.T) {
 	t.Parallel()
-	c := rejuvenable(t)
+	c := serveChangeable(t, group.MustNew(1, 0))
 	file, first := c.path(reconfig.OperatorsFile), c.seats[0].operators.Encode()
 	expect := func(when string, setup error, want []byte) {
 		t.Helper()
@@ -64,7 +65,7 @@ func TestSchedulerSavesOnlyProvenOperators(t *testing.T) {
 
 func TestSchedulerRunsNoScriptWithoutSaving(t *testing.T) {
 	t.Parallel()
-	c := rejuvenable(t)
+	c := serveChangeable(t, group.MustNew(1, 0))
 	if err := os.MkdirAll(filepath.Join(c.dir, rejuvenate.Folder, reconfig.OperatorsFile, "x"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +77,7 @@ func TestSchedulerRunsNoScriptWithoutSaving(t *testing.T) {
 // A misled command has saved a false cluster with a later epoch in the scheduler's --dir.
 func TestSchedulerRefusesContradictingFile(t *testing.T) {
 	t.Parallel()
-	c, forged := rejuvenable(t), rejuvenable(t)
+	c, forged := serveChangeable(t, group.MustNew(1, 0)), serveChangeable(t, group.MustNew(1, 0))
 	for _, s := range forged.seats {
 		s.runs.Epoch, s.operators = 100, c.seats[0].operators
 	}
@@ -92,9 +93,9 @@ func TestSchedulerRefusesContradictingFile(t *testing.T) {
 // The digest does not cover the addresses, which select the machine that the script rebuilds.
 func TestSchedulerKeepsSavedAddresses(t *testing.T) {
 	t.Parallel()
-	c := rejuvenable(t)
+	c := serveChangeable(t, group.MustNew(1, 0))
 	_, err := schedulerTurn(t, c)
-	forged := rejuvenable(t)
+	forged := serveChangeable(t, group.MustNew(1, 0))
 	forged.away(1, 2, 3, 4)
 	if err := errors.Join(err, os.WriteFile(c.path(config.ClusterFile), forged.now().Encode(), 0o600)); err != nil {
 		t.Fatal(err)

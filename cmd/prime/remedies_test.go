@@ -30,11 +30,11 @@ func TestDirMayBeTheClusterFile(t *testing.T) {
 
 func TestCompleteRevocation(t *testing.T) {
 	t.Parallel()
-	c := serveChangeable(t, group.MustNew(1, 0))
+	c := serveWithoutClients(t)
 	_, public := frontendFile(t, "x")
 	key := fmt.Sprintf("%x", public)
 	for _, flags := range [][2]string{{"--add-client", "--remove-reader"}, {"--add-reader", "--remove-client"}} {
-		wantResult(t, c.change("rules=8", flags[0], key), exitDone)
+		wantResult(t, c.change(flags[0], key), exitDone)
 		wantResult(t, c.change(flags[1], key), exitDone)
 		left, err := config.LoadCluster(c.path(config.ClusterFile))
 		if err != nil || len(left.Clients)+len(left.Readers) != 0 {

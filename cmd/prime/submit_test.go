@@ -13,7 +13,6 @@ import (
 	"testing"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/sys/shell"
@@ -149,18 +148,7 @@ func TestEmbedded(t *testing.T) {
 	wantResult(t, command("status", "--dir", dir), exitFailed,
 		"start it with "+shell.Command("prime", "run", "--dir", dir))
 	open := func(options ...prime.Option) *prime.Replica {
-		t.Helper()
-		cfg, err := prime.LoadConfig(dir)
-		if err != nil {
-			t.Fatal(err)
-		}
-		echo := app.Func(func(r app.Record) []byte { return r.Payload })
-		r, err := prime.Open(cfg, echo, append(options, prime.WithListeners(anyPort(t), anyPort(t)))...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { r.CloseNow() })
-		return r
+		return openReplica(t, dir, append(options, prime.WithListeners(anyPort(t), anyPort(t)))...)
 	}
 	r := open()
 	must(t, "submit", "--dir", dir, "open breaker 7")
