@@ -7,32 +7,16 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sys/fsutil"
 )
-
-// create makes the folder of a cluster of durable replicas.
-func create(t *testing.T, dir string, f int) {
-	t.Helper()
-	replicas, err := config.Layout(group.MustNew(f, 0), config.BasePort, nil, "")
-	if err != nil {
-		t.Fatal(err)
-	}
-	node := config.Local()
-	node.Storage.Mode = config.StorageDurable
-	plan := config.Cluster{Name: config.DefaultName, F: f, Auth: config.AuthReplica, Limits: config.DefaultLimits(),
-		Replicas: replicas}
-	if _, err := config.Create(dir, plan, node); err != nil {
-		t.Fatal(err)
-	}
-}
 
 // TestSettingsElsewhere: a replica's folder gets what it lacks from another one, keeps what it has, and follows when
 // the other one has moved.
 func TestSettingsElsewhere(t *testing.T) {
 	t.Parallel()
 	top := t.TempDir()
-	create(t, filepath.Join(top, "c"), 0)
+	testcluster.New(t, testcluster.Options{Dir: filepath.Join(top, "c")})
 	from, dir := filepath.Join(top, "c", "r1"), filepath.Join(top, "data", "r1")
 	for range 2 {
 		if err := (Flags{Settings: from}).link(dir); err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/running/invocation"
 )
 
@@ -30,13 +31,9 @@ func TestSupervisor(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", socket.LocalAddr().String())
 	t.Setenv("WATCHDOG_USEC", "300000")
 	t.Setenv("WATCHDOG_PID", "")
-	create(t, filepath.Join(dir, "c"), 0)
-	cfg, err := prime.LoadConfig(filepath.Join(dir, "c", "r1"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	cfg := testcluster.New(t, testcluster.Options{}).Load(1)
 	silent := app.Func(func(app.Record) []byte { return nil })
-	r, err := prime.Open(cfg, silent, prime.WithListeners(anyPort(t), anyPort(t)))
+	r, err := prime.Open(cfg, silent)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,15 +63,6 @@ func TestSupervisor(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
-}
-
-func anyPort(t *testing.T) net.Listener {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return l
 }
 
 func TestWatchdogFollowsLiveness(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"net"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -18,10 +17,12 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/running/invocation"
 	"github.com/primebft/prime/internal/sys/lastrun"
+	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // fullDatabase has no space for a record.
@@ -45,20 +46,20 @@ func (d *fullDatabase) Apply(batch []app.Record, position []byte) ([][]byte, err
 
 // A process that waits for space keeps its admin endpoint, reports the wait there, and shows that it is running.
 func TestWaitingReplicaIsReported(t *testing.T) {
-	top := t.TempDir()
-	create(t, filepath.Join(top, "c"), 0)
-	dir, free := filepath.Join(top, "c", "r1"), anyPort(t)
-	at, full := free.Addr().String(), &fs.PathError{Op: "write", Path: filepath.Join(top, "db"), Err: syscall.ENOSPC}
-	_ = free.Close()
-	listeners := []net.Listener{anyPort(t), anyPort(t)}
+	c := testcluster.New(t, testcluster.Options{Configure: testcluster.ReplicasSubmit})
+	port, err := ports.Reserve(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir, at, opened := c.ReplicaDir(1), fmt.Sprint("127.0.0.1:", port), false
+	full := &fs.PathError{Op: "write", Path: filepath.Join(c.Dir, "db"), Err: syscall.ENOSPC}
 	open := func(config.Config, *slog.Logger) (Application, error) {
-		if listeners == nil {
+		if opened {
 			return Application{}, full
 		}
 		a := Application{Application: app.Durable(&fullDatabase{full: full}),
-			Options: []prime.Option{prime.WithListeners(listeners[0], listeners[1])},
-			Work:    func(r *prime.Replica) error { _, _ = r.Submit(t.Context(), []byte("x")); return nil }}
-		listeners = nil
+			Work: func(r *prime.Replica) error { _, _ = r.Submit(t.Context(), []byte("x")); return nil }}
+		opened = true
 		return a, nil
 	}
 	ctx, stop := context.WithCancel(t.Context())
@@ -96,12 +97,7 @@ func TestWaitingReplicaIsReported(t *testing.T) {
 
 // After a failure, the replica waits for the application, which a script may start only after the line "ready".
 func TestReadyDoesNotWaitForASeparateApplication(t *testing.T) {
-	top := t.TempDir()
-	create(t, filepath.Join(top, "c"), 0)
-	cfg, err := config.Load(filepath.Join(top, "c", "r1"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	cfg := testcluster.New(t, testcluster.Options{}).Load(1)
 	last, err := lastrun.Begin(cfg.Dir, "")
 	last.Fail(lastrun.Failure{Cause: "a test", Epoch: 1, Ordinal: 1})
 	if err := errors.Join(err, last.End(nil)); err != nil {
@@ -109,8 +105,7 @@ func TestReadyDoesNotWaitForASeparateApplication(t *testing.T) {
 	}
 	log := slog.New(slog.DiscardHandler)
 	socket := appsocket.New(appsocket.Info{Replica: 1, Cluster: cfg.Cluster.ID, Epoch: 1, Replays: true}, log)
-	r, err := prime.Open(cfg, socket, prime.WithLogger(log), prime.WithoutControlSocket(),
-		prime.WithListeners(anyPort(t), anyPort(t)))
+	r, err := prime.Open(cfg, socket, prime.WithLogger(log), prime.WithoutControlSocket())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/keeper"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/transport/memory"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
@@ -40,14 +41,7 @@ type rig struct {
 }
 
 func newRig(t *testing.T) *rig {
-	r := &rig{t, filepath.Join(t.TempDir(), "c"), memory.NewNetwork(4)}
-	c := config.Cluster{Name: "test", F: 1, Auth: config.AuthReplica, AnyClient: true, Limits: config.DefaultLimits()}
-	for i := range 4 {
-		c.Replicas = append(c.Replicas, config.Replica{ID: i + 1, PeerAddress: fmt.Sprint("127.0.0.1:", 10001+2*i),
-			ClientAddress: fmt.Sprint("127.0.0.1:", 10002+2*i)})
-	}
-	must(config.Create(r.dir, c, config.Local()))
-	return r
+	return &rig{t, testcluster.New(t, testcluster.Options{F: 1}).Dir, memory.NewNetwork(4)}
 }
 
 func must[T any](v T, err error) T {

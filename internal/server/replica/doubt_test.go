@@ -3,7 +3,7 @@ package replica
 import (
 	"context"
 	"log/slog"
-	"path/filepath"
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,7 +11,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
-	"github.com/primebft/prime/internal/lab/transport/transporttest"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/proto/group"
 )
 
@@ -52,33 +52,16 @@ func TestDoubtLastsUntilItIsAnswered(t *testing.T) {
 // silentCluster is the configuration of r2 in a cluster whose replicas take connections and answer nothing.
 func silentCluster(t *testing.T) config.Config {
 	t.Helper()
-	c := config.Cluster{Name: "test", F: 1, Auth: config.AuthReplica, AnyClient: true, Limits: config.DefaultLimits()}
-	for i := range 4 {
-		r := config.Replica{ID: i + 1}
-		for _, address := range []*string{&r.PeerAddress, &r.ClientAddress} {
-			l := transporttest.Listen(t)
-			*address = l.Addr().String()
-			go func() {
-				for {
-					c, err := l.Accept()
-					if err != nil {
-						return
-					}
-					c.Close()
-				}
-			}()
+	c := testcluster.New(t, testcluster.Options{F: 1})
+	hangUp := func(l net.Listener) {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			conn.Close()
 		}
-		c.Replicas = append(c.Replicas, r)
 	}
-	n := config.Local()
-	n.Storage.Mode = config.StorageDurable
-	dir := filepath.Join(t.TempDir(), "cluster")
-	if _, err := config.Create(dir, c, n); err != nil {
-		t.Fatal(err)
+	for id := 1; id <= 4; id++ {
+		peers, clients := c.Listeners(id)
+		go hangUp(peers)
+		go hangUp(clients)
 	}
-	cfg, err := config.Load(filepath.Join(dir, "r2"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return cfg
+	return c.Load(2)
 }

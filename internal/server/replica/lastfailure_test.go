@@ -12,6 +12,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sim/memfs"
@@ -56,14 +57,8 @@ func inCluster(t *testing.T, test func(*restartLoop)) {
 	}
 	defer vfs.Mount("/loop", memfs.New("/loop"))()
 	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
-		l := &restartLoop{t: t}
-		cluster := config.Cluster{Name: "test", F: 1, Auth: config.AuthReplica, Limits: config.DefaultLimits()}
-		for id := 1; id <= 4; id++ {
-			cluster.Replicas = append(cluster.Replicas, config.Addresses(id, 7000, config.Host{Host: "127.0.0.1"}))
-		}
-		_, err := config.Create("/loop/cluster", cluster, config.Local())
-		l.must(err)
-		test(l)
+		testcluster.New(t, testcluster.Options{F: 1, Dir: "/loop/cluster", Configure: testcluster.ReplicasSubmit})
+		test(&restartLoop{t: t})
 	})
 }
 

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/memnet"
@@ -45,18 +45,13 @@ func TestEveryAttemptChecksTheDatabase(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		cluster := config.Cluster{Name: "test", F: 1, Auth: config.AuthReplica, Limits: config.DefaultLimits()}
-		for id := 1; id <= 4; id++ {
-			cluster.Replicas = append(cluster.Replicas, config.Addresses(id, 7000, config.Host{Host: "127.0.0.1"}))
-		}
-		_, err := config.Create("/attempts/cluster", cluster, config.Local())
-		must(err)
+		c := testcluster.New(t, testcluster.Options{F: 1, Dir: "/attempts/cluster",
+			Configure: testcluster.ReplicasSubmit})
 		open := func(id int, db emptyDatabase) (*Replica, error) {
-			cfg, err := config.Load(fmt.Sprint("/attempts/cluster/r", id))
-			must(err)
-			return Open(cfg, app.Durable(&db), Options{Log: slog.New(slog.DiscardHandler)})
+			return Open(c.Load(id), app.Durable(&db), Options{Log: slog.New(slog.DiscardHandler)})
 		}
 		var r *Replica
+		var err error
 		for id := 1; id <= 4; id++ {
 			r, err = open(id, emptyDatabase{})
 			must(err)

@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/server/ownclient"
@@ -28,17 +29,9 @@ func withSingleReplica(t *testing.T, test func(t *testing.T, disk *memfs.FS, ope
 		disk := memfs.New("/shutdown")
 		defer vfs.Mount("/shutdown", disk)()
 		defer vnet.Use(memnet.New())()
-		cluster := config.Cluster{Name: "test", Auth: config.AuthReplica, Limits: config.DefaultLimits(),
-			Replicas: []config.Replica{config.Addresses(1, 7000, config.Host{Host: "127.0.0.1"})}}
-		if _, err := config.Create("/shutdown/cluster", cluster, config.Local()); err != nil {
-			t.Fatal(err)
-		}
+		c := testcluster.New(t, testcluster.Options{Dir: "/shutdown/cluster", Configure: testcluster.ReplicasSubmit})
 		test(t, disk, func(a app.Func) (*Replica, error) {
-			cfg, err := config.Load("/shutdown/cluster/r1")
-			if err != nil {
-				return nil, err
-			}
-			return Open(cfg, a, Options{Log: slog.New(slog.DiscardHandler)})
+			return Open(c.Load(1), a, Options{Log: slog.New(slog.DiscardHandler)})
 		})
 	})
 }
