@@ -64,6 +64,7 @@ func (k *observedKey) Sign(random io.Reader, statement []byte, o crypto.SignerOp
 // in that answer, so the next QueryAfter must not wait for a later ordinal.
 //
 //make:test-slow
+//make:test-long
 func TestWatcherSeesTheLastUpdateOfABurst(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

@@ -19,6 +19,8 @@ import (
 )
 
 // Forty programs shed load with FailFast, and have a deadline of 5 s. A call that fails gets ErrOverloaded first.
+//
+//make:test-long
 func TestFailFastReportsOverloadBeforeDeadline(t *testing.T) {
 	if testing.Short() {
 		t.Skip("overloads a cluster")

@@ -195,6 +195,8 @@ func eachHead(t *testing.T, test func(t *testing.T, rules int)) {
 // TestSnapshotsAreAddedAfterAChange: an application without snapshots has been through a reconfiguration. A program
 // that adds them without a version is refused. One that names a version is rolled out and enabled, also with a replica
 // that is down; the history is replayed and never restored.
+//
+//make:test-long
 func TestSnapshotsAreAddedAfterAChange(t *testing.T) {
 	often(t)
 	eachHead(t, func(t *testing.T, rules int) {

@@ -83,6 +83,8 @@ func (c builtIns) wantWithheld(t *testing.T, ids ...int) {
 
 // TestDefaultApplicationDoesNotAnswer: two replicas of four run a built-in application by mistake. Clients accept none
 // of its results, also just after their start and restart.
+//
+//make:test-long
 func TestDefaultApplicationDoesNotAnswer(t *testing.T) {
 	skipIfShort(t)
 	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
@@ -105,6 +107,8 @@ func TestDefaultApplicationDoesNotAnswer(t *testing.T) {
 
 // TestBuiltInApplicationBesideAnother: f replicas with another application do not silence the built-in one. When f+1
 // have it, the connected clients are dropped.
+//
+//make:test-long
 func TestBuiltInApplicationBesideAnother(t *testing.T) {
 	skipIfShort(t)
 	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {

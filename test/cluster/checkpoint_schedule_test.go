@@ -98,6 +98,8 @@ func testCheckpointsStayAligned(t *testing.T) {
 
 // TestEpochEndsAtOneOrdinal checks that such a replica ends an epoch of rules 1 at the same ordinal as its peers. There
 // the last ordinal is that of the next checkpoint that is due.
+//
+//make:test-long
 func TestEpochEndsAtOneOrdinal(t *testing.T) { vtime.Test(t, testEpochEndsAtOneOrdinal) }
 
 func testEpochEndsAtOneOrdinal(t *testing.T) {

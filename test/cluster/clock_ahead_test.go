@@ -100,6 +100,8 @@ func moveTimeAhead(t *testing.T, all []*resident, running config.Cluster) {
 
 // TestClocksWereAhead: a cluster whose ordered time is ten years ahead says so, serves new clients, is reconfigured by
 // the time that it reports, rotates a key, and continues after the loss of its quorum.
+//
+//make:test-long
 func TestClocksWereAhead(t *testing.T) { vtime.Test(t, testClocksWereAhead) }
 
 func testClocksWereAhead(t *testing.T) {

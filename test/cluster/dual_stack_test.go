@@ -45,6 +45,9 @@ func (n dualStack) Dial(ctx context.Context, from net.Addr, network, address str
 }
 
 // Replicas whose names have addresses of both IP versions serve a client and use datagrams, whichever version works.
+//
+//make:test-long
+//make:test-virtual both
 func TestDualStackNames(t *testing.T) {
 	skipIfShort(t)
 	for name, dropped := range map[string]string{"both": "::/128", "IPv6": "192.0.2.0/24", "IPv4": "2001:db8::/32"} {

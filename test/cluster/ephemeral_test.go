@@ -109,6 +109,9 @@ func testMixedStorageDeliversOneStream(t *testing.T) {
 
 // TestJoinedEphemeralReplica: an ephemeral replica that joins gets the state, leaves fillers out of its stream as the
 // others do, and follows the next reconfiguration.
+//
+//make:test-long
+//make:test-virtual snapshots
 func TestJoinedEphemeralReplica(t *testing.T) {
 	skipIfShort(t)
 	eachKind(t, func(t *testing.T, simple bool) {

@@ -12,6 +12,8 @@ import (
 
 // TestEpochChangeDuringACall: the process of r4 is down, and r4 continues to order. It must also do so after an epoch
 // change, which does not need its application. The control has no change.
+//
+//make:test-long
 func TestEpochChangeDuringACall(t *testing.T) {
 	for _, change := range []bool{false, true} {
 		t.Run(fmt.Sprint("change=", change), func(t *testing.T) {

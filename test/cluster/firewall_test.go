@@ -114,6 +114,8 @@ func (w *walled) refusedUntil(file, reason string, remedy func(), absent ...int)
 
 var twoPeersMove = []string{"r3.peers=127.0.0.3:900", "r4.peers=127.0.0.4:900"}
 
+//make:test-long
+//make:test-virtual clients
 func TestRejectedAddressesAreRefused(t *testing.T) {
 	for name, x := range map[string]struct {
 		settings []string
@@ -140,6 +142,9 @@ func TestRejectedAddressesAreRefused(t *testing.T) {
 }
 
 // Connections from the new addresses are rejected, or arrive from another address, which the peers would not admit.
+//
+//make:test-long
+//make:test-virtual all_translated
 func TestWrongSourcesAreRefused(t *testing.T) {
 	former, other := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, &net.TCPAddr{IP: net.IPv4(127, 0, 9, 9)}
 	for name, x := range map[string]struct {

@@ -65,6 +65,9 @@ func (c *copied) run(t *testing.T, updates int, rollback bool) follow.Status {
 
 // TestFollowerReportsRestoredCopies starts a follower after all replicas have returned to copies, and have then ordered
 // fewer updates than were lost, more, or enough for later checkpoints.
+//
+//make:test-long
+//make:test-virtual lower_barrier
 func TestFollowerReportsRestoredCopies(t *testing.T) {
 	for name, since := range map[string]int{"lower barrier": 0, "another digest": 4, "after a checkpoint": 20} {
 		vtime.Run(t, name, func(t *testing.T) {

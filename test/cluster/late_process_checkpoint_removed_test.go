@@ -11,6 +11,8 @@ import (
 
 // TestProcessAttachesAfterAFetch: r4 returns after an outage and fetches a checkpoint. Its application, which stores
 // nothing, starts a little later. The replica must give it a state, and must not stop.
+//
+//make:test-long
 func TestProcessAttachesAfterAFetch(t *testing.T) {
 	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
 		c, _ := startPairs[savedHeadcount](t, newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {

@@ -58,6 +58,9 @@ func (p *plan) blankResidents(t *testing.T) []*resident {
 
 // TestLostDisksDoNotStartEmpty: one replica without its disk gets a new key. If there are more, none of them signs,
 // also after a restart.
+//
+//make:test-long
+//make:test-virtual durable/1
 func TestLostDisksDoNotStartEmpty(t *testing.T) {
 	skipIfShort(t)
 	for _, mode := range []config.StorageMode{config.StorageDurable, config.StorageEphemeral} {
@@ -134,6 +137,8 @@ func TestFirstStart(t *testing.T) {
 
 // TestFirstStartOfAQuorum: a confirmation outlasts a crash that follows it at once. The replicas that the operator
 // leaves out get new keys from the quorum.
+//
+//make:test-long
 func TestFirstStartOfAQuorum(t *testing.T) {
 	skipIfShort(t)
 	for _, size := range []struct{ f, k int }{{1, 0}, {1, 1}, {2, 0}} {

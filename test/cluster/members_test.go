@@ -137,6 +137,9 @@ func (s *stream) end(tb testing.TB) int {
 
 // TestMembersChange: four replicas become seven, six, and four again while updates come. Nothing is lost or executed
 // twice, new replicas have the whole state, and those that were removed end.
+//
+//make:test-long
+//make:test-virtual snapshots
 func TestMembersChange(t *testing.T) {
 	often(t)
 	eachKind(t, membersChange)
@@ -192,6 +195,9 @@ func reachAll(tb testing.TB, all []*resident, epoch uint32) {
 }
 
 // TestAwayThroughChanges: a replica that was away through two changes comes back by itself, with everything.
+//
+//make:test-long
+//make:test-virtual snapshots
 func TestAwayThroughChanges(t *testing.T) {
 	often(t)
 	eachKind(t, awayThroughChanges)

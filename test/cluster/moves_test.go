@@ -39,6 +39,9 @@ func testReplicasMoveToOtherAddresses(t *testing.T) {
 }
 
 // A replica does not vote for an address that it cannot use. The same change succeeds once it can.
+//
+//make:test-long
+//make:test-virtual in_use
 func TestNewAddressesAreTried(t *testing.T) {
 	for name, x := range map[string]struct {
 		ownSockets bool

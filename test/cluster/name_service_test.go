@@ -34,6 +34,9 @@ func (n *nameService) LookupNetIP(ctx context.Context, _, host string) ([]netip.
 }
 
 // Replicas and a client that know each other by name enter a new epoch while lookups fail, or hang.
+//
+//make:test-long
+//make:test-virtual 0s
 func TestChangeWithoutNameService(t *testing.T) {
 	skipIfShort(t)
 	for _, delay := range []time.Duration{0, 20 * time.Second} {

@@ -19,6 +19,9 @@ func resumeCluster(t *testing.T) *primetest.Cluster[stateless] {
 }
 
 // If f+1 replicas say that an update was executed, and too few have its result, Resume has to end with ErrResultLost.
+//
+//make:test-long
+//make:test-virtual one_has_it
 func TestResumeWhenOneReplicaHasTheResult(t *testing.T) {
 	skipIfShort(t)
 	for name, restarted := range map[string][]int{"none has it": {1, 2, 3, 4}, "one has it": {2, 3, 4}} {

@@ -40,6 +40,9 @@ func (e epochEntries) Write(line []byte) (int, error) {
 // SubmitAsync promises that the updates of one goroutine are introduced in the order of the calls. One goroutine
 // submits 600 updates while an epoch ends, and 400 while the next one begins. The cluster has one replica so
 // that its log line is unambiguous.
+//
+//make:test-long
+//make:test-virtual replica
 func TestOwnUpdatesKeepTheirOrderAcrossEpochs(t *testing.T) {
 	skipIfShort(t)
 	for _, auth := range []config.Auth{config.AuthReplica, config.AuthClient} {

@@ -42,6 +42,8 @@ func (w *walled) startNode(dir string) {
 }
 
 // Six replicas need four, and r4 is down. The new r5 runs, but the overlay network would not connect it.
+//
+//make:test-long
 func TestNewMemberOutsideTheOverlayIsNotCounted(t *testing.T) {
 	for _, name := range []string{"no overlay", "node rejects", "site without links"} {
 		t.Run(name, func(t *testing.T) {

@@ -14,6 +14,9 @@ import (
 // TestOverruledBeforeTheProcessAttaches: r4 is outvoted while r3 is down, and its operator stops it. r3 returns and
 // completes the quorum. After its restart, r4 learns of that quorum before its application has attached. It must stop
 // at most once, and then install the quorum's state (docs/operate/recover-cluster.md#one-replica-was-overruled).
+//
+//make:test-long
+//make:test-virtual at_once
 func TestOverruledBeforeTheProcessAttaches(t *testing.T) {
 	for name, delay := range map[string]time.Duration{"at once": 0, "after a second": time.Second} {
 		t.Run(name, func(t *testing.T) {

@@ -37,6 +37,9 @@ func restartInto(t *testing.T, epoch uint32, all ...*resident) {
 
 // TestPowerLossDuringRejoin halts the key rotation of r4 by making one file unwritable at r2 and r3, or at r3 alone.
 // Then all replicas lose power. They must agree on the successor of epoch 1, and order again.
+//
+//make:test-long
+//make:test-virtual two_have_pledged
 func TestPowerLossDuringRejoin(t *testing.T) {
 	skipIfShort(t)
 	const change = "epochs/2.json"
@@ -79,6 +82,8 @@ func TestPowerLossDuringRejoin(t *testing.T) {
 }
 
 // TestRejoinAfterMissedReset: a replica is down during a reset, after which all its peers rotate their keys.
+//
+//make:test-long
 func TestRejoinAfterMissedReset(t *testing.T) { vtime.Test(t, testRejoinAfterMissedReset) }
 
 func testRejoinAfterMissedReset(t *testing.T) {
@@ -105,6 +110,8 @@ func testRejoinAfterMissedReset(t *testing.T) {
 
 // TestRotationWaitsForStartingPeer: r1 restarts while r6 is down and r5 has not finished its start, which is one fault
 // too many. r1 must report why r5 does not vote, and the cluster must recover when r6 returns.
+//
+//make:test-long
 func TestRotationWaitsForStartingPeer(t *testing.T) {
 	vtime.Test(t, testRotationWaitsForStartingPeer)
 }

@@ -28,6 +28,9 @@ func (r *resident) identityOnly(tb testing.TB) {
 // TestDiskIsLost: a replica whose folder is empty but for its keys comes back by itself, with a new key and
 // the others' state, while updates come: with three correct others, and with four and a faulty one that says
 // nothing.
+//
+//make:test-long
+//make:test-virtual n=4
 func TestDiskIsLost(t *testing.T) {
 	skipIfShort(t)
 	vtime.Run(t, "n=4", func(t *testing.T) {
@@ -95,6 +98,8 @@ func testFormerSelfIsNobody(t *testing.T) {
 
 // TestDiskIsLostAgain: the permanent key and the first cluster.toml are enough, however often the replica has
 // had another key since. Its former folder, put back, is enough, too.
+//
+//make:test-long
 func TestDiskIsLostAgain(t *testing.T) { vtime.Test(t, testDiskIsLostAgain) }
 
 func testDiskIsLostAgain(t *testing.T) {

@@ -11,6 +11,9 @@ import (
 
 // TestRestartBeforeTheFirstStepOfAnEpoch restarts a replica that has begun the log of an epoch, but is still fetching
 // that epoch's first state. The replay must not wait for the earlier records, which are fetched only after it.
+//
+//make:test-long
+//make:test-virtual without_snapshots
 func TestRestartBeforeTheFirstStepOfAnEpoch(t *testing.T) {
 	often(t)
 	plain := app.Func(func(app.Record) []byte { return nil })

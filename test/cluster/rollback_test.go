@@ -15,6 +15,9 @@ import (
 
 // TestCopyRestoredInPlace: an old copy replaces a replica's files, and the start marker keeps its birth time, as after
 // rsync or a disk snapshot. The replica gets a new key, also if the copy is from an earlier epoch.
+//
+//make:test-long
+//make:test-virtual same_epoch
 func TestCopyRestoredInPlace(t *testing.T) {
 	skipIfShort(t)
 	for name, epoch := range map[string]uint32{"same epoch": 1, "earlier epoch": 2} {

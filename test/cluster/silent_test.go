@@ -13,6 +13,8 @@ import (
 
 // TestClusterWhoseReplicasDoNotSubmit: operators take the right to submit from replicas, which say so from then on.
 // A renewal, survivors and another change go on all the same, and the application sees nothing of any.
+//
+//make:test-long
 func TestClusterWhoseReplicasDoNotSubmit(t *testing.T) {
 	vtime.Test(t, testClusterWhoseReplicasDoNotSubmit)
 }

@@ -23,6 +23,9 @@ import (
 
 // TestSnapshotMistakes runs each mistake in each host, which then restarts. No query may return a wrong state, and a
 // correct application must get the right one from whatever the host has stored.
+//
+//make:test-long
+//make:test-virtual nil_for_a_state/(replica|database)
 func TestSnapshotMistakes(t *testing.T) {
 	often(t)
 	for _, m := range mistakes {

@@ -150,6 +150,9 @@ func testSnapshotOfAProcessThatIsAhead(t *testing.T) {
 
 // TestAbsentWithoutSnapshots: a replica that is down during a reconfiguration follows by itself, also if the
 // application has no snapshots, wherever that runs. It then takes part in the next reconfiguration.
+//
+//make:test-long
+//make:test-virtual in_the_process
 func TestAbsentWithoutSnapshots(t *testing.T) {
 	often(t)
 	for name, sockets := range map[string]int{"in the process": 0, "at the socket": 4, "mixed": 2} {
@@ -187,6 +190,8 @@ func TestAbsentWithoutSnapshots(t *testing.T) {
 
 // TestAbsentBesideSockets: a replica with the application in its process misses a reconfiguration, and its peers have
 // theirs at the socket. They keep the history for it, also after later checkpoints and a restart.
+//
+//make:test-long
 func TestAbsentBesideSockets(t *testing.T) { vtime.Test(t, testAbsentBesideSockets) }
 
 func testAbsentBesideSockets(t *testing.T) {
@@ -215,6 +220,8 @@ func testAbsentBesideSockets(t *testing.T) {
 // TestSocketClusterOfRelease3: a cluster of processes without snapshots changes from rules 5 to rules 6. Its replicas
 // agree on the recent records although one has restarted, its logs are still shortened, and a replica can miss a
 // change.
+//
+//make:test-long
 func TestSocketClusterOfRelease3(t *testing.T) { vtime.Test(t, testSocketClusterOfRelease3) }
 
 func testSocketClusterOfRelease3(t *testing.T) {

@@ -69,6 +69,8 @@ func testOldRulesDirectoryAfterUpgrade(t *testing.T) {
 
 // TestOldRulesCopyMissesTwoChanges: a copy from the time of rules 1 is still checked as a copy in the running epoch if
 // it first has to pass through an earlier one.
+//
+//make:test-long
 func TestOldRulesCopyMissesTwoChanges(t *testing.T) {
 	vtime.Test(t, testOldRulesCopyMissesTwoChanges)
 }

@@ -15,6 +15,9 @@ import (
 
 // TestSurvivorBehindItsApplication: a crash has lost the end of the only survivor's log, but not what its application
 // has stored. The next epoch must begin with the state that the log and the checkpoints give.
+//
+//make:test-long
+//make:test-virtual database,_checkpoint_false
 func TestSurvivorBehindItsApplication(t *testing.T) {
 	often(t)
 	for kind := range survivorKinds {

@@ -70,6 +70,9 @@ func (c *counting) forceAlone(settings ...string) error {
 }
 
 // TestEveryKindSurvives forces a change from a restarted survivor, with each kind of application.
+//
+//make:test-long
+//make:test-virtual socket,_stored
 func TestEveryKindSurvives(t *testing.T) {
 	often(t)
 	for kind := range survivorKinds {

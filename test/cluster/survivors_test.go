@@ -312,6 +312,8 @@ func (r *resident) keepLog(tb testing.TB) (back func()) {
 
 // TestLogsWithoutTheirEnds: all replicas are put back from a backup that was taken while they ran, so that the end of
 // each log is missing. None can get a new key from the others. Operators go on with the newest state that one has.
+//
+//make:test-long
 func TestLogsWithoutTheirEnds(t *testing.T) { vtime.Test(t, testLogsWithoutTheirEnds) }
 
 func testLogsWithoutTheirEnds(t *testing.T) {

@@ -88,6 +88,9 @@ func newTally(newest int, simple bool) (*tally, app.Application) {
 
 // TestApplicationVersions: all replicas have a new program, which goes on to act like the old one until operators say
 // otherwise. Then it changes at the same ordinal everywhere, and does so again when the replicas start again.
+//
+//make:test-long
+//make:test-virtual snapshots
 func TestApplicationVersions(t *testing.T) {
 	often(t)
 	eachKind(t, applicationVersions)

@@ -99,6 +99,8 @@ func TestDifferencesAreConfirmedBeforeTheyAreSaved(t *testing.T) {
 }
 
 // Replicas that were rebuilt have no changes from before.
+//
+//make:test-long
 func TestOperatorsNeedSignedChanges(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		c.add(c.Client(), 1)
@@ -206,6 +208,7 @@ func (c cluster) copyAnchor(dir string) string {
 	return dir + "-copy"
 }
 
+//make:test-long
 func TestUnattendedCallsFollowSignedChanges(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		c.add(c.Client(), 1)

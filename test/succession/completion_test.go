@@ -20,6 +20,8 @@ import (
 
 // One survivor and f new machines keep the cluster's size. The others return together after the change has expired.
 // They are a quorum of the old epoch, but must not resume it, not even before the new machines have started.
+//
+//make:test-long
 func TestAbsentWithOneSurvivor(t *testing.T) {
 	runSizes(t, func(t *testing.T, c cluster) {
 		kept := c.add(c.Client(), 5)
@@ -85,6 +87,9 @@ func TestOldQuorumFollowsCompletion(t *testing.T) {
 }
 
 // A command without --out fails at a write of r2. The survivor's own file finishes it, also after the deadline.
+//
+//make:test-long
+//make:test-virtual .2.json_0.
 func TestInterruptedForcedChange(t *testing.T) {
 	for _, x := range []struct {
 		fails string
@@ -125,6 +130,9 @@ func TestInterruptedForcedChange(t *testing.T) {
 }
 
 // A file of release 5 has no key, and so no completion. Submitting it again brings in an absent replica.
+//
+//make:test-long
+//make:test-virtual n=4
 func TestForcedChangeWithoutKey(t *testing.T) {
 	runSizes(t, func(t *testing.T, c cluster) {
 		kept := c.add(c.Client(), 5)

@@ -49,6 +49,8 @@ func TestFalseBaseFromOneReplicaIsNotRebased(t *testing.T) {
 
 // r1 and r2 were compromised one after the other, and each was rejuvenated before the next. Only their retired session
 // keys are stolen. The operator's directory is two rotations old, and the operator's connections are redirected.
+//
+//make:test-long
 func TestFalseBaseFromRetiredKeysIsNotRebased(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		c.add(c.Client(), 1)

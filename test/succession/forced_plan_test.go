@@ -65,6 +65,8 @@ func (c cluster) wantOrdered(id int, earlier uint64) {
 }
 
 // r2 has missed a change when r3 and r4 are lost. The operator must decide what happens to it, even if f may fall.
+//
+//make:test-long
 func TestForcedChangeKeepsReachableSurvivor(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		c.Kill(2)
@@ -110,6 +112,8 @@ func TestForcedChangeKeepsReplicaWithAnotherKey(t *testing.T) {
 	})
 }
 
+//make:test-long
+//make:test-virtual 1_0_4_..
 func TestForcedChangeLowersToleranceOnlyOnRequest(t *testing.T) {
 	for _, x := range []struct {
 		f, k, members int // r1 survives, and the other members are replaced
@@ -204,6 +208,9 @@ func TestCopiedSurvivorDuringReplay(t *testing.T) {
 }
 
 // A change file is refused if survivors have lost their state since it was signed.
+//
+//make:test-long
+//make:test-virtual copy
 func TestSurvivorsLoseStateBeforeSubmission(t *testing.T) {
 	for name, lose := range map[string]func(cluster){
 		"copy": func(c cluster) { c.restartWithoutQuorum(2, true) },
@@ -228,6 +235,8 @@ func TestSurvivorsLoseStateBeforeSubmission(t *testing.T) {
 
 // A copy is no obstacle if the next epoch has a quorum without it and the absent replica. It cannot vote for an
 // ordinary change either, so it does not count towards a quorum of the ending epoch.
+//
+//make:test-long
 func TestCopiedSurvivorBesideAQuorum(t *testing.T) {
 	for _, survivors := range []int{1, 4} {
 		t.Run(fmt.Sprint(survivors, " survivors"), func(t *testing.T) {
@@ -246,6 +255,8 @@ func TestCopiedSurvivorBesideAQuorum(t *testing.T) {
 }
 
 // A survivor with an empty log also asks its peers, but needs no answer from an absent one.
+//
+//make:test-long
 func TestEmptyLogWithAnAbsentReplica(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		kept := c.add(c.Client(), 5)

@@ -90,6 +90,9 @@ func (c *trialCluster) wantReplaced(edits config.Edits) {
 }
 
 // The next epoch needs the new r4, because r3 is down.
+//
+//make:test-long
+//make:test-virtual error
 func TestNewMemberRestoresBeforeTheChange(t *testing.T) {
 	fails := func(*fragile) error { return errors.New("unknown format") }
 	for name, x := range map[string]struct {
@@ -156,6 +159,7 @@ func TestNewMemberRestartsAfterItsTrial(t *testing.T) {
 	})
 }
 
+//make:test-long
 func TestNewMemberWithAnotherStoreSize(t *testing.T) {
 	type builtIn struct {
 		*fragile

@@ -134,6 +134,8 @@ func TestEarlyRequestSkipsNoRestore(t *testing.T) {
 }
 
 // Seven replicas need one of the new ones. r5 cannot restore the state, and r6 has another fault.
+//
+//make:test-long
 func TestNewMembersWithDifferentFaults(t *testing.T) {
 	for name, x := range map[string]struct {
 		listenPeers string

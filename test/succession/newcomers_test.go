@@ -41,6 +41,9 @@ func (c *trialCluster) change(edits config.Edits, absent ...int) error {
 }
 
 // The next epoch needs the new r4, because r3 is down. The new replica runs, but could not take part.
+//
+//make:test-long
+//make:test-virtual no_snapshots
 func TestUnfitNewMemberIsNotCounted(t *testing.T) {
 	for name, x := range map[string]struct {
 		listenPeers string
@@ -82,6 +85,9 @@ func TestUnfitNewMemberIsNotCounted(t *testing.T) {
 }
 
 // After key rotations, a new replica also follows a change that was created again, but no other one.
+//
+//make:test-long
+//make:test-virtual first_epoch
 func TestNewMemberFollowsRecreatedChange(t *testing.T) {
 	for name, earlier := range map[string]config.Edits{"first epoch": {}, "later epoch": anySetting} {
 		t.Run(name, func(t *testing.T) {

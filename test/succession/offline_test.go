@@ -49,6 +49,8 @@ func (c cluster) signedResult() client.Result {
 
 // TestOfflineFromFirstFile: receipts and backups verify with the first files after rotations, replacements and a forced
 // change. A single survivor cannot sign a roster, so the completion proves its epoch, and a compact receipt lacks that.
+//
+//make:test-long
 func TestOfflineFromFirstFile(t *testing.T) {
 	for survivors := 1; survivors <= 2; survivors++ {
 		t.Run(fmt.Sprint(survivors, " survivors"), func(t *testing.T) {

@@ -87,6 +87,9 @@ func TestRecoveredReplicaWithItsDatabase(t *testing.T) {
 }
 
 // TestRecoverReplacesAWrongDatabase: the database has a valid position, but an intruder has changed its content.
+//
+//make:test-long
+//make:test-virtual all/checkpoint=false/embedded
 func TestRecoverReplacesAWrongDatabase(t *testing.T) {
 	for name, command := range map[string]func(config.Config) error{
 		"all": func(cfg config.Config) error { return prime.Forget(cfg, "a test") },
@@ -179,6 +182,8 @@ func (c *storedCluster) startAfterRollback(id int) {
 const passing = "123456789012"
 
 // TestForcedChangeSavesADiscardedDatabase: r4 returns before or after the new stream has passed its position.
+//
+//make:test-long
 func TestForcedChangeSavesADiscardedDatabase(t *testing.T) {
 	for _, later := range []string{"", passing} {
 		runStored(t, recognized, func(c *storedCluster, _ hosting) {
@@ -190,6 +195,8 @@ func TestForcedChangeSavesADiscardedDatabase(t *testing.T) {
 }
 
 // TestDiscardedDatabaseBesideALostDisk: r4 returns with only its database, after the change that followed the forced one.
+//
+//make:test-long
 func TestDiscardedDatabaseBesideALostDisk(t *testing.T) {
 	runStored(t, recognized, func(c *storedCluster, _ hosting) {
 		c.discard(passing, func() { c.LoseDisk(4) })
@@ -225,6 +232,8 @@ func (c *storedCluster) follow(host hosting, dir string) (stop func()) {
 }
 
 // TestForcedChangeSavesAFollowersDatabase: the follower is off during a forced change, and during an ordinary one.
+//
+//make:test-long
 func TestForcedChangeSavesAFollowersDatabase(t *testing.T) {
 	runStored(t, recognized, func(c *storedCluster, host hosting) {
 		const dir = root + "/follower"
@@ -246,6 +255,9 @@ func TestForcedChangeSavesAFollowersDatabase(t *testing.T) {
 
 // TestRecreatedDirectoriesKeepTheDatabases: all directories are lost, and the cluster starts again at its first record.
 // r4 has the only copy of "ab". It starts with the others, or after an epoch has ended beyond its position.
+//
+//make:test-long
+//make:test-virtual durable/late=false/embedded
 func TestRecreatedDirectoriesKeepTheDatabases(t *testing.T) {
 	for name, options := range map[string][]primetest.Option{"durable": nil, "ephemeral": {ephemeral}} {
 		for _, late := range []bool{false, true} {
@@ -294,6 +306,9 @@ func (c *storedCluster) recreate(late bool) {
 }
 
 // TestRoutineSavesNoDatabase: r4 is recovered again and again, and misses updates each time.
+//
+//make:test-long
+//make:test-virtual ephemeral/embedded
 func TestRoutineSavesNoDatabase(t *testing.T) {
 	for name, options := range map[string][]primetest.Option{"durable": nil, "ephemeral": {ephemeral}} {
 		t.Run(name, func(t *testing.T) {

@@ -62,6 +62,9 @@ func (a eagerResumer) TransferPoint(at app.Position, requester int) error {
 // TestResumersAheadOfForcedChange: all replicas crash, and only r1 and r2 return. Their applications have stored an
 // update whose execution the write-ahead logs had not recorded yet. A forced change must keep a usable state, or be
 // refused. In the control, the logs have every update.
+//
+//make:test-long
+//make:test-virtual ahead/embedded
 func TestResumersAheadOfForcedChange(t *testing.T) {
 	for name, ahead := range map[string]bool{"control": false, "ahead": true} {
 		t.Run(name, func(t *testing.T) {
@@ -111,6 +114,8 @@ func checkResumersAhead(c *storedCluster, ahead bool) {
 
 // TestDiscardedResumerIsReplaced: r4 returns with updates that a forced change has discarded. Its position is that of
 // the newest checkpoint by chance, or it has lost its data directory.
+//
+//make:test-long
 func TestDiscardedResumerIsReplaced(t *testing.T) {
 	for _, lost := range []bool{false, true} {
 		t.Run(fmt.Sprint("lost=", lost), func(t *testing.T) {

@@ -28,6 +28,9 @@ func (c *storedCluster) wantCount(want int) {
 
 // A forced change ends an epoch without records, so the stored states name the epoch before that. They are the only
 // copies, and must outlast a restart.
+//
+//make:test-long
+//make:test-virtual embedded
 func TestResumersRestartAfterAnEmptyEpoch(t *testing.T) {
 	runResumers(t, recognized, func(c *storedCluster) {
 		c.wantCount(1)

@@ -59,6 +59,8 @@ func hasWarning(r *prime.Replica, name string) bool {
 	return slices.ContainsFunc(r.Status().Troubles, func(t health.Trouble) bool { return t.Name == name })
 }
 
+//make:test-long
+//make:test-virtual n=4
 func TestReturnsWithOneOriginalPeer(t *testing.T) {
 	runSizes(t, func(t *testing.T, c cluster) {
 		saved, kept := c.Config(), c.add(c.Client(), 5)
@@ -73,6 +75,8 @@ func TestReturnsWithOneOriginalPeer(t *testing.T) {
 }
 
 // The keys that could sign the rosters of 2n rotations are gone when the cluster is upgraded.
+//
+//make:test-long
 func TestReturnsFromBeforeRosters(t *testing.T) {
 	runSizes(t, func(t *testing.T, c cluster) {
 		saved, kept := c.Config(), c.add(c.Client(), 5)
@@ -121,6 +125,7 @@ func TestRemovedReplicasSign(t *testing.T) {
 	}, primetest.WithSize(2, 0))
 }
 
+//make:test-long
 func TestRostersOutliveAllDisks(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		first := c.Config()
@@ -134,6 +139,9 @@ func TestRostersOutliveAllDisks(t *testing.T) {
 }
 
 // f replicas stay down, and the others lose their memory twice.
+//
+//make:test-long
+//make:test-virtual n=4
 func TestRostersSurviveResets(t *testing.T) {
 	runSizes(t, func(t *testing.T, c cluster) {
 		first := c.Config()
@@ -169,6 +177,8 @@ func TestRosterGapWarning(t *testing.T) {
 }
 
 // A new machine warns while its change is not submitted. Afterwards it copies the rosters without its earlier backoff.
+//
+//make:test-long
 func TestSpareWaitsForItsChange(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		c.add(c.Client(), 1)

@@ -40,6 +40,7 @@ func (c cluster) wipe(id int) {
 	c.WaitConverged()
 }
 
+//make:test-long
 func TestFirstQueryAfterThirtyAddedClients(t *testing.T) {
 	key := client.NewKey()
 	run(t, func(t *testing.T, c cluster) {
@@ -75,6 +76,8 @@ func TestShortLivedClientFollowsKeyRotations(t *testing.T) {
 }
 
 // All clients search at once after a change. They must not evict each other's connections.
+//
+//make:test-long
 func TestManyClientsQueryAfterAChange(t *testing.T) {
 	keys := make([]ed25519.PrivateKey, 150)
 	for i := range keys {
@@ -115,6 +118,8 @@ func (c cluster) pausedFollower() (f *follow.Follower, resume func()) {
 
 // A follower's saved copy and an operator's first directory work after rotations, a change of operators, and a forced
 // reconfiguration.
+//
+//make:test-long
 func TestFirstFilesOutlastTheirKeys(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		manager, key := c.Operator()
@@ -157,6 +162,7 @@ func TestFirstFilesOutlastTheirKeys(t *testing.T) {
 	})
 }
 
+//make:test-long
 func TestFollowerNoticesSkippedReset(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		c.add(c.Client(), 5)

@@ -71,6 +71,9 @@ func (c *storedCluster) wantResumed(state string) {
 }
 
 // Survivors sign nothing in their epoch, even if they all agree, and resume after a forced change.
+//
+//make:test-long
+//make:test-virtual embedded
 func TestSurvivorsResume(t *testing.T) {
 	runStored(t, recognized, func(c *storedCluster, _ hosting) {
 		c.submit("a")
@@ -88,6 +91,9 @@ func TestSurvivorsResume(t *testing.T) {
 }
 
 // An operator has run prime recover on all replicas, and follows the errors of the forced change.
+//
+//make:test-long
+//make:test-virtual epoch_1/embedded
 func TestRecoverEverywhere(t *testing.T) {
 	for _, changes := range []int{0, 1} {
 		t.Run(fmt.Sprint("epoch ", changes+1), func(t *testing.T) {
@@ -110,6 +116,8 @@ func TestRecoverEverywhere(t *testing.T) {
 }
 
 // The disk of r1 is from before an ordinary change, so r1 may have signed in its epoch.
+//
+//make:test-long
 func TestSurvivorDoesNotSignInALaterEpoch(t *testing.T) {
 	runStored(t, []hosting{embedded}, func(c *storedCluster, _ hosting) {
 		c.submit("a")
@@ -129,6 +137,9 @@ func TestSurvivorDoesNotSignInALaterEpoch(t *testing.T) {
 }
 
 // A single survivor in a running cluster gets a new key from its peers.
+//
+//make:test-long
+//make:test-virtual embedded
 func TestSurvivorAmongRunningPeers(t *testing.T) {
 	runStored(t, recognized, func(c *storedCluster, _ hosting) {
 		c.submit("a")
@@ -164,6 +175,9 @@ func (c *storedCluster) forceReplacing(ids ...int) (start func()) {
 }
 
 // Two restored replicas continue with two new ones.
+//
+//make:test-long
+//make:test-virtual embedded
 func TestSurvivorsWithReplacedReplicas(t *testing.T) {
 	runStored(t, recognized, func(c *storedCluster, _ hosting) {
 		c.submit("a")
@@ -191,6 +205,8 @@ func TestSurvivorsInCopies(t *testing.T) {
 }
 
 // The forced epoch never gets a quorum, so its logs stay empty. The operator repeats the whole procedure.
+//
+//make:test-long
 func TestSurvivorsOfAnEmptyEpoch(t *testing.T) {
 	runStored(t, recognized, func(c *storedCluster, _ hosting) {
 		c.submit("a")

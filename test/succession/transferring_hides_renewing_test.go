@@ -35,6 +35,9 @@ func (a *positionKeeper) TransferPoint(at app.Position, _ int) error {
 // TestRenewingBesideAResumer: r3 and r4 are recovered at once, so neither can get a new key. Their status must say so,
 // and the forced change that it advises must count them as replicas without a state. In the control, the applications'
 // states are lost too.
+//
+//make:test-long
+//make:test-virtual with_a_stored_state
 func TestRenewingBesideAResumer(t *testing.T) {
 	for name, stored := range map[string]bool{"control": false, "with a stored state": true} {
 		t.Run(name, func(t *testing.T) {

@@ -70,6 +70,9 @@ var obstacles = map[string]obstacle{
 
 // Each obstacle is found before the vote. The cluster keeps ordering, and the same signed change succeeds after the
 // remedy.
+//
+//make:test-long
+//make:test-virtual change_file_quota
 func TestChangeIsTriedBeforeTheVote(t *testing.T) {
 	for name, o := range obstacles {
 		t.Run(name, func(t *testing.T) {
@@ -177,6 +180,7 @@ func TestChangeRetryWithoutRoom(t *testing.T) {
 	})
 }
 
+//make:test-long
 func TestClaimedFailureDoesNotBlockRotation(t *testing.T) {
 	runTrial(t, func(c *trialCluster) {
 		c.wantOrdering()
@@ -228,6 +232,9 @@ func TestStartedNewMemberIsTried(t *testing.T) {
 
 // A failure between the vote and the end of the epoch pauses the cluster. The status names the cause, and the change
 // completes after the remedy with no update lost.
+//
+//make:test-long
+//make:test-virtual WriteTo_fails
 func TestFailureAfterTheVote(t *testing.T) {
 	for _, name := range []string{"WriteTo fails", "no snapshot", "checkpoint quota"} {
 		t.Run(name, func(t *testing.T) {
