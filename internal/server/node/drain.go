@@ -54,5 +54,15 @@ func (n *Node) awaitDrain(ctx context.Context, done <-chan struct{}) bool {
 	return false
 }
 
-// AllFinished reports whether every submitted update has its result. It does not wait for the loop.
-func (n *Node) AllFinished() bool { return n.pipeline.finished.Load() >= n.intake.submitted.Load() }
+// AllFinished reports whether every submitted update has its result, apart from a checkpoint request. It does not wait
+// for the loop.
+func (n *Node) AllFinished() bool {
+	return n.pipeline.finished.Load() >= n.intake.submitted.Load() || n.loop.onlyRequestsRemain()
+}
+
+// onlyRequestsRemain reports whether some submitted updates are unfinished, and all of those are checkpoint requests.
+// Any goroutine may call it.
+func (l *loop) onlyRequestsRemain() bool {
+	submitted := l.intake.submitted.Load()
+	return l.pipeline.finished.Load() < submitted && l.intake.dispensable.Load() == submitted
+}

@@ -139,7 +139,9 @@ func (l *loop) answerDrains() {
 		return
 	}
 	s := l.host.Core().Status()
-	if own := s.Lanes[l.self().Index()]; s.Pending > 0 || own.Executed < own.Held || !l.app.records.Answered(s.Executed) {
+	own := s.Lanes[l.self().Index()]
+	unfinished := s.Pending > 0 || own.Executed < own.Held || !l.app.records.Answered(s.Executed)
+	if unfinished && !l.onlyRequestsRemain() {
 		return
 	}
 	for _, drained := range l.drains {
