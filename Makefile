@@ -114,6 +114,7 @@ sim: build ## Run simulations with Byzantine faults (SIMSEEDS=1-2000 SIMTIME=300
 	bin/prime sim --seeds $(SIMSEEDS) --for $$(( $(SIMTIME) / 2 ))s
 	bin/prime sim --seeds $(DISKSEEDS) --for $$(( $(SIMTIME) / 4 ))s --disks
 	bin/prime sim --seeds $(DISKSEEDS) --for $$(( $(SIMTIME) / 4 ))s --epochs
+	bin/prime sim --seeds $(DISKSEEDS) --for $$(( $(SIMTIME) / 4 ))s --mixed
 	bin/prime sim --seeds $(DISKSEEDS) --for $$(( $(SIMTIME) / 4 ))s --mixed --disks
 	bin/prime sim --seeds $(DISKSEEDS) --for $$(( $(SIMTIME) / 4 ))s --mixed --epochs
 

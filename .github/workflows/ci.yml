@@ -38,7 +38,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version-file: cmd/dist/go.mod
-      - run: make test
+      - run: make test MODULES="sqlite cmd/prime-etcd"
 
   # The stages that `.ci/run all` adds to the gate, or on schedule the parts of `make nightly`.
   second-tier:
