@@ -3,6 +3,7 @@ package primetest_test
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
@@ -28,7 +29,9 @@ func TestNumbersRiseAcrossDials(t *testing.T) {
 		}), nil
 	}
 	for _, rules := range []int{7, config.NewestRules} {
-		vtime.Run(t, fmt.Sprint("rules", rules), func(t *testing.T) {
+		network := vtime.NewNetwork()
+		network.Latency = 10 * time.Microsecond // several commands then fit into the time of one block of numbers
+		test := func(t *testing.T) {
 			c := primetest.New(t, newest, primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Rules = rules }))
 			const commands = 100
 			key, stale := c.ClientKey(), 0
@@ -46,6 +49,7 @@ func TestNumbersRiseAcrossDials(t *testing.T) {
 			if stale > 0 {
 				t.Errorf("%d of %d commands had a lower number than one that had completed before", stale, commands)
 			}
-		})
+		}
+		t.Run(fmt.Sprint("rules", rules), func(t *testing.T) { vtime.TestOn(t, network, test) })
 	}
 }

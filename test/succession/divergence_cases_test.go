@@ -134,14 +134,10 @@ func TestMissingSnapshots(t *testing.T) {
 
 // A checkpoint that too few replicas have written is no fault: the replicas request another.
 func TestSkippedCheckpointIsReplaced(t *testing.T) {
-	runMixed(t, []program{{}, {}, {write: 20 * time.Second}, {write: 20 * time.Second}}, func(c *mixedCluster) {
+	runMixed(t, []program{{}, {}, {skips: true}, {skips: true}}, func(c *mixedCluster) {
 		c.submit("add")
 		_ = c.backup(2 * time.Second) // it only makes a checkpoint due
-		clear(c.programs)
-		for _, id := range []int{3, 4} {
-			c.Restart(id)
-			vtime.Elapse(3 * time.Second)
-		}
+		c.latent.Store(true)          // all have snapshots from now on; a restart would itself request a checkpoint
 		c.stayReady(2*time.Minute, c.IDs()...)
 		if c.Replica(1).Status().Checkpoints.Stable == 0 {
 			t.Error("no checkpoint is stable")

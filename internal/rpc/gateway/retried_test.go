@@ -5,28 +5,17 @@ import (
 	"time"
 )
 
-// TestRetriedLeadIsBounded checks the queue after takeRound has long sent the oldest entries, because new results had
-// to wait for buffer space.
-func TestRetriedLeadIsBounded(t *testing.T) {
-	now, q := time.Now(), &resultQueue{}
-	add := func(n int, age time.Duration, retried bool) {
-		for range n {
-			q.entries = append(q.entries, queuedResult{size: 250e3, since: now.Add(-age), retried: retried})
+// A retry shows that the caller of an old result still waits, so that result keeps its place before new ones.
+func TestRetriedResultIsNotOvertaken(t *testing.T) {
+	now := time.Now()
+	for _, c := range []struct {
+		age     time.Duration
+		retried bool
+		next    int
+	}{{10 * time.Second, true, 0}, {10 * time.Second, false, 1}, {time.Minute, true, 1}} {
+		q := resultQueue{entries: []queuedResult{{since: now.Add(-c.age), retried: c.retried}, {since: now}}}
+		if next, _ := q.next(now); next != c.next {
+			t.Errorf("%+v: entry %d is next", c, next)
 		}
-	}
-	add(300, 5*time.Second, true)
-	add(100, 0, false)
-	for range 256 { // 64 MB
-		q.chargeRetried(0, now)
-		q.remove(0)
-	}
-	run := 0
-	for i, _ := q.next(now); !q.entries[i].retried; i, _ = q.next(now) {
-		q.chargeRetried(i, now)
-		q.remove(i)
-		run++
-	}
-	if run > 1 {
-		t.Errorf("%d new results in a row overtake the retried ones", run)
 	}
 }
