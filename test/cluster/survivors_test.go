@@ -267,11 +267,11 @@ func testSecondEmergency(t *testing.T) {
 	first := p.emergency(t, running, from, from.Ordinal, config.Edits{})
 	second := p.emergency(t, running, from, from.Ordinal, config.Edits{Settings: []string{"limits.sessions=20000"}})
 
-	stranger := p.operators
-	_, stranger.key, _ = ed25519.GenerateKey(nil)
-	forged := stranger.emergency(t, running, from, from.Ordinal, config.Edits{})
+	unauthorized := p.operators
+	_, unauthorized.key, _ = ed25519.GenerateKey(nil)
+	forged := unauthorized.emergency(t, running, from, from.Ordinal, config.Edits{})
 	if err := p.survive(t, running, 1, forged); err == nil || !strings.Contains(err.Error(), "is not an operator") {
-		t.Errorf("a change of a stranger: %v", err)
+		t.Errorf("a change signed by an unauthorized key: %v", err)
 	}
 	if err := p.survive(t, running, 1, first); err != nil {
 		t.Fatal(err)

@@ -1,7 +1,7 @@
 // Package succession tests when replicas, clients, followers and commands accept that a later epoch has begun. It runs
 // the production code in virtual time, with real signatures and TLS.
 //
-// The gate runs a small instance of each check below. A seed fixes the events, but not the goroutines' schedule. The
+// The gate runs a small instance of most checks below. A seed fixes the events, but not the goroutines' schedule. The
 // test flag -logs prints all parties' logs.
 //
 // # Abandoned changes
