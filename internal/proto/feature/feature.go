@@ -112,6 +112,13 @@ const (
 	ChargedWork Feature = 8
 )
 
+// Features of version 9.
+const (
+	// SQLGuarantees: the module sqlite bounds the time and the bytes of each call, and writes its second snapshot format
+	// (docs/spec/sqlite.md). Applications see the version in app.Record.Rules.
+	SQLGuarantees Feature = 9
+)
+
 // In reports whether a protocol version has the feature. Version 0 means 1 in the files of release 1, and has none.
 func (f Feature) In(rules int) bool { return rules >= int(f) }
 
