@@ -9,6 +9,7 @@ import (
 	lib "modernc.org/sqlite/lib"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/proto/feature"
 )
 
 // Reject returns an error that undoes a call of Execute like any other, but gives it a result of its own instead of
@@ -32,7 +33,7 @@ type attempt struct {
 
 var errAgain = errors.New("the transaction has ended")
 
-// transact runs f after the pending migrations, in a transaction that it leaves open.
+// transact runs f in a transaction that it leaves open.
 func (db *DB) transact(begin string, f func(*attempt) error) error {
 	a := &attempt{db: db, lost: map[int]error{}}
 	for {
@@ -40,9 +41,6 @@ func (db *DB) transact(begin string, f func(*attempt) error) error {
 		err := db.conn.exec(begin)
 		if err == nil {
 			a.state, err = db.conn.state()
-		}
-		if err == nil {
-			err = a.migrate()
 		}
 		if err == nil {
 			err = f(a)
@@ -139,7 +137,21 @@ func (a *attempt) query(client [32]byte, payload []byte, update bool) (result []
 	return a.resultOf(result, failure), true, err
 }
 
+// upgrade brings the database to a protocol version, and then to the application version.
+func (a *attempt) upgrade(rules int) error {
+	if feature.SQLGuarantees.In(rules) && !a.state.rules9() {
+		if err := a.raiseRules(); err != nil {
+			return err
+		}
+	}
+	return a.migrate()
+}
+
 func (a *attempt) execute(r app.Record) (result []byte, err error) {
+	a.state.time = r.Time
+	if err := a.upgrade(r.Rules); err != nil {
+		return nil, err
+	}
 	rules := &a.db.rules
 	if r.Index == 1 && rules.Advance != nil {
 		if _, err := a.call("Advance", writable, func(tx *Tx) error { return rules.Advance(tx, r.Time) }); err != nil {
@@ -165,24 +177,20 @@ func (a *attempt) execute(r app.Record) (result []byte, err error) {
 func (db *DB) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 	results := make([][]byte, len(batch))
 	execute := func(a *attempt) (err error) {
-		for i := 0; i < len(batch) && err == nil; i++ {
-			results[i], err = a.execute(batch[i])
+		for i, r := range batch {
+			results[i], err = a.execute(r)
+			if err != nil {
+				return err
+			}
 		}
-		return err
+		a.state.position = position
+		return db.conn.storePosition(a.state)
 	}
-	err := db.use(func(c *conn) (err error) {
+	err := db.use(func(*conn) error {
 		db.activity.CompareAndSwap(idle, applying)
 		defer db.activity.CompareAndSwap(interrupted, idle)
 		defer db.activity.CompareAndSwap(applying, idle)
-		if len(batch) == 0 {
-			err = c.exec("BEGIN IMMEDIATE")
-		} else {
-			err = db.transact("BEGIN IMMEDIATE", execute)
-		}
-		if err == nil {
-			err = c.exec("UPDATE prime_state SET position = ?", position)
-		}
-		if err != nil {
+		if err := db.transact("BEGIN IMMEDIATE", execute); err != nil {
 			return err
 		}
 		return db.commit()
@@ -201,6 +209,13 @@ func (db *DB) QueryFrom(client [32]byte, payload []byte) (result []byte, ok bool
 	// Only a record stores a migration. A query that precedes it, as in a new cluster, migrates and rolls back.
 	err := db.use(func(*conn) error {
 		return db.transact("BEGIN", func(a *attempt) (err error) {
+			rules := 0
+			if a.state.attempted == 0 {
+				rules = feature.SQLGuarantees.Since()
+			}
+			if err := a.upgrade(rules); err != nil {
+				return err
+			}
 			result, ok, err = a.query(client, payload, false)
 			return err
 		})

@@ -79,7 +79,6 @@ const (
 // The file's header identifies it, and has the version of this package's own table.
 const (
 	applicationID = 0x5072696d // "Prim"
-	fileFormat    = 1
 	stateTable    = "prime_state"
 )
 
@@ -164,7 +163,7 @@ func (db *DB) open(path string) (err error) {
 	case h[0] != int64(applicationID):
 		problem.What, problem.Remedy = "it has content that Prime has not written",
 			"start with a new file, and import the content with updates"
-	case h[1] != int64(fileFormat):
+	case h[1] != int64(format1) && h[1] != int64(format2):
 		problem.What, problem.Remedy = fmt.Sprint("it has the unknown format ", h[1]), "run the newer program"
 	case h[3] != int64(0):
 		problem.What, problem.Remedy = "another program has run ANALYZE on it, which changes the order of rows",
@@ -185,7 +184,7 @@ func (db *DB) open(path string) (err error) {
 // create initializes an empty database.
 func (c *conn) create(position []byte) error {
 	err := c.script("PRAGMA page_size = 4096", "PRAGMA journal_mode = WAL", "BEGIN IMMEDIATE",
-		fmt.Sprint("PRAGMA application_id = ", applicationID), fmt.Sprint("PRAGMA user_version = ", fileFormat),
+		fmt.Sprint("PRAGMA application_id = ", applicationID), fmt.Sprint("PRAGMA user_version = ", format1),
 		// sqlite_sequence cannot be dropped, so every database has it from the start.
 		"CREATE TABLE t (id INTEGER PRIMARY KEY AUTOINCREMENT)", "DROP TABLE t",
 		`CREATE TABLE prime_state (position BLOB NOT NULL, applied INTEGER NOT NULL, attempted INTEGER NOT NULL,

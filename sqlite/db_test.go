@@ -160,7 +160,7 @@ func TestOpenRefusesOtherFiles(t *testing.T) {
 		{"SELECT 1", "run the newer program", []string{oneTable}},
 		{"SELECT 1", "undo the edit", []string{oneTable + " WITHOUT ROWID", ""}},
 		{"PRAGMA application_id = 0", "content that Prime has not written", []string{oneTable, ""}},
-		{"PRAGMA user_version = 2", "unknown format 2", []string{oneTable, ""}},
+		{"PRAGMA user_version = 9", "unknown format 9", []string{oneTable, ""}},
 		{"ANALYZE", "drop the tables sqlite_stat1", []string{oneTable, ""}},
 	} {
 		db := open(t, script(oneTable, ""))

@@ -138,9 +138,12 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func updates(payloads ...string) (batch []app.Record) {
+func updates(payloads ...string) []app.Record { return updatesUnder(9, payloads...) }
+
+func updatesUnder(rules int, payloads ...string) (batch []app.Record) {
 	for _, p := range payloads {
-		batch = append(batch, app.Record{Index: 1, Total: 1, Origin: 1, Client: [32]byte{1}, Payload: []byte(p)})
+		batch = append(batch, app.Record{Index: 1, Total: 1, Origin: 1, Client: [32]byte{1}, Payload: []byte(p),
+			Rules: rules})
 	}
 	return batch
 }
@@ -148,7 +151,13 @@ func updates(payloads ...string) (batch []app.Record) {
 // do applies one batch, and returns its results, separated by " | ".
 func (r replica) do(payloads ...string) string {
 	r.t.Helper()
-	results, err := r.Apply(updates(payloads...), []byte("position"))
+	return r.doUnder(9, payloads...)
+}
+
+// doUnder is do for a protocol version.
+func (r replica) doUnder(rules int, payloads ...string) string {
+	r.t.Helper()
+	results, err := r.Apply(updatesUnder(rules, payloads...), []byte("position"))
 	must(r.t, err)
 	return string(bytes.Join(results, []byte(" | ")))
 }

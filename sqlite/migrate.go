@@ -11,35 +11,6 @@ import (
 	lib "modernc.org/sqlite/lib"
 )
 
-// state is the row of the table prime_state. All but the position is part of a snapshot.
-type state struct {
-	position  []byte
-	applied   int    // number of migrations that have succeeded
-	attempted int    // one more than the last version that has tried to migrate
-	digest    string // of the applied migrations
-}
-
-func (c *conn) state() (state, error) {
-	rows, err := c.rows("SELECT position, applied, attempted, digest FROM prime_state")
-	if err != nil {
-		return state{}, err
-	}
-	if len(rows) == 1 {
-		position, ok1 := rows[0][0].([]byte)
-		applied, ok2 := rows[0][1].(int64)
-		attempted, ok3 := rows[0][2].(int64)
-		digest, ok4 := rows[0][3].(string)
-		if ok1 && ok2 && ok3 && ok4 && 0 <= applied && applied <= attempted {
-			return state{position, int(applied), int(attempted), digest}, nil
-		}
-	}
-	return state{}, &sqlError{code: lib.SQLITE_CORRUPT, text: "the table prime_state is damaged"}
-}
-
-func (c *conn) store(s state) error {
-	return c.exec("UPDATE prime_state SET applied = ?, attempted = ?, digest = ?", s.applied, s.attempted, s.digest)
-}
-
 // digests returns the hash chain of the migrations, which starts with an empty string.
 func digests(migrations []string) []string {
 	chain := []string{""}

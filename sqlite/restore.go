@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"math"
 	"strings"
 )
 
@@ -74,6 +73,11 @@ func (r *restorer) restore() error {
 	if len(rest) != 4 || binary.BigEndian.Uint32(rest) != r.source.crc {
 		return errors.New("its checksum is wrong")
 	}
+	if s.rules9() {
+		if err := c.useFormat2(); err != nil {
+			return err
+		}
+	}
 	if err := cmp.Or(c.checkSchema(), c.store(s)); err != nil {
 		return err
 	}
@@ -85,23 +89,21 @@ func (r *restorer) header() (state, error) {
 	if _, err := io.ReadFull(r, magic); err != nil {
 		return state{}, unexpected(err)
 	}
-	switch format := magic[len(snapshotMagic)]; {
+	f := format(magic[len(snapshotMagic)])
+	switch {
 	case !bytes.HasPrefix(magic, []byte(snapshotMagic)):
 		return state{}, errors.New("package sqlite has not written it; run the same application on all replicas")
-	case format != snapshotFormat:
-		return state{}, fmt.Errorf("it has the unknown format %d; run the newer program", format)
+	case stateFields[f] == 0:
+		return state{}, fmt.Errorf("it has the unknown format %d; run the newer program", f)
 	}
-	fields := make([]any, 3)
+	fields := make([]any, stateFields[f])
 	if err := r.values(fields); err != nil {
 		return state{}, err
 	}
-	applied, ok1 := fields[0].(int64)
-	attempted, ok2 := fields[1].(int64)
-	digest, ok3 := fields[2].(string)
-	if !ok1 || !ok2 || !ok3 || applied < 0 || applied > attempted || attempted > math.MaxInt32 {
+	s, valid := parseState(fields)
+	if !valid {
 		return state{}, errors.New("its header is damaged")
 	}
-	s := state{applied: int(applied), attempted: int(attempted), digest: digest}
 	if cause, remedy := r.db.mismatch(s); cause != "" {
 		return state{}, fmt.Errorf("%s; %s", cause, remedy)
 	}

@@ -18,10 +18,7 @@ import (
 )
 
 // A snapshot is stored data, and all replicas must write the same bytes: docs/spec/sqlite.md has the format.
-const (
-	snapshotMagic  = "PRIMESQL"
-	snapshotFormat = 1
-)
+const snapshotMagic = "PRIMESQL"
 
 // The tags of values. They equal SQLite's type codes.
 const (
@@ -179,10 +176,17 @@ func (s *snapshot) dump(e *encoder) error {
 		return err
 	}
 	_, _ = e.WriteString(snapshotMagic) // Flush returns the error
-	_ = e.WriteByte(snapshotFormat)
-	_ = e.value(value{kind: tagInteger, integer: int64(s.state.applied)})
-	_ = e.value(value{kind: tagInteger, integer: int64(s.state.attempted)})
-	_ = e.value(value{kind: tagText, bytes: []byte(s.state.digest)})
+	_ = e.WriteByte(byte(s.state.format))
+	for _, field := range s.state.values() {
+		switch v := field.(type) {
+		case int64:
+			_ = e.value(value{kind: tagInteger, integer: v})
+		case string:
+			_ = e.value(value{kind: tagText, bytes: []byte(v)})
+		case []byte:
+			_ = e.value(value{kind: tagBlob, bytes: v})
+		}
+	}
 	for _, o := range objects {
 		err := e.value(value{kind: tagText, bytes: []byte(o.sql)})
 		if err == nil && o.kind == "table" {

@@ -41,7 +41,7 @@ func TestFormat1(t *testing.T) {
 	want := golden(t, "format1.snapshot")
 	executed, restored := open(t, goldenRules), open(t, goldenRules)
 	must(t, executed.Version(1, 1))
-	executed.do(goldenUpdate)
+	executed.doUnder(8, goldenUpdate)
 	must(t, restored.Restore(iotest.OneByteReader(bytes.NewReader(want))))
 	path := filepath.Join(t.TempDir(), "test.db")
 	must(t, os.WriteFile(path, golden(t, "format1.db"), 0o600))
@@ -87,7 +87,7 @@ func TestRestoreRefuses(t *testing.T) {
 		{"checksum", slices.Concat(good, end)},
 		{"checksum", bytes.Replace(good, []byte("\x03\x01C"), []byte("\x03\x01D"), 1)},
 		{"same application", []byte("key=value\nkey2=value2\n")},
-		{"unknown format 2", []byte(snapshotMagic + "\x02")},
+		{"unknown format 9", []byte(snapshotMagic + "\x09")},
 		{"header is damaged", []byte(snapshotMagic + "\x01\x01\x01\x01\x00\x03\x00")},
 		{"run the newer program", []byte(snapshotMagic + "\x01\x01\x06\x01\x06\x03\x00")},
 		{"undo the edit", []byte(snapshotMagic + "\x01\x01\x02\x01\x02\x03\x00")},

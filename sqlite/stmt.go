@@ -212,8 +212,10 @@ func (s *stmt) column(i int) (value, error) {
 }
 
 // row returns a copy of the current row, and the number of bytes in its texts and blobs.
-func (s *stmt) row() (row []driver.Value, size int, err error) {
-	row = make([]driver.Value, len(s.columns))
+func (s *stmt) row() (row []driver.Value, size int, err error) { return s.values(len(s.columns)) }
+
+func (s *stmt) values(columns int) (row []driver.Value, size int, err error) {
+	row = make([]driver.Value, columns)
 	for i := range row {
 		v, err := s.column(i)
 		if err != nil {
