@@ -47,6 +47,7 @@ var errNoMemory = &sqlError{code: lib.SQLITE_NOMEM, text: "out of memory"}
 type conn struct {
 	tls         *libc.TLS
 	db          uintptr
+	files       *fileSystem
 	interrupted func() bool // may be nil
 	// cache has the statements by role, because SQLite asks the authorizer only while it compiles one.
 	cache [roles]map[string]*stmt
@@ -70,23 +71,39 @@ func cFunc[F any](f F) uintptr { return *(*uintptr)(unsafe.Pointer(&f)) }
 
 var initialize = sync.OnceFunc(lib.PatchIssue199) // the page size on linux/arm64, which the driver would set
 
-// connect opens an existing file, ":memory:", or a temporary file for "". It fixes each setting that affects results.
+// connect opens an existing file, or ":memory:". It fixes each setting that affects results.
 func connect(path string, interrupted func() bool) (*conn, error) {
+	return connectWith(path, interrupted, nil)
+}
+
+// connectWith is connect with another way to open the database's file.
+func connectWith(path string, interrupted func() bool, openDatabase opener) (*conn, error) {
 	initialize()
 	c := &conn{tls: libc.NewTLS(), interrupted: interrupted, steps: -1}
 	c.cache[internal], c.cache[executing] = map[string]*stmt{}, map[string]*stmt{}
-	name, out := cCopy(c.tls, path), c.tls.Alloc(8)
+	var err error
+	c.files, err = newFileSystem(c.tls, openDatabase)
+	if err != nil {
+		c.tls.Close()
+		return nil, err
+	}
+	name := cCopy(c.tls, path)
 	if name == 0 {
+		c.close()
 		return nil, errNoMemory
 	}
-	rc := lib.Xsqlite3_open_v2(c.tls, name, out, lib.SQLITE_OPEN_READWRITE|lib.SQLITE_OPEN_NOMUTEX, 0)
+	out := c.tls.Alloc(8)
+	rc := lib.Xsqlite3_open_v2(c.tls, name, out, lib.SQLITE_OPEN_READWRITE|lib.SQLITE_OPEN_NOMUTEX, c.files.name)
 	c.db = libc.AtomicLoadNUintptr(out, 0)
 	c.tls.Free(8)
 	libc.Xfree(c.tls, name)
-	err := c.check(rc)
+	err = c.check(rc)
 	if err == nil {
 		conns.Store(c.db, c)
 		err = c.configure()
+	}
+	if err == nil && c.files.temp == 0 { // there is no directory for temporary files
+		err = c.exec("PRAGMA temp_store = MEMORY")
 	}
 	if err != nil {
 		c.close()
@@ -126,7 +143,11 @@ func (c *conn) close() {
 	c.dropCache(internal)
 	c.dropCache(executing)
 	conns.Delete(c.db) // before another connection can get the handle
-	lib.Xsqlite3_close_v2(c.tls, c.db)
+	if lib.Xsqlite3_close(c.tls, c.db) == lib.SQLITE_OK {
+		c.files.close(c.tls)
+	} else { // a statement is still open, and may use the VFS
+		lib.Xsqlite3_close_v2(c.tls, c.db)
+	}
 	c.tls.Close()
 }
 

@@ -62,6 +62,7 @@ type DB struct {
 
 	mu      sync.Mutex
 	conn    *conn // nil after Close
+	lock    vfs.File
 	version int
 	copy    task  // of the WAL, by a snapshot or by copier; nil once the rest has been copied
 	copier  task  // the last goroutine that copies the WAL
@@ -82,10 +83,11 @@ const (
 	stateTable    = "prime_state"
 )
 
-// Open opens or creates the file, whose directory must exist. SQLite keeps path-wal and path-shm beside it.
+// Open opens or creates the file, whose directory must exist. Beside it are path-wal, path-shm and path-lock.
 //
 // Open first runs all migrations on an empty database in memory. It returns a [config.Problem] if one of them fails or
-// is refused, or if the file belongs to another program, or to migrations that r does not have.
+// is refused, or if the file is in use by another DB, or belongs to another program or to migrations that r does
+// not have.
 func Open(path string, r Rules) (*DB, error) {
 	db := &DB{rules: r, maxWAL: maxWALPages, logLimit: rate.Sometimes{First: 10, Interval: 10 * time.Second}}
 	db.rules.Migrations = slices.Clone(r.Migrations)
@@ -102,28 +104,11 @@ func Open(path string, r Rules) (*DB, error) {
 	if err := rehearse(r.Migrations); err != nil {
 		return nil, &invalidRules{&config.Problem{File: path, What: "cannot use " + err.Error()}, err}
 	}
-	if err := tryTemporaryFile(); err != nil {
-		return nil, fmt.Errorf("cannot write a temporary file for SQLite: %w; set SQLITE_TMPDIR to a writable "+
-			"directory with free space", err)
-	}
 	if err := db.open(path); err != nil {
-		if db.conn != nil {
-			db.conn.close()
-		}
-		return nil, fmt.Errorf("cannot open the SQLite database: %w", err)
+		return nil, fmt.Errorf("cannot open the SQLite database: %w", errors.Join(err, db.closeFiles()))
 	}
 	db.scanner = sql.OpenDB(scanDriver{})
 	return db, nil
-}
-
-// tryTemporaryFile fails at the start, instead of the first update or sort that is too large for memory.
-func tryTemporaryFile() error {
-	c, err := connect("", nil)
-	if err != nil {
-		return err
-	}
-	defer c.close()
-	return c.script("PRAGMA cache_size = 1", "CREATE TABLE t AS SELECT zeroblob(65536)")
 }
 
 // invalidRules is a config.Problem, so that a service exits with status 2, which also wraps its cause.
@@ -136,6 +121,10 @@ func (e *invalidRules) Unwrap() []error { return []error{e.Problem, e.cause} }
 
 func (db *DB) open(path string) (err error) {
 	db.path, err = filepath.Abs(path) // also, SQLite gives some relative names a special meaning
+	if err != nil {
+		return err
+	}
+	db.lock, err = lock(db.path)
 	if err != nil {
 		return err
 	}
@@ -312,9 +301,16 @@ func (db *DB) Close() error {
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	db.copier.wait()
+	return errors.Join(db.closeFiles(), db.scanner.Close())
+}
+
+func (db *DB) closeFiles() (err error) {
 	if db.conn != nil {
 		db.conn.close()
-		db.conn = nil
 	}
-	return db.scanner.Close()
+	if db.lock != nil {
+		err = vfs.CloseLocked(db.lock)
+	}
+	db.conn, db.lock = nil, nil
+	return err
 }

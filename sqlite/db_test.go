@@ -262,7 +262,10 @@ func TestLockStops(t *testing.T) {
 	t.Parallel()
 	db := open(t, script(oneTable))
 	lib.Xsqlite3_busy_timeout(db.conn.tls, db.conn.db, 0)
-	must(t, openAt(t, db.path, db.rules).conn.exec("BEGIN IMMEDIATE"))
+	other, err := connect(db.path, nil)
+	must(t, err)
+	defer other.close()
+	must(t, other.exec("BEGIN IMMEDIATE"))
 	_ = expectStopped(t, db, "SELECT 1", "locked")
 }
 

@@ -3,7 +3,6 @@ package sqlite
 import (
 	"errors"
 	"os"
-	"runtime"
 	"strconv"
 	"syscall"
 	"testing"
@@ -24,28 +23,6 @@ func replaceWAL(t *testing.T, db replica, name string, flag int) {
 		}
 	}
 	t.Fatal("the WAL is not open")
-}
-
-// Without a temporary directory, the first large update would stop all replicas.
-func TestOpenNeedsTemporaryDirectory(t *testing.T) {
-	t.Parallel()
-	root, removed := t.TempDir(), t.TempDir()
-	var setup, err error
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		runtime.LockOSThread() // only this thread gets another root, and it ends with the goroutine
-		if setup = syscall.Unshare(syscall.CLONE_FS); setup != nil {
-			return
-		}
-		if setup = errors.Join(syscall.Chdir(removed), syscall.Rmdir(removed), syscall.Chroot(root)); setup == nil {
-			_, err = Open("/test.db", script(oneTable))
-		}
-	}()
-	if <-done; setup != nil {
-		t.Skip("needs chroot:", setup)
-	}
-	wantError(t, err, "set SQLITE_TMPDIR")
 }
 
 func TestWriteErrorsStop(t *testing.T) {

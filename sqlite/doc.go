@@ -45,8 +45,7 @@
 // has at most 16 MiB. A step on a large value can take long, so limit the size of a client's data, above all of a LIKE
 // or GLOB pattern. Pass that data only as arguments: SQL that a client has written could stall every replica.
 //
-// Memory does not grow with the database. Large updates and sorts use temporary files in $SQLITE_TMPDIR, $TMPDIR or
-// /var/tmp, and Open fails if it cannot write one.
+// Memory does not grow with the database. Large updates and sorts use temporary files beside it.
 //
 // # Migrations
 //

@@ -197,17 +197,15 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// It changes a global variable of SQLite, so it is not parallel.
 func TestExhaustedCounterIsNoFullDisk(t *testing.T) {
+	t.Parallel()
 	db := open(t, script("CREATE TABLE t (id INTEGER PRIMARY KEY AUTOINCREMENT, x UNIQUE)"))
 	db.expect("1 | rejected | 0 | rejected | 1 | 1;5", "exec INSERT INTO t VALUES (1, 1)",
 		"INSERT INTO t VALUES (9223372036854775807, 2), (NULL, 3)",
 		"exec INSERT OR IGNORE INTO t VALUES (9223372036854775807, 1)", "INSERT INTO t VALUES (NULL, 2)",
 		"exec INSERT INTO t VALUES (5, 5)", "SELECT id FROM t")
 
-	// The search for a temporary directory leaves an errno.
-	lib.Xsqlite3_temp_directory = cCopy(db.conn.tls, filepath.Join(t.TempDir(), "missing"))
-	defer func() { lib.Xsqlite3_temp_directory = 0 }()
+	// Opening a temporary file leaves no errno.
 	must(t, db.conn.exec("PRAGMA cache_size = 1"))
 	db.expect("rejected", "INSERT INTO t (x) "+endless+
 		"SELECT DISTINCT printf('%01000000d', i) FROM (SELECT i FROM r LIMIT 3) ORDER BY 1")

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
-	"syscall"
 
 	"modernc.org/libc"
 	lib "modernc.org/sqlite/lib"
@@ -100,12 +98,9 @@ func (c *conn) begin(r role) {
 	libc.AssignPtrInt32(libc.X__errno_location(c.tls), 0)
 }
 
-// noFailedWrite has 0, and the errors that SQLite's search for a temporary directory leaves behind.
-var noFailedWrite = []syscall.Errno{0, syscall.ENOENT, syscall.EACCES, syscall.EROFS}
-
 // end returns the error of that call.
 func (c *conn) end(rc int32) error {
-	if rc == lib.SQLITE_FULL && slices.Contains(noFailedWrite, c.errno()) {
+	if rc == lib.SQLITE_FULL && c.errno() == 0 {
 		// The disk is not full. INSERT OR IGNORE can exhaust an AUTOINCREMENT counter.
 		return errLastRowID
 	}
