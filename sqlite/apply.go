@@ -154,9 +154,11 @@ func (a *attempt) execute(r app.Record) (result []byte, err error) {
 	}
 	rules := &a.db.rules
 	if r.Index == 1 && rules.Advance != nil {
-		if _, err := a.call("Advance", writable, func(tx *Tx) error { return rules.Advance(tx, r.Time) }); err != nil {
+		failure, err := a.call("Advance", writable, func(tx *Tx) error { return rules.Advance(tx, r.Time) })
+		if err != nil {
 			return nil, err
 		}
+		a.db.noteAdvance(failure)
 	}
 	if !r.Update() {
 		return nil, nil
@@ -176,6 +178,7 @@ func (a *attempt) execute(r app.Record) (result []byte, err error) {
 // Apply implements [app.Database].
 func (db *DB) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 	results := make([][]byte, len(batch))
+	var after state
 	execute := func(a *attempt) (err error) {
 		for i, r := range batch {
 			results[i], err = a.execute(r)
@@ -184,6 +187,7 @@ func (db *DB) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 			}
 		}
 		a.state.position = position
+		after = a.state
 		return db.conn.storePosition(a.state)
 	}
 	err := db.use(func(*conn) error {
@@ -193,7 +197,11 @@ func (db *DB) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 		if err := db.transact("BEGIN IMMEDIATE", execute); err != nil {
 			return err
 		}
-		return db.commit()
+		if err := db.commit(); err != nil {
+			return err
+		}
+		db.publish(after)
+		return nil
 	})
 	if err != nil {
 		return nil, err

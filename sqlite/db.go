@@ -59,6 +59,7 @@ type DB struct {
 	logLimit rate.Sometimes
 	activity atomic.Int32
 	fault    atomic.Pointer[error] // the first local error; every later call returns it
+	report   report
 
 	mu      sync.Mutex
 	conn    *conn // nil after Close
@@ -104,7 +105,11 @@ func Open(path string, r Rules) (*DB, error) {
 	if err := rehearse(r.Migrations); err != nil {
 		return nil, &invalidRules{&config.Problem{File: path, What: "cannot use " + err.Error()}, err}
 	}
-	if err := db.open(path); err != nil {
+	err := db.open(path)
+	if err == nil {
+		err = db.publishStored()
+	}
+	if err != nil {
 		return nil, fmt.Errorf("cannot open the SQLite database: %w", errors.Join(err, db.closeFiles()))
 	}
 	db.scanner = sql.OpenDB(scanDriver{})
@@ -268,10 +273,13 @@ func (db *DB) clear() error {
 	c.dropCache(executing)
 	err = cmp.Or(c.set(lib.SQLITE_DBCONFIG_RESET_DATABASE, true), c.exec("VACUUM"),
 		c.set(lib.SQLITE_DBCONFIG_RESET_DATABASE, false))
+	if err == nil {
+		err = c.create(s.position)
+	}
 	if err != nil {
 		return err
 	}
-	return c.create(s.position)
+	return db.publishStored()
 }
 
 // NewestVersion returns the index of the last migration. See [app.Versioned].

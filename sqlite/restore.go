@@ -36,7 +36,7 @@ func (db *DB) Restore(from io.Reader) error {
 			err = db.clear()
 		}
 		return cmp.Or(err, c.script("PRAGMA foreign_keys = ON", "PRAGMA ignore_check_constraints = OFF",
-			"PRAGMA writable_schema = RESET"))
+			"PRAGMA writable_schema = RESET"), db.publishStored())
 	})
 	if err == nil && invalid != nil {
 		return fmt.Errorf("cannot restore the snapshot: %w", invalid)
