@@ -29,6 +29,7 @@ import (
 type Rules struct {
 	// Migrations has one SQL script for each application version, from 0. The script of a version runs before its first
 	// record. Append to the list, and never edit it. A version without a schema change has an empty script.
+	// [ReadMigrations] reads the list from files.
 	Migrations []string
 	// Execute executes an update, and returns its result.
 	Execute func(*Tx, app.Record) ([]byte, error)
@@ -52,14 +53,14 @@ type Rules struct {
 // DB is a replicated SQLite database. Pass app.Durable(db) to Prime, which calls its methods, and close it after the
 // replica.
 type DB struct {
-	rules    Rules
-	path     string
-	digests  []string // digests[n] identifies the first n migrations
-	scanner  *sql.DB
-	logLimit rate.Sometimes
-	activity atomic.Int32
-	fault    atomic.Pointer[error] // the first local error; every later call returns it
-	report   report
+	rules      Rules
+	path       string
+	migrations *migrations
+	scanner    *sql.DB
+	logLimit   rate.Sometimes
+	activity   atomic.Int32
+	fault      atomic.Pointer[error] // the first local error; every later call returns it
+	report     report
 
 	mu      sync.Mutex
 	conn    *conn // nil after Close
@@ -94,7 +95,7 @@ func Open(path string, r Rules) (*DB, error) {
 	db.rules.Migrations = slices.Clone(r.Migrations)
 	db.rules.MaxSteps = cmp.Or(r.MaxSteps, defaultMaxSteps)
 	db.rules.Log = cmp.Or(r.Log, slog.Default())
-	db.digests = digests(r.Migrations)
+	db.migrations = parseMigrations(r.Migrations)
 	if r.Rejected == nil {
 		db.rules.Rejected = []byte("rejected")
 	}
@@ -102,12 +103,12 @@ func Open(path string, r Rules) (*DB, error) {
 		return nil, &config.Problem{File: path, What: "sqlite.Rules is incomplete",
 			Remedy: "set Execute and at least one migration, and no negative MaxSteps"}
 	}
-	if err := rehearse(r.Migrations); err != nil {
+	if err := db.migrations.rehearse(); err != nil {
 		return nil, &invalidRules{&config.Problem{File: path, What: "cannot use " + err.Error()}, err}
 	}
 	err := db.open(path)
 	if err == nil {
-		err = db.publishStored()
+		err = cmp.Or(db.publishStored(), db.logRefusals())
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot open the SQLite database: %w", errors.Join(err, db.closeFiles()))
@@ -293,6 +294,10 @@ func (db *DB) Version(version int, _ uint64) error {
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	db.version = version
+	if newest := db.NewestVersion(); version < newest {
+		db.rules.Log.Info(fmt.Sprint("sqlite: the program has migrations that wait for a higher application version; "+
+			"once all replicas have it, run prime change application_version=", newest), "version", version)
+	}
 	return nil
 }
 

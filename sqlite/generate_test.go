@@ -100,7 +100,7 @@ func generateMigrations(r *rand.Rand) ([]string, error) {
 	scripts := make([]string, 4)
 	try := func(version int, sql string) bool {
 		err = c.script("SAVEPOINT try")
-		accepted := err == nil && c.migrate(sql) == nil && c.checkSchema() == nil
+		accepted := err == nil && c.migrate(sql, nil) == nil && c.checkSchema() == nil
 		if accepted {
 			scripts[version] += sql + ";\n"
 		} else if err == nil {

@@ -14,8 +14,14 @@ import (
 // ErrRefused is wrapped by the error of a statement that could make replicas differ, or that exceeds a limit.
 var ErrRefused = errors.New("SQL refused")
 
-func refuse(construct, cause, remedy string) error {
-	return fmt.Errorf("%w: %s %s; %s", ErrRefused, construct, cause, remedy)
+// refusal wraps ErrRefused. forMigration may replace its remedy.
+type refusal struct{ construct, cause, remedy string }
+
+func refuse(construct, cause, remedy string) error { return &refusal{construct, cause, remedy} }
+
+func (r *refusal) Unwrap() error { return ErrRefused }
+func (r *refusal) Error() string {
+	return fmt.Sprintf("%v: %s %s; %s", ErrRefused, r.construct, r.cause, r.remedy)
 }
 
 // role says who has written a statement, and thereby what it may do.

@@ -115,7 +115,7 @@ func TestOpenRefusesMigrations(t *testing.T) {
 		"CREATE TABLE u (rowid, OID, _rowid_)":                                               "rename one",
 		"CREATE VIRTUAL TABLE u USING fts5(x)":                                               "VIRTUAL",
 		"CREATE TEMP TRIGGER r AFTER INSERT ON t BEGIN SELECT 1; END":                        "TEMP",
-		"BEGIN; CREATE TABLE u (x); COMMIT":                                                  "BEGIN",
+		"BEGIN; CREATE TABLE u (x)":                                                          "BEGIN",
 	} {
 		_, err := Open(filepath.Join(t.TempDir(), "test.db"), script(oneTable, migration))
 		if wantError(t, err, want); !errors.Is(err, ErrRefused) || len(config.Problems(err)) != 1 {

@@ -1,8 +1,6 @@
 package sqlite
 
 import (
-	"cmp"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,28 +9,6 @@ import (
 	lib "modernc.org/sqlite/lib"
 )
 
-// digests returns the hash chain of the migrations, which starts with an empty string.
-func digests(migrations []string) []string {
-	chain := []string{""}
-	for i, sql := range migrations {
-		chain = append(chain, fmt.Sprintf("%x", sha256.Sum256([]byte(chain[i]+sql))))
-	}
-	return chain
-}
-
-// mismatch says why the rules cannot continue a state, or returns empty strings.
-func (db *DB) mismatch(s state) (cause, remedy string) {
-	switch {
-	case s.attempted > len(db.rules.Migrations):
-		return fmt.Sprintf("it has application version %d, and this program has migrations up to version %d",
-			s.attempted-1, db.NewestVersion()), "run the newer program"
-	case s.digest != db.digests[s.applied]:
-		return fmt.Sprintf("its migrations up to version %d differ from those of this program", s.applied-1),
-			"undo the edit, and append a migration instead"
-	}
-	return "", ""
-}
-
 // migrate runs the pending migrations, once for each version. The stored state decides that, because Prime also calls
 // Version after each restart.
 func (a *attempt) migrate() error {
@@ -40,12 +16,13 @@ func (a *attempt) migrate() error {
 	if s.attempted > db.version {
 		return nil
 	}
+	history, _ := db.migrations.continuing(*s) // Open or Restore has checked the digest
 	for s.applied <= db.version {
 		failure, err := a.isolate(func() (bool, error) {
 			if err := db.conn.savepoint(); err != nil {
 				return false, err
 			}
-			return true, db.conn.migrate(db.rules.Migrations[s.applied])
+			return true, a.runNext(history)
 		})
 		if err != nil {
 			return err
@@ -57,35 +34,19 @@ func (a *attempt) migrate() error {
 		}
 		s.applied++
 	}
-	s.attempted, s.digest = db.version+1, db.digests[s.applied]
+	s.attempted, s.digest = db.version+1, history.digests[s.applied]
 	return db.conn.store(*s)
 }
 
 // migrate runs one migration. Foreign keys are checked only at its end: otherwise the usual way to change a table
 // (create, copy, drop, rename) would cascade, and delete the rows that refer to it.
-func (c *conn) migrate(script string) (err error) {
-	if err := c.set(lib.SQLITE_DBCONFIG_ENABLE_FKEY, false); err != nil {
-		return err
-	}
-	defer func() { err = cmp.Or(c.set(lib.SQLITE_DBCONFIG_ENABLE_FKEY, true), err) }()
+func (c *conn) migrate(script string, counters []counter) error {
 	before, err := c.objects()
 	if err != nil {
 		return err
 	}
-	for script != "" {
-		s, err := c.prepare(migrating, script)
-		if s == nil {
-			if err != nil {
-				return err
-			}
-			break
-		}
-		_, err = s.run(nil, nil)
-		s.release()
-		if err != nil {
-			return err
-		}
-		script = s.rest
+	if err := c.runScript(script, counters); err != nil {
+		return err
 	}
 	// SQLite edits its schema in memory. Continue with the one that a restart would load.
 	if err := c.exec("PRAGMA writable_schema = RESET"); err != nil {
@@ -153,8 +114,8 @@ func (c *conn) checkRows(before []object) error {
 		return err
 	}
 	if len(broken) > 0 {
-		return fmt.Errorf("a row of table %s violates a foreign key; a migration does not cascade, so delete or "+
-			"update such rows in it", broken[0])
+		return fmt.Errorf("a row of table %s violates a foreign key; delete or update such rows in the migration, "+
+			"or put PRAGMA foreign_keys = ON before a DELETE or UPDATE that should cascade", broken[0])
 	}
 	objects, err := c.objects()
 	for _, o := range objects {
@@ -204,26 +165,4 @@ func connectMemory() (*conn, error) {
 		return nil, err
 	}
 	return c, nil
-}
-
-// rehearse runs all migrations on an empty database. Data cannot change a schema, so only the rehearsal checks it.
-func rehearse(migrations []string) error {
-	c, err := connectMemory()
-	if err != nil {
-		return err
-	}
-	defer c.close()
-	if err := c.exec("BEGIN"); err != nil {
-		return err
-	}
-	for version, script := range migrations {
-		err := c.migrate(script)
-		if err == nil {
-			err = c.checkSchema()
-		}
-		if err != nil {
-			return fmt.Errorf("migration %d: %w", version, err)
-		}
-	}
-	return nil
 }

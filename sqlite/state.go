@@ -124,5 +124,5 @@ func (a *attempt) raiseRules() error {
 	s := &a.state
 	s.format, s.engine = format2, lib.SQLITE_VERSION
 	s.maxSteps = convertedFactor * min(a.db.rules.MaxSteps, maxConvertedSteps/convertedFactor)
-	return cmp.Or(a.db.conn.useFormat2(), a.db.conn.store(*s))
+	return cmp.Or(a.normalize(), a.db.conn.useFormat2(), a.db.conn.store(*s))
 }
