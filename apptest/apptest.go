@@ -39,6 +39,9 @@ type Options struct {
 	// Clients are the public keys that submit the updates. By default the checker makes up four. QueryFrom is
 	// called for the first two after each batch, and is compared with Deliver for each update's client.
 	Clients [][32]byte
+	// RaiseRules begins the stream as in a cluster of release 1.9, and raises [app.Record.Rules] from 8 to the newest
+	// protocol version in its second epoch. By default, all records have the newest version.
+	RaiseRules bool
 	// RealClock runs the application outside a synctest bubble, and omits the experiments with the clock. Set it if
 	// instances pass channels or timers to a goroutine that they did not start, such as a package-level worker pool:
 	// in a bubble, the Go runtime ends the process for that.

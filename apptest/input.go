@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/proto/feature"
 )
 
 // boundary is the largest unit that ends with a record. Each unit also ends the smaller ones.
@@ -61,7 +62,7 @@ func (in input) number() {
 	for i := range in.entries {
 		e := &in.entries[i]
 		switch {
-		case i == len(in.entries)-1 || in.entries[i+1].version != e.version:
+		case i == len(in.entries)-1 || in.entries[i+1].version != e.version || in.entries[i+1].Rules != e.Rules:
 			e.end = endOfEpoch
 		case !e.Update() || in.entries[i+1].NoOp() || in.entries[i+1].Time != e.Time:
 			e.end = max(e.end, endOfOrdinal)
@@ -142,6 +143,9 @@ type generator struct {
 func newGenerator(o Options, versions []int, transferPoints bool) *generator {
 	g := &generator{Options: o, random: rand.New(rand.NewPCG(o.Seed, 0)), versions: versions,
 		transferPoints: transferPoints}
+	if o.RaiseRules && versions[0] != versions[1] { // the raise gets an epoch of its own
+		g.versions = slices.Insert(slices.Clone(versions), 0, versions[0])
+	}
 	for i := byte(0); len(o.Clients) == 0 && i < 4; i++ {
 		g.Clients = append(g.Clients, sha256.Sum256([]byte{i}))
 	}
@@ -186,7 +190,10 @@ func (g *generator) stream(updates, queries []string, batches int) input {
 	in := input{queries: queries, version: g.versions[0]}
 	r, now, epoch, batch := g.random, streamStart, 0, 0
 	add := func(record app.Record, end boundary) {
-		record.Time = now.UnixNano()
+		record.Time, record.Rules = now.UnixNano(), feature.Newest
+		if g.RaiseRules && epoch == 0 {
+			record.Rules = feature.Unrecorded
+		}
 		in.entries = append(in.entries, entry{record, g.versions[epoch], end, len(in.entries)})
 	}
 	update := func(payload string) app.Record {

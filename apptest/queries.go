@@ -73,7 +73,7 @@ func (s *session) checkMigrations() {
 		}
 		r.Epoch, r.Ordinal = r.Epoch+1, r.Ordinal+1
 		s.call("Version", func() error { return a.Application.(app.Versioned).Version(version, r.Ordinal) })
-		s.apply(a, n, []app.Record{{Epoch: r.Epoch, Ordinal: r.Ordinal, Index: 1, Total: 1, Time: r.Time}})
+		s.apply(a, n, []app.Record{{Epoch: r.Epoch, Ordinal: r.Ordinal, Index: 1, Total: 1, Time: r.Time, Rules: r.Rules}})
 		before, after := probe(), probe(harmless...)
 		if f := compare(after, before); f != nil && compare(after, probe(harmless...)) == nil {
 			s.fail(MigrationSkipped, "version %d begins with a no-op; the answer to %s is then %s, but %s after an update "+

@@ -327,7 +327,7 @@ func (s *session) step(a *instance, i, j int) int {
 	asked := s.ask(a, i, j)
 	if !asked.refused && s.dropQueries {
 		r := s.in.entries[i]
-		s.apply(a, j, []app.Record{{Epoch: r.Epoch, Ordinal: r.Ordinal, Index: 1, Total: 1, Time: r.Time}})
+		s.apply(a, j, []app.Record{{Epoch: r.Epoch, Ordinal: r.Ordinal, Index: 1, Total: 1, Time: r.Time, Rules: r.Rules}})
 		return j
 	}
 	_, results := s.deliver(a, i, j)
