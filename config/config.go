@@ -77,6 +77,9 @@ type Cluster struct {
 	// FormerF is the preceding epoch's F, if the change that began this epoch lowered F. A replica without state
 	// waits until FormerF+1 members confirm the change. It is zero otherwise, and before rules 8.
 	FormerF int
+	// RulesSince is the epoch in which Rules was raised to 9. It is zero before that, and if the cluster began with
+	// rules 9. It determines app.Record.Rules for the records of earlier epochs.
+	RulesSince uint32
 }
 
 // Replica is one member of the cluster.

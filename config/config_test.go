@@ -209,6 +209,8 @@ func alter(v value) bool {
 		*f.p++
 	case epoch:
 		*f.p++
+	case optionalEpoch:
+		*f.p++
 	case replicasSubmit:
 		*f.not = !*f.not
 	case toggle:

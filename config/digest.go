@@ -57,6 +57,10 @@ func (c Cluster) Digest() [32]byte {
 		str("former_f")
 		u64(c.FormerF)
 	}
+	if c.RulesSince != 0 {
+		str("rules_since")
+		u64(int(c.RulesSince))
+	}
 	if c.ApplicationVersion != 0 {
 		str("application_version")
 		u64(c.ApplicationVersion)

@@ -84,6 +84,7 @@ var fixedSettings = map[string]string{
 	"reset":     "make a new cluster of ephemeral replicas with prime init --reset",
 
 	"rotated_from": "omit it: key rotations set it",
+	"rules_since":  "omit it: a change of rules sets it",
 	"former_f":     "omit it: prime change sets it",
 }
 

@@ -52,6 +52,21 @@ func (v rulesNumber) literal() string { return strconv.Itoa(max(*v.p, ReleaseRul
 // implied reports that the setting has to be left out: release 1, which may take part, does not know it.
 func (v rulesNumber) implied() bool { return !feature.VersionSetting.In(*v.p) }
 
+// optionalEpoch is an epoch that is not written while it is 0, because earlier releases reject its key.
+type optionalEpoch struct{ epoch }
+
+func (optionalEpoch) check() *Problem { return nil }
+func (v optionalEpoch) implied() bool { return *v.p == 0 }
+
+// checkRulesSince refuses a value that no change can have written.
+func (c Cluster) checkRulesSince() []*Problem {
+	if c.RulesSince == 0 || feature.RaiseEpoch.In(c.Rules) && c.RulesSince <= c.Epoch {
+		return nil
+	}
+	return []*Problem{fault("rules_since", "copy "+ClusterFile+" from a replica",
+		"epoch %d with rules %d cannot follow a raise to rules 9 in epoch %d", c.Epoch, c.Rules, c.RulesSince)}
+}
+
 // namedBytes is the setting of Limits.NamedBytes.
 type namedBytes struct{ size }
 

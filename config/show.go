@@ -26,6 +26,8 @@ func show[T any](v *T, settings []setting[T]) map[string]any {
 			all[s.path()] = *f.p
 		case epoch:
 			all[s.path()] = *f.p
+		case optionalEpoch:
+			all[s.path()] = *f.p
 		case optionalRate:
 			all[s.path()] = *f.p
 		case rate:

@@ -227,6 +227,7 @@ func (c Cluster) Validate() error {
 			"%s is less than update_bytes, %s", sizeText(c.Limits.RequestBytes), sizeText(c.Limits.UpdateBytes)))
 	}
 	problems = append(problems, c.checkNamed()...)
+	problems = append(problems, c.checkRulesSince()...)
 	problems = append(problems, c.checkRates()...)
 	if c.Limits.History < c.Limits.OrdinalWindow {
 		problems = append(problems, fault("limits.history", "make it at least ordinal_window",

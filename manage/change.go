@@ -146,6 +146,7 @@ func (c *Change) edit(p *plan) (err error) {
 func (p *plan) advance() {
 	p.next.Epoch++
 	p.next.FormerF = reconfig.FormerF(p.running.Cluster, p.next)
+	p.next.RulesSince = reconfig.RulesSince(p.running.Cluster, p.next)
 	p.next.BegunBy = reconfig.BegunBy(p.change())
 }
 

@@ -127,7 +127,7 @@ func (p *plan) findFrom(known config.Cluster, operators *reconfig.Operators) (er
 func (p *plan) differences() []config.Difference {
 	next := p.next
 	next.BegunBy, next.RotatedFrom = p.running.BegunBy, p.running.RotatedFrom // derived from the rest
-	next.FormerF, next.Survivors = p.running.FormerF, p.running.Survivors
+	next.FormerF, next.RulesSince, next.Survivors = p.running.FormerF, p.running.RulesSince, p.running.Survivors
 	return append(p.running.Differences(next), clusterdir.OperatorDifferences(p.running.Operators, p.then)...)
 }
 

@@ -83,6 +83,7 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 	p.then = p.running.Operators
 	p.next.Epoch++
 	p.next.FormerF = reconfig.FormerF(p.running.Cluster, p.next)
+	p.next.RulesSince = reconfig.RulesSince(p.running.Cluster, p.next)
 	p.show()
 	if c.DryRun {
 		for _, m := range left {

@@ -70,7 +70,7 @@ func (c *changeLogCmd) Run(g *globals) error {
 		}
 		if all[i].Known = known; known {
 			was.BegunBy, was.RotatedFrom = d.Change.Next.BegunBy, d.Change.Next.RotatedFrom // derived from the rest
-			was.FormerF = d.Change.Next.FormerF
+			was.FormerF, was.RulesSince = d.Change.Next.FormerF, d.Change.Next.RulesSince
 			all[i].Changed = append(all[i].Changed, was.Differences(d.Change.Next)...)
 			all[i].Changed = append(all[i].Changed, clusterdir.OperatorDifferences(operators, &d.Change.Operators)...)
 		}

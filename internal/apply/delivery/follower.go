@@ -99,8 +99,10 @@ func (a *Adapter) followerError(err error) error {
 	return err
 }
 
-// Deliver executes a follower's batch, and lends its payloads. applied is false if the application has restarted.
+// Deliver executes decoded records, of a follower or a spool. It sets their Rules, and lends their payloads. applied is
+// false if the application has restarted.
 func (a *Adapter) Deliver(batch []app.Record, version int) (applied bool, err error) {
+	setRules(batch, a.o.timeline())
 	err = Guarded(func() error {
 		for part := range a.batches(batch) {
 			if a.interrupted.Load() {

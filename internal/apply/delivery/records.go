@@ -57,6 +57,7 @@ type Records struct {
 	self      int
 	epoch     uint32
 	version   int           // of the application in that epoch
+	rules     int           // app.Record.Rules in that epoch
 	keep      int           // bytes kept for watchers
 	limit     int           // bytes of backlog at which the application is declared behind
 	chain     app.Chain     // of the appender alone; readers have the entries' sums
@@ -111,8 +112,8 @@ func NewRecords(self int, epoch uint32, watchBytes, deliverBytes int) *Records {
 
 // enter continues the stream in an epoch, in which this replica may have another number. The caller holds the lock, and
 // no goroutine is appending.
-func (r *Records) enter(self int, epoch uint32, version int) {
-	r.self, r.epoch, r.version = self, epoch, version
+func (r *Records) enter(self int, epoch uint32, version, rules int) {
+	r.self, r.epoch, r.version, r.rules = self, epoch, version, rules
 	r.backlog.quiet, r.backlog.sketch = nil, nil
 }
 
@@ -169,14 +170,14 @@ func (r *Records) newEntry(d *effect.Delivery) entry {
 	e.bytes = entryBytes + n*recordBytes + len(d.Dropped)*int(unsafe.Sizeof(effect.Refusal{}))
 	e.bytes += len(d.Claims) * int(unsafe.Sizeof(reply.Reply{}))
 	if len(d.Updates) == 0 {
-		e.records[0] = app.Record{Epoch: r.epoch, Ordinal: d.Ordinal, Index: 1, Total: 1, Time: d.Time}
+		e.records[0] = app.Record{Epoch: r.epoch, Ordinal: d.Ordinal, Index: 1, Total: 1, Time: d.Time, Rules: r.rules}
 		return e
 	}
 	for i := range d.Updates {
 		u := &d.Updates[i]
 		e.records[i] = app.Record{
 			Epoch: r.epoch, Ordinal: d.Ordinal, Index: uint32(i + 1), Total: uint32(n), Origin: int(d.Origins[i]),
-			Client: u.Client, Seq: u.Seq, Time: d.Time, Payload: u.Payload,
+			Client: u.Client, Seq: u.Seq, Time: d.Time, Payload: u.Payload, Rules: r.rules,
 		}
 		e.own = e.own || int(d.Origins[i]) == r.self
 	}

@@ -55,6 +55,9 @@ func (d *Document) Check(running config.Cluster, operators Operators) error {
 	if c.Next.FormerF != 0 && c.Next.FormerF != FormerF(running, c.Next) {
 		return fault("next.former_f", "create the change again with prime change", "it does not match the running epoch")
 	}
+	if c.Next.RulesSince != RulesSince(running, c.Next) {
+		return fault("next.rules_since", "create the change again with prime change", "it does not match the running epoch")
+	}
 	if err := checkState(running, c.Next); err != nil {
 		return err
 	}

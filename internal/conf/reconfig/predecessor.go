@@ -45,6 +45,19 @@ func FormerF(running, next config.Cluster) int {
 	return 0
 }
 
+// RulesSince returns the value of next.RulesSince in a change or a restore that follows running.
+func RulesSince(running, next config.Cluster) uint32 {
+	if feature.RaiseEpoch.In(next.Rules) && next.Rules > running.Rules {
+		return next.Epoch
+	}
+	return running.RulesSince
+}
+
+// Timeline returns the protocol versions of a configuration's epoch and its predecessors.
+func Timeline(c *config.Cluster) feature.Timeline {
+	return feature.Timeline{Rules: c.Rules, Since: c.RulesSince}
+}
+
 // hashChange hashes a change, and the text of its next configuration with the placeholder.
 func hashChange(c Change, next string) [32]byte {
 	if c.Renewal == nil {

@@ -62,7 +62,7 @@ func EqualExceptRotations(a, b config.Cluster) bool {
 // RotatedLike returns a with those values of b that key rotations change.
 func RotatedLike(a config.Cluster, b *config.Cluster) config.Cluster {
 	a.Epoch, a.BegunBy, a.RotatedFrom, a.Survivors = b.Epoch, b.BegunBy, b.RotatedFrom, b.Survivors
-	a.FormerF, a.Replicas = b.FormerF, withKeysOf(a.Replicas, b)
+	a.FormerF, a.RulesSince, a.Replicas = b.FormerF, b.RulesSince, withKeysOf(a.Replicas, b)
 	return a
 }
 
@@ -110,6 +110,9 @@ func NextAfter(c Change, base *config.Cluster) config.Cluster {
 // rebased derives a document from the original d.
 func (d *Document) rebased(epoch uint32, before [32]byte, keys *config.Cluster) *Document {
 	c := d.Change
+	if c.Next.RulesSince == c.Epoch { // the change raises the rules
+		c.Next.RulesSince = epoch
+	}
 	c.Epoch, c.Before = epoch, before
 	c.Next.Epoch, c.Next.Replicas = epoch, withKeysOf(c.Next.Replicas, keys)
 	c.Next.BegunBy = BegunBy(c)

@@ -89,7 +89,7 @@ const Newest = feature.Newest
 
 // all are the rules, by number from 1. An entry is nil if the minimal build leaves it out.
 var all = [Newest]*Rules{release1Rules(), sinceRelease2(currentRules(2)), currentRules(3), currentRules(4),
-	currentRules(5), currentRules(6), currentRules(7), currentRules(8)}
+	currentRules(5), currentRules(6), currentRules(7), currentRules(8), currentRules(9)}
 
 // Of is the rules of a number; 0 is 1, because the clusters of release 1 do not say which rules they have.
 func Of(number int) (*Rules, error) {

@@ -50,6 +50,7 @@ func (f *File) Change(made config.Cluster, operators reconfig.Operators, ownSett
 	for _, edit := range edits {
 		edit(&next)
 	}
+	next.RulesSince = reconfig.RulesSince(f.Cluster, next)
 	if err := f.Cluster.CheckApplicationVersion(next); err != nil {
 		return nil, err
 	}

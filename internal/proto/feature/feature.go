@@ -12,7 +12,7 @@ package feature
 type Feature int
 
 // Newest is the highest protocol version that this program implements. New clusters use it.
-const Newest = 8
+const Newest = 9
 
 // Version 1 is the protocol of release 1 and has none of these features. Its replicas run the frozen core in
 // internal/compat/release1.
@@ -114,6 +114,8 @@ const (
 
 // Features of version 9.
 const (
+	// RaiseEpoch: cluster.toml has the epoch in which the version was raised (setting rules_since); see Timeline.
+	RaiseEpoch Feature = 9
 	// SQLGuarantees: the module sqlite bounds the time and the bytes of each call, and writes its second snapshot format
 	// (docs/spec/sqlite.md). Applications see the version in app.Record.Rules.
 	SQLGuarantees Feature = 9

@@ -246,6 +246,7 @@ func (f *Follower) next() (work func() error) {
 		f.replaying, f.lastEpoch = false, 0
 	}
 	e := s.epoch
+	f.adapter.SetTimeline(reconfig.Timeline(&e.cluster)) // replicas serve a reader only in its own epoch
 	if f.dir != nil {
 		s.state.Compare(len(f.held) > 0)
 		f.most = mostSnapshots + e.group.F()

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/state/transfer"
 )
 
@@ -83,6 +84,7 @@ func (f *Follower) applySpooled() (work func() error, busy bool) {
 		s.mu.Lock()
 		f.awaitsEpoch = batch[0].Epoch
 		version := f.epoch.cluster.ApplicationVersion
+		f.adapter.SetTimeline(reconfig.Timeline(&f.epoch.cluster)) // the session may have entered another epoch
 		usable := f.spooling.rollbacks == s.rollbacks && batch[0].Epoch <= f.epoch.number &&
 			version == f.spool.Status().Version
 		if usable {

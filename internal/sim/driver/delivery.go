@@ -87,7 +87,7 @@ func (r *Driver) enter() {
 	}
 	o := delivery.Options{
 		Self: r.ID, Epoch: kernel.FirstEpoch, Running: c.Epoch, Version: c.ApplicationVersion, Rules: c.Rules,
-		Later: c.Epoch > kernel.FirstEpoch, Replies: a.Replies, Checkpoints: r,
+		Later: c.Epoch > kernel.FirstEpoch, Replies: a.Replies, Checkpoints: r, RulesSince: c.RulesSince,
 		Cluster: c.ID, Group: group.MustNew(c.F, c.K), Log: slog.New(slog.DiscardHandler), History: a.History,
 		Owner: owner{r: r, a: a}, Clock: calendarClock{&a.clock, r}, From: from, Stop: r.long.stop,
 	}

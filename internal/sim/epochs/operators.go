@@ -263,6 +263,7 @@ func (s *simulation) draft(e *epoch) (*epoch, error) {
 // sign returns the epoch of a change, which the operators sign.
 func (s *simulation) sign(e *epoch, change reconfig.Change) (*epoch, error) {
 	change.Next.FormerF = reconfig.FormerF(e.Cluster, change.Next)
+	change.Next.RulesSince = reconfig.RulesSince(e.Cluster, change.Next)
 	d, err := reconfig.NewDocument(change)
 	var key *reconfig.SubmissionKey
 	if change.Survivors != nil {
