@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/sys/unixsock"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // readable is a ledger that says how far it is.
@@ -77,7 +78,8 @@ func TestSeveralQueriesPerRoundTrip(t *testing.T) {
 	}
 }
 
-// After a refusal of its Attach, Serve reports no failed queries, for one connection. A second refusal is an error.
+// After a refusal of its extended Attach, Serve sends the plain one, but only on a connection that was open during a
+// refusal: a replica that has replaced the older one must announce its protocol version. A second refusal is an error.
 func TestFallbackToOlderReplica(t *testing.T) {
 	t.Parallel()
 	l, err := unixsock.Listen(t.TempDir(), appsocket.SocketName)
@@ -89,17 +91,33 @@ func TestFallbackToOlderReplica(t *testing.T) {
 	go func() { ended <- Serve(t.Context(), l.Path(), readable{&versioned{ledger: &ledger{t: t}}}, Options{}) }()
 	refusal := (&appsocket.Refused{Code: appsocket.Protocol, Text: "invalid Attach"}).Append(nil)
 	welcome := (&appsocket.Welcome{Version: appsocket.Version, Replica: 1, Epoch: 1}).Append(nil)
-	for i, response := range [][]byte{refusal, welcome, refusal, refusal} {
+	accept := func() vnet.Stream {
 		sock, err := l.Accept()
 		if err != nil {
 			t.Fatal(err)
 		}
+		return sock
+	}
+	respond := func(sock vnet.Stream, extended bool, response []byte) {
+		defer sock.Close()
 		_, body, _ := frame.NewReader(bufio.NewReader(sock), appsocket.MaxFrame).Next()
-		if a, err := appsocket.ParseAttach(body); err != nil || !a.Several || a.Fails != (i%2 == 0) {
-			t.Errorf("connection %d: %+v, error %v", i+1, a, err)
+		if a, err := appsocket.ParseAttach(body); err != nil || !a.Several || a.Fails != extended || a.Extended != extended {
+			t.Errorf("%+v, error %v; want extended: %v", a, err, extended)
 		}
 		_, _ = sock.Write(response)
-		_ = sock.Close()
+	}
+	respond(accept(), true, refusal)
+	unused := accept()
+	respond(accept(), true, welcome) // the replica was upgraded meanwhile
+	if n, err := unused.Read(make([]byte, 1)); n > 0 || err == nil {
+		t.Error("the upgraded replica got the plain Attach")
+	}
+	_ = unused.Close()
+	for _, response := range [][]byte{welcome, refusal} {
+		respond(accept(), true, refusal)
+		spare := accept()
+		respond(accept(), true, refusal)
+		respond(spare, false, response)
 	}
 	if err := <-ended; !errors.Is(err, ErrRefused) {
 		t.Error(err)

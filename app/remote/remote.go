@@ -25,6 +25,7 @@ import (
 	"github.com/primebft/prime/internal/apply/database"
 	"github.com/primebft/prime/internal/apply/guard"
 	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/sys/chans"
@@ -100,15 +101,11 @@ func Serve(ctx context.Context, socket string, a app.Application, o Options) err
 		return err
 	}
 	s.noteState()
-	for pause, failures := firstPause, true; ; {
-		sock, err := unixsock.Dial(ctx, dir, name)
-		if err == nil {
-			before := s.frames
-			err = s.rebuild(s.converse(ctx, sock, failures))
-			failures = err != errOlderReplica
-			if s.frames > before {
-				pause = firstPause
-			}
+	for pause := firstPause; ; {
+		before := s.frames
+		err := s.rebuild(s.connect(ctx, dir, name))
+		if s.frames > before {
+			pause = firstPause
 		}
 		var lost *lostError
 		switch {
@@ -116,7 +113,7 @@ func Serve(ctx context.Context, socket string, a app.Application, o Options) err
 			return context.Cause(ctx)
 		case errors.As(err, &lost):
 			o.Log.Warn("lost the connection to the replica; reconnecting", "after", s.last.String(), "why", lost.cause)
-		case !errors.Is(err, unixsock.ErrNotRunning) && err != errOlderReplica:
+		case !errors.Is(err, unixsock.ErrNotRunning):
 			return err
 		}
 		if chans.Sleep(ctx, pause) != nil {
@@ -125,9 +122,6 @@ func Serve(ctx context.Context, socket string, a app.Application, o Options) err
 		pause = min(2*pause, lastPause)
 	}
 }
-
-// errOlderReplica ends a connection whose Attach was refused, perhaps because the replica predates Attach.Fails.
-var errOlderReplica = errors.New("the replica may not support reports of failed queries")
 
 // lostError is the end of a connection without a reason: another is tried.
 type lostError struct{ cause error }
@@ -163,8 +157,8 @@ type kept struct {
 	result []byte
 }
 
-// converse is one connection. With failures, it offers to report failed queries.
-func (s *session) converse(ctx context.Context, sock vnet.Stream, failures bool) error {
+// converse is one connection. With extended, its Attach has the parts that release 1.9 refuses.
+func (s *session) converse(ctx context.Context, sock vnet.Stream, extended bool) error {
 	defer func() { _ = sock.Close() }()
 	ended := make(chan struct{})
 	defer close(ended)
@@ -173,11 +167,12 @@ func (s *session) converse(ctx context.Context, sock vnet.Stream, failures bool)
 		_ = sock.SetWriteDeadline(time.Now().Add(resultTimeout))
 	})
 	defer stop()
-	w := &wire{sock: sock, frames: frame.NewReader(bufio.NewReaderSize(sock, 64<<10), appsocket.MaxFrame)}
+	w := &wire{sock: sock, frames: frame.NewReader(bufio.NewReaderSize(sock, 64<<10), appsocket.MaxFrame),
+		rules: feature.Unrecorded}
 	defer w.enough()
 	a := s.attach()
-	s.failures = a.Queries && failures
-	a.Several, a.Fails = a.Queries, s.failures
+	s.failures = a.Queries && extended
+	a.Several, a.Fails, a.Extended, a.Tick = a.Queries, s.failures, extended, tickMillis(s.app)
 	if err := w.write(a.Append(nil)); err != nil {
 		return err
 	}
@@ -193,7 +188,7 @@ func (s *session) converse(ctx context.Context, sock vnet.Stream, failures bool)
 		case err != nil && failed == nil:
 			return &lostError{err}
 		case err == nil && kind == appsocket.KindRefused:
-			if r, _ := appsocket.ParseRefused(body); a.Fails && !welcomed && r != nil && r.Code == appsocket.Protocol {
+			if r, _ := appsocket.ParseRefused(body); extended && !welcomed && r != nil && r.Code == appsocket.Protocol {
 				return errOlderReplica
 			}
 			return refused(body)
@@ -302,6 +297,9 @@ func (s *session) deliver(w *wire, body []byte) error {
 	records, err := appsocket.ParseRecords(body, s.records)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
+	}
+	for i := range records {
+		records[i].Rules = w.rules
 	}
 	s.records = records
 	s.results = s.results[:0]

@@ -24,6 +24,7 @@ type wire struct {
 	frames  *frame.Reader
 	mu      sync.Mutex
 	replica int
+	rules   int      // app.Record.Rules of the next records
 	writing *writing // the snapshot that is being written; nil if none is
 	applied bool     // a database has received records or a snapshot on this connection
 }
@@ -47,6 +48,8 @@ func (s *session) event(w *wire, kind byte, body []byte) error {
 	case appsocket.KindEnough:
 		w.enough()
 		return nil
+	case appsocket.KindRules:
+		return w.setRules(body)
 	case appsocket.KindRole:
 		return s.act(body)
 	case appsocket.KindQuery, appsocket.KindQueries:

@@ -72,6 +72,12 @@ func (a *Applier) Name() string {
 	return fmt.Sprintf("%T", a.adapter.app)
 }
 
+// Ticker returns the application if it is an app.Ticker, and otherwise nil.
+func (a *Applier) Ticker() app.Ticker {
+	t, _ := a.adapter.app.(app.Ticker)
+	return t
+}
+
 // Way returns how the application gets a state that it lacks, in the running epoch.
 func (a *Applier) Way() app.Way { return a.adapter.wayIn(a.epoch.Load()) }
 

@@ -32,6 +32,8 @@ type owner struct {
 	sent     uint64    // what the server's count will be when all that was sent is acknowledged
 	newest   int       // version of itself that it knows
 	acts     int       // version of which it was told, plus 1; 0: none since it has its state
+	extended bool      // it accepts Rules
+	rules    int       // of which it was told; 0: none
 	reset    bool      // it is to be told the epoch
 	gap      *Gap      // it is to be told
 	told     bool      // of the server's point
@@ -159,6 +161,7 @@ func (o *owner) next(buf []byte) ([]byte, *jump, error) {
 	if records := s.sendable(); len(records) > 0 && o.sent <= s.count {
 		records = records[:min(len(records), maxRecords)]
 		records = records[:frame.Chunk(records, recordsSize)]
+		buf, records = o.announceRules(buf, records)
 		var err error
 		if buf, err = o.act(buf, &records[0]); err != nil {
 			return buf, nil, err

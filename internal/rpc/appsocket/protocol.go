@@ -57,6 +57,7 @@ const (
 	KindRole          = 76 // Role
 	KindQuery         = 77 // its payload
 	KindQueries       = 78 // Queries
+	KindRules         = 79 // Rules
 )
 
 // Limits of the conversation.
@@ -96,6 +97,9 @@ type Attach struct {
 	Several bool    // with Queries: it also accepts KindQueries
 	Fails   bool    // with Several: it reports failed queries, so a replica that does not know those must refuse it
 	Since   uint32  // first application version with snapshots; 0 unless it is an app.LateSnapshotter
+
+	Extended bool   // it accepts KindRules, and sends Tick; a replica of release 1.9 refuses that
+	Tick     uint32 // with Extended: app.Ticker's interval in milliseconds
 }
 
 // Welcome accepts an application.
@@ -161,7 +165,7 @@ func (a *Attach) Append(b []byte) []byte {
 	}
 	b = append(b, resume)
 	b = append(appendPosition(b, a.After), byte(a.Way))
-	if a.Newest > 0 || a.Queries || a.Since > 0 { // trailing fields that are zero are omitted
+	if a.Newest > 0 || a.Queries || a.Since > 0 || a.Extended { // trailing fields that are zero are omitted
 		b = binary.LittleEndian.AppendUint32(b, a.Newest)
 	}
 	switch {
@@ -171,11 +175,14 @@ func (a *Attach) Append(b []byte) []byte {
 		b = append(b, 2)
 	case a.Queries:
 		b = append(b, 1)
-	case a.Since > 0:
+	case a.Since > 0 || a.Extended:
 		b = append(b, 0)
 	}
-	if a.Since > 0 {
+	if a.Since > 0 || a.Extended {
 		b = binary.LittleEndian.AppendUint32(b, a.Since)
+	}
+	if a.Extended {
+		b = binary.LittleEndian.AppendUint32(b, a.Tick)
 	}
 	return frame.End(b, start)
 }
@@ -210,9 +217,15 @@ func ParseAttach(body []byte) (Attach, error) {
 		a.Queries, a.Several, a.Fails = queries > 0, queries >= 2, queries == 3
 	}
 	if c.Len() > 0 {
-		if a.Since = c.U32(); !c.Short() && (a.Since == 0 || a.Since > a.Newest || a.Way != app.EnginesWay) {
+		a.Since = c.U32()
+		placeholder := a.Since == 0 && c.Len() > 0
+		valid := a.Since > 0 && a.Since <= a.Newest && a.Way == app.EnginesWay
+		if !c.Short() && !placeholder && !valid {
 			return Attach{}, errors.New("the first version with snapshots must be from 1 to the newest version, and needs way 1")
 		}
+	}
+	if c.Len() > 0 {
+		a.Extended, a.Tick = true, c.U32()
 	}
 	return a, c.Done()
 }

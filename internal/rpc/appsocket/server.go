@@ -8,6 +8,7 @@ import (
 	"math"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -45,6 +46,7 @@ type Server struct {
 	closed     chan struct{}
 	shut       sync.Once
 	refusals   rate.Sometimes // logged
+	tick       atomic.Uint32  // Attach.Tick of the process that attached last
 
 	mu       sync.Mutex
 	listener *unixsock.Listener
@@ -295,7 +297,8 @@ func (s *Server) attach(o *owner, a Attach) error {
 		s.point = nil
 	}
 	s.way, s.newest, o.newest = a.Way, int(a.Newest), int(a.Newest)
-	s.declared, s.epoch = &declared, a.Epoch
+	s.declared, s.epoch, o.extended = &declared, a.Epoch, a.Extended
+	s.tick.Store(a.Tick)
 	o.start, o.sent, o.queries, o.several = s.has, s.count, a.Queries, a.Several
 	defer s.attached(s.bare && s.jump == nil)
 	w := Welcome{Version: Version, Replica: s.info.Replica, Cluster: s.info.Cluster, Epoch: s.info.Epoch, After: s.has}

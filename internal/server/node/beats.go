@@ -13,23 +13,29 @@ const quorumPoll = 20 * time.Millisecond
 // beats schedules the heartbeat requests that give the application a no-op. The loop sets no timer for them: it runs
 // at least once a second, and whenever a peer sends a message.
 type beats struct {
-	interval time.Duration // Options.Tick
-	due      clock.Instant // of the next call of loop.beat
+	interval func() time.Duration // Options.Tick
+	due      clock.Instant        // of the next call of loop.beat
 }
 
 // beat introduces a heartbeat if ordered time is stale, or if the application needs a record to migrate.
 func (l *loop) beat(now clock.Instant) {
 	b, migrates := &l.app.beats, l.awaitsMigration()
 	age := time.Duration(time.Now().UnixNano() - l.host.Ordered().Time).Abs() // ordered time may be ahead
+	var interval time.Duration
+	if b.interval != nil {
+		interval = b.interval()
+	}
 	switch {
-	case !migrates && b.interval == 0:
+	case !migrates && b.interval == nil:
 		b.due = clock.Never
-	case !migrates && age < b.interval:
-		b.due = now.Add(b.interval - age)
+	case !migrates && interval == 0: // a process that attaches later may request ticks
+		b.due = now.Add(time.Second)
+	case !migrates && age < interval:
+		b.due = now.Add(interval - age)
 	case connected(l.queues.net.Peers()) < l.shared.Group().Quorum(): // Drain would wait for the request
 		b.due = now.Add(quorumPoll)
 	default:
-		b.due = now.Add(max(b.interval, time.Second))
+		b.due = now.Add(max(interval, time.Second))
 		l.host.Beat(l.now)
 		l.endStep(monitor.InputTick)
 	}
