@@ -26,9 +26,9 @@ const maxMigrationBytes = 16 << 20
 //	migrations, err := sqlite.ReadMigrations(files, "migrations")
 //
 // A file's name begins with a number, and ends with .sql or .up.sql. The files are ordered by their numbers, which may
-// have gaps or be timestamps. The first file is application version 0, the second is version 1, and so on, so a new file
-// needs the highest number. Only up sections are returned, each after a comment that names its file for error messages.
-// Renaming a file, or editing its down section, changes no migration.
+// have gaps or be timestamps. The first file is application version 0, the second is version 1, and so on, so a new
+// file needs the highest number. Only up sections are returned, each after a comment that names its file for error
+// messages. Renaming a file, or editing its down section, changes no migration.
 //
 // ReadMigrations ignores files that end with .down.sql, hidden files, backups of editors, and whatever has neither a
 // number nor the extension .sql. It returns a [config.Problem] for any other entry, such as a migration in Go, for two

@@ -158,11 +158,11 @@ func TestMigrationErrorsNameLineAndRemedy(t *testing.T) {
 		"INSERT INTO t\nVALUES (1,\nlast_insert_rowid())":                            "a fixed ID",
 		"DELETE\nFROM\nsqlite_sequence":                                              "keeps its counter",
 		"SELECT 1\nFROM\nsqlite_master":                                              "IF EXISTS",
-		"BEGIN;\nCREATE TABLE u (\nx DEFAULT (random()));\nEND;":                     "table u: SQL refused: random() differs",
+		"BEGIN;\nCREATE VIEW v AS SELECT\nrandom();\nEND;":                           "view v: SQL refused: random() differs",
 		two + "CREATE VIEW v AS SELECT * FROM typo;\nSELECT 1":                       "view v: no such table",
 		two + "CREATE TABLE u (x REFERENCES t); INSERT INTO u VALUES (1);\nSELECT 1": "violates",
-		"CREATE TRIGGER r AFTER INSERT ON t BEGIN SELECT 1; END;\n\nINSERT OR ROLLBACK INTO t VALUES (1, 1)": "use ABORT",
-		"-- migrate:down\n-- migrate:up\nSELECT typo":                                                        "typo",
+		"CREATE TRIGGER r AFTER INSERT ON t BEGIN SELECT 1; END;\n\nUPDATE OR ROLLBACK t SET x = 1": "use ABORT",
+		"-- migrate:down\n-- migrate:up\nSELECT typo":                                               "typo",
 		two + "S\x00E\x00": "UTF-16",
 	} {
 		_, err := Open(filepath.Join(t.TempDir(), "test.db"), script(oneTable, migration))
@@ -182,7 +182,7 @@ var misread = map[string]string{
 	"CREATE TABLE u (x);\n-- migrate:down now\nDELETE FROM t":               "no known annotation",
 	"CREATE TABLE u (x);\n-- Down\nDELETE FROM t":                           "seems to begin a down section",
 	"CREATE TABLE u (x);\n---- create above / drop below ----\nSELECT 1":    "seems to begin a down section",
-	"CREATE TABLE u (x);\n-- next\rDELETE FROM t":                           "carriage return",
+	"CREATE TABLE u (x);\n-- +goose Up\rDELETE FROM t":                      "carriage return",
 	"CREATE TABLE u (x);\n/* next\nDELETE FROM t":                           "without */",
 	"CREATE TABLE u (x);\nINSERT INTO u VALUES ('gr\xf6\xdfe')":             "not valid UTF-8",
 	"CREATE TABLE u (x);\r\nINSERT INTO u VALUES ('a\r\nb')":                "eol=lf",

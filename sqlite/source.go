@@ -37,7 +37,7 @@ func parseSource(script string) source {
 		s.exact, _, _ = transform.String(unicode.BOMOverride(transform.Nop), script) // it replaces invalid input
 	}
 	up, err := upSections(strings.TrimPrefix(s.exact, byteOrderMark))
-	s.up, s.refusal = withLineEnds(up, "\n"), cmp.Or(err, checkCharacters(up))
+	s.up, s.refusal = withLineEnds(up, "\n"), cmp.Or(checkCharacters(up), err)
 	return s
 }
 
