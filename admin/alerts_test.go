@@ -95,6 +95,12 @@ var ageings = []ageing{
 	{name: "nobody reads its log", alerts: []string{"PrimeTrouble"}, age: changed(func(s *prime.Status) {
 		s.Troubles = []prime.Trouble{{Name: health.LogReader, Text: "the log is not being read"}}
 	})},
+	{name: "a migration has failed", alerts: []string{"PrimeDatabaseFailed"}, age: changed(func(s *prime.Status) {
+		s.Troubles = []prime.Trouble{{Name: health.DatabaseMigration}}
+	})},
+	{name: "Advance fails", alerts: []string{"PrimeDatabaseFailed"}, age: changed(func(s *prime.Status) {
+		s.Troubles = []prime.Trouble{{Name: health.DatabaseAdvance}}
+	})},
 	{name: "states differ", alerts: []string{"PrimeStatesDiffer"}, age: changed(func(s *prime.Status) {
 		s.Votes = &prime.CheckpointVotes{Groups: [][]int{{1, 2}, {3, 4}}, Differ: true}
 		s.Troubles = []prime.Trouble{{Name: health.StatesDiffer}}

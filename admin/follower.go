@@ -57,4 +57,10 @@ func (c followerCollector) Collect(out chan<- prometheus.Metric) {
 	put("faulty_replicas", gauge, float64(len(s.Liars)), "Replicas that have sent false records in this epoch.")
 	put("transfer_remaining_blocks", gauge, float64(s.Blocks-s.Fetched), "Blocks that the last checkpoint transfer lacks.")
 	put("received_bytes_total", counter, float64(s.Received), "Bytes of records and checkpoints received from replicas.")
+	if d := s.Database; d != nil {
+		put("application_version", gauge, float64(d.Version), "Application version of the database's last record, or -1.")
+		put("database_schema", gauge, float64(d.Schema), "Last applied migration, or -1.")
+		put("database_size_bytes", gauge, float64(d.Bytes), "Size of the application's database.")
+		put("database_warnings", gauge, float64(len(d.Warnings)), "Current health warnings of the database.")
+	}
 }

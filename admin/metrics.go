@@ -157,6 +157,20 @@ var metrics = []metric{
 				s.putTimes(l.Times, l.Nanos, call)
 			}
 		}},
+	{"prime_application_version", "Application version of the epoch.", gauge, nil,
+		func(s *sample) { s.put(float64(s.Application.Version)) }},
+	{"prime_database_schema", "Last applied migration, or -1; absent unless the database reports it.", gauge, nil,
+		func(s *sample) {
+			if d := s.Application.Database; d != nil {
+				s.put(float64(d.Schema))
+			}
+		}},
+	{"prime_database_size_bytes", "Size of the application's database; absent unless it reports that.", gauge, nil,
+		func(s *sample) {
+			if d := s.Application.Database; d != nil {
+				s.put(float64(d.Bytes))
+			}
+		}},
 	{"prime_application_backlog_bytes", "Size of records waiting for the application.", gauge, nil,
 		func(s *sample) { s.put(float64(s.Application.BacklogBytes)) }},
 	{"prime_application_backlog_limit_bytes", "Backlog above which local clients' updates are refused.", gauge, nil,

@@ -21,7 +21,8 @@ var pageText string
 var pageTemplate = template.Must(
 	template.New("page").Funcs(template.FuncMap{
 		"peer": peerName, "size": size, "ms": milliseconds, "when": when, "word": state, "mayFail": monitor.MayFailText,
-		"phase": func(a monitor.Application) string { return monitor.PhaseText(&a) },
+		"phase":  func(a monitor.Application) string { return monitor.PhaseText(&a) },
+		"schema": monitor.SchemaText,
 	}).Parse(pageText),
 )
 

@@ -1,7 +1,12 @@
 package app
 
+import (
+	"context"
+	"time"
+)
+
 // Reporter is a [Database] that shows its state to operators. A replica adds the report to its status, its metrics and
-// its health warnings.
+// its health warnings. The application socket carries neither reports nor trials.
 type Reporter interface {
 	Database
 	// Report may be called from any goroutine, also during Apply. It must return at once, without I/O.
@@ -24,4 +29,26 @@ type Warning struct {
 	// Text states the problem, its effect and the remedy, in at most 512 bytes. The admin endpoint shows it without
 	// authentication, so it must not quote stored data, payloads or errors that may contain them.
 	Text string
+}
+
+// Migrator is a [Database] that can try an upgrade on its data. A replica votes for a higher application version or
+// protocol version only after a successful trial, and prime change shows the expected pause.
+type Migrator interface {
+	Reporter
+	// TryMigration does the work that the first record after the change would cause, without any effect on the
+	// database. It returns how long that work would delay updates, or why it would fail, including a lack of disk space.
+	// An error is shown to operators, and does not stop the replica.
+	//
+	// One trial runs at a time, on a goroutine of its own. It must not delay the other methods, and must return soon
+	// after ctx ends.
+	TryMigration(ctx context.Context, trial Trial) (pause time.Duration, err error)
+}
+
+// Trial describes the first record after a change.
+type Trial struct {
+	Version int   // the application version
+	Rules   int   // as in Record
+	Time    int64 // an estimate of Record.Time
+	// Progress receives the number of bytes that the trial has written so far. It may be nil.
+	Progress func(written int64)
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/database"
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
@@ -104,6 +105,7 @@ func Load(clusterFile, keyFile string) (cfg Config, err error) {
 type Follower struct {
 	book    *addressbook.Book
 	running *reader.Follower
+	app     app.Application
 	cfg     Config
 	dialing chan struct{} // has a token while somebody makes or closes client
 	client  *client.Client
@@ -139,7 +141,7 @@ func Start(cfg Config, a app.Application) (*Follower, error) {
 	if err != nil {
 		return nil, fmt.Errorf("follow: %w", err)
 	}
-	return &Follower{running: running, cfg: cfg, book: book, dialing: make(chan struct{}, 1)}, nil
+	return &Follower{running: running, app: a, cfg: cfg, book: book, dialing: make(chan struct{}, 1)}, nil
 }
 
 // Barrier waits until the application has every update that was acknowledged to any client before the call. Concurrent
@@ -205,6 +207,8 @@ type Status struct {
 	// application has the cluster's state, but reads of that run may have shown updates that no longer exist. The value
 	// is final after the first barrier. It is also nil if the replicas no longer hold the records of that ordinal.
 	Rollback *Position
+	// Database is nil unless the application has an app.Reporter.
+	Database *app.Report
 }
 
 // Position is a place in the stream that f+1 replicas have confirmed.
@@ -224,6 +228,7 @@ func (f *Follower) Status() Status {
 	r.Cluster = *f.book.Reachable(&r.Cluster)
 	s := Status{Cluster: r.Cluster, Known: r.Certified, Sender: int(r.Sender), Verified: f.running.Verified()}
 	s.Applied, s.Digest = f.running.Position()
+	s.Database = database.ReportOf(f.app)
 	s.Rollback = (*Position)(f.running.Rollback())
 	s.Fetched, s.Blocks, s.Received = r.Transfer.Done, r.Transfer.Blocks, r.Received
 	for id := range r.Liars.All() {

@@ -107,7 +107,8 @@ func (c *Change) make(p *plan, keys []crypto.Signer) (_ *Result, err error) {
 		return nil, err
 	}
 	if len(p.differences()) == 0 {
-		return p.already(OutcomeUnchanged, "nothing to change: the cluster already has this configuration")
+		p.migrates = c.setsVersion()
+		return p.awaitMigration(p.already(OutcomeUnchanged, "nothing to change: the cluster already has this configuration"))
 	}
 	p.advance()
 	p.show()

@@ -44,8 +44,11 @@ var (
 	// the vote failed, a faulty replica can submit it until Plan.Until, or until another change is committed. The
 	// deadline is in the cluster's agreed time, and a change that was proposed before it can take effect after it. So
 	// waiting does not resolve the error: repeat Submit until it succeeds or returns ErrConflict, or see Reconfigure.
-	// It is the only error that comes with a Result. After any other error, the call has not changed the cluster.
+	// Only it and ErrMigration come with a Result. After any other error, the call has not changed the cluster.
 	ErrPending = errors.New("the change may still take effect")
+	// ErrMigration means that the application version has changed, but that the database's migration has failed on all
+	// replicas, because the data has changed since its trial. A failed trial is ErrUnavailable, like any refused vote.
+	ErrMigration = errors.New("the migration has failed")
 	// ErrNoCheckpoint means that the cluster has nothing to back up yet.
 	ErrNoCheckpoint = reader.ErrNoCheckpoint
 	// ErrBadBackup means that a file is not a usable backup: it is damaged, lacks signatures or has another format.
@@ -71,6 +74,9 @@ type Cluster struct {
 	// Confirm is called after all checks, before a change or a restore is signed or a change file is submitted. If it
 	// returns an error, the call ends with that error. question is the prompt of the commands. Nil accepts a plan, and
 	// implies Unattended. Sign, a forced reconfiguration and a reset can forge or lose data, and require Confirm.
+	//
+	// If the trial of a migration then shows that it pauses updates for over a second, Confirm is called again, with
+	// Plan.Pause.
 	//
 	// A call that finds its change in effect calls Confirm before it saves Plan.Adopted. An error then only leaves the
 	// files in Dir unchanged.
@@ -116,6 +122,10 @@ type Plan struct {
 	Reset     bool       // the cluster discards all of its state
 	Backup    *Backup    // the file that a restore was given; otherwise nil
 
+	// Pause is how long the slowest replica took to try the change's migration (see app.Migrator). Updates pause for
+	// about that long. It is 0 before the trial, and without one.
+	Pause time.Duration
+
 	// Adopted is how the running cluster differs from the files in Cluster.Dir, apart from rotated session keys. A
 	// signature also covers these values. They are reported as StepWarning, and begin the Text that Confirm receives.
 	Adopted []config.Difference
@@ -133,6 +143,8 @@ const (
 	OutcomePending   Outcome = "pending"   // only together with ErrPending; the commands report an error instead
 	OutcomeRunning   Outcome = "running"   // the next epoch has started
 	OutcomeRestored  Outcome = "restored"  // the directories are ready to start from the backup
+
+	OutcomeMigrationFailed Outcome = "migration-failed" // only together with ErrMigration
 )
 
 // Result is the result of Reconfigure, Sign or Submit.

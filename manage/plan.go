@@ -45,6 +45,9 @@ type plan struct {
 
 	unconfirmed bool // running is the operator's copy, which fewer than f+1 replicas confirm
 
+	migrates bool          // the change sets the application version
+	pause    time.Duration // see Plan
+
 	emergency bool       // too few replicas are left to commit the change
 	survivors *Survivors // then: what may be lost
 	reset     bool       // the cluster discards its state
@@ -178,7 +181,7 @@ func (p *plan) show() {
 func (p *plan) public() Plan {
 	out := Plan{Next: cloneCluster(p.next), Operators: cloneOperators(p.then), Differences: p.differences(),
 		Text: p.describe(), Absent: slices.Clone(p.absent), Survivors: p.survivors.clone(), Reset: p.reset,
-		Adopted: p.adopted()}
+		Adopted: p.adopted(), Pause: p.pause}
 	if p.document != nil {
 		out.Until = p.document.Change.Until
 	}
@@ -299,8 +302,8 @@ func (p *plan) nextStep(file string) string {
 func (p *plan) finish() (*Result, error) {
 	p.save(p.next, p.then)
 	p.updateNames()
-	return p.result(OutcomeRunning, fmt.Sprintf("epoch %d is running", p.next.Epoch),
-		append(p.left(p.file), p.remainingRights()...)...)
+	return p.awaitMigration(p.result(OutcomeRunning, fmt.Sprintf("epoch %d is running", p.next.Epoch),
+		append(p.left(p.file), p.remainingRights()...)...))
 }
 
 // already ends the call because the cluster runs what it was to run. That may be the work of a call that was

@@ -61,6 +61,11 @@ func (p *plan) commit(s source, question string) (*Result, error) {
 	if err := p.confirm(question); err != nil {
 		return nil, err
 	}
+	if err := p.tryMigration(voters); err != nil && p.document != nil {
+		return p.pending(beingVoted, err)
+	} else if err != nil {
+		return nil, p.stopped(notDecided, err)
+	}
 	limit := p.timeout(epochTimeout)
 	for start := time.Now(); err == nil; {
 		if err := s.sign(p); err != nil {

@@ -87,7 +87,8 @@ func (c Cluster) SubmitWithout(ctx context.Context, file string, absent ...int) 
 			return p.submitForced(file)
 		}
 		if o := p.running.Operators; o != nil && results(&p.document.Change, &p.running.Cluster, o) {
-			return p.already(OutcomeRunning, fmt.Sprintf("epoch %d is already running", p.next.Epoch))
+			p.migrates = true // the file does not show which settings it has changed
+			return p.awaitMigration(p.already(OutcomeRunning, fmt.Sprintf("epoch %d is already running", p.next.Epoch)))
 		}
 		if r, err := p.checkFile(file); r != nil || err != nil {
 			return r, err

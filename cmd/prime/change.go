@@ -100,6 +100,9 @@ func (c *changeMakeCmd) reconfigure(g *globals, change manage.Change, key ed2551
 	switch {
 	case errors.Is(err, manage.ErrPending):
 		frontends.saveNames(false)
+	case errors.Is(err, manage.ErrMigration):
+		frontends.saveNames(true)
+		return errors.Join(c.print(g, r, nil), err)
 	case err == nil && !c.DryRun:
 		frontends.saveNames(r.Outcome != manage.OutcomeWritten)
 	}

@@ -3,6 +3,8 @@ package main
 import (
 	"errors"
 	"time"
+
+	"github.com/primebft/prime/manage"
 )
 
 // changeSignCmd is prime change sign.
@@ -63,6 +65,9 @@ func (c *changeSubmitCmd) Run(g *globals) error {
 		return err
 	}
 	r, err := c.cluster(g, c.Timeout).SubmitWithout(g.ctx, c.File, absent...)
+	if errors.Is(err, manage.ErrMigration) {
+		return errors.Join(c.print(g, r, nil), err)
+	}
 	if err != nil {
 		return err
 	}

@@ -19,13 +19,14 @@ import (
 
 // changeView is the result of prime change as scripts see it.
 type changeView struct {
-	Outcome     string              `json:"outcome"` // unchanged, planned, written, signed or running
+	Outcome     string              `json:"outcome"` // unchanged, planned, written, signed, running or migration-failed
 	Epoch       uint32              `json:"epoch"`   // that the change begins, or that runs if there is nothing to change
 	Digest      string              `json:"digest"`  // of that epoch's configuration
 	Differences []config.Difference `json:"differences"`
 	Replicas    []memberView        `json:"replicas"` // of the epoch before
 	Left        []string            `json:"left"`     // what is left to do
 	Survivors   *survivorsView      `json:"survivors,omitempty"`
+	PauseS      float64             `json:"pause_s,omitempty"` // of updates, as the trial of a migration has measured it
 }
 
 // memberView is a replica as it has answered.
@@ -124,7 +125,7 @@ func (c changeFlags) print(g *globals, r *manage.Result, survivors *manage.Survi
 	}
 	view := changeView{Outcome: string(r.Outcome), Epoch: r.Next.Epoch, Digest: fmt.Sprintf("%x", r.Next.Digest()),
 		Differences: append([]config.Difference{}, r.Differences...), Left: append([]string{}, r.Left...),
-		Survivors: (*survivorsView)(survivors)}
+		Survivors: (*survivorsView)(survivors), PauseS: r.Pause.Seconds()}
 	for _, m := range r.Replicas {
 		v := memberView{ID: m.ID, Version: m.Version, Epoch: m.Epoch, Behind: m.Behind}
 		if m.Err != nil {

@@ -75,6 +75,8 @@ type standing struct {
 
 	Health monitor.Condition `json:"health,omitempty"` // empty if it does not respond
 
+	database *monitor.Database // may be nil; a replica on another machine does not report Bytes
+
 	otherKey bool     // another key answers at its address
 	notes    []string // what else is wrong, for people
 
@@ -301,6 +303,9 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 			s.Ordinal, s.Connected = state.Executed, len(state.Connected)+1
 			s.Health, s.notes = monitor.Condition(state.Health), voteNotes(state.Votes)
 			s.votes, s.digest = state.Votes, state.Config
+			if schema := state.Schema; schema != nil {
+				s.database = &monitor.Database{Version: schema.Version, Schema: schema.Applied}
+			}
 			return s
 		}
 	}
@@ -370,6 +375,7 @@ func (s *standing) read(text json.RawMessage) (*prime.Status, error) {
 		s.Behind = target - said.Executed
 	}
 	s.PerS, s.MeanMS, s.CallMS = &said.Updates.PerS, said.Updates.MeanMS, said.Updates.Calls.MeanMS
+	s.database = said.Application.Database
 	s.Troubles, s.votes = append(s.Troubles, said.Troubles...), said.Votes
 	s.Health, s.notes = said.Health.Condition, append(said.Work.Assess().Reasons, wrongs(&said)...)
 	return &said, nil

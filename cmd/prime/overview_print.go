@@ -20,8 +20,30 @@ import (
 // lines is the overview for people: a heading, the table, and what is wrong.
 func (o *overview) lines() []string {
 	lines := o.table()
+	if databases := o.databases(); len(databases) > 0 {
+		lines = append(append(lines, ""), databases...)
+	}
 	if notes := o.notes(); len(notes) > 0 {
 		lines = append(append(lines, ""), notes...)
+	}
+	return lines
+}
+
+// databases describes the replicas' databases, with one line for those that are alike.
+func (o *overview) databases() (lines []string) {
+	var texts []string
+	names := map[string][]string{}
+	for _, s := range o.Replicas {
+		if d := s.database; d != nil {
+			text := databaseText(max(d.Version, 0), d)
+			if names[text] == nil {
+				texts = append(texts, text)
+			}
+			names[text] = append(names[text], s.name())
+		}
+	}
+	for _, text := range texts {
+		lines = append(lines, strings.Join(names[text], " ")+": application "+text)
 	}
 	return lines
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/apply/database"
 	"github.com/primebft/prime/internal/conf/forgery"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/backup"
@@ -145,8 +146,11 @@ func troubleLabel(t prime.Trouble) string {
 		return "DIFFERS"
 	case health.Forgeable, health.ReplicasSubmit:
 		return "INSECURE"
-	case health.Restart:
+	case health.Restart, health.DatabaseMigration, health.DatabaseAdvance:
 		return "FAILED"
+	}
+	if strings.HasPrefix(t.Name, database.WarningPrefix) {
+		return "DATABASE"
 	}
 	return "LACKS"
 }
@@ -258,10 +262,24 @@ func differText(s *prime.Status) string {
 		who, s.Application.DifferAt)
 }
 
+// databaseText describes the application version, the schema and the database's size.
+func databaseText(version int, d *monitor.Database) string {
+	text := fmt.Sprintf("version %d, %s", version, monitor.SchemaText(d))
+	if d.Bytes > 0 {
+		text += ", database of " + bytesText(int(d.Bytes))
+	}
+	return text
+}
+
 // printApplication shows how far the application is, what is wrong with it, and with which backup it began.
 func printApplication(row func(name, format string, args ...any), s *prime.Status) {
 	row("application", "at ordinal %d, %s behind; %s", s.Application.Ordinal, bytesText(s.Application.BacklogBytes),
 		monitor.PhaseText(&s.Application))
+	if d := s.Application.Database; d != nil {
+		row("", "%s", databaseText(s.Application.Version, d))
+	} else if s.Application.Version > 0 {
+		row("", "version %d", s.Application.Version)
+	}
 	if s.Application.MissedFrom > 0 {
 		row("", "MISSED everything from ordinal %d on", s.Application.MissedFrom)
 	}

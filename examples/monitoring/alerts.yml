@@ -64,8 +64,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} sees different application states; the groups that agree: {{ $labels.groups }}"
           runbook: docs/operate/monitoring.md#primestatesdiffer
+      - alert: PrimeDatabaseFailed
+        expr: prime_trouble{trouble=~"database-migration|database-advance"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} runs without a migration or its scheduled work: {{ $labels.trouble }}"
+          runbook: docs/operate/monitoring.md#primedatabasefailed
       - alert: PrimeTrouble
-        expr: prime_trouble{trouble!~"overloaded|states-differ"} > 0
+        expr: prime_trouble{trouble!~"overloaded|states-differ|database-migration|database-advance"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -76,6 +76,14 @@ type Report struct {
 	Votes *CheckpointVotes `json:"checkpoint_votes,omitempty"`
 	// Setup is for replicas that join. Release 9 does not send it.
 	Setup Setup `json:"setup,omitzero"`
+	// Schema is nil unless its application has an app.Reporter. Release 9 does not send it.
+	Schema *Schema `json:"schema,omitempty"`
+}
+
+// Schema says how far a database has migrated.
+type Schema struct {
+	Version int `json:"version"` // app.Report.Version
+	Applied int `json:"applied"` // app.Report.Schema
 }
 
 // Setup is the part of a replica's node.toml that a new member needs too.

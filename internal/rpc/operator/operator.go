@@ -97,7 +97,7 @@ const (
 type question struct {
 	Version  int             `json:"version"`
 	Ask      string          `json:"ask"`
-	Change   json.RawMessage `json:"change,omitempty"`   // vote, prepare
+	Change   json.RawMessage `json:"change,omitempty"`   // vote, prepare, migration
 	Source   bool            `json:"source,omitempty"`   // prepare: only check the connection's source
 	Decision []byte          `json:"decision,omitempty"` // decide
 	After    uint32          `json:"after,omitempty"`    // chain: the epoch
@@ -108,6 +108,8 @@ type question struct {
 	Reset    *notice         `json:"reset,omitempty"`    // reset
 	Ordinal  uint64          `json:"ordinal,omitempty"`  // attest: of the checkpoint
 	Rosters  *rosterQuestion `json:"rosters,omitempty"`  // rosters, ledger
+
+	Trial *reconfig.TrialRequest `json:"trial,omitempty"` // migration: instead of a change
 }
 
 type answer struct {
@@ -129,6 +131,7 @@ type answer struct {
 	More      bool            `json:"more,omitempty"`      // rosters: the chain continues
 	Overlay   bool            `json:"overlay,omitempty"`   // prepare
 	Unlisted  netip.Addr      `json:"unlisted,omitzero"`   // prepare: a source that the next epoch would not admit
+	Pause     time.Duration   `json:"pause_ns,omitempty"`  // migration
 
 	Completion []byte `json:"completion,omitempty"` // of Change, if that is a completed forced reconfiguration
 

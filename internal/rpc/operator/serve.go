@@ -227,6 +227,8 @@ func (c *conversation) answerTo(ctx context.Context, q *question) (a *answer, er
 		a.Replica, a.Signature = v.Replica, v.Signature[:]
 	case askPrepare:
 		err = c.prepare(ctx, q, a)
+	case askMigration:
+		err = c.tryMigration(q, a)
 	case askDecide:
 		a.Ordinal, err = c.member.Decide(ctx, q.Decision)
 	case askChain:

@@ -37,6 +37,28 @@ type Application struct {
 	// different results; 0 if none has. One client alone may be wrong, or lie: DifferClients is how many have.
 	DifferAt      uint64 `json:"differ_at"`
 	DifferClients int    `json:"differ_clients"`
+
+	Version  int       `json:"version"`            // application_version of the epoch
+	Database *Database `json:"database,omitempty"` // nil unless the application has an app.Reporter
+}
+
+// Database has the figures of an app.Report.
+type Database struct {
+	Version int   `json:"version"` // application version of its last record; -1 before the first
+	Schema  int   `json:"schema"`  // last version whose migration has succeeded; -1 if there is none
+	Bytes   int64 `json:"bytes"`
+}
+
+// SchemaText describes the schema for people. It is no method, because programs see those.
+func SchemaText(d *Database) string {
+	text := fmt.Sprint("schema ", d.Schema)
+	if d.Schema < 0 {
+		text = "no schema"
+	}
+	if d.Schema < d.Version {
+		text += fmt.Sprintf(" (migration %d has failed)", d.Schema+1)
+	}
+	return text
 }
 
 // Lane is one origin's preorder lane.

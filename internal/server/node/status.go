@@ -142,7 +142,8 @@ func (n *Node) Status() Status {
 func (n *Node) application() Application {
 	a := n.deliver.Standing()
 	return Application{Phase: a.Phase.String(), PhaseDone: a.Done, PhaseTotal: a.Total, Ordinal: a.Ordinal,
-		BacklogBytes: a.Bytes, MissedFrom: a.MissedFrom, MissedRecords: a.Missed, Way: a.Way.String()}
+		BacklogBytes: a.Bytes, MissedFrom: a.MissedFrom, MissedRecords: a.Missed, Way: a.Way.String(),
+		Version: n.cfg.Cluster.ApplicationVersion}
 }
 
 // Peers is the state of every link, by ascending peer; never nil.

@@ -41,7 +41,11 @@ func (r *Replica) assess(s *node.Status) monitor.Health {
 
 // nodeStatus adds the program's own health warnings to a node's status.
 func (r *Replica) nodeStatus(n *node.Node) node.Status {
+	report := r.warnings.update(r.app, r.opening.lacks)
 	s := n.Status()
+	if report != nil {
+		s.Application.Database = &monitor.Database{Version: report.Version, Schema: report.Schema, Bytes: report.Bytes}
+	}
 	if own := r.opening.Troubles; own != nil {
 		s.Troubles = append(s.Troubles, own()...)
 	}
@@ -62,6 +66,7 @@ func (r *Replica) watchWork() {
 			return
 		}
 		r.opening.files.Tick()
+		r.warnings.update(r.app, r.opening.lacks)
 		work := r.epoch.Load().node.Work()
 		if monitor.Blocked(&work) && !traced {
 			r.opening.Log.Warn("the application seems to be blocked", "stack", r.applier.Adapter().Stack())

@@ -56,6 +56,9 @@ type Replica struct {
 	renewals renewals
 	known    quota.Known
 
+	warnings   databaseWarnings
+	migrations *migrationTrials // nil unless the application has an app.Migrator
+
 	lastFailure *lastFailure // of an earlier run; may be nil
 	appFailure  error        // of an application beside which the replica has continued; owned by run
 
@@ -101,7 +104,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 		opening: o, app: a, replies: reply.New(cfg.Node.Queues.ReplyBytes),
 		updates:   monitor.NewUpdates(),
 		epochLock: make(chan struct{}, 1), forced: make(chan *reconfig.Document, 1),
-		ended: make(chan struct{}),
+		ended: make(chan struct{}), migrations: newMigrationTrials(a),
 	}
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	r.renewals.last.Pause = o.Renewals
@@ -126,6 +129,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	t.workers.Go(func() { r.removeOldLogs(t) })
 	r.retiring.Go(r.keepRosters)
 	r.retiring.Go(r.watchRecovery)
+	r.retiring.Go(func() { r.migrations.run(r.ctx, o.Log) })
 	go r.supervise()
 	if err != nil {
 		return nil, errors.Join(err, r.CloseNow())

@@ -39,6 +39,10 @@ const (
 	Forgeable      = "forgeable"       // one compromised replica can have updates executed in a client's name
 	ReplicasSubmit = "replicas-submit" // one compromised replica can have updates executed, but only in its own name
 
+	// The warnings of an app.Reporter have the prefix "database-". Package sqlite has these, among others.
+	DatabaseMigration = "database-migration" // the schema is behind the application version
+	DatabaseAdvance   = "database-advance"   // the application's scheduled work fails
+
 	// ClassicState says that the application of prime-classic cannot serve. It makes the replica unavailable.
 	ClassicState = "classic-state"
 )
