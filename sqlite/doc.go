@@ -53,7 +53,24 @@
 // version. All replicas then run the script before the same record. Until then, the functions of the new program must
 // behave as the old ones did: check Tx.Schema.
 //
-// Foreign keys do not cascade during a migration, and are checked at its end, so it can replace a table by a copy. A
-// migration that fails because of the data changes nothing and is logged. Tx.Schema then stays behind Tx.Version, and
+// [ReadMigrations] reads the files of goose, golang-migrate, sqlx and dbmate. A migration's version is its index, so
+// start a new cluster that has 40 of them with prime init --application-version 39. A replica logs the newest version
+// while the cluster has an older one.
+//
+// Scripts may be written as for those tools:
+//
+//   - Only up sections run.
+//   - Line ends (LF or CRLF) and a byte order mark (UTF-8 or UTF-16) do not matter. Within quotes, a line end is data,
+//     so a script that has one there must be saved with LF.
+//   - BEGIN and COMMIT are ignored, because each migration is atomic. So are PRAGMAs that only tune SQLite or report,
+//     such as journal_mode and foreign_key_check. PRAGMA legacy_alter_table applies until the end of the script.
+//   - Foreign keys are checked at the end. DELETE and UPDATE cascade only after PRAGMA foreign_keys = ON in the same
+//     script. DROP TABLE never does, so a script can replace a table by a copy.
+//   - A table that is replaced under the same name keeps its AUTOINCREMENT counter.
+//
+// Errors name the file and the line. SQL that would silently have another meaning, such as a parameter or goose's
+// ENVSUB, makes ReadMigrations fail. For a script from elsewhere, Open logs the error, and the migration fails.
+//
+// A migration that fails because of the data changes nothing and is logged. Tx.Schema then stays behind Tx.Version, and
 // the next version tries again.
 package sqlite
