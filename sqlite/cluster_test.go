@@ -41,7 +41,7 @@ const replicaDir = "PRIME_TEST_REPLICA"
 
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(replicaDir); dir == "" {
-		os.Exit(m.Run())
+		os.Exit(proctest.Main(m))
 	} else if err := runReplica(dir); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
