@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
@@ -105,7 +104,7 @@ func TestCommands(t *testing.T) {
 }
 
 func testCommands(t *testing.T) {
-	c := primetest.New(t, newApp, primetest.WithReplicaOptions(prime.WithTick(10*time.Second)))
+	c := primetest.New(t, newApp)
 	newUser := func() user { return user{t, client.FromCluster(c.Config(), c.ClientKey())} }
 	issuer, alice, bob := newUser(), newUser(), newUser()
 	rootText := issuer.do("root root.key example.com")

@@ -4,7 +4,6 @@ package main
 import (
 	"log/slog"
 	"path/filepath"
-	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
@@ -16,7 +15,7 @@ import (
 var rules = ca.Rules()
 
 func main() {
-	service.Main(service.Program{Open: open, Options: []prime.Option{prime.WithTick(10 * time.Second)}})
+	service.Main(service.Program{Open: open})
 }
 
 func open(cfg prime.Config, log *slog.Logger) (app.Application, error) {
