@@ -46,7 +46,7 @@ func (c *Client) Reserve(ctx context.Context) (uint64, error) {
 	case err != nil:
 		return 0, err
 	case c.numbers.Mode() != numbering.ByBlocks:
-		return 0, fmt.Errorf("client: cannot reserve a number: %w; run prime change rules=8", errors.ErrUnsupported)
+		return 0, fmt.Errorf("client: cannot reserve a number: %w; run prime change rules=9", errors.ErrUnsupported)
 	}
 	return c.numbers.Take(), nil
 }
@@ -58,7 +58,7 @@ func (c *Client) Reserve(ctx context.Context) (uint64, error) {
 // includes clients with correct clocks, for as long as ordered time is ahead because the replicas' clocks once were. A
 // program that submits one update and exits calls Renumber after Dial.
 //
-// With rules = 8, clocks do not matter. Renumber then claims new numbers unless the client has recent ones, and waits
+// From rules 8 on, clocks do not matter. Renumber then claims new numbers unless the client has recent ones, and waits
 // for that at most five times Config.Retry.
 func (c *Client) Renumber(ctx context.Context) error {
 	c.mu.Lock()

@@ -25,7 +25,7 @@ func (c *Client) wants(from *link, seq uint64) bool {
 	keyShared := c.numbers.NoteReply(from.id, seq)
 	if keyShared {
 		c.config().Log.Warn("another process has submitted an update with this key, so updates can be lost; give each "+
-			"process its own key, or run prime change rules=8", "number", seq)
+			"process its own key, or run prime change rules=9", "number", seq)
 	}
 	p := c.open[seq]
 	return p != nil && p.update.Wants(from.id)

@@ -26,7 +26,7 @@ func TestRejuvenateUsage(t *testing.T) {
 		{"--dir " + c.dir + " --command true --every -1h", "--every"},
 		{"--dir " + c.dir + " --command true --once --timeout 0s", "--timeout"},
 		{"--dir " + filepath.Join(replica, "r1") + " --command true --once", "is a replica directory"},
-		{"--dir " + old.dir + " --command true --once", "prime change rules=8"},
+		{"--dir " + old.dir + " --command true --once", "prime change rules=9"},
 		{"--dir " + t.TempDir() + " --dry-run", "cluster.toml"},
 	} {
 		r := command(append([]string{"rejuvenate"}, strings.Fields(test.args)...)...)
