@@ -116,7 +116,7 @@ func (c *cluster) resume(by outcomecheck.Caller, u *outcomecheck.Update) {
 // admitRefused raises the size limit, lets the follower submit, and selects the rules for shared keys.
 func (c *cluster) admitRefused() {
 	edits := config.Edits{Settings: []string{fmt.Sprint("limits.update_bytes=", 2*firstUpdateBytes),
-		fmt.Sprint("rules=", max(c.config.Rules, feature.SharedKeys.Since()))}}
+		fmt.Sprint("rules=", config.NewestRules)}}
 	if !c.config.AnyClient {
 		edits.AddClients = [][32]byte{client.PublicKey(c.followerKey)}
 	}

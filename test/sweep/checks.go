@@ -215,6 +215,7 @@ func (c *cluster) checkFiles() {
 		if cfg.Cluster.Epoch < c.epoch {
 			c.fatalf("%s still has the cluster.toml of epoch %d", m.name, cfg.Cluster.Epoch)
 		}
+		c.checkRules(&cfg.Cluster)
 		entries, err := vfs.ReadDir(m.dir)
 		c.must(err)
 		for _, e := range entries {

@@ -1,6 +1,7 @@
 package sweep
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"fmt"
 	"log/slog"
@@ -52,20 +53,22 @@ type cluster struct {
 	// ordinalsDiscarded says that a forced change has announced the loss of executed ordinals, which may hold no update.
 	ordinalsDiscarded atomic.Bool
 
-	operatorKey ed25519.PrivateKey
-	manager     manage.Cluster
-	config      config.Cluster // from which the client starts
-	node        config.Node
-	epoch       uint32 // that the operation leads to
-	losses      uint32 // of replicas' states, each of which may add one epoch for a key rotation
-	client      *client.Client
-	ownsNumbers bool // client has claimed all of its numbers
-	clientKey   ed25519.PrivateKey
-	followerKey ed25519.PrivateKey
-	connecting  chan struct{} // held while a goroutine reads or creates client
+	operatorKey  ed25519.PrivateKey
+	manager      manage.Cluster
+	config       config.Cluster // from which the client starts
+	node         config.Node
+	createdRules int    // of the scenario's first cluster
+	epoch        uint32 // that the operation leads to
+	losses       uint32 // of replicas' states, each of which may add one epoch for a key rotation
+	client       *client.Client
+	ownsNumbers  bool // client has claimed all of its numbers
+	clientKey    ed25519.PrivateKey
+	followerKey  ed25519.PrivateKey
+	connecting   chan struct{} // held while a goroutine reads or creates client
 
 	shared     sync.Map // Process.Shared
 	history    history
+	deliveries deliveries
 	outcomes   *outcomecheck.Checker
 	replayer   outcomecheck.Replayer
 	signatures *signatures
@@ -180,6 +183,7 @@ func (c *cluster) create(replicas []*machine) {
 	g := c.operation.group()
 	plan := config.Cluster{Name: "sweep", F: g.F(), K: g.K(), Limits: config.PresetLocal.Limits(g.N())}
 	c.admit(&plan)
+	plan.Rules = c.firstRules()
 	// Under older rules, a log without snapshots is first truncated at several MiB.
 	if c.operation.rules != 0 && (c.application.Way != app.NoWay || c.scenario.Variant == variantTLS) {
 		plan.Rules, plan.Limits = c.operation.rules, config.DefaultLimits()
@@ -204,6 +208,7 @@ func (c *cluster) create(replicas []*machine) {
 		Configure: func(shared *config.Cluster, node *config.Node) { *shared, *node = plan, c.node }})
 	c.must(err)
 	created := files.Config
+	c.createdRules = cmp.Or(c.createdRules, created.Rules)
 	c.must(manage.InstallOperators(dir, c.operators()))
 	for _, m := range replicas {
 		from := files.ReplicaDir(m.id)

@@ -32,6 +32,7 @@ type Ledger struct {
 // Execute executes one update, and returns its result.
 func (l *Ledger) Execute(r app.Record) []byte {
 	l.process.passAt(callApply, r.Ordinal)
+	l.process.machine.cluster.deliveries.add(l.process.machine, &r)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e := entry{Update: sized(len(r.Payload), len(r.Payload)), Ordinal: r.Ordinal, Index: r.Index}

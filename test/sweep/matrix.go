@@ -411,7 +411,7 @@ func (c *cluster) runOtherCluster() disk {
 	d := c.newestDisk()
 	c.closeClient()
 	stopAll(c.members...)
-	c.history.entries = nil
+	c.history.entries, c.deliveries.all, c.createdRules = nil, nil, 0
 	c.outcomes = outcomecheck.New()
 	c.create(c.machines[4:8])
 	c.operation.targets = []string{"m8", "m5"}

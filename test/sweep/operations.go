@@ -362,6 +362,7 @@ func (c *cluster) change(absent ...int) {
 // reconfigure makes a change. Like an operator, it repeats a command that fails.
 func (c *cluster) reconfigure(change manage.Change) {
 	c.epoch++
+	change.Edits = c.raising(change.Edits)
 	c.operate("the reconfiguration", func(ctx context.Context) error {
 		_, err := c.manager.Reconfigure(ctx, change, c.operatorKey)
 		return err
@@ -373,7 +374,7 @@ const changeFile = operatorRoot + "/change.json"
 // prepare signs a change for commit.
 func (c *cluster) prepare(change manage.Change) (plan manage.Plan) {
 	c.epoch++
-	change.Out = changeFile
+	change.Out, change.Edits = changeFile, c.raising(change.Edits)
 	c.operate("planning the reconfiguration", func(ctx context.Context) error {
 		result, err := c.manager.Reconfigure(ctx, change, c.operatorKey)
 		if err == nil {

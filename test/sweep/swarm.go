@@ -278,7 +278,7 @@ func (s *swarm) apply(edits config.Edits, done func(config.Cluster) bool) {
 				return nil
 			}
 		}
-		_, err := s.manager.Reconfigure(ctx, manage.Change{Edits: edits, Absent: s.away(edits)}, s.operatorKey)
+		_, err := s.manager.Reconfigure(ctx, manage.Change{Edits: s.raising(edits), Absent: s.away(edits)}, s.operatorKey)
 		failed = err != nil
 		return err
 	})

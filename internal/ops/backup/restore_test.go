@@ -31,3 +31,29 @@ func TestRestoreRates(t *testing.T) {
 		}
 	}
 }
+
+// TestRestoreRules: a restore may raise the protocol version, and never lowers it.
+func TestRestoreRules(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		backup, made int
+		since, want  uint32
+	}{
+		"stays at 8":    {backup: 8, made: 8},
+		"raised":        {backup: 8, made: 9, want: 6},
+		"raised before": {backup: 9, made: 9, since: 3, want: 3},
+		"always 9":      {backup: 9, made: 9},
+		"lowered":       {backup: 9, made: 8},
+	} {
+		for _, ownSettings := range []bool{false, true} {
+			old, made := cluster("r"), cluster("new")
+			old.Epoch, old.Rules, old.RulesSince, made.ID, made.Rules = 5, c.backup, c.since, [32]byte{2}, c.made
+			d, err := genuine(t, old, "r", "state").Change(made, anna, ownSettings)
+			if (err != nil) != (c.made < c.backup) {
+				t.Errorf("%s: error %v", name, err)
+			} else if err == nil && d.Change.Next.RulesSince != c.want {
+				t.Errorf("%s: rules_since = %d, want %d", name, d.Change.Next.RulesSince, c.want)
+			}
+		}
+	}
+}
