@@ -38,10 +38,8 @@ func (db *DB) transact(begin string, f func(*attempt) error) error {
 	a := &attempt{db: db, lost: map[int]error{}}
 	for {
 		a.calls = 0
-		err := db.conn.exec(begin)
-		if err == nil {
-			a.state, err = db.conn.state()
-		}
+		var err error
+		a.state, err = db.begin(begin == "BEGIN IMMEDIATE")
 		if err == nil {
 			err = f(a)
 		}
@@ -180,6 +178,11 @@ func (db *DB) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 	results := make([][]byte, len(batch))
 	var after state
 	execute := func(a *attempt) (err error) {
+		if len(batch) > 0 {
+			if err := db.mayExecute(a.state); err != nil {
+				return err
+			}
+		}
 		for i, r := range batch {
 			results[i], err = a.execute(r)
 			if err != nil {
@@ -197,7 +200,7 @@ func (db *DB) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 		if err := db.transact("BEGIN IMMEDIATE", execute); err != nil {
 			return err
 		}
-		if err := db.commit(); err != nil {
+		if err := db.commit(after); err != nil {
 			return err
 		}
 		db.publish(after)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -46,6 +47,10 @@ type Rules struct {
 	// MaxSteps limits the SQL of one call of a function, in instructions of SQLite's virtual machine. The default is 50
 	// million, which take a few seconds and can scan about ten million rows. Migrations have no limit.
 	MaxSteps int64
+	// SQLite maps an application version to the version of SQLite, such as "3.54.1", that executes its records and those
+	// of later versions. Before the first entry, that is 3.54.1. A program with another SQLite stops at such a record.
+	// Add an entry only to change SQLite, as docs/operate/upgrade.md describes, and never edit one that is in effect.
+	SQLite map[int]string
 	// Log receives the errors of the functions and of migrations. The default is [slog.Default].
 	Log *slog.Logger
 }
@@ -65,10 +70,14 @@ type DB struct {
 	mu      sync.Mutex
 	conn    *conn // nil after Close
 	lock    vfs.File
+	trust   trust
 	version int
+	wal     walState
 	copy    task  // of the WAL, by a snapshot or by copier; nil once the rest has been copied
 	copier  task  // the last goroutine that copies the WAL
 	maxWAL  int32 // pages
+
+	writableSchema loadedSchema // the last one that is known to have its CHECK constraints
 }
 
 // The activities of a DB. Running SQL ends in the last two.
@@ -89,10 +98,11 @@ const (
 //
 // Open first runs all migrations on an empty database in memory. It returns a [config.Problem] if one of them fails or
 // is refused, or if the file is in use by another DB, or belongs to another program or to migrations that r does
-// not have.
+// not have, or if the program was built with an untested version of modernc.org/sqlite.
 func Open(path string, r Rules) (*DB, error) {
 	db := &DB{rules: r, maxWAL: maxWALPages, logLimit: rate.Sometimes{First: 10, Interval: 10 * time.Second}}
 	db.rules.Migrations = slices.Clone(r.Migrations)
+	db.rules.SQLite = maps.Clone(r.SQLite)
 	db.rules.MaxSteps = cmp.Or(r.MaxSteps, defaultMaxSteps)
 	db.rules.Log = cmp.Or(r.Log, slog.Default())
 	db.migrations = parseMigrations(r.Migrations)
@@ -102,6 +112,10 @@ func Open(path string, r Rules) (*DB, error) {
 	if len(r.Migrations) == 0 || r.Execute == nil || r.MaxSteps < 0 {
 		return nil, &config.Problem{File: path, What: "sqlite.Rules is incomplete",
 			Remedy: "set Execute and at least one migration, and no negative MaxSteps"}
+	}
+	if problem := r.checkBuild(); problem != nil {
+		problem.File = path
+		return nil, problem
 	}
 	if err := db.migrations.rehearse(); err != nil {
 		return nil, &invalidRules{&config.Problem{File: path, What: "cannot use " + err.Error()}, err}
@@ -146,23 +160,20 @@ func (db *DB) open(path string) (err error) {
 	if err != nil {
 		return db.fail(err)
 	}
-	header, err := db.conn.rows(`SELECT application_id, user_version, (SELECT count(*) FROM sqlite_schema),
-		(SELECT count(*) FROM sqlite_schema WHERE name GLOB 'sqlite_stat*') FROM pragma_application_id, pragma_user_version`)
+	header, err := db.conn.rows(`SELECT application_id, user_version, (SELECT count(*) FROM sqlite_schema)
+		FROM pragma_application_id, pragma_user_version`)
 	if err != nil {
 		return db.fail(err)
 	}
 	problem := &config.Problem{File: path}
 	switch h := header[0]; {
 	case h[2] == int64(0):
-		return db.conn.create(nil)
+		return db.create(nil, false)
 	case h[0] != int64(applicationID):
 		problem.What, problem.Remedy = "it has content that Prime has not written",
 			"start with a new file, and import the content with updates"
 	case h[1] != int64(format1) && h[1] != int64(format2):
 		problem.What, problem.Remedy = fmt.Sprint("it has the unknown format ", h[1]), "run the newer program"
-	case h[3] != int64(0):
-		problem.What, problem.Remedy = "another program has run ANALYZE on it, which changes the order of rows",
-			"drop the tables sqlite_stat1 and sqlite_stat4"
 	default:
 		s, err := db.conn.state()
 		if err != nil {
@@ -170,10 +181,18 @@ func (db *DB) open(path string) (err error) {
 		}
 		problem.What, problem.Remedy = db.mismatch(s)
 		if problem.What == "" {
-			return db.conn.exec("PRAGMA journal_mode = WAL") // a copy may have another mode
+			return db.examine()
 		}
 	}
 	return problem
+}
+
+// create initializes and seals an empty file.
+func (db *DB) create(position []byte, readOnly bool) error {
+	if err := db.conn.create(position); err != nil {
+		return err
+	}
+	return db.adopt(readOnly)
 }
 
 // create initializes an empty database.
@@ -206,7 +225,11 @@ func (db *DB) fail(err error) error {
 			err = &sqlError{e.code, err.Error(), &fs.PathError{Op: "write", Path: db.path, Err: e.cause}}
 		}
 	}
-	err = fmt.Errorf("SQLite failed on %s: %w; %s", db.path, err, remedy)
+	return db.stop(fmt.Errorf("SQLite failed on %s: %w; %s", db.path, err, remedy))
+}
+
+// stop is fail for an error that has its own remedy.
+func (db *DB) stop(err error) error {
 	db.fault.CompareAndSwap(nil, &err)
 	return db.failed()
 }
@@ -267,15 +290,19 @@ func (db *DB) Clear() error { return db.use(func(*conn) error { return db.clear(
 func (db *DB) clear() error {
 	db.copier.wait()
 	c := db.conn
-	s, err := c.state()
+	db.trust = unchecked
+	s, err := db.beginReading(c)
 	if err != nil {
 		return err
 	}
+	_, h := c.tree()
+	readOnly := h.readOnly()
+	db.rollback()
 	c.dropCache(executing)
 	err = cmp.Or(c.set(lib.SQLITE_DBCONFIG_RESET_DATABASE, true), c.exec("VACUUM"),
 		c.set(lib.SQLITE_DBCONFIG_RESET_DATABASE, false))
 	if err == nil {
-		err = c.create(s.position)
+		err = db.create(s.position, readOnly)
 	}
 	if err != nil {
 		return err

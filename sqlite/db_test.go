@@ -161,12 +161,12 @@ func TestOpenRefusesOtherFiles(t *testing.T) {
 		{"SELECT 1", "undo the edit", []string{oneTable + " WITHOUT ROWID", ""}},
 		{"PRAGMA application_id = 0", "content that Prime has not written", []string{oneTable, ""}},
 		{"PRAGMA user_version = 9", "unknown format 9", []string{oneTable, ""}},
-		{"ANALYZE", "drop the tables sqlite_stat1", []string{oneTable, ""}},
 	} {
 		db := open(t, script(oneTable, ""))
 		must(t, db.Version(1, 1))
 		db.do("INSERT INTO t VALUES (1, 1)")
-		must(t, errors.Join(db.conn.exec(c.edit), db.Close()))
+		_, err := db.begin(true)
+		must(t, errors.Join(err, db.conn.script(c.edit, "COMMIT"), db.Close()))
 		before, err := os.ReadFile(db.path)
 		must(t, err)
 		_, err = Open(db.path, script(c.migrations...))

@@ -74,6 +74,10 @@ func (db *DB) mismatch(s state) (cause, remedy string) {
 		return fmt.Sprintf("it has application version %d, and this program has migrations up to version %d",
 			s.attempted-1, db.NewestVersion()), "run the newer program"
 	}
+	if engine := db.rules.engineOf(s.attempted - 1); s.rules9() && s.engine != engine {
+		return fmt.Sprintf("SQLite %s has executed its application version %d, for which Rules.SQLite has %s",
+			s.engine, s.attempted-1, engine), "undo the edit, and change SQLite with a new application version"
+	}
 	if _, ok := db.migrations.continuing(s); ok {
 		return "", ""
 	}

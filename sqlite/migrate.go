@@ -35,6 +35,7 @@ func (a *attempt) migrate() error {
 		s.applied++
 	}
 	s.attempted, s.digest = db.version+1, history.digests[s.applied]
+	s.engine = db.rules.engineOf(db.version)
 	return db.conn.store(*s)
 }
 

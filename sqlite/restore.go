@@ -21,7 +21,10 @@ func (db *DB) Restore(from io.Reader) error {
 	var invalid error
 	err := db.use(func(c *conn) error {
 		// The original has checked its rows. The order of tables is not that of their foreign keys.
-		err := cmp.Or(db.clear(), c.script("PRAGMA foreign_keys = OFF", "PRAGMA ignore_check_constraints = ON", "BEGIN"))
+		err := cmp.Or(db.clear(), c.script("PRAGMA foreign_keys = OFF", "PRAGMA ignore_check_constraints = ON"))
+		if err == nil {
+			_, err = db.begin(true)
+		}
 		if err != nil {
 			return err
 		}
@@ -48,6 +51,7 @@ type restorer struct {
 	*bufio.Reader
 	db        *DB
 	source    *summingReader
+	state     state // of the snapshot
 	committed int64 // bytes of the snapshot
 }
 
@@ -57,6 +61,7 @@ func (r *restorer) restore() error {
 	if err != nil {
 		return err
 	}
+	r.state = s
 	if err := r.objects(); err != nil {
 		return err
 	}
@@ -81,7 +86,14 @@ func (r *restorer) restore() error {
 	if err := cmp.Or(c.checkSchema(), c.store(s)); err != nil {
 		return err
 	}
-	return cmp.Or(c.exec("COMMIT"), c.checkpoint())
+	return r.commit()
+}
+
+func (r *restorer) commit() error {
+	if err := r.db.commitSealed(r.state); err != nil {
+		return err
+	}
+	return r.db.conn.checkpoint()
 }
 
 func (r *restorer) header() (state, error) {
@@ -182,7 +194,10 @@ func (r *restorer) rows(table string) error {
 		}
 		if r.source.n-r.committed >= restoreBytes {
 			r.committed = r.source.n
-			if err := cmp.Or(c.exec("COMMIT"), c.checkpoint(), c.exec("BEGIN")); err != nil {
+			if err := r.commit(); err != nil {
+				return err
+			}
+			if _, err := r.db.begin(true); err != nil {
 				return err
 			}
 		}

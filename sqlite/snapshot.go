@@ -124,9 +124,9 @@ func (db *DB) Snapshot() (app.Snapshot, error) {
 		if err != nil {
 			return err
 		}
-		err = s.conn.script("PRAGMA cache_size = 64", "BEGIN") // it reads each page once
+		err = s.conn.exec("PRAGMA cache_size = 64") // it reads each page once
 		if err == nil {
-			s.state, err = s.conn.state() // the first read fixes what the transaction sees
+			s.state, err = db.beginReading(s.conn)
 		}
 		db.copy, s.copier = s.released, db.copier
 		return err

@@ -122,7 +122,7 @@ const convertedFactor, maxConvertedSteps = 100, 1_000_000_000
 // raiseRules switches the database to rules 9.
 func (a *attempt) raiseRules() error {
 	s := &a.state
-	s.format, s.engine = format2, lib.SQLITE_VERSION
+	s.format, s.engine = format2, linkedEngine
 	s.maxSteps = convertedFactor * min(a.db.rules.MaxSteps, maxConvertedSteps/convertedFactor)
 	return cmp.Or(a.normalize(), a.db.conn.useFormat2(), a.db.conn.store(*s))
 }

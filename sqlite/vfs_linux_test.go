@@ -39,8 +39,8 @@ func TestTemporaryFilesStayBesideTheDatabase(t *testing.T) {
 			db.do("SELECT 1")
 			before := len(unlinkedFiles(t))
 			var beside, all int
-			must(t, db.conn.script("PRAGMA cache_size = 10", "BEGIN", "UPDATE prime_state SET applied = applied",
-				"SAVEPOINT s"))
+			_, err := db.begin(true)
+			must(t, errors.Join(err, db.conn.script("PRAGMA cache_size = 10", "SAVEPOINT s")))
 			must(t, db.conn.each(sql, nil, func(*stmt) error {
 				if all > 0 {
 					return nil
