@@ -38,6 +38,9 @@ type RestoreOptions struct {
 	// KeepRevisions keeps the revisions and history of a backup of prime-etcd, so that watchers can miss writes. It
 	// covers the frontends in Cluster.Dir; Restored.Left has the step for others.
 	KeepRevisions bool
+	// ApplicationVersion is the version of the new cluster's first record, for a program that can restore the backup but
+	// no longer executes its version. It cannot be lower than the backup's, and requires keys. 0 keeps the backup's.
+	ApplicationVersion int
 }
 
 // Restored is the result of a restore.
@@ -102,6 +105,9 @@ func (c *restorer) check(keys []crypto.Signer) (err error) {
 	case c.OwnSettings && !signs:
 		return errkind.Invalid(errors.New(
 			"--own-settings: requires --operator-key; the signed file already determines the settings"))
+	case c.ApplicationVersion != 0 && !signs:
+		return errkind.Invalid(errors.New(
+			"--application-version: requires --operator-key; the signed file already determines the version"))
 	case signs:
 		c.signers, err = newSigners(keys)
 	}
@@ -204,6 +210,7 @@ func (c *restorer) sign(folders []*backup.Folder, from *backup.File) (*reconfig.
 		return nil, err
 	}
 	d, err := from.Change(made.Cluster, made.Operators, c.OwnSettings, c.access(made.Cluster, from),
+		func(next *config.Cluster) { next.ApplicationVersion = cmp.Or(c.ApplicationVersion, next.ApplicationVersion) },
 		classicVersion(folders), c.etcdVersion(made.Cluster))
 	if err != nil {
 		return nil, err

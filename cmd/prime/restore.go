@@ -18,6 +18,8 @@ type restoreCmd struct {
 	trustFlag
 	TrustEarlier  string `placeholder:"FILE" help:"An older cluster.toml, to verify a backup signed with retired keys."`
 	KeepRevisions bool   `help:"For prime-etcd: keep the revisions and history. Watchers can then miss writes."`
+
+	ApplicationVersion int `placeholder:"N" help:"Continue with this application version instead of the backup's."`
 	askFlags
 	File string `arg:"" optional:"" help:"File created by prime backup. If omitted, the replica fetches the state from one that was given the file."`
 }
@@ -83,7 +85,8 @@ func (c *restoreCmd) Run(g *globals) error {
 			return c.confirm(g, question)
 		}}
 	r, err := cluster.Restore(g.ctx, c.File, manage.RestoreOptions{Trust: c.Trust, TrustEarlier: c.TrustEarlier,
-		Signed: c.Signed, OwnSettings: c.OwnSettings, KeepRevisions: c.KeepRevisions}, keys...)
+		Signed: c.Signed, OwnSettings: c.OwnSettings, KeepRevisions: c.KeepRevisions,
+		ApplicationVersion: c.ApplicationVersion}, keys...)
 	if err != nil {
 		return err
 	}
