@@ -3,8 +3,6 @@ package sqlite
 import (
 	"bytes"
 	"errors"
-	"fmt"
-	"runtime/debug"
 
 	lib "modernc.org/sqlite/lib"
 
@@ -22,8 +20,8 @@ func (r *rejection) Error() string { return "rejected: " + string(r.result) }
 
 // attempt is the execution of a batch or a query, in one transaction.
 //
-// SQLite ends the whole transaction if it interrupts a write, as at the limit on steps. The batch then starts again,
-// and skips the call that failed. Its results therefore do not depend on where a batch begins.
+// Under the rules before 9, an exhausted AUTOINCREMENT counter can end the whole transaction. The batch then starts
+// again, and skips the call that failed. Its results therefore do not depend on where a batch begins.
 type attempt struct {
 	db    *DB
 	state state
@@ -40,6 +38,9 @@ func (db *DB) transact(begin string, f func(*attempt) error) error {
 		a.calls = 0
 		var err error
 		a.state, err = db.begin(begin == "BEGIN IMMEDIATE")
+		if err == nil {
+			err = db.conn.useState(a.state)
+		}
 		if err == nil {
 			err = f(a)
 		}
@@ -84,25 +85,6 @@ func (a *attempt) isolate(f func() (saved bool, failure error)) (failure, err er
 	return nil, c.exec("RELEASE call")
 }
 
-// call runs a function of Rules.
-func (a *attempt) call(name string, access access, f func(*Tx) error) (failure, err error) {
-	db := a.db
-	failure, err = a.isolate(func() (saved bool, failure error) {
-		tx := &Tx{Version: db.version, Schema: a.state.applied - 1, db: db, access: access, steps: db.rules.MaxSteps}
-		defer func() { // also after a panic
-			saved = tx.end()
-			if failure == nil || local(tx.failure) {
-				failure = tx.failure
-			}
-		}()
-		return false, f(tx)
-	})
-	if _, intended := errors.AsType[*rejection](failure); failure != nil && !intended {
-		db.logLimit.Do(func() { db.rules.Log.Warn("sqlite: "+name+" failed, and changed nothing", "error", failure) })
-	}
-	return failure, err
-}
-
 // resultOf returns a copy of the result of a call, which may reuse its buffer.
 func (a *attempt) resultOf(result []byte, failure error) []byte {
 	if r, ok := errors.AsType[*rejection](failure); ok {
@@ -113,20 +95,13 @@ func (a *attempt) resultOf(result []byte, failure error) []byte {
 	return bytes.Clone(result)
 }
 
-// query calls Rules.Query. If the payload is an update, a panic counts as an error: the function cannot have written.
-func (a *attempt) query(client [32]byte, payload []byte, update bool) (result []byte, ok bool, err error) {
+// query calls Rules.Query.
+func (a *attempt) query(r *request, payload []byte) (result []byte, ok bool, err error) {
 	if a.db.rules.Query == nil {
 		return nil, false, nil
 	}
-	failure, err := a.call("Query", readOnly, func(tx *Tx) (err error) {
-		if update {
-			defer func() {
-				if p := recover(); p != nil {
-					err = fmt.Errorf("panic: %v\n\n%s", p, debug.Stack())
-				}
-			}()
-		}
-		result, ok, err = a.db.rules.Query(tx, client, bytes.Clone(payload))
+	failure, err := a.call(r, "Query", readOnly, func(tx *Tx) (err error) {
+		result, ok, err = a.db.rules.Query(tx, r.client, bytes.Clone(payload))
 		return err
 	})
 	if !ok && failure == nil {
@@ -146,13 +121,14 @@ func (a *attempt) upgrade(rules int) error {
 }
 
 func (a *attempt) execute(r app.Record) (result []byte, err error) {
-	a.state.time = r.Time
+	a.state.time, a.db.conn.files.now = r.Time, r.Time
 	if err := a.upgrade(r.Rules); err != nil {
 		return nil, err
 	}
 	rules := &a.db.rules
 	if r.Index == 1 && rules.Advance != nil {
-		failure, err := a.call("Advance", writable, func(tx *Tx) error { return rules.Advance(tx, r.Time) })
+		advance := func(tx *Tx) error { return rules.Advance(tx, r.Time) }
+		failure, err := a.call(a.orderedRequest(app.Record{}), "Advance", writable, advance)
 		if err != nil {
 			return nil, err
 		}
@@ -161,12 +137,13 @@ func (a *attempt) execute(r app.Record) (result []byte, err error) {
 	if !r.Update() {
 		return nil, nil
 	}
-	result, ok, err := a.query(r.Client, r.Payload, true)
+	request := a.orderedRequest(r)
+	result, ok, err := a.query(request, r.Payload)
 	if ok || err != nil {
 		return result, err
 	}
 	r.Payload = bytes.Clone(r.Payload) // Execute may modify it, and the batch may start again
-	failure, err := a.call("Execute", writable, func(tx *Tx) (err error) {
+	failure, err := a.call(request, "Execute", writable, func(tx *Tx) (err error) {
 		result, err = rules.Execute(tx, r)
 		return err
 	})
@@ -189,7 +166,7 @@ func (db *DB) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 				return err
 			}
 		}
-		a.state.position = position
+		a.state.position, a.state.sizes = position, db.conn.catalog.encode()
 		after = a.state
 		return db.conn.storePosition(a.state)
 	}
@@ -227,7 +204,7 @@ func (db *DB) QueryFrom(client [32]byte, payload []byte) (result []byte, ok bool
 			if err := a.upgrade(rules); err != nil {
 				return err
 			}
-			result, ok, err = a.query(client, payload, false)
+			result, ok, err = a.query(a.unorderedRequest(client), payload)
 			return err
 		})
 	})

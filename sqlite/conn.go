@@ -54,8 +54,16 @@ type conn struct {
 
 	role     role  // of the statement that SQLite is compiling or running
 	refusal  error // of that statement, by a callback from SQLite
-	steps    int64 // that it may still take; negative if they are not counted
 	walPages int32 // after the last commit
+
+	legacy    bool            // the database follows the rules before 9
+	catalog   *catalog        // nil unless it follows rules 9
+	running   *stmt           // the statement of a function of Rules that is running, if any
+	meter     *meter          // of that statement
+	recursive bool            // the statement that SQLite is compiling has a recursive query
+	changed   map[string]bool // the tables that the running migration has written, created, altered or dropped
+	row       []cValue        // a buffer of chargeRow
+	key       []byte          // likewise
 }
 
 // conns maps a handle to its *conn, for the callbacks from SQLite.
@@ -79,7 +87,7 @@ func connect(path string, interrupted func() bool) (*conn, error) {
 // connectWith is connect with another way to open the database's file.
 func connectWith(path string, interrupted func() bool, openDatabase opener) (*conn, error) {
 	initialize()
-	c := &conn{tls: libc.NewTLS(), interrupted: interrupted, steps: -1}
+	c := &conn{tls: libc.NewTLS(), interrupted: interrupted, changed: map[string]bool{}}
 	c.cache[internal], c.cache[executing] = map[string]*stmt{}, map[string]*stmt{}
 	var err error
 	c.files, err = newFileSystem(c.tls, openDatabase)
@@ -115,11 +123,12 @@ func connectWith(path string, interrupted func() bool, openDatabase opener) (*co
 func (c *conn) configure() error {
 	lib.Xsqlite3_set_authorizer(c.tls, c.db, cFunc(onAuthorize), c.db)
 	lib.Xsqlite3_preupdate_hook(c.tls, c.db, cFunc(onChange), 0)
-	lib.Xsqlite3_progress_handler(c.tls, c.db, stepsPerCall, cFunc(onProgress), c.db)
+	lib.Xsqlite3_progress_handler(c.tls, c.db, legacyInterval, cFunc(onProgress), c.db)
 	lib.Xsqlite3_limit(c.tls, c.db, lib.SQLITE_LIMIT_LENGTH, maxValueBytes)
 	lib.Xsqlite3_wal_hook(c.tls, c.db, cFunc(onCommit), 0) // replaces automatic checkpoints
 	lib.Xsqlite3_busy_timeout(c.tls, c.db, 5000)           // for a shell in which an operator reads the file
 	return cmp.Or(
+		c.defineCount(),
 		c.set(lib.SQLITE_DBCONFIG_ENABLE_QPSG, true), // a plan does not depend on the arguments of any call
 		c.set(lib.SQLITE_DBCONFIG_DQS_DDL, false),
 		c.set(lib.SQLITE_DBCONFIG_DQS_DML, false),
@@ -191,19 +200,4 @@ func cCopy[T string | []byte](tls *libc.TLS, data T) uintptr {
 		to[copy(to, data)] = 0
 	}
 	return p
-}
-
-// stepsPerCall is the number of instructions of SQLite's virtual machine between two calls of onProgress.
-const stepsPerCall = 1000
-
-func onProgress(_ *libc.TLS, db uintptr) int32 {
-	c := connOf(db)
-	switch {
-	case c.steps >= stepsPerCall:
-		c.steps -= stepsPerCall
-	case c.steps >= 0:
-		c.refusal = cmp.Or(c.refusal, errSteps)
-		return 1
-	}
-	return libc.Bool32(c.interrupted != nil && c.interrupted())
 }

@@ -26,7 +26,7 @@ import (
 // Rules is the part of a service that its author writes. It must be the same on all replicas, except for Log.
 //
 // The functions must be deterministic, and must keep all state in the database: they may be called again for the same
-// record. If one returns an error, its changes are undone. A panic stops the replica, except in Query.
+// record. If one returns an error or panics, its changes are undone.
 type Rules struct {
 	// Migrations has one SQL script for each application version, from 0. The script of a version runs before its first
 	// record. Append to the list, and never edit it. A version without a schema change has an empty script.
@@ -44,9 +44,13 @@ type Rules struct {
 	Advance func(tx *Tx, now int64) error
 	// Rejected is the result of an update or a query that fails. The default is "rejected". See also [Reject].
 	Rejected []byte
-	// MaxSteps limits the SQL of one call of a function, in instructions of SQLite's virtual machine. The default is 50
-	// million, which take a few seconds and can scan about ten million rows. Migrations have no limit.
+	// MaxSteps is the budget of an update, of a query, and of a call of Advance. The default is one million for an
+	// update, which take at most about 250 ms, and 50 million for a query that is not ordered. Migrations have no limit.
+	// The budget of updates is stored, and a new value takes effect with the next application version.
 	MaxSteps int64
+	// EarlierSteps has the previous value, by the last application version that had it, for each change of MaxSteps. A
+	// replica or follower needs it to replay the start of such a version. 0 stands for the default.
+	EarlierSteps map[int]int64
 	// SQLite maps an application version to the version of SQLite, such as "3.54.1", that executes its records and those
 	// of later versions. Before the first entry, that is 3.54.1. A program with another SQLite stops at such a record.
 	// Add an entry only to change SQLite, as docs/operate/upgrade.md describes, and never edit one that is in effect.
@@ -62,7 +66,8 @@ type DB struct {
 	path       string
 	migrations *migrations
 	scanner    *sql.DB
-	logLimit   rate.Sometimes
+	logLimit   rate.Sometimes // of errors
+	costLimit  rate.Sometimes // of expensive calls
 	activity   atomic.Int32
 	fault      atomic.Pointer[error] // the first local error; every later call returns it
 	report     report
@@ -103,15 +108,16 @@ func Open(path string, r Rules) (*DB, error) {
 	db := &DB{rules: r, maxWAL: maxWALPages, logLimit: rate.Sometimes{First: 10, Interval: 10 * time.Second}}
 	db.rules.Migrations = slices.Clone(r.Migrations)
 	db.rules.SQLite = maps.Clone(r.SQLite)
-	db.rules.MaxSteps = cmp.Or(r.MaxSteps, defaultMaxSteps)
+	db.rules.EarlierSteps, db.costLimit = maps.Clone(r.EarlierSteps), rate.Sometimes{First: 10, Interval: time.Second}
 	db.rules.Log = cmp.Or(r.Log, slog.Default())
 	db.migrations = parseMigrations(r.Migrations)
 	if r.Rejected == nil {
 		db.rules.Rejected = []byte("rejected")
 	}
-	if len(r.Migrations) == 0 || r.Execute == nil || r.MaxSteps < 0 {
+	negative := slices.Min(append(slices.Collect(maps.Values(r.EarlierSteps)), r.MaxSteps)) < 0
+	if len(r.Migrations) == 0 || r.Execute == nil || negative {
 		return nil, &config.Problem{File: path, What: "sqlite.Rules is incomplete",
-			Remedy: "set Execute and at least one migration, and no negative MaxSteps"}
+			Remedy: "set Execute and at least one migration, and no negative number of steps"}
 	}
 	if problem := r.checkBuild(); problem != nil {
 		problem.File = path
@@ -299,6 +305,7 @@ func (db *DB) clear() error {
 	readOnly := h.readOnly()
 	db.rollback()
 	c.dropCache(executing)
+	c.catalog, c.legacy = nil, false
 	err = cmp.Or(c.set(lib.SQLITE_DBCONFIG_RESET_DATABASE, true), c.exec("VACUUM"),
 		c.set(lib.SQLITE_DBCONFIG_RESET_DATABASE, false))
 	if err == nil {

@@ -36,11 +36,9 @@ func TestFailedUpdateChangesNothing(t *testing.T) {
 	if result != "taken" || strings.Count(log.String(), "Execute failed") != 2 {
 		t.Errorf("got the result %q, and the log:\n%s", result, &log)
 	}
-	func() {
-		defer func() { _ = recover() }()
-		db.inUpdate(func(tx *Tx) error { panic(tx.QueryRow("DELETE FROM child")) })
-		t.Error("the panic has not reached the replica")
-	}()
+	if result := db.inUpdate(func(tx *Tx) error { panic(tx.QueryRow("DELETE FROM child")) }); result != "no" {
+		t.Errorf("a panic has the result %q", result)
+	}
 	db.expect("2,2 | 2", "SELECT * FROM t", "SELECT * FROM child")
 }
 
@@ -146,6 +144,7 @@ func TestMigrationKeepsRows(t *testing.T) {
 	wantError(t, err, "no such table")
 
 	db = open(t, script("CREATE TABLE t (x)", "ALTER TABLE t ADD y DEFAULT '"+strings.Repeat("y", 1000)+"'"))
+	db.rules.MaxSteps = 100_000_000
 	db.expect("1", "exec INSERT INTO t VALUES (zeroblob(16777000))")
 	must(t, db.Version(1, 1))
 	db.expect("x", "columns SELECT * FROM t") // with y, the row could not be restored

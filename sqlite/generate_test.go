@@ -14,10 +14,13 @@ var grammar = map[string]string{
 	"c": "a | b | c",
 	"n": "1 | 2 | 3 | 4 | 5 | 6",
 	"v": `<n> | <n> | <n> | <n> | <n> | NULL | 1.0 | -0.0 | 2.5 | 9e999 | '' | 'a' | 'A' | '1' | '1e3' | x'' | x'00ff' | ` +
-		`'2020-01-01 10:00:00' | '{"k":1}' | TRUE | -9223372036854775808 | CAST(x'6100ff' AS TEXT) | json('[1]')`,
-	"id": "NULL | NULL | NULL | <n> | <n>0 | -<n>",
-	"e":  "<v> | <c> | <c> + <n> | <c> || <v> | abs(<c>) | round(<c> / 3.0, 2) | json_extract(<c>, '$.k') | upper(<c>)",
-	"w":  "1 | <c> = <n> | <c> > <v> | a > 0 AND b > 0 | a = <n> OR b = <n> | id % 2 | <c> IN (SELECT <c> FROM <t>)",
+		`'2020-01-01 10:00:00' | '{"k":1}' | TRUE | -9223372036854775808 | CAST(x'6100ff' AS TEXT) | json('[1]') | ` +
+		`<large> | <large>`,
+	"large": "printf('%.*c', <n>00, 'x') | zeroblob(<n>000) | '" + strings.Repeat("7", 150) + "'",
+	"id":    "NULL | NULL | NULL | <n> | <n>0 | -<n>",
+	"e": "<v> | <c> | <c> + <n> | <c> || <v> | abs(<c>) | round(<c> / 3.0, 2) | json_extract(<c>, '$.k') | upper(<c>) | " +
+		"<c> LIKE '%x' | replace(<c>, 'x', 'yy')",
+	"w": "1 | <c> = <n> | <c> > <v> | a > 0 AND b > 0 | a = <n> OR b = <n> | id % 2 | <c> IN (SELECT <c> FROM <t>)",
 
 	"type": " |  | INTEGER | TEXT | REAL | BLOB | NUMERIC | DATETIME | TEXT COLLATE NOCASE",
 	"constraint": " |  |  |  |  | UNIQUE | UNIQUE ON CONFLICT REPLACE | NOT NULL DEFAULT <n> | CHECK (a IS NOT 5) | " +
@@ -51,6 +54,9 @@ var grammar = map[string]string{
 		"CREATE TABLE u<n> (rowid, oid, _rowid_) | CREATE VIRTUAL TABLE u<n> USING fts5(x) | " +
 		"CREATE TRIGGER r<n> AFTER INSERT ON <t> BEGIN INSERT INTO log VALUES (random()); END",
 
+	"dated": "CREATE TRIGGER dated AFTER <event> ON <t> BEGIN INSERT INTO log VALUES (unixepoch()); END | " +
+		"INSERT INTO log VALUES (CURRENT_TIME), (<large>) | CREATE INDEX dated ON <t> (date(<c>))",
+
 	"or":     " |  |  | OR IGNORE | OR REPLACE | OR FAIL",
 	"row":    "(<id>, <n>, <v>, <v>) | (<id>, <v>, <n>, <n>) | (<id>, <n>, <n>, <n>)",
 	"insert": "INSERT <or> INTO <t> (id, a, b, c) VALUES",
@@ -63,6 +69,9 @@ var grammar = map[string]string{
 		"SELECT group_concat(<c>), sum(<c>), avg(<c>) FROM <t> GROUP BY <c> | SELECT * FROM v<n> | " +
 		"SELECT x.id, y.id FROM <t> x JOIN <t> y USING (<c>) | SELECT * FROM u<n> | SELECT DISTINCT <e> FROM <t> | " +
 		"SELECT id, row_number() OVER (ORDER BY <c>) FROM <t> | SELECT value FROM json_each('[1,2]') | " +
+		"SELECT CURRENT_TIMESTAMP, datetime('now', '+<n> days'), julianday(<v>) | SELECT count(*) FROM <t> | " +
+		"SELECT group_concat(<c>) OVER (ORDER BY id ROWS 1 PRECEDING) FROM <t> | " +
+		"WITH RECURSIVE r(x) AS (SELECT <c> FROM <t> UNION ALL SELECT x || x FROM r LIMIT <n>) SELECT length(x) FROM r | " +
 		"SELECT rowid, oid FROM <t> | exec SELECT 1 | columns SELECT * FROM (SELECT a, a, a, a, a, a FROM t1)",
 	// These fail, or depend on the connection, without a refusal of their text.
 	"risk": "<insert> (9223372036854775807, 1, 2, 3), (NULL, 4, 5, 6) RETURNING id | " +
@@ -70,8 +79,8 @@ var grammar = map[string]string{
 		"INSERT OR IGNORE INTO <t> (id, b) SELECT 9223372036854775807, b FROM <t> | " +
 		"INSERT INTO log <endless> | <endless> | SELECT zeroblob(20000000)",
 	"endless": "WITH RECURSIVE r(i) AS (SELECT 1 UNION ALL SELECT i FROM r) SELECT count(*) FROM r",
-	"refused": "SELECT random() | INSERT INTO log VALUES (randomblob(4)) | SELECT CURRENT_TIMESTAMP | " +
-		"SELECT datetime('now') | SELECT last_insert_rowid() | SELECT changes(), total_changes() | SELECT pow(2, 0.3) | " +
+	"refused": "SELECT random() | INSERT INTO log VALUES (randomblob(4)) | " +
+		"SELECT datetime('now', 'localtime') | SELECT last_insert_rowid() | SELECT changes(), total_changes() | SELECT pow(2, 0.3) | " +
 		"INSERT OR ROLLBACK INTO t1 (id) VALUES (1) | PRAGMA page_count | SELECT * FROM pragma_freelist_count | " +
 		"SELECT rootpage FROM sqlite_schema | SELECT count(*) FROM dbstat | SELECT * FROM [prime_state] | " +
 		"EXPLAIN SELECT * FROM log | ANALYZE | COMMIT | SAVEPOINT s | RELEASE call | ATTACH '' AS x | " +
@@ -117,6 +126,9 @@ func generateMigrations(r *rand.Rand) ([]string, error) {
 		for range count {
 			try(version, expand(r, "<ddl>"))
 		}
+	}
+	for range 3 {
+		try(len(scripts)-1, expand(r, "<dated>")) // which needs rules 9
 	}
 	return scripts, err
 }

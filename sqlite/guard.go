@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"math"
 	"strings"
 
 	"modernc.org/libc"
@@ -37,9 +36,8 @@ const (
 
 // The limits of one call of a function of Rules.
 const (
-	defaultMaxSteps = 50_000_000
-	maxValueBytes   = 16 << 20
-	maxReadBytes    = 64 << 20
+	maxValueBytes = 16 << 20
+	maxReadBytes  = 64 << 20
 )
 
 // These refusals fail the call, even if it ignores them.
@@ -52,13 +50,6 @@ var (
 )
 
 var errDeferredKey = &sqlError{lib.SQLITE_CONSTRAINT, "deferred FOREIGN KEY constraint failed", ErrConstraint}
-
-// onChange cannot abort the statement. Its later rows may get random IDs, but no caller sees them.
-func onChange(_ *libc.TLS, _, db uintptr, _ int32, _, _ uintptr, _, newRowID int64) {
-	if newRowID == math.MaxInt64 {
-		connOf(db).refusal = errLastRowID
-	}
-}
 
 func setOf(words string) map[string]bool {
 	set := map[string]bool{}
@@ -88,13 +79,13 @@ var (
 		power radians sin sinh sqrt tan tanh`)
 )
 
-func checkFunction(name string) error {
+func (c *conn) checkFunction(name string) error {
 	construct := name + "()"
 	if strings.HasPrefix(name, "current_") {
 		construct = strings.ToUpper(name)
 	}
 	switch {
-	case allowedFunctions[name]:
+	case allowedFunctions[name], timeFunctions[name] && !c.legacy:
 		return nil
 	case timeFunctions[name]:
 		return refuse(construct, "can read the replica's clock or time zone",
@@ -118,7 +109,8 @@ func onAuthorize(_ *libc.TLS, db uintptr, action int32, first, second, database,
 	if c.role == internal {
 		return lib.SQLITE_OK
 	}
-	err := authorize(c.role, action, libc.GoString(first), libc.GoString(second), libc.GoString(database))
+	c.notice(action, libc.GoString(first), libc.GoString(second))
+	err := c.authorize(c.role, action, libc.GoString(first), libc.GoString(second), libc.GoString(database))
 	if err == nil {
 		return lib.SQLITE_OK
 	}
@@ -128,9 +120,24 @@ func onAuthorize(_ *libc.TLS, db uintptr, action int32, first, second, database,
 	return lib.SQLITE_DENY
 }
 
+// notice records what the budget needs to know about an action.
+func (c *conn) notice(action int32, first, second string) {
+	switch action {
+	case lib.SQLITE_RECURSIVE:
+		c.recursive = true
+	case lib.SQLITE_ALTER_TABLE:
+		first = second
+		fallthrough
+	case lib.SQLITE_INSERT, lib.SQLITE_UPDATE, lib.SQLITE_DELETE, lib.SQLITE_CREATE_TABLE, lib.SQLITE_DROP_TABLE:
+		if c.role == migrating {
+			c.changed[strings.ToLower(first)] = true
+		}
+	}
+}
+
 // authorize decides on one action of a statement. Schema changes use SQLite's own tables and functions, so only
 // checkText can tell whether their author has named one.
-func authorize(r role, action int32, first, second, database string) error {
+func (c *conn) authorize(r role, action int32, first, second, database string) error {
 	switch action {
 	case lib.SQLITE_FUNCTION:
 		if r == migrating && strings.HasPrefix(second, "sqlite_") {
@@ -141,7 +148,7 @@ func authorize(r role, action int32, first, second, database string) error {
 			return refuse(name+"() in a table or an index", "can give another result after a restore",
 				"compute the value in the statement that writes the row")
 		}
-		return checkFunction(name)
+		return c.checkFunction(name)
 	case lib.SQLITE_SELECT:
 		if r == restoring {
 			return errors.New("its schema has a SELECT statement")
@@ -158,7 +165,7 @@ func authorize(r role, action int32, first, second, database string) error {
 		lib.SQLITE_DROP_TABLE, lib.SQLITE_DROP_INDEX, lib.SQLITE_DROP_VIEW, lib.SQLITE_DROP_TRIGGER,
 		lib.SQLITE_ALTER_TABLE, lib.SQLITE_REINDEX:
 		if r == executing {
-			return refuse("CREATE, ALTER, DROP or REINDEX", "changes the schema", "append it to Rules.Migrations")
+			return errSchemaChange
 		}
 		return nil
 	case lib.SQLITE_CREATE_TEMP_TABLE, lib.SQLITE_CREATE_TEMP_INDEX, lib.SQLITE_CREATE_TEMP_VIEW,
@@ -176,6 +183,23 @@ func authorize(r role, action int32, first, second, database string) error {
 
 var errTemporary = refuse("a TEMP table, index, view or trigger", "is lost in a restart",
 	"use an ordinary one, or a WITH clause")
+
+var errSchemaChange = refuse("CREATE, ALTER, DROP or REINDEX", "changes the schema", "append it to Rules.Migrations")
+
+var executingVerbs = setOf("select values with insert replace update delete")
+
+// checkVerb refuses a change of the schema that has nothing to do, about which SQLite does not ask the authorizer.
+func checkVerb(sql string) error {
+	for token := range tokens(sql) {
+		if executingVerbs[strings.ToLower(token)] {
+			return nil
+		}
+		if token != ";" {
+			break
+		}
+	}
+	return errSchemaChange
+}
 
 // checkStatement checks the first word of a statement.
 func checkStatement(word string) error {

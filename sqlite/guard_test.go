@@ -29,8 +29,6 @@ func TestRefusalsNameConstructAndRemedy(t *testing.T) {
 	db := open(t, script(oneTable))
 	for _, c := range [][3]string{
 		{"SELECT RaNdOm()", "random()", "let the client send"},
-		{"SELECT CURRENT_TIMESTAMP", "CURRENT_TIMESTAMP", "Record.Time"},
-		{"SELECT datetime('now')", "datetime()", "Record.Time"},
 		{"SELECT pow(2, 0.5)", "pow()", "integer arithmetic"},
 		{"SELECT last_insert_rowid()", "last_insert_rowid()", "RETURNING"},
 		{"SELECT changes()", "changes()", "Tx.Exec"},
@@ -99,14 +97,13 @@ func TestSubtypeFunctionsAreListed(t *testing.T) {
 func TestOpenRefusesMigrations(t *testing.T) {
 	t.Parallel()
 	for migration, want := range map[string]string{
-		"CREATE TABLE u (x DEFAULT CURRENT_TIMESTAMP)":                                       "CURRENT_TIMESTAMP",
 		"CREATE TABLE u (x DEFAULT (abs(RANDOM())))":                                         "random()",
 		"CREATE INDEX i ON t (pow(x, 2))":                                                    "pow()",
 		"ALTER TABLE t ADD y CHECK (y > random())":                                           "random()",
 		"ALTER TABLE t ADD y AS (sin(x))":                                                    "sin()",
 		"CREATE TABLE u (x, y AS (json_array(x)) STORED)":                                    "json_array()",
 		"CREATE INDEX i ON t (json_quote(x))":                                                "json_quote()",
-		"CREATE VIEW v AS SELECT date('now')":                                                "date()",
+		"CREATE VIEW v AS SELECT date('now', 'localtime')":                                   "localtime",
 		"CREATE TRIGGER r AFTER UPDATE OF x ON t BEGIN SELECT 1; SELECT pi(); END":           "pi()",
 		"CREATE TRIGGER r AFTER DELETE ON t BEGIN SELECT 1; SELECT RAISE(ROLLBACK, ''); END": "ROLLBACK",
 		"CREATE TABLE u (x UNIQUE ON CONFLICT ROLLBACK)":                                     "ROLLBACK",
@@ -182,11 +179,13 @@ func TestLimits(t *testing.T) {
 	rules := script(oneTable)
 	rules.MaxSteps = 5000
 	db := open(t, rules)
-	// The interrupted write ends SQLite's transaction. Its neighbours must be executed once.
+	// The neighbours of the interrupted write must be executed once.
 	db.expect("1 | rejected | rejected | 1 | 1;2", "exec INSERT INTO t (x) VALUES (-1)",
 		"INSERT INTO t (x) VALUES (0)\nINSERT INTO t (x) "+endless+"SELECT i FROM r", endless+"SELECT max(i) FROM r",
 		"exec INSERT INTO t (x) VALUES (-2)", "SELECT id FROM t")
 	db.expect("rejected", strings.Repeat("SELECT * FROM t\n", 1000)) // the steps of all statements count
+	db.rules.MaxSteps = 1e9
+	db = open(t, db.rules)
 	db.expect("error: string or blob too big", "SELECT zeroblob(16777217)")
 	db.expect("rejected", endless+"SELECT zeroblob(4000000) FROM r LIMIT 17")
 	for i := range 2 * maxCached {

@@ -33,15 +33,24 @@ func (a *attempt) migrate() error {
 			break
 		}
 		s.applied++
+		if s.rules9() {
+			if err := db.conn.remeasure(s.applied); err != nil {
+				return err
+			}
+		}
 	}
 	s.attempted, s.digest = db.version+1, history.digests[s.applied]
 	s.engine = db.rules.engineOf(db.version)
+	if s.rules9() {
+		s.maxSteps = db.rules.updateSteps(db.version)
+	}
 	return db.conn.store(*s)
 }
 
 // migrate runs one migration. Foreign keys are checked only at its end: otherwise the usual way to change a table
 // (create, copy, drop, rename) would cascade, and delete the rows that refer to it.
 func (c *conn) migrate(script string, counters []counter) error {
+	clear(c.changed)
 	before, err := c.objects()
 	if err != nil {
 		return err
@@ -52,6 +61,11 @@ func (c *conn) migrate(script string, counters []counter) error {
 	// SQLite edits its schema in memory. Continue with the one that a restart would load.
 	if err := c.exec("PRAGMA writable_schema = RESET"); err != nil {
 		return err
+	}
+	if c.legacy { // Open has checked the schema under rules 9, which allow the date functions
+		if err := c.checkSchema(); err != nil {
+			return forMigration(err)
+		}
 	}
 	return c.checkRows(before)
 }
@@ -68,6 +82,7 @@ func (c *conn) checkSchema() error {
 		return err
 	}
 	defer scratch.close()
+	scratch.legacy = c.legacy
 	for _, o := range objects {
 		if _, err := scratch.createObject(o.sql); err != nil {
 			return fmt.Errorf("%s %s: %w", o.kind, o.name, err)

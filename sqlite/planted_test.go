@@ -13,12 +13,12 @@ import (
 
 // plantedBugs each remove the answer to one hazard.
 var plantedBugs = []struct{ name, file, old, new string }{
-	{"functions", "guard.go", "case allowedFunctions[name]:", "case true:"},
+	{"functions", "guard.go", "case allowedFunctions[name],", "case true,"},
 	{"subtypes", "guard.go", "r == restoring && subtypeFunctions[name]", "false"},
 	{"statements", "guard.go", `switch word = strings.ToUpper(word); word {`, `switch "" {`},
 	{"internal tables", "guard.go", `name := strings.ToLower(strings.Trim(token, "'\"` + "`" + `[]"))`, `name := ""`},
 	{"rollback", "guard.go", `strings.EqualFold(token, "ROLLBACK")`, "false"},
-	{"last row ID", "guard.go", "newRowID == math.MaxInt64", "newRowID == math.MinInt64"},
+	{"last row ID", "budget.go", "newRowID == math.MaxInt64", "newRowID == math.MinInt64"},
 	{"row IDs", "snapshot.go", `slices.Insert(columns, 0, aliases[0]), "NOT`, `columns, "NOT`},
 	{"hidden row IDs", "snapshot.go", "strings.EqualFold(alias, name)", "false"},
 	{"order of creation", "snapshot.go", `"ORDER BY type <> 'table', rowid"`, `"ORDER BY type <> 'table', name"`},
@@ -36,6 +36,14 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"nil payload", "tx.go", "case bool:", "case []byte:\nif typed == nil {\nv = nil\n}\ncase bool:"},
 	{"random names", "stmt.go", "`:\\d\\d+$`", "`^:$`"},
 	{"generated columns", "migrate.go", "err = c.checkTable(o.name)", "err = nil"},
+	{"clock", "vfs.go", "cFunc(onCurrentTime)", "methods.FxCurrentTimeInt64"},
+	{"time after a restart", "catalog.go", "= s.time, !s.rules9()", "= c.files.now, !s.rules9()"},
+	{"sizes after a restart", "apply.go", "position, db.conn.catalog.encode()", "position, a.state.sizes"},
+	{"sizes of a failed call", "call.go", "c.catalog.undo(0)", "c.catalog.keep()"},
+	{"sizes of a failed statement", "budget.go", "if s.undone {", "if false {"},
+	{"sizes after OR FAIL", "internals.go", "FerrorAction != lib.OE_Fail", "FerrorAction != 0"},
+	{"sizes after a migration", "catalog.go", "!c.changed[strings.ToLower(t.name)]",
+		`(strings.HasPrefix(t.name, "log") || !c.changed[t.name])`},
 	{"repeated migration", "migrate.go", "s.attempted > db.version", "s.applied > db.version"},
 }
 

@@ -15,7 +15,8 @@ import (
 var seeds = flag.Int("seeds", 0, "the number of seeds of TestReplicasAgree; by default 60, or 8 with -short")
 
 // TestReplicasAgree gives random schemas and SQL to three databases. The first only executes. The others have their
-// own batches, answer queries in between, and are restarted and restored at random points.
+// own batches, answer queries in between, and are restarted and restored at random points. Most seeds switch
+// from rules 8 to 9 on the way. From then on, each result has the remaining budget.
 func TestReplicasAgree(t *testing.T) {
 	t.Parallel()
 	count := *seeds
@@ -43,10 +44,24 @@ func agree(t *testing.T, r *rand.Rand) {
 		_, err := tx.Exec("DELETE FROM log WHERE rowid IN (SELECT rowid FROM log LIMIT ?)", now%2)
 		return err
 	}
+	rules.Execute = func(tx *Tx, record app.Record) ([]byte, error) {
+		result, err := script().Execute(tx, record)
+		if record.Rules >= 9 {
+			result = fmt.Append(result, "\n", tx.steps, " steps left")
+		}
+		if err != nil {
+			return nil, Reject(append([]byte("error"), result...))
+		}
+		return result, nil
+	}
+	underRules8 := max(r.IntN(batchSize*3*len(migrations)*3/4+50)-50, 0) // records; the last version has rules 9
 	first, others := open(t, rules), []replica{open(t, rules), open(t, rules)}
 	executed := 0
 	for round := range 3 * len(migrations) {
 		version, batch := round/3, generateBatch(r)
+		for i := range batch {
+			batch[i].Rules = 8 + min(max(round*batchSize+i+1-underRules8, 0), 1)
+		}
 		must(t, first.Version(version, 0))
 		want, err := first.Apply(batch, nil)
 		must(t, err)
@@ -59,6 +74,7 @@ func agree(t *testing.T, r *rand.Rand) {
 			}
 		}
 		state := first.dump()
+		first.checkSizes()
 		for i := range others {
 			must(t, others[i].Version(version, 0))
 			others[i] = follow(r, others[i], batch, want)
@@ -76,11 +92,29 @@ func agree(t *testing.T, r *rand.Rand) {
 	}
 }
 
+// checkSizes compares the counts of large values with those of a scan.
+func (r replica) checkSizes() {
+	s, err := r.conn.state()
+	must(r.t, err)
+	if !s.rules9() {
+		return
+	}
+	scanner, err := connect(r.path, nil)
+	must(r.t, err)
+	defer scanner.close()
+	must(r.t, scanner.remeasure(s.applied))
+	if want := scanner.catalog.encode(); !bytes.Equal(s.sizes, want) {
+		r.t.Fatalf("the state has the sizes %v, and the tables %v", s.sizes, want)
+	}
+}
+
+const batchSize = 25
+
 // mustBeRefused marks a record in its field Seq.
 const mustBeRefused = 1
 
 func generateBatch(r *rand.Rand) (batch []app.Record) {
-	for range 25 {
+	for range batchSize {
 		record := updates(expand(r, "<update>"))[0]
 		switch r.IntN(16) {
 		case 0:
@@ -106,7 +140,14 @@ func follow(r *rand.Rand, db replica, records []app.Record, want [][]byte) repli
 			must(t, db.Clear())
 			must(t, db.Restore(bytes.NewReader(state)))
 		case 2, 3, 4:
-			db.QueryFrom([32]byte{2}, []byte(expand(r, "?<line>")))
+			query := []byte(expand(r, "?<line>"))
+			before, _ := db.QueryFrom([32]byte{2}, query)
+			if r.IntN(4) == 0 {
+				db = db.restart()
+			}
+			if after, _ := db.QueryFrom([32]byte{2}, query); !bytes.Equal(before, after) {
+				t.Fatalf("the answers to %q differ:\n%q\n%q", query, before, after)
+			}
 		}
 		batch := slices.Clone(records[at:min(at+1+r.IntN(8), len(records))])
 		for i := range batch {

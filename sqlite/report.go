@@ -77,6 +77,7 @@ func (db *DB) publish(s state) {
 	} else {
 		db.resolve(warnMigration)
 	}
+	db.checkBudget(s)
 	r := &db.report
 	r.mu.Lock()
 	defer r.mu.Unlock()

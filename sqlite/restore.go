@@ -86,6 +86,13 @@ func (r *restorer) restore() error {
 	if err := cmp.Or(c.checkSchema(), c.store(s)); err != nil {
 		return err
 	}
+	switch err := c.useState(s); err {
+	case nil:
+	case errDamagedSizes:
+		return errors.New("its header does not fit its schema")
+	default:
+		return err
+	}
 	return r.commit()
 }
 

@@ -217,10 +217,12 @@ var migrationRemedies = map[string]string{
 	"the name pragma_foreign_key_check": "remove it: foreign keys are checked at the end of each migration",
 
 	"let the client send the value, or use a counter": "derive the value from the row's key, or write it with updates",
-	"use the result of Tx.Exec":                       "count the rows with SELECT",
-	"compute the value in Go":                         "write the value with updates",
-	"use group_concat(), or encode the JSON in Go":    "use group_concat() and json_quote()",
-	"use an ordinary one, or a WITH clause":           "remove the word TEMP, and drop the object when it is not needed",
+	"pass Record.Time as an argument, store it as an integer, and format it in Go": "raise the cluster to rules = 9 " +
+		"before this application version",
+	"use the result of Tx.Exec":                    "count the rows with SELECT",
+	"compute the value in Go":                      "write the value with updates",
+	"use group_concat(), or encode the JSON in Go": "use group_concat() and json_quote()",
+	"use an ordinary one, or a WITH clause":        "remove the word TEMP, and drop the object when it is not needed",
 	"use your own tables and names, and pass such a string as an argument": "use your own names, and IF EXISTS " +
 		"instead of reading the schema; split such a string with ||",
 }

@@ -183,6 +183,7 @@ func TestSnapshotsAndWAL(t *testing.T) {
 func TestWALIsCopied(t *testing.T) {
 	t.Parallel()
 	db := open(t, script("CREATE TABLE t (x)"))
+	db.rules.MaxSteps = 100_000_000
 	db.do("INSERT INTO t VALUES (zeroblob(9000000)), (zeroblob(9000000))")
 	db.copier.wait()
 	if info, err := os.Stat(db.path); err != nil || info.Size() < 18000000 {

@@ -115,14 +115,10 @@ func (c *conn) useFormat2() error {
 		"PRAGMA writable_schema = RESET") // continue with the schema that a restart would load
 }
 
-// A database that has run under earlier rules keeps a generous budget until its next application version, because the
-// same call now counts more steps.
-const convertedFactor, maxConvertedSteps = 100, 1_000_000_000
-
 // raiseRules switches the database to rules 9.
 func (a *attempt) raiseRules() error {
 	s := &a.state
 	s.format, s.engine = format2, linkedEngine
-	s.maxSteps = convertedFactor * min(a.db.rules.MaxSteps, maxConvertedSteps/convertedFactor)
-	return cmp.Or(a.normalize(), a.db.conn.useFormat2(), a.db.conn.store(*s))
+	s.maxSteps, a.db.conn.legacy = a.db.rules.convertedSteps(s.attempted-1), false
+	return cmp.Or(a.normalize(), a.db.conn.useFormat2(), a.db.conn.store(*s), a.db.conn.remeasure(s.applied))
 }

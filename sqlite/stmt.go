@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"cmp"
 	"database/sql/driver"
 	"errors"
 	"fmt"
@@ -19,11 +20,14 @@ type stmt struct {
 	c       *conn
 	handle  uintptr
 	role    role
+	sql     string
 	rest    string // the SQL after this statement; empty if that has no other
 	columns []string
 	params  int
 	writes  bool
 	cached  bool
+	program *program // nil unless the statement is priced by rules 9
+	undone  bool     // its last step has failed, and SQLite has undone its changes
 }
 
 // randomSuffix matches what SQLite appends to the sixth column of a subquery that has the same name as five others.
@@ -43,6 +47,13 @@ func (c *conn) prepare(r role, sql string) (*stmt, error) {
 		}
 	}
 	s, err := c.compile(r, sql)
+	if s != nil {
+		err = s.adapt()
+	}
+	if err != nil && s != nil {
+		s.release()
+		return nil, err
+	}
 	if s == nil || len(sql) > maxCachedBytes || c.cache[r] == nil {
 		return s, err
 	}
@@ -50,8 +61,21 @@ func (c *conn) prepare(r role, sql string) (*stmt, error) {
 		c.dropCache(r)
 	}
 	sql = strings.Clone(sql) // it may be part of a larger string
-	s.rest, s.cached, c.cache[r][sql] = sql[len(sql)-len(s.rest):], true, s
+	s.sql, s.rest, s.cached, c.cache[r][sql] = sql[:len(s.sql)], sql[len(sql)-len(s.rest):], true, s
 	return s, nil
+}
+
+// adapt applies rules 9 to a new statement.
+func (s *stmt) adapt() error {
+	switch {
+	case s.c.legacy:
+		return nil
+	case s.role == executing:
+		return cmp.Or(checkVerb(s.sql), s.price(s.c.recursive))
+	case s.role == migrating:
+		return cmp.Or(checkTimeZone(s.sql), s.wrapFunctions(func(name string) bool { return timeFunctions[name] }))
+	}
+	return nil
 }
 
 func (c *conn) compile(r role, sql string) (*stmt, error) {
@@ -61,6 +85,8 @@ func (c *conn) compile(r role, sql string) (*stmt, error) {
 		return nil, errNoMemory
 	}
 	defer libc.Xfree(c.tls, text)
+	c.recursive = false
+	c.preferBuiltins(r != executing || c.legacy)
 	c.begin(r)
 	err := c.end(lib.Xsqlite3_prepare_v3(c.tls, c.db, text, -1, 0, out, out+8))
 	s := &stmt{c: c, handle: libc.AtomicLoadNUintptr(out, 0), role: r}
@@ -68,7 +94,8 @@ func (c *conn) compile(r role, sql string) (*stmt, error) {
 		lib.Xsqlite3_finalize(c.tls, s.handle)
 		return nil, err
 	}
-	if rest := sql[libc.AtomicLoadNUintptr(out+8, 0)-text:]; hasStatement(rest) {
+	s.sql = sql[:libc.AtomicLoadNUintptr(out+8, 0)-text]
+	if rest := sql[len(s.sql):]; hasStatement(rest) {
 		s.rest = rest
 	}
 	s.params = int(lib.Xsqlite3_bind_parameter_count(c.tls, s.handle))
@@ -157,6 +184,7 @@ func bindBytes[T string | []byte](s *stmt, at int32, v T, bind binder) int32 {
 func (s *stmt) step() (bool, error) {
 	s.c.begin(s.role)
 	rc := lib.Xsqlite3_step(s.c.tls, s.handle)
+	s.undone = rc != lib.SQLITE_ROW && rc != lib.SQLITE_DONE && s.undoesChanges()
 	err := s.c.end(rc)
 	return rc == lib.SQLITE_ROW && err == nil, err
 }

@@ -29,10 +29,11 @@ type Tx struct {
 	mu      sync.Mutex
 	db      *DB
 	access  access
-	steps   int64 // that the call may still take
 	read    int   // bytes of rows so far
 	failure error // fails all further statements, and the call
 	open    []func()
+	meter
+	costliest costliest
 }
 
 // access is what a Tx may still do.
@@ -150,10 +151,9 @@ func (tx *Tx) runOne(s *stmt, args []any, into *rowSet) (changed int64, err erro
 		tx.read += rowsOverhead
 		visit = func(s *stmt) error { return tx.collect(s, into) }
 	}
-	c.steps = tx.steps
-	steps, err := s.run(args[:s.params], visit)
-	c.steps = -1
-	tx.steps -= steps
+	before := tx.steps
+	err = s.runMetered(&tx.meter, args[:s.params], visit)
+	tx.costliest.note(s, before-tx.steps, tx.weight)
 	switch {
 	case err != nil && (local(err) || err == errLastRowID):
 		return 0, err
@@ -180,6 +180,9 @@ func (tx *Tx) collect(s *stmt, into *rowSet) error {
 	}
 	into.rows = append(into.rows, row)
 	tx.read += size + valueOverhead*len(row)
+	if s.program != nil {
+		tx.spend(resultRowSteps + int64(len(row)))
+	}
 	switch {
 	case tx.read > maxReadBytes:
 		return errReadBytes

@@ -24,6 +24,7 @@ type fileSystem struct {
 	name   uintptr // under which it is registered
 	base   uintptr // the default sqlite3_vfs
 	temp   uintptr // the path of temporary files, or 0 until the database is open
+	now    int64   // the agreed timestamp, which replaces the clock
 	// openDatabase, unless it is nil, replaces openFile for the database itself, and may call it.
 	openDatabase opener
 }
@@ -56,7 +57,7 @@ func newFileSystem(tls *libc.TLS, openDatabase opener) (*fileSystem, error) {
 	lib.Xsqlite3_mutex_enter(tls, mutex)
 	methods := *base
 	lib.Xsqlite3_mutex_leave(tls, mutex)
-	methods.FzName, methods.FxOpen = fs.name, cFunc(onOpen)
+	methods.FzName, methods.FxOpen, methods.FxCurrentTimeInt64 = fs.name, cFunc(onOpen), cFunc(onCurrentTime)
 	*cStruct[lib.Tsqlite3_vfs](fs.handle) = methods
 	fileSystems.Store(fs.handle, fs)
 	lib.Xsqlite3_vfs_register(tls, fs.handle, 0)

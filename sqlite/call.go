@@ -1,0 +1,131 @@
+package sqlite
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"runtime/debug"
+	"time"
+
+	"github.com/primebft/prime/app"
+)
+
+// maxStepsOf returns the program's MaxSteps for an application version. 0 stands for the default.
+func (r *Rules) maxStepsOf(version int) int64 {
+	steps, until := r.MaxSteps, math.MaxInt
+	for last, earlier := range r.EarlierSteps {
+		if version <= last && last <= until {
+			steps, until = earlier, last
+		}
+	}
+	return min(steps, math.MaxInt64/2) // a payload adds to it
+}
+
+// updateSteps returns the budget that a database adopts with an application version.
+func (r *Rules) updateSteps(version int) int64 {
+	return cmp.Or(r.maxStepsOf(version), defaultUpdateSteps)
+}
+
+// querySteps returns the budget of a query that is not ordered, and of every call under the rules before 9.
+func (r *Rules) querySteps(version int) int64 {
+	return cmp.Or(r.maxStepsOf(version), defaultQuerySteps)
+}
+
+// convertedSteps returns the budget of a database from its switch to rules 9 until its next application version. It is
+// generous, because the same call counts more steps than before.
+func (r *Rules) convertedSteps(version int) int64 {
+	const factor, most = 100, 1_000_000_000
+	return factor * min(r.querySteps(version), most/factor)
+}
+
+// checkBudget warns while the stored budget is not the program's.
+func (db *DB) checkBudget(s state) {
+	version := s.attempted - 1
+	switch {
+	case !s.rules9(), s.maxSteps == db.rules.updateSteps(version):
+		db.resolve(warnOldBudget)
+	case s.maxSteps == db.rules.convertedSteps(version):
+		db.warn(warnOldBudget, fmt.Sprintf("an update may take %d steps, because the database has not had a new "+
+			"application version since the switch to rules = 9; append a migration, which may be empty, and raise "+
+			"the application version", s.maxSteps))
+	default:
+		db.warn(warnOldBudget, fmt.Sprintf("application version %d has a budget of %d steps, but this program would "+
+			"replay its start with another; add %[1]d: %[2]d to Rules.EarlierSteps, and raise the application version "+
+			"to adopt Rules.MaxSteps", version, s.maxSteps))
+	}
+}
+
+// request is an update, a query, or the start of an ordinal. Its calls share one budget.
+type request struct {
+	client     [32]byte
+	budget     int64
+	steps      int64 // that are left of it
+	nextBudget int64 // that it would have in the program's newest version; 0 if it is not ordered
+}
+
+func (r *request) ordered() bool { return r.nextBudget > 0 }
+
+func (a *attempt) unorderedRequest(client [32]byte) *request {
+	return &request{client: client, budget: a.db.rules.querySteps(a.db.version)}
+}
+
+func (a *attempt) orderedRequest(r app.Record) *request {
+	rules := &a.db.rules
+	if !a.state.rules9() {
+		return &request{client: r.Client, budget: rules.querySteps(a.db.version), nextBudget: math.MaxInt64}
+	}
+	payload := stepsPerPayloadByte * int64(len(r.Payload))
+	budget := a.state.maxSteps + payload
+	return &request{r.Client, budget, budget, rules.updateSteps(math.MaxInt) + payload}
+}
+
+// call runs a function of Rules.
+func (a *attempt) call(r *request, name string, access access, f func(*Tx) error) (failure, err error) {
+	db, c := a.db, a.db.conn
+	if !a.state.rules9() || !r.ordered() {
+		r.steps = r.budget
+	}
+	tx := &Tx{Version: db.version, Schema: a.state.applied - 1, db: db, access: access}
+	tx.meter = meter{steps: r.steps, inMemory: a.state.rules9() && r.budget <= inMemorySteps}
+	start := time.Now()
+	failure, err = a.isolate(func() (saved bool, failure error) {
+		defer func() { // also after a panic
+			saved = tx.end()
+			if failure == nil || local(tx.failure) {
+				failure = tx.failure
+			}
+		}()
+		if r.ordered() { // the replica reports the panic of any other query to its client
+			defer db.recoverPanic(name, &failure)
+		}
+		return false, f(tx)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if failure != nil {
+		c.catalog.undo(0)
+	}
+	c.catalog.keep()
+	r.steps = tx.steps
+	a.logCost(r, name, tx, time.Since(start))
+	if _, intended := errors.AsType[*rejection](failure); failure != nil && !intended {
+		db.logLimit.Do(func() { db.rules.Log.Warn("sqlite: "+name+" failed, and changed nothing", "error", failure) })
+	}
+	return failure, nil
+}
+
+// recoverPanic turns the panic of a function of Rules into its failure. The caller must defer it.
+func (db *DB) recoverPanic(name string, failure *error) {
+	if db.conn.running != nil { // a panic within SQLite is not the rule's, and leaves the connection unusable
+		return
+	}
+	p := recover()
+	if p == nil {
+		return
+	}
+	*failure = fmt.Errorf("panic: %v\n\n%s", p, debug.Stack())
+	db.warnOfEvent(warnPanic, "the application's function "+name+" has panicked, and the call was rejected; see the "+
+		"log, and correct the program with a new application version")
+}

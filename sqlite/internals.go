@@ -1,0 +1,160 @@
+package sqlite
+
+import (
+	"unsafe"
+
+	"modernc.org/libc"
+	lib "modernc.org/sqlite/lib"
+)
+
+// The budget needs more than SQLite's interface offers. This file reads and changes SQLite's own structures, which is
+// safe only because Open refuses any version but the tested one.
+
+// instruction is an instruction of SQLite's virtual machine.
+type instruction = lib.TVdbeOp
+
+// operand returns the operand P4, if it is a pointer.
+func operand(op *instruction) *uintptr { return (*uintptr)(unsafe.Pointer(&op.Fp4)) }
+
+// callOf returns the context of an instruction that calls a scalar function.
+func callOf(op *instruction) *lib.Tsqlite3_context {
+	return cStruct[lib.Tsqlite3_context](*operand(op))
+}
+
+func (s *stmt) machine() *lib.TVdbe { return cStruct[lib.TVdbe](s.handle) }
+
+// routines returns the instructions of the statement, and of each of its triggers and foreign key actions.
+func (s *stmt) routines() [][]instruction {
+	vm := s.machine()
+	all := [][]instruction{unsafe.Slice(cStruct[instruction](vm.FaOp), vm.FnOp)}
+	for next := vm.FpProgram; next != 0; {
+		sub := cStruct[lib.TSubProgram](next)
+		all, next = append(all, unsafe.Slice(cStruct[instruction](sub.FaOp), sub.FnOp)), sub.FpNext
+	}
+	return all
+}
+
+// Two of a statement's flags, which are bit fields after its state.
+const usesJournalFlag, readOnlyFlag = 0x20, 0x40
+
+func (s *stmt) flags() *uint16 {
+	return (*uint16)(unsafe.Add(unsafe.Pointer(&s.machine().FeVdbeState), 1))
+}
+
+// useStatementJournal lets SQLite undo the statement alone after any error but an interruption.
+func (s *stmt) useStatementJournal() { *s.flags() |= usesJournalFlag }
+
+// undoesChanges reports whether SQLite has undone the changes of a statement that has just failed.
+func (s *stmt) undoesChanges() bool {
+	return *s.flags()&usesJournalFlag != 0 && s.machine().FerrorAction != lib.OE_Fail
+}
+
+// beginInterruption keeps the transaction when onProgress interrupts a write. SQLite would roll it all back, unless
+// the statement only reads. That protects against an interruption within an instruction, but onProgress runs between
+// two, and the call's savepoint undoes the statement.
+func (s *stmt) beginInterruption() {
+	if s.machine().FeVdbeState == lib.VDBE_RUN_STATE && *s.flags()&readOnlyFlag == 0 {
+		*s.flags() |= readOnlyFlag
+		cStruct[lib.Tsqlite3](s.c.db).FnVdbeWrite--
+	}
+}
+
+// endInterruption follows each run.
+func (s *stmt) endInterruption() {
+	if s.writes {
+		*s.flags() &^= readOnlyFlag
+	}
+}
+
+// recursiveRowSize returns the size of the row that a recursive query is processing. The operator || can make each
+// row larger than the previous one, and calls no function.
+func (s *stmt) recursiveRowSize() (size int64) {
+	vm := s.machine()
+	if s.program == nil || !s.program.recursive || vm.FeVdbeState != lib.VDBE_RUN_STATE {
+		return 0
+	}
+	for _, register := range s.program.rows[cStruct[instruction](vm.FaOp)] {
+		v := cValue{s.c.tls, vm.FaMem + uintptr(register)*unsafe.Sizeof(lib.TMem{})}
+		size = max(size, v.size())
+	}
+	return size
+}
+
+// keepTemporaryDataInMemory returns the argument of restoreTemporaryData. PRAGMA temp_store fails in a transaction.
+func (c *conn) keepTemporaryDataInMemory(on bool) (previous uint8) {
+	const memory = 2
+	store := &cStruct[lib.Tsqlite3](c.db).Ftemp_store
+	previous = *store
+	if on {
+		*store = memory
+	}
+	return previous
+}
+
+func (c *conn) restoreTemporaryData(previous uint8) {
+	cStruct[lib.Tsqlite3](c.db).Ftemp_store = previous
+}
+
+// preferBuiltins decides whether new statements use SQLite's count(*), or that of this package.
+func (c *conn) preferBuiltins(on bool) {
+	flags := &cStruct[lib.Tsqlite3](c.db).FmDbFlags
+	*flags &^= lib.DBFLAG_PreferBuiltin
+	if on {
+		*flags |= lib.DBFLAG_PreferBuiltin
+	}
+}
+
+// cValue is a value that SQLite owns. Its methods do not convert it, unlike those of SQLite's interface.
+type cValue struct {
+	tls    *libc.TLS
+	handle uintptr
+}
+
+func (v cValue) kind() int32 { return lib.Xsqlite3_value_type(v.tls, v.handle) }
+
+// size returns the bytes of a text or a blob, and 0 for other values.
+func (v cValue) size() int64 {
+	const number = lib.MEM_Null | lib.MEM_Int | lib.MEM_Real | lib.MEM_IntReal
+	mem := cStruct[lib.TMem](v.handle)
+	switch {
+	case mem.Fflags&number != 0, mem.Fflags&(lib.MEM_Str|lib.MEM_Blob) == 0:
+		return 0
+	case mem.Fflags&lib.MEM_Zero != 0:
+		return int64(mem.Fn) + int64(*(*int32)(unsafe.Pointer(&mem.Fu)))
+	}
+	return int64(mem.Fn)
+}
+
+// bytes returns a text or a blob. It may lack the last zeros of a blob.
+func (v cValue) bytes() []byte {
+	mem := cStruct[lib.TMem](v.handle)
+	if v.size() == 0 || mem.Fn == 0 {
+		return nil
+	}
+	return libc.GoBytes(mem.Fz, int(mem.Fn))
+}
+
+// changedValue returns a value of the row that the pre-update hook reports.
+func (c *conn) changedValue(col *column, what change) (cValue, error) {
+	out := c.tls.Alloc(8)
+	defer c.tls.Free(8)
+	var rc int32
+	if what == added {
+		rc = lib.Xsqlite3_preupdate_new(c.tls, c.db, col.id, out)
+	} else {
+		rc = lib.Xsqlite3_preupdate_old(c.tls, c.db, col.id, out)
+	}
+	// INSERT ... SELECT * can copy a row that lacks an added column, unless Restore has stored it. SQLite supplies the
+	// column's default only for an old row.
+	hook := cStruct[lib.TPreUpdate](cStruct[lib.Tsqlite3](c.db).FpPreUpdate)
+	inserted := rc == lib.SQLITE_OK && hook.Fop == lib.SQLITE_INSERT
+	if inserted && col.position >= int(cStruct[lib.TUnpackedRecord](hook.FpNewUnpacked).FnField) {
+		hook.Fop, hook.FpUnpacked = lib.SQLITE_DELETE, hook.FpNewUnpacked
+		rc = lib.Xsqlite3_preupdate_old(c.tls, c.db, col.id, out)
+		hook.Fop, hook.FpUnpacked = lib.SQLITE_INSERT, 0
+	}
+	if rc != lib.SQLITE_OK {
+		return cValue{}, c.check(rc)
+	}
+	return cValue{c.tls, *cStruct[uintptr](out)}, nil
+}
