@@ -3,6 +3,8 @@ package sqlite
 import (
 	"bytes"
 	"errors"
+	"log/slog"
+	"time"
 
 	lib "modernc.org/sqlite/lib"
 
@@ -27,13 +29,16 @@ type attempt struct {
 	state state
 	calls int           // so far
 	lost  map[int]error // the errors of the calls that ended a transaction, by their number
+
+	log              *slog.Logger // of upgrades
+	migrationFailure error
 }
 
 var errAgain = errors.New("the transaction has ended")
 
 // transact runs f in a transaction that it leaves open.
 func (db *DB) transact(begin string, f func(*attempt) error) error {
-	a := &attempt{db: db, lost: map[int]error{}}
+	a := &attempt{db: db, lost: map[int]error{}, log: db.rules.Log}
 	for {
 		a.calls = 0
 		var err error
@@ -113,16 +118,27 @@ func (a *attempt) query(r *request, payload []byte) (result []byte, ok bool, err
 // upgrade brings the database to a protocol version, and then to the application version.
 func (a *attempt) upgrade(rules int) error {
 	if feature.SQLGuarantees.In(rules) && !a.state.rules9() {
+		log, begun := a.log, time.Now()
+		if a.state.attempted == 0 { // a new database
+			log = slog.New(slog.DiscardHandler)
+		}
+		log.Info("sqlite: converting the database to rules 9")
 		if err := a.raiseRules(); err != nil {
 			return err
 		}
+		log.Info("sqlite: converted the database to rules 9", "duration", time.Since(begun))
 	}
 	return a.migrate()
 }
 
-func (a *attempt) execute(r app.Record) (result []byte, err error) {
+// prepare does what precedes the functions of Rules for a record.
+func (a *attempt) prepare(r app.Record) error {
 	a.state.time, a.db.conn.files.now = r.Time, r.Time
-	if err := a.upgrade(r.Rules); err != nil {
+	return a.upgrade(r.Rules)
+}
+
+func (a *attempt) execute(r app.Record) (result []byte, err error) {
+	if err := a.prepare(r); err != nil {
 		return nil, err
 	}
 	rules := &a.db.rules
@@ -197,6 +213,7 @@ func (db *DB) QueryFrom(client [32]byte, payload []byte) (result []byte, ok bool
 	// Only a record stores a migration. A query that precedes it, as in a new cluster, migrates and rolls back.
 	err := db.use(func(*conn) error {
 		return db.transact("BEGIN", func(a *attempt) (err error) {
+			a.log = slog.New(slog.DiscardHandler)
 			rules := 0
 			if a.state.attempted == 0 {
 				rules = feature.SQLGuarantees.Since()

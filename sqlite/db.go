@@ -78,9 +78,10 @@ type DB struct {
 	trust   trust
 	version int
 	wal     walState
-	copy    task  // of the WAL, by a snapshot or by copier; nil once the rest has been copied
-	copier  task  // the last goroutine that copies the WAL
-	maxWAL  int32 // pages
+	copy    task   // of the WAL, by a snapshot or by copier; nil once the rest has been copied
+	copier  task   // the last goroutine that copies the WAL
+	maxWAL  int32  // pages
+	trial   *trial // the last one; may be nil
 
 	writableSchema loadedSchema // the last one that is known to have its CHECK constraints
 }
@@ -294,6 +295,7 @@ func (db *DB) Clear() error { return db.use(func(*conn) error { return db.clear(
 
 // clear keeps only the position. A crash leaves the content, or an empty database without a position.
 func (db *DB) clear() error {
+	db.stopTrial()
 	db.copier.wait()
 	c := db.conn
 	db.trust = unchecked
@@ -347,6 +349,7 @@ func (db *DB) Close() error {
 	db.activity.Store(closed)
 	db.mu.Lock()
 	defer db.mu.Unlock()
+	db.stopTrial()
 	db.copier.wait()
 	return errors.Join(db.closeFiles(), db.scanner.Close())
 }

@@ -71,6 +71,8 @@
 // Errors name the file and the line. SQL that would silently have another meaning, such as a parameter or goose's
 // ENVSUB, makes ReadMigrations fail. For a script from elsewhere, Open logs the error, and the migration fails.
 //
-// A migration that fails because of the data changes nothing and is logged. Tx.Schema then stays behind Tx.Version, and
-// the next version tries again.
+// Updates pause while a migration runs. Before the vote, each replica therefore tries it on its data
+// ([DB.TryMigration]): prime change shows the pause, and is refused after an error or without enough disk space. If
+// later data makes the migration fail, it changes nothing, and prime change fails. Tx.Schema then stays behind
+// Tx.Version, and the next version tries again. That and a failing Rules.Advance are health warnings ([DB.Report]).
 package sqlite

@@ -47,7 +47,7 @@ func lock(path string) (vfs.File, error) {
 
 func removeTemporaryFiles(database string) error {
 	dir, name := filepath.Split(database)
-	temporary := regexp.MustCompile("^" + regexp.QuoteMeta(tempInfix) + "[A-Z2-7]{26,}$")
+	temporary := regexp.MustCompile("^" + regexp.QuoteMeta(tempInfix) + "[A-Z2-7]{26,}(-wal|-shm)?$")
 	entries, err := vfs.ReadDir(dir)
 	for _, e := range entries {
 		suffix, ours := strings.CutPrefix(e.Name(), name)

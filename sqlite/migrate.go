@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	lib "modernc.org/sqlite/lib"
 )
@@ -18,6 +19,8 @@ func (a *attempt) migrate() error {
 	}
 	history, _ := db.migrations.continuing(*s) // Open or Restore has checked the digest
 	for s.applied <= db.version {
+		log, begun := a.log.With("migration", s.applied), time.Now()
+		log.Info("sqlite: running a migration")
 		failure, err := a.isolate(func() (bool, error) {
 			if err := db.conn.savepoint(); err != nil {
 				return false, err
@@ -28,8 +31,9 @@ func (a *attempt) migrate() error {
 			return err
 		}
 		if failure != nil {
-			db.rules.Log.Error("sqlite: a migration failed, and changed nothing; correct the data with updates, and "+
-				"raise the application version to try again", "migration", s.applied, "error", failure)
+			log.Error("sqlite: a migration failed, and changed nothing; correct the data with updates, and raise the "+
+				"application version to try again", "duration", time.Since(begun), "error", failure)
+			a.migrationFailure = failure
 			break
 		}
 		s.applied++
@@ -38,6 +42,7 @@ func (a *attempt) migrate() error {
 				return err
 			}
 		}
+		log.Info("sqlite: finished a migration", "duration", time.Since(begun))
 	}
 	s.attempted, s.digest = db.version+1, history.digests[s.applied]
 	s.engine = db.rules.engineOf(db.version)
@@ -125,13 +130,8 @@ func (c *conn) checkObject(o object) error {
 
 // checkRows checks the foreign keys, and the rows of the tables whose definition has changed.
 func (c *conn) checkRows(before []object) error {
-	broken, err := c.texts(`SELECT "table" FROM pragma_foreign_key_check LIMIT 1`)
-	if err != nil {
+	if err := c.checkKeys(before); err != nil {
 		return err
-	}
-	if len(broken) > 0 {
-		return fmt.Errorf("a row of table %s violates a foreign key; delete or update such rows in the migration, "+
-			"or put PRAGMA foreign_keys = ON before a DELETE or UPDATE that should cascade", broken[0])
 	}
 	objects, err := c.objects()
 	for _, o := range objects {

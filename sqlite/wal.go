@@ -105,6 +105,7 @@ func (db *DB) setHeld(pages int32) {
 		db.wal.retry.Stop()
 	}
 	switch {
+	case pages >= limit && db.trialHoldsWAL(): // it watches the free space itself
 	case pages >= limit:
 		const problem = "a long read transaction, such as that of an sqlite3 shell or a backup tool, lets the " +
 			"database's WAL grow until the disk is full; end that transaction"
