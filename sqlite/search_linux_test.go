@@ -156,8 +156,8 @@ func (s *searcher) usage() (cpu time.Duration, written int64) {
 }
 
 func (s *searcher) run(steps int64, sql string, args ...any) expense {
-	must(s.t, s.conn.exec("UPDATE prime_state SET max_steps = ?", steps))
 	s.rules.Execute = func(tx *Tx, _ app.Record) ([]byte, error) {
+		tx.steps = steps
 		_, err := tx.Query(sql, args[:min(len(args), strings.Count(sql, "?"))]...)
 		if err != nil {
 			return nil, Reject([]byte(err.Error()))
