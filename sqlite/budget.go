@@ -31,7 +31,7 @@ const (
 	nextEntrySteps  = 8   // of an entry beside the previous one
 )
 
-// A call with a budget up to inMemorySteps sorts in memory. Temporary files would multiply its writes.
+// A call with a budget up to inMemorySteps keeps its temporary data in memory. Files would multiply its writes.
 const inMemorySteps = 4 * defaultUpdateSteps
 
 // meter counts the steps of one call. Under earlier rules, a step is one instruction, and nothing else counts.

@@ -88,6 +88,9 @@ func (a *attempt) call(r *request, name string, access access, f func(*Tx) error
 	}
 	tx := &Tx{Version: db.version, Schema: a.state.applied - 1, db: db, access: access}
 	tx.meter = meter{steps: r.steps, inMemory: a.state.rules9() && r.budget <= inMemorySteps}
+	if tx.inMemory {
+		c.keepJournalInMemory()
+	}
 	start := time.Now()
 	failure, err = a.isolate(func() (saved bool, failure error) {
 		defer func() { // also after a panic

@@ -22,7 +22,8 @@ const (
 	sizeCost         // it reads only the type or the size
 	lengthCost       // it counts the characters of a text
 	patternCost      // it compares each character of one argument with each of the other
-	searchCost       // likewise, but many characters at once
+	trimCost         // likewise, and slowly
+	searchCost       // likewise, but many at once
 	formatCost       // it formats a value for each few bytes of the first argument
 	dateCost         // likewise
 	jsonCost         // it parses and renders its arguments
@@ -38,8 +39,11 @@ var costs = func() map[string]cost {
 			all[name] = jsonCost
 		}
 	}
-	for name := range setOf("like glob trim ltrim rtrim unhex") {
+	for name := range setOf("like glob unhex") {
 		all[name] = patternCost
+	}
+	for name := range setOf("trim ltrim rtrim") {
+		all[name] = trimCost
 	}
 	for name := range timeFunctions {
 		all[name] = dateCost
@@ -55,6 +59,7 @@ const (
 	linearBytesPerStep  = 32 // also of results
 	jsonBytesPerStep    = 8
 	patternPairsPerStep = 32
+	trimPairsPerStep    = 8
 	searchPairsPerStep  = 256
 	jsonPairsPerStep    = 256
 	movedBytesPerStep   = 1024
@@ -81,6 +86,8 @@ func (k cost) price(args arguments) int64 {
 		}
 	case patternCost:
 		return callSteps + sum/linearBytesPerStep + first*second/patternPairsPerStep
+	case trimCost:
+		return callSteps + (first+1)*max(second, 1)/trimPairsPerStep
 	case searchCost:
 		return callSteps + sum/linearBytesPerStep + first*second/searchPairsPerStep
 	case formatCost, dateCost:

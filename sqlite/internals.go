@@ -95,6 +95,12 @@ func (c *conn) restoreTemporaryData(previous uint8) {
 	cStruct[lib.Tsqlite3](c.db).Ftemp_store = previous
 }
 
+// keepJournalInMemory applies to the pages that savepoints copy, if the transaction has not copied any yet.
+func (c *conn) keepJournalInMemory() {
+	tree := cStruct[lib.TBtree](cStruct[lib.TDb](cStruct[lib.Tsqlite3](c.db).FaDb).FpBt)
+	cStruct[lib.TPager](cStruct[lib.TBtShared](tree.FpBt).FpPager).FsubjInMemory = 1
+}
+
 // preferBuiltins decides whether new statements use SQLite's count(*), or that of this package.
 func (c *conn) preferBuiltins(on bool) {
 	flags := &cStruct[lib.Tsqlite3](c.db).FmDbFlags

@@ -20,14 +20,11 @@ import (
 
 var (
 	searchSeed   = flag.Uint64("search-seed", 1, "the seed of TestSearchForExpensiveCalls")
-	searchTrials = flag.Int("search-trials", 6, "its trials for each expression")
+	searchTrials = flag.Int("search-trials", 4, "its random trials for each expression")
 )
 
 // shapes make values of about n bytes, or numbers of that size, that are hard for some function.
-var shapes = []struct {
-	name string
-	make func(n int) any
-}{
+var shapes = []shape{
 	{"letters", repeated("", "a", "")}, {"letters, b", repeated("", "a", "b")}, {"b, letters", repeated("", "b", "a")},
 	{"accents", repeated("", "é", "")}, {"accents, è", repeated("", "è", "é")}, {"digits", repeated("1", "0", "")},
 	{"fraction", repeated("0.", "1", "")}, {"spaces", repeated("", " ", "1")}, {"quotes", repeated("", `'"`+"\x01", "")},
@@ -53,6 +50,15 @@ var shapes = []struct {
 	{"blob", func(n int) any { return make([]byte, n) }}, {"number", func(n int) any { return int64(n) * 256 }},
 	{"negative", func(n int) any { return -int64(n) }}, {"real", func(n int) any { return 1e300 / float64(n) }},
 }
+
+type shape struct {
+	name string
+	make func(n int) any
+}
+
+// hardPairs start the search, because chance rarely finds two values that are hard together.
+var hardPairs = [][2]string{{"letters", "pattern"}, {"letters", "glob"}, {"letters", "classes"}, {"letters", "letters, b"},
+	{"accents", "accents, è"}, {"object", "object"}, {"nested", "path"}, {"date format", "date"}, {"long format", "real"}}
 
 func repeated(first, middle, last string) func(int) any {
 	return func(n int) any { return first + strings.Repeat(middle, max(n/len(middle), 1)) + last }
@@ -187,8 +193,15 @@ func (s *searcher) try(steps int64, sql string, with operands) expense {
 // climb varies the operands with a tenth of the budget, and measures the worst with all of it.
 func (s *searcher) climb(r *rand.Rand, sql string) {
 	var worst expense
-	for range *searchTrials {
-		if e := s.try(defaultUpdateSteps/10, sql, worst.with.mutate(r)); e.cpu > worst.cpu {
+	for trial := range len(hardPairs) + *searchTrials {
+		with := worst.with.mutate(r)
+		if trial < len(hardPairs) {
+			for i, name := range hardPairs[trial] {
+				with[i].shape = slices.IndexFunc(shapes, func(s shape) bool { return s.name == name })
+				with[i].size = []int{2000, 200}[i]
+			}
+		}
+		if e := s.try(defaultUpdateSteps/10, sql, with); e.cpu > worst.cpu {
 			worst = e
 		}
 	}
@@ -226,7 +239,7 @@ func TestSearchForExpensiveCalls(t *testing.T) {
 	t.Logf("%d updates; an endless loop takes %v", len(s.expenses), loop.cpu)
 	slowest := s.report(25, func(e expense) int64 { return int64(e.cpu) })
 	largest := s.report(5, func(e expense) int64 { return e.written })
-	if slowest.cpu > 20*loop.cpu || largest.written > 64<<20 {
+	if slowest.cpu > 20*loop.cpu || largest.written > 32<<20 {
 		t.Errorf("one update takes %v, and one writes %d MiB", slowest.cpu, largest.written>>20)
 	}
 }
