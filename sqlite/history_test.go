@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/primebft/prime/app"
 )
 
 func crlf(scripts ...string) (converted []string) {
@@ -105,14 +107,13 @@ func TestOtherCheckoutJoinsReleasedCluster(t *testing.T) {
 func TestDownSectionWaitsForRules9(t *testing.T) {
 	t.Parallel()
 	db, _, _ := replicasOf(t, "misread", released["misread"])
-	pending := func() error {
-		s, err := db.conn.state()
-		must(t, err)
-		return db.migrations.checkPending(s, 2)
+	try := func(version, rules int) error {
+		_, err := db.TryMigration(t.Context(), app.Trial{Version: version, Rules: rules})
+		return err
 	}
-	wantError(t, pending(), "migration 2: line 4: SQL refused: a down section would also run")
-	db.do("")
-	must(t, pending())
+	wantError(t, try(2, 8), "migration 2: line 4: SQL refused: a down section would also run")
+	must(t, try(1, 8))
+	must(t, try(2, 9))
 	must(t, db.Version(2, 1))
 	db.expect("0", "SELECT count(*) FROM w")
 }

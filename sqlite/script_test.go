@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/primebft/prime/app"
 )
 
 // migrated returns a database that has had an update in version 0, and is about to run the other migrations.
@@ -200,7 +202,7 @@ func TestMisreadScriptIsRefused(t *testing.T) {
 		if text := log.String(); !strings.Contains(text, "migration 1: line 2: ") || !strings.Contains(text, want) {
 			t.Errorf("%q: Open has logged %q, want %q", migration, text, want)
 		}
-		err := db.migrations.checkPending(state{format: format1}, 1)
+		_, err := db.TryMigration(t.Context(), app.Trial{Version: 1, Rules: 8})
 		if wantError(t, err, want); !errors.Is(err, ErrRefused) {
 			t.Errorf("%q: %v is no refusal", migration, err)
 		}
