@@ -15,6 +15,7 @@ import (
 const (
 	defaultUpdateSteps  = 1_000_000
 	stepsPerPayloadByte = 2
+	advanceFactor       = 4          // Advance has the budget of this many updates, because it removes what many have written
 	defaultQuerySteps   = 50_000_000 // also of an update under earlier rules
 
 	statementSteps  = 32 // and one for every sqlBytesPerStep
@@ -32,7 +33,7 @@ const (
 )
 
 // A call with a budget up to inMemorySteps keeps its temporary data in memory. Files would multiply its writes.
-const inMemorySteps = 4 * defaultUpdateSteps
+const inMemorySteps = advanceFactor * defaultUpdateSteps
 
 // meter counts the steps of one call. Under earlier rules, a step is one instruction, and nothing else counts.
 type meter struct {

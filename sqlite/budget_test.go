@@ -330,3 +330,17 @@ func TestPanicRejectsOneUpdate(t *testing.T) {
 		}
 	}
 }
+
+// The manual of 1.9.0 has this schema and this statement.
+func TestDocumentedAdvanceFitsTheBudget(t *testing.T) {
+	t.Parallel()
+	rules := script(`CREATE TABLE names (name TEXT PRIMARY KEY, owner BLOB NOT NULL, expires INTEGER NOT NULL);
+		CREATE INDEX names_by_owner ON names (owner, name); CREATE INDEX names_by_expiry ON names (expires, name);
+		INSERT INTO names ` + endless + `SELECT printf('%0253d', i), zeroblob(32), -(i * 7919 % 10007) FROM r LIMIT 1500`)
+	rules.Advance = func(tx *Tx, now int64) error {
+		_, err := tx.Exec(`DELETE FROM names WHERE name IN
+			(SELECT name FROM names WHERE expires <= ? ORDER BY expires, name LIMIT 1000)`, now)
+		return err
+	}
+	open(t, rules).expect("500", "SELECT count(*) FROM names")
+}

@@ -11,6 +11,9 @@ import (
 	"github.com/primebft/prime/app"
 )
 
+// maxMaxSteps is far beyond any useful budget, and keeps the arithmetic from overflowing.
+const maxMaxSteps = 1 << 56
+
 // maxStepsOf returns the program's MaxSteps for an application version. 0 stands for the default.
 func (r *Rules) maxStepsOf(version int) int64 {
 	steps, until := r.MaxSteps, math.MaxInt
@@ -19,7 +22,7 @@ func (r *Rules) maxStepsOf(version int) int64 {
 			steps, until = earlier, last
 		}
 	}
-	return min(steps, math.MaxInt64/2) // a payload adds to it
+	return min(steps, maxMaxSteps)
 }
 
 // updateSteps returns the budget that a database adopts with an application version.
@@ -70,14 +73,20 @@ func (a *attempt) unorderedRequest(client [32]byte) *request {
 	return &request{client: client, budget: a.db.rules.querySteps(a.db.version)}
 }
 
+// orderedRequest returns the request of an update, or of Advance if r is no update.
 func (a *attempt) orderedRequest(r app.Record) *request {
 	rules := &a.db.rules
 	if !a.state.rules9() {
 		return &request{client: r.Client, budget: rules.querySteps(a.db.version), nextBudget: math.MaxInt64}
 	}
-	payload := stepsPerPayloadByte * int64(len(r.Payload))
-	budget := a.state.maxSteps + payload
-	return &request{r.Client, budget, budget, rules.updateSteps(math.MaxInt) + payload}
+	budget := func(maxSteps int64) int64 {
+		if !r.Update() {
+			return advanceFactor * maxSteps
+		}
+		return maxSteps + stepsPerPayloadByte*int64(len(r.Payload))
+	}
+	now := budget(a.state.maxSteps)
+	return &request{client: r.Client, budget: now, steps: now, nextBudget: budget(rules.updateSteps(math.MaxInt))}
 }
 
 // call runs a function of Rules.

@@ -134,6 +134,7 @@ func (c *conn) configure() error {
 		c.set(lib.SQLITE_DBCONFIG_DQS_DML, false),
 		c.set(lib.SQLITE_DBCONFIG_ENABLE_FKEY, true),
 		c.exec("PRAGMA cache_size = -16384"), // KiB; also the memory of a sort
+		c.exec("PRAGMA cache_spill = 10240"), // pages; more than an update changes, so a rejected one writes none
 		c.exec("PRAGMA synchronous = NORMAL"),
 		c.exec("PRAGMA checkpoint_fullfsync = ON"),
 		c.exec("PRAGMA journal_size_limit = 67108864"),

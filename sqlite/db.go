@@ -44,9 +44,9 @@ type Rules struct {
 	Advance func(tx *Tx, now int64) error
 	// Rejected is the result of an update or a query that fails. The default is "rejected". See also [Reject].
 	Rejected []byte
-	// MaxSteps is the budget of an update, of a query, and of a call of Advance. The default is one million for an
-	// update, which take at most about 250 ms, and 50 million for a query that is not ordered. Migrations have no limit.
-	// The budget of updates is stored, and a new value takes effect with the next application version.
+	// MaxSteps is the budget of an update or a query; see Limits in the package comment. The default is one million for
+	// an update, and 50 million for a query that is not ordered. Advance has four times the budget of an update. That
+	// budget is stored, and a new value takes effect with the next application version.
 	MaxSteps int64
 	// EarlierSteps has the previous value, by the last application version that had it, for each change of MaxSteps. A
 	// replica or follower needs it to replay the start of such a version. 0 stands for the default.
@@ -72,16 +72,17 @@ type DB struct {
 	fault      atomic.Pointer[error] // the first local error; every later call returns it
 	report     report
 
-	mu      sync.Mutex
-	conn    *conn // nil after Close
-	lock    vfs.File
-	trust   trust
-	version int
-	wal     walState
-	copy    task   // of the WAL, by a snapshot or by copier; nil once the rest has been copied
-	copier  task   // the last goroutine that copies the WAL
-	maxWAL  int32  // pages
-	trial   *trial // the last one; may be nil
+	mu       sync.Mutex
+	conn     *conn // nil after Close
+	lock     vfs.File
+	trust    trust
+	version  int
+	position []byte // of the last commit
+	wal      walState
+	copy     task   // of the WAL, by a snapshot or by copier; nil once the rest has been copied
+	copier   task   // the last goroutine that copies the WAL
+	maxWAL   int32  // pages
+	trial    *trial // the last one; may be nil
 
 	writableSchema loadedSchema // the last one that is known to have its CHECK constraints
 }
@@ -270,12 +271,11 @@ func (db *DB) rollback() {
 	}
 }
 
-// Position implements [app.Database].
+// Position implements [app.Database]. It need not read the file, whose commits are lost only with the process.
 func (db *DB) Position() (position []byte, err error) {
-	err = db.use(func(c *conn) error {
-		s, err := c.state()
-		position = s.position
-		return err
+	err = db.use(func(*conn) error {
+		position = slices.Clone(db.position)
+		return nil
 	})
 	return position, err
 }

@@ -12,9 +12,9 @@
 //
 // # Failures
 //
-// Each call of a function of Rules is atomic. If it returns an error, its changes are undone, the error is logged, and
-// the client gets Rules.Rejected. [Reject] undoes the changes and returns a result of your choice. Foreign keys are
-// enforced, deferred ones at the end of the call.
+// Each call of a function of Rules is atomic. If it returns an error or panics, its changes are undone, the cause is
+// logged, and the client gets Rules.Rejected. A panic is also a health warning. [Reject] undoes the changes and returns
+// a result of your choice. Foreign keys are enforced, deferred ones at the end of the call.
 //
 // A local fault, such as a full disk, an I/O error, a corrupt file, a lock or a lack of memory, stops the replica, even
 // if your function ignores the error. It never becomes a result.
@@ -24,7 +24,7 @@
 // All replicas must compute the same results. These constructs return an error that wraps [ErrRefused] and names the
 // alternative. In a migration, including its defaults, views and triggers, they make Open fail.
 //
-//   - Date and time functions, CURRENT_TIMESTAMP and arguments of type time.Time. Store Record.Time as an integer.
+//   - The modifiers 'localtime' and 'utc' of the date functions, and arguments of type time.Time.
 //   - random(), randomblob() and mathematical functions such as pow(). Most string, aggregate, window and JSON
 //     functions are allowed.
 //   - json_group_array(), json_group_object() and json_pretty(), whose memory has no limit. In the definition of a
@@ -35,15 +35,26 @@
 //   - Schema changes outside a migration, and writes in Rules.Query.
 //   - The row ID 9223372036854775807, after which SQLite chooses IDs at random.
 //
-// Another version of SQLite may choose another plan. So that you can upgrade replicas one at a time, give a statement
-// an ORDER BY if the order of its rows matters, and do not put error messages into results.
+// CURRENT_TIMESTAMP and 'now' give the agreed timestamp, Record.Time, in UTC. In a query, that is the last record's.
+// The date functions need rules = 9. Open refuses an untested version of SQLite, which could choose other plans.
 //
 // # Limits
 //
-// The limits count work and not time, so they are reached at the same point on all replicas. One call may take
-// Rules.MaxSteps steps, and read 64 MiB of rows; beyond that it fails, even if it ignores the error. A value or a row
-// has at most 16 MiB. A step on a large value can take long, so limit the size of a client's data, above all of a LIKE
-// or GLOB pattern. Pass that data only as arguments: SQL that a client has written could stall every replica.
+// A call has a budget of Rules.MaxSteps steps. It counts work and not time, so it ends at the same point on all
+// replicas. A call that exceeds it is rejected, even if it ignores the error. The default keeps an update to about
+// 250 ms and 30 MiB of writes, whatever its arguments and the stored values. It allows for one of these:
+//
+//   - scanning 300,000 small rows, or looking up 40,000 through an index;
+//   - writing 3 MB in consecutive rows, or 3,500 scattered entries of tables and indexes.
+//
+// Divide larger work among updates with LIMIT. A statement is charged as if each value that it copies or compares were
+// the largest in its column, so limit the size of a client's data. Pass that data only as arguments: SQL that a client
+// has written could stall every replica. The budget does not limit the Go code of your functions.
+//
+// A call that exceeds its budget or takes 100 ms is logged with the client's key, and with its costliest statement, the
+// plan and the column that made it expensive. Arguments and literals are never logged.
+//
+// A call may also read at most 64 MiB of rows. A value or a row has at most 16 MiB.
 //
 // Memory does not grow with the database. Large updates and sorts use temporary files beside it.
 //

@@ -67,9 +67,10 @@ func (db *DB) resolve(kind warningKind) {
 	delete(db.report.warnings, kind)
 }
 
-// publish updates the figures, and the warnings that follow from the committed state s. It is called after each batch,
-// and after Open, Clear and Restore, so those warnings need no storage of their own.
+// publish updates the position, the figures and the warnings that follow from the committed state s. It is called after
+// each batch, and after Open, Clear and Restore, so those warnings need no storage of their own.
 func (db *DB) publish(s state) {
+	db.position = slices.Clone(s.position)
 	if s.applied < s.attempted {
 		db.warn(warnMigration, fmt.Sprintf("migration %d has failed and changed nothing, so application version %d "+
 			"runs on the previous schema; see the log, correct the data with updates, and raise the application "+

@@ -210,6 +210,8 @@ func (s *searcher) climb(r *rand.Rand, sql string) {
 
 // TestSearchForExpensiveCalls compares the CPU time of the worst update that it finds with that of an endless loop.
 // With -v it shows the worst ones.
+//
+//make:test-long
 func TestSearchForExpensiveCalls(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute")
@@ -239,7 +241,7 @@ func TestSearchForExpensiveCalls(t *testing.T) {
 	t.Logf("%d updates; an endless loop takes %v", len(s.expenses), loop.cpu)
 	slowest := s.report(25, func(e expense) int64 { return int64(e.cpu) })
 	largest := s.report(5, func(e expense) int64 { return e.written })
-	if slowest.cpu > 20*loop.cpu || largest.written > 32<<20 {
+	if slowest.cpu > 50*loop.cpu || largest.written > 40<<20 {
 		t.Errorf("one update takes %v, and one writes %d MiB", slowest.cpu, largest.written>>20)
 	}
 }

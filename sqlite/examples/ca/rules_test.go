@@ -59,7 +59,7 @@ func newReplica(t *testing.T) *replica {
 func (r *replica) send(client [32]byte, payload string) []byte {
 	r.ordinal++
 	return r.app.Deliver([]app.Record{{Ordinal: r.ordinal, Index: 1, Total: 1, Origin: 1, Client: client,
-		Time: r.now * 1e9, Payload: []byte(payload)}})[0]
+		Time: r.now * 1e9, Payload: []byte(payload), Rules: 9}})[0]
 }
 
 func (r *replica) want(client [32]byte, payload, result string) {
@@ -179,5 +179,19 @@ func TestLimits(t *testing.T) {
 	}
 	if events := r.read(alice, "events 0").Events; len(events) != 1000 || events[0].Seq != 101 {
 		t.Errorf("got %d events from %+v on", len(events), events[0])
+	}
+}
+
+// The largest step of expire must fit the default budget, or expiry would stop for ever.
+func TestBacklogExpires(t *testing.T) {
+	r := newReplica(t)
+	name, der := strings.Repeat("a.", 120)+"test", base64.StdEncoding.EncodeToString(make([]byte, 2700))
+	for i := range 1001 {
+		r.want([32]byte{9, byte(i % 11)}, fmt.Sprint(ask, i, name, " ", 1+i*7%60, " ", der), fmt.Sprintf(`{"id":%d}`, i+1))
+	}
+	r.now += 100
+	r.send(alice, "list 0")
+	if left := r.read(issuer, "pending 0").Certs; len(left) != 1 {
+		t.Errorf("%d requests are left, with the warnings %v", len(left), r.db.Report().Warnings)
 	}
 }
