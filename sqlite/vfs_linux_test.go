@@ -68,6 +68,7 @@ func TestTemporaryFileErrorsStop(t *testing.T) {
 	t.Parallel()
 	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EMFILE} {
 		db := open(t, script(largeTable))
+		db.rules.MaxSteps = 2 * inMemorySteps
 		db.do("SELECT 1")
 		stop := vfs.Intercept(filepath.Dir(db.path), func(vfs.Op) (func(), error) { return nil, errno })
 		err := expectStopped(t, db, "UPDATE t SET x = 'x' || substr(x, 2)", db.path)

@@ -62,7 +62,8 @@ func openView(database string, interrupted func(*view) bool) (_ *view, err error
 		v.conn, err = connectWith(v.path, func() bool { return v.conn != nil && interrupted(v) }, v.open)
 	}
 	if err == nil { // the read opens the WAL
-		err = cmp.Or(v.set(lib.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true), v.exec("SELECT 1 FROM prime_state"))
+		err = cmp.Or(v.set(lib.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true),
+			v.script("PRAGMA cache_spill = 1", "SELECT 1 FROM prime_state")) // spill early, so that the space is checked
 	}
 	for _, suffix := range []string{"-shm", "-wal", ""} {
 		if failure := vfs.Remove(v.path + suffix); !errors.Is(failure, fs.ErrNotExist) {
