@@ -135,7 +135,10 @@ func unpack(commit, archive, dir string) error {
 			return err
 		}
 	}
-	return nil
+	if commit == latest.commit {
+		return nil
+	}
+	return os.Remove(filepath.Join(dir, "test", "releases", "testdata", "client", "load.go"))
 }
 
 // buildCommand returns a command that runs in a directory, with the settings of shipped programs. Because of -trimpath,

@@ -12,7 +12,8 @@ import (
 
 // TestUpgradeWithPrograms: a client, a proxy, a follower and socket applications of the latest release work throughout
 // a rolling upgrade and a reconfiguration under load, with the default settings. The follower gets the replicas'
-// stream, and verifies a later checkpoint.
+// stream, and verifies a later checkpoint. After the raise of the protocol version it asks for an upgrade, and gets
+// no later record. The other programs continue.
 func TestUpgradeWithPrograms(t *testing.T) {
 	c := newCluster(t, latest)
 	c.application("socket")
@@ -48,10 +49,18 @@ func TestUpgradeWithPrograms(t *testing.T) {
 	l.more()
 	c.backUp()
 	await("a verified checkpoint of epoch 2", func(p progress) bool { return p.Epoch == 2 && p.Verified > changed })
+	l.reconfigure(raise)
+	follower.WaitText("needs a later version of Prime")
 	l.end()
+	fresh := c.client(latest, 4, 17) // from the cluster.toml after the raise
+	fresh.more(20)
+	c.check(fresh.end())
 	seen := parsed[progress](t, follower.Lines())
 	digests := c.follow(seen[len(seen)-1].Ordinal, nil)
 	for _, p := range seen {
+		if digests[p.Ordinal].Epoch > 2 {
+			t.Fatalf("the follower has applied ordinal %d, which follows the raise", p.Ordinal)
+		}
 		if want := digests[p.Ordinal].Digest; p.Ordinal > 0 && p.Digest != want {
 			t.Fatalf("the follower has the digest %s at ordinal %d, want %s", p.Digest, p.Ordinal, want)
 		}
@@ -60,23 +69,41 @@ func TestUpgradeWithPrograms(t *testing.T) {
 }
 
 // TestUpgradeOfSQLService: a service on the latest release's module sqlite is rebuilt and deployed one replica at a
-// time, and then migrated, with the default settings. A client and a proxy of that release write and read throughout.
-// Each database resumes at its position, and has every acknowledged row once.
+// time, with the default settings. Operators then raise the protocol version and migrate, and a replica loses its disk.
+// A client and a proxy of that release write and read throughout. Each other database resumes at its position, and all
+// have every acknowledged row once.
 func TestUpgradeOfSQLService(t *testing.T) {
-	c := newCluster(t, latest)
-	c.application("embedded")
-	c.kind, c.program = "sql", sqlProgram
+	c := newSQLCluster(t, latest)
 	today.program(t, "sql") // before there is load
 	c.start(latest, c.IDs...)
 	l := c.startLoad()
 	l.upgrade(func(int) {})
+	c.waitForFormat("1")
+	l.reconfigure(raise)
+	c.waitForFormat("2")
+	c.Kill(2) // it replays its log
+	l.more()
+	c.start(today, 2)
+	today.prime(t, "status", "--dir", c.Dir, "--wait", "--timeout", patience.String())
 	l.reconfigure("application_version=1")
+
+	const wiped = 3
+	c.Kill(wiped)
+	c.Wipe(wiped, config.ClusterFile, config.NodeFile, config.KeyFile, "operators.toml")
+	l.more()
+	c.spawn(today, wiped)
+	c.WaitEpoch(4, c.IDs...) // of its new session key
+	today.prime(t, "status", "--dir", c.Dir, "--wait", "--timeout", patience.String())
+	c.watchWith(today, 4)
+	l.more()
 	acknowledged := l.end()
+	c.waitForFormat("2")
+	c.checkEqualStates(acknowledged)
 	for _, id := range c.IDs {
 		if len(c.checkRows(id, acknowledged)["audit"]) == 0 {
 			t.Errorf("r%d has not migrated", id)
 		}
-		if slices.Contains(c.Procs[id].Lines(), "cleared") {
+		if id != wiped && slices.Contains(c.Procs[id].Lines(), "cleared") {
 			t.Errorf("r%d has rebuilt its database", id)
 		}
 	}
@@ -121,8 +148,9 @@ func (l load) upgrade(started func(id int)) {
 func (l load) reconfigure(setting string) {
 	c := l.cluster
 	c.t.Helper()
+	epoch := c.status(1).Epoch
 	c.Change(c.DirOf(1), setting).Must()
-	c.WaitEpoch(2, c.IDs...)
+	c.WaitEpoch(epoch+1, c.IDs...)
 	l.more()
 }
 

@@ -194,7 +194,7 @@ func (c *replicas) follow(newest uint64, acknowledged map[app.Position]update) m
 			lost--
 		}
 		if next.Index++; next.Index > r.Total {
-			digests[next.Ordinal] = status{Digest: hex.EncodeToString(chain.Sum[:]), Delivered: count}
+			digests[next.Ordinal] = status{Epoch: r.Epoch, Digest: hex.EncodeToString(chain.Sum[:]), Delivered: count}
 			next = app.Position{Ordinal: next.Ordinal + 1, Index: 1}
 		}
 	}

@@ -168,6 +168,9 @@ func again(kind byte, body []byte) (frame []byte, err error) {
 	case KindTransferPoint:
 		p, err := ParsePoint(body)
 		return p.Append(nil), err
+	case KindRules:
+		r, err := ParseRules(body)
+		return r.Append(nil), err
 	case KindReset:
 		r, err := ParseReset(body)
 		return r.Append(nil), err
@@ -198,6 +201,8 @@ func FuzzFrames(f *testing.F) {
 	f.Add(byte(KindTransferPoint), Point{}.Append(nil)[5:])
 	f.Add(byte(KindReset), Reset{}.Append(nil)[5:])
 	f.Add(byte(KindAttach), (&Attach{Version: Version, Queries: true}).Append(nil)[5:])
+	f.Add(byte(KindAttach), (&Attach{Version: Version, Extended: true, Tick: 1000}).Append(nil)[5:])
+	f.Add(byte(KindRules), Rules{9}.Append(nil)[5:])
 	f.Add(byte(KindAnswer), Answer{Result: []byte{1}}.Append(nil)[5:])
 	f.Add(byte(KindQueries), Queries{Payloads: [][]byte{{1}, {}}}.Append(nil)[5:])
 	f.Fuzz(func(t *testing.T, kind byte, body []byte) {

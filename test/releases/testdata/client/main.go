@@ -37,7 +37,7 @@ func main() {
 	if len(os.Args) < 4 {
 		log.Fatal("usage: client CLUSTER.toml UPDATES-AT-ONCE BYTES-OF-EACH [KEY]")
 	}
-	cluster, err := config.LoadCluster(os.Args[1])
+	cfg, err := configure(os.Args[1], os.Args[4:])
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -49,18 +49,28 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	if err := load(cluster, atOnce, size); err != nil {
+	if err := load(cfg, atOnce, size); err != nil {
 		log.Fatal(err)
 	}
 }
 
-// load submits until standard input ends.
-func load(cluster config.Cluster, atOnce, size int) error {
-	key, err := loadKey(os.Args[4:])
+// configure is replaced in load.go.
+var configure = fromCluster
+
+func fromCluster(clusterFile string, keyFiles []string) (client.Config, error) {
+	cluster, err := config.LoadCluster(clusterFile)
 	if err != nil {
-		return err
+		return client.Config{}, err
 	}
-	cfg := client.FromCluster(cluster, key)
+	key, err := loadKey(keyFiles)
+	if err != nil {
+		return client.Config{}, err
+	}
+	return client.FromCluster(cluster, key), nil
+}
+
+// load submits until standard input ends.
+func load(cfg client.Config, atOnce, size int) error {
 	cfg.Timeout = time.Hour // whoever started this program knows how long it may take
 	c, err := client.Dial(context.Background(), cfg)
 	if err != nil {

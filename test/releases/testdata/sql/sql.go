@@ -3,6 +3,7 @@
 //
 //	sql -dir DIR             # runs a replica, whose database is DIR/words.db
 //	sql dump DIR             # prints that database as JSON
+//	sql format DIR           # prints its file format
 //	sql load DIR SNAPSHOT.gz # restores a saved database into it
 package main
 
@@ -110,9 +111,12 @@ var tables = map[string]string{
 	"index": "PRAGMA integrity_check",
 }
 
+func reader(dir string) *sql.DB {
+	return must(sql.Open("sqlite", "file:"+filepath.Join(dir, "words.db")+"?mode=ro&_pragma=busy_timeout(60000)"))
+}
+
 func dump(dir string) map[string][][]any {
-	db := must(sql.Open("sqlite", "file:"+filepath.Join(dir, "words.db")+"?mode=ro&_pragma=busy_timeout(60000)"))
-	tx, all := must(db.Begin()), map[string][][]any{}
+	tx, all := must(reader(dir).Begin()), map[string][][]any{}
 	for name, query := range tables {
 		rows := must(tx.Query(query))
 		for rows.Next() {
@@ -132,6 +136,10 @@ func main() {
 	switch os.Args[1] {
 	case "dump":
 		must(0, json.NewEncoder(os.Stdout).Encode(dump(os.Args[2])))
+	case "format":
+		var format int
+		must(0, reader(os.Args[2]).QueryRow("PRAGMA user_version").Scan(&format))
+		fmt.Print(format)
 	case "load":
 		db := must(database(os.Args[2], nil))
 		must(0, errors.Join(db.Restore(must(gzip.NewReader(must(os.Open(os.Args[3]))))), db.Close()))
