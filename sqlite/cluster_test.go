@@ -27,6 +27,7 @@ import (
 	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/sys/ports"
 	"github.com/primebft/prime/manage"
+	"github.com/primebft/prime/service"
 	"github.com/primebft/prime/sqlite"
 )
 
@@ -40,6 +41,10 @@ var (
 const replicaDir = "PRIME_TEST_REPLICA"
 
 func TestMain(m *testing.M) {
+	if os.Getenv(migrationsDir) != "" {
+		service.Main(service.Program{Open: openFromFiles})
+		return
+	}
 	if dir := os.Getenv(replicaDir); dir == "" {
 		os.Exit(proctest.Main(m))
 	} else if err := runReplica(dir); err != nil {

@@ -1,13 +1,17 @@
 package sqlite_test
 
 import (
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/sqlite"
 )
 
 var gooseFiles = map[string]string{
@@ -36,13 +40,34 @@ DELETE FROM permits;
 `,
 }
 
+// migrationsDir names the migrations of a test binary that runs as a service. An update is SQL that returns a value.
+const migrationsDir = "PRIME_TEST_MIGRATIONS"
+
+func openFromFiles(cfg prime.Config, log *slog.Logger) (app.Application, error) {
+	migrations, err := sqlite.ReadMigrations(os.DirFS(os.Getenv(migrationsDir)), ".")
+	if err != nil {
+		return nil, err
+	}
+	db, err := sqlite.Open(filepath.Join(cfg.Dir, "files.db"), sqlite.Rules{
+		Migrations: migrations,
+		Log:        log,
+		Execute: func(tx *sqlite.Tx, r app.Record) (value []byte, err error) {
+			err = tx.QueryRow(string(r.Payload)).Scan(&value)
+			return value, err
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return app.Durable(db), nil
+}
+
 // TestClusterFromFiles starts a cluster at its second file, and migrates it to the third. Two replicas have a checkout
 // with CRLF, so a backup has a quorum only if both checkouts give the same snapshot.
 func TestClusterFromFiles(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs a real cluster")
 	}
-	service := proctest.Build(t, proctest.Program{Package: "./testdata/files", Dir: "."})
 	c := proctest.NewCluster(t, proctest.Build(t, proctest.Program{Package: proctest.Prime.Package, Dir: ".."}))
 	c.Init("--app", "embedded", "--application-version", "1")
 	for _, id := range c.IDs {
@@ -53,8 +78,8 @@ func TestClusterFromFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		cmd := exec.Command(service, "-dir", c.DirOf(id), "-admin", "off")
-		cmd.Env = append(os.Environ(), "MIGRATIONS="+checkout)
+		cmd := exec.Command(os.Args[0], "-dir", c.DirOf(id), "-admin", "off")
+		cmd.Env = append(os.Environ(), migrationsDir+"="+checkout)
 		c.Procs[id] = proctest.Start(t, cmd)
 	}
 	c.WaitReady(c.IDs...)

@@ -97,6 +97,14 @@ func TestForeignKeysInMigration(t *testing.T) {
 	}
 }
 
+func TestCascadeInMigrationIsChecked(t *testing.T) {
+	t.Parallel()
+	db := migrated(t, "INSERT INTO t VALUES (1, 1); INSERT INTO child VALUES (1); INSERT INTO grandchild VALUES (1)",
+		oneTable+`; CREATE TABLE child (id PRIMARY KEY REFERENCES t ON DELETE CASCADE);
+		CREATE TABLE grandchild (id REFERENCES child ON DELETE RESTRICT)`, "PRAGMA foreign_keys = ON; DELETE FROM t")
+	db.expect("1 | 1", "SELECT id FROM t", "SELECT id FROM child")
+}
+
 func TestPragmaEndsWithItsMigration(t *testing.T) {
 	t.Parallel()
 	db := migrated(t, "SELECT 1", oneTable+"; CREATE TABLE child (id REFERENCES t)", "PRAGMA legacy_alter_table = ON",
