@@ -119,6 +119,8 @@ const (
 	// SQLGuarantees: the module sqlite bounds the time and the bytes of each call, and writes its second snapshot format
 	// (docs/spec/sqlite.md). Applications see the version in app.Record.Rules.
 	SQLGuarantees Feature = 9
+	// Views: replicas answer queries on the views of an app.Viewer, as of a common ordinal (docs/spec/reads.md).
+	Views Feature = 9
 )
 
 // In reports whether a protocol version has the feature. Version 0 means 1 in the files of release 1, and has none.
