@@ -25,10 +25,12 @@ func (r *rejection) Error() string { return "rejected: " + string(r.result) }
 // Under the rules before 9, an exhausted AUTOINCREMENT counter can end the whole transaction. The batch then starts
 // again, and skips the call that failed. Its results therefore do not depend on where a batch begins.
 type attempt struct {
-	db    *DB
-	state state
-	calls int           // so far
-	lost  map[int]error // the errors of the calls that ended a transaction, by their number
+	db      *DB
+	conn    *conn
+	version int // of the application
+	state   state
+	calls   int           // so far
+	lost    map[int]error // the errors of the calls that ended a transaction, by their number
 
 	log              *slog.Logger // of upgrades
 	migrationFailure error
@@ -38,7 +40,7 @@ var errAgain = errors.New("the transaction has ended")
 
 // transact runs f in a transaction that it leaves open.
 func (db *DB) transact(begin string, f func(*attempt) error) error {
-	a := &attempt{db: db, lost: map[int]error{}, log: db.rules.Log}
+	a := &attempt{db: db, conn: db.conn, version: db.version, lost: map[int]error{}, log: db.rules.Log}
 	for {
 		a.calls = 0
 		var err error
@@ -71,7 +73,7 @@ func (a *attempt) isolate(f func() (saved bool, failure error)) (failure, err er
 	if failure := a.lost[a.calls]; failure != nil {
 		return failure, nil
 	}
-	c := a.db.conn
+	c := a.conn
 	saved, failure := f()
 	if saved && failure == nil && c.violatesDeferredKey() {
 		failure = errDeferredKey

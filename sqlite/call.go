@@ -70,14 +70,14 @@ type request struct {
 func (r *request) ordered() bool { return r.nextBudget > 0 }
 
 func (a *attempt) unorderedRequest(client [32]byte) *request {
-	return &request{client: client, budget: a.db.rules.querySteps(a.db.version)}
+	return &request{client: client, budget: a.db.rules.querySteps(a.version)}
 }
 
 // orderedRequest returns the request of an update, or of Advance if r is no update.
 func (a *attempt) orderedRequest(r app.Record) *request {
 	rules := &a.db.rules
 	if !a.state.rules9() {
-		return &request{client: r.Client, budget: rules.querySteps(a.db.version), nextBudget: math.MaxInt64}
+		return &request{client: r.Client, budget: rules.querySteps(a.version), nextBudget: math.MaxInt64}
 	}
 	budget := func(maxSteps int64) int64 {
 		if !r.Update() {
@@ -91,11 +91,11 @@ func (a *attempt) orderedRequest(r app.Record) *request {
 
 // call runs a function of Rules.
 func (a *attempt) call(r *request, name string, access access, f func(*Tx) error) (failure, err error) {
-	db, c := a.db, a.db.conn
+	db, c := a.db, a.conn
 	if !a.state.rules9() || !r.ordered() {
 		r.steps = r.budget
 	}
-	tx := &Tx{Version: db.version, Schema: a.state.applied - 1, db: db, access: access}
+	tx := &Tx{Version: a.version, Schema: a.state.applied - 1, db: db, conn: c, access: access}
 	tx.meter = meter{steps: r.steps, inMemory: a.state.rules9() && r.budget <= inMemorySteps}
 	if tx.inMemory {
 		c.keepJournalInMemory()
@@ -109,7 +109,7 @@ func (a *attempt) call(r *request, name string, access access, f func(*Tx) error
 			}
 		}()
 		if r.ordered() { // the replica reports the panic of any other query to its client
-			defer db.recoverPanic(name, &failure)
+			defer a.recoverPanic(name, &failure)
 		}
 		return false, f(tx)
 	})
@@ -129,8 +129,8 @@ func (a *attempt) call(r *request, name string, access access, f func(*Tx) error
 }
 
 // recoverPanic turns the panic of a function of Rules into its failure. The caller must defer it.
-func (db *DB) recoverPanic(name string, failure *error) {
-	if db.conn.running != nil { // a panic within SQLite is not the rule's, and leaves the connection unusable
+func (a *attempt) recoverPanic(name string, failure *error) {
+	if a.conn.running != nil { // a panic within SQLite is not the rule's, and leaves the connection unusable
 		return
 	}
 	p := recover()
@@ -138,6 +138,6 @@ func (db *DB) recoverPanic(name string, failure *error) {
 		return
 	}
 	*failure = fmt.Errorf("panic: %v\n\n%s", p, debug.Stack())
-	db.warnOfEvent(warnPanic, "the application's function "+name+" has panicked, and the call was rejected; see the "+
-		"log, and correct the program with a new application version")
+	a.db.warnOfEvent(warnPanic, "the application's function "+name+" has panicked, and the call was rejected; see "+
+		"the log, and correct the program with a new application version")
 }

@@ -60,7 +60,7 @@ func (a *attempt) logCost(r *request, function string, tx *Tx, took time.Duratio
 		db.rules.Log.Warn("sqlite: "+what, "function", function, "client", hex.EncodeToString(r.client[:]),
 			"duration", took, "steps", used, "budget", r.budget, "statement", withoutLiterals(worst.sql),
 			"statement_steps", worst.steps, "weight", worst.weight, "largest_column", worst.program.largestColumn(),
-			"source", worst.source, "plan", db.conn.plan(worst.sql))
+			"source", worst.source, "plan", a.conn.plan(worst.sql))
 	})
 }
 

@@ -28,6 +28,7 @@ type Tx struct {
 
 	mu      sync.Mutex
 	db      *DB
+	conn    *conn
 	access  access
 	read    int   // bytes of rows so far
 	failure error // fails all further statements, and the call
@@ -107,7 +108,7 @@ func (tx *Tx) run(query string, args []any, into *rowSet) (changed int64, err er
 	}
 	for query != "" && tx.failure == nil {
 		var s *stmt
-		s, err = tx.db.conn.prepare(executing, query)
+		s, err = tx.conn.prepare(executing, query)
 		if s == nil {
 			break
 		}
@@ -122,7 +123,7 @@ func (tx *Tx) run(query string, args []any, into *rowSet) (changed int64, err er
 	switch {
 	case tx.failure != nil:
 		return 0, tx.failure
-	case local(err), err == errSteps, err == errLastRowID, err == errReadBytes, !tx.db.conn.inTransaction():
+	case local(err), err == errSteps, err == errLastRowID, err == errReadBytes, !tx.conn.inTransaction():
 		tx.failure = err
 	}
 	if err != nil {
@@ -132,7 +133,7 @@ func (tx *Tx) run(query string, args []any, into *rowSet) (changed int64, err er
 }
 
 func (tx *Tx) runOne(s *stmt, args []any, into *rowSet) (changed int64, err error) {
-	c := tx.db.conn
+	c := tx.conn
 	switch {
 	case s.params > len(args) || s.rest == "" && s.params < len(args):
 		return 0, fmt.Errorf("cannot run SQL: it has %d parameters, but %d arguments", s.params, len(args))
