@@ -1,6 +1,7 @@
 package app
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"io"
 	"sync/atomic"
@@ -40,6 +41,35 @@ type pageReader interface {
 // Write appends the page to a snapshot. to must be the writer that Snapshot.WriteTo received, without a buffer. If the
 // page's bytes are needed, Write calls load, which must return exactly PageBytes.
 func (p *Page) Write(to io.Writer, load func() ([]byte, error)) error {
+	digest, err := writePage(to, p.digest.Load(), load)
+	if digest != nil {
+		p.digest.Store(digest)
+	}
+	return err
+}
+
+// PageDigest returns the digest by which replicas identify a page: SHA-256 of a zero byte and the page. It never
+// changes between releases.
+func PageDigest(page *[PageBytes]byte) (digest [32]byte) {
+	h := sha256.New()
+	h.Write([]byte{0})
+	h.Write(page[:])
+	h.Sum(digest[:0])
+	return digest
+}
+
+// WritePage is [Page.Write] for an application that stores the [PageDigest] of each page, and so need not keep a Page
+// in memory or load its pages after a restart. load may return the same buffer for every page.
+//
+// Store the digest in the same transaction as the page. With a stale digest, the checkpoint gets the page's earlier
+// bytes; package apptest detects that. In Restore, read each page with the Read or Skip method of a new Page.
+func WritePage(to io.Writer, digest [32]byte, load func() ([]byte, error)) error {
+	_, err := writePage(to, &digest, load)
+	return err
+}
+
+// writePage appends a page, whose digest is known unless it is nil. It returns the digest if the writer provides it.
+func writePage(to io.Writer, known *[32]byte, load func() ([]byte, error)) (*[32]byte, error) {
 	whole := func() ([]byte, error) {
 		b, err := load()
 		if err == nil && len(b) != PageBytes {
@@ -48,20 +78,19 @@ func (p *Page) Write(to io.Writer, load func() ([]byte, error)) error {
 		return b, err
 	}
 	if w, ok := to.(pageWriter); ok {
-		digest, err := w.WritePage(p.digest.Load(), whole)
+		digest, err := w.WritePage(known, whole)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if digest != nil {
-			p.digest.Store(digest)
-			return nil
+			return digest, nil
 		}
 	}
 	b, err := whole()
 	if err == nil {
 		_, err = to.Write(b)
 	}
-	return err
+	return nil, err
 }
 
 // Read reads the page from a snapshot. from must be the reader that Restore received, without a buffer.

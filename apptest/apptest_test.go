@@ -84,6 +84,7 @@ func demanding() []correct {
 		{"late snapshots", newVersioned(versioned{since: 2}), ""},
 		{"dropped version", newVersioned(versioned{oldest: 1}), "versions before 1"},
 		{"pages", newPaged(paged{}), ""},
+		{"stored digests", newPaged(paged{digest: app.PageDigest}), ""},
 		{"app.Pages", func(int, string) (app.Application, error) { return new(tally), nil }, ""},
 		{"database", newDatabase(""), "crash inside Apply"},
 	}

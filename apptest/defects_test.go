@@ -245,6 +245,9 @@ func snapshotting() []defective {
 		{"restore ignores errors", apptest.IgnoredError,
 			restoring(func(v *variant, from io.Reader) error { _ = v.store.Restore(from); return nil })},
 		{"page modified", apptest.PageChanged, newPaged(paged{inPlace: true})},
+		{"stale digest", apptest.PageChanged, newPaged(paged{digest: func(*[app.PageBytes]byte) [32]byte {
+			return app.PageDigest(new([app.PageBytes]byte))
+		}})},
 		{"page kept by Restore", apptest.PageChanged, newPaged(paged{keepsPages: true})},
 		{"migrates at each call", apptest.VersionRepeated, newVersioned(versioned{always: true})},
 	}

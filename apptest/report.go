@@ -112,7 +112,8 @@ var advice = map[Cause]string{
 	RestoreReads: "Read until io.EOF before Restore returns. One Read may return only a part: use io.ReadFull or " +
 		"io.ReadAll.",
 	IgnoredError: "Return the errors of the snapshot's writer and reader. You may wrap them with %w.",
-	PageChanged:  "An app.Page must always represent the same bytes. Use a new Page after each change and restore.",
+	PageChanged: "An app.Page must always represent the same bytes. Use a new Page after each change and restore. " +
+		"With app.WritePage, update the digest together with the page.",
 	VersionRepeated: "Version is called again after each start and each Restore, with the current ordinal. Keep the " +
 		"version in the snapshot, and migrate only when it changes.",
 	StoredPosition: "Store the position unchanged, in the same transaction as the batch, also if that is empty. Keep " +

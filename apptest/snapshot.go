@@ -2,10 +2,8 @@ package apptest
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/maphash"
 	"io"
 	"reflect"
 	"sync"
@@ -21,14 +19,8 @@ const maxStalls = 3
 
 var errInjected = errors.New("apptest: injected I/O error")
 
-var pageSeed = maphash.MakeSeed()
-
-// digestOf identifies a page. It is much faster than a replica's hash, and the application is no attacker.
-func digestOf(page []byte) *[32]byte {
-	var digest [32]byte
-	binary.LittleEndian.PutUint64(digest[:], maphash.Bytes(pageSeed, page))
-	return &digest
-}
+// digestOf returns the digest that a replica computes, because an application may store it (see app.WritePage).
+func digestOf(page []byte) *[32]byte { return new(app.PageDigest((*[app.PageBytes]byte)(page))) }
 
 // writer receives a snapshot. Unlike a replica, it loads every app.Page, to compare it with its cached digest.
 type writer struct {
@@ -77,7 +69,8 @@ func (w *writer) WritePage(known *[32]byte, load func() ([]byte, error)) (*[32]b
 	}
 	digest := digestOf(page)
 	if known != nil && *known != *digest && w.changed == "" {
-		w.changed = fmt.Sprintf("the app.Page at byte %d of the snapshot has other bytes than it had before", len(w.data))
+		w.changed = fmt.Sprintf("the page at byte %d of the snapshot does not match its cached or stored digest",
+			len(w.data))
 	}
 	if _, err := w.Write(page); err != nil {
 		return nil, err

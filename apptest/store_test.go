@@ -142,6 +142,8 @@ func (l lazy) Release() {
 // paged keeps its state in two pages.
 type paged struct {
 	pages [2]*page
+	// digest, if not nil, returns the digest for app.WritePage.
+	digest func(*[app.PageBytes]byte) [32]byte
 	// The defects.
 	inPlace, keepsPages bool
 }
@@ -181,7 +183,13 @@ func (p *paged) Snapshot() (app.Snapshot, error) {
 	pages := p.pages
 	return lazy{write: func(to io.Writer) error {
 		for _, page := range pages {
-			if err := page.Write(to, func() ([]byte, error) { return page.data[:], nil }); err != nil {
+			write := page.Write
+			if p.digest != nil {
+				write = func(to io.Writer, load func() ([]byte, error)) error {
+					return app.WritePage(to, p.digest(page.data), load)
+				}
+			}
+			if err := write(to, func() ([]byte, error) { return page.data[:], nil }); err != nil {
 				return err
 			}
 		}

@@ -275,3 +275,26 @@ func TestWhereNoPageBegins(t *testing.T) {
 		}
 	}
 }
+
+// TestStoredDigests: app.PageDigest is the leaf, so a new process skips the pages whose digests it has stored.
+func TestStoredDigests(t *testing.T) {
+	t.Parallel()
+	b := newBook(t, 6)
+	for range 3 {
+		w := b.begin(0)
+		for i := range b.pages {
+			digest := app.PageDigest((*[app.PageBytes]byte)(b.page(i)))
+			if digest != merkle.Leaf(b.page(i)) {
+				t.Fatalf("the digest of page %d is not its leaf", i)
+			}
+			b.check(app.WritePage(w, digest, func() ([]byte, error) { b.loads++; return b.page(i), nil }))
+		}
+		_, err := w.Commit()
+		b.check(errors.Join(err, b.store.Keep(b.ordinal)))
+		b.store.Close()
+		b.open()
+	}
+	if b.loads != 0 || len(b.notes) != 0 {
+		t.Errorf("%d unchanged pages were loaded; notes: %q", b.loads, b.notes)
+	}
+}
