@@ -210,7 +210,9 @@ func (c *restorer) sign(folders []*backup.Folder, from *backup.File) (*reconfig.
 		return nil, err
 	}
 	d, err := from.Change(made.Cluster, made.Operators, c.OwnSettings, c.access(made.Cluster, from),
-		func(next *config.Cluster) { next.ApplicationVersion = cmp.Or(c.ApplicationVersion, next.ApplicationVersion) },
+		func(next *config.Cluster) {
+			next.ApplicationVersion = cmp.Or(c.ApplicationVersion, next.ApplicationVersion)
+		},
 		classicVersion(folders), c.etcdVersion(made.Cluster))
 	if err != nil {
 		return nil, err

@@ -41,6 +41,9 @@ var (
 const replicaDir = "PRIME_TEST_REPLICA"
 
 func TestMain(m *testing.M) {
+	if b := build(os.Getenv(buildVariable)); b != "" {
+		b.run()
+	}
 	if os.Getenv(migrationsDir) != "" {
 		service.Main(service.Program{Open: openFromFiles})
 		return

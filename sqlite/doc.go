@@ -86,4 +86,33 @@
 // ([DB.TryMigration]): prime change shows the pause, and is refused after an error or without enough disk space. If
 // later data makes the migration fail, it changes nothing, and prime change fails. Tx.Schema then stays behind
 // Tx.Version, and the next version tries again. That and a failing Rules.Advance are health warnings ([DB.Report]).
+//
+// # Other programs
+//
+// Any program may read the file, such as the sqlite3 shell. Keep its transactions short: while one is open, the WAL
+// grows, and from 256 MiB on the replica has the health warning database-reader. Updates do not wait for it.
+//
+// The file is read-only for other programs, so VACUUM fails, and so do backup tools that need their own tables, such as
+// Litestream. Use prime backup. A copy by .backup is read-only too, and one by VACUUM INTO is not. Below rules = 9, a
+// write succeeds, but stops the replica, and its next start rebuilds the database from the cluster.
+//
+// # The version of SQLite
+//
+// Versions of SQLite count steps differently, and some results differ. Open therefore accepts only the versions of
+// modernc.org/sqlite and modernc.org/libc that this module requires, and its error has the command that selects them.
+//
+// Each application version belongs to one version of SQLite, and a program stops before a record that belongs to
+// another. If a release of this module changes SQLite, say to 3.60.0, upgrade a service with 8 migrations like this:
+//
+//  1. Append an empty migration, set Rules.SQLite to map[int]string{8: "3.60.0"}, and build the service twice: with the
+//     old release, and with the new one.
+//  2. Try the new build in a separate cluster, on a backup: prime restore --application-version 8. That also shows how
+//     long step 4 will take.
+//  3. Deploy the old build to all replicas and followers, one at a time.
+//  4. Run prime change application_version=8. Each replica and follower stops before the first record of that version.
+//     Start the new build on each as soon as it has stopped. It restores the database from the last checkpoint, and
+//     updates resume once a quorum has done that.
+//
+// The wrong build changes no result: it stops, and names the SQLite that is needed. A replica that was down in step 4
+// may need the old build first. Keep the entry in all later programs.
 package sqlite

@@ -15,7 +15,7 @@ import (
 )
 
 // Versions of SQLite differ in their steps, plans and even results, so each application version has exactly one.
-// docs/operate/upgrade.md has the procedure for a change, and docs/spec/sqlite.md its reasons.
+// docs/operate/upgrade.md has the procedure for a change, and docs/spec/sqlite-file.md its reasons.
 
 // firstEngine executes the application versions before the first entry of Rules.SQLite. It never changes.
 const firstEngine = "3.54.1"

@@ -19,7 +19,7 @@ func TestUntestedModulesAreRefused(t *testing.T) {
 	must(t, err)
 	for _, m := range testedModules {
 		if !bytes.Contains(goMod, []byte("\t"+m.Path+" "+m.Version+"\n")) {
-			t.Errorf("go.mod lacks %s %s; see docs/spec/sqlite.md before you change SQLite", m.Path, m.Version)
+			t.Errorf("go.mod lacks %s %s; see docs/spec/sqlite-file.md before you change SQLite", m.Path, m.Version)
 		}
 	}
 	tested := &testedModules[0]
@@ -61,15 +61,17 @@ func TestOpenChecksEngines(t *testing.T) {
 	}
 }
 
+// LinkEngine makes the process claim to have another SQLite.
+func LinkEngine(version string) { linkedEngine = version }
+
 // It changes linkedEngine, so it is not parallel.
 func TestEachVersionHasOneEngine(t *testing.T) {
 	const next = "3.99.0"
-	link := func(engine string) { linkedEngine = engine }
-	defer link(lib.SQLITE_VERSION)
+	defer LinkEngine(lib.SQLITE_VERSION)
 	rules := script(gappedTable, "", "")
 	rules.SQLite = map[int]string{1: next}
 	for _, protocol := range []int{8, 9} {
-		link(lib.SQLITE_VERSION)
+		LinkEngine(lib.SQLITE_VERSION)
 		db := open(t, rules)
 		db.doUnder(protocol, "INSERT INTO t VALUES (6)")
 		last := db.dump()
@@ -77,7 +79,7 @@ func TestEachVersionHasOneEngine(t *testing.T) {
 		_ = expectStopped(t, db, "SELECT 1", "version 1 needs SQLite 3.99.0, and this program has "+firstEngine)
 		must(t, db.Close())
 
-		link(next)
+		LinkEngine(next)
 		_ = expectStopped(t, db.restart(), "SELECT 1", "rebuilt from the cluster") // with the other's indexes
 		db = open(t, rules)
 		must(t, db.Restore(bytes.NewReader(last)))
@@ -97,7 +99,7 @@ func TestEachVersionHasOneEngine(t *testing.T) {
 		// A program whose entry was removed cannot continue that state.
 		after := db.dump()
 		must(t, db.Close())
-		link(lib.SQLITE_VERSION)
+		LinkEngine(lib.SQLITE_VERSION)
 		_, err := Open(db.path, script(rules.Migrations...))
 		const want = "SQLite 3.99.0 has executed its application version 2"
 		wantError(t, err, want)

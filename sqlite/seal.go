@@ -15,7 +15,7 @@ import (
 	"github.com/primebft/prime/internal/apply/database"
 )
 
-// Each commit seals the file's header against other programs. docs/spec/sqlite.md describes the fields.
+// Each commit seals the file's header against other programs. docs/spec/sqlite-file.md describes the fields.
 //
 // Under rules 9, the write version makes the file read-only for every other connection. Under earlier rules, release
 // 1.9.0 must be able to write, so writes can only be detected: the header's page count is 0, which is valid, and SQLite

@@ -1,18 +1,100 @@
 package sqlite_test
 
 import (
+	"context"
 	"fmt"
+	"log"
+	"log/slog"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/service"
+	"github.com/primebft/prime/sqlite"
 )
 
-// shellCluster is a cluster of testdata/engines, whose files the sqlite3 shell reads.
+// buildVariable makes the test binary run as a build of a service whose application version 1 changes SQLite.
+const buildVariable = "PRIME_TEST_BUILD"
+
+type build string
+
+const (
+	oldBuild build = "old"
+	newBuild build = "new" // it only claims to have another SQLite
+)
+
+// run runs a replica, or a follower with the arguments "follow CLUSTER DIR".
+func (b build) run() {
+	if b == newBuild {
+		sqlite.LinkEngine("3.99.0")
+	}
+	if os.Args[1] == "follow" {
+		log.Fatal(followEngines(os.Args[2], os.Args[3]))
+	}
+	service.Main(service.Program{Open: openEngines})
+}
+
+func (b build) command(args ...string) *exec.Cmd {
+	cmd := exec.Command(os.Args[0], args...)
+	cmd.Env = append(os.Environ(), buildVariable+"="+string(b))
+	return cmd
+}
+
+// executeAsBuild runs SQL that returns a value. Its parameter, if it has one, is the name of the build.
+func executeAsBuild(tx *sqlite.Tx, r app.Record) (value []byte, err error) {
+	var args []any
+	if strings.Contains(string(r.Payload), "?") {
+		args = append(args, os.Getenv(buildVariable))
+	}
+	err = tx.QueryRow(string(r.Payload), args...).Scan(&value)
+	return value, err
+}
+
+func openEngines(cfg prime.Config, log *slog.Logger) (app.Application, error) {
+	db, err := sqlite.Open(filepath.Join(cfg.Dir, "app.db"), sqlite.Rules{
+		Migrations: []string{"CREATE TABLE t (name, build)", ""},
+		SQLite:     map[int]string{1: "3.99.0"},
+		Execute:    executeAsBuild,
+		Log:        log,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return app.Durable(db), nil
+}
+
+func followEngines(clusterDir, dir string) error {
+	cluster, err := config.LoadCluster(filepath.Join(clusterDir, "cluster.toml"))
+	if err != nil {
+		return err
+	}
+	key, err := config.ReadKey(filepath.Join(clusterDir, "client.key"))
+	if err != nil {
+		return err
+	}
+	a, err := openEngines(prime.Config{Dir: dir}, slog.Default())
+	if err != nil {
+		return err
+	}
+	f, err := follow.Open(context.Background(), follow.Config{Cluster: cluster, Key: key, Dir: dir, DataDir: dir}, a)
+	if err != nil {
+		return err
+	}
+	fmt.Println("ready")
+	<-f.Done()
+	return f.Err()
+}
+
+// shellCluster is a cluster of that service, whose files the sqlite3 shell reads.
 type shellCluster struct {
 	*proctest.Cluster
 	t *testing.T
@@ -27,27 +109,20 @@ func newShellCluster(t *testing.T) shellCluster {
 	return shellCluster{c, t}
 }
 
-// The new build only claims to have another SQLite.
-var (
-	oldBuild = proctest.Program{Package: "./testdata/engines", Dir: "."}
-	newBuild = proctest.Program{Package: "./testdata/engines", Dir: ".",
-		Flags: []string{"-ldflags=-w -X main.build=new -X github.com/primebft/prime/sqlite.linkedEngine=3.99.0"}}
-)
-
-func (c shellCluster) spawn(build proctest.Program, ids ...int) {
+func (c shellCluster) spawn(b build, ids ...int) {
 	for _, id := range ids {
-		c.Procs[id] = proctest.Start(c.t, exec.Command(proctest.Build(c.t, build), "-dir", c.DirOf(id), "-admin", "off"))
+		c.Procs[id] = proctest.Start(c.t, b.command("-dir", c.DirOf(id), "-admin", "off"))
 	}
 }
 
-func (c shellCluster) start(build proctest.Program, ids ...int) {
+func (c shellCluster) start(b build, ids ...int) {
 	c.t.Helper()
-	c.spawn(build, ids...)
+	c.spawn(b, ids...)
 	c.WaitReady(ids...)
 }
 
-func (c shellCluster) follow(build proctest.Program, dir string) *proctest.Process {
-	return proctest.Start(c.t, exec.Command(proctest.Build(c.t, build), "follow", c.Dir, dir))
+func (c shellCluster) follow(b build, dir string) *proctest.Process {
+	return proctest.Start(c.t, b.command("follow", c.Dir, dir))
 }
 
 func (c shellCluster) submit(sql string) {

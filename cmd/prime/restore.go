@@ -13,13 +13,13 @@ import (
 type restoreCmd struct {
 	Dir         string `required:"" placeholder:"DIR" help:"Directory of a new cluster that has never run, or of a replica that has never voted."`
 	OperatorKey string `placeholder:"FILE" help:"Your operator private key for the new cluster."`
-	Signed      string `placeholder:"FILE" help:"Authorization file for other operators and machines. With --operator-key your signature is added; otherwise it is only read."`
+	Signed      string `placeholder:"FILE" help:"Authorization file for other operators and machines. --operator-key adds your signature."`
 	OwnSettings bool   `help:"Keep the new cluster's clients, readers and limits instead of the backup's."`
 	trustFlag
 	TrustEarlier  string `placeholder:"FILE" help:"An older cluster.toml, to verify a backup signed with retired keys."`
 	KeepRevisions bool   `help:"For prime-etcd: keep the revisions and history. Watchers can then miss writes."`
 
-	ApplicationVersion int `placeholder:"N" help:"Continue with this application version instead of the backup's."`
+	ApplicationVersion int `placeholder:"N" help:"Raise the backup's application version."`
 	askFlags
 	File string `arg:"" optional:"" help:"File created by prime backup. If omitted, the replica fetches the state from one that was given the file."`
 }
