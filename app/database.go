@@ -36,7 +36,7 @@ import (
 // and read only through Query: a direct read after a barrier is not checked.
 //
 // A Database may also have the methods that [Querier], [CallerQuerier], [Versioned] and [Interrupter] add to
-// Application, and may be a [Reporter]. See docs/develop/application-state.md.
+// Application, and may be a [Reporter] or a [Migrator]. See docs/develop/application-state.md.
 type Database interface {
 	// Position reads the position of the last Apply that was committed, or returns nothing if there was none. Prime calls
 	// it before each batch and after each query, to detect lost transactions, so it must not return a cached value.

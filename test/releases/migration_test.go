@@ -17,8 +17,12 @@ func TestMigrationInMixedCluster(t *testing.T) {
 			c := newCluster(t, latest)
 			c.application("embedded")
 			c.kind, c.program = "sql", sqlProgram
-			c.start(today, 1, 2)
-			c.start(latest, 3, 4)
+			c.start(latest, c.IDs...)
+			for _, id := range []int{1, 2} {
+				c.Stop(id)
+				c.start(today, id)
+			}
+			today.prime(t, "status", "--dir", c.Dir, "--wait", "--timeout", patience.String())
 			l := c.startLoad()
 			l.more()
 			out := command.run(t, "prime", "change", "--dir", c.Dir, "--operator-key", c.OperatorKey(), "--yes", "--json",
