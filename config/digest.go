@@ -53,14 +53,8 @@ func (c Cluster) Digest() [32]byte {
 	b = appendDigest(b, "survivors", c.Survivors)
 	b = appendDigest(b, "begun_by", c.BegunBy)
 	b = appendDigest(b, "rotated_from", c.RotatedFrom)
-	if c.FormerF != 0 {
-		str("former_f")
-		u64(c.FormerF)
-	}
-	if c.RulesSince != 0 {
-		str("rules_since")
-		u64(int(c.RulesSince))
-	}
+	b = appendNumber(b, "former_f", uint64(c.FormerF))
+	b = appendNumber(b, "rules_since", uint64(c.RulesSince))
 	if c.ApplicationVersion != 0 {
 		str("application_version")
 		u64(c.ApplicationVersion)
@@ -93,6 +87,15 @@ func appendDigest(b []byte, name string, digest [32]byte) []byte {
 	}
 	b = append(binary.LittleEndian.AppendUint64(b, uint64(len(name))), name...)
 	return append(b, digest[:]...)
+}
+
+// appendNumber appends a setting that is a number, unless it is zero.
+func appendNumber(b []byte, name string, n uint64) []byte {
+	if n == 0 {
+		return b
+	}
+	b = append(binary.LittleEndian.AppendUint64(b, uint64(len(name))), name...)
+	return binary.LittleEndian.AppendUint64(b, n)
 }
 
 // appendRates appends the rates if any is set, so that configurations of earlier rules keep their digests.

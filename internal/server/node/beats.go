@@ -3,6 +3,8 @@ package node
 import (
 	"time"
 
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/server/monitor"
 )
@@ -13,20 +15,37 @@ const quorumPoll = 20 * time.Millisecond
 // beats schedules the heartbeat requests that give the application a no-op. The loop sets no timer for them: it runs
 // at least once a second, and whenever a peer sends a message.
 type beats struct {
-	interval func() time.Duration // Options.Tick
-	due      clock.Instant        // of the next call of loop.beat
+	fixed  time.Duration // Options.Tick
+	ticker app.Ticker    // the application, if it chooses the interval
+	due    clock.Instant // of the next call of loop.beat
+}
+
+// newBeats prefers the option's interval to that of the application. ticker may be nil.
+func newBeats(option time.Duration, ticker app.Ticker, rules int) beats {
+	if option > 0 || rules <= config.ReleaseRules { // its frozen core has no heartbeats
+		return beats{fixed: option}
+	}
+	return beats{ticker: ticker}
+}
+
+// interval returns the time between two ticks, or 0 for none.
+func (b *beats) interval() time.Duration {
+	if b.ticker == nil {
+		return b.fixed
+	}
+	if requested := b.ticker.TickInterval(); requested > 0 {
+		return max(requested, time.Second)
+	}
+	return 0
 }
 
 // beat introduces a heartbeat if ordered time is stale, or if the application needs a record to migrate.
 func (l *loop) beat(now clock.Instant) {
 	b, migrates := &l.app.beats, l.awaitsMigration()
 	age := time.Duration(time.Now().UnixNano() - l.host.Ordered().Time).Abs() // ordered time may be ahead
-	var interval time.Duration
-	if b.interval != nil {
-		interval = b.interval()
-	}
+	interval := b.interval()
 	switch {
-	case !migrates && b.interval == nil:
+	case !migrates && interval == 0 && b.ticker == nil:
 		b.due = clock.Never
 	case !migrates && interval == 0: // a process that attaches later may request ticks
 		b.due = now.Add(time.Second)

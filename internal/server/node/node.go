@@ -96,10 +96,10 @@ type Options struct {
 	Ended        host.Ended // a durable replica reads this from its directory instead
 	SpareSegment string     // see Node.TakeSpareSegment
 
-	Threshold    threshold.Scheme     // nil unless the cluster's proofs are threshold signatures
-	Disk         file.Disk            // for the write-ahead log; nil is the machine's
-	SegmentBytes int64                // of the write-ahead log; 0 is the default
-	Tick         func() time.Duration // the interval of prime.WithTick or app.Ticker, or 0; nil if it is always 0
+	Threshold    threshold.Scheme // nil unless the cluster's proofs are threshold signatures
+	Disk         file.Disk        // for the write-ahead log; nil is the machine's
+	SegmentBytes int64            // of the write-ahead log; 0 is the default
+	Tick         time.Duration    // of prime.WithTick; 0: as an app.Ticker requests
 
 	// These are for tests and attacks, and may be zero.
 	Check   bool // verify costly invariants

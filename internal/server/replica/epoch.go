@@ -72,7 +72,9 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 		Dir: o.dir, Changes: r.changes, Applier: r.applier, Replies: r.replies, Storage: &r.storage,
 		Updates: r.updates, Troubles: o.lacks, Files: o.files, Asker: o.asker(cfg),
 		Threshold: o.Threshold, Disk: o.Disk, Check: o.Check, Wrap: o.Machine, Scheme: o.Scheme,
-		Tick: o.tickInterval(r.applier.Ticker(), &cfg.Cluster),
+	}
+	if o.Tick != nil {
+		options.Tick = *o.Tick
 	}
 	if previous != nil {
 		options.Ended = host.Ended{Epoch: previous.cfg.Cluster.Epoch, Ending: previous.node.Ending()}
