@@ -259,7 +259,7 @@ func (p *plan) pending(at changeStage, err error) (*Result, error) {
 
 // write writes the signed change to a new file.
 func (p *plan) write(file string) (*Result, error) {
-	f, err := vfs.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+	f, err := vfs.OpenWith(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if errors.Is(err, fs.ErrExist) {
 		return nil, errOutExists(file)
 	}

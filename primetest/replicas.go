@@ -173,7 +173,7 @@ func (d disk) Open(path string) (file.File, error) { return d.wrap(d.System.Open
 
 // Reserve implements file.Disk.
 func (disk) Reserve(path string, size int64) error {
-	f, err := vfs.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := vfs.OpenWith(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}

@@ -157,7 +157,7 @@ func (db *DB) open(path string) (err error) {
 		return err
 	}
 	// SQLite would let all users read it. Closing an existing file would release this process's locks.
-	f, err := vfs.OpenFile(db.path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := vfs.OpenWith(db.path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		err = f.Close()
 	}

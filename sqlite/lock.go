@@ -26,7 +26,7 @@ func lock(path string) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	f, err := vfs.OpenFile(target+"-lock", os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := vfs.OpenWith(target+"-lock", os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}

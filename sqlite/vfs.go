@@ -109,7 +109,7 @@ func (fs *fileSystem) openFile(tls *libc.TLS, path, file uintptr, flags int32, o
 func (fs *fileSystem) openTemporary(tls *libc.TLS, file uintptr, flags int32, outFlags uintptr) int32 {
 	// If SQLite fails to create a file, it tries to read it, and reports only that the file does not exist.
 	path := libc.GoString(fs.temp)
-	f, err := vfs.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := vfs.OpenWith(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		err = f.Close()
 	}

@@ -54,7 +54,7 @@ func openView(database string, interrupted func(*view) bool) (_ *view, err error
 		return nil, err
 	}
 	v.path = target + tempInfix + rand.Text()
-	f, err := vfs.OpenFile(v.path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := vfs.OpenWith(v.path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		err = f.Close()
 	}

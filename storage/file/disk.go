@@ -106,11 +106,11 @@ func (System) List(dir string) ([]string, error) {
 
 // Create implements Disk.
 func (System) Create(path string) (File, error) {
-	return opened(vfs.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600))
+	return opened(vfs.OpenWith(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600))
 }
 
 // Open implements Disk.
-func (System) Open(path string) (File, error) { return opened(vfs.OpenFile(path, os.O_RDWR, 0)) }
+func (System) Open(path string) (File, error) { return opened(vfs.OpenWith(path, os.O_RDWR, 0)) }
 
 // systemFile is a file whose Sync leaves out what nobody needs after a loss of power, such as when it was written.
 type systemFile struct {
@@ -189,7 +189,7 @@ const reserveStep = 1 << 20
 
 // Reserve implements Disk.
 func (System) Reserve(path string, size int64) error {
-	opened, err := vfs.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	opened, err := vfs.OpenWith(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
@@ -223,7 +223,7 @@ func (System) Read(path string, into []byte) ([]byte, error) {
 
 // Cut implements Disk.
 func (System) Cut(path string, size int64) error {
-	f, err := vfs.OpenFile(path, os.O_WRONLY, 0)
+	f, err := vfs.OpenWith(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}

@@ -317,7 +317,7 @@ func (d *dayTwo) injectFaults(elapsed time.Duration) {
 		d.replicas[d.n-1] = testcluster.Open(d.t, d.files.Load(d.n), d.openReplica)
 	}
 	if due(&d.damage) {
-		f, err := vfs.OpenFile(d.files.ReplicaDir(d.n)+"/checkpoints/spool", os.O_RDWR, 0)
+		f, err := vfs.OpenWith(d.files.ReplicaDir(d.n)+"/checkpoints/spool", os.O_RDWR, 0)
 		d.must(err)
 		_, err = f.WriteAt([]byte("damage"), 5000)
 		d.must(err)

@@ -63,7 +63,7 @@ type resultLog struct {
 // readResultLog reads the file, which may be absent. It writes nothing.
 func readResultLog(path string, log *slog.Logger) (*resultLog, error) {
 	l := &resultLog{path: path, log: log, content: make([]byte, (1+resultSlots)*slotBytes)}
-	file, err := vfs.OpenFile(path, os.O_RDONLY, 0)
+	file, err := vfs.OpenWith(path, os.O_RDONLY, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return l, nil
 	}
@@ -136,7 +136,7 @@ func (l *resultLog) flush() {
 
 func (l *resultLog) write() error {
 	if l.file == nil {
-		file, err := vfs.OpenFile(l.path, os.O_WRONLY|os.O_CREATE, 0o600)
+		file, err := vfs.OpenWith(l.path, os.O_WRONLY|os.O_CREATE, 0o600)
 		if err != nil {
 			return err
 		}

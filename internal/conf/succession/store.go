@@ -143,7 +143,7 @@ func (s *Store) write(records []byte) error {
 	if err := vfs.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	f, err := vfs.OpenFile(s.path, os.O_WRONLY|os.O_CREATE, 0o644)
+	f, err := vfs.OpenWith(s.path, os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
 		return err
 	}

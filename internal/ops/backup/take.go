@@ -301,7 +301,7 @@ func (o *Options) addHistory(ctx context.Context, d *description) {
 
 // keep writes a backup to a file, and gives that its name when it is durable and has been read again.
 func keep(ctx context.Context, path, temporary string, d *description, c *snapshot.Checkpoint) error {
-	file, err := vfs.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // it has all that the cluster knows
+	file, err := vfs.OpenWith(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // it has all that the cluster knows
 	if err != nil {
 		return err
 	}

@@ -166,7 +166,7 @@ func (p *positionFile) write(r positionRecord) {
 	p.saved = r
 	var err error
 	if p.out == nil {
-		p.out, err = vfs.OpenFile(p.path, os.O_WRONLY|os.O_CREATE, 0o600)
+		p.out, err = vfs.OpenWith(p.path, os.O_WRONLY|os.O_CREATE, 0o600)
 	}
 	if err != nil {
 		p.out = nil

@@ -60,7 +60,7 @@ func createSpoolFile(path string, key [32]byte, base follower.Checkpoint, versio
 	f = &spoolFile{key: key}
 	rand.Read(f.nonce[:])
 	if err = vfs.RemoveAll(path); err == nil {
-		f.file, err = vfs.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+		f.file, err = vfs.OpenWith(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	}
 	if err != nil {
 		return nil, err
@@ -78,7 +78,7 @@ func openSpoolFile(path string, key [32]byte) (f *spoolFile, head follower.Answe
 		return nil, head, fs.ErrNotExist
 	}
 	f = &spoolFile{key: key}
-	if f.file, err = vfs.OpenFile(path, os.O_RDWR, 0); err != nil {
+	if f.file, err = vfs.OpenWith(path, os.O_RDWR, 0); err != nil {
 		return nil, head, err
 	}
 	_, _ = f.file.ReadAt(f.nonce[:], 4) // read reports a short file

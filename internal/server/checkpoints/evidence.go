@@ -70,7 +70,7 @@ func (s *Service) copyEvidence(c *snapshot.Checkpoint, path string) error {
 		return errors.New("the disk would have no space left for the next checkpoint")
 	}
 	temporary := filepath.Join(dir, evidenceWriting)
-	f, err := vfs.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := vfs.OpenWith(temporary, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}

@@ -68,7 +68,7 @@ func randomCall(root string, r *rand.Rand) error {
 		return vfs.Symlink(names[r.IntN(6)], x)
 	}
 	flags := []int{0, os.O_CREATE, os.O_CREATE | os.O_EXCL, os.O_TRUNC, os.O_APPEND}
-	f, err := vfs.OpenFile(x, os.O_RDWR|flags[r.IntN(5)], 0o600)
+	f, err := vfs.OpenWith(x, os.O_RDWR|flags[r.IntN(5)], 0o600)
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ type listener struct {
 // Listen implements vnet.Network. A Unix socket gets a file, which should be on a memfs.FS, and which a kill leaves.
 func (n *Network) Listen(network, address string) (net.Listener, error) {
 	if network == "unix" {
-		f, err := vfs.OpenFile(address, os.O_CREATE|os.O_EXCL, fs.ModeSocket|0o755)
+		f, err := vfs.OpenWith(address, os.O_CREATE|os.O_EXCL, fs.ModeSocket|0o755)
 		if err == nil {
 			err = f.Close()
 		}

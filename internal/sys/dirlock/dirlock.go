@@ -65,7 +65,7 @@ func Aside(dir string, do func() error) error {
 
 // LockReplica locks a directory until Release. It returns ErrInUse, with the process ID, if it is locked already.
 func LockReplica(dir string) (*Folder, error) {
-	lock, err := vfs.OpenFile(filepath.Join(dir, LockFile), os.O_RDWR|os.O_CREATE, 0o600)
+	lock, err := vfs.OpenWith(filepath.Join(dir, LockFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if errors.Is(err, vfs.ErrOwner) {
 		return nil, fmt.Errorf("cannot lock the data directory: %w", err)
 	} else if err != nil {

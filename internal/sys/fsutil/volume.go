@@ -105,7 +105,7 @@ func RestoreKeyModes(dir string) (restored []string) {
 
 // restoreKeyMode works on a descriptor, because the group can replace the file with a link at any time.
 func restoreKeyMode(path string) bool {
-	f, err := vfs.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	f, err := vfs.OpenWith(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return false
 	}

@@ -98,7 +98,7 @@ func (k *Keeper) Fail(f Failure) {
 // Supervise shows that this process restarts the replica of a directory by itself, until release is called. It locks
 // File, which also works on a full or read-only disk.
 func Supervise(dir string) (release func(), err error) {
-	f, err := vfs.OpenFile(filepath.Join(dir, File), os.O_RDWR, 0) // NFS locks only a file that is open for writing
+	f, err := vfs.OpenWith(filepath.Join(dir, File), os.O_RDWR, 0) // NFS locks only a file that is open for writing
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		f, err = vfs.Open(filepath.Join(dir, File))
 	}

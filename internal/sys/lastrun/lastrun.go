@@ -54,7 +54,7 @@ func Refused(dir, version string, why error) error {
 func Begin(dir, version string) (*Keeper, error) {
 	k := &Keeper{run: Run{Version: version, Started: time.Now().UTC(), Failure: inherit(dir)}}
 	var err error
-	if k.file, err = vfs.OpenFile(filepath.Join(dir, File), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+	if k.file, err = vfs.OpenWith(filepath.Join(dir, File), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return nil, err
 	}
 	if err = errors.Join(k.write(), fsutil.SyncFolder(dir)); err != nil {
@@ -159,7 +159,7 @@ func OpenCrashFile(dir string) (*os.File, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	f, err := vfs.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+	f, err := vfs.OpenWith(path, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}

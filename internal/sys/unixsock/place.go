@@ -96,7 +96,7 @@ func makeDir(dir string, uid uint32) error {
 		return err
 	}
 	if err == nil && uid != uint32(os.Geteuid()) {
-		if d, err := vfs.OpenFile(dir, syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0); err == nil {
+		if d, err := vfs.OpenWith(dir, syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0); err == nil {
 			_, _ = d.Chown(int(uid), -1), d.Close() // checkDir reports a wrong owner
 		}
 	}

@@ -7,17 +7,18 @@ import (
 	"syscall"
 )
 
-// OpenFile is os.OpenFile.
-func OpenFile(path string, flag int, perm fs.FileMode) (File, error) {
+// OpenWith is os.OpenFile. It must not have that name: the module sqlite of 1.9.0 calls vfs.OpenFile, and would diverge
+// under rules 9 if it compiled with this engine.
+func OpenWith(path string, flag int, perm fs.FileMode) (File, error) {
 	return For(path).OpenFile(path, flag, perm)
 }
 
 // Open is os.Open.
-func Open(path string) (File, error) { return OpenFile(path, os.O_RDONLY, 0) }
+func Open(path string) (File, error) { return OpenWith(path, os.O_RDONLY, 0) }
 
 // Create is os.Create.
 func Create(path string) (File, error) {
-	return OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o666)
+	return OpenWith(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o666)
 }
 
 // Stat is os.Stat.

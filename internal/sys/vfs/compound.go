@@ -16,7 +16,7 @@ import (
 
 // WriteFile is os.WriteFile. It does not sync.
 func WriteFile(path string, data []byte, perm fs.FileMode) error {
-	f, err := OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, perm)
+	f, err := OpenWith(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, perm)
 	if err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func RemoveAll(path string) error {
 // CreateTemp is os.CreateTemp.
 func CreateTemp(dir, pattern string) (f File, err error) {
 	_, err = makeTemp(dir, pattern, func(path string) (err error) {
-		f, err = OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+		f, err = OpenWith(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 		return err
 	})
 	return f, err

@@ -154,7 +154,7 @@ func copyFile(from, to string) error {
 	if err := vfs.MkdirAll(filepath.Dir(to), 0o700); err != nil {
 		return err
 	}
-	target, err := vfs.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	target, err := vfs.OpenWith(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
