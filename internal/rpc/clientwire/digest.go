@@ -21,7 +21,7 @@ const DigestsOnly uint64 = 0
 func HasOutcomes(protocol string) bool { return protocol == OutcomeALPN || HasDigests(protocol) }
 
 // HasDigests reports whether a connection with the given protocol name has the frames of DigestALPN.
-func HasDigests(protocol string) bool { return protocol == DigestALPN || protocol == FailureALPN }
+func HasDigests(protocol string) bool { return protocol == DigestALPN || HasFailures(protocol) }
 
 // Digest stands for the Result frame whose content has the SHA-256 Content.
 type Digest struct {

@@ -69,6 +69,10 @@ func samples() []sample {
 			Status: Answered, Result: []byte("done")})},
 		{"answer, mark alone", AppendAnswer(nil, &Answer{Number: 7, Epoch: 3, Marked: true, Mark: 0x0102, Status: NotYet})},
 		{"answer, no mark", AppendAnswer(nil, &Answer{Number: 7, Epoch: 3, Status: NotReader})},
+		{"query, aligned", AppendQuery(nil, &Query{Number: 7, AtLeast: 0x1122334455667788, Period: 4 * ShortestPeriod,
+			Payload: []byte("get")})},
+		{"answer, views", AppendAnswer(nil, &Answer{Number: 7, Epoch: 3, Marked: true, Mark: 0x0102, AsOf: 0x0103,
+			Status: Answered, Result: []byte("done"), Views: true})},
 	}
 }
 
@@ -119,6 +123,9 @@ func again(frame []byte) ([]byte, error) {
 	case KindQuery:
 		q, err := ParseQuery(body)
 		return AppendQuery(nil, &q), err
+	case KindAlignedQuery:
+		q, err := ParseAlignedQuery(body)
+		return AppendQuery(nil, &q), err
 	case KindAnswer:
 		a, err := ParseAnswer(body)
 		return AppendAnswer(nil, &a), err
@@ -164,8 +171,9 @@ func TestRoundTripAndEveryCut(t *testing.T) {
 		if b, err := again(s.frame); err != nil || !bytes.Equal(b, s.frame) {
 			t.Errorf("%s: %v\n%x", s.name, err, b)
 		}
-		open := strings.HasPrefix(s.name, "submit") || s.name == "query" || s.name == "answer" // it ends with "the rest"
-		optional := s.name == "reply, signed" || s.name == "welcome, batches"                  // its last part
+		open := strings.HasPrefix(s.name, "submit") || strings.HasPrefix(s.name, "query") || // it ends with "the rest"
+			s.name == "answer" || s.name == "answer, views"
+		optional := s.name == "reply, signed" || s.name == "welcome, batches" // its last part
 		for n := range s.frame {
 			cut := finish(bytes.Clone(s.frame[:max(n, HeaderSize)]), 0) // with a length that fits
 			if b, err := again(cut); err == nil && !bytes.Equal(b, cut) {
@@ -216,7 +224,8 @@ func TestOutOfRange(t *testing.T) {
 		"reply, count 257":     change(all["reply, signed"], 69, 1, 1),
 		"refused, why 0":       change(all["refused"], 13, 0),
 		"refused, why 9":       change(all["refused"], 13, 9),
-		"answer, flags":        change(all["answer"], 17, 3),
+		"answer, flags":        change(all["answer"], 17, 5),
+		"query, level 6":       change(all["query, aligned"], 21, 6),
 		"answer, unsaid mark":  change(all["answer"], 17, 0),
 		"answer, status 0":     change(all["answer, no mark"], 34, 0),
 		"answer, status 10":    change(all["answer, no mark"], 34, 10),

@@ -2,6 +2,7 @@ package clientwire
 
 import (
 	"encoding/binary"
+	"time"
 
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -18,6 +19,7 @@ const QueryPrefix = 8 + 8
 
 const (
 	answerMarked = 1 // flag of Answer: it has a mark
+	answerViews  = 2 // flag of Answer: the replica uses views
 	badStatus    = wire.Malformed("unknown status")
 	badAnswer    = wire.Malformed("a field that this answer does not have")
 )
@@ -62,6 +64,10 @@ type Query struct {
 	Number  uint64 // the client's, for the Answer
 	AtLeast uint64 // the answer is to be as of this ordinal, or a later one
 	Payload []byte
+
+	// Period makes it an aligned query, unless it is 0. A replica that uses views answers that as of the next ordinal
+	// whose agreed timestamp begins a new period.
+	Period time.Duration
 }
 
 // Answer is what one replica says to a Query.
@@ -73,10 +79,14 @@ type Answer struct {
 	AsOf   uint64 // if Status.OfState: the last ordinal that the application had dealt with
 	Status Status
 	Result []byte // if Status is Answered
+	Views  bool   // the replica answers on views in this epoch; sent only with ViewALPN
 }
 
-// AppendQuery appends a Query.
+// AppendQuery appends a Query, or an AlignedQuery if q has a period.
 func AppendQuery(b []byte, q *Query) []byte {
+	if q.Period != 0 {
+		return appendAlignedQuery(b, q)
+	}
 	from := len(b)
 	b = binary.LittleEndian.AppendUint64(begin(b, KindQuery), q.Number)
 	b = binary.LittleEndian.AppendUint64(b, q.AtLeast)
@@ -97,7 +107,7 @@ func AppendAnswer(b []byte, a *Answer) []byte {
 	from := len(b)
 	b = binary.LittleEndian.AppendUint64(begin(b, KindAnswer), a.Number)
 	b = binary.LittleEndian.AppendUint32(b, a.Epoch)
-	b = binary.LittleEndian.AppendUint64(append(b, bit(a.Marked)*answerMarked), a.Mark)
+	b = binary.LittleEndian.AppendUint64(append(b, bit(a.Marked)*answerMarked|bit(a.Views)*answerViews), a.Mark)
 	b = binary.LittleEndian.AppendUint64(b, a.AsOf)
 	return finish(append(append(b, byte(a.Status)), a.Result...), from)
 }
@@ -108,7 +118,8 @@ func ParseAnswer(body []byte) (a Answer, err error) {
 	a.Number, a.Epoch = r.U64(), r.U32()
 	flags := r.U8()
 	a.Marked, a.Mark, a.AsOf, a.Status = flags&answerMarked != 0, r.U64(), r.U64(), Status(r.U8())
-	r.Check(flags&^answerMarked == 0, badFlags)
+	a.Views = flags&answerViews != 0
+	r.Check(flags&^(answerMarked|answerViews) == 0, badFlags)
 	r.Check(a.Status >= Answered && a.Status <= lastStatus, badStatus)
 	r.Check(a.Marked || a.Mark == 0, badAnswer)
 	r.Check(a.Status.OfState() || a.AsOf == 0, badAnswer)

@@ -26,6 +26,7 @@ type said struct {
 	status Status // the last that was of its state; 0: none
 	asOf   uint64
 	result []byte
+	views  bool // of that answer
 }
 
 // Belief is what f+1 replicas say alike of states that are new enough.
@@ -53,7 +54,7 @@ func (t *Tally) Add(from group.ID, a *Answer) {
 		s.latest = a.Mark
 	}
 	if s.last = a.Status; a.Status.OfState() && a.AsOf >= s.asOf {
-		s.status, s.asOf, s.result = a.Status, a.AsOf, bytes.Clone(a.Result)
+		s.status, s.asOf, s.result, s.views = a.Status, a.AsOf, bytes.Clone(a.Result), a.Views
 	}
 }
 
@@ -122,12 +123,36 @@ func (t *Tally) Recent() (all group.Set) {
 }
 
 // Believed is what f+1 replicas say alike, each as of the barrier at least; false if there is nothing yet.
-func (t *Tally) Believed() (Belief, bool) {
-	fresh := t.fresh()
-	for id := range fresh.All() {
+func (t *Tally) Believed() (Belief, bool) { return t.alike(t.fresh()) }
+
+// Differ reports whether no f+1 replicas have given the same answer, even as of an ordinal below the barrier.
+func (t *Tally) Differ() bool {
+	var answered group.Set
+	for i := range t.said {
+		if t.said[i].status != 0 {
+			answered = answered.With(group.FromIndex(i))
+		}
+	}
+	_, alike := t.alike(answered)
+	return !alike
+}
+
+// UseViews reports whether a correct replica answers on views.
+func (t *Tally) UseViews() bool {
+	return t.count(func(s *said) bool { return s.views }) >= t.group.OneCorrect()
+}
+
+// LackViews reports whether a correct replica answers without views. Only then may a client order the query.
+func (t *Tally) LackViews() bool {
+	return t.count(func(s *said) bool { return s.status != 0 && !s.views }) >= t.group.OneCorrect()
+}
+
+// alike returns the answer that f+1 of the given replicas share.
+func (t *Tally) alike(among group.Set) (Belief, bool) {
+	for id := range among.All() {
 		s := &t.said[id.Index()]
 		b, equal := Belief{s.status, s.asOf, s.result}, 0
-		for other := range fresh.All() {
+		for other := range among.All() {
 			if o := &t.said[other.Index()]; o.status == b.Status && bytes.Equal(o.result, b.Result) {
 				b.AsOf, equal = min(b.AsOf, o.asOf), equal+1
 			}

@@ -52,8 +52,8 @@ type Backend interface {
 	// Numbers calls then, from another goroutine that it must not block, with the number above which updates of a client
 	// are taken. It may take a second, and need not happen if the replica ends.
 	Numbers(client wire.ClientID, then func(number uint64))
-	// Query has a query answered and never blocks. It calls then once, within about a second, from any goroutine, which
-	// then must not block. The answer lacks number and epoch, and its result is only valid during the call.
+	// Query has a query answered and never blocks. It calls then once, from any goroutine, which then must not
+	// block. The answer lacks number and epoch, and its result is only valid during the call.
 	Query(client wire.ClientID, q clientwire.Query, then func(clientwire.Answer))
 }
 
@@ -219,8 +219,8 @@ func Start(ln net.Listener, cfg Config, backend Backend) (*Gateway, error) {
 	if cfg.batching() {
 		g.tls.NextProtos = append([]string{clientwire.BatchALPN}, g.tls.NextProtos...)
 	}
-	g.tls.NextProtos = append([]string{clientwire.FailureALPN, clientwire.DigestALPN, clientwire.OutcomeALPN},
-		g.tls.NextProtos...)
+	g.tls.NextProtos = append([]string{clientwire.ViewALPN, clientwire.FailureALPN, clientwire.DigestALPN,
+		clientwire.OutcomeALPN}, g.tls.NextProtos...)
 	g.waiting.Limit, g.asked = cfg.Handshakes, NewAsked(cfg.Log)
 	g.asked.clients.Limit = max(cfg.Conns, mostAsking)
 	g.asked.clients.Share = g.asked.clients.Limit / 2

@@ -12,7 +12,7 @@ func (s *session) admit() bool {
 	protocol := s.conn.ConnectionState().NegotiatedProtocol
 	s.queries = clientwire.HasQueries(protocol)
 	s.outcomes, s.digests = clientwire.HasOutcomes(protocol), clientwire.HasDigests(protocol)
-	s.failures = protocol == clientwire.FailureALPN
+	s.failures, s.views = clientwire.HasFailures(protocol), protocol == clientwire.ViewALPN
 	if protocol == clientwire.BatchALPN || s.outcomes && cfg.batching() {
 		s.batches = wire.BatchLimits{Updates: min(cfg.BatchUpdates, wire.MaxBatchUpdates), UpdateBytes: cfg.UpdateBytes}
 	}
@@ -23,12 +23,16 @@ func (s *session) admit() bool {
 
 // query reads one query, whose frame has size bytes after the header. A payload that will not be accepted is skipped,
 // not held. The backend limits how many wait: to read no further would hold up the client's updates, too.
-func (s *session) query(size int) error {
-	prefix, err := s.in.Peek(min(size, clientwire.QueryPrefix))
+func (s *session) query(kind clientwire.Kind, size int) error {
+	prefixSize, parse := clientwire.QueryPrefix, clientwire.ParseQuery
+	if kind == clientwire.KindAlignedQuery {
+		prefixSize, parse = clientwire.AlignedQueryPrefix, clientwire.ParseAlignedQuery
+	}
+	prefix, err := s.in.Peek(min(size, prefixSize))
 	if err != nil {
 		return err
 	}
-	q, err := clientwire.ParseQuery(prefix)
+	q, err := parse(prefix)
 	if err != nil {
 		return err
 	}
@@ -51,14 +55,25 @@ func (s *session) query(size int) error {
 	if err = s.idle.ReadBody(s.in, q.Payload); err != nil {
 		return err
 	}
+	if !s.views && s.repeats(q) {
+		q.Period = clientwire.ShortestPeriod
+	}
+	s.lastQuery = max(s.lastQuery, number)
 	s.g.backend.Query(s.client, q, func(a clientwire.Answer) { s.answer(number, a) })
 	return nil
+}
+
+// repeats reports whether a query looks like a later round after unequal answers. For a client that cannot ask for a
+// common ordinal, the replica then chooses one, before that client submits the query as an update. A first round, or a
+// wait for a future ordinal, is not delayed.
+func (s *session) repeats(q clientwire.Query) bool {
+	return q.Number <= s.lastQuery && 0 < q.AtLeast && q.AtLeast <= s.g.replies.Progress().Ordinal
 }
 
 // answer queues an answer for the client, and does not block. A result for which the outbox has no space is replaced by
 // Busy, and the client asks again.
 func (s *session) answer(number uint64, a clientwire.Answer) {
-	a.Number, a.Epoch = number, s.g.cfg.Epoch
+	a.Number, a.Epoch, a.Views = number, s.g.cfg.Epoch, a.Views && s.views
 	switch size := len(a.Result); {
 	case a.Status == clientwire.QueryFailed && !s.failures: // an unknown status would end the connection
 		a.Status = clientwire.NoQuery

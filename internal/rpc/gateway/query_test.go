@@ -72,6 +72,7 @@ func (p *peer) answer() clientwire.Answer {
 func TestFailedQueryNeedsItsProtocol(t *testing.T) {
 	for protocol, want := range map[string]clientwire.Status{
 		clientwire.DigestALPN: clientwire.NoQuery, clientwire.FailureALPN: clientwire.QueryFailed,
+		clientwire.ViewALPN: clientwire.QueryFailed,
 	} {
 		vtime.Run(t, protocol, func(t *testing.T) {
 			c := withReaders(t, 0)

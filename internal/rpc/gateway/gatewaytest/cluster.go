@@ -211,3 +211,6 @@ func (c *Cluster) Executed() int {
 	defer c.mu.Unlock()
 	return len(c.executed)
 }
+
+// Skip sets the ordinal that the replica reports as executed, as after a checkpoint.
+func (r *Replica) Skip(ordinal uint64) { r.store.Skip(ordinal) }
