@@ -31,7 +31,7 @@ var (
 	// ErrAnswerTooLarge means that the application's answer exceeds 1 MiB.
 	ErrAnswerTooLarge = errors.New("client: the answer to the query is too large to be sent")
 	// ErrAnswersDiffer accompanies the context's error if no f+1 answers were equal. Either the data changes constantly
-	// and the key may not submit the query as an update, or the application is not deterministic.
+	// and the query could be neither aligned nor ordered in time, or the application is not deterministic.
 	ErrAnswersDiffer = errors.New("client: the answers to the query did not converge")
 )
 
@@ -53,8 +53,9 @@ type Answer struct {
 // to a quorum of 2f+k+1 replicas. The key must be one of the cluster's readers, or a client if the application is an
 // app.CallerQuerier. Answers are authenticated by their connection, regardless of Config.SignedReplies.
 //
-// Concurrent writes can keep the replicas' answers from matching. Query then submits the payload as an update, and can
-// fail like Submit. With a read-only key, it retries instead, and returns [ErrAnswersDiffer] when it times out.
+// Concurrent writes can keep the replicas' answers from matching. If the application is an app.Viewer, Query then asks
+// again as of a common ordinal, so a slow query runs twice. Otherwise it submits the payload as an update, and can fail
+// like Submit; with a read-only key, it retries instead. It returns [ErrAnswersDiffer] if no answers match in time.
 //
 // While the replicas are too busy for earlier queries, a new one waits for those, as long as they keep getting answers.
 //
@@ -160,7 +161,7 @@ func (c *Client) read(ctx context.Context, q question, mayOrder bool) (Answer, e
 	if err != nil {
 		return Answer{}, err
 	}
-	r.floor = before.forRead(r.epoch)
+	r.floor, r.roundTrip = before.forRead(r.epoch), c.RoundTrip()
 	c.readings.add(r)
 	defer c.readings.remove(r)
 	timer := time.NewTimer(r.retry)

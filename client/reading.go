@@ -49,6 +49,7 @@ type reading struct {
 	owed    bool        // a connected replica has yet to answer this round
 	rounds  int
 	unequal int
+	alignment
 
 	// Only the goroutine of the query uses these.
 	deferred  bool   // see Tally.Deferred; as of the last round
@@ -86,6 +87,7 @@ func newReading(cfg *Config, links []*link, q question, mayOrder bool, retry tim
 	return &reading{
 		cfg: cfg, links: links, group: g, epoch: epoch, mayOrder: mayOrder, retry: retry, wake: make(chan struct{}, 1),
 		query: clientwire.Query{Payload: q.payload}, tally: tally, sent: make([]sentQuery, len(links)),
+		alignment: alignment{copies: make([]copyCount, len(links))},
 	}, nil
 }
 
@@ -98,7 +100,16 @@ func (r *reading) hear(from *link, a *clientwire.Answer) {
 	r.mu.Lock()
 	before := r.tally.Marked()
 	r.tally.Add(from.id, a)
+	copies := &r.copies[at]
+	copies.unanswered = max(copies.unanswered-1, 0)
+	if a.Status.OfState() {
+		r.results = r.results.With(from.id)
+	}
 	switch sent := &r.sent[at]; {
+	case r.aligned():
+		if copies.unanswered == 0 && sent.state == queryOwed {
+			r.heard, sent.state = r.heard.With(from.id), queryAnswered
+		}
 	case a.Status.OfState() && a.AsOf >= r.query.AtLeast, !a.Status.OfState() && sent.state != queryOverdue:
 		r.heard, sent.state = r.heard.With(from.id), queryAnswered
 	case sent.state == queryOverdue, r.tally.Marked() != before: // asked in an earlier round, or only for its mark
@@ -128,6 +139,7 @@ func (r *reading) look(now time.Time) (a Answer, due time.Time, err error) {
 	}
 	switch barrier, ok := r.tally.Barrier(); {
 	case r.began.IsZero():
+		r.asked = now
 		r.begin(now, r.tally.Floor, 0)
 	case ok && barrier < r.query.AtLeast && r.tally.Marked() != r.marked: // what was asked for may never come
 		r.begin(now, barrier, r.tally.Recent())
@@ -139,13 +151,14 @@ func (r *reading) look(now time.Time) (a Answer, due time.Time, err error) {
 				r.unequal++
 			}
 		}
-		if r.mayOrder && r.unequal >= mostUnequal {
+		if r.mayOrder && r.unequal >= mostUnequal && r.tally.LackViews() {
 			return a, due, errUnequal
 		}
 		if r.heard.Len() < r.group.Quorum() || !r.tally.Waiting() { // a wait for an ordinal lengthens no later pause
 			r.rounds++
 		}
 		r.deferred = r.tally.Deferred()
+		r.choosePeriod(now)
 		r.begin(now, barrier, usable)
 	}
 	r.owed = r.ask()
@@ -153,6 +166,9 @@ func (r *reading) look(now time.Time) (a Answer, due time.Time, err error) {
 		return a, due, fmt.Errorf("%w%s", refusal(why), r.said())
 	}
 	r.pace(now, r.owed)
+	if soon := now.Add(r.retry); r.aligned() && soon.Before(r.due) { // a link's buffer may have been full
+		return a, soon, nil
+	}
 	return a, r.due, nil
 }
 
@@ -172,10 +188,16 @@ func (r *reading) conflicts(recent group.Set) bool {
 	return recent.Len() >= r.group.OneCorrect() && (r.heard.Len() >= r.group.Quorum() || !r.owed)
 }
 
-// begin begins a round. It asks neither the replicas whose answers are still usable, nor those that owe one.
+// begin begins a round. It asks neither the replicas whose answers are still usable, nor those that owe one. An aligned
+// round asks all, because a replica that is asked later would miss the common ordinal.
 func (r *reading) begin(now time.Time, atLeast uint64, usable group.Set) {
 	r.query.AtLeast, r.heard, r.marked = atLeast, 0, r.tally.Marked()
 	r.began, r.due = now, now.Add(r.retry)
+	if r.aligned() {
+		r.due = now.Add(alignedRound)
+		clear(r.sent)
+		return
+	}
 	for i, l := range r.links {
 		switch sent := &r.sent[i]; {
 		case sent.state != queryAnswered && sent.atLeast <= atLeast:
@@ -225,12 +247,7 @@ func (r *reading) ask() (owed bool) {
 			r.tally.Add(l.id, &clientwire.Answer{Epoch: r.epoch, Status: why})
 		} else if l.up && l.connection.group == r.group {
 			if r.sent[i].connection != l.connection.number && len(l.buf) <= r.cfg.BufferBytes {
-				q := r.query
-				if !r.tally.Marked().Has(l.id) {
-					q.AtLeast = r.tally.Floor // its mark may be the one that undoes a lie, and must not wait for that
-				}
-				l.buf, r.sent[i] = clientwire.AppendQuery(l.buf, &q), sentQuery{l.connection.number, q.AtLeast, queryOwed}
-				signal(l.wake)
+				r.send(i, l)
 			}
 			owed = owed || !r.heard.Has(l.id)
 		}
@@ -265,7 +282,7 @@ func (r *reading) givenUp(cause error) error {
 		text = fmt.Sprintf("; %d replicas of epoch %d returned a read index, %d are needed%s",
 			marks, r.epoch, r.group.Quorum(), text)
 	}
-	if r.unequal > 0 {
+	if r.unequal > 0 || r.aligned() {
 		return fmt.Errorf("%w: %w%s", ErrAnswersDiffer, cause, text)
 	}
 	return fmt.Errorf("client: no verifiable answer to the query: %w%s", cause, text)
@@ -290,10 +307,11 @@ func (r *reading) said() string {
 type connection struct {
 	number uint64      // from 1
 	group  group.Group // as it says; zero if that is none
+	aligns bool        // it has AlignedQuery frames
 }
 
 // next is the connection after this one, on which this Welcome came.
 func (c connection) next(w *clientwire.Welcome) connection {
 	g, _ := group.New(int(w.Sizes[0]), int(w.Sizes[1]))
-	return connection{c.number + 1, g}
+	return connection{number: c.number + 1, group: g}
 }
