@@ -19,6 +19,7 @@ import (
 // carries out the calls that the machine plans. Any goroutine may call its methods, except for the steps.
 type Applier struct {
 	adapter *Adapter
+	viewer  *viewer // nil if the application is no app.Viewer
 	records *Records
 	file    *recovery.File // nil if the replica is ephemeral
 	epoch   atomic.Pointer[epoch]
@@ -51,7 +52,8 @@ type Applier struct {
 // NewApplier returns the applier of an application and its stream. It does not touch the application's state. The
 // caller calls Enter for each epoch, and then runs Start and Record, or calls Step and RecordStep itself.
 func NewApplier(application app.Application, records *Records) *Applier {
-	return &Applier{adapter: NewAdapter(application), records: records, stop: make(chan struct{}),
+	adapter := NewAdapter(application)
+	return &Applier{adapter: adapter, viewer: newViewer(adapter), records: records, stop: make(chan struct{}),
 		done: make(chan struct{}), rehearsals: make(chan rehearsal)}
 }
 

@@ -40,6 +40,8 @@ type backlog struct {
 	quiet  *Due   // a checkpoint to be made as soon as it has dealt with everything; nil: none
 	sketch *Due   // a state to be written ahead as soon as it has dealt with what it was given; nil: none
 
+	lastGiven boundary // the end of the last batch
+
 	queued   time.Duration // when the oldest record that it was given was appended
 	restored time.Duration // when it last installed a checkpoint
 	spent    time.Duration // in recent calls of Deliver, with exponential decay
@@ -136,6 +138,9 @@ type turn struct {
 	// These belong to an Apply.
 	readable, answered bool             // queries may be answered, and some were
 	asOf               uint64           // ordinal of their answers
+	viewable           bool             // views may be opened
+	viewpoint          viewpoint        // their position
+	awaited            *awaited         // the batch ends at the first of these boundaries; may be nil
 	batch              []app.Record     // whole ordinals of one epoch
 	version            int              // of the application in that epoch
 	shared             [][]app.Record   // the same ordinals in the stream's own memory, which is immutable
@@ -197,7 +202,8 @@ func (r *Records) fill(t *turn, recordLimit func(first *app.Record) int) bool {
 		return false
 	}
 	span := r.span(from, to, recordLimit(&r.entry(from).records[0]))
-	span = beforeTransferPoint(span)
+	span = t.awaited.cut(beforeTransferPoint(span))
+	b.lastGiven = boundary{b.taken.ordinal + uint64(len(span)), span[len(span)-1].levels}
 	b.given, b.queued, t.version = r.markAt(b.taken.ordinal+uint64(len(span))), span[0].queued, span[0].version
 	for i := range span {
 		t.batch = append(t.batch, span[i].records...)
@@ -225,6 +231,7 @@ func (r *Records) jump(to *Checkpoint, held []entry, bytes int, before base) {
 	clear(r.entries)
 	r.entries, r.head, r.bytes, r.base = append(r.entries[:0], held...), 0, bytes, before
 	r.chain.Sum, r.delivered = d.Digest, d.Delivered
+	r.time = d.State.Time
 	r.last, r.tail, r.count, b.jumped = d.State.Ordinal, d.Records, d.Delivered, d.State.Ordinal
 	b.taken = r.markAt(r.last)
 	b.given, b.until = b.taken, b.taken

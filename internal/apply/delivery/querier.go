@@ -81,13 +81,18 @@ func (a *Applier) answer(e *epoch, asOf uint64) (answered bool, err error) {
 
 func (a *Applier) answerOne(e *epoch, q *waiting, asOf uint64) error {
 	answer, defect, err := a.adapter.Query(q.Caller, q.Payload, asOf, e.Version)
-	if defect != nil && !e.panicked {
-		e.panicked = true
-		e.Log.Error("the application panicked in a query, whose caller gets an error; this is logged once per epoch",
-			"error", defect.What, "stack", string(defect.Stack))
+	if defect != nil {
+		e.logPanic(defect)
 	}
 	q.Then(answer)
 	return err
+}
+
+func (e *epoch) logPanic(defect *Defect) {
+	if !e.panicked.Swap(true) {
+		e.Log.Error("the application panicked in a query, whose caller gets an error; this is logged once per epoch",
+			"error", defect.What, "stack", string(defect.Stack))
+	}
 }
 
 // answerSeveral sends a query and those that are next in turn to the process, at most limit, in one round trip. The

@@ -49,6 +49,8 @@ type Query struct {
 	From    uint64   // the application has to have dealt with this ordinal
 	Payload []byte
 	Then    func(Answer) // is called once, by any goroutine, and must not wait
+	// Period aligns the query if it is positive and the epoch uses views: the answer is as of its next boundary.
+	Period time.Duration
 	// Patient keeps the query while the application works through a backlog towards From. A new query would need a
 	// later ordinal, and so never be answered while that backlog exceeds queryPatience.
 	Patient bool
@@ -66,6 +68,7 @@ type queries struct {
 	clock    Clock
 	patience time.Duration
 	wake     chan struct{} // a token when there may be one to answer
+	views    *viewPool     // nil if the epoch uses none
 
 	lastBatch time.Duration // of the application since the last turn; only Step uses it
 
@@ -76,14 +79,38 @@ type queries struct {
 	closed bool
 
 	// A query is missed if it is Crowded, or expires although another was answered in its place.
-	taken, asOf         uint64        // how many queries next has returned, and the ordinal for the last
+	taken, asOf         uint64        // how many queries have had their turn, and the ordinal of the last turn
 	firstMiss, lastMiss time.Duration // of the latest overload
 }
 
-// line is the queries of one key, by the ordinal that they wait for, and then by age. None is empty.
+// line is the queries of one key. None is empty.
 type line struct {
-	waiting []*waiting
-	bytes   int
+	key   [32]byte
+	lists [pinned + 1][]*waiting // each by the ordinal that they wait for, and then by age
+	bytes int
+}
+
+// The lists of a line. The first ones have the aligned queries that wait for a boundary, by level.
+const (
+	unaligned = periodLevels + iota
+	pinned    // aligned queries that have a view as of From, and wait for a worker
+)
+
+// insert puts a query into its list, before the first whose ordinal is later.
+func (l *line) insert(w *waiting, later func(from uint64) bool) {
+	list := l.lists[w.list]
+	l.lists[w.list] = slices.Insert(list, sort.Search(len(list), func(i int) bool { return later(list[i].From) }), w)
+}
+
+// last returns the place of the query for the highest ordinal.
+func (l *line) last() (list, at int) {
+	list = -1
+	for i, other := range l.lists {
+		if len(other) > 0 && (list < 0 || other[len(other)-1].From > l.lists[list][at].From) {
+			list, at = i, len(other)-1
+		}
+	}
+	return list, at
 }
 
 type waiting struct {
@@ -91,6 +118,9 @@ type waiting struct {
 	timer Timer         // nil once the query has been taken
 	taken uint64        // queries.taken when its timer was set
 	due   time.Duration // of the timer
+	list  int           // of its line
+
+	arrived, until time.Duration // with views: when it was added, and when its wait for a boundary or a worker ends
 }
 
 func newQueries(clock Clock) *queries {
@@ -107,35 +137,38 @@ func (qs *queries) add(q Query) {
 		q.Then(Answer{Outcome: NotYet})
 		return
 	}
-	l := qs.insert(&waiting{Query: q, taken: qs.taken}, qs.patience, func(from uint64) bool { return from > q.From })
-	var gone []*waiting
+	w := &waiting{Query: q, taken: qs.taken, list: unaligned, arrived: qs.clock.Now()}
+	w.until = w.arrived + workerPatience
+	if qs.views != nil && q.Period > 0 {
+		w.list = levelOf(q.Period)
+		w.until = w.arrived + 2*shortestPeriod<<w.list + boundaryPatience
+	}
+	l := qs.insert(w, qs.patience, func(from uint64) bool { return from > q.From })
+	var p pending
 	for l.bytes > keyQueryBytes && q.KeepsPlace == nil {
-		gone = append(gone, qs.take(l, len(l.waiting)-1))
+		p.crowded = append(p.crowded, qs.takeLast(l))
 	}
 	for qs.bytes > allQueryBytes {
 		longest := slices.MaxFunc(qs.turns, func(a, b *line) int { return a.bytes - b.bytes })
-		gone = append(gone, qs.take(longest, len(longest.waiting)-1))
+		p.crowded = append(p.crowded, qs.takeLast(longest))
 	}
-	if len(gone) > 0 {
+	if len(p.crowded) > 0 {
 		qs.noteMiss()
+		qs.views.trim(&p)
 	}
-	qs.mu.Unlock()
+	qs.unlock(&p)
 	chans.Wake(qs.wake)
-	for _, w := range gone {
-		w.Then(Answer{Outcome: Crowded})
-	}
 }
 
 // insert puts a query into its key's line, before the first whose ordinal is later. The caller holds the lock.
 func (qs *queries) insert(w *waiting, patience time.Duration, later func(from uint64) bool) *line {
 	l := qs.lines[w.Key]
 	if l == nil {
-		l = &line{}
+		l = &line{key: w.Key}
 		qs.lines[w.Key], qs.turns = l, append(qs.turns, l)
 	}
 	qs.setTimer(w, patience)
-	at := sort.Search(len(l.waiting), func(i int) bool { return later(l.waiting[i].From) })
-	l.waiting = slices.Insert(l.waiting, at, w)
+	l.insert(w, later)
 	l.bytes, qs.bytes = l.bytes+w.cost(), qs.bytes+w.cost()
 	return l
 }
@@ -156,24 +189,35 @@ func (qs *queries) putBack(taken []*waiting) {
 	}
 	defer qs.mu.Unlock()
 	for _, w := range slices.Backward(taken) {
-		again := &waiting{Query: w.Query, taken: w.taken} // the timer of w may have fired
+		again := &waiting{Query: w.Query, taken: w.taken, list: unaligned} // the timer of w may have fired
 		l := qs.insert(again, max(w.due-qs.clock.Now(), 0), func(from uint64) bool { return from >= w.From })
 		qs.turns = slices.Insert(slices.DeleteFunc(qs.turns, func(other *line) bool { return other == l }), 0, l)
 	}
 }
 
+func (qs *queries) takeLast(l *line) *waiting {
+	list, at := l.last()
+	return qs.take(l, list, at)
+}
+
 // take takes a query out of its line. The caller holds the lock.
-func (qs *queries) take(l *line, at int) *waiting {
-	w := l.waiting[at]
+func (qs *queries) take(l *line, list, at int) *waiting {
+	w := l.lists[list][at]
 	w.timer.Stop()
 	w.timer = nil
 	if at == 0 { // the usual case moves no memory
-		l.waiting[0], l.waiting = nil, l.waiting[1:]
+		l.lists[list][0], l.lists[list] = nil, l.lists[list][1:]
 	} else {
-		l.waiting = slices.Delete(l.waiting, at, at+1)
+		l.lists[list] = slices.Delete(l.lists[list], at, at+1)
+	}
+	if list == pinned {
+		qs.views.pinned[w.From]--
+		if qs.views.pinned[w.From] == 0 {
+			delete(qs.views.pinned, w.From)
+		}
 	}
 	l.bytes, qs.bytes = l.bytes-w.cost(), qs.bytes-w.cost()
-	if len(l.waiting) == 0 {
+	if l.bytes == 0 {
 		delete(qs.lines, w.Key)
 		qs.turns = slices.DeleteFunc(qs.turns, func(other *line) bool { return other == l })
 	}
@@ -188,23 +232,25 @@ func (qs *queries) expire(w *waiting) {
 	waits := !qs.closed && w.timer != nil
 	if waits {
 		if !stays && w.From <= qs.asOf { // a later ordinal may never come, because a view change can lower a read index
-			if w.taken != qs.taken {
+			if w.taken != qs.taken && w.list >= unaligned {
 				qs.noteMiss()
 			}
-			stays = keepsPlace
+			stays = keepsPlace || qs.waitsForView(w)
 		}
 		if stays {
 			w.taken = qs.taken
 			qs.setTimer(w, qs.patience)
 		} else {
 			l := qs.lines[w.Key]
-			qs.take(l, slices.Index(l.waiting, w))
+			qs.take(l, w.list, slices.Index(l.lists[w.list], w))
 		}
 	}
-	qs.mu.Unlock()
+	var p pending
 	if waits && !stays {
-		w.Then(Answer{Outcome: NotYet})
+		p.unanswered = []*waiting{w}
+		qs.views.trim(&p)
 	}
+	qs.unlock(&p)
 }
 
 // noteMiss records a missed query. The caller holds the lock.
@@ -220,14 +266,16 @@ func (qs *queries) noteMiss() {
 func (qs *queries) next(asOf uint64) *waiting {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	at := slices.IndexFunc(qs.turns, func(l *line) bool { return l.waiting[0].From <= asOf })
+	at := slices.IndexFunc(qs.turns, func(l *line) bool {
+		return len(l.lists[unaligned]) > 0 && l.lists[unaligned][0].From <= asOf
+	})
 	if at < 0 {
 		return nil
 	}
 	l := qs.turns[at]
 	qs.taken, qs.asOf = qs.taken+1, asOf
 	qs.turns = append(slices.Delete(qs.turns, at, at+1), l)
-	return qs.take(l, 0)
+	return qs.take(l, unaligned, 0)
 }
 
 // any reports whether a query waits.
@@ -243,8 +291,9 @@ func (qs *queries) close() {
 	lines := qs.turns
 	qs.closed, qs.lines, qs.turns, qs.bytes = true, nil, nil, 0
 	qs.mu.Unlock()
+	qs.revoke()
 	for _, l := range lines {
-		for _, w := range l.waiting {
+		for _, w := range slices.Concat(l.lists[:]...) {
 			w.timer.Stop()
 			w.Then(Answer{Outcome: NotYet})
 		}

@@ -241,7 +241,7 @@ func TestQueryKeepsItsPlaceOnlyBehindOthers(t *testing.T) {
 	for from, want := range map[uint64]bool{10: true, 11: false} {
 		stays := true
 		r.add(Query{From: from, KeepsPlace: func() bool { return true }, Then: func(Answer) { stays = false }})
-		line := r.lines[[32]byte{}].waiting
+		line := r.lines[[32]byte{}].lists[unaligned]
 		r.expire(line[len(line)-1])
 		if stays != want {
 			t.Errorf("the query for ordinal %d stays: %v, want %v", from, stays, want)

@@ -62,6 +62,7 @@ type Records struct {
 	limit     int           // bytes of backlog at which the application is declared behind
 	chain     app.Chain     // of the appender alone; readers have the entries' sums
 	delivered uint64        // records since ordinal 1; of the appender alone
+	time      int64         // agreed timestamp of the last entry, or 0 if it is unknown; of the appender alone
 	now       time.Duration // when the next entries are appended; of the appender alone
 
 	mu      sync.Mutex
@@ -92,6 +93,7 @@ type entry struct {
 	version int             // of the application in its epoch
 	queued  time.Duration   // when it was appended
 	own     bool            // has an update that this replica introduced
+	levels  uint8           // see boundaryLevels
 	digest  follower.Digest // of the stream up to here
 	due     *Due            // a checkpoint is to be made after it
 }
@@ -135,6 +137,7 @@ func (r *Records) append(d *effect.Delivery) {
 		r.chain.Add(e.records[i])
 	}
 	e.digest = follower.Digest{Sum: r.chain.Sum, Bytes: follower.Size(e.records)}
+	e.levels, r.time = boundaryLevels(r.time, d.Time), d.Time
 	e.before = r.delivered
 	r.delivered += uint64(len(e.records))
 	if d.State != nil {

@@ -32,6 +32,9 @@ func (a *Applier) rehearse(r rehearsal) error {
 	if err := to.identify(); err != nil || to.content != Snapshot || a.records.Position().Ordinal != 0 {
 		return err
 	}
+	if !a.closeViews(a.stop) {
+		return errEnding
+	}
 	call := a.beginCall(a.epoch.Load(), "Restore")
 	defer a.endCall()
 	call.size.Store(r.checkpoint.Bytes)

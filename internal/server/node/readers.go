@@ -25,6 +25,9 @@ func (n *Node) Query(q delivery.Query, then func(mark uint64, marked bool, a del
 	n.deliver.Query(q)
 }
 
+// UsesViews reports whether the application answers queries on views.
+func (n *Node) UsesViews() bool { return n.deliver.UsesViews() }
+
 // Checkpoint returns the newest stable checkpoint for readers, or zero if there is none; false if that is not known.
 func (n *Node) Checkpoint() (follower.Checkpoint, bool) {
 	if _, ok := n.Mark(); !ok {

@@ -19,8 +19,10 @@ var statuses = [...]clientwire.Status{
 
 // Query implements gateway.Backend.
 func (b backend) Query(client wire.ClientID, q clientwire.Query, then func(clientwire.Answer)) {
-	query := delivery.Query{Key: client, Caller: client, From: q.AtLeast, Payload: q.Payload}
+	query := delivery.Query{Key: client, Caller: client, From: q.AtLeast, Payload: q.Payload, Period: q.Period}
+	views := b.node.UsesViews()
 	b.node.Query(query, func(mark uint64, marked bool, a delivery.Answer) {
-		then(clientwire.Answer{Marked: marked, Mark: mark, AsOf: a.AsOf, Status: statuses[a.Outcome], Result: a.Result})
+		then(clientwire.Answer{Marked: marked, Mark: mark, AsOf: a.AsOf, Status: statuses[a.Outcome], Result: a.Result,
+			Views: views})
 	})
 }
