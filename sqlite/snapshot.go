@@ -113,7 +113,7 @@ type snapshot struct {
 }
 
 // Snapshot implements [app.Database]. It only starts a read transaction: updates continue while another goroutine
-// writes the snapshot, until they have added 1 GiB to SQLite's WAL.
+// writes the snapshot, and SQLite's WAL keeps their writes until it is released.
 func (db *DB) Snapshot() (app.Snapshot, error) {
 	s := &snapshot{db: db, released: make(task)}
 	err := db.use(func(c *conn) (err error) {

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
@@ -168,14 +167,13 @@ func TestSnapshotsAndWAL(t *testing.T) {
 		}
 		s, err := db.Snapshot()
 		must(t, err)
-		done := make(chan string, 1)
-		go func() { done <- db.do("exec " + manyRows + "1000") }()
-		if synctest.Wait(); len(done) > 0 {
-			t.Error("Apply has not waited at the limit of the WAL")
+		for range 3 { // each exceeds maxWAL
+			db.expect("1000", "exec "+manyRows+"1000")
 		}
 		s.Release()
-		if result := <-done; !strings.HasPrefix(result, "1000") {
-			t.Error(result)
+		db.do("INSERT INTO t VALUES (1)")
+		if db.do("INSERT INTO t VALUES (2)"); db.conn.walPages > 10 {
+			t.Errorf("the WAL still has %d pages", db.conn.walPages)
 		}
 	})
 }

@@ -16,7 +16,7 @@ import (
 
 const pageBytes = 4096
 
-// The sizes of the WAL, in pages, from which it is copied, and from which Apply waits for that.
+// The sizes of the WAL, in pages, from which it is copied, and of which a quarter is reported if a reader holds it.
 const checkpointPages, maxWALPages = 4096, 1 << 18
 
 // task is closed when work on another goroutine has ended. A nil task has ended.
@@ -39,8 +39,8 @@ func (t task) wait() {
 
 // walState is what a DB knows about its WAL. DB.mu guards all but backlog.
 type walState struct {
-	// held is the size of the WAL, in pages, when a reader last kept it from starting again; 0 if it has since. The
-	// limits count only later pages, because waiting would not end another program's transaction.
+	// held is the size of the WAL, in pages, when a reader last kept it from starting again; 0 if it has since. Only
+	// later pages start another copy.
 	held    int32
 	retry   *time.Timer  // repeats the copy while held is not 0, also in an idle cluster
 	backlog atomic.Int32 // pages that readers kept the last copyWAL from copying
@@ -48,7 +48,7 @@ type walState struct {
 
 const retryCopyAfter = time.Second
 
-// commit commits a state, and limits the size of the WAL.
+// commit commits a state, and has the WAL copied. It never waits for a reader.
 func (db *DB) commit(s state) error {
 	c := db.conn
 	if err := db.commitSealed(s); err != nil {
@@ -57,12 +57,8 @@ func (db *DB) commit(s state) error {
 	if c.walPages < db.wal.held {
 		db.setHeld(0)
 	}
-	added := c.walPages - db.wal.held
-	if added >= min(checkpointPages, db.maxWAL) {
+	if c.walPages-db.wal.held >= min(checkpointPages, db.maxWAL) {
 		db.startCopy()
-	}
-	if added >= db.maxWAL {
-		db.copy.wait()
 	}
 	return db.finishCopy()
 }

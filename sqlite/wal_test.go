@@ -24,6 +24,7 @@ func TestOutsideReaderCannotFillTheDiskSilently(t *testing.T) {
 		}
 		for range 10 {
 			db.do(manyRows + "200") // about 50 pages
+			db.copier.wait()
 		}
 		if warned() {
 			t.Error("there is a warning without a reader")
@@ -33,6 +34,7 @@ func TestOutsideReaderCannotFillTheDiskSilently(t *testing.T) {
 		must(t, reader.script("BEGIN", "SELECT * FROM prime_state"))
 		for range 20 {
 			db.do(manyRows + "200")
+			db.copier.wait()
 		}
 		if n := strings.Count(log.String(), "lets the database's WAL grow"); !warned() || n < 2 || n > 4 {
 			t.Errorf("got the warnings %v, and the log:\n%s", db.Report().Warnings, &log)
