@@ -249,9 +249,10 @@ func TestChangeOfSQLite(t *testing.T) {
 	c.start(oldBuild, 2)
 	c.expectRows("1|a|old 2|b|old 3|c|old", followerDir)
 
+	c.Stop(4)
 	change := proctest.Start(t, exec.Command(c.Program, "change", "--dir", c.Dir, "--operator-key", c.OperatorKey(),
-		"--yes", "application_version=1"))
-	for old := slices.Clone(c.IDs); len(old) > 0; { // the last one may need its peers to reach the switch
+		"--yes", "--absent", "4", "application_version=1"))
+	for old := []int{1, 2, 3}; len(old) > 0; { // the last one may need its peers to reach the switch
 		var i int
 		wait.For(t, func() error {
 			i = slices.IndexFunc(old, func(id int) bool { return !c.Procs[id].Running() })
@@ -265,12 +266,11 @@ func TestChangeOfSQLite(t *testing.T) {
 		old = slices.Delete(old, i, i+1)
 	}
 	expectExit(t, change, 0, "")
-	c.WaitReady(c.IDs...)
+	c.WaitReady(1, 2, 3)
 	c.insert("d")
 	expectExit(t, follower, 1, needsNew)
 
-	c.Stop(4)
-	c.spawn(oldBuild, 4) // too late
+	c.spawn(oldBuild, 4) // it has missed the switch
 	expectExit(t, c.Procs[4], 2, needsNew)
 	c.start(newBuild, 4)
 	newFollowerDir := t.TempDir()
