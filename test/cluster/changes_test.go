@@ -39,6 +39,7 @@ func (o *operators) unsigned(tb testing.TB, running config.Cluster, edits config
 		tb.Fatal(err)
 	}
 	next.Epoch++
+	next.RulesSince = reconfig.RulesSince(running, next)
 	return reconfig.Change{Cluster: running.ID, Epoch: next.Epoch, Before: running.Digest(), Next: next,
 		Until: cmp.Or(o.now, time.Now()).Add(time.Hour), Absent: away, Operators: o.who}
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -91,18 +92,18 @@ func TestRestoreOfSQLService(t *testing.T) {
 				"--own-settings", "--yes", backup)
 			c.start(today, c.IDs...)
 			submit := func(payload string) update {
-				u := proctest.Decode[update](t, c.submitJSON(1, payload))
-				u.Payload = payload
-				return u
+				answer := proctest.Decode[struct{ Result []byte }](t, c.submitJSON(1, payload))
+				return update{Payload: payload, Value: answer.Result}
 			}
-			acknowledged := append(before[:len(before):len(before)], submit("after the restore"))
+			acknowledged := append(slices.Clip(before), submit("after the restore"))
 			if creator == latest {
 				c.waitForFormat("1")
 				c.Change(c.DirOf(1), raise).Must()
 				acknowledged = append(acknowledged, submit("after the raise"))
 			}
 			c.waitForFormat("2")
-			c.checkEqualStates(acknowledged)
+			c.Change(c.DirOf(1), "application_version=1").Must()
+			c.checkEqualStates(append(acknowledged, submit("after the migration")))
 		})
 	}
 }

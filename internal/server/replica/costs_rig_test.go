@@ -167,6 +167,7 @@ func (m *fullMember) fillChain(t *testing.T) {
 		next.Epoch++
 	}
 	next.Rules, next.Limits, next.Clients = m.cfg.Cluster.Rules, m.cfg.Cluster.Limits, m.cfg.Cluster.Clients
+	next.RulesSince = next.Epoch
 	m.largest = document(before, next, m.operators)
 	for i := range m.operators.Keys {
 		m.largest.Sign(gatewaytest.Key(fmt.Sprint("operator", i)))
