@@ -121,6 +121,9 @@ func (s *stmt) runMetered(m *meter, args []any, visit func(*stmt) error) error {
 		return errSteps
 	}
 	c := s.c
+	if c.interrupted != nil && c.interrupted() { // a short statement never calls onProgress
+		return errInterrupted
+	}
 	lib.Xsqlite3_progress_handler(c.tls, c.db, m.interval, cFunc(onProgress), c.db)
 	c.meter, c.running = m, s
 	store := c.keepTemporaryDataInMemory(m.inMemory)

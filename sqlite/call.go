@@ -70,7 +70,11 @@ type request struct {
 func (r *request) ordered() bool { return r.nextBudget > 0 }
 
 func (a *attempt) unorderedRequest(client [32]byte) *request {
-	return &request{client: client, budget: a.db.rules.querySteps(a.version)}
+	budget := a.db.rules.querySteps(a.version)
+	if a.db.views.enabled() { // also for the rare query that precedes a migration, so that its answer is the same
+		budget = max(budget, viewSteps)
+	}
+	return &request{client: client, budget: budget}
 }
 
 // orderedRequest returns the request of an update, or of Advance if r is no update.
@@ -104,6 +108,9 @@ func (a *attempt) call(r *request, name string, access access, f func(*Tx) error
 	failure, err = a.isolate(func() (saved bool, failure error) {
 		defer func() { // also after a panic
 			saved = tx.end()
+			if local(tx.failure) {
+				_ = recover() // a panic that follows a local error is local, too
+			}
 			if failure == nil || local(tx.failure) {
 				failure = tx.failure
 			}

@@ -38,15 +38,22 @@ type Rules struct {
 	// may call it, so check client, which is the caller's public key. A query may also arrive as an update, so each
 	// update is offered to Query first. A panic fails a read with api.ErrQueryFailed, and gives an update the result
 	// Rejected. It may be nil.
+	//
+	// Under rules = 9, Query runs concurrently with itself, Execute and Advance. Protect any memory that they share,
+	// such as a reused buffer, or set SerialQueries.
 	Query func(tx *Tx, client [32]byte, payload []byte) (result []byte, ok bool, err error)
+	// SerialQueries runs queries one at a time between updates, as under earlier rules. A slow query then delays all
+	// updates, and under writes a client may submit it as an update.
+	SerialQueries bool
 	// Advance runs first in each ordinal, with the agreed timestamp in Unix nanoseconds, for example to delete expired
 	// rows. With prime.WithTick it also runs in an idle cluster. It may be nil.
 	Advance func(tx *Tx, now int64) error
 	// Rejected is the result of an update or a query that fails. The default is "rejected". See also [Reject].
 	Rejected []byte
 	// MaxSteps is the budget of an update or a query; see Limits in the package comment. The default is one million for
-	// an update, and 50 million for a query that is not ordered. Advance has four times the budget of an update. That
-	// budget is stored, and a new value takes effect with the next application version.
+	// an update, and 50 million for a query that is not ordered. A query that runs beside updates has at least 250
+	// million. Advance has four times the budget of an update. That budget is stored, and a new value takes effect with
+	// the next application version.
 	MaxSteps int64
 	// EarlierSteps has the previous value, by the last application version that had it, for each change of MaxSteps. A
 	// replica or follower needs it to replay the start of such a version. 0 stands for the default.
@@ -71,6 +78,7 @@ type DB struct {
 	activity   atomic.Int32
 	fault      atomic.Pointer[error] // the first local error; every later call returns it
 	report     report
+	views      viewPool
 
 	mu       sync.Mutex
 	conn     *conn // nil after Close
@@ -296,6 +304,7 @@ func (db *DB) Clear() error { return db.use(func(*conn) error { return db.clear(
 // clear keeps only the position. A crash leaves the content, or an empty database without a position.
 func (db *DB) clear() error {
 	db.stopTrial()
+	db.views.close()
 	db.copier.wait()
 	c := db.conn
 	db.trust = unchecked
@@ -350,6 +359,7 @@ func (db *DB) Close() error {
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	db.stopTrial()
+	db.views.close()
 	db.copier.wait()
 	return errors.Join(db.closeFiles(), db.scanner.Close())
 }

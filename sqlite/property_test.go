@@ -2,6 +2,7 @@ package sqlite
 
 import (
 	"bytes"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -15,7 +16,7 @@ import (
 var seeds = flag.Int("seeds", 0, "the number of seeds of TestReplicasAgree; by default 60, or 8 with -short")
 
 // TestReplicasAgree gives random schemas and SQL to three databases. The first only executes. The others have their
-// own batches, answer queries in between, and are restarted and restored at random points. Most seeds switch
+// own batches, answer queries in between and on views, and are restarted and restored at random points. Most seeds switch
 // from rules 8 to 9 on the way. From then on, each result has the remaining budget.
 func TestReplicasAgree(t *testing.T) {
 	t.Parallel()
@@ -53,6 +54,12 @@ func agree(t *testing.T, r *rand.Rand) {
 			return nil, Reject(append([]byte("error"), result...))
 		}
 		return result, nil
+	}
+	rules.Query = func(tx *Tx, client [32]byte, payload []byte) ([]byte, bool, error) {
+		if tx.steps == viewSteps { // some queries are endless
+			tx.steps = rules.MaxSteps
+		}
+		return script().Query(tx, client, payload)
 	}
 	underRules8 := max(r.IntN(batchSize*3*len(migrations)*3/4+50)-50, 0) // records; the last version has rules 9
 	first, others := open(t, rules), []replica{open(t, rules), open(t, rules)}
@@ -128,14 +135,40 @@ func generateBatch(r *rand.Rand) (batch []app.Record) {
 	return batch
 }
 
+// holdView opens a view. check compares its answer, after any updates, with the one that the database gives now.
+func (r replica) holdView(query string) (check func()) {
+	v, err := r.View()
+	if errors.Is(err, app.ErrNoView) {
+		return func() {}
+	}
+	must(r.t, err)
+	want, _ := r.QueryFrom([32]byte{2}, []byte(query))
+	return func() {
+		defer v.Release()
+		expectOn(r.t, v, string(want), query)
+	}
+}
+
 // follow applies the records in other batches, and compares the results.
 func follow(r *rand.Rand, db replica, records []app.Record, want [][]byte) replica {
 	t := db.t
+	var views []func()
+	checkViews := func() {
+		for _, check := range views {
+			check()
+		}
+		views = nil
+	}
+	defer checkViews()
 	for at := 0; at < len(records); {
 		switch r.IntN(12) {
 		case 0:
+			checkViews()
 			db = db.restart()
+		case 5, 6, 7:
+			views = append(views, db.holdView(expand(r, "?<line>")+"\nsteps"))
 		case 1:
+			checkViews()
 			state := db.dump()
 			must(t, db.Clear())
 			must(t, db.Restore(bytes.NewReader(state)))
@@ -143,6 +176,7 @@ func follow(r *rand.Rand, db replica, records []app.Record, want [][]byte) repli
 			query := []byte(expand(r, "?<line>"))
 			before, _ := db.QueryFrom([32]byte{2}, query)
 			if r.IntN(4) == 0 {
+				checkViews()
 				db = db.restart()
 			}
 			if after, _ := db.QueryFrom([32]byte{2}, query); !bytes.Equal(before, after) {

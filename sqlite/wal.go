@@ -44,6 +44,8 @@ type walState struct {
 	held    int32
 	retry   *time.Timer  // repeats the copy while held is not 0, also in an idle cluster
 	backlog atomic.Int32 // pages that readers kept the last copyWAL from copying
+	logged  int32        // pages in the last message about another program's transaction; 0 once that has ended
+	drain   drain
 }
 
 const retryCopyAfter = time.Second
@@ -60,7 +62,7 @@ func (db *DB) commit(s state) error {
 	if c.walPages-db.wal.held >= min(checkpointPages, db.maxWAL) {
 		db.startCopy()
 	}
-	return db.finishCopy()
+	return cmp.Or(db.finishCopy(), db.drainViews())
 }
 
 // startCopy copies the WAL on another goroutine, unless a copy or a snapshot is in progress.
@@ -102,14 +104,17 @@ func (db *DB) setHeld(pages int32) {
 	}
 	switch {
 	case pages >= limit && db.trialHoldsWAL(): // it watches the free space itself
+	case pages >= limit && db.viewsHoldWAL():
 	case pages >= limit:
 		const problem = "a long read transaction, such as that of an sqlite3 shell or a backup tool, lets the " +
 			"database's WAL grow until the disk is full; end that transaction"
 		db.warn(warnReader, problem)
-		if before < limit || bits.Len32(uint32(pages)) > bits.Len32(uint32(before)) { // it has doubled
+		if bits.Len32(uint32(pages)) > bits.Len32(uint32(db.wal.logged)) { // it has doubled
+			db.wal.logged = pages
 			db.rules.Log.Warn("sqlite: "+problem, "file", db.path+"-wal", "bytes", int64(pages)*pageBytes)
 		}
-	case before >= limit:
+	case db.wal.logged > 0:
+		db.wal.logged = 0
 		db.resolve(warnReader)
 		db.rules.Log.Info("sqlite: the long read transaction has ended", "file", db.path+"-wal")
 	}
@@ -117,7 +122,7 @@ func (db *DB) setHeld(pages int32) {
 
 func (db *DB) retryCopy() {
 	_ = db.use(func(*conn) error { // the next call returns an error
-		err := db.finishCopy()
+		err := cmp.Or(db.finishCopy(), db.drainViews())
 		if err == nil && db.wal.held > 0 {
 			db.startCopy()
 			db.wal.retry.Reset(retryCopyAfter)
