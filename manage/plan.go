@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/figures"
@@ -174,6 +175,11 @@ func (p *plan) show() {
 	}
 	if p.next.Rules > max(p.running.Rules, config.ReleaseRules) {
 		p.say("rules = %d cannot be undone.", p.next.Rules)
+	}
+	if feature.Views.In(p.next.Rules) && !feature.Views.In(p.running.Rules) {
+		p.say("in an SQL service, Rules.Query will run concurrently with itself, Execute and Advance. If they share " +
+			"memory without a lock, first deploy a program that sets sqlite.Rules.SerialQueries " +
+			"(docs/operate/upgrade.md).")
 	}
 }
 
