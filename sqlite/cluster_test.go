@@ -40,6 +40,9 @@ var (
 // replicaDir names the data directory of a test binary that runs as a replica.
 const replicaDir = "PRIME_TEST_REPLICA"
 
+// serialQueries is set for a replica that does not use views.
+const serialQueries = "PRIME_TEST_SERIAL_QUERIES"
+
 func TestMain(m *testing.M) {
 	if b := build(os.Getenv(buildVariable)); b != "" {
 		b.run()
@@ -69,10 +72,16 @@ var accounts = sqlite.Rules{
 		return n, err
 	},
 	Query: func(tx *sqlite.Tx, _ [32]byte, payload []byte) (sum []byte, ok bool, err error) {
-		if string(payload) != "sum" {
+		switch id, point := strings.CutPrefix(string(payload), "?"); {
+		case point:
+			err = tx.QueryRow("SELECT n FROM accounts WHERE id = ?", id).Scan(&sum)
+		case id == "sum":
+			err = tx.QueryRow("SELECT sum(n) FROM accounts").Scan(&sum)
+		case id == "report": // the same sum, beyond the budget of an update
+			err = tx.QueryRow("SELECT sum(a.n) / 300 FROM accounts a, accounts b WHERE b.id <= 300").Scan(&sum)
+		default:
 			return nil, false, nil
 		}
-		err = tx.QueryRow("SELECT sum(n) FROM accounts").Scan(&sum)
 		return sum, true, err
 	},
 }
@@ -91,6 +100,8 @@ type timed struct {
 	mu   sync.Mutex
 	times
 }
+
+func (t *timed) OffersViews(any) bool { return os.Getenv(serialQueries) == "" }
 
 func (t *timed) record(longest *time.Duration, start time.Time) {
 	t.mu.Lock()
@@ -160,7 +171,7 @@ func runReplica(dir string) error {
 	return errors.Join(err, r.CloseNow(), db.Close())
 }
 
-func check(b *testing.B, err error) {
+func check(b testing.TB, err error) {
 	b.Helper()
 	if err != nil {
 		b.Fatal(err)
@@ -168,7 +179,7 @@ func check(b *testing.B, err error) {
 }
 
 // startCluster starts four replicas with the default limits.
-func startCluster(b *testing.B) (root string, replicas []*proctest.Process, c *client.Client) {
+func startCluster(b testing.TB, env ...string) (root string, replicas []*proctest.Process, c *client.Client) {
 	base, err := *basePort, error(nil)
 	if base == 0 {
 		base, err = ports.Reserve(8)
@@ -187,6 +198,7 @@ func startCluster(b *testing.B) (root string, replicas []*proctest.Process, c *c
 	for id := 1; id <= 4; id++ {
 		cmd := exec.Command(os.Args[0])
 		cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%s/r%d", replicaDir, root, id))
+		cmd.Env = append(cmd.Env, env...)
 		replicas = append(replicas, proctest.Start(b, cmd))
 	}
 	collect(b, replicas)
@@ -197,7 +209,7 @@ func startCluster(b *testing.B) (root string, replicas []*proctest.Process, c *c
 }
 
 // collect returns the largest times of all replicas since its last call.
-func collect(b *testing.B, replicas []*proctest.Process) (all times) {
+func collect(b testing.TB, replicas []*proctest.Process) (all times) {
 	for _, p := range replicas {
 		seen := len(p.Output())
 		_, err := fmt.Fprintln(p.Stdin)

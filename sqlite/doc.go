@@ -19,6 +19,16 @@
 // A local fault, such as a full disk, an I/O error, a corrupt file, a lock or a lack of memory, stops the replica, even
 // if your function ignores the error. It never becomes a result.
 //
+// # Queries
+//
+// Under rules = 9, Rules.Query runs on a read transaction of its own, beside updates and other queries, so a report
+// delays no update. Reads are linearizable. A slow query on changing data runs twice, the second time as of an ordinal
+// that all replicas share. Its budget is 250 million steps, or Rules.MaxSteps if that is larger, and its time limit is
+// a minute. A lack of space or memory fails only that query, at that replica.
+//
+// Query must therefore be safe for concurrent calls, also with Execute and Advance. It is if it uses only its arguments.
+// Otherwise set Rules.SerialQueries. A type that embeds the DB also gets serial queries: see [DB.OffersViews].
+//
 // # Deterministic SQL
 //
 // All replicas must compute the same results. These constructs return an error that wraps [ErrRefused] and names the

@@ -81,6 +81,9 @@ func database(dir string, log *slog.Logger) (*sqlite.DB, error) {
 
 type watched struct{ *sqlite.DB }
 
+// OffersViews keeps the default of a program that does not embed the DB.
+func (watched) OffersViews(any) bool { return true }
+
 func (w watched) Clear() error {
 	fmt.Fprintln(os.Stderr, "cleared")
 	return w.DB.Clear()
