@@ -145,12 +145,9 @@ func (a *attempt) execute(r app.Record) (result []byte, err error) {
 	}
 	rules := &a.db.rules
 	if r.Index == 1 && rules.Advance != nil {
-		advance := func(tx *Tx) error { return rules.Advance(tx, r.Time) }
-		failure, err := a.call(a.orderedRequest(app.Record{}), "Advance", writable, advance)
-		if err != nil {
+		if err := a.advance(r.Time); err != nil {
 			return nil, err
 		}
-		a.db.noteAdvance(failure)
 	}
 	if !r.Update() {
 		return nil, nil

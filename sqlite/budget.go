@@ -26,10 +26,13 @@ const (
 	valueBytesPerStep = 128  // for each instruction, of the largest value that it could copy or compare
 	skipBytesPerStep  = 2048 // for each instruction, of the values that it could have to skip
 
-	newBytesPerStep = 4
-	oldBytesPerStep = 64
-	entrySteps      = 256 // of an entry of a table or an index, which may be on a page of its own
-	nextEntrySteps  = 8   // of an entry beside the previous one
+	levelsPerStep = 8 // for each instruction, of nested triggers and cascades, whose cursors SQLite searches
+
+	newBytesPerStep   = 4
+	oldBytesPerStep   = 64
+	entrySteps        = 256 // of an entry of a table or an index, which may be on a page of its own
+	nextEntrySteps    = 8   // of a new entry beside the previous one
+	nextOldEntrySteps = 64  // of an existing one, whose page may be almost empty
 )
 
 // A call with a budget up to inMemorySteps keeps its temporary data in memory. Files would multiply its writes.
@@ -148,7 +151,7 @@ func onProgress(_ *libc.TLS, db uintptr) int32 {
 	if m := c.meter; m != nil {
 		m.observe(c.running.recursiveRowSize())
 		m.charged += int64(m.interval)
-		if !m.spend(int64(m.interval) * m.weight) {
+		if !m.spend(int64(m.interval) * (m.weight + c.running.nesting()/levelsPerStep)) {
 			c.refusal = cmp.Or(c.refusal, errSteps)
 			c.running.beginInterruption()
 			return 1
@@ -210,7 +213,7 @@ func (c *conn) chargeRow(t *table, rowID int64, what change) error {
 		for _, col := range tree.columns {
 			size += 8 + c.row[col.position].size()
 		}
-		m.spend(c.entryPrice(tree, rowID))
+		m.spend(c.entryPrice(tree, rowID, what))
 	}
 	if what == added {
 		m.spend(size / newBytesPerStep)
@@ -221,7 +224,7 @@ func (c *conn) chargeRow(t *table, rowID int64, what change) error {
 }
 
 // entryPrice is low if the entry of c.row must be beside the previous one, and thus mostly on the same page.
-func (c *conn) entryPrice(tree *btree, rowID int64) int64 {
+func (c *conn) entryPrice(tree *btree, rowID int64, what change) int64 {
 	if tree.order == byOtherKey {
 		return entrySteps
 	}
@@ -243,6 +246,9 @@ func (c *conn) entryPrice(tree *btree, rowID int64) int64 {
 		m.previous[tree] = last
 	case uint64(rowID-last.rowID+1) <= 2 && bytes.Equal(key, last.key):
 		price = nextEntrySteps
+		if what == removed {
+			price = nextOldEntrySteps
+		}
 	}
 	last.rowID, last.key = rowID, append(last.key[:0], key...)
 	return price

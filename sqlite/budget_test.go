@@ -75,7 +75,7 @@ func TestPrices(t *testing.T) {
 	} {
 		got = append(got, fmt.Sprint(db.cost(sql, []any{long}[:strings.Count(sql, "?")]...)))
 	}
-	const want = "44 253 560 5402 5086 632144 6581 1947 4643 379 34828 1750 31407 1021 13027 66699 27692"
+	const want = "44 253 560 5402 5086 632144 6581 1947 4643 379 34828 1750 31407 1021 18571 72243 33236"
 	if strings.Join(got, " ") != want {
 		t.Errorf("got the prices %q, want %q", strings.Join(got, " "), want)
 	}

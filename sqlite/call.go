@@ -93,6 +93,27 @@ func (a *attempt) orderedRequest(r app.Record) *request {
 	return &request{client: r.Client, budget: now, steps: now, nextBudget: budget(rules.updateSteps(math.MaxInt))}
 }
 
+// pausePerStep is ten times the most that a step takes.
+const pausePerStep = 2500 * time.Nanosecond
+
+// advance calls Rules.Advance. After an expensive failure, which would probably recur in each ordinal, it pauses.
+func (a *attempt) advance(now int64) error {
+	const longestPause = inMemorySteps * int64(pausePerStep)
+	if now < a.state.advanceAt && now >= a.state.advanceAt-longestPause { // a reset can turn the time back
+		return nil
+	}
+	r := a.orderedRequest(app.Record{})
+	failure, err := a.call(r, "Advance", writable, func(tx *Tx) error { return a.db.rules.Advance(tx, now) })
+	if err != nil {
+		return err
+	}
+	a.db.noteAdvance(failure)
+	if used := r.budget - r.steps; failure != nil && a.state.rules9() && used > r.budget/(4*advanceFactor) {
+		a.state.advanceAt = now + min(used, inMemorySteps)*int64(pausePerStep)
+	}
+	return nil
+}
+
 // call runs a function of Rules.
 func (a *attempt) call(r *request, name string, access access, f func(*Tx) error) (failure, err error) {
 	db, c := a.db, a.conn
@@ -101,9 +122,6 @@ func (a *attempt) call(r *request, name string, access access, f func(*Tx) error
 	}
 	tx := &Tx{Version: a.version, Schema: a.state.applied - 1, db: db, conn: c, access: access}
 	tx.meter = meter{steps: r.steps, inMemory: a.state.rules9() && r.budget <= inMemorySteps}
-	if tx.inMemory {
-		c.keepJournalInMemory()
-	}
 	start := time.Now()
 	failure, err = a.isolate(func() (saved bool, failure error) {
 		defer func() { // also after a panic
@@ -118,7 +136,11 @@ func (a *attempt) call(r *request, name string, access access, f func(*Tx) error
 		if r.ordered() { // the replica reports the panic of any other query to its client
 			defer a.recoverPanic(name, &failure)
 		}
-		return false, f(tx)
+		failure = f(tx)
+		if tx.scanPanic != nil {
+			panic(tx.scanPanic)
+		}
+		return false, failure
 	})
 	if err != nil {
 		return nil, err

@@ -96,11 +96,16 @@ func (cat *catalog) undo(mark int) {
 	}
 }
 
-// keep makes the changes so far permanent.
+// keep makes the changes so far permanent. The state cannot store a negative count, so none may remain in memory.
 func (cat *catalog) keep() {
-	if cat != nil {
-		cat.changes = cat.changes[:0]
+	if cat == nil {
+		return
 	}
+	for _, change := range cat.changes {
+		n := &change.column.values[change.class]
+		*n = max(*n, 0)
+	}
+	cat.changes = cat.changes[:0]
 }
 
 // encode returns the value of state.sizes.

@@ -27,13 +27,14 @@ const (
 	formatCost       // it formats a value for each few bytes of the first argument
 	dateCost         // likewise
 	jsonCost         // it parses and renders its arguments
+	arrowCost        // likewise, and its path needs no $
 	patchCost        // it searches an object for each key of the second argument
 )
 
 var costs = func() map[string]cost {
 	all := map[string]cost{"typeof": sizeCost, "octet_length": sizeCost, "length": lengthCost, "instr": searchCost,
-		"replace": searchCost, "printf": formatCost, "format": formatCost, "round": formatCost, "->": jsonCost,
-		"->>": jsonCost}
+		"replace": searchCost, "printf": formatCost, "format": formatCost, "round": formatCost, "->": arrowCost,
+		"->>": arrowCost}
 	for name := range allowedFunctions {
 		if strings.HasPrefix(name, "json") {
 			all[name] = jsonCost
@@ -72,7 +73,8 @@ func (k cost) price(args arguments) int64 {
 	for i := range args.handles {
 		size := args.at(i).size()
 		sum += size
-		if k == jsonCost && i > 0 && bytes.HasPrefix(args.at(i).bytes(), []byte("$")) {
+		path := k == arrowCost || k == jsonCost && bytes.HasPrefix(args.at(i).bytes(), []byte("$"))
+		if path && i > 0 {
 			paths += max(size-shortPath, 0)
 		}
 	}
@@ -92,7 +94,7 @@ func (k cost) price(args arguments) int64 {
 		return callSteps + sum/linearBytesPerStep + first*second/searchPairsPerStep
 	case formatCost, dateCost:
 		return formatSteps + first + sum/linearBytesPerStep
-	case jsonCost:
+	case jsonCost, arrowCost:
 		count := int64(len(args.handles)) // each may be a path, which is looked up
 		return count*callSteps + sum/jsonBytesPerStep + count*sum/valueBytesPerStep + paths*sum/jsonPairsPerStep
 	case patchCost:

@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"sync"
 	"unsafe"
 
 	"modernc.org/libc"
@@ -95,10 +96,37 @@ func (c *conn) restoreTemporaryData(previous uint8) {
 	cStruct[lib.Tsqlite3](c.db).Ftemp_store = previous
 }
 
-// keepJournalInMemory applies to the pages that savepoints copy, if the transaction has not copied any yet.
-func (c *conn) keepJournalInMemory() {
+// nesting returns the number of triggers and foreign key actions that are running, as far as they are priced.
+func (s *stmt) nesting() int64 {
+	if s.program == nil {
+		return 0
+	}
+	return int64(s.machine().FnFrame)
+}
+
+func (c *conn) pager() *lib.TPager {
 	tree := cStruct[lib.TBtree](cStruct[lib.TDb](cStruct[lib.Tsqlite3](c.db).FaDb).FpBt)
-	cStruct[lib.TPager](cStruct[lib.TBtShared](tree.FpBt).FpPager).FsubjInMemory = 1
+	return cStruct[lib.TPager](cStruct[lib.TBtShared](tree.FpBt).FpPager)
+}
+
+// memoryJournalMethods returns the methods of SQLite's journals in memory, or 0 after an error.
+var memoryJournalMethods = sync.OnceValue(func() uintptr {
+	c, err := connect(":memory:", nil)
+	if err != nil {
+		return 0
+	}
+	defer c.close()
+	_ = c.script("BEGIN", "CREATE TABLE t (x)") // after an error, the journal has no methods
+	return cStruct[lib.TMemJournal](c.pager().Fjfd).FpMethod
+})
+
+// keepJournalInMemory opens the journal of savepoints, unless the transaction has already done so. SQLite would give it
+// chunks of 1 KiB, and walks through all of them after each statement.
+func (c *conn) keepJournalInMemory() {
+	const chunkBytes, neverSpill = 16<<10 - 32, -1
+	if journal := cStruct[lib.TMemJournal](c.pager().Fsjfd); journal.FpMethod == 0 {
+		*journal = lib.TMemJournal{FpMethod: memoryJournalMethods(), FnChunkSize: chunkBytes, FnSpill: neverSpill}
+	}
 }
 
 // preferBuiltins decides whether new statements use SQLite's count(*), or that of this package.

@@ -30,7 +30,13 @@ func (s *stmt) price(recursive bool) error {
 				lib.OP_Last, lib.OP_Insert, lib.OP_IdxInsert, lib.OP_SorterInsert, lib.OP_RowSetTest:
 				p.searches++
 			case lib.OP_OpenPseudo:
-				p.rows[&code[0]] = append(p.rows[&code[0]], op.Fp2)
+				if code[i+1].Fopcode == lib.OP_OpenEphemeral { // the queue; other registers can outlast a run
+					p.rows[&code[0]] = append(p.rows[&code[0]], op.Fp2)
+				}
+			case lib.OP_Delete:
+				if op.Fp2 == lib.OPFLAG_ISNOOP { // REPLACE reports the old row, and can still fail
+					s.useStatementJournal()
+				}
 			case lib.OP_IdxDelete:
 				op.Fp3 = 0 // SQLite would skip an entry whose bytes stay equal, and Restore can encode it differently
 			case lib.OP_MemMax:

@@ -47,6 +47,7 @@ var shapes = []shape{
 		depth := min(n/6, 990)
 		return strings.Repeat(`{"a":`, depth) + repeated("[", "1,", "1]")(n-6*depth).(string) + strings.Repeat("}", depth)
 	}},
+	{"line ends", repeated("", "\\\n", "x")},
 	{"blob", func(n int) any { return make([]byte, n) }}, {"number", func(n int) any { return int64(n) * 256 }},
 	{"negative", func(n int) any { return -int64(n) }}, {"real", func(n int) any { return 1e300 / float64(n) }},
 }
@@ -58,7 +59,8 @@ type shape struct {
 
 // hardPairs start the search, because chance rarely finds two values that are hard together.
 var hardPairs = [][2]string{{"letters", "pattern"}, {"letters", "glob"}, {"letters", "classes"}, {"letters", "letters, b"},
-	{"accents", "accents, è"}, {"object", "object"}, {"nested", "path"}, {"date format", "date"}, {"long format", "real"}}
+	{"accents", "accents, è"}, {"object", "object"}, {"array", "line ends"}, {"object", "line ends"},
+	{"nested", "path"}, {"date format", "date"}, {"long format", "real"}}
 
 func repeated(first, middle, last string) func(int) any {
 	return func(n int) any { return first + strings.Repeat(middle, max(n/len(middle), 1)) + last }

@@ -19,10 +19,10 @@ const (
 )
 
 // stateFields is the number of a state's values in each format, without the position.
-var stateFields = map[format]int{format1: 3, format2: 7}
+var stateFields = map[format]int{format1: 3, format2: 8}
 
 // stateColumns are the columns of prime_state after the position.
-var stateColumns = []string{"applied", "attempted", "digest", "engine", "max_steps", "time", "sizes"}
+var stateColumns = []string{"applied", "attempted", "digest", "engine", "max_steps", "time", "sizes", "advance_at"}
 
 // state is the row of the table prime_state. All but the position is part of a snapshot.
 type state struct {
@@ -33,17 +33,18 @@ type state struct {
 	digest    string // of the applied migrations
 
 	// Format 1 lacks the rest.
-	engine   string // the version of SQLite that executes the records
-	maxSteps int64  // the budget of an update
-	time     int64  // the agreed timestamp of the last record
-	sizes    []byte // of the large values in each column
+	engine    string // the version of SQLite that executes the records
+	maxSteps  int64  // the budget of an update
+	time      int64  // the agreed timestamp of the last record
+	sizes     []byte // of the large values in each column
+	advanceAt int64  // the agreed time before which Rules.Advance is not called
 }
 
 func (s *state) rules9() bool { return s.format >= format2 }
 
 // values returns what a snapshot stores, in the order of stateColumns.
 func (s *state) values() []any {
-	all := []any{int64(s.applied), int64(s.attempted), s.digest, s.engine, s.maxSteps, s.time, s.sizes}
+	all := []any{int64(s.applied), int64(s.attempted), s.digest, s.engine, s.maxSteps, s.time, s.sizes, s.advanceAt}
 	return all[:stateFields[s.format]]
 }
 
@@ -55,7 +56,7 @@ func parseState[V any](values []V) (s state, valid bool) {
 		}
 	}
 	var applied, attempted int64
-	fields := []any{&applied, &attempted, &s.digest, &s.engine, &s.maxSteps, &s.time, &s.sizes}
+	fields := []any{&applied, &attempted, &s.digest, &s.engine, &s.maxSteps, &s.time, &s.sizes, &s.advanceAt}
 	for i := 0; i < len(values) && valid; i++ {
 		switch to := fields[i].(type) {
 		case *int64:
@@ -104,14 +105,15 @@ func (c *conn) storePosition(s state) error {
 	if !s.rules9() {
 		return c.exec("UPDATE prime_state SET position = ?", s.position)
 	}
-	return c.exec("UPDATE prime_state SET position = ?, time = ?, sizes = ?", s.position, s.time, s.sizes)
+	return c.exec("UPDATE prime_state SET position = ?, time = ?, sizes = ?, advance_at = ?", s.position, s.time,
+		s.sizes, s.advanceAt)
 }
 
 // useFormat2 converts a file of format 1, within a transaction. The caller must then store a state.
 func (c *conn) useFormat2() error {
 	const add = "ALTER TABLE prime_state ADD COLUMN "
 	return c.script(add+"engine TEXT", add+"max_steps INTEGER", add+"time INTEGER", add+"sizes BLOB",
-		fmt.Sprint("PRAGMA user_version = ", format2),
+		add+"advance_at INTEGER", fmt.Sprint("PRAGMA user_version = ", format2),
 		"PRAGMA writable_schema = RESET") // continue with the schema that a restart would load
 }
 

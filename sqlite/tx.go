@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime/debug"
 	"sync"
 	"time"
 
@@ -26,13 +27,14 @@ type Tx struct {
 	// Schema is the index of the last migration that has been applied. It is below Version only if a migration failed.
 	Schema int
 
-	mu      sync.Mutex
-	db      *DB
-	conn    *conn
-	access  access
-	read    int   // bytes of rows so far
-	failure error // fails all further statements, and the call
-	open    []func()
+	mu        sync.Mutex
+	db        *DB
+	conn      *conn
+	access    access
+	read      int   // bytes of rows so far
+	failure   error // fails all further statements, and the call
+	open      []func()
+	scanPanic any // of a Scanner, which is raised again when the function returns
 	meter
 	costliest costliest
 }
@@ -58,7 +60,7 @@ func (tx *Tx) Exec(query string, args ...any) (changed int64, err error) {
 // Query runs SQL, and returns the rows of its last statement. It reads all rows before it returns, so the caller may
 // run other statements while it iterates, and need not close them.
 func (tx *Tx) Query(query string, args ...any) (*sql.Rows, error) {
-	r := &rowSet{}
+	r := &rowSet{tx: tx}
 	if _, err := tx.run(query, args, r); err != nil {
 		return nil, err
 	}
@@ -71,7 +73,7 @@ func (tx *Tx) Query(query string, args ...any) (*sql.Rows, error) {
 
 // QueryRow is Query for the first row. Scan returns the statement's error, or [sql.ErrNoRows].
 func (tx *Tx) QueryRow(query string, args ...any) *sql.Row {
-	r := &rowSet{single: true}
+	r := &rowSet{tx: tx, single: true}
 	_, r.err = tx.run(query, args, r)
 	row := tx.db.scanner.QueryRow("", r)
 	tx.atEnd(func() { _ = row.Scan() }) // closes it
@@ -145,6 +147,9 @@ func (tx *Tx) runOne(s *stmt, args []any, into *rowSet) (changed int64, err erro
 			return 0, err
 		}
 		tx.access = written
+		if tx.inMemory {
+			c.keepJournalInMemory()
+		}
 	}
 	var visit func(*stmt) error
 	if into != nil {
@@ -220,6 +225,8 @@ func convert(args []any) ([]any, error) {
 
 // rowSet is the result of a statement, in memory.
 type rowSet struct {
+	tx      *Tx
+	current []driver.Value
 	single  bool
 	columns []string
 	rows    [][]driver.Value
@@ -229,13 +236,27 @@ type rowSet struct {
 func (r *rowSet) Columns() []string { return append([]string(nil), r.columns...) }
 func (r *rowSet) Close() error      { return nil }
 
-func (r *rowSet) Next(to []driver.Value) error {
+// Next is superseded by NextRow and ScanColumn.
+func (r *rowSet) Next([]driver.Value) error { return errors.ErrUnsupported }
+
+func (r *rowSet) NextRow() error {
 	if len(r.rows) == 0 {
 		return io.EOF
 	}
-	copy(to, r.rows[0])
-	r.rows = r.rows[1:]
+	r.current, r.rows = r.rows[0], r.rows[1:]
 	return nil
+}
+
+var errScanner = errors.New("a Scanner has panicked")
+
+// ScanColumn defers the panic of a Scanner. Package sql would keep a lock, for which the rows' Close waits.
+func (r *rowSet) ScanColumn(scan driver.ScanContext, index int, to any) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			r.tx.scanPanic, err = fmt.Sprintf("%v\n\n%s", p, debug.Stack()), errScanner
+		}
+	}()
+	return sql.ConvertAssign(scan, to, r.current[index])
 }
 
 // scanDriver is a database/sql driver that returns the rowSet which it gets as an argument. Only a driver can create
