@@ -55,14 +55,16 @@
 // 250 ms and 30 MiB of writes, whatever its arguments and the stored values. It allows for one of these:
 //
 //   - scanning 300,000 small rows, or looking up 40,000 through an index;
-//   - writing 3 MB in consecutive rows, or 3,500 scattered entries of tables and indexes.
+//   - appending 3 MB, changing 7,000 consecutive rows, or writing 3,500 scattered entries of tables and indexes.
 //
 // Divide larger work among updates with LIMIT. A statement is charged as if each value that it copies or compares were
-// the largest in its column, so limit the size of a client's data. Pass that data only as arguments: SQL that a client
-// has written could stall every replica. The budget does not limit the Go code of your functions.
+// the largest in its column, so one client's large value can make the calls of others fail until it is deleted.
+// Limit sizes with CHECK (length(x) <= N), and limit the rows that one deletion cascades to. If Advance fails after
+// much work, it pauses for up to ten seconds. Pass a client's data only as arguments: SQL that a client has written
+// could stall every replica. The budget does not limit the Go code of your functions.
 //
 // A call that exceeds its budget or takes 100 ms is logged with the client's key, and with its costliest statement, the
-// plan and the column that made it expensive. Arguments and literals are never logged.
+// plan and the column that made it expensive. That message has no arguments or literals.
 //
 // A call may also read at most 64 MiB of rows. A value or a row has at most 16 MiB.
 //
