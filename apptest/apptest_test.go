@@ -118,7 +118,7 @@ func withPipe(v *variant) {
 
 // TestCorrect: correct applications pass, and the report says what could not be checked.
 func TestCorrect(t *testing.T) {
-	all := slices.Concat(simple(), demanding(), services())
+	all := slices.Concat(simple(), demanding(), services(), viewers())
 	if testing.Short() {
 		all = all[:1]
 	}

@@ -269,7 +269,7 @@ func storing() (all []defective) {
 // TestDefects: each defective application is reported with its cause.
 func TestDefects(t *testing.T) {
 	all := slices.Concat(clockReading(), delivering(), querying(), nondeterministic(), snapshotting(), storing(),
-		serviceDefects())
+		serviceDefects(), viewDefects())
 	if testing.Short() {
 		all = all[:3]
 	}

@@ -20,6 +20,7 @@
 //   - overwrites batches and payloads after each call, or delivers smaller and larger batches;
 //   - omits queries, or delivers them as updates;
 //   - begins each version with a no-op, queries and an invalid update;
+//   - queries the views of an app.Viewer after later batches;
 //   - omits or discards snapshots, writes them after later batches, or fails their writers and readers;
 //   - restores, also with short reads, into an instance that is new, behind or ahead, or has failed to read;
 //   - reopens a database or an app.Resumer, with and without Close, and passes other positions.
@@ -37,6 +38,7 @@
 //   - All instances share one process. Dependence on the host name, the environment, the CPU or a package variable that
 //     is set once goes unnoticed, as does a result that is wrong in all runs alike.
 //   - Query is compared with Deliver only while Record.Time does not advance.
+//   - Views are queried between batches, so only a cluster with the race detector finds their data races.
 //   - A Restore that reads all bytes of a snapshot passes, even if it does not see io.EOF.
 //   - Gap and TransferPoint are not called, and a database is not interrupted inside Apply.
 package apptest

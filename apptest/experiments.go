@@ -22,6 +22,7 @@ const (
 	needsPauses
 	needsZone
 	needsVersions
+	needsViews
 )
 
 // round is a kind of input.
@@ -88,6 +89,8 @@ var experiments = []experiment{
 		variation: variation{batches: endOfOrdinal, dropQueries: true, noSnapshots: true}},
 	{name: "begin each application version with a no-op", cause: MigrationSkipped, needs: needsQueries | needsVersions,
 		variation: variation{script: (*session).checkMigrations}},
+	{name: "query views after later batches", cause: ViewDiffers, needs: needsViews, also: malformed,
+		variation: variation{script: (*session).checkViews}},
 	{name: "write each snapshot after later batches", cause: SnapshotNotCopied, needs: needsSnapshots,
 		variation: variation{late: true}},
 	{name: "release snapshots without writing them", cause: SnapshotChangesState, needs: needsSnapshots,
@@ -279,8 +282,8 @@ func (c *checker) plan(first *trace) int {
 	c.has = 0
 	for n, met := range map[need]bool{needsQueries: c.traits.queries, needsDatabase: c.traits.database,
 		needsSnapshots: largest >= 0, needsBubble: c.realClock == "", needsZone: c.fixedZone == "",
-		needsVersions: c.traits.newest > c.traits.oldest,
-		needsStorage:  c.traits.database || c.traits.resumes, needsPauses: c.realClock == "" && !c.noPauses} {
+		needsVersions: c.traits.newest > c.traits.oldest, needsViews: c.traits.views,
+		needsStorage: c.traits.database || c.traits.resumes, needsPauses: c.realClock == "" && !c.noPauses} {
 		if met {
 			c.has |= n
 		}

@@ -59,6 +59,7 @@ const (
 	QueryChangesState Cause = "query changes the state"
 	QueryDisagrees    Cause = "Query disagrees with Deliver"
 	MigrationSkipped  Cause = "no-op does not start the migration"
+	ViewDiffers       Cause = "view differs from the state that it captured"
 
 	SnapshotIncomplete   Cause = "state missing from the snapshot"
 	SnapshotNotCopied    Cause = "snapshot not copied"
@@ -101,6 +102,8 @@ var advice = map[Cause]string{
 		"return ok = false from Query for all other payloads. For QueryFrom, pass Record.Client to that code.",
 	MigrationSkipped: "A new version usually begins with a no-op, and queries follow it. Migrate before the first " +
 		"record of any kind, and only then test Record.Update.",
+	ViewDiffers: "A view is queried while delivery continues. Copy the state in View, including nested maps and " +
+		"slices, or use copy-on-write. Answer with the same code as Query.",
 	SnapshotIncomplete: "Write every field that affects results to the snapshot, without loss. In Restore, read " +
 		"each of them, and rebuild derived data in a fixed order.",
 	SnapshotNotCopied: "WriteTo runs while delivery continues. Copy the state in Snapshot, including nested maps " +

@@ -78,6 +78,7 @@ type traits struct {
 	oldest, newest                                   int // application versions
 	since                                            int // first version with snapshots
 
+	views       bool       // it is an app.Viewer that offers views
 	knowsCaller bool       // it is an app.CallerQuerier
 	callers     [][32]byte // for whom the queries are asked after each batch
 }
@@ -249,6 +250,7 @@ func (s *session) inspect() {
 	_, t.queries = a.Application.(app.Querier)
 	_, t.knowsCaller = a.Application.(app.CallerQuerier)
 	t.queries = t.queries || t.knowsCaller
+	t.views = t.queries && a.viewer() != nil
 	_, t.snapshots = a.Application.(app.Snapshotter)
 	way := app.WayOf(a.Application)
 	t.snapshots, t.transfers, t.database = t.snapshots && way == app.EnginesWay, way == app.OwnWay, a.db != nil

@@ -25,6 +25,9 @@ var stresses = []stress{
 	{"constant writes", (*mix).watchConstantWrites, func(p *plan) {
 		p.place(time.Millisecond, p.home)
 		p.behaviours[2] = noReplies // three answers differ more often than four
+		if p.views {
+			p.behaviours[2] = falseAnswers
+		}
 	}},
 	{"surplus watchers", (*mix).watchInExcess, nil},
 	{"ordered stream", (*mix).streamInOrder, func(p *plan) {
@@ -65,7 +68,8 @@ func (m *mix) callEveryKind(within time.Duration) {
 	all.Wait()
 }
 
-// watchConstantWrites keeps the replicas' answers from matching, so that the client submits its queries as updates.
+// watchConstantWrites keeps the replicas' answers from matching, so that the client submits its queries as updates, or
+// aligns them if the replicas have views.
 func (m *mix) watchConstantWrites() {
 	m.slowCommits.Store(true)
 	defer m.slowCommits.Store(false)
@@ -89,7 +93,7 @@ func (m *mix) watchConstantWrites() {
 	if m.plan.hardened { // answers often match by chance
 		most = 5000
 	}
-	for i := 0; i < 300 || i < most && ordered.Load() < 8; i++ {
+	for i := 0; i < 300 || i < most && ordered.Load() < 8 && m.aligned.Load() < 48; i++ {
 		writers.Go(func() { m.submit(m.begin("Submit", "add")) })
 		<-time.After(interval)
 	}
@@ -98,6 +102,9 @@ func (m *mix) watchConstantWrites() {
 	m.submit(m.begin("Submit", "add")) // ends the last waits
 	m.submit(m.begin("Submit", "add"))
 	watchers.Wait()
+	if m.plan.views && m.plan.hardened && m.aligned.Load() == 0 {
+		m.t.Error("no query was aligned")
+	}
 }
 
 // watchInExcess has more watchers than the 2 MiB that a replica holds for a key. They must neither delay other queries,
@@ -170,6 +177,10 @@ func (m *mix) fetchLargeResults() {
 // the query once.
 func (m *mix) querySlowly() {
 	m.settle()
+	if m.plan.views {
+		m.querySlowlyOnViews()
+		return
+	}
 	m.overloaded.Store(true)
 	defer m.overloaded.Store(false)
 	pause := period{time.Now(), time.Now().Add(m.roundTrip() + m.reportTime())}
@@ -190,6 +201,18 @@ func (m *mix) querySlowly() {
 		}
 		a.mu.Unlock()
 	}
+}
+
+// querySlowlyOnViews allows updates no additional time. The other queries of this key may wait for its worker.
+func (m *mix) querySlowlyOnViews() {
+	m.note(&m.events.reports, period{time.Now(), time.Now().Add(m.roundTrip() + m.reportTime())})
+	var others sync.WaitGroup
+	defer others.Wait()
+	others.Go(func() {
+		<-time.After(m.roundTrip())
+		m.callEveryKind(m.reportTime())
+	})
+	m.query("report")
 }
 
 // pauseBriefly makes updates late at all replicas, as a view change does, while the faulty one is silent. The client

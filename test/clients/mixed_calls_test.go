@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/receipt"
 )
 
@@ -181,6 +182,9 @@ func (m *mix) cancelWatcher() {
 func (m *mix) beginQuery(kind, payload string) call {
 	c := m.begin(kind, "")
 	c.payload, c.extra = payload, 3*2*(m.roundTrip()+m.plan.linkDelay*4+maxCommit)
+	if m.plan.views { // two aligned rounds instead, with a step of agreed time each
+		c.extra += 3*clientwire.ShortestPeriod + 2*100*time.Millisecond
+	}
 	return c
 }
 

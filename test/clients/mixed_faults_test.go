@@ -21,6 +21,7 @@ var (
 	cutOff       = behaviour{"cut off", true, correct.handle} // also from its peers; see mix.misbehave
 	lateLarge    = behaviour{"late large results", false, delayLargeResults}
 	falseResults = behaviour{"false results", false, falsifyResults}
+	falseAnswers = behaviour{"false answers", false, falsifyAnswers}
 	noReplies    = behaviour{"no replies", false, dropReplies}
 
 	behaviours = []behaviour{
@@ -29,7 +30,7 @@ var (
 		{"refuses updates", true, refuseUpdates},
 		{"slow", true, delayFrames},
 		{"disconnects", true, disconnect},
-		{"false answers", false, falsifyAnswers},
+		falseAnswers,
 	}
 )
 
@@ -97,16 +98,16 @@ func falsifyResults(m *mix, c *relayed, f frame) {
 	c.pass(f)
 }
 
-// falsifyAnswers answers each query at once, with any status and extreme ordinals.
+// falsifyAnswers answers each query at once, with any status and flags, and extreme ordinals.
 func falsifyAnswers(m *mix, c *relayed, f frame) {
-	if f.kind != clientwire.KindQuery {
+	if f.kind != clientwire.KindQuery && f.kind != clientwire.KindAlignedQuery {
 		c.pass(f)
 		return
 	}
-	q, _ := clientwire.ParseQuery(f.body())
+	q, _ := clientwire.ParseQuery(f.body()) // both kinds begin alike
 	ordinals := []uint64{0, q.AtLeast, math.MaxUint64}
 	a := clientwire.Answer{Number: q.Number, Epoch: 1, Marked: true, Mark: ordinals[m.random.IntN(len(ordinals))],
-		Status: clientwire.Status(1 + m.random.IntN(int(clientwire.QueryFailed)))}
+		Status: clientwire.Status(1 + m.random.IntN(int(clientwire.QueryFailed))), Views: m.random.IntN(2) == 0}
 	if m.random.IntN(2) == 0 {
 		a.Status = clientwire.Answered
 	}

@@ -2,6 +2,8 @@ package clients
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -93,6 +95,30 @@ func (a *counter) Query(payload []byte) ([]byte, bool) {
 	return strconv.AppendInt(nil, int64(a.count), 10), true
 }
 
+func (a *counter) OffersViews(any) bool { return a.mix.plan.views }
+
+func (a *counter) View() (app.View, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return counterView{a, a.count}, nil
+}
+
+// counterView has the count of a counter. Its queries overlap later batches under constant writes.
+type counterView struct {
+	of    *counter
+	count int
+}
+
+func (counterView) Release() {}
+
+func (v counterView) QueryFrom(_ context.Context, _ [32]byte, payload []byte) ([]byte, bool, error) {
+	if m := v.of.mix; m.slowCommits.Load() {
+		<-time.After(m.upTo(maxCommit / 10))
+	}
+	_, ok := v.of.Query(payload)
+	return strconv.AppendInt(nil, int64(v.count), 10), ok, nil
+}
+
 // period is a time span.
 type period struct{ from, to time.Time }
 
@@ -135,6 +161,7 @@ type events struct {
 	outages []period // the faulty replica is cut off, and may be replaced as the leader
 	waits   []period // updates may wait for a claim, or for a batch of SubmitOrdered
 	pauses  []period // no application executes updates
+	reports []period // a slow query occupies a worker
 	backoff []period // the client may still be backing off from an overload during a pause
 }
 
@@ -169,6 +196,9 @@ func (v *verdict) checkUpdate(c call) error {
 func (v *verdict) checkAnswer(c call) error {
 	if c.err != nil {
 		return c.err
+	}
+	if v.plan.views && c.answer.Ordered {
+		return errors.New("it was submitted as an update, although the replicas have views")
 	}
 	count, err := strconv.Atoi(string(c.answer.Value))
 	least, most := c.least, 0
@@ -214,6 +244,11 @@ func (v *verdict) allowance(c call) time.Duration {
 	for _, pause := range v.events.pauses {
 		if c.overlaps(pause) {
 			limit += pause.length()
+		}
+	}
+	for _, report := range v.events.reports {
+		if read && c.overlaps(report) {
+			limit += report.length()
 		}
 	}
 	if c.overlaps(v.events.backoff...) {

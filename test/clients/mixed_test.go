@@ -22,6 +22,7 @@ import (
 	"github.com/primebft/prime/internal/lab/machine"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -31,7 +32,7 @@ import (
 
 var (
 	// The planted bugs in internal/sim/testdata/rules name the default seeds.
-	seeds     = flag.String("seeds", "1-6", "the seeds of TestMixedCalls, such as 1-500 or 3,15")
+	seeds     = flag.String("seeds", "1-6,8,11,19", "the seeds of TestMixedCalls, such as 1-500 or 3,15")
 	logFrames = flag.Bool("frames", false, "log each frame of the client in TestMixedCalls")
 )
 
@@ -85,6 +86,7 @@ type plan struct {
 	slowDial     bool // the client connects while its network is congested
 	behaviours   [3]behaviour
 	stress       stress
+	views        bool // the applications have views; in every other group of seeds, beginning with the second
 	hardened     bool // see stress.harden; a third of the seeds, including the first for each stress
 }
 
@@ -103,6 +105,7 @@ func planOf(seed uint64, random *rand.Rand) plan {
 		p.behaviours[i] = behaviours[random.IntN(len(behaviours))]
 	}
 	p.hardened = (seed-1)/uint64(len(stresses))%3 == 0 && p.stress.harden != nil
+	p.views = (seed-1)/uint64(len(stresses))%2 == 1
 	if p.hardened {
 		p.stress.harden(&p)
 	}
@@ -119,9 +122,9 @@ func (p *plan) place(distance time.Duration, nearest int) {
 }
 
 func (p plan) String() string {
-	return fmt.Sprintf("%s; %s, distances %v, home r%d, %s, slow dial %v; r%d is faulty: %s, %s, %s", p.stress.name,
-		p.preset, p.distances, p.home, p.replies, p.slowDial, p.faulty, p.behaviours[0].name, p.behaviours[1].name,
-		p.behaviours[2].name)
+	return fmt.Sprintf("%s; views %v, %s, distances %v, home r%d, %s, slow dial %v; r%d is faulty: %s, %s, %s",
+		p.stress.name, p.views, p.preset, p.distances, p.home, p.replies, p.slowDial, p.faulty, p.behaviours[0].name,
+		p.behaviours[1].name, p.behaviours[2].name)
 }
 
 // lockedSource lets goroutines share a generator.
@@ -152,8 +155,9 @@ type mix struct {
 	observer    atomic.Pointer[func(*relayed, frame) bool]
 	paused      atomic.Pointer[chan struct{}] // the applications wait until it is closed
 	slowCommits atomic.Bool
-	overloaded  atomic.Bool // the replicas may refuse updates
-	faultySince time.Time   // when the behaviour began
+	aligned     atomic.Int32 // aligned queries that the client has sent to correct replicas
+	overloaded  atomic.Bool  // the replicas may refuse updates
+	faultySince time.Time    // when the behaviour began
 
 	mu                       sync.Mutex
 	payloads                 int
@@ -240,6 +244,9 @@ func (m *mix) handle(c *relayed, f frame) {
 	if *logFrames {
 		m.t.Logf("%s r%d, incoming %v: kind %d, %d bytes, %x", time.Now().Format("04:05.000"), c.id, f.toReplica,
 			f.kind, len(f.bytes), f.body()[:min(len(f.body()), 16)])
+	}
+	if f.kind == clientwire.KindAlignedQuery && c.id != m.plan.faulty {
+		m.aligned.Add(1)
 	}
 	observer := m.observer.Load()
 	switch {
@@ -363,6 +370,9 @@ func (m *mix) judge(before prime.Status) {
 	check(m.updates, v.checkUpdate)
 	check(m.queries, v.checkAnswer)
 	check(m.others, func(c call) error { return c.err })
-	m.t.Logf("%d updates, %d queries (%d ordered), %d failures; the longest delay was %.0f%% of its bound",
-		len(m.updates), len(m.queries), ordered, failures, 100*v.worst)
+	if !m.plan.views && m.aligned.Load() > 0 {
+		m.t.Error("the client aligned queries for replicas without views")
+	}
+	m.t.Logf("%d updates, %d queries (%d ordered, %d aligned frames), %d failures; the longest took %.0f%% of its bound",
+		len(m.updates), len(m.queries), ordered, m.aligned.Load(), failures, 100*v.worst)
 }
