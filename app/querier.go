@@ -12,9 +12,9 @@ type Querier interface {
 	// affecting later queries or updates. For answers that depend on the client, see [CallerQuerier].
 	//
 	// Query is called between batches by the goroutine that calls Deliver, and only while the application is following
-	// the stream. It delays delivery, so it should be fast. The payload is valid only during the call. The result is
-	// copied, and is not sent if it exceeds 1 MiB. A panic fails only the query, with api.ErrQueryFailed, so that a
-	// reader cannot stop a replica; the first panic is logged.
+	// the stream. It delays delivery, so implement [Viewer] if it can be slow. The payload is valid only during the
+	// call. The result is copied, and is not sent if it exceeds 1 MiB. A panic fails only the query, with
+	// api.ErrQueryFailed, so that a reader cannot stop a replica; the first panic is logged.
 	Query(payload []byte) (result []byte, ok bool)
 }
 

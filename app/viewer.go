@@ -25,8 +25,8 @@ type Viewer interface {
 // and other views. The replica releases all views before it restores or clears the state, and before it stops.
 type View interface {
 	// QueryFrom returns what the application's Query or QueryFrom would have returned when the view was captured. It
-	// must return soon after ctx is done. An error is local to this replica, and never becomes an answer: report a
-	// cancellation or an I/O error as err, not in result or ok.
+	// must return soon after ctx is done, which is after a minute at the latest. An error is local to this replica, and
+	// never becomes an answer: report a cancellation or an I/O error as err, not in result or ok.
 	QueryFrom(ctx context.Context, client [32]byte, payload []byte) (result []byte, ok bool, err error)
 	// Release frees the view. It is called once, by any goroutine, when no QueryFrom is running.
 	Release()
