@@ -89,7 +89,7 @@ func (a *Applier) answerOne(e *epoch, q *waiting, asOf uint64) error {
 }
 
 func (e *epoch) logPanic(defect *Defect) {
-	if !e.panicked.Swap(true) {
+	if !e.logged.panicked.Swap(true) {
 		e.Log.Error("the application panicked in a query, whose caller gets an error; this is logged once per epoch",
 			"error", defect.What, "stack", string(defect.Stack))
 	}

@@ -197,7 +197,7 @@ func (a *Applier) queryView(e *epoch, j job) (answer Answer, err error) {
 	}
 	switch standing := a.Standing(); {
 	case j.ctx.Err() != nil: // the application may have turned the cancellation into a result or a panic
-		if errors.Is(j.ctx.Err(), context.DeadlineExceeded) && !e.timedOut.Swap(true) {
+		if errors.Is(j.ctx.Err(), context.DeadlineExceeded) && !e.logged.timedOut.Swap(true) {
 			e.Log.Warn("canceled a query that ran for too long; this is logged once per epoch", "limit", maxQueryTime)
 		}
 		return Answer{Outcome: NotYet}, j.ctx.Err()
@@ -213,7 +213,7 @@ func (a *Applier) queryView(e *epoch, j job) (answer Answer, err error) {
 }
 
 func (e *epoch) logViewError(err error) {
-	if !e.viewFailed.Swap(true) {
+	if !e.logged.viewFailed.Swap(true) {
 		e.Log.Warn("a view of the application's state failed, so this replica did not answer a query; this is logged "+
 			"once per epoch", "error", err)
 	}

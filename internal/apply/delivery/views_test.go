@@ -362,7 +362,7 @@ func TestFailuresOnViews(t *testing.T) {
 	})
 }
 
-// TestEpochChangeCancelsViews: the next epoch does not wait for a query that ignores its context, but counts its worker.
+// TestEpochChangeCancelsViews: the next epoch does not wait for a deaf query, but counts its worker.
 func TestEpochChangeCancelsViews(t *testing.T) {
 	testViews(t, 2, func(v *viewing) {
 		deaf, report := v.ask(1, 0, 1, "deaf"), v.ask(2, 0, 1, "5s")
