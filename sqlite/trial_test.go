@@ -37,6 +37,9 @@ func (r replica) expectNoTrialFiles() {
 }
 
 func TestTrialPredictsTheMigration(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes many megabytes")
+	}
 	t.Parallel()
 	for migration, want := range map[string]struct {
 		failure     string
@@ -173,6 +176,9 @@ type smallDisk struct {
 func (d smallDisk) Space(string) (vfs.Capacity, error) { return vfs.Capacity{Free: *d.free}, nil }
 
 func TestTrialNeedsTwiceItsWrites(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes many megabytes")
+	}
 	t.Parallel()
 	db := open(t, script(megabyteRows, "UPDATE t SET v = zeroblob(5000)"))
 	db.do("SELECT 1")
