@@ -118,6 +118,7 @@ func (qs *queries) postpone() {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	qs.views.retryAt = qs.clock.Now() + viewRetry
+	qs.views.excused.Store(int64(qs.clock.Now() + queryPatience))
 	qs.wakeAfter(viewRetry)
 }
 
@@ -139,6 +140,7 @@ func (qs *queries) finish(j job, broken bool) (next job, ok bool) {
 	broken = broken || j.ctx.Err() != nil // revoked after the query returned
 	v.cancel()
 	v.cancel = nil
+	pool.excused.Store(int64(qs.clock.Now() + queryPatience)) // the next view may take a batch to open
 	pool.busy.Add(-1)
 	if pool.running[key]--; pool.running[key] == 0 {
 		delete(pool.running, key)
@@ -367,6 +369,5 @@ func (qs *queries) waitsForView(w *waiting) bool {
 	if pool == nil || now >= w.until {
 		return false
 	}
-	postponed := pool.retryAt != 0 && now-pool.retryAt < queryPatience
-	return w.list != unaligned || pool.busy.Load() > 0 || postponed
+	return w.list != unaligned || pool.busy.Load() > 0 || now < time.Duration(pool.excused.Load())
 }

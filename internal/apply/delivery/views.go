@@ -30,6 +30,7 @@ type viewer struct {
 	workers int
 
 	busy     atomic.Int32  // running queries
+	excused  atomic.Int64  // until then, a query may wait for its view although no worker is busy; by Options.Clock
 	open     atomic.Int32  // views; only the application's goroutine adds one
 	released chan struct{} // a token after the release of the last view
 }

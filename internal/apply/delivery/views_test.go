@@ -188,6 +188,20 @@ func TestViewIsRecentEnough(t *testing.T) {
 	})
 }
 
+// TestQueryKeepsItsPlaceUntilItsViewOpens: its timer expires when the worker is free, and a batch delays the view.
+func TestQueryKeepsItsPlaceUntilItsViewOpens(t *testing.T) {
+	testViews(t, 2, func(v *viewing) {
+		v.ask(1, 0, 1, "1900ms")
+		v.order(1)
+		next := v.ask(1, 0, 2, "0s")
+		pass(1800 * time.Millisecond)
+		v.gauge.takes = 300 * time.Millisecond
+		v.order(2)
+		pass(time.Second)
+		v.want(next, "answered 3@3 after 2.1s")
+	})
+}
+
 func TestViewsNeedTheRulesAndAnOffer(t *testing.T) {
 	t.Parallel()
 	type wrapper struct{ *viewedGauge } // it inherits View
