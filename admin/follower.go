@@ -61,6 +61,8 @@ func (c followerCollector) Collect(out chan<- prometheus.Metric) {
 		put("application_version", gauge, float64(d.Version), "Application version of the database's last record, or -1.")
 		put("database_schema", gauge, float64(d.Schema), "Last applied migration, or -1.")
 		put("database_size_bytes", gauge, float64(d.Bytes), "Size of the application's database.")
+		put("database_unconverted_bytes", gauge, float64(d.Conversion.Total-d.Conversion.Done),
+			"Remaining bytes of a conversion.")
 		put("database_warnings", gauge, float64(len(d.Warnings)), "Current health warnings of the database.")
 	}
 }

@@ -159,16 +159,22 @@ var metrics = []metric{
 		}},
 	{"prime_application_version", "Application version of the epoch.", gauge, nil,
 		func(s *sample) { s.put(float64(s.Application.Version)) }},
-	{"prime_database_schema", "Last applied migration, or -1; absent unless the database reports it.", gauge, nil,
+	{"prime_database_schema", "Last applied migration, or -1, if reported.", gauge, nil,
 		func(s *sample) {
 			if d := s.Application.Database; d != nil {
 				s.put(float64(d.Schema))
 			}
 		}},
-	{"prime_database_size_bytes", "Size of the application's database; absent unless it reports that.", gauge, nil,
+	{"prime_database_size_bytes", "Size of the database, if reported.", gauge, nil,
 		func(s *sample) {
 			if d := s.Application.Database; d != nil {
 				s.put(float64(d.Bytes))
+			}
+		}},
+	{"prime_database_unconverted_bytes", "Remaining bytes of a conversion.", gauge, nil,
+		func(s *sample) {
+			if d := s.Application.Database; d != nil {
+				s.put(float64(d.ConversionBytes - d.ConvertedBytes))
 			}
 		}},
 	{"prime_application_backlog_bytes", "Size of records waiting for the application.", gauge, nil,

@@ -18,9 +18,14 @@ type Report struct {
 	Version int   // application version of the last record; -1 before the first
 	Schema  int   // last version whose migration has succeeded; -1 if there is none, and below Version after a failure
 	Bytes   int64 // size of the database
+	// Conversion is the progress of a conversion of its stored data, in bytes. It is zero unless one is running.
+	Conversion Progress
 	// Warnings are the current problems. A replica shows the first 16.
 	Warnings []Warning
 }
+
+// Progress says how much of some work is done.
+type Progress struct{ Done, Total int64 }
 
 // Warning is a problem of a [Database] that needs an operator, but does not stop the replica.
 type Warning struct {

@@ -304,7 +304,8 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 			s.Health, s.notes = monitor.Condition(state.Health), voteNotes(state.Votes)
 			s.votes, s.digest = state.Votes, state.Config
 			if schema := state.Schema; schema != nil {
-				s.database = &monitor.Database{Version: schema.Version, Schema: schema.Applied}
+				s.database = &monitor.Database{Version: schema.Version, Schema: schema.Applied,
+					ConvertedBytes: schema.ConvertedBytes, ConversionBytes: schema.ConversionBytes}
 			}
 			return s
 		}

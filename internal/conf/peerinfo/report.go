@@ -84,6 +84,9 @@ type Report struct {
 type Schema struct {
 	Version int `json:"version"` // app.Report.Version
 	Applied int `json:"applied"` // app.Report.Schema
+
+	ConvertedBytes  int64 `json:"converted_bytes,omitempty"`  // app.Report.Conversion.Done
+	ConversionBytes int64 `json:"conversion_bytes,omitempty"` // app.Report.Conversion.Total
 }
 
 // Setup is the part of a replica's node.toml that a new member needs too.

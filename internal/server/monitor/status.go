@@ -47,9 +47,12 @@ type Database struct {
 	Version int   `json:"version"` // application version of its last record; -1 before the first
 	Schema  int   `json:"schema"`  // last version whose migration has succeeded; -1 if there is none
 	Bytes   int64 `json:"bytes"`
+	// A running conversion has processed ConvertedBytes of ConversionBytes. Both are 0 otherwise.
+	ConvertedBytes  int64 `json:"converted_bytes"`
+	ConversionBytes int64 `json:"conversion_bytes"`
 }
 
-// SchemaText describes the schema for people. It is no method, because programs see those.
+// SchemaText describes the schema and a conversion. It is no method, because programs see those.
 func SchemaText(d *Database) string {
 	text := fmt.Sprint("schema ", d.Schema)
 	if d.Schema < 0 {
@@ -57,6 +60,9 @@ func SchemaText(d *Database) string {
 	}
 	if d.Schema < d.Version {
 		text += fmt.Sprintf(" (migration %d has failed)", d.Schema+1)
+	}
+	if d.ConversionBytes > 0 {
+		text += fmt.Sprintf(", converting (%d%%)", int(100*float64(d.ConvertedBytes)/float64(d.ConversionBytes)))
 	}
 	return text
 }

@@ -44,7 +44,8 @@ func (r *Replica) nodeStatus(n *node.Node) node.Status {
 	report := r.warnings.update(r.app, r.opening.lacks)
 	s := n.Status()
 	if report != nil {
-		s.Application.Database = &monitor.Database{Version: report.Version, Schema: report.Schema, Bytes: report.Bytes}
+		s.Application.Database = &monitor.Database{Version: report.Version, Schema: report.Schema, Bytes: report.Bytes,
+			ConvertedBytes: report.Conversion.Done, ConversionBytes: report.Conversion.Total}
 	}
 	if own := r.opening.Troubles; own != nil {
 		s.Troubles = append(s.Troubles, own()...)
