@@ -143,6 +143,11 @@ func (a *attempt) execute(r app.Record) (result []byte, err error) {
 	if err := a.prepare(r); err != nil {
 		return nil, err
 	}
+	if r.Index == 1 && a.state.rules9() {
+		if err := a.conn.log.advance(r.Time); err != nil {
+			return nil, err
+		}
+	}
 	rules := &a.db.rules
 	if r.Index == 1 && rules.Advance != nil {
 		if err := a.advance(r.Time); err != nil {
@@ -182,6 +187,9 @@ func (db *DB) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 			}
 		}
 		a.state.position, a.state.sizes = position, db.conn.catalog.encode()
+		if err := db.conn.log.finish(&a.state); err != nil {
+			return err
+		}
 		after = a.state
 		return db.conn.storePosition(a.state)
 	}

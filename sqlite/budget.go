@@ -169,16 +169,20 @@ func onChange(_ *libc.TLS, _, db uintptr, op int32, _, name uintptr, oldRowID, n
 	if newRowID == math.MaxInt64 {
 		c.refusal = errLastRowID
 	}
-	if c.meter == nil || c.catalog == nil {
+	logged := c.role == migrating && c.log.active()
+	if c.catalog == nil || c.meter == nil && !logged {
 		return
 	}
 	t := c.catalog.byName[string(libc.GoBytes(name, int(libc.Xstrlen(c.tls, name))))]
+	if logged && !c.log.follows(t) { // the catalog may be out of date for it
+		return
+	}
 	var err error
 	if op != lib.SQLITE_INSERT {
-		err = c.chargeRow(t, oldRowID, removed)
+		err = c.changeRow(t, oldRowID, removed)
 	}
 	if op != lib.SQLITE_DELETE && err == nil {
-		err = c.chargeRow(t, newRowID, added)
+		err = c.changeRow(t, newRowID, added)
 	}
 	if err != nil {
 		c.refusal = err
@@ -190,9 +194,8 @@ type change int64
 
 const added, removed change = 1, -1
 
-// chargeRow charges the bytes of a row and its entries, and counts its large values.
-func (c *conn) chargeRow(t *table, rowID int64, what change) error {
-	m := c.meter
+// changeRow passes a row of the pre-update hook to the log of rows, and to the budget.
+func (c *conn) changeRow(t *table, rowID int64, what change) error {
 	c.row = c.row[:0]
 	for _, col := range t.stored {
 		v, err := c.changedValue(col, what)
@@ -200,11 +203,28 @@ func (c *conn) chargeRow(t *table, rowID int64, what change) error {
 			return err
 		}
 		c.row = append(c.row, v)
-		c.catalog.count(col, v.size(), int64(what))
+	}
+	if c.log.follows(t) {
+		c.log.note(t, rowID, what, c.row)
+	}
+	if c.meter != nil {
+		c.chargeRow(t, rowID, what)
+	}
+	return nil
+}
+
+// chargeRow charges the bytes of c.row and its entries, and counts them and its large values.
+func (c *conn) chargeRow(t *table, rowID int64, what change) {
+	m := c.meter
+	var rowBytes int64
+	for i, v := range c.row {
+		rowBytes += bytesPerValue + v.size()
+		c.catalog.count(t.stored[i], v.size(), int64(what))
 		if what == added {
 			m.observe(v.size()) // the statement may read it again
 		}
 	}
+	c.catalog.change(counts{table: t, by: rowBytes * int64(what)})
 	var size int64
 	for _, tree := range t.trees {
 		if !c.running.program.written[tree] {
@@ -220,7 +240,6 @@ func (c *conn) chargeRow(t *table, rowID int64, what change) error {
 	} else {
 		m.spend(size / oldBytesPerStep)
 	}
-	return nil
 }
 
 // entryPrice is low if the entry of c.row must be beside the previous one, and thus mostly on the same page.

@@ -147,8 +147,12 @@ func (a *attempt) call(r *request, name string, access access, f func(*Tx) error
 	}
 	if failure != nil {
 		c.catalog.undo(0)
+		c.log.discard()
 	}
 	c.catalog.keep()
+	if err := c.log.record(); err != nil {
+		return nil, err
+	}
 	r.steps = tx.steps
 	a.logCost(r, name, tx, time.Since(start))
 	if _, intended := errors.AsType[*rejection](failure); failure != nil && !intended {

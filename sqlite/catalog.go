@@ -10,7 +10,7 @@ import (
 	lib "modernc.org/sqlite/lib"
 )
 
-// catalog has what the budget needs to know about the tables. It exists only under rules 9.
+// catalog has what the budget and the log of rows need to know about the tables. It exists only under rules 9.
 type catalog struct {
 	tables  []*table // in the order of their creation
 	byName  map[string]*table
@@ -18,13 +18,19 @@ type catalog struct {
 	applied int      // the number of migrations that have made this schema
 	encoded []byte   // the counts of all columns, as in state.sizes; nil if they have changed since
 	changes []counts // by the current call, so that they can be undone
+	marked  int      // the last result of mark
 }
 
 type table struct {
 	name   string
-	stored []*column // without virtual columns
-	trees  []*btree  // the rows, and then the indexes
+	stored []*column    // without virtual columns
+	trees  []*btree     // the rows, and then the indexes
+	bytes  int64        // of its texts and blobs, and bytesPerValue for each stored value
+	number int64        // in the log of rows, if the database has one
+	access *keyedAccess // likewise
 }
+
+const bytesPerValue = 8
 
 // Values from minCounted bytes on are counted by class. The sizes of a class are below twice its smallest one.
 const minCounted, sizeClasses = 128, 18
@@ -35,10 +41,14 @@ type column struct {
 	position int    // in table.stored
 	values   [sizeClasses]int64
 	largest  int64 // a bound on the size of its values; 0 if none is counted
+
+	generated bool
+	real      bool // it has that affinity
 }
 
-// counts is a change of column.values.
+// counts is a change of column.values, or of table.bytes.
 type counts struct {
+	table  *table // nil for a column
 	column *column
 	class  int
 	by     int64
@@ -62,13 +72,33 @@ const (
 // count adds values of a size to a column.
 func (cat *catalog) count(col *column, size, by int64) {
 	if size >= minCounted {
-		change := counts{col, min(bits.Len64(uint64(size/minCounted)), sizeClasses) - 1, by}
-		cat.changes, cat.encoded = append(cat.changes, change), nil
-		change.apply()
+		cat.change(counts{column: col, class: min(bits.Len64(uint64(size/minCounted)), sizeClasses) - 1, by: by})
 	}
 }
 
+func (cat *catalog) change(change counts) {
+	change.apply()
+	cat.encoded = nil
+	if last := len(cat.changes) - 1; last >= cat.marked && change.table != nil && cat.changes[last].table == change.table {
+		cat.changes[last].by += change.by
+	} else {
+		cat.changes = append(cat.changes, change)
+	}
+}
+
+// rowBytes returns the logical size of all rows, which is the same after a restore.
+func (cat *catalog) rowBytes() (sum int64) {
+	for _, t := range cat.tables {
+		sum += t.bytes
+	}
+	return sum
+}
+
 func (change counts) apply() {
+	if change.table != nil {
+		change.table.bytes += change.by
+		return
+	}
 	col := change.column
 	col.values[change.class] += change.by
 	col.largest = 0
@@ -84,7 +114,8 @@ func (cat *catalog) mark() int {
 	if cat == nil {
 		return 0
 	}
-	return len(cat.changes)
+	cat.marked = len(cat.changes)
+	return cat.marked
 }
 
 func (cat *catalog) undo(mark int) {
@@ -102,6 +133,10 @@ func (cat *catalog) keep() {
 		return
 	}
 	for _, change := range cat.changes {
+		if t := change.table; t != nil {
+			t.bytes = max(t.bytes, 0)
+			continue
+		}
 		n := &change.column.values[change.class]
 		*n = max(*n, 0)
 	}
@@ -118,6 +153,9 @@ func (cat *catalog) encode() []byte {
 	}
 	b := []byte{}
 	for i, t := range cat.tables {
+		if t.bytes > 0 {
+			b = binary.AppendUvarint(append(binary.AppendUvarint(b, uint64(i)), 0, sizeClasses), uint64(t.bytes))
+		}
 		for _, col := range t.stored {
 			for class := 0; class < sizeClasses && col.largest > 0; class++ {
 				if col.values[class] <= 0 {
@@ -135,6 +173,9 @@ func (cat *catalog) encode() []byte {
 
 // decode sets the counts of a new catalog, and reports whether they fit its schema.
 func (cat *catalog) decode(sizes []byte) bool {
+	for _, t := range cat.tables {
+		t.bytes = 0
+	}
 	for r := bytes.NewReader(sizes); r.Len() > 0; {
 		var fields [4]uint64
 		for i := range fields {
@@ -145,10 +186,14 @@ func (cat *catalog) decode(sizes []byte) bool {
 			fields[i] = n
 		}
 		i, position, class := fields[0], fields[1], fields[2]
-		if i >= uint64(len(cat.tables)) || position >= uint64(len(cat.tables[i].stored)) || class >= sizeClasses {
+		if i >= uint64(len(cat.tables)) || position >= uint64(len(cat.tables[i].stored)) || class > sizeClasses {
 			return false
 		}
-		counts{cat.tables[i].stored[position], int(class), int64(fields[3])}.apply()
+		change := counts{column: cat.tables[i].stored[position], class: int(class), by: int64(fields[3])}
+		if class == sizeClasses {
+			change.table = cat.tables[i]
+		}
+		change.apply()
 	}
 	return bytes.Equal(cat.encode(), sizes)
 }
@@ -157,6 +202,19 @@ var errDamagedSizes = &sqlError{code: lib.SQLITE_CORRUPT, text: "the sizes in pr
 
 // useState makes the connection follow the rules of a state that it has just read.
 func (c *conn) useState(s state) error {
+	if err := c.useCatalog(s); err != nil {
+		return err
+	}
+	if !c.log.load(s.log) {
+		return errDamagedLog
+	}
+	if c.log.active() {
+		return c.readAccesses()
+	}
+	return nil
+}
+
+func (c *conn) useCatalog(s state) error {
 	c.files.now, c.legacy = s.time, !s.rules9()
 	switch cat := c.catalog; {
 	case c.legacy:
@@ -201,6 +259,7 @@ func (c *conn) remeasure(applied int) error {
 			}
 			continue
 		}
+		t.bytes = old.bytes
 		for i, col := range t.stored {
 			col.values, col.largest = old.stored[i].values, old.stored[i].largest
 		}
@@ -209,15 +268,18 @@ func (c *conn) remeasure(applied int) error {
 	return nil
 }
 
-// measure counts the large values of a table, without reading them.
+// measure counts the bytes and the large values of a table, without reading them.
 func (c *conn) measure(cat *catalog, t *table) error {
 	lengths := make([]string, len(t.stored))
 	for i, col := range t.stored {
-		lengths[i] = "octet_length(" + quote(col.name[len(t.name)+1:]) + ")"
+		name := quote(col.name[len(t.name)+1:])
+		lengths[i] = "iif(typeof(" + name + ") IN ('text', 'blob'), octet_length(" + name + "), 0)"
 	}
 	return c.each("SELECT "+strings.Join(lengths, ", ")+" FROM "+quote(t.name), nil, func(s *stmt) error {
 		for i, col := range t.stored {
-			cat.count(col, lib.Xsqlite3_column_int64(c.tls, s.handle, int32(i)), 1)
+			size := lib.Xsqlite3_column_int64(c.tls, s.handle, int32(i))
+			t.bytes += bytesPerValue + size
+			cat.count(col, size, 1)
 		}
 		cat.keep()
 		return nil
@@ -229,7 +291,7 @@ func (c *conn) readCatalog(applied int) (*catalog, error) {
 	cat := &catalog{byName: map[string]*table{}, byRoot: map[int64]*btree{}, applied: applied}
 	trees, err := c.rows(`SELECT s.name, s.tbl_name, s.rootpage, l.wr FROM sqlite_schema s, pragma_table_list l
 		WHERE s.rootpage > 0 AND s.tbl_name NOT IN ('prime_state', 'sqlite_sequence') AND l.name = s.tbl_name
-		ORDER BY s.type <> 'table', s.rowid`)
+		AND s.tbl_name NOT GLOB 'pragma_*' ORDER BY s.type <> 'table', s.rowid`)
 	if err != nil {
 		return nil, err
 	}
@@ -254,10 +316,11 @@ func (c *conn) readCatalog(applied int) (*catalog, error) {
 
 func (c *conn) readTable(cat *catalog, name string, rows *btree) error {
 	t := &table{name: name, trees: []*btree{rows}}
-	columns, err := c.rows("SELECT cid, name FROM pragma_table_xinfo(?) WHERE hidden <> 2", name)
+	columns, err := c.rows("SELECT cid, name, type, hidden FROM pragma_table_xinfo(?) WHERE hidden <> 2", name)
 	for i, col := range columns {
 		id, _ := col[0].(int64)
-		t.stored = append(t.stored, &column{name: fmt.Sprint(name, ".", col[1]), id: int32(id), position: i})
+		t.stored = append(t.stored, &column{name: fmt.Sprint(name, ".", col[1]), id: int32(id), position: i,
+			generated: col[3] != int64(0), real: hasRealAffinity(fmt.Sprint(col[2]))})
 	}
 	rows.columns, cat.tables, cat.byName[name] = t.stored, append(cat.tables, t), t
 	return err

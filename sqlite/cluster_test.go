@@ -3,6 +3,7 @@ package sqlite_test
 import (
 	"bufio"
 	"context"
+	"crypto/ed25519"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -34,6 +35,7 @@ import (
 var (
 	megabytes = flag.Int("megabytes", 10, "the size of the benchmarks' database")
 	quiet     = flag.Duration("quiet", 5*time.Second, "how long BenchmarkCluster runs before it requests a checkpoint")
+	members   = flag.Int("replicas", 4, "the replicas of BenchmarkCluster: 4, or 1 for one replica's share")
 	basePort  = flag.Int("port", 0, "the first of eight ports for BenchmarkCluster; by default free ones")
 )
 
@@ -178,16 +180,19 @@ func check(b testing.TB, err error) {
 	}
 }
 
-// startCluster starts four replicas with the default limits.
+// operatorKey signs the changes of the clusters of startCluster.
+var operatorKey = client.NewKey()
+
+// startCluster starts the replicas with the default limits.
 func startCluster(b testing.TB, env ...string) (root string, replicas []*proctest.Process, c *client.Client) {
 	base, err := *basePort, error(nil)
 	if base == 0 {
 		base, err = ports.Reserve(8)
 	}
 	check(b, err)
-	plan := config.Cluster{Name: "sqlite", F: 1, Auth: config.AuthClient, AnyClient: true, AnyReader: true,
+	plan := config.Cluster{Name: "sqlite", F: *members / 4, Auth: config.AuthClient, AnyClient: true, AnyReader: true,
 		Limits: config.DefaultLimits()}
-	for i := range 4 {
+	for i := range *members {
 		plan.Replicas = append(plan.Replicas, config.Replica{ID: i + 1, PeerAddress: fmt.Sprint("127.0.0.1:", base+i),
 			ClientAddress: fmt.Sprint("127.0.0.1:", base+4+i)})
 	}
@@ -195,7 +200,9 @@ func startCluster(b testing.TB, env ...string) (root string, replicas []*proctes
 	node.Admin.Listen = config.AdminOff
 	cluster, err := config.Create(root, plan, node)
 	check(b, err)
-	for id := 1; id <= 4; id++ {
+	check(b, manage.InstallOperators(root, manage.Operators{Quorum: 1,
+		Keys: []ed25519.PublicKey{operatorKey.Public().(ed25519.PublicKey)}}))
+	for id := 1; id <= *members; id++ {
 		cmd := exec.Command(os.Args[0])
 		cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%s/r%d", replicaDir, root, id))
 		cmd.Env = append(cmd.Env, env...)
@@ -255,9 +262,16 @@ func load(b *testing.B, c *client.Client, phase string, during func()) (count in
 	return count
 }
 
-// BenchmarkCluster measures four replica processes before and during a checkpoint. Use -benchtime=1x.
+// BenchmarkCluster measures replica processes before and during a checkpoint, and during an epoch change. Use
+// -benchtime=1x.
 func BenchmarkCluster(b *testing.B) {
 	root, replicas, c := startCluster(b)
+	cluster := manage.Cluster{Dir: root, Timeout: time.Hour}
+	checkpoint := func() {
+		if _, err := cluster.Checkpoint(b.Context(), client.NewKey()); err != nil {
+			b.Error(err)
+		}
+	}
 	var fillers sync.WaitGroup
 	for range 10 {
 		fillers.Go(func() {
@@ -269,14 +283,17 @@ func BenchmarkCluster(b *testing.B) {
 		})
 	}
 	fillers.Wait()
+	checkpoint() // of the new rows
 	collect(b, replicas)
 	count := load(b, c, "before", func() {
 		ctx, cancel := context.WithTimeout(b.Context(), *quiet)
 		defer cancel()
 		<-ctx.Done()
 	})
-	count += load(b, c, "checkpoint", func() {
-		if _, err := (manage.Cluster{Dir: root}).Checkpoint(b.Context(), client.NewKey()); err != nil {
+	count += load(b, c, "checkpoint", checkpoint)
+	count += load(b, c, "epoch", func() {
+		change := manage.Change{Edits: config.Edits{Settings: []string{"limits.sessions=20000"}}}
+		if _, err := cluster.Reconfigure(b.Context(), change, operatorKey); err != nil {
 			b.Error(err)
 		}
 	})

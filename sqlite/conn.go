@@ -64,6 +64,7 @@ type conn struct {
 	changed   map[string]bool // the tables that the running migration has written, created, altered or dropped
 	row       []cValue        // a buffer of chargeRow
 	key       []byte          // likewise
+	log       rowLog
 }
 
 // conns maps a handle to its *conn, for the callbacks from SQLite.
@@ -89,6 +90,7 @@ func connectWith(path string, interrupted func() bool, openDatabase opener) (*co
 	initialize()
 	c := &conn{tls: libc.NewTLS(), interrupted: interrupted, changed: map[string]bool{}}
 	c.cache[internal], c.cache[executing] = map[string]*stmt{}, map[string]*stmt{}
+	c.log.c = c
 	var err error
 	c.files, err = newFileSystem(c.tls, openDatabase)
 	if err != nil {

@@ -64,6 +64,8 @@ type Rules struct {
 	SQLite map[int]string
 	// Log receives the errors of the functions and of migrations. The default is [slog.Default].
 	Log *slog.Logger
+
+	logLimits *logLimits
 }
 
 // DB is a replicated SQLite database. Pass app.Durable(db) to Prime, which calls its methods, and close it after the
@@ -120,6 +122,7 @@ func Open(path string, r Rules) (*DB, error) {
 	db.rules.SQLite = maps.Clone(r.SQLite)
 	db.rules.EarlierSteps, db.costLimit = maps.Clone(r.EarlierSteps), rate.Sometimes{First: 10, Interval: time.Second}
 	db.rules.Log = cmp.Or(r.Log, slog.Default())
+	db.rules.logLimits = cmp.Or(r.logLimits, defaultLogLimits())
 	db.migrations = parseMigrations(r.Migrations)
 	if r.Rejected == nil {
 		db.rules.Rejected = []byte("rejected")
@@ -176,6 +179,7 @@ func (db *DB) open(path string) (err error) {
 	if err != nil {
 		return db.fail(err)
 	}
+	db.conn.log.limits = db.rules.logLimits
 	header, err := db.conn.rows(`SELECT application_id, user_version, (SELECT count(*) FROM sqlite_schema)
 		FROM pragma_application_id, pragma_user_version`)
 	if err != nil {
@@ -316,7 +320,7 @@ func (db *DB) clear() error {
 	readOnly := h.readOnly()
 	db.rollback()
 	c.dropCache(executing)
-	c.catalog, c.legacy = nil, false
+	c.catalog, c.legacy, c.log.logHead = nil, false, logHead{}
 	err = cmp.Or(c.set(lib.SQLITE_DBCONFIG_RESET_DATABASE, true), c.exec("VACUUM"),
 		c.set(lib.SQLITE_DBCONFIG_RESET_DATABASE, false))
 	if err == nil {

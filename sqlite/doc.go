@@ -70,6 +70,13 @@
 //
 // Memory does not grow with the database. Large updates and sorts use temporary files beside it.
 //
+// # Large databases
+//
+// From 250 MB of rows on, replicas convert the database by themselves to snapshots whose cost follows the changes. That
+// needs rules = 9, and prime status shows the progress. Allow each replica disk space for four times the rows, or seven
+// times for a queue. Deleted rows then stay in snapshots and new backups for up to a week. After ALTER TABLE, that
+// table is converted again in the background.
+//
 // # Migrations
 //
 // Append a script to Rules.Migrations, install the program on each replica, and raise the cluster's application

@@ -14,7 +14,7 @@ var grammar = map[string]string{
 	"c": "a | b | c",
 	"n": "1 | 2 | 3 | 4 | 5 | 6",
 	"v": `<n> | <n> | <n> | <n> | <n> | NULL | 1.0 | -0.0 | 2.5 | 9e999 | '' | 'a' | 'A' | '1' | '1e3' | x'' | x'00ff' | ` +
-		`'2020-01-01 10:00:00' | '{"k":1}' | TRUE | -9223372036854775808 | CAST(x'6100ff' AS TEXT) | json('[1]') | ` +
+		`'a ' | '2020-01-01 10:00:00' | '{"k":1}' | TRUE | -9223372036854775808 | CAST(x'6100ff' AS TEXT) | json('[1]') | ` +
 		`<large> | <large>`,
 	"large": "printf('%.*c', <n>00, 'x') | zeroblob(<n>000) | '" + strings.Repeat("7", 150) + "'",
 	"id":    "NULL | NULL | NULL | <n> | <n>0 | -<n>",
@@ -31,8 +31,11 @@ var grammar = map[string]string{
 	"table": "(id INTEGER PRIMARY KEY, <columns>) | (id INTEGER PRIMARY KEY AUTOINCREMENT, <columns>) | " +
 		"(id INTEGER PRIMARY KEY AUTOINCREMENT, a, b UNIQUE, c) | (id INTEGER PRIMARY KEY DESC, <columns>) | " +
 		"(id UNIQUE, <columns>) | (id DEFAULT 0, <columns>, PRIMARY KEY (a DESC, b)) WITHOUT ROWID | " +
+		"(id DEFAULT 0, a <keyType>, b <keyType> <constraint>, c, PRIMARY KEY (<key>)) WITHOUT ROWID | " +
 		"(id INTEGER PRIMARY KEY, a ANY, b INT, c TEXT) STRICT",
-	"event": "INSERT | DELETE | UPDATE | UPDATE OF <c>",
+	"keyType": " | REAL | TEXT COLLATE NOCASE | COLLATE RTRIM",
+	"key":     "a | b DESC | b COLLATE NOCASE, a DESC | a, a COLLATE BINARY, b",
+	"event":   "INSERT | DELETE | UPDATE | UPDATE OF <c>",
 	"ddl": "<index> | <index> | <index> | <trigger> | <trigger> | <add> | <add> | <hazardousDDL> | " +
 		"CREATE VIEW v<n> AS SELECT <e> AS x FROM <t> WHERE <w> | DROP INDEX i<n> | DROP TRIGGER r<n> | " +
 		"CREATE TABLE u<n> <table> | CREATE TABLE u<n> AS SELECT <e> AS x, <c> FROM <t> | DROP TABLE u<n> | " +
@@ -83,6 +86,7 @@ var grammar = map[string]string{
 		"SELECT datetime('now', 'localtime') | SELECT last_insert_rowid() | SELECT changes(), total_changes() | SELECT pow(2, 0.3) | " +
 		"INSERT OR ROLLBACK INTO t1 (id) VALUES (1) | PRAGMA page_count | SELECT * FROM pragma_freelist_count | " +
 		"SELECT rootpage FROM sqlite_schema | SELECT count(*) FROM dbstat | SELECT * FROM [prime_state] | " +
+		"DELETE FROM pragma_prime_chunks | SELECT * FROM main.'pragma_prime_pages' | " +
 		"EXPLAIN SELECT * FROM log | ANALYZE | COMMIT | SAVEPOINT s | RELEASE call | ATTACH '' AS x | " +
 		"CREATE TEMP TABLE y (x) | DROP TABLE log | ?INSERT INTO log VALUES (<n>)",
 	"line": "<write> | <write> | <write> | <write> | <write> | <read> | <read> | <read>",

@@ -120,7 +120,7 @@ func onAuthorize(_ *libc.TLS, db uintptr, action int32, first, second, database,
 	return lib.SQLITE_DENY
 }
 
-// notice records what the budget needs to know about an action.
+// notice records what the budget and the log of rows need to know about an action.
 func (c *conn) notice(action int32, first, second string) {
 	switch action {
 	case lib.SQLITE_RECURSIVE:
@@ -128,7 +128,12 @@ func (c *conn) notice(action int32, first, second string) {
 	case lib.SQLITE_ALTER_TABLE:
 		first = second
 		fallthrough
-	case lib.SQLITE_INSERT, lib.SQLITE_UPDATE, lib.SQLITE_DELETE, lib.SQLITE_CREATE_TABLE, lib.SQLITE_DROP_TABLE:
+	case lib.SQLITE_DROP_TABLE:
+		if c.role == migrating && c.log.active() {
+			c.log.void(first)
+		}
+		fallthrough
+	case lib.SQLITE_INSERT, lib.SQLITE_UPDATE, lib.SQLITE_DELETE, lib.SQLITE_CREATE_TABLE:
 		if c.role == migrating {
 			c.changed[strings.ToLower(first)] = true
 		}

@@ -34,11 +34,16 @@ func (a *attempt) migrate() error {
 			log.Error("sqlite: a migration failed, and changed nothing; correct the data with updates, and raise the "+
 				"application version to try again", "duration", time.Since(begun), "error", failure)
 			a.migrationFailure = failure
+			db.conn.log.discard()
 			break
 		}
 		s.applied++
 		if s.rules9() {
+			before := db.conn.catalog
 			if err := db.conn.remeasure(s.applied); err != nil {
+				return err
+			}
+			if err := db.conn.log.migrated(before); err != nil {
 				return err
 			}
 		}

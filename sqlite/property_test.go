@@ -16,8 +16,9 @@ import (
 var seeds = flag.Int("seeds", 0, "the number of seeds of TestReplicasAgree; by default 60, or 8 with -short")
 
 // TestReplicasAgree gives random schemas and SQL to three databases. The first only executes. The others have their
-// own batches, answer queries in between and on views, and are restarted and restored at random points. Most seeds switch
-// from rules 8 to 9 on the way. From then on, each result has the remaining budget.
+// own batches, answer queries in between and on views, and are restarted and restored at random points. Most seeds
+// switch from rules 8 to 9 on the way. From then on, each result has the remaining budget. Most also convert to a log
+// of rows, with tiny pages. A fourth database never does, and must have the same results and rows.
 func TestReplicasAgree(t *testing.T) {
 	t.Parallel()
 	count := *seeds
@@ -31,14 +32,7 @@ func TestReplicasAgree(t *testing.T) {
 	}
 }
 
-func agree(t *testing.T, r *rand.Rand) {
-	migrations, err := generateMigrations(r)
-	must(t, err)
-	defer func() {
-		if t.Failed() {
-			t.Log("migrations:\n", strings.Join(migrations, "-- next version\n"))
-		}
-	}()
+func rulesOfAgree(migrations []string) Rules {
 	rules := script(migrations...)
 	rules.MaxSteps = 20_000
 	rules.Advance = func(tx *Tx, now int64) error {
@@ -61,9 +55,24 @@ func agree(t *testing.T, r *rand.Rand) {
 		}
 		return script().Query(tx, client, payload)
 	}
+	return rules
+}
+
+func agree(t *testing.T, r *rand.Rand) {
+	migrations, err := generateMigrations(r)
+	must(t, err)
+	defer func() {
+		if t.Failed() {
+			t.Log("migrations:\n", strings.Join(migrations, "-- next version\n"))
+		}
+	}()
+	rules := rulesOfAgree(migrations)
 	underRules8 := max(r.IntN(batchSize*3*len(migrations)*3/4+50)-50, 0) // records; the last version has rules 9
+	dumping := open(t, rules)
+	rules.logLimits = &logLimits{threshold: []int64{1, 1, 300, 3000, 1 << 40}[r.IntN(5)], page: 64 << r.IntN(5),
+		step: 16 << r.IntN(4), fill: 128 << r.IntN(4), timed: 128 << r.IntN(4), notes: 300 << r.IntN(8)}
 	first, others := open(t, rules), []replica{open(t, rules), open(t, rules)}
-	executed := 0
+	restored, executed := open(t, rules), 0
 	for round := range 3 * len(migrations) {
 		version, batch := round/3, generateBatch(r)
 		for i := range batch {
@@ -82,6 +91,12 @@ func agree(t *testing.T, r *rand.Rand) {
 		}
 		state := first.dump()
 		first.checkSizes()
+		must(t, dumping.Version(version, 0))
+		dumping.expectResults(batch, want)
+		rows := dumping.dumpRows()
+		must(t, restored.Restore(bytes.NewReader(state)))
+		first.expectRows(rows)
+		restored.expectRows(rows)
 		for i := range others {
 			must(t, others[i].Version(version, 0))
 			others[i] = follow(r, others[i], batch, want)
@@ -90,12 +105,35 @@ func agree(t *testing.T, r *rand.Rand) {
 			}
 		}
 		if r.IntN(3) == 0 {
-			others[1] = open(t, rules)
-			must(t, others[1].Restore(bytes.NewReader(state)))
+			others[1], restored = restored, open(t, rules)
 		}
 	}
 	if executed < 30 {
 		t.Errorf("only %d updates had no error", executed)
+	}
+}
+
+func (r replica) expectResults(batch []app.Record, want [][]byte) {
+	got, err := r.Apply(batch, nil)
+	must(r.t, err)
+	if !slices.EqualFunc(got, want, bytes.Equal) {
+		r.t.Fatalf("the results depend on the format:\n%q\n%q", got, want)
+	}
+}
+
+// dumpRows returns the snapshot that the database would have without a log of rows.
+func (r replica) dumpRows() []byte {
+	s, err := r.Snapshot()
+	must(r.t, err)
+	state := &s.(*snapshot).state
+	state.format = min(state.format, format2)
+	return writeOut(r.t, s)
+}
+
+func (r replica) expectRows(want []byte) {
+	r.t.Helper()
+	if got := r.dumpRows(); !bytes.Equal(got, want) {
+		r.t.Fatalf("the rows differ:\n%.2000q\n%.2000q", got, want)
 	}
 }
 

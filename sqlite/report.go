@@ -35,6 +35,7 @@ type report struct {
 	mu                 sync.Mutex
 	applied, attempted int // as in state
 	bytes              int64
+	conversion         app.Progress
 	warnings           map[warningKind]warning
 }
 
@@ -79,15 +80,24 @@ func (db *DB) publish(s state) {
 		db.resolve(warnMigration)
 	}
 	db.checkBudget(s)
-	r := &db.report
+	r, conversion := &db.report, db.conn.log.progress()
+	switch was, is := r.conversion.Total > 0, conversion.Total > 0; { // only a holder of db.mu writes it
+	case is && !was:
+		db.rules.Log.Info("sqlite: converting rows for incremental snapshots", "bytes", conversion.Total-conversion.Done)
+	case was && !is && s.format == format3:
+		db.rules.Log.Info("sqlite: converted all rows for incremental snapshots")
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.applied, r.attempted, r.bytes = s.applied, s.attempted, db.conn.size()
+	r.applied, r.attempted, r.bytes, r.conversion = s.applied, s.attempted, db.conn.size(), conversion
 }
 
 // publishStored is publish for the stored state.
 func (db *DB) publishStored() error {
 	s, err := db.conn.state()
+	if err == nil && s.format == format3 {
+		err = db.conn.useState(s)
+	}
 	if err == nil {
 		db.publish(s)
 	}
@@ -119,7 +129,7 @@ func (db *DB) Report() app.Report {
 	r := &db.report
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	report := app.Report{Version: r.attempted - 1, Schema: r.applied - 1, Bytes: r.bytes}
+	report := app.Report{Version: r.attempted - 1, Schema: r.applied - 1, Bytes: r.bytes, Conversion: r.conversion}
 	for kind, w := range r.warnings {
 		if w.until.IsZero() || time.Now().Before(w.until) {
 			report.Warnings = append(report.Warnings, app.Warning{Kind: string(kind), Text: w.text})

@@ -28,8 +28,9 @@ func (db *DB) Restore(from io.Reader) error {
 		if err != nil {
 			return err
 		}
-		source := &summingReader{from: from}
-		r := &restorer{db: db, source: source, Reader: bufio.NewReaderSize(source, 64<<10)}
+		source := &summingReader{from: from, page: db.rules.logLimits.page}
+		buffer := bufio.NewReaderSize(source, 64<<10)
+		r := &restorer{decoder: decoder{buffer}, buffer: buffer, db: db, source: source}
 		invalid = r.restore()
 		if local(invalid) {
 			return invalid
@@ -48,7 +49,8 @@ func (db *DB) Restore(from io.Reader) error {
 }
 
 type restorer struct {
-	*bufio.Reader
+	decoder
+	buffer    *bufio.Reader
 	db        *DB
 	source    *summingReader
 	state     state // of the snapshot
@@ -62,6 +64,11 @@ func (r *restorer) restore() error {
 		return err
 	}
 	r.state = s
+	if s.format == format3 {
+		if err := r.restoreLog(); err != nil {
+			return err
+		}
+	}
 	if err := r.objects(); err != nil {
 		return err
 	}
@@ -131,7 +138,22 @@ func (r *restorer) header() (state, error) {
 
 // objects creates the schema, and fills each table. Triggers follow all tables, so they do not fire.
 func (r *restorer) objects() error {
-	for last := "table"; ; {
+	tablesMayFollow := r.state.format != format3
+	return r.createObjects(func(o object) error {
+		switch {
+		case o.kind != "table":
+			tablesMayFollow = false
+			return nil
+		case !tablesMayFollow:
+			return fmt.Errorf("its table %s is out of order", o.name)
+		}
+		return r.rows(o.name)
+	})
+}
+
+// createObjects runs a list of statements, and calls created after each.
+func (r *restorer) createObjects(created func(object) error) error {
+	for {
 		end, err := r.atEnd()
 		if end || err != nil {
 			return err
@@ -142,17 +164,12 @@ func (r *restorer) objects() error {
 		}
 		sql, _ := v.(string)
 		o, err := r.db.conn.createObject(sql)
-		switch {
-		case err != nil:
-		case o.kind == "table" && last != "table":
-			err = fmt.Errorf("its table %s is out of order", o.name)
-		case o.kind == "table":
-			err = r.rows(o.name)
+		if err == nil {
+			err = created(o)
 		}
 		if err != nil {
 			return err
 		}
-		last = o.kind
 	}
 }
 
@@ -182,12 +199,15 @@ func (c *conn) createObject(sql string) (object, error) {
 }
 
 func (r *restorer) rows(table string) error {
-	c := r.db.conn
-	l, err := c.layout(table)
+	l, err := r.db.conn.layout(table)
 	if err != nil {
 		return err
 	}
-	row := make([]any, l.columns)
+	return r.insertRows(table, l.columns, l.restorer)
+}
+
+func (r *restorer) insertRows(table string, columns int, insert string) error {
+	row := make([]any, columns)
 	for {
 		end, err := r.atEnd()
 		if end || err != nil {
@@ -196,23 +216,54 @@ func (r *restorer) rows(table string) error {
 		if err := r.values(row); err != nil {
 			return err
 		}
-		if err := c.exec(l.restorer, row...); err != nil {
+		if err := r.db.conn.exec(insert, row...); err != nil {
 			return fmt.Errorf("table %s: %w", table, err)
 		}
-		if r.source.n-r.committed >= restoreBytes {
-			r.committed = r.source.n
-			if err := r.commit(); err != nil {
-				return err
-			}
-			if _, err := r.db.begin(true); err != nil {
-				return err
-			}
+		if err := r.commitIfDue(); err != nil {
+			return err
 		}
 	}
 }
 
+func (r *restorer) commitIfDue() error {
+	if r.source.n-r.committed < restoreBytes {
+		return nil
+	}
+	r.committed = r.source.n
+	if err := r.commit(); err != nil {
+		return err
+	}
+	_, err := r.db.begin(true)
+	return err
+}
+
+// decoder reads values.
+type decoder struct{ byteReader }
+
+type byteReader interface {
+	io.Reader
+	io.ByteScanner
+}
+
+// list appends values up to the end of their list, which is at most as large as an entry of the largest row.
+func (r decoder) list(to []any) ([]any, error) {
+	const maxValues = 1 << 16
+	for size := 0; size <= maxValueBytes && len(to) <= maxValues; {
+		end, err := r.atEnd()
+		if end || err != nil {
+			return to, err
+		}
+		v, err := r.value()
+		if err != nil {
+			return nil, err
+		}
+		to, size = append(to, v), size+int(argumentSize(v))
+	}
+	return nil, errors.New("it has a list of values that is larger than any row")
+}
+
 // atEnd consumes the end of a list, if that is next.
-func (r *restorer) atEnd() (bool, error) {
+func (r decoder) atEnd() (bool, error) {
 	tag, err := r.ReadByte()
 	if err != nil || tag == tagEnd {
 		return err == nil, unexpected(err)
@@ -220,14 +271,14 @@ func (r *restorer) atEnd() (bool, error) {
 	return false, r.UnreadByte()
 }
 
-func (r *restorer) values(to []any) (err error) {
+func (r decoder) values(to []any) (err error) {
 	for i := 0; i < len(to) && err == nil; i++ {
 		to[i], err = r.value()
 	}
 	return err
 }
 
-func (r *restorer) value() (v any, err error) {
+func (r decoder) value() (v any, err error) {
 	tag, err := r.ReadByte()
 	switch {
 	case err != nil, tag == tagNull:
@@ -249,7 +300,7 @@ func (r *restorer) value() (v any, err error) {
 	return v, unexpected(err)
 }
 
-func (r *restorer) bytes() ([]byte, error) {
+func (r decoder) bytes() ([]byte, error) {
 	n, err := binary.ReadUvarint(r)
 	if err != nil {
 		return nil, err
@@ -269,16 +320,18 @@ func unexpected(err error) error {
 	return err
 }
 
-// summingReader computes the checksum of all but the last four bytes that it has passed on.
+// summingReader computes the checksum of all but the last four bytes that it has passed on. No read crosses the
+// start of a page, so that a buffer takes no part of it.
 type summingReader struct {
 	from io.Reader
+	page int64
 	n    int64
 	crc  uint32
 	held []byte
 }
 
 func (r *summingReader) Read(b []byte) (int, error) {
-	n, err := r.from.Read(b)
+	n, err := r.from.Read(b[:min(int64(len(b)), r.page-r.n%r.page)])
 	r.n += int64(n)
 	r.held = append(r.held, b[:n]...)
 	summed := max(len(r.held)-4, 0)

@@ -231,7 +231,7 @@ func TestSealIsNotRewritten(t *testing.T) {
 		db := open(t, script(gappedTable))
 		db.doUnder(rules, "SELECT 1")
 		before := db.conn.walPages
-		db.doUnder(rules, "INSERT INTO t VALUES (6)")
+		db.doUnder(rules, "UPDATE t SET rowid = 100 WHERE rowid = (SELECT max(rowid) FROM t)") // keeps the size
 		if pages := db.conn.walPages - before; pages != 1 {
 			t.Errorf("under rules %d, one row has taken %d pages", rules, pages)
 		}

@@ -37,7 +37,7 @@ type object struct{ kind, name, sql string }
 
 // ownObjects selects what migrations have created, without the indexes of constraints.
 const ownObjects = `SELECT type, name, sql FROM sqlite_schema
-	WHERE sql IS NOT NULL AND name NOT IN ('prime_state', 'sqlite_sequence') `
+	WHERE sql IS NOT NULL AND name NOT IN ('prime_state', 'sqlite_sequence') AND name NOT GLOB 'pragma_*' `
 
 // objects returns the tables, and then the other objects, each in the order of their creation. That order decides
 // which of two indexes a plan uses, and in which order triggers and foreign keys act.
@@ -58,6 +58,7 @@ func (c *conn) selectObjects(sql string) (objects []object, err error) {
 // layout is how the rows of a table are dumped and restored.
 type layout struct {
 	columns        int
+	names          []string // quoted
 	dump, restorer string
 }
 
@@ -96,6 +97,7 @@ func (c *conn) layout(table string) (layout, error) {
 	list := strings.Join(columns, ", ")
 	return layout{
 		columns: len(columns),
+		names:   columns,
 		dump:    fmt.Sprintf("SELECT %s FROM %s %s", list, quote(table), order),
 		restorer: fmt.Sprintf("INSERT OR ABORT INTO %s (%s) VALUES (?%s)", quote(table), list,
 			strings.Repeat(", ?", len(columns)-1)),
@@ -157,7 +159,7 @@ func (s *snapshot) WriteTo(to io.Writer) (int64, error) {
 	}
 	sum := &summingWriter{to: to}
 	e := &encoder{bufio.NewWriterSize(sum, 64<<10)}
-	err := s.dump(e)
+	err := s.dump(e, sum)
 	if err == nil {
 		err = e.Flush()
 	}
@@ -170,7 +172,7 @@ func (s *snapshot) WriteTo(to io.Writer) (int64, error) {
 	return sum.n, err
 }
 
-func (s *snapshot) dump(e *encoder) error {
+func (s *snapshot) dump(e *encoder, sum *summingWriter) error {
 	objects, err := s.conn.objects()
 	if err != nil {
 		return err
@@ -186,6 +188,13 @@ func (s *snapshot) dump(e *encoder) error {
 		case []byte:
 			_ = e.value(value{kind: tagBlob, bytes: v})
 		}
+	}
+	if s.state.format == format3 {
+		tables := slices.DeleteFunc(slices.Clone(objects), func(o object) bool { return o.kind != "table" })
+		if err := s.dumpLog(e, sum, tables); err != nil {
+			return err
+		}
+		objects = objects[len(tables):]
 	}
 	for _, o := range objects {
 		err := e.value(value{kind: tagText, bytes: []byte(o.sql)})
@@ -205,18 +214,7 @@ func (s *snapshot) dumpRows(e *encoder, table string) error {
 	if err != nil {
 		return err
 	}
-	err = s.conn.each(l.dump, nil, func(row *stmt) error {
-		for i := range l.columns {
-			v, err := row.column(i)
-			if err == nil {
-				err = e.value(v)
-			}
-			if err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	err = s.conn.each(l.dump, nil, e.row)
 	if err != nil {
 		return err
 	}
@@ -225,8 +223,30 @@ func (s *snapshot) dumpRows(e *encoder, table string) error {
 
 type encoder struct{ *bufio.Writer }
 
+func (e *encoder) row(row *stmt) error {
+	for i := range row.columns {
+		v, err := row.column(i)
+		if err == nil {
+			err = e.value(v)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (e *encoder) value(v value) error {
-	b := append(e.AvailableBuffer(), byte(v.kind))
+	_, _ = e.Write(appendPrefix(e.AvailableBuffer(), v)) // the next call returns the error
+	_, err := e.Write(v.bytes)
+	return err
+}
+
+func appendValue(b []byte, v value) []byte { return append(appendPrefix(b, v), v.bytes...) }
+
+// appendPrefix appends a value without the bytes of its text or blob.
+func appendPrefix(b []byte, v value) []byte {
+	b = append(b, byte(v.kind))
 	switch v.kind {
 	case tagInteger:
 		b = binary.AppendVarint(b, v.integer)
@@ -235,9 +255,7 @@ func (e *encoder) value(v value) error {
 	case tagText, tagBlob:
 		b = binary.AppendUvarint(b, uint64(len(v.bytes)))
 	}
-	_, _ = e.Write(b) // the next call returns the error
-	_, err := e.Write(v.bytes)
-	return err
+	return b
 }
 
 // summingWriter computes the length and the checksum of what it passes on.

@@ -170,7 +170,7 @@ func (s *stmt) bind(args ...any) error {
 type binder = func(tls *libc.TLS, stmt uintptr, at int32, data uintptr, n int32, free uintptr) int32
 
 func bindBytes[T string | []byte](s *stmt, at int32, v T, bind binder) int32 {
-	if len(v) > maxValueBytes {
+	if len(v) > maxValueBytes && s.role != internal {
 		return lib.SQLITE_TOOBIG
 	}
 	p := cCopy(s.c.tls, v)

@@ -34,6 +34,7 @@ type trial struct {
 
 	dir         string
 	free        int64 // at the start
+	later       int64 // bytes of rows that the log of rows will have to append because of the change
 	calls, next int64 // of interrupted; the bytes at which it checks the space again
 }
 
@@ -64,6 +65,7 @@ func (db *DB) TryMigration(ctx context.Context, target app.Trial) (pause time.Du
 	lib.Xsqlite3_progress_handler(v.tls, v.db, pricedInterval, cFunc(onProgress), v.db) // a few large rows fill a disk
 	copied := &DB{rules: db.rules, migrations: db.migrations, path: v.path, conn: v.conn, version: t.Version}
 	copied.rules.Log = slog.New(slog.DiscardHandler)
+	v.log.limits = db.rules.logLimits
 	begun := time.Now()
 	err = copied.transact("BEGIN IMMEDIATE", t.run)
 	if err == nil {
@@ -82,13 +84,16 @@ func (t *trial) run(a *attempt) error {
 	if err := t.checkScripts(a); err != nil {
 		return err
 	}
+	log := &a.conn.log
+	missing := log.missingBytes()
 	if err := a.prepare(app.Record{Rules: t.Rules, Time: t.Time}); err != nil {
 		return err
 	}
 	if a.migrationFailure != nil {
 		return fmt.Errorf("%w; correct the data with updates, or the script", a.migrationFailure)
 	}
-	return nil
+	t.later = max(log.missingBytes()-missing, 0)
+	return log.finish(&a.state)
 }
 
 // checkScripts refuses pending scripts that would run, but not as their author means.
@@ -141,7 +146,8 @@ func (t *trial) interrupted(v *view) bool {
 }
 
 // checkSpace reports the progress, and cancels the trial if it or the real migration could fill the disk. That writes
-// each page to the WAL, and also either to the file, if the page is new, or to the journal of its savepoint.
+// each page to the WAL, and also either to the file, if the page is new, or to the journal of its savepoint. Rows
+// that enter the log of rows later are stored in the file and in a checkpoint.
 func (t *trial) checkSpace(v *view) {
 	written := v.written()
 	t.next = written + v.reads*pageBytes + spaceCheckBytes
@@ -151,7 +157,7 @@ func (t *trial) checkSpace(v *view) {
 	space, err := vfs.Space(t.dir)
 	free := int64(space.Free)
 	t.free = cmp.Or(t.free, free)
-	switch needed := 2*written + trialReserve; {
+	switch needed := 2*(written+t.later) + trialReserve; {
 	case err != nil:
 		t.cancel(fmt.Errorf("cannot determine the free space: %w", err))
 	case needed > t.free:

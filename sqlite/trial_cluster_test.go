@@ -220,7 +220,7 @@ func TestMigrationFailsAfterItsTrial(t *testing.T) {
 		handler := admin.Handler(c.Replica(1))
 		c.expectPage(handler, "/", "version 1, at ordinal", "schema 0 (migration 1 has failed)")
 		c.expectPage(handler, "/metrics", "prime_application_version 1\n", "prime_database_schema 0\n",
-			"prime_database_size_bytes 16384\n", `prime_trouble{trouble="database-migration"} 1`)
+			"prime_database_size_bytes 28672\n", `prime_trouble{trouble="database-migration"} 1`)
 		follower, _ := c.Follower()
 		c.expectPage(admin.FollowerHandler(follower), "/metrics", "prime_follower_application_version 1\n",
 			"prime_follower_database_schema 0\n", "prime_follower_database_warnings 1\n")

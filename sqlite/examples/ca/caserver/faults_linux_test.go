@@ -42,6 +42,9 @@ func TestMain(m *testing.M) {
 	case "old":
 		rules.Migrations = rules.Migrations[:1]
 	}
+	if threshold := os.Getenv(thresholdVariable); threshold != "" {
+		addBallast(threshold)
+	}
 	main()
 }
 
@@ -51,7 +54,7 @@ func TestFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs real clusters")
 	}
-	c := newCluster(t)
+	c := newCluster(t, 512)
 	disk, mountErr := c.mountDisk(4)
 	c.start("old", 1, 2, 3, 4)
 	if mountErr == nil {
@@ -85,6 +88,8 @@ type cluster struct {
 	mu   sync.Mutex
 	sent map[string]update // by name
 	acks atomic.Int64
+
+	pauses *pauses // of the current load
 }
 
 // update is what a client was told about a request.
@@ -100,10 +105,10 @@ func (c *cluster) must(err error) {
 	}
 }
 
-func newCluster(t *testing.T) *cluster {
+func newCluster(t *testing.T, keys int) *cluster {
 	c := &cluster{T: t, home: t.TempDir(), sent: map[string]update{}}
 	var list []byte
-	for i := range 512 {
+	for i := range keys {
 		c.keys = append(c.keys, client.NewKey())
 		list = fmt.Appendf(list, "%x\n", client.PublicKey(c.keys[i]))
 	}
@@ -234,6 +239,7 @@ func (c *cluster) progress() {
 
 func (c *cluster) underLoad(what string, action func()) {
 	c.Log("testing", what)
+	c.pauses = &pauses{}
 	ctx, cancel := context.WithCancel(c.Context())
 	var owners sync.WaitGroup
 	stop := func() { cancel(); owners.Wait() }
@@ -253,7 +259,8 @@ func (c *cluster) underLoad(what string, action func()) {
 	for id := 1; id <= 4; id++ {
 		wait.For(c, func() error { return c.check(id) })
 	}
-	c.Logf("%d of %d updates are acknowledged", c.acks.Load(), len(c.sent))
+	c.Logf("%d of %d updates are acknowledged; the longest pause was %v", c.acks.Load(), len(c.sent),
+		c.pauses.longest.Round(time.Millisecond))
 }
 
 // own submits as many requests as one owner may have, at most 25 per second. Each execution would add a row.
@@ -297,6 +304,7 @@ func (c *cluster) submit(ctx context.Context, conn api.Conn, payload []byte) upd
 		c.Errorf("%s: got %q", payload, result.Value)
 	}
 	c.acks.Add(1)
+	c.pauses.acknowledged()
 	return update{api.Executed, r.ID}
 }
 
