@@ -48,7 +48,7 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"deletions in the log", "rowlog.go", "existed && !exists", "false"},
 	{"first note of a key", "rowlog.go", "slices.SortStableFunc(l.keys, compareKeys)",
 		"slices.Reverse(l.keys)\nslices.SortStableFunc(l.keys, compareKeys)"},
-	{"end of a batch", "rowlog.go", "return l.storeChunks(true)", "l.credit = 0\nreturn l.storeChunks(true)"},
+	{"end of a batch", "rowlog.go", "s.format, s.log = format3,", "l.credit = 0\ns.format, s.log = format3,"},
 	{"altered tables", "guard.go", "c.log.void(first)", "_ = first"},
 	{"writes of a migration", "budget.go", "c.role == migrating && c.log.active()", "false"},
 	{"limit of the notes", "rowlog.go", "if l.voided[t.name] {", "if t.number == 0 {"},
@@ -62,7 +62,8 @@ var plantedBugs = []struct{ name, file, old, new string }{
 
 var planted = flag.Bool("planted", false, "compile each planted bug, and run TestReplicasAgree on it")
 
-// TestPlantedBugs checks that TestReplicasAgree finds each bug. Without -planted, it only checks that they still apply.
+// TestPlantedBugs checks that TestReplicasAgree or a test of the log of rows finds each bug. Without -planted, it only
+// checks that they still apply.
 func TestPlantedBugs(t *testing.T) {
 	t.Parallel()
 	for _, bug := range plantedBugs {
@@ -82,8 +83,9 @@ func TestPlantedBugs(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			out, _ := exec.Command("go", "test", "-vet=off", "-overlay", overlay, "-run", "Agree$").CombinedOutput()
-			found := regexp.MustCompile(`--- FAIL: TestReplicasAgree/(seed\d+).*\n\s*(.{1,150})`).FindSubmatch(out)
+			out, _ := exec.Command("go", "test", "-vet=off", "-overlay", overlay, "-failfast",
+				"-run", "Agree$|OfALog|OnlyDifferences").CombinedOutput()
+			found := regexp.MustCompile(`--- FAIL: (Test\S+).*\n\s*(\w+_test.go.{1,150})`).FindSubmatch(out)
 			if found == nil {
 				t.Fatalf("not found:\n%s", out)
 			}

@@ -191,6 +191,33 @@ func TestMigrationsOfALog(t *testing.T) {
 	}
 }
 
+// TestEveryPlaceOfALog restores a database after each step of the fill and the sweep, and continues with it. A migration
+// alters the table that the fill has reached.
+func TestEveryPlaceOfALog(t *testing.T) {
+	t.Parallel()
+	rules := script(`CREATE TABLE a (x); CREATE TABLE b (x); CREATE TABLE c (x);
+		CREATE TABLE k (x, y COLLATE NOCASE, PRIMARY KEY (y DESC, x DESC)) WITHOUT ROWID;`+
+		insertRows("a", 9, "i")+`; INSERT INTO b SELECT * FROM a; INSERT INTO c SELECT * FROM a;
+		INSERT INTO k SELECT x, substr('aBc', x % 3 + 1, 1) FROM a`, "ALTER TABLE a ADD y")
+	rules.logLimits = &logLimits{threshold: 1, page: 64, step: 40, fill: 40, timed: 40, notes: 1 << 20}
+	first, restored := open(t, rules), open(t, rules)
+	for week := range 32 {
+		for _, db := range []replica{first, restored} {
+			must(t, db.Version(min(week/2, 1), 1))
+			db.at(time.Duration(week)*7*24*time.Hour, "")
+		}
+		snapshot := restored.dump()
+		if !bytes.Equal(first.dump(), snapshot) {
+			t.Fatalf("week %d: the snapshots differ", week)
+		}
+		must(t, restored.Restore(bytes.NewReader(snapshot)))
+		restored.expectRows(first.dumpRows())
+	}
+	if l := &first.conn.log; l.filling() || l.firstPage == 0 {
+		t.Errorf("the log has the head %+v", l.logHead)
+	}
+}
+
 // A step of the sweep must not read more rows than it appends.
 func TestLogSearchesByKey(t *testing.T) {
 	t.Parallel()
