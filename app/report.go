@@ -41,12 +41,24 @@ type Warning struct {
 type Migrator interface {
 	Reporter
 	// TryMigration does the work that the first record after the change would cause, without any effect on the
-	// database. It returns how long that work would delay updates, or why it would fail, including a lack of disk space.
+	// database. It returns the effects of that work, or why it would fail, including a lack of disk space.
 	// An error is shown to operators, and does not stop the replica.
 	//
 	// One trial runs at a time, on a goroutine of its own. It must not delay the other methods, and must return soon
 	// after ctx ends.
-	TryMigration(ctx context.Context, trial Trial) (pause time.Duration, err error)
+	TryMigration(ctx context.Context, trial Trial) (TrialResult, error)
+}
+
+// TrialResult is the result of a successful trial.
+type TrialResult struct {
+	Pause time.Duration // how long the migration would delay updates
+	// Stops says that this build cannot execute the records after the change, so the replica will stop until another
+	// build is started. prime change then asks for a confirmation.
+	Stops bool
+	// Digest identifies the parts of the program that must be the same on all replicas, such as the scripts. It must not
+	// depend on data that updates change. prime change refuses the change if the digests differ. It has at most 64
+	// bytes, and may be empty.
+	Digest []byte
 }
 
 // Trial describes the first record after a change.

@@ -75,8 +75,8 @@ type Cluster struct {
 	// returns an error, the call ends with that error. question is the prompt of the commands. Nil accepts a plan, and
 	// implies Unattended. Sign, a forced reconfiguration and a reset can forge or lose data, and require Confirm.
 	//
-	// If the trial of a migration then shows that it pauses updates for over a second, Confirm is called again, with
-	// Plan.Pause.
+	// If the trial of a migration then shows that it pauses updates for over a second, or stops replicas, Confirm is
+	// called again, with Plan.Pause and Plan.Stopping.
 	//
 	// A call that finds its change in effect calls Confirm before it saves Plan.Adopted. An error then only leaves the
 	// files in Dir unchanged.
@@ -125,6 +125,9 @@ type Plan struct {
 	// Pause is how long the slowest replica took to try the change's migration (see app.Migrator). Updates pause for
 	// about that long. It is 0 before the trial, and without one.
 	Pause time.Duration
+	// Stopping lists the replicas whose trial shows that they will stop after the change, until another build is started
+	// (see app.TrialResult). Pause does not include that time.
+	Stopping []int
 
 	// Adopted is how the running cluster differs from the files in Cluster.Dir, apart from rotated session keys. A
 	// signature also covers these values. They are reported as StepWarning, and begin the Text that Confirm receives.

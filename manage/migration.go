@@ -1,13 +1,16 @@
 package manage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
@@ -26,8 +29,8 @@ const (
 // trialAnswer is the result of one replica's trial.
 type trialAnswer struct {
 	survey.Member
-	pause time.Duration
-	err   error
+	app.TrialResult
+	err error
 }
 
 // errNoTrial leaves the judgement of a replica to its vote.
@@ -55,20 +58,60 @@ func (p *plan) tryMigration(voters []survey.Member) error {
 		}
 	}
 	p.say("trying the migration on each replica's data, while updates continue")
-	slowest, err := p.collectTrials(voters, migration, limit)
-	if err != nil || slowest == nil {
+	results, err := p.collectTrials(voters, migration, limit)
+	if err != nil || len(results) == 0 {
 		return err
 	}
-	p.pause = slowest.pause
+	if err := checkSamePrograms(results); err != nil {
+		return err
+	}
+	return p.confirmPause(results)
+}
+
+// checkSamePrograms refuses a change after which the replicas' states would differ.
+func checkSamePrograms(results []trialAnswer) error {
+	byDigest := map[string][]int{}
+	for _, a := range results {
+		byDigest[string(a.Digest)] = append(byDigest[string(a.Digest)], a.ID)
+	}
+	if len(byDigest) == 1 {
+		return nil
+	}
+	var groups []string
+	for _, ids := range slices.SortedFunc(maps.Values(byDigest), slices.Compare) {
+		groups = append(groups, strings.Join(figures.Replicas(ids), ", "))
+	}
+	return unavailable("the replicas have different migrations or settings for this change (%s), so their states would "+
+		"diverge; nothing has changed: deploy the same build on all replicas, and repeat the command",
+		strings.Join(groups, " versus "))
+}
+
+// confirmPause shows how long updates will pause, and has a long or indefinite pause confirmed.
+func (p *plan) confirmPause(results []trialAnswer) error {
+	slowest := slices.MaxFunc(results, func(a, b trialAnswer) int { return cmp.Compare(a.Pause, b.Pause) })
+	p.pause, p.stopping = slowest.Pause, nil
+	for _, a := range results {
+		if a.Stops {
+			p.stopping = append(p.stopping, a.ID)
+		}
+	}
 	text := fmt.Sprintf("the migration will pause updates for about %s, as measured on r%d", roundPause(p.pause),
 		slowest.ID)
+	question := fmt.Sprintf("pause updates for about %s?", roundPause(p.pause))
+	if len(p.stopping) > 0 {
+		who := strings.Join(figures.Replicas(p.stopping), ", ")
+		text = fmt.Sprintf("%s will stop, because application version %d needs another build; updates will pause until "+
+			"a quorum runs that build, and the migration then takes about %s", who, p.next.ApplicationVersion,
+			roundPause(p.pause))
+		question = fmt.Sprintf("stop %s until you start the other build?", who)
+	}
 	p.say("%s", text)
-	if p.pause <= longPause {
+	if p.pause <= longPause && len(p.stopping) == 0 {
 		return nil
 	}
 	plan := p.public()
 	plan.Text += "\n" + text
-	return p.ask(fmt.Sprintf("pause updates for about %s?", roundPause(p.pause)), plan)
+	return p.ask(question, plan)
 }
 
 func roundPause(d time.Duration) time.Duration {
@@ -78,15 +121,15 @@ func roundPause(d time.Duration) time.Duration {
 	return max(d.Round(time.Millisecond), time.Millisecond)
 }
 
-// collectTrials returns the slowest trial, or nil if none gave a result.
-func (p *plan) collectTrials(voters []survey.Member, m operator.Migration, limit time.Duration) (*trialAnswer, error) {
+// collectTrials returns the successful trials, in the order of their replicas.
+func (p *plan) collectTrials(voters []survey.Member, m operator.Migration, limit time.Duration) ([]trialAnswer, error) {
 	ctx, cancel := context.WithCancel(p.ctx)
 	defer cancel()
 	answers := make(chan trialAnswer, len(voters))
 	for _, voter := range voters {
 		go func() { answers <- p.awaitTrial(ctx, voter, m, limit) }()
 	}
-	var slowest *trialAnswer
+	var results []trialAnswer
 	refusals := map[string][]int{}
 	for range voters {
 		switch a := <-answers; {
@@ -94,14 +137,15 @@ func (p *plan) collectTrials(voters []survey.Member, m operator.Migration, limit
 		case a.err != nil:
 			refusals[a.err.Error()] = append(refusals[a.err.Error()], a.ID)
 			time.AfterFunc(refusalGrace, cancel)
-		case slowest == nil || a.pause > slowest.pause:
-			slowest = &a
+		default:
+			results = append(results, a)
 		}
 	}
 	if len(refusals) > 0 {
 		return nil, refusal(refusals)
 	}
-	return slowest, p.ctx.Err()
+	slices.SortFunc(results, func(a, b trialAnswer) int { return cmp.Compare(a.ID, b.ID) })
+	return results, p.ctx.Err()
 }
 
 // refusal is the error for failed trials, by their reason. Unlike a refused vote, it does not advise --absent: the
@@ -122,20 +166,21 @@ func (p *plan) awaitTrial(ctx context.Context, m survey.Member, migration operat
 	begun := time.Now()
 	for answered, shown := begun, begun.Add(longPause-progressInterval); ; {
 		reached := false
-		pause, err := survey.Ask(ctx, m.Replica, voteTimeout,
-			func(o *operator.Conn, ctx context.Context) (time.Duration, error) {
-				pause, err := o.TryMigration(ctx, migration)
+		result, err := survey.Ask(ctx, m.Replica, voteTimeout,
+			func(o *operator.Conn, ctx context.Context) (app.TrialResult, error) {
+				result, err := o.TryMigration(ctx, migration)
 				reached = !o.Broken()
-				return pause, err
+				return result, err
 			})
 		switch {
 		case !reached && time.Since(answered) > trialOutage, errors.Is(err, operator.ErrOlder), ctx.Err() != nil:
-			return trialAnswer{m, 0, errNoTrial}
+			return trialAnswer{Member: m, err: errNoTrial}
 		case !reached:
 		case !errors.Is(err, operator.ErrLater):
-			return trialAnswer{m, pause, err}
+			return trialAnswer{m, result, err}
 		case time.Since(begun) > limit:
-			return trialAnswer{m, 0, fmt.Errorf("the trial of the migration has no result after %s; raise --timeout", limit)}
+			err := fmt.Errorf("the trial of the migration has no result after %s; raise --timeout", limit)
+			return trialAnswer{Member: m, err: err}
 		default:
 			answered = time.Now()
 			if time.Since(shown) > progressInterval {

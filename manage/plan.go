@@ -48,6 +48,7 @@ type plan struct {
 
 	migrates bool          // the change sets the application version
 	pause    time.Duration // see Plan
+	stopping []int         // see Plan
 
 	emergency bool       // too few replicas are left to commit the change
 	survivors *Survivors // then: what may be lost
@@ -187,7 +188,7 @@ func (p *plan) show() {
 func (p *plan) public() Plan {
 	out := Plan{Next: cloneCluster(p.next), Operators: cloneOperators(p.then), Differences: p.differences(),
 		Text: p.describe(), Absent: slices.Clone(p.absent), Survivors: p.survivors.clone(), Reset: p.reset,
-		Adopted: p.adopted(), Pause: p.pause}
+		Adopted: p.adopted(), Pause: p.pause, Stopping: slices.Clone(p.stopping)}
 	if p.document != nil {
 		out.Until = p.document.Change.Until
 	}

@@ -16,8 +16,12 @@ func readsTimeZone(modifier string) bool {
 }
 
 // checkTimeZone finds such a modifier in the text of a migration. onCall would find it only when a default or a trigger
-// is used.
-func checkTimeZone(sql string) error {
+// is used. A table's name and columns can look like a call, so the authorizer must have seen a date function, which
+// release 1.9.0 has always refused.
+func (c *conn) checkTimeZone(sql string) error {
+	if !c.sawTimeFunction {
+		return nil
+	}
 	var calls []string // the word before each open parenthesis
 	previous := ""
 	for token := range tokens(sql) {
@@ -27,7 +31,8 @@ func checkTimeZone(sql string) error {
 		case len(calls) == 0:
 		case token == ")":
 			calls = calls[:len(calls)-1]
-		case token[0] == '\'' && timeFunctions[calls[len(calls)-1]] && readsTimeZone(strings.Trim(token, "'")):
+		case previous != "," || token[0] != '\'': // not a literal after the first argument
+		case timeFunctions[calls[len(calls)-1]] && readsTimeZone(strings.Trim(token, "'")):
 			return errTimeZone
 		}
 		previous = token

@@ -49,11 +49,36 @@ func TestTimeZonesAreRefused(t *testing.T) {
 		db.expect("error: "+errTimeZone.Error(), "SELECT datetime('now', '+1 day', "+modifier+") FROM t")
 	}
 	for migration, want := range map[string]string{
-		"CREATE TABLE u (\nat DEFAULT (datetime('now', 'localtime')))":                   "time zone",
-		"CREATE TABLE u (m); INSERT INTO u VALUES ('utc'); SELECT date('now', m) FROM u": "time zone",
+		"CREATE TABLE u (\nat DEFAULT (datetime('now', 'localtime')))":                             "time zone",
+		"CREATE TABLE u (m); INSERT INTO u VALUES ('utc'); SELECT date('now', m) FROM u":           "time zone",
+		"CREATE TABLE u (at); UPDATE u SET at = time(at, 'utc')":                                   "time zone",
+		"CREATE VIEW v AS SELECT date('now', '+1 day', 'UTC')":                                     "time zone",
+		"CREATE TABLE u (at); CREATE TRIGGER r AFTER DELETE ON u BEGIN SELECT date(1, 'utc'); END": "time zone",
 	} {
 		_, err := Open(filepath.Join(t.TempDir(), "test.db"), script(migration))
 		wantError(t, err, want)
+	}
+}
+
+// Release 1.9.0 accepts all of these scripts but the last.
+func TestNamesOfDateFunctionsAreNoCalls(t *testing.T) {
+	t.Parallel()
+	const table = "CREATE TABLE time (id INTEGER PRIMARY KEY, zone TEXT DEFAULT 'UTC')"
+	for _, migration := range []string{
+		table,
+		"CREATE TABLE date (x, 'utc'); INSERT INTO date ('utc') VALUES (1); INSERT INTO date (x, 'utc') VALUES (1, 2)",
+		"CREATE TABLE time (x, utc, UNIQUE (x, utc)); CREATE TABLE u (a, b, FOREIGN KEY (a, b) REFERENCES time (x, 'utc'))",
+		"CREATE TABLE time (x, utc); CREATE INDEX i ON time (x, 'utc')",
+		"CREATE VIEW date (x, 'localtime') AS SELECT 1, 2",
+		"CREATE TABLE u AS WITH time (x, 'utc') AS (SELECT 1, 2) SELECT * FROM time",
+		"CREATE VIEW v AS SELECT date('now', 'utc'); DROP VIEW v",
+		table + "; ALTER TABLE time ADD at DEFAULT CURRENT_TIMESTAMP",
+	} {
+		db := open(t, script(migration))
+		db.expect("1", "SELECT 1")
+		if schema := db.Report().Schema; schema != 0 {
+			t.Errorf("%s: the schema is %d", migration, schema)
+		}
 	}
 }
 

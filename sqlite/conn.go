@@ -65,6 +65,8 @@ type conn struct {
 	row       []cValue        // a buffer of chargeRow
 	key       []byte          // likewise
 	log       rowLog
+
+	sawTimeFunction bool // the authorizer has seen a date function since the last statement of a script began
 }
 
 // conns maps a handle to its *conn, for the callbacks from SQLite.

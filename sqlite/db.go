@@ -46,7 +46,7 @@ type Rules struct {
 	// updates, and under writes a client may submit it as an update.
 	SerialQueries bool
 	// Advance runs first in each ordinal, with the agreed timestamp in Unix nanoseconds, for example to delete expired
-	// rows. With prime.WithTick it also runs in an idle cluster. It may be nil.
+	// rows. In an idle cluster it runs every 4 seconds; see [DB.TickInterval]. It may be nil.
 	Advance func(tx *Tx, now int64) error
 	// Rejected is the result of an update or a query that fails. The default is "rejected". See also [Reject].
 	Rejected []byte

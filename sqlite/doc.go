@@ -8,7 +8,8 @@
 //	go mod edit -replace github.com/primebft/prime/sqlite=../prime/sqlite
 //	go mod tidy
 //
-// See docs/develop/application-state.md for a whole service, and docs/spec/sqlite.md for the stored formats.
+// See docs/develop/application-state.md for a whole service, and docs/spec/sqlite.md for the stored formats. A test
+// that builds its own records must set Record.Rules to 9, or it gets the behavior of earlier protocol versions.
 //
 // # Failures
 //
@@ -102,9 +103,22 @@
 // ENVSUB, makes ReadMigrations fail. For a script from elsewhere, Open logs the error, and the migration fails.
 //
 // Updates pause while a migration runs. Before the vote, each replica therefore tries it on its data
-// ([DB.TryMigration]): prime change shows the pause, and is refused after an error or without enough disk space. If
-// later data makes the migration fail, it changes nothing, and prime change fails. Tx.Schema then stays behind
-// Tx.Version, and the next version tries again. That and a failing Rules.Advance are health warnings ([DB.Report]).
+// ([DB.TryMigration]): prime change shows the pause, and is refused after an error, without enough disk space, or if
+// the replicas have different scripts or budgets. If later data makes the migration fail, it changes nothing, and prime
+// change fails. Tx.Schema then stays behind Tx.Version, and the next version tries again. That and a failing
+// Rules.Advance are health warnings ([DB.Report]).
+//
+// # Correcting a failed script
+//
+// A script that has failed only in trials may be edited. If it has failed after the vote, prefer to correct the data:
+// a replica or follower that replays the failure with an edited script may succeed, and then diverges. Open cannot
+// detect that edit. If the script itself is wrong:
+//
+//  1. Start all replicas and followers with the unedited program, and wait until each reports the failed migration.
+//  2. Run prime backup, which requests a checkpoint, and wait until each of them has that checkpoint.
+//  3. Edit the script, append an empty one, deploy the program everywhere, and raise the application version.
+//
+// Afterwards, never start a replica or follower from a copy of its data directory that precedes step 2.
 //
 // # Other programs
 //
@@ -128,9 +142,9 @@
 //  2. Try the new build in a separate cluster, on a backup: prime restore --application-version 8. That also shows how
 //     long step 4 will take.
 //  3. Deploy the old build to all replicas and followers, one at a time.
-//  4. Run prime change application_version=8. Each replica and follower stops before the first record of that version.
-//     Start the new build on each as soon as it has stopped. It restores the database from the last checkpoint, and
-//     updates resume once a quorum has done that.
+//  4. Run prime change application_version=8, and confirm the stop. Each replica and follower stops before the first
+//     record of that version. Start the new build on each as soon as it has stopped. It restores the database from the
+//     last checkpoint, and updates resume once a quorum has done that.
 //
 // The wrong build changes no result: it stops, and names the SQLite that is needed. A replica that was down in step 4
 // may need the old build first. Keep the entry in all later programs.

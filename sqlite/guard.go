@@ -120,11 +120,13 @@ func onAuthorize(_ *libc.TLS, db uintptr, action int32, first, second, database,
 	return lib.SQLITE_DENY
 }
 
-// notice records what the budget and the log of rows need to know about an action.
+// notice records what the budget, the log of rows and checkTimeZone need to know about an action.
 func (c *conn) notice(action int32, first, second string) {
 	switch action {
 	case lib.SQLITE_RECURSIVE:
 		c.recursive = true
+	case lib.SQLITE_FUNCTION:
+		c.sawTimeFunction = c.sawTimeFunction || timeFunctions[strings.ToLower(second)]
 	case lib.SQLITE_ALTER_TABLE:
 		first = second
 		fallthrough

@@ -105,6 +105,11 @@ func (c *conn) checkSchema() error {
 			}
 		}
 	}
+	for _, o := range objects { // the authorizer sees a default, a view or a trigger only when it is used
+		if err := scratch.checkTimeZone(o.sql); err != nil {
+			return fmt.Errorf("%s %s: %w", o.kind, o.name, err)
+		}
+	}
 	return nil
 }
 

@@ -46,6 +46,9 @@ func (c *conn) prepare(r role, sql string) (*stmt, error) {
 			return nil, err
 		}
 	}
+	if r == migrating {
+		c.sawTimeFunction = false
+	}
 	s, err := c.compile(r, sql)
 	if s != nil {
 		err = s.adapt()
@@ -73,7 +76,7 @@ func (s *stmt) adapt() error {
 	case s.role == executing:
 		return cmp.Or(checkVerb(s.sql), s.price(s.c.recursive))
 	case s.role == migrating:
-		return cmp.Or(checkTimeZone(s.sql), s.wrapFunctions(func(name string) bool { return timeFunctions[name] }))
+		return cmp.Or(s.c.checkTimeZone(s.sql), s.wrapFunctions(func(name string) bool { return timeFunctions[name] }))
 	}
 	return nil
 }

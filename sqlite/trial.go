@@ -3,6 +3,7 @@ package sqlite
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -32,6 +33,7 @@ type trial struct {
 	done   task
 	ended  time.Time // set before done is closed
 
+	digest      []byte // of app.TrialResult
 	dir         string
 	free        int64 // at the start
 	later       int64 // bytes of rows that the log of rows will have to append because of the change
@@ -41,9 +43,12 @@ type trial struct {
 // TryMigration implements [app.Migrator]. It runs the pending migrations, and the conversion for a higher protocol
 // version, on a copy-on-write view of the database. It fails unless the disk has space for twice the pages that they
 // write. Updates continue, and SQLite's WAL keeps all of their writes until the trial ends.
-func (db *DB) TryMigration(ctx context.Context, target app.Trial) (pause time.Duration, err error) {
+//
+// The result's digest covers the scripts up to the version, and the version's budget and SQLite.
+func (db *DB) TryMigration(ctx context.Context, target app.Trial) (app.TrialResult, error) {
 	if target.Version < 0 || target.Version > db.NewestVersion() {
-		return 0, fmt.Errorf("application version %d has no migration; run the newer program", target.Version)
+		return app.TrialResult{}, fmt.Errorf("application version %d has no migration; run the newer program",
+			target.Version)
 	}
 	t := &trial{Trial: target, done: make(task)}
 	t.ctx, t.cancel = context.WithCancelCause(ctx)
@@ -53,11 +58,11 @@ func (db *DB) TryMigration(ctx context.Context, target app.Trial) (pause time.Du
 		close(t.done)
 	}()
 	if err := db.beginTrial(t); err != nil {
-		return 0, err
+		return app.TrialResult{}, err
 	}
 	v, err := openView(db.path, t.interrupted)
 	if err != nil {
-		return 0, fmt.Errorf("cannot open a view of the %s: %w", db, err)
+		return app.TrialResult{}, fmt.Errorf("cannot open a view of the %s: %w", db, err)
 	}
 	defer v.close()
 	t.dir = filepath.Dir(v.path)
@@ -71,12 +76,12 @@ func (db *DB) TryMigration(ctx context.Context, target app.Trial) (pause time.Du
 	if err == nil {
 		err = v.exec("COMMIT")
 	}
-	pause = time.Since(begun)
+	pause := time.Since(begun)
 	t.checkSpace(v)
 	if err = cmp.Or(context.Cause(t.ctx), v.err, err); err != nil {
-		return 0, err
+		return app.TrialResult{}, err
 	}
-	return pause, nil
+	return app.TrialResult{Pause: pause, Stops: db.rules.engineOf(t.Version) != linkedEngine, Digest: t.digest}, nil
 }
 
 // run does what the first record of the version would do before the functions of Rules.
@@ -85,15 +90,32 @@ func (t *trial) run(a *attempt) error {
 		return err
 	}
 	log := &a.conn.log
-	missing := log.missingBytes()
+	missing, before := log.missingBytes(), a.state
 	if err := a.prepare(app.Record{Rules: t.Rules, Time: t.Time}); err != nil {
 		return err
 	}
-	if a.migrationFailure != nil {
+	switch failedBefore := before.applied < before.attempted && a.state.applied == before.applied; {
+	case a.migrationFailure == nil:
+	case failedBefore:
+		return fmt.Errorf("%w; correct the data with updates; the cluster has already run this script, so an edit can "+
+			"make replicas diverge: see \"Correcting a failed script\" in the documentation of package sqlite",
+			a.migrationFailure)
+	default:
 		return fmt.Errorf("%w; correct the data with updates, or the script", a.migrationFailure)
 	}
+	t.digest = programDigest(a)
 	t.later = max(log.missingBytes()-missing, 0)
 	return log.finish(&a.state)
+}
+
+// programDigest identifies what a prepared attempt has adopted from Rules.
+func programDigest(a *attempt) []byte {
+	rules, steps := &a.db.rules, a.state.maxSteps
+	if !a.state.rules9() { // the budget is not stored
+		steps = rules.querySteps(a.version)
+	}
+	digest := sha256.Sum256(fmt.Appendf(nil, "%s %d %s", a.state.digest, steps, rules.engineOf(a.version)))
+	return digest[:]
 }
 
 // checkScripts refuses pending scripts that would run, but not as their author means.

@@ -60,31 +60,36 @@ type slowTrial struct {
 	id int
 }
 
-func (s slowTrial) TryMigration(ctx context.Context, trial app.Trial) (time.Duration, error) {
+func (s slowTrial) TryMigration(ctx context.Context, trial app.Trial) (app.TrialResult, error) {
 	s.c.trials.Add(1)
 	s.c.running.Add(1)
 	defer s.c.running.Add(-1)
-	pause, err := s.DB.TryMigration(ctx, trial)
+	result, err := s.DB.TryMigration(ctx, trial)
 	if s.id != 2 {
-		return pause, err
+		return result, err
 	}
 	takes := time.Duration(s.c.takes.Load())
 	select {
 	case <-ctx.Done():
-		return 0, ctx.Err()
+		return app.TrialResult{}, ctx.Err()
 	case <-time.After(takes):
-		return pause + takes, err
+		result.Pause += takes
+		return result, err
 	}
 }
 
 func testMigrating(t *testing.T, rules sqlite.Rules, test func(*migrating)) {
+	testMigratingBuilds(t, func(int) sqlite.Rules { return rules }, test)
+}
+
+func testMigratingBuilds(t *testing.T, rulesOf func(id int) sqlite.Rules, test func(*migrating)) {
 	if testing.Short() {
 		t.Skip("runs a cluster")
 	}
 	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
 		c := &migrating{T: t}
 		c.Cluster = primetest.New(t, func(id int, dir string) (app.Application, error) {
-			db, err := sqlite.Open(filepath.Join(dir, "test.db"), rules)
+			db, err := sqlite.Open(filepath.Join(dir, "test.db"), rulesOf(id))
 			if err != nil {
 				return nil, err
 			}
@@ -302,6 +307,45 @@ func TestDeclinedPauseChangesNothing(t *testing.T) {
 	})
 }
 
+func TestStopForAnotherBuildNeedsConfirmation(t *testing.T) {
+	rules := uniqueNames
+	rules.SQLite = map[int]string{1: "3.55.0"}
+	testMigrating(t, rules, func(c *migrating) {
+		declined := errors.New("declined")
+		r, err := c.raise(1, func(question string, p manage.Plan) error {
+			if p.Stopping == nil {
+				return nil
+			}
+			if question != "stop r1, r2, r3, r4 until you start the other build?" ||
+				!slices.Equal(p.Stopping, c.IDs()) || !strings.Contains(p.Text, "version 1 needs another build") {
+				c.Errorf("the question is %q, about %v: %s", question, p.Stopping, p.Text)
+			}
+			return declined
+		})
+		if r != nil || !errors.Is(err, declined) {
+			c.Fatalf("got %v, %v", r, err)
+		}
+		c.submit(addName, "done")
+		c.expect("version 0, schema 0")
+	})
+}
+
+func TestDifferentPendingScriptsAreRefused(t *testing.T) {
+	builds := func(id int) sqlite.Rules {
+		rules := uniqueNames
+		rules.Migrations = []string{rules.Migrations[0], fmt.Sprintf("ALTER TABLE names ADD n DEFAULT %d", id%2)}
+		return rules
+	}
+	testMigratingBuilds(t, builds, func(c *migrating) {
+		const want = "different migrations or settings for this change (r1, r3 versus r2, r4)"
+		if r, err := c.raise(1, nil); r != nil || !strings.Contains(fmt.Sprint(err), want) {
+			c.Fatalf("got %v, %v, want %q", r, err, want)
+		}
+		c.submit(addName, "done")
+		c.expect("version 0, schema 0")
+	})
+}
+
 // A command of release 1.9.0, or a Byzantine replica with the signed change, requests only votes.
 func TestVoteNeedsTrial(t *testing.T) {
 	testMigrating(t, uniqueNames, func(c *migrating) {
@@ -362,7 +406,7 @@ func TestOnlyOperatorsRequestTrials(t *testing.T) {
 			request(key, cluster.ID, 0, until):                      "<nil>",
 		} {
 			_, err := survey.Ask(c.Context(), cluster.Replicas[0], time.Minute,
-				func(o *operator.Conn, ctx context.Context) (time.Duration, error) {
+				func(o *operator.Conn, ctx context.Context) (app.TrialResult, error) {
 					return o.TryMigration(ctx, operator.Migration{Request: r})
 				})
 			if !strings.Contains(fmt.Sprint(err), want) || c.trials.Load() != 0 {

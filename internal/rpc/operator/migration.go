@@ -3,8 +3,8 @@ package operator
 import (
 	"context"
 	"errors"
-	"time"
 
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/conf/reconfig"
 )
 
@@ -19,8 +19,8 @@ type Migration struct {
 
 // MigrationTrier is a Member that can try a migration on its application's data.
 type MigrationTrier interface {
-	// TryMigration returns how long the migration would pause updates, or ErrLater. The signatures have been verified.
-	TryMigration(Migration) (pause time.Duration, err error)
+	// TryMigration returns the result of the trial, or ErrLater. The signatures have been verified.
+	TryMigration(Migration) (app.TrialResult, error)
 }
 
 func (c *conversation) tryMigration(q *question, a *answer) (err error) {
@@ -40,22 +40,23 @@ func (c *conversation) tryMigration(q *question, a *answer) (err error) {
 	if err != nil {
 		return err
 	}
-	a.Pause, err = m.TryMigration(migration)
+	r, err := m.TryMigration(migration)
+	a.Pause, a.Stops, a.Program = r.Pause, r.Stops, r.Digest
 	return err
 }
 
-// TryMigration returns how long the migration would pause the replica's updates. While the trial runs, it returns
+// TryMigration returns the result of the replica's trial. While the trial runs, it returns
 // ErrLater with the progress. The replica abandons a trial about which it is no longer asked.
-func (c *Conn) TryMigration(ctx context.Context, m Migration) (pause time.Duration, err error) {
+func (c *Conn) TryMigration(ctx context.Context, m Migration) (app.TrialResult, error) {
 	q := &question{Ask: askMigration, Trial: m.Request}
 	if m.Request == nil {
 		q.Change = m.Change.Encode()
 	}
 	a, err := c.ask(ctx, q, smallFrame)
 	if err != nil {
-		return 0, err
+		return app.TrialResult{}, err
 	}
-	return a.Pause, nil
+	return app.TrialResult{Pause: a.Pause, Stops: a.Stops, Digest: a.Program}, nil
 }
 
 // Later returns an error that matches ErrLater, and has only this text.

@@ -132,6 +132,8 @@ type answer struct {
 	Overlay   bool            `json:"overlay,omitempty"`   // prepare
 	Unlisted  netip.Addr      `json:"unlisted,omitzero"`   // prepare: a source that the next epoch would not admit
 	Pause     time.Duration   `json:"pause_ns,omitempty"`  // migration
+	Stops     bool            `json:"stops,omitempty"`     // migration
+	Program   []byte          `json:"program,omitempty"`   // migration: app.TrialResult.Digest
 
 	Completion []byte `json:"completion,omitempty"` // of Change, if that is a completed forced reconfiguration
 

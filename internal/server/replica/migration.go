@@ -48,7 +48,7 @@ type migrationTrial struct {
 	done    chan struct{}
 
 	// These are set before done is closed.
-	pause       time.Duration
+	result      app.TrialResult
 	verdict     error
 	rest, valid time.Time // see migrationRest
 }
@@ -83,7 +83,7 @@ func (m *migrationTrials) run(ctx context.Context, log *slog.Logger) {
 			if t.verdict != nil {
 				log.Warn("the trial of a migration has failed", "error", t.verdict)
 			} else {
-				log.Info("the trial of a migration has succeeded", "pause", t.pause)
+				log.Info("the trial of a migration has succeeded", "pause", t.result.Pause)
 			}
 		}
 	}
@@ -106,7 +106,7 @@ func (t *migrationTrial) run(ctx context.Context, migrator app.Migrator) {
 	}()
 	trial := t.Trial
 	trial.Progress = t.written.Store
-	t.pause, t.verdict = migrator.TryMigration(ctx, trial)
+	t.result, t.verdict = migrator.TryMigration(ctx, trial)
 	if t.verdict != nil && ctx.Err() != nil {
 		t.verdict = context.Cause(ctx)
 	}
@@ -153,10 +153,10 @@ func (m *migrationTrials) current(r migrationRequest, ready bool) (*migrationTri
 }
 
 // await returns the verdict, or operator.ErrLater with the progress.
-func (m *migrationTrials) await(r migrationRequest, ready bool) (pause time.Duration, err error) {
+func (m *migrationTrials) await(r migrationRequest, ready bool) (app.TrialResult, error) {
 	t, err := m.current(r, ready)
 	if err != nil {
-		return 0, err
+		return app.TrialResult{}, err
 	}
 	select {
 	case t.asked <- struct{}{}:
@@ -165,17 +165,17 @@ func (m *migrationTrials) await(r migrationRequest, ready bool) (pause time.Dura
 	select {
 	case <-t.done:
 		if t.verdict != nil && t.verdict != errAbandoned {
-			return 0, fmt.Errorf("the trial of the migration failed: %w", t.verdict)
+			return app.TrialResult{}, fmt.Errorf("the trial of the migration failed: %w", t.verdict)
 		}
-		return t.pause, t.verdict
+		return t.result, t.verdict
 	case <-time.After(migrationWait):
-		return 0, operator.Later(fmt.Sprintf("trying the migration, for %s so far, with %s written",
+		return app.TrialResult{}, operator.Later(fmt.Sprintf("trying the migration, for %s so far, with %s written",
 			time.Since(t.begun).Round(time.Second), figures.Bytes(int(t.written.Load()))))
 	}
 }
 
 // TryMigration implements operator.MigrationTrier.
-func (m member) TryMigration(migration operator.Migration) (time.Duration, error) {
+func (m member) TryMigration(migration operator.Migration) (app.TrialResult, error) {
 	var r migrationRequest
 	until := time.Unix(0, 0)
 	if s := migration.Request; s != nil {
@@ -184,10 +184,10 @@ func (m member) TryMigration(migration operator.Migration) (time.Duration, error
 		r, until = requestFor(d), d.Change.Until
 	}
 	if !until.After(time.Unix(0, m.node.OrderedTime())) {
-		return 0, errors.New("the request for a trial has expired, or is for another cluster")
+		return app.TrialResult{}, errors.New("the request for a trial has expired, or is for another cluster")
 	}
 	if err := delivery.CheckVersion(m.replica.app, r.Version, false); err != nil {
-		return 0, err
+		return app.TrialResult{}, err
 	}
 	return m.awaitMigration(r)
 }
@@ -209,10 +209,10 @@ func (m member) checkMigration(d *reconfig.Document) error {
 	return err
 }
 
-func (m member) awaitMigration(r migrationRequest) (time.Duration, error) {
+func (m member) awaitMigration(r migrationRequest) (app.TrialResult, error) {
 	now := &m.cfg.Cluster
 	if m.replica.migrations == nil || r.Version <= now.ApplicationVersion && r.Rules <= now.Rules {
-		return 0, nil
+		return app.TrialResult{}, nil
 	}
 	r.Time = m.node.OrderedTime()
 	return m.replica.migrations.await(r, m.node.State() == node.StateRunning && m.checkWork() == nil)

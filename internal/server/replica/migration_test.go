@@ -20,19 +20,19 @@ type slowMigrator struct {
 	trials, busy atomic.Int64
 }
 
-func (m *slowMigrator) TryMigration(ctx context.Context, trial app.Trial) (time.Duration, error) {
+func (m *slowMigrator) TryMigration(ctx context.Context, trial app.Trial) (app.TrialResult, error) {
 	m.trials.Add(1)
 	defer func(begun time.Time) { m.busy.Add(int64(time.Since(begun))) }(time.Now())
 	trial.Progress(3 << 20)
 	select {
 	case <-ctx.Done():
-		return 0, ctx.Err()
+		return app.TrialResult{}, ctx.Err()
 	case <-time.After(time.Minute):
 	}
 	if trial.Version%2 == 1 {
-		return 0, errors.New("duplicate")
+		return app.TrialResult{}, errors.New("duplicate")
 	}
-	return time.Minute, nil
+	return app.TrialResult{Pause: time.Minute}, nil
 }
 
 func startMigrations(t *testing.T) (*migrationTrials, *slowMigrator) {
@@ -49,8 +49,8 @@ func migrationTo(version int, command byte) migrationRequest {
 // migrationVerdict asks as a command does.
 func migrationVerdict(m *migrationTrials, r migrationRequest) (time.Duration, error) {
 	for ; ; vtime.Elapse(200 * time.Millisecond) {
-		if pause, err := m.await(r, true); !errors.Is(err, operator.ErrLater) {
-			return pause, err
+		if result, err := m.await(r, true); !errors.Is(err, operator.ErrLater) {
+			return result.Pause, err
 		}
 	}
 }
