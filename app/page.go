@@ -11,11 +11,11 @@ import (
 const PageBytes = 256 << 10
 
 // Page represents PageBytes of immutable state. With pages, the cost of checkpoints and restarts depends only on the
-// changed state: the replica caches the digest in the Page, loads the bytes only if its checkpoint file lacks them, and
-// reads only the pages that the application lacks. [Pages] manages them for a state in memory.
+// changed state: the replica caches the digest in the Page, loads the bytes only if none of its checkpoints has them,
+// and reads only the pages that the application lacks. [Pages] manages them for a state in memory.
 //
-// This requires the page to stay at one offset in the snapshot, which is a multiple of PageBytes. At other offsets, or
-// with a writer or reader that is not the replica's, the page is written and read in full.
+// This requires the page's offset in the snapshot to be a multiple of PageBytes; it may move between such offsets. At
+// others, or with a writer or reader that is not the replica's, the page is written and read in full.
 //
 // Put growing data last, and create a new Page when you modify its bytes. Verify your own files: Prime does not read
 // unchanged pages, so it does not notice corruption in them. Pages do not change the snapshot's digest, so replicas

@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/state/snapshot"
 )
 
 // tape is an application whose state is all payloads in a row.
@@ -126,6 +127,20 @@ func (c *taped) flip(t *testing.T, pattern string) {
 	}
 }
 
+// flipBlock damages the middle block of the follower's newest checkpoint.
+func (c *taped) flipBlock(t *testing.T) {
+	t.Helper()
+	store, err := snapshot.Open(snapshot.Options{Dir: filepath.Join(c.cfg.DataDir, "follower", "checkpoints"),
+		Once: func([32]byte) bool { return true }})
+	if err != nil || len(store.List()) == 0 {
+		t.Fatalf("the follower has no checkpoint: %v", err)
+	}
+	defer store.Close()
+	newest := store.List()[len(store.List())-1]
+	leaves, _ := store.Find(newest.Digest()).Chunk(0)
+	c.flip(t, filepath.Join("checkpoints", snapshot.BlocksDir, fmt.Sprintf("%x", leaves[len(leaves)/2][:])))
+}
+
 // TestFollowerResumes counts what a follower fetches after a restart, also with damaged and foreign files.
 func TestFollowerResumes(t *testing.T) { vtime.Test(t, testFollowerResumes) }
 
@@ -160,10 +175,10 @@ func testFollowerResumes(t *testing.T) {
 	}
 	want("a clean stop", 1, 1) // the head of the checkpoint
 	want("another one", 0, 0)
-	c.flip(t, "checkpoints/*.ckpt")
-	want("damage in a fetched checkpoint", 2, 17)
+	c.flipBlock(t)
+	want("damage in a fetched checkpoint", 1, 1)
 	c.cfg.DataDir = crashed
-	c.flip(t, "checkpoints/*.ckpt")
+	c.flipBlock(t)
 	want("a crash, with one damaged block", 2, 2)
 	c.submit(t)
 	c.submit(t)

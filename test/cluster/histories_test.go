@@ -104,7 +104,7 @@ func testRecordsFromOthers(t *testing.T) {
 	for i, harm := range []func(tb testing.TB, path string) bool{remove, damage} {
 		r := all[i+1]
 		closed(t, r)
-		files, err := filepath.Glob(filepath.Join(r.dir, checkpoints.Directory, "*"))
+		files, err := filepath.Glob(filepath.Join(r.dir, checkpoints.Directory, "blocks", "*"))
 		if err != nil {
 			t.Fatal(err)
 		}

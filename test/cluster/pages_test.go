@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
@@ -87,7 +88,7 @@ func makeCheckpoints(t *testing.T, r *prime.Replica, count uint64) {
 	}
 }
 
-// TestPages: a replica loads pages only for the first few files of its checkpoints, also when it starts again. That
+// TestPages: a replica loads pages only for its first checkpoint, also when it starts again. That
 // start reads none of them, and a follower can skip them, too.
 func TestPages(t *testing.T) { vtime.Test(t, testPages) }
 
@@ -104,15 +105,8 @@ func testPages(t *testing.T) {
 	}
 
 	own := p.Load(1)
-	files, _ := filepath.Glob(filepath.Join(own.Dir, "checkpoints", "*.ckpt"))
-	for _, name := range files { // whoever reads a page now finds that out
-		file, err := os.OpenFile(name, os.O_WRONLY, 0)
-		for i := int64(0); i < shelved && err == nil; i++ {
-			_, err = file.WriteAt([]byte("damage"), (1+i)*app.PageBytes+app.PageBytes/2)
-		}
-		if err := errors.Join(err, file.Close()); err != nil {
-			t.Fatal(err)
-		}
+	for i := range shelved { // a start that read a page would find this damage
+		damagePage(t, own.Dir, i)
 	}
 	second := &shelf{}
 	again := p.open(t, 1, second)
@@ -120,11 +114,44 @@ func testPages(t *testing.T) {
 		t.Fatal(err)
 	}
 	makeCheckpoints(t, again, 4)
-	// One file each for the checkpoint that the log begins with, the stable one, and the next. Each checkpoint may scrub
-	// one page besides. The start pins all checkpoints but the newest for their fetchers, so each needs another file.
-	pinned := int64(len(files) - 1)
+	// Each checkpoint may recheck one page.
 	loads := first.loads.Load() + second.loads.Load()
-	if loads > (3+pinned)*shelved+20 || second.named.Load() != shelved {
+	if loads > shelved+20 || second.named.Load() != shelved {
 		t.Errorf("%d pages were loaded, and the start could skip %d", loads, second.named.Load())
+	}
+}
+
+// damagePage damages the block with a page of a shelf.
+func damagePage(t *testing.T, dir string, i int) {
+	t.Helper()
+	digest := app.PageDigest((*[app.PageBytes]byte)(bytes.Repeat([]byte{byte(i)}, app.PageBytes)))
+	file, err := os.OpenFile(filepath.Join(dir, "checkpoints", "blocks", fmt.Sprintf("%x", digest)), os.O_WRONLY, 0)
+	if err == nil {
+		_, err = file.WriteAt([]byte("damage"), app.PageBytes/2)
+	}
+	if err := errors.Join(err, file.Close()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestDamagedBlockIsRepaired: a replica finds a damaged block while it serves a follower. All its checkpoints share
+// that block, so it requests another, although it is idle. That one loads little more than the damaged page.
+func TestDamagedBlockIsRepaired(t *testing.T) { vtime.Test(t, testDamagedBlockIsRepaired) }
+
+func testDamagedBlockIsRepaired(t *testing.T) {
+	often(t)
+	p, cfg := planForReader(t, 0)
+	own := &shelf{}
+	r := p.open(t, 1, own)
+	makeCheckpoints(t, r, 3)
+	damagePage(t, p.Load(1).Dir, 5)
+	loads, made := own.loads.Load(), r.Status().Checkpoints.Made
+	if err := openFollower(t, cfg, &shelf{}).Barrier(within(t)); err != nil {
+		t.Fatal(err)
+	}
+	vtime.Elapse(time.Minute)
+	loads, made = own.loads.Load()-loads, r.Status().Checkpoints.Made-made
+	if made != 1 || loads < 1 || loads > 2 {
+		t.Errorf("the repair took %d checkpoints, which loaded %d pages", made, loads)
 	}
 }

@@ -99,7 +99,7 @@ func TestChangeIsRefusedWithoutSpace(t *testing.T) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	mount(t, "tmpfs", dir, "tmpfs", 0, "size=20m") // for one checkpoint, and the change needs a second
+	mount(t, "tmpfs", dir, "tmpfs", 0, "size=6m") // less than a checkpoint
 	c.Start(1, 2, 3, 4)
 	must(t, "submit", "--dir", c.Dir, "first")
 	c.refusedUntil("limits.sessions=20000", "r2 did not vote for the change: cannot write a checkpoint", func() {

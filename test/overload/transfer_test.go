@@ -113,7 +113,7 @@ func (l fetchingLinks) Start(handle transport.Handler) error {
 		Send: func(to group.ID, frame []byte) {
 			l.Send(int(to), transport.Frame{Class: transport.Bulk, Source: l.id, Bytes: frame})
 		},
-		Done:   func(transfer.Target, *snapshot.Checkpoint) { _ = store.Undo(0) },
+		Done:   func(transfer.Target, *snapshot.Checkpoint) { _ = store.Only(0) },
 		Failed: func(_ transfer.Target, err error) { c.t.Error(err) },
 	})
 	c.running.Go(func() { agent.Run(c.ctx) })

@@ -53,7 +53,7 @@ func TestDamagedOperators(t *testing.T) {
 // checkpoint while the follower is fetching one that its database already contains.
 func TestFollowerKeepsDatabaseDuringSlowFetch(t *testing.T) {
 	Run(t, Options{Applications: Applications(), Scenarios: 2, Workers: 1, Operation: "restart", Application: "database",
-		Variant: variantSecure, Fault: hang, Machine: followerName, File: `\.have$`})
+		Variant: variantSecure, Fault: hang, Machine: followerName, File: `\.part$`})
 }
 
 // TestFailuresAreReported checks that the sweep reports each kind of failure, and continues after it.

@@ -293,7 +293,7 @@ func TestRestore(t *testing.T) {
 	}
 	c := must(config.Load(dir)).Cluster
 	if c.Epoch != 4 || c.Name != "new" || c.F != 0 || len(c.Readers) != 1 || c.Survivors != from.Manifest.Digest() ||
-		len(must(os.ReadDir(filepath.Join(dir, checkpoints.Directory)))) != 1 {
+		len(must(filepath.Glob(filepath.Join(dir, checkpoints.Directory, "*.*")))) != 1 {
 		t.Errorf("%+v", c)
 	}
 	other := genuine(t, cluster("r"), "r", "other")

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/addressbook"
@@ -18,6 +19,7 @@ import (
 	"github.com/primebft/prime/internal/proto/widearea"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -174,6 +176,7 @@ func (f *Folder) unused(dir *datadir.Dir, found membership.Situation) (bool, err
 	}
 	usage, err := dir.Usage()
 	stored, unlisted := vfs.Match(filepath.Join(f.Dir, checkpoints.Directory), "*")
+	stored = slices.DeleteFunc(stored, func(path string) bool { return filepath.Base(path) == snapshot.BlocksDir })
 	return usage.Way == "" && len(stored) == 0, cmp.Or(err, unlisted)
 }
 

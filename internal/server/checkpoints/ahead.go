@@ -25,7 +25,7 @@ import (
 //  1. It writes a sketch: the last checkpoint as it would be now, which is never committed.
 //  2. It has a recent checkpoint confirmed by a quorum, which shows that the replicas write equal snapshots.
 //  3. It repeats the sketch while the difference shrinks, as in the live migration of a virtual machine. The last
-//     checkpoint is written over the sketch, and little differs by then.
+//     checkpoint shares the blocks of the sketch, and few differ by then.
 
 const (
 	// aheadLeft is a difference, in bytes, that is too small for another sketch.
@@ -60,9 +60,8 @@ type Trial struct {
 
 // Tried is what a trial has measured, also if it has failed.
 type Tried struct {
-	Bytes   uint64        // of the last checkpoint of the epoch
-	Removed uint64        // the part of Bytes that the disk does not hold for that checkpoint
-	Waited  time.Duration // for peers or a snapshot, while this replica wrote nothing
+	Bytes  uint64        // of the last checkpoint of the epoch
+	Waited time.Duration // for peers or a snapshot, while this replica wrote nothing
 }
 
 // ahead is what the writer shares with a trial. Service.mu guards it.
@@ -103,6 +102,9 @@ func (s *Service) LastError() error {
 // noteOutcome records an attempt at a checkpoint. The caller holds mu.
 func (s *Service) noteOutcome(ordinal uint64, err error) {
 	s.ahead.last = outcome{s.ahead.last.count + 1, ordinal, err}
+	if !errors.Is(err, errAbandoned) && !errors.Is(err, snapshot.ErrDamaged) {
+		s.repaired = s.store.Losses()
+	}
 	if !skipped(err) {
 		s.ahead.failure = cannotWrite(err)
 	}
@@ -136,14 +138,10 @@ func (s *Service) Try(ctx context.Context, t Trial) (tried Tried, err error) {
 	r := s.sketchUntilDone(ctx, t, &tried)
 	before := int64(math.MaxInt64)
 	if r.err == nil && t.Request != nil {
-		last, _ := s.lastOutcome()
 		waited, err := s.awaitAgreement(ctx, t, r.ordinal, time.Since(begun)-tried.Waited)
 		tried.Waited += waited
 		if err != nil {
 			return tried, err
-		}
-		if now, _ := s.lastOutcome(); now.count != last.count { // that checkpoint has taken the sketch's file
-			r = s.sketchUntilDone(ctx, t, &tried)
 		}
 	}
 	for r.err == nil && r.Differed > aheadLeft && r.Differed <= before/2 {
@@ -151,9 +149,6 @@ func (s *Service) Try(ctx context.Context, t Trial) (tried Tried, err error) {
 		r = s.sketchUntilDone(ctx, t, &tried)
 	}
 	tried.Bytes = r.Bytes
-	if !r.Kept {
-		tried.Removed = r.Bytes
-	}
 	return tried, r.err
 }
 
@@ -171,7 +166,7 @@ func (s *Service) sketchUntilDone(ctx context.Context, t Trial, tried *Tried) sk
 		case errors.Is(r.err, errAbandoned) && last.count >= first.count+mostYields && s.history == nil &&
 			!skipped(last.err):
 			stats, _ := s.Stats()
-			return sketch{snapshot.Laid{Bytes: stats.Bytes, Kept: true}, last.ordinal, cannotWrite(last.err)}
+			return sketch{snapshot.Laid{Bytes: stats.Bytes}, last.ordinal, cannotWrite(last.err)}
 		case errors.Is(r.err, errAbandoned):
 			since = time.Now()
 		case errors.Is(r.err, app.ErrNoSnapshot) && time.Since(since) < snapshotPatience:
@@ -245,7 +240,7 @@ func (s *Service) makeSketch(w *write) {
 	laid, err := s.writeSketch(w)
 	s.noteRoom(err)
 	s.mu.Lock()
-	if s.sketchYields(w.due) { // the checkpoint is written over this sketch
+	if s.sketchYields(w.due) { // the checkpoint shares this sketch's blocks
 		err = errAbandoned
 	}
 	s.mu.Unlock()
@@ -262,7 +257,6 @@ func (s *Service) writeSketch(w *write) (laid snapshot.Laid, err error) {
 		return laid, err
 	}
 	defer to.Abort()
-	to.Gentle, to.MayGrow = true, s.checkReserve
 	if err := s.fill(to, w); err != nil {
 		return laid, err
 	}

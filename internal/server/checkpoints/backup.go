@@ -45,7 +45,7 @@ func Plant(cfg config.Config, m merkle.Manifest, from io.Reader) error {
 	}
 	made, err := w.Commit()
 	if err == nil && made != m {
-		err = errors.Join(errOtherBlocks, store.Undo(0))
+		err = errors.Join(errOtherBlocks, store.Only(0))
 	}
 	return err
 }

@@ -54,8 +54,9 @@ func (s *Service) keepEvidence() {
 	if err := s.copyEvidence(c, path); errors.Is(err, errAbandoned) {
 		return // the next start copies it
 	} else if err != nil {
-		s.o.Log.Error("cannot keep a copy of the disputed checkpoint; copy it by hand before it is replaced",
-			"checkpoint", c.Path(), "error", err)
+		s.o.Log.Error("cannot keep a copy of the disputed checkpoint; copy the directory by hand before the "+
+			"checkpoint is replaced", "directory", filepath.Join(s.o.Config.Dir, Directory),
+			"ordinal", t.Ordinal, "error", err)
 		return
 	}
 	offset, size := snapshot.ApplicationExtent(&m)
@@ -65,8 +66,8 @@ func (s *Service) keepEvidence() {
 
 // copyEvidence writes the copy durably, and then removes that of an earlier incident.
 func (s *Service) copyEvidence(c *snapshot.Checkpoint, path string) error {
-	dir := s.o.Config.Dir
-	if space, err := vfs.Space(dir); err == nil && space.Free < 2*c.Manifest().TotalBytes+evidenceReserve {
+	dir, needed := s.o.Config.Dir, c.Manifest().TotalBytes+s.store.Unshared()+evidenceReserve
+	if space, err := vfs.Space(dir); err == nil && space.Free < needed {
 		return errors.New("the disk would have no space left for the next checkpoint")
 	}
 	temporary := filepath.Join(dir, evidenceWriting)

@@ -33,3 +33,11 @@ func (s *Service) MayRequest(applied uint64) bool {
 	defer s.mu.Unlock()
 	return applied > s.keeper.Stable().Ordinal && s.keeper.Wanted() == 0 && s.pace.allow(time.Now())
 }
+
+// NeedsRepair reports whether the store has removed damaged checkpoints since this replica's last attempt at one. They
+// share blocks, so none may be left, and the next one writes the damaged block anew.
+func (s *Service) NeedsRepair() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.store.Losses() != s.repaired
+}

@@ -73,11 +73,12 @@ type Service struct {
 
 	space space
 
-	ctx     context.Context // ends with Stop
-	cancel  context.CancelFunc
-	writes  *mailbox.Mailbox[write]
-	pruning chan struct{} // wakes the writer for a new stable checkpoint, or a change of the Trust
-	flush   chan struct{} // wakes the fetcher
+	ctx      context.Context // ends with Stop
+	cancel   context.CancelFunc
+	writes   *mailbox.Mailbox[write]
+	pruning  chan struct{} // wakes the writer for a new stable checkpoint, or a change of the Trust
+	flush    chan struct{} // wakes the fetcher
+	sweeping chan struct{} // wakes the sweeper
 
 	copying iolock.Mutex
 	copied  transfer.Target // see keepEvidence
@@ -92,6 +93,7 @@ type Service struct {
 	ahead    ahead
 	pace     requestPace
 	stats    Stats
+	repaired uint64 // see NeedsRepair
 }
 
 // Stats counts the checkpoints of a replica in this epoch and process.
@@ -110,7 +112,7 @@ type Stats struct {
 // Open opens the store unless an earlier epoch has, and waits for the disk. The caller must call Close.
 func Open(o Options) (*Service, error) {
 	s := &Service{o: o, writes: mailbox.New[write](),
-		pruning: make(chan struct{}, 1), flush: make(chan struct{}, 1)}
+		pruning: make(chan struct{}, 1), flush: make(chan struct{}, 1), sweeping: make(chan struct{}, 1)}
 	var err error
 	if s.store, err = o.Storage.enter(s); err != nil {
 		return nil, err
@@ -126,6 +128,7 @@ func Open(o Options) (*Service, error) {
 	if now := time.Now(); o.Began > 0 && s.stats.Last <= o.Began {
 		s.pace.written(now, now) // the core ignores requests just after the checkpoint that ended the previous epoch
 	}
+	s.repaired = s.store.Losses()
 	s.keepRecords(0)
 	s.agent = s.newAgent()
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -141,6 +144,7 @@ func (s *Service) Run() {
 	s.resumeSpool()
 	workers.Go(func() { s.agent.Run(s.ctx) })
 	workers.Go(s.runFetcher)
+	workers.Go(s.runSweeper)
 	if s.durable() {
 		workers.Go(s.removeOldHistories)
 	}

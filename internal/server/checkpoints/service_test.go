@@ -35,13 +35,14 @@ func (n needs) Needed() []uint64 { return n }
 
 // rig is the services of a cluster without its hosts.
 type rig struct {
-	t   *testing.T
-	dir string
-	net *memory.Network
+	t    *testing.T
+	dir  string
+	net  *memory.Network
+	mode config.StorageMode
 }
 
 func newRig(t *testing.T) *rig {
-	return &rig{t, testcluster.New(t, testcluster.Options{F: 1}).Dir, memory.NewNetwork(4)}
+	return &rig{t, testcluster.New(t, testcluster.Options{F: 1}).Dir, memory.NewNetwork(4), config.StorageEphemeral}
 }
 
 func must[T any](v T, err error) T {
@@ -57,10 +58,10 @@ func newApplier(id int) *delivery.Applier {
 	return delivery.NewApplier(app.Func(nil), delivery.NewRecords(id, 1, 1<<20, 1<<20))
 }
 
-// open runs the service of an ephemeral replica until the test ends.
+// open runs the service of a replica until the test ends.
 func (r *rig) open(id int) *Service {
 	cfg := must(config.Load(filepath.Join(r.dir, fmt.Sprint("r", id))))
-	cfg.Node.Storage.Mode = config.StorageEphemeral
+	cfg.Node.Storage.Mode = r.mode
 	s := must(Open(Options{Config: cfg, Shared: must(host.NewShared(cfg.Cluster)),
 		Storage: &Storage{memory: snapshot.NewMemory(testMemory)}, Applier: newApplier(id),
 		Transport: r.net.Endpoint(id),

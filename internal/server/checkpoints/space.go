@@ -3,10 +3,13 @@ package checkpoints
 import (
 	"errors"
 	"fmt"
+	"io/fs"
+	"path/filepath"
 	"sync"
 	"time"
 
 	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/health"
@@ -17,8 +20,8 @@ const (
 	readerReserve = 256 << 20
 	// freedBytes is how much space must have been freed before a checkpoint that did not fit is expected to.
 	freedBytes = 16 << 20
-	// sketchReserve is the free space that a sketch leaves to the write-ahead log and the application.
-	sketchReserve = 8 << 20
+	// lowSpace is the free space below which the store keeps no unused blocks. Below half of it, peers pin nothing.
+	lowSpace = 64 << 20
 
 	// A checkpoint is wasteful if it writes wastefulFactor times as much as the log has since the previous one, at an
 	// average of more than wastefulRate bytes per second. The warning needs wastefulCount in a row.
@@ -54,16 +57,58 @@ func (s *Service) full() bool {
 	return s.space.full
 }
 
-// checkReserve stops a sketch before it fills the disk, which would stop the replica.
-func (s *Service) checkReserve() error {
-	if free, known := s.free(); known && free < sketchReserve {
-		return fmt.Errorf("%w: the disk of %s is nearly full", snapshot.ErrFull, s.o.Config.Dir)
+// Reclaim deletes the unused blocks in a data directory, which the caller has locked and in which no replica runs.
+func Reclaim(dir string) error {
+	if err := snapshot.Reclaim(filepath.Join(dir, Directory)); !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	return nil
 }
 
+// ReclaimIfLow is Reclaim if the disk is nearly full.
+func ReclaimIfLow(dir string) error {
+	if d, err := fsutil.DiskOf(dir); err != nil || d.Free >= lowSpace {
+		return nil
+	}
+	return Reclaim(dir)
+}
+
+// runSweeper deletes obsolete blocks. That can take seconds, so neither a checkpoint nor an epoch's end waits for it.
+func (s *Service) runSweeper() {
+	for {
+		if err := s.store.Sweep(s.ctx); err != nil {
+			s.o.Log.Warn("cannot remove the blocks of an old checkpoint", "why", err)
+		}
+		select {
+		case <-s.sweeping:
+		case <-s.ctx.Done():
+			return
+		}
+	}
+}
+
+// relieve frees the space that the store uses only to save work, for this replica or for those that fetch from it.
+func (s *Service) relieve(free uint64) {
+	if free < lowSpace {
+		if err := s.store.DiscardUnused(); err != nil {
+			s.o.Log.Warn("cannot remove an interrupted transfer", "why", err)
+		}
+		chans.Wake(s.sweeping)
+	}
+	if s.mayUnpin(free) {
+		chans.Wake(s.pruning)
+	}
+}
+
+// mayUnpin reports whether space is short, and the store has an old checkpoint whose pins may have ended.
+func (s *Service) mayUnpin(free uint64) bool {
+	all := s.store.List()
+	return free < s.store.Unshared()+readerReserve && len(all) > 0 && all[0].Ordinal < s.Newest().Ordinal
+}
+
 // noteRoom records whether a checkpoint that was written or fetched fitted into the store, and the size of the newest.
 func (s *Service) noteRoom(err error) {
+	chans.Wake(s.sweeping)
 	if err != nil && !errors.Is(err, snapshot.ErrFull) {
 		return
 	}
@@ -79,7 +124,7 @@ func (s *Service) noteRoom(err error) {
 }
 
 // CheckRoom returns an error if the next checkpoint will not fit on the disk, or in the memory of an ephemeral replica.
-// It may wait for the disk.
+// It also frees space if the disk is nearly full, and may wait for the disk.
 func (s *Service) CheckRoom() error {
 	if s.durable() {
 		return s.checkDisk()
@@ -91,20 +136,24 @@ func (s *Service) CheckRoom() error {
 		"can neither catch up from one nor enter the next epoch; make it durable", s.o.Config.Node.ID, EphemeralBytes>>20)
 }
 
-// checkDisk expects a checkpoint of the last one's size. A failed write also reveals a quota, or a state that has grown.
+// checkDisk expects as many new blocks as the last checkpoint had. A failed write also reveals a quota, or a state that
+// has grown.
 func (s *Service) checkDisk() error {
-	stats, transfer := s.Stats()
-	busy := !s.WritingSince().IsZero() || transfer.Active() // that file has taken its space already
+	_, transfer := s.Stats()
+	busy := !s.WritingSince().IsZero() || transfer.Active() // its blocks have taken space already
 	free, known := s.free()
-	reusable := s.store.Reusable()
+	needed := s.store.Needed()
+	if known {
+		s.relieve(free)
+	}
 	busy = busy || !s.WritingSince().IsZero()
 	s.space.mu.Lock()
 	defer s.space.mu.Unlock()
 	switch id, p := s.o.Config.Node.ID, &s.space; {
 	case busy && !p.full:
-	case known && free+reusable < stats.Bytes:
+	case known && free < needed:
 		p.lacking = fmt.Errorf("r%d has no disk space for its next checkpoint: that needs %s, and %s are free; free up "+
-			"space", id, figures.Bytes(int(stats.Bytes-reusable)), figures.Bytes(int(free)))
+			"space", id, figures.Bytes(int(needed)), figures.Bytes(int(free)))
 	case p.full && known && free < p.freeThen+freedBytes:
 		p.lacking = fmt.Errorf("r%d had no disk space for its last checkpoint, although %s are free; free up space, or "+
 			"raise its quota and request a checkpoint with prime backup", id, figures.Bytes(int(free)))
@@ -116,12 +165,11 @@ func (s *Service) checkDisk() error {
 
 // served returns the checkpoints that others are fetching, as far as there is space for them.
 func (s *Service) served() []uint64 {
-	if s.full() {
+	free, known := s.free()
+	if s.full() || known && free < lowSpace/2 {
 		return nil
 	}
-	stats, _ := s.Stats()
-	free, known := s.free()
-	return s.o.Storage.Pins.Ordinals(time.Now(), !known || free >= stats.Bytes+readerReserve)
+	return s.o.Storage.Pins.Ordinals(time.Now(), !known || free >= s.store.Unshared()+readerReserve)
 }
 
 // Logged counts bytes that were appended to the write-ahead log.
@@ -147,8 +195,9 @@ func (s *Service) noteWritten(bytes uint64) {
 		s.o.Troubles.End(health.CheckpointWrites)
 	} else if wasteful >= wastefulCount {
 		s.o.Troubles.Begin(health.CheckpointWrites, fmt.Sprintf("the last checkpoint wrote %s for %s of log, which is %s "+
-			"a day; write the snapshot in pages (app.Page), or set limits.checkpoint_ordinals = 16000, limits.history = "+
-			"65536 and queues.history_bytes = \"256MiB\"", figures.Bytes(int(bytes)), figures.Bytes(int(logged)),
+			"a day; write the snapshot in pages (app.Page) and change few of them, or set limits.checkpoint_ordinals = "+
+			"16000, limits.history = 65536 and queues.history_bytes = \"256MiB\"",
+			figures.Bytes(int(bytes)), figures.Bytes(int(logged)),
 			figures.Bytes(int(rate*24*3600))))
 	}
 }

@@ -2,8 +2,11 @@ package checkpoints
 
 import (
 	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -11,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/health"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 func onDisk(t *testing.T) *Service {
@@ -24,6 +28,26 @@ func onDisk(t *testing.T) *Service {
 	return s
 }
 
+// store writes a checkpoint of one block.
+func store(t *testing.T, s *Service, ordinal uint64, content string) {
+	t.Helper()
+	w := must(s.store.Begin(ordinal, 1, 2, 3))
+	must(w.Write([]byte(content)))
+	must(w.Commit())
+}
+
+// smallDisk is a file system that reports another amount of free space.
+type smallDisk struct {
+	vfs.FS
+	free uint64
+}
+
+func (d smallDisk) Space(string) (vfs.Capacity, error) { return vfs.Capacity{Free: d.free}, nil }
+
+func setFree(s *Service, bytes uint64) (restore func()) {
+	return vfs.Mount(s.o.Config.Dir, smallDisk{vfs.OS{}, bytes})
+}
+
 func TestRoomForTheNextCheckpoint(t *testing.T) {
 	s := onDisk(t)
 	want := func(text string) {
@@ -33,9 +57,10 @@ func TestRoomForTheNextCheckpoint(t *testing.T) {
 		}
 	}
 	want("")
-	s.stats.Bytes = 1 << 60
+	store(t, s, 1, "state")
+	restore := setFree(s, 100)
 	want("no disk space for its next checkpoint")
-	s.stats.Bytes = 1
+	restore()
 	want("")
 
 	s.o.Storage.Pins.Peer(time.Now(), 2, transfer.Request{Ordinal: 5})
@@ -49,6 +74,37 @@ func TestRoomForTheNextCheckpoint(t *testing.T) {
 	if s.noteRoom(nil); len(s.served()) != 1 {
 		t.Error("the pin has not returned")
 	}
+}
+
+// TestUnusedBlocksYieldToTheLog: with 2 MiB left, a replica deletes the blocks of a sketch and of a checkpoint that a
+// peer has pinned, without waiting for its next checkpoint. With ample space it keeps both.
+func TestUnusedBlocksYieldToTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.mode = config.StorageDurable
+		s := r.open(1)
+		store(t, s, 1, "pinned")
+		store(t, s, 2, "stable")
+		s.o.Storage.Pins.Peer(time.Now(), 2, transfer.Request{Ordinal: 1})
+		s.Known(s.At(2))
+		sketch := must(s.store.Begin(3))
+		must(sketch.Write([]byte("sketch")))
+		must(sketch.Lay())
+		sketch.Abort()
+		for _, step := range []struct {
+			free   uint64
+			blocks int
+		}{{1 << 30, 3}, {lowSpace - 1, 2}, {2 << 20, 1}} {
+			restore := setFree(s, step.free)
+			must(0, s.CheckRoom())
+			synctest.Wait()
+			restore()
+			left := must(os.ReadDir(filepath.Join(s.o.Config.Dir, Directory, snapshot.BlocksDir)))
+			if len(left) != step.blocks || !s.Has(2) {
+				t.Errorf("with %d bytes free, %d blocks are left, want %d", step.free, len(left), step.blocks)
+			}
+		}
+	})
 }
 
 func TestWarningOfWastefulCheckpoints(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 func storeOptions(cfg config.Config) snapshot.Options {
@@ -198,4 +199,14 @@ func (s *Service) keepRecords(after uint64) {
 		limit = 4 * max(c.Cluster.Limits.CheckpointBytes, c.Node.Queues.WatchBytes)
 	}
 	s.o.Applier.Records().KeepFrom(after, limit)
+}
+
+// Export rewrites the checkpoints of a data directory in the format of release 1.9.0, and returns their number. The
+// caller has locked the directory.
+func Export(dir string) (int, error) {
+	path := filepath.Join(dir, Directory)
+	if exists, err := vfs.Exists(path); !exists {
+		return 0, err
+	}
+	return snapshot.Export(snapshot.Options{Dir: path})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/state/merkle"
 	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/health"
 )
 
@@ -96,7 +97,9 @@ func (s *Service) runWriter() {
 			s.prune()
 		case <-s.ctx.Done():
 			s.writes.Close()
-			if stopped = true; len(s.pruning) > 0 {
+			stopped = true
+			free, known := s.free() // the replica may have stopped for lack of space
+			if len(s.pruning) > 0 || known && s.mayUnpin(free) {
 				s.prune()
 			}
 		}
@@ -120,9 +123,10 @@ func (s *Service) prune() {
 	if s.awaitsSpool() {
 		return
 	}
-	if err := s.store.Keep(stable.Ordinal, s.pins()...); err != nil {
+	if err := s.store.Prune(stable.Ordinal, s.pins()...); err != nil {
 		s.o.Log.Warn("cannot remove an old checkpoint", "why", err)
 	}
+	chans.Wake(s.sweeping)
 }
 
 func (s *Service) pins() []uint64 {
@@ -193,7 +197,7 @@ func (s *Service) writeCheckpoint(w *write) (m merkle.Manifest, err error) {
 	if all := s.store.List(); len(all) > 0 && all[len(all)-1].Ordinal > ordinal {
 		return m, errOlder
 	}
-	if s.Newest().Ordinal != 0 { // pins may have ended since, which frees a file to write over
+	if s.Newest().Ordinal != 0 { // pins may have ended since, which frees space
 		s.prune()
 	}
 	to, err := s.store.Begin(ordinal, s.pins()...)

@@ -34,7 +34,7 @@ func (l *large) Deliver(batch []app.Record) [][]byte {
 }
 
 // TestStateIsWrittenAhead: before a replica votes for a change its state is on the disk; that is no checkpoint, and the
-// next one, which is written over it, is right.
+// next one, which shares its blocks, is right.
 func TestStateIsWrittenAhead(t *testing.T) { vtime.Test(t, testStateIsWrittenAhead) }
 
 func testStateIsWrittenAhead(t *testing.T) {
@@ -45,13 +45,14 @@ func testStateIsWrittenAhead(t *testing.T) {
 	a := new(large)
 	n := c.open(1, a, Options{Check: true})
 	c.runAll(3, 1)
-	if tried, err := try(t, n); err != nil || tried.Bytes < largeState || tried.Removed != 0 {
+	if tried, err := try(t, n); err != nil || tried.Bytes < largeState {
 		t.Fatalf("the state is not written: %+v, %v", tried, err)
 	}
 	folder := filepath.Join(c.config(1).Dir, checkpoints.Directory)
 	files, err := os.ReadDir(folder)
-	if err != nil || len(files) != 1 || len(n.checkpoints.Store().List()) != 0 {
-		t.Fatalf("%v: %v in %s", err, files, folder)
+	blocks, _ := os.ReadDir(filepath.Join(folder, "blocks"))
+	if err != nil || len(files) != 1 || len(blocks) < 3 || len(n.checkpoints.Store().List()) != 0 {
+		t.Fatalf("%v: %v and %d blocks in %s", err, files, len(blocks), folder)
 	}
 	c.runAll(3, 1)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -64,7 +65,7 @@ func testStateIsWrittenAhead(t *testing.T) {
 	if err != nil || string(state) != a.content() {
 		t.Errorf("%v: the checkpoint has %d bytes of %d", err, len(state), len(a.content()))
 	}
-	if files, _ = os.ReadDir(folder); len(files) != 1 || filepath.Ext(files[0].Name()) != ".ckpt" {
+	if files, _ = os.ReadDir(folder); len(files) != 2 || filepath.Ext(files[0].Name()) != ".ckpt" {
 		t.Errorf("there are %v", files)
 	}
 }

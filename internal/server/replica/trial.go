@@ -78,9 +78,6 @@ func (m member) rehearse(ctx context.Context, d *reconfig.Document) (waited time
 		return waited + tried.Waited, err
 	}
 	bytes := startBytes + configCopies*d.Size()
-	if m.cfg.Node.Storage.Mode == config.StorageDurable {
-		bytes += int(tried.Removed)
-	}
 	if err := m.replica.opening.dir.TryEpoch(next.Cluster.Epoch, bytes); err != nil {
 		return waited + tried.Waited, err
 	}

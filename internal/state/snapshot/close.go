@@ -7,15 +7,8 @@ func (s *Store) Close() {
 	for _, c := range s.kept {
 		c.close()
 	}
-	for _, p := range s.partial {
-		if p.file != nil {
-			_ = p.file.Close() // what it has is checked before it is believed
-		}
-	}
-	for _, p := range s.spares {
-		_ = p.file.Close() // likewise
-	}
+	s.blocks.close()
 	s.index.Lock()
 	defer s.index.Unlock()
-	s.kept, s.partial, s.spares = nil, nil, nil
+	s.kept, s.partial = nil, nil
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 
 	"github.com/primebft/prime/storage/file"
 )
@@ -34,4 +35,26 @@ func large(f file.File, err error) (file.LargeFile, error) {
 	}
 	err = fmt.Errorf("checkpoints cannot be stored in files of type %T: they must implement file.LargeFile", f)
 	return nil, errors.Join(err, f.Close())
+}
+
+// remove removes a file that may be gone already.
+func remove(disk file.Disk, path string) error {
+	if err := disk.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("snapshot: %w", err)
+	}
+	return nil
+}
+
+// settle makes the names in a directory durable, whatever has happened before. The system may take a directory for
+// written after a sync that failed; it does not once the directory has changed.
+func settle(disk file.Disk, dir string) error {
+	path := filepath.Join(dir, "names"+endWriting)
+	f, err := Create(disk, path, 0)
+	if err == nil {
+		err = errors.Join(f.Close(), disk.Remove(path), disk.SyncDir(dir))
+	}
+	if err != nil {
+		return explain(fmt.Errorf("snapshot: cannot sync %s: %w", dir, err))
+	}
+	return nil
 }

@@ -1,13 +1,13 @@
-// Package snapshot keeps the checkpoints of one replica: in files of one folder, or in memory.
+// Package snapshot keeps the checkpoints of one replica: in files of one directory, or in memory.
 //
-// A checkpoint is written as a stream and hashed as it goes by (package merkle). It is in one file: a page that says what it is,
-// the blocks, and the leaf of every block. A file that is complete has its name only once all of it is durable, so whatever has
-// the name of a checkpoint was one; what a loss of power left of others is removed when the folder is opened. Files that are not
-// as they were written are found by the hash tree, block by block, when a block is read for the first time in the life of the
-// process, and are dropped: a damaged checkpoint is never given to anybody.
+// A checkpoint is written as a stream, and cut into blocks that are hashed as they go by (package merkle). Each block
+// is stored once, in an immutable file that is named by its leaf, and a checkpoint is a list of leaves. A checkpoint
+// therefore costs only the blocks that no other one has. docs/spec/checkpoint-store.md has the formats and the rules.
 //
-// A checkpoint that comes from other replicas (Incoming) is a file of its final size from the beginning, with its
-// leaves, and a journal of the blocks that it has. After a crash it goes on from there; what the journal says is
-// checked by hash. Blocks that a local checkpoint has, too, are copied from it. What another process wrote, and what a
-// sync failed to make durable, counts only once it has been copied into a new file.
+// Three orders make this safe after a crash: a block is synced before it gets its name, a list is written after the
+// names of its blocks are durable, and a list gets its name after its sync. References exist only in memory, and Open
+// counts them from the lists.
+//
+// Every block that is read is verified, so a damaged checkpoint is never given to anybody. It is dropped together with
+// all others that share the block. The next checkpoint or transfer (Incoming) reuses the intact blocks.
 package snapshot

@@ -16,6 +16,7 @@ func FuzzLoad(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(d.files[filepath.Join("checkpoints", completeName(10))].extents[0])
+	f.Add(wholeFile([32]byte{}, 1))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		d := NewMemory(1 << 24)
 		file, err := Create(d, "x", 0)
@@ -25,8 +26,8 @@ func FuzzLoad(f *testing.F) {
 		if _, err := file.WriteAt(b, 0); err != nil {
 			t.Skip()
 		}
-		m, leaves, err := load(file, [32]byte{}, nil)
-		if err == nil && (len(leaves) != m.Count() || int64(len(b)) != fileSize(&m)) {
+		l, err := load(file, [32]byte{}, nil)
+		if err == nil && (len(l.leaves) != l.manifest.Count() || int64(len(b)) != l.size()) {
 			t.Fatal("loaded something else")
 		}
 	})

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"path/filepath"
 	"slices"
 	"syscall"
 	"testing"
@@ -247,8 +246,8 @@ func TestIncomingPowerLoss(t *testing.T) {
 	}
 }
 
-// TestKill: a process that is killed loses nothing that it has written; the transfer fetches only what is missing, and no block is
-// believed because the journal has it.
+// TestKill: a process that is killed loses no block that it has named. The transfer fetches only what is missing,
+// and verifies the rest.
 func TestKill(t *testing.T) {
 	t.Parallel()
 	head, app := content(1, 900, 30*testBlock+100)
@@ -272,8 +271,8 @@ func TestKill(t *testing.T) {
 	if right, err := n.Put(25, wrong[1:]); right || err != nil {
 		t.Fatal("a short block is taken")
 	}
-	part := d.files[filepath.Join("checkpoints", partialName(&n.partial.manifest))]
-	part.from(pageSize + 5*testBlock)[0] ^= 1
+	check(t, n.batch.flush())
+	flip(s, from.leaves[5])
 	s = mustOpen(t, d, Options{}) // the other store just ends
 	if n, err = s.Resume(from.Digest()); n == nil || err != nil {
 		t.Fatal("there is nothing to go on with", err)
@@ -290,8 +289,8 @@ func TestKill(t *testing.T) {
 	}
 }
 
-// TestDamagedMeanwhile: a transfer that is given up and taken up again by the same process does not believe the journal
-// either: the disk may have lost a block since.
+// TestDamagedMeanwhile: a transfer that is given up and taken up again by the same process verifies its blocks
+// too: the disk may have lost a block since.
 func TestDamagedMeanwhile(t *testing.T) {
 	t.Parallel()
 	head, app := content(1, 900, 30*testBlock+100)
@@ -308,7 +307,7 @@ func TestDamagedMeanwhile(t *testing.T) {
 		}
 	}
 	n.Close()
-	d.files[n.partial.path].from(pageSize + 5*testBlock)[0] ^= 1
+	flip(s, from.leaves[5])
 	if n, err = s.Resume(from.Digest()); n == nil || err != nil {
 		t.Fatal("there is nothing to go on with", err)
 	}
@@ -366,7 +365,7 @@ func TestOnlyWhatDiffers(t *testing.T) {
 	if took, err := fetch(n, last, rand.New(rand.NewPCG(1, 1))); took != last.manifest.Count()-20 || err != nil {
 		t.Errorf("fetched %d blocks of %d: %v", took, last.manifest.Count(), err)
 	}
-	if names, _ := other.disk.List("checkpoints"); len(names) != 3 {
+	if names, _ := other.disk.List("checkpoints"); len(names) != 2 {
 		t.Errorf("%q are left", names)
 	}
 	if err := other.Keep(11); err != nil {

@@ -11,7 +11,7 @@ import (
 func TestLeasedCheckpointsStay(t *testing.T) {
 	t.Parallel()
 	const count = MaxPinned + MaxUnstable + 2
-	s := mustOpen(t, NewMemory(1<<24), Options{LeastSpare: 1}) // a removed file is overwritten
+	s := mustOpen(t, NewMemory(1<<24), Options{})
 	var leased []*Checkpoint
 	for ordinal := uint64(1); ordinal <= 2*count; ordinal++ {
 		head, app := content(ordinal, 10, 2*testBlock)
@@ -56,11 +56,11 @@ func TestUndoEndsALease(t *testing.T) {
 	}
 }
 
-// TestSetOwner checks that later files have the new owner, also if they overwrite the file of an earlier checkpoint.
+// TestSetOwner checks that later files have the new owner, also if they share the blocks of an earlier checkpoint.
 func TestSetOwner(t *testing.T) {
 	t.Parallel()
 	disk, first, second := NewMemory(1<<20), [32]byte{1}, [32]byte{2}
-	s := mustOpen(t, disk, Options{Owner: first, LeastSpare: 1})
+	s := mustOpen(t, disk, Options{Owner: first})
 	head, app := content(1, 10, 2*testBlock)
 	for ordinal := uint64(1); ordinal <= 4; ordinal++ {
 		if ordinal == 4 {

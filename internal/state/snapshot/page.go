@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 
-	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/state/merkle"
 )
 
@@ -26,14 +25,14 @@ func (w *Writer) WritePage(known *[32]byte, load func() ([]byte, error)) (*[32]b
 	if !ok || w.store.o.BlockSize != merkle.Size {
 		return nil, nil
 	}
-	if known != nil && i < len(w.leaves) && w.leaves[i] == *known && !w.scrubs(i) {
-		if err := w.builder.Skip(*known); err != nil {
-			return nil, err
+	if known != nil && !w.recheck.due(i) {
+		if before, ok := w.store.blocks.share(*known); ok {
+			w.add(*known, merkle.Size, before)
+			if err := w.builder.Skip(*known); err != nil {
+				return nil, err
+			}
+			return known, nil
 		}
-		w.same.set(i)
-		w.count++
-		w.at += merkle.Size
-		return known, nil
 	}
 	page, err := load()
 	if err != nil {
@@ -41,9 +40,6 @@ func (w *Writer) WritePage(known *[32]byte, load func() ([]byte, error)) (*[32]b
 	}
 	if now, ok := w.builder.Next(); !ok || now != i || len(page) != merkle.Size {
 		return nil, errNoPage
-	}
-	if i < len(w.leaves) && w.scrubs(i) {
-		w.leaves[i] = wire.Digest{} // the file is compared with the page, whatever it was said to have
 	}
 	if _, err := w.Write(page); err != nil {
 		return nil, err
@@ -57,17 +53,26 @@ func (w *Writer) WritePage(known *[32]byte, load func() ([]byte, error)) (*[32]b
 	return &digest, nil
 }
 
-// scrubEvery is one in how many pages a checkpoint looks at although they have not changed. Nothing else reads them,
-// so damage would be handed from file to file until another replica asks for that block.
-const scrubEvery = 256
+// A checkpoint rechecks one in leastStride of its unchanged blocks, but only about mostRechecks, so that its cost does
+// not grow with the state. Nothing else reads them, so damage would otherwise last until a transfer or a restart.
+const (
+	leastStride  = 256
+	mostRechecks = 16
+)
 
-// scrubs reports whether it is the turn of block i. Ordinals are scrambled, for they come in regular steps.
-func (w *Writer) scrubs(i int) bool {
-	return rand.NewPCG(w.ordinal, 0).Uint64()%scrubEvery == uint64(i)%scrubEvery
+// recheck selects the blocks that one checkpoint verifies, both in the application and on the disk.
+type recheck struct{ stride, turn uint64 }
+
+// newRecheck takes the expected number of blocks. It scrambles the ordinal, because ordinals come in regular steps.
+func newRecheck(ordinal uint64, count int) recheck {
+	stride := uint64(max(leastStride, count/mostRechecks))
+	return recheck{stride, rand.NewPCG(ordinal, 0).Uint64() % stride}
 }
 
+func (r recheck) due(block int) bool { return uint64(block)%r.stride == r.turn }
+
 // Cost is how many bytes of blocks have been hashed, and how many written.
-func (w *Writer) Cost() (hashed, written int64) { return int64(w.builder.Hashed()), w.wrote }
+func (w *Writer) Cost() (hashed, written int64) { return int64(w.builder.Hashed()), w.batch.wrote }
 
 // NextPage is the digest of the page that begins here; nil if none does. The manifest proves it, whatever the disk has
 // made of the block.

@@ -39,8 +39,7 @@ func newBook(t *testing.T, pages int) *book {
 }
 
 func (b *book) open() {
-	b.store = openOn(b.t, b.disk, Options{LeastSpare: 4 * merkle.Size,
-		Note: func(what string) { b.notes = append(b.notes, what) }})
+	b.store = openOn(b.t, b.disk, Options{Note: func(what string) { b.notes = append(b.notes, what) }})
 }
 
 func (b *book) change(i int) {
@@ -91,11 +90,11 @@ func (b *book) next(pinned ...uint64) *Checkpoint {
 }
 
 // cost demands that the last checkpoint has cost so many pages at most, beside head, tail, leaves and the page
-// that it scrubs.
+// that it rechecks.
 func (b *book) cost(when string, pages int) {
 	b.t.Helper()
 	for i := range b.pages {
-		if (&Writer{ordinal: b.ordinal}).scrubs(i + 1) {
+		if newRecheck(b.ordinal, len(b.pages)).due(i + (len(b.head)+merkle.Size-1)/merkle.Size) {
 			pages++
 		}
 	}
@@ -116,12 +115,8 @@ func (b *book) plain(c *Checkpoint) {
 	other := openOn(b.t, NewMemory(1<<30), Options{})
 	m, err := write(other, b.ordinal, b.head, append(state, "tail"...))
 	b.check(err)
-	whole := func(c *Checkpoint) []byte {
-		size, err := c.file.Size()
-		b.check(err)
-		all := make([]byte, size)
-		_, err = c.file.ReadAt(all, 0)
-		b.check(err)
+	whole := func(c *Checkpoint) (all []byte) {
+		b.check(c.CopyFile(func(piece []byte) error { all = append(all, piece...); return nil }))
 		return all
 	}
 	if m != c.Manifest() || !bytes.Equal(whole(c), whole(other.Find(m.Digest()))) {
@@ -129,8 +124,7 @@ func (b *book) plain(c *Checkpoint) {
 	}
 }
 
-// TestPagesCostWhatHasChanged: of a hundred pages one changes. A checkpoint costs that and the one that had changed
-// before, which its spare lacks; a start costs none.
+// TestPagesCostWhatHasChanged: of a hundred pages one changes. A checkpoint costs that one, and a start none.
 //
 //make:test-slow
 func TestPagesCostWhatHasChanged(t *testing.T) {
@@ -145,7 +139,7 @@ func TestPagesCostWhatHasChanged(t *testing.T) {
 	for i := range 5 {
 		b.change(17 * i)
 		c = b.next()
-		b.cost("as ever", 2)
+		b.cost("as ever", 1)
 	}
 	b.plain(c)
 
@@ -162,45 +156,53 @@ func TestPagesCostWhatHasChanged(t *testing.T) {
 	}
 	b.change(99)
 	c = b.next()
-	b.cost("after a start", 2)
+	b.cost("after a start", 1)
 	b.plain(c)
 }
 
-// TestSparesStay: checkpoints that go late, two at a time, or are given up do not cost the next one its spare.
-func TestSparesStay(t *testing.T) {
+// TestCostIgnoresPinsAndHead: a checkpoint costs only the changed page, whatever fetchers pin, however long the head
+// is, and after an abandoned checkpoint.
+func TestCostIgnoresPinsAndHead(t *testing.T) {
 	t.Parallel()
-	b := newBook(t, 20)
+	b := newBook(t, 8)
 	b.next()
-	b.next(1)
-	b.next(1)
-	for round := range 3 {
-		b.change(round)
-		b.next() // two go
-		b.cost("when a pinned one goes", 3)
-		if round == 1 {
-			b.store.Close()
-			b.open()
+	var pins []uint64
+	for round := range 12 {
+		if pins = append(pins, b.ordinal); round%4 == 3 {
+			pins = nil
+			b.begin(1).Abort()
 		}
-		pinned := b.ordinal
-		b.next(pinned) // none goes
-		b.cost("when one is pinned", 3)
-		b.next(pinned)
-		b.cost("after none has gone", 3)
+		b.head = make([]byte, 4+round%2*merkle.Size)
+		b.change(round % 8)
+		b.next(pins...)
+		if b.cost("in any round", 1+round%2); b.loads > 2 {
+			t.Errorf("round %d loaded %d pages", round, b.loads)
+		}
 	}
-	b.begin(1).Abort()
-	b.next()
-	b.cost("after one was given up", 3)
-	b.begin(1).Abort()
-	b.ordinal--
-	again := b.next()
-	b.cost("at a second try", 3)
-	b.plain(again)
-	for pins := []uint64{}; len(pins) < 4; b.next(pins...) {
-		pins = append(pins, b.ordinal)
+	if files := blockFiles(b.store); files != 1+8+1 { // both blocks of the head are equal
+		t.Errorf("%d blocks are left", files)
 	}
+}
+
+// TestSketchSurvivesKeep: the last checkpoint of an epoch shares the blocks of the sketch, although a prune precedes it.
+func TestSketchSurvivesKeep(t *testing.T) {
+	t.Parallel()
+	b := newBook(t, 8)
 	b.next()
-	if names, _ := b.disk.List("checkpoints"); len(names) != 1+mostSpares {
-		t.Errorf("%q are left", names)
+	for i := range 6 {
+		b.change(i)
+	}
+	w := b.begin(8)
+	laid, err := w.Lay()
+	w.Abort()
+	if b.check(errors.Join(err, b.store.Keep(1))); laid.Differed != 6*merkle.Size {
+		t.Errorf("the sketch wrote %d bytes", laid.Differed)
+	}
+	b.change(0)
+	c := b.next()
+	b.cost("after a sketch", 1)
+	if b.plain(c); blockFiles(b.store) != len(c.leaves) {
+		t.Errorf("%d blocks are left", blockFiles(b.store))
 	}
 }
 
@@ -215,7 +217,7 @@ func TestPagesThatMove(t *testing.T) {
 	}
 	b.next()
 	b.next()
-	b.cost("when both files have the pages at their places", 0)
+	b.cost("without a change", 0)
 	pages, numbers := b.pages, b.numbers
 	for _, count := range []int{5, 8, 8, 6, 4, 8} {
 		b.pages, b.numbers = pages[:count], numbers[:count]
@@ -223,12 +225,16 @@ func TestPagesThatMove(t *testing.T) {
 	}
 }
 
-// TestPageThatHasChanged: what is loaded is hashed, so that no file has a block under the leaf of another.
+// TestPageThatHasChanged: a page that is rechecked is hashed, so that no file has a block under the leaf of another.
 func TestPageThatHasChanged(t *testing.T) {
 	t.Parallel()
 	b := newBook(t, 4)
 	b.next()
 	b.numbers[1], b.numbers[2] = 100, 101
+	for !newRecheck(b.ordinal+1, 0).due(2) {
+		b.ordinal++
+	}
+	b.pages[2] = new(app.Page)
 	b.plain(b.next())
 	if len(b.notes) != 1 || !strings.Contains(b.notes[0], "in block 2, has changed") {
 		t.Errorf("people are told %q", b.notes)

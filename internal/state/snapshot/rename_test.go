@@ -14,7 +14,10 @@ type stuckNames struct {
 	failing, failed bool
 }
 
-func (d *stuckNames) SyncDir(string) error {
+func (d *stuckNames) SyncDir(dir string) error {
+	if dir != "c" {
+		return nil
+	}
 	if d.failed, d.failing = d.failing, false; d.failed {
 		return syscall.ENOSPC
 	}

@@ -229,21 +229,24 @@ func TestDamage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		path := filepath.Join("checkpoints", completeName(10))
-		if b, err := d.Read(path, nil); err != nil || at >= len(b) {
+		list := filepath.Join("checkpoints", completeName(10))
+		path, offset := list, at
+		if inBlocks := at - int(s.kept[0].size()); inBlocks >= int(m.TotalBytes) {
 			break
+		} else if inBlocks >= 0 {
+			path, offset = s.blocks.path(s.kept[0].leaves[inBlocks/testBlock]), inBlocks%testBlock
 		}
-		d.Damage(path, at)
+		d.Damage(path, offset)
 		var notes []string
 		s, err = Open(Options{Dir: "checkpoints", Disk: d, BlockSize: testBlock, Note: func(n string) { notes = append(notes, n) }})
-		if at >= headerSize && at < pageSize {
-			continue // nothing is there
+		if path == list && offset >= headerSize && offset < pageSize {
+			continue // only an estimate is there
 		}
 		if err != nil {
 			t.Fatalf("byte %d: %v", at, err)
 		}
 		if c := s.Find(m.Digest()); c != nil {
-			if at >= pageSize+int(m.TotalBytes) {
+			if path == list {
 				t.Errorf("byte %d: others would be given leaves that are wrong, and take this replica for a liar", at)
 			}
 			if err := same(c, head, app); !errors.Is(err, ErrDamaged) {
@@ -279,7 +282,7 @@ func TestRefusals(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Open(Options{Dir: "checkpoints", Disk: d, Owner: [32]byte{1}}); !errors.Is(err, ErrVersion) ||
-		!strings.Contains(err.Error(), "format 2") || !strings.Contains(err.Error(), completeName(10)) {
+		!strings.Contains(err.Error(), "format 3") || !strings.Contains(err.Error(), completeName(10)) {
 		t.Errorf("another version: %v", err)
 	}
 }
@@ -295,11 +298,15 @@ func TestFull(t *testing.T) {
 		if _, err := write(s, 10, head, app); !errors.Is(err, ErrFull) {
 			t.Fatalf("room for %d bytes: %v", room, err)
 		}
-		if names, _ := d.List("checkpoints"); len(names) != 0 {
-			t.Fatalf("room for %d bytes: %q are left", room, names)
+		if names, _ := d.List("checkpoints"); len(names)+blockFiles(s) != 0 {
+			t.Fatalf("room for %d bytes: %q and %d blocks are left", room, names, blockFiles(s))
 		}
 		m := merkle.Manifest{Ordinal: 1, BlockSize: testBlock, TotalBytes: 40 * testBlock, Root: wire.Digest{1}}
-		if _, err := s.Incoming(m, make([]wire.Digest, 40)); !errors.Is(err, ErrFull) {
+		leaves := make([]wire.Digest, 40)
+		for i := range leaves {
+			leaves[i][0] = byte(i)
+		}
+		if _, err := s.Incoming(m, leaves); !errors.Is(err, ErrFull) {
 			t.Fatalf("incoming, room for %d bytes: %v", room, err)
 		}
 		d.SetRoom(-1)
@@ -310,14 +317,12 @@ func TestFull(t *testing.T) {
 }
 
 // TestPowerLoss: at every operation of the disk the power goes; whatever was committed is there and right, and nothing
-// else is given out. So it is, too, where checkpoints are written over older ones.
+// else is given out.
 func TestPowerLoss(t *testing.T) {
 	t.Parallel()
-	for _, o := range []Options{{}, {LeastSpare: 1}} {
-		for failsAt := 1; !powerLoss(t, o, failsAt, 1); failsAt++ {
-			for seed := range uint64(3) { // what of the last writes is lost
-				powerLoss(t, o, failsAt, seed+2)
-			}
+	for failsAt := 1; !powerLoss(t, Options{}, failsAt, 1); failsAt++ {
+		for seed := range uint64(3) { // what of the last writes is lost
+			powerLoss(t, Options{}, failsAt, seed+2)
 		}
 	}
 }
@@ -355,12 +360,12 @@ func powerLoss(t *testing.T, o Options, failsAt int, seed uint64) (done bool) {
 				t.Fatal(err)
 			}
 			err = same(c, head, app)
-			if err != nil && (m.Ordinal >= kept || !errors.Is(err, ErrDamaged)) {
+			if err != nil {
 				t.Fatalf("power fails at %d: ordinal %d: %v", failsAt, m.Ordinal, err)
 			}
 		}
 		names, _ := d.List("checkpoints")
-		if spares := len(names) - len(s.List()); spares > mostSpares*int(o.LeastSpare) {
+		if len(names) != len(s.List()) {
 			t.Fatalf("power fails at %d: %q are left", failsAt, names)
 		}
 		head, app := state(9)
@@ -371,7 +376,7 @@ func powerLoss(t *testing.T, o Options, failsAt int, seed uint64) (done bool) {
 	return done
 }
 
-// TestOnlyWhatDiffersIsWritten: a checkpoint is written over one that nobody needs any more, also after a restart, and
+// TestOnlyWhatDiffersIsWritten: a checkpoint without pages writes only the blocks that differ, also after a restart, and
 // after another one was given up; and it is what it should be, however the sizes change.
 //
 //make:test-slow
@@ -380,8 +385,7 @@ func TestOnlyWhatDiffersIsWritten(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	t.Parallel()
-	d, o := &counting{Disk: NewMemory(1 << 30)}, Options{LeastSpare: 1}
-	o.BlockSize = 4 * pageSize
+	d, o := &counting{Disk: NewMemory(1 << 30)}, Options{BlockSize: 4 * pageSize}
 	s := openOn(t, d, o)
 	head, app := content(1, 700, 100*pageSize)
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -408,15 +412,14 @@ func TestOnlyWhatDiffersIsWritten(t *testing.T) {
 		return d.written - before
 	}
 	next(len(app))
-	next(len(app))
+	most := 2*pageSize + o.BlockSize // the header, the leaves, and one block
 	for range 3 {
-		// A page with the header, the leaves, and two pages: what has changed since the last and since the one before.
-		if n := next(len(app)); n > 4*pageSize {
+		if n := next(len(app)); n > most {
 			t.Errorf("%d bytes were written", n)
 		}
 	}
 	s = openOn(t, d, o)
-	if n := next(len(app)); n > 4*pageSize {
+	if n := next(len(app)); n > most {
 		t.Errorf("%d bytes were written after a restart", n)
 	}
 	w, err := s.Begin(ordinal + 1)
@@ -427,7 +430,7 @@ func TestOnlyWhatDiffersIsWritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.Abort()
-	if n := next(len(app)); n > 14*pageSize {
+	if n := next(len(app)); n > most {
 		t.Errorf("%d bytes were written after one was given up", n)
 	}
 	for range 200 {

@@ -2,14 +2,14 @@ package snapshot
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/primebft/prime/internal/proto/wire"
@@ -52,14 +52,16 @@ type Options struct {
 	// BlockSize is the size of the blocks of new checkpoints, bytes; 0 is merkle.Size. It has to be the same at all
 	// replicas.
 	BlockSize int
-	// LeastSpare is how many bytes a checkpoint has at least whose file the next one is written over; 0 is leastSpare.
-	LeastSpare int64
 }
 
 // Store is the checkpoints of one replica. It is safe for concurrent use. List, Get and Find never wait for the disk.
 type Store struct {
-	o    Options
-	disk file.Disk
+	o      Options
+	disk   file.Disk
+	blocks *blocks
+
+	losses  atomic.Uint64 // see Losses
+	overrun atomic.Bool   // the last transfer ran out of space, although the disk had reported enough
 
 	index sync.Mutex // a change of kept needs both locks, and a read either
 
@@ -67,7 +69,6 @@ type Store struct {
 	stable  uint64        // the ordinal that Keep was given last
 	kept    []*Checkpoint // by ascending ordinal, one for each
 	partial []*partial    // the newest last
-	spares  []*spare      // by ascending ordinal
 	writing bool
 }
 
@@ -76,154 +77,8 @@ const (
 	endComplete = ".ckpt"    // a checkpoint
 	endWriting  = ".writing" // one that is being made
 	endPartial  = ".part"    // one that is being fetched
-	endJournal  = ".have"    // which blocks of it are there
 	endReplaced = ".old"     // after the name of a checkpoint: the one before, until the new one's name is durable
 )
-
-// ownName matches every name that the store of any release generates, except spareNames.
-var ownName = regexp.MustCompile(`^(\d{20}(\.ckpt(\.old)?|\.writing|-[0-9a-f]{16}\.(part|have))|names\.writing)$`)
-
-// Open opens the checkpoints in a folder. Files of other replicas or versions are refused, damaged ones removed, and so
-// is what was being written when the replica crashed. Files with foreign names are ignored. Options.OwnersForgotten
-// makes an exception.
-func Open(o Options) (*Store, error) {
-	if o.Disk == nil {
-		o.Disk = file.System{}
-	}
-	if o.Note == nil {
-		o.Note = func(string) {}
-	}
-	if o.BlockSize == 0 {
-		o.BlockSize = merkle.Size
-	}
-	if o.BlockSize < merkle.MinSize || o.BlockSize > merkle.MaxSize {
-		return nil, fmt.Errorf("snapshot: block size of %d bytes: must be from %d to %d",
-			o.BlockSize, merkle.MinSize, merkle.MaxSize)
-	}
-	if o.LeastSpare == 0 {
-		o.LeastSpare = leastSpare
-	}
-	s := &Store{o: o, disk: o.Disk}
-	if err := s.disk.MakeDir(o.Dir); err != nil {
-		return nil, fmt.Errorf("snapshot: %w; the parent directory must exist and be writable", err)
-	}
-	names, err := s.disk.List(o.Dir)
-	if err != nil {
-		return nil, fmt.Errorf("snapshot: %w", err)
-	}
-	if err = s.findAll(names); err == nil {
-		err = s.settle()
-	}
-	if err != nil {
-		s.Close()
-		return nil, err
-	}
-	slices.SortFunc(s.kept, func(a, b *Checkpoint) int { return cmp.Compare(a.manifest.Ordinal, b.manifest.Ordinal) })
-	slices.SortFunc(s.partial, func(a, b *partial) int { return cmp.Compare(a.manifest.Ordinal, b.manifest.Ordinal) })
-	for len(s.partial) > maxPartial {
-		s.discard(s.partial[0])
-	}
-	return s, nil
-}
-
-// findAll opens the files of the directory, and applies Options.OwnersForgotten.
-func (s *Store) findAll(names []string) error {
-	var foreign []string
-	var refusal error
-	for _, name := range names {
-		if err := s.find(name, names); s.o.OwnersForgotten && errors.Is(err, ErrForeign) {
-			foreign, refusal = append(foreign, name), err
-		} else if err != nil {
-			return err
-		}
-	}
-	if len(foreign) == 0 {
-		return nil
-	}
-	newest := slices.Max(foreign) // a name begins with its ordinal
-	if !slices.ContainsFunc(s.kept, func(c *Checkpoint) bool { return filepath.Base(c.path) > newest }) {
-		return refusal
-	}
-	for _, name := range foreign {
-		path := filepath.Join(s.o.Dir, strings.TrimSuffix(name, endReplaced))
-		s.o.Note(fmt.Sprintf("removed %s: no stored reconfiguration names its owner, and it is outdated", path))
-		if err := s.remove(path); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// settle makes durable which checkpoints were found. The one that was finished last may have its name in the system's
-// memory only, and the system may take the folder for written after a sync that failed; it does not once the folder
-// has changed.
-func (s *Store) settle() error {
-	if len(s.kept) == 0 {
-		return nil
-	}
-	path := filepath.Join(s.o.Dir, "names"+endWriting)
-	f, err := Create(s.disk, path, 0)
-	if err == nil {
-		err = errors.Join(f.Close(), s.disk.Remove(path), s.disk.SyncDir(s.o.Dir))
-	}
-	if err != nil {
-		return explain(fmt.Errorf("snapshot: cannot sync %s: %w", s.o.Dir, err))
-	}
-	return nil
-}
-
-// find takes up a file of the folder, or removes it.
-func (s *Store) find(name string, names []string) error {
-	path := filepath.Join(s.o.Dir, name)
-	if slices.Contains(spareNames[:], name) {
-		return s.findSpare(path)
-	}
-	if !ownName.MatchString(name) {
-		return nil
-	}
-	switch filepath.Ext(name) {
-	case endWriting:
-		return s.remove(path)
-	case endJournal:
-		if slices.Contains(names, strings.TrimSuffix(name, endJournal)+endPartial) {
-			return nil
-		}
-		return s.remove(path)
-	case endReplaced:
-		whole := strings.TrimSuffix(name, endReplaced)
-		if slices.Contains(names, whole) {
-			return s.remove(path)
-		}
-		if err := s.disk.Rename(path, filepath.Join(s.o.Dir, whole)); err != nil {
-			return fmt.Errorf("snapshot: %w", err)
-		}
-		return s.find(whole, names)
-	}
-	f, err := large(s.disk.Open(path))
-	if err != nil {
-		return fmt.Errorf("snapshot: %w", err)
-	}
-	m, leaves, err := load(f, s.o.Owner, s.o.Once)
-	if err != nil {
-		_ = f.Close() // nothing was written to it
-		if !errors.Is(err, ErrDamaged) {
-			return fmt.Errorf("%s: %w", path, err)
-		}
-		s.o.Note(fmt.Sprintf("removed %s: %v", path, err))
-		return s.remove(path)
-	}
-	if filepath.Ext(name) == endPartial {
-		s.partial = append(s.partial, &partial{path: path, file: f, manifest: m, leaves: leaves, doubtful: true})
-		return nil
-	}
-	if name != completeName(m.Ordinal) {
-		_ = f.Close() // nothing was written to it
-		s.o.Note(fmt.Sprintf("removed %s: it has the checkpoint of ordinal %d", path, m.Ordinal))
-		return s.remove(path)
-	}
-	s.kept = append(s.kept, newCheckpoint(s, path, f, m, leaves, newBits(m.Count())))
-	return nil
-}
 
 func completeName(ordinal uint64) string { return fmt.Sprintf("%020d", ordinal) + endComplete }
 
@@ -231,12 +86,24 @@ func partialName(m *merkle.Manifest) string {
 	return fmt.Sprintf("%020d-%v", m.Ordinal, m.Digest()) + endPartial
 }
 
-// remove removes a file that may be gone already.
-func (s *Store) remove(path string) error {
-	if err := s.disk.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("snapshot: %w", err)
+func (s *Store) remove(path string) error { return remove(s.disk, path) }
+
+// newest returns the checkpoint with the highest ordinal; nil if there is none.
+func (s *Store) newest() *Checkpoint {
+	s.index.Lock()
+	defer s.index.Unlock()
+	if len(s.kept) == 0 {
+		return nil
 	}
-	return nil
+	return s.kept[len(s.kept)-1]
+}
+
+// newestCount returns the number of blocks of the newest checkpoint, as an estimate of the state's size.
+func (s *Store) newestCount() int {
+	if c := s.newest(); c != nil {
+		return len(c.leaves)
+	}
+	return 0
 }
 
 // List is the manifests of all checkpoints, by ascending ordinal.
@@ -274,10 +141,15 @@ func (s *Store) Find(digest wire.Digest) *Checkpoint {
 	return nil
 }
 
-// Keep says that the checkpoint of an ordinal is stable. Of those up to there the newest stays, which is not that one
-// if it was skipped; older ones are removed, but for the newest few of those that are pinned because somebody is
-// fetching them.
+// Keep is Prune, and then deletes the obsolete blocks.
 func (s *Store) Keep(stable uint64, pinned ...uint64) error {
+	return errors.Join(s.Prune(stable, pinned...), s.Sweep(context.Background()))
+}
+
+// Prune says that the checkpoint of an ordinal is stable. Of those up to there the newest stays, which is not that one
+// if it was skipped; older ones are removed, but for the newest few of those that are pinned because somebody is
+// fetching them. Their blocks wait for Sweep.
+func (s *Store) Prune(stable uint64, pinned ...uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stable = max(s.stable, stable)
@@ -290,42 +162,55 @@ func (s *Store) Keep(stable uint64, pinned ...uint64) error {
 	return failed
 }
 
-// Undo removes the checkpoints of all ordinals after one, because the cluster goes on as if they had never been.
-func (s *Store) Undo(after uint64) (failed error) {
+// Undo removes the checkpoints of all ordinals after one, because the cluster goes on as if they had never been. The
+// next checkpoint or transfer may share their blocks.
+func (s *Store) Undo(after uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stable = min(s.stable, after)
-	had := len(s.kept)
-	for _, c := range slices.Clone(s.kept) {
-		if c.manifest.Ordinal > after {
-			failed = errors.Join(failed, s.forget(c))
-		}
-	}
-	if len(s.kept) < had { // a power failure must not restore them
-		failed = errors.Join(failed, s.disk.SyncDir(s.o.Dir))
-	}
-	return failed
+	return s.forget(func(c *Checkpoint) bool { return c.manifest.Ordinal > after })
 }
 
 // retireBy applies a retention rule. The caller holds mu.
-func (s *Store) retireBy(rule func([]uint64, uint64, []uint64) []uint64, pinned []uint64) (failed error) {
+func (s *Store) retireBy(rule func([]uint64, uint64, []uint64) []uint64, pinned []uint64) error {
 	all, stored := slices.Clone(s.kept), make([]uint64, len(s.kept))
 	for i, c := range all {
 		stored[i] = c.manifest.Ordinal
 	}
+	var left []*Checkpoint
 	for _, ordinal := range rule(stored, s.stable, pinned) {
 		if c := all[slices.Index(stored, ordinal)]; s.leaveUnleased(c) {
-			failed = errors.Join(failed, s.retire(c))
+			left = append(left, c)
 		}
 	}
-	return failed
+	return s.removeLists(left, s.blocks.release)
 }
 
-// forget removes a checkpoint. The caller holds mu.
-func (s *Store) forget(c *Checkpoint) error {
-	s.leave(c)
-	c.close()
-	return s.remove(c.path)
+// forget removes the chosen checkpoints, also leased ones, and leaves their blocks loose. The caller holds mu.
+func (s *Store) forget(chosen func(*Checkpoint) bool) error {
+	count := s.newestCount()
+	left := slices.DeleteFunc(slices.Clone(s.kept), func(c *Checkpoint) bool { return !chosen(c) })
+	for _, c := range left {
+		s.leave(c)
+	}
+	return s.removeLists(left, func(leaves []wire.Digest) { s.blocks.loosen(leaves, count) })
+}
+
+// removeLists durably removes the files of checkpoints that have left the store, and then ends their references. It
+// does that after an error too: if such a list is found again, Open checks that it has all blocks.
+func (s *Store) removeLists(left []*Checkpoint, release func([]wire.Digest)) (failed error) {
+	if len(left) == 0 {
+		return nil
+	}
+	for _, c := range left {
+		c.close()
+		failed = errors.Join(failed, s.remove(c.path))
+	}
+	failed = errors.Join(failed, s.disk.SyncDir(s.o.Dir))
+	for _, c := range left {
+		release(c.shared())
+	}
+	return failed
 }
 
 func (s *Store) leave(c *Checkpoint) {
@@ -345,25 +230,48 @@ func (s *Store) leaveUnleased(c *Checkpoint) bool {
 	return true
 }
 
-// drop removes a checkpoint that is damaged.
-func (s *Store) drop(c *Checkpoint, block int) {
+// drop reads a block that seemed damaged once more, because a writer may have replaced it since. If it is still
+// damaged, drop removes every checkpoint that shares it. It returns the result of that read.
+func (s *Store) drop(c *Checkpoint, into []byte, block int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if slices.Contains(s.kept, c) {
-		s.o.Note(fmt.Sprintf("removed %s: hash mismatch in block %d", c.path, block))
-		if err := s.forget(c); err != nil {
-			s.o.Note(fmt.Sprintf("%s cannot be removed: %v", c.path, err))
-		}
+	damage := c.verify(into, block)
+	if !errors.Is(damage, ErrDamaged) {
+		return damage
 	}
+	s.losses.Add(1)
+	err := s.forget(func(other *Checkpoint) bool {
+		shares := other == c || c.format == Format && slices.Contains(other.shared(), c.leaves[block])
+		if shares {
+			s.o.Note(fmt.Sprintf("removed %s: %v", other.path, damage))
+		}
+		return shares
+	})
+	if err != nil {
+		s.o.Note(fmt.Sprintf("cannot remove a damaged checkpoint: %v", err))
+	}
+	return damage
 }
 
-// install takes up a checkpoint whose file is durable under a temporary name, in the place of one of its ordinal. If
-// that fails the one before stays: a start may need it. checked is the blocks that need not be checked again.
-func (s *Store) install(from string, f file.LargeFile, m merkle.Manifest, leaves []wire.Digest,
-	checked bits) (*Checkpoint, error) {
+// Losses counts the damaged blocks for which checkpoints were removed since Open. It never waits.
+func (s *Store) Losses() uint64 { return s.losses.Load() }
+
+// install takes up a checkpoint whose list is durable under a temporary name, in the place of one of its ordinal. The
+// checkpoint takes over the caller's references. If install fails, it removes the list, and the one before stays: a
+// start may need it.
+func (s *Store) install(from string, l *list) (_ *Checkpoint, err error) {
+	m := &l.manifest
 	path := filepath.Join(s.o.Dir, completeName(m.Ordinal))
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	defer func() {
+		if err != nil {
+			_ = s.remove(from) // otherwise Open removes it
+		}
+	}()
+	if err := s.blocks.confirm(l); err != nil {
+		return nil, err
+	}
 	before := slices.IndexFunc(s.kept, func(c *Checkpoint) bool { return c.manifest.Ordinal == m.Ordinal })
 	if before >= 0 {
 		if err := s.disk.Rename(path, path+endReplaced); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -378,11 +286,13 @@ func (s *Store) install(from string, f file.LargeFile, m merkle.Manifest, leaves
 	}
 	if before >= 0 {
 		s.kept[before].close()
+		s.blocks.release(s.kept[before].shared())
 		if err := s.remove(path + endReplaced); err != nil {
 			s.o.Note(fmt.Sprintf("%s cannot be removed: %v", path+endReplaced, err))
 		}
 	}
-	c := newCheckpoint(s, path, f, m, leaves, checked)
+	s.blocks.expire()
+	c := newCheckpoint(s, path, l)
 	s.index.Lock()
 	defer s.index.Unlock()
 	if before >= 0 {
@@ -407,7 +317,7 @@ func (s *Store) name(from, path string) error {
 
 // explain names a full disk.
 func explain(err error) error {
-	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+	if full := errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT); full && !errors.Is(err, ErrFull) {
 		return fmt.Errorf("%w: %w", ErrFull, err)
 	}
 	return err

@@ -23,7 +23,7 @@ func TestTruncatedFileIsNoEndOfStream(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Truncate(c.path, 1<<19); err != nil {
+	if err := os.Truncate(s.blocks.path(c.leaves[2]), 1<<17); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := io.ReadAll(c.Application()); !errors.Is(err, ErrDamaged) || errors.Is(err, io.EOF) {

@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -8,46 +9,33 @@ import (
 
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/state/merkle"
-	"github.com/primebft/prime/storage/file"
 )
 
-// beginEvery is after how many bytes the system is told to begin to write them to the disk, so that the sync at the end
-// is short.
-const beginEvery = 8 << 20
+// maxObsolete is how many states' worth of blocks may still wait for Sweep when a checkpoint begins.
+const maxObsolete = 2
 
 // Writer makes a checkpoint: Write the head, EndHead, Write the application's bytes, then Commit or Abort.
 type Writer struct {
-	// Gentle has each part on the disk before the next is written. It takes longer, but whoever else syncs something
-	// meanwhile waits for one part only.
-	Gentle bool
-	// MayGrow, if not nil, is called before each block that needs more space. Its error fails the write.
-	MayGrow func() error
-
 	store   *Store
-	path    string
-	file    file.LargeFile
+	path    string // of the list, until Commit
 	builder *merkle.Builder
-	at      int64 // where in the file the next block goes
-	begun   int64 // up to where it is being written to the disk
+	batch   batch
+	leaves  []wire.Digest // of the blocks so far, each with a reference
+	fresh   uint64        // bytes of those that had no other reference
+	recheck recheck
 	ended   bool
-	failed  bool // the disk has
 	noted   bool // that a page has changed
-	ordinal uint64
-
-	// Of the file, which may have been a spare.
-	length int64         // bytes, at most
-	leaves []wire.Digest // of the blocks that it has by now
-	count  int           // blocks that were written, or were there
-	same   bits          // blocks that were there
-	old    []byte        // memory for a block
-	wrote  int64         // bytes of blocks that were written
 }
 
 var _ io.Writer = (*Writer)(nil)
 
 // Begin begins the checkpoint that is due after an ordinal. If too many wait to become stable, the oldest that is not
-// pinned goes. ErrBusy, ErrFull, or an error of the disk: then there will be no checkpoint of this ordinal.
+// pinned goes. ErrBusy, or an error of the disk: then there will be no checkpoint of this ordinal.
 func (s *Store) Begin(ordinal uint64, pinned ...uint64) (*Writer, error) {
+	count := s.newestCount()
+	if err := s.blocks.sweep(context.Background(), maxObsolete*count); err != nil {
+		s.o.Note(fmt.Sprintf("cannot remove unused blocks: %v", err))
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.writing {
@@ -56,78 +44,105 @@ func (s *Store) Begin(ordinal uint64, pinned ...uint64) (*Writer, error) {
 	if err := s.retireBy(Surplus, pinned); err != nil {
 		return nil, err
 	}
-	w := &Writer{store: s, path: filepath.Join(s.o.Dir, fmt.Sprintf("%020d", ordinal)+endWriting), at: pageSize}
-	w.ordinal = ordinal
-	if !w.reuse(s.takeSpare(w.path)) {
-		f, err := Create(s.disk, w.path, 0)
-		if err != nil {
-			return nil, explain(fmt.Errorf("snapshot: %w", err))
-		}
-		w.file = f
-	}
+	w := &Writer{store: s, path: s.writingPath(ordinal), batch: batch{store: s}, recheck: newRecheck(ordinal, count)}
 	w.builder = merkle.NewBuilder(ordinal, s.o.BlockSize, w.put)
 	s.writing = true
 	return w, nil
 }
 
-// Write implements io.Writer. ErrFull, or an error of the disk.
-func (w *Writer) Write(p []byte) (int, error) {
-	n, err := w.builder.Write(p)
-	return n, explain(err)
+func (s *Store) writingPath(ordinal uint64) string {
+	return filepath.Join(s.o.Dir, fmt.Sprintf("%020d", ordinal)+endWriting)
 }
 
+// Write implements io.Writer. ErrFull, or an error of the disk.
+func (w *Writer) Write(p []byte) (int, error) { return w.builder.Write(p) }
+
 // EndHead ends the engine's part.
-func (w *Writer) EndHead() error { return explain(w.builder.EndHead()) }
+func (w *Writer) EndHead() error { return w.builder.EndHead() }
+
+// put stores the next block, unless the store has it.
+func (w *Writer) put(block []byte, leaf wire.Digest) error {
+	due := w.recheck.due(len(w.leaves))
+	before := w.store.blocks.hold(leaf)
+	w.add(leaf, len(block), before)
+	if before.state == sound && !due {
+		return nil
+	}
+	return w.batch.put(leaf, block)
+}
+
+// add records a reference that the writer has taken. before is the block's entry without it.
+func (w *Writer) add(leaf wire.Digest, size int, before block) {
+	w.leaves = append(w.leaves, leaf)
+	if before.refs == 0 {
+		w.fresh += uint64(size)
+	}
+}
+
+// prepare makes the blocks durable, and their list at w.path.
+func (w *Writer) prepare() (*list, error) {
+	if w.ended {
+		return nil, errors.New("the checkpoint is already committed or aborted")
+	}
+	m, leaves, err := w.builder.Finish()
+	if err != nil {
+		return nil, err
+	}
+	l := &list{format: Format, owner: w.store.o.Owner, manifest: m, leaves: leaves, fresh: w.fresh}
+	return l, w.batch.prepare(w.path, l)
+}
 
 // Commit makes the checkpoint durable and takes it up. If that fails it is gone.
 func (w *Writer) Commit() (merkle.Manifest, error) {
-	if w.ended {
-		return merkle.Manifest{}, errors.New("snapshot: the checkpoint is already committed or aborted")
-	}
-	m, leaves, err := w.builder.Finish()
-	if err == nil && w.length > fileSize(&m) {
-		err = w.store.disk.Cut(w.path, fileSize(&m))
-	}
+	l, err := w.prepare()
 	if err == nil {
-		_, err = w.file.WriteAt(header(w.store.o.Owner, &m), 0)
-	}
-	if err == nil {
-		err = writeLeaves(w.file, &m, leaves)
-	}
-	if err == nil {
-		err = w.file.Sync()
-	}
-	if err == nil {
-		_, err = w.store.install(w.path, w.file, m, leaves, w.checked(&m))
+		_, err = w.store.install(w.path, l)
 	}
 	if err != nil {
-		w.failed = true
 		w.Abort()
 		return merkle.Manifest{}, explain(fmt.Errorf("snapshot: %s: %w", w.path, err))
 	}
 	w.end()
-	return m, nil
+	return l.manifest, nil
 }
 
-// Abort ends the checkpoint without one. It does nothing after Commit.
+// Laid describes the result of Lay.
+type Laid struct {
+	Bytes    uint64 // that a checkpoint would have
+	Differed int64  // bytes that the store did not have yet
+}
+
+// Lay writes all that Commit would, without making a checkpoint of it. The next checkpoint shares the blocks. Unlike
+// a small checkpoint, Lay always fails if the disk's reserve is used. The caller must then call Abort, also after an
+// error.
+func (w *Writer) Lay() (Laid, error) {
+	l, err := w.prepare()
+	if err != nil {
+		return Laid{}, err
+	}
+	s := w.store
+	s.blocks.expire()
+	err = w.batch.fail(s.withRoom(func() error { return s.checkReserve(0, reserveBytes) }))
+	return Laid{l.manifest.TotalBytes, w.batch.wrote}, errors.Join(err, remove(s.disk, w.path))
+}
+
+// Abort ends the checkpoint without one. It does nothing after Commit. The blocks stay for the next checkpoint, unless
+// the disk is full.
 func (w *Writer) Abort() {
 	if w.ended {
 		return
 	}
-	w.store.mu.Lock()
-	kept := w.keep()
-	if w.failed { // they may have the room that it lacked
-		w.store.dropSpares()
-	}
-	w.store.mu.Unlock()
-	if !kept {
-		w.store.waste(&spare{path: w.path, file: w.file})
+	s := w.store
+	full := errors.Is(w.batch.flush(), ErrFull)
+	s.blocks.loosen(w.leaves, s.newestCount())
+	if full {
+		s.reclaim()
 	}
 	w.end()
 }
 
 func (w *Writer) end() {
-	w.ended = true
+	w.ended, w.leaves = true, nil
 	w.store.mu.Lock()
 	defer w.store.mu.Unlock()
 	w.store.writing = false

@@ -61,7 +61,6 @@ func TestLargeState(t *testing.T) {
 		defer l.checkpoint()
 		return timed(func() { l.write(l.keys, func(i int) int { return i }) })
 	})
-	// A checkpoint is written over the file of an old one, and the first ones find none that has all this.
 	for i := range checkpoints {
 		l.measure(fmt.Sprintf("checkpoint %d after that, each after 1 %% has changed", i+1), r, func() time.Duration {
 			changed := rand.Perm(l.keys)
