@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/conf/peerinfo"
 	"github.com/primebft/prime/internal/core"
@@ -143,8 +144,8 @@ func ids(set group.Set) []int {
 	return list
 }
 
-// watchCheckpoints runs once a second. It requests a checkpoint if the recovery needs a new one, or to end a delay. A
-// busy replica requests none, because one is soon due anyway.
+// watchCheckpoints runs once a second. It requests a checkpoint if the recovery or a damaged store needs a new one, or
+// to end a delay. A busy replica requests none, because one is soon due anyway.
 func (l *loop) watchCheckpoints() {
 	p := l.reportVotes()
 	l.watchReplay()
@@ -154,7 +155,8 @@ func (l *loop) watchCheckpoints() {
 	}
 	l.app.deliver.Unanswered(l.now.Sub(l.app.recheck.since) > 3*core.RequestPause)
 	undecided := wanted && !l.host.AwaitsVotes() && l.now >= l.app.recheck.next
-	if !p.Retry && !undecided || l.host.Ending().Decided != 0 ||
+	needed := p.Retry || undecided || l.checkpoints.NeedsRepair() && l.app.deliver.Kind() == delivery.WithSnapshots
+	if !needed || l.host.Ending().Decided != 0 ||
 		!l.shared.IsCheckpointRequest([]byte(host.CheckpointRequest)) {
 		return
 	}
