@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/dirlock"
@@ -48,6 +49,9 @@ func (o *opening) setup(cfg config.Config) membership.Setup {
 func (o *opening) openDir(cfg config.Config, a app.Application) (err error) {
 	if o.dir, err = datadir.Open(cfg.Dir); err != nil {
 		return err
+	}
+	if err := checkpoints.ReclaimIfLow(cfg.Dir); err != nil {
+		o.Log.Warn("cannot remove unused checkpoint blocks", "error", err)
 	}
 	s, err := o.dir.MarkerSituation(cfg)
 	if s.Setup = o.setup(cfg); err == nil && s.CheckMarker() != membership.NotRefused {
