@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/subprocess"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -140,6 +141,9 @@ func list(dir string) []byte {
 			info.ModTime().UTC().Format(time.RFC3339), name))
 		if len(rows) > mostEntries {
 			return fs.SkipAll
+		}
+		if e.IsDir() && e.Name() == snapshot.BlocksDir {
+			return fs.SkipDir // a block's name is a hash of user data, and there can be millions
 		}
 		if _, known := datadir.Lookup(name); !known && e.IsDir() && filepath.Dir(name) == "." && name != "." {
 			return fs.SkipDir // an application may name its files after its data
