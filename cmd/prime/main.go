@@ -23,7 +23,7 @@ type cli struct {
 	ShowVersion versionFlag          `name:"version" help:"Show the version."`
 	LogLevel    commandline.LogLevel `enum:"debug,info,warn,error" default:"info" help:"Log level: debug, info, warn or error. Logs go to standard error."`
 
-	Init   initCmd   `cmd:"" group:"Basic commands:" help:"Create the keys and configuration of a whole cluster."`
+	Init   initCmd   `cmd:"" group:"Basic commands:" help:"Create a whole cluster's keys and configuration."`
 	Run    runCmd    `cmd:"" group:"Basic commands:" help:"Run one replica."`
 	Submit submitCmd `cmd:"" group:"Basic commands:" help:"Submit updates and wait for their results."`
 	Status statusCmd `cmd:"" group:"Basic commands:" help:"Show the status of a replica or a cluster."`
@@ -36,13 +36,14 @@ type cli struct {
 	Config    configCmd    `cmd:"" group:"Setup commands:" help:"Validate, show or import a configuration."`
 
 	FirstStart firstStartCmd `cmd:"" group:"Operation commands:" help:"Confirm that a waiting replica has never run."`
-	Top        topCmd        `cmd:"" group:"Operation commands:" help:"Show the status of all replicas, refreshed continuously."`
+	Top        topCmd        `cmd:"" group:"Operation commands:" help:"Show all replicas' status continuously."`
 	Change     changeCmd     `cmd:"" group:"Operation commands:" help:"Reconfigure a running cluster."`
+	Downgrade  downgradeCmd  `cmd:"" group:"Operation commands:" help:"Prepare a stopped replica for 1.9.0."`
 	Report     reportCmd     `cmd:"" group:"Operation commands:" help:"Create a support bundle (no keys or payloads)."`
 	Version    versionCmd    `cmd:"" group:"Operation commands:" help:"Show the version, revision and wire version."`
 
 	Verify verifyCmd `cmd:"" group:"Client commands:" help:"Verify an update's receipt offline."`
-	Watch  watchCmd  `cmd:"" group:"Client commands:" help:"Print the ordered stream of a running replica."`
+	Watch  watchCmd  `cmd:"" group:"Client commands:" help:"Print a running replica's ordered stream."`
 	Follow followCmd `cmd:"" group:"Client commands:" help:"Follow a cluster without trusting any single replica."`
 	Proxy  proxyCmd  `cmd:"" group:"Client commands:" help:"Serve updates and queries over HTTP, for any language."`
 
@@ -61,7 +62,7 @@ type cli struct {
 	Lab     labCmd          `cmd:"" group:"Testing and analysis commands:" help:"Inject attacks, crashes and network faults into a local cluster."`
 	Bench   benchCmd        `cmd:"" group:"Testing and analysis commands:" help:"Measure throughput and latency."`
 	Sim     simCmd          `cmd:"" group:"Testing and analysis commands:" help:"Run deterministic simulations with Byzantine faults."`
-	Model   modelCmd        `cmd:"" group:"Testing and analysis commands:" help:"Calculate rejuvenation rates and the placement of replicas at sites."`
+	Model   modelCmd        `cmd:"" group:"Testing and analysis commands:" help:"Calculate rejuvenation rates and replica placement at sites."`
 	Variant variant.Command `cmd:"" group:"Testing and analysis commands:" help:"Build Prime with a randomized code layout, or compare two binaries."`
 
 	Manpages   manpagesCmd   `cmd:"" hidden:"" help:"Write manual pages and shell completion, for packages."`

@@ -20,15 +20,15 @@ import (
 // recoverCmd is prime recover.
 type recoverCmd struct {
 	Dir string `required:"" placeholder:"DIR" help:"Replica directory. The replica must be stopped."`
-	Why string `default:"an operator wants it" help:"Reason to show in the replica's status."`
+	Why string `default:"an operator wants it" help:"Reason shown in the replica's status."`
 
 	Device string `xor:"scope" placeholder:"DEVICE" help:"Also move the identity key to this device, as in prime keygen."`
 
 	Application bool `xor:"scope" help:"Replace only the application's state. Keep the session key and write-ahead log."`
 
-	Survivor bool `xor:"scope" help:"Trust the disk, although it may be old, and offer its state to a forced change."`
+	Survivor bool `xor:"scope" help:"Trust a possibly old disk, and offer its state to a forced change."`
 
-	Archive string `placeholder:"FILE|-" help:"Rebuild --dir, which must be empty or not exist, from this key archive."`
+	Archive string `placeholder:"FILE|-" help:"Rebuild an empty or missing --dir from this key archive."`
 	Trusted string `placeholder:"DIR" help:"For --archive: directory with current cluster.toml and operators.toml."`
 
 	JSON bool `name:"json" help:"Print the result as JSON."`

@@ -46,7 +46,7 @@ func TestUpgradeWithOverlay(t *testing.T) {
 	c.roll(client, c.IDs...)
 
 	c.Stop(2)
-	c.start(latest, 2)
+	c.downgrade(2)
 	c.Stop(3) // every quorum needs the downgraded replica
 	client.more(20)
 	c.start(today, 3)

@@ -52,7 +52,7 @@ func upgradeAndDowngrade(t *testing.T, c *replicas, submitting *release, reconfi
 
 	// The cluster still has the protocol version of the old release, so a downgrade is possible.
 	c.Stop(2)
-	c.start(latest, 2)
+	c.downgrade(2)
 	c.reach(2, c.status(1).Ordinal)
 	if epoch, want := c.status(2).Epoch, c.status(1).Epoch; epoch != want {
 		t.Fatalf("%s resumed in epoch %d, want %d", latest.name, epoch, want)
@@ -60,6 +60,21 @@ func upgradeAndDowngrade(t *testing.T, c *replicas, submitting *release, reconfi
 	client.more(20)
 	c.roll(client, 2)
 	c.finishUpgrade(client)
+}
+
+// downgrade starts a stopped replica with the latest release, as the manual says. Without the export, that release must
+// refuse the checkpoints, instead of concluding that it has lost its state.
+func (c *replicas) downgrade(id int) {
+	c.t.Helper()
+	if blocks, _ := os.ReadDir(filepath.Join(c.DirOf(id), "checkpoints", "blocks")); len(blocks) > 0 {
+		c.spawn(latest, id)
+		if p := c.Procs[id]; p.WaitExit() == 0 || !strings.Contains(p.Output(), "it has format 2") {
+			c.t.Fatalf("%s has not refused the new checkpoints:\n%s", latest.name, p.Output())
+		}
+		delete(c.Procs, id)
+	}
+	today.prime(c.t, "downgrade", "--dir", c.DirOf(id))
+	c.start(latest, id)
 }
 
 // TestSecureAfterUpgrade: after a rolling upgrade, a cluster with the former defaults warns that a replica can forge
