@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -14,9 +15,15 @@ import (
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
+// largeOrdinal has a state of more than two windows.
+const largeOrdinal = 8
+
 // stateAt is the content of a checkpoint. All share most blocks, and an ordinal's block returns three ordinals later.
 func stateAt(ordinal uint64) (head, app []byte) {
 	head, app = content(1, 300, 4*testBlock+9)
+	if ordinal == largeOrdinal {
+		_, app = content(1, 300, (2*windowBlocks+1)*testBlock)
+	}
 	app[testBlock*int(ordinal%3)]++
 	copy(app[4*testBlock:], fmt.Sprint(ordinal))
 	return head, app
@@ -118,6 +125,17 @@ func (w *workload) run() error {
 	return nil
 }
 
+// large writes blocks while others are being synced.
+func (w *workload) large() error {
+	w.finished = 1
+	s, err := Open(w.options)
+	if err == nil {
+		w.write(s, largeOrdinal)
+		s.Close()
+	}
+	return err
+}
+
 // export is separate from run, because it would copy blocks that only the cache has.
 func (w *workload) export() error {
 	w.finished = 1
@@ -185,7 +203,7 @@ func TestFaultAtEveryOperation(t *testing.T) {
 			disk.SyncAll()
 			check := func(after *memfs.FS, failed memfs.Op, err error) {
 				faults++
-				if failed.N == 0 && (err != nil || w.finished != 5) {
+				if failed.N == 0 && (err != nil || w.finished < 5) {
 					t.Errorf("without a fault, checkpoint %d is the last: %v", w.finished, err)
 				}
 				for _, loss := range []*rand.Rand{nil, rand.New(rand.NewPCG(uint64(faults), 1))} {
@@ -202,7 +220,31 @@ func TestFaultAtEveryOperation(t *testing.T) {
 			}
 			disk.FailEach(root, fault, w.run, check)
 			disk.FailEach(root, fault, w.export, check)
+			disk.FailEach(root, fault, w.large, check)
 			t.Logf("%d operations", faults)
 		})
+	}
+}
+
+// TestConcurrentSweepAndRead: blocks become obsolete and return, while other goroutines delete and read them. A reader
+// may find its checkpoint gone, but never damaged.
+func TestConcurrentSweepAndRead(t *testing.T) {
+	t.Parallel()
+	s := mustOpen(t, NewMemory(1<<20), Options{})
+	var others sync.WaitGroup
+	for ordinal := uint64(10); ordinal < 110; ordinal++ {
+		c := writeAt(t, s, ordinal)
+		check(t, errors.Join(intact(s, ordinal), s.Prune(ordinal)))
+		others.Go(func() { _ = s.Sweep(t.Context()) })
+		others.Go(func() {
+			head, app := stateAt(ordinal)
+			if err := same(c, head, app); err != nil && !errors.Is(err, ErrGone) {
+				t.Error(err)
+			}
+		})
+	}
+	others.Wait()
+	if recount(t, s); blockFiles(s) != len(s.kept[0].leaves) {
+		t.Errorf("%d blocks are left", blockFiles(s))
 	}
 }

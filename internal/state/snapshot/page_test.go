@@ -184,7 +184,7 @@ func TestCostIgnoresPinsAndHead(t *testing.T) {
 	}
 }
 
-// TestSketchSurvivesKeep: the last checkpoint of an epoch shares the blocks of the sketch, although a prune precedes it.
+// TestSketchSurvivesKeep: an epoch's last checkpoint shares the sketch's blocks, although a prune precedes it.
 func TestSketchSurvivesKeep(t *testing.T) {
 	t.Parallel()
 	b := newBook(t, 8)

@@ -376,7 +376,7 @@ func powerLoss(t *testing.T, o Options, failsAt int, seed uint64) (done bool) {
 	return done
 }
 
-// TestOnlyWhatDiffersIsWritten: a checkpoint without pages writes only the blocks that differ, also after a restart, and
+// TestOnlyWhatDiffersIsWritten: a plain snapshot writes only the blocks that differ, also after a restart, and
 // after another one was given up; and it is what it should be, however the sizes change.
 //
 //make:test-slow
