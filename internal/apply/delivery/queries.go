@@ -120,7 +120,7 @@ type waiting struct {
 	due   time.Duration // of the timer
 	list  int           // of its line
 
-	arrived, until time.Duration // with views: when it was added, and when its wait for a boundary or a worker ends
+	arrived, since time.Duration // with views: when it was added, and when it entered its list
 }
 
 func newQueries(clock Clock) *queries {
@@ -138,10 +138,9 @@ func (qs *queries) add(q Query) {
 		return
 	}
 	w := &waiting{Query: q, taken: qs.taken, list: unaligned, arrived: qs.clock.Now()}
-	w.until = w.arrived + workerPatience
+	w.since = w.arrived
 	if qs.views != nil && q.Period > 0 {
 		w.list = levelOf(q.Period)
-		w.until = w.arrived + 2*shortestPeriod<<w.list + boundaryPatience
 	}
 	l := qs.insert(w, qs.patience, func(from uint64) bool { return from > q.From })
 	var p pending
@@ -235,7 +234,7 @@ func (qs *queries) expire(w *waiting) {
 			if w.taken != qs.taken && w.list >= unaligned {
 				qs.noteMiss()
 			}
-			stays = keepsPlace || qs.waitsForView(w)
+			stays = keepsPlace || w.KeepsPlace == nil && qs.waitsForView(w)
 		}
 		if stays {
 			w.taken = qs.taken

@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sort"
@@ -20,6 +21,7 @@ const (
 	mostViews        = 24               // with so many open, it gets none
 	boundaryPatience = 3 * time.Second  // for a boundary, besides two periods; agreed time may lag by two seconds
 	workerPatience   = 30 * time.Second // for a worker
+	patientQueries   = 4                // at the head of a key's list get workerPatience, and the rest queryPatience
 )
 
 // viewPool is the views of an epoch. queries.mu guards it.
@@ -29,8 +31,9 @@ type viewPool struct {
 	all     []*view
 	pinned  map[uint64]int   // number of pinned queries, by ordinal
 	running map[[32]byte]int // number of running queries, by key
-	retryAt time.Duration    // View is not called earlier
-	alarm   Timer            // wakes the application's goroutine; may be nil
+	usage   workerUsage
+	retryAt time.Duration // View is not called earlier
+	alarm   Timer         // wakes the application's goroutine; may be nil
 }
 
 func newViewPool(v *viewer, work func(job)) *viewPool {
@@ -42,6 +45,7 @@ type job struct {
 	ctx   context.Context
 	query *waiting
 	view  *view
+	began time.Duration
 }
 
 // pending is the work that must be done without the lock.
@@ -142,6 +146,7 @@ func (qs *queries) finish(j job, broken bool) (next job, ok bool) {
 	v.cancel = nil
 	pool.excused.Store(int64(qs.clock.Now() + queryPatience)) // the next view may take a batch to open
 	pool.busy.Add(-1)
+	pool.usage.charge(key, j.began, qs.clock.Now())
 	if pool.running[key]--; pool.running[key] == 0 {
 		delete(pool.running, key)
 	}
@@ -180,30 +185,50 @@ func (qs *queries) revoke() {
 
 // The following methods need the lock.
 
-// schedule gives the free workers to the keys in turn, and frees the views that are left. A key that needs a new view
-// keeps its worker, or keys with pinned queries would always overtake it.
+// schedule gives the free workers to the keys, and frees the views that are left. A key that needs a new view keeps its
+// worker, or keys with pinned queries would always overtake it.
 func (qs *queries) schedule(p *pending) {
 	pool := qs.views
-	for at, free := 0, pool.workers-int(pool.busy.Load()); at < len(qs.turns) && free > 0; {
-		l := qs.turns[at]
-		list, v, ready := qs.choose(l)
-		if !ready || pool.running[l.key] >= pool.workers-1 {
-			at++
-			continue
+	var lacking []*line
+	for range pool.workers - int(pool.busy.Load()) {
+		at := qs.nextLine(lacking)
+		if at < 0 {
+			break
 		}
-		if free--; v == nil {
-			at, p.lacking = at+1, p.lacking+1
+		l := qs.turns[at]
+		list, v, _ := qs.choose(l)
+		if v == nil {
+			lacking, p.lacking = append(lacking, l), p.lacking+1
 			continue
 		}
 		qs.taken++
 		qs.turns = append(slices.Delete(qs.turns, at, at+1), l)
-		j := job{query: qs.take(l, list, 0), view: v}
+		j := job{query: qs.take(l, list, 0), view: v, began: qs.clock.Now()}
 		j.ctx, v.cancel = context.WithTimeout(context.Background(), maxQueryTime)
 		pool.busy.Add(1)
 		pool.running[l.key]++
 		p.jobs = append(p.jobs, j)
 	}
 	pool.trim(p)
+}
+
+// nextLine returns the index in turns of the key that gets a free worker, or -1. That key has the fewest running
+// queries, and then the least recent usage. The turn only breaks ties, because a key loses it when its queries expire.
+func (qs *queries) nextLine(except []*line) int {
+	pool, best := qs.views, -1
+	var fewest int
+	var least time.Duration
+	for at, l := range qs.turns {
+		running, used := pool.running[l.key], pool.usage.byKey[l.key]
+		if best >= 0 && cmp.Or(cmp.Compare(running, fewest), cmp.Compare(used, least)) >= 0 {
+			continue
+		}
+		_, _, ready := qs.choose(l)
+		if ready && running < pool.workers-1 && !slices.Contains(except, l) {
+			best, fewest, least = at, running, used
+		}
+	}
+	return best
 }
 
 // choose returns the list with the oldest query of a key that can run, and its view; nil if it needs a new one.
@@ -323,7 +348,7 @@ func (qs *queries) moveDue(l *line, at viewpoint, to int) {
 	for level := range periodLevels {
 		due := l.due(level, at)
 		for _, w := range due {
-			w.From, w.list, w.until = at.ordinal, to, qs.clock.Now()+workerPatience
+			w.From, w.list, w.since = at.ordinal, to, qs.clock.Now()
 			l.insert(w, func(from uint64) bool { return from > w.From })
 		}
 		if to == pinned && len(due) > 0 {
@@ -366,8 +391,21 @@ func (qs *queries) wakeAfter(d time.Duration) {
 // waitsForView reports whether a query whose ordinal has been reached should stay beyond queryPatience.
 func (qs *queries) waitsForView(w *waiting) bool {
 	pool, now := qs.views, qs.clock.Now()
-	if pool == nil || now >= w.until {
+	if pool == nil || now >= w.since+qs.lines[w.Key].patience(w) {
 		return false
 	}
 	return w.list != unaligned || pool.busy.Load() > 0 || now < time.Duration(pool.excused.Load())
+}
+
+// patience returns how long a query may stay in its list. A long wait for all of a key's queries would hide an overload
+// from its client, and the workers would run only queries that their callers have abandoned.
+func (l *line) patience(w *waiting) time.Duration {
+	list := l.lists[w.list]
+	switch {
+	case w.list < periodLevels:
+		return 2*shortestPeriod<<w.list + boundaryPatience
+	case slices.Contains(list[:min(len(list), patientQueries)], w):
+		return workerPatience
+	}
+	return queryPatience
 }

@@ -296,7 +296,7 @@ func TestPinnedQueriesDoNotOvertake(t *testing.T) {
 		v.order(125)
 		other := v.ask(3, 0, 2, "0s")
 		pass(10 * time.Second)
-		v.want(other, "answered 2@2 after 2s")
+		v.want(other, "answered 2@2 after 1s")
 	})
 }
 
