@@ -27,6 +27,7 @@ type alignment struct {
 	asked     time.Time     // when the replicas began the work of this round, which may have been repeated since
 	wasted    time.Duration // in rounds with unequal results
 	results   group.Set     // replicas that have answered as of an ordinal since then
+	completed int           // rounds with f+1 results; unlike reading.rounds, it does not count timeouts
 	copies    []copyCount   // by link
 }
 
@@ -45,7 +46,14 @@ func (r *reading) choosePeriod(now time.Time) {
 	}
 	took, results := now.Sub(r.asked), r.results.Len()
 	r.asked, r.results = now, 0
-	if results < r.group.OneCorrect() || !r.tally.Differ() || !r.tally.UseViews() {
+	if results < r.group.OneCorrect() {
+		return
+	}
+	// The first results were requested without a barrier, so equal ones may only be too old. Later, equality means
+	// nothing, because a Byzantine replica can repeat a correct result as of an old ordinal.
+	r.completed++
+	tooOld := r.completed == 1 && !r.tally.Differ()
+	if tooOld || !r.tally.UseViews() {
 		return
 	}
 	r.wasted += took

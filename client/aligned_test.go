@@ -167,3 +167,27 @@ func TestOrderingNeedsCorrectReplicaWithoutViews(t *testing.T) {
 		})
 	}
 }
+
+// A Byzantine replica repeats a correct result as of ordinal 0: f+1 results are equal, but one of them is too old.
+func TestStaleEchoDoesNotPreventAlignment(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		c := newViewCluster(t, func(i int, q query, a *answer) time.Duration {
+			a.Marked, a.Mark, a.AsOf, a.Status = true, 5, 5, clientwire.Answered
+			if q.Period != 0 {
+				a.Result = []byte("ok:q")
+			}
+			if i == 0 {
+				a.AsOf, a.Result = 0, []byte("1") // as replica 2 answers an unaligned query
+			}
+			return 50 * time.Millisecond
+		})
+		alice := dial(t, configOf(c.Cluster, "alice"))
+		all(t, alice)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if a, err := alice.Query(ctx, []byte("q")); err != nil || string(a.Value) != "ok:q" {
+			t.Fatalf("got %+v and the error %v", a, err)
+		}
+		c.wantPeriods(t, 3, 0, 0, clientwire.ShortestPeriod)
+	})
+}
