@@ -60,8 +60,12 @@ func exportCheckpoints(dir *datadir.Dir, cfg config.Config) (int, error) {
 			rules, downgradeRules)
 	}
 	converted, err := checkpoints.Export(cfg.Dir)
-	if errors.Is(err, snapshot.ErrFull) {
+	switch {
+	case errors.Is(err, snapshot.ErrFull):
 		err = fmt.Errorf("%w; free up space, and repeat the command", err)
+	case errors.Is(err, snapshot.ErrDamaged):
+		err = fmt.Errorf("%w; restore that file, or delete it and run the replica with this release until it has a new "+
+			"checkpoint; then repeat the command", err)
 	}
 	return converted, err
 }

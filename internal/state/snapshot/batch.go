@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"slices"
 
@@ -136,6 +137,13 @@ func (w *batch) fail(err error) error {
 	if err == nil {
 		return w.err
 	}
+	if errors.Is(err, fs.ErrNotExist) { // the directory was deleted, so the next batch creates it and all blocks again
+		w.store.blocks.made.Store(false)
+		w.store.blocks.suspectAll()
+	}
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrDamaged) {
+		w.store.losses.Add(1)
+	}
 	w.err = cmp.Or(w.err, explain(err))
 	for _, u := range slices.Concat(w.syncing, w.filling) {
 		if u.synced != nil {
@@ -153,6 +161,9 @@ func (w *batch) prepare(path string, l *list) error {
 		return err
 	}
 	s := w.store
+	if err := s.blocks.confirm(l); err != nil { // it may read the whole state, which install must not do under its lock
+		return w.fail(err)
+	}
 	if err := s.withRoom(s.blocks.syncNames); err != nil {
 		return w.fail(err)
 	}

@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math/rand/v2"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/state/merkle"
@@ -142,6 +144,17 @@ func (b *blocks) mark(leaf wire.Digest, state blockState) {
 	}
 }
 
+// suspectAll makes every file suspect. Damage seldom affects only one.
+func (b *blocks) suspectAll() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for leaf, entry := range b.all {
+		if entry.state == sound {
+			b.all[leaf] = block{entry.refs, suspect}
+		}
+	}
+}
+
 // release ends references. Blocks that have no other one become obsolete.
 func (b *blocks) release(leaves []wire.Digest) {
 	b.mu.Lock()
@@ -252,10 +265,18 @@ func (b *blocks) close() {
 }
 
 // name gives a synced file the name of its block, to which the caller has a reference. It may replace a damaged file.
+// A directory with that name is moved aside.
 func (b *blocks) name(temporary string, leaf wire.Digest) error {
 	b.names.Lock()
 	defer b.names.Unlock()
-	if err := b.disk.Rename(temporary, b.path(leaf)); err != nil {
+	path := b.path(leaf)
+	err := b.disk.Rename(temporary, path)
+	if errors.Is(err, fs.ErrExist) || errors.Is(err, syscall.EISDIR) {
+		if err = b.disk.Rename(path, fmt.Sprintf("%s.foreign-%08x", path, rand.Uint32())); err == nil {
+			err = b.disk.Rename(temporary, path)
+		}
+	}
+	if err != nil {
 		return err
 	}
 	b.mu.Lock()
@@ -285,7 +306,7 @@ func (b *blocks) read(into []byte, leaf wire.Digest) error {
 		_ = f.Close() // nothing was written to it
 	}
 	switch {
-	case errors.Is(err, fs.ErrNotExist):
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.EISDIR):
 		return fmt.Errorf("%w: %s is missing", ErrDamaged, b.path(leaf))
 	case errors.Is(err, io.EOF): // not the end of a Stream
 		return fmt.Errorf("%w: %s is truncated", ErrDamaged, b.path(leaf))
@@ -293,28 +314,33 @@ func (b *blocks) read(into []byte, leaf wire.Digest) error {
 	return err
 }
 
-// verify is read, but checks the hash, and records the result.
+// verify is read, but checks the hash, and records the result. Damage in a sound block makes all blocks suspect.
 func (b *blocks) verify(into []byte, leaf wire.Digest) error {
 	err := b.read(into, leaf)
 	if err == nil && merkle.Leaf(into) != leaf {
 		err = fmt.Errorf("%w: hash mismatch in %s", ErrDamaged, b.path(leaf))
 	}
-	if err != nil {
-		b.mark(leaf, suspect)
-	} else {
+	switch damaged := errors.Is(err, ErrDamaged) || errors.Is(err, syscall.EIO); {
+	case err == nil:
 		b.mark(leaf, sound)
+	case damaged && b.state(leaf) == sound:
+		b.suspectAll()
+	default:
+		b.mark(leaf, suspect)
 	}
 	return err
 }
 
-// confirm returns an error if a block of a new checkpoint has been found damaged since it was shared.
+// confirm verifies the suspect blocks of a list, and returns the first failure.
 func (b *blocks) confirm(l *list) error {
+	var buffer []byte
 	for i, leaf := range l.leaves {
 		if b.state(leaf) == sound {
 			continue
 		}
 		_, size := l.manifest.Extent(i)
-		if err := b.verify(make([]byte, size), leaf); err != nil {
+		buffer = slices.Grow(buffer[:0], size)[:size]
+		if err := b.verify(buffer, leaf); err != nil {
 			return err
 		}
 	}

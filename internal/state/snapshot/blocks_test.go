@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/primebft/prime/internal/proto/wire"
@@ -99,8 +100,9 @@ func TestExportWithoutSpaceChangesNothing(t *testing.T) {
 	t.Parallel()
 	d := NewMemory(3 * pageSize)
 	writeAt(t, mustOpen(t, d, Options{}), 1)
-	if _, err := Export(Options{Dir: "checkpoints", Disk: d}); !errors.Is(err, ErrFull) {
-		t.Errorf("got %v, want ErrFull", err)
+	_, err := Export(Options{Dir: "checkpoints", Disk: d})
+	if !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "need 1 MiB") {
+		t.Errorf("got %v, want ErrFull with the size", err)
 	}
 	check(t, intact(mustOpen(t, d, Options{}), 1))
 }
@@ -154,7 +156,7 @@ func fill(t *testing.T, s *Store, ordinal uint64, head, app []byte) *Writer {
 	return w
 }
 
-func TestOpenDropsListWithoutBlock(t *testing.T) {
+func TestOpenIgnoresListWithoutBlock(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, NewMemory(1<<20), Options{})
 	writeAt(t, s, 1)

@@ -10,5 +10,5 @@ func (s *Store) Close() {
 	s.blocks.close()
 	s.index.Lock()
 	defer s.index.Unlock()
-	s.kept, s.partial = nil, nil
+	s.kept, s.partial, s.incomplete = nil, nil, nil
 }

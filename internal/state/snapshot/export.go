@@ -13,6 +13,16 @@ import (
 // CopyFile passes the checkpoint to write as one self-contained file of format 1, in pieces. It copies damaged blocks
 // too, because the reader of that file verifies them.
 func (c *Checkpoint) CopyFile(write func([]byte) error) error {
+	return c.copyFile(write, func(into []byte, i int) error {
+		if err := c.read(into, i); !errors.Is(err, ErrDamaged) {
+			return err
+		}
+		return nil
+	})
+}
+
+// copyFile is CopyFile with the blocks that read supplies.
+func (c *Checkpoint) copyFile(write func([]byte) error, read func(into []byte, block int) error) error {
 	whole := c.list
 	whole.format = wholeFormat
 	if err := write(whole.header()); err != nil {
@@ -22,11 +32,11 @@ func (c *Checkpoint) CopyFile(write func([]byte) error) error {
 	for i := range c.leaves {
 		_, size := c.manifest.Extent(i)
 		clear(buffer)
-		err := c.read(buffer[:size], i)
+		err := read(buffer[:size], i)
 		switch {
 		case c.gone.Load():
 			return ErrGone
-		case err != nil && !errors.Is(err, ErrDamaged):
+		case err != nil:
 			return err
 		}
 		if err := write(buffer[:size]); err != nil {
@@ -43,28 +53,37 @@ func ApplicationExtent(m *merkle.Manifest) (offset, size int64) {
 }
 
 // Export converts a directory that no store has open to format 1, and returns the number of checkpoints that it has
-// rewritten. It may be interrupted and repeated: this release opens the directory at any point.
+// rewritten. It may be interrupted and repeated: this release opens the directory at any point. If a list or one of
+// its blocks is damaged, it returns ErrDamaged before it deletes a checkpoint or a block.
 func Export(o Options) (converted int, err error) {
 	o.Once = func([32]byte) bool { return true } // each file keeps its owner
-	s, err := Open(o)
+	o.refuseDamage = true
+	s, err := scan(o)
 	if err != nil {
 		return 0, err
 	}
 	defer s.Close()
+	lists := slices.DeleteFunc(slices.Clone(s.kept), func(c *Checkpoint) bool { return c.format == wholeFormat })
+	s.blocks.suspectAll()
+	for _, c := range slices.Concat(s.incomplete, lists) {
+		if err := s.blocks.confirm(&c.list); err != nil {
+			return 0, fmt.Errorf("checkpoint %d: %w", c.manifest.Ordinal, err)
+		}
+	}
 	if err := s.deleteUnused(); err != nil {
 		return 0, err
 	}
-	lists := slices.DeleteFunc(slices.Clone(s.kept), func(c *Checkpoint) bool { return c.format == wholeFormat })
 	var bytes int64
 	for _, c := range lists {
 		bytes += c.size() + int64(c.manifest.TotalBytes)
 	}
 	if err := s.TryRoom(bytes); err != nil {
-		return 0, fmt.Errorf("the copies need %d MiB: %w", bytes>>20+1, err)
+		return 0, fmt.Errorf("the copies of %d checkpoints need %d MiB: %w", len(lists), bytes>>20+1, err)
 	}
 	for _, c := range lists {
 		temporary := s.writingPath(c.manifest.Ordinal)
-		if err := writeFile(s.disk, temporary, c.CopyFile); err != nil {
+		fill := func(write func([]byte) error) error { return c.copyFile(write, c.verify) }
+		if err := writeFile(s.disk, temporary, fill); err != nil {
 			return converted, explain(err)
 		}
 		if err := s.disk.Rename(temporary, c.path); err != nil {

@@ -102,7 +102,7 @@ func (s *Store) findAll(names []string) error {
 	return nil
 }
 
-// findBlocks takes the references of all lists, and removes a checkpoint that lacks a block. Its other blocks stay for
+// findBlocks takes the references of all lists, and ignores a checkpoint that lacks a block. Its other blocks stay for
 // the next checkpoint or transfer.
 func (s *Store) findBlocks() error {
 	if err := s.blocks.scan(); err != nil {
@@ -113,10 +113,12 @@ func (s *Store) findBlocks() error {
 			continue
 		}
 		s.leave(c)
-		s.o.Note(fmt.Sprintf("removed %s: a block is missing from %s", c.path, s.blocks.dir))
-		if err := s.remove(c.path); err != nil {
-			return err
-		}
+		s.incomplete = append(s.incomplete, c)
+		s.o.Note(fmt.Sprintf("ignoring %s: a block is missing from %s; if that directory is not mounted or was copied "+
+			"in part, restore it and restart", c.path, s.blocks.dir))
+	}
+	if len(s.incomplete) > 0 {
+		s.blocks.suspectAll()
 	}
 	for _, p := range s.partial {
 		for _, leaf := range p.leaves {
@@ -160,7 +162,7 @@ func (s *Store) find(name string, names []string) error {
 		c := newCheckpoint(s, path, l)
 		c.whole, s.kept = f, append(s.kept, c)
 		return nil
-	case errors.Is(err, ErrDamaged):
+	case errors.Is(err, ErrDamaged) && (!s.o.refuseDamage || filepath.Ext(name) != endComplete):
 		s.o.Note(fmt.Sprintf("removed %s: %v", path, err))
 	case err != nil:
 		return fmt.Errorf("%s: %w", path, err)

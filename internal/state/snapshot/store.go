@@ -52,6 +52,8 @@ type Options struct {
 	// BlockSize is the size of the blocks of new checkpoints, bytes; 0 is merkle.Size. It has to be the same at all
 	// replicas.
 	BlockSize int
+
+	refuseDamage bool // a damaged checkpoint is an error, and is not removed
 }
 
 // Store is the checkpoints of one replica. It is safe for concurrent use. List, Get and Find never wait for the disk.
@@ -70,6 +72,9 @@ type Store struct {
 	kept    []*Checkpoint // by ascending ordinal, one for each
 	partial []*partial    // the newest last
 	writing bool
+	// incomplete are the lists for which Open has not found all blocks. They hold no references. Their files stay until
+	// the next checkpoint, so that a later Open accepts them if the blocks have been restored.
+	incomplete []*Checkpoint
 }
 
 // Endings of names.
@@ -193,7 +198,15 @@ func (s *Store) forget(chosen func(*Checkpoint) bool) error {
 	for _, c := range left {
 		s.leave(c)
 	}
-	return s.removeLists(left, func(leaves []wire.Digest) { s.blocks.loosen(leaves, count) })
+	return errors.Join(s.removeLists(left, func(leaves []wire.Digest) { s.blocks.loosen(leaves, count) }),
+		s.removeIncomplete(chosen))
+}
+
+// removeIncomplete durably removes the chosen incomplete lists. The caller holds mu.
+func (s *Store) removeIncomplete(chosen func(*Checkpoint) bool) error {
+	left := slices.DeleteFunc(slices.Clone(s.incomplete), func(c *Checkpoint) bool { return !chosen(c) })
+	s.incomplete = slices.DeleteFunc(s.incomplete, func(c *Checkpoint) bool { return slices.Contains(left, c) })
+	return s.removeLists(left, func([]wire.Digest) {})
 }
 
 // removeLists durably removes the files of checkpoints that have left the store, and then ends their references. It
@@ -239,7 +252,7 @@ func (s *Store) drop(c *Checkpoint, into []byte, block int) error {
 	if !errors.Is(damage, ErrDamaged) {
 		return damage
 	}
-	s.losses.Add(1)
+	defer s.losses.Add(1) // afterwards, so that a caller of Losses no longer finds the checkpoints
 	err := s.forget(func(other *Checkpoint) bool {
 		shares := other == c || c.format == Format && slices.Contains(other.shared(), c.leaves[block])
 		if shares {
@@ -253,7 +266,7 @@ func (s *Store) drop(c *Checkpoint, into []byte, block int) error {
 	return damage
 }
 
-// Losses counts the damaged blocks for which checkpoints were removed since Open. It never waits.
+// Losses counts how often since Open damage has removed checkpoints, or has failed a new one. It never waits.
 func (s *Store) Losses() uint64 { return s.losses.Load() }
 
 // install takes up a checkpoint whose list is durable under a temporary name, in the place of one of its ordinal. The
@@ -291,6 +304,10 @@ func (s *Store) install(from string, l *list) (_ *Checkpoint, err error) {
 			s.o.Note(fmt.Sprintf("%s cannot be removed: %v", path+endReplaced, err))
 		}
 	}
+	if err := s.removeIncomplete(func(c *Checkpoint) bool { return c.path != path }); err != nil {
+		s.o.Note(fmt.Sprintf("cannot remove an incomplete checkpoint: %v", err))
+	}
+	s.incomplete = nil // the new list has replaced one of its ordinal
 	s.blocks.expire()
 	c := newCheckpoint(s, path, l)
 	s.index.Lock()
