@@ -102,9 +102,7 @@ func (s *Service) LastError() error {
 // noteOutcome records an attempt at a checkpoint. The caller holds mu.
 func (s *Service) noteOutcome(ordinal uint64, err error) {
 	s.ahead.last = outcome{s.ahead.last.count + 1, ordinal, err}
-	if !errors.Is(err, errAbandoned) && !errors.Is(err, snapshot.ErrDamaged) {
-		s.repaired = s.store.Losses()
-	}
+	s.noteRepair(ordinal, err)
 	if !skipped(err) {
 		s.ahead.failure = cannotWrite(err)
 	}

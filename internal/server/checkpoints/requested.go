@@ -34,10 +34,31 @@ func (s *Service) MayRequest(applied uint64) bool {
 	return applied > s.keeper.Stable().Ordinal && s.keeper.Wanted() == 0 && s.pace.allow(time.Now())
 }
 
-// NeedsRepair reports whether the store has removed damaged checkpoints since this replica's last attempt at one. They
-// share blocks, so none may be left, and the next one writes the damaged block anew.
+// The pause after a failed repair doubles between these limits, because each request costs all replicas a checkpoint.
+const leastRepairPause, mostRepairPause = 5 * time.Second, 5 * time.Minute
+
+// repair is the progress in replacing damaged checkpoints.
+type repair struct {
+	losses uint64 // snapshot.Store.Losses at the last successful checkpoint
+	pause  time.Duration
+	next   time.Time
+}
+
+// noteRepair records the effect of an attempt at a checkpoint on NeedsRepair. The caller holds mu.
+func (s *Service) noteRepair(ordinal uint64, err error) {
+	switch r, losses := &s.repair, s.store.Losses(); {
+	case err == nil && s.Has(ordinal):
+		*r = repair{losses: losses}
+	case losses != r.losses:
+		r.pause = min(max(2*r.pause, leastRepairPause), mostRepairPause)
+		r.next = time.Now().Add(r.pause)
+	}
+}
+
+// NeedsRepair reports whether the store has found damage since this replica's last successful checkpoint, and another
+// attempt is due. Checkpoints share blocks, so none may be left, and the next one writes the damaged blocks anew.
 func (s *Service) NeedsRepair() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.store.Losses() != s.repaired
+	return s.store.Losses() != s.repair.losses && !time.Now().Before(s.repair.next)
 }

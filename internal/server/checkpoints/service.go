@@ -93,7 +93,7 @@ type Service struct {
 	ahead    ahead
 	pace     requestPace
 	stats    Stats
-	repaired uint64 // see NeedsRepair
+	repair   repair
 }
 
 // Stats counts the checkpoints of a replica in this epoch and process.
@@ -128,7 +128,7 @@ func Open(o Options) (*Service, error) {
 	if now := time.Now(); o.Began > 0 && s.stats.Last <= o.Began {
 		s.pace.written(now, now) // the core ignores requests just after the checkpoint that ended the previous epoch
 	}
-	s.repaired = s.store.Losses()
+	s.repair.losses = s.store.Losses()
 	s.keepRecords(0)
 	s.agent = s.newAgent()
 	s.ctx, s.cancel = context.WithCancel(context.Background())
