@@ -12,10 +12,8 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/internal/running/invocation"
-	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/server/node"
-	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/internal/sys/lastrun"
@@ -67,11 +65,6 @@ func (c *runner) awaitMachine(on *invocation.Invocation, failure error) {
 		}
 	}
 	defer NewSupervisor(on.Log).Inform(func() string { return "waiting; unhealthy: " + why })()
-	if errors.Is(failure, syscall.ENOSPC) || errors.Is(failure, syscall.EDQUOT) {
-		if err := dirlock.Aside(c.Dir, func() error { return checkpoints.Reclaim(c.Dir) }); err != nil {
-			on.Log.Warn("cannot remove unused checkpoint blocks", "error", err)
-		}
-	}
 	again := time.NewTicker(probeEvery)
 	defer again.Stop()
 	for {

@@ -178,7 +178,10 @@ func leaseWith(store *snapshot.Store, digest wire.Digest,
 	}
 	if data {
 		_, c.Bytes = snapshot.ApplicationExtent(&m)
-		c.Open = func() (io.ReadCloser, error) { return from.Application(), nil }
+		c.Open = func() (io.ReadCloser, error) {
+			store.MakeRoom(lowSpace + m.TotalBytes) // the application may restore its state to the same disk
+			return from.Application(), nil
+		}
 	}
 	return c, nil
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"path/filepath"
 	"sync"
 	"time"
@@ -58,19 +59,18 @@ func (s *Service) full() bool {
 }
 
 // Reclaim deletes the unused blocks in a data directory, which the caller has locked and in which no replica runs.
-func Reclaim(dir string) error {
-	if err := snapshot.Reclaim(filepath.Join(dir, Directory)); !errors.Is(err, fs.ErrNotExist) {
-		return err
+func Reclaim(dir string, log *slog.Logger) {
+	err := snapshot.Reclaim(filepath.Join(dir, Directory), func(what string) { log.Warn("checkpoints: " + what) })
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		log.Warn("cannot remove unused checkpoint blocks", "error", err)
 	}
-	return nil
 }
 
 // ReclaimIfLow is Reclaim if the disk is nearly full.
-func ReclaimIfLow(dir string) error {
-	if d, err := fsutil.DiskOf(dir); err != nil || d.Free >= lowSpace {
-		return nil
+func ReclaimIfLow(dir string, log *slog.Logger) {
+	if d, err := fsutil.DiskOf(dir); err == nil && d.Free < lowSpace {
+		Reclaim(dir, log)
 	}
-	return Reclaim(dir)
 }
 
 // runSweeper deletes obsolete blocks. That can take seconds, so neither a checkpoint nor an epoch's end waits for it.

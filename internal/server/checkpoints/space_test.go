@@ -9,7 +9,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
@@ -105,6 +109,29 @@ func TestUnusedBlocksYieldToTheLog(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestUnusedBlocksYieldToARestore: the blocks of an interrupted checkpoint stay only if the state fits beside them.
+func TestUnusedBlocksYieldToARestore(t *testing.T) {
+	s := onDisk(t)
+	s.store = must(snapshot.Open(snapshot.Options{Dir: s.o.Config.Dir}))
+	w := must(s.store.Begin(1))
+	due := &delivery.Due{State: &effect.State{Ordinal: 1, Vector: make(wire.Vector, 4)}, Delivered: 1, Records: 1}
+	must(0, Encode(w, 1, due, app.Bytes([]byte("state")), func() bool { return false }))
+	m := must(w.Commit())
+	w = must(s.store.Begin(2))
+	must(w.Write([]byte("interrupted")))
+	must(w.Lay())
+	w.Abort()
+	c := must(Lease(s.store, m.Digest()))
+	for missing, want := range []int{m.Count() + 1, m.Count()} {
+		restore := setFree(s, lowSpace+m.TotalBytes-uint64(missing))
+		must(c.Open())
+		restore()
+		if left := must(os.ReadDir(filepath.Join(s.o.Config.Dir, snapshot.BlocksDir))); len(left) != want {
+			t.Errorf("with %d bytes too few, %d blocks are left, want %d", missing, len(left), want)
+		}
+	}
 }
 
 func TestWarningOfWastefulCheckpoints(t *testing.T) {

@@ -111,6 +111,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	r.inheritFailure()
 	t, err := r.openFirstEpoch(cfg)
 	if err != nil {
+		o.reclaimAfter(err, cfg.Dir)
 		_ = o.last.End(err) // the caller reports err
 		return nil, errors.Join(err, o.close())
 	}

@@ -50,9 +50,7 @@ func (o *opening) openDir(cfg config.Config, a app.Application) (err error) {
 	if o.dir, err = datadir.Open(cfg.Dir); err != nil {
 		return err
 	}
-	if err := checkpoints.ReclaimIfLow(cfg.Dir); err != nil {
-		o.Log.Warn("cannot remove unused checkpoint blocks", "error", err)
-	}
+	checkpoints.ReclaimIfLow(cfg.Dir, o.Log)
 	s, err := o.dir.MarkerSituation(cfg)
 	if s.Setup = o.setup(cfg); err == nil && s.CheckMarker() != membership.NotRefused {
 		_, unread := o.dir.Chain() // the decision may have needed the chain
@@ -62,6 +60,7 @@ func (o *opening) openDir(cfg config.Config, a app.Application) (err error) {
 		err = o.dir.Repair(cfg, s.CanRotate(), o.Log)
 	}
 	if err != nil {
+		o.reclaimAfter(err, cfg.Dir)
 		return errors.Join(err, o.dir.Close())
 	}
 	if err := o.dir.Migrate(); err != nil {

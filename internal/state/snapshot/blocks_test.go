@@ -262,7 +262,7 @@ func TestUnusedBlocksMakeWay(t *testing.T) {
 	count := len(writeAt(t, s, 1).leaves)
 	fill(t, s, 2, head, app[:3*testBlock]).Abort()
 	s.Close()
-	if err := Reclaim(s.o.Dir); err != nil || blockFiles(s) != count {
+	if err := Reclaim(s.o.Dir, nil); err != nil || blockFiles(s) != count {
 		t.Errorf("%d files for a state of %d blocks: %v", blockFiles(s), count, err)
 	}
 }

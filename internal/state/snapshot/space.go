@@ -69,12 +69,24 @@ func (s *Store) DiscardUnused() (failed error) {
 	return failed
 }
 
+// MakeRoom deletes the blocks without references if fewer bytes are free. Interrupted transfers stay.
+func (s *Store) MakeRoom(bytes uint64) {
+	if free, known := s.free(); !known || free >= bytes {
+		return
+	}
+	s.blocks.expire()
+	if err := s.Sweep(context.Background()); err != nil {
+		s.o.Note(fmt.Sprintf("cannot remove unused blocks: %v", err))
+	}
+}
+
 // Sweep deletes obsolete blocks until ctx ends. Some file systems take longer for that than for writing them.
 func (s *Store) Sweep(ctx context.Context) error { return s.blocks.sweep(ctx, 0) }
 
 // Reclaim deletes the unused blocks and interrupted transfers in a directory that no store has open. It needs no space.
-func Reclaim(dir string) error {
-	s, err := scan(Options{Dir: dir, Once: func([32]byte) bool { return true }})
+// note is Options.Note.
+func Reclaim(dir string, note func(string)) error {
+	s, err := scan(Options{Dir: dir, Note: note, Once: func([32]byte) bool { return true }})
 	if err != nil {
 		return err
 	}
