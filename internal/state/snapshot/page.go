@@ -26,6 +26,9 @@ func (w *Writer) WritePage(known *[32]byte, load func() ([]byte, error)) (*[32]b
 		return nil, nil
 	}
 	if known != nil && !w.recheck.due(i) {
+		if w.store.blocks.state(*known) == suspect {
+			w.batch.has(*known, merkle.Size) // an intact file becomes sound, so the application need not load the page
+		}
 		if before, ok := w.store.blocks.share(*known); ok {
 			w.add(*known, merkle.Size, before)
 			if err := w.builder.Skip(*known); err != nil {
