@@ -34,8 +34,9 @@ var grammar = map[string]string{
 		"(id DEFAULT 0, a <keyType>, b <keyType> <constraint>, c, PRIMARY KEY (<key>)) WITHOUT ROWID | " +
 		"(id INTEGER PRIMARY KEY, a ANY, b INT, c TEXT) STRICT",
 	"keyType": " | REAL | TEXT COLLATE NOCASE | COLLATE RTRIM",
-	"key":     "a | b DESC | b COLLATE NOCASE, a DESC | a, a COLLATE BINARY, b",
-	"event":   "INSERT | DELETE | UPDATE | UPDATE OF <c>",
+	"key": "a | b DESC | b COLLATE NOCASE, a DESC | a, a COLLATE BINARY, b | " +
+		"a COLLATE NOCASE, a COLLATE BINARY, b COLLATE RTRIM, b COLLATE BINARY",
+	"event": "INSERT | DELETE | UPDATE | UPDATE OF <c>",
 	"ddl": "<index> | <index> | <index> | <trigger> | <trigger> | <add> | <add> | <hazardousDDL> | " +
 		"CREATE VIEW v<n> AS SELECT <e> AS x FROM <t> WHERE <w> | DROP INDEX i<n> | DROP TRIGGER r<n> | " +
 		"CREATE TABLE u<n> <table> | CREATE TABLE u<n> AS SELECT <e> AS x, <c> FROM <t> | DROP TABLE u<n> | " +

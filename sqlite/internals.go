@@ -168,10 +168,23 @@ func (v cValue) bytes() []byte {
 	return libc.GoBytes(mem.Fz, int(mem.Fn))
 }
 
+// unpackAllFields must precede the first value that the hook reads. SQLite expects a field for each column, but the key
+// of a table WITHOUT ROWID can repeat a column with another collation. It returns the number of those repetitions.
+func unpackAllFields(hook *lib.TPreUpdate) (repeated int) {
+	if hook.FpPk == 0 {
+		return 0
+	}
+	fields, info := cStruct[lib.TIndex](hook.FpPk).FnColumn, cStruct[lib.TKeyInfo](hook.FpKeyinfo)
+	info.FnKeyField = max(info.FnKeyField, fields)
+	return int(fields) - int(cStruct[lib.TTable](hook.FpTab).FnNVCol)
+}
+
 // changedValue returns a value of the row that the pre-update hook reports.
 func (c *conn) changedValue(col *column, what change) (cValue, error) {
 	out := c.tls.Alloc(8)
 	defer c.tls.Free(8)
+	hook := cStruct[lib.TPreUpdate](cStruct[lib.Tsqlite3](c.db).FpPreUpdate)
+	repeated := unpackAllFields(hook)
 	var rc int32
 	if what == added {
 		rc = lib.Xsqlite3_preupdate_new(c.tls, c.db, col.id, out)
@@ -180,9 +193,8 @@ func (c *conn) changedValue(col *column, what change) (cValue, error) {
 	}
 	// INSERT ... SELECT * can copy a row that lacks an added column, unless Restore has stored it. SQLite supplies the
 	// column's default only for an old row.
-	hook := cStruct[lib.TPreUpdate](cStruct[lib.Tsqlite3](c.db).FpPreUpdate)
 	inserted := rc == lib.SQLITE_OK && hook.Fop == lib.SQLITE_INSERT
-	if inserted && col.position >= int(cStruct[lib.TUnpackedRecord](hook.FpNewUnpacked).FnField) {
+	if inserted && col.position+repeated >= int(cStruct[lib.TUnpackedRecord](hook.FpNewUnpacked).FnField) {
 		hook.Fop, hook.FpUnpacked = lib.SQLITE_DELETE, hook.FpNewUnpacked
 		rc = lib.Xsqlite3_preupdate_old(c.tls, c.db, col.id, out)
 		hook.Fop, hook.FpUnpacked = lib.SQLITE_INSERT, 0

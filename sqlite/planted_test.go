@@ -57,6 +57,11 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"rows before the fill", "rowlog_sweep.go", "if t.number != at.table {", "if len(from) != len(t.access.key) {"},
 	{"rows after the fill", "rowlog_snapshot.go", "if t.number != fill.table {", "if len(fill.key) != len(t.access.key) {"},
 	{"marks after a restore", "rowlog_snapshot.go", "l.storePlace(offset, mark)", "l.storePlace(l.start, mark)"},
+	{"debt of a new number", "rowlog.go", "l.debt += sweepRatio * t.bytes", "_ = t.bytes"},
+	{"fill before the sweep", "rowlog_sweep.go", "together && !renumbered:", "together || renumbered:"},
+	{"sweep of a partly filled table", "rowlog_sweep.go", "case len(fill.key) == 0:", "case true:"},
+	{"repeated columns of a key", "internals.go", "max(info.FnKeyField, fields)", "max(info.FnKeyField, 0)"},
+	{"default after a repeated column", "internals.go", "col.position+repeated", "col.position+0*repeated"},
 	{"repeated migration", "migrate.go", "s.attempted > db.version", "s.applied > db.version"},
 }
 

@@ -70,7 +70,7 @@ func agree(t *testing.T, r *rand.Rand) {
 	underRules8 := max(r.IntN(batchSize*3*len(migrations)*3/4+50)-50, 0) // records; the last version has rules 9
 	dumping := open(t, rules)
 	rules.logLimits = &logLimits{threshold: []int64{1, 1, 300, 3000, 1 << 40}[r.IntN(5)], page: 64 << r.IntN(5),
-		step: 16 << r.IntN(4), fill: 128 << r.IntN(4), timed: 128 << r.IntN(4), notes: 300 << r.IntN(8)}
+		step: 32 << r.IntN(4), fill: 512 << r.IntN(4), timed: 256 << r.IntN(4), notes: 300 << r.IntN(8)}
 	first, others := open(t, rules), []replica{open(t, rules), open(t, rules)}
 	restored, executed := open(t, rules), 0
 	for round := range 3 * len(migrations) {

@@ -100,6 +100,11 @@ func (r *restorer) restore() error {
 	default:
 		return err
 	}
+	if s.format == format3 {
+		if err := r.compareSizes(); err != nil {
+			return err
+		}
+	}
 	return r.commit()
 }
 

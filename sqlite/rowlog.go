@@ -19,14 +19,14 @@ import (
 type logLimits struct {
 	threshold int64 // bytes of rows from which a database has a log
 	page      int64 // bytes
-	step      int64 // bytes that the sweep appends at once
-	fill      int64 // bytes that the conversion may append in one ordinal
-	timed     int64 // bytes that the agreed time may add to the sweep in one ordinal
+	step      int64 // work that the sweep or the fill does at once
+	fill      int64 // work that the agreed time may pay for in one ordinal
+	timed     int64 // bytes that the agreed time may add to the debt in one ordinal
 	notes     int64 // bytes that the hook may note in one call or migration
 }
 
 func defaultLogLimits() *logLimits {
-	return &logLimits{threshold: conversion.Threshold, page: app.PageBytes, step: 32 << 10, fill: 8 << 20,
+	return &logLimits{threshold: conversion.Threshold, page: app.PageBytes, step: 32 << 10, fill: 4 << 20,
 		timed: 1 << 20, notes: 32 << 20}
 }
 
@@ -51,7 +51,8 @@ type logHead struct {
 	firstPage  int64 // that is still stored
 	start, end int64 // offsets; a restore replays the entries between them
 	nextMark   int64 // the first page that has no mark yet
-	credit     int64 // bytes that the sweep has yet to append
+	debt       int64 // bytes that the sweep has yet to append
+	credit     int64 // work that the sweep and the fill may do
 	millis     int64 // agreed time up to which it has been credited
 	lastTable  int64 // the highest number that a table has had; 0 if the database has no log
 	fillTable  int64 // the tables from this number on have rows that the log lacks
@@ -59,8 +60,8 @@ type logHead struct {
 }
 
 func (h *logHead) fields() []*int64 {
-	return []*int64{&h.firstPage, &h.start, &h.end, &h.nextMark, &h.credit, &h.millis, &h.lastTable, &h.fillTable,
-		&h.filled}
+	return []*int64{&h.firstPage, &h.start, &h.end, &h.nextMark, &h.debt, &h.credit, &h.millis, &h.lastTable,
+		&h.fillTable, &h.filled}
 }
 
 func (h *logHead) active() bool  { return h.lastTable > 0 }
@@ -69,10 +70,11 @@ func (h *logHead) filling() bool { return h.active() && h.fillTable <= h.lastTab
 // rowLog is the log during one transaction of a connection.
 type rowLog struct {
 	logHead
-	c       *conn
-	limits  *logLimits // nil unless the connection executes records or writes a snapshot
-	pending []byte     // the end of the log, which is in no chunk yet
-	page    []byte     // a buffer
+	c         *conn
+	limits    *logLimits // nil unless the connection executes records or writes a snapshot
+	pending   []byte     // the end of the log, which is in no chunk yet
+	page      []byte     // a buffer
+	surcharge int64      // work beyond the bytes of the entries; only differences count
 	notes
 }
 
@@ -93,7 +95,8 @@ func (l *rowLog) load(head []byte) bool {
 	}
 	for i, field := range fields {
 		n, valid := list[i].(int64)
-		if !valid || max(n, -n) > 1<<56 || n < 0 && field != &l.credit && field != &l.millis {
+		signed := field == &l.debt || field == &l.credit || field == &l.millis
+		if !valid || max(n, -n) > 1<<56 || n < 0 && !signed {
 			return false
 		}
 		*field = n
@@ -173,9 +176,10 @@ func (l *rowLog) record() error {
 	for _, t := range l.c.catalog.tables {
 		if l.voided[t.name] {
 			l.renumber(t)
+			l.debt += sweepRatio * t.bytes // as if the call had changed each row
 		}
 	}
-	before := l.end
+	end, work := l.end, l.work()
 	slices.SortStableFunc(l.keys, compareKeys) // the first note of a key has the row as it was before the call
 	for _, k := range slices.CompactFunc(l.keys, func(a, b writtenKey) bool { return compareKeys(a, b) == 0 }) {
 		if t := l.table(k.table); t != nil {
@@ -184,7 +188,8 @@ func (l *rowLog) record() error {
 			}
 		}
 	}
-	l.credit += sweepRatio * (l.end - before)
+	l.debt += sweepRatio * (l.end - end)
+	l.credit += sweepRatio * (l.work() - work)
 	return l.sweep()
 }
 
@@ -201,7 +206,7 @@ func (l *rowLog) recordKey(t *table, k writtenKey) (err error) {
 		exists = true
 		b, columns, err := appendPut(l.pending, t, row)
 		if err == nil && !(existed && k.old == sha256.Sum256(columns)) {
-			l.extend(b)
+			l.extendByRow(t, b)
 		}
 		return err
 	})
@@ -209,7 +214,7 @@ func (l *rowLog) recordKey(t *table, k writtenKey) (err error) {
 		return err
 	}
 	if existed && !exists {
-		l.extend(appendList(l.pending, append([]any{entryDelete, t.number}, key...)...))
+		l.extendByRow(t, appendList(l.pending, append([]any{entryDelete, t.number}, key...)...))
 	}
 	return l.storeChunks(false)
 }
@@ -218,6 +223,18 @@ func (l *rowLog) recordKey(t *table, k writtenKey) (err error) {
 func (l *rowLog) extend(pending []byte) {
 	l.end += int64(len(pending) - len(l.pending))
 	l.pending = pending
+}
+
+// The time that an entry takes follows its bytes, unless its values are small. Its work is at least this much.
+const rowWork, valueWork = 32, 16
+
+// work grows with the time that the entries have taken. Its unit is the time of one byte.
+func (l *rowLog) work() int64 { return l.end + l.surcharge }
+
+// extendByRow takes pending with one more entry of a row.
+func (l *rowLog) extendByRow(t *table, pending []byte) {
+	l.surcharge += int64(max(rowWork+valueWork*t.access.columns-(len(pending)-len(l.pending)), 0))
+	l.extend(pending)
 }
 
 // appendPut appends the entry of a row. It also returns the part that has its columns, without the row ID.

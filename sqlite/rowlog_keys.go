@@ -125,8 +125,9 @@ func hasRealAffinity(declared string) bool {
 // statement may still be undone.
 type notes struct {
 	keys    []writtenKey
-	noted   int64           // bytes, for logLimits.notes
-	voided  map[string]bool // the tables that need a new number, by name
+	noted   int64            // bytes, for logLimits.notes
+	byTable map[*table]int64 // the parts of noted
+	voided  map[string]bool  // the tables that need a new number, by name
 	scratch []byte
 }
 
@@ -150,6 +151,7 @@ func (n *notes) discard() {
 		*n = notes{}
 	}
 	n.keys, n.noted, n.voided = n.keys[:0], 0, nil
+	clear(n.byTable)
 }
 
 func (n *notes) void(table string) {
@@ -162,7 +164,7 @@ func (n *notes) void(table string) {
 // follows reports whether the hook must note the writes to a table of the catalog.
 func (l *rowLog) follows(t *table) bool { return l.active() && t != nil && !l.voided[t.name] }
 
-// note records the key of a row that enters or leaves a table. Beyond the limit, it gives up on the table instead.
+// note records the key of a row that enters or leaves a table.
 func (l *rowLog) note(t *table, rowID int64, what change, row []cValue) {
 	k := writtenKey{table: t.number, rowID: rowID}
 	if !t.access.byRowID() {
@@ -183,15 +185,29 @@ func (l *rowLog) note(t *table, rowID int64, what change, row []cValue) {
 		k.old = sha256.Sum256(l.scratch)
 	}
 	l.keys = append(l.keys, k)
-	l.noted += writtenBytes + int64(len(k.key))
+	size := writtenBytes + int64(len(k.key))
 	if l.c.role == migrating { // no budget limits the bytes that record would append
 		for _, v := range row {
-			l.noted += v.size()
+			size += v.size()
 		}
 	}
-	if l.noted > l.limits.notes {
-		l.void(t.name)
+	if l.byTable == nil {
+		l.byTable = map[*table]int64{}
 	}
+	l.byTable[t] += size
+	l.noted += size
+	if l.noted > l.limits.notes {
+		l.voidMostNoted()
+	}
+}
+
+// voidMostNoted leaves the table with the most notes to the fill, and frees them. Of equal ones, it takes the oldest.
+func (l *rowLog) voidMostNoted() {
+	t := slices.MaxFunc(l.c.catalog.tables, func(a, b *table) int { return cmp.Compare(l.byTable[a], l.byTable[b]) })
+	l.void(t.name)
+	l.noted -= l.byTable[t]
+	delete(l.byTable, t)
+	l.keys = slices.DeleteFunc(l.keys, func(k writtenKey) bool { return k.table == t.number })
 }
 
 // value returns what a SELECT would. The hook does not always apply the affinity REAL.

@@ -146,6 +146,28 @@ func (r *restorer) restoreLog() error {
 	return nil
 }
 
+// compareSizes reports tables whose rows differ from the snapshot's sizes, as they would if the log had lost some. That
+// is no reason to refuse the snapshot: the sizes are running totals, and an error in them must not make all backups
+// useless. A newer SQLite can also compute another value for a stored generated column.
+func (r *restorer) compareSizes() error {
+	c := r.db.conn
+	measured, err := c.readCatalog(r.state.applied)
+	if err != nil {
+		return err
+	}
+	for i, t := range measured.tables {
+		if err := c.measure(measured, t); err != nil {
+			return err
+		}
+		if want := c.catalog.tables[i].bytes; t.bytes != want {
+			r.db.rules.Log.Error("sqlite: a restored table differs from its recorded size, and may lack rows; compare "+
+				"it with a replica that was not restored, and report this as a bug", "table", t.name, "bytes", t.bytes,
+				"recorded", want)
+		}
+	}
+	return nil
+}
+
 // logTables creates the tables, and their catalog.
 func (r *restorer) logTables() error {
 	c := r.db.conn
@@ -180,7 +202,7 @@ func (l *rowLog) valid() bool {
 	}
 	size := l.limits.page
 	ordered := l.firstPage <= l.start/size && l.start <= l.end && l.nextMark <= l.end/size+1
-	return ordered && l.credit < l.limits.step && l.credit > -8*maxValueBytes
+	return ordered && l.credit < l.limits.step && min(l.credit, l.debt) > -8*maxValueBytes
 }
 
 func (r *restorer) cursor(which int64) (place, error) {

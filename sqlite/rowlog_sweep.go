@@ -12,12 +12,12 @@ import (
 )
 
 // The sweep appends the live rows again, in key order and in a circle, so that the start of the log can be dropped. The
-// fill does the same once for the tables whose rows the log lacks. It takes precedence, and is the "conversion" that
-// operators see.
+// fill does the same once for the tables whose rows the log lacks. It waits while the sweep has a debt, and is the
+// "conversion" that operators see.
 
 const (
 	sweepRatio    = 2       // bytes of the sweep for each byte of changes; with 1, it would never catch up with a queue
-	fillPerSecond = 4 << 20 // bytes, by the agreed time
+	fillPerSecond = 4 << 20 // work, by the agreed time
 	circleMillis  = int64(6 * 24 * time.Hour / time.Millisecond)
 	// The agreed time sweeps a shorter log as fast as one of this many pages.
 	minTimedPages = 16
@@ -97,21 +97,22 @@ func (l *rowLog) advance(now int64) error {
 	}
 	l.millis = min(l.millis, millis)
 	elapsed := min(millis-l.millis, circleMillis)
-	due := min(elapsed*fillPerSecond/1000, l.limits.fill)
+	credit := min(elapsed*fillPerSecond/1000, l.limits.fill)
+	var debt int64
 	if !l.filling() {
 		size := max(l.end-l.start, minTimedPages*l.limits.page)
-		due = min(size>>10*elapsed/(circleMillis>>10), l.limits.timed)
+		debt = min(size>>10*elapsed/(circleMillis>>10), l.limits.timed)
 	}
-	if due < l.limits.step {
+	due := debt >= l.limits.step
+	if credit < l.limits.step || !due && !l.hasWork() {
 		return nil
 	}
-	l.millis = millis
-	l.credit += due
+	l.millis, l.debt, l.credit = millis, l.debt+debt, l.credit+credit
 	if err := l.sweep(); err != nil {
 		return err
 	}
 	// A database that has shrunk to a few rows would take years to leave the page that has its deleted ones.
-	if size := l.limits.page; !l.filling() && l.c.catalog.rowBytes() < size && l.end%size > 0 {
+	if size := l.limits.page; due && l.c.catalog.rowBytes() < size && l.end%size > 0 {
 		l.extend(append(l.pending, make([]byte, size-l.end%size)...))
 	}
 	return l.storeChunks(false)
@@ -129,78 +130,109 @@ func (l *rowLog) startIfLarge(millis int64) error {
 	return cmp.Or(l.c.readAccesses(), l.storePlace(sweepPlace, first), l.storePlace(fillPlace, first))
 }
 
-// sweep spends the credit.
+func (l *rowLog) owes() bool    { return l.debt >= l.limits.step }
+func (l *rowLog) hasWork() bool { return l.owes() || l.filling() }
+
+// sweep spends the credit. It saves less than a step, so that no ordinal does the work of earlier ones.
 func (l *rowLog) sweep() error {
-	for l.credit >= l.limits.step {
-		step := l.sweepStep
-		if l.filling() {
-			step = l.fillStep
-		}
-		before := l.end
-		finished, err := step()
-		if err != nil {
+	for l.credit >= l.limits.step && l.hasWork() {
+		before := l.work()
+		if err := l.step(); err != nil {
 			return err
 		}
-		l.credit -= l.end - before
-		if finished {
-			l.credit = min(l.credit, 0)
-		}
+		l.credit -= max(l.work()-before, l.limits.step)
 	}
+	l.credit = min(l.credit, l.limits.step-1)
 	return nil
 }
 
-// sweepStep reports whether it has finished a circle.
-func (l *rowLog) sweepStep() (finished bool, err error) {
-	at, err := l.cursor(sweepPlace)
+// step runs the sweep before the fill. Otherwise a table that is renumbered again and again would let the log grow
+// without a limit.
+func (l *rowLog) step() error {
+	sweep, err := l.cursor(sweepPlace)
 	if err != nil {
-		return false, err
+		return err
 	}
-	marked, err := l.mark(at)
-	if err == nil {
-		finished, err = l.appendRows(&at)
+	if !l.filling() {
+		return l.sweepStep(sweep, l.lastTable)
 	}
-	if finished {
-		at = place{circle: at.circle + 1}
-	}
-	if err == nil && (marked || finished) {
-		err = l.drop(at)
-	}
+	fill, err := l.cursor(fillPlace)
 	if err != nil {
-		return false, err
+		return err
 	}
-	return finished, l.storePlace(sweepPlace, at)
+	together := bytes.Equal(place{table: sweep.table, key: sweep.key}.encode(), fill.encode())
+	renumbered := l.lastTable > int64(len(l.c.catalog.tables))
+	switch {
+	case !l.owes(), together && !renumbered:
+		return l.fillStep(fill, sweep, together)
+	case len(fill.key) == 0:
+		return l.sweepStep(sweep, fill.table-1)
+	}
+	return l.sweepStep(sweep, fill.table)
 }
 
-// fillStep reports whether the log now has all rows. A fill that is at the sweep's place, as the first one is, also
-// counts as the sweep.
-func (l *rowLog) fillStep() (finished bool, err error) {
-	at, err := l.cursor(fillPlace)
-	if err != nil {
-		return false, err
-	}
-	sweep, err := l.cursor(sweepPlace)
-	together := err == nil && bytes.Equal(place{table: sweep.table, key: sweep.key}.encode(), at.encode())
-	if together {
-		_, err = l.mark(sweep)
-	}
+// sweepStep ends a circle after the table last. The fill has yet to begin the others.
+func (l *rowLog) sweepStep(at place, last int64) error {
 	before := l.end
-	if err == nil {
-		finished, err = l.appendRows(&at)
+	marked, err := l.mark(at)
+	if err != nil {
+		return err
+	}
+	finished, err := l.appendRows(&at, last)
+	if err != nil {
+		return err
+	}
+	l.debt -= l.end - before
+	if finished {
+		at = place{circle: at.circle + 1, table: 1}
+		l.limitDebt(last)
+	}
+	if marked || finished {
+		err = l.drop(at)
+	}
+	return cmp.Or(err, l.storePlace(sweepPlace, at))
+}
+
+// limitDebt follows a circle. One more drops all older entries, so a larger debt is useless. A circle also counts as a
+// step, so that empty ones end.
+func (l *rowLog) limitDebt(last int64) {
+	circle := l.limits.step
+	for _, t := range l.c.catalog.tables {
+		if t.number <= last {
+			circle += t.bytes
+		}
+	}
+	l.debt = min(l.debt, max(l.debt-l.limits.step, 0), circle)
+}
+
+// fillStep also counts as the sweep if both are at the same place, as in the first fill.
+func (l *rowLog) fillStep(at, sweep place, together bool) error {
+	before := l.end
+	if together {
+		if _, err := l.mark(sweep); err != nil {
+			return err
+		}
+	}
+	finished, err := l.appendRows(&at, l.lastTable)
+	if err != nil {
+		return err
 	}
 	if finished {
 		at = place{table: l.lastTable + 1}
-	}
-	if err == nil && together {
-		err = l.storePlace(sweepPlace, place{sweep.circle, at.table, at.key})
-	}
-	if err != nil {
-		return false, err
 	}
 	l.filled += l.end - before
 	if at.table != l.fillTable {
 		l.fillTable, l.filled = at.table, 0
 	}
-	return finished, l.storePlace(fillPlace, at)
+	if together {
+		sweep.table, sweep.key = at.table, at.key
+		l.debt = min(l.debt, max(l.debt-(l.end-before), 0))
+		err = l.storePlace(sweepPlace, sweep)
+	}
+	if err == nil && l.end/l.limits.page > before/l.limits.page { // the sweep may have reached more than dropAtOnce marks
+		err = l.drop(sweep)
+	}
+	return cmp.Or(err, l.storePlace(fillPlace, at))
 }
 
 // mark records the place of the sweep, if the page has no mark yet.
@@ -214,10 +246,10 @@ func (l *rowLog) mark(at place) (marked bool, err error) {
 	return true, l.storePlace(offset, at)
 }
 
-// appendRows appends one step of rows, and moves the place. It reports whether no table is left.
-func (l *rowLog) appendRows(at *place) (finished bool, err error) {
-	until := l.end + l.limits.step
-	for t := l.tableFrom(at.table); t != nil; t = l.tableFrom(t.number + 1) {
+// appendRows appends one step of rows, and moves the place. It reports whether no table up to last is left.
+func (l *rowLog) appendRows(at *place, last int64) (finished bool, err error) {
+	until := l.work() + l.limits.step
+	for t := l.tableFrom(at.table); t != nil && t.number <= last; t = l.tableFrom(t.number + 1) {
 		from := at.key
 		if t.number != at.table {
 			from = nil
@@ -228,8 +260,8 @@ func (l *rowLog) appendRows(at *place) (finished bool, err error) {
 			if err != nil {
 				return err
 			}
-			l.extend(b)
-			if l.end < until {
+			l.extendByRow(t, b)
+			if l.work() < until {
 				return nil
 			}
 			values, _, err := row.row()

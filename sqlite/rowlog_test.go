@@ -77,15 +77,15 @@ func TestConversionInAnIdleCluster(t *testing.T) {
 			t.Fatal("the conversion has started below the threshold")
 		}
 	}
-	for tick, want := range []int64{0, 41, 83} {
+	for tick, want := range []int64{0, 20, 41, 62, 83} {
 		grown := db.at(time.Duration(tick)*clockTick, "")
 		db = db.restart()
-		if p := db.Report().Conversion; grown > 8<<20+64<<10 || p.Total != 20*1000*1008 || 100*p.Done/p.Total != want {
+		if p := db.Report().Conversion; grown > 4<<20+64<<10 || p.Total != 20*1000*1008 || 100*p.Done/p.Total != want {
 			t.Fatalf("tick %d has appended %d bytes, and the progress is %+v; want %d %%", tick, grown, p, want)
 		}
 	}
 	db.expectRestorable()
-	if db.at(3*clockTick, ""); db.Report().Conversion != (app.Progress{}) {
+	if db.at(5*clockTick, ""); db.Report().Conversion != (app.Progress{}) {
 		t.Errorf("the conversion has not ended: %+v", db.Report())
 	}
 	if size := len(db.dump()); size > 21<<20 {
@@ -199,7 +199,7 @@ func TestEveryPlaceOfALog(t *testing.T) {
 		CREATE TABLE k (x, y COLLATE NOCASE, PRIMARY KEY (y DESC, x DESC)) WITHOUT ROWID;`+
 		insertRows("a", 9, "i")+`; INSERT INTO b SELECT * FROM a; INSERT INTO c SELECT * FROM a;
 		INSERT INTO k SELECT x, substr('aBc', x % 3 + 1, 1) FROM a`, "ALTER TABLE a ADD y")
-	rules.logLimits = &logLimits{threshold: 1, page: 64, step: 40, fill: 40, timed: 40, notes: 1 << 20}
+	rules.logLimits = &logLimits{threshold: 1, page: 64, step: 320, fill: 320, timed: 320, notes: 1 << 20}
 	first, restored := open(t, rules), open(t, rules)
 	for week := range 32 {
 		for _, db := range []replica{first, restored} {
@@ -291,7 +291,7 @@ func goldenLog(t testing.TB, limits *logLimits) replica {
 func TestFormat3(t *testing.T) {
 	t.Parallel()
 	limits := defaultLogLimits()
-	if want := (logLimits{250_000_000, 256 << 10, 32 << 10, 8 << 20, 1 << 20, 32 << 20}); *limits != want {
+	if want := (logLimits{250_000_000, 256 << 10, 32 << 10, 4 << 20, 1 << 20, 32 << 20}); *limits != want {
 		t.Errorf("the limits are %+v", limits)
 	}
 	limits.threshold = 1
