@@ -49,12 +49,6 @@ func rulesOfAgree(migrations []string) Rules {
 		}
 		return result, nil
 	}
-	rules.Query = func(tx *Tx, client [32]byte, payload []byte) ([]byte, bool, error) {
-		if tx.steps == viewSteps { // some queries are endless
-			tx.steps = rules.MaxSteps
-		}
-		return script().Query(tx, client, payload)
-	}
 	return rules
 }
 
