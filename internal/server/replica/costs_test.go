@@ -226,6 +226,8 @@ func (c *costs) operatorRequests() {
 	}
 	c.ask("prepare", altered, "does not match this document")
 	c.ask("prepare", replayed, "")
+	c.ask("migration", altered, "does not match this document")
+	c.ask("migration", c.field("trial", reconfig.TrialRequest{Version: 1}), "lacks an operator")
 	c.ask("complete", c.field("digest", operator.Digest(c.largest.Digest()))+c.field("proof", make([]byte, 64)),
 		"the completion is not")
 	c.ask("renew", altered, "operators have to sign")
@@ -383,6 +385,11 @@ func (c *costs) clientRequests() {
 		return exchange(clientwire.AppendPing(release, clientwire.KindPing, 1), clientwire.KindProgress) +
 			exchange(nil, clientwire.KindPong)
 	})
+	conn, _ = c.dial(clientwire.ViewALPN)
+	exchange(clientwire.AppendHello(nil, hello), clientwire.KindWelcome)
+	exchange(nil, clientwire.KindProgress)
+	aligned := clientwire.Query{Period: clientwire.ShortestPeriod, Payload: u.Payload}
+	send("AlignedQuery", clientwire.AppendQuery(nil, &aligned), clientwire.KindAnswer)
 }
 
 // batchRequests measures the batch with the most members: forged, new and repeated.
