@@ -77,8 +77,9 @@ func (m *fullMember) Reset(_ uint32, heard reconfig.Notice) (reconfig.Notice, er
 func openFull(t *testing.T) *fullMember {
 	peers, clients := transporttest.Listen(t), transporttest.Listen(t)
 	c := config.Cluster{Name: "test", Auth: config.AuthClient, Rules: config.NewestRules, Limits: config.DefaultLimits(),
-		Replicas: []config.Replica{{ID: 1, PeerAddress: peers.Addr().String(), ClientAddress: clients.Addr().String()}},
-		Readers:  [][32]byte{[32]byte(publicKey("client"))}, Clients: [][32]byte{[32]byte(publicKey("client"))}}
+		AllowReplicaUpdates: true,
+		Replicas:            []config.Replica{{ID: 1, PeerAddress: peers.Addr().String(), ClientAddress: clients.Addr().String()}},
+		Readers:             [][32]byte{[32]byte(publicKey("client"))}, Clients: [][32]byte{[32]byte(publicKey("client"))}}
 	c.Limits.CheckpointOrdinals = 256
 	n := config.Local()
 	n.Queues.WatchBytes, n.Queues.ReplyBytes = 2<<20, 4<<20
