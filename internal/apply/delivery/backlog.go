@@ -125,7 +125,11 @@ func (r *Records) hold(p *recovery.Plan, reach recovery.Range) {
 		if !b.follows() && from.records > b.until.records {
 			b.missed += from.records - b.until.records
 		}
-		b.taken, b.given, b.until = from, from, mark{ordinal: unlimited}
+		b.taken, b.given, b.missed = from, from, min(b.missed, from.records) // a condemned state can go back
+		// A checkpoint within the backlog does not excuse the application from the limit.
+		if at >= b.until.ordinal || r.total-from.bytes <= int64(r.limit) {
+			b.until = mark{ordinal: unlimited}
+		}
 	}
 }
 

@@ -86,6 +86,22 @@ func bounded(t *rapid.T, s *stepper, most int) {
 	}
 }
 
+// A checkpoint within the backlog of an application that is behind must not add the later records to that backlog.
+func TestCheckpointWithinTheBacklogKeepsItsLimit(t *testing.T) {
+	t.Parallel()
+	s := newStepper(&hooked{}, nil)
+	s.records.Keep(500, 4000)
+	for ordinal := uint64(1); ordinal <= 7; ordinal++ {
+		s.records.append(delivery(ordinal, 4, 100))
+	}
+	r := s.records
+	until := r.backlog.until
+	r.hold(&recovery.Plan{Streams: true, After: 1}, r.reach())
+	if until.ordinal >= 7 || r.backlog.until != until || r.backlog.taken.ordinal != 1 {
+		t.Errorf("the backlog ended at %d, and is now %+v", until.ordinal, r.backlog)
+	}
+}
+
 // TestHungApplication: an application that never returns from Deliver makes the replica hold a bounded amount of memory.
 func TestHungApplication(t *testing.T) {
 	t.Parallel()
