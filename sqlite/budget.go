@@ -15,7 +15,7 @@ import (
 const (
 	defaultUpdateSteps  = 1_000_000
 	stepsPerPayloadByte = 2
-	advanceFactor       = 4          // Advance has the budget of this many updates, because it removes what many have written
+	advanceFactor       = 4          // of its budget, because Advance removes what many updates have written
 	defaultQuerySteps   = 50_000_000 // also of an update under earlier rules
 
 	statementSteps  = 32 // and one for every sqlBytesPerStep

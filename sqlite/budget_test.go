@@ -92,22 +92,26 @@ func TestArgumentsAndValuesAreCharged(t *testing.T) {
 		}
 	}
 	const twice = " FROM notes a, notes b"
-	for sql, arg := range map[string]any{
-		"SELECT count(*) FROM notes WHERE body LIKE ?":                                                        "%" + a(1000) + "b",
-		"SELECT count(*) FROM notes WHERE body GLOB ?":                                                        "*" + a(1000) + "b",
-		"SELECT max(instr(body, ?)) FROM notes":                                                               a(5000) + "b",
-		"SELECT max(trim(body, ?)) FROM notes":                                                                strings.Repeat("b", 1000) + "a",
-		"SELECT count(a.body || b.body || ?)" + twice:                                                         "",
-		"SELECT count(hex(zeroblob(? + id))) FROM notes":                                                      1_000_000,
-		"SELECT count(printf('%*d', ?, id)) FROM notes":                                                       -1_000_000,
-		"SELECT json_patch('{}', ?)":                                                                          "{" + strings.Repeat(`"a":1,`, 9000) + `"b":1}`,
-		"SELECT count(*) FROM notes, json_each(? || iif(owner, '', ''))":                                      "[" + strings.Repeat(" ", 90_000) + "]",
-		"UPDATE notes SET body = ?":                                                                           a(60_000),
-		"WITH RECURSIVE r(x) AS (SELECT '' UNION ALL SELECT x || ? FROM r LIMIT 5000) SELECT count(*) FROM r": a(100),
-		"INSERT INTO notes (owner) " + endless + "SELECT i * 7919 % 10007 FROM r LIMIT ?":                     5000,
+	for _, c := range []struct {
+		sql string
+		arg any
+	}{
+		{"SELECT count(*) FROM notes WHERE body LIKE ?", "%" + a(1000) + "b"},
+		{"SELECT count(*) FROM notes WHERE body GLOB ?", "*" + a(1000) + "b"},
+		{"SELECT max(instr(body, ?)) FROM notes", a(5000) + "b"},
+		{"SELECT max(trim(body, ?)) FROM notes", strings.Repeat("b", 1000) + "a"},
+		{"SELECT count(a.body || b.body || ?)" + twice, ""},
+		{"SELECT count(hex(zeroblob(? + id))) FROM notes", 1_000_000},
+		{"SELECT count(printf('%*d', ?, id)) FROM notes", -1_000_000},
+		{"SELECT json_patch('{}', ?)", "{" + strings.Repeat(`"a":1,`, 9000) + `"b":1}`},
+		{"SELECT count(*) FROM notes, json_each(? || iif(owner, '', ''))", "[" + strings.Repeat(" ", 90_000) + "]"},
+		{"UPDATE notes SET body = ?", a(60_000)},
+		{"WITH RECURSIVE r(x) AS (SELECT '' UNION ALL SELECT x || ? FROM r LIMIT 5000) SELECT count(*) FROM r",
+			a(100)},
+		{"INSERT INTO notes (owner) " + endless + "SELECT i * 7919 % 10007 FROM r LIMIT ?", 5000},
 	} {
-		if steps := db.cost(sql, arg); steps >= 0 {
-			t.Errorf("%s takes only %d steps", sql, steps)
+		if steps := db.cost(c.sql, c.arg); steps >= 0 {
+			t.Errorf("%s takes only %d steps", c.sql, steps)
 		}
 	}
 }
@@ -217,7 +221,7 @@ func TestQueryAndExecuteShareTheBudget(t *testing.T) {
 func TestCountOfExecDoesNotDependOnTheBatch(t *testing.T) {
 	t.Parallel()
 	db := open(t, script(oneTable))
-	for _, sql := range []string{"DROP TABLE IF EXISTS scratch", "; /* */ drop index if exists scratch", "REINDEX NOCASE"} {
+	for _, sql := range []string{"DROP TABLE IF EXISTS scratch", "; /**/ drop index if exists i", "REINDEX NOCASE"} {
 		db.expect("1 | error: "+errSchemaChange.Error(), "exec INSERT INTO t (x) VALUES (NULL)", "exec "+sql)
 	}
 }
@@ -321,7 +325,8 @@ func TestPanicRejectsOneUpdate(t *testing.T) {
 		}
 		rules.Advance = func(tx *Tx, _ int64) error { panic(tx.QueryRow("DELETE FROM t")) }
 		db := open(t, rules)
-		got := db.doUnder(protocol, "exec INSERT INTO t VALUES (1, 1)", "INSERT INTO t VALUES (2, 2)\nfail", "SELECT max(x) FROM t")
+		got := db.doUnder(protocol, "exec INSERT INTO t VALUES (1, 1)", "INSERT INTO t VALUES (2, 2)\nfail",
+			"SELECT max(x) FROM t")
 		if got != "1 | rejected | 1" || db.warning(warnPanic) == "" || db.warning(warnAdvance) == "" {
 			t.Errorf("rules %d: got %q, and the warnings %v", protocol, got, db.Report().Warnings)
 		}

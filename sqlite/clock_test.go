@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-const eventsTable = `CREATE TABLE events (at DEFAULT CURRENT_TIMESTAMP, day AS (date(at)), CHECK (at <= CURRENT_TIMESTAMP));
+const eventsTable = `CREATE TABLE events (at DEFAULT CURRENT_TIMESTAMP, day AS (date(at)),
+	CHECK (at <= CURRENT_TIMESTAMP));
 	CREATE INDEX by_month ON events (strftime('%m', at));
 	CREATE VIEW recent AS SELECT at FROM events WHERE at > datetime('now', '-1 hour');
 	INSERT INTO events DEFAULT VALUES`
@@ -28,8 +29,10 @@ func TestDateFunctionsGiveTheAgreedTime(t *testing.T) {
 	t.Parallel()
 	db := open(t, script(eventsTable))
 	db.doAt("2041-02-03 04:05:06", "SELECT 1")
-	got := db.doAt("2041-02-04 00:00:00.250", "INSERT INTO events DEFAULT VALUES\nSELECT *, unixepoch('subsec') FROM events")
-	if got != "\n'2041-02-03 04:05:06','2041-02-03',2.24354880025e+09;'2041-02-04 00:00:00','2041-02-04',2.24354880025e+09" {
+	got := db.doAt("2041-02-04 00:00:00.250",
+		"INSERT INTO events DEFAULT VALUES\nSELECT *, unixepoch('subsec') FROM events")
+	if got != "\n'2041-02-03 04:05:06','2041-02-03',2.24354880025e+09;"+
+		"'2041-02-04 00:00:00','2041-02-04',2.24354880025e+09" {
 		t.Errorf("got %q", got)
 	}
 	restored := open(t, db.rules)
@@ -88,9 +91,10 @@ func TestDateFunctionsNeedRules9(t *testing.T) {
 	rules, log := logged(script(oneTable, "CREATE TABLE u (at DEFAULT CURRENT_TIMESTAMP)", ""))
 	db := open(t, rules)
 	must(t, db.Version(1, 1))
-	const want = "error: SQL refused: date() can read the replica's clock or time zone; pass Record.Time as an argument, " +
-		"store it as an integer, and format it in Go | error: no such table: u"
-	if got := db.doUnder(8, "SELECT date()", "SELECT * FROM u"); got != want || !strings.Contains(log.String(), "rules = 9") {
+	const want = "error: SQL refused: date() can read the replica's clock or time zone; pass Record.Time as an " +
+		"argument, store it as an integer, and format it in Go | error: no such table: u"
+	got := db.doUnder(8, "SELECT date()", "SELECT * FROM u")
+	if got != want || !strings.Contains(log.String(), "rules = 9") {
 		t.Errorf("got %q, and the log:\n%s", got, log)
 	}
 	must(t, db.Version(2, 2))

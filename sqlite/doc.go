@@ -27,8 +27,9 @@
 // that all replicas share. Its budget is Rules.MaxSteps, by default 250 million steps, and its time limit is a minute.
 // A lack of space or memory fails only that query, at that replica.
 //
-// Query must therefore be safe for concurrent calls, also with Execute and Advance. It is if it uses only its arguments.
-// Otherwise set Rules.SerialQueries. A type that embeds the DB also gets serial queries: see [DB.OffersViews].
+// Query must therefore be safe for concurrent calls, also with Execute and Advance. It is if it uses only its
+// arguments. Otherwise set Rules.SerialQueries. A type that embeds the DB also gets serial queries: see
+// [DB.OffersViews].
 //
 // # Deterministic SQL
 //

@@ -13,8 +13,8 @@ var grammar = map[string]string{
 	"t": "t1 | t2 | t3",
 	"c": "a | b | c",
 	"n": "1 | 2 | 3 | 4 | 5 | 6",
-	"v": `<n> | <n> | <n> | <n> | <n> | NULL | 1.0 | -0.0 | 2.5 | 9e999 | '' | 'a' | 'A' | '1' | '1e3' | x'' | x'00ff' | ` +
-		`'a ' | '2020-01-01 10:00:00' | '{"k":1}' | TRUE | -9223372036854775808 | CAST(x'6100ff' AS TEXT) | json('[1]') | ` +
+	"v": `<n> | <n> | <n> | <n> | <n> | NULL | 1.0 | -0.0 | 2.5 | 9e999 | '' | 'a' | 'A' | '1' | '1e3' | ` +
+		`x'' | x'00ff' | 'a ' | '2020-01-01 10:00:00' | '{"k":1}' | TRUE | -9223372036854775808 | CAST(x'6100ff' AS TEXT) | json('[1]') | ` +
 		`<large> | <large>`,
 	"large": "printf('%.*c', <n>00, 'x') | zeroblob(<n>000) | '" + strings.Repeat("7", 150) + "'",
 	"id":    "NULL | NULL | NULL | <n> | <n>0 | -<n>",
@@ -84,7 +84,8 @@ var grammar = map[string]string{
 		"INSERT INTO log <endless> | <endless> | SELECT zeroblob(20000000)",
 	"endless": "WITH RECURSIVE r(i) AS (SELECT 1 UNION ALL SELECT i FROM r) SELECT count(*) FROM r",
 	"refused": "SELECT random() | INSERT INTO log VALUES (randomblob(4)) | " +
-		"SELECT datetime('now', 'localtime') | SELECT last_insert_rowid() | SELECT changes(), total_changes() | SELECT pow(2, 0.3) | " +
+		"SELECT datetime('now', 'localtime') | SELECT last_insert_rowid() | SELECT changes(), total_changes() | " +
+		"SELECT pow(2, 0.3) | " +
 		"INSERT OR ROLLBACK INTO t1 (id) VALUES (1) | PRAGMA page_count | SELECT * FROM pragma_freelist_count | " +
 		"SELECT rootpage FROM sqlite_schema | SELECT count(*) FROM dbstat | SELECT * FROM [prime_state] | " +
 		"DELETE FROM pragma_prime_chunks | SELECT * FROM main.'pragma_prime_pages' | " +

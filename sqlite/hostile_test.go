@@ -102,7 +102,7 @@ func TestExpensiveAdvancePausesAfterAFailure(t *testing.T) {
 	}
 	db := open(t, rules)
 	const step = 400 * time.Millisecond
-	for i, payload := range []string{"SELECT 1", "SELECT 1", "SELECT 1", "SELECT 1", "UPDATE t SET x = 1", "", "", "", ""} {
+	for i, payload := range []string{"fail", "fail", "fail", "fail", "UPDATE t SET x = 1", "", "", "", ""} {
 		batch := updates(payload)
 		batch[0].Time = int64(i) * int64(step)
 		_, err := db.Apply(batch, nil)

@@ -33,7 +33,8 @@ var shapes = []shape{
 	{"format", repeated("", "%f", "")}, {"long format", repeated("", "%.99f", "")}, {"width", repeated("", "%*s", "")},
 	{"precision", repeated("", "%.*f", "")}, {"date format", repeated("", "%J%V", "")},
 	{"date", repeated("2020-01-01 10:00:00.", "1", "")}, {"modifier", repeated("+1.", "0", " days")},
-	{"array", repeated("[", "1,", "1]")}, {"reals", repeated("[", "1.5e300,", "1]")}, {"arrays", repeated("[", "[],", "1]")},
+	{"array", repeated("[", "1,", "1]")}, {"reals", repeated("[", "1.5e300,", "1]")},
+	{"arrays", repeated("[", "[],", "1]")},
 	{"escaped keys", repeated("{", `"\u0061":1,`, `"b":1}`)}, {"path", repeated("$", ".a", "")},
 	{"index path", repeated("$", "[0]", "")}, {"last", func(int) any { return "$[#-1]" }},
 	{"object", func(n int) any {
@@ -58,7 +59,8 @@ type shape struct {
 }
 
 // hardPairs start the search, because chance rarely finds two values that are hard together.
-var hardPairs = [][2]string{{"letters", "pattern"}, {"letters", "glob"}, {"letters", "classes"}, {"letters", "letters, b"},
+var hardPairs = [][2]string{{"letters", "pattern"}, {"letters", "glob"}, {"letters", "classes"},
+	{"letters", "letters, b"},
 	{"accents", "accents, è"}, {"object", "object"}, {"array", "line ends"}, {"object", "line ends"},
 	{"nested", "path"}, {"date format", "date"}, {"long format", "real"}}
 
@@ -90,7 +92,8 @@ func (o operands) String() (text string) {
 
 // searchedStatements uses each allowed function and operator on the columns a, b and c, until the budget ends it.
 func searchedStatements() (statements []string) {
-	expressions := []string{"a COLLATE NOCASE < a", "a COLLATE RTRIM < a", "a IN (b, c, 1)", "a BETWEEN b AND c", "-a", "~a",
+	expressions := []string{"a COLLATE NOCASE < a", "a COLLATE RTRIM < a", "a IN (b, c, 1)", "a BETWEEN b AND c",
+		"-a", "~a",
 		"NOT a", "a LIKE b ESCAPE 'x'", "CAST(a AS REAL)", "CAST(a AS NUMERIC)", "CAST(a AS TEXT)", "CAST(a AS BLOB)",
 		"CASE a WHEN b THEN c END", "a || b || c || a", "a IN (SELECT b FROM t WHERE i)", "(SELECT max(a) FROM t) || i",
 		"(SELECT count(*) FROM json_each(a))", "(SELECT max(value) FROM json_tree(a))", "?1 = a", "?1 + i",
@@ -98,7 +101,8 @@ func searchedStatements() (statements []string) {
 	for op := range strings.FieldsSeq("|| + - * / % & | << >> < = IS AND OR -> ->>") {
 		expressions = append(expressions, "a "+op+" b")
 	}
-	for _, name := range slices.Concat(slices.Sorted(maps.Keys(allowedFunctions)), slices.Sorted(maps.Keys(timeFunctions))) {
+	names := slices.Concat(slices.Sorted(maps.Keys(allowedFunctions)), slices.Sorted(maps.Keys(timeFunctions)))
+	for _, name := range names {
 		for _, arguments := range []string{"", "a", "a, b", "a, b, c"} {
 			call := fmt.Sprintf("%q(%s)", name, arguments)
 			expressions = append(expressions, call, call+" OVER (ORDER BY i ROWS BETWEEN 200 PRECEDING AND 200 FOLLOWING)")
@@ -122,7 +126,8 @@ func searchedStatements() (statements []string) {
 var largeStatements = []string{
 	"SELECT sum(r) FROM large", "SELECT count(*) FROM large a, large b WHERE (SELECT count(*) FROM large WHERE a.r)",
 	"SELECT sum(b.r) FROM large a CROSS JOIN large b ON b.id = a.r", "SELECT sum(r) FROM large INDEXED BY by_key",
-	"SELECT count(*) FROM large a WHERE EXISTS (SELECT 1 FROM large WHERE k = a.k)", "SELECT count(DISTINCT k || '') FROM large",
+	"SELECT count(*) FROM large a WHERE EXISTS (SELECT 1 FROM large WHERE k = a.k)",
+	"SELECT count(DISTINCT k || '') FROM large",
 	"SELECT count(*) FROM (SELECT k FROM large ORDER BY +k LIMIT -1)", "SELECT r FROM large GROUP BY +k",
 	"SELECT count(*) FROM large a CROSS JOIN large b ON a.r = b.r", "UPDATE large SET r = r + 1",
 	"UPDATE large SET r = r + 1 WHERE id IN (SELECT i * 100 FROM n LIMIT ?)", "UPDATE large SET k = r WHERE id <= ?",

@@ -18,7 +18,7 @@ type partial struct {
 	active bool // an Incoming has it
 }
 
-// discard removes a transfer. The caller holds mu, or nobody else has the store.
+// discard removes a transfer. The caller holds mu, or is the only user of the store.
 func (s *Store) discard(p *partial) error {
 	s.partial = slices.DeleteFunc(s.partial, func(other *partial) bool { return other == p })
 	s.blocks.release(p.leaves)

@@ -152,7 +152,7 @@ func (s *Store) Keep(stable uint64, pinned ...uint64) error {
 }
 
 // Prune says that the checkpoint of an ordinal is stable. Of those up to there the newest stays, which is not that one
-// if it was skipped; older ones are removed, but for the newest few of those that are pinned because somebody is
+// if it was skipped; older ones are removed, but for the newest few of those that are pinned because a peer is
 // fetching them. Their blocks wait for Sweep.
 func (s *Store) Prune(stable uint64, pinned ...uint64) error {
 	s.mu.Lock()
