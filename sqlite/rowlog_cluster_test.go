@@ -1,6 +1,7 @@
 package sqlite_test
 
 import (
+	"bytes"
 	"fmt"
 	"log/slog"
 	"os"
@@ -12,8 +13,10 @@ import (
 	"github.com/primebft/prime/admin"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/apptest"
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/manage"
 	"github.com/primebft/prime/sqlite"
 	"github.com/primebft/prime/sqlite/internal/conversion"
 )
@@ -83,6 +86,45 @@ func TestClusterConverts(t *testing.T) {
 		c.Wait("the follower has verified the checkpoint", func() bool { return follower.Status().Verified >= ordinal })
 		c.expectPage(admin.FollowerHandler(follower), "/metrics", "prime_follower_database_unconverted_bytes 0\n")
 		c.WaitConverged()
+	})
+}
+
+// Three replicas are lost permanently, and the survivor continues from a snapshot with a log of rows.
+func TestForcedChangeWithALog(t *testing.T) {
+	convertFrom(t, 500_000)
+	testMigrating(t, documents, func(c *migrating) {
+		c.submit(addMegabyte, "done")
+		c.submit("SELECT 1", "done")
+		c.WaitConverged()
+		c.waitConverted()
+		c.submit(addMegabyte, "done")
+		c.WaitConverged()
+		c.Kill(2)
+		c.Kill(3)
+		c.Kill(4)
+		vtime.Elapse(5 * time.Second)
+		operator, key := c.operator(func(string, manage.Plan) error { return nil })
+		result, err := operator.Reconfigure(c.Context(),
+			manage.Change{Survivors: true, From: 1, Edits: config.Edits{Settings: []string{"f=0"}}}, key)
+		if err != nil {
+			c.Fatal(err)
+		}
+		c.client, err = client.Dial(c.Context(), client.FromCluster(result.Next, c.ClientKey()))
+		if err != nil {
+			c.Fatal(err)
+		}
+		defer c.client.Close()
+		// abs() overflows, and the update is rejected, unless all rows are there.
+		c.submit("SELECT abs(-9223372036854775807 - (count(*) <> 2000)) FROM docs", "done")
+		snapshot, err := app.DatabaseOf(c.App(1)).Snapshot()
+		if err != nil {
+			c.Fatal(err)
+		}
+		defer snapshot.Release()
+		var state bytes.Buffer
+		if _, err := snapshot.WriteTo(&state); err != nil || !bytes.HasPrefix(state.Bytes(), []byte("PRIMESQL\x03")) {
+			c.Errorf("the snapshot begins with %.9q: %v", state.Bytes(), err)
+		}
 	})
 }
 
