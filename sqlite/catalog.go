@@ -291,7 +291,7 @@ func (c *conn) readCatalog(applied int) (*catalog, error) {
 	cat := &catalog{byName: map[string]*table{}, byRoot: map[int64]*btree{}, applied: applied}
 	trees, err := c.rows(`SELECT s.name, s.tbl_name, s.rootpage, l.wr FROM sqlite_schema s, pragma_table_list l
 		WHERE s.rootpage > 0 AND s.tbl_name NOT IN ('prime_state', 'sqlite_sequence') AND l.name = s.tbl_name
-		AND s.tbl_name NOT GLOB 'pragma_*' ORDER BY s.type <> 'table', s.rowid`)
+		AND s.tbl_name NOT GLOB 'sqlite_prime_*' ORDER BY s.type <> 'table', s.rowid`)
 	if err != nil {
 		return nil, err
 	}

@@ -88,7 +88,7 @@ var grammar = map[string]string{
 		"SELECT pow(2, 0.3) | " +
 		"INSERT OR ROLLBACK INTO t1 (id) VALUES (1) | PRAGMA page_count | SELECT * FROM pragma_freelist_count | " +
 		"SELECT rootpage FROM sqlite_schema | SELECT count(*) FROM dbstat | SELECT * FROM [prime_state] | " +
-		"DELETE FROM pragma_prime_chunks | SELECT * FROM main.'pragma_prime_pages' | " +
+		"DELETE FROM sqlite_prime_chunks | SELECT * FROM main.'sqlite_prime_pages' | " +
 		"EXPLAIN SELECT * FROM log | ANALYZE | COMMIT | SAVEPOINT s | RELEASE call | ATTACH '' AS x | " +
 		"CREATE TEMP TABLE y (x) | DROP TABLE log | ?INSERT INTO log VALUES (<n>)",
 	"line": "<write> | <write> | <write> | <write> | <write> | <read> | <read> | <read>",

@@ -37,11 +37,13 @@ const (
 	entryMark   int64 = 3 // circle, table, key
 )
 
-// Every release has refused names that begin with pragma_, in all SQL of a service.
+// Every release has refused names that begin with sqlite_, in all SQL of a service, and tools hide such tables.
 var logSchema = []string{
-	"CREATE TABLE IF NOT EXISTS pragma_prime_chunks (at INTEGER PRIMARY KEY, bytes BLOB NOT NULL) STRICT",
-	"CREATE TABLE IF NOT EXISTS pragma_prime_pages (page INTEGER PRIMARY KEY, digest BLOB NOT NULL) STRICT",
-	"CREATE TABLE IF NOT EXISTS pragma_prime_places (at INTEGER PRIMARY KEY, place BLOB NOT NULL) STRICT",
+	"PRAGMA writable_schema = ON", // allows these names
+	"CREATE TABLE IF NOT EXISTS sqlite_prime_chunks (at INTEGER PRIMARY KEY, bytes BLOB NOT NULL) STRICT",
+	"CREATE TABLE IF NOT EXISTS sqlite_prime_pages (page INTEGER PRIMARY KEY, digest BLOB NOT NULL) STRICT",
+	"CREATE TABLE IF NOT EXISTS sqlite_prime_places (at INTEGER PRIMARY KEY, place BLOB NOT NULL) STRICT",
+	"PRAGMA writable_schema = OFF",
 }
 
 var errDamagedLog = &sqlError{code: lib.SQLITE_CORRUPT, text: "the log of rows is damaged"}
@@ -283,11 +285,11 @@ func (l *rowLog) storeChunks(all bool) error {
 }
 
 func (l *rowLog) storeChunk(at int64, chunk []byte) error {
-	return l.c.exec("INSERT INTO pragma_prime_chunks VALUES (?, ?)", at, chunk)
+	return l.c.exec("INSERT INTO sqlite_prime_chunks VALUES (?, ?)", at, chunk)
 }
 
 func (l *rowLog) storeDigest(page int64, digest [32]byte) error {
-	return l.c.exec("INSERT INTO pragma_prime_pages VALUES (?, ?)", page, digest[:])
+	return l.c.exec("INSERT INTO sqlite_prime_pages VALUES (?, ?)", page, digest[:])
 }
 
 // seal stores the digest of a complete page. It releases two, so that even the largest rows cannot outrun release.
@@ -306,14 +308,14 @@ func (l *rowLog) release(pages int64) error {
 		return nil
 	}
 	l.firstPage = first
-	return cmp.Or(l.c.exec("DELETE FROM pragma_prime_pages WHERE page < ?", first),
-		l.c.exec("DELETE FROM pragma_prime_chunks WHERE at < ?", first*l.limits.page))
+	return cmp.Or(l.c.exec("DELETE FROM sqlite_prime_pages WHERE page < ?", first),
+		l.c.exec("DELETE FROM sqlite_prime_chunks WHERE at < ?", first*l.limits.page))
 }
 
 // readPage returns a page that must have size bytes. They are valid until the next call.
 func (l *rowLog) readPage(page, size int64) ([]byte, error) {
 	l.page = l.page[:0]
-	err := l.c.each("SELECT bytes FROM pragma_prime_chunks WHERE at >= ? AND at < ? ORDER BY at",
+	err := l.c.each("SELECT bytes FROM sqlite_prime_chunks WHERE at >= ? AND at < ? ORDER BY at",
 		[]any{page * l.limits.page, (page + 1) * l.limits.page}, func(s *stmt) error {
 			v, err := s.column(0)
 			l.page = append(l.page, v.bytes...)

@@ -64,7 +64,7 @@ func (l *rowLog) writePages(to *summingWriter) (crc uint32, err error) {
 	for page, end := l.firstPage, l.end/l.limits.page; page < end; {
 		count := min(atOnce, end-page)
 		digests = digests[:0]
-		err := l.c.each("SELECT digest FROM pragma_prime_pages WHERE page >= ? AND page < ? ORDER BY page",
+		err := l.c.each("SELECT digest FROM sqlite_prime_pages WHERE page >= ? AND page < ? ORDER BY page",
 			[]any{page, page + count}, func(s *stmt) error {
 				v, err := s.column(0)
 				if len(v.bytes) == 32 {

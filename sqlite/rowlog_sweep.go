@@ -25,7 +25,7 @@ const (
 	dropAtOnce = 8
 )
 
-// The rows of pragma_prime_places are the marks, by their offset, and these two.
+// The rows of sqlite_prime_places are the marks, by their offset, and these two.
 const sweepPlace, fillPlace = -1, -2
 
 // place is a position of the sweep or the fill. It has passed the key, or is at the start of the table without one.
@@ -59,13 +59,13 @@ func (c *conn) allowLongValues() (end func()) {
 
 func (l *rowLog) storePlace(at int64, p place) error {
 	defer l.c.allowLongValues()()
-	return l.c.exec("INSERT OR REPLACE INTO pragma_prime_places VALUES (?, ?)", at, p.encode())
+	return l.c.exec("INSERT OR REPLACE INTO sqlite_prime_places VALUES (?, ?)", at, p.encode())
 }
 
 // placeFrom returns the first place from an offset on. If there is none, at is below from.
 func (l *rowLog) placeFrom(from int64) (at int64, p place, err error) {
 	defer l.c.allowLongValues()()
-	rows, err := l.c.rows("SELECT at, place FROM pragma_prime_places WHERE at >= ? ORDER BY at LIMIT 1", from)
+	rows, err := l.c.rows("SELECT at, place FROM sqlite_prime_places WHERE at >= ? ORDER BY at LIMIT 1", from)
 	if err != nil || len(rows) == 0 {
 		return from - 1, p, err
 	}
@@ -300,7 +300,7 @@ func (l *rowLog) drop(sweep place) error {
 		}
 		l.start = offset
 	}
-	return cmp.Or(l.c.exec("DELETE FROM pragma_prime_places WHERE at >= 0 AND at < ?", l.start), l.release(dropAtOnce))
+	return cmp.Or(l.c.exec("DELETE FROM sqlite_prime_places WHERE at >= 0 AND at < ?", l.start), l.release(dropAtOnce))
 }
 
 // reached reports whether the sweep has completed a circle since a mark.

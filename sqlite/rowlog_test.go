@@ -255,7 +255,7 @@ func TestDamagedPageIsAFault(t *testing.T) {
 	db.convert(0)
 	must(t, db.use(func(c *conn) error {
 		s, err := db.begin(true)
-		return cmp.Or(err, c.exec("UPDATE pragma_prime_chunks SET bytes = zeroblob(length(bytes))"), db.commit(s))
+		return cmp.Or(err, c.exec("UPDATE sqlite_prime_chunks SET bytes = zeroblob(length(bytes))"), db.commit(s))
 	}))
 	s, err := db.Snapshot()
 	must(t, err)

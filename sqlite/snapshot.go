@@ -37,7 +37,7 @@ type object struct{ kind, name, sql string }
 
 // ownObjects selects what migrations have created, without the indexes of constraints.
 const ownObjects = `SELECT type, name, sql FROM sqlite_schema
-	WHERE sql IS NOT NULL AND name NOT IN ('prime_state', 'sqlite_sequence') AND name NOT GLOB 'pragma_*' `
+	WHERE sql IS NOT NULL AND name NOT IN ('prime_state', 'sqlite_sequence') AND name NOT GLOB 'sqlite_prime_*' `
 
 // objects returns the tables, and then the other objects, each in the order of their creation. That order decides
 // which of two indexes a plan uses, and in which order triggers and foreign keys act.
