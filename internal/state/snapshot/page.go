@@ -60,7 +60,7 @@ func (w *Writer) WritePage(known *[32]byte, load func() ([]byte, error)) (*[32]b
 // not grow with the state. Nothing else reads them, so damage would otherwise last until a transfer or a restart.
 const (
 	leastStride  = 256
-	mostRechecks = 16
+	mostRechecks = 8
 )
 
 // recheck selects the blocks that one checkpoint verifies, both in the application and on the disk.
