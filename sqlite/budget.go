@@ -22,7 +22,7 @@ const (
 	sqlBytesPerStep = 4
 	resultRowSteps  = 4 // and one for each value
 
-	searchWeight      = 4    // of an instruction, in a statement that can search b-trees repeatedly
+	searchWeight      = 5    // of an instruction, in a statement that can search b-trees repeatedly
 	valueBytesPerStep = 128  // for each instruction, of the largest value that it could copy or compare
 	skipBytesPerStep  = 2048 // for each instruction, of the values that it could have to skip
 
@@ -30,7 +30,8 @@ const (
 
 	newBytesPerStep   = 4
 	oldBytesPerStep   = 64
-	entrySteps        = 256 // of an entry of a table or an index, which may be on a page of its own
+	newEntrySteps     = 384 // of an entry of a table or an index, which may split a page
+	oldEntrySteps     = 256 // of one that is removed, which may be on a page of its own
 	nextEntrySteps    = 8   // of a new entry beside the previous one
 	nextOldEntrySteps = 64  // of an existing one, whose page may be almost empty
 )
@@ -244,8 +245,12 @@ func (c *conn) chargeRow(t *table, rowID int64, what change) {
 
 // entryPrice is low if the entry of c.row must be beside the previous one, and thus mostly on the same page.
 func (c *conn) entryPrice(tree *btree, rowID int64, what change) int64 {
+	price, nextPrice := int64(newEntrySteps), int64(nextEntrySteps)
+	if what == removed {
+		price, nextPrice = oldEntrySteps, nextOldEntrySteps
+	}
 	if tree.order == byOtherKey {
-		return entrySteps
+		return price
 	}
 	key := c.key[:0]
 	if tree.order == byColumns {
@@ -258,16 +263,13 @@ func (c *conn) entryPrice(tree *btree, rowID int64, what change) int64 {
 	if m.previous == nil {
 		m.previous = map[*btree]*entry{}
 	}
-	last, price := m.previous[tree], int64(entrySteps)
+	last := m.previous[tree]
 	switch {
 	case last == nil:
 		last = &entry{}
 		m.previous[tree] = last
 	case uint64(rowID-last.rowID+1) <= 2 && bytes.Equal(key, last.key):
-		price = nextEntrySteps
-		if what == removed {
-			price = nextOldEntrySteps
-		}
+		price = nextPrice
 	}
 	last.rowID, last.key = rowID, append(last.key[:0], key...)
 	return price

@@ -75,7 +75,7 @@ func TestPrices(t *testing.T) {
 	} {
 		got = append(got, fmt.Sprint(db.cost(sql, []any{long}[:strings.Count(sql, "?")]...)))
 	}
-	const want = "44 253 560 5402 5086 632144 6581 1947 4643 379 34828 1750 31407 1021 18571 72243 33236"
+	const want = "44 253 648 5402 5995 632144 6581 1947 4643 379 37232 1750 34620 1295 19579 85800 33236"
 	if strings.Join(got, " ") != want {
 		t.Errorf("got the prices %q, want %q", strings.Join(got, " "), want)
 	}
@@ -348,4 +348,21 @@ func TestDocumentedAdvanceFitsTheBudget(t *testing.T) {
 		return err
 	}
 	open(t, rules).expect("500", "SELECT count(*) FROM names")
+}
+
+// The package comment has these figures.
+func TestDocumentedWorkFitsTheBudget(t *testing.T) {
+	t.Parallel()
+	db := open(t, script(`CREATE TABLE t (id INTEGER PRIMARY KEY, k, v); CREATE INDEX by_key ON t (k);
+		INSERT INTO t `+endless+`SELECT i, i, 0 FROM r LIMIT 30000`))
+	for _, sql := range []string{
+		"SELECT sum(v) FROM t INDEXED BY by_key",
+		"UPDATE t SET v = 1 WHERE id <= 6000",
+		"INSERT INTO t (k) SELECT id * 7919 % 30000 FROM t LIMIT 1800",
+		"INSERT INTO t (k, v) SELECT 0, zeroblob(3000) FROM t LIMIT 600",
+	} {
+		if db.cost(sql) < 0 {
+			t.Errorf("%s exceeds the budget", sql)
+		}
+	}
 }

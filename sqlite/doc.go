@@ -56,8 +56,8 @@
 // replicas. A call that exceeds it is rejected, even if it ignores the error. The default keeps an update to about
 // 250 ms and 30 MiB of writes, whatever its arguments and the stored values. It allows for one of these:
 //
-//   - scanning 300,000 small rows, or looking up 40,000 through an index;
-//   - appending 3 MB, changing 7,000 consecutive rows, or writing 3,500 scattered entries of tables and indexes.
+//   - scanning 250,000 small rows, or looking up 30,000 through an index;
+//   - appending 1.8 MB, changing 6,000 consecutive rows, or writing 1,800 scattered entries of tables and indexes.
 //
 // Divide larger work among updates with LIMIT. A statement is charged as if each value that it copies or compares were
 // the largest in its column, so one client's large value can make the calls of others fail until it is deleted.
