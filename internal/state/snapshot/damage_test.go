@@ -70,6 +70,22 @@ func TestAbsentBlocksDirectory(t *testing.T) {
 	check(t, intact(s, 1))
 }
 
+func TestReclaimKeepsTheBlocksOfAnIncompleteList(t *testing.T) {
+	t.Parallel()
+	o := Options{Dir: t.TempDir(), BlockSize: testBlock}
+	s, err := Open(o)
+	check(t, err)
+	block, aside := s.blocks.path(writeAt(t, s, 1).leaves[2]), filepath.Join(t.TempDir(), "aside")
+	s.Close()
+	check(t, os.Rename(block, aside))
+	check(t, Reclaim(o.Dir, func(string) {}))
+	check(t, os.Rename(aside, block))
+	s, err = Open(o)
+	check(t, err)
+	defer s.Close()
+	check(t, intact(s, 1))
+}
+
 // Export must not report success for a checkpoint that it has destroyed or copied with damage.
 func TestExportRefusesDamage(t *testing.T) {
 	t.Parallel()
