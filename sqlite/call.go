@@ -96,20 +96,25 @@ func (a *attempt) orderedRequest(r app.Record) *request {
 // pausePerStep is ten times the most that a step takes.
 const pausePerStep = 2500 * time.Nanosecond
 
+// maxPausedSteps keeps the pause below three hours.
+const maxPausedSteps = 4_000_000_000
+
 // advance calls Rules.Advance. After an expensive failure, which would probably recur in each ordinal, it pauses.
 func (a *attempt) advance(now int64) error {
-	const longestPause = inMemorySteps * int64(pausePerStep)
-	if now < a.state.advanceAt && now >= a.state.advanceAt-longestPause { // a reset can turn the time back
+	r := a.orderedRequest(app.Record{})
+	pause := func(steps int64) int64 { return min(steps, maxPausedSteps) * int64(pausePerStep) }
+	// A reset can turn the time back, and a new version can lower the budget.
+	if now < a.state.advanceAt && now >= a.state.advanceAt-pause(r.budget) {
 		return nil
 	}
-	r := a.orderedRequest(app.Record{})
 	failure, err := a.call(r, "Advance", writable, func(tx *Tx) error { return a.db.rules.Advance(tx, now) })
 	if err != nil {
 		return err
 	}
 	a.db.noteAdvance(failure)
-	if used := r.budget - r.steps; failure != nil && a.state.rules9() && used > r.budget/(4*advanceFactor) {
-		a.state.advanceAt = now + min(used, inMemorySteps)*int64(pausePerStep)
+	used, expensive := min(r.budget-r.steps, r.budget), min(r.budget, inMemorySteps)/16
+	if failure != nil && a.state.rules9() && used > expensive {
+		a.state.advanceAt = now + pause(used)
 	}
 	return nil
 }

@@ -113,3 +113,19 @@ func TestExpensiveAdvancePausesAfterAFailure(t *testing.T) {
 		t.Errorf("Advance was called at %v, want %v", calls, want)
 	}
 }
+
+// A converted database has a large budget, which must not exempt it.
+func TestPauseOfAdvanceFollowsItsWork(t *testing.T) {
+	t.Parallel()
+	rules := script(oneTable)
+	rules.MaxSteps = 1e9
+	rules.Advance = func(tx *Tx, _ int64) error {
+		tx.spend(200_000_000)
+		return errors.New("failed")
+	}
+	db := open(t, rules)
+	db.do("SELECT 1")
+	if s, err := db.conn.state(); err != nil || time.Duration(s.advanceAt) != 500*time.Second {
+		t.Errorf("Advance pauses for %v: %v", time.Duration(s.advanceAt), err)
+	}
+}
