@@ -56,7 +56,7 @@ func (s *Service) noteRepair(ordinal uint64, err error) {
 }
 
 // NeedsRepair reports whether the store has found damage since this replica's last successful checkpoint, and another
-// attempt is due. Checkpoints share blocks, so none may be left, and the next one writes the damaged blocks anew.
+// attempt is due. Checkpoints share blocks, so none may be left, and the next one rewrites the damaged blocks.
 func (s *Service) NeedsRepair() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -258,7 +258,7 @@ func (n *Incoming) Finish() (*Checkpoint, error) {
 		return nil, fmt.Errorf("snapshot: %d blocks are missing", n.left)
 	}
 	var c *Checkpoint
-	err := n.batch.prepare(p.path, &p.list) // anew, because an earlier sync of that file may have failed
+	err := n.batch.prepare(p.path, &p.list) // again, because an earlier sync of that file may have failed
 	if err == nil {
 		c, err = s.install(p.path, &p.list)
 	}
