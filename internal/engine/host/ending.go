@@ -233,18 +233,24 @@ func (h *Host) insist() {
 	})
 }
 
+// canFetch reports whether the replica has the proof that it needs to fetch the checkpoint of the cut. Agreed does not
+// imply that: it is stored at once, and a crash can lose the proof before the next commit of the log.
+func (e *ending) canFetch() bool {
+	return e.stable != nil && e.stable.Ordinal >= e.Cut && e.stable.Proof != nil
+}
+
 // makeLast has the checkpoint of the cut made after that has failed, or fetched if this replica cannot make it.
 func (h *Host) makeLast() {
 	e := &h.end
 	e.again = h.now.Add(tryAgain)
 	var state *effect.State
-	if e.state != nil && !(e.failed && e.agreed()) { // others have it, and may have what is missing here
+	if e.state != nil && !(e.failed && e.canFetch()) { // others have it, and may have what is missing here
 		state = h.carry()
 	}
 	if state != nil {
 		h.out.Abandoned, e.making = h.scheduler.only(state.Ordinal), true
 		h.checkpointNow(state)
-	} else if e.stable != nil && e.stable.Ordinal >= e.Cut && e.stable.Proof != nil {
+	} else if e.canFetch() {
 		h.out.Lacks, e.again, e.failed = e.stable, h.now.Add(10*tryAgain), false
 	}
 }

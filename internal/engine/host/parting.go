@@ -17,7 +17,13 @@ const strandedAfter = 20
 // should ask the others whether a quorum has the last checkpoint. Those who could prove that may have left,
 // or have lost the proof with their power, and one that has been removed and waits for the others keeps it
 // connected to a quorum.
-func (e Ending) Stranded(looks int) bool { return e.Cut != 0 && !e.Agreed && looks >= strandedAfter }
+//
+// newest is the replica's own Standing.Newest. Agreed alone does not end the wait, because it survives a crash that
+// loses the proof. The replica then can neither fetch the checkpoint nor release its peers.
+func (e Ending) Stranded(newest uint64, looks int) bool {
+	finished := e.Agreed && newest >= e.Cut
+	return e.Cut != 0 && !finished && looks >= strandedAfter
+}
 
 // Abandoned reports whether a replica whose epoch has its last ordinal has lacked a quorum at so many looks in a row
 // that it need not wait for the others any longer, if operators take those for lost. Otherwise it has to: the others
