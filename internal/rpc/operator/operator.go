@@ -65,10 +65,10 @@ var ErrOlder = errors.New("the replica's version is too old for reconfiguration:
 
 // CannotJoin begins the refusal of a new member that has failed its trial. Its other refusals say only that it cannot
 // judge the change.
-const CannotJoin = "the new replica cannot take over the cluster's state"
+const CannotJoin = reconfig.CannotJoin
 
 // CannotRead is the answer of a new member that got no state for its trial. It repeats that trial after RereadPause.
-const CannotRead = "the new replica cannot read the cluster's state before the change"
+const CannotRead = reconfig.CannotRead
 
 // RereadPause is how long the answer CannotRead stands.
 const RereadPause = 5 * time.Second
