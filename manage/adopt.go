@@ -11,6 +11,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
@@ -210,7 +211,7 @@ func (p *plan) maySave() bool {
 // changed it was stopped after the decision.
 func (p *plan) refresh() {
 	now := p.running
-	same := now.Operators == nil || p.trusted == nil || sameOperators(now.Operators, p.trusted)
+	same := now.Operators == nil || p.trusted == nil || change.SameOperators(now.Operators, p.trusted)
 	if p.dryRun || p.known.Epoch == now.Epoch && same {
 		return
 	}

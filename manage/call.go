@@ -42,11 +42,6 @@ func classify(err error) error {
 	return err
 }
 
-// unavailable formats an error that matches ErrUnavailable.
-func unavailable(format string, args ...any) error {
-	return errkind.Mark(fmt.Errorf(format, args...), ErrUnavailable)
-}
-
 // timeout returns the caller's time limit, or the default.
 func (c *call) timeout(standard time.Duration) time.Duration {
 	return cmp.Or(c.options.Timeout, standard)

@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/core/session"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
@@ -145,9 +146,7 @@ func (c *Change) edit(p *plan) (err error) {
 
 // advance makes the edited configuration that of the next epoch.
 func (p *plan) advance() {
-	p.next.Epoch++
-	p.next.FormerF = reconfig.FormerF(p.running.Cluster, p.next)
-	p.next.RulesSince = reconfig.RulesSince(p.running.Cluster, p.next)
+	change.Advance(p.running.Cluster, &p.next)
 	p.next.BegunBy = reconfig.BegunBy(p.change())
 }
 

@@ -1,73 +1,31 @@
 package manage
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"time"
 
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
-// fate is what later epochs have made of a signed ordinary change. ErrConflict tells the operator to create the change
-// again, and a second removal would remove another replica. So that error needs evidence.
-type fate int
-
-const (
-	undecided  fate = iota // no later epoch rules it out
-	inEffect               // the cluster has its configuration and operators, except for key rotations
-	committed              // it began an epoch, and the configuration is no longer the same
-	superseded             // another change was committed first
-	untraced               // it is committed or superseded, and too few replicas have the history
-)
-
-// fateOf finds out what has become of a change.
-func (c *runningCluster) fateOf(ctx context.Context, d *reconfig.Document) fate {
-	change := &d.Original().Change
-	switch {
-	case c.Epoch < d.Change.Epoch || d.CanRebase(&c.Cluster):
-		return undecided
-	case c.Operators != nil && leadsTo(change, &c.Cluster, c.Operators):
-		return inEffect
-	}
-	for epoch := change.Epoch; epoch <= c.Epoch; epoch++ {
-		switch began := following(ctx, &c.Cluster, epoch-1); {
-		case began == nil:
-			return untraced
-		case !began.ByOperators() && change.Series != [32]byte{}:
-		case leadsTo(change, &began.Change.Next, &began.Change.Operators):
-			return committed
-		default:
-			return superseded
-		}
-	}
-	return superseded
-}
-
-// leadsTo is like results, but ignores key rotations.
-func leadsTo(change *reconfig.Change, c *config.Cluster, operators *reconfig.Operators) bool {
-	return reconfig.EqualExceptRotations(change.Next, *c) && sameOperators(&change.Operators, operators)
-}
-
-func sameOperators(a, b *reconfig.Operators) bool {
-	return a != nil && b != nil && bytes.Equal(a.Encode(), b.Encode())
-}
+// fate finds out what has become of the signed change.
+func (p *plan) fate(now *runningCluster) change.Fate { return now.base().Fate(p.document, p.following) }
 
 // concluded ends Sign or Submit for a change file that can no longer be committed. Both results are nil if it can.
 func (p *plan) concluded(file string) (*Result, error) {
 	summary := fmt.Sprintf("epoch %d is already running", p.running.Epoch)
-	switch p.running.fateOf(p.ctx, p.document) {
-	case undecided:
+	switch p.fate(p.running) {
+	case change.Undecided:
 		return nil, nil
-	case superseded:
+	case change.Superseded:
 		return nil, p.notBased(file)
-	case untraced:
-		return nil, p.stopped(notDecided, unavailable("%s can no longer be committed, and too few replicas show whether "+
+	case change.Untraced:
+		return nil, p.stopped(notDecided, change.Unavailable("%s can no longer be committed, and too few replicas show whether "+
 			"it was; compare it with prime config show before you create another change", file))
-	case committed:
+	case change.Enacted:
 		summary = fmt.Sprintf("the change was already committed; epoch %d is running", p.running.Epoch)
 	}
 	p.next, p.then = p.running.Cluster, p.running.Operators

@@ -12,6 +12,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/chans"
@@ -43,7 +44,7 @@ func hasSchema(m survey.Member) bool { return m.Err == nil && m.State.Schema != 
 func (p *plan) tryMigration(voters []survey.Member) error {
 	p.migrates = p.next.ApplicationVersion > p.running.ApplicationVersion
 	voters = slices.DeleteFunc(slices.Clone(voters), func(m survey.Member) bool {
-		return !hasSchema(m) || !goesOn(m.Replica, p.next)
+		return !hasSchema(m) || !change.Stays(m.Replica, p.next)
 	})
 	if len(voters) == 0 || !p.migrates && p.next.Rules <= p.running.Rules {
 		return nil
@@ -81,7 +82,7 @@ func checkSamePrograms(results []trialAnswer) error {
 	for _, ids := range slices.SortedFunc(maps.Values(byDigest), slices.Compare) {
 		groups = append(groups, strings.Join(figures.Replicas(ids), ", "))
 	}
-	return unavailable("the replicas have different migrations or settings for this change (%s), so their states would "+
+	return change.Unavailable("the replicas have different migrations or settings for this change (%s), so their states would "+
 		"diverge; nothing has changed: deploy the same build on all replicas, and repeat the command",
 		strings.Join(groups, " versus "))
 }
@@ -130,34 +131,22 @@ func (p *plan) collectTrials(voters []survey.Member, m operator.Migration, limit
 		go func() { answers <- p.awaitTrial(ctx, voter, m, limit) }()
 	}
 	var results []trialAnswer
-	refusals := map[string][]int{}
+	refusals := change.Refusals{}
 	for range voters {
 		switch a := <-answers; {
 		case a.err == errNoTrial:
 		case a.err != nil:
-			refusals[a.err.Error()] = append(refusals[a.err.Error()], a.ID)
+			refusals[a.ID] = a.err
 			time.AfterFunc(refusalGrace, cancel)
 		default:
 			results = append(results, a)
 		}
 	}
-	if len(refusals) > 0 {
-		return nil, refusal(refusals)
+	if len(refusals) > 0 { // --absent is no remedy, because the migration would still run on those replicas
+		return nil, change.Unavailable("%s; nothing has changed: repeat the command when that is fixed", refusals.Text("%s: %s"))
 	}
 	slices.SortFunc(results, func(a, b trialAnswer) int { return cmp.Compare(a.ID, b.ID) })
 	return results, p.ctx.Err()
-}
-
-// refusal is the error for failed trials, by their reason. Unlike a refused vote, it does not advise --absent: the
-// migration would still run on those replicas.
-func refusal(by map[string][]int) error {
-	var all []string
-	for why, who := range by {
-		slices.Sort(who)
-		all = append(all, strings.Join(figures.Replicas(who), ", ")+": "+why)
-	}
-	slices.Sort(all)
-	return unavailable("%s; nothing has changed: repeat the command when that is fixed", strings.Join(all, "; "))
 }
 
 // awaitTrial asks one replica until its trial has ended, and reports the progress.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
 )
@@ -15,14 +16,10 @@ import (
 // checkSetups refuses a change whose next epoch needs new replicas that run, but could not take part in it.
 func (p *plan) checkSetups(voters []survey.Member) error {
 	p.unfit = nil
-	sizes, err := p.next.Group()
-	available := len(slices.DeleteFunc(slices.Clone(voters), func(m survey.Member) bool {
-		return !goesOn(m.Replica, p.next)
-	}))
-	if err != nil || available >= sizes.Quorum() {
-		return err
+	fresh, needed := p.fresh(), change.Needed(p.next, voters)
+	if needed == 0 {
+		return nil
 	}
-	fresh := p.running.fresh(p.next)
 	var why []string
 	for _, m := range survey.Some(p.ctx, fresh, len(fresh)) {
 		switch {
@@ -35,15 +32,15 @@ func (p *plan) checkSetups(voters []survey.Member) error {
 			why = append(why, fmt.Sprintf("r%d runs another application than its peers; correct app.kind or "+
 				"app.store_bytes in its %s, or start the program that embeds the replica", m.ID, config.NodeFile))
 		default:
-			available++
+			needed--
 			continue
 		}
 		p.unfit = append(p.unfit, m.ID)
 	}
-	if len(why) == 0 || available >= sizes.Quorum() {
+	if len(why) == 0 || needed <= 0 {
 		return nil
 	}
-	return unavailable("the next epoch would stall: %s", strings.Join(why, "; "))
+	return change.Unavailable("the next epoch would stall: %s", strings.Join(why, "; "))
 }
 
 // admits reports whether a new replica was set up for the change, possibly before some key rotations.

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/capacity"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/ops/survey"
@@ -108,7 +109,7 @@ func (p *plan) findFrom(known config.Cluster, operators *reconfig.Operators) (er
 			break
 		}
 		if time.Since(start) > limit {
-			return unavailable("a change has been committed, but epoch %d has not begun after %s; %s, and repeat the "+
+			return change.Unavailable("a change has been committed, but epoch %d has not begun after %s; %s, and repeat the "+
 				"command", running.Epoch+1, limit, checkProgress)
 		}
 		if !told {
@@ -283,7 +284,7 @@ func (p *plan) write(file string) (*Result, error) {
 // written ends a call that has written a change file. public is the file for new machines.
 func (p *plan) written(file, public string) (*Result, error) {
 	var left []string
-	for _, r := range p.running.fresh(p.next) {
+	for _, r := range p.fresh() {
 		left = append(left, fmt.Sprintf(
 			"r%d is new: copy %s to its machine, and run prime join --running there, which prints the start command",
 			r.ID, public))

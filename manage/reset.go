@@ -7,6 +7,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
@@ -62,7 +63,7 @@ func (c *Change) resetMake(p *plan) (*Result, error) {
 	responded := p.tell(roll)
 	if left := p.then.Quorum - len(roll.Notice().Consent); left > 0 {
 		if responded == 0 {
-			return nil, unavailable("no replica confirmed that it received the approval (see above); start the " +
+			return nil, change.Unavailable("no replica confirmed that it received the approval (see above); start the " +
 				"replicas, and repeat the command")
 		}
 		return p.result(OutcomeSigned, fmt.Sprintf("%d more operators must confirm the reset with this command", left))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/errkind"
@@ -71,7 +72,8 @@ func (p *plan) commit(s source, question string) (*Result, error) {
 		if err := s.sign(p); err != nil {
 			return nil, err
 		}
-		t := &transition{runningCluster: p.running, call: p.call, document: p.document, voters: voters, unfit: p.unfit}
+		t := &transition{runningCluster: p.running, call: p.call, plan: p, document: p.document,
+			voters: voters, unfit: p.unfit}
 		if err = t.submit(limit); err == nil {
 			return p.finish()
 		}
@@ -83,7 +85,7 @@ func (p *plan) commit(s source, question string) (*Result, error) {
 			return p.pending(t.stage, err)
 		}
 		if err = p.moveTo(now, s); err == nil && time.Since(start) > limit {
-			err = unavailable("key rotations or other changes kept coming first for %s; repeat the command", limit)
+			err = change.Unavailable("key rotations or other changes kept coming first for %s; repeat the command", limit)
 		}
 		if err == nil {
 			voters, err = p.awaitVoters(s, survey.Timeout)
@@ -118,7 +120,7 @@ func (p *plan) afterFailure(t *transition, failure error) (*runningCluster, erro
 	switch {
 	case now != nil && now.Epoch > t.Epoch:
 	case lost && p.document.Change.Series != [32]byte{}: // a key rotation would not have ended it
-		return nil, unavailable("epoch %d has ended without the change, and too few replicas respond; repeat the command",
+		return nil, change.Unavailable("epoch %d has ended without the change, and too few replicas respond; repeat the command",
 			t.Epoch)
 	default:
 		return nil, failure
@@ -126,10 +128,10 @@ func (p *plan) afterFailure(t *transition, failure error) (*runningCluster, erro
 	if lost {
 		return now, nil
 	}
-	switch now.fateOf(p.ctx, p.document) {
-	case undecided, superseded:
+	switch p.fate(now) {
+	case change.Undecided, change.Superseded:
 		return now, nil
-	case inEffect, committed:
+	case change.Current, change.Enacted:
 		// After a timeout, only a still later epoch shows that a quorum has started the next one.
 		if now.Epoch > p.next.Epoch || !errors.Is(failure, context.DeadlineExceeded) {
 			return nil, errInEffect
@@ -171,9 +173,7 @@ func (p *plan) awaitVoters(s source, patience time.Duration) ([]survey.Member, e
 	start := time.Now()
 	for since, again := start, false; ; again = true {
 		voters, err := s.voters(p)
-		if slices.ContainsFunc(p.running.Members, func(m survey.Member) bool {
-			return m.Err == nil && (m.State.Ending > 0 || m.State.Epoch != p.running.Epoch)
-		}) {
+		if p.running.base().Unsettled() {
 			patience = survey.Timeout
 		}
 		late := time.Since(since) > patience || time.Since(start) > p.timeout(epochTimeout)
@@ -197,19 +197,19 @@ func (p *plan) awaitVoters(s source, patience time.Duration) ([]survey.Member, e
 type signedFile struct{}
 
 func (signedFile) replan(p *plan, earlier *runningCluster) error {
-	switch p.running.fateOf(p.ctx, p.document) {
-	case undecided:
+	switch p.fate(p.running) {
+	case change.Undecided:
 		return p.rebase()
-	case superseded:
+	case change.Superseded:
 		return earlier.overtaken()
-	case untraced:
-		return unavailable("too few replicas show which change ended epoch %d; repeat the command", earlier.Epoch)
+	case change.Untraced:
+		return change.Unavailable("too few replicas show which change ended epoch %d; repeat the command", earlier.Epoch)
 	}
 	return errInEffect
 }
 
 func (signedFile) voters(p *plan) ([]survey.Member, error) {
-	voters, _, err := p.running.voters(p.ctx, p.next, p.absent, false)
+	voters, _, err := p.running.base().Voters(p.next, p.absent, p.started)
 	if err == nil {
 		err = p.checkSetups(voters)
 	}
@@ -238,10 +238,10 @@ type ownChange struct {
 
 func (o ownChange) replan(p *plan, earlier *runningCluster) error {
 	now := p.running
-	if planned := p.change(); leadsTo(&planned, &now.Cluster, now.Operators) {
+	if planned := p.change(); change.LeadsTo(&planned, &now.Cluster, now.Operators) {
 		return errInEffect
 	}
-	if !equalExceptLists(earlier.Cluster, now.Cluster) || !sameOperators(earlier.Operators, now.Operators) ||
+	if !equalExceptLists(earlier.Cluster, now.Cluster) || !change.SameOperators(earlier.Operators, now.Operators) ||
 		now.Survivors != [32]byte{} {
 		return earlier.overtaken()
 	}
@@ -270,7 +270,11 @@ func equalExceptLists(a, b config.Cluster) bool {
 }
 
 func (o ownChange) voters(p *plan) (voters []survey.Member, err error) {
-	voters, p.absent, err = p.running.voters(p.ctx, p.next, o.change.Absent, o.change.Out != "")
+	started := p.started
+	if o.change.Out != "" { // new replicas may still be started before the file is submitted
+		started = func(fresh []config.Replica, _ int) int { return len(fresh) }
+	}
+	voters, p.absent, err = p.running.base().Voters(p.next, o.change.Absent, started)
 	if err == nil && o.change.Out == "" {
 		err = p.checkSetups(voters)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
@@ -86,7 +87,7 @@ func (c Cluster) SubmitWithout(ctx context.Context, file string, absent ...int) 
 		if p.survives() {
 			return p.submitForced(file)
 		}
-		if o := p.running.Operators; o != nil && results(&p.document.Change, &p.running.Cluster, o) {
+		if change.Results(&p.document.Change, &p.running.Cluster, p.running.Operators) {
 			p.migrates = true // the file does not show which settings it has changed
 			return p.awaitMigration(p.already(OutcomeRunning, fmt.Sprintf("epoch %d is already running", p.next.Epoch)))
 		}

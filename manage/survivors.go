@@ -14,6 +14,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
@@ -27,18 +28,6 @@ const (
 	sealTimeout = 2 * time.Minute  // for a replica to make a checkpoint
 	agreeTime   = 15 * time.Second // for survivors to catch up with each other
 )
-
-// survivor is a replica that is left, with what it has to go on from.
-type survivor struct {
-	survey.Member
-	sealed operator.Sealed // everything that it has executed; zero before it was asked
-}
-
-// selection is the state from which survivors go on.
-type selection struct {
-	operator.Sealed
-	by []int // who has it
-}
 
 // Survivors describes what a forced reconfiguration may lose. A change file records only Ordinal and GivenUpTo.
 type Survivors struct {
@@ -81,9 +70,7 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 		return nil, err
 	}
 	p.then = p.running.Operators
-	p.next.Epoch++
-	p.next.FormerF = reconfig.FormerF(p.running.Cluster, p.next)
-	p.next.RulesSince = reconfig.RulesSince(p.running.Cluster, p.next)
+	change.Advance(p.running.Cluster, &p.next)
 	p.show()
 	if c.DryRun {
 		for _, m := range left {
@@ -123,7 +110,7 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 // releaseLeaving lets survivors of an ended epoch follow one that is already in the next. They would otherwise wait for
 // the lost replicas, and the survivors would stay in different epochs. It returns the refusal with its remedies.
 func (c *Change) releaseLeaving(p *plan, refusal error) error {
-	var leaving []*survivor
+	var leaving []*change.Survivor
 	responding := 0
 	for _, m := range p.running.Members {
 		if m.Err != nil || m.State.Config != p.running.Digest() || c.givesUp(m) {
@@ -131,7 +118,7 @@ func (c *Change) releaseLeaving(p *plan, refusal error) error {
 		}
 		responding++
 		if m.State.Doing == node.StateLeaving {
-			leaving = append(leaving, &survivor{Member: m})
+			leaving = append(leaving, &change.Survivor{Member: m})
 		}
 	}
 	sizes, err := p.running.Group()
@@ -150,7 +137,7 @@ func (c *Change) releaseLeaving(p *plan, refusal error) error {
 }
 
 // signForced creates and signs the confirmed change, and then writes or submits it.
-func (c *Change) signForced(p *plan, chosen selection, form reconfig.Form) (_ *Result, err error) {
+func (c *Change) signForced(p *plan, chosen change.Selection, form reconfig.Form) (_ *Result, err error) {
 	var seed [ed25519.SeedSize]byte
 	_, _ = rand.Read(seed[:]) // never fails
 	p.document, p.key, err = reconfig.NewForced(reconfig.Change{Cluster: p.running.ID, Epoch: p.next.Epoch,
@@ -173,7 +160,7 @@ func (c *Change) signForced(p *plan, chosen selection, form reconfig.Form) (_ *R
 
 // formOf returns the form of the chosen checkpoint. If the running epoch was forced or restored, and has executed
 // nothing, that is the form in the change that began it.
-func (p *plan) formOf(chosen selection, left []*survivor) (reconfig.Form, error) {
+func (p *plan) formOf(chosen change.Selection, left []*change.Survivor) (reconfig.Form, error) {
 	if chosen.Digest != p.running.Survivors {
 		return reconfig.FormOf(p.running.Cluster), nil
 	}
@@ -182,12 +169,12 @@ func (p *plan) formOf(chosen selection, left []*survivor) (reconfig.Form, error)
 			return d.Change.Survivors.Form, nil
 		}
 	}
-	return reconfig.Form{}, unavailable("no survivor shows the change that began epoch %d; repeat the command",
+	return reconfig.Form{}, change.Unavailable("no survivor shows the change that began epoch %d; repeat the command",
 		p.running.Epoch)
 }
 
 // forgetful are those that are left, but have lost what they signed, or the end of their logs. They can decide nothing.
-func forgetful(left []*survivor) (ids []int) {
+func forgetful(left []*change.Survivor) (ids []int) {
 	for _, s := range left {
 		if s.State.Doing == node.StateRenewing {
 			ids = append(ids, s.ID)
@@ -198,38 +185,38 @@ func forgetful(left []*survivor) (ids []int) {
 
 // choose has every survivor make a checkpoint of what it has executed, and chooses the newest that f+1 of them have;
 // or that of one replica, if the operator has named it.
-func (p *plan) choose(left []*survivor, key reconfig.Signer, from int) (selection, error) {
+func (p *plan) choose(left []*change.Survivor, key reconfig.Signer, from int) (change.Selection, error) {
 	sizes, err := p.running.Group()
 	if err != nil {
-		return selection{}, err
+		return change.Selection{}, err
 	}
 	appeal, err := key.Appeal(p.running.Cluster)
 	if err != nil {
-		return selection{}, err
+		return change.Selection{}, err
 	}
 	for limit := time.Now().Add(agreeTime); ; {
 		if err := p.seal(sealable(left, from), appeal); err != nil {
-			return selection{}, err
+			return change.Selection{}, err
 		}
-		found := candidates(sealable(left, from))
+		found := change.Candidates(sealable(left, from))
 		if len(found) == 1 || time.Now().After(limit) || from != 0 {
-			return pick(found, from, sizes.OneCorrect())
+			return change.Pick(found, from, sizes.OneCorrect())
 		}
 		if err := chans.Sleep(p.ctx, statePoll); err != nil {
-			return selection{}, p.stopped(notDecided, err)
+			return change.Selection{}, p.stopped(notDecided, err)
 		}
 	}
 }
 
 // sealable omits the survivors whose application waits for a state, if the operator has chosen that of another one.
-func sealable(left []*survivor, from int) []*survivor {
-	return slices.DeleteFunc(slices.Clone(left), func(s *survivor) bool {
+func sealable(left []*change.Survivor, from int) []*change.Survivor {
+	return slices.DeleteFunc(slices.Clone(left), func(s *change.Survivor) bool {
 		return from != 0 && s.ID != from && (s.State.AwaitsState || s.State.Doing == node.StateApplicationWaits)
 	})
 }
 
 // seal asks all survivors at once for their checkpoints, and updates their states.
-func (p *plan) seal(left []*survivor, appeal reconfig.Appeal) error {
+func (p *plan) seal(left []*change.Survivor, appeal reconfig.Appeal) error {
 	errs := make([]error, len(left))
 	var all sync.WaitGroup
 	for i, s := range left {
@@ -252,7 +239,7 @@ func (p *plan) seal(left []*survivor, appeal reconfig.Appeal) error {
 				state.Executed = min(state.Executed, sealed.Ordinal) // a later ordinal must cause a refusal, not a loss
 				s.State, p.running.Members[s.ID-1].State = state, state
 			}
-			s.sealed = sealed
+			s.Sealed = sealed
 			s.State.Executed = max(s.State.Executed, sealed.Ordinal)
 		})
 	}
@@ -260,42 +247,9 @@ func (p *plan) seal(left []*survivor, appeal reconfig.Appeal) error {
 	return p.stopped(notDecided, errors.Join(errs...))
 }
 
-// candidates are the states that survivors have, the newest first.
-func candidates(left []*survivor) (found []selection) {
-	for _, s := range left {
-		i := slices.IndexFunc(found, func(c selection) bool { return c.Sealed == s.sealed })
-		if i < 0 {
-			i, found = len(found), append(found, selection{Sealed: s.sealed})
-		}
-		found[i].by = append(found[i].by, s.ID)
-	}
-	slices.SortStableFunc(found, func(a, b selection) int { return cmp.Compare(b.Ordinal, a.Ordinal) })
-	return found
-}
-
-// pick takes the newest candidate that so many replicas have, or that of the replica that was named.
-func pick(found []selection, from int, least int) (selection, error) {
-	var had []string
-	for _, c := range found {
-		if from != 0 && slices.Contains(c.by, from) || from == 0 && len(c.by) >= least {
-			return c, nil
-		}
-		had = append(had, fmt.Sprintf("%s: up to ordinal %d (%x)", strings.Join(figures.Replicas(c.by), " "),
-			c.Ordinal, c.Digest[:4]))
-	}
-	if from != 0 {
-		return selection{}, errkind.Invalid(fmt.Errorf(
-			"--from: r%d is not a survivor; specify one of the survivors (%s)", from,
-			strings.Join(had, "; ")))
-	}
-	return selection{}, errkind.Invalid(fmt.Errorf(
-		"--from: no %d replicas have the same state, so no state can be proven "+
-			"correct (%s); specify the replica that you trust", least, strings.Join(had, "; ")))
-}
-
 // losses is what may be missing if survivors go on from a choice.
-func losses(running config.Cluster, left []*survivor, chosen selection) *Survivors {
-	v := &Survivors{Ordinal: chosen.Ordinal, Vouched: chosen.by, GivenUpBy: []int{},
+func losses(running config.Cluster, left []*change.Survivor, chosen change.Selection) *Survivors {
+	v := &Survivors{Ordinal: chosen.Ordinal, Vouched: chosen.By, GivenUpBy: []int{},
 		Forgetful: append([]int{}, forgetful(left)...)}
 	proposed, unconfirmed := uint64(0), len(v.Forgetful)
 	for _, s := range left {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/errkind"
@@ -25,10 +26,10 @@ import (
 func (p *plan) checkReach() error {
 	responding, _ := p.staying()
 	if responding == 0 {
-		return unavailable("no surviving replica responds (see above); start the survivors, and repeat the command")
+		return change.Unavailable("no surviving replica responds (see above); start the survivors, and repeat the command")
 	}
-	if reached := responding + len(p.running.fresh(p.next)); reached <= p.next.F {
-		return unavailable("only %d of the replicas of epoch %d would learn of the change, and the absent ones follow "+
+	if reached := responding + len(p.fresh()); reached <= p.next.F {
+		return change.Unavailable("only %d of the replicas of epoch %d would learn of the change, and the absent ones follow "+
 			"only if %d do; start more survivors, or replace or remove the absent ones", reached, p.next.Epoch, p.next.F+1)
 	}
 	return nil
@@ -177,7 +178,7 @@ func (p *plan) competes(d *reconfig.Document, epoch uint32) bool {
 // because absent members follow only f+1 replicas that show one document. Afterwards the same result is enough.
 func (p *plan) isOwn(d *reconfig.Document) bool {
 	if p.running.Epoch >= d.Change.Epoch {
-		return results(&d.Change, &p.next, p.then)
+		return change.Results(&d.Change, &p.next, p.then)
 	}
 	return p.document != nil && d.Digest() == p.document.Digest()
 }
@@ -212,11 +213,11 @@ func (p *plan) checkSubmission(file string) error {
 	if err := p.checkCompeting(p.next.Epoch, p.removes); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(p.kept(p.running.Members), p.reached) { // an accepted change can only be finished
+	if slices.ContainsFunc(change.Staying(p.running.Members, p.next), p.reached) { // an accepted change can only be finished
 		return p.checkReach()
 	}
 	return cmp.Or(p.checkReach(), p.checkQuorum())
 }
 
 // removes reports whether the change removes or replaces a replica.
-func (p *plan) removes(m survey.Member) bool { return !goesOn(m.Replica, p.next) }
+func (p *plan) removes(m survey.Member) bool { return !change.Stays(m.Replica, p.next) }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
@@ -37,7 +38,7 @@ func (c *Change) givesUp(m survey.Member) bool {
 // lose returns the survivors, and the edits that remove the unreachable replicas which the operator has not named.
 // responding lists the replicas that respond although they have an Err. It refuses if the cluster could still decide a
 // change.
-func (c *Change) lose(running *runningCluster, responding []int) ([]*survivor, config.Edits, error) {
+func (c *Change) lose(running *runningCluster, responding []int) ([]*change.Survivor, config.Edits, error) {
 	edits := c.Edits
 	sizes, err := running.Group()
 	if err != nil {
@@ -47,7 +48,7 @@ func (c *Change) lose(running *runningCluster, responding []int) ([]*survivor, c
 		return nil, edits, err
 	}
 	edits.Remove = slices.Clone(edits.Remove)
-	var left []*survivor
+	var left []*change.Survivor
 	var undecided []error
 	n := len(edits.Add) + len(running.Members)
 	for _, m := range running.Members {
@@ -56,7 +57,7 @@ func (c *Change) lose(running *runningCluster, responding []int) ([]*survivor, c
 			n--
 		case c.givesUp(m):
 		case m.Err == nil:
-			left = append(left, &survivor{Member: m})
+			left = append(left, &change.Survivor{Member: m})
 		case slices.Contains(c.Absent, m.ID):
 		case slices.Contains(responding, m.ID):
 			undecided = append(undecided, fmt.Errorf("--survivors: r%d responds, but not as a replica of epoch %d (%v); "+
@@ -68,7 +69,7 @@ func (c *Change) lose(running *runningCluster, responding []int) ([]*survivor, c
 	}
 	switch {
 	case len(left) == 0:
-		return nil, edits, unavailable("no surviving replica was found (see above)")
+		return nil, edits, change.Unavailable("no surviving replica was found (see above)")
 	case voters(left) >= sizes.Quorum():
 		return nil, edits, fmt.Errorf("%d replicas respond, and %d are enough for a normal change; "+
 			"omit --survivors, or use --remove-replica for replicas that respond but must be treated as lost",
@@ -87,10 +88,8 @@ func (c *Change) lose(running *runningCluster, responding []int) ([]*survivor, c
 // checkNamed refuses an absent replica that is no member, and a new replica with the keys of a member. The latter is
 // usually the public key file of the lost machine, whose private key or votes the next epoch would wait for.
 func (c *Change) checkNamed(running *runningCluster) error {
-	for _, id := range c.Absent {
-		if _, ok := running.Replica(id); !ok {
-			return errkind.Invalid(fmt.Errorf("--absent: r%d is not a replica of this cluster", id))
-		}
+	if err := running.base().CheckAbsent(c.Absent); err != nil {
+		return err
 	}
 	for _, r := range slices.Concat(c.Replace, c.Add) {
 		for _, m := range running.Replicas {
@@ -147,7 +146,7 @@ func doubtsState(s operator.State) bool {
 }
 
 // voters counts the replicas that could vote for a normal change.
-func voters(left []*survivor) (count int) {
+func voters(left []*change.Survivor) (count int) {
 	for _, s := range left {
 		if !isEmpty(s.State) && !doubtsState(s.State) {
 			count++
@@ -163,9 +162,9 @@ func (p *plan) checkQuorum() error {
 	if err != nil {
 		return err
 	}
-	ready := len(p.running.fresh(p.next))
+	ready := len(p.fresh())
 	var blank, doubting, retired []int
-	for _, m := range p.kept(p.running.Members) {
+	for _, m := range change.Staying(p.running.Members, p.next) {
 		switch {
 		case errors.As(m.Err, new(*clientwire.OtherKeyError)):
 			blank = append(blank, m.ID)

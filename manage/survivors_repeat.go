@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
@@ -61,13 +62,12 @@ func (p *plan) repeatSummary() string {
 // checkInEffect checks that the running epoch results from the change. If fewer than f+1 replicas confirm that epoch,
 // the operator's copy of the configuration decides.
 func (p *plan) checkInEffect() error {
-	o := p.running.Operators
-	own := o != nil && results(&p.document.Change, &p.running.Cluster, o)
+	own := change.Results(&p.document.Change, &p.running.Cluster, p.running.Operators)
 	if !own || p.unconfirmed {
-		if d := following(p.ctx, &p.running.Cluster, p.next.Epoch-1); d != nil {
+		if d := p.following(&p.running.Cluster, p.next.Epoch-1); d != nil {
 			own = p.isOwn(d)
 		} else if p.running.Epoch > p.next.Epoch {
-			return unavailable("the cluster is in epoch %d, and too few replicas show which change began epoch %d; start "+
+			return change.Unavailable("the cluster is in epoch %d, and too few replicas show which change began epoch %d; start "+
 				"the survivors, and repeat the command", p.running.Epoch, p.next.Epoch)
 		}
 	}
@@ -81,7 +81,7 @@ func (p *plan) checkInEffect() error {
 		return err
 	}
 	if !slices.ContainsFunc(p.running.Members, p.reached) {
-		return unavailable("the local cluster.toml has this change, but no replica that responds does (see " +
+		return change.Unavailable("the local cluster.toml has this change, but no replica that responds does (see " +
 			"above); start the survivors that accepted it, and repeat the command")
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
@@ -39,7 +40,7 @@ func (p *plan) findLeft(known config.Cluster, operators *reconfig.Operators) err
 		}
 	}
 	for _, o := range reported { // too few are left to outvote a Byzantine replica
-		if operators = reported[0]; !sameOperators(o, operators) {
+		if operators = reported[0]; !change.SameOperators(o, operators) {
 			return errors.New("the surviving replicas report different operators; " + reconfig.TrustedFilesRemedy)
 		}
 	}
@@ -85,7 +86,7 @@ func (p *plan) submitSurvivors(lost func(survey.Member) bool) (*Result, error) {
 	responding := slices.DeleteFunc(slices.Clone(p.running.Members), func(m survey.Member) bool {
 		return m.Err != nil || p.waitsToJoin(m)
 	})
-	if err := cmp.Or(p.refusals(p.kept(responding), p.offer), p.checkStalled()); err != nil {
+	if err := cmp.Or(p.refusals(change.Staying(responding, p.next), p.offer), p.checkStalled()); err != nil {
 		return p.pending(beingDecided, fmt.Errorf("%w; this command has not moved any replica to the next epoch", err))
 	}
 	if p.overdue { // the others follow the completion
@@ -96,7 +97,7 @@ func (p *plan) submitSurvivors(lost func(survey.Member) bool) (*Result, error) {
 		return p.pending(beingDecided, fmt.Errorf("%w; to finish the change, %s; if no survivor has accepted it, you can "+
 			"abandon it by destroying the change file and %s", err, p.submitAgain(), p.pendingFile()))
 	}
-	started, err := p.awaitSurvivors(p.kept(responding))
+	started, err := p.awaitSurvivors(change.Staying(responding, p.next))
 	if err == nil {
 		err = p.complete(started)
 	}
@@ -112,11 +113,6 @@ func (p *plan) submitSurvivors(lost func(survey.Member) bool) (*Result, error) {
 // survivor: it cannot accept the change, and fetches the completion from its peers.
 func (p *plan) waitsToJoin(m survey.Member) bool {
 	return m.State.Config == p.next.Digest() && m.State.Executed == 0 && p.shownBy(m, p.next.Epoch) == nil
-}
-
-// kept returns the members that the change neither removes nor replaces.
-func (p *plan) kept(members []survey.Member) []survey.Member {
-	return slices.DeleteFunc(slices.Clone(members), p.removes)
 }
 
 // askEach runs a request for all members at once, and returns the errors in the same order.
@@ -203,7 +199,7 @@ func (p *plan) submitAgain() string {
 // is still in the previous epoch would accept it and leave the cluster's history.
 func (p *plan) excluded() error {
 	epoch, ours := p.next.Epoch, p.document.Digest()
-	if begun := following(p.ctx, &p.running.Cluster, epoch-1); begun != nil && begun.Digest() != ours {
+	if begun := p.following(&p.running.Cluster, epoch-1); begun != nil && begun.Digest() != ours {
 		theirs := begun.Digest()
 		return fmt.Errorf("another change has already begun epoch %d (%x), so this one (%x) cannot", epoch, theirs[:8],
 			ours[:8])

@@ -1,7 +1,6 @@
 package manage
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/ed25519"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/node"
@@ -41,6 +41,7 @@ const (
 type transition struct {
 	*runningCluster
 	*call
+	plan     *plan
 	document *reconfig.Document
 	voters   []survey.Member
 	unfit    []int // see plan
@@ -67,22 +68,16 @@ func (c *transition) submit(limit time.Duration) error {
 // commit collects the votes and has the change ordered.
 func (c *transition) commit() error {
 	c.stage = beingVoted
-	votes, err := c.collect()
+	certificate, err := c.collect()
 	if err = cmp.Or(err, c.ctx.Err()); err != nil {
 		return err
 	}
-	decision, err := reconfig.NewDecision(c.Cluster, c.document, votes)
-	if err != nil {
-		return err
-	}
-	return c.decide(decision.Payload())
+	return c.decide(certificate)
 }
 
 // awaitEnd waits until f+1 replicas report that a change has been committed.
 func (c *transition) awaitEnd(ctx context.Context) error {
-	_, err := await(ctx, c.Replicas, c.F+1, decideTimeout, func(m survey.Member) bool {
-		return m.State.Ending > 0 || m.State.Epoch > c.Epoch
-	})
+	_, err := await(ctx, c.Replicas, c.F+1, decideTimeout, c.base().Ends)
 	return err
 }
 
@@ -133,7 +128,7 @@ func (c *transition) begin(limit time.Duration) error {
 	defer giveUp(nil)
 	split := map[int]bool{} // the members of the ending epoch whose votes exclude a quorum
 	said, err := await(ctx, next.Replicas, sizes.Quorum(), limit, func(m survey.Member) bool {
-		if v := m.State.Votes; v != nil && v.Stalled && v.NoQuorum && goesOn(m.Replica, c.Cluster) {
+		if v := m.State.Votes; v != nil && v.Stalled && v.NoQuorum && change.Stays(m.Replica, c.Cluster) {
 			if split[m.ID] = true; len(split) > c.F {
 				giveUp(errkind.Mark(fmt.Errorf("%w, and %s", errStatesDiffer, node.EpochEnd(v)), ErrUnavailable))
 			}
@@ -157,15 +152,15 @@ func (c *transition) begin(limit time.Duration) error {
 	}
 	digest := next.Digest()
 	same := slices.DeleteFunc(said, func(m survey.Member) bool {
-		return m.State.Config != digest || !goesOn(m.Replica, c.Cluster) // a new replica reports what it was set up for
+		return m.State.Config != digest || !change.Stays(m.Replica, c.Cluster) // a new replica reports what it was set up for
 	})
 	if !ours && len(same) <= c.F {
-		return unavailable("too few replicas show which change began epoch %d; run prime change --dry-run to see whether "+
+		return change.Unavailable("too few replicas show which change began epoch %d; run prime change --dry-run to see whether "+
 			"this one took effect", next.Epoch)
 	}
 	var rest []config.Replica
 	for _, m := range c.voters {
-		if goesOn(m.Replica, next) {
+		if change.Stays(m.Replica, next) {
 			rest = append(rest, m.Replica)
 		}
 	}
@@ -229,13 +224,7 @@ func (c *runningCluster) overtaken() error {
 // outcome is compare for an epoch that may not have ended yet. If a change has been committed, it first waits for the
 // next epoch.
 func (c *transition) outcome(ctx context.Context) (ours bool, lost error) {
-	ended := 0
-	for _, m := range survey.All(ctx, c.Cluster) {
-		if m.Err == nil && (m.State.Ending > 0 || m.State.Epoch > c.Epoch) {
-			ended++
-		}
-	}
-	if ended <= c.F {
+	if !c.base().Ended(survey.All(ctx, c.Cluster)) {
 		return false, nil
 	}
 	// After a timeout, compare finds nothing.
@@ -246,35 +235,20 @@ func (c *transition) outcome(ctx context.Context) (ours bool, lost error) {
 // compare asks which change has begun the next epoch. ours says that it has the same result as this one, and lost is
 // errOvertaken if it has another. Both are zero if no f+1 replicas give the same answer.
 func (c *transition) compare(ctx context.Context) (ours bool, lost error) {
-	want := &c.document.Change
-	// Replicas may have moved to the addresses in the change. Its f and its new members must not confirm it.
-	moved := config.Cluster{F: c.F, Replicas: slices.DeleteFunc(slices.Clone(want.Next.Replicas),
-		func(r config.Replica) bool { return !goesOn(r, c.Cluster) })}
-	for _, cluster := range []*config.Cluster{&c.Cluster, &moved} {
-		switch d := following(ctx, cluster, c.Epoch); {
-		case d == nil:
-		case results(want, &d.Change.Next, &d.Change.Operators):
-			return true, nil
-		default:
-			return false, c.overtaken()
-		}
+	fate := c.base().Compare(c.document, (&call{ctx: ctx}).following)
+	if fate == change.Superseded {
+		return false, c.overtaken()
 	}
-	return false, nil
+	return fate == change.Enacted, nil
 }
 
 // following returns the change that ended an epoch, or nil if no f+1 replicas of the cluster give the same answer.
-func following(ctx context.Context, cluster *config.Cluster, epoch uint32) *reconfig.Document {
+func (c *call) following(cluster *config.Cluster, epoch uint32) *reconfig.Document {
 	_, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, survey.Timeout)
+	ctx, cancel := context.WithTimeout(c.ctx, survey.Timeout)
 	defer cancel()
 	return operator.Following(ctx, cluster, key, epoch)
-}
-
-// results reports whether a change results in exactly this configuration and these operators. The configuration's
-// digest cannot tell, because it covers neither addresses nor operators.
-func results(change *reconfig.Change, c *config.Cluster, operators *reconfig.Operators) bool {
-	return bytes.Equal(change.Next.Encode(), c.Encode()) && bytes.Equal(change.Operators.Encode(), operators.Encode())
 }

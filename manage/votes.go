@@ -1,7 +1,6 @@
 package manage
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,13 +12,13 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
-	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/choice"
-	"github.com/primebft/prime/internal/sys/figures"
 )
 
 const (
@@ -33,91 +32,66 @@ const (
 
 var errUnread = errors.New(operator.CannotRead)
 
-// voteAnswer is a replica's valid vote, or the reason why there is none.
+// voteAnswer is a replica's vote, or the reason why there is none.
 type voteAnswer struct {
 	survey.Member
 	vote reconfig.Vote
 	err  error
-	at   time.Time // of arrival
 }
 
-// collect returns votes that are all recent, because a vote shows only that the replica could carry out the change when
-// it was cast. Replicas repeat a recent vote at once.
-func (c *transition) collect() ([]reconfig.Vote, error) {
-	for round := 1; ; round++ {
-		all, err := c.collectOnce()
-		if err != nil {
+// collect returns the certificate. Replicas repeat a recent vote at once.
+func (c *transition) collect() ([]byte, error) {
+	for round, now := 1, clock.NewReal().Now; ; round++ {
+		ballot := c.collectOnce(now)
+		outcome, err := ballot.Judge(now(), c.plan.started)
+		if outcome == change.OK {
+			if err := c.checkNewcomers(); err != nil {
+				return nil, err
+			}
+			outcome, err = ballot.Judge(now(), c.plan.started)
+		}
+		if outcome == change.OK {
+			return ballot.Certificate()
+		}
+		if outcome == change.Failed || round == voteRounds {
 			return nil, err
 		}
-		var votes []reconfig.Vote
-		for _, a := range all {
-			votes = append(votes, a.vote)
-		}
-		last := all[len(all)-1]
-		if last.at.Sub(all[0].at) <= membership.VoteLife {
-			if err := c.checkNewcomers(); err != nil || time.Since(last.at) <= membership.VoteLife {
-				return votes, err
-			}
-		}
-		if round == voteRounds {
-			return nil, c.refused(map[string][]int{"its votes come too long after the others; check its disk": {last.ID}})
-		}
 	}
 }
 
-// collectOnce asks the voters for their votes, and returns those in the order of arrival. It needs a quorum, including
-// every voter that stays a member. A replica cannot prevent its own removal.
-func (c *transition) collectOnce() (votes []voteAnswer, err error) {
-	sizes, err := c.Group()
-	if err != nil {
-		return nil, err
-	}
+// collectOnce asks the voters for their votes.
+func (c *transition) collectOnce(now func() clock.Instant) *change.Ballot {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
-	missing := len(c.voters) - len(slices.DeleteFunc(slices.Clone(c.voters), c.stays))
-	enough := func() bool { return missing == 0 && len(votes) >= sizes.Quorum() }
-	refusals, crowded := map[string][]int{}, false // who, by the reason
+	ballot := change.NewBallot(c.base(), c.document, c.voters)
 	answers, asked := c.askVoters(ctx)
 	for range asked {
 		a := <-answers
-		switch {
-		case a.err != nil && ctx.Err() != nil && c.ctx.Err() == nil: // the outcome was certain without it
-		case a.err != nil:
-			refusals[a.err.Error()] = append(refusals[a.err.Error()], a.ID)
-			crowded = crowded || isCrowded(a.err)
-			if c.stays(a.Member) {
-				time.AfterFunc(refusalGrace, cancel)
-			}
-		default:
+		if a.err != nil && ctx.Err() != nil { // the outcome was certain without it
+			continue
+		}
+		if ballot.Add(now(), a.ID, a.vote, a.err) {
 			c.say("r%d voted for the change", a.ID)
-			a.at = time.Now()
-			if votes = append(votes, a); c.stays(a.Member) {
-				missing--
-			}
-			if enough() {
-				time.AfterFunc(survey.Timeout, cancel)
-			}
+		}
+		if ballot.Enough() {
+			time.AfterFunc(survey.Timeout, cancel)
+		} else if ballot.Lost() {
+			time.AfterFunc(refusalGrace, cancel)
 		}
 	}
-	if enough() {
-		return votes, nil
-	}
-	if crowded { // one of the other changes is probably about to end the epoch
+	if !ballot.Enough() && ballot.Crowded() { // one of the other changes is probably about to end the epoch
 		_ = c.awaitEnd(c.ctx)
 	}
-	return nil, c.refused(refusals)
+	return ballot
 }
 
 // checkNewcomers has the running new replicas try the change, if the next epoch has no quorum without them.
 func (c *transition) checkNewcomers() error {
 	next := c.document.Change.Next
-	sizes, err := next.Group()
-	staying := len(slices.DeleteFunc(slices.Clone(c.voters), func(m survey.Member) bool { return !c.stays(m) }))
-	if err != nil || staying >= sizes.Quorum() {
-		return err
+	fresh, needed := c.plan.fresh(), change.Needed(next, c.voters)
+	if needed == 0 {
+		return nil
 	}
-	fresh := c.fresh(next)
-	needed := sizes.Quorum() - staying
 	enough := choice.AtLeast(needed, func(err error) bool { return err == nil })
 	var asked []config.Replica
 	for _, m := range c.voters {
@@ -154,10 +128,10 @@ func (c *transition) checkNewcomers() error {
 			able = append(able, r)
 		}
 	}
-	if len(why) == 0 || started(c.ctx, able, next, needed) >= needed {
+	if len(why) == 0 || c.plan.started(able, needed) >= needed {
 		return nil
 	}
-	return unavailable("the next epoch would stall: %s; nothing has changed", strings.Join(why, "; "))
+	return change.Unavailable("the next epoch would stall: %s; nothing has changed", strings.Join(why, "; "))
 }
 
 // tryNewcomer waits for the trial of a new replica. One that cannot judge the change passes.
@@ -186,21 +160,15 @@ func (c *transition) tryNewcomer(ctx context.Context, r config.Replica) error {
 	}
 }
 
-func (c *transition) stays(m survey.Member) bool { return goesOn(m.Replica, c.document.Change.Next) }
-
-func isCrowded(err error) bool {
-	return err != nil && strings.Contains(err.Error(), reconfig.TooManyPending)
-}
-
 // askVoters starts the requests, and returns how many answers will arrive. A replica votes for only a few changes in
 // an epoch, so many concurrent calls could split the votes until none can win. Therefore all ask the same replica
 // first, and ask the others only if that one has room, or takes long.
 func (c *transition) askVoters(ctx context.Context) (<-chan voteAnswer, int) {
 	answers, proceed := make(chan voteAnswer, len(c.voters)), make(chan bool, 2)
-	first := max(0, slices.IndexFunc(c.voters, c.stays))
+	first := max(0, slices.IndexFunc(c.voters, func(m survey.Member) bool { return !c.plan.removes(m) }))
 	go func() {
 		a := c.vote(ctx, c.voters[first], func() { proceed <- true })
-		proceed <- !isCrowded(a.err)
+		proceed <- !change.IsCrowded(a.err)
 		answers <- a
 	}()
 	select {
@@ -228,15 +196,12 @@ func (c *transition) vote(ctx context.Context, m survey.Member, postponed func()
 	for {
 		v, err := survey.Ask(ctx, m.Replica, voteTimeout,
 			func(o *operator.Conn, ctx context.Context) (reconfig.Vote, error) { return o.Vote(ctx, c.document) })
-		if err == nil && v.Replica != m.ID {
-			err = fmt.Errorf("it voted as r%d", v.Replica)
-		}
 		if errors.Is(err, operator.ErrLater) && time.Since(begun) > limit {
 			return voteAnswer{Member: m, err: fmt.Errorf("it is not ready after %s; check its disk and its application "+
 				"with prime status, or repeat the command with --absent r%d", limit, m.ID)}
 		}
 		if !errors.Is(err, operator.ErrLater) || chans.Sleep(ctx, statePoll) != nil {
-			return voteAnswer{Member: m, vote: v, err: cmp.Or(err, v.Check(c.Cluster, c.document))}
+			return voteAnswer{Member: m, vote: v, err: err}
 		}
 		once.Do(func() {
 			c.say("r%d: %v; if this lasts, check its disk and its application, or interrupt the command and repeat it "+
@@ -270,30 +235,4 @@ func (c *transition) tryClientAddress(ctx context.Context, r config.Replica) err
 		return false, err
 	})
 	return err
-}
-
-// refused returns the error for replicas that do not vote, by the reason. Like replicas that are down, they can be left
-// out if the others are a quorum before and after the change.
-func (c *transition) refused(by map[string][]int) error {
-	var all []string
-	var refusers []int
-	for why, who := range by {
-		slices.Sort(who)
-		refusers = append(refusers, who...)
-		all = append(all, fmt.Sprintf("%s did not vote for the change: %s",
-			strings.Join(figures.Replicas(who), ", "), why))
-	}
-	slices.Sort(all)
-	slices.Sort(refusers)
-	absent := slices.Clone(refusers)
-	for _, r := range c.Replicas {
-		if !slices.ContainsFunc(c.voters, func(m survey.Member) bool { return m.ID == r.ID }) {
-			absent = append(absent, r.ID)
-		}
-	}
-	remedy := "repeat the command when that is fixed"
-	if _, _, err := c.runningCluster.voters(c.ctx, c.document.Change.Next, absent, false); err == nil {
-		remedy += ", or add --absent " + strings.Join(figures.Replicas(refusers), ",")
-	}
-	return unavailable("%s; nothing has changed: %s", strings.Join(all, "; "), remedy)
 }

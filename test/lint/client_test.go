@@ -6,11 +6,12 @@ import (
 	"testing"
 )
 
-// TestClientPartsAreGivenTheTime checks that the packages that decide for the Go client, and the controller of
-// admission, use no goroutines, clocks or I/O. The layers keep them from importing the client.
+// TestClientPartsAreGivenTheTime checks that the packages that decide for the Go client or for an operator's command,
+// and the controller of admission, use no goroutines, clocks or I/O. The layers keep them from importing the client.
 func TestClientPartsAreGivenTheTime(t *testing.T) {
 	t.Parallel()
-	parts := []string{"internal/rpc/limiter", "internal/rpc/numbering", "internal/rpc/router", "internal/rpc/outcome"}
+	parts := []string{"internal/rpc/limiter", "internal/rpc/numbering", "internal/rpc/router", "internal/rpc/outcome",
+		"internal/ops/change"}
 	for _, name := range []string{"assured", "controller", "held", "load", "overload", "trips", "window"} {
 		parts = append(parts, "internal/rpc/admission/"+name+".go")
 	}

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 )
 
@@ -78,6 +79,13 @@ type Report struct {
 	Setup Setup `json:"setup,omitzero"`
 	// Schema is nil unless its application has an app.Reporter. Release 9 does not send it.
 	Schema *Schema `json:"schema,omitempty"`
+}
+
+// Member is a replica and its response.
+type Member struct {
+	config.Replica
+	State Report
+	Err   error // why it did not respond
 }
 
 // Schema says how far a database has migrated.

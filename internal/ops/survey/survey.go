@@ -16,6 +16,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/addressbook"
+	"github.com/primebft/prime/internal/conf/peerinfo"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/rpc/clientwire"
@@ -34,14 +35,10 @@ const (
 )
 
 // ErrUnavailable is the kind of error for a cluster in which too few replicas respond or agree.
-var ErrUnavailable = errors.New("too few replicas are available")
+var ErrUnavailable = errkind.ErrUnavailable
 
 // Member is a replica and its response.
-type Member struct {
-	config.Replica
-	State operator.State
-	Err   error // why it did not respond
-}
+type Member = peerinfo.Member
 
 // Running is a cluster as its replicas describe it.
 type Running struct {
@@ -110,7 +107,7 @@ func states(ctx context.Context, replicas []config.Replica, limit time.Duration,
 		if closedByPeer(err) { // a replica closes its connections when an epoch ends, and answers new ones in the next
 			state, err = Ask(ctx, replicas[i], (limit - time.Since(start)).Round(time.Millisecond), (*operator.Conn).State)
 		}
-		return Member{replicas[i], state, err}
+		return Member{Replica: replicas[i], State: state, Err: err}
 	})
 }
 

@@ -9,6 +9,9 @@ import (
 // ErrInvalid is the kind of an error in an argument or a configuration. Commands exit with 2 for it.
 var ErrInvalid = errors.New("invalid argument or configuration")
 
+// ErrUnavailable is the kind of error for a cluster in which too few replicas respond or agree.
+var ErrUnavailable = errors.New("too few replicas are available")
+
 // ErrReset stops a replica whose cluster is reset. It matches the errors of kind GivenUp, but they do not match it: a
 // replica's process restarts the replica after a reset, and exits after a rollback.
 var ErrReset = Mark(errors.New("the cluster is being reset to an empty state"), GivenUp.New("reset"))
