@@ -68,7 +68,7 @@ type TrialCheck struct {
 // TrialResult is what the owner has observed in one check.
 type TrialResult struct {
 	TrialCheck
-	Err    error         // of the operation; OpRestore may also report ErrNothingToRestore, ErrNoCheckpoint or ErrDenied
+	Err    error         // of the operation; that of OpRestore may be a FetchError
 	Failed []error       // by index of Peers; nil for a peer that was reached
 	Bytes  uint64        // OpCheckpoint: the size of the state; OpRoom: the space that was tried
 	Took   time.Duration // the duration of the check

@@ -44,6 +44,8 @@ func edited(t *Trial, edit func(*Trial)) *Trial {
 	return t
 }
 
+func rotate(t *Trial) { t.Change.Change.Renewal = &reconfig.Renewal{} }
+
 func TestTrialChecks(t *testing.T) {
 	same, replaced, first := []int{1, 2, 3, 4}, []int{1, 2, 3, 9}, []int{9, 2, 3, 4}
 	names := []string{"", "listen", "resolve", "overlay", "reach", "checkpoint", "space", "connect", "room", "restore"}
@@ -61,15 +63,15 @@ func TestTrialChecks(t *testing.T) {
 		"absent and renumbered": {trialOf(2, 4, []int{2, 3, 4, 9}, 3), remains("reach 2 of [3 4]")},
 		"six":                   {trialOf(1, 4, []int{1, 2, 3, 4, 8, 9}), remains("reach 3 of [2 3 4 5 6]")},
 		"seven":                 {trialOf(2, 6, []int{1, 2, 3, 4, 5, 6, 9}, 1), remains("reach 4 of [3 4 5 6 7]")},
-		"moved":                 {edited(trialOf(1, 4, same), func(t *Trial) { t.Moved = []int{1} }), remains("reach 2 of [2 3 4]")},
+		"moved": {edited(trialOf(1, 4, same), func(t *Trial) { t.Moved = []int{1} }),
+			remains("reach 2 of [2 3 4]")},
 		"dropped host": {edited(trialOf(1, 4, same), func(t *Trial) { t.DropsHost = true }),
 			remains("reach 2 of [2 3 4]")},
 		"overlay": {edited(trialOf(1, 4, replaced), func(t *Trial) { t.Overlay = true }),
 			remains("overlay reach 2 of [2 3 4]")},
 		"overlay, same paths": {edited(trialOf(1, 4, same), func(t *Trial) { t.Overlay = true }),
 			"listen resolve checkpoint space"},
-		"key rotation": {edited(trialOf(1, 4, replaced), func(t *Trial) { t.Change.Change.Renewal = &reconfig.Renewal{} }),
-			"checkpoint space"},
+		"key rotation":        {edited(trialOf(1, 4, replaced), rotate), "checkpoint space"},
 		"joins last":          {trialOf(9, 4, replaced), "room restore"},
 		"joins first":         {trialOf(9, 4, first), "connect 2 of [2 3 4] room restore"},
 		"joins beside absent": {trialOf(9, 4, []int{1, 2, 9, 4}, 1), "connect 1 of [1 4] room restore"},
@@ -144,8 +146,8 @@ func TestTrialRefusals(t *testing.T) {
 		"space":           {perform(voter, OpSpace, cause), "cause", 31},
 		"joiner":          {perform(joiner, 0, nil), "", 1},
 		"one unconnected": {perform(joiner, 0, nil, 3), "", 1},
-		"two unconnected": {perform(joiner, 0, nil, 3, 4), cannotJoin + ": r3 is down; r4 is down: it would not reach a " +
-			"quorum; open its peers' firewalls for its address, and move peers in a change of their own", 10},
+		"two unconnected": {perform(joiner, 0, nil, 3, 4), cannotJoin + ": r3 is down; r4 is down: it would not " +
+			"reach a quorum; open its peers' firewalls for its address, and move peers in a change of their own", 10},
 		"room": {perform(joiner, OpRoom, cause),
 			cannotJoin + ", which needs 40.0 MiB: cause; free up space, or raise the quota", 0},
 		"restore":               {perform(joiner, OpRestore, cause), cannotJoin + ": cause", 1},
@@ -167,7 +169,7 @@ func TestTrialRefusals(t *testing.T) {
 
 func TestTrialFindings(t *testing.T) {
 	six, full := trialOf(1, 4, []int{1, 2, 3, 4, 8, 9}), errors.New("no space")
-	rotation := edited(trialOf(1, 4, []int{1, 2, 3, 9}), func(t *Trial) { t.Change.Change.Renewal = &reconfig.Renewal{} })
+	rotation := edited(trialOf(1, 4, []int{1, 2, 3, 9}), rotate)
 	added := []Digest{trialKey(8), trialKey(9)}
 	for name, c := range map[string]struct{ got, want TrialVerdict }{
 		"passed": {perform(six, 0, nil, 2, 6),

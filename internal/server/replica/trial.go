@@ -3,7 +3,6 @@ package replica
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -13,15 +12,16 @@ import (
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/transport/mesh"
 )
 
-// A quorum of replicas that vote for a change and then cannot begin the next epoch would stop the cluster. So a replica
-// first does all of that which can be done without effect. tries has the steps that need only memory, and also applies
-// to forced reconfigurations. rehearse has those that need the disk, the network, the application or the peers.
+// Before it votes, a replica tries a change. tries has the steps that need only memory, and also applies to forced
+// reconfigurations. membership.Trial selects and judges those that need the disk, the network, the application or the
+// peers, and trialRun performs them.
 
 const (
 	// trialTime is when a trial fails.
@@ -30,12 +30,8 @@ const (
 	outageTime = 10 * time.Second
 	// dialTime is how long a name may take to resolve, and a replica to reach its own new address.
 	dialTime = 3 * time.Second
-	// startBytes is the space for the small files of an epoch's start, and for the first updates in its log.
-	startBytes = 1 << 20
 	// configCopies is how many files of an epoch's start contain the configuration.
 	configCopies = 5
-	// triedUnit is the precision of peerinfo.Report.Tried, which unauthenticated peers can read.
-	triedUnit = 16 << 20
 )
 
 // awaitTrial returns the verdict of a recent trial of a change, or operator.ErrLater if that takes longer than wait.
@@ -43,51 +39,96 @@ func (m member) awaitTrial(d *reconfig.Document, wait time.Duration) error {
 	return m.trials.await(d, wait, m.node.Stopping(), m.node.Checkpoints().Failure)
 }
 
+// trialRun performs the checks of one trial. It judges nothing.
+type trialRun struct {
+	member
+	plan *membership.Trial
+	next config.Config // see configAfter
+
+	closePorts func() // ends OpListen
+	attached   bool   // OpOverlay has succeeded
+}
+
+// planTrial describes the replica and a change to membership.Trial.
+func (m member) planTrial(d *reconfig.Document) *trialRun {
+	next, stays := m.configAfter(d)
+	plan := &membership.Trial{Running: &m.cfg.Cluster, Change: d, ID: m.cfg.Node.ID,
+		Overlay: next.Node.Network.Overlay != ""}
+	if d.Change.Before != m.ports.digest { // see joins
+		plan.Joining, plan.HasState = true, len(m.node.Checkpoints().Store().List()) > 0
+		plan.Self, plan.Direct = m.cfg.Node.ID, m.replica.opening.hasPeerPort(m.cfg)
+	} else if stays {
+		plan.Self, plan.Direct = next.Node.ID, direct(next)
+		plan.Moved, plan.DropsHost = m.moved(next), m.dropsHost(next)
+	}
+	return &trialRun{member: m, plan: plan, next: next, closePorts: func() {}}
+}
+
 // rehearse is the trial of a change. waited is the part of its duration in which the replica did no work.
 func (m member) rehearse(ctx context.Context, d *reconfig.Document) (waited time.Duration, err error) {
-	begun := time.Now()
-	if d.Change.Before != m.ports.digest { // see joins
-		err = m.tryJoining(ctx, d)
-		if errors.Is(err, errDetached) {
-			waited = outageTime
-		} else if errors.Is(err, errShutOut) || errors.Is(err, errUnread) {
-			waited = time.Since(begun)
-		}
-		return waited, err
-	}
+	begun, t := time.Now(), m.planTrial(d)
+	defer func() { t.closePorts() }()
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
-	watching.Go(func() { cancel(m.watchTrial(ctx)) })
 	defer watching.Wait()
 	defer cancel(nil)
-	m.admitNewHosts(ctx, d)
-	next, stays := m.configAfter(d)
-	if stays && d.Change.Renewal == nil {
-		err = cmp.Or(checkDescriptors(descriptorLimit(), m.cfg.Cluster, next.Cluster), m.tryAddresses(ctx, next, d))
+	if !t.plan.Joining { // a new member is not ready, and its checks have their own limits
+		watching.Go(func() { cancel(m.watchTrial(ctx)) })
+		m.admitNewHosts(ctx, d)
 	}
 	waited = time.Since(begun)
-	if err != nil {
-		return waited, m.cannotRun(next, err)
-	}
-	trial := checkpoints.Trial{Change: d, Now: m.node.OrderedTime}
-	if m.node.IsCheckpointRequest([]byte(host.CheckpointRequest)) && m.node.Snapshots() {
-		trial.Request = func() { m.replica.own.Post(host.CheckpointRequest) }
-	}
-	tried, err := m.node.Checkpoints().Try(ctx, trial)
-	if err != nil {
-		return waited + tried.Waited, err
-	}
-	bytes := startBytes + configCopies*d.Size()
-	if err := m.replica.opening.dir.TryEpoch(next.Cluster.Epoch, bytes); err != nil {
-		return waited + tried.Waited, err
-	}
-	m.trials.bytes.Store(tried.Bytes - tried.Bytes%triedUnit)
-	for _, r := range d.Change.Next.Replicas {
-		if _, stays := m.current(r); !stays && d.Change.Renewal == nil {
-			m.trials.guests.Store([32]byte(r.PublicKey), d.Change.Until)
+
+	var results []membership.TrialResult
+	var verdict membership.TrialVerdict
+	for _, check := range t.plan.Checks() {
+		results = append(results, t.perform(ctx, check))
+		verdict = t.plan.Judge(results)
+		m.trials.publish(verdict, d.Change.Until)
+		if verdict.Refusal != nil {
+			break
 		}
 	}
-	return waited + tried.Waited, nil
+	return waited + verdict.Waited, verdict.Refusal
+}
+
+// perform carries out one check.
+func (t *trialRun) perform(ctx context.Context, check membership.TrialCheck) membership.TrialResult {
+	r, d, begun := membership.TrialResult{TrialCheck: check}, t.plan.Change, time.Now()
+	switch check.Op {
+	case membership.OpListen:
+		r.Err = t.tryListening(ctx)
+	case membership.OpResolve:
+		r.Err = cmp.Or(t.tryNames(ctx, &t.next.Cluster, d.Change.Absent), t.tryAliases(ctx, &t.next.Cluster))
+	case membership.OpOverlay:
+		r.Err = probeOverlay(ctx, t.next, d)
+		t.attached = r.Err == nil
+	case membership.OpReach:
+		r.Failed = dialPeers(ctx, check, t.tryPeer)
+	case membership.OpCheckpoint:
+		t.closePorts()
+		r.Bytes, r.Waited, r.Err = t.tryCheckpoint(ctx)
+	case membership.OpSpace:
+		r.Err = t.replica.opening.dir.TryEpoch(t.next.Cluster.Epoch, membership.StartBytes+configCopies*d.Size())
+	case membership.OpConnect:
+		r.Failed = dialPeers(ctx, check, t.tryConnection)
+	case membership.OpRoom:
+		r.Bytes, r.Err = t.tryRoom(ctx)
+	case membership.OpRestore:
+		r.Waited, r.Err = t.tryRestore(ctx, d)
+		t.plan.Snapshots = t.node.Snapshots() // only now: a separate application may have attached meanwhile
+	}
+	r.Took = time.Since(begun)
+	return r
+}
+
+// tryCheckpoint writes the application's state to disk, and returns its size.
+func (t *trialRun) tryCheckpoint(ctx context.Context) (bytes uint64, waited time.Duration, err error) {
+	trial := checkpoints.Trial{Change: t.plan.Change, Now: t.node.OrderedTime}
+	if t.node.IsCheckpointRequest([]byte(host.CheckpointRequest)) && t.node.Snapshots() {
+		trial.Request = func() { t.replica.own.Post(host.CheckpointRequest) }
+	}
+	tried, err := t.node.Checkpoints().Try(ctx, trial)
+	return tried.Bytes, tried.Waited, err
 }
 
 // watchTrial returns why a trial must be abandoned, or nil when ctx ends.
@@ -122,10 +163,6 @@ func (m member) configAfter(d *reconfig.Document) (next config.Config, stays boo
 	return next, stays
 }
 
-func (m member) cannotRun(next config.Config, why error) error {
-	return fmt.Errorf("r%d could not run epoch %d: %w", m.cfg.Node.ID, next.Cluster.Epoch, why)
-}
-
 // checkDescriptors refuses a larger cluster whose links would leave no descriptor for a client.
 func checkDescriptors(limit int, now, next config.Cluster) error {
 	if clients, _ := room(limit, next); clients == 1 && len(next.Replicas) > len(now.Replicas) {
@@ -151,7 +188,7 @@ func (m member) tries(d *reconfig.Document) error {
 		err = o.tryOverlay(next, func() (reconfig.Operators, error) { return d.Change.Operators, nil })
 	}
 	if err != nil {
-		return m.cannotRun(next, err)
+		return membership.CannotRun(m.cfg.Node.ID, next.Cluster.Epoch, err)
 	}
 	return nil
 }

@@ -10,35 +10,32 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strings"
+	"sync"
 	"syscall"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/choice"
 )
 
-// tryAddresses returns why the replica could not use the addresses that a change introduces.
-func (m member) tryAddresses(ctx context.Context, next config.Config, d *reconfig.Document) error {
-	release, err := m.openPorts(ctx, d, &next)
+// tryListening opens the replica's new ports, and verifies the new addresses of the sockets that stay.
+func (t *trialRun) tryListening(ctx context.Context) error {
+	if err := checkDescriptors(descriptorLimit(), t.cfg.Cluster, t.next.Cluster); err != nil {
+		return err
+	}
+	release, err := t.openPorts(ctx, t.plan.Change, &t.next)
 	if err != nil {
 		return err
 	}
-	defer release()
-	for _, p := range m.movedPorts(&next) {
+	t.closePorts = sync.OnceFunc(release)
+	for _, p := range t.movedPorts(&t.next) {
 		if p.listen == "" {
-			err = cmp.Or(err, m.tryOwnPort(ctx, p))
+			err = cmp.Or(err, t.tryOwnPort(ctx, p))
 		}
 	}
-	if err == nil {
-		err = cmp.Or(m.tryNames(ctx, &next.Cluster, d.Change.Absent), m.tryAliases(ctx, &next.Cluster))
-	}
-	if err != nil {
-		return err
-	}
-	return m.tryPeers(ctx, next, d)
+	return err
 }
 
 // tryOwnPort verifies that a new address leads to a socket that stays where it is.
@@ -48,7 +45,7 @@ func (m member) tryOwnPort(ctx context.Context, p port) (err error) {
 	var conn io.Closer
 	if p.socket == m.replica.opening.clients {
 		conn, err = operator.Dial(ctx, p.announced, m.cfg.Key.Public().(ed25519.PublicKey), m.cfg.Key)
-	} else { // the port admits only peers, which verify the key in tryPeers
+	} else { // the port admits only peers, which verify the key in tryPeer
 		conn, err = address.Dial(ctx, p.announced)
 	}
 	if err != nil {
@@ -77,7 +74,7 @@ func (m member) current(r config.Replica) (was config.Replica, ok bool) {
 	return all[at], true
 }
 
-// tryNames resolves the new host names of the peers that stay and vote. tryPeers judges the others.
+// tryNames resolves the new host names of the peers that stay and vote. tryPeer dials the others.
 func (m member) tryNames(ctx context.Context, next *config.Cluster, absent []int) error {
 	ctx, cancel := context.WithTimeout(ctx, dialTime)
 	defer cancel()
@@ -120,47 +117,13 @@ func (m member) tryAliases(ctx context.Context, next *config.Cluster) error {
 	return nil
 }
 
-// tryPeers returns an error if a change alters the paths between replicas, and this one would not reach a quorum.
-// f peers therefore cannot cause a refusal, and one that is down does not count even if the change does not name it.
-func (m member) tryPeers(ctx context.Context, next config.Config, d *reconfig.Document) error {
-	g, err := next.Cluster.Group()
-	moves := func(r config.Replica) bool { return m.moves(next, r) }
-	if err != nil || !slices.ContainsFunc(next.Cluster.Replicas, moves) && !m.dropsHost(next) {
-		return err
-	}
-	others := slices.DeleteFunc(slices.Clone(next.Cluster.Replicas), func(r config.Replica) bool {
-		was, stays := m.current(r)
-		return r.ID == next.Node.ID || stays && slices.Contains(d.Change.Absent, was.ID)
+// dialPeers dials the peers of a check at once, and returns their errors. Once enough have been reached, the others get
+// only a grace period.
+func dialPeers(ctx context.Context, c membership.TrialCheck, dial func(context.Context, config.Replica) error) []error {
+	enough := choice.AtLeast(c.Needed, func(err error) bool { return err == nil })
+	return choice.All(ctx, operator.Names(c.Peers), enough, func(ctx context.Context, i int) error {
+		return dial(ctx, c.Peers[i])
 	})
-	missing, overlay := g.Quorum()-1, next.Node.Network.Overlay != ""
-	if overlay {
-		err = probeOverlay(ctx, next, d)
-	}
-	if err != nil && !direct(next) {
-		return err
-	}
-	overlay = overlay && err == nil
-	reached := func(err error) bool { return err == nil }
-	enough := choice.AtLeast(missing, reached)
-	results := choice.All(ctx, operator.Names(others), enough, func(ctx context.Context, i int) error {
-		return m.tryPeer(ctx, next, d, others[i], overlay)
-	})
-	var unreached []operator.Digest
-	for i, r := range others {
-		if _, stays := m.current(r); !stays && results[i] != nil {
-			unreached = append(unreached, operator.Digest(r.PublicKey))
-		}
-	}
-	m.trials.unreached.Store(unreached)
-	failed := slices.DeleteFunc(results, reached)
-	if len(others)-len(failed) >= missing {
-		return nil
-	}
-	why := []string{fmt.Sprintf("it would reach fewer than %d replicas", g.Quorum())}
-	for _, err := range failed {
-		why = append(why, err.Error())
-	}
-	return fmt.Errorf("%s; correct the addresses, node.toml or the firewall", strings.Join(why, "; "))
 }
 
 // dropsHost reports whether the peer ports would stop admitting a host, which may be a NAT for other replicas.
@@ -170,69 +133,72 @@ func (m member) dropsHost(next config.Config) bool {
 	return m.replica.opening.hasPeerPort(next) && slices.ContainsFunc(peerHosts(&m.cfg.Cluster), dropped)
 }
 
-// moves reports whether the replica must reach a member of the next epoch in a new way. An overlay finds it by its id.
-func (m member) moves(next config.Config, r config.Replica) bool {
-	was, stays := m.current(r)
-	return !stays || next.Node.Network.Overlay != "" && was.ID != r.ID ||
-		direct(next) && address.Same(was.PeerAddress) != address.Same(r.PeerAddress) ||
-		!direct(next) && address.Same(was.ClientAddress) != address.Same(r.ClientAddress)
+// moved returns the next IDs of the remaining members that the replica must reach in a new way.
+func (m member) moved(next config.Config) (ids []int) {
+	for _, r := range next.Cluster.Replicas {
+		was, _ := m.current(r)
+		from, to := was.PeerAddress, r.PeerAddress
+		if !direct(next) { // such a replica asks its peers at their client ports
+			from, to = was.ClientAddress, r.ClientAddress
+		}
+		renumbered := next.Node.Network.Overlay != "" && was.ID != r.ID // an overlay finds a replica by its ID
+		if renumbered || address.Same(from) != address.Same(to) {
+			ids = append(ids, r.ID)
+		}
+	}
+	return ids
 }
 
 // tryPeer has a member of the next epoch open its new ports, and returns why the replica does not reach it there.
-// overlay says that the overlay network reaches the replica itself.
-func (m member) tryPeer(ctx context.Context, next config.Config, d *reconfig.Document, r config.Replica,
-	overlay bool) error {
+func (t *trialRun) tryPeer(ctx context.Context, r config.Replica) error {
 	ctx, cancel := context.WithTimeout(ctx, 4*dialTime)
 	defer cancel()
-	o := m.replica.opening
-	was, stays := m.current(r)
-	at := o.asker(m.cfg).Address(was)
-	conn, err := at.Dial(ctx, m.cfg.Key)
-	var peerOverlay, assumed bool
-	if err == nil {
-		defer conn.Close()
-		peerOverlay, err = conn.Prepare(ctx, d)
-		// A new member cannot verify a change that replaces the operators.
-		assumed = err != nil && !stays && !conn.Broken()
-	} else if stays || !direct(next) {
-		return fmt.Errorf("r%d does not respond: %w", was.ID, err)
+	was, _ := t.current(r)
+	at := t.replica.opening.asker(t.cfg).Address(was)
+	conn, err := at.Dial(ctx, t.cfg.Key)
+	prepared := membership.Prepared{Responded: err == nil, OwnOverlay: t.attached}
+	if prepared.Responded {
+		defer conn.Close() // the peer then closes its new ports
+		prepared.PeerOverlay, err = conn.Prepare(ctx, t.plan.Change)
+		prepared.Refused = err != nil && !conn.Broken()
 	}
-	overlay = overlay && (peerOverlay || assumed)
 	place := r.PeerAddress
-	switch {
-	case overlay && direct(next):
-		return nil
-	case overlay: // such a replica asks its peers at their client ports
-		place = r.ClientAddress
-		if conn, err = operator.Dial(ctx, place, r.PublicKey, m.cfg.Key); err == nil {
-			_ = conn.Close() // nothing was sent
-		}
-	case direct(next):
-		err = m.tryPeerPort(ctx, o.asker(next), d, r, assumed)
-	default:
+	switch route := t.plan.Route(r, prepared); route {
+	case membership.NoResponse:
+		return fmt.Errorf("r%d does not respond: %w", was.ID, err)
+	case membership.NoOverlay:
 		return fmt.Errorf("the overlay network does not reach r%d, which needs network.overlay, a site in the nodes' "+
 			"topology, and a running node with links", r.ID)
-	}
-	if err == nil {
+	case membership.ByOverlay:
 		return nil
+	case membership.ByClientPort:
+		place = r.ClientAddress
+		conn, err = operator.Dial(ctx, place, r.PublicKey, t.cfg.Key)
+		if err == nil {
+			_ = conn.Close() // nothing was sent
+		}
+	case membership.ByPeerPort, membership.ByAssumedPeerPort:
+		err = t.tryPeerPort(ctx, r, route == membership.ByAssumedPeerPort)
 	}
-	return fmt.Errorf("cannot reach r%d at its new address, %s: %w", r.ID, place, err)
+	if err != nil {
+		return fmt.Errorf("cannot reach r%d at its new address, %s: %w", r.ID, place, err)
+	}
+	return nil
 }
 
-// tryPeerPort verifies that a member of the next epoch answers at its address. next is this replica in that epoch.
-// assumed says that the member has not opened its port to the new addresses.
-func (m member) tryPeerPort(ctx context.Context, next *operator.Asker, d *reconfig.Document, r config.Replica,
-	assumed bool) error {
-	now := m.replica.opening.asker(m.cfg)
+// tryPeerPort verifies that a member of the next epoch answers at its address. assumed says that the member has not
+// opened its port to the new addresses.
+func (t *trialRun) tryPeerPort(ctx context.Context, r config.Replica, assumed bool) error {
+	now, next, d := t.replica.opening.asker(t.cfg), t.replica.opening.asker(t.next), t.plan.Change
 	if now == nil || next == nil || now.From.Host == next.From.Host {
-		return next.CheckPeerPort(ctx, r, m.cfg.Key, d)
+		return next.CheckPeerPort(ctx, r, t.cfg.Key, d)
 	}
 	if err := next.From.Check(ctx, r.PeerAddress); err != nil {
 		return err
 	}
-	err := next.CheckPeerPort(ctx, r, m.cfg.Key, d)
+	err := next.CheckPeerPort(ctx, r, t.cfg.Key, d)
 	if err != nil && assumed && !errors.Is(err, syscall.ECONNREFUSED) {
-		err = now.CheckPeerPort(ctx, r, m.cfg.Key, nil)
+		err = now.CheckPeerPort(ctx, r, t.cfg.Key, nil)
 	}
 	return err
 }

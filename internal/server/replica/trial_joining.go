@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -19,8 +17,6 @@ import (
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
-	"github.com/primebft/prime/internal/sys/choice"
-	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // stallTime is how long the trial of a new member waits for the next part of the state.
@@ -29,14 +25,6 @@ const stallTime = time.Minute
 var errDetached = errors.New("the application's process is not connected, or has failed to restore the snapshot; " +
 	"check its log")
 
-var errShutOut = errors.New("it would not reach a quorum; open its peers' firewalls for its address, and move peers " +
-	"in a change of their own")
-
-var (
-	errUnread           = errors.New(operator.CannotRead)
-	errNothingToRestore = errors.New("the running epoch gives this replica no checkpoint")
-)
-
 // joins reports whether the replica waits for its first state, and d may be the change that admits it. If it was
 // created again after key rotations, it begins a later epoch than the replica was set up for.
 func (m member) joins(d *reconfig.Document) bool {
@@ -44,82 +32,42 @@ func (m member) joins(d *reconfig.Document) bool {
 	return listed && m.node.Joining() && d.Change.Epoch >= m.cfg.Cluster.Epoch && d.Change.Before != m.ports.digest
 }
 
-// tryJoining is the trial of a new member, which has opened its epoch already. It needs space for the state, and must
-// restore it. Of the sizes that its peers report, the f largest may be false.
-func (m member) tryJoining(ctx context.Context, d *reconfig.Document) error {
-	store := m.node.Checkpoints().Store()
-	if len(store.List()) > 0 {
-		return nil
+// tryConnection verifies that a new member can connect to a peer, which does not admit it yet.
+func (t *trialRun) tryConnection(ctx context.Context, r config.Replica) error {
+	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	defer cancel()
+	conn, err := t.replica.opening.asker(t.cfg).From.Connect(ctx, r.PeerAddress)
+	if err != nil {
+		return fmt.Errorf("r%d: %w", r.ID, err)
 	}
-	if err := m.tryDialing(ctx, d); err != nil {
-		return fmt.Errorf("%s: %w", operator.CannotJoin, err)
-	}
+	return conn.Close()
+}
+
+// tryRoom verifies that a new member has space for a state of the size that its peers report.
+func (t *trialRun) tryRoom(ctx context.Context) (bytes uint64, err error) {
 	var mu sync.Mutex
 	var sizes []uint64
-	m.replica.opening.fetchReports(ctx, m.cfg, membership.PeersOf(&m.cfg.Cluster), dialTime,
+	t.replica.opening.fetchReports(ctx, t.cfg, membership.PeersOf(&t.cfg.Cluster), dialTime,
 		func(_ membership.Peer, r *membership.Report) {
 			mu.Lock()
 			defer mu.Unlock()
 			sizes = append(sizes, r.Tried)
 		})
-	slices.Sort(sizes)
-	if at := len(sizes) - m.group.OneCorrect(); at >= 0 {
-		bytes := int64(min(sizes[at], math.MaxInt64/2)) + startBytes
-		if err := store.TryRoom(bytes); err != nil {
-			return fmt.Errorf("%s, which needs %s: %w; free up space, or raise the quota", operator.CannotJoin,
-				figures.Bytes(int(bytes)), err)
-		}
+	bytes, known := t.plan.Room(sizes)
+	if !known {
+		return 0, nil
 	}
-	err := m.tryRestore(ctx, d)
-	switch {
-	case err == nil, errors.Is(err, errNothingToRestore), errors.Is(err, reader.ErrNoCheckpoint) && !m.node.Snapshots():
-		return nil
-	case errors.Is(err, reader.ErrNoCheckpoint), errors.Is(err, reader.ErrNotReader):
-		return errUnread // its peers have not tried the change yet
-	}
-	return fmt.Errorf("%s: %w", operator.CannotJoin, err)
-}
-
-// tryDialing returns an error if a new member could not open the links to a quorum. The lower id dials, and the voters
-// have tried their direction. Peers do not admit the replica yet, so it only connects.
-func (m member) tryDialing(ctx context.Context, d *reconfig.Document) error {
-	who := m.replica.opening.asker(m.cfg)
-	if who == nil || m.cfg.Node.Network.Overlay != "" {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, dialTime)
-	defer cancel()
-	peers := slices.DeleteFunc(slices.Clone(d.Change.Next.Replicas), func(r config.Replica) bool {
-		return r.ID == m.cfg.Node.ID
-	})
-	reached := func(err error) bool { return err == nil }
-	missing := m.group.Quorum() - 1
-	failed := slices.DeleteFunc(choice.All(ctx, operator.Names(peers), choice.AtLeast(missing, reached),
-		func(ctx context.Context, i int) error {
-			r := peers[i]
-			conn, err := who.From.Connect(ctx, r.PeerAddress)
-			if err == nil {
-				return conn.Close()
-			}
-			if !slices.Contains(d.Change.Absent, r.ID) && r.ID < m.cfg.Node.ID {
-				return nil
-			}
-			return fmt.Errorf("r%d: %w", r.ID, err)
-		}), reached)
-	if len(peers)-len(failed) >= missing {
-		return nil
-	}
-	return fmt.Errorf("%s: %w", strings.ReplaceAll(errors.Join(failed...).Error(), "\n", "; "), errShutOut)
+	return bytes, t.node.Checkpoints().Store().TryRoom(int64(bytes))
 }
 
 // tryRestore has the application restore a checkpoint of the running epoch, unless it has. A call that an earlier
 // trial has left may still be waiting for the application's process.
-func (m member) tryRestore(ctx context.Context, d *reconfig.Document) error {
+func (m member) tryRestore(ctx context.Context, d *reconfig.Document) (waited time.Duration, err error) {
 	t := &m.trials
 	if t.restored == nil {
 		result := make(chan error, 1)
 		if err := m.startRestore(ctx, d, result); err != nil {
-			return err
+			return 0, err
 		}
 		t.restored = result
 	}
@@ -128,19 +76,19 @@ func (m member) tryRestore(ctx context.Context, d *reconfig.Document) error {
 		case err := <-t.restored:
 			if err == nil {
 				t.restored <- nil
-				return nil
+				return 0, nil
 			}
 			t.restored = nil
-			return fmt.Errorf("%w; run the same application as its peers", err)
+			return 0, fmt.Errorf("%w; run the same application as its peers", err)
 		case <-ctx.Done():
-			return ctx.Err()
+			return 0, ctx.Err()
 		case <-time.After(time.Second):
 			if m.node.Work().Detached {
 				detached += time.Second
 			}
 		}
 	}
-	return errDetached
+	return outageTime, errDetached
 }
 
 // startRestore fetches the running epoch's newest checkpoint into a temporary store, and passes it to the application.
@@ -149,11 +97,11 @@ func (m member) startRestore(ctx context.Context, d *reconfig.Document, result c
 	running, found := m.fetchRunning(ctx, &d.Change)
 	if !found {
 		o.Log.Warn("cannot try to restore the state before the change: too few replicas respond")
-		return reader.ErrNoCheckpoint
+		return membership.ErrNoCheckpoint
 	}
 	self, _ := m.cfg.Cluster.Replica(m.cfg.Node.ID)
 	if !feature.Readers.In(running.Rules) || slices.ContainsFunc(running.Replicas, sameMember(self)) { // it is only behind
-		return errNothingToRestore
+		return membership.ErrNothingToRestore
 	}
 	options := snapshot.Options{Dir: o.dir.ResetTrial()}
 	if m.cfg.Node.Storage.Mode != config.StorageDurable {
@@ -177,7 +125,7 @@ func (m member) startRestore(ctx context.Context, d *reconfig.Document, result c
 		}})
 	if err != nil {
 		discard()
-		return fmt.Errorf("cannot fetch it: %w", err)
+		return fetchFailure(err)
 	}
 	c, err := checkpoints.Lease(store, fetched.Digest())
 	if err != nil {
@@ -193,6 +141,17 @@ func (m member) startRestore(ctx context.Context, d *reconfig.Document, result c
 		result <- err
 	})
 	return nil
+}
+
+// fetchFailure translates an error of package reader for membership.Trial.
+func fetchFailure(err error) error {
+	switch {
+	case errors.Is(err, reader.ErrNoCheckpoint):
+		return membership.ErrNoCheckpoint
+	case errors.Is(err, reader.ErrNotReader):
+		return membership.ErrDenied
+	}
+	return fmt.Errorf("cannot fetch it: %w", err)
 }
 
 // fetchRunning gets the running configuration from the members that stay. More than f must show it, so that they can

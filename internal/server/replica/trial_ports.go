@@ -15,6 +15,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/address"
@@ -58,7 +59,7 @@ func (m member) Prepare(ctx context.Context, d *reconfig.Document) (overlay bool
 		return false, nil, err
 	}
 	if release, err = m.openPorts(ctx, d, &next); err != nil {
-		return false, nil, m.cannotRun(next, err)
+		return false, nil, membership.CannotRun(m.cfg.Node.ID, next.Cluster.Epoch, err)
 	}
 	if m.lifecycle.Config().CheckChange(d) == nil { // an earlier change may name a machine that has since been removed
 		m.admitNewHosts(ctx, d)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/rpc/operator"
 )
 
@@ -117,6 +118,19 @@ func (t *trials) run(ctx context.Context, try func(context.Context, *reconfig.Do
 			t.mu.Unlock()
 			close(r.done)
 		}
+	}
+}
+
+// publish shows the findings of a trial to the peers. until is the deadline of its change.
+func (t *trials) publish(v membership.TrialVerdict, until time.Time) {
+	if v.Dialed {
+		t.unreached.Store(v.Unreached)
+	}
+	if v.Passed {
+		t.bytes.Store(v.Tried)
+	}
+	for _, key := range v.Guests {
+		t.guests.Store([32]byte(key), until)
 	}
 }
 
