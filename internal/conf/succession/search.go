@@ -122,16 +122,33 @@ func (s Search) Complete(ctx context.Context, f *Found) error {
 			return "", err
 		}
 		defer c.Close()
-		text, err := c.Configuration(ctx, f.Cluster.Epoch)
-		if err == nil && textSum(text) != f.statement.Sum {
-			err = fmt.Errorf("%s returned another one", addresses[i])
-		}
-		return text, err
+		return f.fetchText(ctx, c, addresses[i])
 	})
 	if err != nil {
 		return fmt.Errorf("%w: no replica returned the configuration of epoch %d (%w); check that the replicas are "+
 			"reachable", ErrUnconfirmed, f.Cluster.Epoch, err)
 	}
+	return f.complete(text)
+}
+
+// CompleteFrom is [Search.Complete] on one connection.
+func (f *Found) CompleteFrom(ctx context.Context, c Conn) error {
+	text, err := f.fetchText(ctx, c, "the replica")
+	if err != nil {
+		return err
+	}
+	return f.complete(text)
+}
+
+func (f *Found) fetchText(ctx context.Context, c Conn, name string) (string, error) {
+	text, err := c.Configuration(ctx, f.Cluster.Epoch)
+	if err == nil && textSum(text) != f.statement.Sum {
+		err = fmt.Errorf("%s returned another one", name)
+	}
+	return text, err
+}
+
+func (f *Found) complete(text string) error {
 	whole, err := reconfig.ParseTolerant("the replicas' "+config.ClusterFile, []byte(text))
 	if err == nil {
 		f.Configuration, f.Partial = whole, false

@@ -25,7 +25,7 @@ const AlignedQueryPrefix = QueryPrefix + 1
 const badLevel = wire.Malformed("unknown period")
 
 // HasFailures reports whether a connection with the given protocol name has the status QueryFailed.
-func HasFailures(protocol string) bool { return protocol == FailureALPN || protocol == ViewALPN }
+func HasFailures(protocol string) bool { return protocol == FailureALPN || HasViews(protocol) }
 
 // PeriodOf returns the shortest period that is at least d, or LongestPeriod.
 func PeriodOf(d time.Duration) time.Duration { return ShortestPeriod << levelOf(d) }

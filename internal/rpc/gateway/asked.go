@@ -44,6 +44,9 @@ type Stranger struct {
 	pacer *quota.Pacer // nil if writes are not limited
 	party quota.Party
 	paced atomic.Int64 // see Paced
+
+	keeper keeper
+	kept   atomic.Bool // the connection has a new owner
 }
 
 // Pace limits all later writes, or for a nil pacer ends that. No write may be in progress.
@@ -95,12 +98,12 @@ func (a *Asked) Take(conn *tls.Conn) {
 		conn.NetConn().Close()
 		return
 	}
-	a.serving.Go(func() { a.serve(conn.NetConn(), conn, &a.conns) })
+	a.serving.Go(func() { a.serve(conn.NetConn(), &Stranger{Conn: conn}, &a.conns) })
 }
 
 // serve has the questions on a connection answered. If there are too many, conns evicts one.
-func (a *Asked) serve(raw net.Conn, conn *tls.Conn, conns *preauth.List) {
-	defer raw.Close()
+func (a *Asked) serve(raw net.Conn, s *Stranger, conns *preauth.List) {
+	defer s.drop(raw)
 	h, evicted := conns.Add(raw)
 	defer conns.Remove(h)
 	if evicted {
@@ -109,7 +112,8 @@ func (a *Asked) serve(raw net.Conn, conn *tls.Conn, conns *preauth.List) {
 	}
 	select {
 	case <-a.begun:
-		a.answer(&Stranger{Conn: conn, Known: func() { conns.Remove(h) }, Gone: h.Gone, place: h})
+		s.Known, s.Gone, s.place = func() { conns.Remove(h) }, h.Gone, h
+		a.answer(s)
 	case <-h.Gone:
 	}
 }

@@ -7,8 +7,10 @@
 package gateway
 
 import (
+	"bufio"
 	"context"
 	"crypto"
+	"crypto/ed25519"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -109,6 +111,11 @@ type Config struct {
 	// Operator serves a connection whose TLS handshake chose clientwire.OperatorALPN, until it ends. The gateway closes it
 	// in Close, and when there are too many. nil: the handshake refuses that protocol.
 	Operator func(net.Conn)
+	// Idle keeps the connections that Move ends, for a later gateway of this replica. nil: they are closed.
+	Idle *Idle
+	// AnswerIdle answers one request on a connection of Idle, and reports whether a client session follows. An error ends
+	// the connection.
+	AnswerIdle func(conn *Stranger, in *bufio.Reader) (session bool, err error)
 
 	Log *slog.Logger // nil: none
 }
@@ -174,6 +181,7 @@ type Gateway struct {
 	slots    chan struct{} // handshake goroutines; some more than half-open connections, for the evicted to end
 	waiting  preauth.List
 	asked    *Asked // connections that Operator serves
+	keeper   keeper
 	clients  clients
 	lanes    lanes
 	signer   signer
@@ -221,6 +229,10 @@ func Start(ln net.Listener, cfg Config, backend Backend) (*Gateway, error) {
 	}
 	g.tls.NextProtos = append([]string{clientwire.ViewALPN, clientwire.FailureALPN, clientwire.DigestALPN,
 		clientwire.OutcomeALPN}, g.tls.NextProtos...)
+	if cfg.Idle != nil {
+		g.keeper = keeper{cfg.Idle, cfg.Key.Public().(ed25519.PublicKey)}
+		g.tls.NextProtos = append([]string{clientwire.EpochALPN}, g.tls.NextProtos...)
+	}
 	g.waiting.Limit, g.asked = cfg.Handshakes, NewAsked(cfg.Log)
 	g.asked.clients.Limit = max(cfg.Conns, mostAsking)
 	g.asked.clients.Share = g.asked.clients.Limit / 2
@@ -234,6 +246,7 @@ func Start(ln net.Listener, cfg Config, backend Backend) (*Gateway, error) {
 	g.signer.init()
 	g.workers.Go(g.signReplies)
 	g.accepting.Go(g.accept)
+	cfg.Idle.setRunning(g)
 	return g, nil
 }
 
@@ -255,13 +268,18 @@ func (g *Gateway) rest() (err error) {
 	defer g.accepting.Wait()
 	g.closing.Do(func() {
 		close(g.done)
+		g.cfg.Idle.setRunning(nil)
 		err = g.ln.Close()
 		g.lanes.close()
 		g.withdraw()
 		g.signer.close()
 		g.workers.Wait()
 		for _, s := range g.clients.close() {
-			s.end(clientwire.Stopping, "the replica is stopping", g.cfg.Flush)
+			if s.crosses() {
+				s.leave()
+			} else {
+				s.end(clientwire.Stopping, "the replica is stopping", g.cfg.Flush)
+			}
 		}
 	})
 	g.accepting.Wait()
@@ -322,7 +340,6 @@ func cause(err error) slog.Attr { return slog.String("error", throttle.Clip(err.
 
 // serve is the life of one connection: unknown, until greet proves whose it is, then a session.
 func (g *Gateway) serve(raw net.Conn) {
-	defer raw.Close()
 	h, evicted := g.waiting.Add(raw)
 	if evicted {
 		g.stats.evicted.Add(1)
@@ -331,22 +348,23 @@ func (g *Gateway) serve(raw net.Conn) {
 	s, err := g.greet(raw, h)
 	g.waiting.Remove(h)
 	<-g.slots
-	if err != nil {
-		g.stats.refused.Add(1)
-		level, text := slog.LevelWarn, "client connection refused"
-		if preauth.HungUp(err) {
-			level, text = slog.LevelInfo, "a client closed its connection during the handshake"
-		}
-		g.log.Say(level, 0, text, slog.Any("address", raw.RemoteAddr()), cause(err))
-		return
+	switch {
+	case err != nil:
+		g.refused(raw, err)
+	case s.operator():
+		g.asked.serve(raw, &Stranger{Conn: s.conn, keeper: g.keeper}, g.placesFor(s.conn))
+	default:
+		s.run()
 	}
-	if s.operator() {
-		g.asked.serve(raw, s.conn, g.placesFor(s.conn))
-		return
+}
+
+// refused closes a connection that has not become a session.
+func (g *Gateway) refused(raw net.Conn, err error) {
+	defer raw.Close()
+	g.stats.refused.Add(1)
+	level, text := slog.LevelWarn, "client connection refused"
+	if preauth.HungUp(err) {
+		level, text = slog.LevelInfo, "a client closed its connection during the handshake"
 	}
-	defer g.clients.remove(s)
-	defer context.AfterFunc(s.served, func() {
-		s.end(clientwire.Stopping, "the replica withholds its results", g.cfg.Flush)
-	})()
-	s.run()
+	g.log.Say(level, 0, text, slog.Any("address", raw.RemoteAddr()), cause(err))
 }

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"bytes"
 	"errors"
 	"log/slog"
 	"os"
@@ -218,13 +219,13 @@ func (o *outbox) cut() {
 }
 
 // finish appends a last frame and has the writer say goodbye after it, by the deadline at the latest.
-func (o *outbox) finish(deadline time.Time, fn func([]byte) []byte) {
+func (o *outbox) finish(deadline time.Time, last []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.state != outboxOpen {
 		return
 	}
-	o.state, o.last = outboxEnding, fn(nil)
+	o.state, o.last = outboxEnding, last
 	o.sendHeld(time.Now())
 	o.changed.Broadcast()
 	o.signal()
@@ -248,6 +249,13 @@ func (o *outbox) drained() bool {
 	return o.state == outboxEnding
 }
 
+// leaving reports whether the last frame is a Leave.
+func (o *outbox) leaving() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return bytes.Equal(o.last, leaveFrame)
+}
+
 // stop ends the session without a goodbye, unless it is saying one.
 func (o *outbox) stop() {
 	o.mu.Lock()
@@ -257,7 +265,7 @@ func (o *outbox) stop() {
 	}
 }
 
-// forgo drops what is queued for a connection that does not become a session.
+// forgo drops what is queued, and leaves the connection open.
 func (o *outbox) forgo() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -294,7 +302,9 @@ func (o *outbox) write() {
 		case results && o.sendResults():
 		case state == outboxEnding:
 			o.send(o.last)
-			_ = o.s.conn.CloseWrite() // best effort: tells the client that this was all
+			if !o.leaving() {
+				_ = o.s.conn.CloseWrite() // best effort: tells the client that this was all
+			}
 			return
 		case results:
 			select {

@@ -12,7 +12,7 @@ func (s *session) admit() bool {
 	protocol := s.conn.ConnectionState().NegotiatedProtocol
 	s.queries = clientwire.HasQueries(protocol)
 	s.outcomes, s.digests = clientwire.HasOutcomes(protocol), clientwire.HasDigests(protocol)
-	s.failures, s.views = clientwire.HasFailures(protocol), protocol == clientwire.ViewALPN
+	s.failures, s.views = clientwire.HasFailures(protocol), clientwire.HasViews(protocol)
 	if protocol == clientwire.BatchALPN || s.outcomes && cfg.batching() {
 		s.batches = wire.BatchLimits{Updates: min(cfg.BatchUpdates, wire.MaxBatchUpdates), UpdateBytes: cfg.UpdateBytes}
 	}

@@ -5,17 +5,17 @@ import (
 	"context"
 	"crypto"
 	"crypto/ed25519"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime/internal/conf/addressbook"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/figures"
+	"github.com/primebft/prime/internal/sys/iolock"
 	"github.com/primebft/prime/internal/sys/textfile"
 )
 
@@ -29,12 +29,25 @@ const (
 // Conn asks one replica. It may be used by several goroutines, which wait for each other. After an error that is not
 // an answer, or when it was not used for a minute, it is of no use any more.
 type Conn struct {
-	mu     sync.Mutex
-	conn   net.Conn
-	raw    net.Conn // below TLS: closing it does not block
-	in     *bufio.Reader
-	broken bool // nothing more can be asked
+	mu    iolock.Mutex
+	conn  net.Conn
+	raw   net.Conn // below TLS: closing it does not block
+	in    *bufio.Reader
+	state atomic.Int32
+
+	// For Pool.
+	address  string       // that was dialed
+	asking   atomic.Int32 // requests without an answer
+	reserved iolock.Mutex
+	lender   *Conn // unless nil, it makes all requests
 }
+
+// The states of a Conn.
+const (
+	connIdle      int32 = iota // it can be asked
+	connInSession              // it speaks the client or the reader protocol
+	connBroken
+)
 
 // Dial connects to a replica's address for clients, and demands that it has the replica's key. own proves who asks; any
 // Ed25519 key will do. If the context has an address book, Dial also tries its address for the replica.
@@ -56,27 +69,26 @@ func (r *Address) Dial(ctx context.Context, own crypto.Signer) (*Conn, error) {
 		cfg.VerifyConnection, book = nil, nil
 	}
 	cfg.NextProtos = []string{clientwire.OperatorALPN}
-	conn, err := addressbook.Dial(ctx, book, r.PublicKey, r.Clients,
-		func(ctx context.Context, clients string) (*tls.Conn, error) {
+	return addressbook.Dial(ctx, book, r.PublicKey, r.Clients,
+		func(ctx context.Context, clients string) (*Conn, error) {
 			at := *r
 			at.Clients = clients
-			return at.reach(ctx, cfg)
-		}, func(c *tls.Conn) { c.NetConn().Close() })
-	if err != nil {
-		return nil, err
-	}
-	return &Conn{conn: conn, raw: conn.NetConn(), in: bufio.NewReader(conn)}, nil
+			conn, err := at.reach(ctx, cfg)
+			if err != nil {
+				return nil, err
+			}
+			return &Conn{conn: conn, raw: conn.NetConn(), in: bufio.NewReader(conn), address: clients}, nil
+		}, func(c *Conn) { c.raw.Close() })
 }
 
 // Close ends the connection.
-func (c *Conn) Close() error { return c.conn.Close() }
-
-// Broken reports whether a request has failed in a way that makes the connection unusable.
-func (c *Conn) Broken() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.broken
+func (c *Conn) Close() error {
+	c.state.Store(connBroken)
+	return c.conn.Close()
 }
+
+// Broken reports whether the connection is closed, or a request has failed in a way that makes it unusable.
+func (c *Conn) Broken() bool { return c.state.Load() == connBroken }
 
 // State asks where the replica is.
 func (c *Conn) State(ctx context.Context) (State, error) {
@@ -182,15 +194,23 @@ var errNoAnswer = errors.New("the replica's response lacks the requested data")
 
 // ask sends a question and reads the answer, of at most so many bytes.
 func (c *Conn) ask(ctx context.Context, q *question, limit int) (*answer, error) {
+	if c.lender != nil {
+		return c.lender.askDetached(ctx, q, limit)
+	}
+	c.asking.Add(1)
+	defer c.asking.Add(-1)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.state.Load() == connInSession {
+		return nil, errInSession
+	}
 	stop := context.AfterFunc(ctx, func() { c.raw.Close() })
 	defer stop()
 	q.Version = version
 	a, err := c.exchange(ctx, q, limit)
 	switch {
 	case err != nil:
-		c.broken = true
+		c.state.Store(connBroken)
 		c.raw.Close()
 		if ctx.Err() != nil {
 			return nil, contextError(ctx)
@@ -202,6 +222,8 @@ func (c *Conn) ask(ctx context.Context, q *question, limit int) (*answer, error)
 		return nil, later(printable(a.Error))
 	case a.Error != "":
 		return nil, errors.New(printable(a.Error))
+	case beginsSession(q, a):
+		c.state.CompareAndSwap(connIdle, connInSession)
 	}
 	return a, nil
 }

@@ -100,7 +100,7 @@ type question struct {
 	Change   json.RawMessage `json:"change,omitempty"`   // vote, prepare, migration
 	Source   bool            `json:"source,omitempty"`   // prepare: only check the connection's source
 	Decision []byte          `json:"decision,omitempty"` // decide
-	After    uint32          `json:"after,omitempty"`    // chain: the epoch
+	After    uint32          `json:"after,omitempty"`    // chain, session: the epoch
 	Current  bool            `json:"current,omitempty"`  // chain: send a statement instead
 	Appeal   *appeal         `json:"appeal,omitempty"`   // seal
 	Digest   *Digest         `json:"digest,omitempty"`   // find: of the change
@@ -126,7 +126,7 @@ type answer struct {
 	Attested  *Attested       `json:"attested,omitempty"`  // attest
 	Challenge *Digest         `json:"challenge,omitempty"` // challenge
 	Reset     *notice         `json:"reset,omitempty"`     // reset
-	Admission *Admission      `json:"admission,omitempty"` // read
+	Admission *Admission      `json:"admission,omitempty"` // read, session
 	Rosters   []byte          `json:"rosters,omitempty"`   // rosters, ledger: a succession.Chain
 	More      bool            `json:"more,omitempty"`      // rosters: the chain continues
 	Overlay   bool            `json:"overlay,omitempty"`   // prepare

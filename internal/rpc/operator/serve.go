@@ -76,6 +76,7 @@ type conversation struct {
 	reader    func(*bufio.Reader) // takes the connection over after this answer; nil: nobody does
 	offered   reconfig.Challenge  // for the acceptance of a forced reconfiguration
 	prepared  func()              // ends the last call of Preparer.Prepare; may be nil
+	deferred  int                 // the part of a request's cost that read does not charge
 }
 
 // Serve is Server.Serve for a connection that shares its limits with no other.
@@ -172,7 +173,7 @@ func (c *conversation) read() (*question, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !c.server.work.Wait(c.gone, c.party, cost(size)) {
+	if !c.server.work.Wait(c.gone, c.party, cost(size)-c.deferred) {
 		return nil, net.ErrClosed
 	}
 	if err = c.acquireSlot(size); err != nil {

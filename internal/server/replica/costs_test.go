@@ -25,6 +25,7 @@ import (
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/quota"
@@ -108,6 +109,7 @@ func TestRequestCosts(t *testing.T) {
 	c.rosterRequests()
 	c.readerRequests()
 	c.clientRequests()
+	c.crossingRequests()
 	for kind := range c.rows {
 		if !c.measured[kind] {
 			t.Errorf("%s is not measured", kind)
@@ -390,6 +392,29 @@ func (c *costs) clientRequests() {
 	exchange(nil, clientwire.KindProgress)
 	aligned := clientwire.Query{Period: clientwire.ShortestPeriod, Payload: u.Payload}
 	send("AlignedQuery", clientwire.AppendQuery(nil, &aligned), clientwire.KindAnswer)
+}
+
+// crossingRequests replaces the gateway, as a new epoch does.
+func (c *costs) crossingRequests() {
+	conn, _ := c.dial(clientwire.EpochALPN)
+	hello := clientwire.Hello{Version: clientwire.Version, Cluster: c.cfg.Cluster.ID}
+	c.exchange(conn, clientwire.AppendHello(nil, hello))
+	c.exchange(conn, nil) // Progress
+	request := framed([]byte(`{"ask":"session","after":1000}`))
+	check(c.t, c.gateway.Move())
+	c.exchange(conn, nil) // Leave
+	l, err := c.replica.opening.clients.lease()
+	check(c.t, err)
+	next, err := gateway.Start(l, c.gatewayConfig(c.replica), backend{c.node})
+	check(c.t, err)
+	defer next.Close()
+	leave := clientwire.AppendLeave(nil)
+	c.measure("client Leave", func() int {
+		size := len(c.exchange(conn, append(leave, request...)))
+		leave = nil
+		return size
+	})
+	c.measure("operator session", func() int { return len(c.exchange(conn, request)) })
 }
 
 // batchRequests measures the batch with the most members: forged, new and repeated.

@@ -22,6 +22,8 @@ import (
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/control"
+	"github.com/primebft/prime/internal/rpc/gateway"
+	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/events"
 	"github.com/primebft/prime/internal/server/memberloop"
@@ -55,6 +57,7 @@ type Replica struct {
 	control  atomic.Pointer[control.Server] // nil if the replica serves no control socket
 	renewals renewals
 	known    quota.Known
+	idle     *gateway.Idle
 
 	warnings   databaseWarnings
 	migrations *migrationTrials // nil unless the application has an app.Migrator
@@ -107,6 +110,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 		ended: make(chan struct{}), migrations: newMigrationTrials(a),
 	}
 	r.ctx, r.stop = context.WithCancel(context.Background())
+	r.idle = gateway.NewIdle(r.ctx, cfg.Node.Network.ClientConns+reader.MaxConns)
 	r.renewals.last.Pause = o.Renewals
 	r.inheritFailure()
 	t, err := r.openFirstEpoch(cfg)

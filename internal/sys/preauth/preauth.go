@@ -96,6 +96,16 @@ func (p *List) Remove(h *Conn) {
 	}
 }
 
+// End closes a connection as if it had to give way, unless it has left the list.
+func (p *List) End(h *Conn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if i := slices.Index(p.conns, h); i >= 0 && !p.closed {
+		p.conns = slices.Delete(p.conns, i, i+1)
+		h.end()
+	}
+}
+
 // Len is how many there are.
 func (p *List) Len() int {
 	p.mu.Lock()

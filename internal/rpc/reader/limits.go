@@ -1,0 +1,4 @@
+package reader
+
+// MaxConns is how many connections of readers that are no replicas one replica serves.
+const MaxConns = mostConns
