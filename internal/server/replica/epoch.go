@@ -37,7 +37,7 @@ type epochRuntime struct {
 	readers  *reader.Server
 	ports    ports
 	barriers barriers
-	trials   trials       // of changes that may begin the next epoch
+	trials   *trials      // of changes that may begin the next epoch
 	attested attestations // checkpoints that the replica has signed for backups
 
 	trialPorts trialPorts
@@ -57,7 +57,7 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 		return nil, fmt.Errorf("r%d cannot run epoch %d: %w", cfg.Node.ID, cfg.Cluster.Epoch, err)
 	}
 	t := &epochRuntime{cfg: cfg, plan: plan, asked: gateway.NewAsked(o.Log), since: cfg.Cluster.Epoch,
-		aborted: make(chan error, 1)}
+		aborted: make(chan error, 1), trials: newTrials()}
 	if t.group, err = cfg.Cluster.Group(); err == nil && cfg.Cluster.Auth == config.AuthClient {
 		t.scheme, err = sign.ForRule(cfg.Cluster.Verification)
 	}

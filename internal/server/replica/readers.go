@@ -27,8 +27,8 @@ func (m member) Admit(conn net.Conn, config [32]byte) (operator.Admission, func(
 		return operator.Admission{Epoch: m.cfg.Cluster.Epoch, Refused: err.Error()}, nil
 	}
 	drop, visit := func() { stranger.NetConn().Close() }, time.Duration(0)
-	if until, ok := m.trials.guests.Load([32]byte(key)); ok && !m.cfg.Cluster.AdmitsReader(key) {
-		visit = m.timeUntil(until.(time.Time))
+	if until, ok := m.trials.guest(operator.Digest(key)); ok && !m.cfg.Cluster.AdmitsReader(key) {
+		visit = m.timeUntil(until)
 	}
 	a, serve := m.readers.Admit(conn, drop, key, config, visit)
 	if serve != nil {

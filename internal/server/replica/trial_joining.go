@@ -63,7 +63,7 @@ func (t *trialRun) tryRoom(ctx context.Context) (bytes uint64, err error) {
 // tryRestore has the application restore a checkpoint of the running epoch, unless it has. A call that an earlier
 // trial has left may still be waiting for the application's process.
 func (m member) tryRestore(ctx context.Context, d *reconfig.Document) (waited time.Duration, err error) {
-	t := &m.trials
+	t := m.trials
 	if t.restored == nil {
 		result := make(chan error, 1)
 		if err := m.startRestore(ctx, d, result); err != nil {

@@ -15,7 +15,7 @@ import (
 // is bounded.
 func TestEachChangeIsTriedOnce(t *testing.T) {
 	t.Parallel()
-	var all trials
+	all := newTrials()
 	count, cannot := 0, errors.New("it cannot")
 	try := func() error {
 		count++
@@ -42,7 +42,7 @@ func TestTrialsOfOneReplicaAreLimited(t *testing.T) {
 	const work, flood = 3 * time.Second, time.Hour
 	for _, verdict := range []error{nil, errors.New("no space")} {
 		synctest.Test(t, func(t *testing.T) {
-			var all trials
+			all := newTrials()
 			counts := map[int]int{}
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
@@ -76,7 +76,7 @@ func TestTrialsOfOneReplicaAreLimited(t *testing.T) {
 // A refusal outlasts its remedy, so it says for how long.
 func TestOldRefusalNamesTheNextTrial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var all trials
+		all := newTrials()
 		go all.run(t.Context(), func(context.Context, *reconfig.Document) (time.Duration, error) {
 			<-time.After(15 * time.Second)
 			return 0, errors.New("no space")

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
@@ -33,23 +32,26 @@ var (
 	errEpochEnding = errors.New("it is stopping, or leaving its epoch")
 )
 
-// trials schedules the trials of one epoch. The zero value is ready.
+// trials schedules the trials of one epoch, and keeps their findings.
 type trials struct {
+	queue    chan *trial // has a place for every subject
+	restored chan error  // see tryRestore; only the goroutine of run uses it
+
 	building sync.Mutex
 	built    map[[32]byte]error // see of
 
-	bytes     atomic.Uint64 // peerinfo.Report.Tried
-	unreached atomic.Value  // peerinfo.Report.Unreached
-	// guests has the keys of the new members in the changes that have passed, which may read the state for their own
-	// trial, and the deadlines of those changes.
-	guests   sync.Map
-	restored chan error // the result of a new member's Restore, if that has begun; see tryRestore
+	mu        sync.Mutex
+	latest    map[subject]*trial
+	tried     uint64                        // see membership.TrialVerdict
+	unreached []operator.Digest             // likewise
+	guests    map[operator.Digest]time.Time // of all trials that have passed, with the deadlines of their changes
+	refusal   error                         // of the last change that was tried
+	expires   time.Time                     // see refusalShown
+}
 
-	mu      sync.Mutex
-	latest  map[subject]*trial
-	queue   chan *trial
-	refusal error     // of the last change that was tried
-	expires time.Time // see refusalShown
+func newTrials() *trials {
+	return &trials{queue: make(chan *trial, 2*mostTried), latest: map[subject]*trial{},
+		guests: map[operator.Digest]time.Time{}}
 }
 
 // subject is what one verdict covers: a change by operators, or all key rotations of one replica.
@@ -89,23 +91,13 @@ func (t *trials) of(change [32]byte, try func() error) error {
 	return verdict
 }
 
-// requests returns the queue, which has a place for every subject.
-func (t *trials) requests() chan *trial {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.queue == nil {
-		t.queue, t.latest = make(chan *trial, 2*mostTried), map[subject]*trial{}
-	}
-	return t.queue
-}
-
 // run carries out the trials until ctx ends.
 func (t *trials) run(ctx context.Context, try func(context.Context, *reconfig.Document) (time.Duration, error)) {
-	for queue := t.requests(); ; {
+	for {
 		select {
 		case <-ctx.Done():
 			return
-		case r := <-queue:
+		case r := <-t.queue:
 			begun := time.Now()
 			waited, err := try(ctx, r.change)
 			if ctx.Err() != nil {
@@ -123,21 +115,38 @@ func (t *trials) run(ctx context.Context, try func(context.Context, *reconfig.Do
 
 // publish shows the findings of a trial to the peers. until is the deadline of its change.
 func (t *trials) publish(v membership.TrialVerdict, until time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	if v.Dialed {
-		t.unreached.Store(v.Unreached)
+		t.unreached = v.Unreached
 	}
 	if v.Passed {
-		t.bytes.Store(v.Tried)
+		t.tried = v.Tried
 	}
 	for _, key := range v.Guests {
-		t.guests.Store([32]byte(key), until)
+		t.guests[key] = until
 	}
+}
+
+// findings returns Report.Tried and Report.Unreached.
+func (t *trials) findings() (tried uint64, unreached []operator.Digest) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.tried, t.unreached
+}
+
+// guest returns until when the key of a new member may read the state.
+func (t *trials) guest(key operator.Digest) (until time.Time, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	until, ok = t.guests[key]
+	return until, ok
 }
 
 // current returns the trial whose verdict applies to a change, and requests one if there is none. It returns nil if too
 // many changes are being tried. until is zero if the trial has not ended.
 func (t *trials) current(d *reconfig.Document) (r *trial, until time.Time) {
-	queue, of, now := t.requests(), subjectOf(d), time.Now()
+	of, now := subjectOf(d), time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	maps.DeleteFunc(t.latest, func(_ subject, r *trial) bool { return !r.until.IsZero() && !now.Before(r.until) })
@@ -149,7 +158,7 @@ func (t *trials) current(d *reconfig.Document) (r *trial, until time.Time) {
 	}
 	r = &trial{change: d, done: make(chan struct{})}
 	t.latest[of] = r
-	queue <- r
+	t.queue <- r
 	return r, until
 }
 
