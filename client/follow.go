@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -92,12 +93,13 @@ func (c *Client) advance(ctx context.Context) error {
 		return c.save(ctx)
 	}
 	search := c.config().search()
+	search.Dialer = c.idle.Dialer(c.config().Key, search.Anchor.F)
 	found, err := search.Next(ctx)
 	if err == nil && c.config().Receipts { // a result carries the whole configuration
 		err = search.Complete(ctx, found)
 	}
 	if err == nil {
-		err = c.enterEpoch(found)
+		err = c.enterAndFetch(ctx, found)
 	}
 	return cmp.Or(err, c.save(ctx))
 }
@@ -108,7 +110,7 @@ func (c *Client) save(ctx context.Context) error {
 	if found == nil {
 		return nil
 	}
-	if !found.Partial || cfg.OnChange != nil || reconfig.CanKeepCurrent(cfg.ClusterFile, cfg.Epoch, cfg.Log) {
+	if !found.Partial || cfg.savesLists(cfg.Log, found) {
 		if err := cfg.search().Complete(ctx, found); err != nil {
 			return err
 		}
@@ -119,6 +121,11 @@ func (c *Client) save(ctx context.Context) error {
 	defer c.mu.Unlock()
 	c.following.unsaved = nil
 	return nil
+}
+
+// savesLists reports whether ClusterFile or OnChange can take an epoch's whole configuration, and logs why not.
+func (c *Config) savesLists(log *slog.Logger, found *succession.Found) bool {
+	return c.OnChange != nil || reconfig.CanKeepCurrent(c.ClusterFile, found.Cluster.Epoch, log)
 }
 
 // finishSaving lets a short-lived program keep its file current. It gives up after one failed attempt.

@@ -33,7 +33,7 @@ func undecided(t *testing.T, window int, edits ...func(*Config)) *Client {
 	c := newClient(cfg, time.Now)
 	c.life, c.stop = t.Context(), func() {}
 	for id := range cfg.Replicas {
-		l, _ := newLink(c, Replica{ID: id + 1})
+		l := newLink(c, Replica{ID: id + 1})
 		l.up = true
 		c.links = append(c.links, l)
 	}

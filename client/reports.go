@@ -70,6 +70,11 @@ func (c *Client) reported(l *link, r report) {
 		return
 	}
 	if first {
+		for p := c.queue.first; p != nil; p = p.next { // the replica may have executed it between two sessions
+			if p.frame != nil {
+				l.watch(p.seq)
+			}
+		}
 		for _, topic := range c.watched {
 			l.watch(uint64(topic))
 		}

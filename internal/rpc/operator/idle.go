@@ -18,7 +18,7 @@ import (
 const askSession = "session"
 
 // idleCost replaces baseCost for the two cheap requests that every client makes after every change. At baseCost, a
-// thousand clients would wait two seconds for the quota.
+// thousand unlisted clients at one address would wait two seconds for the quota.
 const idleCost = 1 << 10
 
 // ServeIdle answers one request on an idle connection. It reports whether the peer now begins a client session. After an
