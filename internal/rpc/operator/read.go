@@ -19,6 +19,7 @@ type Admission struct {
 	Epoch   uint32 `json:"epoch"`             // that runs
 	Refused string `json:"refused,omitempty"` // why, for people; empty: the reader is admitted
 	Denied  bool   `json:"denied,omitempty"`  // … because its key is no reader in its own epoch
+	Leaves  bool   `json:"leaves,omitempty"`  // the reader's session will end with Leave, and the connection stay open
 }
 
 // Readers is a Member that serves readers.

@@ -123,6 +123,7 @@ func (s *Session) followEpochs() {
 // advance enters a later epoch. Unlike a client, a reader needs all of its settings.
 func (s *Session) advance(ctx context.Context) error {
 	search := s.search()
+	search.Dialer = s.pool.Dialer(s.o.Key, search.Anchor.F)
 	found, err := search.Next(ctx)
 	if err != nil {
 		return err

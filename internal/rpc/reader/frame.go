@@ -2,12 +2,14 @@
 // barriers. Package follower decides what they believe; this one moves the bytes, on both sides.
 //
 // A connection begins as one of package operator, whose question "read" admits it (docs/spec/reader-protocol.md).
-// Then both sides send frames: a length (u32, little-endian), and a question or an answer of package follower.
+// Then both sides send frames: a length (u32, little-endian), and a question or an answer of package follower. When the
+// replica's epoch ends, both send Leave, and the connection becomes idle (see gateway.Idle).
 package reader
 
 import (
 	"bufio"
 	"encoding/binary"
+	"errors"
 	"io"
 	"time"
 
@@ -24,6 +26,16 @@ const (
 	silence     = 4 * keepAlive            // after which either side gives a connection up
 	writeTime   = 10 * time.Second         // for stall.Piece bytes
 )
+
+// leave is the body of the frame Leave. It is no topic of package follower, so a reader of release 1.9.0 disconnects.
+const leave = "\x06"
+
+// errLeft ends a link whose replica has sent Leave.
+var errLeft = errors.New("the replica has left the epoch")
+
+func leaveFrame() []byte {
+	return appendFrame(nil, func(b []byte) []byte { return append(b, leave...) })
+}
 
 // appendFrame appends what body appends, with its length before it.
 func appendFrame(b []byte, body func([]byte) []byte) []byte {

@@ -48,24 +48,36 @@ func wait(ctx context.Context, pause time.Duration) {
 	_ = chans.Sleep(ctx, pause/2+rand.N(pause/2+1))
 }
 
-// serve uses a connection on which the reader was admitted, until it fails or the epoch ends.
+// serve uses a connection on which the reader was admitted. After errLeft that is idle, and otherwise closed. If the
+// reader leaves the epoch first, it stops asking, and the replica has the time of silence for its Leave.
 func (l *link) serve(conn net.Conn, in *bufio.Reader) error {
 	raw := conn.(*tls.Conn).NetConn() // closing that never waits for a replica that does not read
-	defer raw.Close()
-	ctx, end := context.WithCancel(l.epoch.life)
-	var writing sync.WaitGroup
-	defer writing.Wait()
+	open, end := context.WithCancel(l.peer.life)
 	defer end()
-	context.AfterFunc(ctx, func() { raw.Close() })
+	keep := context.AfterFunc(open, func() { raw.Close() })
+	asking, stop := context.WithCancel(open)
+	defer context.AfterFunc(l.epoch.life, stop)()
 	l.mu.Lock()
 	l.queue, l.end = nil, end
 	l.mu.Unlock()
+	var writing sync.WaitGroup
 	writing.Go(func() {
-		defer end()
-		l.write(ctx, conn)
+		if l.write(asking, conn) != nil {
+			end()
+		}
 	})
 	l.session.connected(l)
-	return l.read(ctx, conn, in)
+	err := l.read(asking, conn, in)
+	if err != errLeft {
+		raw.Close()
+	}
+	stop()
+	writing.Wait()
+	if err == errLeft && (writeFrames(conn, leaveFrame()) != nil || !keep()) {
+		raw.Close()
+		return net.ErrClosed
+	}
+	return err
 }
 
 // send queues a frame, unless there is no connection.
@@ -83,7 +95,7 @@ func (l *link) send(body func([]byte) []byte) {
 }
 
 // write sends what gathers, and now and then a question that only shows that both sides are there.
-func (l *link) write(ctx context.Context, conn net.Conn) {
+func (l *link) write(ctx context.Context, conn net.Conn) error {
 	alive := time.NewTicker(keepAlive)
 	defer alive.Stop()
 	ping := follower.Question{Topic: follower.Marks} // its number is below that of every barrier
@@ -94,18 +106,21 @@ func (l *link) write(ctx context.Context, conn net.Conn) {
 		case <-alive.C:
 			l.send(ping.Append)
 		case <-ctx.Done():
-			return
+			return nil
 		}
 		l.mu.Lock()
 		spare, l.queue = l.queue, spare[:0]
 		l.mu.Unlock()
-		if conn.SetWriteDeadline(time.Now().Add(writeTime)) != nil {
-			return
-		}
-		if _, err := conn.Write(spare); err != nil {
-			return
+		if err := writeFrames(conn, spare); err != nil {
+			return err
 		}
 	}
+}
+
+func writeFrames(conn net.Conn, frames []byte) error {
+	_ = conn.SetWriteDeadline(time.Now().Add(writeTime)) // if the connection is closed, Write fails
+	_, err := conn.Write(frames)
+	return err
 }
 
 // read hands on what the replica says. One that breaks a rule is disconnected like one that is gone.
@@ -115,6 +130,9 @@ func (l *link) read(ctx context.Context, conn net.Conn, in *bufio.Reader) error 
 		body, err := readFrame(in, maxAnswer, deadline)
 		if err != nil {
 			return err
+		}
+		if string(body) == leave {
+			return errLeft
 		}
 		if follower.Topic(body[0]) == follower.Blocks {
 			if l.epoch.agent != nil {

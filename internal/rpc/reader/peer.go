@@ -8,8 +8,8 @@ import (
 	"github.com/primebft/prime/internal/rpc/operator"
 )
 
-// peer dials one replica for as long as the configuration has its address and key. It outlives epochs, so that a
-// connection that was made during the search can enter the new epoch.
+// peer dials one replica for as long as the configuration has its address and key. It outlives epochs, and so does its
+// connection: between two epochs that is idle, and the search for the later one uses it.
 type peer struct {
 	session *Session
 	address operator.Address
@@ -66,27 +66,46 @@ func (p *peer) run() {
 
 // connect makes one connection, and returns why it ended, with the link that it belonged to by then.
 func (p *peer) connect() (l *link, admission operator.Admission, err error) {
-	c, err := p.address.Dial(p.life, p.session.o.Key)
+	s := p.session
+	c, err := p.address.Dial(p.life, s.o.Key)
 	if err != nil {
 		return p.current(), admission, err
 	}
 	defer c.Close()
-	for {
+	for pause := leastPause; p.life.Err() == nil; {
 		l = p.current()
-		ctx, cancel := context.WithTimeout(p.life, silence)
-		admission, conn, in, err := c.Read(ctx, l.epoch.digest)
-		if cancel(); err != nil {
-			return l, admission, err
+		admission, err = p.read(c, l)
+		otherEpoch := admission.Refused != "" && admission.Epoch != l.epoch.number
+		if idle := err == errLeft || otherEpoch; !idle || s.o.Member != nil {
+			break
 		}
-		if admission.Refused == "" {
-			return l, admission, l.serve(conn, in)
+		if err == errLeft {
+			s.pool.Add(c)
 		}
-		err = errors.New(admission.Refused)
-		if p.session.failed(l, admission, err); admission.Epoch <= l.epoch.number || p.session.o.Member != nil {
-			return l, admission, err
-		}
-		if wait(l.epoch.life, 2*mostPause); l.epoch.life.Err() == nil || p.life.Err() != nil {
-			return l, admission, err
+		s.failed(l, admission, err)
+		if err == errLeft || admission.Epoch > l.epoch.number {
+			wait(l.epoch.life, 2*mostPause) // for the search
+			pause = leastPause
+		} else {
+			wait(l.epoch.life, pause) // for the replica
+			pause = min(2*pause, mostPause)
 		}
 	}
+	return l, admission, err
+}
+
+// read asks to be admitted in a link's epoch, and returns when the replica has refused or that session has ended.
+func (p *peer) read(c *operator.Conn, l *link) (operator.Admission, error) {
+	ctx, cancel := context.WithTimeout(p.life, silence)
+	admission, conn, in, err := c.Read(ctx, l.epoch.digest)
+	cancel()
+	switch {
+	case err != nil:
+		return admission, err
+	case admission.Refused != "":
+		return admission, errors.New(admission.Refused)
+	case admission.Leaves:
+		p.session.pool.Track(c)
+	}
+	return admission, l.serve(conn, in)
 }

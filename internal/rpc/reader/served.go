@@ -25,10 +25,14 @@ type served struct {
 	conn   net.Conn
 	key    [32]byte
 	party  quota.Party
-	member bool // the reader is a replica
-	id     int  // of that replica
-	life   context.Context
-	end    context.CancelFunc
+	member bool   // the reader is a replica
+	id     int    // of that replica
+	keeper Keeper // nil: the connection ends with the epoch
+
+	alive context.Context // of the connection
+	end   context.CancelFunc
+	life  context.Context // of the session; it ends before alive if the replica leaves its epoch
+	leave context.CancelFunc
 
 	writing iolock.Mutex
 	workers sync.WaitGroup
@@ -47,19 +51,29 @@ type asked struct {
 	ctx context.Context
 }
 
-// serve answers until the connection ends, or the reader breaks a rule.
-func (c *served) serve(in *bufio.Reader) {
+// serve answers until the connection ends, the reader breaks a rule, or both sides have sent Leave, which it reports.
+func (c *served) serve(in *bufio.Reader) (left bool) {
 	defer c.workers.Wait()
-	defer c.end()
+	c.workers.Add(1)
+	context.AfterFunc(c.life, func() {
+		defer c.workers.Done()
+		c.writeWhile(c.alive, leaveFrame())
+	})
 	for c.conn.SetReadDeadline(time.Now().Add(silence)) == nil {
 		body, err := readFrame(in, maxQuestion, nil)
-		if err != nil || !c.server.questions.Wait(c.life.Done(), c.party, 1+len(body)/questionBytes) {
-			return
+		if err != nil || !c.server.questions.Wait(c.alive.Done(), c.party, 1+len(body)/questionBytes) {
+			break
 		}
-		if c.life.Err() != nil || c.take(body) != nil {
-			return
+		leaving := c.life.Err() != nil // the reader's last questions are dropped
+		if c.alive.Err() != nil || (!leaving && c.take(body) != nil) {
+			break
+		}
+		if leaving && string(body) == leave {
+			return true
 		}
 	}
+	c.end()
+	return false
 }
 
 func (c *served) take(body []byte) error {
@@ -175,10 +189,16 @@ const headerShare = 20
 // packetBytes is the headers of TCP and TLS that even the smallest frame needs.
 const packetBytes = 80
 
-// write writes a frame, and ends the connection if the reader does not take it in time.
-func (c *served) write(frame []byte) {
+// write writes a frame of the session.
+func (c *served) write(frame []byte) { c.writeWhile(c.life, frame) }
+
+// writeWhile begins a frame unless ctx has ended, and ends the connection if the reader does not take it in time.
+func (c *served) writeWhile(ctx context.Context, frame []byte) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
+	if ctx.Err() != nil {
+		return
+	}
 	deadline := stall.Deadline{Set: c.conn.SetWriteDeadline, Timeout: writeTime}
 	var p *pace
 	if topic := follower.Topic(frame[4]); c.member {
@@ -193,7 +213,7 @@ func (c *served) write(frame []byte) {
 		return
 	}
 	for piece := range slices.Chunk(frame, p.piece) {
-		if !p.Wait(c.life.Done(), c.party, len(piece)+packetBytes) || deadline.Write(c.conn, piece) != nil {
+		if !p.Wait(c.alive.Done(), c.party, len(piece)+packetBytes) || deadline.Write(c.conn, piece) != nil {
 			c.end()
 			return
 		}

@@ -70,6 +70,13 @@ type Uplink interface {
 	Charge(peer, bytes int) time.Duration
 }
 
+// Keeper is a connection that can outlast the epoch, such as a gateway.Stranger.
+type Keeper interface {
+	CanKeep() bool
+	// Keep takes the connection over after both sides have sent Leave.
+	Keep(*bufio.Reader)
+}
+
 // memberShare is the part of a paced uplink that the answers to other replicas may use.
 const memberShare = 3
 
@@ -120,12 +127,16 @@ func (s *Server) Admit(conn net.Conn, drop func(), key, digest [32]byte,
 	if c.party = quota.Key(key); !c.member && !slices.Contains(s.cluster.Readers, key) {
 		c.party = quota.Address(conn.RemoteAddr())
 	}
-	c.life, c.end = context.WithCancel(context.Background())
+	if k, ok := conn.(Keeper); ok && k.CanKeep() && !c.member {
+		c.keeper, a.Leaves = k, true
+	}
+	c.alive, c.end = context.WithCancel(context.Background())
+	c.life, c.leave = context.WithCancel(c.alive)
 	if a.Refused = s.add(c); a.Refused != "" {
 		c.end()
 		return a, nil
 	}
-	context.AfterFunc(c.life, drop)
+	keep := context.AfterFunc(c.alive, drop)
 	if visit > 0 {
 		expiry := time.AfterFunc(visit, c.end)
 		context.AfterFunc(c.life, func() { expiry.Stop() })
@@ -133,7 +144,10 @@ func (s *Server) Admit(conn net.Conn, drop func(), key, digest [32]byte,
 	return a, func(in *bufio.Reader) {
 		defer s.serving.Done()
 		defer s.remove(c)
-		c.serve(in)
+		defer c.end()
+		if c.serve(in) && keep() {
+			c.keeper.Keep(in)
+		}
 	}
 }
 
@@ -207,7 +221,25 @@ func (s *Server) Connections() health.Connections {
 	return usage
 }
 
-// Close ends all connections, and admits nobody any more. When it returns, nothing more is told.
+// Leave ends all sessions with the epoch, and admits no more. It does not wait, but no answer begins after it has
+// returned. A connection is kept if its reader answers Leave within writeTime, and before ctx ends.
+func (s *Server) Leave(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, writeTime)
+	context.AfterFunc(ctx, cancel)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.conns {
+		if c.keeper == nil {
+			c.end()
+			continue
+		}
+		c.leave()
+		context.AfterFunc(ctx, c.end)
+	}
+	s.conns, s.closed = nil, true
+}
+
+// Close ends all sessions and their connections, and admits no more. It also waits for those that Leave has ended.
 func (s *Server) Close() {
 	s.mu.Lock()
 	s.closed = true

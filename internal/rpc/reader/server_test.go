@@ -134,6 +134,7 @@ func TestMalformedQuestions(t *testing.T) {
 	s, _ := newServer(t)
 	for what, frame := range map[string][]byte{
 		"an empty frame":   {0, 0, 0, 0},
+		"an early Leave":   leaveFrame(),
 		"a huge frame":     {1, 0, 1, 0},
 		"an unknown topic": appendFrame(nil, (&follower.Question{Topic: 9}).Append),
 		"ordinal 0":        appendFrame(nil, (&follower.Question{Topic: follower.Digests}).Append),

@@ -85,6 +85,7 @@ type Session struct {
 
 	received atomic.Uint64        // see Status.Received
 	notifier *succession.Notifier // calls OnChange
+	pool     operator.Pool        // the peers' connections
 
 	mu       sync.Mutex
 	state    *follower.State
@@ -277,7 +278,7 @@ func (s *Session) failed(l *link, admission operator.Admission, err error) {
 	if l.epoch != e {
 		return
 	}
-	// A lost connection is a sign too, because replicas close their readers' connections at the end of an epoch.
+	// The end of a session is a sign too, even without Leave, which replicas of release 1.9.0 do not send.
 	_, otherKey := errors.AsType[*clientwire.OtherKeyError](err)
 	l.moved = otherKey || admission.Epoch > e.number || l.why == ""
 	signal(s.moved)

@@ -129,7 +129,8 @@ func (t *epochRuntime) abort(err error) {
 
 // closeEndpoints disconnects clients, readers, operators and asking peers, and waits for their handlers.
 func (t *epochRuntime) closeEndpoints() error {
-	t.endReading()
+	t.readers.Close()
+	t.barriers.close()
 	t.asked.Close()
 	if t.gateway == nil {
 		return nil

@@ -94,10 +94,8 @@ func (t *epochRuntime) session(r *Replica) (s *reader.Session, err error) {
 	return s, nil
 }
 
-// endReading ends what readers are told in this epoch, and the replica's own barriers.
-func (t *epochRuntime) endReading() {
-	t.readers.Close()
-	b := &t.barriers
+// close ends the barriers with their epoch.
+func (b *barriers) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed = true; b.session != nil {

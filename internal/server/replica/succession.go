@@ -183,7 +183,8 @@ func (r *Replica) finishCall() {
 func (r *Replica) leaveEpoch(t *epochRuntime) error {
 	t.workers.Wait()
 	r.own.Pause()
-	t.endReading()
+	t.readers.Leave(r.ctx)
+	t.barriers.close()
 	if t.gateway != nil {
 		_ = t.gateway.Move() // a broken listener fails the next epoch's lease
 	}
