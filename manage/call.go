@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/sys/choice"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/secret"
@@ -22,6 +23,7 @@ import (
 type call struct {
 	ctx       context.Context
 	options   Cluster
+	now       func() clock.Instant
 	reporting sync.Mutex // held while Progress runs
 }
 
@@ -30,7 +32,7 @@ func run[T any](ctx context.Context, c Cluster, do func(*call) (T, error)) (none
 	if c.Timeout < 0 {
 		return none, errkind.Invalid(errors.New("--timeout: must be a positive duration, such as 30m"))
 	}
-	result, err := do(&call{ctx: choice.Remember(ctx), options: c})
+	result, err := do(&call{ctx: choice.Remember(ctx), options: c, now: clock.NewReal().Now})
 	return result, secret.Error(classify(err))
 }
 

@@ -65,7 +65,7 @@ type Change struct {
 // A change that is already in effect succeeds with OutcomeUnchanged, so a call can be repeated after ErrPending.
 func (c Cluster) Reconfigure(ctx context.Context, change Change, keys ...crypto.Signer) (*Result, error) {
 	return run(ctx, c, func(call *call) (*Result, error) {
-		return change.make(&plan{call: call, emergency: change.Survivors, dryRun: change.DryRun}, keys)
+		return change.make(&plan{call: call, dryRun: change.DryRun}, keys)
 	})
 }
 
@@ -82,6 +82,9 @@ func (c *Change) check() error {
 
 // make plans the change and carries it out.
 func (c *Change) make(p *plan, keys []crypto.Signer) (_ *Result, err error) {
+	if c.Survivors {
+		p.kind = change.Forced
+	}
 	if !c.DryRun {
 		p.signers, err = newSigners(keys)
 	}
@@ -94,7 +97,7 @@ func (c *Change) make(p *plan, keys []crypto.Signer) (_ *Result, err error) {
 	if err := p.running.LocalAddress; err != nil {
 		return nil, err
 	}
-	own := ownChange{*c}
+	own := *c // Adjust modifies c
 	if err := c.adjust(p); err != nil {
 		return nil, err
 	}
@@ -114,9 +117,15 @@ func (c *Change) make(p *plan, keys []crypto.Signer) (_ *Result, err error) {
 	p.advance()
 	p.show()
 	if c.DryRun {
-		return p.result(OutcomePlanned, "nothing has changed")
+		return p.result(OutcomePlanned, "nothing has changed"), nil
 	}
-	return own.carryOut(p)
+	if err := c.checkSigners(p); err != nil {
+		return nil, err
+	}
+	if lead := time.Until(p.running.Now()).Round(time.Second); lead > session.Grace {
+		p.say("the cluster's agreed time is %s ahead of the local clock; the change expires by the agreed time", lead)
+	}
+	return (&transition{plan: p, own: &own, question: "sign this change?"}).run()
 }
 
 // adjust calls Adjust with a copy of the edits, because a retry needs the original ones.
@@ -157,32 +166,6 @@ func (p *plan) change() reconfig.Change {
 		c.Operators = *p.then
 	}
 	return c
-}
-
-// carryOut signs the change and submits it, or writes it to a file.
-func (o ownChange) carryOut(p *plan) (*Result, error) {
-	const question = "sign this change?"
-	if err := o.change.checkSigners(p); err != nil {
-		return nil, err
-	}
-	if lead := time.Until(p.running.Now()).Round(time.Second); lead > session.Grace {
-		p.say("the cluster's agreed time is %s ahead of the local clock; the change expires by the agreed time", lead)
-	}
-	if o.change.Out == "" {
-		return p.commit(o, question)
-	}
-	if _, err := p.awaitVoters(o, 0); errors.Is(err, errInEffect) {
-		return p.finish()
-	} else if err != nil {
-		return nil, p.stopped(notDecided, err)
-	}
-	if err := p.confirm(question); err != nil {
-		return nil, err
-	}
-	if err := o.sign(p); err != nil {
-		return nil, err
-	}
-	return p.write(o.change.Out)
 }
 
 // checkSigners refuses keys that are not those of operators, or too few to submit the change.

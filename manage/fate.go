@@ -23,13 +23,13 @@ func (p *plan) concluded(file string) (*Result, error) {
 	case change.Superseded:
 		return nil, p.notBased(file)
 	case change.Untraced:
-		return nil, p.stopped(notDecided, change.Unavailable("%s can no longer be committed, and too few replicas show whether "+
+		return nil, p.stopped(change.Unavailable("%s can no longer be committed, and too few replicas show whether "+
 			"it was; compare it with prime config show before you create another change", file))
 	case change.Enacted:
 		summary = fmt.Sprintf("the change was already committed; epoch %d is running", p.running.Epoch)
 	}
 	p.next, p.then = p.running.Cluster, p.running.Operators
-	return p.already(OutcomeRunning, summary)
+	return p.already(OutcomeRunning, summary), nil
 }
 
 func (p *plan) notBased(file string) error {

@@ -39,27 +39,28 @@ var errNoTrial = errors.New("its trial gave no result")
 
 func hasSchema(m survey.Member) bool { return m.Err == nil && m.State.Schema != nil }
 
+func withSchema(members []survey.Member) []survey.Member {
+	return slices.DeleteFunc(slices.Clone(members), func(m survey.Member) bool { return !hasSchema(m) })
+}
+
 // tryMigration has the voters try the change on their data, and has a long pause confirmed. The vote repeats the trial
 // unless its result is recent, so a replica that gives no result here is not exempt.
 func (p *plan) tryMigration(voters []survey.Member) error {
 	p.migrates = p.next.ApplicationVersion > p.running.ApplicationVersion
-	voters = slices.DeleteFunc(slices.Clone(voters), func(m survey.Member) bool {
-		return !hasSchema(m) || !change.Stays(m.Replica, p.next)
-	})
+	voters = withSchema(change.Staying(voters, p.next))
 	if len(voters) == 0 || !p.migrates && p.next.Rules <= p.running.Rules {
 		return nil
 	}
-	limit := max(postponeTimeout, p.options.Timeout)
 	migration := operator.Migration{Change: p.document}
 	if p.document == nil {
 		migration.Request = &reconfig.TrialRequest{Version: p.next.ApplicationVersion, Rules: p.next.Rules,
-			Until: p.running.Now().Add(limit + time.Minute).UnixNano()}
+			Until: p.running.Now().Add(p.patience() + time.Minute).UnixNano()}
 		if err := migration.Request.Sign(p.running.ID, p.signers[0]); err != nil {
 			return err
 		}
 	}
 	p.say("trying the migration on each replica's data, while updates continue")
-	results, err := p.collectTrials(voters, migration, limit)
+	results, err := p.collectTrials(voters, migration)
 	if err != nil || len(results) == 0 {
 		return err
 	}
@@ -123,12 +124,12 @@ func roundPause(d time.Duration) time.Duration {
 }
 
 // collectTrials returns the successful trials, in the order of their replicas.
-func (p *plan) collectTrials(voters []survey.Member, m operator.Migration, limit time.Duration) ([]trialAnswer, error) {
+func (p *plan) collectTrials(voters []survey.Member, m operator.Migration) ([]trialAnswer, error) {
 	ctx, cancel := context.WithCancel(p.ctx)
 	defer cancel()
 	answers := make(chan trialAnswer, len(voters))
 	for _, voter := range voters {
-		go func() { answers <- p.awaitTrial(ctx, voter, m, limit) }()
+		go func() { answers <- p.awaitTrial(ctx, voter, m) }()
 	}
 	var results []trialAnswer
 	refusals := change.Refusals{}
@@ -150,8 +151,7 @@ func (p *plan) collectTrials(voters []survey.Member, m operator.Migration, limit
 }
 
 // awaitTrial asks one replica until its trial has ended, and reports the progress.
-func (p *plan) awaitTrial(ctx context.Context, m survey.Member, migration operator.Migration,
-	limit time.Duration) trialAnswer {
+func (p *plan) awaitTrial(ctx context.Context, m survey.Member, migration operator.Migration) trialAnswer {
 	begun := time.Now()
 	for answered, shown := begun, begun.Add(longPause-progressInterval); ; {
 		reached := false
@@ -167,8 +167,8 @@ func (p *plan) awaitTrial(ctx context.Context, m survey.Member, migration operat
 		case !reached:
 		case !errors.Is(err, operator.ErrLater):
 			return trialAnswer{m, result, err}
-		case time.Since(begun) > limit:
-			err := fmt.Errorf("the trial of the migration has no result after %s; raise --timeout", limit)
+		case time.Since(begun) > p.patience():
+			err := fmt.Errorf("the trial of the migration has no result after %s; raise --timeout", p.patience())
 			return trialAnswer{Member: m, err: err}
 		default:
 			answered = time.Now()
@@ -191,11 +191,10 @@ func (c *Change) setsVersion() bool {
 
 // awaitMigration completes the result of a change that is in effect. If that has set the application version, it waits
 // until f+1 replicas agree on the outcome of the migration.
-func (p *plan) awaitMigration(r *Result, err error) (*Result, error) {
-	reporters := slices.DeleteFunc(slices.Clone(p.running.Members), func(m survey.Member) bool { return !hasSchema(m) })
+func (p *plan) awaitMigration(r *Result) (*Result, error) {
 	version := p.next.ApplicationVersion
-	if err != nil || !p.migrates || p.dryRun || version == 0 || len(reporters) <= p.running.F {
-		return r, err
+	if !p.migrates || p.dryRun || version == 0 || len(withSchema(p.running.Members)) <= p.running.F {
+		return r, nil
 	}
 	if p.pause > longPause {
 		p.say("waiting for the migration")

@@ -14,28 +14,28 @@ import (
 )
 
 // checkSetups refuses a change whose next epoch needs new replicas that run, but could not take part in it.
-func (p *plan) checkSetups(voters []survey.Member) error {
-	p.unfit = nil
-	fresh, needed := p.fresh(), change.Needed(p.next, voters)
+func (t *transition) checkSetups() error {
+	t.unfit = nil
+	fresh, needed := t.fresh(), change.Needed(t.next, t.voters)
 	if needed == 0 {
 		return nil
 	}
 	var why []string
-	for _, m := range survey.Some(p.ctx, fresh, len(fresh)) {
+	for _, m := range survey.Some(t.ctx, fresh, len(fresh)) {
 		switch {
 		case m.Err != nil:
 			continue
-		case !p.admits(m):
+		case !t.admits(m):
 			why = append(why, fmt.Sprintf("r%d was set up for another change; write this change to a file with --out, "+
 				"and join a new replica with that file", m.ID))
-		case p.otherApplications(voters, m) > p.running.F:
+		case t.otherApplications(t.voters, m) > t.running.F:
 			why = append(why, fmt.Sprintf("r%d runs another application than its peers; correct app.kind or "+
 				"app.store_bytes in its %s, or start the program that embeds the replica", m.ID, config.NodeFile))
 		default:
 			needed--
 			continue
 		}
-		p.unfit = append(p.unfit, m.ID)
+		t.unfit = append(t.unfit, m.ID)
 	}
 	if len(why) == 0 || needed <= 0 {
 		return nil

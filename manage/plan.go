@@ -30,6 +30,7 @@ import (
 // plan is a change that is being made, signed or submitted.
 type plan struct {
 	*call
+	kind     change.Kind
 	file     string         // the operator's copy of cluster.toml
 	dryRun   bool           // nothing is written
 	known    config.Cluster // that copy as it was at first
@@ -38,6 +39,7 @@ type plan struct {
 	then     *reconfig.Operators // may sign the change after this one
 	absent   []int               // replicas that need not vote
 	document *reconfig.Document  // nil before it is signed
+	final    *Result             // of the call; nil until its last action
 
 	signers  []reconfig.Signer   // nil if the call signs nothing
 	trusted  *reconfig.Operators // the operator's operators.toml as it was at first; nil if there was none
@@ -51,14 +53,12 @@ type plan struct {
 	pause    time.Duration // see Plan
 	stopping []int         // see Plan
 
-	emergency bool       // too few replicas are left to commit the change
-	survivors *Survivors // then: what may be lost
+	survivors *Survivors // what a forced reconfiguration may lose
 	reset     bool       // the cluster discards its state
 
 	key       *reconfig.SubmissionKey // of a forced reconfiguration; nil if it has none, or the operator lacks it
 	overdue   bool                    // some survivors have accepted it, and the others can only follow its completion
 	completed bool                    // the survivors have its completion
-	unfit     []int                   // new replicas that checkSetups has not counted
 }
 
 // load reads the operator's copy of the configuration.
@@ -73,9 +73,6 @@ func (c *call) attach(file string) (config.Cluster, *reconfig.Operators, error) 
 	c.ctx = addressbook.With(c.ctx, addressbook.New(known, nil))
 	return known, operators, err
 }
-
-// errStopped is the error of an interrupt that left the cluster unchanged.
-var errStopped = errors.New("interrupted before the change was committed: nothing has changed")
 
 // checkProgress is the remedy for an epoch that does not end. Its last checkpoint needs the applications.
 const checkProgress = "check with prime status that the replicas and their applications run"
@@ -92,7 +89,7 @@ func (p *plan) find() (err error) {
 		p.compare()
 		err = p.ctx.Err()
 	}
-	return p.stopped(notDecided, err)
+	return p.stopped(err)
 }
 
 // findFrom sets p.running, starting from a configuration that may be outdated.
@@ -202,7 +199,7 @@ func (p *plan) confirm(question string) error {
 		return err
 	}
 	if err := p.present(question); err != nil {
-		return p.stopped(notDecided, err)
+		return p.stopped(err)
 	}
 	p.refresh()
 	return nil
@@ -218,51 +215,13 @@ func (p *plan) needsConfirm() error {
 }
 
 // result ends a successful call.
-func (p *plan) result(outcome Outcome, summary string, left ...string) (*Result, error) {
+func (p *plan) result(outcome Outcome, summary string, left ...string) *Result {
 	r := &Result{Plan: p.public(), Outcome: outcome, Summary: summary, Left: left}
 	for _, m := range p.running.Members {
 		r.Replicas = append(r.Replicas, Replica{ID: m.ID, Err: m.Err, Version: m.State.Version, Epoch: m.State.Epoch,
 			Behind: p.running.Behind(m)})
 	}
-	return r, nil
-}
-
-// stopped adds to an error how far the change has come. After an interrupt, that is the whole message.
-func (p *plan) stopped(at changeStage, err error) error {
-	if err == nil {
-		return nil
-	}
-	if interrupt := p.ctx.Err(); interrupt != nil {
-		switch at {
-		case notDecided:
-			err = errStopped
-		case beingVoted:
-			err = fmt.Errorf("interrupted during the vote: a faulty replica can still submit the signed change until %s, "+
-				"unless another change is committed first; run prime change --dry-run to see whether it took effect",
-				p.until())
-		case beingDecided:
-			err = errors.New("interrupted while the change was being committed; " +
-				"run prime change --dry-run to see whether it took effect")
-		default:
-			err = errors.New("interrupted after the change was committed: the cluster applies it automatically; " +
-				"repeat the command to list the remaining steps and update your cluster.toml")
-		}
-		if at != notDecided && p.key != nil {
-			err = errors.New("interrupted: survivors may have accepted the change; to finish it, " + p.submitAgain())
-		}
-		err = errkind.Mark(err, interrupt)
-	}
-	return err
-}
-
-// pending ends a call that has failed after it sent signatures to replicas. Any replica that has a signed change can
-// collect the votes and submit it, so only another change or the cluster's agreed time ends it (see isPast).
-func (p *plan) pending(at changeStage, err error) (*Result, error) {
-	if errors.Is(err, errOvertaken) {
-		return nil, err
-	}
-	r, _ := p.result(OutcomePending, "the change may still take effect")
-	return r, errkind.Mark(p.stopped(at, err), ErrPending)
+	return r
 }
 
 // write writes the signed change to a new file.
@@ -278,11 +237,11 @@ func (p *plan) write(file string) (*Result, error) {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return nil, errors.Join(err, vfs.Remove(file))
 	}
-	return p.written(file, file)
+	return p.written(file, file), nil
 }
 
 // written ends a call that has written a change file. public is the file for new machines.
-func (p *plan) written(file, public string) (*Result, error) {
+func (p *plan) written(file, public string) *Result {
 	var left []string
 	for _, r := range p.fresh() {
 		left = append(left, fmt.Sprintf(
@@ -306,17 +265,9 @@ func (p *plan) nextStep(file string) string {
 	return "next: " + shell.Command(append(words, shell.Name(file))...)
 }
 
-// finish ends a call whose change has begun an epoch.
-func (p *plan) finish() (*Result, error) {
-	p.save(p.next, p.then)
-	p.updateNames()
-	return p.awaitMigration(p.result(OutcomeRunning, fmt.Sprintf("epoch %d is running", p.next.Epoch),
-		append(p.left(p.file), p.remainingRights()...)...))
-}
-
 // already ends the call because the cluster runs what it was to run. That may be the work of a call that was
 // stopped before it could say what is left to do.
-func (p *plan) already(outcome Outcome, text string) (*Result, error) {
+func (p *plan) already(outcome Outcome, text string) *Result {
 	p.refresh()
 	p.updateNames()
 	switch file := p.file; {

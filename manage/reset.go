@@ -45,7 +45,7 @@ func (c *Change) resetMake(p *plan) (*Result, error) {
 			p.running.Epoch)
 	}
 	if c.DryRun {
-		return p.result(OutcomePlanned, "nothing has changed")
+		return p.result(OutcomePlanned, "nothing has changed"), nil
 	}
 	if err := p.maySign(); err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func (c *Change) resetMake(p *plan) (*Result, error) {
 			return nil, change.Unavailable("no replica confirmed that it received the approval (see above); start the " +
 				"replicas, and repeat the command")
 		}
-		return p.result(OutcomeSigned, fmt.Sprintf("%d more operators must confirm the reset with this command", left))
+		return p.result(OutcomeSigned, fmt.Sprintf("%d more operators must confirm the reset with this command", left)), nil
 	}
 	return p.awaitReset(roll)
 }
@@ -110,9 +110,9 @@ func (p *plan) awaitReset(roll *reconfig.Roll) (*Result, error) {
 		return m.State.Epoch >= p.next.Epoch
 	})
 	if err != nil {
-		return p.pending(isDecided, fmt.Errorf("the reset is authorized, but only %d replicas are in epoch %d: %w; "+
+		return p.pending(change.Awaiting, fmt.Errorf("the reset is authorized, but only %d replicas are in epoch %d: %w; "+
 			"epoch %d: %s", len(there), p.next.Epoch, err, p.running.Epoch, roll.Lacks()))
 	}
 	p.save(p.next, p.then)
-	return p.result(OutcomeRunning, fmt.Sprintf("epoch %d is running with empty state", p.next.Epoch))
+	return p.result(OutcomeRunning, fmt.Sprintf("epoch %d is running with empty state", p.next.Epoch)), nil
 }

@@ -239,14 +239,6 @@ func (c *restorer) sign(folders []*backup.Folder, from *backup.File) (*reconfig.
 	return d, err
 }
 
-// stopped replaces the error of an interrupted confirmation.
-func (c *restorer) stopped(err error) error {
-	if c.ctx.Err() != nil {
-		return errkind.Mark(errStopped, c.ctx.Err())
-	}
-	return err
-}
-
 // plan describes the restore to the caller. from may be nil.
 func (c *restorer) plan(made config.Cluster, d *reconfig.Document, from *backup.File) Plan {
 	p := Plan{Next: cloneCluster(d.Change.Next), Operators: cloneOperators(&d.Change.Operators),

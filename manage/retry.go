@@ -1,7 +1,6 @@
 package manage
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,23 +9,8 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/change"
-	"github.com/primebft/prime/internal/ops/survey"
-	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
-
-// A source supplies an ordinary change for each epoch in which a call tries to commit it.
-type source interface {
-	// replan adapts the plan, which was made for an earlier epoch, to the running one. It returns errOvertaken if the
-	// change would have another meaning there, and errInEffect if nothing is left to do.
-	replan(p *plan, earlier *runningCluster) error
-	// voters returns the replicas that must vote.
-	voters(p *plan) ([]survey.Member, error)
-	// sign completes p.document.
-	sign(p *plan) error
-}
-
-var errInEffect = errors.New("the change is in effect")
 
 const (
 	// longestFill is for how many empty ordinals a change may pause updates by default: about a minute on a LAN.
@@ -47,100 +31,63 @@ func (p *plan) checkPause() error {
 		"(docs/operate/upgrade.md#raise-the-protocol-version)", ordinals, needed/time.Minute+1))
 }
 
-// commit has a change confirmed, signed and committed, and waits for the next epoch.
-func (p *plan) commit(s source, question string) (*Result, error) {
-	if err := p.checkPause(); err != nil {
-		return nil, err
+// survey finds the voters. Except on its first call, it first looks for a later epoch and moves the plan there.
+func (t *transition) survey(a change.Action) (change.Outcome, error) {
+	again, replans := change.Again, a.Stage != change.Surveying
+	if replans || a.Wait > 0 {
+		switch now := t.findAgain(); {
+		case now == nil:
+		case now.Digest() == t.running.Digest():
+			t.running.Members = now.Members // the digest does not cover the operators
+		case now.Epoch > t.running.Epoch:
+			if outcome, err := t.moveTo(now); outcome != change.OK {
+				return outcome, err
+			}
+			again = change.Moved
+		}
 	}
-	voters, err := p.awaitVoters(s, 0)
-	if errors.Is(err, errInEffect) {
-		return p.finish()
+	switch lagging := t.running.Epoch == t.attempted; { // while changes follow, replicas may not agree on an epoch
+	case lagging && t.rebasable(): // a key rotation would not have ended the change
+		return change.Unsettled, change.Unavailable("epoch %d has ended without the change, and too few replicas respond; "+
+			"repeat the command", t.attempted)
+	case lagging:
+		return change.Unsettled, t.running.overtaken()
+	case a.Late:
+		return change.Failed, change.Unavailable("key rotations or other changes kept coming first for %s; repeat the "+
+			"command", t.timeout(epochTimeout))
+	case again != change.Moved && (replans || t.running.base().Unsettled()):
+		again = change.Unsettled
+	}
+	err := t.findVoters()
+	if errors.Is(err, ErrUnavailable) {
+		return again, err
+	}
+	if err == nil && replans && t.review != accepted {
+		err = t.confirm(t.question)
+	}
+	return outcomeOf(err)
+}
+
+// findVoters sets the replicas that must vote, and for the call's own change those that are absent.
+func (t *transition) findVoters() (err error) {
+	base := t.running.base()
+	switch {
+	case t.writesFile(): // new replicas may still be started before the file is submitted
+		all := func(fresh []config.Replica, _ int) int { return len(fresh) }
+		t.voters, t.absent, err = base.Voters(t.next, t.own.Absent, all)
+		return err
+	case t.own != nil:
+		t.voters, t.absent, err = base.Voters(t.next, t.own.Absent, t.started)
+	default:
+		t.voters, _, err = base.Voters(t.next, t.absent, t.started)
 	}
 	if err != nil {
-		return nil, p.stopped(notDecided, err)
+		return err
 	}
-	if err := p.confirm(question); err != nil {
-		return nil, err
-	}
-	if err := p.tryMigration(voters); err != nil && p.document != nil {
-		return p.pending(beingVoted, err)
-	} else if err != nil {
-		return nil, p.stopped(notDecided, err)
-	}
-	limit := p.timeout(epochTimeout)
-	for start := time.Now(); err == nil; {
-		if err := s.sign(p); err != nil {
-			return nil, err
-		}
-		t := &transition{runningCluster: p.running, call: p.call, plan: p, document: p.document,
-			voters: voters, unfit: p.unfit}
-		if err = t.submit(limit); err == nil {
-			return p.finish()
-		}
-		var now *runningCluster
-		switch now, err = p.afterFailure(t, err); {
-		case errors.Is(err, errInEffect):
-			return p.finish()
-		case err != nil:
-			return p.pending(t.stage, err)
-		}
-		if err = p.moveTo(now, s); err == nil && time.Since(start) > limit {
-			err = change.Unavailable("key rotations or other changes kept coming first for %s; repeat the command", limit)
-		}
-		if err == nil {
-			voters, err = p.awaitVoters(s, survey.Timeout)
-		}
-		if err == nil && p.review != accepted {
-			err = p.confirm(question)
-		}
-	}
-	switch {
-	case errors.Is(err, errInEffect):
-		return p.finish()
-	case p.document.Change.Series != [32]byte{}: // any replica that has it can rebase it
-		return p.pending(beingVoted, err)
-	}
-	return nil, p.stopped(notDecided, err)
+	return t.checkSetups()
 }
 
-// afterFailure returns the running cluster if another change has ended the epoch of a failed attempt. Otherwise it
-// returns errInEffect, or the error for the caller.
-func (p *plan) afterFailure(t *transition, failure error) (*runningCluster, error) {
-	if errors.Is(failure, errStatesDiffer) {
-		return nil, failure
-	}
-	lost := errors.Is(failure, errOvertaken)
-	now := p.findAgain()
-	// While further changes follow, the replicas may not agree on an epoch at first.
-	for start := time.Now(); lost && (now == nil || now.Epoch <= t.Epoch); now = p.findAgain() {
-		if time.Since(start) > survey.Timeout || chans.Sleep(p.ctx, statePoll) != nil {
-			break
-		}
-	}
-	switch {
-	case now != nil && now.Epoch > t.Epoch:
-	case lost && p.document.Change.Series != [32]byte{}: // a key rotation would not have ended it
-		return nil, change.Unavailable("epoch %d has ended without the change, and too few replicas respond; repeat the command",
-			t.Epoch)
-	default:
-		return nil, failure
-	}
-	if lost {
-		return now, nil
-	}
-	switch p.fate(now) {
-	case change.Undecided, change.Superseded:
-		return now, nil
-	case change.Current, change.Enacted:
-		// After a timeout, only a still later epoch shows that a quorum has started the next one.
-		if now.Epoch > p.next.Epoch || !errors.Is(failure, context.DeadlineExceeded) {
-			return nil, errInEffect
-		}
-	}
-	return nil, failure
-}
-
-// findAgain returns the running cluster without reporting it, or nil.
+// findAgain returns the running cluster without reporting it, or nil. It waits for the end of an epoch that is ending.
 func (p *plan) findAgain() *runningCluster {
 	quiet := &plan{call: &call{ctx: p.ctx, options: Cluster{Timeout: p.options.Timeout}}}
 	err := quiet.findFrom(p.running.Cluster, p.running.Operators)
@@ -150,73 +97,48 @@ func (p *plan) findAgain() *runningCluster {
 	return quiet.running
 }
 
-// moveTo makes a later epoch the base of the plan.
-func (p *plan) moveTo(now *runningCluster, s source) error {
-	earlier := p.running
-	p.running = now
-	err := s.replan(p, earlier)
-	switch {
-	case errors.Is(err, errInEffect):
-		p.next, p.then = now.Cluster, now.Operators
-	case err != nil:
-		return err
+// moveTo makes a later epoch the base of the plan, unless the change would have another meaning there.
+func (t *transition) moveTo(now *runningCluster) (change.Outcome, error) {
+	earlier, replan := t.running, t.replanOwn
+	if t.own == nil {
+		replan = t.replanFile
+	}
+	t.running = now
+	outcome, err := replan(earlier)
+	switch outcome {
+	case change.InEffect:
+		t.next, t.then = now.Cluster, now.Operators
+	case change.OK:
+		t.say("epoch %d has begun in the meantime; the change still applies", now.Epoch)
 	default:
-		p.say("epoch %d has begun in the meantime; the change still applies", now.Epoch)
+		return outcome, err
 	}
-	p.compareAgain(earlier)
-	return err
+	t.compareAgain(earlier)
+	return outcome, nil
 }
 
-// awaitVoters returns the voters. A replica cannot vote while it moves to the next epoch, so the replicas are asked at
-// least once more, and for a while if an epoch has just ended.
-func (p *plan) awaitVoters(s source, patience time.Duration) ([]survey.Member, error) {
-	start := time.Now()
-	for since, again := start, false; ; again = true {
-		voters, err := s.voters(p)
-		if p.running.base().Unsettled() {
-			patience = survey.Timeout
-		}
-		late := time.Since(since) > patience || time.Since(start) > p.timeout(epochTimeout)
-		if !errors.Is(err, ErrUnavailable) || again && late || chans.Sleep(p.ctx, statePoll) != nil {
-			return voters, err
-		}
-		switch now := p.findAgain(); {
-		case now == nil:
-		case now.Digest() == p.running.Digest():
-			p.running.Members = now.Members // the digest does not cover the operators
-		case now.Epoch > p.running.Epoch:
-			if err := p.moveTo(now, s); err != nil {
-				return nil, err
-			}
-			since, patience = time.Now(), survey.Timeout
-		}
-	}
+// overtaken is the error for a change that can no longer be committed in this epoch.
+func (c *runningCluster) overtaken() error {
+	return errkind.Mark(fmt.Errorf("another change was committed first and started epoch %d; this change had no effect: "+
+		"create this change again", c.Epoch+1), ErrConflict)
 }
 
-// signedFile is a change that operators have signed already. It survives only key rotations, from rules 8 on.
-type signedFile struct{}
-
-func (signedFile) replan(p *plan, earlier *runningCluster) error {
-	switch p.fate(p.running) {
+// replanFile adapts a change that operators have signed already. It survives only key rotations, from rules 8 on.
+func (t *transition) replanFile(earlier *runningCluster) (change.Outcome, error) {
+	switch t.fate(t.running) {
 	case change.Undecided:
-		return p.rebase()
+		return outcomeOf(t.rebase())
 	case change.Superseded:
-		return earlier.overtaken()
+		return change.Overtaken, earlier.overtaken()
 	case change.Untraced:
-		return change.Unavailable("too few replicas show which change ended epoch %d; repeat the command", earlier.Epoch)
+		return outcomeOf(change.Unavailable("too few replicas show which change ended epoch %d; repeat the command",
+			earlier.Epoch))
 	}
-	return errInEffect
+	return change.InEffect, nil
 }
 
-func (signedFile) voters(p *plan) ([]survey.Member, error) {
-	voters, _, err := p.running.base().Voters(p.next, p.absent, p.started)
-	if err == nil {
-		err = p.checkSetups(voters)
-	}
-	return voters, err
-}
-
-func (signedFile) sign(*plan) error { return nil }
+// rebasable reports whether the change is signed, and survives key rotations.
+func (p *plan) rebasable() bool { return p.document != nil && p.document.Change.Series != [32]byte{} }
 
 // rebase adapts the signed change to the running epoch, if only key rotations have followed its base.
 func (p *plan) rebase() error {
@@ -230,70 +152,37 @@ func (p *plan) rebase() error {
 	return err
 }
 
-// ownChange is a change that the call can sign. Under any rules, it is planned and signed again after key rotations
-// and edits of other keys' rights, provided that it still has the effect that the operator has seen.
-type ownChange struct {
-	change Change // as the caller passed it
-}
-
-func (o ownChange) replan(p *plan, earlier *runningCluster) error {
-	now := p.running
-	if planned := p.change(); change.LeadsTo(&planned, &now.Cluster, now.Operators) {
-		return errInEffect
+// replanOwn adapts a change that the call can sign. Under any rules, it is planned again after key rotations and edits
+// of other keys' rights, provided that it still has the effect that the operator has seen.
+func (t *transition) replanOwn(earlier *runningCluster) (change.Outcome, error) {
+	now := t.running
+	if planned := t.change(); change.LeadsTo(&planned, &now.Cluster, now.Operators) {
+		return change.InEffect, nil
 	}
 	if !equalExceptLists(earlier.Cluster, now.Cluster) || !change.SameOperators(earlier.Operators, now.Operators) ||
 		now.Survivors != [32]byte{} {
-		return earlier.overtaken()
+		return change.Overtaken, earlier.overtaken()
 	}
-	confirmed, c := p.next, o.change
-	err := c.adjust(p)
+	confirmed, c := t.next, *t.own
+	err := c.adjust(t.plan)
 	if err == nil {
-		err = c.edit(p)
+		err = c.edit(t.plan)
 	}
 	switch {
 	case err != nil:
-		return fmt.Errorf("%w (%v)", earlier.overtaken(), err)
-	case len(p.differences()) == 0:
-		return errInEffect
-	case !equalExceptLists(confirmed, p.next) ||
-		!slices.Equal(rightsChanges(&earlier.Cluster, &confirmed), rightsChanges(&now.Cluster, &p.next)):
-		return earlier.overtaken()
+		return change.Overtaken, fmt.Errorf("%w (%v)", earlier.overtaken(), err)
+	case len(t.differences()) == 0:
+		return change.InEffect, nil
+	case !equalExceptLists(confirmed, t.next) ||
+		!slices.Equal(rightsChanges(&earlier.Cluster, &confirmed), rightsChanges(&now.Cluster, &t.next)):
+		return change.Overtaken, earlier.overtaken()
 	}
-	p.advance()
-	return nil
+	t.advance()
+	return change.OK, nil
 }
 
 // equalExceptLists reports whether two configurations differ only in key rotations and in listed clients and readers.
 func equalExceptLists(a, b config.Cluster) bool {
 	a.Clients, a.Readers, b.Clients, b.Readers = nil, nil, nil, nil
 	return reconfig.EqualExceptRotations(a, b)
-}
-
-func (o ownChange) voters(p *plan) (voters []survey.Member, err error) {
-	started := p.started
-	if o.change.Out != "" { // new replicas may still be started before the file is submitted
-		started = func(fresh []config.Replica, _ int) int { return len(fresh) }
-	}
-	voters, p.absent, err = p.running.base().Voters(p.next, o.change.Absent, started)
-	if err == nil && o.change.Out == "" {
-		err = p.checkSetups(voters)
-	}
-	return voters, err
-}
-
-func (o ownChange) sign(p *plan) (err error) {
-	change := p.change()
-	change.Until, change.Absent = o.change.until(p.running.Now()), p.absent
-	if o.change.Out != "" { // any other change is signed again instead, so that a lost attempt can never return
-		change.AllowRebase(&p.running.Cluster)
-	}
-	if change.Series != [32]byte{} && !p.epochHasOperators() {
-		change.Series = [32]byte{}
-		p.warn("cannot verify that epoch %d began with the reported operators, so the next key rotation cancels this "+
-			"change; check that your %s is current", p.running.Epoch, reconfig.OperatorsFile)
-	}
-	if p.document, err = reconfig.NewDocument(change); err != nil {
-		return err
-	}
-	return signAll(p.document, p.signers)
 }

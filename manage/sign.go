@@ -47,7 +47,7 @@ func (c Cluster) Sign(ctx context.Context, file string, keys ...crypto.Signer) (
 		if err := saveSignatures(file, p.document.Original()); err != nil {
 			return nil, err
 		}
-		return p.result(OutcomeSigned, "signed; nothing has changed yet", p.nextStep(file))
+		return p.result(OutcomeSigned, "signed; nothing has changed yet", p.nextStep(file)), nil
 	})
 }
 
@@ -100,7 +100,7 @@ func (c Cluster) SubmitWithout(ctx context.Context, file string, absent ...int) 
 			}
 			return nil, err
 		}
-		return p.commit(signedFile{}, "submit this change?")
+		return (&transition{plan: p, question: "submit this change?"}).run()
 	})
 }
 
@@ -123,10 +123,11 @@ func (c *call) open(file string, absent []int, signers []reconfig.Signer) (*plan
 				publicCopy(file), err, file)
 		}
 	}
-	p := &plan{call: c, document: d, next: d.Change.Next, then: &d.Change.Operators, absent: slices.Compact(absent),
-		reset: d.Change.Reset != nil, key: key, signers: signers}
+	p := &plan{call: c, kind: change.Signed, document: d, next: d.Change.Next, then: &d.Change.Operators,
+		absent: slices.Compact(absent), reset: d.Change.Reset != nil, key: key, signers: signers}
 	if s := d.Change.Survivors; s != nil {
-		if p.survivors = (&Survivors{Ordinal: s.Ordinal}); s.Newest > s.Ordinal {
+		p.kind, p.survivors = change.ForcedFile, &Survivors{Ordinal: s.Ordinal}
+		if s.Newest > s.Ordinal {
 			p.survivors.GivenUpTo = s.Newest
 		}
 	}
@@ -152,7 +153,7 @@ func (p *plan) checkFile(file string) (*Result, error) {
 	}
 	err := p.fits(file)
 	if errors.Is(err, ErrPending) {
-		return p.pending(beingDecided, err)
+		return p.pending(change.Deciding, err)
 	}
 	return nil, err
 }

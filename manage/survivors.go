@@ -24,10 +24,8 @@ import (
 	"github.com/primebft/prime/internal/sys/figures"
 )
 
-const (
-	sealTimeout = 2 * time.Minute  // for a replica to make a checkpoint
-	agreeTime   = 15 * time.Second // for survivors to catch up with each other
-)
+// sealTimeout is how long a replica has to make a checkpoint.
+const sealTimeout = 2 * time.Minute
 
 // Survivors describes what a forced reconfiguration may lose. A change file records only Ordinal and GivenUpTo.
 type Survivors struct {
@@ -83,7 +81,7 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 		}
 	}
 	if c.DryRun {
-		return p.result(OutcomePlanned, "nothing has changed")
+		return p.result(OutcomePlanned, "nothing has changed"), nil
 	}
 	if err := c.checkSigners(p); err != nil {
 		return nil, err
@@ -203,7 +201,7 @@ func (p *plan) choose(left []*change.Survivor, key reconfig.Signer, from int) (c
 			return change.Pick(found, from, sizes.OneCorrect())
 		}
 		if err := chans.Sleep(p.ctx, statePoll); err != nil {
-			return change.Selection{}, p.stopped(notDecided, err)
+			return change.Selection{}, p.stopped(err)
 		}
 	}
 }
@@ -244,7 +242,7 @@ func (p *plan) seal(left []*change.Survivor, appeal reconfig.Appeal) error {
 		})
 	}
 	all.Wait()
-	return p.stopped(notDecided, errors.Join(errs...))
+	return p.stopped(errors.Join(errs...))
 }
 
 // losses is what may be missing if survivors go on from a choice.

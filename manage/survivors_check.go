@@ -122,7 +122,7 @@ func (p *plan) checkCompeting(epoch uint32, lost func(survey.Member) bool) error
 				ErrConflict, errLaterEpoch)
 		}
 	}
-	return p.stopped(notDecided, p.ctx.Err())
+	return p.stopped(p.ctx.Err())
 }
 
 // isLater reports whether a replica is in a later epoch than the running one, other than the result of the change.
@@ -147,7 +147,7 @@ func (p *plan) checkStalled() error {
 			beyond = append(beyond, m.ID)
 		}
 	}
-	if p.emergency || len(beyond) <= p.running.F {
+	if p.kind == change.Forced || len(beyond) <= p.running.F {
 		return nil
 	}
 	return fmt.Errorf("the cluster has continued: %s executed updates after the change was created; destroy the file, or "+

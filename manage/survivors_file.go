@@ -57,7 +57,7 @@ func (p *plan) writeForced(file string) (*Result, error) {
 	}
 	p.say("%s contains the key that submits this change: give it only to operators, and destroy every copy after the "+
 		"change, or to abandon it; %s lacks the key", file, public)
-	return p.written(file, public)
+	return p.written(file, public), nil
 }
 
 func errOutExists(file string) error {

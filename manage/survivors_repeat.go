@@ -26,7 +26,7 @@ func (p *plan) repeatForced() (*Result, error) {
 	var left []string
 	if len(accepted) > 0 { // otherwise the epoch began by another document with the same result
 		if err := p.refusals(missed, p.checkNotBeyond); err != nil && p.key != nil && !p.completed {
-			return p.pending(beingDecided, err)
+			return p.pending(change.Deciding, err)
 		}
 		for _, m := range missed {
 			if err := p.give(m); err != nil && !p.completed {
@@ -39,17 +39,17 @@ func (p *plan) repeatForced() (*Result, error) {
 				missingKeyRemedy)
 		}
 		if err := p.complete(accepted); err != nil {
-			return p.pending(isDecided, err)
+			return p.pending(change.Awaiting, err)
 		}
 	}
 	if p.unconfirmed || p.running.Epoch > p.next.Epoch {
 		p.refresh()
 		p.updateNames()
-		return p.result(OutcomeRunning, p.repeatSummary(), left...)
+		return p.result(OutcomeRunning, p.repeatSummary(), left...), nil
 	}
-	r, err := p.already(OutcomeRunning, p.repeatSummary())
+	r := p.already(OutcomeRunning, p.repeatSummary())
 	r.Left = append(r.Left, left...)
-	return r, err
+	return r, nil
 }
 
 func (p *plan) repeatSummary() string {

@@ -52,9 +52,7 @@ func (p *plan) findLeft(known config.Cluster, operators *reconfig.Operators) err
 }
 
 // survives reports whether the plan is for a cluster that cannot decide anything.
-func (p *plan) survives() bool {
-	return p.emergency || p.document != nil && p.document.Change.Survivors != nil
-}
+func (p *plan) survives() bool { return p.kind != change.Ordinary && p.kind != change.Signed }
 
 // submitForced is Submit for a forced reconfiguration.
 func (p *plan) submitForced(file string) (*Result, error) {
@@ -87,14 +85,14 @@ func (p *plan) submitSurvivors(lost func(survey.Member) bool) (*Result, error) {
 		return m.Err != nil || p.waitsToJoin(m)
 	})
 	if err := cmp.Or(p.refusals(change.Staying(responding, p.next), p.offer), p.checkStalled()); err != nil {
-		return p.pending(beingDecided, fmt.Errorf("%w; this command has not moved any replica to the next epoch", err))
+		return p.pending(change.Deciding, fmt.Errorf("%w; this command has not moved any replica to the next epoch", err))
 	}
 	if p.overdue { // the others follow the completion
 		responding = slices.DeleteFunc(responding, func(m survey.Member) bool { return !p.reached(m) })
 	}
 	p.savePending()
 	if err := p.refusals(responding, p.give); err != nil {
-		return p.pending(beingDecided, fmt.Errorf("%w; to finish the change, %s; if no survivor has accepted it, you can "+
+		return p.pending(change.Deciding, fmt.Errorf("%w; to finish the change, %s; if no survivor has accepted it, you can "+
 			"abandon it by destroying the change file and %s", err, p.submitAgain(), p.pendingFile()))
 	}
 	started, err := p.awaitSurvivors(change.Staying(responding, p.next))
@@ -102,11 +100,11 @@ func (p *plan) submitSurvivors(lost func(survey.Member) bool) (*Result, error) {
 		err = p.complete(started)
 	}
 	if err != nil {
-		return p.pending(isDecided, err)
+		return p.pending(change.Awaiting, err)
 	}
 	p.save(p.next, p.then)
 	p.updateNames()
-	return p.result(OutcomeRunning, p.begun(), p.left(p.file)...)
+	return p.result(OutcomeRunning, p.begun(), p.left(p.file)...), nil
 }
 
 // waitsToJoin reports whether a member was set up again from the next configuration, and lacks the change. It is no

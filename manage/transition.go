@@ -27,148 +27,221 @@ const (
 	decideTimeout = 30 * time.Second       // for a replica to have a decision ordered
 )
 
-// changeStage is how far a change has come.
-type changeStage int
-
-const (
-	notDecided   changeStage = iota // nothing has changed
-	beingVoted                      // replicas may have the signed change
-	beingDecided                    // the decision may have been submitted
-	isDecided                       // the cluster goes on by itself
-)
-
-// transition is a signed change on its way to the next epoch.
+// transition is a change for which the replicas vote. It has the actions of the kinds Ordinary and Signed.
 type transition struct {
-	*runningCluster
-	*call
-	plan     *plan
-	document *reconfig.Document
-	voters   []survey.Member
-	unfit    []int // see plan
-	stage    changeStage
+	*plan
+	own      *Change // as the caller passed it; nil for a file that operators have signed
+	question string  // of the confirmation
+
+	voters      []survey.Member
+	unfit       []int  // new replicas that checkSetups has not counted
+	attempted   uint32 // the epoch of the last vote; 0 before the first
+	certificate []byte
 }
 
-// submit has the change decided, and returns when a quorum runs the next epoch.
-func (c *transition) submit(limit time.Duration) error {
-	err := c.commit()
-	if err != nil && c.ctx.Err() == nil && !errors.Is(err, errOvertaken) {
-		switch ours, lost := c.outcome(c.ctx); {
-		case lost != nil:
-			return lost
-		case ours: // another operator has submitted the same change
-			c.stage, err = isDecided, nil
+func (t *transition) run() (*Result, error) {
+	if err := t.checkPause(); err != nil && !t.writesFile() {
+		return nil, err
+	}
+	return t.carryOut(t.perform)
+}
+
+func (t *transition) writesFile() bool { return t.own != nil && t.own.Out != "" }
+
+func (t *transition) perform(a change.Action) (change.Outcome, error) {
+	switch a.Stage {
+	case change.Surveying, change.Replanning, change.Rebasing:
+		return t.survey(a)
+	case change.Confirming:
+		return outcomeOf(t.confirm(t.question))
+	case change.Trying, change.TryingSigned:
+		if t.writesFile() { // its submission has the trial
+			return change.OK, nil
 		}
+		return outcomeOf(t.tryMigration(t.voters))
+	case change.Signing:
+		return t.sign()
+	case change.Voting:
+		return t.collect()
+	case change.Deciding:
+		return outcomeOf(t.decide())
+	case change.Ending:
+		return t.identify()
+	case change.Tracing:
+		return t.trace(a.Err)
+	case change.Awaiting:
+		return outcomeOf(t.begin())
 	}
-	if err != nil {
-		return err
-	}
-	return c.begin(limit)
+	return t.finish()
 }
 
-// commit collects the votes and has the change ordered.
-func (c *transition) commit() error {
-	c.stage = beingVoted
-	certificate, err := c.collect()
-	if err = cmp.Or(err, c.ctx.Err()); err != nil {
-		return err
+// sign creates and signs the document.
+func (t *transition) sign() (_ change.Outcome, err error) {
+	c := t.change()
+	c.Until, c.Absent = t.own.until(t.running.Now()), t.absent
+	if t.writesFile() { // any other change is signed again instead, so that a lost attempt can never return
+		c.AllowRebase(&t.running.Cluster)
 	}
-	return c.decide(certificate)
+	if c.Series != [32]byte{} && !t.epochHasOperators() {
+		c.Series = [32]byte{}
+		t.warn("cannot verify that epoch %d began with the reported operators, so the next key rotation cancels this "+
+			"change; check that your %s is current", t.running.Epoch, reconfig.OperatorsFile)
+	}
+	if t.document, err = reconfig.NewDocument(c); err != nil {
+		return change.Failed, err
+	}
+	return t.signAndWrite(t.own.Out, t.write)
 }
 
-// awaitEnd waits until f+1 replicas report that a change has been committed.
-func (c *transition) awaitEnd(ctx context.Context) error {
-	_, err := await(ctx, c.Replicas, c.F+1, decideTimeout, c.base().Ends)
+// signAndWrite signs the document, and writes it to the file of Change.Out, if there is one.
+func (p *plan) signAndWrite(out string, write func(file string) (*Result, error)) (_ change.Outcome, err error) {
+	if err := signAll(p.document, p.signers); err != nil || out == "" {
+		return outcomeOf(err)
+	}
+	if p.final, err = write(out); err != nil {
+		return change.Failed, err
+	}
+	return change.Deferred, nil
+}
+
+// awaitEnd waits until f+1 replicas report that some change has been committed.
+func (t *transition) awaitEnd(ctx context.Context) error {
+	_, err := await(ctx, t.running.Replicas, t.running.F+1, decideTimeout, t.running.base().Ends)
 	return err
 }
 
-// decide has replicas submit the decision, until f+1 say that the epoch ends: the first ones may be compromised and
+// decide has replicas submit the certificate, until f+1 say that the epoch ends: the first ones may be compromised and
 // keep it to themselves.
-func (c *transition) decide(payload []byte) error {
-	c.stage = beingDecided
-	lost, err := survey.First(c.ctx, c.voters, func(ctx context.Context, m survey.Member) (lost, err error) {
-		_, err = survey.Ask(ctx, m.Replica, decideTimeout, func(o *operator.Conn, ctx context.Context) (uint64, error) {
-			return o.Decide(ctx, payload)
+func (t *transition) decide() error {
+	confirmed, err := survey.First(t.ctx, t.voters, func(ctx context.Context, m survey.Member) (bool, error) {
+		_, err := survey.Ask(ctx, m.Replica, decideTimeout, func(o *operator.Conn, ctx context.Context) (uint64, error) {
+			return o.Decide(ctx, t.certificate)
 		})
 		if err == nil {
-			err = c.awaitEnd(ctx)
+			err = t.awaitEnd(ctx)
 		}
-		if err == nil || ctx.Err() != nil {
-			return nil, err
+		if err == nil || t.running.base().Ended(survey.All(ctx, t.running.Cluster)) || ctx.Err() != nil {
+			return err == nil, ctx.Err()
 		}
-		if ours, lost := c.outcome(ctx); ours || lost != nil || ctx.Err() != nil {
-			return lost, ctx.Err()
-		}
-		c.say("r%d did not confirm the change: %v", m.ID, err)
-		return nil, err
+		t.say("r%d did not confirm the change: %v", m.ID, err)
+		return false, err
 	})
+	if err != nil || !confirmed {
+		return fmt.Errorf("no replica confirmed the change, which may have been committed, or can be until %s; %s",
+			t.until(), checkProgress)
+	}
+	t.step(StepCommitted, "the change is committed: epoch %d ends at its next checkpoint", t.running.Epoch)
+	return nil
+}
+
+// identify waits until the replicas show which change ends the epoch.
+func (t *transition) identify() (_ change.Outcome, err error) {
+	fate := t.compare()
+	if fate == change.Untraced {
+		err = t.awaitQuorum(func(survey.Member) {})
+		fate = t.compare()
+	}
+	switch fate {
+	case change.Enacted:
+		return change.OK, nil
+	case change.Superseded:
+		return change.Overtaken, nil
+	}
+	return change.Failed, cmp.Or(err, change.Unavailable("too few replicas show which change began epoch %d; run prime "+
+		"change --dry-run to see whether this one took effect", t.next.Epoch))
+}
+
+func (t *transition) compare() change.Fate { return t.running.base().Compare(t.document, t.following) }
+
+// trace finds out whether a failed attempt has succeeded after all, or has lost against another change.
+func (t *transition) trace(failure error) (change.Outcome, error) {
+	if errors.Is(failure, errStatesDiffer) { // the epoch cannot end
+		return change.Failed, failure
+	}
+	now := t.findAgain()
+	if now != nil && now.Epoch <= t.running.Epoch {
+		return change.Failed, failure
+	}
+	fate := t.compare()
+	if fate == change.Untraced && now != nil {
+		fate = t.fate(now)
+	}
 	switch {
-	case lost != nil:
-		return lost
-	case err == nil:
-		c.stage = isDecided
-		c.step(StepCommitted, "the change is committed: epoch %d ends at its next checkpoint", c.Epoch)
-		return nil
-	case c.ctx.Err() != nil:
+	case fate == change.Untraced:
+		return change.Failed, failure
+	case fate == change.Undecided, fate == change.Superseded:
+		return change.Overtaken, nil
+	case t.isBeyond(now):
+		return change.InEffect, nil
+	}
+	return change.OK, nil
+}
+
+// isBeyond reports whether the next epoch has ended too, which shows that a quorum has run it.
+func (t *transition) isBeyond(now *runningCluster) bool {
+	return now != nil && now.Epoch > t.next.Epoch
+}
+
+// begin waits until a quorum runs the next epoch, and briefly for the other voters.
+func (t *transition) begin() error {
+	err := t.awaitQuorum(func(m survey.Member) { t.say("r%d is running epoch %d", m.ID, m.State.Epoch) })
+	if errors.Is(err, errStatesDiffer) || (err != nil && !t.isBeyond(t.findAgain())) {
 		return err
 	}
-	return fmt.Errorf("no replica confirmed the change, which may have been committed, or can be until %s; %s",
-		c.document.Change.Until.Local().Format(time.DateTime), checkProgress)
+	rest := replicasOf(change.Staying(t.voters, t.next))
+	choice.All(t.ctx, operator.Names(rest), func([]error) bool { return true }, func(ctx context.Context, i int) error {
+		_, err := await(ctx, rest[i:i+1], 1, t.timeout(epochTimeout), t.entered)
+		return err
+	})
+	return nil
 }
 
 var errStatesDiffer = errors.New("the change is committed, but the application states differ")
 
-// begin waits until a quorum runs the next epoch.
-func (c *transition) begin(limit time.Duration) error {
-	next := c.document.Change.Next
-	sizes, err := next.Group()
-	if err != nil {
-		return err
-	}
-	ctx, giveUp := context.WithCancelCause(c.ctx)
+// awaitQuorum waits until a quorum runs the next epoch, and calls arrived for each of its members.
+func (t *transition) awaitQuorum(arrived func(survey.Member)) error {
+	ctx, giveUp := context.WithCancelCause(t.ctx)
 	defer giveUp(nil)
 	split := map[int]bool{} // the members of the ending epoch whose votes exclude a quorum
-	said, err := await(ctx, next.Replicas, sizes.Quorum(), limit, func(m survey.Member) bool {
-		if v := m.State.Votes; v != nil && v.Stalled && v.NoQuorum && change.Stays(m.Replica, c.Cluster) {
-			if split[m.ID] = true; len(split) > c.F {
+	quorum := change.Quorum(t.next)
+	said, err := await(ctx, t.next.Replicas, quorum, t.timeout(epochTimeout), func(m survey.Member) bool {
+		if v := m.State.Votes; v != nil && v.Stalled && v.NoQuorum && change.Stays(m.Replica, t.running.Cluster) {
+			if split[m.ID] = true; len(split) > t.running.F {
 				giveUp(errkind.Mark(fmt.Errorf("%w, and %s", errStatesDiffer, node.EpochEnd(v)), ErrUnavailable))
 			}
 		}
-		if m.State.Epoch < next.Epoch {
-			return false
+		if t.entered(m) {
+			arrived(m)
 		}
-		c.say("r%d is running epoch %d", m.ID, m.State.Epoch)
-		return true
+		return t.entered(m)
 	})
-	if errors.Is(err, errStatesDiffer) {
+	if err == nil || errors.Is(err, errStatesDiffer) {
 		return err
 	}
-	ours, lost := c.compare(c.ctx)
-	if lost != nil {
-		return lost
+	return fmt.Errorf("the change is committed, but only %d replicas are running epoch %d, which needs %d: %w",
+		len(said), t.next.Epoch, quorum, err)
+}
+
+// entered reports whether a replica is in the next epoch or a later one.
+func (p *plan) entered(m survey.Member) bool { return m.State.Epoch >= p.next.Epoch }
+
+// finish updates the operator's files, and waits for the outcome of a migration.
+func (t *transition) finish() (_ change.Outcome, err error) {
+	t.save(t.next, t.then)
+	t.updateNames()
+	t.final, err = t.awaitMigration(t.result(OutcomeRunning, fmt.Sprintf("epoch %d is running", t.next.Epoch),
+		append(t.left(t.file), t.remainingRights()...)...))
+	if errors.Is(err, ErrMigration) { // the change is in effect, and nothing is pending
+		return change.OK, err
 	}
-	if err != nil {
-		return fmt.Errorf("the change is committed, but only %d replicas are running epoch %d, which needs %d: %w",
-			len(said), next.Epoch, sizes.Quorum(), err)
+	return outcomeOf(err)
+}
+
+func replicasOf(members []survey.Member) (replicas []config.Replica) {
+	for _, m := range members {
+		replicas = append(replicas, m.Replica)
 	}
-	digest := next.Digest()
-	same := slices.DeleteFunc(said, func(m survey.Member) bool {
-		return m.State.Config != digest || !change.Stays(m.Replica, c.Cluster) // a new replica reports what it was set up for
-	})
-	if !ours && len(same) <= c.F {
-		return change.Unavailable("too few replicas show which change began epoch %d; run prime change --dry-run to see whether "+
-			"this one took effect", next.Epoch)
-	}
-	var rest []config.Replica
-	for _, m := range c.voters {
-		if change.Stays(m.Replica, next) {
-			rest = append(rest, m.Replica)
-		}
-	}
-	choice.All(c.ctx, operator.Names(rest), func([]error) bool { return true }, func(ctx context.Context, i int) error {
-		_, err := await(ctx, rest[i:i+1], 1, limit, func(m survey.Member) bool { return m.State.Epoch >= next.Epoch })
-		return err
-	})
-	return nil
+	return replicas
 }
 
 // await asks replicas until so many say what is awaited, and returns these.
@@ -208,38 +281,6 @@ func await(ctx context.Context, replicas []config.Replica, least int, limit time
 		}
 	}
 	return said, nil
-}
-
-// Of several changes for one epoch, only the first that is ordered takes effect. The others can fail at any step, so
-// the transition asks which change has begun the next epoch, instead of interpreting the error.
-
-// errOvertaken means that the change can no longer be committed.
-var errOvertaken = errkind.Mark(errors.New("another change was committed first"), ErrConflict)
-
-func (c *runningCluster) overtaken() error {
-	return fmt.Errorf("%w and started epoch %d; this change had no effect: create this change again", errOvertaken,
-		c.Epoch+1)
-}
-
-// outcome is compare for an epoch that may not have ended yet. If a change has been committed, it first waits for the
-// next epoch.
-func (c *transition) outcome(ctx context.Context) (ours bool, lost error) {
-	if !c.base().Ended(survey.All(ctx, c.Cluster)) {
-		return false, nil
-	}
-	// After a timeout, compare finds nothing.
-	_, _ = await(ctx, c.Replicas, c.F+1, decideTimeout, func(m survey.Member) bool { return m.State.Epoch > c.Epoch })
-	return c.compare(ctx)
-}
-
-// compare asks which change has begun the next epoch. ours says that it has the same result as this one, and lost is
-// errOvertaken if it has another. Both are zero if no f+1 replicas give the same answer.
-func (c *transition) compare(ctx context.Context) (ours bool, lost error) {
-	fate := c.base().Compare(c.document, (&call{ctx: ctx}).following)
-	if fate == change.Superseded {
-		return false, c.overtaken()
-	}
-	return fate == change.Enacted, nil
 }
 
 // following returns the change that ended an epoch, or nil if no f+1 replicas of the cluster give the same answer.

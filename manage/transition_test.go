@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/gateway"
@@ -29,16 +30,16 @@ func (m chainMember) Chain(uint32) []*reconfig.Document { return []*reconfig.Doc
 func TestCompareCountsOnlyRunningMembers(t *testing.T) {
 	for name, x := range map[string]struct {
 		showing []group.ID
-		ours    bool
+		want    change.Fate
 	}{
-		"f+1 members":             {[]group.ID{2, 3}, true},
-		"f members":               {[]group.ID{2}, false},
-		"f members and a new one": {[]group.ID{1, 2}, false},
+		"f+1 members":             {[]group.ID{2, 3}, change.Enacted},
+		"f members":               {[]group.ID{2}, change.Untraced},
+		"f members and a new one": {[]group.ID{1, 2}, change.Untraced},
 	} {
 		t.Run(name, func(t *testing.T) {
 			vtime.Test(t, func(t *testing.T) {
-				if ours, lost := shownTransition(t, x.showing).compare(t.Context()); ours != x.ours || lost != nil {
-					t.Errorf("the change is confirmed: %v, want %v: %v", ours, x.ours, lost)
+				if got := shownTransition(t, x.showing).compare(); got != x.want {
+					t.Errorf("the fate is %v, want %v", got, x.want)
 				}
 			})
 		})
@@ -70,5 +71,6 @@ func shownTransition(t *testing.T, showing []group.ID) *transition {
 			cfg.Operator = func(conn net.Conn) { _ = operator.Serve(conn, chainMember{change: d}) }
 		})
 	}
-	return &transition{runningCluster: &runningCluster{&survey.Running{Cluster: running}}, document: d}
+	return &transition{plan: &plan{call: &call{ctx: t.Context()}, next: d.Change.Next, document: d,
+		running: &runningCluster{&survey.Running{Cluster: running}}}}
 }

@@ -1,12 +1,12 @@
 package manage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -14,7 +14,6 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/survey"
-	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/chans"
@@ -26,8 +25,6 @@ const (
 	postponeTimeout = 11 * time.Minute
 	// refusalGrace is how long the other replicas may take to give their reasons after one has refused.
 	refusalGrace = 2 * survey.Timeout
-	// voteRounds is how often the votes are collected before the slowest replica counts as refusing.
-	voteRounds = 3
 )
 
 var errUnread = errors.New(operator.CannotRead)
@@ -39,39 +36,37 @@ type voteAnswer struct {
 	err  error
 }
 
-// collect returns the certificate. Replicas repeat a recent vote at once.
-func (c *transition) collect() ([]byte, error) {
-	for round, now := 1, clock.NewReal().Now; ; round++ {
-		ballot := c.collectOnce(now)
-		outcome, err := ballot.Judge(now(), c.plan.started)
-		if outcome == change.OK {
-			if err := c.checkNewcomers(); err != nil {
-				return nil, err
-			}
-			outcome, err = ballot.Judge(now(), c.plan.started)
-		}
-		if outcome == change.OK {
-			return ballot.Certificate()
-		}
-		if outcome == change.Failed || round == voteRounds {
-			return nil, err
-		}
+// collect has a round of votes, and keeps the certificate. Replicas repeat a recent vote at once.
+func (t *transition) collect() (change.Outcome, error) {
+	t.attempted = t.running.Epoch
+	ballot := t.countVotes()
+	if outcome, err := ballot.Judge(t.now(), t.started); outcome != change.OK {
+		return outcome, err
 	}
+	if err := t.checkNewcomers(); err != nil {
+		return change.Failed, err
+	}
+	outcome, err := ballot.Judge(t.now(), t.started) // the votes may have aged
+	if outcome != change.OK {
+		return outcome, err
+	}
+	t.certificate, err = ballot.Certificate()
+	return outcomeOf(cmp.Or(err, t.ctx.Err()))
 }
 
-// collectOnce asks the voters for their votes.
-func (c *transition) collectOnce(now func() clock.Instant) *change.Ballot {
-	ctx, cancel := context.WithCancel(c.ctx)
+// countVotes asks the voters for their votes.
+func (t *transition) countVotes() *change.Ballot {
+	ctx, cancel := context.WithCancel(t.ctx)
 	defer cancel()
-	ballot := change.NewBallot(c.base(), c.document, c.voters)
-	answers, asked := c.askVoters(ctx)
+	ballot := change.NewBallot(t.running.base(), t.document, t.voters)
+	answers, asked := t.askVoters(ctx)
 	for range asked {
 		a := <-answers
 		if a.err != nil && ctx.Err() != nil { // the outcome was certain without it
 			continue
 		}
-		if ballot.Add(now(), a.ID, a.vote, a.err) {
-			c.say("r%d voted for the change", a.ID)
+		if ballot.Add(t.now(), a.ID, a.vote, a.err) {
+			t.say("r%d voted for the change", a.ID)
 		}
 		if ballot.Enough() {
 			time.AfterFunc(survey.Timeout, cancel)
@@ -80,41 +75,36 @@ func (c *transition) collectOnce(now func() clock.Instant) *change.Ballot {
 		}
 	}
 	if !ballot.Enough() && ballot.Crowded() { // one of the other changes is probably about to end the epoch
-		_ = c.awaitEnd(c.ctx)
+		_ = t.awaitEnd(t.ctx)
 	}
 	return ballot
 }
 
 // checkNewcomers has the running new replicas try the change, if the next epoch has no quorum without them.
-func (c *transition) checkNewcomers() error {
-	next := c.document.Change.Next
-	fresh, needed := c.plan.fresh(), change.Needed(next, c.voters)
+func (t *transition) checkNewcomers() error {
+	fresh, needed := t.fresh(), change.Needed(t.next, t.voters)
 	if needed == 0 {
 		return nil
 	}
 	enough := choice.AtLeast(needed, func(err error) bool { return err == nil })
-	var asked []config.Replica
-	for _, m := range c.voters {
-		asked = append(asked, m.Replica)
-	}
-	reports := survey.Some(c.ctx, asked, len(asked))
-	verdicts := choice.All(c.ctx, operator.Names(fresh), enough, func(ctx context.Context, i int) error {
+	reports := survey.Some(t.ctx, replicasOf(t.voters), len(t.voters))
+	verdicts := choice.All(t.ctx, operator.Names(fresh), enough, func(ctx context.Context, i int) error {
 		reaches := func(m survey.Member) bool {
 			return !slices.Contains(m.State.Unreached, operator.Digest(fresh[i].PublicKey))
 		}
 		switch {
-		case slices.Contains(c.unfit, fresh[i].ID):
+		case slices.Contains(t.unfit, fresh[i].ID):
 			return errors.New("it was set up for another change or application")
-		case len(slices.DeleteFunc(slices.Clone(reports), reaches)) > c.F:
+		case len(slices.DeleteFunc(slices.Clone(reports), reaches)) > t.running.F:
 			return errors.New("its peers cannot reach it; start it, or correct its node.toml or the firewall")
 		}
-		err := c.tryNewcomer(ctx, fresh[i])
+		err := t.tryNewcomer(ctx, fresh[i])
 		// Another party may have requested that trial early, before the voters let the new replica read.
 		if errors.Is(err, errUnread) && chans.Sleep(ctx, operator.RereadPause+time.Second) == nil {
-			err = c.tryNewcomer(ctx, fresh[i])
+			err = t.tryNewcomer(ctx, fresh[i])
 		}
 		if errors.Is(err, errUnread) {
-			c.say("r%d could not read the state ahead, so its application has not been tried", fresh[i].ID)
+			t.say("r%d could not read the state ahead, so its application has not been tried", fresh[i].ID)
 			return nil
 		}
 		return err
@@ -128,46 +118,37 @@ func (c *transition) checkNewcomers() error {
 			able = append(able, r)
 		}
 	}
-	if len(why) == 0 || c.plan.started(able, needed) >= needed {
+	if len(why) == 0 || t.started(able, needed) >= needed {
 		return nil
 	}
 	return change.Unavailable("the next epoch would stall: %s; nothing has changed", strings.Join(why, "; "))
 }
 
 // tryNewcomer waits for the trial of a new replica. One that cannot judge the change passes.
-func (c *transition) tryNewcomer(ctx context.Context, r config.Replica) error {
-	limit := max(postponeTimeout, c.options.Timeout)
-	for begun, told := time.Now(), false; ; told = true {
-		_, err := survey.Ask(ctx, r, voteTimeout, func(o *operator.Conn, ctx context.Context) (reconfig.Vote, error) {
-			v, err := o.Vote(ctx, c.document)
-			if err != nil && strings.Contains(err.Error(), operator.CannotRead) {
-				err = errUnread
-			} else if err != nil && !o.Broken() && !errors.Is(err, operator.ErrLater) &&
-				!strings.Contains(err.Error(), operator.CannotJoin) {
-				err = nil
-			}
-			return v, err
-		})
-		if !errors.Is(err, operator.ErrLater) || chans.Sleep(ctx, statePoll) != nil {
-			return err
-		}
-		if time.Since(begun) > limit {
-			return fmt.Errorf("it has not restored the state within %s; check its application, or raise --timeout", limit)
-		}
-		if !told {
-			c.say("r%d is new, and first restores a copy of the state", r.ID)
-		}
+func (t *transition) tryNewcomer(ctx context.Context, r config.Replica) error {
+	_, answered, err := t.requestVote(ctx, r, func(error) {
+		t.say("r%d is new, and first restores a copy of the state", r.ID)
+	})
+	switch {
+	case errors.Is(err, operator.ErrLater):
+		return fmt.Errorf("it has not restored the state within %s; check its application, or raise --timeout",
+			t.patience())
+	case err != nil && strings.Contains(err.Error(), operator.CannotRead):
+		return errUnread
+	case err != nil && answered && !strings.Contains(err.Error(), operator.CannotJoin):
+		return nil
 	}
+	return err
 }
 
 // askVoters starts the requests, and returns how many answers will arrive. A replica votes for only a few changes in
 // an epoch, so many concurrent calls could split the votes until none can win. Therefore all ask the same replica
 // first, and ask the others only if that one has room, or takes long.
-func (c *transition) askVoters(ctx context.Context) (<-chan voteAnswer, int) {
-	answers, proceed := make(chan voteAnswer, len(c.voters)), make(chan bool, 2)
-	first := max(0, slices.IndexFunc(c.voters, func(m survey.Member) bool { return !c.plan.removes(m) }))
+func (t *transition) askVoters(ctx context.Context) (<-chan voteAnswer, int) {
+	answers, proceed := make(chan voteAnswer, len(t.voters)), make(chan bool, 2)
+	first := max(0, slices.IndexFunc(t.voters, func(m survey.Member) bool { return !t.removes(m) }))
 	go func() {
-		a := c.vote(ctx, c.voters[first], func() { proceed <- true })
+		a := t.vote(ctx, t.voters[first], func() { proceed <- true })
 		proceed <- !change.IsCrowded(a.err)
 		answers <- a
 	}()
@@ -178,44 +159,60 @@ func (c *transition) askVoters(ctx context.Context) (<-chan voteAnswer, int) {
 		}
 	case <-time.After(survey.Timeout):
 	}
-	for i, m := range c.voters {
+	for i, m := range t.voters {
 		if i != first {
-			go func() { answers <- c.vote(ctx, m, func() {}) }()
+			go func() { answers <- t.vote(ctx, m, func() {}) }()
 		}
 	}
-	return answers, len(c.voters)
+	return answers, len(t.voters)
 }
 
-// vote asks a replica for its vote, until it is ready to vote. It calls postponed once if the replica is not.
-func (c *transition) vote(ctx context.Context, m survey.Member, postponed func()) voteAnswer {
-	if err := c.tryClientAddress(ctx, m.Replica); err != nil {
+// vote returns a replica's vote. It calls postponed once if the replica is not ready.
+func (t *transition) vote(ctx context.Context, m survey.Member, postponed func()) voteAnswer {
+	if err := t.tryClientAddress(ctx, m.Replica); err != nil {
 		return voteAnswer{Member: m, err: err}
 	}
-	var once sync.Once
-	limit, begun := max(postponeTimeout, c.options.Timeout), time.Now()
-	for {
-		v, err := survey.Ask(ctx, m.Replica, voteTimeout,
-			func(o *operator.Conn, ctx context.Context) (reconfig.Vote, error) { return o.Vote(ctx, c.document) })
-		if errors.Is(err, operator.ErrLater) && time.Since(begun) > limit {
-			return voteAnswer{Member: m, err: fmt.Errorf("it is not ready after %s; check its disk and its application "+
-				"with prime status, or repeat the command with --absent r%d", limit, m.ID)}
-		}
-		if !errors.Is(err, operator.ErrLater) || chans.Sleep(ctx, statePoll) != nil {
-			return voteAnswer{Member: m, vote: v, err: err}
-		}
-		once.Do(func() {
-			c.say("r%d: %v; if this lasts, check its disk and its application, or interrupt the command and repeat it "+
-				"with --absent r%[1]d", m.ID, err)
-			postponed()
+	v, _, err := t.requestVote(ctx, m.Replica, func(why error) {
+		t.say("r%d: %v; if this lasts, check its disk and its application, or interrupt the command and repeat it "+
+			"with --absent r%[1]d", m.ID, why)
+		postponed()
+	})
+	if errors.Is(err, operator.ErrLater) {
+		err = fmt.Errorf("it is not ready after %s; check its disk and its application with prime status, or repeat the "+
+			"command with --absent r%d", t.patience(), m.ID)
+	}
+	return voteAnswer{m, v, err}
+}
+
+// requestVote repeats the request while the replica postpones it, and returns operator.ErrLater if that lasts too long.
+func (t *transition) requestVote(ctx context.Context, r config.Replica,
+	postponed func(why error)) (v reconfig.Vote, answered bool, err error) {
+	for begun, first := time.Now(), true; ; first = false {
+		answered = false
+		v, err = survey.Ask(ctx, r, voteTimeout, func(o *operator.Conn, ctx context.Context) (reconfig.Vote, error) {
+			v, err := o.Vote(ctx, t.document)
+			answered = !o.Broken()
+			return v, err
 		})
+		if !errors.Is(err, operator.ErrLater) || time.Since(begun) > t.patience() {
+			return v, answered, err
+		}
+		if err := chans.Sleep(ctx, statePoll); err != nil {
+			return v, false, err
+		}
+		if first {
+			postponed(err)
+		}
 	}
 }
+
+// patience is how long a replica may take for a trial.
+func (c *call) patience() time.Duration { return max(postponeTimeout, c.options.Timeout) }
 
 // tryClientAddress has a replica open its new client port, and connects to it as a client would. Behind a forwarded
 // port, the command learns nothing about the clients' network.
-func (c *transition) tryClientAddress(ctx context.Context, r config.Replica) error {
-	next := c.document.Change.Next
-	moved, _ := next.Replica(placeOf(r, next))
+func (t *transition) tryClientAddress(ctx context.Context, r config.Replica) error {
+	moved, _ := t.next.Replica(placeOf(r, t.next))
 	at := moved.ClientAddress
 	if at == "" || address.Same(at) == address.Same(r.ClientAddress) ||
 		address.Same(at) == address.Same(r.PeerAddress) || // until the epoch ends, that port admits only replicas
@@ -223,7 +220,7 @@ func (c *transition) tryClientAddress(ctx context.Context, r config.Replica) err
 		return nil
 	}
 	_, err := survey.Ask(ctx, r, voteTimeout, func(o *operator.Conn, ctx context.Context) (bool, error) {
-		if _, err := o.Prepare(ctx, c.document); err != nil {
+		if _, err := o.Prepare(ctx, t.document); err != nil {
 			return false, err
 		}
 		_, err := survey.Ask(addressbook.With(ctx, nil), moved, survey.Timeout,
