@@ -19,9 +19,7 @@ func (p *plan) carryOut(perform func(change.Action) (change.Outcome, error)) (*R
 	m := change.New(change.Options{Kind: p.kind, Rebasable: p.rebasable(), Limits: change.Limits{Poll: statePoll,
 		Settle: survey.Timeout, Agree: agreeTime, Epoch: p.timeout(epochTimeout)}}, p.now())
 	for a, ok := m.Next(p.now()); ok; a, ok = m.Next(p.now()) {
-		if a.Wait > 0 {
-			_ = chans.Sleep(p.ctx, a.Wait) // the action fails if the context has ended
-		}
+		_ = chans.Sleep(p.ctx, a.Wait) // the action fails if the context has ended
 		outcome, err := perform(a)
 		if err != nil && p.ctx.Err() != nil && outcome != change.OK {
 			outcome = change.Interrupted

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -19,7 +18,6 @@ import (
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/node"
-	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/figures"
 )
@@ -86,23 +84,12 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 	if err := c.checkSigners(p); err != nil {
 		return nil, err
 	}
-	chosen, err := p.choose(left, p.signers[0], c.From)
+	appeal, err := p.signers[0].Appeal(p.running.Cluster)
 	if err != nil {
 		return nil, err
 	}
-	if err := p.checkQuorum(); err != nil { // again, because a survivor reports no doubt while it replays its log
-		return nil, err
-	}
-	form, err := p.formOf(chosen, left)
-	if err != nil {
-		return nil, err
-	}
-	p.survivors = losses(p.running.Cluster, left, chosen)
-	p.say("%s", strings.Join(p.survivors.lines(), "\n"))
-	if err := p.confirm("sign this change and permanently remove the lost replicas?"); err != nil {
-		return nil, err
-	}
-	return c.signForced(p, chosen, form)
+	return p.carryOut((&forced{plan: p, own: c, lost: c.givesUp, remaining: left, appeal: appeal,
+		question: "sign this change and permanently remove the lost replicas?"}).perform)
 }
 
 // releaseLeaving lets survivors of an ended epoch follow one that is already in the next. They would otherwise wait for
@@ -134,26 +121,18 @@ func (c *Change) releaseLeaving(p *plan, refusal error) error {
 	return fmt.Errorf("%w\nif the refusal stays: %w", err, refusal)
 }
 
-// signForced creates and signs the confirmed change, and then writes or submits it.
-func (c *Change) signForced(p *plan, chosen change.Selection, form reconfig.Form) (_ *Result, err error) {
+// sign creates and signs the confirmed change.
+func (f *forced) sign() (_ change.Outcome, err error) {
 	var seed [ed25519.SeedSize]byte
 	_, _ = rand.Read(seed[:]) // never fails
-	p.document, p.key, err = reconfig.NewForced(reconfig.Change{Cluster: p.running.ID, Epoch: p.next.Epoch,
-		Before: p.running.Digest(), Next: p.next, Operators: *p.then,
-		Until: c.until(time.Now()), // replicas check this deadline against their clocks, not against ordered time
-		Survivors: &reconfig.Survivors{Ordinal: chosen.Ordinal, Digest: chosen.Digest,
-			Newest: max(chosen.Ordinal, p.survivors.GivenUpTo), Form: form}}, seed)
-	if err != nil {
-		return nil, err
+	c := f.change()
+	c.Until = f.own.until(time.Now()) // replicas check this deadline against their clocks, not against ordered time
+	c.Survivors = &f.chosen
+	if f.document, f.key, err = reconfig.NewForced(c, seed); err != nil {
+		return change.Failed, err
 	}
-	p.next = p.document.Change.Next
-	if err := signAll(p.document, p.signers); err != nil {
-		return nil, err
-	}
-	if c.Out != "" {
-		return p.writeForced(c.Out)
-	}
-	return p.submitSurvivors(c.givesUp)
+	f.next = f.document.Change.Next
+	return f.signAndWrite(f.own.Out, f.writeForced)
 }
 
 // formOf returns the form of the chosen checkpoint. If the running epoch was forced or restored, and has executed
@@ -182,28 +161,30 @@ func forgetful(left []*change.Survivor) (ids []int) {
 }
 
 // choose has every survivor make a checkpoint of what it has executed, and chooses the newest that f+1 of them have;
-// or that of one replica, if the operator has named it.
-func (p *plan) choose(left []*change.Survivor, key reconfig.Signer, from int) (change.Selection, error) {
-	sizes, err := p.running.Group()
+// or that of one replica, if the operator has named it. Unless it is late, it waits until all have the same.
+func (f *forced) choose(late bool) (change.Outcome, error) {
+	from := f.own.From
+	if err := f.seal(sealable(f.remaining, from), f.appeal); err != nil {
+		return change.Failed, err
+	}
+	found := change.Candidates(sealable(f.remaining, from))
+	if len(found) > 1 && !late && from == 0 {
+		return change.Again, nil
+	}
+	chosen, err := change.Pick(found, from, f.running.F+1)
+	// The quorum is checked again, because a survivor reports no doubt while it replays its log.
+	if err := cmp.Or(err, f.checkQuorum()); err != nil {
+		return change.Failed, err
+	}
+	form, err := f.formOf(chosen, f.remaining)
 	if err != nil {
-		return change.Selection{}, err
+		return change.Failed, err
 	}
-	appeal, err := key.Appeal(p.running.Cluster)
-	if err != nil {
-		return change.Selection{}, err
-	}
-	for limit := time.Now().Add(agreeTime); ; {
-		if err := p.seal(sealable(left, from), appeal); err != nil {
-			return change.Selection{}, err
-		}
-		found := change.Candidates(sealable(left, from))
-		if len(found) == 1 || time.Now().After(limit) || from != 0 {
-			return change.Pick(found, from, sizes.OneCorrect())
-		}
-		if err := chans.Sleep(p.ctx, statePoll); err != nil {
-			return change.Selection{}, p.stopped(err)
-		}
-	}
+	f.survivors = losses(f.running.Cluster, f.remaining, chosen)
+	f.chosen = reconfig.Survivors{Ordinal: chosen.Ordinal, Digest: chosen.Digest,
+		Newest: max(chosen.Ordinal, f.survivors.GivenUpTo), Form: form}
+	f.say("%s", strings.Join(f.survivors.lines(), "\n"))
+	return change.OK, nil
 }
 
 // sealable omits the survivors whose application waits for a state, if the operator has chosen that of another one.
@@ -215,34 +196,31 @@ func sealable(left []*change.Survivor, from int) []*change.Survivor {
 
 // seal asks all survivors at once for their checkpoints, and updates their states.
 func (p *plan) seal(left []*change.Survivor, appeal reconfig.Appeal) error {
-	errs := make([]error, len(left))
-	var all sync.WaitGroup
-	for i, s := range left {
-		all.Go(func() {
-			sealed, err := survey.Ask(p.ctx, s.Replica, sealTimeout,
-				func(o *operator.Conn, ctx context.Context) (operator.Sealed, error) { return o.Seal(ctx, appeal) })
-			if err != nil && strings.Contains(err.Error(), node.ErrEpochOver.Error()) { // the error has its remedy
-				errs[i] = fmt.Errorf("r%d has no state to continue from: %w", s.ID, err)
-				return
-			} else if err != nil && s.State.Doing == node.StateRenewing && s.State.Executed == 0 {
-				errs[i] = fmt.Errorf("r%d has no state to continue from: %w; %s", s.ID, err, survivorRemedy)
-				return
-			} else if err != nil {
-				errs[i] = fmt.Errorf("r%d has no state to continue from: %w; if it is lost too, replace it with "+
-					"--replace-replica, or add --remove-replica r%d", s.ID, err, s.ID)
-				return
-			}
-			state, err := survey.Ask(p.ctx, s.Replica, survey.Timeout, (*operator.Conn).State)
-			if err == nil && state.Config == s.State.Config {
-				state.Executed = min(state.Executed, sealed.Ordinal) // a later ordinal must cause a refusal, not a loss
-				s.State, p.running.Members[s.ID-1].State = state, state
-			}
-			s.Sealed = sealed
-			s.State.Executed = max(s.State.Executed, sealed.Ordinal)
-		})
+	return p.stopped(errors.Join(askEach(left, func(s *change.Survivor) (err error) {
+		s.Sealed, err = survey.Ask(p.ctx, s.Replica, sealTimeout,
+			func(o *operator.Conn, ctx context.Context) (operator.Sealed, error) { return o.Seal(ctx, appeal) })
+		if err != nil {
+			return fmt.Errorf("r%d has no state to continue from: %w%s", s.ID, err, sealRemedy(s, err))
+		}
+		state, err := survey.Ask(p.ctx, s.Replica, survey.Timeout, (*operator.Conn).State)
+		if err == nil && state.Config == s.State.Config {
+			s.State = state
+			s.State.Executed = min(state.Executed, s.Sealed.Ordinal) // a later ordinal must cause a refusal, not a loss
+			p.running.Members[s.ID-1].State = s.State
+		}
+		s.State.Executed = max(s.State.Executed, s.Sealed.Ordinal)
+		return nil
+	})...))
+}
+
+func sealRemedy(s *change.Survivor, err error) string {
+	switch {
+	case strings.Contains(err.Error(), node.ErrEpochOver.Error()): // the error has its remedy
+		return ""
+	case s.State.Doing == node.StateRenewing && s.State.Executed == 0:
+		return "; " + survivorRemedy
 	}
-	all.Wait()
-	return p.stopped(errors.Join(errs...))
+	return fmt.Sprintf("; if it is lost too, replace it with --replace-replica, or add --remove-replica r%d", s.ID)
 }
 
 // losses is what may be missing if survivors go on from a choice.

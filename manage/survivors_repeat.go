@@ -9,54 +9,33 @@ import (
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
-// repeatForced submits a forced reconfiguration into an epoch that has begun. If it began by this change, the call
-// finishes an interrupted one, and gives the change to the replicas that have missed it.
-func (p *plan) repeatForced() (*Result, error) {
-	if err := p.checkInEffect(); err != nil {
-		return nil, err
-	}
-	var accepted, missed []survey.Member
-	for _, m := range p.running.Members {
-		if m.State.Config == p.document.Change.Before {
+// resume finds the replicas that have accepted the change in an earlier call, and gives it to those that missed it.
+func (f *forced) resume() error {
+	var missed []survey.Member
+	for _, m := range f.running.Members {
+		if m.State.Config == f.document.Change.Before {
 			missed = append(missed, m)
-		} else if d := p.shownBy(m, p.next.Epoch); d != nil && d.Digest() == p.document.Digest() {
-			accepted, p.completed = append(accepted, m), p.completed || d.Completed()
+		} else if d := f.shownBy(m, f.next.Epoch); d != nil && d.Digest() == f.document.Digest() {
+			f.takers, f.completed = append(f.takers, m), f.completed || d.Completed()
 		}
 	}
-	var left []string
-	if len(accepted) > 0 { // otherwise the epoch began by another document with the same result
-		if err := p.refusals(missed, p.checkNotBeyond); err != nil && p.key != nil && !p.completed {
-			return p.pending(change.Deciding, err)
-		}
-		for _, m := range missed {
-			if err := p.give(m); err != nil && !p.completed {
-				left = append(left, fmt.Sprintf(`r%d has missed the change, and does not accept it (%v); if it stays behind, `+
-					`see "Too few witnesses" in docs/operate/recover-cluster.md`, m.ID, err))
-			}
-		}
-		if p.key == nil && p.document.NeedsKey() && !p.completed {
-			p.warn("no replica has the completion of this change, and the file lacks the key; if replicas stay behind, %s",
-				missingKeyRemedy)
-		}
-		if err := p.complete(accepted); err != nil {
-			return p.pending(change.Awaiting, err)
+	if len(f.takers) == 0 { // the epoch began by another document with the same result
+		return nil
+	}
+	if err := f.refusals(missed, f.checkNotBeyond); err != nil && f.key != nil && !f.completed {
+		return err
+	}
+	for _, m := range missed {
+		if err := f.give(m); err != nil && !f.completed {
+			f.behind = append(f.behind, fmt.Sprintf(`r%d has missed the change, and does not accept it (%v); if it stays `+
+				`behind, see "Too few witnesses" in docs/operate/recover-cluster.md`, m.ID, err))
 		}
 	}
-	if p.unconfirmed || p.running.Epoch > p.next.Epoch {
-		p.refresh()
-		p.updateNames()
-		return p.result(OutcomeRunning, p.repeatSummary(), left...), nil
+	if f.key == nil && f.document.NeedsKey() && !f.completed {
+		f.warn("no replica has the completion of this change, and the file lacks the key; if replicas stay behind, %s",
+			missingKeyRemedy)
 	}
-	r := p.already(OutcomeRunning, p.repeatSummary())
-	r.Left = append(r.Left, left...)
-	return r, nil
-}
-
-func (p *plan) repeatSummary() string {
-	if p.unconfirmed {
-		return p.begun()
-	}
-	return fmt.Sprintf("epoch %d is already running", p.running.Epoch)
+	return nil
 }
 
 // checkInEffect checks that the running epoch results from the change. If fewer than f+1 replicas confirm that epoch,

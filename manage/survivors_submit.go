@@ -60,51 +60,105 @@ func (p *plan) submitForced(file string) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
+	f := &forced{plan: p, lost: p.removes, question: "submit this change?"}
 	if p.running.Epoch >= p.next.Epoch {
-		return p.repeatForced()
+		if err := p.checkInEffect(); err != nil {
+			return nil, err
+		}
+		p.kind = change.Resumed
+		return p.carryOut(f.perform)
 	}
 	// Only the operator's own record can excuse the deadline: a Byzantine replica may claim any change.
 	p.overdue = resumed && time.Now().After(p.document.Change.Until) && slices.ContainsFunc(p.running.Members, p.reached)
 	if err := p.checkSubmission(file); err != nil {
 		return nil, err
 	}
-	if err := p.confirm("submit this change?"); err != nil {
-		return nil, err
-	}
-	return p.submitSurvivors(p.removes)
+	return p.carryOut(f.perform)
 }
 
-// submitSurvivors offers the signed change to all survivors, has them accept it, and completes it once they have begun
-// the next epoch. lost is as for checkCompeting.
-func (p *plan) submitSurvivors(lost func(survey.Member) bool) (*Result, error) {
-	// A survivor may have accepted another change during the confirmation.
-	if err := p.checkCompeting(p.next.Epoch, lost); err != nil {
-		return nil, err
+// forced is a change without a vote. It has the actions of the kinds Forced, ForcedFile and Resumed.
+type forced struct {
+	*plan
+	own      *Change                  // nil for a file that operators have signed
+	question string                   // of the confirmation
+	lost     func(survey.Member) bool // as for checkCompeting
+
+	remaining []*change.Survivor
+	appeal    reconfig.Appeal // for their checkpoints
+	chosen    reconfig.Survivors
+
+	takers []survey.Member // the survivors that have passed the last step of the submission
+	behind []string        // the operator's steps for survivors that have missed the change
+}
+
+func (f *forced) perform(a change.Action) (change.Outcome, error) {
+	switch a.Stage {
+	case change.Sealing:
+		return f.choose(a.Late)
+	case change.Confirming:
+		return outcomeOf(f.confirm(f.question))
+	case change.Signing:
+		return f.sign()
+	case change.Comparing: // a survivor may have accepted another change during the confirmation
+		return outcomeOf(f.checkCompeting(f.next.Epoch, f.lost))
+	case change.Offering:
+		return outcomeOf(f.offerToAll())
+	case change.Accepting:
+		return outcomeOf(f.giveToAll())
+	case change.Resuming:
+		return outcomeOf(f.resume())
+	case change.Awaiting:
+		return outcomeOf(f.awaitSurvivors())
+	case change.Completing:
+		return outcomeOf(f.complete())
 	}
-	responding := slices.DeleteFunc(slices.Clone(p.running.Members), func(m survey.Member) bool {
-		return m.Err != nil || p.waitsToJoin(m)
+	f.final = f.finish()
+	return change.OK, nil
+}
+
+// offerToAll checks that every responding survivor would accept the change.
+func (f *forced) offerToAll() error {
+	f.takers = slices.DeleteFunc(slices.Clone(f.running.Members), func(m survey.Member) bool {
+		return m.Err != nil || f.waitsToJoin(m)
 	})
-	if err := cmp.Or(p.refusals(change.Staying(responding, p.next), p.offer), p.checkStalled()); err != nil {
-		return p.pending(change.Deciding, fmt.Errorf("%w; this command has not moved any replica to the next epoch", err))
+	if err := cmp.Or(f.refusals(change.Staying(f.takers, f.next), f.offer), f.checkStalled()); err != nil {
+		return fmt.Errorf("%w; this command has not moved any replica to the next epoch", err)
 	}
-	if p.overdue { // the others follow the completion
-		responding = slices.DeleteFunc(responding, func(m survey.Member) bool { return !p.reached(m) })
+	return nil
+}
+
+// giveToAll has them accept it.
+func (f *forced) giveToAll() error {
+	if f.overdue { // the others follow the completion
+		f.takers = slices.DeleteFunc(f.takers, func(m survey.Member) bool { return !f.reached(m) })
 	}
-	p.savePending()
-	if err := p.refusals(responding, p.give); err != nil {
-		return p.pending(change.Deciding, fmt.Errorf("%w; to finish the change, %s; if no survivor has accepted it, you can "+
-			"abandon it by destroying the change file and %s", err, p.submitAgain(), p.pendingFile()))
+	f.savePending()
+	if err := f.refusals(f.takers, f.give); err != nil {
+		return fmt.Errorf("%w; to finish the change, %s; if no survivor has accepted it, you can abandon it by "+
+			"destroying the change file and %s", err, f.submitAgain(), f.pendingFile())
 	}
-	started, err := p.awaitSurvivors(change.Staying(responding, p.next))
-	if err == nil {
-		err = p.complete(started)
+	return nil
+}
+
+// finish updates the operator's files.
+func (f *forced) finish() *Result {
+	if f.kind != change.Resumed {
+		f.save(f.next, f.then)
+		f.updateNames()
+		return f.result(OutcomeRunning, f.begun(), f.left(f.file)...)
 	}
-	if err != nil {
-		return p.pending(change.Awaiting, err)
+	summary := fmt.Sprintf("epoch %d is already running", f.running.Epoch)
+	if f.unconfirmed {
+		summary = f.begun()
 	}
-	p.save(p.next, p.then)
-	p.updateNames()
-	return p.result(OutcomeRunning, p.begun(), p.left(p.file)...), nil
+	if f.unconfirmed || f.running.Epoch > f.next.Epoch {
+		f.refresh()
+		f.updateNames()
+		return f.result(OutcomeRunning, summary, f.behind...)
+	}
+	r := f.already(OutcomeRunning, summary)
+	r.Left = append(r.Left, f.behind...)
+	return r
 }
 
 // waitsToJoin reports whether a member was set up again from the next configuration, and lacks the change. It is no
@@ -114,7 +168,7 @@ func (p *plan) waitsToJoin(m survey.Member) bool {
 }
 
 // askEach runs a request for all members at once, and returns the errors in the same order.
-func askEach(members []survey.Member, ask func(survey.Member) error) []error {
+func askEach[M any](members []M, ask func(M) error) []error {
 	errs := make([]error, len(members))
 	var all sync.WaitGroup
 	for i, m := range members {
@@ -140,50 +194,50 @@ func (p *plan) refusals(members []survey.Member, ask func(survey.Member) error) 
 	return fmt.Errorf("not all survivors accepted the change: %s", strings.Join(refused, "; "))
 }
 
-// awaitSurvivors waits until the survivors that need no restart have begun the next epoch, and returns those.
-func (p *plan) awaitSurvivors(accepted []survey.Member) ([]survey.Member, error) {
+// awaitSurvivors waits until the survivors that need no restart have begun the next epoch.
+func (f *forced) awaitSurvivors() (err error) {
 	var begins []config.Replica
-	ordinal := p.document.Change.Survivors.Ordinal
-	for _, m := range accepted {
-		if m.State.Executed > ordinal && m.State.Epoch < p.next.Epoch {
-			p.say("r%d discarded the updates that it executed after ordinal %d: restart it", m.ID, ordinal)
+	ordinal := f.document.Change.Survivors.Ordinal
+	for _, m := range change.Staying(f.takers, f.next) {
+		if m.State.Executed > ordinal && m.State.Epoch < f.next.Epoch {
+			f.say("r%d discarded the updates that it executed after ordinal %d: restart it", m.ID, ordinal)
 		} else {
 			begins = append(begins, m.Replica)
 		}
 	}
 	if len(begins) == 0 {
-		return nil, fmt.Errorf("the survivors accepted the change, but start epoch %d only after a restart; restart them, "+
-			"and %s", p.next.Epoch, p.submitAgain())
+		return fmt.Errorf("the survivors accepted the change, but start epoch %d only after a restart; restart them, "+
+			"and %s", f.next.Epoch, f.submitAgain())
 	}
-	started, err := await(p.ctx, begins, len(begins), p.timeout(epochTimeout), func(m survey.Member) bool {
-		if !p.reached(m) {
+	f.takers, err = await(f.ctx, begins, len(begins), f.timeout(epochTimeout), func(m survey.Member) bool {
+		if !f.reached(m) {
 			return false
 		}
-		p.say("r%d has started epoch %d", m.ID, m.State.Epoch)
+		f.say("r%d has started epoch %d", m.ID, m.State.Epoch)
 		return true
 	})
 	if err != nil {
-		return nil, fmt.Errorf("the survivors accepted the change, but not all have started epoch %d: %w; to finish the "+
-			"change, stop those not listed above, and %s", p.next.Epoch, err, p.submitAgain())
+		return fmt.Errorf("the survivors accepted the change, but not all have started epoch %d: %w; to finish the "+
+			"change, stop those not listed above, and %s", f.next.Epoch, err, f.submitAgain())
 	}
-	return started, nil
+	return nil
 }
 
 // complete gives the completion to replicas that have begun the next epoch, and then removes the saved key.
-func (p *plan) complete(started []survey.Member) error {
-	if p.key == nil {
+func (f *forced) complete() error {
+	if f.key == nil || len(f.takers) == 0 {
 		return nil
 	}
-	change, completion := p.document.Digest(), p.key.Complete()
-	send := func(o *operator.Conn, ctx context.Context) error { return o.Complete(ctx, change, completion) }
-	for i, err := range askEach(started, func(m survey.Member) error { return p.request(m, send) }) {
+	digest, completion := f.document.Digest(), f.key.Complete()
+	send := func(o *operator.Conn, ctx context.Context) error { return o.Complete(ctx, digest, completion) }
+	for i, err := range askEach(f.takers, func(m survey.Member) error { return f.request(m, send) }) {
 		if err != nil {
 			return fmt.Errorf("the change is final and cannot be abandoned, but r%d has not stored its completion: %w; %s",
-				started[i].ID, err, p.submitAgain())
+				f.takers[i].ID, err, f.submitAgain())
 		}
 	}
-	p.completed = true
-	p.removePending()
+	f.completed = true
+	f.removePending()
 	return nil
 }
 
