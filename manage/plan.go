@@ -54,7 +54,6 @@ type plan struct {
 	stopping []int         // see Plan
 
 	survivors *Survivors // what a forced reconfiguration may lose
-	reset     bool       // the cluster discards its state
 
 	key       *reconfig.SubmissionKey // of a forced reconfiguration; nil if it has none, or the operator lacks it
 	overdue   bool                    // some survivors have accepted it, and the others can only follow its completion
@@ -185,7 +184,7 @@ func (p *plan) show() {
 // public returns a Plan that shares no memory with the change.
 func (p *plan) public() Plan {
 	out := Plan{Next: cloneCluster(p.next), Operators: cloneOperators(p.then), Differences: p.differences(),
-		Text: p.describe(), Absent: slices.Clone(p.absent), Survivors: p.survivors.clone(), Reset: p.reset,
+		Text: p.describe(), Absent: slices.Clone(p.absent), Survivors: p.survivors.clone(), Reset: p.resets(),
 		Adopted: p.adopted(), Pause: p.pause, Stopping: slices.Clone(p.stopping)}
 	if p.document != nil {
 		out.Until = p.document.Change.Until
@@ -207,11 +206,16 @@ func (p *plan) confirm(question string) error {
 
 // needsConfirm refuses a change that can discard updates if the caller would not see what is lost.
 func (p *plan) needsConfirm() error {
-	if p.options.Confirm != nil || p.dryRun || !p.survives() && !p.reset {
+	if p.options.Confirm != nil || p.dryRun || (!p.survives() && !p.resets()) {
 		return nil
 	}
 	return errkind.Invalid(errors.New("a forced reconfiguration can discard acknowledged updates; " +
 		"set Cluster.Confirm to review the plan"))
+}
+
+// resets reports whether the cluster discards its state.
+func (p *plan) resets() bool {
+	return p.kind == change.Reset || (p.document != nil && p.document.Change.Reset != nil)
 }
 
 // result ends a successful call.

@@ -40,6 +40,9 @@ func outcomeOf(err error) (change.Outcome, error) {
 // end returns what a call may say about its change.
 func (p *plan) end(e change.End) (*Result, error) {
 	err := e.Err
+	if e.At == change.Consenting && e.Stage == change.Unknown {
+		return nil, err
+	}
 	if e.Interrupted && e.At != change.Finishing { // the error of that stage names the migration
 		err = errkind.Mark(p.interruption(e.At), p.ctx.Err())
 	}
@@ -80,8 +83,4 @@ func (c *call) stopped(err error) error {
 		return errkind.Mark(errStopped, c.ctx.Err())
 	}
 	return err
-}
-
-func (p *plan) pending(at change.Stage, err error) (*Result, error) {
-	return p.end(change.End{Stage: change.Unknown, At: at, Err: err, Interrupted: p.ctx.Err() != nil})
 }

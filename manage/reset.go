@@ -36,7 +36,7 @@ func (c *Change) resetMake(p *plan) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.next, p.reset = reconfig.AfterReset(p.running.Cluster), true
+	p.kind, p.next = change.Reset, reconfig.AfterReset(p.running.Cluster)
 	p.tell(roll)
 	p.say("epoch %d: %s", p.running.Epoch, roll.Lacks())
 	if !roll.Hopeless() {
@@ -50,25 +50,55 @@ func (c *Change) resetMake(p *plan) (*Result, error) {
 	if err := p.maySign(); err != nil {
 		return nil, err
 	}
-	if err := p.confirm("reset the cluster and discard everything that it has ordered?"); err != nil {
-		return nil, err
+	return p.carryOut(reset{p, roll}.perform)
+}
+
+// reset has the actions of the kind Reset.
+type reset struct {
+	*plan
+	roll *reconfig.Roll
+}
+
+func (r reset) perform(a change.Action) (change.Outcome, error) {
+	switch a.Stage {
+	case change.Confirming:
+		return outcomeOf(r.confirm("reset the cluster and discard everything that it has ordered?"))
+	case change.Signing:
+		return outcomeOf(r.sign())
+	case change.Consenting:
+		return r.consent()
+	case change.Awaiting:
+		return outcomeOf(r.awaitQuorum())
 	}
-	for _, s := range p.signers {
-		consent, err := s.Consent(p.running.Cluster)
+	r.save(r.next, r.then)
+	r.final = r.result(OutcomeRunning, fmt.Sprintf("epoch %d is running with empty state", r.next.Epoch))
+	return change.OK, nil
+}
+
+func (r reset) sign() error {
+	for _, s := range r.signers {
+		consent, err := s.Consent(r.running.Cluster)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		roll.Hear(consent)
+		r.roll.Hear(consent)
 	}
-	responded := p.tell(roll)
-	if left := p.then.Quorum - len(roll.Notice().Consent); left > 0 {
-		if responded == 0 {
-			return nil, change.Unavailable("no replica confirmed that it received the approval (see above); start the " +
-				"replicas, and repeat the command")
-		}
-		return p.result(OutcomeSigned, fmt.Sprintf("%d more operators must confirm the reset with this command", left)), nil
+	return nil
+}
+
+// consent sends the signatures, and learns those of other operators.
+func (r reset) consent() (change.Outcome, error) {
+	responded := r.tell(r.roll)
+	switch left := r.then.Quorum - len(r.roll.Notice().Consent); {
+	case left <= 0:
+		return change.OK, nil
+	case responded == 0:
+		return change.Failed, change.Unavailable("no replica confirmed that it received the approval (see above); start " +
+			"the replicas, and repeat the command")
+	default:
+		r.final = r.result(OutcomeSigned, fmt.Sprintf("%d more operators must confirm the reset with this command", left))
+		return change.Deferred, nil
 	}
-	return p.awaitReset(roll)
 }
 
 // tell tells all replicas what is known of the end of their epoch, and hears what they know. It returns how many of
@@ -100,19 +130,12 @@ func (p *plan) tell(roll *reconfig.Roll) (responded int) {
 	return responded
 }
 
-// awaitReset waits until a quorum is in the next epoch.
-func (p *plan) awaitReset(roll *reconfig.Roll) (*Result, error) {
-	sizes, err := p.running.Group()
+// awaitQuorum waits until a quorum is in the next epoch.
+func (r reset) awaitQuorum() error {
+	there, err := await(r.ctx, r.next.Replicas, change.Quorum(r.next), r.timeout(epochTimeout), r.entered)
 	if err != nil {
-		return nil, err
+		return fmt.Errorf("the reset is authorized, but only %d replicas are in epoch %d: %w; epoch %d: %s", len(there),
+			r.next.Epoch, err, r.running.Epoch, r.roll.Lacks())
 	}
-	there, err := await(p.ctx, p.next.Replicas, sizes.Quorum(), p.timeout(epochTimeout), func(m survey.Member) bool {
-		return m.State.Epoch >= p.next.Epoch
-	})
-	if err != nil {
-		return p.pending(change.Awaiting, fmt.Errorf("the reset is authorized, but only %d replicas are in epoch %d: %w; "+
-			"epoch %d: %s", len(there), p.next.Epoch, err, p.running.Epoch, roll.Lacks()))
-	}
-	p.save(p.next, p.then)
-	return p.result(OutcomeRunning, fmt.Sprintf("epoch %d is running with empty state", p.next.Epoch)), nil
+	return nil
 }

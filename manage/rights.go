@@ -83,7 +83,7 @@ func compareRights(from, to map[[32]byte]rights) (changes []rightsChange) {
 
 // remainingRights has a line for each key that loses a right and keeps another.
 func (p *plan) remainingRights() (lines []string) {
-	if p.reset {
+	if p.resets() {
 		return nil
 	}
 	public := publicRights(&p.next)

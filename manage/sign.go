@@ -124,7 +124,7 @@ func (c *call) open(file string, absent []int, signers []reconfig.Signer) (*plan
 		}
 	}
 	p := &plan{call: c, kind: change.Signed, document: d, next: d.Change.Next, then: &d.Change.Operators,
-		absent: slices.Compact(absent), reset: d.Change.Reset != nil, key: key, signers: signers}
+		absent: slices.Compact(absent), key: key, signers: signers}
 	if s := d.Change.Survivors; s != nil {
 		p.kind, p.survivors = change.ForcedFile, &Survivors{Ordinal: s.Ordinal}
 		if s.Newest > s.Ordinal {
@@ -153,7 +153,7 @@ func (p *plan) checkFile(file string) (*Result, error) {
 	}
 	err := p.fits(file)
 	if errors.Is(err, ErrPending) {
-		return p.pending(change.Deciding, err)
+		return p.end(change.End{Stage: change.Unknown, At: change.Deciding, Err: err, Interrupted: p.ctx.Err() != nil})
 	}
 	return nil, err
 }
