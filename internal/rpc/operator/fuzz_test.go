@@ -168,6 +168,7 @@ func FuzzAnswers(f *testing.F) {
 			func(conn *Conn) error { _, err := conn.Chain(ctx, 0); return err },
 			func(conn *Conn) error { _, err := conn.Find(ctx, c.change.Digest()); return err },
 			func(conn *Conn) error { _, err := conn.Seal(ctx, reconfig.Appeal{}); return err },
+			func(conn *Conn) error { _, err := conn.Session(ctx, 1); return err },
 			func(conn *Conn) error { _, err := conn.Attest(ctx, 1); return err },
 			func(conn *Conn) error { _, err := conn.Reset(ctx, 1, reconfig.Notice{}); return err },
 			func(conn *Conn) error { _, _, _, err := conn.Read(ctx, [32]byte{}); return err },
