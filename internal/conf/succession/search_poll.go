@@ -29,6 +29,8 @@ const (
 	maxTraces = 3
 )
 
+var errPending = errors.New("waits for operators to complete a forced reconfiguration")
+
 // claim is what a peer says has begun: a statement, or the digest of a document. Zero means no later epoch.
 type claim struct {
 	statement Statement
@@ -206,7 +208,7 @@ func (p *poll) ask(ctx context.Context, address string, trusted Roster) (report,
 	case err != nil:
 		return report{}, trusted, err
 	case statement != nil && statement.Pending && !p.Pending:
-		return report{}, trusted, errors.New("waits for operators to complete a forced reconfiguration")
+		return report{}, trusted, errPending
 	case statement != nil:
 		answer.claim.statement = *statement
 		answer.claim.statement.Pending = false
@@ -318,6 +320,15 @@ func (p *poll) read(r *report) (found *Found, err error) {
 
 // startTraces requests documents from each of the anchor's addresses that has reported a later epoch.
 func (p *poll) startTraces(ctx context.Context) {
+	reached := 0
+	for _, s := range p.sources {
+		if s.stage != stageAsking && (s.err == nil || errors.Is(s.err, errPending)) {
+			reached++
+		}
+	}
+	if p.Operators == nil && reached <= p.Anchor.F { // too few for witnesses; more connections would add to an overload
+		return
+	}
 	for _, s := range p.sources {
 		if !s.known || s.stage != stageAnswered || s.newest.epoch() <= p.after {
 			continue

@@ -65,6 +65,29 @@ func TestSearchRejectsStatements(t *testing.T) {
 	}
 }
 
+type countingDialer struct {
+	*timeline
+	dials atomic.Int32
+}
+
+func (d *countingDialer) Dial(ctx context.Context, address string) (succession.Conn, error) {
+	d.dials.Add(1)
+	return d.timeline.Dial(ctx, address)
+}
+
+// TestRefusedSearchFetchesNoDocuments: overloaded replicas refuse connections, and must not get more of them for that.
+func TestRefusedSearchFetchesNoDocuments(t *testing.T) {
+	onTimeline(t, "one of four answers", func(h *timeline) {
+		h.change(moreSessions)
+		h.serve(1)
+		search, dialer := h.search(), &countingDialer{timeline: h}
+		search.Dialer = dialer
+		if _, err := search.Next(h.t.Context()); !errors.Is(err, succession.ErrUnconfirmed) || dialer.dials.Load() != 4 {
+			h.t.Errorf("%d connections, want 4: %v", dialer.dials.Load(), err)
+		}
+	})
+}
+
 func TestSearchCountsAddressOnce(t *testing.T) {
 	onTimeline(t, "two keys at one address", func(h *timeline) {
 		h.change(moveR2)

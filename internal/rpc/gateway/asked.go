@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/preauth"
 	"github.com/primebft/prime/internal/sys/quota"
@@ -22,7 +23,7 @@ const mostAsking = 64
 type Asked struct {
 	log   *throttle.Log
 	conns preauth.List
-	// clients has the connections of keys with a client session. After a change, all of them ask at once.
+	// clients has the connections of admitted keys. After a change, all of them ask at once.
 	clients preauth.List
 	answer  func(net.Conn)
 	begun   chan struct{} // closed when there is answer
@@ -131,9 +132,8 @@ func (a *Asked) Close() {
 // placesFor returns the list in which an operator connection at the client port takes a place.
 func (g *Gateway) placesFor(conn *tls.Conn) *preauth.List {
 	key, err := clientwire.PeerKey(conn.ConnectionState())
-	g.clients.mu.Lock()
-	defer g.clients.mu.Unlock()
-	if err == nil && len(g.clients.byOwner[key]) > 0 {
+	admits := func(rule func(wire.ClientID) bool) bool { return err == nil && rule != nil && rule(key) }
+	if admits(g.cfg.Admit) || admits(g.cfg.AdmitReader) {
 		return &g.asked.clients
 	}
 	return &g.asked.conns

@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"net"
+	"os"
 
 	"github.com/primebft/prime/internal/sys/preauth"
 	"github.com/primebft/prime/internal/sys/quota"
@@ -84,11 +85,16 @@ func (m *meter) Read(b []byte) (int, error) {
 	m.rest()
 	n, err := m.Conn.Read(b[:min(len(b), m.left)])
 	m.left -= n
-	if err == nil {
-		m.compute <- struct{}{}
-		m.computing = true
+	if err != nil {
+		return n, err
 	}
-	return n, err
+	select {
+	case m.compute <- struct{}{}:
+		m.computing = true
+		return n, nil
+	case <-m.gone:
+		return 0, os.ErrDeadlineExceeded
+	}
 }
 
 // rest gives the processors to another handshake.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
@@ -120,6 +121,27 @@ func testTooManyOperators(t *testing.T) {
 	if now != 0 || ended != gateway.MostAsking+beyond {
 		t.Errorf("%d are left after Close", now)
 	}
+}
+
+// TestLookupsWithoutSession: after a change, clients search before they have a session at every replica.
+func TestLookupsWithoutSession(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
+			cfg.Admit = func(wire.ClientID) bool { return true }
+			cfg.Operator = func(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) }
+		})
+		for i := range gateway.MostAsking + 1 {
+			if _, err := offer(t, c.Replicas[0], fmt.Sprint("client", i), clientwire.OperatorALPN); err != nil {
+				t.Fatal(err)
+			}
+		}
+		vtime.Elapse(time.Millisecond)
+		for _, limit := range c.Replicas[0].Connections() {
+			if limit.Refused > 0 {
+				t.Errorf("a lookup was evicted: %+v", limit)
+			}
+		}
+	})
 }
 
 // TestOperatorsAreAnsweredWhileItMoves: who asks where the replica is hears that until the next epoch has begun there.
