@@ -132,7 +132,7 @@ func (s *session) restore(w *wire, a app.Snapshotter, body []byte) error {
 	w.enough()
 	s.blank = true // until it is complete
 	from := &pieces{frames: w.frames}
-	err = s.load(w, a, at.At, from)
+	undone, err := s.loadOrTry(w, a, at.At, from)
 	if from.broken != nil || errors.Is(err, database.ErrPositionLost) {
 		return cmp.Or(from.broken, err)
 	}
@@ -142,7 +142,11 @@ func (s *session) restore(w *wire, a app.Snapshotter, body []byte) error {
 		return errors.Join(fmt.Errorf("%w: snapshot as of %s: %w", ErrState, at.At, err), w.write(v.Append(nil, appsocket.KindRestored)))
 	}
 	s.blank, s.last = false, at.At
-	return w.write(v.Append(nil, appsocket.KindRestored))
+	err = w.write(v.Append(nil, appsocket.KindRestored))
+	if undone {
+		return s.endTrial(w)
+	}
+	return err
 }
 
 // pieces reads a snapshot off the connection.

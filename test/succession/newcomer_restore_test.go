@@ -133,11 +133,13 @@ func TestNewMemberRestoresBeforeTheChange(t *testing.T) {
 	}
 }
 
-// The trial leaves a state in the new member's database. The replica restarts before the change, and updates follow.
+// The trial clears the new member's database again. The replica restarts before the change, and updates follow.
 func TestNewMemberRestartsAfterItsTrial(t *testing.T) {
 	runTrial(t, func(c *trialCluster) {
 		c.wantOrdering()
-		p := &picky{fragile: &fragile{id: 4, on: c}, fault: func(*fragile) error { return nil }, fixed: new(atomic.Bool)}
+		var restored string
+		p := &picky{fragile: &fragile{id: 4, on: c}, fixed: new(atomic.Bool),
+			fault: func(a *fragile) error { restored = fmt.Sprint(a.count); return nil }}
 		edits, r := c.startReplacement(app.Durable(p), nil)
 		d := c.readChange()
 		for _, id := range c.IDs() {
@@ -149,8 +151,8 @@ func TestNewMemberRestartsAfterItsTrial(t *testing.T) {
 		defer conn.Close()
 		_, err = conn.Vote(c.t.Context(), d)
 		c.must(errors.Join(err, r.Close()))
-		if p.count != 1 {
-			c.t.Fatalf("the trial has restored the count %d", p.count)
+		if restored != "1" || p.count != 0 {
+			c.t.Fatalf("the trial has restored the count %s, and left %d", restored, p.count)
 		}
 		c.wantOrdering()
 		c.openReplacement(app.Durable(p), nil)

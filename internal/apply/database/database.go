@@ -255,7 +255,9 @@ func (s *Store) clear(next Point) error {
 	if err != nil {
 		return err
 	}
-	if len(s.last) > 0 { // otherwise claim has found it empty
+	had, damaged := decode(s.last)
+	recordless := damaged == nil && had.At == app.Position{}
+	if len(s.last) > 0 && !recordless { // without a position, claim has found it empty
 		s.log.Warn("clearing the application's database",
 			"why", cmp.Or(s.why, "the records that continue its state are unavailable"))
 	}

@@ -98,6 +98,7 @@ type jump struct {
 	publish func([]app.Record, [][]byte)  // takes the results of replayed records; may be nil
 	mode    recovery.Mode
 	doubted bool // the replica's state is being replaced, or has differed from its peers'
+	trial   bool // see Applier.TryRestore
 }
 
 // jump is what an application that goes on after c has to follow.

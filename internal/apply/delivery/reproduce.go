@@ -32,11 +32,15 @@ func (a *Adapter) mayBeFaulty(c *jump) bool {
 // reproduce it. The first checkpoint of an epoch may come from a version that the build has dropped, or from a higher
 // one: releases up to 1.8.0 could lower the version.
 func (a *Adapter) prepareComparison(c *jump) bool {
+	return a.mustReproduce(c) && a.setVersion(a.o.Version, c.at.Ordinal+1) == nil
+}
+
+// mustReproduce is prepareComparison without a call of Version.
+func (a *Adapter) mustReproduce(c *jump) bool {
 	version := a.o.Version
 	v, versioned := a.app.(app.Versioned)
 	oneFormat := version == 0 && (!versioned || v.NewestVersion() == 0)
-	return (oneFormat || a.hasRunningVersion(c)) && !a.mayBeFaulty(c) && a.checkVersion(version) == nil &&
-		a.setVersion(version, c.at.Ordinal+1) == nil
+	return (oneFormat || a.hasRunningVersion(c)) && !a.mayBeFaulty(c) && a.checkVersion(version) == nil
 }
 
 // hasRunningVersion reports whether a checkpoint is known to follow a record of the running application version.
@@ -56,7 +60,11 @@ type markedSnapshot struct {
 	faulty      bool
 	unverified  bool // the state may be older than the replica's directory
 	forcedSince func(epoch uint32) bool
+	trial       bool
 }
+
+// Trial reports whether the snapshot gets appsocket.MarkTrial.
+func (m markedSnapshot) Trial() bool { return m.trial }
 
 // Marks is the method that the application socket looks for. epoch is that of the state that the snapshot replaces.
 func (m markedSnapshot) Marks(epoch uint32) (faulty, forced bool) {
@@ -71,6 +79,6 @@ func (p *process) openMarked(c *jump) func() (io.ReadCloser, error) {
 	open, faulty, unverified, forcedSince := c.open, p.mayBeFaulty(c), p.newDir && !p.served.Load(), p.o.ForcedSince
 	return func() (io.ReadCloser, error) {
 		from, err := open()
-		return markedSnapshot{from, faulty, unverified, forcedSince}, err
+		return markedSnapshot{from, faulty, unverified, forcedSince, c.trial}, err
 	}
 }

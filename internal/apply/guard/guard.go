@@ -44,6 +44,8 @@ type Guard struct {
 	used  bool         // the state may be neither the initial one nor that of an empty snapshot
 	late  atomic.Bool  // a write came too late, so no snapshot is known to be complete
 	waits atomic.Int32 // see lateWait
+
+	initial []byte // the snapshot from before a trial that has not been undone; see Try
 }
 
 // Cleared says that the application has its initial state.

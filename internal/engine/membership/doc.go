@@ -47,7 +47,8 @@
 //
 // Member.decide applies all rules in order. For missed epochs, read follow.go, tracker.go and rollback.go, and then
 // probe.go and the route files. Start (start.go) plans a start, memory.go detects state loss, leave.go handles the
-// normal end of an epoch, and rekey.go and reset.go recover from state loss.
+// normal end of an epoch, and rekey.go and reset.go recover from state loss. Voter (voter.go) decides on a vote, and
+// Trial (trial.go) on the checks that precede it.
 //
 // docs/spec/reconfiguration.md and docs/spec/succession.md explain why the rules are sound.
 package membership

@@ -75,6 +75,7 @@ const (
 const (
 	MarkFaulty = 1 // a faulty build may have written the snapshot
 	MarkForced = 2 // the cluster may have discarded or lost updates of the state that the snapshot replaces
+	MarkTrial  = 4 // a new member only tries the snapshot, and a later one replaces it
 )
 
 // Position names a record: the Index-th of Ordinal.

@@ -213,6 +213,9 @@ func (s *Server) marks(snapshot io.Reader) (sum int) {
 	if forced {
 		sum += MarkForced
 	}
+	if t, ok := snapshot.(interface{ Trial() bool }); ok && t.Trial() {
+		sum += MarkTrial
+	}
 	return sum
 }
 
