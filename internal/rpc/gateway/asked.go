@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/preauth"
 	"github.com/primebft/prime/internal/sys/quota"
@@ -132,8 +131,9 @@ func (a *Asked) Close() {
 // placesFor returns the list in which an operator connection at the client port takes a place.
 func (g *Gateway) placesFor(conn *tls.Conn) *preauth.List {
 	key, err := clientwire.PeerKey(conn.ConnectionState())
-	admits := func(rule func(wire.ClientID) bool) bool { return err == nil && rule != nil && rule(key) }
-	if admits(g.cfg.Admit) || admits(g.cfg.AdmitReader) {
+	writes := g.cfg.Admit == nil || g.cfg.Admit(key)
+	reads := g.cfg.AdmitReader != nil && g.cfg.AdmitReader(key)
+	if err == nil && (writes || reads) {
 		return &g.asked.clients
 	}
 	return &g.asked.conns
