@@ -317,15 +317,17 @@ func TestResultBetweenSessions(t *testing.T) {
 		cfg.Retry = 10 * time.Second
 		alice := dial(t, cfg)
 		all(t, alice)
-		for _, r := range cluster.Replicas[1:] {
-			r.Close()
+		cluster.Replicas[0].OnSubmit = func(wire.Update) error {
+			for _, r := range cluster.Replicas[1:] {
+				r.Close()
+			}
+			return nil
 		}
-		vtime.Elapse(time.Millisecond)
 		p, err := alice.SubmitAsync(t.Context(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		vtime.Elapse(time.Millisecond)
+		vtime.Elapse(100 * time.Millisecond)
 		began := time.Now()
 		cluster.Replicas[1].Start(t)
 		if _, err := p.Result(); err != nil || time.Since(began) > time.Second {

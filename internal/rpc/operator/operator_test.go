@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 	"github.com/primebft/prime/internal/rpc/operator"
@@ -56,6 +57,7 @@ func (m *member) Find(change [32]byte) *reconfig.Document {
 func serve(t *testing.T, m operator.Member) *gatewaytest.Replica {
 	t.Helper()
 	c := gatewaytest.New(t, group.MustNew(0, 0), func(_ group.ID, cfg *gateway.Config) {
+		cfg.Admit = func(wire.ClientID) bool { return false } // operators are no clients
 		if m != nil {
 			cfg.Operator = func(conn net.Conn) { _ = operator.Serve(conn, m) }
 		}

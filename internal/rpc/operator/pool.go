@@ -120,6 +120,12 @@ func (p *Pool) Reserve() succession.Conn {
 	return c.lend(c.reserved.Unlock)
 }
 
+// awaitRelease waits until the connection is not reserved.
+func (c *Conn) awaitRelease() {
+	c.reserved.RLock()
+	defer c.reserved.RUnlock()
+}
+
 // borrowed is an idle connection that a search uses. It stays open when the search ends.
 type borrowed struct {
 	unpinned
