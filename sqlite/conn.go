@@ -141,7 +141,6 @@ func (c *conn) configure() error {
 		c.exec("PRAGMA cache_spill = 10240"), // pages; more than an update changes, so a rejected one writes none
 		c.exec("PRAGMA synchronous = NORMAL"),
 		c.exec("PRAGMA checkpoint_fullfsync = ON"),
-		c.exec("PRAGMA journal_size_limit = 67108864"),
 	)
 }
 

@@ -310,6 +310,7 @@ func (db *DB) clear() error {
 	db.stopTrial()
 	db.views.close()
 	db.copier.wait()
+	db.stopFlusher()
 	c := db.conn
 	db.trust = unchecked
 	s, err := db.beginReading(c)
@@ -365,6 +366,7 @@ func (db *DB) Close() error {
 	db.stopTrial()
 	db.views.close()
 	db.copier.wait()
+	db.stopFlusher()
 	return errors.Join(db.closeFiles(), db.scanner.Close())
 }
 

@@ -159,6 +159,7 @@ func (db *DB) commitSealed(s state) error {
 			return err
 		}
 	}
+	db.conn.shrinkWAL()
 	return db.conn.exec("COMMIT")
 }
 

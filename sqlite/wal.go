@@ -46,6 +46,7 @@ type walState struct {
 	backlog atomic.Int32 // pages that readers kept the last copyWAL from copying
 	logged  int32        // pages in the last message about another program's transaction; 0 once that has ended
 	drain   drain
+	flusher *flusher // nil unless the WAL is large
 }
 
 const retryCopyAfter = time.Second
@@ -62,6 +63,7 @@ func (db *DB) commit(s state) error {
 	if c.walPages-db.wal.held >= min(checkpointPages, db.maxWAL) {
 		db.startCopy()
 	}
+	defer db.flushLargeWAL()
 	return cmp.Or(db.finishCopy(), db.drainViews())
 }
 
@@ -123,6 +125,7 @@ func (db *DB) setHeld(pages int32) {
 func (db *DB) retryCopy() {
 	_ = db.use(func(*conn) error { // the next call returns an error
 		err := cmp.Or(db.finishCopy(), db.drainViews())
+		db.flushLargeWAL()
 		if err == nil && db.wal.held > 0 {
 			db.startCopy()
 			db.wal.retry.Reset(retryCopyAfter)
@@ -144,7 +147,7 @@ func (db *DB) copyWAL() {
 		var backlog int32
 		backlog, _, err = c.copyPages(lib.SQLITE_CHECKPOINT_PASSIVE)
 		db.wal.backlog.Store(backlog)
-		err = cmp.Or(err, c.sync()) // SQLite would leave the sync to the last checkpoint
+		err = cmp.Or(err, c.sync(lib.SQLITE_FCNTL_FILE_POINTER)) // SQLite would leave the sync to the last checkpoint
 	}
 	if err != nil {
 		_ = db.fail(err) // the next call returns it
@@ -176,11 +179,12 @@ func (c *conn) copyPages(mode int32) (backlog int32, busy bool, err error) {
 	return backlog, false, c.check(rc)
 }
 
-// sync syncs the file through SQLite's descriptor. Closing another descriptor would release the process's locks.
-func (c *conn) sync() error {
+// sync syncs the file or its WAL, as selected by a file control, through SQLite's descriptor. Closing another
+// descriptor would release the process's locks.
+func (c *conn) sync(which int32) error {
 	out := c.tls.Alloc(8)
 	defer c.tls.Free(8)
-	if err := c.check(lib.Xsqlite3_file_control(c.tls, c.db, 0, lib.SQLITE_FCNTL_FILE_POINTER, out)); err != nil {
+	if err := c.check(lib.Xsqlite3_file_control(c.tls, c.db, 0, which, out)); err != nil {
 		return err
 	}
 	file := libc.AtomicLoadNUintptr(out, 0)
