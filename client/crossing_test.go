@@ -317,6 +317,9 @@ func TestResultBetweenSessions(t *testing.T) {
 		cfg.Retry = 10 * time.Second
 		alice := dial(t, cfg)
 		all(t, alice)
+		if _, err := alice.Submit(t.Context(), nil); err != nil { // renewing the block's subscription fetches this one
+			t.Fatal(err)
+		}
 		cluster.Replicas[0].OnSubmit = func(wire.Update) error {
 			for _, r := range cluster.Replicas[1:] {
 				r.Close()
