@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -78,12 +79,35 @@ func TestReclaimKeepsTheBlocksOfAnIncompleteList(t *testing.T) {
 	block, aside := s.blocks.path(writeAt(t, s, 1).leaves[2]), filepath.Join(t.TempDir(), "aside")
 	s.Close()
 	check(t, os.Rename(block, aside))
+	unrelated := s.blocks.path([32]byte{1})
+	check(t, os.WriteFile(unrelated, nil, 0o600))
 	check(t, Reclaim(o.Dir, func(string) {}))
+	if _, err := os.Stat(unrelated); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("a block of no list was kept: %v", err)
+	}
 	check(t, os.Rename(aside, block))
 	s, err = Open(o)
 	check(t, err)
 	defer s.Close()
 	check(t, intact(s, 1))
+}
+
+// The write-ahead log needs the space that a failed checkpoint has taken, also while a list is incomplete.
+func TestFailedCheckpointBesideAnIncompleteListLeavesNoBlocks(t *testing.T) {
+	t.Parallel()
+	d := NewMemory(30 * pageSize)
+	s := mustOpen(t, d, Options{})
+	check(t, d.Remove(s.blocks.path(writeAt(t, s, 1).leaves[2])))
+	s.Close()
+	s = mustOpen(t, d, Options{})
+	large := make([]byte, 100*pageSize)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(large)
+	if _, err := write(s, 2, []byte("head"), large); !errors.Is(err, ErrFull) {
+		t.Fatalf("got %v, want ErrFull", err)
+	}
+	if left, err := d.List(s.blocks.dir); len(left) > 0 || err != nil {
+		t.Errorf("%d blocks are left: %v", len(left), err)
+	}
 }
 
 // Export must not report success for a checkpoint that it has destroyed or copied with damage.

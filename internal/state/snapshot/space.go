@@ -37,7 +37,9 @@ func (s *Store) checkReserve(size, written int64) error {
 func (s *Store) withRoom(do func() error) error {
 	err := explain(do())
 	if errors.Is(err, ErrFull) {
-		s.blocks.expire() // a new checkpoint matters more than an incomplete one
+		s.mu.Lock()
+		s.unprotect() // a new checkpoint matters more than an incomplete one
+		s.mu.Unlock()
 		s.reclaim()
 		err = explain(do())
 	}
@@ -66,16 +68,8 @@ func (s *Store) DiscardUnused() (failed error) {
 			failed = errors.Join(failed, s.discard(p))
 		}
 	}
-	s.expireUnlessIncomplete()
+	s.blocks.expire()
 	return failed
-}
-
-// expireUnlessIncomplete keeps all blocks while a list lacks some, because an operator may still supply those. The
-// caller holds mu.
-func (s *Store) expireUnlessIncomplete() {
-	if len(s.incomplete) == 0 {
-		s.blocks.expire()
-	}
 }
 
 // MakeRoom deletes the blocks without references if fewer bytes are free. Interrupted transfers stay.
@@ -83,9 +77,7 @@ func (s *Store) MakeRoom(bytes uint64) {
 	if free, known := s.free(); !known || free >= bytes {
 		return
 	}
-	s.mu.Lock()
-	s.expireUnlessIncomplete()
-	s.mu.Unlock()
+	s.blocks.expire()
 	if err := s.Sweep(context.Background()); err != nil {
 		s.o.Note(fmt.Sprintf("cannot remove unused blocks: %v", err))
 	}

@@ -72,9 +72,10 @@ type Store struct {
 	kept    []*Checkpoint // by ascending ordinal, one for each
 	partial []*partial    // the newest last
 	writing bool
-	// incomplete are the lists for which Open has not found all blocks. They hold no references. Their files stay until
-	// the next checkpoint, so that a later Open accepts them if the blocks have been restored.
+	// incomplete are the lists for which Open has not found all blocks. Their files stay until the next checkpoint, so
+	// that a later Open accepts them if the blocks have been restored.
 	incomplete []*Checkpoint
+	protected  []wire.Digest // their references, until a write of the store lacks space
 }
 
 // Endings of names.
@@ -206,7 +207,17 @@ func (s *Store) forget(chosen func(*Checkpoint) bool) error {
 func (s *Store) removeIncomplete(chosen func(*Checkpoint) bool) error {
 	left := slices.DeleteFunc(slices.Clone(s.incomplete), func(c *Checkpoint) bool { return !chosen(c) })
 	s.incomplete = slices.DeleteFunc(s.incomplete, func(c *Checkpoint) bool { return slices.Contains(left, c) })
-	return s.removeLists(left, func([]wire.Digest) {})
+	err := s.removeLists(left, func([]wire.Digest) {})
+	if len(s.incomplete) == 0 {
+		s.unprotect()
+	}
+	return err
+}
+
+// unprotect makes the blocks of the incomplete lists loose. The caller holds mu.
+func (s *Store) unprotect() {
+	s.blocks.loosen(s.protected, s.blocks.unused()+len(s.protected))
+	s.protected = nil
 }
 
 // removeLists durably removes the files of checkpoints that have left the store, and then ends their references. It
@@ -308,6 +319,7 @@ func (s *Store) install(from string, l *list) (_ *Checkpoint, err error) {
 		s.o.Note(fmt.Sprintf("cannot remove an incomplete checkpoint: %v", err))
 	}
 	s.incomplete = nil // the new list has replaced one of its ordinal
+	s.unprotect()
 	s.blocks.expire()
 	c := newCheckpoint(s, path, l)
 	s.index.Lock()
