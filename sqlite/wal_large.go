@@ -3,10 +3,13 @@ package sqlite
 import (
 	"cmp"
 	"os"
+	"path/filepath"
 	"time"
 
 	"modernc.org/libc"
 	lib "modernc.org/sqlite/lib"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // A long reader, such as the snapshot after a bulk load, lets the WAL grow to gigabytes. Syncing or truncating that
@@ -19,17 +22,19 @@ const keptWALBytes, shrinkBytes = 64 << 20, 16 << 20
 const flushInterval = 100 * time.Millisecond
 
 // shrinkWAL lets the next commit truncate the unused end of the WAL's file by one step, where PRAGMA journal_size_limit
-// would truncate all of it. SQLite never truncates pages that are in use.
+// would truncate all of it. A file that is larger than the free space is truncated at once. SQLite never truncates
+// pages that are in use.
 func (c *conn) shrinkWAL() {
 	tree, _ := c.tree()
 	wal := cStruct[lib.TWal](cStruct[lib.TPager](tree.FpPager).FpWal)
-	info, err := os.Stat(libc.GoString(wal.FzWalName))
-	if err != nil { // the WAL of a migration's trial has no name
+	path := libc.GoString(wal.FzWalName)
+	info, err := os.Stat(path)
+	if err != nil || info.Size() <= keptWALBytes {
 		return
 	}
-	wal.FmxWalSize = max(info.Size()-shrinkBytes, keptWALBytes)
-	if info.Size() > keptWALBytes {
-		wal.FtruncateOnCommit = 1
+	wal.FmxWalSize, wal.FtruncateOnCommit = max(info.Size()-shrinkBytes, keptWALBytes), 1
+	if space, err := vfs.Space(filepath.Dir(path)); err == nil && space.Free < uint64(info.Size()) {
+		wal.FmxWalSize = keptWALBytes
 	}
 }
 
