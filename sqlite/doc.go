@@ -62,8 +62,9 @@
 // Divide larger work among updates with LIMIT. A statement is charged as if each value that it copies or compares were
 // the largest in its column, so one client's large value can make the calls of others fail until it is deleted.
 // Limit sizes with CHECK (length(x) <= N), and limit the rows that one deletion cascades to. If Advance fails after
-// much work, it pauses, by default for up to ten seconds. Pass a client's data only as arguments: SQL that a client
-// has written could stall every replica. The budget does not limit the Go code of your functions.
+// much work, it pauses for 2.5 seconds per million steps, or until the next version. Pass a client's data only as
+// arguments: SQL that a client has written could stall every replica. The budget does not limit the Go code of your
+// functions.
 //
 // A call that exceeds its budget or takes 100 ms is logged with the client's key, and with its costliest statement, the
 // plan and the column that made it expensive. That message has no arguments or literals.

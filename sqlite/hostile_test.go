@@ -117,9 +117,11 @@ func TestExpensiveAdvancePausesAfterAFailure(t *testing.T) {
 // A converted database has a large budget, which must not exempt it.
 func TestPauseOfAdvanceFollowsItsWork(t *testing.T) {
 	t.Parallel()
-	rules := script(oneTable)
+	rules := script(oneTable, "CREATE TABLE other (x)")
 	rules.MaxSteps = 1e9
+	calls := 0
 	rules.Advance = func(tx *Tx, _ int64) error {
+		calls++
 		tx.spend(200_000_000)
 		return errors.New("failed")
 	}
@@ -127,5 +129,10 @@ func TestPauseOfAdvanceFollowsItsWork(t *testing.T) {
 	db.do("SELECT 1")
 	if s, err := db.conn.state(); err != nil || time.Duration(s.advanceAt) != 500*time.Second {
 		t.Errorf("Advance pauses for %v: %v", time.Duration(s.advanceAt), err)
+	}
+	before := calls
+	must(t, db.Version(1, 2))
+	if db.do("SELECT 1"); calls != before+1 {
+		t.Errorf("a new version called Advance %d times, want 1", calls-before)
 	}
 }

@@ -50,6 +50,7 @@ func (a *attempt) migrate() error {
 		log.Info("sqlite: finished a migration", "duration", time.Since(begun))
 	}
 	s.attempted, s.digest = db.version+1, history.digests[s.applied]
+	s.advanceAt = 0 // the new version may have corrected the cause
 	s.engine = db.rules.engineOf(db.version)
 	if s.rules9() {
 		s.maxSteps = db.rules.updateSteps(db.version)
