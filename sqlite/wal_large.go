@@ -2,7 +2,6 @@ package sqlite
 
 import (
 	"cmp"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -28,7 +27,7 @@ func (c *conn) shrinkWAL() {
 	tree, _ := c.tree()
 	wal := cStruct[lib.TWal](cStruct[lib.TPager](tree.FpPager).FpWal)
 	path := libc.GoString(wal.FzWalName)
-	info, err := os.Stat(path)
+	info, err := vfs.Stat(path)
 	if err != nil || info.Size() <= keptWALBytes {
 		return
 	}
