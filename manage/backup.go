@@ -62,7 +62,7 @@ func (b *Backup) String() string {
 	fmt.Fprintf(w, "backup\t%s, %s\n", b.File, figures.Bytes(int(b.Bytes)))
 	fmt.Fprintf(w, "cluster\t%s (%x), epoch %d\n", figures.Printable(b.Cluster.Name), b.Cluster.ID[:8], b.Cluster.Epoch)
 	fmt.Fprintf(w, "as of\t%s, ordinal %d\n", figures.Moment(b.Time), b.Ordinal)
-	fmt.Fprintf(w, "signed by\t%s", strings.Join(figures.Replicas(b.Signers), " "))
+	fmt.Fprintf(w, "signed by\t%s", names(b.Signers))
 	_ = w.Flush() // a Builder does not fail
 	return text.String()
 }

@@ -57,12 +57,8 @@ func (p *plan) expired(file string) error {
 // proposal counts, and a proposal can be executed much later. So a quorum must have passed the deadline, and then have
 // executed all proposals that it knew by then.
 func (c *runningCluster) isPast(ctx context.Context, deadline time.Time) bool {
-	sizes, err := c.Group()
-	if err != nil {
-		return false
-	}
 	proposed := map[int]uint64{}
-	_, err = await(ctx, c.Replicas, sizes.Quorum(), survey.Timeout, func(m survey.Member) bool {
+	_, err := await(ctx, c.Replicas, change.Quorum(c.Cluster), survey.Timeout, func(m survey.Member) bool {
 		s := &m.State
 		if s.Epoch != c.Epoch || s.Ending > 0 || s.Time != 0 && s.Time <= deadline.UnixNano() { // 0: it has no agreed time
 			return false

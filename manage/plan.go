@@ -21,7 +21,6 @@ import (
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/errkind"
-	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -147,7 +146,7 @@ func (p *plan) describe() string {
 		return strings.Join(lines, "\n")
 	}
 	if len(p.absent) > 0 {
-		lines = append(lines, "without the votes of: "+strings.Join(figures.Replicas(p.absent), " "))
+		lines = append(lines, "without the votes of: "+names(p.absent))
 	}
 	if s := p.document.Change.Survivors; s != nil {
 		lines = append(lines, fmt.Sprint("survivors continue after ordinal: ", s.Ordinal))

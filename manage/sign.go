@@ -94,10 +94,7 @@ func (c Cluster) SubmitWithout(ctx context.Context, file string, absent ...int) 
 		if r, err := p.checkFile(file); r != nil || err != nil {
 			return r, err
 		}
-		if err := p.document.Check(p.running.Cluster, *p.running.Operators); err != nil {
-			if p.document.CheckSigned(*p.running.Operators) != nil {
-				err = errkind.Mark(err, ErrSignatures)
-			}
+		if err := p.checkDocument(); err != nil {
 			return nil, err
 		}
 		return (&transition{plan: p, question: "submit this change?"}).run()
@@ -172,6 +169,15 @@ func (p *plan) fits(file string) error {
 		return p.expired(file)
 	}
 	return p.running.CheckApplicationVersion(d.Next)
+}
+
+// checkDocument refuses a change file that the replicas would not accept.
+func (p *plan) checkDocument() error {
+	err := p.document.Check(p.running.Cluster, *p.running.Operators)
+	if err != nil && p.document.CheckSigned(*p.running.Operators) != nil {
+		return errkind.Mark(err, ErrSignatures)
+	}
+	return err
 }
 
 // newSigners checks the operators' keys, and removes duplicates.

@@ -19,7 +19,6 @@ import (
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/errkind"
-	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // sealTimeout is how long a replica has to make a checkpoint.
@@ -106,9 +105,8 @@ func (c *Change) releaseLeaving(p *plan, refusal error) error {
 			leaving = append(leaving, &change.Survivor{Member: m})
 		}
 	}
-	sizes, err := p.running.Group()
-	if err != nil || !errors.Is(refusal, errLaterEpoch) || len(leaving) == 0 || responding >= sizes.Quorum() ||
-		c.DryRun || p.maySign() != nil {
+	stranded := errors.Is(refusal, errLaterEpoch) && len(leaving) > 0 && responding < change.Quorum(p.running.Cluster)
+	if !stranded || c.DryRun || p.maySign() != nil {
 		return refusal
 	}
 	appeal, err := p.signers[0].Appeal(p.running.Cluster)
@@ -148,16 +146,6 @@ func (p *plan) formOf(chosen change.Selection, left []*change.Survivor) (reconfi
 	}
 	return reconfig.Form{}, change.Unavailable("no survivor shows the change that began epoch %d; repeat the command",
 		p.running.Epoch)
-}
-
-// forgetful are those that are left, but have lost what they signed, or the end of their logs. They can decide nothing.
-func forgetful(left []*change.Survivor) (ids []int) {
-	for _, s := range left {
-		if s.State.Doing == node.StateRenewing {
-			ids = append(ids, s.ID)
-		}
-	}
-	return ids
 }
 
 // choose has every survivor make a checkpoint of what it has executed, and chooses the newest that f+1 of them have;
@@ -225,11 +213,14 @@ func sealRemedy(s *change.Survivor, err error) string {
 
 // losses is what may be missing if survivors go on from a choice.
 func losses(running config.Cluster, left []*change.Survivor, chosen change.Selection) *Survivors {
-	v := &Survivors{Ordinal: chosen.Ordinal, Vouched: chosen.By, GivenUpBy: []int{},
-		Forgetful: append([]int{}, forgetful(left)...)}
-	proposed, unconfirmed := uint64(0), len(v.Forgetful)
+	v := &Survivors{Ordinal: chosen.Ordinal, Vouched: chosen.By, GivenUpBy: []int{}, Forgetful: []int{}}
+	proposed, unconfirmed := uint64(0), 0
 	for _, s := range left {
-		if s.State.Doing == node.StateStarting { // its directory may be an old copy
+		switch s.State.Doing {
+		case node.StateRenewing: // it has lost its votes, or the end of its log
+			v.Forgetful = append(v.Forgetful, s.ID)
+			unconfirmed++
+		case node.StateStarting: // its directory may be an old copy
 			unconfirmed++
 		}
 		proposed = max(proposed, s.State.Proposed)
@@ -242,27 +233,25 @@ func losses(running config.Cluster, left []*change.Survivor, chosen change.Selec
 		v.UnknownTo = proposed
 	}
 	// Whatever was ordered, a quorum has seen. If the lost ones were one, no survivor need have been among them.
-	if g, err := running.Group(); err == nil {
-		v.UnknownMore = len(running.Replicas)-len(left)+unconfirmed >= g.Quorum()
-	}
+	v.UnknownMore = len(running.Replicas)-len(left)+unconfirmed >= change.Quorum(running)
 	return v
 }
 
 // lines tell people.
 func (v *Survivors) lines() []string {
 	lines := []string{fmt.Sprintf("the next epoch continues after ordinal %d, from the state of %s", v.Ordinal,
-		strings.Join(figures.Replicas(v.Vouched), " "))}
+		names(v.Vouched))}
 	from := v.Ordinal + 1
 	if v.GivenUpTo > 0 {
 		lines = append(lines, fmt.Sprintf("updates of ordinals %d to %d, which %s executed, will be lost, and clients may "+
 			"have received their results; each such replica saves them to given-up.json in its directory and must be restarted",
-			from, v.GivenUpTo, strings.Join(figures.Replicas(v.GivenUpBy), " ")))
+			from, v.GivenUpTo, names(v.GivenUpBy)))
 		from = v.GivenUpTo + 1
 	}
 	switch {
 	case v.UnknownMore && len(v.Forgetful) > 0:
 		lines = append(lines, fmt.Sprintf("%s lost the end of the write-ahead log: it is unknown whether ordinals from %d "+
-			"on were executed and acknowledged to clients", strings.Join(figures.Replicas(v.Forgetful), " "), from))
+			"on were executed and acknowledged to clients", names(v.Forgetful), from))
 	case v.UnknownMore:
 		lines = append(lines, fmt.Sprintf(
 			"the lost replicas may have executed ordinals from %d on without the survivors' knowledge", from))

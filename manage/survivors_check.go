@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/primebft/prime/internal/conf/addressbook"
@@ -16,7 +15,6 @@ import (
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/errkind"
-	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // A survivor cannot take back its acceptance of a forced reconfiguration, so these checks precede the submission.
@@ -151,7 +149,7 @@ func (p *plan) checkStalled() error {
 		return nil
 	}
 	return fmt.Errorf("the cluster has continued: %s executed updates after the change was created; destroy the file, or "+
-		"stop those replicas to discard the updates", strings.Join(figures.Replicas(beyond), " "))
+		"stop those replicas to discard the updates", names(beyond))
 }
 
 // competitionError says that a replica has accepted another forced reconfiguration, and how to proceed.
@@ -188,10 +186,7 @@ func (p *plan) checkSubmission(file string) error {
 	if err := p.fits(file); err != nil && (!p.overdue || p.running.Operators == nil) {
 		return err
 	}
-	if err := p.document.Check(p.running.Cluster, *p.running.Operators); err != nil {
-		if p.document.CheckSigned(*p.running.Operators) != nil {
-			err = errkind.Mark(err, ErrSignatures)
-		}
+	if err := p.checkDocument(); err != nil {
 		return err
 	}
 	if p.key == nil && p.document.NeedsKey() {

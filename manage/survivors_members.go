@@ -158,11 +158,7 @@ func voters(left []*change.Survivor) (count int) {
 // checkQuorum refuses a forced reconfiguration whose epoch depends on replicas that cannot start without a quorum of
 // that epoch. An absent replica that shows no loss counts, because the operator says that it will return.
 func (p *plan) checkQuorum() error {
-	sizes, err := p.next.Group()
-	if err != nil {
-		return err
-	}
-	ready := len(p.fresh())
+	n, quorum, ready := len(p.next.Replicas), change.Quorum(p.next), len(p.fresh())
 	var blank, doubting, retired []int
 	for _, m := range change.Staying(p.running.Members, p.next) {
 		switch {
@@ -180,11 +176,11 @@ func (p *plan) checkQuorum() error {
 	}
 	_, absent := p.staying()
 	switch {
-	case ready >= sizes.Quorum():
-	case sizes.N()-len(blank) < sizes.Quorum():
+	case ready >= quorum:
+	case n-len(blank) < quorum:
 		return errkind.Invalid(fmt.Errorf("--absent: %s lost the data directory or the session key, so the next epoch "+
 			"would have no quorum; %s", names(blank), reconfig.QuorumLossRemedy))
-	case sizes.N()-len(blank)-len(retired) < sizes.Quorum():
+	case n-len(blank)-len(retired) < quorum:
 		return errkind.Invalid(fmt.Errorf("--survivors: the next epoch would have no quorum: %s discarded the state and "+
 			"the session key, as after prime recover; %s", names(retired), survivorRemedy))
 	case len(doubting) > 0 && len(absent) > 0:

@@ -302,8 +302,7 @@ func (p *plan) begun() string {
 			there++
 		}
 	}
-	sizes, err := p.next.Group()
-	if missing := sizes.Quorum() - there; err == nil && missing > 0 {
+	if missing := change.Quorum(p.next) - there; missing > 0 {
 		return fmt.Sprintf("epoch %d has started, but needs %d more of its replicas before it can order updates",
 			p.next.Epoch, missing)
 	}
