@@ -3,8 +3,6 @@ package manage
 import (
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -229,16 +227,8 @@ func (p *plan) result(outcome Outcome, summary string, left ...string) *Result {
 
 // write writes the signed change to a new file.
 func (p *plan) write(file string) (*Result, error) {
-	f, err := vfs.OpenWith(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
-	if errors.Is(err, fs.ErrExist) {
-		return nil, errOutExists(file)
-	}
-	if err != nil {
+	if err := writeNew(file, p.document.Encode(), 0o644); err != nil {
 		return nil, err
-	}
-	_, err = f.Write(p.document.Encode())
-	if err = errors.Join(err, f.Close()); err != nil {
-		return nil, errors.Join(err, vfs.Remove(file))
 	}
 	return p.written(file, file), nil
 }

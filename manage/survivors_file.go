@@ -39,18 +39,16 @@ func privateFile(public string) string {
 
 // writeForced writes a forced reconfiguration to a new file, and its public copy beside it.
 func (p *plan) writeForced(file string) (*Result, error) {
-	err := fsutil.WriteNew(file, p.document.EncodeWithKey(p.key), keyFileMode)
-	if errors.Is(err, fs.ErrExist) {
-		return nil, errOutExists(file)
-	} else if err != nil {
+	err := writeNew(file, p.document.EncodeWithKey(p.key), keyFileMode)
+	if err != nil {
 		return nil, err
 	}
 	public := publicCopy(file)
 	// The copy of an abandoned change is replaced, because the operator had to destroy only the file with the key.
 	if old, key, unread := clusterdir.ReadChangeWithKey(public); unread == nil && old.NeedsKey() && key == nil {
 		err = fsutil.Replace(public, p.document.Encode())
-	} else if err = fsutil.WriteNew(public, p.document.Encode(), 0o644); errors.Is(err, fs.ErrExist) {
-		err = errOutExists(public)
+	} else {
+		err = writeNew(public, p.document.Encode(), 0o644)
 	}
 	if err != nil {
 		return nil, errors.Join(err, vfs.Remove(file))
@@ -60,9 +58,13 @@ func (p *plan) writeForced(file string) (*Result, error) {
 	return p.written(file, public), nil
 }
 
-func errOutExists(file string) error {
-	return errkind.Invalid(fmt.Errorf("--out: %s already exists and was not modified; choose another name", file),
-		fs.ErrExist)
+// writeNew creates a file that Change.Out names.
+func writeNew(file string, text []byte, mode fs.FileMode) error {
+	err := fsutil.WriteNew(file, text, mode)
+	if errors.Is(err, fs.ErrExist) {
+		return errkind.Invalid(fmt.Errorf("--out: %s already exists and was not modified; choose another name", file), err)
+	}
+	return err
 }
 
 // mergePublicCopy adds the signatures in the public copy of a file to d. Older releases can sign only that copy.
