@@ -83,9 +83,9 @@ func checkSamePrograms(results []trialAnswer) error {
 	for _, ids := range slices.SortedFunc(maps.Values(byDigest), slices.Compare) {
 		groups = append(groups, strings.Join(figures.Replicas(ids), ", "))
 	}
-	return change.Unavailable("the replicas have different migrations or settings for this change (%s), so their states would "+
-		"diverge; nothing has changed: deploy the same build on all replicas, and repeat the command",
-		strings.Join(groups, " versus "))
+	return change.Rejection{Cause: fmt.Sprintf("the replicas have different migrations or settings for this change (%s), "+
+		"so their states would diverge", strings.Join(groups, " versus ")),
+		Remedy: "deploy the same build on all replicas, and repeat the command"}
 }
 
 // confirmPause shows how long updates will pause, and has a long or indefinite pause confirmed.
@@ -144,7 +144,7 @@ func (p *plan) collectTrials(voters []survey.Member, m operator.Migration) ([]tr
 		}
 	}
 	if len(refusals) > 0 { // --absent is no remedy, because the migration would still run on those replicas
-		return nil, change.Unavailable("%s; nothing has changed: repeat the command when that is fixed", refusals.Text("%s: %s"))
+		return nil, change.Rejection{Cause: refusals.Text("%s: %s"), Remedy: change.Repeat}
 	}
 	slices.SortFunc(results, func(a, b trialAnswer) int { return cmp.Compare(a.ID, b.ID) })
 	return results, p.ctx.Err()

@@ -43,8 +43,14 @@ func (p *plan) end(e change.End) (*Result, error) {
 	if e.At == change.Consenting && e.Stage == change.Unknown {
 		return nil, err
 	}
-	if e.Interrupted && e.At != change.Finishing { // the error of that stage names the migration
+	switch r, rejected := err.(change.Rejection); {
+	case e.Interrupted && e.At != change.Finishing: // the error of that stage names the migration
 		err = errkind.Mark(p.interruption(e.At), p.ctx.Err())
+	case rejected && e.Stage == change.Refused:
+		err = change.Unavailable("%s; nothing has changed: %s", r.Cause, r.Remedy)
+	case rejected:
+		err = change.Unavailable("%s; nothing has changed yet, but a faulty replica can still submit the signed change "+
+			"until %s; %s", r.Cause, p.until(), r.Remedy)
 	}
 	if e.Stage != change.Unknown && e.Stage != change.Committed {
 		return p.final, err
@@ -59,9 +65,11 @@ func (p *plan) end(e change.End) (*Result, error) {
 // errStopped is the error of an interrupt that left the cluster unchanged.
 var errStopped = errors.New("interrupted before the change was committed: nothing has changed")
 
+// checkEffect is the remedy for an unknown outcome.
+const checkEffect = "run prime change --dry-run to see whether it took effect"
+
 // interruption says how far the change had come when a stage was interrupted.
 func (p *plan) interruption(at change.Stage) error {
-	const check = "run prime change --dry-run to see whether it took effect"
 	switch {
 	case at.Claim() == change.Unchanged:
 		return errStopped
@@ -72,9 +80,9 @@ func (p *plan) interruption(at change.Stage) error {
 			"repeat the command to list the remaining steps and update your cluster.toml")
 	case at == change.TryingSigned, at == change.Voting, at == change.Rebasing:
 		return fmt.Errorf("interrupted during the vote: a faulty replica can still submit the signed change until %s, "+
-			"unless another change is committed first; %s", p.until(), check)
+			"unless another change is committed first; %s", p.until(), checkEffect)
 	}
-	return errors.New("interrupted while the change was being committed; " + check)
+	return errors.New("interrupted while the change was being committed; " + checkEffect)
 }
 
 // stopped replaces an error by errStopped if the call was interrupted. It is for steps before the first signature.

@@ -129,7 +129,8 @@ func testChangeWithHungApplication(t *testing.T) {
 	change := setting("limits.sessions=20000")
 	r, err := c.Reconfigure(t.Context(), change, key)
 	wantError(t, "r4 did not vote for the change: cannot write a checkpoint: the application has not returned")(r, err)
-	wantError(t, "nothing has changed: repeat the command when that is fixed, or add --absent r4")(r, err)
+	wantError(t, "nothing has changed yet, but a faulty replica can still submit the signed change until "+
+		r.Until.Local().Format(time.DateTime)+"; repeat the command when that is fixed, or add --absent r4")(r, err)
 	change.Absent = []int{4}
 	ends(t, manage.OutcomeRunning, 2)(c.Reconfigure(t.Context(), change, key))
 	if took := time.Since(begun); took > time.Minute {

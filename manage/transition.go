@@ -166,7 +166,9 @@ func (t *transition) trace(failure error) (change.Outcome, error) {
 	if fate == change.Untraced && now != nil {
 		fate = t.fate(now)
 	}
-	switch {
+	switch _, rejected := failure.(change.Rejection); {
+	case fate == change.Untraced && rejected: // the epoch may have ended, by any change
+		return change.Failed, fmt.Errorf("%w; %s", failure, checkEffect)
 	case fate == change.Untraced:
 		return change.Failed, failure
 	case fate == change.Undecided, fate == change.Superseded:

@@ -121,7 +121,7 @@ func (t *transition) checkNewcomers() error {
 	if len(why) == 0 || t.started(able, needed) >= needed {
 		return nil
 	}
-	return change.Unavailable("the next epoch would stall: %s; nothing has changed", strings.Join(why, "; "))
+	return change.Rejection{Cause: "the next epoch would stall: " + strings.Join(why, "; "), Remedy: change.Repeat}
 }
 
 // tryNewcomer waits for the trial of a new replica. One that cannot judge the change passes.

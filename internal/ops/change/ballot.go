@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/figures"
 )
 
@@ -106,12 +107,22 @@ func (t *Ballot) refused(by Refusals, started Started) error {
 			absent = append(absent, r.ID)
 		}
 	}
-	remedy := "repeat the command when that is fixed"
+	remedy := Repeat
 	if _, _, err := t.base.Voters(t.document.Change.Next, absent, started); err == nil {
 		remedy += ", or add --absent " + strings.Join(figures.Replicas(slices.Sorted(maps.Keys(by))), ",")
 	}
-	return Unavailable("%s; nothing has changed: %s", by.Text("%s did not vote for the change: %s"), remedy)
+	return Rejection{by.Text("%s did not vote for the change: %s"), remedy}
 }
+
+// Rejection is the error of a change that replicas cannot carry out. Its text does not say whether the change can still
+// take effect, because that depends on the stage.
+type Rejection struct{ Cause, Remedy string }
+
+// Repeat is the usual remedy.
+const Repeat = "repeat the command when that is fixed"
+
+func (r Rejection) Error() string { return r.Cause + "; " + r.Remedy }
+func (Rejection) Unwrap() error   { return errkind.ErrUnavailable }
 
 // Refusals has the reason of each replica that has refused a request, by its ID.
 type Refusals map[int]error

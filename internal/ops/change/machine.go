@@ -57,7 +57,7 @@ type Options struct {
 type Action struct {
 	Stage Stage
 	Wait  time.Duration // to sleep first; it is not 0 if a survey is repeated
-	Err   error         // Tracing: the failure to trace
+	Err   error         // Tracing: the failure to trace, which it returns if it fails too
 	// Late means that time is up. Sealing must then choose among differing checkpoints or fail. Replanning and Rebasing
 	// must fail, unless they find the change InEffect or Overtaken.
 	Late bool
@@ -67,7 +67,7 @@ type Action struct {
 type End struct {
 	Stage       Stage // Done, Prepared, Refused, Committed or Unknown
 	At          Stage // the last stage other than Tracing
-	Err         error // of the action at that stage
+	Err         error // of the last action
 	Interrupted bool
 }
 
@@ -112,9 +112,9 @@ func (m *Machine) Next(now clock.Instant) (Action, bool) {
 func (m *Machine) Done(now clock.Instant, o Outcome, err error) {
 	stage := m.state.Stage
 	if stage != Tracing {
-		m.state.At, m.state.Err = stage, err
+		m.state.At = stage
 	}
-	m.state.Interrupted = o == Interrupted
+	m.state.Err, m.state.Interrupted = err, o == Interrupted
 	m.tries++
 	switch o {
 	case Unsettled:
