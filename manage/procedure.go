@@ -75,7 +75,7 @@ func (p *plan) interruption(at change.Stage) error {
 		return errStopped
 	case p.key != nil:
 		return errors.New("interrupted: survivors may have accepted the change; to finish it, " + p.submitAgain())
-	case at.Claim() == change.Effective, at == change.Ending:
+	case at.Claim() == change.Effective:
 		return errors.New("interrupted after the change was committed: the cluster applies it automatically; " +
 			"repeat the command to list the remaining steps and update your cluster.toml")
 	case at == change.TryingSigned, at == change.Voting, at == change.Rebasing:

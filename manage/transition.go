@@ -37,6 +37,7 @@ type transition struct {
 	unfit       []int  // new replicas that checkSetups has not counted
 	attempted   uint32 // the epoch of the last vote; 0 before the first
 	certificate []byte
+	witnesses   []survey.Member // f+1 replicas that have reported the end of that epoch
 }
 
 func (t *transition) run() (*Result, error) {
@@ -105,40 +106,43 @@ func (p *plan) signAndWrite(out string, write func(file string) (*Result, error)
 }
 
 // awaitEnd waits until f+1 replicas report that some change has been committed.
-func (t *transition) awaitEnd(ctx context.Context) error {
-	_, err := await(ctx, t.running.Replicas, t.running.F+1, decideTimeout, t.running.base().Ends)
-	return err
+func (t *transition) awaitEnd(ctx context.Context) ([]survey.Member, error) {
+	return await(ctx, t.running.Replicas, t.running.F+1, decideTimeout, t.running.base().Ends)
 }
 
 // decide has replicas submit the certificate, until f+1 say that the epoch ends: the first ones may be compromised and
 // keep it to themselves.
 func (t *transition) decide() error {
-	confirmed, err := survey.First(t.ctx, t.voters, func(ctx context.Context, m survey.Member) (bool, error) {
+	t.witnesses, _ = survey.First(t.ctx, t.voters, func(ctx context.Context, m survey.Member) ([]survey.Member, error) {
+		var said []survey.Member
 		_, err := survey.Ask(ctx, m.Replica, decideTimeout, func(o *operator.Conn, ctx context.Context) (uint64, error) {
 			return o.Decide(ctx, t.certificate)
 		})
 		if err == nil {
-			err = t.awaitEnd(ctx)
+			said, err = t.awaitEnd(ctx)
 		}
 		if err == nil || t.running.base().Ended(survey.All(ctx, t.running.Cluster)) || ctx.Err() != nil {
-			return err == nil, ctx.Err()
+			return said, ctx.Err()
 		}
 		t.say("r%d did not confirm the change: %v", m.ID, err)
-		return false, err
+		return nil, err
 	})
-	if err != nil || !confirmed {
+	if len(t.witnesses) <= t.running.F {
 		return fmt.Errorf("no replica confirmed the change, which may have been committed, or can be until %s; %s",
 			t.until(), checkProgress)
 	}
-	t.step(StepCommitted, "the change is committed: epoch %d ends at its next checkpoint", t.running.Epoch)
 	return nil
 }
 
-// identify waits until the replicas show which change ends the epoch.
+// identify waits until f+1 replicas show which change ends the epoch. The replica that has confirmed the certificate
+// may be faulty, and a competing change may have won.
 func (t *transition) identify() (_ change.Outcome, err error) {
+	if !slices.ContainsFunc(t.witnesses, func(m survey.Member) bool { return m.State.EndingBy != t.document.Digest() }) {
+		return change.OK, nil
+	}
 	fate := t.compare()
 	if fate == change.Untraced {
-		err = t.awaitQuorum(func(survey.Member) {})
+		err = t.awaitQuorum("a change", func(survey.Member) {})
 		fate = t.compare()
 	}
 	switch fate {
@@ -186,7 +190,8 @@ func (t *transition) isBeyond(now *runningCluster) bool {
 
 // begin waits until a quorum runs the next epoch, and briefly for the other voters.
 func (t *transition) begin() error {
-	err := t.awaitQuorum(func(m survey.Member) { t.say("r%d is running epoch %d", m.ID, m.State.Epoch) })
+	t.step(StepCommitted, "the change is committed: epoch %d ends at its next checkpoint", t.running.Epoch)
+	err := t.awaitQuorum("the change", func(m survey.Member) { t.say("r%d is running epoch %d", m.ID, m.State.Epoch) })
 	if errors.Is(err, errStatesDiffer) || (err != nil && !t.isBeyond(t.findAgain())) {
 		return err
 	}
@@ -198,10 +203,11 @@ func (t *transition) begin() error {
 	return nil
 }
 
-var errStatesDiffer = errors.New("the change is committed, but the application states differ")
+var errStatesDiffer = errors.New("the application states differ")
 
-// awaitQuorum waits until a quorum runs the next epoch, and calls arrived for each of its members.
-func (t *transition) awaitQuorum(arrived func(survey.Member)) error {
+// awaitQuorum waits until a quorum runs the next epoch, and calls arrived for each of its members. subject is what
+// its error calls the committed change.
+func (t *transition) awaitQuorum(subject string, arrived func(survey.Member)) error {
 	ctx, giveUp := context.WithCancelCause(t.ctx)
 	defer giveUp(nil)
 	split := map[int]bool{} // the members of the ending epoch whose votes exclude a quorum
@@ -217,11 +223,13 @@ func (t *transition) awaitQuorum(arrived func(survey.Member)) error {
 		}
 		return t.entered(m)
 	})
-	if err == nil || errors.Is(err, errStatesDiffer) {
-		return err
+	if err == nil {
+		return nil
 	}
-	return fmt.Errorf("the change is committed, but only %d replicas are running epoch %d, which needs %d: %w",
-		len(said), t.next.Epoch, quorum, err)
+	if !errors.Is(err, errStatesDiffer) {
+		err = fmt.Errorf("only %d replicas are running epoch %d, which needs %d: %w", len(said), t.next.Epoch, quorum, err)
+	}
+	return fmt.Errorf("%s is committed, but %w", subject, err)
 }
 
 // entered reports whether a replica is in the next epoch or a later one.

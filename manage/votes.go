@@ -75,7 +75,7 @@ func (t *transition) countVotes() *change.Ballot {
 		}
 	}
 	if !ballot.Enough() && ballot.Crowded() { // one of the other changes is probably about to end the epoch
-		_ = t.awaitEnd(t.ctx)
+		_, _ = t.awaitEnd(t.ctx)
 	}
 	return ballot
 }

@@ -32,6 +32,8 @@ type Report struct {
 	// application that needs them.
 	Began       uint64 `json:"began,omitempty"`
 	BeganDigest Digest `json:"began_digest,omitzero"`
+	// EndingBy is the change that was committed at the ordinal Ending. Release 9 does not send it.
+	EndingBy Digest `json:"ending_by,omitzero"`
 	// Over is the change by which its epoch has ended, if a quorum has the last checkpoint.
 	Over Digest `json:"over,omitzero"`
 	// Pledged is the key rotation for which it holds a pledge in this epoch; see reconfig.Pledge.

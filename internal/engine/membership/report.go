@@ -38,7 +38,8 @@ func WitnessOf(r *Report, id group.ID) host.Witness {
 
 // SetEnding says how the replica's epoch ends, as far as it knows.
 func SetEnding(r *Report, e host.Ending) {
-	if r.Ending = e.Decided; e.Agreed {
+	r.Ending, r.EndingBy = e.Decided, Digest(e.Change)
+	if e.Agreed {
 		r.Over = Digest(e.Change)
 	}
 }
