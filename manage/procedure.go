@@ -40,9 +40,6 @@ func outcomeOf(err error) (change.Outcome, error) {
 // end returns what a call may say about its change.
 func (p *plan) end(e change.End) (*Result, error) {
 	err := e.Err
-	if e.At == change.Consenting && e.Stage == change.Unknown {
-		return nil, err
-	}
 	switch r, rejected := err.(change.Rejection); {
 	case e.Interrupted && e.At != change.Finishing: // the error of that stage names the migration
 		err = errkind.Mark(p.interruption(e.At), p.ctx.Err())

@@ -90,8 +90,10 @@ func (r reset) sign() error {
 func (r reset) consent() (change.Outcome, error) {
 	responded := r.tell(r.roll)
 	switch left := r.then.Quorum - len(r.roll.Notice().Consent); {
-	case left <= 0:
+	case left <= 0 && responded > r.running.F:
 		return change.OK, nil
+	case left <= 0: // only the next epoch can show that a correct replica has the signatures
+		return outcomeOf(r.awaitQuorum())
 	case responded == 0:
 		return change.Failed, change.Unavailable("no replica confirmed that it received the approval (see above); start " +
 			"the replicas, and repeat the command")

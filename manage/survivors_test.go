@@ -151,7 +151,8 @@ func testResetApprovalMustArrive(t *testing.T) {
 	must(0, os.WriteFile(bare, must(os.ReadFile(clusterdir.File(l.Dir))), 0o600))
 	c := manage.Cluster{Dir: bare, Confirm: accept}
 	fails(t, manage.ErrInvalid, survey.ErrUnproven)(c.Reconfigure(ctx, reset, anna))
-	fails(t, manage.ErrUnavailable)(manage.Cluster{Dir: l.Dir, Confirm: stop}.Reconfigure(ctx, reset, anna))
+	fails(t, manage.ErrUnavailable, manage.ErrPending)(
+		manage.Cluster{Dir: l.Dir, Confirm: stop}.Reconfigure(ctx, reset, anna))
 }
 
 // resettable creates a cluster of four ephemeral replicas that operators may reset.
