@@ -17,12 +17,6 @@ import (
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
-// Default times for which a signed change can be committed.
-const (
-	validNow  = 15 * time.Minute
-	validFile = 72 * time.Hour // if other operators have to sign
-)
-
 // Change describes a reconfiguration, like the arguments of prime change.
 type Change struct {
 	// Edits are the changes to settings, replicas, clients and readers.
@@ -41,7 +35,8 @@ type Change struct {
 	// From rules 8 on, the file stays valid when replicas rotate their keys.
 	// With Survivors, the file contains a private key, and a copy without it is written to NAME.public.json.
 	Out string
-	// Valid is how long the signed change can be committed. The default is 15 minutes, or 72 hours with Out.
+	// Valid is how long the signed change can be committed. The default is 15 to 30 minutes, or 72 hours with Out.
+	// Without Out, up to a quarter of Valid is dropped, so that a repeated call signs the same change.
 	Valid time.Duration
 	// DryRun only plans the change. It needs no key and writes no file.
 	DryRun bool
@@ -178,14 +173,6 @@ func (c *Change) checkSigners(p *plan) error {
 			"and have the others run prime change sign", needed), ErrSignatures)
 	}
 	return nil
-}
-
-// until is the deadline of a change that is made at now.
-func (c *Change) until(now time.Time) time.Time {
-	if c.Out != "" {
-		return now.Add(cmp.Or(c.Valid, validFile))
-	}
-	return now.Add(cmp.Or(c.Valid, validNow))
 }
 
 // changesOperators reports whether the change names operators or their quorum.

@@ -124,7 +124,8 @@ func (f *forced) sign() (_ change.Outcome, err error) {
 	var seed [ed25519.SeedSize]byte
 	_, _ = rand.Read(seed[:]) // never fails
 	c := f.change()
-	c.Until = f.own.until(time.Now()) // replicas check this deadline against their clocks, not against ordered time
+	// Replicas check this deadline against their clocks, not against ordered time.
+	c.Until = change.Deadline(time.Now(), f.own.Valid, f.kind, f.own.Out != "")
 	c.Survivors = &f.chosen
 	if f.document, f.key, err = reconfig.NewForced(c, seed); err != nil {
 		return change.Failed, err

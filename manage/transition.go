@@ -79,7 +79,7 @@ func (t *transition) perform(a change.Action) (change.Outcome, error) {
 // sign creates and signs the document.
 func (t *transition) sign() (_ change.Outcome, err error) {
 	c := t.change()
-	c.Until, c.Absent = t.own.until(t.running.Now()), t.absent
+	c.Until, c.Absent = change.Deadline(t.running.Now(), t.own.Valid, t.kind, t.writesFile()), t.absent
 	if t.writesFile() { // any other change is signed again instead, so that a lost attempt can never return
 		c.AllowRebase(&t.running.Cluster)
 	}
