@@ -27,8 +27,9 @@ func (p *plan) checkReach() error {
 		return change.Unavailable("no surviving replica responds (see above); start the survivors, and repeat the command")
 	}
 	if reached := responding + len(p.fresh()); reached <= p.next.F {
-		return change.Unavailable("only %d of the replicas of epoch %d would learn of the change, and the absent ones follow "+
-			"only if %d do; start more survivors, or replace or remove the absent ones", reached, p.next.Epoch, p.next.F+1)
+		return change.Unavailable("only %d of the replicas of epoch %d would learn of the change, and the absent ones "+
+			"follow only if %d do; start more survivors, or replace or remove the absent ones", reached,
+			p.next.Epoch, p.next.F+1)
 	}
 	return nil
 }
@@ -208,7 +209,8 @@ func (p *plan) checkSubmission(file string) error {
 	if err := p.checkCompeting(p.next.Epoch, p.removes); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(change.Staying(p.running.Members, p.next), p.reached) { // an accepted change can only be finished
+	// An accepted change can only be finished.
+	if slices.ContainsFunc(change.Staying(p.running.Members, p.next), p.reached) {
 		return p.checkReach()
 	}
 	return cmp.Or(p.checkReach(), p.checkQuorum())

@@ -46,8 +46,8 @@ func (p *plan) checkInEffect() error {
 		if d := p.following(&p.running.Cluster, p.next.Epoch-1); d != nil {
 			own = p.isOwn(d)
 		} else if p.running.Epoch > p.next.Epoch {
-			return change.Unavailable("the cluster is in epoch %d, and too few replicas show which change began epoch %d; start "+
-				"the survivors, and repeat the command", p.running.Epoch, p.next.Epoch)
+			return change.Unavailable("the cluster is in epoch %d, and too few replicas show which change began epoch %d; "+
+				"start the survivors, and repeat the command", p.running.Epoch, p.next.Epoch)
 		}
 	}
 	switch {

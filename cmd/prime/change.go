@@ -53,7 +53,7 @@ type changeMakeCmd struct {
 	Absent         []string      `placeholder:"rN" help:"Proceed without the vote of this replica. It catches up automatically later."`
 	OperatorKey    string        `placeholder:"FILE" help:"Your operator private key."`
 	Out            string        `placeholder:"FILE" help:"Only write the signed change to a new file, for other operators."`
-	Valid          time.Duration `help:"How long the signed change stays valid at most. Default: 30m, or 72h with --out."`
+	Valid          time.Duration `help:"Maximum lifetime of the signed change. Default: 30m, or 72h with --out."`
 	Timeout        time.Duration `default:"10m" help:"How long to wait for the next epoch. Collecting votes and diagnosing a failure take extra time."`
 	DryRun         bool          `help:"Only show what would change."`
 	Survivors      bool          `help:"Force a reconfiguration with the surviving replicas after permanent quorum loss."`
