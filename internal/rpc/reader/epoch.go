@@ -68,8 +68,9 @@ func (s *Session) enter(cluster config.Cluster, target follower.Checkpoint) {
 	}
 	for _, r := range s.o.Book.Reachable(&cluster).Replicas {
 		if id := group.ID(r.ID); id != self {
-			p := s.peerAt(asker.Address(r), previous)
-			p.link = &link{session: s, epoch: e, id: id, peer: p, why: Dialing, wake: make(chan struct{}, 1)}
+			p := s.peerAt(r.ClientAddress, previous)
+			p.link = &link{session: s, epoch: e, id: id, address: asker.Address(r), peer: p, why: Dialing,
+				wake: make(chan struct{}, 1)}
 			e.links[id.Index()] = p.link
 		}
 	}

@@ -30,6 +30,7 @@ type link struct {
 	session *Session
 	epoch   *epoch
 	id      group.ID
+	address operator.Address
 	peer    *peer
 	wake    chan struct{} // has a token when queue is not empty
 
@@ -127,6 +128,9 @@ func writeFrames(conn net.Conn, frames []byte) error {
 func (l *link) read(ctx context.Context, conn net.Conn, in *bufio.Reader) error {
 	deadline := &stall.Deadline{Set: conn.SetReadDeadline, Timeout: silence}
 	for {
+		if ctx.Err() != nil {
+			deadline = nil // frames no longer extend the wait for Leave
+		}
 		body, err := readFrame(in, maxAnswer, deadline)
 		if err != nil {
 			return err

@@ -8,24 +8,23 @@ import (
 	"github.com/primebft/prime/internal/rpc/operator"
 )
 
-// peer dials one replica for as long as the configuration has its address and key. It outlives epochs, and so does its
-// connection: between two epochs that is idle, and the search for the later one uses it.
+// peer dials one address for as long as the configuration has it. It outlives epochs, and so does its connection, unless
+// the replica's key changes: between two epochs that is idle, and the search for the later one uses it.
 type peer struct {
 	session *Session
-	address operator.Address
 	life    context.Context
 	end     context.CancelFunc
 	link    *link // of the current epoch; under the session's lock
 }
 
 // peerAt returns the peer that the previous epoch has for an address, or a new one. The caller holds the lock.
-func (s *Session) peerAt(address operator.Address, previous []*link) *peer {
+func (s *Session) peerAt(address string, previous []*link) *peer {
 	for _, l := range previous {
-		if a := &l.peer.address; a.Clients == address.Clients && a.PublicKey.Equal(address.PublicKey) {
+		if l.address.Clients == address {
 			return l.peer
 		}
 	}
-	p := &peer{session: s, address: address}
+	p := &peer{session: s}
 	p.life, p.end = context.WithCancel(s.life)
 	s.running.Go(p.run)
 	return p
@@ -66,14 +65,17 @@ func (p *peer) run() {
 
 // connect makes one connection, and returns why it ended, with the link that it belonged to by then.
 func (p *peer) connect() (l *link, admission operator.Admission, err error) {
-	s := p.session
-	c, err := p.address.Dial(p.life, s.o.Key)
+	s, dialed := p.session, p.current()
+	c, err := dialed.address.Dial(p.life, s.o.Key)
 	if err != nil {
-		return p.current(), admission, err
+		return dialed, admission, err
 	}
 	defer c.Close()
 	for pause := leastPause; p.life.Err() == nil; {
 		l = p.current()
+		if !l.address.PublicKey.Equal(dialed.address.PublicKey) {
+			return dialed, admission, errLeft
+		}
 		admission, err = p.read(c, l)
 		otherEpoch := admission.Refused != "" && admission.Epoch != l.epoch.number
 		if idle := err == errLeft || otherEpoch; !idle || s.o.Member != nil {
