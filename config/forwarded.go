@@ -36,6 +36,9 @@ func (d *document) readLocalAddresses(replicas []Replica, text []byte, strict bo
 	}
 	for n, line := range strings.Split(string(text), "\n") {
 		setting, comment, _ := strings.Cut(line, "#") // no valid value contains #
+		if comment == "" {
+			continue // as for each of thousands of keys
+		}
 		values := clientsValue.FindAllStringSubmatch(setting, -1)
 		if !addressComment.MatchString(comment) || values == nil && clientsValue.MatchString(comment) {
 			continue // prose, or a setting that is commented out

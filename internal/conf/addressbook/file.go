@@ -37,8 +37,21 @@ func Inherit(c, earlier config.Cluster) config.Cluster {
 // Encode is c.Encode for a party's own file, which keeps the party's addresses.
 func Encode(c config.Cluster) []byte { return New(c, nil).Rewrite(c.Encode()) }
 
+// hasOwn reports whether the party has an address that the cluster may never have announced.
+func (b *Book) hasOwn() bool {
+	if b == nil {
+		return false
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.ContainsFunc(b.entries, entry.hasOwn)
+}
+
 // Rewrite adds the party's addresses to an encoded configuration, which may have settings of a later version.
 func (b *Book) Rewrite(text []byte) []byte {
+	if !b.hasOwn() {
+		return text // parsing would cost every client milliseconds at each change
+	}
 	given, _ := config.ParseCluster(config.ClusterFile, text)
 	for i, e := range New(given, b).entries {
 		r := given.Replicas[i]

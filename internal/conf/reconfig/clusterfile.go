@@ -1,6 +1,7 @@
 package reconfig
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -144,16 +145,14 @@ func saveCluster(file string, next config.Cluster, text []byte, book *addressboo
 	case !old.Mode().IsRegular():
 		return errors.New("it is not a regular file")
 	default:
-		saved, err := LoadTolerant(file)
+		saved, spans, err := loadSettings(file)
 		if err == nil && saved.ID != next.ID {
 			err = errors.New("it now describes another cluster, and was left unchanged")
 		}
 		if err != nil || LastOriginal(&saved) >= next.Epoch {
 			return err
 		}
-		if past, err = readSpans(file); err != nil {
-			return err
-		}
+		past = spans
 		if saved.Epoch < next.Epoch {
 			past = past.with(&saved, &next)
 		}
@@ -162,6 +161,25 @@ func saveCluster(file string, next config.Cluster, text []byte, book *addressboo
 		return err
 	}
 	return fsutil.SyncFolder(filepath.Dir(file))
+}
+
+// loadSettings reads a file that is about to be replaced. It skips the listed keys, which would take each client
+// milliseconds to parse after every change.
+func loadSettings(file string) (config.Cluster, PastVersions, error) {
+	whole, err := fsutil.ReadUpTo(file, maxCluster)
+	if err != nil {
+		return config.Cluster{}, nil, err
+	}
+	var text []byte
+	for line := range bytes.Lines(whole) {
+		key, quoted := bytes.CutPrefix(line, []byte(`  "`))
+		if quoted && string(bytes.TrimLeft(key, "0123456789abcdef")) == "\",\n" {
+			line = []byte("\n") // errors keep their line numbers
+		}
+		text = append(text, line...)
+	}
+	c, err := ParseTolerant(file, text)
+	return c.Cluster, readSpans(text), err
 }
 
 // LockDirectory excludes other processes that update configuration files in a directory.

@@ -2,6 +2,7 @@ package reconfig_test
 
 import (
 	"bytes"
+	"crypto/ed25519"
 	"errors"
 	"log/slog"
 	"os"
@@ -70,6 +71,26 @@ func TestSavedClusterOnlyAdvances(t *testing.T) {
 	}
 	if target, _ := os.Readlink(link); target != file {
 		t.Error("the link was replaced")
+	}
+}
+
+// A thousand clients save their files at once, so a save must not parse the listed keys.
+func TestSavingCostsLittlePerKey(t *testing.T) {
+	const keys = 1000
+	c := inEpoch(t, 1)
+	c.AnyClient, c.Clients = false, nil
+	for range keys {
+		public, _, _ := ed25519.GenerateKey(nil)
+		c.Clients = append(c.Clients, [32]byte(public))
+	}
+	file := clusterFile(t, c.Encode())
+	allocations := testing.AllocsPerRun(1, func() {
+		c.Epoch++
+		reconfig.KeepCurrent(file, c, nil, slog.Default())
+	})
+	wantEpoch(t, file, c.Epoch)
+	if allocations > 3*keys {
+		t.Errorf("a save has made %v allocations", allocations)
 	}
 }
 

@@ -29,20 +29,22 @@ func ReadPastVersions(file string, cluster [32]byte) PastVersions {
 	if saved, err := config.LoadCluster(file); err != nil || saved.ID != cluster {
 		return nil
 	}
-	past, _ := readSpans(file) // the follower reports a version that it needs and lacks
-	return past
+	text, _ := fsutil.Read(file) // the follower reports a version that it needs and lacks
+	return readSpans(text)
 }
 
 // readSpans ignores a span with a negative version, with which releases 6 to 8 marked an exported file.
-func readSpans(file string) (past PastVersions, err error) {
-	text, err := fsutil.Read(file)
+func readSpans(text []byte) (past PastVersions) {
 	for line := range strings.Lines(string(textfile.Text(text))) {
+		if line[0] != '#' {
+			continue
+		}
 		var s versionSpan
 		if _, err := fmt.Sscanf(line, spanFormat, &s.first, &s.last, &s.version); err == nil && s.version >= 0 {
 			past = append(past, s)
 		}
 	}
-	return past, err
+	return past
 }
 
 // At returns the version of an epoch before that of start. If no version is on record and start has version 0, the
