@@ -4,6 +4,6 @@
 // scenario parses and evaluates the fault scripts of prime lab, and chart draws figures. See docs/internals/lab.md.
 // Tests build programs and run processes with proctest.
 // Package testcluster runs a cluster inside a test's process, and outcomecheck checks what its callers are told.
-// Package machine gives its replicas CPUs and disks that take virtual time.
+// Package machine gives its replicas CPUs and disks that take virtual time, and dialcount counts connections.
 // The directories storage and transport have the conformance suites and the simulated networks.
 package lab

@@ -33,6 +33,14 @@
 // error. Only one replica changes its addresses, because a party needs a new file when at most f of the addresses that
 // it knows are left. The pause between two rotations of a replica is shortened.
 //
+// # Crowds
+//
+//	go test ./test/succession -v -run KeepTheirConnections
+//
+// Up to 1,000 clients, or 10 followers, submit and read during changes, and their new connections are counted. Only a
+// replica that restarts, rotates its key or moves may get one from each, and no call may take over 2 s.
+// TestCrowdCrossesEpochs in test/e2e measures the delay with real processes.
+//
 // # The intruder
 //
 //	make intruder SEED=1 REPLICAS=4 ROUNDS=3

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
-	"unsafe"
 
+	"github.com/primebft/prime/internal/lab/dialcount"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sys/vnet"
 )
@@ -47,17 +47,11 @@ func newDivertedNetwork(n *memnet.Network) *divertedNetwork {
 	return &divertedNetwork{Network: n, sites: map[any]site{}, crossings: map[*crossing]bool{}}
 }
 
-// profilerLabel identifies the party that dials. A connection to a client port has no source address, but every
-// goroutine inherits the label of its creator.
-//
-//go:linkname profilerLabel runtime/pprof.runtime_getProfLabel
-func profilerLabel() unsafe.Pointer
-
 // at starts a party, which listens at some addresses, at a site.
 func (n *divertedNetwork) at(s site, start func(), addresses ...string) {
 	pprof.Do(context.Background(), pprof.Labels("site", string(s)), func(context.Context) {
 		n.mu.Lock()
-		n.sites[profilerLabel()] = s
+		n.sites[dialcount.Label()] = s
 		for _, address := range addresses {
 			n.sites[address] = s
 		}
@@ -84,7 +78,7 @@ func (n *divertedNetwork) Dial(ctx context.Context, from net.Addr, network, addr
 		address = (*routes)[address]
 	}
 	n.mu.Lock()
-	c, p := &crossing{network: n, from: n.sites[profilerLabel()], to: n.sites[address]}, n.partition
+	c, p := &crossing{network: n, from: n.sites[dialcount.Label()], to: n.sites[address]}, n.partition
 	n.mu.Unlock()
 	switch {
 	case slices.Contains(p.cut, c.from) && p.routes[address] != "":
@@ -148,7 +142,7 @@ func (n *divertedNetwork) ListenUDP(at netip.AddrPort) (vnet.PacketConn, error) 
 	conn, err := n.Network.ListenUDP(at)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if s := n.sites[profilerLabel()]; err == nil && s != "" {
+	if s := n.sites[dialcount.Label()]; err == nil && s != "" {
 		conn = siteSocket{conn, n, s}
 	}
 	return conn, err

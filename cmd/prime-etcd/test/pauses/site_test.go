@@ -24,6 +24,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/lab/dialcount"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/ops/etcdconf"
@@ -45,6 +46,7 @@ type site struct {
 	ctx      context.Context
 	log      *slog.Logger
 	near     *memnet.Network // between frontends and their clients
+	dials    *dialcount.Network // counts the frontends' connections to the replicas
 	disk     *memfs.FS
 	node     config.Node
 	cluster  config.Cluster
@@ -101,7 +103,8 @@ func newSiteAtVersion(t *testing.T, version int, roundTrip time.Duration, option
 		disk: memfs.New(root)}
 	wan := memnet.New()
 	wan.Latency, wan.Unbounded = roundTrip/2, true
-	t.Cleanup(vnet.Use(wan))
+	s.dials = dialcount.New(wan)
+	t.Cleanup(vnet.Use(s.dials))
 	t.Cleanup(vfs.Mount(root, s.disk))
 	t.Cleanup(func() { <-time.After(time.Minute) }) // lets the last timers expire
 	s.node, _ = config.PresetWAN.NodeFor(4)
@@ -124,8 +127,10 @@ func newSiteAtVersion(t *testing.T, version int, roundTrip time.Duration, option
 		s.start(&s.replicas[i])
 	}
 	s.awaitReplicas()
-	s.serve(&s.fronts[0])
-	s.serve(&s.fronts[1])
+	s.dials.Run(func() {
+		s.serve(&s.fronts[0])
+		s.serve(&s.fronts[1])
+	})
 	return s
 }
 
