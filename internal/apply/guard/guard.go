@@ -45,7 +45,8 @@ type Guard struct {
 	late  atomic.Bool  // a write came too late, so no snapshot is known to be complete
 	waits atomic.Int32 // see lateWait
 
-	initial []byte // the snapshot from before a trial that has not been undone; see Try
+	initial    []byte       // the snapshot from before a trial that has not been undone; see Try
+	setVersion func() error // the Trial.SetVersion that has preceded initial
 }
 
 // Cleared says that the application has its initial state.

@@ -29,11 +29,13 @@ type Trial struct {
 // new epoch would be the first to replace a state, and a fault in that would show only after the vote.
 //
 // undone is false if the application keeps the checkpoint: it has failed, or cannot reproduce its initial snapshot even
-// before the trial. After a failure the next trial is compared with the same snapshot, so a retry hides nothing.
+// before the trial. After a failure the next trial is compared with the same snapshot, in the same version, so a
+// retry hides nothing.
 func (g *Guard) Try(t Trial) (undone bool, err error) {
 	if !g.Trying() {
-		g.initial = g.captureInitial(t)
+		g.initial, g.setVersion = g.captureInitial(t), t.SetVersion
 	}
+	t.SetVersion = g.setVersion
 	if err := t.Load(); err != nil || !g.Trying() {
 		return false, err
 	}
@@ -44,7 +46,7 @@ func (g *Guard) Try(t Trial) (undone bool, err error) {
 	if known && !equal {
 		return false, ErrKeepsState
 	}
-	g.initial = nil
+	g.initial, g.setVersion = nil, nil
 	return true, nil
 }
 

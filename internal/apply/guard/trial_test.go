@@ -62,3 +62,16 @@ func TestTryReturnsToTheInitialState(t *testing.T) {
 		}
 	}
 }
+
+// Another checkpoint can give a second trial another SetVersion, but the initial snapshot is from the first trial.
+func TestRetryComparesInTheSameVersion(t *testing.T) {
+	var g Guard
+	a, outage := &note{restore: func(_, read string) (string, error) { return read, nil }}, errors.New("outage")
+	if _, err := g.Try(Trial{Target: a, Load: func() error { return outage }}); err != outage {
+		t.Fatalf("got %v, want %v", err, outage)
+	}
+	setVersion := func() error { a.text = "in the format of version 1"; return nil }
+	if undone, err := g.Try(Trial{Target: a, Load: func() error { return nil }, SetVersion: setVersion}); !undone {
+		t.Errorf("a correct application is refused: %v", err)
+	}
+}
