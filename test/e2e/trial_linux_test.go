@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/app/remote"
+	"github.com/primebft/prime/internal/apply/guard"
 	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 )
@@ -105,4 +107,62 @@ func TestChangeIsRefusedWithoutSpace(t *testing.T) {
 	c.refusedUntil("limits.sessions=20000", "r2 did not vote for the change: cannot write a checkpoint", func() {
 		mount(t, "tmpfs", dir, "tmpfs", unix.MS_REMOUNT, "size=64m")
 	})
+}
+
+// latestJob keeps the payload of the last update. Its Restore keeps the entries of an existing map, unless it reads the
+// snapshot of a nil map.
+type latestJob struct{ open map[string]bool }
+
+func (j *latestJob) Deliver(batch []app.Record) [][]byte {
+	return app.Func(func(r app.Record) []byte {
+		j.open = map[string]bool{string(r.Payload): true}
+		return nil
+	}).Deliver(batch)
+}
+
+func (j *latestJob) Snapshot() (app.Snapshot, error) {
+	text, err := json.Marshal(j.open)
+	return app.Bytes(text), err
+}
+
+func (j *latestJob) Restore(from io.Reader) error { return json.NewDecoder(from).Decode(&j.open) }
+
+// The next epoch needs the new r4, because r3 is down. Its first application cannot return to its initial state.
+func TestNewMemberReturnsToItsInitialState(t *testing.T) {
+	const spare = 5 // names the directory and the process of the new r4
+	c := newCluster(t)
+	c.Set("kind", `"socket"`)
+	c.Start(1, 2, 4)
+	attach := func(id int, a app.Application) {
+		go func() { _ = remote.Serve(t.Context(), filepath.Join(c.DirOf(id), "app.sock"), a, remote.Options{}) }()
+	}
+	for _, id := range []int{1, 2, 4} {
+		attach(id, new(latestJob))
+	}
+	must(t, "submit", "--dir", c.Dir, "first")
+
+	dir, file := c.DirOf(spare), filepath.Join(c.Dir, "replace.json")
+	c.Run("keygen", "--dir", dir, "--id", "4", "--base-port", fmt.Sprint(proctest.Ports(t, 2)-6)).Must()
+	c.Change(c.Dir, "--replace-replica", filepath.Join(dir, "r4.public.toml"), "--absent", "r3", "--out", file).Must()
+	c.Run("join", "--dir", dir, "--preset", "local", "--running", file).Must()
+	c.SetIn(dir, "kind", `"socket"`)
+	change := func(a app.Application) proctest.Result {
+		c.Spawn(spare)
+		attach(spare, a)
+		wait.Until(t, "the new r4 to have an application", func() bool {
+			return strings.Contains(c.Procs[spare].Output(), "attached")
+		})
+		return c.Run("change", "submit", "--dir", c.Dir, "--yes", file)
+	}
+	r := change(&latestJob{open: map[string]bool{}})
+	if r.Code != 1 || !strings.Contains(r.Err, guard.ErrKeepsState.Error()) {
+		t.Fatalf("want a refusal with %q; %v", guard.ErrKeepsState, r)
+	}
+	must(t, "submit", "--dir", c.Dir, "refused")
+
+	c.Kill(spare)
+	change(new(latestJob)).Must()
+	c.Kill(4)
+	must(t, "submit", "--dir", c.Dir, "changed")
+	c.Change(c.Dir, "limits.sessions=20000", "--absent", "r3").Must() // needs equal snapshots at r1, r2 and the new r4
 }
