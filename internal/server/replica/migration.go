@@ -158,10 +158,7 @@ func (m *migrationTrials) await(r migrationRequest, ready bool) (app.TrialResult
 	if err != nil {
 		return app.TrialResult{}, err
 	}
-	select {
-	case t.asked <- struct{}{}:
-	default:
-	}
+	chans.Wake(t.asked)
 	select {
 	case <-t.done:
 		if t.verdict != nil && t.verdict != errAbandoned {

@@ -206,7 +206,13 @@ func (o *opening) try(cfg config.Config) error {
 	if err := node.Try(cfg, o.Threshold); err != nil {
 		return err
 	}
-	return o.tryLinks(cfg)
+	options := o.meshOptions(cfg)
+	options.Listen, _ = cfg.Listen() // it is never started
+	links, err := mesh.New(options)
+	if err != nil {
+		return err
+	}
+	return links.Close()
 }
 
 // tryOverlay builds the transport over the overlay network, if the replica uses one, and discards it.
@@ -219,17 +225,6 @@ func (o *opening) tryOverlay(cfg config.Config, operators func() (reconfig.Opera
 		return err
 	}
 	return over.Close()
-}
-
-// tryLinks says why there could be no links to the other replicas.
-func (o *opening) tryLinks(cfg config.Config) error {
-	options := o.meshOptions(cfg)
-	options.Listen, _ = cfg.Listen() // it is never started
-	links, err := mesh.New(options)
-	if err != nil {
-		return err
-	}
-	return links.Close()
 }
 
 // expired reports whether a change is past its deadline by the agreed time.

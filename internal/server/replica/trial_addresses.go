@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"sync"
 	"syscall"
 
 	"github.com/primebft/prime/config"
@@ -29,7 +28,7 @@ func (t *trialRun) tryListening(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.closePorts = sync.OnceFunc(release)
+	t.closePorts = release
 	for _, p := range t.movedPorts(&t.next) {
 		if p.listen == "" {
 			err = cmp.Or(err, t.tryOwnPort(ctx, p))
@@ -64,14 +63,14 @@ func resolve(ctx context.Context, host string) ([]netip.Addr, error) {
 	return address.Lookup(ctx, "ip", host)
 }
 
-// current returns a member of the next epoch as it is in this one. ok is false for a new member.
-func (m member) current(r config.Replica) (was config.Replica, ok bool) {
-	all := m.cfg.Cluster.Replicas
-	at := slices.IndexFunc(all, func(o config.Replica) bool { return o.PublicKey.Equal(r.PublicKey) })
-	if at < 0 {
-		return r, false
+// current returns a member of the next epoch as it is in this one, or r itself if it is new.
+func (m member) current(r config.Replica) config.Replica {
+	for _, was := range m.cfg.Cluster.Replicas {
+		if was.PublicKey.Equal(r.PublicKey) {
+			return was
+		}
 	}
-	return all[at], true
+	return r
 }
 
 // tryNames resolves the new host names of the peers that stay and vote. tryPeer dials the others.
@@ -79,7 +78,7 @@ func (m member) tryNames(ctx context.Context, next *config.Cluster, absent []int
 	ctx, cancel := context.WithTimeout(ctx, dialTime)
 	defer cancel()
 	for _, r := range next.Replicas {
-		if was, _ := m.current(r); was.PeerAddress == r.PeerAddress || slices.Contains(absent, was.ID) {
+		if was := m.current(r); was.PeerAddress == r.PeerAddress || slices.Contains(absent, was.ID) {
 			continue
 		}
 		host, _, _ := net.SplitHostPort(r.PeerAddress)
@@ -136,7 +135,7 @@ func (m member) dropsHost(next config.Config) bool {
 // moved returns the next IDs of the remaining members that the replica must reach in a new way.
 func (m member) moved(next config.Config) (ids []int) {
 	for _, r := range next.Cluster.Replicas {
-		was, _ := m.current(r)
+		was := m.current(r)
 		from, to := was.PeerAddress, r.PeerAddress
 		if !direct(next) { // such a replica asks its peers at their client ports
 			from, to = was.ClientAddress, r.ClientAddress
@@ -153,7 +152,7 @@ func (m member) moved(next config.Config) (ids []int) {
 func (t *trialRun) tryPeer(ctx context.Context, r config.Replica) error {
 	ctx, cancel := context.WithTimeout(ctx, 4*dialTime)
 	defer cancel()
-	was, _ := t.current(r)
+	was := t.current(r)
 	at := t.replica.opening.asker(t.cfg).Address(was)
 	conn, err := at.Dial(ctx, t.cfg.Key)
 	prepared := membership.Prepared{Responded: err == nil, OwnOverlay: t.attached}

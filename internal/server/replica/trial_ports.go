@@ -64,7 +64,6 @@ func (m member) Prepare(ctx context.Context, d *reconfig.Document) (overlay bool
 	if m.lifecycle.Config().CheckChange(d) == nil { // an earlier change may name a machine that has since been removed
 		m.admitNewHosts(ctx, d)
 	}
-	release = sync.OnceFunc(release)
 	time.AfterFunc(prepareTime, release)
 	return next.Node.Network.Overlay != "" && probeOverlay(ctx, next, d) == nil, release, nil
 }
@@ -124,7 +123,7 @@ func (m member) movedPorts(next *config.Config) (moved []port) {
 	return moved
 }
 
-// openPorts listens at the replica's new addresses until release is called.
+// openPorts listens at the replica's new addresses until release is first called.
 func (m member) openPorts(ctx context.Context, d *reconfig.Document, next *config.Config) (release func(), err error) {
 	t, moved := &m.trialPorts, m.movedPorts(next)
 	for i, p := range moved { // before the lock, because it resolves names
@@ -155,11 +154,11 @@ func (m member) openPorts(ctx context.Context, d *reconfig.Document, next *confi
 			held = append(held, p.listen)
 		}
 	}
-	return func() {
+	return sync.OnceFunc(func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.drop(held)
-	}, nil
+	}), nil
 }
 
 // peerSources returns the IP addresses of the other replicas, as far as their names resolve.

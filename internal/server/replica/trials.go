@@ -184,17 +184,17 @@ func (t *trials) await(d *reconfig.Document, wait time.Duration, stop <-chan str
 		if err == nil {
 			err = failed()
 		}
-		if left := time.Until(until); err != nil && left > time.Minute {
-			return fmt.Errorf("%w (it repeats its trial in %d min at most, or after a restart)", err, left/time.Minute+1)
-		}
-		if err == nil {
+		left := time.Until(until)
+		switch {
+		case err == nil:
 			return nil
-		}
-		if left := time.Until(until); left > wait/2 {
+		case left > time.Minute:
+			return fmt.Errorf("%w (it repeats its trial in %d min at most, or after a restart)", err, left/time.Minute+1)
+		case left > wait/2:
 			return fmt.Errorf("%w (it repeats its trial in %d s at most)", err, left/time.Second+1)
 		}
 		select {
-		case <-time.After(time.Until(until)):
+		case <-time.After(left):
 		case <-timeout:
 			return err
 		case <-stop:
