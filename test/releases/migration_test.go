@@ -23,7 +23,7 @@ func TestMigrationInMixedCluster(t *testing.T) {
 				c.start(today, id)
 			}
 			today.prime(t, "status", "--dir", c.Dir, "--wait", "--timeout", patience.String())
-			l := c.startLoad()
+			l := c.startLoad(latest)
 			l.more()
 			out := command.run(t, "prime", "change", "--dir", c.Dir, "--operator-key", c.OperatorKey(), "--yes", "--json",
 				"application_version=1")

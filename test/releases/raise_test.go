@@ -121,7 +121,7 @@ func TestRebuiltSocketApplications(t *testing.T) {
 	for _, id := range c.IDs {
 		attach(id)
 	}
-	l := c.startLoad()
+	l := c.startLoad(latest)
 	l.upgrade(func(id int) {
 		running[id].Kill()
 		attach(id)

@@ -15,11 +15,68 @@ import (
 // stream, and verifies a later checkpoint. After the raise of the protocol version it asks for an upgrade, and gets
 // no later record. The other programs continue.
 func TestUpgradeWithPrograms(t *testing.T) {
-	c := newCluster(t, latest)
+	c, attach := startWithSockets(t)
+	l, follower := c.startLoad(latest), c.follower(latest)
+	l.upgrade(func(id int) {
+		attach(id)
+		follower.reach(c.status(id%len(c.IDs) + 1).Ordinal)
+	})
+	l.reconfigure("limits.sessions=20000")
+	changed := c.status(1).Ordinal
+	l.more()
+	c.backUp()
+	follower.await("a verified checkpoint of epoch 2",
+		func(p followed) bool { return p.Epoch == 2 && p.Verified > changed })
+	l.reconfigure(raise)
+	follower.WaitText("needs a later version of Prime")
+	l.end()
+	fresh := c.client(latest, 4, 17) // from the cluster.toml after the raise
+	fresh.more(20)
+	c.check(fresh.end())
+	follower.check(2)
+}
+
+// TestChangesDuringUpgrade: a client, a proxy and a follower of either release cross changes of a setting with 0 to 4
+// upgraded replicas, and then a key rotation. Only some of their connections can then stay open.
+func TestChangesDuringUpgrade(t *testing.T) {
+	for name, r := range map[string]*release{"old programs": latest, "new programs": today} {
+		t.Run(name, func(t *testing.T) {
+			c, attach := startWithSockets(t)
+			l, follower := c.startLoad(r), c.follower(r)
+			change := func(id int) {
+				l.reconfigure(fmt.Sprint("limits.sessions=", 20000+id))
+				follower.reach(c.status(1).Ordinal)
+			}
+			change(0)
+			l.upgrade(func(id int) {
+				attach(id)
+				today.prime(t, "status", "--dir", c.Dir, "--wait", "--timeout", patience.String())
+				change(id)
+			})
+			rotated := c.status(1).Epoch + 1
+			c.Stop(2)
+			today.prime(t, "recover", "--dir", c.DirOf(2), "--why", "rejuvenation")
+			c.spawn(today, 2)
+			attach(2)
+			c.WaitEpoch(rotated, c.IDs...)
+			l.more()
+			follower.reach(c.status(1).Ordinal)
+			follower.Kill()
+			l.end()
+			follower.check(rotated)
+		})
+	}
+}
+
+// startWithSockets starts replicas and socket applications of the latest release. attach restarts an application.
+func startWithSockets(t *testing.T) (c *replicas, attach func(id int)) {
+	c = newCluster(t, latest)
 	c.application("socket")
-	application, following := latest.program(t, "app-socket"), latest.program(t, "follower")
-	applications := map[int]*proctest.Process{}
-	attach := func(id int) {
+	application, applications := latest.program(t, "app-socket"), map[int]*proctest.Process{}
+	attach = func(id int) {
+		if p := applications[id]; p != nil {
+			p.Kill() // the example ends with its replica, but only if it has attached
+		}
 		applications[id] = spawn(t, application, filepath.Join(c.DirOf(id), "app.sock"),
 			filepath.Join(c.DirOf(id), "words"))
 	}
@@ -27,39 +84,43 @@ func TestUpgradeWithPrograms(t *testing.T) {
 	for _, id := range c.IDs {
 		attach(id)
 	}
-	l := c.startLoad()
-	follower := spawn(t, following, filepath.Join(c.Dir, config.ClusterFile), c.ClientKey())
-	type progress struct {
-		status
-		Verified uint64
-	}
-	await := func(what string, reached func(progress) bool) {
-		follower.WaitLines(what, func(lines []string) bool {
-			return slices.ContainsFunc(parsed[progress](t, lines), reached)
-		})
-	}
-	l.upgrade(func(id int) {
-		applications[id].Kill() // the example ends with its replica, but only if it has attached
-		attach(id)
-		ordinal := c.status(id%len(c.IDs) + 1).Ordinal
-		await(fmt.Sprint("ordinal ", ordinal), func(p progress) bool { return p.Ordinal >= ordinal })
+	return c, attach
+}
+
+// following runs the program follower.
+type following struct {
+	*proctest.Process
+	cluster *replicas
+}
+
+// followed is a line of that program.
+type followed struct {
+	status
+	Verified uint64
+}
+
+func (c *replicas) follower(r *release) following {
+	return following{spawn(c.t, r.program(c.t, "follower"), filepath.Join(c.Dir, config.ClusterFile), c.ClientKey()), c}
+}
+
+func (f following) await(what string, reached func(followed) bool) {
+	f.WaitLines(what, func(lines []string) bool {
+		return slices.ContainsFunc(parsed[followed](f.cluster.t, lines), reached)
 	})
-	l.reconfigure("limits.sessions=20000")
-	changed := c.status(1).Ordinal
-	l.more()
-	c.backUp()
-	await("a verified checkpoint of epoch 2", func(p progress) bool { return p.Epoch == 2 && p.Verified > changed })
-	l.reconfigure(raise)
-	follower.WaitText("needs a later version of Prime")
-	l.end()
-	fresh := c.client(latest, 4, 17) // from the cluster.toml after the raise
-	fresh.more(20)
-	c.check(fresh.end())
-	seen := parsed[progress](t, follower.Lines())
-	digests := c.follow(seen[len(seen)-1].Ordinal, nil)
+}
+
+func (f following) reach(ordinal uint64) {
+	f.await(fmt.Sprint("ordinal ", ordinal), func(p followed) bool { return p.Ordinal >= ordinal })
+}
+
+// check compares the follower's reads with the replicas' stream, up to the last epoch that it may apply.
+func (f following) check(lastEpoch uint32) {
+	t := f.cluster.t
+	seen := parsed[followed](t, f.Lines())
+	digests := f.cluster.follow(seen[len(seen)-1].Ordinal, nil)
 	for _, p := range seen {
-		if digests[p.Ordinal].Epoch > 2 {
-			t.Fatalf("the follower has applied ordinal %d, which follows the raise", p.Ordinal)
+		if digests[p.Ordinal].Epoch > lastEpoch {
+			t.Fatalf("the follower has applied ordinal %d, which follows epoch %d", p.Ordinal, lastEpoch)
 		}
 		if want := digests[p.Ordinal].Digest; p.Ordinal > 0 && p.Digest != want {
 			t.Fatalf("the follower has the digest %s at ordinal %d, want %s", p.Digest, p.Ordinal, want)
@@ -76,7 +137,7 @@ func TestUpgradeOfSQLService(t *testing.T) {
 	c := newSQLCluster(t, latest)
 	today.program(t, "sql") // before there is load
 	c.start(latest, c.IDs...)
-	l := c.startLoad()
+	l := c.startLoad(latest)
 	l.upgrade(func(int) {})
 	c.waitForFormat("1")
 	l.reconfigure(raise)
@@ -109,16 +170,16 @@ func TestUpgradeOfSQLService(t *testing.T) {
 	}
 }
 
-// load is a client and a proxy of the latest release, which submit updates to a cluster.
+// load is a client and a proxy of one release, which submit updates to a cluster.
 type load struct {
 	cluster *replicas
 	client  *submitter
 	caller  *caller
 }
 
-func (c *replicas) startLoad() load {
+func (c *replicas) startLoad(r *release) load {
 	c.t.Helper()
-	return load{c, c.client(latest, 4, 16), c.proxy(latest)}
+	return load{c, c.client(r, 4, 16), c.proxy(r)}
 }
 
 // more waits until both have made progress.
