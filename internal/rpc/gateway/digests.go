@@ -109,9 +109,8 @@ func (s *session) readRelease(fetch bool) error {
 	if i >= 0 || !fetch {
 		return err
 	}
-	if !s.awaitQuota() {
-		return errStopped
+	if s.awaitQuota() {
+		s.fetch(seq, s.deliver)
 	}
-	s.fetch(seq, s.deliver)
 	return err
 }

@@ -151,16 +151,19 @@ func TestLeaveDuringHandshake(t *testing.T) {
 
 // TestLeaveWhileInDebt: the client's Leave is behind a frame that waits for the quota.
 func TestLeaveWhileInDebt(t *testing.T) {
-	onIdlePort(t, func(r *idlePort) {
-		p := r.enter("alice")
-		r.Work().Charge(quota.Address(p.conn.LocalAddr()), 1<<30)
-		p.submit(1, "x")
-		p.expect(clientwire.KindPong) // Backlogged
-		r.leave(p)
-		r.next(nil)
-		p.send([]byte{idleRequest})
-		p.expectEpoch(2)
-	})
+	submit := clientwire.AppendSubmit(nil, &clientwire.Submit{Seq: 1, Payload: []byte("x")})
+	for _, frame := range [][]byte{submit, clientwire.AppendPing(nil, clientwire.KindFetch, 1)} {
+		onIdlePort(t, func(r *idlePort) {
+			p := r.enter("alice")
+			r.Work().Charge(quota.Address(p.conn.LocalAddr()), 1<<30)
+			p.send(frame)
+			p.expect(clientwire.KindPong) // Backlogged
+			r.leave(p)
+			r.next(nil)
+			p.send([]byte{idleRequest})
+			p.expectEpoch(2)
+		})
+	}
 }
 
 func TestRevokedKeyOnKeptConnection(t *testing.T) {
@@ -177,6 +180,10 @@ func TestRevokedKeyOnKeptConnection(t *testing.T) {
 		}
 	})
 	onIdlePort(t, func(r *idlePort) { // it ignores Leave
+		r.next(func(cfg *gateway.Config) { cfg.AdmitReader = func(wire.ClientID) bool { return true } })
+		r.OnQuery = func(clientwire.Query, clientwire.Answer, func(clientwire.Answer)) {
+			r.t.Error("a query was executed after Leave")
+		}
 		p := r.enter("alice")
 		_ = r.Move()
 		p.expect(clientwire.KindLeave)

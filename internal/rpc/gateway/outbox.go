@@ -169,9 +169,14 @@ func (o *outbox) takesAnswer(size int) bool {
 
 // abort drops what is queued and closes the connection, below TLS, which does not block. The caller holds o.mu.
 func (o *outbox) abort() {
+	o.drop()
+	o.s.raw.Close()
+}
+
+// drop stops the outbox, and releases all that it holds. The caller holds o.mu.
+func (o *outbox) drop() {
 	o.charge(-o.charged)
 	o.state, o.buf, o.results, o.held = outboxStopped, nil, resultQueue{}, heldResults{}
-	o.s.raw.Close()
 	o.changed.Broadcast()
 	o.signal()
 }
@@ -269,8 +274,7 @@ func (o *outbox) stop() {
 func (o *outbox) forgo() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.charge(-o.charged)
-	o.state, o.buf = outboxStopped, nil
+	o.drop()
 }
 
 // settle gives back what is still charged when the session is over.
