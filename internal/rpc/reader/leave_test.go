@@ -80,8 +80,10 @@ func TestIgnoredLeave(t *testing.T) {
 					<-time.After(time.Second / 3)
 				}
 			}()
+			if s.Close(); time.Since(began) > 0 { // the epoch's other connections are closed after it
+				t.Errorf("Close has waited %v for the reader", time.Since(began))
+			}
 			got := must(io.ReadAll(conn))
-			s.Close()
 			if took := time.Since(began); string(got) != string(leaveFrame()) || took != want {
 				t.Errorf("the reader has received %x, and was disconnected after %v, want %v", got, took, want)
 			}

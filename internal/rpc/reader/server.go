@@ -53,7 +53,6 @@ type Server struct {
 	conns   []*served // the oldest first
 	refused uint64    // connections refused or displaced at a limit
 	closed  bool
-	serving sync.WaitGroup
 }
 
 // ServerOptions are the optional settings of a Server.
@@ -142,7 +141,6 @@ func (s *Server) Admit(conn net.Conn, drop func(), key, digest [32]byte,
 		context.AfterFunc(c.life, func() { expiry.Stop() })
 	}
 	return a, func(in *bufio.Reader) {
-		defer s.serving.Done()
 		defer s.remove(c)
 		defer c.end()
 		if c.serve(in) && keep() {
@@ -170,7 +168,6 @@ func (s *Server) add(c *served) (refused string) {
 		s.conns = slices.DeleteFunc(s.conns, func(other *served) bool { return other == victim })
 	}
 	s.conns = append(s.conns, c)
-	s.serving.Add(1)
 	return ""
 }
 
@@ -239,13 +236,13 @@ func (s *Server) Leave(ctx context.Context) {
 	s.conns, s.closed = nil, true
 }
 
-// Close ends all sessions and their connections, and admits no more. It also waits for those that Leave has ended.
+// Close ends the connections that Leave has not taken, and admits no more. It does not wait for the functions that Admit
+// has returned, because a reader could delay them, and with them the end of the epoch's other connections.
 func (s *Server) Close() {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.closed = true
 	for _, c := range s.conns {
 		c.end()
 	}
-	s.mu.Unlock()
-	s.serving.Wait()
 }
