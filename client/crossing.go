@@ -18,7 +18,7 @@ import (
 //  2. At f+1 signs, the client searches on the idle connections, and enters the epoch. That replaces the waiting links.
 //  3. Each new link inherits the connection to its address, and asks for a session on it.
 
-// listsTime is how long one replica may take to send the lists of clients and readers, while its session waits.
+// listsTime is how long one replica may take to send the lists of clients and readers, before others are dialed.
 const listsTime = 10 * time.Second
 
 var (
@@ -109,7 +109,7 @@ func (l *link) answerLeave(ch *channel) error {
 	l.c.idle.Add(ch.asks)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.epoch++
+	l.epoch = max(l.epoch, l.epoch+1) // a Byzantine replica can report the largest epoch
 	return errLeft
 }
 
@@ -132,21 +132,25 @@ func (l *link) awaitSearch() {
 }
 
 // enterAndFetch enters an epoch. If the client needs its lists only to save them, one idle connection fetches them
-// while the others begin their sessions.
+// while the others begin their sessions. If that fails, save dials.
 func (c *Client) enterAndFetch(ctx context.Context, found *succession.Found) error {
-	var source succession.Conn
+	var lists <-chan string
 	if cfg := c.config(); found.Partial && cfg.savesLists(slog.New(slog.DiscardHandler), found) { // save logs
-		source = c.idle.Reserve()
+		lists = c.idle.Prefetch(found.Cluster.Epoch)
 	}
-	if source == nil {
-		return c.enterEpoch(found)
-	}
-	defer source.Close()
-	if err := c.enterEpoch(found); err != nil {
+	if err := c.enterEpoch(found); err != nil || lists == nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, listsTime)
 	defer cancel()
-	_ = found.CompleteFrom(ctx, source) // otherwise save dials
+	for ctx.Err() == nil && !c.outdated() { // one replica must not delay the search for the next epoch
+		select {
+		case text := <-lists:
+			_ = found.CompleteWith(text)
+			return nil
+		case <-c.news:
+		case <-ctx.Done():
+		}
+	}
 	return nil
 }

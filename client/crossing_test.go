@@ -6,7 +6,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
-	"io"
+	"math"
 	"net"
 	"slices"
 	"strings"
@@ -37,14 +37,14 @@ type crossing struct {
 	saved     chan config.Cluster
 	accepted  uint64       // by earlier gateways, less the client's first connections
 	requests  atomic.Int64 // on idle connections
-	// beforeAnswer is called with the index of a replica that has a request on an idle connection.
-	beforeAnswer func(i int, conn *gateway.Stranger)
+	// answers reports whether a replica, given by index, answers a request on an idle connection.
+	answers func(i int, request string) bool
 }
 
 func onCrossing(t *testing.T, name string, test func(*crossing)) {
 	t.Run(name, func(t *testing.T) {
 		vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
-			c := &crossing{t: t, saved: make(chan config.Cluster, 10), beforeAnswer: func(int, *gateway.Stranger) {}}
+			c := &crossing{t: t, saved: make(chan config.Cluster, 10), answers: func(int, string) bool { return true }}
 			c.Cluster = gatewaytest.New(t, four(), func(_ group.ID, cfg *gateway.Config) {
 				c.members = append(c.members, &teller{})
 				cfg.Idle = gateway.NewIdle(t.Context(), 8)
@@ -93,11 +93,19 @@ func (c *crossing) run(epoch int, replicas ...int) {
 			cfg.Operator = func(conn net.Conn) { _ = server.Serve(conn, m, quota.Party{}, conn.(*gateway.Stranger).Gone) }
 			cfg.AnswerIdle = func(conn *gateway.Stranger, in *bufio.Reader) (bool, error) {
 				c.requests.Add(1)
-				c.beforeAnswer(i, conn)
+				if request, _ := in.Peek(in.Buffered()); !c.answers(i, string(request)) {
+					_, err := in.Discard(len(request))
+					return false, err
+				}
 				return server.ServeIdle(conn, in, m, quota.Party{}, conn.Gone)
 			}
 		})
 	}
+}
+
+// silence keeps a replica, given by index, from answering on idle connections.
+func (c *crossing) silence(replica int) {
+	c.answers = func(i int, _ string) bool { return i != replica }
 }
 
 func (c *crossing) dials() uint64 {
@@ -245,17 +253,16 @@ func TestCrossingRevokedClient(t *testing.T) {
 
 func TestCrossingWithFaultyReplica(t *testing.T) {
 	onCrossing(t, "slow answer", func(c *crossing) {
-		c.beforeAnswer = func(i int, _ *gateway.Stranger) { vtime.Elapse(time.Duration(i/3) * 3 * time.Second) }
+		c.answers = func(i int, _ string) bool {
+			vtime.Elapse(time.Duration(i/3) * 3 * time.Second)
+			return true
+		}
 		c.decide(moreSessions)
 		c.run(2, 3, 0, 1, 2)
 		c.want(0)
 	})
 	onCrossing(t, "no answer", func(c *crossing) {
-		c.beforeAnswer = func(i int, conn *gateway.Stranger) {
-			if i == 3 {
-				_, _ = io.Copy(io.Discard, conn)
-			}
-		}
+		c.silence(3)
 		c.decide(listMany)
 		c.run(2, 3, 0, 1, 2)
 		began := time.Now()
@@ -275,6 +282,39 @@ func TestCrossingWithFaultyReplica(t *testing.T) {
 		}
 		if asked := c.members[0].asked.Load(); asked > 0 || c.requests.Load() > 6 || len(c.saved) > 0 || c.dials() > 0 {
 			c.t.Errorf("%d searches, %d requests, %d epochs, %d connections", asked, c.requests.Load(), len(c.saved), c.dials())
+		}
+	})
+}
+
+// TestEndlessLeave: the epoch after the largest one is not 0, at which the client would ask again without a pause.
+func TestEndlessLeave(t *testing.T) {
+	onCrossing(t, "in the largest epoch", func(c *crossing) {
+		c.run(1, 0)
+		for range 100 {
+			c.Replicas[0].Again(c.t, func(cfg *gateway.Config) { cfg.Epoch = math.MaxUint32 })
+			vtime.Elapse(100 * time.Millisecond)
+		}
+		if got := c.requests.Load(); got > 2 {
+			c.t.Errorf("the client has asked for %d sessions in 10 s", got)
+		}
+	})
+}
+
+// TestCrossingWhileListsAreWithheld: the replica that should send the lists does not delay the next change.
+func TestCrossingWhileListsAreWithheld(t *testing.T) {
+	onCrossing(t, "two changes", func(c *crossing) {
+		var withheld atomic.Bool
+		c.answers = func(_ int, request string) bool {
+			return !strings.Contains(request, `"configuration"`) || withheld.Swap(true)
+		}
+		c.decide(listMany)
+		c.run(2, 0, 1, 2, 3)
+		vtime.Elapse(time.Second)
+		c.decide(moreSessions)
+		began := time.Now()
+		c.run(3, 0, 1, 2, 3)
+		if c.submit("x"); !withheld.Load() || time.Since(began) > time.Second {
+			c.t.Errorf("an update took %v; lists were withheld: %v", time.Since(began), withheld.Load())
 		}
 	})
 }
@@ -304,6 +344,16 @@ func TestCloseWhileIdle(t *testing.T) {
 		vtime.Elapse(time.Second)
 		began := time.Now()
 		if c.alice.Close(); time.Since(began) > 2*time.Second {
+			c.t.Errorf("Close took %v", time.Since(began))
+		}
+	})
+	onCrossing(t, "a replica owes the search its answer", func(c *crossing) {
+		c.silence(3)
+		c.decide(moreSessions)
+		c.run(2, 3, 0, 1, 2)
+		vtime.Elapse(time.Second)
+		began := time.Now()
+		if c.alice.Close(); time.Since(began) > 0 {
 			c.t.Errorf("Close took %v", time.Since(began))
 		}
 	})

@@ -122,33 +122,24 @@ func (s Search) Complete(ctx context.Context, f *Found) error {
 			return "", err
 		}
 		defer c.Close()
-		return f.fetchText(ctx, c, addresses[i])
+		text, err := c.Configuration(ctx, f.Cluster.Epoch)
+		if err == nil && textSum(text) != f.statement.Sum {
+			err = fmt.Errorf("%s returned another one", addresses[i])
+		}
+		return text, err
 	})
 	if err != nil {
 		return fmt.Errorf("%w: no replica returned the configuration of epoch %d (%w); check that the replicas are "+
 			"reachable", ErrUnconfirmed, f.Cluster.Epoch, err)
 	}
-	return f.complete(text)
+	return f.CompleteWith(text)
 }
 
-// CompleteFrom is [Search.Complete] on one connection.
-func (f *Found) CompleteFrom(ctx context.Context, c Conn) error {
-	text, err := f.fetchText(ctx, c, "the replica")
-	if err != nil {
-		return err
+// CompleteWith is [Search.Complete] with a text that one replica has sent.
+func (f *Found) CompleteWith(text string) error {
+	if textSum(text) != f.statement.Sum {
+		return fmt.Errorf("the text is not the configuration of epoch %d", f.Cluster.Epoch)
 	}
-	return f.complete(text)
-}
-
-func (f *Found) fetchText(ctx context.Context, c Conn, name string) (string, error) {
-	text, err := c.Configuration(ctx, f.Cluster.Epoch)
-	if err == nil && textSum(text) != f.statement.Sum {
-		err = fmt.Errorf("%s returned another one", name)
-	}
-	return text, err
-}
-
-func (f *Found) complete(text string) error {
 	whole, err := reconfig.ParseTolerant("the replicas' "+config.ClusterFile, []byte(text))
 	if err == nil {
 		f.Configuration, f.Partial = whole, false

@@ -2,6 +2,7 @@ package operator
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/ed25519"
@@ -15,7 +16,6 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/figures"
-	"github.com/primebft/prime/internal/sys/iolock"
 	"github.com/primebft/prime/internal/sys/textfile"
 )
 
@@ -29,17 +29,19 @@ const (
 // Conn asks one replica. It may be used by several goroutines, which wait for each other. After an error that is not
 // an answer, or when it was not used for a minute, it is of no use any more.
 type Conn struct {
-	mu    iolock.Mutex
+	turn  chan struct{} // has a token while a request has no answer
 	conn  net.Conn
 	raw   net.Conn // below TLS: closing it does not block
 	in    *bufio.Reader
 	state atomic.Int32
 
 	// For Pool.
-	address  string       // that was dialed
-	asking   atomic.Int32 // requests without an answer
-	reserved iolock.Mutex
-	lender   *Conn // unless nil, it makes all requests
+	address string // that was dialed
+	lender  *Conn  // unless nil, it makes all requests
+}
+
+func newConn(conn, raw net.Conn, in *bufio.Reader, address string) *Conn {
+	return &Conn{turn: make(chan struct{}, 1), conn: conn, raw: raw, in: in, address: address}
 }
 
 // The states of a Conn.
@@ -77,7 +79,7 @@ func (r *Address) Dial(ctx context.Context, own crypto.Signer) (*Conn, error) {
 			if err != nil {
 				return nil, err
 			}
-			return &Conn{conn: conn, raw: conn.NetConn(), in: bufio.NewReader(conn), address: clients}, nil
+			return newConn(conn, conn.NetConn(), bufio.NewReader(conn), clients), nil
 		}, func(c *Conn) { c.raw.Close() })
 }
 
@@ -194,13 +196,20 @@ var errNoAnswer = errors.New("the replica's response lacks the requested data")
 
 // ask sends a question and reads the answer, of at most so many bytes.
 func (c *Conn) ask(ctx context.Context, q *question, limit int) (*answer, error) {
+	select {
+	case cmp.Or(c.lender, c).turn <- struct{}{}:
+	case <-ctx.Done():
+		return nil, contextError(ctx)
+	}
 	if c.lender != nil {
 		return c.lender.askDetached(ctx, q, limit)
 	}
-	c.asking.Add(1)
-	defer c.asking.Add(-1)
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	return c.askInTurn(ctx, q, limit)
+}
+
+// askInTurn is ask for a caller that has taken the turn, and ends that.
+func (c *Conn) askInTurn(ctx context.Context, q *question, limit int) (*answer, error) {
+	defer func() { <-c.turn }()
 	if c.state.Load() == connInSession {
 		return nil, errInSession
 	}

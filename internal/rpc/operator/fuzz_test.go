@@ -174,7 +174,7 @@ func FuzzAnswers(f *testing.F) {
 			func(conn *Conn) error { _, _, _, err := conn.Read(ctx, [32]byte{}); return err },
 		} {
 			answers := bufio.NewReader(bytes.NewReader(bytes.Repeat(framed(text), 2)))
-			if err := ask(&Conn{conn: discard{}, raw: discard{}, in: answers}); err != nil && len(err.Error()) > 1<<17 {
+			if err := ask(newConn(discard{}, discard{}, answers, "")); err != nil && len(err.Error()) > 1<<17 {
 				t.Errorf("method %d: an error of %d bytes", i, len(err.Error()))
 			}
 		}

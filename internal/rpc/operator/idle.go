@@ -60,7 +60,6 @@ func (s *Server) ServeIdle(conn net.Conn, in *bufio.Reader, m Member, party quot
 
 // Session asks for a client session in an epoch, or in any if that is 0. If it is admitted, the client sends Hello.
 func (c *Conn) Session(ctx context.Context, epoch uint32) (Admission, error) {
-	c.awaitRelease()
 	ctx, cancel := context.WithTimeout(ctx, idlePatience)
 	defer cancel()
 	a, err := c.ask(ctx, &question{Ask: askSession, After: epoch}, smallFrame)

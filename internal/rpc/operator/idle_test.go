@@ -27,7 +27,7 @@ func serveIdle(t *testing.T) (*Conn, <-chan error) {
 			}
 		}
 	}()
-	return &Conn{conn: here, raw: here, in: bufio.NewReader(here)}, ended
+	return newConn(here, here, bufio.NewReader(here), ""), ended
 }
 
 func TestSessionNeedsItsEpoch(t *testing.T) {

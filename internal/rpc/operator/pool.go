@@ -2,6 +2,7 @@ package operator
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/tls"
@@ -31,7 +32,7 @@ type Pool struct {
 
 // InSession returns the Conn of a client's connection to an address. It can be asked after Pool.Add.
 func InSession(conn *tls.Conn, in *bufio.Reader, address string) *Conn {
-	c := &Conn{conn: conn, raw: conn.NetConn(), in: in, address: address}
+	c := newConn(conn, conn.NetConn(), in, address)
 	c.state.Store(connInSession)
 	return c
 }
@@ -94,7 +95,8 @@ func (d poolDialer) Dial(ctx context.Context, address string) (succession.Conn, 
 	for {
 		idle, _, changed := d.pool.idle()
 		if i := slices.IndexFunc(idle, func(c *Conn) bool { return c.address == address }); i >= 0 {
-			return idle[i].lend(func() {}), nil
+			key, err := clientwire.PeerKey(idle[i].conn.(*tls.Conn).ConnectionState())
+			return borrowed{unpinned{&Conn{lender: idle[i]}, key[:]}}, err
 		}
 		if !time.Now().Before(d.until) {
 			return d.others.Dial(ctx, address)
@@ -108,43 +110,35 @@ func (d poolDialer) Dial(ctx context.Context, address string) (succession.Conn, 
 	}
 }
 
-// Reserve lends a random idle connection that owes no answer, or returns nil. Its next session waits for Close.
-func (p *Pool) Reserve() succession.Conn {
+// Prefetch requests the whole configuration of an epoch on a random idle connection that owes no answer, whose next
+// session then waits for that. The channel gets the text, which is empty after an error. It is nil if there is no such
+// connection.
+func (p *Pool) Prefetch(epoch uint32) <-chan string {
 	idle, _, _ := p.idle()
-	idle = slices.DeleteFunc(idle, func(c *Conn) bool { return c.asking.Load() > 0 })
-	if len(idle) == 0 {
-		return nil
+	for _, i := range rand.Perm(len(idle)) {
+		select {
+		case idle[i].turn <- struct{}{}:
+		default:
+			continue
+		}
+		text := make(chan string, 1)
+		go func() {
+			a, _ := idle[i].askDetached(context.Background(), &question{Ask: askConfiguration, After: epoch - 1}, maxFrame)
+			text <- cmp.Or(a, &answer{}).Configuration
+		}()
+		return text
 	}
-	c := idle[rand.N(len(idle))]
-	c.reserved.Lock()
-	return c.lend(c.reserved.Unlock)
-}
-
-// awaitRelease waits until the connection is not reserved.
-func (c *Conn) awaitRelease() {
-	c.reserved.RLock()
-	defer c.reserved.RUnlock()
-}
-
-// borrowed is an idle connection that a search uses. It stays open when the search ends.
-type borrowed struct {
-	unpinned
-	release func()
-}
-
-func (c *Conn) lend(release func()) borrowed {
-	key, _ := clientwire.PeerKey(c.conn.(*tls.Conn).ConnectionState()) // the handshake has checked it
-	return borrowed{unpinned{&Conn{lender: c}, key[:]}, release}
-}
-
-// Close implements succession.Conn.
-func (b borrowed) Close() error {
-	b.release()
 	return nil
 }
 
-// askDetached is ask, but lets the request finish if ctx ends first. A search ends with the first f+1 answers, and would
-// otherwise close the connections to all slower replicas.
+// borrowed is an idle connection that a search uses. It stays open when the search ends.
+type borrowed struct{ unpinned }
+
+// Close implements succession.Conn.
+func (borrowed) Close() error { return nil }
+
+// askDetached is askInTurn, but lets the request finish if ctx ends first. A search ends with the first f+1 answers, and
+// would otherwise close the connections to all slower replicas.
 func (c *Conn) askDetached(ctx context.Context, q *question, limit int) (*answer, error) {
 	var a *answer
 	done := make(chan error, 1)
@@ -152,7 +146,7 @@ func (c *Conn) askDetached(ctx context.Context, q *question, limit int) (*answer
 		ctx, _, cancel := WithPatience(context.Background(), idlePatience)
 		defer cancel()
 		var err error
-		a, err = c.ask(ctx, q, limit)
+		a, err = c.askInTurn(ctx, q, limit)
 		done <- err
 	}()
 	select {

@@ -82,7 +82,7 @@ func (who *Asker) CheckPeerPort(ctx context.Context, r config.Replica, own crypt
 		return nil
 	}
 	// A port that has only the next epoch's addresses may not answer. It has checked the source before the handshake.
-	c := &Conn{conn: conn, raw: conn.NetConn(), in: bufio.NewReader(conn)}
+	c := newConn(conn, conn.NetConn(), bufio.NewReader(conn), r.PeerAddress)
 	a, err := c.ask(ctx, &question{Ask: askPrepare, Change: d.Encode(), Source: true}, smallFrame)
 	if err == nil && a.Unlisted.IsValid() {
 		return fmt.Errorf("connections arrive there from %s, which it would not admit after the change",
