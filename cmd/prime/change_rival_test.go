@@ -19,14 +19,9 @@ func TestRivalChangeIsNotCalledCommitted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, s := range c.seats {
-		s.decide = func() error {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			c.chain = append(c.chain, rival) // the seats follow the first change for an epoch
-			return nil
-		}
-	}
+	c.mu.Lock()
+	c.rival = rival
+	c.mu.Unlock()
 	r := c.change("limits.sessions=30000")
 	if r.code == exitDone || strings.Contains(r.err, "the change is committed") ||
 		!strings.Contains(r.err, "another change was committed first") {

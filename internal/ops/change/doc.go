@@ -17,7 +17,6 @@
 // have stored the change. No certificate exists, but a faulty replica can still complete one. The repeated call finds
 // the running epoch first, and succeeds at once if that has the change. Otherwise it starts in Surveying, has the plan
 // confirmed, signs again, and asks all replicas for their votes. It normally signs the same document (see [Deadline]),
-// which the two replicas do not store again. If the deadline or the absent replicas differ, there are
-// two documents with one result: the first certificate that is ordered ends the epoch, and [Base.Compare] accepts
-// either.
+// which the two replicas do not store again. If the deadline or the absent replicas differ, there are two documents
+// with one result: the first certificate that is ordered ends the epoch, and [Base.Compare] accepts either.
 package change
