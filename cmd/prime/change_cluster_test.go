@@ -35,7 +35,7 @@ type changeable struct {
 	proposed []*reconfig.Document
 	chain    []*reconfig.Document // decided
 	ending   int                  // so many more questions are answered with the old epoch
-	rival    *reconfig.Document   // if not nil, it is committed in place of the change that a seat confirms
+	winner   *reconfig.Document   // if not nil, it is committed in place of the change that a seat confirms
 }
 
 // seat is a replica. What is not set is that of a healthy one.
@@ -234,7 +234,7 @@ func (s *seat) Decide(_ context.Context, decision []byte) (uint64, error) {
 	if !ok || i < 0 {
 		return 0, errors.New("it is not a decision")
 	}
-	s.chain, s.ending = append(s.chain, cmp.Or(s.rival, s.proposed[i])), 2
+	s.chain, s.ending = append(s.chain, cmp.Or(s.winner, s.proposed[i])), 2
 	return 7, nil
 }
 

@@ -20,7 +20,7 @@ func TestRivalChangeIsNotCalledCommitted(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.mu.Lock()
-	c.rival = rival
+	c.winner = rival
 	c.mu.Unlock()
 	r := c.change("limits.sessions=30000")
 	if r.code == exitDone || strings.Contains(r.err, "the change is committed") ||
