@@ -8,7 +8,6 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/peerinfo"
 	"github.com/primebft/prime/internal/conf/reconfig"
-	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
@@ -117,7 +116,7 @@ func (b Base) Voters(next config.Cluster, named []int, started Started) (voters 
 }
 
 // obstacle is why a replica cannot vote for the next configuration; empty if it can.
-func (b Base) obstacle(m survey.Member, next config.Cluster) string {
+func (b Base) obstacle(m Member, next config.Cluster) string {
 	switch {
 	case m.Err != nil:
 		return m.Err.Error()
