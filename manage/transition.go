@@ -137,10 +137,7 @@ func (t *transition) decide() error {
 // identify waits until f+1 replicas show which change ends the epoch. The replica that has confirmed the certificate
 // may be faulty, and a competing change may have won.
 func (t *transition) identify() (_ change.Outcome, err error) {
-	if !slices.ContainsFunc(t.witnesses, func(m survey.Member) bool { return m.State.EndingBy != t.document.Digest() }) {
-		return change.OK, nil
-	}
-	fate := t.compare()
+	fate := t.running.base().Identify(t.document, t.witnesses, t.following)
 	if fate == change.Untraced {
 		err = t.awaitQuorum("a change", func(survey.Member) {})
 		fate = t.compare()
@@ -162,25 +159,18 @@ func (t *transition) trace(failure error) (change.Outcome, error) {
 	if errors.Is(failure, errStatesDiffer) { // the epoch cannot end
 		return change.Failed, failure
 	}
-	now := t.findAgain()
-	if now != nil && now.Epoch <= t.running.Epoch {
-		return change.Failed, failure
+	var now *change.Base
+	if found := t.findAgain(); found != nil {
+		now = new(found.base())
 	}
-	fate := t.compare()
-	if fate == change.Untraced && now != nil {
-		fate = t.fate(now)
+	if outcome := t.running.base().Trace(t.document, now, t.following); outcome != change.Failed {
+		return outcome, nil
 	}
-	switch _, rejected := failure.(change.Rejection); {
-	case fate == change.Untraced && rejected: // the epoch may have ended, by any change
+	mayHaveEnded := now == nil || now.Epoch > t.running.Epoch // by any change
+	if _, rejected := failure.(change.Rejection); rejected && mayHaveEnded {
 		return change.Failed, fmt.Errorf("%w; %s", failure, checkEffect)
-	case fate == change.Untraced:
-		return change.Failed, failure
-	case fate == change.Undecided, fate == change.Superseded:
-		return change.Overtaken, nil
-	case t.isBeyond(now):
-		return change.InEffect, nil
 	}
-	return change.OK, nil
+	return change.Failed, failure
 }
 
 // isBeyond reports whether the next epoch has ended too, which shows that a quorum has run it.
