@@ -49,7 +49,7 @@ func TestInterruptAtEveryStage(t *testing.T) {
 		"ordinary": {ordinaryChange, []string{after, before, voting, deciding}},
 		"file":     {signedChange, []string{after, before, voting, deciding}},
 		"forced":   {forcedChange, []string{before, "survivors may have accepted the change"}},
-		"reset":    {resetChange, []string{after, before, deciding}},
+		"reset":    {resetChange, []string{before, deciding}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if testing.Short() {
@@ -150,4 +150,39 @@ func resetChange(t *testing.T) (*testcluster.Cluster, command) {
 	return l, func(ctx context.Context) (*manage.Result, error) {
 		return c.Reconfigure(ctx, manage.Change{Survivors: true}, key)
 	}
+}
+
+// TestRestartLosesApprovalOfReset interrupts a reset that two of four replicas have approved. They have the approval
+// only in memory, so the call must not say that the cluster resets automatically.
+func TestRestartLosesApprovalOfReset(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		key, l := newKey(), resettable(t)
+		must(0, manage.InstallOperators(l.Dir, operatorsOf(1, key)))
+		replicas := testcluster.Start(l, open)
+		wantState(t, replicas[0], "a", "a")
+		for _, r := range replicas {
+			r.CloseNow()
+		}
+		first, second := start(t, l, 1), start(t, l, 2)
+		c := manage.Cluster{Dir: l.Dir, Confirm: accept}
+		wait.Until(t, "the replicas have resigned", func() bool {
+			_, err := c.Reconfigure(t.Context(), manage.Change{Survivors: true, DryRun: true})
+			return err == nil
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		_, err := c.Reconfigure(ctx, manage.Change{Survivors: true}, key)
+		first.CloseNow()
+		second.CloseNow()
+		for id := 1; id <= 4; id++ {
+			start(t, l, id)
+		}
+		vtime.Elapse(5 * time.Second)
+		if epoch := epochOf(t, l, 1); epoch != 1 {
+			t.Fatalf("r1 is in epoch %d without a new approval", epoch)
+		}
+		if !errors.Is(err, manage.ErrPending) || !strings.Contains(err.Error(), "while the change was being committed") {
+			t.Errorf("got %v, want an unknown outcome", err)
+		}
+	})
 }

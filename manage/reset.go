@@ -67,8 +67,6 @@ func (r reset) perform(a change.Action) (change.Outcome, error) {
 		return outcomeOf(r.sign())
 	case change.Consenting:
 		return r.consent()
-	case change.Awaiting:
-		return outcomeOf(r.awaitQuorum())
 	}
 	r.save(r.next, r.then)
 	r.final = r.result(OutcomeRunning, fmt.Sprintf("epoch %d is running with empty state", r.next.Epoch))
@@ -86,13 +84,11 @@ func (r reset) sign() error {
 	return nil
 }
 
-// consent sends the signatures, and learns those of other operators.
+// consent sends the signatures, and learns those of other operators. If they suffice, it waits for the next epoch.
 func (r reset) consent() (change.Outcome, error) {
 	responded := r.tell(r.roll)
 	switch left := r.then.Quorum - len(r.roll.Notice().Consent); {
-	case left <= 0 && responded > r.running.F:
-		return change.OK, nil
-	case left <= 0: // only the next epoch can show that a correct replica has the signatures
+	case left <= 0: // a replica loses the signatures when it restarts, so only the next epoch is certain
 		return outcomeOf(r.awaitQuorum())
 	case responded == 0:
 		return change.Failed, change.Unavailable("no replica confirmed that it received the approval (see above); start " +

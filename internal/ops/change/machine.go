@@ -15,7 +15,7 @@ var paths = map[Kind][]Stage{
 	Forced:     {Sealing, Confirming, Signing, Comparing, Offering, Accepting, Awaiting, Completing, Finishing, Done},
 	ForcedFile: {Confirming, Comparing, Offering, Accepting, Awaiting, Completing, Finishing, Done},
 	Resumed:    {Resuming, Completing, Finishing, Done},
-	Reset:      {Confirming, Signing, Consenting, Awaiting, Finishing, Done},
+	Reset:      {Confirming, Signing, Consenting, Finishing, Done},
 }
 
 // branches has all other transitions, except that a failure or an interruption leads to the end in stops.

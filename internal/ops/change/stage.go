@@ -34,7 +34,7 @@ const (
 	Offering     Stage = "offering"      // ask the survivors whether they would accept the change
 	Accepting    Stage = "accepting"     // save the submission key, and then have the survivors accept the change
 	Resuming     Stage = "resuming"      // give the change to the survivors that have missed it
-	Consenting   Stage = "consenting"    // send the operators' consent to a reset
+	Consenting   Stage = "consenting"    // send the operators' consent to a reset, and wait for the next epoch
 	Awaiting     Stage = "awaiting"      // wait until the next epoch runs
 	Completing   Stage = "completing"    // give the survivors the completion, and remove the saved key
 	Finishing    Stage = "finishing"     // update the operator's files, and wait for the outcome of a migration
