@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/sim/cluster"
 	"github.com/primebft/prime/internal/sim/kernel"
@@ -100,11 +101,7 @@ func (a *absence) release(m *machine, peers []*machine) {
 	e := a.newest
 	c := e.Cluster
 	drawWindows(a.Rand, &c.Limits)
-	next := a.signOrdinary(c)
-	if next == nil {
-		return
-	}
-	a.decide(next)
+	a.submitChange(change.Signed, a.signOrdinary(c))
 	deadline := a.Now.Add(recoveryLimit)
 	a.Run(func() bool { return a.Now > deadline || e.next != nil || m.replica != nil && m.replica.status.over })
 	if e.next != nil { // a peer has left first
@@ -140,7 +137,7 @@ func (a *absence) joinAfterRotations() script {
 	for _, m := range correct[1 : 2+a.Rand.IntN(2)] {
 		steps = append(steps, func() { a.rotate(m) })
 	}
-	steps = append(steps, func() { a.rebase(added.running.document) })
+	steps = append(steps, func() { a.commit(a.rebased(added.running.document, a.newest)) })
 	if a.Rand.IntN(2) == 0 {
 		steps = append(steps, a.reconfigure)
 	}
@@ -247,29 +244,24 @@ func (a *absence) isolate(machines []*machine) {
 	a.advance(duration)
 }
 
-// signOrdinary returns the epoch of a change to the members and settings of c; nil after a violation.
+// signOrdinary returns the epoch of a change to the members and settings of c.
 func (a *absence) signOrdinary(c config.Cluster) *epoch {
-	e := a.newest
-	c.Epoch, c.Survivors = c.Epoch+1, [32]byte{}
-	change := reconfig.Change{Cluster: c.ID, Epoch: c.Epoch, Before: e.Cluster.Digest(), Next: c,
-		Until: time.Unix(0, a.Calendar()).Add(time.Hour).UTC(), Operators: a.operators.public()}
-	change.AllowRebase(&e.Cluster)
-	next, err := a.sign(e, change)
-	if err != nil {
-		a.Fatalf("cannot create a reconfiguration: %v", err)
-	}
-	return next
+	signed := reconfig.Change{Next: c, Until: a.deadline(time.Hour)}
+	signed.AllowRebase(&a.newest.Cluster)
+	return a.sign(a.newest, signed)
+}
+
+// commit submits a change file, and waits for the next epoch.
+func (a *absence) commit(next *epoch) {
+	a.submitChange(change.Signed, next)
+	a.awaitSuccessor(next.before)
 }
 
 // reconfigure makes an ordinary change that keeps the members.
 func (a *absence) reconfigure() {
 	c := a.newest.Cluster
 	drawWindows(a.Rand, &c.Limits)
-	next := a.signOrdinary(c)
-	if next != nil {
-		a.decide(next)
-		a.awaitSuccessor(next.before)
-	}
+	a.commit(a.signOrdinary(c))
 }
 
 // rotate gives a running member a new session key.
@@ -280,56 +272,16 @@ func (a *absence) rotate(m *machine) {
 	a.awaitSuccessor(e)
 }
 
-// rebase makes a change that the operators signed before the last key rotations.
-func (a *absence) rebase(original *reconfig.Document) {
-	var next *epoch
-	d, err := original.Rebase(&a.newest.Cluster)
-	if err == nil {
-		next, err = a.epochOf(d)
-	}
-	if err != nil {
-		a.Fatalf("cannot rebase a reconfiguration: %v", err)
-		return
-	}
-	a.decide(next)
-	a.awaitSuccessor(next.before)
-}
-
 // force makes and completes a forced reconfiguration to the given members, from the state of the survivors.
 func (a *absence) force(survivors, members []*machine) {
 	e := a.newest
 	a.advance(2 * a.plan.net.HiccupMax) // messages in flight arrive
-	a.await("the survivors' checkpoints", func() bool {
-		_, _, ready := a.seal(survivors)
-		return ready
-	})
-	if a.Violation != nil {
-		return
-	}
-	from, newest, _ := a.seal(survivors)
-	next, err := a.forcedEpoch(e, members, 0, from, newest)
-	if err != nil {
-		a.Fatalf("the forced reconfiguration fails: %v", err)
-		return
-	}
-	next.submitted = true
-	a.Logf("operators force %v to continue after ordinal %d of %d", survivors, from.Ordinal, e.History.Len())
-	a.submitForced(next, survivors, a.Rand)
+	var force func()
+	force = func() { a.forceChange(e, forced{survivors: survivors, members: members, anew: force}) }
+	force()
 	a.await("the completion", func() bool {
-		incomplete := slices.ContainsFunc(survivors, func(m *machine) bool { return m.dir.completions[next] == nil })
-		return !incomplete || !next.submitted
+		return !slices.ContainsFunc(survivors, func(m *machine) bool { return m.dir.completions[e.next] == nil })
 	})
-	if !next.submitted { // a survivor has outrun the change, so operators set up the new members again
-		members = slices.Clone(members)
-		for i, m := range members {
-			if e.id(m) == 0 {
-				m.destroy()
-				members[i] = a.addMachine(false)
-			}
-		}
-		a.force(survivors, members)
-		return
-	}
 	a.awaitSuccessor(e)
 }
 

@@ -54,13 +54,18 @@ func TestSkipDespiteForgedLedger(t *testing.T) {
 	}
 }
 
-// TestAbsenceWithRepeatedForce: a survivor outruns the script's forced change, so the operators make another.
+// TestAbsenceWithRepeatedForce runs the first script in which the operators abandon a forced change and make another.
 func TestAbsenceWithRepeatedForce(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
-	var trace strings.Builder
-	report := runAbsence(Options{Seed: 364, Trace: &trace}, nil)
-	if report.Violation != nil || !strings.Contains(trace.String(), "operators abandon their change") {
-		t.Errorf("%+v\n%s", report.Violation, &trace)
+	for seed := uint64(2 * absenceEvery); seed < 100*absenceEvery; seed += 4 * absenceEvery {
+		var trace strings.Builder
+		if report := runAbsence(Options{Seed: seed, Trace: &trace}, nil); report.Violation != nil {
+			t.Fatalf("%+v\n%s", report.Violation, &trace)
+		}
+		if strings.Contains(trace.String(), "operators abandon their change") {
+			return
+		}
 	}
+	t.Error("the operators never abandon a change")
 }

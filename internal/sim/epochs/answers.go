@@ -63,6 +63,9 @@ func (r *replica) report() *membership.Report {
 		report.Operators = &operators
 	}
 	membership.SetEnding(report, r.Host.Ending())
+	if report.Ending != 0 && !m.Byzantine() { // a crash may have preceded handleEnding's check
+		r.sim.checker.checkEnding(r, r.Host.Ending())
+	}
 	membership.SetPledge(report, m.dir.pledges[r.epoch])
 	if c := r.newest(); c != nil {
 		report.Newest, report.Digest = c.Ordinal, membership.Digest(c.Digest)
@@ -104,6 +107,9 @@ func (r *replica) AwaitReady(time.Duration) error {
 
 func (r *replica) Store(d *reconfig.Document, _ time.Duration) error {
 	m, s := r.machine, r.sim
+	if err := r.try(d); err != nil {
+		return err
+	}
 	next, err := s.epochOf(d)
 	if err != nil {
 		s.Fatalf("%s votes for a reconfiguration that no replica can apply: %v", r, err)
@@ -111,6 +117,31 @@ func (r *replica) Store(d *reconfig.Document, _ time.Duration) error {
 		return errPowerLoss
 	}
 	return err
+}
+
+// try performs the trial of a change, as package replica does. In the fault phase, any operation may fail.
+func (r *replica) try(d *reconfig.Document) error {
+	s, m := r.sim, r.machine
+	t := membership.Trial{Running: &r.epoch.Cluster, Change: d, ID: int(r.ID), Snapshots: true, Direct: true,
+		Self: slices.IndexFunc(d.Change.Next.Replicas, m.owns) + 1, Joining: d.Change.Before != r.epoch.Cluster.Digest(),
+		HasState: r.newest() != nil}
+	var results []membership.TrialResult
+	for _, check := range t.Checks() {
+		result := membership.TrialResult{TrialCheck: check, Failed: make([]error, len(check.Peers))}
+		if s.strikes(100) {
+			result.Err = errors.New("an operation of its trial has failed")
+		}
+		for i, member := range check.Peers {
+			if peer := s.owner(member.PublicKey); peer.replica == nil || !s.canAsk(m, peer) {
+				result.Failed[i] = errNoAnswer
+			}
+		}
+		results = append(results, result)
+		if refusal := t.Judge(results).Refusal; refusal != nil {
+			return refusal
+		}
+	}
+	return nil
 }
 
 // decide submits a payload if it is a valid certificate.

@@ -72,7 +72,7 @@ func (s *simulation) falseReport(asks *replica) *membership.Report {
 		Executed: 1 << 40, Heard: make([]uint64, asks.epoch.Group.N()), At: &host.Position{},
 		Doing: string(membership.Running)}
 	if next := s.abandoned(asks.epoch); next != nil {
-		report.Over = next.change
+		report.Over, report.EndingBy = next.change, next.change
 	}
 	if s.resets != nil && s.Rand.IntN(2) == 0 { // although it also resigns
 		report.Pledged = asks.epoch.ended.Change

@@ -2,11 +2,13 @@ package epochs
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/check"
@@ -81,10 +83,47 @@ func (c *checker) checkSkip(r *replica, to *epoch, kept uint64) {
 	}
 }
 
+// checkClaim checks what a command says about its change if it ends in a stage, or is killed there.
+func (c *checker) checkClaim(of *command, stage change.Stage) {
+	s, claim := c.sim, stage.Claim()
+	switch {
+	case claim == change.Unchanged && slices.ContainsFunc(of.sent, s.mayBegin):
+		s.Fatalf("a command claims in stage %q that nothing has changed, although it has sent a valid change", stage)
+	case claim == change.Effective && !of.inEffect():
+		s.Fatalf("a command claims in stage %q that its change is committed, which it is not", stage)
+	}
+}
+
+// successor returns the epoch that follows e, or whose change e has committed; nil if there is none.
+func (s *simulation) successor(e *epoch) *epoch { return cmp.Or(e.next, s.decided(e.ended.Change)) }
+
+// mayBegin reports whether the change of an epoch has been committed, or still can be.
+func (s *simulation) mayBegin(e *epoch) bool {
+	next := s.successor(e.before)
+	for next != nil && e.document.CanRebase(&next.Cluster) {
+		next = s.successor(next)
+	}
+	return next == nil || next.document.Original().Digest() == e.document.Original().Digest()
+}
+
+// inEffect reports whether the cluster has committed the command's change, or another one with the same result.
+func (c *command) inEffect() bool {
+	switch {
+	case c.kind == change.Reset:
+		return c.base.next != nil && c.base.next.first() == c.base.next
+	case c.next.Forced != nil:
+		return slices.ContainsFunc(c.sim.machines, c.next.acceptedBy)
+	}
+	return slices.ContainsFunc(c.sim.epochs, func(e *epoch) bool {
+		committed := e.Cluster.Epoch > c.base.Cluster.Epoch && (e.hasBegun() || e.before.ended.Change == e.change)
+		return committed && change.LeadsTo(&c.next.document.Change, &e.Cluster, &e.document.Change.Operators)
+	})
+}
+
 // decided is the epoch that begins by a change for which a quorum has voted; nil if there is none.
 func (s *simulation) decided(change [32]byte) *epoch {
 	for _, e := range s.epochs {
-		if e.document != nil && e.certificate != nil && e.document.Digest() == change {
+		if e.document != nil && e.certificate != nil && e.change == change {
 			return e
 		}
 	}

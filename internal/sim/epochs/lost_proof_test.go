@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/sim/simtest"
 )
 
@@ -55,11 +56,8 @@ func (a *absence) loseProof(m *machine) {
 	c := a.newest.Cluster
 	c.F, c.K, c.Replicas = 0, 1, append(slices.Clone(c.Replicas[:2]), a.addMachine(false).asMember(3))
 	next := a.signOrdinary(c)
-	if next == nil {
-		return
-	}
 	m.FailOneIn = checkpointsFail
-	a.decide(next)
+	a.submitChange(change.Signed, next)
 	a.runUntil("a quorum to have the last checkpoint", func() bool { return m.dir.ending.Agreed })
 	a.crash(m, 0)
 	a.await("the restart", func() bool { return m.activeIn(next.before) })

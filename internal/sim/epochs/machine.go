@@ -95,9 +95,11 @@ func (e *epoch) id(m *machine) group.ID {
 }
 
 // count returns how many members meet a condition.
-func (e *epoch) count(is func(*machine) bool) (n int) {
-	for _, m := range e.machines {
-		if is(m) {
+func (e *epoch) count(is func(*machine) bool) int { return count(e.machines, is) }
+
+func count[T any](all []T, is func(T) bool) (n int) {
+	for _, one := range all {
+		if is(one) {
 			n++
 		}
 	}

@@ -215,7 +215,7 @@ func (s *simulation) ask(r *replica, q membership.Request) {
 			r.stepMember()
 		}
 	}
-	silence := func() { s.After(q.Patience, func() { back(membership.Answer{Err: errors.New("no answer")}) }) }
+	silence := func() { s.After(q.Patience, func() { back(membership.Answer{Err: errNoAnswer}) }) }
 	m := s.hostOf(&q.To)
 	if m == nil || !s.canAsk(from, m) {
 		silence()

@@ -2,11 +2,13 @@ package epochs
 
 import (
 	"crypto/ed25519"
+	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/kernel"
@@ -15,7 +17,8 @@ import (
 // operators have one key.
 type operators struct {
 	key    ed25519.PrivateKey
-	forged uint64 // sequence number of the last false certificate
+	rng    *rand.Rand // of their commands, and of trials
+	forged uint64     // sequence number of the last false certificate
 }
 
 func (c *operators) public() reconfig.Operators {
@@ -28,26 +31,28 @@ func (c *operators) public() reconfig.Operators {
 // changesDone reports whether all planned reconfigurations have happened.
 func (s *simulation) changesDone() bool { return s.report.Epochs >= s.plan.changes }
 
-// propose lets the operators sign another change of the newest epoch, and ask for votes.
+// operate starts a change of the newest epoch, and sometimes another that competes with it.
+func (s *simulation) operate() {
+	for range kernel.Choose(s.operators.rng, 1, 1, 1, 2) {
+		s.propose()
+	}
+}
+
+// propose lets the operators make another change of the newest epoch. New members are set up from a change file.
 func (s *simulation) propose() {
-	e := s.newest
 	if s.changesDone() {
 		return
 	}
-	next, err := s.draft(e)
-	if err != nil {
-		s.Fatalf("cannot create a reconfiguration: %v", err)
-		return
-	}
+	kind, next := kernel.Choose(s.operators.rng, change.Ordinary, change.Signed), s.draft(s.newest)
 	s.Logf("operators propose epoch %d with n=%d, rules %d, valid until %v", next.Cluster.Epoch, next.Group.N(),
-		next.Cluster.Rules,
-		time.Duration(next.document.Change.Until.UnixNano()-kernel.Calendar))
+		next.Cluster.Rules, time.Duration(next.document.Change.Until.UnixNano()-kernel.Calendar))
 	for _, m := range next.machines {
-		if e.id(m) == 0 {
+		if next.before.id(m) == 0 {
+			kind = change.Signed
 			s.within(300*time.Millisecond, func() { s.join(m, next) })
 		}
 	}
-	s.decide(next)
+	s.submitChange(kind, next)
 }
 
 // join starts a new member.
@@ -62,70 +67,29 @@ func (s *simulation) join(m *machine, e *epoch) {
 	}
 }
 
-// decide collects votes and submits the certificate, until the epoch ends or the change expires.
-func (s *simulation) decide(next *epoch) {
-	e := next.before
-	if e.next != nil {
-		return
+// vote asks a machine for its vote, which the adversary sees.
+func (s *simulation) vote(m *machine, next *epoch) (vote reconfig.Vote, err error) {
+	var by *machine // the machine whose owner wants it to have a new key
+	if w := next.document.Change.Renewal; w != nil {
+		by = next.before.machines[w.Replica-1]
 	}
-	if s.Calendar() > next.document.Change.Until.UnixNano() {
-		s.within(200*time.Millisecond, func() {
-			if e == s.newest {
-				s.propose()
-			}
-		})
-		return
-	}
-	s.After(kernel.Span(s.Rand, 50*time.Millisecond, 300*time.Millisecond), func() { s.decide(next) })
-	ready := 0
-	for _, m := range e.machines {
-		s.vote(m, next)
-	}
-	for _, m := range next.machines {
-		if next.voters.Has(m.Number) || e.id(m) == 0 && m.replica != nil {
-			ready++
-		}
-	}
-	if next.voters.Len() < e.Group.Quorum() || ready < next.Group.Quorum() {
-		return
-	}
-	decision, err := reconfig.NewDecision(e.Cluster, next.document, next.votes)
-	if err != nil {
-		s.Fatalf("no reconfiguration certificate despite the votes of %s: %v", next.voters, err)
-		return
-	}
-	next.certificate = decision.Payload()
-	if m := s.randomActive(e); m != nil {
-		m.submitOwn(s, next.certificate)
-	}
-}
-
-// vote asks a replica for its vote, if it is reachable.
-func (s *simulation) vote(m *machine, next *epoch) {
-	r := m.replica
-	if r == nil || r.epoch != next.before || next.voters.Has(m.Number) || s.FaultPhase() && s.Rand.IntN(3) == 0 {
-		return
-	}
-	var vote reconfig.Vote
-	if m.Byzantine() {
+	switch r := m.replica; {
+	case r == nil || r.epoch != next.before:
+		err = errNoAnswer
+	case !m.Byzantine():
+		vote, err = r.vote(next.document, by)
+	case s.Rand.IntN(3) == 0:
+		vote = s.invalidVote(m, next)
+	default:
 		vote = reconfig.NewVote(m.keyIn(r.epoch), r.epoch.Cluster, int(r.ID), next.document)
-		if s.Rand.IntN(3) == 0 {
-			vote = s.invalidVote(m, next)
-		}
-	} else {
-		var by *machine // the machine whose owner wants it to have a new key
-		if w := next.document.Change.Renewal; w != nil {
-			by = r.epoch.machines[w.Replica-1]
-		}
-		var err error
-		if vote, err = r.vote(next.document, by); err != nil {
-			return // it is asked again later
+	}
+	if err == nil && !next.voters.Has(m.Number) {
+		next.votes = append(next.votes, vote)
+		if vote.Check(next.before.Cluster, next.document) == nil {
+			next.voters = next.voters.With(m.Number)
 		}
 	}
-	next.votes = append(next.votes, vote)
-	if vote.Check(r.epoch.Cluster, next.document) == nil {
-		next.voters = next.voters.With(m.Number)
-	}
+	return vote, err
 }
 
 // invalidVote returns an old vote, one with a wrong key, or one in the name of another replica.
@@ -154,8 +118,7 @@ func (s *simulation) randomActive(e *epoch) *machine {
 }
 
 // forgeCertificate submits a certificate that has too few votes, has expired, or belongs to an earlier epoch.
-func (s *simulation) forgeCertificate() {
-	next := s.epochs[s.Rand.IntN(len(s.epochs))]
+func (s *simulation) forgeCertificate(next *epoch) {
 	m := s.randomActive(s.newest)
 	if m == nil || next.document == nil {
 		return
@@ -213,7 +176,7 @@ func (s *simulation) began(e *epoch) {
 			s.within(300*time.Millisecond, func() { s.moveAttacker(m, e) })
 		}
 	}
-	s.within(500*time.Millisecond, s.propose)
+	s.within(500*time.Millisecond, s.operate)
 }
 
 // moveAttacker starts a Byzantine replica in an epoch, with the state of a correct one.
@@ -234,11 +197,10 @@ func (s *simulation) moveAttacker(m *machine, e *epoch) {
 }
 
 // draft draws a change of a running epoch.
-func (s *simulation) draft(e *epoch) (*epoch, error) {
+func (s *simulation) draft(e *epoch) *epoch {
 	c := e.Cluster
-	c.Epoch, c.Survivors = c.Epoch+1, [32]byte{}
 	if s.Rand.IntN(3) == 0 {
-		c.Rules = max(c.Rules, 2+int(c.Epoch)%4)
+		c.Rules = max(c.Rules, 2+int(c.Epoch+1)%4)
 	}
 	if s.mixture != nil && s.mixture.IntN(3) == 0 {
 		c.Rules = config.NewestRules
@@ -253,31 +215,46 @@ func (s *simulation) draft(e *epoch) (*epoch, error) {
 	if s.Rand.IntN(3) > 0 && !lost {
 		s.drawMembers(e, &c)
 	}
-	change := reconfig.Change{Cluster: c.ID, Epoch: c.Epoch, Before: e.Cluster.Digest(), Next: c,
-		Until: time.Unix(0, s.Calendar()+int64(kernel.Choose(s.Rand, 200*time.Millisecond, 2*time.Second,
-			10*time.Second))).UTC(),
-		Operators: s.operators.public()}
-	return s.sign(e, change)
+	valid := kernel.Choose(s.Rand, 200*time.Millisecond, 2*time.Second, 10*time.Second)
+	signed := reconfig.Change{Next: c, Until: s.deadline(valid)}
+	staying := count(c.Replicas, func(r config.Replica) bool { return change.Stays(r, e.Cluster) })
+	if staying == len(c.Replicas) && staying == len(e.machines) { // absence.go rebases changes of the members
+		signed.AllowRebase(&e.Cluster)
+	}
+	return s.sign(e, signed)
 }
 
-// sign returns the epoch of a change, which the operators sign.
-func (s *simulation) sign(e *epoch, change reconfig.Change) (*epoch, error) {
-	change.Next.FormerF = reconfig.FormerF(e.Cluster, change.Next)
-	change.Next.RulesSince = reconfig.RulesSince(e.Cluster, change.Next)
-	d, err := reconfig.NewDocument(change)
+func (s *simulation) deadline(valid time.Duration) time.Time {
+	return time.Unix(0, s.Calendar()).Add(valid).UTC()
+}
+
+// sign completes a change of e, and returns the epoch that it begins.
+func (s *simulation) sign(e *epoch, c reconfig.Change) *epoch {
+	c.Next.Epoch, c.Next.Survivors = e.Cluster.Epoch, [32]byte{}
+	change.Advance(e.Cluster, &c.Next)
+	c.Cluster, c.Epoch, c.Before, c.Operators = c.Next.ID, c.Next.Epoch, e.Cluster.Digest(), s.operators.public()
+	d, err := reconfig.NewDocument(c)
 	var key *reconfig.SubmissionKey
-	if change.Survivors != nil {
-		d, key, err = reconfig.NewForced(change, [32]byte{1, byte(len(s.epochs)), byte(len(s.epochs) >> 8)})
+	if c.Survivors != nil {
+		d, key, err = reconfig.NewForced(c, [32]byte{1, byte(len(s.epochs)), byte(len(s.epochs) >> 8)})
 	}
+	must(d, err).Sign(s.operators.key)
+	next := must(s.epochOf(d))
+	next.key = key
+	return next
+}
+
+// rebased returns the epoch of a change file after the key rotations that have led to e.
+func (s *simulation) rebased(d *reconfig.Document, e *epoch) *epoch {
+	return must(s.epochOf(must(d.Rebase(&e.Cluster))))
+}
+
+// must panics if the operators cannot create a change. The run reports that as a violation.
+func must[T any](v T, err error) T {
 	if err != nil {
-		return nil, err
+		panic("cannot create a reconfiguration: " + err.Error())
 	}
-	d.Sign(s.operators.key)
-	next, err := s.newEpoch(d.Change.Next, d, e)
-	if err == nil {
-		next.key = key
-	}
-	return next, err
+	return v
 }
 
 // drawMembers draws the next epoch's members. Enough current ones stay, and at most f are Byzantine.
@@ -320,13 +297,18 @@ func (s *simulation) drawMembers(e *epoch, c *config.Cluster) {
 		stay = append(stay, s.addMachine(attacks))
 	}
 	s.Rand.Shuffle(len(stay), func(i, j int) { stay[i], stay[j] = stay[j], stay[i] })
-	c.F, c.K, c.Replicas = g.F(), g.K(), nil
-	for i, m := range stay {
+	c.F, c.K, c.Replicas = g.F(), g.K(), e.entries(stay)
+}
+
+// entries returns the machines as the members of a configuration that follows e.
+func (e *epoch) entries(machines []*machine) (members []config.Replica) {
+	for i, m := range machines {
 		member := m.asMember(i + 1)
 		if id := e.id(m); id != 0 {
-			was := &e.Cluster.Replicas[id.Index()]
-			member.PublicKey, member.Identity = was.PublicKey, was.Identity
+			member = e.Cluster.Replicas[id.Index()]
+			member.ID = i + 1
 		}
-		c.Replicas = append(c.Replicas, member)
+		members = append(members, member)
 	}
+	return members
 }

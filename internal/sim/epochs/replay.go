@@ -59,10 +59,12 @@ func (s *simulation) replayForced(kept *epoch) {
 	}
 }
 
-// collectVotes asks for votes for an operators' change, and submits the certificate if there are enough.
+// collectVotes asks for votes for a change, and submits the certificate if any quorum has voted.
 func (s *simulation) collectVotes(kept *epoch) {
 	for _, m := range kept.before.machines {
-		s.vote(m, kept)
+		if !kept.voters.Has(m.Number) && !s.strikes(3) {
+			_, _ = s.vote(m, kept) // a replica that refuses is asked again in the next call
+		}
 	}
 	if decision, err := reconfig.NewDecision(kept.before.Cluster, kept.document, kept.votes); err == nil {
 		s.submitKept(kept.before, decision.Payload())

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/driver"
@@ -80,11 +81,11 @@ func TestRescueAwaitsReleasedSurvivor(t *testing.T) {
 	e, m := a.newest, a.correctMachines()
 	a.play(script{
 		m[3].destroy,
-		func() { a.decide(a.signOrdinary(e.Cluster)) },
+		func() { a.submitChange(change.Signed, a.signOrdinary(e.Cluster)) },
 		func() { a.finishUnheard(m[2], m[:3]) }, // so m[1] cannot leave by itself
 		m[2].destroy,
 		func() { a.crashWhileLeaving(m[0]) },
-		func() { a.rescue(e, []*machine{m[1], m[0]}, a.Rand) },
+		func() { a.rescue(e, []*machine{m[1], m[0]}) },
 	})
 	if a.Violation != nil || a.newest.Forced == nil || !m[1].activeIn(a.newest) {
 		t.Errorf("the cluster did not continue with the released survivor: %+v", a.Violation)
@@ -100,11 +101,11 @@ func TestRescueFromRestartedSurvivor(t *testing.T) {
 	e, m := a.newest, a.correctMachines()
 	a.play(script{
 		m[3].destroy,
-		func() { a.decide(a.signOrdinary(e.Cluster)) },
+		func() { a.submitChange(change.Signed, a.signOrdinary(e.Cluster)) },
 		func() { a.finishUnheard(m[2], m[:3]) },
 		m[1].destroy, m[2].destroy,
 		func() { a.crashWhileLeaving(m[0]) },
-		func() { a.rescue(e, m[:1], a.Rand) },
+		func() { a.rescue(e, m[:1]) },
 	})
 	if a.Violation != nil || a.newest.Forced == nil || !m[0].activeIn(a.newest) {
 		t.Errorf("the cluster did not continue with the survivor: %+v", a.Violation)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/recovery"
+	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/sim/cluster"
 	"github.com/primebft/prime/internal/sim/driver"
@@ -151,7 +152,7 @@ func TestInterruptedLongTransfer(t *testing.T) {
 		{"restart", 2, func(s *subject) { s.x.crash(s.machine, 100*time.Millisecond) }},
 		{"epoch", 1, func(s *subject) {
 			next := s.x.signOrdinary(s.x.newest.Cluster)
-			s.x.decide(next)
+			s.x.submitChange(change.Signed, next)
 			s.x.await("the next epoch, during a call", func() bool { return s.Up() && s.replica.epoch == next })
 			s.x.ordinals(50)
 		}},

@@ -4,76 +4,151 @@ import (
 	"crypto/ed25519"
 	"encoding/binary"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
-	"github.com/primebft/prime/internal/sim/kernel"
+	"github.com/primebft/prime/internal/ops/change"
 )
 
-// How operators submit a forced reconfiguration. Packages membership and reconfig decide whether a replica accepts it.
+// Package change leads operators through a forced reconfiguration, and package membership decides whether a replica
+// accepts it.
 
-// submitForced offers the change to the reachable survivors until each has accepted it, and then completes it.
-func (s *simulation) submitForced(next *epoch, reached []*machine, rng *rand.Rand) {
-	missing := false
-	for _, m := range reached {
-		r := m.replica
-		if m.gone || slices.Contains(m.dir.begun, next) || r != nil && r.mustFollow(next, reached) {
-			continue
-		}
-		missing = true
-		if r == nil || r.epoch != next.before || rng.IntN(3) == 0 {
-			continue
-		}
-		challenge, err := r.offer(next)
-		if err != nil && r.isBeyond(next) { // by mustFollow, no survivor has accepted the change
-			s.forceAgain(next, rng)
-			return
-		}
-		if err == nil {
-			err = r.accept(next, &challenge, next.respond(m, challenge))
-		}
-		if err != nil && !errors.Is(err, errPowerLoss) {
-			s.Fatalf("%s does not continue: %v", r, err)
-		}
-	}
-	for _, m := range next.machines {
-		if next.before.id(m) == 0 {
-			s.After(kernel.Span(rng, 0, 300*time.Millisecond), func() { s.join(m, next) })
-		}
-	}
-	if missing || !next.complete(reached) {
-		s.After(kernel.Span(rng, 0, 200*time.Millisecond), func() { s.submitForced(next, reached, rng) })
-	}
+// forced is the plan of a forced change.
+type forced struct {
+	survivors []*machine // those that the command reaches
+	members   []*machine // of the next epoch, which gets as many new ones as leastF requires
+	leastF    int
+	from      change.Selection
+	newest    uint64 // the last ordinal that a survivor has executed
+	anew      func() // creates another change, after this one was abandoned
 }
 
-// forceAgain abandons a forced reconfiguration that a survivor has outrun, and creates another, as the refusal advises.
-func (s *simulation) forceAgain(abandoned *epoch, rng *rand.Rand) {
-	s.Logf("a survivor has executed more ordinals; operators abandon their change")
-	abandoned.submitted = false
-	if s.absence == nil { // otherwise the script makes the next change
-		s.rescue(abandoned.before, slices.Clone(abandoned.machines), rng)
-	}
+// forceChange runs a command that signs and submits a forced change.
+func (s *simulation) forceChange(e *epoch, f forced) {
+	c := &command{sim: s, kind: change.Forced, base: e, forced: f}
+	c.repeat = c.repeatForced
+	c.launch()
 }
 
-// complete gives the completion to the survivors that have accepted the change, and reports whether all have stored it.
-func (e *epoch) complete(reached []*machine) bool {
-	d := e.document.WithCompletion(e.key.Complete())
-	for _, m := range reached {
-		if !m.gone && slices.Contains(m.dir.begun, e) && (m.replica == nil || m.Begin(d) != nil) {
-			return false
+// submitForced runs a command for the file of a forced change.
+func (s *simulation) submitForced(next *epoch, f forced) {
+	c := &command{sim: s, kind: change.ForcedFile, base: next.before, next: next, forced: f}
+	if next.count(next.acceptedBy) > next.Group.F() {
+		c.kind = change.Resumed
+	}
+	c.repeat = c.repeatForced
+	c.launch()
+}
+
+// repeatForced follows the advice of the command's error. If no survivor has accepted the change, the operators abandon
+// it. Otherwise they finish it, without the survivors that have executed an ordinal too many: those follow later.
+func (c *command) repeatForced() {
+	next, f := c.next, c.forced
+	if next == nil || !slices.ContainsFunc(c.sim.machines, next.acceptedBy) {
+		if next != nil {
+			c.sim.Logf("operators abandon their change")
+			next.submitted = false
+		}
+		f.anew()
+		return
+	}
+	f.survivors = slices.DeleteFunc(slices.Clone(f.survivors), func(m *machine) bool {
+		cannotAccept := m.running != c.base || m.replica != nil && m.replica.isBeyond(next)
+		return m.gone || cannotAccept && !next.acceptedBy(m)
+	})
+	c.sim.submitForced(next, f)
+}
+
+func (e *epoch) acceptedBy(m *machine) bool { return slices.Contains(m.dir.begun, e) }
+
+func (c *command) performForced(a change.Action) (change.Outcome, error) {
+	f, next := &c.forced, c.next
+	switch a.Stage {
+	case change.Sealing:
+		return c.seal(a.Late)
+	case change.Signing:
+		c.next = c.sim.forcedEpoch(c.base, *f)
+		c.sim.Logf("operators force %v to continue after ordinal %d", f.survivors, f.from.Ordinal)
+		if fresh := len(c.next.machines) - len(f.members); fresh >= max(1, c.next.Group.F()) && c.sim.Rand.IntN(2) == 0 {
+			f.survivors = []*machine{c.base.machines[f.from.By[0]-1]}
+			c.sim.Logf("operators reach only %s", f.survivors[0])
+		}
+	case change.Offering, change.Accepting, change.Resuming:
+		if c.turn < len(f.survivors) {
+			return c.give(f.survivors[c.turn], a.Stage != change.Offering)
+		}
+	case change.Awaiting:
+		return until(!slices.ContainsFunc(f.survivors, func(m *machine) bool { return !m.Up() || m.running == c.base }))
+	case change.Completing:
+		if c.turn == len(f.survivors) {
+			break
+		}
+		m, completed := f.survivors[c.turn], next.document.WithCompletion(next.key.Complete())
+		if !next.acceptedBy(m) || m.Begin(completed) != nil {
+			return change.Failed, errNoAnswer
+		}
+		return proceeding, nil
+	}
+	return change.OK, nil
+}
+
+// seal has all survivors make checkpoints, and chooses one.
+func (c *command) seal(late bool) (change.Outcome, error) {
+	f := &c.forced
+	var sealed []*change.Survivor
+	for _, m := range f.survivors {
+		if m.replica == nil || m.replica.epoch != c.base {
+			return change.Failed, errNoAnswer
+		}
+		f.newest = max(f.newest, m.replica.progress().Executed)
+		survivor := &change.Survivor{ID: int(c.base.id(m))}
+		switch at, what := m.replica.seal(); {
+		case at != nil:
+			survivor.Sealed.Ordinal, survivor.Sealed.Digest = at.Ordinal, membership.Digest(at.Digest)
+			sealed = append(sealed, survivor)
+		case what == host.SealNothing && f.newest > 0:
+			c.sim.Logf("%s has executed nothing, and counts as lost", m)
+			m.destroy()
 		}
 	}
-	return true
+	found := change.Candidates(sealed)
+	switch {
+	case len(sealed) < len(f.survivors):
+		return waiting, nil
+	case len(found) > 1 && !late:
+		return change.Again, nil
+	}
+	var err error
+	if f.from, err = change.Pick(found, 0, c.base.Group.OneCorrect()); err != nil {
+		f.from = found[0] // the operators name a survivor with --from, as the error advises
+	}
+	return change.OK, nil
 }
 
-// mustFollow reports whether a survivor has executed an ordinal that was in flight when the operators signed, after
-// another survivor accepted their change. It has to refuse the change, and the operators complete that without it.
-func (r *replica) mustFollow(next *epoch, left []*machine) bool {
-	return r.isBeyond(next) &&
-		slices.ContainsFunc(left, func(m *machine) bool { return slices.Contains(m.dir.begun, next) })
+// give offers the change to a survivor, which then accepts it if the command responds to its challenge.
+func (c *command) give(m *machine, responds bool) (change.Outcome, error) {
+	r, next := m.replica, c.next
+	if next.acceptedBy(m) {
+		return proceeding, nil
+	}
+	if r == nil || r.epoch != c.base {
+		return change.Failed, errNoAnswer
+	}
+	challenge, err := r.offer(next)
+	if err == nil && responds {
+		next.submitted, c.sent = true, append(c.sent, next)
+		err = r.accept(next, &challenge, next.respond(m, challenge))
+	}
+	if err == nil {
+		return proceeding, nil
+	}
+	if !errors.Is(err, errPowerLoss) && !r.isBeyond(next) {
+		c.sim.Fatalf("%s does not continue: %v", r, err)
+	}
+	return change.Failed, err
 }
 
 // isBeyond reports whether a survivor has executed more than a forced reconfiguration allows.

@@ -9,6 +9,18 @@ import (
 	"github.com/primebft/prime/internal/sim/simtest"
 )
 
+// signForced signs a forced change with f = 1, from the checkpoint for which the first survivor was sealed.
+func (s *simulation) signForced(t *testing.T, left []*machine) *epoch {
+	t.Helper()
+	at, _ := left[0].replica.seal()
+	if at == nil {
+		t.Fatal("the survivor has no checkpoint")
+	}
+	f := forced{members: left, leastF: 1}
+	f.from.Ordinal, f.from.Digest = at.Ordinal, [32]byte(at.Digest)
+	return s.forcedEpoch(s.newest, f)
+}
+
 // TestCompletionReplacesWitnesses gives a forced reconfiguration to only one of two survivors. The other must follow.
 func TestCompletionReplacesWitnesses(t *testing.T) {
 	simtest.NotUnderRace(t)
@@ -19,19 +31,10 @@ func TestCompletionReplacesWitnesses(t *testing.T) {
 		for _, m := range s.machines[2:] {
 			m.destroy()
 		}
-		s.seal(s.machines[:2])
 	})
+	s.After(2*time.Second, func() { s.machines[0].replica.seal() })
 	s.After(3*time.Second, func() {
-		from, newest, ready := s.seal(s.machines[:2])
-		if !ready {
-			t.Fatal("the survivors have no checkpoint")
-		}
-		next, err := s.forcedEpoch(s.newest, s.machines[:2], 1, from, newest)
-		if err != nil {
-			t.Fatal(err)
-		}
-		next.submitted = true
-		s.submitForced(next, s.machines[:1], s.Rand)
+		s.submitForced(s.signForced(t, s.machines[:2]), forced{survivors: s.machines[:1]})
 	})
 	s.After(5*time.Second, s.stabilize)
 	s.run()
@@ -55,7 +58,7 @@ func TestSurvivorWithEmptyLog(t *testing.T) {
 		for _, m := range s.machines[3:] {
 			m.destroy()
 		}
-		s.rescue(s.newest, slices.Clone(s.machines[:3]), s.Rand)
+		s.rescue(s.newest, slices.Clone(s.machines[:3]))
 	})
 	s.After(6*time.Second, s.stabilize)
 	s.run()
@@ -126,24 +129,16 @@ func TestSurvivorsExecuteAfterSigning(t *testing.T) {
 	left := slices.Clone(s.machines[:3])
 	var first *epoch
 	s.After(time.Second, func() { s.machines[0].submitOwn(s, []byte("update")) })
-	s.After(2*time.Second, func() { s.seal(left) })
+	s.After(2*time.Second, func() { left[0].replica.seal() })
 	s.After(3*time.Second, func() {
-		from, newest, ready := s.seal(left)
-		if !ready {
-			t.Fatal("the survivors have no checkpoint")
-		}
-		var err error
-		if first, err = s.forcedEpoch(s.newest, left, 1, from, newest); err != nil {
-			t.Fatal(err)
-		}
+		first = s.signForced(t, left)
 		s.machines[0].submitOwn(s, []byte("late"))
 	})
 	s.After(4*time.Second, func() {
 		for _, m := range s.machines[3:6] {
 			m.destroy()
 		}
-		first.submitted = true
-		s.submitForced(first, left, s.Rand)
+		s.submitForced(first, forced{survivors: left, anew: func() { s.rescue(s.newest, left) }})
 	})
 	s.After(8*time.Second, s.stabilize)
 	s.run()
@@ -167,7 +162,7 @@ func TestMemberRestoresQuorum(t *testing.T) {
 		for _, m := range s.machines[4:] {
 			m.destroy()
 		}
-		s.rescue(s.newest, slices.Clone(s.machines[:3]), s.Rand)
+		s.rescue(s.newest, slices.Clone(s.machines[:3]))
 	})
 	s.After(10*time.Second, s.stabilize)
 	s.run()
@@ -187,7 +182,7 @@ func TestOtherMemberIsStopped(t *testing.T) {
 		for _, m := range s.machines[4:] {
 			m.destroy()
 		}
-		s.rescue(s.newest, slices.Clone(s.machines[:3]), s.Rand)
+		s.rescue(s.newest, slices.Clone(s.machines[:3]))
 	})
 	s.After(10*time.Second, func() { s.over = true })
 	if s.run(); s.Violation != nil || !s.machines[3].gone {
