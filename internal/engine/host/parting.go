@@ -18,11 +18,12 @@ const strandedAfter = 20
 // or have lost the proof with their power, and one that has been removed and waits for the others keeps it
 // connected to a quorum.
 //
-// newest is the replica's own Standing.Newest. Agreed alone does not end the wait, because it survives a crash that
-// loses the proof. The replica then can neither fetch the checkpoint nor release its peers.
-func (e Ending) Stranded(newest uint64, looks int) bool {
-	finished := e.Agreed && newest >= e.Cut
-	return e.Cut != 0 && !finished && looks >= strandedAfter
+// stable is the ordinal of the replica's newest proof. Agreed alone does not end the wait, because it survives a crash
+// that loses the proof. The replica then can neither fetch the checkpoint nor release its peers. With the proof it
+// stays, however long the checkpoint takes: its peers may be unable to leave until it has that.
+func (e Ending) Stranded(stable uint64, looks int) bool {
+	proved := e.Agreed && stable >= e.Cut
+	return e.Cut != 0 && !proved && looks >= strandedAfter
 }
 
 // Abandoned reports whether a replica whose epoch has its last ordinal has lacked a quorum at so many looks in a row

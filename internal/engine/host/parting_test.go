@@ -3,12 +3,12 @@ package host
 import "testing"
 
 // TestStranded: a replica takes the word of others for the end of its epoch only after it has waited for the proof, and
-// needs nobody's word once it has that and the checkpoint.
+// needs nobody's word once it has that.
 func TestStranded(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		ending Ending
-		newest uint64
+		stable uint64
 		looks  int
 		want   bool
 	}{
@@ -19,8 +19,8 @@ func TestStranded(t *testing.T) {
 		{Ending{Decided: 5, Cut: 7, Agreed: true}, 3, strandedAfter - 1, false},
 		{Ending{Decided: 5, Cut: 7, Agreed: true}, 3, strandedAfter, true},
 	} {
-		if got := c.ending.Stranded(c.newest, c.looks); got != c.want {
-			t.Errorf("%+v with checkpoint %d after %d looks: %v", c.ending, c.newest, c.looks, got)
+		if got := c.ending.Stranded(c.stable, c.looks); got != c.want {
+			t.Errorf("%+v with the proof of %d after %d looks: %v", c.ending, c.stable, c.looks, got)
 		}
 	}
 }

@@ -108,7 +108,7 @@ func (m *Member) followRoutes() *reconfig.Document {
 func (t *epochTracker) planIfLeftBehind() *followPlan {
 	s := &t.self
 	passive := s.Forgetful || s.Memory != nil && !s.looksIntact() || s.Stateless // it signs nothing
-	overdue := s.Ending.Stranded(s.Newest, t.looks.sinceCut)                     // it lacks the stable last checkpoint
+	overdue := s.Ending.Stranded(s.Stable, t.looks.sinceCut)                     // the last checkpoint has no proof here
 	cannotFinish := passive || overdue
 	if !cannotFinish && !t.isolated() && !t.superseded() {
 		return nil

@@ -12,7 +12,7 @@ import (
 
 // over is a replica whose epoch has ended after ordinal 9 by a change.
 func over(d *reconfig.Document) membership.Self {
-	return membership.Self{Connected: 4, Over: true, HasLast: true, Newest: 9,
+	return membership.Self{Connected: 4, Over: true, HasLast: true, Stable: 9, Newest: 9,
 		Ending: host.Ending{Change: d.Digest(), Decided: 8, Cut: 9, Agreed: true}}
 }
 

@@ -77,6 +77,7 @@ type Self struct {
 	Connected int          // replicas that it has links to, itself included
 	Ending    host.Ending  // how its epoch ends
 	Over      bool         // a quorum has the last checkpoint of the epoch, and so has this replica
+	Stable    uint64       // ordinal of the newest checkpoint that it knows a quorum to have, stored here or not
 	Newest    uint64       // ordinal of the newest checkpoint that a quorum has and this replica, too
 	HasLast   bool         // it has the last checkpoint of the epoch, whoever else does
 	Memory    *host.Memory // what it remembers, if it may have forgotten something; nil: it has not

@@ -142,8 +142,9 @@ func (l *lifecycle) findCheckpoint(ctx context.Context) (transfer.Target, bool) 
 // describeSelf returns the input of a step of the membership machine.
 func (t *epochRuntime) describeSelf() membership.Self {
 	l, over := t.lifecycle, t.node.Over() // first, because the node publishes Ending before it
+	stats, _ := t.node.Checkpoints().Stats()
 	self := membership.Self{
-		Connected: t.node.Connected(), Ending: t.node.Ending(), Over: over,
+		Connected: t.node.Connected(), Ending: t.node.Ending(), Over: over, Stable: stats.Stable,
 		Newest: t.node.Checkpoints().Newest().Ordinal, HasLast: t.node.HasLast(), Memory: l.memory.Load(),
 		Forgetful: l.stateLost.Load(), Stateless: l.needsState.Load() && t.node.Restoring(),
 		Progress: t.node.Progress(), Linked: t.node.Linked(),

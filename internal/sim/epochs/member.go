@@ -40,7 +40,7 @@ func (r *replica) newMember() (err error) {
 // self returns the input of the replica's Member.
 func (r *replica) self() membership.Self {
 	self := membership.Self{Connected: r.connected(), Ending: r.Host.Ending(), Over: r.status.over,
-		Linked: r.Peers(), Progress: r.progress()}
+		Linked: r.Peers(), Progress: r.progress(), Stable: r.Host.Core().Status().Stable}
 	if r.status.over {
 		self.Grace = r.leaveGrace()
 	}
