@@ -43,6 +43,11 @@ func (c *batchClients) submit() {
 		return
 	}
 	s.After(kernel.Span(rng, 0, 200*time.Millisecond), c.submit)
+	if slices.ContainsFunc(s.clients.all[0].open, func(a *request) bool { // a correct client stays within its window
+		return a.update.Client == correctClient && c.last-a.update.Seq > uint64(s.newest.Cluster.Limits.SessionWindow/2)
+	}) {
+		return
+	}
 	home := kernel.Choose(rng, s.newest.machines...)
 	for range 1 + rng.IntN(4) { // together they can exceed a request
 		b := c.batch(correctClient, c.last+1, 2+rng.IntN(6))

@@ -280,7 +280,7 @@ func (s *simulation) drawMembers(e *epoch, c *config.Cluster) {
 	if len(stay)-fresh >= least {
 		stay = stay[:len(stay)-fresh]
 	}
-	if len(stay) < least || len(s.machines)+g.N()-len(stay) > maxMachines {
+	if len(stay) < least || len(s.machines)+g.N()-len(stay) > maxMachines*3/4 { // forced changes need the rest
 		return
 	}
 	byzantine = 0
