@@ -114,14 +114,18 @@ func (l *link) answerLeave(ch *channel) error {
 }
 
 // awaitSearch leaves an idle connection to the search, until the link is replaced. It returns earlier if the search
-// fails or takes long, because the client may be able to continue with its old configuration.
+// fails or does not begin, because the client may be able to continue with its old configuration. It does not return
+// because the search is slow: that would then dial, and the handshakes of a crowd would slow it down further.
 func (l *link) awaitSearch() {
-	limit := time.After(l.c.config().Dial)
+	limit := time.Tick(l.c.config().Dial)
 	for state := l.c.followState(); ; {
 		select {
 		case <-state.finished:
 		case <-limit:
-			return
+			if !l.c.outdated() {
+				return
+			}
+			continue
 		case <-l.life.Done():
 			return
 		}

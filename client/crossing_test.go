@@ -212,6 +212,16 @@ func TestCrossingSeveralEpochs(t *testing.T) {
 		}
 		c.want(0)
 	})
+	onCrossing(t, "a long search", func(c *crossing) {
+		c.decide(moreSessions)
+		c.run(2, 0)
+		for _, r := range c.Replicas[1:] {
+			_ = r.Move()
+		}
+		vtime.Elapse(15 * time.Second)
+		c.run(2, 1, 2, 3)
+		c.want(0)
+	})
 	onCrossing(t, "a long pause", func(c *crossing) {
 		c.decide(moreSessions)
 		for _, r := range c.Replicas {
