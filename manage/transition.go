@@ -173,17 +173,29 @@ func (t *transition) trace(failure error) (change.Outcome, error) {
 	return change.Failed, failure
 }
 
-// isBeyond reports whether the next epoch has ended too, which shows that a quorum has run it.
-func (t *transition) isBeyond(now *runningCluster) bool {
-	return now != nil && now.Epoch > t.next.Epoch
+// hasBegun reports whether the cluster runs an epoch or a later one, after waiting for an epoch that is ending.
+func (t *transition) hasBegun(epoch uint32) bool {
+	now := t.findAgain()
+	return now != nil && now.Epoch >= epoch
 }
 
 // begin waits until a quorum runs the next epoch, and briefly for the other voters.
 func (t *transition) begin() error {
 	t.step(StepCommitted, "the change is committed: epoch %d ends at its next checkpoint", t.running.Epoch)
-	err := t.awaitQuorum("the change", func(m survey.Member) { t.say("r%d is running epoch %d", m.ID, m.State.Epoch) })
-	if errors.Is(err, errStatesDiffer) || (err != nil && !t.isBeyond(t.findAgain())) {
+	var arrived []survey.Member
+	err := t.awaitQuorum("the change", func(m survey.Member) {
+		arrived = append(arrived, m)
+		t.say("r%d is running epoch %d", m.ID, m.State.Epoch)
+	})
+	// If the next epoch has ended too, a quorum has run it.
+	if errors.Is(err, errStatesDiffer) || (err != nil && !t.hasBegun(t.next.Epoch+1)) {
 		return err
+	}
+	// A new replica reports the epoch that it was set up for, even while it waits for that epoch.
+	proven := err != nil || len(change.Staying(arrived, t.running.Cluster)) > t.running.F
+	if !proven && t.compare() != change.Enacted && !t.hasBegun(t.next.Epoch) {
+		return change.Unavailable("the change is committed, but too few replicas show that epoch %d has begun; %s",
+			t.next.Epoch, checkProgress)
 	}
 	rest := replicasOf(change.Staying(t.voters, t.next))
 	choice.All(t.ctx, operator.Names(rest), func([]error) bool { return true }, func(ctx context.Context, i int) error {
