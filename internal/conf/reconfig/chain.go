@@ -210,6 +210,14 @@ func (c *Chain) Room(d *Document, ordered int64) error {
 	return c.full(d, ordered)
 }
 
+// HasExpired reports whether a stored change of operators is past its deadline at a time. It removes nothing.
+func (c *Chain) HasExpired(now time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	first, count := c.ofOperators()
+	return count > 0 && now.After(first)
+}
+
 func (c *Chain) full(d *Document, ordered int64) error {
 	c.expire(ordered)
 	if d.Change.Renewal != nil {
@@ -221,8 +229,8 @@ func (c *Chain) full(d *Document, ordered int64) error {
 	}
 	if first, count := c.ofOperators(); d.Change.Renewal == nil && count >= maxProposed {
 		return fault("votes", fmt.Sprintf("complete one of them with prime change submit, or wait until the cluster has "+
-			"ordered an update after %s, when the first of them expires",
-			first.Format(time.DateTime)), "%d %s", count, TooManyPending)
+			"ordered an update after %s UTC, when the first of them expires",
+			first.UTC().Format(time.DateTime)), "%d %s", count, TooManyPending)
 	}
 	return nil
 }

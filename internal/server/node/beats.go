@@ -20,6 +20,10 @@ type beats struct {
 	due    clock.Instant // of the next call of loop.beat
 }
 
+// RequestHeartbeat makes ordered time advance in an idle cluster, within about a second. Calls during that time share
+// one heartbeat. It has no effect under rules 1.
+func (n *Node) RequestHeartbeat() { n.loop.beatWanted.Store(true) }
+
 // newBeats prefers the option's interval to that of the application. ticker may be nil.
 func newBeats(option time.Duration, ticker app.Ticker, rules int) beats {
 	if option > 0 || rules <= config.ReleaseRules { // its frozen core has no heartbeats
@@ -39,22 +43,24 @@ func (b *beats) interval() time.Duration {
 	return 0
 }
 
-// beat introduces a heartbeat if ordered time is stale, or if the application needs a record to migrate.
+// beat introduces a heartbeat if ordered time is stale, on request, or if the application needs a record to migrate.
 func (l *loop) beat(now clock.Instant) {
-	b, migrates := &l.app.beats, l.awaitsMigration()
+	b := &l.app.beats
+	needed := l.beatWanted.Load() || l.awaitsMigration()
 	age := time.Duration(time.Now().UnixNano() - l.host.Ordered().Time).Abs() // ordered time may be ahead
 	interval := b.interval()
 	switch {
-	case !migrates && interval == 0 && b.ticker == nil:
+	case !needed && interval == 0 && b.ticker == nil:
 		b.due = clock.Never
-	case !migrates && interval == 0: // a process that attaches later may request ticks
+	case !needed && interval == 0: // a process that attaches later may request ticks
 		b.due = now.Add(time.Second)
-	case !migrates && age < interval:
+	case !needed && age < interval:
 		b.due = now.Add(interval - age)
 	case connected(l.queues.net.Peers()) < l.shared.Group().Quorum(): // Drain would wait for the request
 		b.due = now.Add(quorumPoll)
 	default:
 		b.due = now.Add(max(interval, time.Second))
+		l.beatWanted.Store(false)
 		l.host.Beat(l.now)
 		l.endStep(monitor.InputTick)
 	}
