@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -59,7 +60,12 @@ func (t *transition) countVotes() *change.Ballot {
 	ctx, cancel := context.WithCancel(t.ctx)
 	defer cancel()
 	ballot := change.NewBallot(t.running.base(), t.document, t.voters)
-	answers, asked := t.askVoters(ctx)
+	// If a replica has voted for too many changes, one of them is probably about to end the epoch.
+	epochEnds := sync.OnceValue(func() bool {
+		_, err := t.awaitEnd(t.ctx)
+		return err == nil
+	})
+	answers, asked := t.askVoters(ctx, epochEnds)
 	for range asked {
 		a := <-answers
 		if a.err != nil && ctx.Err() != nil { // the outcome was certain without it
@@ -74,8 +80,8 @@ func (t *transition) countVotes() *change.Ballot {
 			time.AfterFunc(refusalGrace, cancel)
 		}
 	}
-	if !ballot.Enough() && ballot.Crowded() { // one of the other changes is probably about to end the epoch
-		_, _ = t.awaitEnd(t.ctx)
+	if !ballot.Enough() && ballot.Crowded() {
+		epochEnds()
 	}
 	return ballot
 }
@@ -143,8 +149,8 @@ func (t *transition) tryNewcomer(ctx context.Context, r config.Replica) error {
 
 // askVoters starts the requests, and returns how many answers will arrive. A replica votes for only a few changes in
 // an epoch, so many concurrent calls could split the votes until none can win. Therefore all ask the same replica
-// first, and ask the others only if that one has room, or takes long.
-func (t *transition) askVoters(ctx context.Context) (<-chan voteAnswer, int) {
+// first, and ask the others only if that one has room or takes long, or if no other change ends the epoch.
+func (t *transition) askVoters(ctx context.Context, epochEnds func() bool) (<-chan voteAnswer, int) {
 	answers, proceed := make(chan voteAnswer, len(t.voters)), make(chan bool, 2)
 	first := max(0, slices.IndexFunc(t.voters, func(m survey.Member) bool { return !t.removes(m) }))
 	go func() {
@@ -154,7 +160,7 @@ func (t *transition) askVoters(ctx context.Context) (<-chan voteAnswer, int) {
 	}()
 	select {
 	case ok := <-proceed:
-		if !ok {
+		if !ok && epochEnds() {
 			return answers, 1
 		}
 	case <-time.After(survey.Timeout):

@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/manage"
 	"github.com/primebft/prime/primetest"
@@ -52,7 +53,8 @@ func TestRetriedChangeBlocksAllChanges(t *testing.T) {
 	}
 }
 
-// Different changes do use up the votes. Leaving out a replica does not help then.
+// Different changes do use up the votes. Leaving out a replica does not help then. The time in the error also holds if
+// clients submit nothing.
 //
 //make:test-long
 func TestTooManyChangesNameTheirExpiry(t *testing.T) {
@@ -75,5 +77,24 @@ func TestTooManyChangesNameTheirExpiry(t *testing.T) {
 			strings.Contains(text, "--absent") {
 			c.t.Errorf("the ninth change: %v", err)
 		}
+		vtime.Elapse(time.Until(first) + time.Millisecond)
+		c.must(c.change(anySetting))
 	}, refusingName())
+}
+
+// The command asks r1 first. If only r1 reports too many changes, it may be faulty, and the others can do without it.
+//
+//make:test-long
+func TestOneCrowdedReplicaCanBeLeftOut(t *testing.T) {
+	runTrial(t, func(c *trialCluster) {
+		if err := c.change(settings("name=crowded")); !strings.HasSuffix(fmt.Sprint(err), "or add --absent r1") {
+			c.t.Fatalf("got %v, want the advice to leave out r1", err)
+		}
+		c.must(c.change(anySetting, 1))
+	}, primetest.WithReplicaOptions(prime.WithConfigCheck(func(cfg prime.Config) error {
+		if cfg.Node.ID == 1 && cfg.Cluster.Name == "crowded" {
+			return errors.New("8 " + reconfig.TooManyPending)
+		}
+		return nil
+	})))
 }

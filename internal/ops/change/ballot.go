@@ -99,7 +99,7 @@ func (t *Ballot) Certificate() ([]byte, error) {
 }
 
 // refused returns the error for replicas that do not vote. Like replicas that are down, they can be left out if the
-// others are a quorum before and after the change. That is no remedy for too many changes, which all replicas share.
+// others are a quorum before and after the change.
 func (t *Ballot) refused(by Refusals, started Started) error {
 	var absent []int
 	for _, r := range t.base.Replicas {
@@ -108,7 +108,7 @@ func (t *Ballot) refused(by Refusals, started Started) error {
 		}
 	}
 	remedy := Repeat
-	if _, _, err := t.base.Voters(t.document.Change.Next, absent, started); err == nil && !t.Crowded() {
+	if _, _, err := t.base.Voters(t.document.Change.Next, absent, started); err == nil {
 		remedy += ", or add --absent " + strings.Join(figures.Replicas(slices.Sorted(maps.Keys(by))), ",")
 	}
 	return Rejection{by.Text("%s did not vote for the change: %s"), remedy}
