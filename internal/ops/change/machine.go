@@ -24,7 +24,7 @@ var branches = map[Stage]map[Outcome]Stage{
 	Sealing:    {Again: Sealing},
 	Signing:    {Deferred: Prepared},
 	Voting:     {Again: Voting, Failed: Tracing},
-	Deciding:   {Overtaken: Replanning, Failed: Tracing},
+	Deciding:   {Failed: Tracing},
 	Ending:     {Overtaken: Replanning, Failed: Tracing},
 	Tracing:    {OK: Awaiting, InEffect: Finishing, Overtaken: Replanning},
 	Replanning: {OK: Signing, Unsettled: Replanning, Moved: Replanning, InEffect: Finishing, Overtaken: Refused},

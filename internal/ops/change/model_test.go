@@ -84,7 +84,9 @@ func (w world) perform(o Options, a Action, yield func(Outcome, world)) {
 		when(a.Stage == Voting, Again)
 	case Deciding:
 		when(w.ours || w.stale, OK)
-		when(w.stale, Overtaken)
+	case Offering:
+		w.exposed = o.Kind == ForcedFile // a file without a submission key is enough to make a survivor accept
+		when(true, OK)
 	case Ending, Tracing:
 		when(w.ours || w.twin, OK)
 		when((w.ours || w.twin) && a.Stage == Tracing, InEffect)
