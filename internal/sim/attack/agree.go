@@ -15,23 +15,15 @@ func agree() Behaviour {
 		Name: "agree", Does: "acknowledges all conflicting PO-REQUESTs, and votes for all conflicting PRE-PREPAREs, REPLAYs and REPORTs",
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
 			var pending []effect.Send
-			hear := func(env *wire.Envelope) {
-				if env != nil && len(pending) < memory {
+			hear := func(a *actor, env *wire.Envelope) {
+				if len(pending) < memory {
 					pending = append(pending, h.endorse(env)...)
 				}
+				if len(pending) > 0 {
+					a.next = 0 // at once
+				}
 			}
-			return &actor{host: h, Machine: inner,
-				sees: func(a *actor, in core.Input, sends []effect.Send) {
-					if in.Message != nil {
-						hear(in.Message)
-					}
-					for i := range sends {
-						hear(sends[i].Signed)
-					}
-					if len(pending) > 0 {
-						a.next = 0 // at once
-					}
-				},
+			return &actor{host: h, Machine: inner, hears: hear, forwards: hear,
 				acts: func(_ *actor, _ clock.Instant, put func(effect.Send)) {
 					for i := range pending {
 						put(pending[i])

@@ -77,11 +77,33 @@ func Named(name string) (Behaviour, bool) {
 	return Behaviour{}, false
 }
 
+// wrap is the type of Behaviour.Wrap.
+type wrap = func(*Host, core.Machine) core.Machine
+
 // edit returns a Wrap that lets the inner machine do what it does and then has rewrite replace what it sends.
-func edit(rewrite func(h *Host, send effect.Send, put func(effect.Send))) func(*Host, core.Machine) core.Machine {
+func edit(rewrite func(h *Host, send effect.Send, put func(effect.Send))) wrap {
 	return func(h *Host, inner core.Machine) core.Machine {
 		return &editor{host: h, Machine: inner, rewrite: rewrite}
 	}
+}
+
+// editOnly is edit for the new messages of one type. All other sends pass unchanged.
+func editOnly[M wire.Message](rewrite func(h *Host, s effect.Send, m M, put func(effect.Send))) wrap {
+	return edit(func(h *Host, s effect.Send, put func(effect.Send)) {
+		if m, ok := s.Msg.(M); ok {
+			rewrite(h, s, m, put)
+		} else {
+			put(s)
+		}
+	})
+}
+
+// replace returns a Wrap that sends the result of alter in place of each new message of one type.
+func replace[M wire.Message](alter func(h *Host, m M) M) wrap {
+	return editOnly(func(h *Host, s effect.Send, m M, put func(effect.Send)) {
+		s.Msg = alter(h, m)
+		put(s)
+	})
 }
 
 // editor rewrites the sends of a machine one by one.
@@ -96,15 +118,20 @@ type editor struct {
 func (e *editor) Step(now clock.Instant, in core.Input, out *effect.Output) {
 	e.scratch.Reset()
 	e.Machine.Step(now, in, &e.scratch)
-	put := func(s effect.Send) {
-		if s.To != 0 {
-			out.Sends = append(out.Sends, s)
-		}
-	}
+	put := appendTo(out)
 	for _, s := range e.scratch.Sends {
 		e.rewrite(e.host, s, put)
 	}
 	pass(&e.scratch, out)
+}
+
+// appendTo returns a function that adds a send to out, unless it has no receiver.
+func appendTo(out *effect.Output) func(effect.Send) {
+	return func(s effect.Send) {
+		if s.To != 0 {
+			out.Sends = append(out.Sends, s)
+		}
+	}
 }
 
 // pass hands on everything that is not sent.
@@ -128,11 +155,12 @@ func pass(from, to *effect.Output) {
 // actor adds to what a machine does: it sees every input and output and has a clock of its own.
 type actor struct {
 	core.Machine
-	host *Host
-	next clock.Instant
-	sees func(a *actor, in core.Input, sends []effect.Send)       // nil: nothing
-	acts func(a *actor, now clock.Instant, put func(effect.Send)) // when its time has come
-	seen []*wire.Envelope                                         // what it remembers
+	host     *Host
+	next     clock.Instant
+	hears    func(a *actor, env *wire.Envelope)                       // sees what arrives; may be nil
+	forwards func(a *actor, env *wire.Envelope)                       // sees signed sends; may be nil
+	acts     func(a *actor, now clock.Instant, put func(effect.Send)) // when its time has come
+	seen     []*wire.Envelope                                         // what it remembers
 }
 
 // memory is how many messages an attacker remembers.
@@ -151,22 +179,28 @@ func (a *actor) remember(env *wire.Envelope) {
 func (a *actor) Step(now clock.Instant, in core.Input, out *effect.Output) {
 	before := len(out.Sends)
 	a.Machine.Step(now, in, out)
-	if a.sees != nil {
-		a.sees(a, in, out.Sends[before:])
+	if a.hears != nil && in.Message != nil {
+		a.hears(a, in.Message)
+	}
+	for _, s := range out.Sends[before:] {
+		if a.forwards != nil && s.Signed != nil {
+			a.forwards(a, s.Signed)
+		}
 	}
 	if now < a.next {
 		return
 	}
 	a.next = now.Add(a.host.Pause)
-	a.acts(a, now, func(s effect.Send) {
-		if s.To != 0 {
-			out.Sends = append(out.Sends, s)
-		}
-	})
+	a.acts(a, now, appendTo(out))
 }
 
 // Deadline implements core.Machine.
 func (a *actor) Deadline() clock.Instant { return min(a.next, a.Machine.Deadline()) }
+
+// signs reports whether s is this replica's own message of a kind, new or repeated.
+func (h *Host) signs(s effect.Send, kind wire.Kind) bool {
+	return kindOf(s) == kind && (s.Msg != nil || s.Signed.Sender == h.Self)
+}
 
 // half is every second member of a set, the first one included.
 func half(s group.Set) group.Set {

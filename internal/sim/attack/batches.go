@@ -12,14 +12,12 @@ import (
 func alterBatches() Behaviour {
 	return Behaviour{
 		Name: "alter-batches", Does: "splits, extends, reorders or renumbers its clients' signed batches",
-		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
-			if m, ok := s.Msg.(*wire.PreorderRequest); ok {
-				for _, batch := range wire.Batches(m.Updates) {
-					if len(batch) > 1 {
-						altered := &wire.PreorderRequest{Seq: m.Seq, Updates: h.alter(batch), NotBefore: m.NotBefore}
-						put(effect.Send{To: s.To.Without(h.Self), Class: s.Class, Signed: h.Sign(altered)})
-						break
-					}
+		Wrap: editOnly(func(h *Host, s effect.Send, m *wire.PreorderRequest, put func(effect.Send)) {
+			for _, batch := range wire.Batches(m.Updates) {
+				if len(batch) > 1 {
+					altered := &wire.PreorderRequest{Seq: m.Seq, Updates: h.alter(batch), NotBefore: m.NotBefore}
+					put(effect.Send{To: s.To.Without(h.Self), Class: s.Class, Signed: h.Sign(altered)})
+					break
 				}
 			}
 			put(s)

@@ -34,12 +34,7 @@ func wrongSegment() Behaviour {
 	return Behaviour{
 		Name: "wrong-segment",
 		Does: "answers SEGMENT-ASKs with times, vectors, digests, requests and contents that were not executed", Apart: true,
-		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
-			if m, ok := s.Msg.(*wire.Segment); ok {
-				s.Msg = falseSegment(h, m)
-			}
-			put(s)
-		}),
+		Wrap: replace(falseSegment),
 	}
 }
 

@@ -23,16 +23,11 @@ func (h *Host) ownVote(s effect.Send) *wire.Checkpoint {
 func wrongCheckpoints() Behaviour {
 	return Behaviour{
 		Name: "wrong-checkpoints", Does: "votes for checkpoints with wrong digests", Apart: true,
-		Wrap: func(h *Host, inner core.Machine) core.Machine {
-			return &editor{host: h, Machine: inner, rewrite: func(h *Host, s effect.Send, put func(effect.Send)) {
-				if m := h.ownVote(s); m != nil && s.Msg != nil {
-					lie := *m
-					lie.Digest[0] ^= 1
-					s.Msg = &lie
-				}
-				put(s)
-			}}
-		},
+		Wrap: replace(func(_ *Host, m *wire.Checkpoint) *wire.Checkpoint {
+			lie := *m
+			lie.Digest[0] ^= 1
+			return &lie
+		}),
 	}
 }
 

@@ -15,18 +15,20 @@ func delay() Behaviour {
 	return Behaviour{
 		Name: "delay", Does: "as leader delays its PRE-PREPAREs to just within its limit and sends them to one replica only", Leader: true,
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
-			return &hoarder{host: h, Machine: inner, serves: oneReplica, share: 600 + time.Duration(h.Rand.IntN(600))}
+			return &hoarder{host: h, Machine: inner, holds: wire.KindPrePrepare, serves: oneReplica,
+				share: 600 + time.Duration(h.Rand.IntN(600))}
 		},
 	}
 }
 
-// hoarder holds TIMELY messages of the leader back.
+// hoarder holds the new messages of one kind back, usually a leader's proposals.
 type hoarder struct {
 	core.Machine
 	host    *Host
 	share   time.Duration                                           // of the limit, in thousandths
 	dare    func(now clock.Instant, j core.Judgement) time.Duration // instead of share
 	fixed   func() time.Duration                                    // instead of both, whatever the limit is
+	holds   wire.Kind
 	serves  audience
 	scratch effect.Output
 	held    []heldSend
@@ -43,11 +45,11 @@ func (d *hoarder) Step(now clock.Instant, in core.Input, out *effect.Output) {
 	d.Machine.Step(now, in, &d.scratch)
 	pass(&d.scratch, out)
 	for _, s := range d.scratch.Sends {
-		if _, ok := s.Msg.(*wire.PrePrepare); !ok || len(d.held) >= memory {
+		if s.Msg == nil || s.Msg.Kind() != d.holds || len(d.held) >= memory {
 			out.Sends = append(out.Sends, s)
 			continue
 		}
-		s.To = d.receivers().With(d.host.Self) // it has to know what the others need from when they have it
+		s.To = d.receivers(s.To)
 		d.held = append(d.held, heldSend{now.Add(d.pause(now)), s})
 	}
 	kept := d.held[:0]

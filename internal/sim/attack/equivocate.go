@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -11,7 +12,9 @@ import (
 func equivocate() Behaviour {
 	return Behaviour{
 		Name: "equivocate", Hides: true, Does: "sends two PO-REQUESTs under one number, each to one half of the group",
-		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) { splitRequest(h, s, put, false) }),
+		Wrap: editOnly(func(h *Host, s effect.Send, m *wire.PreorderRequest, put func(effect.Send)) {
+			splitRequest(h, s, m, put, h.Group.All().Minus(half(h.Group.All())).Without(h.Self))
+		}),
 	}
 }
 
@@ -19,20 +22,13 @@ func equivocate() Behaviour {
 func equivocateToTwo() Behaviour {
 	return Behaviour{
 		Name: "equivocate-to-two", Hides: true, Does: "sends another PO-REQUEST under the same number to two replicas",
-		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) { splitRequest(h, s, put, true) }),
+		Wrap: editOnly(func(h *Host, s effect.Send, m *wire.PreorderRequest, put func(effect.Send)) {
+			splitRequest(h, s, m, put, h.anyone().Union(h.anyone()))
+		}),
 	}
 }
 
-func splitRequest(h *Host, s effect.Send, put func(effect.Send), two bool) {
-	m, ok := s.Msg.(*wire.PreorderRequest)
-	if !ok {
-		put(s)
-		return
-	}
-	deceived := h.Group.All().Minus(half(h.Group.All())).Without(h.Self)
-	if two {
-		deceived = h.anyone().Union(h.anyone())
-	}
+func splitRequest(h *Host, s effect.Send, m *wire.PreorderRequest, put func(effect.Send), deceived group.Set) {
 	put(effect.Send{To: deceived, Class: s.Class, Signed: h.Sign(otherRequest(m))})
 	s.To = s.To.Minus(deceived)
 	put(s)

@@ -28,16 +28,14 @@ func staleNames() Behaviour {
 	return ofOffers(Behaviour{
 		Name: "stale-names", Does: "as leader inlines fast-path requests in proposals whose timestamp does not advance",
 		Leader: true,
-		Wrap: func(h *Host, inner core.Machine) core.Machine {
-			return &editor{host: h, Machine: inner, rewrite: func(h *Host, s effect.Send, put func(effect.Send)) {
-				if m, ok := s.Msg.(*wire.PrePrepare); ok && len(m.Offers) > 0 && h.Rand.IntN(4) == 0 {
-					other := *m
-					other.Rows, other.Clocks = make(wire.Rows, len(m.Rows)), nil
-					s.Msg = &other
-				}
-				put(s)
-			}}
-		},
+		Wrap: replace(func(h *Host, m *wire.PrePrepare) *wire.PrePrepare {
+			if len(m.Offers) == 0 || h.Rand.IntN(4) > 0 {
+				return m
+			}
+			other := *m
+			other.Rows, other.Clocks = make(wire.Rows, len(m.Rows)), nil
+			return &other
+		}),
 	})
 }
 

@@ -2,8 +2,6 @@ package attack
 
 import (
 	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -13,11 +11,7 @@ func flood() Behaviour {
 	return Behaviour{
 		Name: "flood", Hides: true, Does: "sends far-ahead requests, acks and votes, many FETCHes and STATUSes", Noisy: true,
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
-			return &actor{host: h, Machine: inner, acts: func(a *actor, _ clock.Instant, put func(effect.Send)) {
-				for range 4 {
-					put(effect.Send{To: h.some(), Class: wire.Bounded, Msg: h.junk()})
-				}
-			}}
+			return h.flooder(inner, 4, 0, func(uint64) wire.Message { return h.junk() })
 		},
 	}
 }

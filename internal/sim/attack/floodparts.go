@@ -1,6 +1,8 @@
 package attack
 
 import (
+	"math/bits"
+
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
@@ -14,15 +16,15 @@ func floodParts() Behaviour {
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
 			enough := h.Group.OneCorrect()
 			return &actor{host: h, Machine: inner,
-				sees: func(a *actor, in core.Input, _ []effect.Send) {
-					if in.Message != nil && in.Message.Kind == wire.KindPreorderRequest {
-						a.remember(in.Message)
+				hears: func(a *actor, env *wire.Envelope) {
+					if env.Kind == wire.KindPreorderRequest {
+						a.remember(env)
 					}
 				},
 				acts: func(a *actor, _ clock.Instant, put func(effect.Send)) {
 					for range 8 {
 						m := &wire.Part{ID: h.id(1 + h.Rand.Uint64N(uint64(2*h.Limits.InFlight)+8)), Digest: h.digest(), Length: uint32(60 + h.Rand.IntN(60)),
-							Origin: wire.Proof{Count: 1}, Path: make([]wire.Digest, height(h.Group.N()))}
+							Origin: wire.Proof{Count: 1}, Path: make([]wire.Digest, bits.Len(uint(h.Group.N()-1)))}
 						if len(a.seen) > 0 && h.Rand.IntN(2) == 0 {
 							e := a.seen[h.Rand.IntN(len(a.seen))]
 							m.ID.Origin, m.ID.Incarnation, m.ID.Seq = e.Sender, e.Incarnation, e.Msg.(*wire.PreorderRequest).Seq
@@ -34,12 +36,4 @@ func floodParts() Behaviour {
 				}}
 		},
 	}
-}
-
-// height is that of a tree over n leaves.
-func height(n int) (levels int) {
-	for width := 1; width < n; width *= 2 {
-		levels++
-	}
-	return levels
 }

@@ -16,11 +16,9 @@ func floodSegments() Behaviour {
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
 			executed := uint64(1)
 			return &actor{host: h, Machine: inner,
-				sees: func(_ *actor, in core.Input, _ []effect.Send) {
-					if in.Message != nil {
-						if m, ok := in.Message.Msg.(*wire.Status); ok {
-							executed = max(1, m.Executed)
-						}
+				hears: func(_ *actor, env *wire.Envelope) {
+					if m, ok := env.Msg.(*wire.Status); ok {
+						executed = max(1, m.Executed)
 					}
 				},
 				acts: func(_ *actor, _ clock.Instant, put func(effect.Send)) {

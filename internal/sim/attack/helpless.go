@@ -1,11 +1,10 @@
 package attack
 
 import (
-	"slices"
+	"time"
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -26,39 +25,8 @@ func slowHelper() Behaviour {
 	return Behaviour{
 		Name: "slow-helper", Does: "holds every SEGMENT back for a long time", Apart: true,
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
-			return &hesitant{host: h, Machine: inner}
+			return &hoarder{host: h, Machine: inner, holds: wire.KindSegment, serves: addressees,
+				fixed: func() time.Duration { return 10 * h.Pause }}
 		},
 	}
-}
-
-// hesitant keeps segments for ten pauses.
-type hesitant struct {
-	core.Machine
-	host    *Host
-	scratch effect.Output
-	held    []effect.Send
-	due     []clock.Instant
-}
-
-// Step implements core.Machine.
-func (l *hesitant) Step(now clock.Instant, in core.Input, out *effect.Output) {
-	l.scratch.Reset()
-	l.Machine.Step(now, in, &l.scratch)
-	pass(&l.scratch, out)
-	for _, s := range l.scratch.Sends {
-		if _, ok := s.Msg.(*wire.Segment); ok && len(l.held) < memory {
-			l.held, l.due = append(l.held, s), append(l.due, now.Add(10*l.host.Pause))
-			continue
-		}
-		out.Sends = append(out.Sends, s)
-	}
-	for len(l.held) > 0 && l.due[0] <= now {
-		out.Sends = append(out.Sends, l.held[0])
-		l.held, l.due = l.held[1:], l.due[1:]
-	}
-}
-
-// Deadline implements core.Machine.
-func (l *hesitant) Deadline() clock.Instant {
-	return clock.Min(append(slices.Clone(l.due[:min(1, len(l.due))]), l.Machine.Deadline())...)
 }

@@ -17,8 +17,7 @@ func hide() Behaviour {
 				victims = victims.Union(h.anyone())
 			}
 			return &editor{host: h, Machine: inner, rewrite: func(h *Host, s effect.Send, put func(effect.Send)) {
-				own := s.Signed != nil && s.Signed.Sender == h.Self && s.Signed.Kind == wire.KindPreorderRequest
-				if _, request := s.Msg.(*wire.PreorderRequest); request || own {
+				if h.signs(s, wire.KindPreorderRequest) {
 					s = h.unoffered(s)
 					s.To = s.To.Minus(victims)
 				}

@@ -2,8 +2,6 @@ package attack
 
 import (
 	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -14,20 +12,7 @@ func floodViews() Behaviour {
 	return Behaviour{
 		Name: "flood-views", Does: "floods messages of monitoring, elections and view changes", Noisy: true,
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
-			view := uint64(1)
-			return &actor{host: h, Machine: inner,
-				sees: func(_ *actor, in core.Input, _ []effect.Send) {
-					if in.Message != nil {
-						if m, ok := in.Message.Msg.(*wire.Turnaround); ok {
-							view = max(view, m.View)
-						}
-					}
-				},
-				acts: func(_ *actor, _ clock.Instant, put func(effect.Send)) {
-					for range 4 {
-						put(effect.Send{To: h.some(), Class: wire.Bounded, Msg: h.junkOfView(view)})
-					}
-				}}
+			return h.flooder(inner, 4, h.Group.All(), h.junkOfView)
 		},
 	}
 }

@@ -11,9 +11,8 @@ import (
 func liar() Behaviour {
 	return Behaviour{
 		Name: "liar", Does: "sends inconsistent PO-SUMMARYs to the two halves of the group",
-		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
-			m, ok := s.Msg.(*wire.Summary)
-			if !ok || h.Rand.IntN(3) == 0 {
+		Wrap: editOnly(func(h *Host, s effect.Send, m *wire.Summary, put func(effect.Send)) {
+			if h.Rand.IntN(3) == 0 {
 				put(s)
 				return
 			}
@@ -60,12 +59,9 @@ func falseSummary(h *Host, m *wire.Summary) *wire.Summary {
 func absurdTime() Behaviour {
 	return Behaviour{
 		Name: "absurd-time", Does: "claims times from the far past and future in its PO-SUMMARYs",
-		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
-			if m, ok := s.Msg.(*wire.Summary); ok {
-				lies := []int64{0, -1, math.MaxInt64, math.MinInt64, m.Time + 1<<40, m.Time - 1<<40, m.Time + 1_000_000}
-				s.Msg = &wire.Summary{Number: m.Number, Time: lies[h.Rand.IntN(len(lies))], Vector: m.Vector}
-			}
-			put(s)
+		Wrap: replace(func(h *Host, m *wire.Summary) *wire.Summary {
+			lies := []int64{0, -1, math.MaxInt64, math.MinInt64, m.Time + 1<<40, m.Time - 1<<40, m.Time + 1_000_000}
+			return &wire.Summary{Number: m.Number, Time: lies[h.Rand.IntN(len(lies))], Vector: m.Vector}
 		}),
 	}
 }

@@ -36,9 +36,9 @@ func voter() Behaviour {
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
 			number := uint64(1 << 32)
 			return &actor{host: h, Machine: inner,
-				sees: func(a *actor, in core.Input, _ []effect.Send) {
-					if in.Message != nil && in.Message.Kind == wire.KindTurnaround {
-						a.remember(in.Message)
+				hears: func(a *actor, env *wire.Envelope) {
+					if env.Kind == wire.KindTurnaround {
+						a.remember(env)
 					}
 				},
 				acts: func(a *actor, _ clock.Instant, put func(effect.Send)) {

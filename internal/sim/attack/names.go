@@ -15,12 +15,7 @@ func namesAnother() Behaviour {
 		Name: "names-another", Does: "as leader inlines requests of its own that differ from those it broadcasts",
 		Leader: true,
 		Hides:  true,
-		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
-			m, ok := s.Msg.(*wire.PrePrepare)
-			if !ok {
-				put(s)
-				return
-			}
+		Wrap: editOnly(func(h *Host, s effect.Send, m *wire.PrePrepare, put func(effect.Send)) {
 			other := *m
 			other.Offers = append(slices.Clone(m.Offers), h.ownOffer(h.nextOwn(m)))
 			s.Msg, s.To = &other, h.some().Union(h.anyone()).With(h.Self)
@@ -41,9 +36,8 @@ func namesInGaps() Behaviour {
 		Name: "names-in-gaps", Does: "as leader inlines its own requests after sequence numbers that have no content",
 		Leader: true,
 		Hides:  true,
-		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
-			m, ok := s.Msg.(*wire.PrePrepare)
-			if !ok || h.Rand.IntN(2) == 0 {
+		Wrap: editOnly(func(h *Host, s effect.Send, m *wire.PrePrepare, put func(effect.Send)) {
+			if h.Rand.IntN(2) == 0 {
 				put(s)
 				return
 			}

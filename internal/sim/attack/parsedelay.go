@@ -8,6 +8,7 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Limits of what the delay attack can be told.
@@ -44,7 +45,7 @@ func parseDelay(b Behaviour, words []string) (Behaviour, error) {
 		}
 	}
 	b.Wrap = func(h *Host, inner core.Machine) core.Machine {
-		d := &hoarder{host: h, Machine: inner, share: share}
+		d := &hoarder{host: h, Machine: inner, holds: wire.KindPrePrepare, share: share}
 		switch {
 		case hold >= 0:
 			d.dare = func(clock.Instant, core.Judgement) time.Duration { return hold }

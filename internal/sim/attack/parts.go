@@ -12,12 +12,7 @@ func lieInParts() Behaviour {
 	return Behaviour{
 		Name: "wrong-parts",
 		Does: "sends RECONs with wrong bytes, paths, lengths, digests and proofs, and another replica's fragments",
-		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
-			m, ok := s.Msg.(*wire.Parts)
-			if !ok {
-				put(s)
-				return
-			}
+		Wrap: editOnly(func(h *Host, s effect.Send, m *wire.Parts, put func(effect.Send)) {
 			if victims := h.some().Intersect(s.To); h.Rand.IntN(4) == 0 { // the truth to some
 				put(effect.Send{To: victims, Class: s.Class, Msg: m})
 				s.To = s.To.Minus(victims)

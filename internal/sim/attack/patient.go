@@ -5,19 +5,21 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Patient is the delay attack of the paper's experiments (TDSC 2011, section 7.2): a leader that holds each PRE-PREPARE back and
 // shows it to one replica (between sites, to all), like the behaviour "delay", but is never voted out. It reads in what all report which turnaround it
 // has, and uses up what is left of its limit bit by bit.
 func Patient(h *Host, inner core.Machine) core.Machine {
-	p := &patient{}
-	return &hoarder{host: h, Machine: inner, dare: p.pause, serves: allBetweenSites}
+	return &hoarder{host: h, Machine: inner, holds: wire.KindPrePrepare, serves: allBetweenSites,
+		dare: new(patient).pause}
 }
 
 // PatientAndSelective is Patient, but always serves the same f+k replicas. The others get each proposal from those.
 func PatientAndSelective(h *Host, inner core.Machine) core.Machine {
-	return &hoarder{host: h, Machine: inner, dare: new(patient).pause, serves: fixedWitnesses}
+	return &hoarder{host: h, Machine: inner, holds: wire.KindPrePrepare, serves: fixedWitnesses,
+		dare: new(patient).pause}
 }
 
 // patient is how long it has come to dare to wait.

@@ -14,9 +14,9 @@ func forgedProofs() Behaviour {
 		Name: "forged-proofs", Does: "sends CHECKPOINT-PROOFs with too few, repeated or wrong signers, and old ones", Noisy: true, Apart: true,
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
 			return &actor{host: h, Machine: inner,
-				sees: func(a *actor, in core.Input, _ []effect.Send) {
-					if e := in.Message; e != nil && (e.Kind == wire.KindCheckpoint || e.Kind == wire.KindCheckpointProof) {
-						a.remember(e)
+				hears: func(a *actor, env *wire.Envelope) {
+					if env.Kind == wire.KindCheckpoint || env.Kind == wire.KindCheckpointProof {
+						a.remember(env)
 					}
 				},
 				acts: func(a *actor, _ clock.Instant, put func(effect.Send)) {

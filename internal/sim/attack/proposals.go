@@ -51,8 +51,7 @@ func proposeToOne() Behaviour {
 	return Behaviour{
 		Name: "propose-to-one", Does: "as leader sends each PRE-PREPARE to one replica only", Leader: true,
 		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
-			own := s.Signed != nil && s.Signed.Sender == h.Self && s.Signed.Kind == wire.KindPrePrepare
-			if _, ok := s.Msg.(*wire.PrePrepare); ok || own {
+			if h.signs(s, wire.KindPrePrepare) {
 				s.To = s.To.Intersect(h.anyone().Union(group.SetOf(h.Self)))
 			}
 			put(s)

@@ -82,10 +82,7 @@ func (r *racer) propose(out *effect.Output) {
 // withhold removes RECON messages and those of some kinds from out.Sends[from:].
 func withhold(out *effect.Output, from int, kinds ...wire.Kind) {
 	kept := slices.DeleteFunc(out.Sends[from:], func(s effect.Send) bool {
-		if s.Msg == nil {
-			s.Msg = s.Signed.Msg
-		}
-		return s.Class == wire.Recon || slices.Contains(kinds, s.Msg.Kind())
+		return s.Class == wire.Recon || slices.Contains(kinds, kindOf(s))
 	})
 	out.Sends = out.Sends[:from+len(kept)]
 }

@@ -12,12 +12,7 @@ func replay() Behaviour {
 	return Behaviour{
 		Name: "replay", Does: "sends old messages of all replicas again", Noisy: true,
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
-			return &actor{host: h, Machine: inner,
-				sees: func(a *actor, in core.Input, _ []effect.Send) {
-					if in.Message != nil {
-						a.remember(in.Message)
-					}
-				},
+			return &actor{host: h, Machine: inner, hears: (*actor).remember,
 				acts: func(a *actor, _ clock.Instant, put func(effect.Send)) {
 					for range min(4, len(a.seen)) {
 						old := a.seen[h.Rand.IntN(len(a.seen))]
@@ -34,12 +29,9 @@ func frame() Behaviour {
 		Name: "frame", Does: "sends EVIDENCE of two messages that a correct replica may both sign", Noisy: true,
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
 			return &actor{host: h, Machine: inner,
-				sees: func(a *actor, in core.Input, _ []effect.Send) {
-					if in.Message == nil {
-						return
-					}
-					a.note(in.Message)
-					switch m := in.Message.Msg.(type) {
+				hears: func(a *actor, env *wire.Envelope) {
+					a.note(env)
+					switch m := env.Msg.(type) {
 					case *wire.SummaryMatrix:
 						a.note(m.Rows...)
 					case *wire.PrePrepare:

@@ -1,6 +1,9 @@
 package attack
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/group"
@@ -17,8 +20,7 @@ func twoReplays() Behaviour {
 			view, sent := uint64(0), 0
 			var first *wire.Replay
 			quiet := &editor{host: h, Machine: inner, rewrite: func(h *Host, s effect.Send, put func(effect.Send)) {
-				_, replay := s.Msg.(*wire.Replay)
-				if replay || s.Signed != nil && s.Signed.Sender == h.Self && s.Signed.Kind == wire.KindReplay {
+				if h.signs(s, wire.KindReplay) {
 					s.To = s.To.Intersect(group.SetOf(h.Self)) // the true one
 				}
 				put(s)
@@ -52,12 +54,10 @@ func twoReplays() Behaviour {
 
 // insert adds env to a list of distinct senders in ascending order.
 func insert(list []*wire.Envelope, env *wire.Envelope) []*wire.Envelope {
-	at := 0
-	for at < len(list) && list[at].Sender < env.Sender {
-		at++
-	}
-	if at < len(list) && list[at].Sender == env.Sender {
+	bySender := func(e *wire.Envelope, id group.ID) int { return cmp.Compare(e.Sender, id) }
+	at, found := slices.BinarySearchFunc(list, env.Sender, bySender)
+	if found {
 		return list
 	}
-	return append(append(append([]*wire.Envelope(nil), list[:at]...), env), list[at:]...)
+	return slices.Insert(slices.Clone(list), at, env)
 }

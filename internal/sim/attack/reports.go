@@ -9,12 +9,7 @@ import (
 func twoReports() Behaviour {
 	return Behaviour{
 		Name: "two-reports", Does: "sends two REPORTs for one view, each to one half of the group",
-		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
-			m, ok := s.Msg.(*wire.Report)
-			if !ok {
-				put(s)
-				return
-			}
+		Wrap: editOnly(func(h *Host, s effect.Send, m *wire.Report, put func(effect.Send)) {
 			deceived := half(h.Group.All()).Without(h.Self)
 			put(effect.Send{To: s.To.Intersect(deceived), Class: s.Class, Msg: falseReport(h, m)})
 			s.To = s.To.Minus(deceived)
@@ -27,12 +22,7 @@ func twoReports() Behaviour {
 func lyingReports() Behaviour {
 	return Behaviour{
 		Name: "lying-reports", Does: "leaves out what it prepared and committed to, or claims to have executed more",
-		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
-			if m, ok := s.Msg.(*wire.Report); ok {
-				s.Msg = falseReport(h, m)
-			}
-			put(s)
-		}),
+		Wrap: replace(falseReport),
 	}
 }
 
@@ -40,13 +30,10 @@ func lyingReports() Behaviour {
 func forgedReports() Behaviour {
 	return Behaviour{
 		Name: "forged-reports", Does: "reports prepare certificates of its own making",
-		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
-			if m, ok := s.Msg.(*wire.Report); ok {
-				lie := &wire.Report{View: m.View, Executed: m.Executed, Carried: m.Carried}
-				lie.Prepared = []wire.Prepared{h.certificate(m.View-1, m.Executed+1)}
-				s.Msg = lie
-			}
-			put(s)
+		Wrap: replace(func(h *Host, m *wire.Report) *wire.Report {
+			lie := &wire.Report{View: m.View, Executed: m.Executed, Carried: m.Carried}
+			lie.Prepared = []wire.Prepared{h.certificate(m.View-1, m.Executed+1)}
+			return lie
 		}),
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // sharedKey is what an accomplice can do that has an ally's key: it says yes to everything in the names of both, and so does the ally.
@@ -13,11 +14,11 @@ func sharedKey() Behaviour {
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
 			var pending []effect.Send
 			return &actor{host: h, Machine: inner,
-				sees: func(a *actor, in core.Input, _ []effect.Send) {
-					if in.Message == nil || in.Message.Sender == h.Self || len(pending) >= memory {
+				hears: func(a *actor, env *wire.Envelope) {
+					if env.Sender == h.Self || len(pending) >= memory {
 						return
 					}
-					for _, s := range h.endorse(in.Message) {
+					for _, s := range h.endorse(env) {
 						pending = append(pending, s)
 						for ally := range h.Allies.Without(h.Self).All() {
 							if h.SignAs != nil {

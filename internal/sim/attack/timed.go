@@ -25,7 +25,8 @@ func (t Timed) Wrap(h *Host, inner core.Machine) core.Machine {
 	lead := &leadership{Machine: inner}
 	var m core.Machine = lead
 	if t.Delay {
-		m = &hoarder{host: h, Machine: m, fixed: func() time.Duration { return t.hold(lead.age) }}
+		m = &hoarder{host: h, Machine: m, holds: wire.KindPrePrepare,
+			fixed: func() time.Duration { return t.hold(lead.age) }}
 	}
 	if t.Inconsistent != 0 {
 		m = &editor{host: h, Machine: m, rewrite: func(h *Host, s effect.Send, put func(effect.Send)) {

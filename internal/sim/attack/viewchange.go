@@ -21,10 +21,7 @@ func silentChange() Behaviour {
 
 // ofChange reports whether a message is one of a view change.
 func ofChange(s effect.Send) bool {
-	if s.Msg == nil {
-		return s.Signed.Kind >= wire.KindReport && s.Signed.Kind <= wire.KindReplayCommit
-	}
-	return s.Msg.Kind() >= wire.KindReport && s.Msg.Kind() <= wire.KindReplayCommit
+	return kindOf(s) >= wire.KindReport && kindOf(s) <= wire.KindReplayCommit
 }
 
 // halfChange shows what it says in view changes to a part of the group only, each time another.
@@ -45,8 +42,7 @@ func replayToOne() Behaviour {
 	return Behaviour{
 		Name: "replay-to-one", Does: "as leader sends its REPLAY to one replica only", Leader: true,
 		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
-			_, replay := s.Msg.(*wire.Replay)
-			if replay || s.Signed != nil && s.Signed.Sender == h.Self && s.Signed.Kind == wire.KindReplay {
+			if h.signs(s, wire.KindReplay) {
 				s.To = s.To.Intersect(h.anyone().With(h.Self))
 			}
 			put(s)

@@ -10,12 +10,8 @@ import (
 func falseAcks() Behaviour {
 	return Behaviour{
 		Name: "false-acks", Does: "acknowledges requests that do not exist, and two digests of those that do",
-		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
-			m, ok := s.Msg.(*wire.PreorderAck)
+		Wrap: editOnly(func(h *Host, s effect.Send, m *wire.PreorderAck, put func(effect.Send)) {
 			put(s)
-			if !ok {
-				return
-			}
 			lie := &wire.PreorderAck{Incarnations: m.Incarnations}
 			for _, part := range m.Parts {
 				part.Digest, part.Certified = h.digest(), h.Rand.IntN(2) == 0

@@ -17,10 +17,6 @@ type watcher struct {
 func (w *watcher) Step(now clock.Instant, in core.Input, out *effect.Output) {
 	w.Machine.Step(now, in, out)
 	if in.Message != nil {
-		w.hears(in.Message, func(s effect.Send) {
-			if s.To != 0 {
-				out.Sends = append(out.Sends, s)
-			}
-		})
+		w.hears(in.Message, appendTo(out))
 	}
 }
