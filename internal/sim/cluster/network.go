@@ -30,8 +30,6 @@ type PacketNetwork struct {
 	Connections bool
 	// HoldEarly keeps a message of the next epoch until its receiver has entered that epoch.
 	HoldEarly bool
-	// WrongEpoch counts the messages that reached a replica of another epoch.
-	WrongEpoch int
 }
 
 // Send implements Network.
@@ -60,7 +58,7 @@ func (n *PacketNetwork) arrive(from *Replica, to *Machine, class wire.Class, env
 	case n.HoldEarly && r.Epoch.Cluster.Epoch+1 == from.Epoch.Cluster.Epoch && !from.Ended:
 		to.Cluster.After(time.Millisecond, func() { n.arrive(from, to, class, env) })
 	default: // an unsigned message needs a link, and no link joins two epochs
-		if n.WrongEpoch++; env.Proof.Count > 0 && r.Epoch.Accepts(env.Sender, env) {
+		if env.Proof.Count > 0 && r.Epoch.Accepts(env.Sender, env) {
 			to.Cluster.Fatalf("%s accepts a message of %s", r, from)
 		}
 	}

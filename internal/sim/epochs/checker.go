@@ -122,10 +122,8 @@ func (c *command) inEffect() bool {
 
 // decided is the epoch that begins by a change for which a quorum has voted; nil if there is none.
 func (s *simulation) decided(change [32]byte) *epoch {
-	for _, e := range s.epochs {
-		if e.document != nil && e.certificate != nil && e.change == change {
-			return e
-		}
+	if e := s.epochWith(change); e != nil && e.certificate != nil {
+		return e
 	}
 	return nil
 }

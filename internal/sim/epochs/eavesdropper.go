@@ -39,20 +39,10 @@ func (p *eavesdropper) record(r *replica, env *wire.Envelope) {
 	if env.Proof.Count == 0 || r.machine.Byzantine() {
 		return // an unsigned message is valid only on its link
 	}
-	same := 0
-	for _, o := range p.heard {
-		if o.env.Kind == env.Kind {
-			same++
-		}
-	}
-	if same >= 4 || len(p.heard) == maxHeard {
-		p.heard = slices.DeleteFunc(p.heard, func(o *overheard) bool {
-			first := o.env.Kind == env.Kind && same >= 4
-			if first {
-				same = 0
-			}
-			return first
-		})
+	sameKind := func(o *overheard) bool { return o.env.Kind == env.Kind }
+	if count(p.heard, sameKind) >= 4 {
+		oldest := slices.IndexFunc(p.heard, sameKind)
+		p.heard = slices.Delete(p.heard, oldest, oldest+1)
 	}
 	if len(p.heard) < maxHeard {
 		p.heard = append(p.heard, &overheard{r, env})
@@ -134,10 +124,7 @@ func (p *eavesdropper) replayCertificates(s *simulation, e *epoch, m *machine) {
 		p.before = map[*machine]formerKey{}
 	}
 	p.before[m] = formerKey{m.keyIn(e).Public().(ed25519.PublicKey), e.document.Change.Renewal.Certificate}
-	ballot, err := reconfig.NewBallot(e.Cluster)
-	if err != nil {
-		s.Fatalf("cannot create a ballot: %v", err)
-	} else if _, ok := ballot.Decides(e.certificate, 0); ok {
+	if _, ok := e.Shared.Ballot().Decides(e.certificate, 0); ok {
 		s.Fatalf("the reconfiguration certificate that began epoch %d also ends it", e.Cluster.Epoch)
 	}
 }

@@ -69,7 +69,7 @@ func (r *replica) newest() *driver.Checkpoint {
 	if c == nil || r.epoch.first() != r.epoch && c.Ordinal < before.ended.Cut {
 		return nil
 	}
-	if here := r.machine.Checkpoints.Find(c.Ordinal); here == nil || here.Digest != c.Digest {
+	if r.machine.Checkpoints.Match(c.Ordinal, c.Digest) == nil {
 		return nil
 	}
 	return c

@@ -283,12 +283,7 @@ func (s *simulation) drawMembers(e *epoch, c *config.Cluster) {
 	if len(stay) < least || len(s.machines)+g.N()-len(stay) > maxMachines*3/4 { // forced changes need the rest
 		return
 	}
-	byzantine = 0
-	for _, m := range stay {
-		if m.Byzantine() {
-			byzantine++
-		}
-	}
+	byzantine = count(stay, (*machine).Byzantine)
 	for len(stay) < g.N() {
 		attacks := byzantine < g.F() && s.plan.byzantine > 0 && s.Rand.IntN(3) == 0
 		if attacks {

@@ -53,11 +53,10 @@ func (fs *followers) executed(r *replica, d *effect.Delivery) {
 	if fs == nil {
 		return
 	}
-	if d.Jump != nil || d.Ordinal == 1 {
+	if d.Jump != nil {
+		fs.base[r.machine] = d.Ordinal
+	} else if d.Ordinal == 1 {
 		fs.base[r.machine] = 0
-		if d.Jump != nil {
-			fs.base[r.machine] = d.Ordinal
-		}
 	}
 	p := fs.streams[r.machine.App.Chain]
 	if p == nil {

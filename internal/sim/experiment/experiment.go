@@ -135,10 +135,6 @@ func (e *Experiment) sizes() (group.Group, error) {
 // Run does the experiment. It is an error if it cannot be done, and if replicas execute different things: then a figure would mean
 // nothing.
 func (e Experiment) Run() (Measurement, error) {
-	sizes, err := e.sizes()
-	if err != nil {
-		return Measurement{}, err
-	}
 	switch {
 	case e.Clients < 1:
 		return Measurement{}, errors.New("an experiment needs at least one client")
@@ -147,7 +143,7 @@ func (e Experiment) Run() (Measurement, error) {
 	case e.WarmUp < 0 || e.Measure <= 0:
 		return Measurement{}, errors.New("an experiment needs a measurement time above 0 and a warm-up of at least 0")
 	}
-	t, err := newTrial(&e, sizes)
+	t, err := e.trial()
 	if err != nil {
 		return Measurement{}, err
 	}

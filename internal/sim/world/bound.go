@@ -93,17 +93,7 @@ func (p *plan) hides() bool {
 	if p.limits.Recon {
 		return false
 	}
-	if p.generated != nil {
-		return true
-	}
-	for i := range p.replicas {
-		for _, name := range p.replicas[i].attacks {
-			if b, ok := attack.Named(name); ok && b.Hides {
-				return true
-			}
-		}
-	}
-	return false
+	return p.generated != nil || p.hasAttack(func(b attack.Behaviour) bool { return b.Hides })
 }
 
 // sane reports whether a replica is correct, and running at the moment.

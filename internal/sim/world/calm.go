@@ -357,7 +357,7 @@ func (w *world) beginRest() {
 	w.calm.stage, w.calm.until, w.calm.ordinals = resting, w.now.Add(restRounds*w.plan.round()), len(w.history.ordinals)
 	w.calm.end, w.calm.since = w.now.Add(restLimit*w.plan.round()), w.now
 	w.calm.sends = make([]int, len(w.nodes))
-	if w.noisy() {
+	if w.plan.noisy() {
 		w.calm.stage = winding
 	}
 	if w.plan.generated != nil { // its last attack is over
@@ -371,10 +371,13 @@ func (w *world) freshSeq() uint64 {
 }
 
 // noisy reports whether an attacker of this world may go on introducing requests for ever.
-func (w *world) noisy() bool {
-	for i := range w.plan.replicas {
-		for _, name := range w.plan.replicas[i].attacks {
-			if b, ok := attack.Named(name); ok && b.Noisy {
+func (p *plan) noisy() bool { return p.hasAttack(func(b attack.Behaviour) bool { return b.Noisy }) }
+
+// hasAttack reports whether any replica has a scripted attack with a property.
+func (p *plan) hasAttack(property func(attack.Behaviour) bool) bool {
+	for i := range p.replicas {
+		for _, name := range p.replicas[i].attacks {
+			if b, ok := attack.Named(name); ok && property(b) {
 				return true
 			}
 		}
@@ -384,10 +387,5 @@ func (w *world) noisy() bool {
 
 // leftovers reports whether there are replicas whose requests need not all be ordered at once.
 func (w *world) leftovers() bool {
-	for _, n := range w.nodes {
-		if n.crashed != clock.Never {
-			return true
-		}
-	}
-	return w.plan.leftovers()
+	return w.plan.leftovers() || slices.ContainsFunc(w.nodes, func(n *node) bool { return n.crashed != clock.Never })
 }

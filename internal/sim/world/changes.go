@@ -24,7 +24,6 @@ type reportKey struct {
 
 // replayVariant is one of the resolutions that compete to begin a view.
 type replayVariant struct {
-	digest     wire.Digest
 	view       uint64
 	resolution *wire.Resolution // nil: nobody has signed it
 	bindings   wire.Bindings    // recomputed from the reports
@@ -47,7 +46,7 @@ func (l *ledger) replay(view uint64, d wire.Digest) *replayVariant {
 	v := l.replays[key]
 	if v == nil {
 		n := l.group.N()
-		v = &replayVariant{digest: d, view: view, flooded: make([]group.Set, n), prepares: make([]group.Set, n),
+		v = &replayVariant{view: view, flooded: make([]group.Set, n), prepares: make([]group.Set, n),
 			committed: make([]group.Set, n)}
 		l.replays[key] = v
 		l.choices = append(l.choices, v)

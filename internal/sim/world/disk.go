@@ -63,7 +63,6 @@ const partBytes = 20_000
 // diskPlan is what a seed fixes of a durable replica.
 type diskPlan struct {
 	write time.Duration // longest that a commit takes in the storm
-	most  int64         // limit of the log in bytes; 0: there is none
 	ready bool          // segments are made ready before they are needed
 	falls []fall
 	// For worlds that try every place where a replica can fall.
@@ -176,7 +175,7 @@ func (w *world) open(n *node, r *driver.Driver) error {
 	if p.ready {
 		o.Prepare, o.Salt = func(work func()) { work() }, uint32(n.ID)
 	}
-	_, err := r.Open(n.ID.String(), o, host.Log{MaxBytes: p.most, Seen: func(s *wal.Step) {
+	_, err := r.Open(n.ID.String(), o, host.Log{Seen: func(s *wal.Step) {
 		n.disk.keep()
 		w.live(n, s)
 	}}, len(n.ends) > 0)

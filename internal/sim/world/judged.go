@@ -145,12 +145,10 @@ func (p *plan) peaceful() bool {
 
 // frozen is how many replicas stand still some time in s.
 func (p *plan) frozen(s pause) (count int) {
+	overlaps := func(at pause) bool { return at.from < s.until && s.from < at.until }
 	for i := range p.replicas {
-		for _, at := range p.replicas[i].pauses {
-			if at.from < s.until && s.from < at.until {
-				count++
-				break
-			}
+		if slices.ContainsFunc(p.replicas[i].pauses, overlaps) {
+			count++
 		}
 	}
 	return count

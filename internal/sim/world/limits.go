@@ -3,7 +3,6 @@ package world
 import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/internal/sim/attack"
 	"github.com/primebft/prime/internal/sim/check"
 )
 
@@ -42,12 +41,8 @@ func (w *world) limits(n *node) {
 
 // scrutiny is after how many steps of a replica everything that it holds is looked at: often where somebody floods it.
 func (p *plan) scrutiny() int {
-	for i := range p.replicas {
-		for _, name := range p.replicas[i].attacks {
-			if b, ok := attack.Named(name); ok && b.Noisy {
-				return 256
-			}
-		}
+	if p.noisy() {
+		return 256
 	}
 	return 4096
 }

@@ -193,14 +193,11 @@ func describe(env *wire.Envelope) string {
 }
 
 func seqs(v wire.Vector) string {
-	s := "["
+	all := make([]uint64, len(v))
 	for i, p := range v {
-		if i > 0 {
-			s += " "
-		}
-		s += fmt.Sprint(p.Seq)
+		all[i] = p.Seq
 	}
-	return s + "]"
+	return fmt.Sprint(all)
 }
 
 func rowSeqs(rows wire.Rows) string {

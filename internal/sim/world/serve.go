@@ -3,6 +3,7 @@ package world
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/core/effect"
@@ -308,12 +309,8 @@ func (w *world) unsteady(id group.ID, from, until clock.Instant) bool {
 	if id != w.plan.serve.staller {
 		return false
 	}
-	for _, f := range w.calm.held.frozen {
-		if f.from <= until && from <= f.until.Add(w.plan.round()) {
-			return true
-		}
-	}
-	return false
+	overlaps := func(f pause) bool { return f.from <= until && from <= f.until.Add(w.plan.round()) }
+	return slices.ContainsFunc(w.calm.held.frozen, overlaps)
 }
 
 // overdue finds updates that take too long and have not been executed yet, and drops those that nobody waits for any more.

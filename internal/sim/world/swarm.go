@@ -2,6 +2,7 @@ package world
 
 import (
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -230,10 +231,8 @@ func drawAbsent(rng *rand.Rand, p *plan) {
 	if p.group.K() == 0 || rng.IntN(3) > 0 {
 		return
 	}
-	for i := range p.replicas {
-		if p.replicas[i].crash != clock.Never {
-			return
-		}
+	if slices.ContainsFunc(p.replicas, func(r replicaPlan) bool { return r.crash != clock.Never }) {
+		return
 	}
 	for gone := 0; gone < p.group.K(); {
 		if r := &p.replicas[rng.IntN(len(p.replicas))]; len(r.attacks) == 0 && r.crash == clock.Never {
@@ -273,14 +272,7 @@ func (p *plan) leaderSound() bool {
 }
 
 // leftovers reports whether there are replicas whose requests need not all be ordered at once: they have crashed, or attack.
-func (p *plan) leftovers() bool {
-	for i := range p.replicas {
-		if len(p.replicas[i].attacks) > 0 || p.replicas[i].crash != clock.Never {
-			return true
-		}
-	}
-	return false
-}
+func (p *plan) leftovers() bool { return p.faulty() > 0 }
 
 // correct reports whether a replica follows the protocol as long as it lives.
 func (p *plan) correct(id group.ID) bool { return len(p.replicas[id.Index()].attacks) == 0 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/kernel"
@@ -76,10 +77,8 @@ func (t tally) Combine(ids []int, shares []threshold.Signature) (s threshold.Sig
 		return s, errors.New("not a quorum of shares")
 	}
 	for i := range shares {
-		for _, other := range ids[:i] {
-			if other == ids[i] {
-				return s, errors.New("duplicate share")
-			}
+		if slices.Contains(ids[:i], ids[i]) {
+			return s, errors.New("duplicate share")
 		}
 		if i == 0 {
 			copy(s[:8], shares[0][:8])

@@ -1,6 +1,8 @@
 package world
 
 import (
+	"slices"
+
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -257,12 +259,7 @@ func (c *views) highest() (view uint64) {
 
 // anybody reports whether a correct replica has installed a view, or a later one.
 func (c *views) anybody(view uint64) bool {
-	for i := range c.by {
-		if c.by[i].installed >= view {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.by, func(at viewState) bool { return at.installed >= view })
 }
 
 // bound is how many ordinals view changes bound.

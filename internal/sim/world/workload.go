@@ -3,6 +3,7 @@ package world
 import (
 	"crypto/ed25519"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/crypto/sign"
@@ -89,14 +90,7 @@ func (w *workPlan) askTransfers(p *plan) {
 
 // pick draws a member of a set that is not empty.
 func pick(rng *rand.Rand, from group.Set) group.ID {
-	skip := rng.IntN(from.Len())
-	for id := range from.All() {
-		if skip == 0 {
-			return id
-		}
-		skip--
-	}
-	return 0
+	return kernel.Choose(rng, slices.Collect(from.All())...)
 }
 
 // firstSeq is where a client's sequence numbers start: at its clock in microseconds, as they should, or wherever it likes.
