@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/server/memberloop"
 	"github.com/primebft/prime/internal/server/monitor"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/transport"
 )
@@ -95,12 +96,10 @@ func (r *Replica) comparePeers(ctx context.Context, t *epochRuntime) func() {
 			if r.opening.results.undecided() { // clients may be waiting
 				wait = compareSoon
 			}
-			select {
-			case <-time.After(wait):
-				c.ask(ctx, c.due(time.Now(), t.node.Peers()))
-			case <-ctx.Done():
+			if chans.Sleep(ctx, wait) != nil {
 				return
 			}
+			c.ask(ctx, c.due(time.Now(), t.node.Peers()))
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/internal/sys/lastrun"
@@ -106,16 +107,12 @@ func (r *Replica) watchRecovery() {
 	if f == nil {
 		return
 	}
-	tick := time.NewTicker(recoveryPoll)
-	defer tick.Stop()
 	for {
 		s := r.epoch.Load().node.Status()
 		if f.passedBy(&s, start, time.Now()) {
 			break
 		}
-		select {
-		case <-tick.C:
-		case <-r.ctx.Done():
+		if chans.Sleep(r.ctx, recoveryPoll) != nil {
 			return
 		}
 	}

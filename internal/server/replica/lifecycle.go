@@ -292,10 +292,7 @@ func (r *Replica) proposeRotation(ctx context.Context, t *epochRuntime, operator
 		o.lacks.Begin(health.Device, fmt.Sprintf("the replica cannot get a new session key because the device "+
 			"that holds its identity key does not respond (%v): check the device and its helper program", err))
 	}
-	select {
-	case <-time.After(rotationRetry):
-	case <-ctx.Done():
-	}
+	_ = chans.Sleep(ctx, rotationRetry)
 }
 
 // signRotation returns the replica's identity key, and the change for the new session key in its data directory.
