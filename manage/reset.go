@@ -128,12 +128,19 @@ func (p *plan) tell(roll *reconfig.Roll) (responded int) {
 	return responded
 }
 
-// awaitQuorum waits until a quorum is in the next epoch.
+// awaitQuorum waits until a quorum is in the next epoch, and checks that the reset has begun it.
 func (r reset) awaitQuorum() error {
 	there, err := await(r.ctx, r.next.Replicas, change.Quorum(r.next), r.timeout(epochTimeout), r.entered)
 	if err != nil {
 		return fmt.Errorf("the reset is authorized, but only %d replicas are in epoch %d: %w; epoch %d: %s", len(there),
 			r.next.Epoch, err, r.running.Epoch, r.roll.Lacks())
+	}
+	const remedy = "see prime status, and repeat the command if the cluster cannot continue"
+	switch r.running.base().IdentifyReset(there, r.following) {
+	case change.Superseded:
+		return fmt.Errorf("a key rotation began epoch %d before the reset; %s", r.next.Epoch, remedy)
+	case change.Untraced:
+		return change.Unavailable("too few replicas show whether the reset began epoch %d; %s", r.next.Epoch, remedy)
 	}
 	return nil
 }

@@ -30,9 +30,31 @@ func (b Base) Trace(d *reconfig.Document, now *Base, shown Shown) Outcome {
 // Identify returns Enacted if f+1 reports name d as the change that ends the epoch. Otherwise it calls Compare.
 func (b Base) Identify(d *reconfig.Document, reports []Member, shown Shown) Fate {
 	digest := d.Digest()
-	others := func(m Member) bool { return m.Err != nil || m.State.EndingBy != digest }
-	if len(slices.DeleteFunc(slices.Clone(reports), others)) > b.F {
+	if b.attested(reports, func(m Member) bool { return m.State.EndingBy == digest }) {
 		return Enacted
 	}
 	return b.Compare(d, shown)
+}
+
+// IdentifyReset is Identify for a reset, given the reports of replicas in later epochs. A key rotation for which
+// enough replicas hold pledges can still end an epoch that seemed unable to continue.
+func (b Base) IdentifyReset(reports []Member, shown Shown) Fate {
+	next := reconfig.AfterReset(*b.Cluster)
+	digest := next.Digest()
+	if b.attested(reports, func(m Member) bool { return m.State.Config == digest }) {
+		return Enacted
+	}
+	switch ended := shown(b.Cluster, b.Epoch); {
+	case ended == nil:
+		return Untraced
+	case ended.Change.Reset == nil:
+		return Superseded
+	}
+	return Enacted
+}
+
+// attested reports whether f+1 replicas, and so a correct one, say something.
+func (b Base) attested(reports []Member, says func(Member) bool) bool {
+	others := func(m Member) bool { return m.Err != nil || !says(m) }
+	return len(slices.DeleteFunc(slices.Clone(reports), others)) > b.F
 }

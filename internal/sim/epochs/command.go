@@ -162,8 +162,8 @@ func (c *command) find() (*epoch, *change.Base) {
 	return c.base, nil
 }
 
-// awaitQuorum waits until a quorum of an epoch's members has reached the epoch after the base.
-func (c *command) awaitQuorum(e *epoch) (change.Outcome, error) {
+// hasQuorum reports whether a quorum of the surveyed members has reached the epoch after the base.
+func (c *command) hasQuorum(b change.Base) bool {
 	reached := func(m change.Member) bool { return m.State.Epoch > c.base.Cluster.Epoch }
-	return until(count(c.survey(e).Members, reached) >= e.Group.Quorum())
+	return count(b.Members, reached) >= change.Quorum(*b.Cluster)
 }

@@ -60,7 +60,7 @@ func (c *command) performOrdinary(a change.Action) (change.Outcome, error) {
 		}
 		return c.describe(c.base).Trace(c.next.document, now, c.shown), a.Err
 	case change.Awaiting:
-		return c.awaitQuorum(c.next)
+		return until(c.hasQuorum(c.survey(c.next)))
 	}
 	return change.OK, nil
 }
