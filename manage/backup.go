@@ -20,6 +20,7 @@ import (
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/defaultlog"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/figures"
@@ -90,7 +91,7 @@ func (c *call) backup(file string, options BackupOptions) (*Backup, error) {
 	if p.fresh {
 		remedy += ", or use --newest for the last existing checkpoint"
 	}
-	stop, stopWatch := p.begin(), c.watchQuorum(o.Cluster, remedy, p.waiting, cancel)
+	stop, stopWatch := background(c.ctx, p.tell), c.watchQuorum(o.Cluster, remedy, p.waiting, cancel)
 	err = backup.Take(ctx, file, o)
 	stop()
 	missing := stopWatch()
@@ -159,9 +160,7 @@ func (c *call) findAsReader(given crypto.Signer) (o backup.Options, err error) {
 	}
 	key := given
 	if key == nil {
-		if _, key, err = ed25519.GenerateKey(nil); err != nil {
-			return o, err
-		}
+		_, key, _ = ed25519.GenerateKey(nil) // never fails
 	}
 	signer, err := reconfig.NewSigner(key)
 	if err != nil {
@@ -220,18 +219,18 @@ func (p *backupProgress) note(at transfer.Progress) {
 	}
 }
 
-// waiting reports whether the transfer has not begun. It needs no quorum.
-func (p *backupProgress) waiting() bool {
+func (p *backupProgress) position() transfer.Progress {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.at.Blocks == 0
+	return p.at
 }
+
+// waiting reports whether the transfer has not begun. It needs no quorum.
+func (p *backupProgress) waiting() bool { return p.position().Blocks == 0 }
 
 // text is what the backup waits for.
 func (p *backupProgress) text() string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	switch at := &p.at; {
+	switch at := p.position(); {
 	case at.Blocks > 0 && at.Done == at.Blocks:
 		return fmt.Sprintf("checkpoint of ordinal %d: downloaded; writing and verifying it", at.Ordinal)
 	case at.Blocks > 0:
@@ -247,37 +246,26 @@ func (p *backupProgress) text() string {
 	return "waiting for f+1 replicas to report their newest checkpoint"
 }
 
-// begin tells what is new from time to time, until stop is called.
-func (p *backupProgress) begin() (stop func()) {
-	end := make(chan struct{})
-	var telling sync.WaitGroup
-	telling.Go(func() {
-		tick := time.NewTicker(progressEvery)
-		defer tick.Stop()
-		for last, said := "", (time.Time{}); ; {
-			select {
-			case <-end:
-				return
-			case now := <-tick.C:
-				if text := p.text(); text != last || now.Sub(said) >= waitingEvery {
-					last, said = text, now
-					p.report(text)
-				}
-			}
+// tell reports what is new from time to time, until the context ends.
+func (p *backupProgress) tell(ctx context.Context) {
+	for last, said := "", (time.Time{}); chans.Sleep(ctx, progressEvery) == nil; {
+		if text := p.text(); text != last || time.Since(said) >= waitingEvery {
+			last, said = text, time.Now()
+			at := p.position()
+			p.call.report(Progress{Step: StepBackup, Text: text, Done: at.Done, Total: at.Blocks})
 		}
-	})
-	return func() {
-		close(end)
-		telling.Wait()
 	}
 }
 
-// report passes a message and the counts of blocks to the caller.
-func (p *backupProgress) report(text string) {
-	p.mu.Lock()
-	at := p.at
-	p.mu.Unlock()
-	p.call.report(Progress{Step: StepBackup, Text: text, Done: at.Done, Total: at.Blocks})
+// background runs a function until stop is called, which waits for it.
+func background(ctx context.Context, run func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { run(ctx) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }
 
 // CheckBackup reads every block of a backup and verifies the signatures. It is prime backup check, and needs no running

@@ -3,7 +3,6 @@ package manage
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -29,10 +28,8 @@ func missingQuorum(ctx context.Context, cluster config.Cluster, once bool) error
 // the last finding, with the remedy.
 func (c *call) watchQuorum(cluster config.Cluster, remedy string, waiting func() bool,
 	giveUp func()) (stop func() error) {
-	ctx, cancel := context.WithCancel(c.ctx)
-	var watching sync.WaitGroup
 	var missing error
-	watching.Go(func() {
+	stopWatch := background(c.ctx, func(ctx context.Context) {
 		for seen := time.Now(); chans.Sleep(ctx, quorumPoll) == nil; {
 			var err error
 			if waiting() {
@@ -51,8 +48,7 @@ func (c *call) watchQuorum(cluster config.Cluster, remedy string, waiting func()
 		}
 	})
 	return func() error {
-		cancel()
-		watching.Wait()
+		stopWatch()
 		return missing
 	}
 }
