@@ -209,11 +209,14 @@ func (c *restorer) sign(folders []*backup.Folder, from *backup.File) (*reconfig.
 	if err := maySign(&made.Operators, c.signers); err != nil {
 		return nil, err
 	}
-	d, err := from.Change(made.Cluster, made.Operators, c.OwnSettings, c.access(made.Cluster, from),
-		func(next *config.Cluster) {
-			next.ApplicationVersion = cmp.Or(c.ApplicationVersion, next.ApplicationVersion)
-		},
-		classicVersion(folders), c.etcdVersion(made.Cluster))
+	d, err := from.Change(made.Cluster, made.Operators, c.OwnSettings, func(next *config.Cluster) {
+		c.setAccess(next, made.Cluster, from)
+		next.ApplicationVersion = cmp.Or(c.ApplicationVersion, next.ApplicationVersion)
+		if slices.ContainsFunc(folders, (*backup.Folder).RunsClassic) { // its version selects the protection against forgery
+			next.ApplicationVersion = max(next.ApplicationVersion, made.Cluster.ApplicationVersion)
+		}
+		c.raiseEtcdVersion(next, made.Cluster)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -241,8 +244,9 @@ func (c *restorer) sign(folders []*backup.Folder, from *backup.File) (*reconfig.
 
 // plan describes the restore to the caller. from may be nil.
 func (c *restorer) plan(made config.Cluster, d *reconfig.Document, from *backup.File) Plan {
+	made.Survivors = d.Change.Next.Survivors // the checkpoint that the change names is no difference
 	p := Plan{Next: cloneCluster(d.Change.Next), Operators: cloneOperators(&d.Change.Operators),
-		Differences: restoreDifferences(made, d)}
+		Differences: append([]config.Difference{}, made.Differences(d.Change.Next)...)}
 	var lines []string
 	if from != nil {
 		p.Backup = describeBackup(c.file, from, c.Trust != TrustNone)
@@ -294,12 +298,6 @@ func (c *restorer) read(folders []*backup.Folder, from *backup.File) (*reconfig.
 		err = from.Cluster.CheckApplicationVersion(d.Change.Next)
 	}
 	return d, cmp.Or(err, c.checkEtcd(d.Change.Next), c.checkRevoked(&d.Change.Next, from), checkStrict(folders, d))
-}
-
-// restoreDifferences is what a change makes different in a new cluster, but for the checkpoint that it names.
-func restoreDifferences(made config.Cluster, d *reconfig.Document) []config.Difference {
-	made.Survivors = d.Change.Next.Survivors
-	return append([]config.Difference{}, made.Differences(d.Change.Next)...)
 }
 
 // left is what people have to do next.

@@ -26,18 +26,16 @@ func (c *restorer) isEtcd(folders []*backup.Folder, from *backup.File) (bool, er
 	return is, err
 }
 
-// etcdVersion returns the edit that raises the store version. Version 0 cannot raise the revision, and version 2 cannot
+// raiseEtcdVersion raises the store version. Version 0 cannot raise the revision, and version 2 cannot
 // end the restored leases, so it becomes 3 if the new cluster was made for that. Version 1 stays: its raised revisions
 // are higher than those of later versions, and clients may have seen them after an earlier restore.
-func (c *restorer) etcdVersion(made config.Cluster) func(*config.Cluster) {
-	return func(next *config.Cluster) {
-		switch {
-		case !c.etcd || c.KeepRevisions:
-		case next.ApplicationVersion == 0:
-			next.ApplicationVersion = 1
-		case next.ApplicationVersion == 2 && made.ApplicationVersion >= etcdconf.EndsLeases:
-			next.ApplicationVersion = etcdconf.EndsLeases
-		}
+func (c *restorer) raiseEtcdVersion(next *config.Cluster, made config.Cluster) {
+	switch {
+	case !c.etcd || c.KeepRevisions:
+	case next.ApplicationVersion == 0:
+		next.ApplicationVersion = 1
+	case next.ApplicationVersion == 2 && made.ApplicationVersion >= etcdconf.EndsLeases:
+		next.ApplicationVersion = etcdconf.EndsLeases
 	}
 }
 
