@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/change"
 	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -99,16 +100,16 @@ func (p *plan) maySignFile() error {
 }
 
 // compareAgain is compare for an epoch that has begun during the call.
-func (p *plan) compareAgain(earlier *runningCluster) {
+func (p *plan) compareAgain(earlier *survey.Running) {
 	now := p.running
-	if len(now.differencesFrom(earlier.Cluster, earlier.Operators)) == 0 {
+	if len(differencesFrom(now, earlier.Cluster, earlier.Operators)) == 0 {
 		return
 	}
 	if p.unproven == nil {
 		p.unproven = now.ProveOperators(p.ctx, earlier.Cluster, earlier.Operators)
 	}
 	p.reportAdopted()
-	if p.review == accepted && !now.SignedSince(p.ctx, earlier.Running) {
+	if p.review == accepted && !now.SignedSince(p.ctx, earlier) {
 		p.review = unreviewed
 	}
 }
@@ -133,7 +134,7 @@ func (p *plan) maySign() error { return cmp.Or(maySign(p.running.Operators, p.si
 
 // adopted returns the differences between the operator's files and the running cluster.
 func (p *plan) adopted() []config.Difference {
-	found, operators := p.running.differencesFrom(p.known, p.trusted), p.running.Operators
+	found, operators := differencesFrom(p.running, p.known, p.trusted), p.running.Operators
 	if p.trusted == nil && operators != nil && p.unproven == nil {
 		for _, key := range operators.Keys {
 			found = append(found, config.Difference{Setting: "operators", To: hex.EncodeToString(key)})
@@ -143,7 +144,7 @@ func (p *plan) adopted() []config.Difference {
 }
 
 // differencesFrom returns nothing if key rotations or resets explain how the cluster differs from an earlier epoch.
-func (c *runningCluster) differencesFrom(known config.Cluster, operators *reconfig.Operators) []config.Difference {
+func differencesFrom(c *survey.Running, known config.Cluster, operators *reconfig.Operators) []config.Difference {
 	found := append(clusterdir.Differences(known, c.Cluster), clusterdir.OperatorDifferences(operators, c.Operators)...)
 	// The series decides which signed changes count as later ones, so a new one must not be saved unnoticed.
 	was, is := reconfig.SeriesOf(&known), reconfig.SeriesOf(&c.Cluster)
@@ -215,8 +216,7 @@ func (p *plan) refresh() {
 	if p.dryRun || p.known.Epoch == now.Epoch && same {
 		return
 	}
-	saved := p.save(now.Cluster, now.Operators)
-	if saved {
+	if p.save(now.Cluster, now.Operators) {
 		p.say("updated %s to epoch %d", p.file, now.Epoch)
 	}
 }

@@ -12,12 +12,12 @@ import (
 )
 
 // fate finds out what has become of the signed change.
-func (p *plan) fate(now *runningCluster) change.Fate { return now.base().Fate(p.document, p.following) }
+func (p *plan) fate() change.Fate { return baseOf(p.running).Fate(p.document, p.following) }
 
 // concluded ends Sign or Submit for a change file that can no longer be committed. Both results are nil if it can.
 func (p *plan) concluded(file string) (*Result, error) {
 	summary := fmt.Sprintf("epoch %d is already running", p.running.Epoch)
-	switch p.fate(p.running) {
+	switch p.fate() {
 	case change.Undecided:
 		return nil, nil
 	case change.Superseded:
@@ -45,7 +45,7 @@ func (p *plan) notBased(file string) error {
 
 // expired returns the error for a change file whose deadline has passed by some clock.
 func (p *plan) expired(file string) error {
-	if p.survives() || p.running.isPast(p.ctx, p.document.Change.Until) {
+	if p.survives() || isPast(p.ctx, p.running, p.document.Change.Until) {
 		return errkind.Invalid(fmt.Errorf("%s expired at %s; create the change again with a longer --valid",
 			file, p.until()), ErrConflict)
 	}
@@ -56,7 +56,7 @@ func (p *plan) expired(file string) error {
 // isPast reports whether the running epoch can no longer commit a change with this deadline. The agreed time of the
 // proposal counts, and a proposal can be executed much later. So a quorum must have passed the deadline, and then have
 // executed all proposals that it knew by then.
-func (c *runningCluster) isPast(ctx context.Context, deadline time.Time) bool {
+func isPast(ctx context.Context, c *survey.Running, deadline time.Time) bool {
 	proposed := map[int]uint64{}
 	_, err := await(ctx, c.Replicas, change.Quorum(c.Cluster), survey.Timeout, func(m survey.Member) bool {
 		s := &m.State

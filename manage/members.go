@@ -9,16 +9,13 @@ import (
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
-// runningCluster is a running cluster that is to be changed.
-type runningCluster struct{ *survey.Running }
-
-// base returns the cluster for the judges.
-func (c *runningCluster) base() change.Base {
+// baseOf returns a running cluster for the judges.
+func baseOf(c *survey.Running) change.Base {
 	return change.Base{Cluster: &c.Cluster, Operators: c.Operators, Members: c.Members}
 }
 
 // fresh returns the replicas of the next configuration that are not in the running one.
-func (p *plan) fresh() []config.Replica { return p.running.base().Fresh(p.next) }
+func (p *plan) fresh() []config.Replica { return baseOf(p.running).Fresh(p.next) }
 
 // started counts the new replicas that run, and are set up for the next configuration or can follow to it.
 func (p *plan) started(fresh []config.Replica, needed int) int {

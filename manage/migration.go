@@ -29,13 +29,9 @@ const (
 
 // trialAnswer is the result of one replica's trial.
 type trialAnswer struct {
-	survey.Member
+	ID int
 	app.TrialResult
-	err error
 }
-
-// errNoTrial leaves the judgement of a replica to its vote.
-var errNoTrial = errors.New("its trial gave no result")
 
 func hasSchema(m survey.Member) bool { return m.Err == nil && m.State.Schema != nil }
 
@@ -127,49 +123,43 @@ func roundPause(d time.Duration) time.Duration {
 func (p *plan) collectTrials(voters []survey.Member, m operator.Migration) ([]trialAnswer, error) {
 	ctx, cancel := context.WithCancel(p.ctx)
 	defer cancel()
-	answers := make(chan trialAnswer, len(voters))
-	for _, voter := range voters {
-		go func() { answers <- p.awaitTrial(ctx, voter, m) }()
-	}
+	tried := make([]*app.TrialResult, len(p.running.Members)) // by ID
+	errs := askEach(voters, func(voter survey.Member) (err error) {
+		tried[voter.ID-1], err = p.awaitTrial(ctx, voter, m)
+		if err != nil {
+			time.AfterFunc(refusalGrace, cancel)
+		}
+		return err
+	})
 	var results []trialAnswer
 	refusals := change.Refusals{}
-	for range voters {
-		switch a := <-answers; {
-		case a.err == errNoTrial:
-		case a.err != nil:
-			refusals[a.ID] = a.err
-			time.AfterFunc(refusalGrace, cancel)
-		default:
-			results = append(results, a)
+	for i, voter := range voters {
+		if result := tried[voter.ID-1]; errs[i] != nil {
+			refusals[voter.ID] = errs[i]
+		} else if result != nil {
+			results = append(results, trialAnswer{voter.ID, *result})
 		}
 	}
 	if len(refusals) > 0 { // --absent is no remedy, because the migration would still run on those replicas
 		return nil, change.Rejection{Cause: refusals.Text("%s: %s"), Remedy: change.Repeat}
 	}
-	slices.SortFunc(results, func(a, b trialAnswer) int { return cmp.Compare(a.ID, b.ID) })
 	return results, p.ctx.Err()
 }
 
-// awaitTrial asks one replica until its trial has ended, and reports the progress.
-func (p *plan) awaitTrial(ctx context.Context, m survey.Member, migration operator.Migration) trialAnswer {
+// awaitTrial asks one replica until its trial has ended, and reports the progress. Both results are nil if the trial
+// gives no result, which leaves the judgement of the replica to its vote.
+func (p *plan) awaitTrial(ctx context.Context, m survey.Member, trial operator.Migration) (*app.TrialResult, error) {
 	begun := time.Now()
 	for answered, shown := begun, begun.Add(longPause-progressInterval); ; {
-		reached := false
-		result, err := survey.Ask(ctx, m.Replica, voteTimeout,
-			func(o *operator.Conn, ctx context.Context) (app.TrialResult, error) {
-				result, err := o.TryMigration(ctx, migration)
-				reached = !o.Broken()
-				return result, err
-			})
+		result, reached, err := askReplica(ctx, m.Replica, (*operator.Conn).TryMigration, trial)
 		switch {
 		case !reached && time.Since(answered) > trialOutage, errors.Is(err, operator.ErrOlder), ctx.Err() != nil:
-			return trialAnswer{Member: m, err: errNoTrial}
+			return nil, nil
 		case !reached:
 		case !errors.Is(err, operator.ErrLater):
-			return trialAnswer{m, result, err}
+			return &result, err
 		case time.Since(begun) > p.patience():
-			err := fmt.Errorf("the trial of the migration has no result after %s; raise --timeout", p.patience())
-			return trialAnswer{Member: m, err: err}
+			return nil, fmt.Errorf("the trial of the migration has no result after %s; raise --timeout", p.patience())
 		default:
 			answered = time.Now()
 			if time.Since(shown) > progressInterval {

@@ -31,7 +31,7 @@ type plan struct {
 	file     string         // the operator's copy of cluster.toml
 	dryRun   bool           // nothing is written
 	known    config.Cluster // that copy as it was at first
-	running  *runningCluster
+	running  *survey.Running
 	next     config.Cluster
 	then     *reconfig.Operators // may sign the change after this one
 	absent   []int               // replicas that need not vote
@@ -53,7 +53,6 @@ type plan struct {
 	survivors *Survivors // what a forced reconfiguration may lose
 
 	key       *reconfig.SubmissionKey // of a forced reconfiguration; nil if it has none, or the operator lacks it
-	overdue   bool                    // some survivors have accepted it, and the others can only follow its completion
 	completed bool                    // the survivors have its completion
 }
 
@@ -113,7 +112,7 @@ func (p *plan) findFrom(known config.Cluster, operators *reconfig.Operators) (er
 		}
 	}
 	if running != nil {
-		p.running = &runningCluster{running}
+		p.running = running
 		p.sayMembers(running)
 	}
 	if err != nil && p.ctx.Err() == nil && p.survives() {
@@ -225,24 +224,29 @@ func (p *plan) result(outcome Outcome, summary string, left ...string) *Result {
 	return r
 }
 
-// write writes the signed change to a new file.
-func (p *plan) write(file string) (*Result, error) {
-	if err := writeNew(file, p.document.Encode(), 0o644); err != nil {
-		return nil, err
+// signAndWrite signs the document, and writes it to the file of Change.Out, if there is one.
+func (p *plan) signAndWrite(file string) (_ change.Outcome, err error) {
+	if err := signAll(p.document, p.signers); err != nil || file == "" {
+		return outcomeOf(err)
 	}
-	return p.written(file, file), nil
-}
-
-// written ends a call that has written a change file. public is the file for new machines.
-func (p *plan) written(file, public string) *Result {
+	public := file // for new machines
+	if p.key == nil {
+		err = writeNew(file, p.document.Encode(), 0o644)
+	} else {
+		public, err = publicCopy(file), p.writeForced(file)
+	}
+	if err != nil {
+		return change.Failed, err
+	}
 	var left []string
 	for _, r := range p.fresh() {
 		left = append(left, fmt.Sprintf(
 			"r%d is new: copy %s to its machine, and run prime join --running there, which prints the start command",
 			r.ID, public))
 	}
-	return p.result(OutcomeWritten, fmt.Sprintf("signed and written to %s, valid until %s; nothing has changed yet",
+	p.final = p.result(OutcomeWritten, fmt.Sprintf("signed and written to %s, valid until %s; nothing has changed yet",
 		file, p.until()), append(left, p.nextStep(file))...)
+	return change.Deferred, nil
 }
 
 // nextStep is what to do with a file that has a signed change.
@@ -263,14 +267,14 @@ func (p *plan) nextStep(file string) string {
 func (p *plan) already(outcome Outcome, text string) *Result {
 	p.refresh()
 	p.updateNames()
-	switch file := p.file; {
+	switch {
 	case p.known.Epoch == p.running.Epoch:
 		return p.result(outcome, text)
 	case p.dryRun:
 		return p.result(outcome, text, fmt.Sprintf("%s is from epoch %d; repeat the command without --dry-run to update it",
-			file, p.known.Epoch))
+			p.file, p.known.Epoch))
 	default:
-		return p.result(outcome, text, p.left(file)...)
+		return p.result(outcome, text, p.left()...)
 	}
 }
 

@@ -40,7 +40,7 @@ func stopAt(ctx context.Context, kind change.Kind, stop int, interrupted bool) (
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r, err = run(ctx, Cluster{}, func(c *call) (*Result, error) {
-		p := &plan{call: c, kind: kind, running: &runningCluster{new(survey.Running)}, document: new(reconfig.Document)}
+		p := &plan{call: c, kind: kind, running: new(survey.Running), document: new(reconfig.Document)}
 		return p.carryOut(func(a change.Action) (change.Outcome, error) {
 			if stop--; stop >= 0 {
 				return change.OK, nil

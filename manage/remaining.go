@@ -15,15 +15,15 @@ import (
 )
 
 // left is what people still have to do or to know when the next epoch runs. If it ran already, the steps are
-// those since their copy of cluster.toml as it was when the command began. file is the copy now.
-func (p *plan) left(file string) []string {
+// those since their copy of cluster.toml as it was when the command began.
+func (p *plan) left() []string {
 	before, next := p.known, p.next
 	if p.running.Epoch < next.Epoch {
 		before = p.running.Cluster
 	}
 	todo := []string{}
 	if !p.maySave() {
-		todo = append(todo, file+" was not updated; update it before you pass it on "+reconfig.SeeTrustedFiles)
+		todo = append(todo, p.file+" was not updated; update it before you pass it on "+reconfig.SeeTrustedFiles)
 	}
 	for _, m := range survey.All(p.ctx, next) {
 		was := placeOf(m.Replica, before)
@@ -45,7 +45,7 @@ func (p *plan) left(file string) []string {
 				"the same file, and start it", m.ID, m.State.Epoch, next.Epoch, max(before.F, next.F)+1))
 		default:
 			todo = append(todo, fmt.Sprintf("r%d is new: copy %s and the %s next to it to the new machine, and run prime join "+
-				"--running there, which prints the start command", m.ID, file, reconfig.OperatorsFile))
+				"--running there, which prints the start command", m.ID, p.file, reconfig.OperatorsFile))
 		}
 	}
 	for _, r := range before.Replicas {

@@ -20,7 +20,7 @@ func TestGrowingClusterIsToldItsUplink(t *testing.T) {
 	for kib, want := range map[int]string{284: "26 Mbit/s instead of 10", 111: ""} {
 		var said string
 		p := &plan{call: &call{options: Cluster{Progress: func(p Progress) { said += p.Text }}},
-			running: &runningCluster{&survey.Running{Cluster: cluster(1, 284)}}, next: cluster(2, kib)}
+			running: &survey.Running{Cluster: cluster(1, 284)}, next: cluster(2, kib)}
 		p.show()
 		if !strings.Contains(said, want) || want == "" && strings.Contains(said, "Mbit/s") {
 			t.Errorf("%d KiB/s: want %q in %s", kib, want, said)

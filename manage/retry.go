@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/change"
+	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
@@ -51,11 +52,11 @@ func (t *transition) survey(a change.Action) (change.Outcome, error) {
 		return change.Unsettled, change.Unavailable("epoch %d has ended without the change, and too few replicas respond; "+
 			"repeat the command", t.attempted)
 	case lagging:
-		return change.Unsettled, t.running.overtaken()
+		return change.Unsettled, overtaken(t.running)
 	case a.Late:
 		return change.Failed, change.Unavailable("key rotations or other changes kept coming first for %s; repeat the "+
 			"command", t.timeout(epochTimeout))
-	case again != change.Moved && (replans || t.running.base().Unsettled()):
+	case again != change.Moved && (replans || baseOf(t.running).Unsettled()):
 		again = change.Unsettled
 	}
 	err := t.findVoters()
@@ -70,7 +71,7 @@ func (t *transition) survey(a change.Action) (change.Outcome, error) {
 
 // findVoters sets the replicas that must vote, and for the call's own change those that are absent.
 func (t *transition) findVoters() (err error) {
-	base := t.running.base()
+	base := baseOf(t.running)
 	switch {
 	case t.writesFile(): // new replicas may still be started before the file is submitted
 		all := func(fresh []config.Replica, _ int) int { return len(fresh) }
@@ -88,7 +89,7 @@ func (t *transition) findVoters() (err error) {
 }
 
 // findAgain returns the running cluster without reporting it, or nil. It waits for the end of an epoch that is ending.
-func (p *plan) findAgain() *runningCluster {
+func (p *plan) findAgain() *survey.Running {
 	quiet := &plan{call: &call{ctx: p.ctx, options: Cluster{Timeout: p.options.Timeout}}}
 	err := quiet.findFrom(p.running.Cluster, p.running.Operators)
 	if err != nil || quiet.running.ID != p.running.ID || quiet.running.Operators == nil {
@@ -98,7 +99,7 @@ func (p *plan) findAgain() *runningCluster {
 }
 
 // moveTo makes a later epoch the base of the plan, unless the change would have another meaning there.
-func (t *transition) moveTo(now *runningCluster) (change.Outcome, error) {
+func (t *transition) moveTo(now *survey.Running) (change.Outcome, error) {
 	earlier, replan := t.running, t.replanOwn
 	if t.own == nil {
 		replan = t.replanFile
@@ -118,18 +119,18 @@ func (t *transition) moveTo(now *runningCluster) (change.Outcome, error) {
 }
 
 // overtaken is the error for a change that can no longer be committed in this epoch.
-func (c *runningCluster) overtaken() error {
+func overtaken(c *survey.Running) error {
 	return errkind.Mark(fmt.Errorf("another change was committed first and started epoch %d; this change had no effect: "+
 		"create this change again", c.Epoch+1), ErrConflict)
 }
 
 // replanFile adapts a change that operators have signed already. It survives only key rotations, from rules 8 on.
-func (t *transition) replanFile(earlier *runningCluster) (change.Outcome, error) {
-	switch t.fate(t.running) {
+func (t *transition) replanFile(earlier *survey.Running) (change.Outcome, error) {
+	switch t.fate() {
 	case change.Undecided:
 		return outcomeOf(t.rebase())
 	case change.Superseded:
-		return change.Overtaken, earlier.overtaken()
+		return change.Overtaken, overtaken(earlier)
 	case change.Untraced:
 		return outcomeOf(change.Unavailable("too few replicas show which change ended epoch %d; repeat the command",
 			earlier.Epoch))
@@ -154,14 +155,14 @@ func (p *plan) rebase() error {
 
 // replanOwn adapts a change that the call can sign. Under any rules, it is planned again after key rotations and edits
 // of other keys' rights, provided that it still has the effect that the operator has seen.
-func (t *transition) replanOwn(earlier *runningCluster) (change.Outcome, error) {
+func (t *transition) replanOwn(earlier *survey.Running) (change.Outcome, error) {
 	now := t.running
 	if planned := t.change(); change.LeadsTo(&planned, &now.Cluster, now.Operators) {
 		return change.InEffect, nil
 	}
 	if !equalExceptLists(earlier.Cluster, now.Cluster) || !change.SameOperators(earlier.Operators, now.Operators) ||
 		now.Survivors != [32]byte{} {
-		return change.Overtaken, earlier.overtaken()
+		return change.Overtaken, overtaken(earlier)
 	}
 	confirmed, c := t.next, *t.own
 	err := c.adjust(t.plan)
@@ -170,12 +171,12 @@ func (t *transition) replanOwn(earlier *runningCluster) (change.Outcome, error) 
 	}
 	switch {
 	case err != nil:
-		return change.Overtaken, fmt.Errorf("%w (%v)", earlier.overtaken(), err)
+		return change.Overtaken, fmt.Errorf("%w (%v)", overtaken(earlier), err)
 	case len(t.differences()) == 0:
 		return change.InEffect, nil
 	case !equalExceptLists(confirmed, t.next) ||
 		!slices.Equal(rightsChanges(&earlier.Cluster, &confirmed), rightsChanges(&now.Cluster, &t.next)):
-		return change.Overtaken, earlier.overtaken()
+		return change.Overtaken, overtaken(earlier)
 	}
 	t.advance()
 	return change.OK, nil

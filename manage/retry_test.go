@@ -25,7 +25,7 @@ func TestOperatorAcceptsThePauseUnderFirstRules(t *testing.T) {
 	} {
 		running := config.Cluster{Rules: x.rules, Limits: config.Limits{CheckpointOrdinals: x.ordinals}}
 		p := &plan{call: &call{options: Cluster{Timeout: x.timeout}},
-			running: &runningCluster{&survey.Running{Cluster: running}}}
+			running: &survey.Running{Cluster: running}}
 		if err := p.checkPause(); !strings.Contains(fmt.Sprint(err), x.want) {
 			t.Errorf("%+v: got %v", x, err)
 		}

@@ -131,7 +131,7 @@ func (f *forced) sign() (_ change.Outcome, err error) {
 		return change.Failed, err
 	}
 	f.next = f.document.Change.Next
-	return f.signAndWrite(f.own.Out, f.writeForced)
+	return f.signAndWrite(f.own.Out)
 }
 
 // formOf returns the form of the chosen checkpoint. If the running epoch was forced or restored, and has executed

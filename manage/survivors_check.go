@@ -183,37 +183,38 @@ func (p *plan) isOwn(d *reconfig.Document) bool {
 }
 
 // checkSubmission checks a signed forced reconfiguration against the replicas' current state.
-func (p *plan) checkSubmission(file string) error {
-	if err := p.fits(file); err != nil && (!p.overdue || p.running.Operators == nil) {
+func (f *forced) checkSubmission(file string) error {
+	if err := f.fits(file); err != nil && (!f.overdue || f.running.Operators == nil) {
 		return err
 	}
-	if err := p.checkDocument(); err != nil {
+	if err := f.checkDocument(); err != nil {
 		return err
 	}
-	if p.key == nil && p.document.NeedsKey() {
-		p.completed = slices.ContainsFunc(p.running.Members, func(m survey.Member) bool {
-			d := p.shownBy(m, p.next.Epoch)
-			return d != nil && p.isOwn(d) && d.Completed()
+	if f.key == nil && f.document.NeedsKey() {
+		f.completed = slices.ContainsFunc(f.running.Members, func(m survey.Member) bool {
+			d := f.shownBy(m, f.next.Epoch)
+			return d != nil && f.isOwn(d) && d.Completed()
 		})
-		if p.overdue = p.completed; !p.completed {
+		if !f.completed {
 			return errkind.Invalid(fmt.Errorf("%s lacks the key that submits this forced reconfiguration; %s", file,
 				missingKeyRemedy))
 		}
+		f.overdue = true
 	}
-	p.findOtherEpochs()
-	for _, m := range p.running.Members {
-		if p.removes(m) && p.isLater(m) { // the file does not record whether the operator named it
-			p.warn("r%d, which the change removes, reports epoch %d, so it may have a newer state", m.ID, m.State.Epoch)
+	f.findOtherEpochs()
+	for _, m := range f.running.Members {
+		if f.removes(m) && f.isLater(m) { // the file does not record whether the operator named it
+			f.warn("r%d, which the change removes, reports epoch %d, so it may have a newer state", m.ID, m.State.Epoch)
 		}
 	}
-	if err := p.checkCompeting(p.next.Epoch, p.removes); err != nil {
+	if err := f.checkCompeting(f.next.Epoch, f.removes); err != nil {
 		return err
 	}
 	// An accepted change can only be finished.
-	if slices.ContainsFunc(change.Staying(p.running.Members, p.next), p.reached) {
-		return p.checkReach()
+	if slices.ContainsFunc(change.Staying(f.running.Members, f.next), f.reached) {
+		return f.checkReach()
 	}
-	return cmp.Or(p.checkReach(), p.checkQuorum())
+	return cmp.Or(f.checkReach(), f.checkQuorum())
 }
 
 // removes reports whether the change removes or replaces a replica.

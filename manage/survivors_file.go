@@ -38,10 +38,10 @@ func privateFile(public string) string {
 }
 
 // writeForced writes a forced reconfiguration to a new file, and its public copy beside it.
-func (p *plan) writeForced(file string) (*Result, error) {
+func (p *plan) writeForced(file string) error {
 	err := writeNew(file, p.document.EncodeWithKey(p.key), keyFileMode)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	public := publicCopy(file)
 	// The copy of an abandoned change is replaced, because the operator had to destroy only the file with the key.
@@ -51,11 +51,11 @@ func (p *plan) writeForced(file string) (*Result, error) {
 		err = writeNew(public, p.document.Encode(), 0o644)
 	}
 	if err != nil {
-		return nil, errors.Join(err, vfs.Remove(file))
+		return errors.Join(err, vfs.Remove(file))
 	}
 	p.say("%s contains the key that submits this change: give it only to operators, and destroy every copy after the "+
 		"change, or to abandon it; %s lacks the key", file, public)
-	return p.written(file, public), nil
+	return nil
 }
 
 // writeNew creates a file that Change.Out names.

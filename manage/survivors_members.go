@@ -38,17 +38,13 @@ func (c *Change) givesUp(m survey.Member) bool {
 // lose returns the survivors, and the edits that remove the unreachable replicas which the operator has not named.
 // responding lists the replicas that respond although they have an Err. It refuses if the cluster could still decide a
 // change.
-func (c *Change) lose(running *runningCluster, responding []int) ([]*change.Survivor, config.Edits, error) {
+func (c *Change) lose(running *survey.Running, responding []int) (left []*change.Survivor, _ config.Edits, err error) {
 	edits := c.Edits
-	sizes, err := running.Group()
-	if err != nil {
-		return nil, edits, err
-	}
+	sizes := group.MustNew(running.F, running.K)
 	if err := c.checkNamed(running); err != nil {
 		return nil, edits, err
 	}
 	edits.Remove = slices.Clone(edits.Remove)
-	var left []*change.Survivor
 	var undecided []error
 	n := len(edits.Add) + len(running.Members)
 	for _, m := range running.Members {
@@ -87,8 +83,8 @@ func (c *Change) lose(running *runningCluster, responding []int) ([]*change.Surv
 
 // checkNamed refuses an absent replica that is no member, and a new replica with the keys of a member. The latter is
 // usually the public key file of the lost machine, whose private key or votes the next epoch would wait for.
-func (c *Change) checkNamed(running *runningCluster) error {
-	if err := running.base().CheckAbsent(c.Absent); err != nil {
+func (c *Change) checkNamed(running *survey.Running) error {
+	if err := baseOf(running).CheckAbsent(c.Absent); err != nil {
 		return err
 	}
 	for _, r := range slices.Concat(c.Replace, c.Add) {

@@ -21,7 +21,7 @@ func TestSurvivorsMustAgreeOnOperators(t *testing.T) {
 		for _, o := range []*reconfig.Operators{x.first, genuine} {
 			c.Members = append(c.Members, survey.Member{State: operator.State{Config: c.Digest(), Operators: o}})
 		}
-		p := &plan{running: &runningCluster{c}}
+		p := &plan{running: c}
 		if err := p.findLeft(c.Cluster, x.file); c.Operators != x.want || (err != nil) != (x.want == nil) {
 			t.Errorf("%s: the operators are %v, want %v: %v", name, c.Operators, x.want, err)
 		}

@@ -69,8 +69,8 @@ func (p *plan) submitForced(file string) (*Result, error) {
 		return p.carryOut(f.perform)
 	}
 	// Only the operator's own record can excuse the deadline: a Byzantine replica may claim any change.
-	p.overdue = resumed && time.Now().After(p.document.Change.Until) && slices.ContainsFunc(p.running.Members, p.reached)
-	if err := p.checkSubmission(file); err != nil {
+	f.overdue = resumed && time.Now().After(p.document.Change.Until) && slices.ContainsFunc(p.running.Members, p.reached)
+	if err := f.checkSubmission(file); err != nil {
 		return nil, err
 	}
 	return p.carryOut(f.perform)
@@ -87,8 +87,9 @@ type forced struct {
 	appeal    reconfig.Appeal // for their checkpoints
 	chosen    reconfig.Survivors
 
-	takers []survey.Member // the survivors that have passed the last step of the submission
-	behind []string        // the operator's steps for survivors that have missed the change
+	overdue bool            // some survivors have accepted the change, and the others can only follow its completion
+	takers  []survey.Member // the survivors that have passed the last step of the submission
+	behind  []string        // the operator's steps for survivors that have missed the change
 }
 
 func (f *forced) perform(a change.Action) (change.Outcome, error) {
@@ -145,7 +146,7 @@ func (f *forced) finish() *Result {
 	if f.kind != change.Resumed {
 		f.save(f.next, f.then)
 		f.updateNames()
-		return f.result(OutcomeRunning, f.begun(), f.left(f.file)...)
+		return f.result(OutcomeRunning, f.begun(), f.left()...)
 	}
 	summary := fmt.Sprintf("epoch %d is already running", f.running.Epoch)
 	if f.unconfirmed {
@@ -272,12 +273,12 @@ func (p *plan) request(m survey.Member, send func(*operator.Conn, context.Contex
 }
 
 // offer returns why a survivor would refuse the change.
-func (p *plan) offer(m survey.Member) error {
-	if p.overdue {
-		return p.checkNotBeyond(m)
+func (f *forced) offer(m survey.Member) error {
+	if f.overdue {
+		return f.checkNotBeyond(m)
 	}
-	return p.request(m, func(o *operator.Conn, ctx context.Context) error {
-		_, err := o.Offer(ctx, p.document)
+	return f.request(m, func(o *operator.Conn, ctx context.Context) error {
+		_, err := o.Offer(ctx, f.document)
 		return err
 	})
 }

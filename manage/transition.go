@@ -91,23 +91,12 @@ func (t *transition) sign() (_ change.Outcome, err error) {
 	if t.document, err = reconfig.NewDocument(c); err != nil {
 		return change.Failed, err
 	}
-	return t.signAndWrite(t.own.Out, t.write)
-}
-
-// signAndWrite signs the document, and writes it to the file of Change.Out, if there is one.
-func (p *plan) signAndWrite(out string, write func(file string) (*Result, error)) (_ change.Outcome, err error) {
-	if err := signAll(p.document, p.signers); err != nil || out == "" {
-		return outcomeOf(err)
-	}
-	if p.final, err = write(out); err != nil {
-		return change.Failed, err
-	}
-	return change.Deferred, nil
+	return t.signAndWrite(t.own.Out)
 }
 
 // awaitEnd waits until f+1 replicas report that some change has been committed.
 func (t *transition) awaitEnd(ctx context.Context) ([]survey.Member, error) {
-	return await(ctx, t.running.Replicas, t.running.F+1, decideTimeout, t.running.base().Ends)
+	return await(ctx, t.running.Replicas, t.running.F+1, decideTimeout, baseOf(t.running).Ends)
 }
 
 // decide has replicas submit the certificate, until f+1 say that the epoch ends: the first ones may be compromised and
@@ -121,7 +110,7 @@ func (t *transition) decide() error {
 		if err == nil {
 			said, err = t.awaitEnd(ctx)
 		}
-		if err == nil || t.running.base().Ended(survey.All(ctx, t.running.Cluster)) || ctx.Err() != nil {
+		if err == nil || baseOf(t.running).Ended(survey.All(ctx, t.running.Cluster)) || ctx.Err() != nil {
 			return said, ctx.Err()
 		}
 		t.say("r%d did not confirm the change: %v", m.ID, err)
@@ -137,7 +126,7 @@ func (t *transition) decide() error {
 // identify waits until f+1 replicas show which change ends the epoch. The replica that has confirmed the certificate
 // may be faulty, and a competing change may have won.
 func (t *transition) identify() (_ change.Outcome, err error) {
-	fate := t.running.base().Identify(t.document, t.witnesses, t.following)
+	fate := baseOf(t.running).Identify(t.document, t.witnesses, t.following)
 	if fate == change.Untraced {
 		err = t.awaitQuorum("a change", func(survey.Member) {})
 		fate = t.compare()
@@ -152,7 +141,7 @@ func (t *transition) identify() (_ change.Outcome, err error) {
 		"change --dry-run to see whether this one took effect", t.next.Epoch))
 }
 
-func (t *transition) compare() change.Fate { return t.running.base().Compare(t.document, t.following) }
+func (t *transition) compare() change.Fate { return baseOf(t.running).Compare(t.document, t.following) }
 
 // trace finds out whether a failed attempt has succeeded after all, or has lost against another change.
 func (t *transition) trace(failure error) (change.Outcome, error) {
@@ -161,9 +150,9 @@ func (t *transition) trace(failure error) (change.Outcome, error) {
 	}
 	var now *change.Base
 	if found := t.findAgain(); found != nil {
-		now = new(found.base())
+		now = new(baseOf(found))
 	}
-	if outcome := t.running.base().Trace(t.document, now, t.following); outcome != change.Failed {
+	if outcome := baseOf(t.running).Trace(t.document, now, t.following); outcome != change.Failed {
 		return outcome, nil
 	}
 	mayHaveEnded := now == nil || now.Epoch > t.running.Epoch // by any change
@@ -242,7 +231,7 @@ func (t *transition) finish() (_ change.Outcome, err error) {
 	t.save(t.next, t.then)
 	t.updateNames()
 	t.final, err = t.awaitMigration(t.result(OutcomeRunning, fmt.Sprintf("epoch %d is running", t.next.Epoch),
-		append(t.left(t.file), t.remainingRights()...)...))
+		append(t.left(), t.remainingRights()...)...))
 	if errors.Is(err, ErrMigration) { // the change is in effect, and nothing is pending
 		return change.OK, err
 	}
@@ -297,10 +286,7 @@ func await(ctx context.Context, replicas []config.Replica, least int, limit time
 
 // following returns the change that ended an epoch, or nil if no f+1 replicas of the cluster give the same answer.
 func (c *call) following(cluster *config.Cluster, epoch uint32) *reconfig.Document {
-	_, key, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		return nil
-	}
+	_, key, _ := ed25519.GenerateKey(nil) // never fails
 	ctx, cancel := context.WithTimeout(c.ctx, survey.Timeout)
 	defer cancel()
 	return operator.Following(ctx, cluster, key, epoch)

@@ -72,5 +72,5 @@ func shownTransition(t *testing.T, showing []group.ID) *transition {
 		})
 	}
 	return &transition{plan: &plan{call: &call{ctx: t.Context()}, next: d.Change.Next, document: d,
-		running: &runningCluster{&survey.Running{Cluster: running}}}}
+		running: &survey.Running{Cluster: running}}}
 }

@@ -37,6 +37,11 @@ type voteAnswer struct {
 	err  error
 }
 
+// isCrowded reports whether the replica has refused because it has voted for too many other changes.
+func (a voteAnswer) isCrowded() bool {
+	return a.err != nil && strings.Contains(a.err.Error(), reconfig.TooManyPending)
+}
+
 // collect has a round of votes, and keeps the certificate. Replicas repeat a recent vote at once.
 func (t *transition) collect() (change.Outcome, error) {
 	t.attempted = t.running.Epoch
@@ -59,18 +64,20 @@ func (t *transition) collect() (change.Outcome, error) {
 func (t *transition) countVotes() *change.Ballot {
 	ctx, cancel := context.WithCancel(t.ctx)
 	defer cancel()
-	ballot := change.NewBallot(t.running.base(), t.document, t.voters)
+	ballot := change.NewBallot(baseOf(t.running), t.document, t.voters)
 	// If a replica has voted for too many changes, one of them is probably about to end the epoch.
 	epochEnds := sync.OnceValue(func() bool {
 		_, err := t.awaitEnd(t.ctx)
 		return err == nil
 	})
 	answers, asked := t.askVoters(ctx, epochEnds)
+	crowded := false
 	for range asked {
 		a := <-answers
 		if a.err != nil && ctx.Err() != nil { // the outcome was certain without it
 			continue
 		}
+		crowded = crowded || a.isCrowded()
 		if ballot.Add(t.now(), a.ID, a.vote, a.err) {
 			t.say("r%d voted for the change", a.ID)
 		}
@@ -80,7 +87,7 @@ func (t *transition) countVotes() *change.Ballot {
 			time.AfterFunc(refusalGrace, cancel)
 		}
 	}
-	if !ballot.Enough() && ballot.Crowded() {
+	if !ballot.Enough() && crowded {
 		epochEnds()
 	}
 	return ballot
@@ -155,7 +162,7 @@ func (t *transition) askVoters(ctx context.Context, epochEnds func() bool) (<-ch
 	first := max(0, slices.IndexFunc(t.voters, func(m survey.Member) bool { return !t.removes(m) }))
 	go func() {
 		a := t.vote(ctx, t.voters[first], func() { proceed <- true })
-		proceed <- !change.IsCrowded(a.err)
+		proceed <- !a.isCrowded()
 		answers <- a
 	}()
 	select {
@@ -194,12 +201,7 @@ func (t *transition) vote(ctx context.Context, m survey.Member, postponed func()
 func (t *transition) requestVote(ctx context.Context, r config.Replica,
 	postponed func(why error)) (v reconfig.Vote, answered bool, err error) {
 	for begun, first := time.Now(), true; ; first = false {
-		answered = false
-		v, err = survey.Ask(ctx, r, voteTimeout, func(o *operator.Conn, ctx context.Context) (reconfig.Vote, error) {
-			v, err := o.Vote(ctx, t.document)
-			answered = !o.Broken()
-			return v, err
-		})
+		v, answered, err = askReplica(ctx, r, (*operator.Conn).Vote, t.document)
 		if !errors.Is(err, operator.ErrLater) || time.Since(begun) > t.patience() {
 			return v, answered, err
 		}
@@ -210,6 +212,16 @@ func (t *transition) requestVote(ctx context.Context, r config.Replica,
 			postponed(err)
 		}
 	}
+}
+
+// askReplica sends one request. answered says that an error is the replica's own, and not that of the connection.
+func askReplica[A, T any](ctx context.Context, r config.Replica,
+	send func(*operator.Conn, context.Context, A) (T, error), request A) (answer T, answered bool, err error) {
+	answer, err = survey.Ask(ctx, r, voteTimeout, func(o *operator.Conn, ctx context.Context) (T, error) {
+		defer func() { answered = !o.Broken() }()
+		return send(o, ctx, request)
+	})
+	return answer, answered, err
 }
 
 // patience is how long a replica may take for a trial.

@@ -65,16 +65,6 @@ func (t *Ballot) Lost() bool {
 	})
 }
 
-// Crowded reports whether a voter has refused because it has voted for too many other changes.
-func (t *Ballot) Crowded() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(t.refusals)), IsCrowded)
-}
-
-// IsCrowded reports whether err is such a refusal.
-func IsCrowded(err error) bool {
-	return err != nil && strings.Contains(err.Error(), reconfig.TooManyPending)
-}
-
 // Refusers returns the sorted IDs of the voters that have refused.
 func (t *Ballot) Refusers() []int { return slices.Sorted(maps.Keys(t.refusals)) }
 
