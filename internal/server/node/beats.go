@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"time"
 
 	"github.com/primebft/prime/app"
@@ -18,11 +19,15 @@ type beats struct {
 	fixed  time.Duration // Options.Tick
 	ticker app.Ticker    // the application, if it chooses the interval
 	due    clock.Instant // of the next call of loop.beat
+
+	requested bool // see Node.RequestHeartbeat
 }
 
 // RequestHeartbeat makes ordered time advance in an idle cluster, within about a second. Calls during that time share
 // one heartbeat. It has no effect under rules 1.
-func (n *Node) RequestHeartbeat() { n.loop.beatWanted.Store(true) }
+func (n *Node) RequestHeartbeat(ctx context.Context) {
+	n.loop.call(ctx, func(l *loop) { l.app.beats.requested = true })
+}
 
 // newBeats prefers the option's interval to that of the application. ticker may be nil.
 func newBeats(option time.Duration, ticker app.Ticker, rules int) beats {
@@ -46,7 +51,7 @@ func (b *beats) interval() time.Duration {
 // beat introduces a heartbeat if ordered time is stale, on request, or if the application needs a record to migrate.
 func (l *loop) beat(now clock.Instant) {
 	b := &l.app.beats
-	needed := l.beatWanted.Load() || l.awaitsMigration()
+	needed := b.requested || l.awaitsMigration()
 	age := time.Duration(time.Now().UnixNano() - l.host.Ordered().Time).Abs() // ordered time may be ahead
 	interval := b.interval()
 	switch {
@@ -60,7 +65,7 @@ func (l *loop) beat(now clock.Instant) {
 		b.due = now.Add(quorumPoll)
 	default:
 		b.due = now.Add(max(interval, time.Second))
-		l.beatWanted.Store(false)
+		b.requested = false
 		l.host.Beat(l.now)
 		l.endStep(monitor.InputTick)
 	}
