@@ -136,7 +136,7 @@ func (r reset) awaitQuorum() error {
 			r.next.Epoch, err, r.running.Epoch, r.roll.Lacks())
 	}
 	const remedy = "see prime status, and repeat the command if the cluster cannot continue"
-	switch r.running.base().IdentifyReset(there, r.following) {
+	switch baseOf(r.running).IdentifyReset(there, r.following) {
 	case change.Superseded:
 		return fmt.Errorf("a key rotation began epoch %d before the reset; %s", r.next.Epoch, remedy)
 	case change.Untraced:
