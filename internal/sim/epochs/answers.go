@@ -153,6 +153,6 @@ func (r *replica) decide(payload []byte) error {
 	if next := r.sim.epochWith(change); next != nil && next.certificate == nil {
 		next.certificate = payload
 	}
-	r.machine.submitOwn(r.sim, payload)
+	r.machine.submitOwn(payload)
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/feature"
-	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/driver"
 )
 
 // All Byzantine replicas give the same false answers to membership requests, so f+1 of them would be trusted.
@@ -18,8 +18,7 @@ import (
 // answerFalsely returns a Byzantine replica's answer, or false for none.
 func (m *machine) answerFalsely(asks *replica, q *membership.Request) (a membership.Answer, ok bool) {
 	s := m.sim
-	own := func(key ed25519.PrivateKey) bool { return q.To.Key == string(key.Public().(ed25519.PublicKey)) }
-	if q.To.Key != "" && !slices.ContainsFunc(m.keys, own) || s.Rand.IntN(8) == 0 {
+	if q.To.Key != "" && s.owner(ed25519.PublicKey(q.To.Key)) != m || s.Rand.IntN(8) == 0 {
 		return a, false
 	}
 	switch q.Topic {
@@ -55,20 +54,15 @@ func (s *simulation) stripSignatures(d *reconfig.Document) *reconfig.Document {
 	if s.Now/clock.Instant(time.Millisecond)%2 == 0 {
 		return d
 	}
-	unsigned, err := reconfig.NewDocument(d.Change)
-	if err != nil {
-		s.Fatalf("cannot encode a reconfiguration without its signatures: %v", err)
-		return d
-	}
-	return unsigned
+	return must(reconfig.NewDocument(d.Change))
 }
 
 // falseReport returns the report of Byzantine replicas: an undecided change, and a state that is false or obsolete.
 func (s *simulation) falseReport(asks *replica) *membership.Report {
 	c := &asks.epoch.Cluster
 	old := s.oldState(asks)
-	report := &membership.Report{Epoch: c.Epoch, Config: c.Digest(), Newest: old.ordinal,
-		Digest: membership.Digest(old.digest), Began: old.ordinal, BeganDigest: membership.Digest(old.digest), Ending: 1,
+	report := &membership.Report{Epoch: c.Epoch, Config: c.Digest(), Newest: old.Ordinal,
+		Digest: membership.Digest(old.Digest), Began: old.Ordinal, BeganDigest: membership.Digest(old.Digest), Ending: 1,
 		Executed: 1 << 40, Heard: make([]uint64, asks.epoch.Group.N()), At: &host.Position{},
 		Doing: string(membership.Running)}
 	if next := s.abandoned(asks.epoch); next != nil {
@@ -93,24 +87,19 @@ func (s *simulation) falseReport(asks *replica) *membership.Report {
 }
 
 // oldState returns the oldest of the correct replicas' newest checkpoints, or one that never existed.
-func (s *simulation) oldState(asks *replica) checkpointID {
-	old := checkpointID{ordinal: 1}
+func (s *simulation) oldState(asks *replica) *driver.Checkpoint {
+	old := &driver.Checkpoint{Ordinal: 1}
 	for _, m := range asks.epoch.machines {
 		c := m.dir.newest
 		if m.Byzantine() || m == asks.machine || m.replica == nil || m.replica.epoch != asks.epoch || c == nil ||
 			!m.Checkpoints.Has(c.Ordinal) {
 			continue
 		}
-		if old.ordinal == 1 || c.Ordinal < old.ordinal {
-			old = checkpointID{c.Ordinal, c.Digest}
+		if old.Ordinal == 1 || c.Ordinal < old.Ordinal {
+			old = c
 		}
 	}
 	return old
-}
-
-type checkpointID struct {
-	ordinal uint64
-	digest  wire.Digest
 }
 
 // attackRotation lets a Byzantine replica request a valid or invalid key. It keeps the votes, and submits the
@@ -185,5 +174,5 @@ func (s *simulation) submitKept(of *epoch, payload []byte) {
 			next.certificate = payload
 		}
 	}
-	m.submitOwn(s, payload)
+	m.submitOwn(payload)
 }

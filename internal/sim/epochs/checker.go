@@ -236,7 +236,7 @@ func (s *simulation) missing() string {
 			return m.describe() + " lacks ordinals that others have executed"
 		}
 	}
-	if n := s.clients.waiting(); n > 0 {
+	if slices.ContainsFunc(s.clients.all[:], func(c client) bool { return len(c.open) > 0 }) {
 		return "clients wait for updates"
 	}
 	return ""

@@ -61,13 +61,6 @@ func (a *clients) awaits(key check.UpdateKey) bool {
 	return c != nil
 }
 
-func (a *clients) waiting() (count int) {
-	for i := range a.all {
-		count += len(a.all[i].open)
-	}
-	return count
-}
-
 func (a *clients) executed(key check.UpdateKey) {
 	if c, at := a.find(key); c != nil {
 		a.done = append(a.done[max(0, len(a.done)-15):], c.open[at].update)

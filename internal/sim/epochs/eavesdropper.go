@@ -75,16 +75,8 @@ func (p *eavesdropper) useFormerKey(s *simulation, e *epoch, m *machine, key ed2
 		members.Replicas = append(members.Replicas, member.PublicKey)
 	}
 	members.Replicas[id.Index()] = key.Public().(ed25519.PublicKey)
-	keyring, err := sign.NewKeyring(members)
-	if err != nil {
-		s.Fatalf("cannot create the intruder's keyring: %v", err)
-		return
-	}
-	signer, err := sign.NewSigner(keyring, kernel.Checksum{}, id, key)
-	if err != nil {
-		s.Fatalf("an intruder cannot sign: %v", err)
-		return
-	}
+	keyring := must(sign.NewKeyring(members))
+	signer := must(sign.NewSigner(keyring, kernel.Checksum{}, id, key))
 	env := wire.NewEnvelope(keyring.Header(id), signer.Complete(&wire.NewLeader{View: 2}))
 	signer.Sign([]*wire.Envelope{env})
 	if e.Accepts(id, env) {
@@ -101,7 +93,7 @@ func (p *eavesdropper) replayCertificates(s *simulation, e *epoch, m *machine) {
 	if e.document.Check(e.Cluster, operators) == nil {
 		s.Fatalf("the reconfiguration that began epoch %d can be proposed again in that epoch", e.Cluster.Epoch)
 	}
-	if d := p.wanted; d != nil && e.before != nil {
+	if d := p.wanted; d != nil {
 		_, err := reconfig.ParseRenewal(d.Encode(), e.before.Cluster, [32]byte{1}, p.proof)
 		if err == nil {
 			s.Fatalf("a key rotation is accepted with a signature that the identity key made for another party")
@@ -150,11 +142,7 @@ func (p *eavesdropper) takeOtherKey(s *simulation, e *epoch) {
 		return
 	}
 	id, stolen := int(e.id(m)), m.deriveKey(1000).Public().(ed25519.PublicKey)
-	next, err := reconfig.Renewed(e.Cluster, id, stolen)
-	if err != nil {
-		s.Fatalf("cannot create the intruder's configuration: %v", err)
-		return
-	}
+	next := must(reconfig.Renewed(e.Cluster, id, stolen))
 	next.Replicas[id%len(next.Replicas)].PublicKey = m.deriveKey(1001).Public().(ed25519.PublicKey)
 	certificate, _ := m.certify(reconfig.SessionStatement(e.Cluster, id, stolen)) // never fails
 	operators := s.operators.public()

@@ -8,7 +8,6 @@ import (
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/internal/sim/driver"
 )
 
 // handleEnding handles the part of an output that concerns the end of the epoch. It returns false after a crash.
@@ -54,14 +53,12 @@ func (r *replica) leave(next *epoch, d *reconfig.Document) {
 
 // enter starts a machine's replica in its epoch, if it is a member. started says that the process starts too.
 func (s *simulation) enter(m *machine, started bool) {
-	e := m.running
-	if e.id(m) == 0 {
+	if m.running.id(m) == 0 {
 		s.Logf("%s has been removed", m)
 		m.gone = true
 		return
 	}
-	if err := s.open(m, nil, started); err != nil {
-		s.Fatalf("%s cannot start in epoch %d: %v", m, e.Cluster.Epoch, err)
+	if !s.open(m, nil, started) {
 		return
 	}
 	for _, u := range m.inFlight { // its session retries them
@@ -74,12 +71,11 @@ func (r *replica) fill() {
 	if r.Ended || r.Passive {
 		return
 	}
-	m := r.machine
-	m.submitOwn(r.sim, []byte(host.Filler))
+	r.machine.submitOwn([]byte(host.Filler))
 }
 
 // submitOwn submits an update in the name of the machine.
-func (m *machine) submitOwn(s *simulation, payload []byte) {
+func (m *machine) submitOwn(payload []byte) {
 	u := wire.Update{Client: m.identity(), Seq: m.nextSeq(), Payload: payload}
 	if m.inFlight = append(m.inFlight, u); len(m.inFlight) > 8 {
 		m.inFlight = m.inFlight[1:]
@@ -118,7 +114,6 @@ func (s *simulation) restart(m *machine) {
 	}
 	s.report.Starts++
 	m.Reboot(s.Rand.IntN(2) == 0)
-	m.App = driver.HashApp{}
 	if last := len(m.dir.begun) - 1; last >= 0 && m.dir.begun[last].Cluster.Epoch > m.running.Cluster.Epoch {
 		m.running = m.dir.begun[last]
 	}

@@ -106,6 +106,14 @@ func count[T any](all []T, is func(T) bool) (n int) {
 	return n
 }
 
+// find returns the first element that meets a condition, or nil.
+func find[T any](all []*T, is func(*T) bool) *T {
+	if i := slices.IndexFunc(all, is); i >= 0 {
+		return all[i]
+	}
+	return nil
+}
+
 // machine has one identity key, and may be a member of several epochs.
 type machine struct {
 	*cluster.Machine
@@ -209,12 +217,8 @@ func (m *machine) asMember(id int) config.Replica {
 
 // owner is the machine that has a key.
 func (s *simulation) owner(key ed25519.PublicKey) *machine {
-	for _, m := range s.machines {
-		if slices.ContainsFunc(m.keys, func(own ed25519.PrivateKey) bool { return key.Equal(own.Public()) }) {
-			return m
-		}
-	}
-	return nil
+	matches := func(own ed25519.PrivateKey) bool { return key.Equal(own.Public()) }
+	return find(s.machines, func(m *machine) bool { return slices.ContainsFunc(m.keys, matches) })
 }
 
 // Find implements host.Changes.
@@ -228,13 +232,8 @@ func (m *machine) Find(change [32]byte) *reconfig.Document {
 }
 
 // after is the epoch that followed another, as far as the machine knows; nil if it knows none.
-func (m *machine) after(epoch uint32) *epoch {
-	for _, e := range m.dir.begun {
-		if e.Cluster.Epoch == epoch+1 {
-			return e
-		}
-	}
-	return nil
+func (m *machine) after(number uint32) *epoch {
+	return find(m.dir.begun, func(e *epoch) bool { return e.Cluster.Epoch == number+1 })
 }
 
 // nextSeq returns the sequence number of the machine's next own update.

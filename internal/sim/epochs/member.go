@@ -165,12 +165,7 @@ func (s *simulation) epochOf(d *reconfig.Document) (*epoch, error) {
 
 // epochWith returns the epoch of the change with a digest; nil if that was never proposed.
 func (s *simulation) epochWith(change [32]byte) *epoch {
-	for _, e := range s.epochs {
-		if e.document != nil && e.change == change {
-			return e
-		}
-	}
-	return nil
+	return find(s.epochs, func(e *epoch) bool { return e.document != nil && e.change == change })
 }
 
 // announce creates the key rotation for the directory's loss record.
@@ -198,12 +193,7 @@ func (m *machine) operators() (reconfig.Operators, error) {
 
 // hostOf is the machine at the address of a replica.
 func (s *simulation) hostOf(p *membership.Peer) *machine {
-	for _, m := range s.machines {
-		if strings.HasPrefix(p.Links, m.address()+":") {
-			return m
-		}
-	}
-	return nil
+	return find(s.machines, func(m *machine) bool { return strings.HasPrefix(p.Links, m.address()+":") })
 }
 
 // ask sends a membership request to another machine, and returns the answer to the replica.

@@ -62,9 +62,7 @@ func (s *simulation) join(m *machine, e *epoch) {
 	}
 	m.running = e
 	s.report.Joined++
-	if err := s.open(m, nil, true); err != nil {
-		s.Fatalf("%s cannot join epoch %d: %v", m, e.Cluster.Epoch, err)
-	}
+	s.open(m, nil, true)
 }
 
 // vote asks a machine for its vote, which the adversary sees.
@@ -150,7 +148,7 @@ func (s *simulation) began(e *epoch) {
 		s.Fatalf("epoch %d begins twice", e.Cluster.Epoch)
 		return
 	}
-	switch survivors := e.document.Change.Survivors != nil; {
+	switch survivors := e.Forced != nil; {
 	case survivors && !e.submitted:
 		s.Fatalf("epoch %d begins by a forced reconfiguration that the operators have withdrawn", e.Cluster.Epoch)
 	case !survivors && e.certificate == nil:
@@ -188,9 +186,7 @@ func (s *simulation) moveAttacker(m *machine, e *epoch) {
 		if c := other.Checkpoints.Find(e.before.ended.Cut); c != nil && !other.Byzantine() {
 			m.Stop()
 			m.running = e
-			if err := s.open(m, c, true); err != nil {
-				s.Fatalf("%s cannot start its attack in epoch %d: %v", m, e.Cluster.Epoch, err)
-			}
+			s.open(m, c, true)
 			return
 		}
 	}
@@ -249,10 +245,11 @@ func (s *simulation) rebased(d *reconfig.Document, e *epoch) *epoch {
 	return must(s.epochOf(must(d.Rebase(&e.Cluster))))
 }
 
-// must panics if the operators cannot create a change. The run reports that as a violation.
+// must panics if the operators or the adversary cannot create a change or a signer. The run reports that as a
+// violation.
 func must[T any](v T, err error) T {
 	if err != nil {
-		panic("cannot create a reconfiguration: " + err.Error())
+		panic("cannot create a reconfiguration or a signer: " + err.Error())
 	}
 	return v
 }

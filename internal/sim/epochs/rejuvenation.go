@@ -56,18 +56,14 @@ type circumstances struct {
 // noteCircumstances is called when a machine needs a new key.
 func (s *simulation) noteCircumstances(m *machine) {
 	e := s.newest
-	byzantine, away := 0, 0
-	m.circumstances = circumstances{leads: e.machines[e.leader().Index()] == m}
-	for _, other := range e.machines {
-		switch r := other.replica; {
-		case other.Byzantine():
-			byzantine++
-		case r == nil || r.epoch != e || r.Passive:
-			away++
-		}
-		m.circumstances.together = m.circumstances.together || other != m && (other.mayNeedKey() || other.reclaimed)
+	byzantine := e.count((*machine).Byzantine)
+	away := e.count(func(other *machine) bool { return !other.Byzantine() && !other.activeIn(e) })
+	alsoNeedsKey := func(other *machine) bool { return other != m && (other.mayNeedKey() || other.reclaimed) }
+	m.circumstances = circumstances{
+		leads:    e.machines[e.leader().Index()] == m,
+		together: slices.ContainsFunc(e.machines, alsoNeedsKey),
+		strained: byzantine > 0 && byzantine == e.Group.F() && away >= e.Group.K(),
 	}
-	m.circumstances.strained = byzantine > 0 && byzantine == e.Group.F() && away >= e.Group.K()
 }
 
 // leader returns the leader of the highest installed view.
@@ -133,9 +129,7 @@ func (s *simulation) compromise(m *machine) {
 	m.Stop()
 	m.Attacks = s.drawAttacks()
 	s.Logf("%s is compromised: %s", m, m.Attacks)
-	if err := s.open(m, from, true); err != nil {
-		s.Fatalf("%s cannot start its attack: %v", m, err)
-	}
+	s.open(m, from, true)
 }
 
 // rejuvenateNext returns false if all rounds are complete. With k = 0, only the replica whose turn it is may be
@@ -167,10 +161,5 @@ func (s *simulation) rejuvenateNext() bool {
 
 // attacker returns a Byzantine member, or nil.
 func (e *epoch) attacker() *machine {
-	for _, m := range e.machines {
-		if m.Byzantine() {
-			return m
-		}
-	}
-	return nil
+	return find(e.machines, (*machine).Byzantine)
 }

@@ -42,20 +42,6 @@ type status struct {
 	over     bool // a quorum has the last checkpoint
 }
 
-// newReplica creates a replica without a host. started says that the process starts too.
-func (s *simulation) newReplica(m *machine, started bool) (r *replica, err error) {
-	e := m.running
-	r = &replica{sim: s, machine: m, epoch: e}
-	if started {
-		m.StartProcess(m.Node.Queues)
-	}
-	if r.Replica, err = m.NewReplica(e.Epoch, m.keyIn(e), r); err != nil {
-		return nil, err
-	}
-	r.Settings.Seed[0], r.Settings.Seed[1], r.Offset = byte(m.Number), byte(e.Cluster.Epoch), s.Now
-	return r, nil
-}
-
 // begin gives a core that has seen nothing of its epoch the state with which that began, if this machine has it.
 func (r *replica) begin() {
 	m := r.machine
@@ -63,21 +49,16 @@ func (r *replica) begin() {
 		r.Arm()
 		return
 	}
-	if c := r.inherited(); c != nil {
+	if d := r.epoch.Forced; d != nil { // it has rolled the later checkpoints back
+		m.Checkpoints.Remove(func(c *driver.Checkpoint) bool { return c.Ordinal > d.Change.Survivors.Ordinal })
+	}
+	if c := r.storedInitial(); c != nil {
 		m.dir.newest = c
 		r.Install(c)
 		return
 	}
 	r.Passive = true
 	r.sim.Logf("%s: %s waits for a state transfer", m, r)
-}
-
-// inherited is storedInitial, and removes the checkpoints that a forced reconfiguration has rolled back.
-func (r *replica) inherited() *driver.Checkpoint {
-	if d := r.epoch.Forced; d != nil {
-		r.machine.Checkpoints.Remove(func(c *driver.Checkpoint) bool { return c.Ordinal > d.Change.Survivors.Ordinal })
-	}
-	return r.storedInitial()
 }
 
 // storedInitial is the checkpoint with which the epoch begins; nil if this machine does not have it.

@@ -12,7 +12,7 @@ import (
 
 // signRoster notes the signature of a correct member of the preceding epoch. Byzantine replicas withhold theirs.
 func (m *machine) signRoster(next *epoch) {
-	if e := next.before; e != nil && e.id(m) != 0 && !m.Byzantine() && m.hasKey(e) {
+	if e := next.before; e.id(m) != 0 && !m.Byzantine() && m.hasKey(e) {
 		next.signers = append(next.signers, m.keyIn(e))
 	}
 }
@@ -89,10 +89,7 @@ func (m *machine) forgeRosters(q *membership.Request) membership.Answer {
 	if q.Epoch == 0 && s.showsLedgers() {
 		shorter.Epoch = s.newest.Cluster.Epoch + 1
 	}
-	var begun []*epoch
-	for e := s.epochs[0]; e != nil && e.Cluster.Epoch < shorter.Epoch; e = e.next {
-		begun = append(begun, e)
-	}
+	begun := slices.DeleteFunc(s.newest.lineage(), func(e *epoch) bool { return e.Cluster.Epoch >= shorter.Epoch })
 	shorter.Epoch--
 	a := m.showRosters(&shorter, begun)
 	if len(begun) == 0 {

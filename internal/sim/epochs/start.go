@@ -63,21 +63,33 @@ func (m *machine) isRenewed(e *epoch) bool {
 }
 
 // open starts a machine's replica in the epoch of its data directory. from is the state of a Byzantine replica. started
-// says that the process starts too.
-func (s *simulation) open(m *machine, from *driver.Checkpoint, started bool) error {
+// says that the process starts too. It returns false after a violation.
+func (s *simulation) open(m *machine, from *driver.Checkpoint, started bool) bool {
 	if started {
 		m.process = process{}
-	}
-	if s.resets != nil {
-		s.resets.open(m, started)
+		m.StartProcess(m.Node.Queues)
+		if s.resets != nil {
+			s.resets.startProcess(m)
+		}
 	}
 	if slices.Contains(m.dir.begun, m.running) {
 		m.dir.noOperators = false // the change that began the epoch names them
 	}
-	r, err := s.newReplica(m, started)
+	err := s.startReplica(m, from)
 	if err != nil {
+		s.Fatalf("%s cannot start in epoch %d: %v", m, m.running.Cluster.Epoch, err)
+	}
+	return err == nil
+}
+
+// startReplica creates a machine's correct or Byzantine replica, and starts it.
+func (s *simulation) startReplica(m *machine, from *driver.Checkpoint) (err error) {
+	e := m.running
+	r := &replica{sim: s, machine: m, epoch: e}
+	if r.Replica, err = m.NewReplica(e.Epoch, m.keyIn(e), r); err != nil {
 		return err
 	}
+	r.Settings.Seed[0], r.Settings.Seed[1], r.Offset = byte(m.Number), byte(e.Cluster.Epoch), s.Now
 	m.replica = r
 	if m.Byzantine() {
 		return s.corrupt(r, from)

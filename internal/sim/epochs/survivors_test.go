@@ -26,7 +26,7 @@ func TestCompletionReplacesWitnesses(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
 	s := stableCluster(0, 0)
-	s.After(time.Second, func() { s.machines[0].submitOwn(s, []byte("update")) })
+	s.After(time.Second, func() { s.machines[0].submitOwn([]byte("update")) })
 	s.After(2*time.Second, func() {
 		for _, m := range s.machines[2:] {
 			m.destroy()
@@ -53,7 +53,7 @@ func TestSurvivorWithEmptyLog(t *testing.T) {
 	s := stableCluster(0, 0)
 	s.Trace = &trace
 	s.After(0, func() { s.crash(s.machines[2], 2100*time.Millisecond) })
-	s.After(time.Second, func() { s.machines[0].submitOwn(s, []byte("update")) })
+	s.After(time.Second, func() { s.machines[0].submitOwn([]byte("update")) })
 	s.After(2*time.Second, func() {
 		for _, m := range s.machines[3:] {
 			m.destroy()
@@ -77,7 +77,7 @@ func TestAbandonedChangeWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	s := stableCluster(1, 0)
 	for i := range 20 { // enough for a checkpoint
-		s.After(time.Duration(i)*100*time.Millisecond, func() { s.machines[1].submitOwn(s, []byte("update")) })
+		s.After(time.Duration(i)*100*time.Millisecond, func() { s.machines[1].submitOwn([]byte("update")) })
 	}
 	s.After(3*time.Second, func() {
 		s.abandonForced()
@@ -99,7 +99,7 @@ func TestLostDisksWait(t *testing.T) {
 	for _, survivors := range []int{0, 1} {
 		s := stableCluster(0, 0)
 		lost := s.machines[survivors:]
-		s.After(time.Second, func() { s.machines[0].submitOwn(s, []byte("update")) })
+		s.After(time.Second, func() { s.machines[0].submitOwn([]byte("update")) })
 		s.After(2*time.Second, func() {
 			for _, m := range lost {
 				m.Stop()
@@ -128,11 +128,11 @@ func TestSurvivorsExecuteAfterSigning(t *testing.T) {
 	s := stableCluster(0, 0)
 	left := slices.Clone(s.machines[:3])
 	var first *epoch
-	s.After(time.Second, func() { s.machines[0].submitOwn(s, []byte("update")) })
+	s.After(time.Second, func() { s.machines[0].submitOwn([]byte("update")) })
 	s.After(2*time.Second, func() { left[0].replica.seal() })
 	s.After(3*time.Second, func() {
 		first = s.signForced(t, left)
-		s.machines[0].submitOwn(s, []byte("late"))
+		s.machines[0].submitOwn([]byte("late"))
 	})
 	s.After(4*time.Second, func() {
 		for _, m := range s.machines[3:6] {
@@ -156,7 +156,7 @@ func TestMemberRestoresQuorum(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
 	s := stableCluster(0, 0)
-	s.After(time.Second, func() { s.machines[0].submitOwn(s, []byte("update")) })
+	s.After(time.Second, func() { s.machines[0].submitOwn([]byte("update")) })
 	s.After(2*time.Second, func() {
 		s.crash(s.machines[3], time.Second)
 		for _, m := range s.machines[4:] {
