@@ -1,7 +1,6 @@
 package cpu
 
 import (
-	"cmp"
 	"crypto/ed25519"
 	"time"
 
@@ -42,7 +41,7 @@ func (m *Meter) Take(c *Costs) time.Duration {
 	was := m.taken
 	m.taken = m.Counts
 	return c.Sign*time.Duration(m.Signed-was.Signed) + c.Verify*time.Duration(m.Clients-was.Clients) +
-		cmp.Or(c.VerifyReplica, c.Verify)*time.Duration(m.Verified-was.Verified)
+		c.VerifyReplica*time.Duration(m.Verified-was.Verified)
 }
 
 // Reset sets the counts to zero.

@@ -44,13 +44,13 @@ func away(t *testing.T, profile string, node config.Node, clients int, long time
 	before := x.tally.bytes[wire.KindPreorderRequest]
 	x.runUntil(clock.Instant(until))
 	c := comeback{bytes: map[string]uint64{}, executed: (x.tally.bytes[wire.KindPreorderRequest] - before) / 3}
-	goal := x.servers[0].status().Executed
-	c.ordinals = goal - x.servers[3].status().Executed
+	goal := x.servers[0].core.Status().Executed
+	c.ordinals = goal - x.servers[3].core.Status().Executed
 	was := map[wire.Kind]uint64{}
 	for kind, bytes := range x.tally.bytes {
 		was[kind] = bytes
 	}
-	for x.servers[3].status().Executed < goal && x.now < clock.Instant(until+30*time.Second) && x.err == nil {
+	for x.servers[3].core.Status().Executed < goal && x.now < clock.Instant(until+30*time.Second) && x.err == nil {
 		x.runUntil(x.now.Add(time.Millisecond))
 	}
 	if x.err != nil {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/proto/clock"
-	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/kernel"
 	"github.com/primebft/prime/internal/sim/simtest"
@@ -72,7 +71,7 @@ func TestLoneUpdateTakesFourWays(t *testing.T) {
 		for _, quiet := range []time.Duration{0, time.Minute} {
 			e := under(0, n, 1)
 			e.Clients, e.WarmUp = 0, max(quiet, time.Second)
-			x, err := newTrial(&e, group.MustNew(n/3, 0))
+			x, err := e.trial()
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -43,11 +43,11 @@ func (t *trial) result(before []core.Status) Measurement {
 			sent := float64(t.tally.offered[i]) - float64(t.tally.lost[i]) - float64(t.waiting(i)-t.tally.queued[i])
 			m.Uplink[i] = sent * 8 / seconds / float64(bits)
 		}
-		m.Views = max(m.Views, s.status().View)
+		m.Views = max(m.Views, s.core.Status().View)
 	}
 	m.RepairAnalysis = t.analysis(float64(t.tally.hidden)/max(1, done), m.BytesByKind[wire.KindPreorderRequest.String()])
 	last := n - 1 // not the first leader, which may be the attacker
-	now := t.servers[last].status()
+	now := t.servers[last].core.Status()
 	m.OrdinalsPerS = float64(now.Executed-before[last].Executed) / seconds
 	m.TurnaroundMS = milliseconds(now.Judgement.Turnaround)
 	if limit := now.Judgement.Limit; limit < time.Hour {

@@ -38,7 +38,6 @@ const packetBytes, rowBytes = 27, 49
 
 // overlay is the network while an experiment runs.
 type overlay struct {
-	plan *Overlay
 	net  *virtual.Network
 	top  *topology.Topology
 	sent []*posted // by tag
@@ -87,7 +86,7 @@ func newOverlay(t *trial, o *Overlay) (*overlay, error) {
 		keys[n.ID] = ed25519.NewKeyFromSeed(slices.Repeat([]byte{byte(n.ID)}, ed25519.SeedSize))
 		n.PublicKey = keys[n.ID].Public().(ed25519.PublicKey)
 	}
-	v := &overlay{plan: o, top: top}
+	v := &overlay{top: top}
 	paths := [wire.Classes]int{o.Paths, o.Paths, o.Paths, o.Paths}
 	v.net, err = virtual.New(virtual.Options{Topology: top, Keys: keys, Seed: t.plan.Seed, Paths: paths,
 		Deliver: func(_ int, d *relay.Delivery) { t.brought(d) }})
@@ -135,5 +134,5 @@ func (v *overlay) next() clock.Instant {
 
 // absent reports whether a replica does nothing any more.
 func (t *trial) absent(id group.ID) bool {
-	return t.overlay != nil && t.now >= t.begin && slices.Contains(t.overlay.plan.Absent, int(id))
+	return t.overlay != nil && t.now >= t.begin && slices.Contains(t.plan.Overlay.Absent, int(id))
 }

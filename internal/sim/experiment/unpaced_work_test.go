@@ -37,7 +37,7 @@ func newWatched(t *testing.T, rules int, e Experiment, byzantine group.ID, every
 	if e.Node.Preset == config.PresetWAN {
 		e.Limits.NamedBytes = config.WANNamedBytes // as prime init does
 	}
-	x, err := newTrialUnder(rules, &e, group.MustNew(1, 0))
+	x, err := newTrial(rules, &e)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,9 +70,9 @@ func (w *watched) run(t *testing.T, d time.Duration) {
 func (w *watched) String() string {
 	var executed []uint64
 	for _, s := range w.servers {
-		executed = append(executed, s.status().Executed)
+		executed = append(executed, s.core.Status().Executed)
 	}
-	s := w.servers[1].status()
+	s := w.servers[1].core.Status()
 	return fmt.Sprintf("at %v: longest waits %v, executed %v, view %d, blacklist %v", time.Duration(w.now), w.worst,
 		executed, s.View, s.Blacklist)
 }
@@ -127,8 +127,8 @@ func (p *stockpiler) Step(now clock.Instant, in core.Input, out *effect.Output) 
 
 func (w *watched) stockpile(victim group.ID, gap time.Duration) *stockpiler {
 	s := w.servers[len(w.servers)-1]
-	p := &stockpiler{Replica: s.current, self: s.id, victim: victim, all: w.group.All(), gap: gap, rounds: 1,
-		count: uint64(w.setup.Wire.Lane), next: w.now}
+	p := &stockpiler{Replica: s.core.(*core.Replica), self: s.id, victim: victim, all: w.group.All(), gap: gap,
+		rounds: 1, count: uint64(w.setup.Wire.Lane), next: w.now}
 	s.machine = p
 	return p
 }
@@ -172,7 +172,7 @@ func (r *racer) Step(now clock.Instant, in core.Input, out *effect.Output) {
 
 func (w *watched) race() *racer {
 	s, n := w.servers[0], w.group.N()
-	r := &racer{Replica: s.current, group: w.group, rows: make(wire.Rows, n), line: make(wire.Vector, n),
+	r := &racer{Replica: s.core.(*core.Replica), group: w.group, rows: make(wire.Rows, n), line: make(wire.Vector, n),
 		to: w.group.All(), commits: true}
 	s.machine = r
 	return r
@@ -210,7 +210,7 @@ func TestStockpiledRequests(t *testing.T) {
 			if t.Log(w); slices.Max(w.worst) > c.bound {
 				t.Errorf("an update waits for %v; the reported bound is %v", slices.Max(w.worst), c.bound)
 			}
-			if view := w.servers[1].status().View; view > 1 {
+			if view := w.servers[1].core.Status().View; view > 1 {
 				t.Errorf("a correct leader is replaced: view %d", view)
 			}
 		})

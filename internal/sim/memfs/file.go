@@ -30,7 +30,7 @@ func (f *file) admit(kind vfs.Kind, end int64) error {
 	if f.ended != nil {
 		return f.ended
 	}
-	err := f.fs.admit(Op{Kind: kind, Path: f.path, Exists: true, Dir: f.node.mode.IsDir(), Grows: end > f.node.data.size})
+	err := f.fs.admit(Op{Kind: kind, Path: f.path, Grows: end > f.node.data.size})
 	return cmp.Or(f.ended, err)
 }
 

@@ -23,13 +23,11 @@ var ErrDown = errors.New("the process has been killed")
 
 // Op is an operation that is about to run.
 type Op struct {
-	N      int // counts the operations of the FS from 1
-	Kind   vfs.Kind
-	Path   string // for an open file, the path by which it was opened
-	To     string // the new name, for a rename or a hard link
-	Exists bool   // the file or directory exists
-	Dir    bool   // it is a directory
-	Grows  bool   // the operation needs space, even on a file system that overwrites in place
+	N     int // counts the operations of the FS from 1
+	Kind  vfs.Kind
+	Path  string // for an open file, the path by which it was opened
+	To    string // the new name, for a rename or a hard link
+	Grows bool   // the operation needs space, even on a file system that overwrites in place
 }
 
 // FS is a file system in memory. It is safe for concurrent use.

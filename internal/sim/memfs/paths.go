@@ -76,8 +76,8 @@ func (m *FS) at(op Op, follow bool, run func(place) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if p, err := m.resolve(op.Path, follow); err == nil {
-		op.Exists, op.Dir = p.node != nil, p.node != nil && p.node.mode.IsDir()
-		op.Grows = op.Kind.Allocates() && op.Exists == (op.To != "")
+		exists := p.node != nil
+		op.Grows = op.Kind.Allocates() && exists == (op.To != "")
 	}
 	if err := m.admit(op); err != nil {
 		return pathError(op.Kind, op.Path, err)

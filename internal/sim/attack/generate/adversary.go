@@ -2,6 +2,7 @@ package generate
 
 import (
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/primebft/prime/internal/core"
@@ -30,11 +31,11 @@ type Adversary struct {
 	acts     clock.Instant // when the rules that act of their own accord do so next
 
 	now     clock.Instant
-	out     *effect.Output               // of the current step
-	inputs  []core.Input                 // that the core has yet to handle in this step
-	delayed []delayed                    // messages that leave later
-	sent    map[wire.Kind]*history[said] // messages under the replica's own key
-	updates uint64                       // submitted so far
+	out     *effect.Output                   // of the current step
+	inputs  []core.Input                     // that the core has yet to handle in this step
+	delayed []delayed                        // messages that leave later
+	sent    [wire.LastKind + 1]history[said] // by kind: messages under the replica's own key
+	updates uint64                           // submitted so far
 	lead    pipeline
 }
 
@@ -59,8 +60,7 @@ type said struct {
 // NewAdversary returns an adversary that does not attack yet. The core should have wider windows than correct
 // replicas, so that it does not hold the attack back.
 func NewAdversary(g *Generator, inner core.Machine, p Pace) *Adversary {
-	return &Adversary{gen: g, core: inner, pace: p, ends: clock.Never, acts: clock.Never,
-		sent: map[wire.Kind]*history[said]{}}
+	return &Adversary{gen: g, core: inner, pace: p, ends: clock.Never, acts: clock.Never}
 }
 
 // Attack begins a new attack with the next step. It adds about budget messages to those of the core.
@@ -205,8 +205,7 @@ func (a *Adversary) convicts(e *wire.Envelope) bool {
 	if row := a.ownRow(e); row != nil && a.convicts(row) {
 		return true
 	}
-	h := a.sent[e.Kind]
-	return h != nil && slices.ContainsFunc(*h, func(s said) bool {
+	return slices.ContainsFunc(a.sent[e.Kind], func(s said) bool {
 		return core.Culprit(&wire.Evidence{First: s.env, Second: e}) != 0
 	})
 }
@@ -231,19 +230,14 @@ func (a *Adversary) remember(e *wire.Envelope, to group.Set) {
 		s.to = s.to.Union(to)
 		return
 	}
-	if a.sent[e.Kind] == nil {
-		a.sent[e.Kind] = new(history[said])
-	}
 	a.sent[e.Kind].add(said{e, to})
 }
 
 // find returns the record of a message that was sent before, or nil.
 func (a *Adversary) find(e *wire.Envelope) *said {
-	if h := a.sent[e.Kind]; h != nil {
-		for i := len(*h) - 1; i >= 0; i-- {
-			if (*h)[i].env.Digest == e.Digest {
-				return &(*h)[i]
-			}
+	for i, s := range slices.Backward(a.sent[e.Kind]) {
+		if s.env.Digest == e.Digest {
+			return &a.sent[e.Kind][i]
 		}
 	}
 	return nil
@@ -270,10 +264,7 @@ func (a *Adversary) addSeries(to group.Set, m wire.Message, count int) {
 // delay sends a message later.
 func (a *Adversary) delay(s effect.Send, by time.Duration) {
 	until := a.now.Add(by)
-	i := len(a.delayed)
-	for i > 0 && a.delayed[i-1].until > until {
-		i--
-	}
+	i := sort.Search(len(a.delayed), func(i int) bool { return a.delayed[i].until > until })
 	a.delayed = slices.Insert(a.delayed, i, delayed{until, s})
 }
 

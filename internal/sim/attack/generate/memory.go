@@ -8,7 +8,7 @@ import (
 
 // memory is what a generator has observed: signed messages by kind, and the values in them by type and field name.
 type memory struct {
-	envelopes map[wire.Kind]*history[*wire.Envelope]
+	envelopes [wire.LastKind + 1]history[*wire.Envelope]
 	values    map[field]*history[reflect.Value]
 	names     map[reflect.Type][]string // of the fields in values, in the order of their first observation
 }
@@ -20,8 +20,7 @@ type field struct {
 }
 
 func newMemory() memory {
-	return memory{envelopes: map[wire.Kind]*history[*wire.Envelope]{}, values: map[field]*history[reflect.Value]{},
-		names: map[reflect.Type][]string{}}
+	return memory{values: map[field]*history[reflect.Value]{}, names: map[reflect.Type][]string{}}
 }
 
 // history is a bounded list, oldest first, that keeps all recent entries and ever fewer of the older ones.
@@ -57,16 +56,12 @@ func (m *memory) Observe(e *wire.Envelope) {
 		return
 	}
 	h := m.envelopes[e.Kind]
-	if h == nil {
-		h = new(history[*wire.Envelope])
-		m.envelopes[e.Kind] = h
-	}
-	for _, known := range (*h)[max(0, len(*h)-16):] {
+	for _, known := range h[max(0, len(h)-16):] {
 		if known.Digest == e.Digest {
 			return
 		}
 	}
-	h.add(e)
+	m.envelopes[e.Kind].add(e)
 	if !e.Kind.Private() { // others refer to it by its digest
 		m.record(reflect.ValueOf(e.Digest), e.Kind.String())
 		m.record(reflect.ValueOf(e.Proof), "")
@@ -115,18 +110,16 @@ func (m *memory) record(v reflect.Value, name string) {
 // observed returns a recent message of a kind, or nil.
 func (g *Generator) observed(kind wire.Kind) *wire.Envelope {
 	if h := g.envelopes[kind]; h != nil {
-		return recent(g.Source, *h)
+		return recent(g.Source, h)
 	}
 	return nil
 }
 
 // matching returns the observed messages of a kind that fit, oldest first.
 func (m *memory) matching(kind wire.Kind, fits func(*wire.Envelope) bool) (list []*wire.Envelope) {
-	if h := m.envelopes[kind]; h != nil {
-		for _, e := range *h {
-			if fits(e) {
-				list = append(list, e)
-			}
+	for _, e := range m.envelopes[kind] {
+		if fits(e) {
+			list = append(list, e)
 		}
 	}
 	return list
