@@ -13,20 +13,20 @@ type EventKind uint8
 const (
 	Arrive       EventKind = iota + 1 // env reaches node, from from, unless from crashed before departs
 	Wake                              // node's machine asked to be woken
-	Submit                            // client submission number arg
+	Submit                            // clients submit updates; in an experiment, client number arg does
 	Crash                             // node stops for ever
 	Quieten                           // the storm is over
 	Inspect                           // the checkers look at the whole world
-	Probe                             // load number arg of the quiet phase is submitted
+	Probe                             // load of the quiet phase is submitted
 	Strike                            // the leader stops for ever
-	Freeze                            // a replica stands still, number arg of those that the quiet phase has
+	Freeze                            // a replica stands still in the quiet phase
 	Depart                            // env comes to the link from from to node; its class is arg
-	Transit                           // something happens at the links of from
+	Transit                           // something happens at the links of a replica
 	Finish                            // in an experiment: the CPU of node ends a phase
 	Opened                            // in an experiment: a datagram reaches its receiver
 	Complete                          // a job that the core of node handed out has been done
 	Synced                            // a commit of node's disk ends
-	Tumble                            // node ends, its fall number arg
+	Tumble                            // node ends
 	Rise                              // and starts again
 	Checkpointed                      // node has written a checkpoint
 	Fetched                           // a transfer of a state to node has ended, one way or the other

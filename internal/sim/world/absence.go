@@ -34,10 +34,8 @@ func drawAbsence(rng *rand.Rand, p *plan) {
 	p.depart(rng, kernel.Span(rng, time.Second, 6*time.Second), 0)
 	if rng.IntN(2) == 0 {
 		names := []string{kernel.Choose(rng, helpers...)}
-		for i := range p.replicas {
-			if r := &p.replicas[i]; len(r.attacks) > 0 {
-				r.attacks = names
-			}
+		for id := range p.byzantine().All() {
+			p.replicas[id.Index()].attacks = names
 		}
 	}
 }
@@ -96,13 +94,6 @@ func (p *plan) back() time.Duration {
 	}
 	wait := max(100*time.Millisecond, 10*fetch)
 	return p.net.HiccupMax + 2*p.round() + p.stretch(time.Duration(3+p.group.F())*wait) + 20*p.net.LatencyMax
-}
-
-// returns notes that the storm is over: whoever was away has to come back.
-func (w *world) returns() {
-	if a := &w.plan.absence; a.who != 0 {
-		a.goal, a.since = len(w.history.ordinals), w.now
-	}
 }
 
 // returned checks that whoever was away is back in time.

@@ -2,13 +2,13 @@ package world
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/feature"
-	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/attack"
 	"github.com/primebft/prime/internal/sim/check"
 	"github.com/primebft/prime/internal/sim/kernel"
@@ -30,7 +30,7 @@ const (
 type calm struct {
 	stage   stage
 	until   clock.Instant // when the stage has to be over
-	probes  []group.ID    // who still has to introduce a probe
+	probes  []*node       // who still has to introduce a probe
 	nextSeq uint64        // of the client whose updates are held to the bound
 	working time.Duration // the longest that a job of a correct replica took
 	disks   time.Duration // the longest that answers to PINGs waited for them, see world.disks
@@ -110,8 +110,11 @@ func (w *world) lost(n *node) (lost bool) {
 
 // calmDown begins the second phase of the world.
 func (w *world) calmDown() {
-	w.calm.stage = converging
-	w.calm.held.watched = map[check.UpdateKey]*watch{}
+	w.storm, w.calm.stage = false, converging
+	if a := &w.plan.absence; a.who != 0 { // it has to catch up now
+		a.goal, a.since = len(w.history.ordinals), w.now
+	}
+	w.note(w.now, "fault phase ends", 0, 0, nil)
 	if !w.demands() {
 		w.calm.stage, w.calm.until = winding, w.now.Add(windRounds*w.plan.round())
 	}
@@ -123,11 +126,9 @@ func (w *world) inspect() {
 	if w.calm.stage != raging {
 		interval = calmInspection
 	}
-	w.queue.Push(kernel.Event{At: w.now.Add(interval), Kind: kernel.Inspect})
-	for _, n := range w.nodes {
-		if n.live() {
-			w.limits(n)
-		}
+	w.at(w.now.Add(interval), kernel.Inspect, 0, w.inspect)
+	for _, n := range w.liveNodes() {
+		w.limits(n)
 	}
 	if w.calm.stage != raging && w.calm.stage != winding && !w.demands() {
 		w.calm.stage, w.calm.until = winding, w.now.Add(windRounds*w.plan.round())
@@ -171,10 +172,7 @@ func (w *world) inspect() {
 // take to catch up depends on how small the windows are; but it may never stand still.
 func (w *world) progress() {
 	done := uint64(len(w.history.settled))
-	for _, n := range w.nodes {
-		if !n.live() {
-			continue
-		}
+	for _, n := range w.liveNodes() {
 		done += n.at + n.status().View
 		for i, lane := range n.status().Lanes {
 			if w.nodes[i].live() {
@@ -250,15 +248,12 @@ func (w *world) silence() {
 // apart says what still keeps the replicas apart; nothing if they have converged.
 func (w *world) apart() string {
 	w.calm.sessions = [32]byte{}
-	for _, n := range w.nodes {
-		if !n.live() {
-			continue
-		}
+	for _, n := range w.liveNodes() {
 		if at := n.at; at != uint64(len(w.history.ordinals)) {
 			return fmt.Sprintf("%s has executed %d of %d ordinals", n.ID, at, len(w.history.ordinals))
 		}
-		if why := w.views.apart(n.ID); why != "" {
-			return why
+		if at := &w.views.by[n.ID.Index()]; at.view != at.installed {
+			return fmt.Sprintf("%s has not installed its view", n.ID)
 		}
 		if missing := w.unsettled(n); missing > 0 {
 			return fmt.Sprintf("%d updates that %s accepted are not ordered", missing, n.ID)
@@ -304,35 +299,24 @@ func (w *world) behind(n *node) string {
 // the accepted proposals of that leader count.
 func (w *world) pendingOrdinal(n *node) uint64 {
 	s := n.status()
-	if w.nodes[w.plan.group.Leader(s.View).Index()].correct() {
-		return s.Proposed
-	}
-	if r, ok := n.core().(*core.Replica); ok {
+	if r, ok := n.core().(*core.Replica); ok && !w.plan.correct(w.plan.group.Leader(s.View)) {
 		return r.Votes().Accepted
 	}
 	return s.Proposed
 }
 
 // unsettled is how many updates a node accepted that have not been ordered.
-func (w *world) unsettled(n *node) (count int) {
-	for key := range n.accepted { // the order does not matter
-		if w.history.settled[key] || w.history.crowded[updateOf{n.ID, key}] {
-			delete(n.accepted, key)
-		} else {
-			count++
-		}
-	}
-	return count
+func (w *world) unsettled(n *node) int {
+	maps.DeleteFunc(n.accepted, func(key check.UpdateKey, _ bool) bool {
+		return w.history.settled[key] || w.history.crowded[updateOf{n.ID, key}]
+	})
+	return len(n.accepted)
 }
 
 // converged begins the probes: one update at every live correct replica, one after the other.
 func (w *world) converged() {
 	w.note(w.now, "the cluster has converged", 0, 0, nil)
-	for _, n := range w.nodes {
-		if n.live() {
-			w.calm.probes = append(w.calm.probes, n.ID)
-		}
-	}
+	w.calm.probes = w.liveNodes()
 	w.calm.stage, w.calm.held.from = probing, w.now
 	w.calm.held.view = w.views.highest()
 	w.nextProbe()
@@ -344,7 +328,7 @@ func (w *world) nextProbe() {
 		w.serve()
 		return
 	}
-	n := w.nodes[w.calm.probes[0].Index()]
+	n := w.calm.probes[0]
 	w.calm.probes = w.calm.probes[1:]
 	w.submitWatched(n, 1)
 	if n.live() && n.status().Lanes != nil && len(n.accepted) == 0 {

@@ -1,8 +1,6 @@
 package world
 
 import (
-	"encoding/binary"
-
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -12,7 +10,7 @@ import (
 // vouching is the part of the ledger that is about catching up: who told whom what was executed.
 type vouching struct {
 	outlines map[outlineKey]group.Set // who gave a hearer one outline
-	told     []map[uint64]bool        // by hearer: ordinals of which it has heard what they are
+	told     map[uint64]group.Set     // by ordinal: who has heard what it is
 }
 
 // outlineKey names an outline that somebody heard.
@@ -20,14 +18,6 @@ type outlineKey struct {
 	hearer   group.ID
 	from, to uint64
 	links    uint64 // hash
-}
-
-func newVouching(n int) vouching {
-	v := vouching{outlines: map[outlineKey]group.Set{}, told: make([]map[uint64]bool, n)}
-	for i := range v.told {
-		v.told[i] = map[uint64]bool{}
-	}
-	return v
 }
 
 // heardCatchUp is heard for outlines and segments. A request that came with a segment is held as well as any.
@@ -38,16 +28,14 @@ func (l *ledger) heardCatchUp(hearer group.ID, env *wire.Envelope) {
 		for i := range m.Links {
 			links = append(links, m.Links[i][:]...)
 		}
-		key := outlineKey{hearer, m.From, m.To, kernel.Mix(links, binary.LittleEndian.AppendUint64(nil, m.To))}
+		key := outlineKey{hearer, m.From, m.To, kernel.Mix(links)}
 		l.outlines[key] = l.outlines[key].With(env.Sender)
 	case *wire.Segment:
 		for i := range m.Ordinals {
-			l.told[hearer.Index()][m.From+1+uint64(i)] = true
+			ordinal := m.From + 1 + uint64(i)
+			l.told[ordinal] = l.told[ordinal].With(hearer)
 			for _, q := range m.Ordinals[i].Requests {
-				if e := q.Request; e != nil && l.current(e) {
-					v := l.request(requestKey{e.Sender, e.Msg.(*wire.PreorderRequest).Seq}, e.Digest)
-					v.holders = v.holders.With(hearer)
-				}
+				l.heard(hearer, q.Request)
 			}
 		}
 	}
@@ -56,7 +44,7 @@ func (l *ledger) heardCatchUp(hearer group.ID, env *wire.Envelope) {
 // vouched reports whether f+1 replicas told who the same links up to an ordinal and beyond, and
 // somebody what that is.
 func (l *ledger) vouched(who group.ID, ordinal uint64) bool {
-	if !l.told[who.Index()][ordinal] {
+	if !l.told[ordinal].Has(who) {
 		return false
 	}
 	for key, by := range l.outlines { // the order does not matter
@@ -107,15 +95,10 @@ func (h *history) ready(who group.ID, ordinal uint64) bool {
 
 // learns notes that who knows that a request is preordered, as it was executed; false if it does not hold the request.
 func (h *history) learns(who group.ID, key requestKey) bool {
-	slot := h.requests[key]
-	if slot == nil {
+	v := h.certifiedRequest(key)
+	if v == nil {
 		return false
 	}
-	for _, v := range slot.variants {
-		if v == slot.named || slot.named == nil && v.ackers.Len() >= h.group.Quorum() {
-			v.learned = v.learned.With(who)
-			return v.holders.Has(who)
-		}
-	}
-	return false
+	v.learned = v.learned.With(who)
+	return v.holders.Has(who)
 }

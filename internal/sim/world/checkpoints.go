@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/core/effect"
@@ -155,7 +156,7 @@ func (h *history) jump(who group.ID, d *effect.Delivery) wire.Vector {
 	h.state(who, d.Jump)
 	line := h.ordinals[d.Ordinal-1].line
 	h.at[who.Index()], h.views.by[who.Index()].delivered = d.Ordinal, d.Ordinal
-	h.skipped[who.Index()], h.landed[who.Index()] = line, d.Ordinal
+	h.skipped[who.Index()] = line
 	return line
 }
 
@@ -163,7 +164,7 @@ func (h *history) jump(who group.ID, d *effect.Delivery) wire.Vector {
 // ordinal.
 func (h *history) state(who group.ID, s *effect.State) {
 	o := &h.ordinals[s.Ordinal-1]
-	if !o.line.Covers(s.Vector) || !s.Vector.Covers(o.line) || s.Time != o.delivery.Time {
+	if !slices.Equal(o.line, s.Vector) || s.Time != o.delivery.Time {
 		h.fail("the state of %s after ordinal %d does not match the agreed history", who, s.Ordinal)
 		return
 	}

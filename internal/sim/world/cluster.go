@@ -46,6 +46,19 @@ func (n *node) correct() bool { return len(n.plan.attacks) == 0 }
 // live reports whether the node is correct and has not crashed.
 func (n *node) live() bool { return n.correct() && n.crashed == clock.Never }
 
+// liveNodes returns the nodes that are live.
+func (w *world) liveNodes() []*node {
+	return slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return !n.live() })
+}
+
+// liveSet returns the IDs of the live nodes.
+func (w *world) liveSet() (live group.Set) {
+	for _, n := range w.liveNodes() {
+		live = live.With(n.ID)
+	}
+	return live
+}
+
 // status is where the node says that it is.
 func (n *node) status() core.Status {
 	if s, ok := n.core().(interface{ Status() core.Status }); ok {
@@ -86,7 +99,7 @@ func (w *world) build() error {
 	}
 	limits := p.limits.SessionLimits(p.group.N())
 	limits.PerKey = feature.SharedKeys.In(p.rules)
-	w.history = newHistory(w.promises, kernel.FirstEpoch, newSessions(limits))
+	w.history = newHistory(w.promises, newSessions(limits))
 	if p.rules == 1 {
 		w.history.table = &sessions1{most: uint64(p.limits.Sessions), window: uint64(p.limits.SessionWindow)}
 	}
@@ -219,13 +232,9 @@ func (w *world) substitute(n *node) error {
 func (w *world) corrupt(n *node) {
 	a := driver.Adversary{Attacks: n.plan.attacks, Pause: n.plan.timing.Retransmit/4 + time.Millisecond,
 		Rand:   rand.New(rand.NewPCG(w.options.Seed, 100+uint64(n.ID))),
+		Allies: w.plan.byzantine(),
 		Ally:   func(id group.ID) *driver.Driver { return w.nodes[id.Index()].Driver },
 		Signed: func(env *wire.Envelope) { w.ledger.said(env) }}
-	for id := range w.plan.group.All().All() {
-		if !w.plan.correct(id) {
-			a.Allies = a.Allies.With(id)
-		}
-	}
 	correct := n.Host.Machine()
 	n.Corrupt(a)
 	if w.plan.serve.latent {
@@ -352,17 +361,22 @@ func (w *world) transmit(n *node, s *effect.Send, env *wire.Envelope, departs cl
 		}
 		w.arrivals = w.network.Arrivals(w.arrivals[:0], departs, n.ID, to, s.Class, w.storm)
 		for _, at := range w.arrivals {
+			e := kernel.Event{At: at, Kind: kernel.Depart, Node: to, From: n.ID, Env: env, Departs: departs,
+				Arg: int(s.Class), Life: len(n.ends)}
 			if w.links != nil {
-				w.queue.Push(kernel.Event{At: at, Kind: kernel.Depart, Node: to, From: n.ID, Env: env, Departs: departs,
-					Arg:  int(s.Class),
-					Life: len(n.ends)})
-				continue
+				w.queue.Push(e)
+			} else {
+				w.receive(at, &e)
 			}
-			at = at.Add(w.nodes[to.Index()].plan.verifyCost)
-			w.queue.Push(kernel.Event{At: at, Kind: kernel.Arrive, Node: to, From: n.ID, Env: env, Departs: departs,
-				Life: len(n.ends)})
 		}
 	}
+}
+
+// receive schedules the arrival of a message that the network has delivered, once its receiver has verified it.
+func (w *world) receive(at clock.Instant, e *kernel.Event) {
+	at = at.Add(w.nodes[e.Node.Index()].plan.verifyCost)
+	w.queue.Push(kernel.Event{At: at, Kind: kernel.Arrive, Node: e.Node, From: e.From, Env: e.Env,
+		Departs: e.Departs, Life: e.Life})
 }
 
 // checked is env as a receiver would get it: decoded from its bytes and verified; nil if a receiver refuses it, which

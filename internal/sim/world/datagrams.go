@@ -32,14 +32,14 @@ func (l *links) depart(e *kernel.Event) {
 }
 
 // transit does what is due at the links of a replica, unless it was done by an earlier event.
-func (l *links) transit(e *kernel.Event) {
-	i := e.From.Index()
-	if l.armed[i] != e.At {
+func (l *links) transit(from group.ID) {
+	i := from.Index()
+	if l.armed[i] != l.world.now {
 		return
 	}
 	l.armed[i] = clock.Never
 	l.ports[i].Advance(l.world.now)
-	l.say(e.From)
+	l.say(from)
 	l.answer()
 }
 
@@ -77,7 +77,7 @@ func (l *links) arm(from group.ID) {
 	}
 	if next < l.armed[i] {
 		l.armed[i] = next
-		l.world.queue.Push(kernel.Event{At: next, Kind: kernel.Transit, From: from})
+		l.world.at(next, kernel.Transit, 0, func() { l.transit(from) })
 	}
 }
 
@@ -89,23 +89,16 @@ func (l *links) crashed(id group.ID) bool {
 // land takes what a link has carried to a replica.
 func (l *links) land(at clock.Instant, to int, p parcel) {
 	if p.whole != nil {
-		l.deliver(at, p.whole)
+		l.world.receive(at, p.whole)
 		return
 	}
 	self := group.ID(to)
 	if l.crashed(self) {
 		return
 	}
-	err := kernel.Receive(at, l.posts, p.from, self, p.Datagram, func(e *kernel.Event) { l.deliver(at, e) })
+	err := kernel.Receive(at, l.posts, p.from, self, p.Datagram, func(e *kernel.Event) { l.world.receive(at, e) })
 	if err != nil {
 		l.world.fail("the datagram link between %s and %s reports a protocol violation: %v", p.from, self, err)
 	}
 	l.heard = l.heard.With(self)
-}
-
-// deliver schedules the arrival of a message that a link has delivered.
-func (l *links) deliver(at clock.Instant, e *kernel.Event) {
-	at = at.Add(l.world.nodes[e.Node.Index()].plan.verifyCost)
-	l.world.queue.Push(kernel.Event{At: at, Kind: kernel.Arrive, Node: e.Node, From: e.From, Env: e.Env,
-		Departs: e.Departs, Life: e.Life})
 }

@@ -124,14 +124,19 @@ func (w *world) newDisk(id group.ID) *disk {
 		d.fault = memfs.NewDisk(rand.New(rand.NewPCG(torn, 200+uint64(id))))
 	}
 	d.fault.Discard = w.plan.idealDisks
-	for i, f := range w.plan.disks[id.Index()].falls {
-		w.queue.Push(kernel.Event{At: f.at, Kind: kernel.Tumble, Node: id, Arg: i})
-		w.queue.Push(kernel.Event{At: f.back, Kind: kernel.Rise, Node: id, Arg: i})
+	for _, f := range w.plan.disks[id.Index()].falls {
+		w.planFall(id, f)
 	}
 	if w.options.resigned != nil {
 		w.planResignations(id)
 	}
 	return d
+}
+
+// planFall schedules a crash of a replica and its next start.
+func (w *world) planFall(id group.ID, f fall) {
+	w.at(f.at, kernel.Tumble, id, func() { w.tumble(w.nodes[id.Index()], &f) })
+	w.at(f.back, kernel.Rise, id, func() { w.rise(w.nodes[id.Index()], &f) })
 }
 
 // planResignations lets a leader resign shortly before each stop. A stop that is not clean interrupts the handover, for
@@ -140,7 +145,7 @@ func (w *world) planResignations(id group.ID) {
 	rng := rand.New(rand.NewPCG(w.options.Seed, 900+uint64(id)))
 	for _, f := range w.plan.disks[id.Index()].falls {
 		before := kernel.Span(rng, 1, kernel.Choose(rng, time.Millisecond, 20*time.Millisecond, 200*time.Millisecond))
-		w.queue.Push(kernel.Event{At: max(1, f.at.Add(-before)), Kind: kernel.Resign, Node: id})
+		w.at(max(1, f.at.Add(-before)), kernel.Resign, id, func() { w.resign(w.nodes[id.Index()]) })
 	}
 }
 

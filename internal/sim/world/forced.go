@@ -2,10 +2,10 @@ package world
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/primebft/prime/internal/proto/clock"
-	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/attack"
 )
 
@@ -51,25 +51,16 @@ func (p *plan) force(names []string, seed uint64) {
 			want = p.group.F()
 		}
 	}
-	attackers := 0
-	for i := range p.replicas {
-		if r := &p.replicas[i]; len(r.attacks) > 0 {
-			r.attacks = names
-			attackers++
-		}
+	for id := range p.byzantine().All() {
+		p.replicas[id.Index()].attacks = names
 	}
-	for i := int(seed % uint64(len(p.replicas))); attackers < want; i = (i + 1) % len(p.replicas) {
-		if r := &p.replicas[i]; len(r.attacks) == 0 && r.crash == clock.Never {
+	for i := int(seed % uint64(len(p.replicas))); p.byzantine().Len() < want; i = (i + 1) % len(p.replicas) {
+		if r := &p.replicas[i]; r.crash == clock.Never {
 			r.attacks = names
-			attackers++
 		}
 	}
 	if lead := p.group.Leader(1 + seed%2); leads && p.correct(lead) {
-		for i := range p.replicas {
-			if !p.correct(group.FromIndex(i)) {
-				p.replicas[i], p.replicas[lead.Index()] = p.replicas[lead.Index()], p.replicas[i]
-				return
-			}
-		}
+		i := slices.IndexFunc(p.replicas, func(r replicaPlan) bool { return len(r.attacks) > 0 })
+		p.replicas[i], p.replicas[lead.Index()] = p.replicas[lead.Index()], p.replicas[i]
 	}
 }

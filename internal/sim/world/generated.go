@@ -103,11 +103,7 @@ func (w *world) wrapGenerated() {
 		w.signUpdates(signed)
 		*u = signed[0]
 	}
-	for _, n := range w.nodes {
-		if !n.correct() {
-			cfg.Keys = cfg.Keys.With(n.ID)
-		}
-	}
+	cfg.Keys = p.byzantine()
 	for id := range cfg.Keys.All() {
 		if cfg.Self, cfg.Source = id, p.generated.source; cfg.Source == nil {
 			cfg.Source = rand.New(rand.NewPCG(w.options.Seed, 600+uint64(id)))

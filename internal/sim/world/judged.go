@@ -208,7 +208,10 @@ func (p *plan) setLimits() {
 
 // sound reports whether this world must converge once it is quiet: it replaces leaders, or its only leader is correct and
 // lives.
-func (p *plan) sound() bool { return p.judged || p.leaderSound() }
+func (p *plan) sound() bool {
+	leader := &p.replicas[p.group.Leader(1).Index()]
+	return p.judged || len(leader.attacks) == 0 && leader.crash == clock.Never
+}
 
 // entered notes that a correct replica is in a view now, installed or not, and how many views the quiet world needed.
 func (w *world) entered(n *node, view uint64, installed bool) {

@@ -79,7 +79,8 @@ func newLedger(g group.Group, epoch uint32, incarnations []uint32) *ledger {
 	return &ledger{
 		group: g, incarnations: incarnations, membership: wire.HashIncarnations(epoch, incarnations),
 		requests: map[requestKey]*requestSlot{}, proposals: map[proposalKey]*proposalSlot{},
-		byDigest: map[wire.Digest]*proposalVariant{}, changes: newChanges(), vouching: newVouching(g.N()),
+		byDigest: map[wire.Digest]*proposalVariant{}, changes: newChanges(),
+		vouching: vouching{outlines: map[outlineKey]group.Set{}, told: map[uint64]group.Set{}},
 	}
 }
 

@@ -49,9 +49,6 @@ func (p *plan) scrutiny() int {
 
 // grown checks everything that a correct replica holds against its limit.
 func (w *world) grown(n *node) {
-	if w.gauge == nil {
-		w.gauge = check.NewGauge()
-	}
 	if err := check.WithinLimits(n.core(), w.gauge, check.Sizes{Limits: n.Limits(), Group: w.plan.group}); err != nil {
 		w.fail("%s: %v", n.ID, err)
 	}

@@ -106,8 +106,7 @@ func (w *world) ambush(n *node, kind wire.Kind, departs clock.Instant) {
 	for _, other := range w.nodes {
 		if d := &p.disks[other.ID.Index()]; other.disk != nil && other.live() && (a.all || other == n) {
 			d.falls = append(slices.Clip(d.falls), f)
-			w.queue.Push(kernel.Event{At: f.at, Kind: kernel.Tumble, Node: other.ID, Arg: len(d.falls) - 1})
-			w.queue.Push(kernel.Event{At: f.back, Kind: kernel.Rise, Node: other.ID, Arg: len(d.falls) - 1})
+			w.planFall(other.ID, f)
 		}
 	}
 }

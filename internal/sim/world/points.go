@@ -64,9 +64,7 @@ func (w *world) powerless(n *node, err error) bool {
 
 // comeBack plans the next start of a replica that has just fallen.
 func (w *world) comeBack(n *node, after time.Duration) {
-	d := &w.plan.disks[n.ID.Index()]
-	d.falls = append(d.falls, fall{at: w.now, back: w.now.Add(after), power: true})
-	w.queue.Push(kernel.Event{At: w.now.Add(after), Kind: kernel.Rise, Node: n.ID, Arg: len(d.falls) - 1})
+	w.at(w.now.Add(after), kernel.Rise, n.ID, func() { w.rise(n, &fall{power: true}) })
 }
 
 // fuse lets the power of a disk go at the next operation that the plan names.

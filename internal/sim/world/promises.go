@@ -17,7 +17,6 @@ type promises struct {
 	summaries   []*wire.Summary               // by replica: its last
 	introduced  []uint64                      // by replica: requests that it introduced, if it is correct
 	skipped     []wire.Vector                 // by replica: what was eligible where its last jump landed
-	landed      []uint64                      // and that ordinal
 	checkpoints map[checkpointKey]wire.Digest // that correct replicas voted for
 	views       *views
 
@@ -31,22 +30,20 @@ type promises struct {
 func newPromises(l *ledger, fail func(string, ...any)) *promises {
 	return &promises{ledger: l, fail: fail, summaries: make([]*wire.Summary, l.group.N()), introduced: make([]uint64, l.group.N()),
 		views: newViews(l, fail), turnarounds: make([][]reportedTurnaround, l.group.N()),
-		skipped: make([]wire.Vector, l.group.N()), landed: make([]uint64, l.group.N()), checkpoints: map[checkpointKey]wire.Digest{},
+		skipped: make([]wire.Vector, l.group.N()), checkpoints: map[checkpointKey]wire.Digest{},
 		lastTurnaround: make([]reportedTurnaround, l.group.N()), now: func() clock.Instant { return 0 }}
 }
 
 // flooded notes that by passes a proposal or a replay of another replica on.
 func (p *promises) flooded(by group.ID, send *effect.Send) {
-	if m, ok := send.Signed.Msg.(*wire.Replay); ok {
+	switch m := send.Signed.Msg.(type) {
+	case *wire.Replay:
 		v := p.resolved(&m.Proof.Resolution)
 		v.flooded[by.Index()] = v.flooded[by.Index()].Union(send.To)
+	case *wire.PrePrepare:
+		v := p.proposal(proposalKey{m.View, m.Ordinal}, send.Signed.Digest)
+		v.flooded[by.Index()] = v.flooded[by.Index()].Union(send.To)
 	}
-	m, ok := send.Signed.Msg.(*wire.PrePrepare)
-	if !ok {
-		return
-	}
-	v := p.proposal(proposalKey{m.View, m.Ordinal}, send.Signed.Digest)
-	v.flooded[by.Index()] = v.flooded[by.Index()].Union(send.To)
 }
 
 // signed checks a message that a correct replica signs, and lets the replica itself have heard it.
@@ -189,7 +186,7 @@ func (p *promises) prePrepare(env *wire.Envelope, m *wire.PrePrepare) {
 	p.views.begins(env.Sender, m.View, m.Ordinal, "proposes")
 	if v := p.proposal(proposalKey{m.View, m.Ordinal}, env.Digest); !p.follows(env.Sender, m) {
 		p.fail("%s proposes for ordinal %d on a base that no proposal before it made eligible", env.Sender, m.Ordinal)
-	} else if v.eligible.Covers(m.Base) && m.Base.Covers(v.eligible) {
+	} else if slices.Equal(v.eligible, m.Base) {
 		p.fail("%s proposes ordinal %d, which orders nothing", env.Sender, m.Ordinal)
 	} else if len(v.named) < len(m.Offers) {
 		p.fail("%s proposes ordinal %d with an invalid offer", env.Sender, m.Ordinal)
@@ -199,7 +196,7 @@ func (p *promises) prePrepare(env *wire.Envelope, m *wire.PrePrepare) {
 // follows reports whether the base of a proposal is what some proposal for the ordinal before it, known to who, made
 // eligible, or, where a view begins, its window; or else what was decided.
 func (p *promises) follows(who group.ID, m *wire.PrePrepare) bool {
-	equal := func(at wire.Vector) bool { return at.Covers(m.Base) && m.Base.Covers(at) }
+	equal := func(at wire.Vector) bool { return slices.Equal(at, m.Base) }
 	if m.Ordinal == 1 {
 		return equal(make(wire.Vector, p.group.N()))
 	}
@@ -270,7 +267,7 @@ func (p *promises) commit(env *wire.Envelope, m *wire.Commit) {
 	if p.mayVoteLate(by, v, v.committed[by.Index()].Without(by)) { // the COMMIT cannot justify itself
 		return
 	}
-	p.views.committing(by, m.Vote)
+	p.views.by[by.Index()].commits[m.Ordinal] = m.Vote
 	prepares := v.prepares[by.Index()].Without(p.group.Leader(m.View))
 	if !v.holders.Has(by) || prepares.Len() < p.group.Prepares() {
 		p.fail("%s commits ordinal %d with %d PREPAREs (%s)", by, m.Ordinal, prepares.Len(), prepares)

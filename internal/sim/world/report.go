@@ -63,25 +63,24 @@ func Replay(seed uint64, realSignatures bool) string {
 }
 
 func (w *world) report() Report {
-	r := w.summary()
-	r.Default = w.isDefault()
-	r.Accepted, r.Judged = w.calm.held.accepted, w.calm.held.judged
+	h := &w.calm.held
+	r := Report{
+		Seed: w.options.Seed, World: w.plan.String(), Violation: w.violation, Default: w.isDefault(),
+		Converged: w.calm.stage == resting || w.calm.stage == winding && w.demands(),
+		Accepted:  h.accepted, Judged: h.judged, Held: h.count, Slowest: h.slowest, Bound: h.allowed, Closest: h.closest,
+		Changes: h.replaced, Allowed: 2*w.plan.group.F() + w.plan.group.K(), Nested: w.nested,
+		Peaceful: w.peaceful(), Stalled: len(h.frozen), Starved: w.calm.starved,
+		Events: w.events, Virtual: time.Duration(w.now), Ordinals: len(w.history.ordinals), Updates: len(w.history.done),
+		Restarts: w.restarts, Images: w.images, Drops: w.drops, Reborn: w.reborn,
+		Views: w.views.highest(), Rebound: w.views.bound(), Refused: w.refusals, Forged: w.refusedFrames,
+		Hash: w.hash, Repair: w.repaired(), CaughtUp: w.history.learnt,
+		Checkpoints: len(w.checkpoints.made), Transfers: w.checkpoints.transfers,
+		Stable: slices.Max(w.checkpoints.stable),
+	}
 	if a := &w.plan.absence; a.who != 0 {
 		r.Away, r.Back, r.BackMost = w.plan.stormEnd.Sub(a.from), a.took, w.plan.back()
 	}
 	return r
-}
-
-func (w *world) summary() Report {
-	return Report{
-		Seed: w.options.Seed, World: w.plan.String(), Violation: w.violation,
-		Converged: w.calm.stage == resting || w.calm.stage == winding && w.plan.sound() && w.demands(),
-		Held:      w.calm.held.count, Slowest: w.calm.held.slowest, Bound: w.calm.held.allowed, Closest: w.calm.held.closest,
-		Changes: w.calm.held.replaced, Allowed: 2*w.plan.group.F() + w.plan.group.K(), Nested: w.nested, Peaceful: w.peaceful(), Stalled: len(w.calm.held.frozen), Starved: w.calm.starved,
-		Events: w.events, Virtual: time.Duration(w.now), Ordinals: len(w.history.ordinals), Updates: len(w.history.done),
-		Restarts: w.restarts, Images: w.images, Drops: w.drops, Reborn: w.reborn, Views: w.views.highest(), Rebound: w.views.bound(), Refused: w.refusals, Forged: w.refusedFrames, Hash: w.hash, Repair: w.repaired(), CaughtUp: w.history.learnt,
-		Checkpoints: len(w.checkpoints.made), Transfers: w.checkpoints.transfers, Stable: slices.Max(w.checkpoints.stable),
-	}
 }
 
 // String describes a plan in one line.

@@ -20,9 +20,9 @@ import (
 // have certificates, and every replica's delivery is compared with it.
 type history struct {
 	*promises
-	epoch    uint32
 	table    table
 	executed wire.Vector
+	chain    app.Chain                  // of all records
 	ordinals []decided                  // of ordinal 1, 2, 3 …
 	done     map[check.UpdateKey]uint64 // ordinal at which an update took effect
 	settled  map[check.UpdateKey]bool   // took effect, or was ordered and dropped
@@ -67,10 +67,10 @@ type offer struct {
 	payload string
 }
 
-func newHistory(p *promises, epoch uint32, t table) *history {
+func newHistory(p *promises, t table) *history {
 	n := p.group.N()
 	h := &history{
-		promises: p, epoch: epoch, table: t, executed: make(wire.Vector, n),
+		promises: p, table: t, executed: make(wire.Vector, n),
 		done: map[check.UpdateKey]uint64{}, settled: map[check.UpdateKey]bool{}, crowded: map[updateOf]bool{},
 		offered: map[offer]bool{},
 		at:      make([]uint64, n), marked: make([]int64, n),
@@ -144,7 +144,7 @@ func (h *history) decide(v *proposalVariant, normal bool, d *effect.Delivery, la
 	if next.named, ok = h.name(offers); !ok {
 		return false
 	}
-	if normal && !h.views.rebound(d.Ordinal) && !(v.msg.Base.Covers(h.executed) && h.executed.Covers(v.msg.Base)) {
+	if normal && !h.views.rebound(d.Ordinal) && !slices.Equal(v.msg.Base, h.executed) {
 		h.fail("ordinal %d is ordered with a base that the ordinal before it did not make eligible", d.Ordinal)
 		return false
 	}
@@ -162,29 +162,25 @@ func (h *history) decide(v *proposalVariant, normal bool, d *effect.Delivery, la
 		for h.executed[i].Seq < upTo.Seq {
 			h.executed[i].Seq++
 			key := requestKey{group.FromIndex(i), h.executed[i].Seq}
-			m := h.certifiedRequest(key)
-			if m == nil {
+			request := h.certifiedRequest(key)
+			if request == nil || request.msg == nil {
 				h.fail("ordinal %d makes %s %d eligible, which has no certificate", d.Ordinal, key.origin, key.seq)
 				return false
 			}
-			for j := range m.Updates {
-				if u := &m.Updates[j]; !m.Offered() || h.mayBeOffered(u, d.Time) {
+			for j := range request.msg.Updates {
+				if u := &request.msg.Updates[j]; !request.msg.Offered() || h.mayBeOffered(u, d.Time) {
 					h.execute(&want, key.origin, u)
 				}
 			}
 		}
 	}
 	h.silence(&want)
-	next.delivery, next.records, next.line = want, h.records(&want), append(wire.Vector(nil), h.executed...)
+	next.delivery, next.records, next.line = want, h.records(&want), slices.Clone(h.executed)
+	for _, r := range next.records {
+		h.chain.Add(r)
+	}
+	next.chain = h.chain.Sum
 	h.ordinals = append(h.ordinals, next)
-	o, chain := &h.ordinals[len(h.ordinals)-1], app.Chain{}
-	if n := len(h.ordinals); n > 1 {
-		chain.Sum = h.ordinals[n-2].chain
-	}
-	for i := range o.records {
-		chain.Add(o.records[i])
-	}
-	o.chain = chain.Sum
 	return true
 }
 
@@ -231,17 +227,17 @@ func (h *history) name(offers []*wire.Envelope) (named []*requestVariant, ok boo
 }
 
 // certifiedRequest is the request that was named under an id, or else that a quorum acknowledged.
-func (h *history) certifiedRequest(key requestKey) *wire.PreorderRequest {
+func (h *history) certifiedRequest(key requestKey) *requestVariant {
 	slot := h.requests[key]
 	if slot == nil {
 		return nil
 	}
 	if slot.named != nil {
-		return slot.named.msg
+		return slot.named
 	}
 	for _, v := range slot.variants {
 		if v.ackers.Len() >= h.group.Quorum() {
-			return v.msg
+			return v
 		}
 	}
 	return nil
@@ -317,12 +313,12 @@ func (h *history) compare(who group.ID, got, want *effect.Delivery) {
 // records is what an application sees of an ordinal.
 func (h *history) records(d *effect.Delivery) []app.Record {
 	if len(d.Updates) == 0 {
-		return []app.Record{{Epoch: h.epoch, Ordinal: d.Ordinal, Index: 1, Total: 1, Time: d.Time}}
+		return []app.Record{{Epoch: kernel.FirstEpoch, Ordinal: d.Ordinal, Index: 1, Total: 1, Time: d.Time}}
 	}
 	all := make([]app.Record, len(d.Updates))
 	for i := range d.Updates {
 		u := &d.Updates[i]
-		all[i] = app.Record{Epoch: h.epoch, Ordinal: d.Ordinal, Index: uint32(i + 1), Total: uint32(len(all)),
+		all[i] = app.Record{Epoch: kernel.FirstEpoch, Ordinal: d.Ordinal, Index: uint32(i + 1), Total: uint32(len(all)),
 			Origin: int(d.Origins[i]), Client: u.Client, Seq: u.Seq, Time: d.Time, Payload: u.Payload}
 	}
 	return all

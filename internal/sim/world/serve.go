@@ -1,7 +1,6 @@
 package world
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -121,14 +120,14 @@ type held struct {
 	watched          map[check.UpdateKey]*watch
 	waiting          []*watch // those not executed everywhere
 	changes          []change
-	from             clock.Instant // when the world had converged; 0 before
-	until            clock.Instant // when the load ends
-	convictions      []conviction
-	frozen           []pause // of the staller, in the quiet phase
-	first            uint64  // the highest view when the storm was over
-	view             uint64  // from which on changes count
-	count            int     // updates that were held to the bound
-	accepted, judged int     // see sim.Report
+	from             clock.Instant              // when the world had converged; 0 before
+	until            clock.Instant              // when the load ends
+	convicted        map[group.ID]clock.Instant // when the last correct replica learnt that one is proven faulty
+	frozen           []pause                    // of the staller, in the quiet phase
+	first            uint64                     // the highest view when the storm was over
+	view             uint64                     // from which on changes count
+	count            int                        // updates that were held to the bound
+	accepted, judged int                        // see sim.Report
 	slowest          time.Duration
 	allowed          time.Duration // what the slowest, by ratio, was allowed to take
 	closest          [4]float64    // by kind, and of a change of views itself
@@ -153,12 +152,7 @@ func (w *world) submitWatched(n *node, count int) {
 		w.submit(n, updates)
 		return
 	}
-	var live group.Set
-	for _, other := range w.nodes {
-		if other.live() {
-			live = live.With(other.ID)
-		}
-	}
+	live := w.liveSet()
 	for i := range updates {
 		k := check.UpdateKey{Client: updates[i].Client, Seq: updates[i].Seq}
 		s.watched[k] = &watch{key: k, origin: n.ID, submitted: w.now, since: clock.Never, remaining: live}
@@ -224,8 +218,9 @@ func (w *world) hold(h *watch, at group.ID) bool {
 	}
 	s.closest[kind] = max(s.closest[kind], float64(took)/float64(allowed))
 	if took > allowed {
-		w.fail("an update of %s takes %v until %s executes it; the bound is %v: %s", h.origin, took, at, allowed,
-			w.explain(h.since))
+		w.fail("an update of %s takes %v until %s executes it; the bound is %v: "+
+			"correct leader: %v, view changes: %d; %s",
+			h.origin, took, at, allowed, w.fair(h.since), w.overlapping(h.since), w.terms())
 	}
 	return true
 }
@@ -234,13 +229,13 @@ func (w *world) hold(h *watch, at group.ID) bool {
 // its way the bound on that.
 func (w *world) allowed(since clock.Instant) (time.Duration, kind) {
 	t, n := w.terms(), w.overlapping(since)
-	convictions := 0
-	for _, at := range w.calm.held.convictions {
-		if at.until >= since {
-			convictions++
+	// A replica that blacklists another shows the leader again, without that one's rows, what it had shown with them.
+	var again time.Duration
+	for _, at := range w.calm.held.convicted {
+		if at >= since {
+			again += t.Blacklist
 		}
 	}
-	again := time.Duration(convictions) * t.Blacklist
 	switch {
 	case n > 0:
 		return t.Across(n) + again, acrossViews
@@ -248,24 +243,6 @@ func (w *world) allowed(since clock.Instant) (time.Duration, kind) {
 		return t.CorrectLeader, fairly
 	}
 	return t.View + again, suffered
-}
-
-// convicted notes that a correct replica takes another for proven faulty: it shows the leader again, without its rows, what it had
-// shown with them.
-func (w *world) convicted(culprit group.ID) {
-	for i := range w.calm.held.convictions {
-		if c := &w.calm.held.convictions[i]; c.of == culprit {
-			c.until = w.now
-			return
-		}
-	}
-	w.calm.held.convictions = append(w.calm.held.convictions, conviction{culprit, w.now})
-}
-
-// conviction is a replica that is proven faulty, and when the last correct one learnt it.
-type conviction struct {
-	of    group.ID
-	until clock.Instant
 }
 
 // fair reports whether the leader has been correct and running since then.
@@ -293,12 +270,6 @@ func (w *world) overlapping(since clock.Instant) (n int) {
 	return n
 }
 
-// explain says what an update was allowed to take.
-func (w *world) explain(since clock.Instant) string {
-	return fmt.Sprintf("correct leader: %v, view changes: %d; %s", w.fair(since),
-		w.overlapping(since), w.terms())
-}
-
 // bounded reports whether updates are held to the bound in this world.
 func (w *world) bounded() bool {
 	return !w.plan.hides() && !w.plan.uneven && w.plan.sound() && w.calm.held.from != 0
@@ -316,14 +287,10 @@ func (w *world) unsteady(id group.ID, from, until clock.Instant) bool {
 // overdue finds updates that take too long and have not been executed yet, and drops those that nobody waits for any more.
 func (w *world) overdue() {
 	s := &w.calm.held
-	kept := s.waiting[:0]
+	kept, live := s.waiting[:0], w.liveSet()
 	for _, h := range s.waiting {
 		n := w.nodes[h.origin.Index()]
-		for id := range h.remaining.All() {
-			if !w.nodes[id.Index()].live() {
-				h.remaining = h.remaining.Without(id)
-			}
-		}
+		h.remaining = h.remaining.Intersect(live)
 		refused := !n.accepted[h.key] || w.history.crowded[updateOf{n.ID, h.key}]
 		if !n.live() || h.remaining == 0 || refused && !w.history.settled[h.key] && n.status().Lanes != nil {
 			if n.live() && h.remaining == 0 && w.bounded() && h.since != clock.Never {
@@ -356,33 +323,22 @@ func (w *world) serve() {
 	span := time.Duration(p.rounds) * t.CorrectLeader
 	at := func(thousandths int) clock.Instant { return w.now.Add(span * time.Duration(thousandths) / 1000) }
 	s.until = w.now.Add(span)
-	for i := range p.load {
-		w.queue.Push(kernel.Event{At: at(p.load[i].at), Kind: kernel.Probe, Arg: i})
+	for _, o := range p.load {
+		w.at(at(o.at), kernel.Probe, 0, func() { w.submitWatched(w.nodes[o.to.Index()], o.count) })
 	}
 	for _, c := range p.crash {
-		w.queue.Push(kernel.Event{At: at(c.at), Kind: kernel.Strike, Arg: int(c.ahead)})
+		w.at(at(c.at), kernel.Strike, 0, func() { w.strike(c.ahead) })
 	}
-	for i := range p.freeze {
-		w.queue.Push(kernel.Event{At: at(p.freeze[i].at), Kind: kernel.Freeze, Arg: i})
+	for _, f := range p.freeze {
+		w.at(at(f.at), kernel.Freeze, 0, func() { w.freeze(f) })
 	}
 	w.calm.stage = serving
 }
 
-// offer submits the load of one moment.
-func (w *world) offer(i int) {
-	o := &w.plan.serve.load[i]
-	w.submitWatched(w.nodes[o.to.Index()], o.count)
-}
-
 // spare is how many more replicas may stop: those that do not answer and those that attack are f+k at most.
 func (w *world) spare() int {
-	gone := 0
-	for _, n := range w.nodes {
-		if !n.live() || n.ID == w.plan.serve.staller {
-			gone++
-		}
-	}
-	return w.plan.group.F() + w.plan.group.K() - gone
+	gone := w.plan.group.All().Minus(w.liveSet()).With(w.plan.serve.staller)
+	return w.plan.group.F() + w.plan.group.K() - gone.Len()
 }
 
 // strike stops the leader for ever, or one that leads so many views later, if that leaves enough replicas.
@@ -391,13 +347,12 @@ func (w *world) strike(ahead uint64) {
 	if w.calm.stage != serving || !w.plan.judged || w.spare() < 1 || !w.sane(n.ID) || n.ID == w.plan.serve.staller {
 		return
 	}
-	n.crashed = w.now
-	w.note(w.now, "crashes", n.ID, 0, nil)
+	w.crash(n)
 	w.settle()
 }
 
 // freeze lets the staller stand still.
-func (w *world) freeze(f *frost) {
+func (w *world) freeze(f frost) {
 	p := w.plan
 	if p.serve.staller == 0 || !p.judged {
 		return

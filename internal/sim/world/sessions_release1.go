@@ -33,15 +33,11 @@ func (s *sessions1) free(wire.ClientID) uint64 {
 	return next
 }
 
-func (s *sessions1) find(client wire.ClientID) int {
-	return slices.IndexFunc(s.byUse, func(c *clientSession) bool { return c.client == client })
-}
-
 func (s *sessions1) execute(_ group.ID, client wire.ClientID, seq uint64, orderedTime int64) effect.Why {
 	if seq > uint64(max(orderedTime, 0))/1000+ahead {
 		return effect.Expired
 	}
-	i := s.find(client)
+	i := slices.IndexFunc(s.byUse, func(c *clientSession) bool { return c.client == client })
 	c := &clientSession{client: client, floor: s.floor, executed: map[uint64]bool{}}
 	if i >= 0 {
 		c = s.byUse[i]

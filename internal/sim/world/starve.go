@@ -40,10 +40,7 @@ func (w *world) starve() bool {
 	var ping time.Duration
 	for i := range p.replicas {
 		ping = max(ping, p.stretch(p.replicas[i].timing.Suspect.Ping))
-		if !w.nodes[i].live() {
-			continue
-		}
-		if r, ok := w.nodes[i].core().(*core.Replica); ok && r.Idle() {
+		if r, ok := w.nodes[i].core().(*core.Replica); ok && w.nodes[i].live() && r.Idle() {
 			ping = max(ping, p.stretch(suspect.IdlePing))
 		}
 	}
@@ -51,10 +48,7 @@ func (w *world) starve() bool {
 	need := ping + t.Turnaround + t.Check + 8*(t.Bounded+still) + s.MaxStall
 	need += need * time.Duration(s.MaxStall) / time.Duration(s.Window-s.MaxStall)
 	w.calm.starvedUntil = w.now.Add(need)
-	for _, n := range w.nodes {
-		if !n.live() {
-			continue
-		}
+	for _, n := range w.liveNodes() {
 		from := w.now.Add(spell * time.Duration(n.ID) / time.Duration(p.group.N()))
 		for ; from < w.calm.starvedUntil; from = from.Add(spell) {
 			n.plan.pauses = append(n.plan.pauses, pause{from, from.Add(still)})

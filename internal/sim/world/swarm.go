@@ -264,15 +264,18 @@ func drawStorm(rng *rand.Rand, p *plan) {
 	}
 }
 
-// leaderSound reports whether this world must converge once it is quiet: view 1 is the only view, so its leader has to be
-// correct and alive.
-func (p *plan) leaderSound() bool {
-	leader := &p.replicas[p.group.Leader(1).Index()]
-	return len(leader.attacks) == 0 && leader.crash == clock.Never
-}
-
 // leftovers reports whether there are replicas whose requests need not all be ordered at once: they have crashed, or attack.
 func (p *plan) leftovers() bool { return p.faulty() > 0 }
+
+// byzantine returns the replicas that attack.
+func (p *plan) byzantine() (all group.Set) {
+	for id := range p.group.All().All() {
+		if !p.correct(id) {
+			all = all.With(id)
+		}
+	}
+	return all
+}
 
 // correct reports whether a replica follows the protocol as long as it lives.
 func (p *plan) correct(id group.ID) bool { return len(p.replicas[id.Index()].attacks) == 0 }

@@ -1,6 +1,7 @@
 package world
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/primebft/prime/internal/proto/group"
@@ -17,20 +18,19 @@ type views struct {
 
 // viewState is what is known of a correct replica.
 type viewState struct {
-	view       uint64 // that it is in
-	installed  uint64 // the highest that it installed
-	prepared   uint64 // view of its last REPLAY-PREPARE
-	committed  uint64 // and REPLAY-COMMIT
-	reported   uint64 // and REPORT
-	delivered  uint64 // last ordinal that it executed
-	commits    []wire.Vote
-	mayReplace map[uint64]int // where an ordinal is in commits
+	view      uint64               // that it is in
+	installed uint64               // the highest that it installed
+	prepared  uint64               // view of its last REPLAY-PREPARE
+	committed uint64               // and REPLAY-COMMIT
+	reported  uint64               // and REPORT
+	delivered uint64               // last ordinal that it executed
+	commits   map[uint64]wire.Vote // its last COMMIT, by ordinal
 }
 
 func newViews(l *ledger, fail func(string, ...any)) *views {
 	v := &views{ledger: l, fail: fail, by: make([]viewState, l.group.N())}
 	for i := range v.by {
-		v.by[i] = viewState{view: 1, installed: 1, mayReplace: map[uint64]int{}}
+		v.by[i] = viewState{view: 1, installed: 1, commits: map[uint64]wire.Vote{}}
 	}
 	return v
 }
@@ -88,24 +88,18 @@ func (c *views) base(who group.ID, view uint64) (wire.Vector, bool) {
 	if v == nil || !c.compute(v) {
 		return nil, false
 	}
-	if at, ok := c.line(v.resolution.Start - 1); ok {
-		return at, true
-	}
-	from := v.resolution.Start - 1
-	for {
+	for from := v.resolution.Start - 1; ; from-- {
 		if at, ok := c.line(from); ok {
 			return c.through(at, v, from+1)
 		}
 		if from <= v.resolution.Base {
 			return nil, false
 		}
-		from--
 	}
 }
 
 // through is what a window makes eligible from an ordinal on, with what was eligible before.
 func (c *views) through(at wire.Vector, v *replayVariant, from uint64) (wire.Vector, bool) {
-	at = append(wire.Vector(nil), at...)
 	for o := from; o < v.resolution.Start; o++ {
 		digest, _ := v.binds(o)
 		if digest == (wire.Digest{}) {
@@ -118,17 +112,6 @@ func (c *views) through(at wire.Vector, v *replayVariant, from uint64) (wire.Vec
 		at, _ = c.extend(at, p.msg)
 	}
 	return at, true
-}
-
-// committing remembers a COMMIT of a correct replica.
-func (c *views) committing(who group.ID, vote wire.Vote) {
-	at := &c.by[who.Index()]
-	if k, ok := at.mayReplace[vote.Ordinal]; ok {
-		at.commits[k] = vote
-		return
-	}
-	at.mayReplace[vote.Ordinal] = len(at.commits)
-	at.commits = append(at.commits, vote)
 }
 
 // report checks that a report covers everything that its sender committed to: it is executed, or certified in the report, or a
@@ -156,21 +139,14 @@ func (c *views) report(env *wire.Envelope, m *wire.Report) {
 	for i := range m.Prepared {
 		has[m.Prepared[i].Vote.Ordinal] = m.Prepared[i].Vote
 	}
-	kept := at.commits[:0]
-	clear(at.mayReplace)
-	for _, vote := range at.commits {
-		if vote.Ordinal <= m.Executed {
-			continue
-		}
-		at.mayReplace[vote.Ordinal] = len(kept)
-		kept = append(kept, vote)
-		v := has[vote.Ordinal]
+	maps.DeleteFunc(at.commits, func(ordinal uint64, _ wire.Vote) bool { return ordinal <= m.Executed })
+	for _, ordinal := range slices.Sorted(maps.Keys(at.commits)) {
+		vote, v := at.commits[ordinal], has[ordinal]
 		if v.View == vote.View && v.Proposal == vote.Proposal || v.View > vote.View || carried > vote.View || at.installed > vote.View {
 			continue
 		}
 		c.fail("%s's report for view %d omits that it committed ordinal %d in view %d", by, m.View, vote.Ordinal, vote.View)
 	}
-	at.commits = kept
 }
 
 // signed checks a message of a view change that a correct replica signs.
@@ -189,7 +165,7 @@ func (c *views) signed(env *wire.Envelope) {
 	case *wire.Report:
 		if m.View != at.reported { // it may be repeated as it is
 			c.report(env, m)
-		} else if len(c.reports[reportKey{m.View, by}]) > 1 && !c.repeats(env, m) {
+		} else if len(c.reports[reportKey{m.View, by}]) > 1 { // the ledger lists equal ones once
 			c.fail("%s signs two reports for view %d", by, m.View)
 		}
 	case *wire.StateList:
@@ -213,12 +189,6 @@ func (c *views) signed(env *wire.Envelope) {
 	}
 }
 
-// repeats reports whether a report says the same as the first of its sender for that view.
-func (c *views) repeats(env *wire.Envelope, m *wire.Report) bool {
-	first := c.reports[reportKey{m.View, env.Sender}][0]
-	return wire.NewEnvelope(env.Header, first).Digest == env.Digest
-}
-
 // answer checks a vote for a replay: it is the only one of its kind in the view, what it is for is known to be right, and the
 // REPLAY has been passed on to everybody.
 func (c *views) answer(by group.ID, last *uint64, vote wire.ReplayVote) {
@@ -239,14 +209,6 @@ func (c *views) answer(by group.ID, last *uint64, vote wire.ReplayVote) {
 		c.fail("%s votes for a REPLAY that starts at ordinal %d, but has executed %d", by, v.resolution.Base,
 			c.by[by.Index()].delivered)
 	}
-}
-
-// apart says why a replica is not done with changing views, empty if it is.
-func (c *views) apart(who group.ID) string {
-	if at := &c.by[who.Index()]; at.view != at.installed {
-		return who.String() + " has not installed its view"
-	}
-	return ""
 }
 
 // highest is the highest view that a correct replica was in.
