@@ -1,6 +1,12 @@
 package operator
 
-import "github.com/primebft/prime/internal/conf/reconfig"
+import (
+	"bytes"
+	"slices"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+)
 
 // Archive is a Member that keeps its older changes only on disk. Its methods are those of reconfig.Chain.
 type Archive interface {
@@ -31,7 +37,23 @@ func (c *conversation) showFound(change [32]byte, a *answer) error {
 			return c.showArchived(old, a)
 		}
 	}
+	if d != nil && !c.maySee(d) {
+		d = nil
+	}
 	return c.show(d, a)
+}
+
+// maySee keeps a change that is not committed among the members, because its holder can submit it. Its digest is no
+// secret: it follows from the configuration and a rounded deadline.
+func (c *conversation) maySee(d *reconfig.Document) bool {
+	begun := len(c.member.Chain(d.Change.Epoch-1)) > 0
+	if begun || c.member.State().EndingBy == d.Digest() {
+		return true
+	}
+	key := c.key()
+	return slices.ContainsFunc(c.server.cluster.Replicas, func(r config.Replica) bool {
+		return bytes.Equal(r.PublicKey, key[:])
+	})
 }
 
 func (c *conversation) showArchived(old *reconfig.Archived, a *answer) (err error) {

@@ -20,6 +20,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/quota"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -156,6 +157,45 @@ func TestQuestions(t *testing.T) {
 	}
 	if got, err := c.Find(t.Context(), [32]byte{1}); err != nil || got != nil {
 		t.Errorf("%v: %+v is a change that nobody knows", err, got)
+	}
+}
+
+// voter is a member that has stored a change.
+type voter struct {
+	*member
+	stored *reconfig.Document
+}
+
+func (v voter) Find([32]byte) *reconfig.Document { return v.stored }
+
+// The holder of a signed change can submit it, so only members get one that is not committed.
+func TestPendingChangeIsShownOnlyToMembers(t *testing.T) {
+	t.Parallel()
+	d := document(t, 2)
+	for name, test := range map[string]struct {
+		state  operator.State
+		member string // "alice" asks
+		shown  bool
+	}{
+		"pending":              {operator.State{Epoch: 1}, "r1", false},
+		"another is committed": {operator.State{Epoch: 1, Ending: 5, EndingBy: operator.Digest{1}}, "r1", false},
+		"pending, to a member": {operator.State{Epoch: 1}, "alice", true},
+		"committed":            {operator.State{Epoch: 1, Ending: 5, EndingBy: d.Digest()}, "r1", true},
+		"begun":                {operator.State{Epoch: 2}, "r1", true},
+	} {
+		server := operator.NewServer(config.Cluster{Replicas: []config.Replica{
+			{ID: 1, PublicKey: gatewaytest.Key(test.member).Public().(ed25519.PublicKey)}}})
+		m := voter{&member{state: test.state}, d}
+		if test.state.Epoch == d.Change.Epoch {
+			m.chain = append(m.chain, d)
+		}
+		c := gatewaytest.New(t, group.MustNew(0, 0), func(_ group.ID, cfg *gateway.Config) {
+			cfg.Operator = func(conn net.Conn) { _ = server.Serve(conn, m, quota.Party{}, nil) }
+		})
+		got, err := mustDial(t, c.Replicas[0]).Find(t.Context(), d.Digest())
+		if err != nil || (got != nil) != test.shown {
+			t.Errorf("%s: got %v, %v", name, got, err)
+		}
 	}
 }
 
