@@ -63,7 +63,7 @@ func (p *plan) end(e change.End) (*Result, error) {
 var errStopped = errors.New("interrupted before the change was committed: nothing has changed")
 
 // checkEffect is the remedy for an unknown outcome.
-const checkEffect = "run prime change --dry-run to see whether it took effect"
+const checkEffect = "repeat the command with --dry-run to see whether it took effect"
 
 // interruption says how far the change had come when a stage was interrupted.
 func (p *plan) interruption(at change.Stage) error {

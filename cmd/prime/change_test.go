@@ -347,7 +347,8 @@ func TestStoppedChange(t *testing.T) {
 		changes bool
 	}{
 		"version 1.1": {"interrupted before the change was committed: nothing has changed", false},
-		"r2 voted": {", unless another change is committed first; run prime change --dry-run to see whether it took effect",
+		"r2 voted": {", unless another change is committed first; repeat the command with --dry-run to see " +
+			"whether it took effect",
 			false},
 		"change is committed": {"interrupted after the change was committed: the cluster applies it automatically; " +
 			"repeat the command to list the remaining steps and update your cluster.toml", true},
