@@ -45,7 +45,7 @@ type site struct {
 	t        *testing.T
 	ctx      context.Context
 	log      *slog.Logger
-	near     *memnet.Network // between frontends and their clients
+	near     *memnet.Network    // between frontends and their clients
 	dials    *dialcount.Network // counts the frontends' connections to the replicas
 	disk     *memfs.FS
 	node     config.Node
