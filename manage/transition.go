@@ -137,8 +137,8 @@ func (t *transition) identify() (_ change.Outcome, err error) {
 	case change.Superseded:
 		return change.Overtaken, nil
 	}
-	return change.Failed, cmp.Or(err, change.Unavailable("too few replicas show which change began epoch %d; %s", t.next.Epoch,
-		checkEffect))
+	return change.Failed, cmp.Or(err, change.Unavailable("too few replicas show which change began epoch %d; %s",
+		t.next.Epoch, checkEffect))
 }
 
 func (t *transition) compare() change.Fate { return baseOf(t.running).Compare(t.document, t.following) }
