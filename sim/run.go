@@ -168,7 +168,7 @@ type Attack struct{ Name, Does string }
 // Attacks lists the Byzantine behaviours. In addition, "flood:KIND" is a valid name for every kind of message.
 func Attacks() (all []Attack) {
 	for _, a := range world.Attacks() {
-		all = append(all, Attack(a))
+		all = append(all, Attack{Name: a.Name, Does: a.Does})
 	}
 	return all
 }

@@ -27,13 +27,13 @@ func Parse(text string) (Behaviour, error) {
 func parseOne(text string) (Behaviour, error) {
 	words := strings.Fields(text)
 	if len(words) == 0 {
-		return Behaviour{}, fmt.Errorf("no attack is named; use one of %s", strings.Join(names(), ", "))
+		return Behaviour{}, fmt.Errorf("no attack is named; use one of %s", strings.Join(Names(), ", "))
 	}
 	name, value, short := strings.Cut(words[0], "=")
 	b, ok := Named(name)
 	switch {
 	case !ok:
-		return b, fmt.Errorf("unknown attack %.40q; use one of %s", name, strings.Join(names(), ", "))
+		return b, fmt.Errorf("unknown attack %.40q; use one of %s", name, strings.Join(Names(), ", "))
 	case name == "delay" && short:
 		return parseDelay(b, append([]string{"hold=" + value}, words[1:]...))
 	case name == "delay":
@@ -44,8 +44,8 @@ func parseOne(text string) (Behaviour, error) {
 	return b, nil
 }
 
-// names are those of all behaviours, sorted.
-func names() []string {
+// Names are those of all behaviours, sorted.
+func Names() []string {
 	var list []string
 	for _, b := range Behaviours() {
 		list = append(list, b.Name)

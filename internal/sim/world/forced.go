@@ -9,16 +9,8 @@ import (
 	"github.com/primebft/prime/internal/sim/attack"
 )
 
-// Attack is a way to misbehave that Options.Attacks can name.
-type Attack struct{ Name, Does string }
-
-// Attacks lists them. "flood:KIND" is possible too, for every kind of message.
-func Attacks() (all []Attack) {
-	for _, b := range attack.Behaviours() {
-		all = append(all, Attack{b.Name, b.Does})
-	}
-	return all
-}
+// Attacks lists the behaviours that Options.Attacks can name. "flood:KIND" is possible too, for every kind of message.
+func Attacks() []attack.Behaviour { return attack.Behaviours() }
 
 // CheckAttacks returns an error for a name that is none.
 func CheckAttacks(names []string) error {
@@ -26,13 +18,8 @@ func CheckAttacks(names []string) error {
 		if _, ok := attack.Named(name); ok {
 			continue
 		}
-		var known []string
-		for _, b := range attack.Behaviours() {
-			known = append(known, b.Name)
-		}
 		return fmt.Errorf("unknown attack %.40q; use one of %s, or flood:KIND with a message kind, as in flood:RTT-PING",
-			name,
-			strings.Join(known, ", "))
+			name, strings.Join(attack.Names(), ", "))
 	}
 	return nil
 }
