@@ -118,7 +118,7 @@ func (c *crowd) call(by outcomecheck.Caller) time.Duration {
 	return time.Since(began)
 }
 
-// cross runs a procedure under load. Each party may connect anew only to the given address, and only once.
+// cross runs a procedure under load. Each party may open one connection, to the given address.
 func (c *crowd) cross(name, address string, procedure func()) {
 	c.during(name, procedure)
 	for to, opened := range c.dials.Take() {

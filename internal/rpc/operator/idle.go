@@ -21,8 +21,8 @@ const askSession = "session"
 // thousand unlisted clients at one address would wait two seconds for the quota.
 const idleCost = 1 << 10
 
-// ServeIdle answers one request on an idle connection. It reports whether the peer now begins a client session. After an
-// error, the caller must close the connection. The other arguments are those of Serve.
+// ServeIdle answers one request on an idle connection. It reports whether the peer now begins a client session. After
+// an error, the caller must close the connection. The other arguments are those of Serve.
 func (s *Server) ServeIdle(conn net.Conn, in *bufio.Reader, m Member, party quota.Party,
 	gone <-chan struct{}) (session bool, err error) {
 	c := &conversation{server: s, party: party, gone: gone, conn: conn, in: in, member: m, deferred: baseCost - idleCost}

@@ -137,8 +137,8 @@ type borrowed struct{ unpinned }
 // Close implements succession.Conn.
 func (borrowed) Close() error { return nil }
 
-// askDetached is askInTurn, but lets the request finish if ctx ends first. A search ends with the first f+1 answers, and
-// would otherwise close the connections to all slower replicas.
+// askDetached is askInTurn, but lets the request finish if ctx ends first. A search ends with the first f+1 answers,
+// and would otherwise close the connections to all slower replicas.
 func (c *Conn) askDetached(ctx context.Context, q *question, limit int) (*answer, error) {
 	var a *answer
 	done := make(chan error, 1)

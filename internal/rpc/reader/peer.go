@@ -8,8 +8,8 @@ import (
 	"github.com/primebft/prime/internal/rpc/operator"
 )
 
-// peer dials one address for as long as the configuration has it. It outlives epochs, and so does its connection, unless
-// the replica's key changes: between two epochs that is idle, and the search for the later one uses it.
+// peer dials one address for as long as the configuration has it. It outlives epochs, and so does its connection,
+// unless the replica's key changes: between two epochs that is idle, and the search for the later one uses it.
 type peer struct {
 	session *Session
 	life    context.Context

@@ -236,8 +236,8 @@ func (s *Server) Leave(ctx context.Context) {
 	s.conns, s.closed = nil, true
 }
 
-// Close ends the connections that Leave has not taken, and admits no more. It does not wait for the functions that Admit
-// has returned, because a reader could delay them, and with them the end of the epoch's other connections.
+// Close ends the connections that Leave has not taken, and admits no more. It does not wait for the functions that
+// Admit has returned, because a reader could delay them, and with them the end of the epoch's other connections.
 func (s *Server) Close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

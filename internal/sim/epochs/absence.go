@@ -277,7 +277,7 @@ func (a *absence) force(survivors, members []*machine) {
 	e := a.newest
 	a.advance(2 * a.plan.net.HiccupMax) // messages in flight arrive
 	var force func()
-	force = func() { a.forceChange(e, forced{survivors: survivors, members: members, anew: force}) }
+	force = func() { a.forceChange(e, forced{survivors: survivors, members: members, retry: force}) }
 	force()
 	a.await("the completion", func() bool {
 		return !slices.ContainsFunc(survivors, func(m *machine) bool { return m.dir.completions[e.next] == nil })

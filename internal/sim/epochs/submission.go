@@ -23,7 +23,7 @@ type forced struct {
 	leastF    int
 	from      change.Selection
 	newest    uint64 // the last ordinal that a survivor has executed
-	anew      func() // creates another change, after this one was abandoned
+	retry      func() // creates another change, after this one was abandoned
 }
 
 // forceChange runs a command that signs and submits a forced change.
@@ -52,7 +52,7 @@ func (c *command) repeatForced() {
 			c.sim.Logf("operators abandon their change")
 			next.submitted = false
 		}
-		f.anew()
+		f.retry()
 		return
 	}
 	f.survivors = slices.DeleteFunc(slices.Clone(f.survivors), func(m *machine) bool {

@@ -138,7 +138,7 @@ func TestSurvivorsExecuteAfterSigning(t *testing.T) {
 		for _, m := range s.machines[3:6] {
 			m.destroy()
 		}
-		s.submitForced(first, forced{survivors: left, anew: func() { s.rescue(s.newest, left) }})
+		s.submitForced(first, forced{survivors: left, retry: func() { s.rescue(s.newest, left) }})
 	})
 	s.After(8*time.Second, s.stabilize)
 	s.run()

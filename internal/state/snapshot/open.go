@@ -115,7 +115,8 @@ func (s *Store) findBlocks() error {
 		s.leave(c)
 		s.incomplete, s.protected = append(s.incomplete, c), append(s.protected, c.shared()...)
 		s.o.Note(fmt.Sprintf("ignoring %s: a block is missing from %s; if that directory is not mounted or was copied "+
-			"in part, restore it and restart; if the block is lost and the disk is full, delete this file", c.path, s.blocks.dir))
+			"in part, restore it and restart; if the block is lost and the disk is full, delete this file",
+			c.path, s.blocks.dir))
 	}
 	if len(s.incomplete) > 0 {
 		s.blocks.suspectAll()
