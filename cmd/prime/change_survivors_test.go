@@ -31,8 +31,8 @@ func (s *seat) Seal(_ context.Context, a reconfig.Appeal) (operator.Sealed, erro
 	return sealed, nil
 }
 
-// Survive implements operator.Survivor.
-func (s *seat) Survive(d *reconfig.Document) (func(), error) {
+// Accept implements operator.Survivor.
+func (s *seat) Accept(d *reconfig.Document, _ reconfig.Response) (func(), error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.chain) > 0 {
@@ -57,8 +57,7 @@ func (s *seat) Offer(d *reconfig.Document) error {
 	return d.Check(s.runs, *s.operators)
 }
 
-func (s *seat) Accept(d *reconfig.Document, _ reconfig.Response) (func(), error) { return s.Survive(d) }
-func (s *seat) Complete([32]byte, []byte) error                                  { return nil }
+func (s *seat) Complete([32]byte, []byte) error { return nil }
 
 // replacements are the arguments that put the ports from the fifth on into the places of replicas.
 func (c *changeable) replacements(t *testing.T, ids ...int) (args []string) {

@@ -20,12 +20,11 @@ type Survivor interface {
 	Member
 	// Seal makes a checkpoint of everything that the replica has executed, if an operator asks for it.
 	Seal(context.Context, reconfig.Appeal) (Sealed, error)
-	// Survive checks a change that survivors begin, and keeps it durably, so that no other one can follow the same epoch
-	// here. follow lets the replica begin the next epoch. It is called when the answer has left.
-	Survive(*reconfig.Document) (follow func(), err error)
 	// Offer returns why the replica would refuse a forced reconfiguration from an operator. It stores nothing.
 	Offer(*reconfig.Document) error
-	// Accept is Survive with the response to a challenge.
+	// Accept checks a change that survivors begin, and keeps it durably, so that no other one can follow the same epoch
+	// here. The response to the challenge is zero if the request has none. follow lets the replica begin the next epoch.
+	// It is called when the answer has left.
 	Accept(*reconfig.Document, reconfig.Response) (follow func(), err error)
 	// Complete durably stores the completion of a change that the replica has accepted.
 	Complete(change [32]byte, completion []byte) error
@@ -63,7 +62,7 @@ func (q *question) survive(ctx context.Context, m Member, a *answer) (mine bool,
 	case askSurvive:
 		d, err := signed(q.Change, m)
 		if err == nil {
-			a.then, err = s.Survive(d)
+			a.then, err = s.Accept(d, reconfig.Response{})
 		}
 		return true, err
 	}

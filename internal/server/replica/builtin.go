@@ -28,20 +28,11 @@ var (
 		"correct app.kind or app.store_bytes in node.toml, or start the program that embeds the replica")
 )
 
-// gateState is what the peers' reports show about the replica's application.
-type gateState int
-
-const (
-	unconfirmed gateState = iota
-	confirmed
-	outvoted
-)
-
 // resultGate decides whether clients get the results of a built-in application. It outlasts the epochs, and is safe
 // for concurrent use. A nil gate belongs to another application, and is always open.
 type resultGate struct {
 	mu      sync.Mutex
-	state   gateState
+	state   error           // errUnconfirmed, errOutvoted, or nil while results are released
 	current context.Context // ends when the state changes
 	change  context.CancelFunc
 }
@@ -56,7 +47,7 @@ func (o *opening) noteApplication(cfg config.Config, a app.Application) {
 		o.builtIn += fmt.Sprintf(" of %d KiB", cfg.Node.App.StoreBytes>>12<<2)
 	}
 	if o.answers(cfg) && o.Transport == nil {
-		o.results = &resultGate{}
+		o.results = &resultGate{state: errUnconfirmed}
 		o.results.current, o.results.change = context.WithCancel(context.Background())
 	}
 }
@@ -85,11 +76,11 @@ func (g *resultGate) count(quorum, contradicted bool) {
 	was := g.state
 	switch {
 	case contradicted:
-		g.state = outvoted
+		g.state = errOutvoted
 	case quorum:
-		g.state = confirmed
-	case was == outvoted:
-		g.state = unconfirmed
+		g.state = nil
+	case was == errOutvoted:
+		g.state = errUnconfirmed
 	}
 	if g.state != was {
 		g.change()
@@ -104,7 +95,7 @@ func (g *resultGate) check() (context.Context, error) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.current, [...]error{unconfirmed: errUnconfirmed, outvoted: errOutvoted}[g.state]
+	return g.current, g.state
 }
 
 // await is check, but waits for the peers' reports until ctx ends.

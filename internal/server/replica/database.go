@@ -2,21 +2,17 @@ package replica
 
 import (
 	"strings"
-	"sync"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/database"
-	"github.com/primebft/prime/internal/sys/health"
 )
 
-// databaseWarnings copies the warnings of an app.Reporter into the replica's list, which dates and logs them.
-type databaseWarnings struct{ mu sync.Mutex }
-
-// update returns the application's report, or nil if it has none.
-func (d *databaseWarnings) update(a app.Application, list *health.List) *app.Report {
-	d.mu.Lock() // or an older report could overwrite a newer one
-	defer d.mu.Unlock()
-	report := database.ReportOf(a)
+// updateDatabaseWarnings copies the warnings of an app.Reporter into the replica's list, which dates and logs them. It
+// returns the application's report, or nil if it has none.
+func (r *Replica) updateDatabaseWarnings() *app.Report {
+	r.reporting.Lock() // or an older report could overwrite a newer one
+	defer r.reporting.Unlock()
+	report, list := database.ReportOf(r.app), r.opening.lacks
 	if report == nil {
 		return nil
 	}

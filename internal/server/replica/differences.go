@@ -14,7 +14,6 @@ import (
 	"github.com/primebft/prime/internal/conf/peerinfo"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
-	"github.com/primebft/prime/internal/server/memberloop"
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/health"
@@ -90,7 +89,8 @@ func (r *Replica) comparePeers(ctx context.Context, t *epochRuntime) func() {
 	if !r.opening.answers(t.cfg) || r.opening.Transport != nil {
 		return func() {}
 	}
-	t.lifecycle.Observe = func(p membership.Peer, report *membership.Report) { c.observe(time.Now(), p, report) }
+	observe := func(p membership.Peer, report *membership.Report) { c.observe(time.Now(), p, report) }
+	t.lifecycle.Observe = observe
 	return func() {
 		for wait := compareSoon; ; wait = min(2*wait, lookEvery) {
 			if r.opening.results.undecided() { // clients may be waiting
@@ -99,7 +99,7 @@ func (r *Replica) comparePeers(ctx context.Context, t *epochRuntime) func() {
 			if chans.Sleep(ctx, wait) != nil {
 				return
 			}
-			c.ask(ctx, c.due(time.Now(), t.node.Peers()))
+			r.opening.fetchReports(ctx, t.cfg, c.due(time.Now(), t.node.Peers()), lookEvery, observe)
 		}
 	}
 }
@@ -123,18 +123,11 @@ func (c *comparison) due(now time.Time, links []transport.Peer) (peers []members
 	return peers
 }
 
-// ask fetches the reports of peers, and compares them.
-func (c *comparison) ask(ctx context.Context, peers []membership.Peer) {
-	c.opening.fetchReports(ctx, *c.cfg, peers, lookEvery, func(from membership.Peer, r *membership.Report) {
-		c.observe(time.Now(), from, r)
-	})
-}
-
 // fetchReports asks each peer once for its report, and waits until all have answered or timed out. It calls got
 // concurrently, once for each answer. It keeps no connection open.
 func (o *opening) fetchReports(ctx context.Context, cfg config.Config, peers []membership.Peer, timeout time.Duration,
 	got func(membership.Peer, *membership.Report)) {
-	requests := memberloop.Requests{Own: cfg.Key, Asker: o.asker(cfg)}
+	requests := o.newRequests(cfg)
 	defer requests.Close()
 	var asking sync.WaitGroup
 	for _, p := range peers {

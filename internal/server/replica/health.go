@@ -41,7 +41,7 @@ func (r *Replica) assess(s *node.Status) monitor.Health {
 
 // nodeStatus adds the program's own health warnings to a node's status.
 func (r *Replica) nodeStatus(n *node.Node) node.Status {
-	report := r.warnings.update(r.app, r.opening.lacks)
+	report := r.updateDatabaseWarnings()
 	s := n.Status()
 	if report != nil {
 		s.Application.Database = &monitor.Database{Version: report.Version, Schema: report.Schema, Bytes: report.Bytes,
@@ -58,16 +58,15 @@ func (r *Replica) nodeStatus(n *node.Node) node.Status {
 // watchWork ages the file operations, and logs when work becomes overdue, until the replica ends. It waits neither for
 // the disk nor for the node.
 func (r *Replica) watchWork() {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
+	tick := time.Tick(time.Second)
 	for logged, traced := monitor.OK, false; ; {
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-r.ended:
 			return
 		}
 		r.opening.files.Tick()
-		r.warnings.update(r.app, r.opening.lacks)
+		r.updateDatabaseWarnings()
 		work := r.epoch.Load().node.Work()
 		if monitor.Blocked(&work) && !traced {
 			r.opening.Log.Warn("the application seems to be blocked", "stack", r.applier.Adapter().Stack())

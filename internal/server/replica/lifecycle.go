@@ -46,7 +46,7 @@ type lifecycle struct {
 	stateLost    atomic.Bool // the replica must not sign again with its current key
 	rotating     atomic.Bool // proposeRotation is running
 	cannotRotate string      // why a replica that has lost state stays silent; owned by applyDecision
-	warned       bool        // warnUnwitnessed has logged; owned by applyDecision
+	unwitnessed  sync.Once   // for warnUnwitnessed
 	outdated     sync.Once   // for warnOutdated
 	blank        sync.Once   // for noteBlank
 	handingOver  bool        // handOverRoster has started; owned by applyDecision
@@ -69,7 +69,7 @@ func (r *Replica) newLifecycle(cfg config.Config, plan membership.Plan) (l *life
 	if err := o.configureResets(&m, cfg); err != nil {
 		return nil, err
 	}
-	l.Driver, err = memberloop.NewDriver(o.began, &memberloop.Requests{Own: cfg.Key, Asker: o.asker(cfg)}, m)
+	l.Driver, err = memberloop.NewDriver(o.began, o.newRequests(cfg), m)
 	return l, err
 }
 
@@ -98,6 +98,10 @@ func (c notifyingChain) Keep(d *reconfig.Document) error {
 	return err
 }
 
+func (o *opening) newRequests(cfg config.Config) *memberloop.Requests {
+	return &memberloop.Requests{Own: cfg.Key, Asker: o.asker(cfg)}
+}
+
 // asker returns how the replica sends requests to the peer ports; nil if it has no direct links.
 func (o *opening) asker(cfg config.Config) *operator.Asker {
 	if !o.hasPeerPort(cfg) {
@@ -107,10 +111,9 @@ func (o *opening) asker(cfg config.Config) *operator.Asker {
 	host, _, _ := address.Split(self.PeerAddress) // it was checked when it was read
 	who := &operator.Asker{Links: self.PeerAddress,
 		From: address.Source{Host: host, Patience: membership.AnswerTime / 4}}
-	if at, _ := cfg.Listen(); at != "" {
-		if listens, err := netip.ParseAddrPort(at); err == nil {
-			who.From.Listens = listens.Addr()
-		}
+	at, _ := cfg.Listen()
+	if listens, err := netip.ParseAddrPort(at); err == nil {
+		who.From.Listens = listens.Addr()
 	}
 	return who
 }
@@ -175,7 +178,7 @@ func (r *Replica) applyDecision(ctx context.Context, t *epochRuntime, out *membe
 		l.outdated.Do(func() { r.warnOutdated(t) })
 	}
 	if out.Unwitnessed {
-		r.warnUnwitnessed(t)
+		l.unwitnessed.Do(func() { r.warnUnwitnessed(t) })
 	}
 	switch memory := l.memory.Load(); {
 	case out.Follow != nil: // runEpoch returns it
@@ -230,12 +233,8 @@ func (r *Replica) warnOutdated(t *epochRuntime) {
 			`(see "After a long absence" in docs/operate/recover-replica.md)`)
 }
 
-// warnUnwitnessed logs once per epoch, and nothing that the peer has sent, because a Byzantine peer can cause the call.
+// warnUnwitnessed runs once per epoch, and logs nothing that the peer has sent, because a Byzantine peer can cause it.
 func (r *Replica) warnUnwitnessed(t *epochRuntime) {
-	if t.lifecycle.warned {
-		return
-	}
-	t.lifecycle.warned = true
 	c := &t.cfg.Cluster
 	r.opening.Log.Warn("a peer shows a reconfiguration that too few replicas confirm", "epoch", c.Epoch,
 		"remedy", "ask the operators. If they abandoned that change, the peer is faulty. If they forced it, start the "+

@@ -39,11 +39,10 @@ func newPortCheck() *portCheck {
 
 // run watches the connections of a session until it ends.
 func (p *portCheck) run(t *epochRuntime, s *reader.Session) {
-	tick := time.NewTicker(portPoll)
-	defer tick.Stop()
+	tick := time.Tick(portPoll)
 	for missing := 0; ; {
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-s.Done():
 			return
 		}

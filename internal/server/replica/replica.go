@@ -59,7 +59,7 @@ type Replica struct {
 	known    quota.Known
 	idle     *gateway.Idle
 
-	warnings   databaseWarnings
+	reporting  sync.Mutex       // see updateDatabaseWarnings
 	migrations *migrationTrials // nil unless the application has an app.Migrator
 
 	lastFailure *lastFailure // of an earlier run; may be nil
@@ -221,15 +221,14 @@ const readyPoll = 10 * time.Millisecond
 
 // Ready is prime.Replica.Ready.
 func (r *Replica) Ready(ctx context.Context) error {
-	tick := time.NewTicker(readyPoll)
-	defer tick.Stop()
+	tick := time.Tick(readyPoll)
 	for {
 		t := r.epoch.Load()
 		if t.node.HasQuorum() && !r.opening.results.undecided() {
 			return nil
 		}
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-r.ended:
 			return errors.Join(node.ErrClosed, r.Err())
 		case <-ctx.Done():

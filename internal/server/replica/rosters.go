@@ -12,7 +12,6 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/rpc/operator"
-	"github.com/primebft/prime/internal/server/memberloop"
 	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/health"
 )
@@ -43,16 +42,12 @@ func (m member) OfferRoster(s succession.Signed) error {
 	return nil
 }
 
-func (r *Replica) newRequests(t *epochRuntime) *memberloop.Requests {
-	return &memberloop.Requests{Own: t.cfg.Key, Asker: r.opening.asker(t.cfg)}
-}
-
 // collectRosters exchanges rosters with the members of an epoch.
 func (r *Replica) collectRosters(ctx context.Context, t *epochRuntime) {
 	if !r.opening.answers(t.cfg) {
 		return
 	}
-	requests := r.newRequests(t)
+	requests := r.opening.newRequests(t.cfg)
 	defer requests.Close()
 	// The collector may have backed off for days, so it starts again when a new member has found the epoch's state, and
 	// when the replica has new signatures.
@@ -82,7 +77,7 @@ func (r *Replica) collectRosters(ctx context.Context, t *epochRuntime) {
 // handOverRoster signs the roster of a change that has removed the replica, and delivers the signature.
 func (r *Replica) handOverRoster(ctx context.Context, t *epochRuntime, removal *reconfig.Document) {
 	r.opening.dir.SignRosters(t.cfg, removal)
-	requests := r.newRequests(t)
+	requests := r.opening.newRequests(t.cfg)
 	defer requests.Close()
 	r.rosters.HandOver(ctx, requests, &removal.Change.Next, t.cfg.Key.Public().(ed25519.PublicKey))
 }
@@ -98,20 +93,18 @@ func (r *Replica) signCompleted(t *epochRuntime) {
 // keepRosters saves the ledger and maintains the warnings about epochs, until the shutdown begins.
 func (r *Replica) keepRosters() {
 	o := r.opening
-	save, check := time.NewTicker(saveRostersEvery), time.NewTicker(checkGapsEvery)
-	defer save.Stop()
-	defer check.Stop()
+	save, check := time.Tick(saveRostersEvery), time.Tick(checkGapsEvery)
 	since := r.epoch.Load().cfg.Cluster.Epoch
 	for settled, failing := since, false; ; {
 		select {
-		case <-save.C:
+		case <-save:
 			r.signCompleted(r.epoch.Load()) // the completion may have come from a peer
 			err := o.dir.SaveRosters()
 			if err != nil && !failing {
 				o.Log.Warn("cannot store the signed rosters; retrying", "error", err)
 			}
 			failing = err != nil
-		case <-check.C:
+		case <-check:
 			t := r.epoch.Load()
 			running := t.cfg.Cluster.Epoch
 			if o.Transport != nil || !o.answers(t.cfg) { // gaps are expected

@@ -26,8 +26,7 @@ const (
 
 // watchHost periodically updates the health warnings, until the replica stops.
 func (r *Replica) watchHost() {
-	again := time.NewTicker(lookEvery)
-	defer again.Stop()
+	again := time.Tick(lookEvery)
 	var end endWatch
 	for {
 		t := r.epoch.Load()
@@ -45,7 +44,7 @@ func (r *Replica) watchHost() {
 		r.opening.note(health.Folder, folder)
 		r.opening.note(health.Memory, forgets)
 		select {
-		case <-again.C:
+		case <-again:
 		case <-r.ended:
 			return
 		}
