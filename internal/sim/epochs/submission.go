@@ -23,7 +23,7 @@ type forced struct {
 	leastF    int
 	from      change.Selection
 	newest    uint64 // the last ordinal that a survivor has executed
-	retry      func() // creates another change, after this one was abandoned
+	retry     func() // creates another change, after this one was abandoned
 }
 
 // forceChange runs a command that signs and submits a forced change.
