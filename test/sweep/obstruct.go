@@ -171,11 +171,20 @@ func (o *obstruction) submitChange(delay time.Duration) error {
 	<-o.begun
 	// Only a replica that has stopped may have dropped the change.
 	stops := o.moment != beforeVote && (o.effect == mayExit || o.effect == refusesEpoch)
-	if stops && err != nil && strings.Contains(err.Error(), "no replica confirmed the change") && o.neverCommitted() {
+	if stops && isUnconfirmed(err) && o.neverCommitted() {
 		o.note("repeat the unconfirmed change")
 		_, err = o.manager.Submit(context.Background(), changeFile)
 	}
 	return err
+}
+
+// isUnconfirmed reports whether the command could not learn the outcome, because too few replicas responded.
+func isUnconfirmed(err error) bool {
+	if !errors.Is(err, manage.ErrPending) {
+		return false
+	}
+	text := err.Error()
+	return strings.Contains(text, "no replica confirmed the change") || strings.Contains(text, "whether it took effect")
 }
 
 // neverCommitted reports whether all replicas still order in the old epoch, as after a restart of all of them just before
