@@ -90,6 +90,7 @@ func TestRefusedSearchFetchesNoDocuments(t *testing.T) {
 
 func TestSearchCountsAddressOnce(t *testing.T) {
 	onTimeline(t, "two keys at one address", func(h *timeline) {
+		h.serve(3) // in the first epoch; the search requests documents only if more than f addresses respond
 		h.change(moveR2)
 		s := h.search()
 		s.Dialer = &switchingDialer{timeline: h, later: h.serve(1, 2)}
