@@ -37,7 +37,7 @@ func (c *conversation) showFound(change [32]byte, a *answer) error {
 			return c.showArchived(old, a)
 		}
 	}
-	if d != nil && !c.maySee(d) {
+	if d != nil && !c.maySee(d.Change.Epoch, change) {
 		d = nil
 	}
 	return c.show(d, a)
@@ -45,9 +45,10 @@ func (c *conversation) showFound(change [32]byte, a *answer) error {
 
 // maySee keeps a change that is not committed among the members, because its holder can submit it. Its digest is no
 // secret: it follows from the configuration and a rounded deadline.
-func (c *conversation) maySee(d *reconfig.Document) bool {
-	begun := len(c.member.Chain(d.Change.Epoch-1)) > 0
-	if begun || c.member.State().EndingBy == d.Digest() {
+func (c *conversation) maySee(epoch uint32, change [32]byte) bool {
+	later := c.member.Chain(epoch - 1)
+	begun := len(later) > 0 && later[0].Digest() == change
+	if begun || c.member.State().EndingBy == change {
 		return true
 	}
 	key := c.key()

@@ -182,12 +182,16 @@ func TestPendingChangeIsShownOnlyToMembers(t *testing.T) {
 		"pending, to a member": {operator.State{Epoch: 1}, "alice", true},
 		"committed":            {operator.State{Epoch: 1, Ending: 5, EndingBy: d.Digest()}, "r1", true},
 		"begun":                {operator.State{Epoch: 2}, "r1", true},
+		"another has begun":    {operator.State{Epoch: 2}, "r1", false},
 	} {
 		server := operator.NewServer(config.Cluster{Replicas: []config.Replica{
 			{ID: 1, PublicKey: gatewaytest.Key(test.member).Public().(ed25519.PublicKey)}}})
 		m := voter{&member{state: test.state}, d}
-		if test.state.Epoch == d.Change.Epoch {
+		switch name {
+		case "begun":
 			m.chain = append(m.chain, d)
+		case "another has begun":
+			m.chain = append(m.chain, document(t, 2, [32]byte{7}))
 		}
 		c := gatewaytest.New(t, group.MustNew(0, 0), func(_ group.ID, cfg *gateway.Config) {
 			cfg.Operator = func(conn net.Conn) { _ = server.Serve(conn, m, quota.Party{}, nil) }
