@@ -13,7 +13,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/internal/sim/experiment"
+	model "github.com/primebft/prime/internal/sim/cpu"
 	"github.com/primebft/prime/internal/sim/kernel"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vnet"
@@ -23,7 +23,7 @@ import (
 // cpu applies the CPU model of the latency simulation to a real replica. As there, a round of work is done at once and
 // charged, and its output and the next round wait for the charged time. The real sign.Pool forms the rounds.
 type cpu struct {
-	costs  experiment.Costs
+	costs  model.Costs
 	factor time.Duration
 	counts *Counts
 

@@ -16,7 +16,8 @@ type Costs struct {
 	VerifyReplica time.Duration `json:"verify_replica_ns"`
 }
 
-// DefaultCosts were measured with experiment.Calibrate, and rounded. docs/internals/experiments.md lists them.
+// DefaultCosts are rounded times of one core. The benchmarks of crypto/sign, crypto/erasure, proto/wire, core and
+// transport/mesh measure these operations, and docs/internals/experiments.md lists the costs.
 func DefaultCosts() Costs {
 	return Costs{
 		Sign: 23 * time.Microsecond, Verify: 50 * time.Microsecond, VerifyReplica: 17 * time.Microsecond,

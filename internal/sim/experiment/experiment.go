@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/lab/transport/emulate/wan"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sim/cpu"
 	"github.com/primebft/prime/internal/sim/driver"
 	"github.com/primebft/prime/internal/sim/kernel"
 )
@@ -41,7 +42,7 @@ type Experiment struct {
 	Overlay   *Overlay      // if not nil, replicas communicate over this overlay network, and WAN is ignored
 	Datagrams bool          // messages travel in datagrams with their real overhead; otherwise each travels alone
 	Cores     int           // CPU cores of each replica; 0 means one, as in the paper
-	Costs     Costs         // CPU time of each operation
+	Costs     cpu.Costs     // CPU time of each operation
 	WarmUp    time.Duration // time before the measurement begins
 	Measure   time.Duration // length of the measurement
 	Seed      uint64
@@ -94,7 +95,7 @@ func PaperExperiment(replicas, clients int) Experiment {
 	profile, _ := wan.Preset("us-wide")
 	return Experiment{
 		Replicas: replicas, WAN: profile, Node: config.WAN(), Limits: config.DefaultLimits(), Clients: clients, Payload: 512,
-		Costs: DefaultCosts(), WarmUp: 5 * time.Second, Measure: 15 * time.Second, Seed: 1,
+		Costs: cpu.DefaultCosts(), WarmUp: 5 * time.Second, Measure: 15 * time.Second, Seed: 1,
 	}
 }
 

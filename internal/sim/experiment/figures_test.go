@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/cpu"
 	"github.com/primebft/prime/internal/sim/simtest"
 	"github.com/primebft/prime/internal/sys/figures"
 )
@@ -84,7 +85,7 @@ func figuresOf(t *testing.T, e Experiment) Measurement {
 }
 
 func costTable(*testing.T) table {
-	c := DefaultCosts()
+	c := cpu.DefaultCosts()
 	return table{
 		{"sign", "verify a replica", "verify a client", "message", "hash 1 KiB", "protocol step", "execute an update"},
 		{c.Sign, c.VerifyReplica, c.Verify, c.Frame, c.Hash, c.Step, c.Execute},

@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/cpu"
 	"github.com/primebft/prime/internal/sim/simtest"
 )
 
@@ -145,7 +146,7 @@ func count(t *testing.T, outstanding int, alter func(*server)) (mean price) {
 }
 
 // scaled is the costs of a processor that needs so many times as long.
-func scaled(c Costs, by float64) Costs {
+func scaled(c cpu.Costs, by float64) cpu.Costs {
 	for _, d := range []*time.Duration{
 		&c.Sign, &c.Verify, &c.VerifyReplica, &c.Hash, &c.Code, &c.Step, &c.Frame, &c.Execute,
 	} {

@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/lab/chart"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sim/cpu"
 	"github.com/primebft/prime/internal/sim/experiment"
 )
 
@@ -28,7 +29,6 @@ type experimentFlags struct {
 	Cores      int           `placeholder:"1" help:"Experiment: CPU cores per replica. Default: 1; 4 for scale."`
 	Propose    time.Duration `placeholder:"DURATION" help:"Experiment: timing.propose, with suspect.delta shifted by the same amount. Default: the preset's; longer in large clusters for scale."`
 	Datagrams  bool          `help:"Experiment: pack messages into datagrams as real replicas do, and count the overhead."`
-	Calibrate  bool          `help:"Experiment: measure the CPU costs on this machine, instead of using the built-in ones."`
 	Plot       string        `placeholder:"FILE" help:"Experiment: plot the curves to this .svg or .png file."`
 }
 
@@ -61,14 +61,14 @@ func (c *curve) name() string {
 
 // experimentReport is what --experiment --json ends with.
 type experimentReport struct {
-	Experiment   string           `json:"experiment"`
-	WAN          string           `json:"wan"`
-	Auth         string           `json:"auth"`
-	PayloadBytes int              `json:"payload_bytes"`
-	Cores        int              `json:"cores"`
-	Datagrams    bool             `json:"datagrams"`
-	Costs        experiment.Costs `json:"costs"`
-	Curves       []curve          `json:"curves"`
+	Experiment   string    `json:"experiment"`
+	WAN          string    `json:"wan"`
+	Auth         string    `json:"auth"`
+	PayloadBytes int       `json:"payload_bytes"`
+	Cores        int       `json:"cores"`
+	Datagrams    bool      `json:"datagrams"`
+	Costs        cpu.Costs `json:"costs"`
+	Curves       []curve   `json:"curves"`
 }
 
 // complete sets what was left out.
@@ -111,19 +111,12 @@ func (c *experimentFlags) run(on *commandline.Invocation, asJSON bool) error {
 	if c.Propose < 0 {
 		return commandline.UsageError(errors.New("--propose: must be a positive duration"))
 	}
-	costs := experiment.DefaultCosts()
-	if c.Calibrate {
-		var err error
-		if costs, err = experiment.Calibrate(); err != nil {
-			return err
-		}
-	}
 	base := laid(c.Experiment, 4, 1)
 	report := experimentReport{
-		Experiment: c.Experiment, WAN: base.WAN.Name, Auth: c.Auth, PayloadBytes: base.Payload, Cores: c.Cores, Costs: costs, Datagrams: c.Datagrams,
-		Curves: c.curves(),
+		Experiment: c.Experiment, WAN: base.WAN.Name, Auth: c.Auth, PayloadBytes: base.Payload, Cores: c.Cores,
+		Costs: base.Costs, Datagrams: c.Datagrams, Curves: c.curves(),
 	}
-	if err := c.measure(on, report.Curves, costs); err != nil {
+	if err := c.measure(on, report.Curves); err != nil {
 		return err
 	}
 	if c.Plot != "" {
@@ -160,7 +153,7 @@ func (c *experimentFlags) curves() (list []curve) {
 }
 
 // measure fills in the points of curves, on all processors.
-func (c *experimentFlags) measure(on *commandline.Invocation, curves []curve, costs experiment.Costs) error {
+func (c *experimentFlags) measure(on *commandline.Invocation, curves []curve) error {
 	type place struct{ curve, point int }
 	places := make(chan place)
 	progress := newProgress(on.Err, len(curves)*len(c.Clients))
@@ -173,7 +166,7 @@ func (c *experimentFlags) measure(on *commandline.Invocation, curves []curve, co
 				line := &curves[p.curve]
 				e := laid(c.Experiment, line.Replicas, c.Clients[p.point])
 				e.Node.Suspect.KLat, e.Attack, e.Faults = line.KLat, line.Attack != "none", line.faults
-				e.ClientAuth, e.Cores, e.Costs, e.Datagrams = c.Auth == "client", c.Cores, costs, c.Datagrams
+				e.ClientAuth, e.Cores, e.Datagrams = c.Auth == "client", c.Cores, c.Datagrams
 				if t := &e.Node.Timing; c.Propose > 0 {
 					e.Node.Suspect.Delta += c.Propose - t.Propose
 					t.Propose = c.Propose

@@ -31,7 +31,7 @@ func (c *Command) warnIgnored(w io.Writer) {
 	warnUnused(w, "without --experiment", []flagUse{
 		{"--replicas", len(c.Replicas) > 0}, {"--clients", len(c.Clients) > 0}, {"--auth", c.Auth != "replica"},
 		{"--cores", c.Cores != 0}, {"--propose", c.Propose != 0}, {"--datagrams", c.Datagrams},
-		{"--calibrate", c.Calibrate}, {"--plot", c.Plot != ""},
+		{"--plot", c.Plot != ""},
 	})
 	if c.Epochs || c.Resets {
 		warnUnused(w, "with --epochs or --resets", soak)
