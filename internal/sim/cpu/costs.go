@@ -12,7 +12,7 @@ type Costs struct {
 	Frame   time.Duration `json:"frame_ns"`   // writing or reading one message
 	Execute time.Duration `json:"execute_ns"` // recording one update and delivering it to the application
 	// VerifyReplica is the time to verify one signature of a replica. It is less than Verify, because replicas keep
-	// precomputed tables for each other's keys. 0 means the same as Verify.
+	// precomputed tables for each other's keys.
 	VerifyReplica time.Duration `json:"verify_replica_ns"`
 }
 

@@ -1,7 +1,6 @@
 package cpu
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -97,7 +96,6 @@ type job struct {
 func New(process Process, s *driver.Setup, node *config.Node, costs Costs, cores int) *Processor {
 	p := &Processor{Costs: costs, Cores: cores, Meter: &Meter{Scheme: s.Scheme}, process: process,
 		laneBytes: node.Queues.IngressBytes + node.Network.BudgetBytes}
-	p.Costs.VerifyReplica = cmp.Or(costs.VerifyReplica, costs.Verify)
 	p.Meter.replicas = make(map[wire.ClientID]bool)
 	for id := range s.Group.All().All() {
 		p.Meter.replicas[wire.ClientID(s.Keyring.PublicKey(id))] = true

@@ -37,9 +37,6 @@ func away(t *testing.T, profile string, node config.Node, clients int, long time
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, s := range x.servers {
-		s.rearm()
-	}
 	x.runUntil(clock.Instant(from))
 	before := x.tally.bytes[wire.KindPreorderRequest]
 	x.runUntil(clock.Instant(until))

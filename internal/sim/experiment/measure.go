@@ -23,10 +23,10 @@ func (t *trial) result(before []core.Status) Measurement {
 		m.BytesByKind[kind.String()] = float64(bytes) / max(1, done)
 		all += bytes
 	}
-	if t.posts != nil {
+	if t.plan.Datagrams {
 		all = 0
-		for _, bytes := range t.tally.offered {
-			all += bytes
+		for _, s := range t.links.Senders {
+			all += s.Offered
 		}
 	}
 	m.BytesPerUpdate = float64(all) / max(1, done)
@@ -35,12 +35,13 @@ func (t *trial) result(before []core.Status) Measurement {
 		m.Signatures += float64(s.cpu.Meter.Signed) / max(1, done)
 		m.Verifications += float64(s.cpu.Meter.Verified) / max(1, done)
 		m.ClientVerifications += float64(s.cpu.Meter.Clients) / max(1, done)
-		m.DroppedBytes += t.tally.lost[i]
-		m.RepairBytes[i] = float64(t.tally.repair[i]) / max(1, done)
+		traffic := t.links.Senders[i].Traffic
+		m.DroppedBytes += traffic.Dropped
+		m.RepairBytes[i] = float64(traffic.Repair) / max(1, done)
 		m.RepairMean += m.RepairBytes[i] / float64(n)
 		m.Processor[i] = s.busyTime.Seconds() / seconds
 		if bits := t.plan.WAN.Uplink.Bits; bits > 0 {
-			sent := float64(t.tally.offered[i]) - float64(t.tally.lost[i]) - float64(t.waiting(i)-t.tally.queued[i])
+			sent := float64(traffic.Offered) - float64(traffic.Dropped) - float64(t.waiting(i)-t.tally.queued[i])
 			m.Uplink[i] = sent * 8 / seconds / float64(bits)
 		}
 		m.Views = max(m.Views, s.core.Status().View)

@@ -3,9 +3,7 @@ package experiment
 import (
 	"crypto/ed25519"
 	"encoding/binary"
-	"fmt"
 	"slices"
-	"time"
 
 	"github.com/primebft/prime/internal/lab/transport/virtual"
 	"github.com/primebft/prime/internal/net/relay"
@@ -13,19 +11,13 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/kernel"
 )
 
-// Overlay describes an overlay network for an [Experiment]. Replicas are assigned to its sites in turn.
+// Overlay describes an overlay network for an [Experiment].
 type Overlay struct {
-	// Sites is the number of sites, and Nodes the number of overlay nodes at each. Between two sites, the first nodes
-	// are linked with each other, the second nodes with each other, and so on.
-	Sites, Nodes int
-	Least        time.Duration // one-way latency between sites
-	Rate         int64         // rate of the links between sites, in bits per second
-	Paths        int           // number of paths on which each message is sent
-
-	// Topology, if not nil, is used instead of Sites, Nodes, Least and Rate.
 	Topology *topology.Topology
+	Paths    int // number of paths on which each message is sent
 
 	// Trouble, if not nil, is called when the measurement begins, to inject faults into the network.
 	Trouble func(*virtual.Network)
@@ -45,41 +37,13 @@ type overlay struct {
 
 // posted is a message on its way to several replicas.
 type posted struct {
-	letter
+	kernel.Event
 	got group.Set
 }
 
-// topology is that of so many sites, nodes and replicas.
-func (o *Overlay) topology(replicas int) (*topology.Topology, error) {
-	if o.Topology != nil {
-		t := *o.Topology
-		t.Nodes = slices.Clone(t.Nodes)
-		return &t, nil
-	}
-	p := topology.Plan{Name: "sim", Least: o.Least}
-	for s := range o.Sites {
-		site := topology.PlannedSite{Name: fmt.Sprintf("s%d", s+1)}
-		for id := s + 1; id <= replicas; id += o.Sites {
-			site.Replicas = append(site.Replicas, id)
-		}
-		for i := range o.Nodes {
-			site.Hosts = append(site.Hosts, fmt.Sprintf("192.0.2.%d", 1+s*o.Nodes+i))
-		}
-		p.Sites = append(p.Sites, site)
-		for _, other := range p.Sites[:s] {
-			both := [2]string{other.Name, site.Name}
-			p.Between = append(p.Between, topology.Between{Sites: both, Least: o.Least, Rate: o.Rate})
-		}
-	}
-	top, _, err := p.Make()
-	return top, err
-}
-
 func newOverlay(t *trial, o *Overlay) (*overlay, error) {
-	top, err := o.topology(t.group.N())
-	if err != nil {
-		return nil, err
-	}
+	top := new(*o.Topology)
+	top.Nodes = slices.Clone(top.Nodes)
 	keys := map[int]ed25519.PrivateKey{}
 	for i := range top.Nodes { // the same in every run
 		n := &top.Nodes[i]
@@ -88,6 +52,7 @@ func newOverlay(t *trial, o *Overlay) (*overlay, error) {
 	}
 	v := &overlay{top: top}
 	paths := [wire.Classes]int{o.Paths, o.Paths, o.Paths, o.Paths}
+	var err error
 	v.net, err = virtual.New(virtual.Options{Topology: top, Keys: keys, Seed: t.plan.Seed, Paths: paths,
 		Deliver: func(_ int, d *relay.Delivery) { t.brought(d) }})
 	if err != nil {
@@ -106,12 +71,13 @@ func newOverlay(t *trial, o *Overlay) (*overlay, error) {
 }
 
 // send gives a message to all nodes of its sender.
-func (v *overlay) send(s *server, to group.Set, class wire.Class, env *wire.Envelope) {
-	b := make([]byte, max(8, len(env.Raw)+packetBytes+rowBytes*to.Len()))
+func (v *overlay) send(e kernel.Event, to group.Set) {
+	b := make([]byte, max(8, len(e.Env.Raw)+packetBytes+rowBytes*to.Len()))
 	binary.LittleEndian.PutUint64(b, uint64(len(v.sent)))
-	v.sent = append(v.sent, &posted{letter: letter{env: env, class: class, from: s.id}})
-	for _, node := range v.top.NodesOf(v.top.SiteOf(int(s.id)).Name) {
-		v.net.Send(node, relay.Message{From: s.id, To: to, Class: class, Yields: env.Kind.Yields(), Bytes: b})
+	v.sent = append(v.sent, &posted{Event: e})
+	m := relay.Message{From: e.From, To: to, Class: wire.Class(e.Arg), Yields: e.Env.Kind.Yields(), Bytes: b}
+	for _, node := range v.top.NodesOf(v.top.SiteOf(int(e.From)).Name) {
+		v.net.Send(node, m)
 	}
 }
 
@@ -119,7 +85,8 @@ func (v *overlay) send(s *server, to group.Set, class wire.Class, env *wire.Enve
 func (t *trial) brought(d *relay.Delivery) {
 	p := t.overlay.sent[binary.LittleEndian.Uint64(d.Bytes)]
 	for id := range d.To.Minus(p.got).All() {
-		t.land(t.overlay.net.Now(), int(id), p.letter)
+		p.Node = id
+		t.arrive(t.overlay.net.Now(), p.Event)
 	}
 	p.got = p.got.Union(d.To)
 }

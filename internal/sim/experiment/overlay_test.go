@@ -1,11 +1,13 @@
 package experiment
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/primebft/prime/internal/lab/transport/virtual"
+	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/simtest"
 )
@@ -65,7 +67,21 @@ func fourSiteExperiment(t *testing.T, cut string) Experiment {
 	e := PaperExperiment(12, 12)
 	e.Group = group.MustNew(1, 4)
 	e.Every, e.WarmUp, e.Measure = 97*time.Millisecond, 2*time.Second, 5*time.Second
-	e.Overlay = &Overlay{Sites: 4, Nodes: 2, Least: 4 * time.Millisecond, Rate: 100e6, Paths: 2}
+	p := topology.Plan{Name: "sim", Least: 4 * time.Millisecond}
+	for s := range 4 {
+		site := topology.PlannedSite{Name: fmt.Sprint("s", s+1), Replicas: []int{s + 1, s + 5, s + 9},
+			Hosts: []string{fmt.Sprint("192.0.2.", 2*s+1), fmt.Sprint("192.0.2.", 2*s+2)}}
+		for _, other := range p.Sites {
+			both := [2]string{other.Name, site.Name}
+			p.Between = append(p.Between, topology.Between{Sites: both, Least: p.Least, Rate: 100e6})
+		}
+		p.Sites = append(p.Sites, site)
+	}
+	top, _, err := p.Make()
+	if err != nil {
+		t.Fatal(err)
+	}
+	e.Overlay = &Overlay{Topology: top, Paths: 2}
 	if cut != "" {
 		e.Overlay.Absent = []int{8}
 		e.Overlay.Trouble = func(n *virtual.Network) {

@@ -47,8 +47,6 @@ func newWatched(t *testing.T, rules int, e Experiment, byzantine group.ID, every
 			first := clock.Instant(every) * clock.Instant(i+1) / 4
 			x.queue.Push(kernel.Event{At: first, Kind: kernel.Submit, Node: s.id, Arg: i})
 		}
-		s.rearm()
-		x.arm(s.id)
 	}
 	return &watched{x, make([]time.Duration, len(x.servers))}
 }

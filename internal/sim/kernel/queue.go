@@ -23,7 +23,6 @@ const (
 	Depart                            // env comes to the link from from to node; its class is arg
 	Transit                           // something happens at the links of a replica
 	Finish                            // in an experiment: the CPU of node ends a phase
-	Opened                            // in an experiment: a datagram reaches its receiver
 	Complete                          // a job that the core of node handed out has been done
 	Synced                            // a commit of node's disk ends
 	Tumble                            // node ends

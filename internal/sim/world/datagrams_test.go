@@ -57,7 +57,7 @@ func TestLossReplacesNobody(t *testing.T) {
 					w := lossyWorld(t, uint64(10*i+f), f, delay, loss, 20)
 					w.run()
 					r := w.report()
-					sum := w.links.traffic()
+					sum := trafficOf(w.links)
 					t.Logf("view %d, slowest %v, %s", r.Views, r.Slowest, sum)
 					if r.Violation != nil || !r.Converged {
 						t.Fatalf("%+v, converged %v", r.Violation, r.Converged)
@@ -80,9 +80,9 @@ func TestLossReplacesNobody(t *testing.T) {
 // traffic is what the datagrams of a world came to.
 type traffic struct{ sent, copies, lost, repaired, expired uint64 }
 
-func (l *links) traffic() (sum traffic) {
-	for i := range l.posts {
-		for _, lines := range l.posts[i].Lines {
+func trafficOf(l *kernel.Links) (sum traffic) {
+	for _, s := range l.Senders {
+		for _, lines := range s.Lines {
 			for _, line := range lines {
 				c := line.Counters()
 				sum.sent += c.Sent

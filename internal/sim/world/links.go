@@ -11,37 +11,19 @@ import (
 	"github.com/primebft/prime/internal/sim/kernel"
 )
 
-// links are the emulated links of a world, instead of latencies that are drawn: what a message takes depends on its bytes and
-// on what else its sender sends. Messages go in datagrams, as between real replicas (datagrams.go). What the storm does to messages
-// happens before they come to a link.
-type links struct {
-	world *world
-	ports []*wan.Port[parcel] // by sender
-	armed []clock.Instant     // when the sender's next transit event comes
-	posts []kernel.Endpoint   // by sender
-	heard group.Set           // replicas that have been given a datagram since they last said anything
-}
-
 // congestion is what a message may wait for bottlenecks, at most, in a world that is quiet: the demands of such a world are made
 // of delays, and this is added to each.
 const congestion = 150 * time.Millisecond
 
-// newLinks makes the links of a profile.
-func newLinks(w *world, p wan.Profile, seed uint64) (*links, error) {
-	n := w.plan.group.N()
-	l := &links{world: w, armed: make([]clock.Instant, n)}
-	for i := range n {
-		port, err := wan.NewPort(p, i+1, n, seed, 0, l.land)
-		if err != nil {
-			return nil, err
-		}
-		l.ports, l.armed[i] = append(l.ports, port), clock.Never
-		l.posts = append(l.posts, kernel.NewEndpoint(i, n))
-	}
-	for i := range n {
-		l.arm(group.FromIndex(i))
-	}
-	return l, nil
+// newLinks returns emulated links, which replace the drawn latencies. The faults of the network act on a message before
+// it reaches them.
+func newLinks(w *world, p wan.Profile, seed uint64) (*kernel.Links, error) {
+	return kernel.NewLinks(kernel.LinkPlan{
+		Profile: p, Replicas: w.plan.group.N(), Seed: seed, Datagrams: true, Now: &w.now, Queue: &w.queue,
+		Crashed: func(id group.ID) bool { return len(w.nodes) > 0 && w.nodes[id.Index()].crashed != clock.Never },
+		Arrive:  func(at clock.Instant, e kernel.Event) { w.receive(at, &e) },
+		Fail:    func(err error) { w.fail("%v", err) },
+	})
 }
 
 // emulate makes the plan one of a network of this profile: its latencies are the links', and far apart replicas get the timers of
