@@ -90,8 +90,8 @@ func (c *crossing) run(epoch int, replicas ...int) {
 			cfg.Epoch, cfg.Replica, cfg.Key = cluster.Epoch, group.ID(at+1), r.Key
 			cfg.SignedUpdates = cluster.Auth == config.AuthClient
 			cfg.Admit = func(key wire.ClientID) bool { return reconfig.MaySubmit(&cluster, key) }
-			cfg.Operator = func(conn net.Conn) { _ = server.Serve(conn, m, quota.Party{}, conn.(*gateway.Stranger).Gone) }
-			cfg.AnswerIdle = func(conn *gateway.Stranger, in *bufio.Reader) (bool, error) {
+			cfg.Operator = func(conn net.Conn) { _ = server.Serve(conn, m, quota.Party{}, conn.(*gateway.RequestConn).Gone) }
+			cfg.AnswerIdle = func(conn *gateway.RequestConn, in *bufio.Reader) (bool, error) {
 				c.requests.Add(1)
 				if request, _ := in.Peek(in.Buffered()); !c.answers(i, string(request)) {
 					_, err := in.Discard(len(request))

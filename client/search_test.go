@@ -38,13 +38,13 @@ func (k *rosterKeeper) State() (s operator.State) {
 func (k *rosterKeeper) Rosters() *succession.Ledger { return &k.ledger }
 
 type meteredConn struct {
-	*gateway.Stranger
+	*gateway.RequestConn
 	sent *atomic.Int64
 }
 
 func (c meteredConn) Write(b []byte) (int, error) {
 	c.sent.Add(int64(len(b)))
-	return c.Stranger.Write(b)
+	return c.RequestConn.Write(b)
 }
 
 // runEpoch restarts the ports with a configuration, and counts what each sends on operator connections.
@@ -55,7 +55,7 @@ func (c *changing) runEpoch(t *testing.T, current config.Cluster, k *rosterKeepe
 		r.Again(t, func(cfg *gateway.Config) {
 			cfg.Epoch, cfg.AdmitReader = current.Epoch, anybody
 			cfg.Operator = func(conn net.Conn) {
-				s := conn.(*gateway.Stranger)
+				s := conn.(*gateway.RequestConn)
 				_ = server.Serve(meteredConn{s, &sent[i]}, k, quota.Party{}, s.Gone)
 			}
 		})

@@ -32,10 +32,10 @@ type Asked struct {
 	serving sync.WaitGroup // connections that Take has been given
 }
 
-// Stranger is a connection that Asked hands to its answer. Nothing is known yet of who has opened it.
-type Stranger struct {
+// RequestConn is a connection for the requests of operators, peers and readers. Its key may be unlisted.
+type RequestConn struct {
 	*tls.Conn
-	// Known takes it out of those that give way to other strangers. Whoever calls that has to close it before Asked.Close.
+	// Known exempts it from eviction by other such connections. The caller must then close it before Asked.Close.
 	Known func()
 	// Gone is closed when Asked has closed the connection.
 	Gone <-chan struct{}
@@ -50,13 +50,13 @@ type Stranger struct {
 }
 
 // Pace limits all later writes, or for a nil pacer ends that. No write may be in progress.
-func (s *Stranger) Pace(pacer *quota.Pacer, party quota.Party) { s.pacer, s.party = pacer, party }
+func (s *RequestConn) Pace(pacer *quota.Pacer, party quota.Party) { s.pacer, s.party = pacer, party }
 
 // Paced returns the total time that Write has waited for the pacer. Any goroutine may call it.
-func (s *Stranger) Paced() time.Duration { return time.Duration(s.paced.Load()) }
+func (s *RequestConn) Paced() time.Duration { return time.Duration(s.paced.Load()) }
 
 // Write implements net.Conn.
-func (s *Stranger) Write(b []byte) (int, error) {
+func (s *RequestConn) Write(b []byte) (int, error) {
 	if s.pacer == nil {
 		return s.Conn.Write(b)
 	}
@@ -65,7 +65,7 @@ func (s *Stranger) Write(b []byte) (int, error) {
 
 // timedWriter counts the pauses between its writes as waits for the pacer.
 type timedWriter struct {
-	*Stranger
+	*RequestConn
 	idle time.Time // since when
 }
 
@@ -76,7 +76,7 @@ func (w *timedWriter) Write(b []byte) (int, error) {
 }
 
 // SetActive says whether a request is being answered. Idle connections are evicted first.
-func (s *Stranger) SetActive(active bool) { s.place.Spoke.Store(active) }
+func (s *RequestConn) SetActive(active bool) { s.place.Spoke.Store(active) }
 
 // NewAsked makes one that lets those who ask wait until Begin.
 func NewAsked(log *slog.Logger) *Asked {
@@ -98,11 +98,11 @@ func (a *Asked) Take(conn *tls.Conn) {
 		conn.NetConn().Close()
 		return
 	}
-	a.serving.Go(func() { a.serve(conn.NetConn(), &Stranger{Conn: conn}, &a.conns) })
+	a.serving.Go(func() { a.serve(conn.NetConn(), &RequestConn{Conn: conn}, &a.conns) })
 }
 
 // serve has the questions on a connection answered. If there are too many, conns evicts one.
-func (a *Asked) serve(raw net.Conn, s *Stranger, conns *preauth.List) {
+func (a *Asked) serve(raw net.Conn, s *RequestConn, conns *preauth.List) {
 	defer s.drop(raw)
 	h, evicted := conns.Add(raw)
 	defer conns.Remove(h)

@@ -92,12 +92,12 @@ type keeper struct {
 // keep takes over a connection of the client port that no other goroutine uses. in may have read ahead.
 func (k keeper) keep(conn *tls.Conn, in *bufio.Reader) {
 	m := conn.NetConn().(*meter)
-	m.pacer = nil // see Stranger.Pace
+	m.pacer = nil // see RequestConn.Pace
 	_ = conn.SetDeadline(time.Time{})
 	place, _ := k.idle.conns.Add(m.Conn)
 	life, expire := context.WithTimeout(context.Background(), idleTime)
 	stop := context.AfterFunc(life, func() { k.idle.conns.End(place) })
-	s := &Stranger{Conn: conn, Gone: place.Gone, place: place, keeper: k, Known: func() {
+	s := &RequestConn{Conn: conn, Gone: place.Gone, place: place, keeper: k, Known: func() {
 		stop()
 		expire()
 		k.idle.conns.Remove(place)
@@ -111,7 +111,7 @@ func (k keeper) keep(conn *tls.Conn, in *bufio.Reader) {
 }
 
 // answerIdle has one request answered, or serves the session that it begins. It reports whether s is still idle.
-func (s *Stranger) answerIdle(in *bufio.Reader) bool {
+func (s *RequestConn) answerIdle(in *bufio.Reader) bool {
 	if _, err := in.Peek(1); err != nil {
 		return false
 	}
@@ -134,7 +134,7 @@ func (s *Stranger) answerIdle(in *bufio.Reader) bool {
 }
 
 // resume serves the next session of an idle connection.
-func (g *Gateway) resume(idle *Stranger, in *bufio.Reader) {
+func (g *Gateway) resume(idle *RequestConn, in *bufio.Reader) {
 	ctx, cancel := context.WithTimeout(context.Background(), g.cfg.HandshakeTimeout)
 	defer cancel()
 	m := idle.NetConn().(*meter)
@@ -156,20 +156,20 @@ func (g *Gateway) resume(idle *Stranger, in *bufio.Reader) {
 }
 
 // CanKeep reports whether Keep may be called. It may not at the peer port.
-func (s *Stranger) CanKeep() bool { return s.keeper.idle != nil }
+func (s *RequestConn) CanKeep() bool { return s.keeper.idle != nil }
 
 // Keep makes the connection idle, after a session of package reader. The caller must not use it or in any more, but may
 // still call Close, which then does nothing.
-func (s *Stranger) Keep(in *bufio.Reader) {
+func (s *RequestConn) Keep(in *bufio.Reader) {
 	s.kept.Store(true)
 	s.keeper.keep(s.Conn, in)
 }
 
 // Close implements net.Conn.
-func (s *Stranger) Close() error { return s.drop(s.Conn) }
+func (s *RequestConn) Close() error { return s.drop(s.Conn) }
 
 // drop closes a layer of the connection, unless that has a new owner.
-func (s *Stranger) drop(layer interface{ Close() error }) error {
+func (s *RequestConn) drop(layer interface{ Close() error }) error {
 	if s.kept.Load() {
 		return nil
 	}

@@ -52,7 +52,7 @@ func (r *idlePort) next(change func(*gateway.Config)) {
 	r.Again(r.t, func(cfg *gateway.Config) {
 		cfg.Epoch++
 		epoch := []byte{byte(cfg.Epoch)}
-		cfg.AnswerIdle = func(conn *gateway.Stranger, in *bufio.Reader) (bool, error) {
+		cfg.AnswerIdle = func(conn *gateway.RequestConn, in *bufio.Reader) (bool, error) {
 			request, _ := in.ReadByte() // the gateway has seen it
 			_, err := conn.Write(epoch)
 			return request == idleSession, err

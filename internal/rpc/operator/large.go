@@ -39,7 +39,7 @@ type slot struct {
 
 // clock returns the time, less the connection's waits for the pacer.
 func (s *slot) clock() time.Time {
-	if conn, ok := s.conn.(interface{ Paced() time.Duration }); ok { // see gateway.Stranger
+	if conn, ok := s.conn.(interface{ Paced() time.Duration }); ok { // see gateway.RequestConn
 		return time.Now().Add(-conn.Paced())
 	}
 	return time.Now()

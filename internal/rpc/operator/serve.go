@@ -127,7 +127,7 @@ func (c *conversation) answer() {
 		c.next <- err
 		return
 	}
-	if conn, ok := c.conn.(interface{ SetActive(bool) }); ok { // see gateway.Stranger
+	if conn, ok := c.conn.(interface{ SetActive(bool) }); ok { // see gateway.RequestConn
 		conn.SetActive(true)
 		defer conn.SetActive(false)
 	}

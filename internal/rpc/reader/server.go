@@ -69,7 +69,7 @@ type Uplink interface {
 	Charge(peer, bytes int) time.Duration
 }
 
-// Keeper is a connection that can outlast the epoch, such as a gateway.Stranger.
+// Keeper is a connection that can outlast the epoch, such as a gateway.RequestConn.
 type Keeper interface {
 	CanKeep() bool
 	// Keep takes the connection over after both sides have sent Leave.

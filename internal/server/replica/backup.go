@@ -60,11 +60,11 @@ func (m member) Attest(ordinal uint64) operator.Attested {
 
 // RequestCheckpoint implements operator.Checkpointer.
 func (m member) RequestCheckpoint(conn net.Conn) error {
-	stranger, ok := conn.(*gateway.Stranger)
+	request, ok := conn.(*gateway.RequestConn)
 	if !ok {
 		return errNotReader
 	}
-	if key, err := clientwire.PeerKey(stranger.ConnectionState()); err != nil || !m.cfg.Cluster.AdmitsReader(key) {
+	if key, err := clientwire.PeerKey(request.ConnectionState()); err != nil || !m.cfg.Cluster.AdmitsReader(key) {
 		return errNotReader
 	}
 	if m.node.MayRequestCheckpoint() {

@@ -74,28 +74,28 @@ func (m member) servePeerPort(conn net.Conn) { m.serve(conn, quota.ListedAddress
 
 // serve answers a connection of gateway.Asked. unlisted returns the party to charge if its key is not listed.
 func (m member) serve(conn net.Conn, unlisted func(net.Addr) quota.Party) {
-	stranger := conn.(*gateway.Stranger)
-	if err := m.ports.operators.Serve(conn, m, m.ports.meter(stranger, unlisted), stranger.Gone); err != nil {
+	request := conn.(*gateway.RequestConn)
+	if err := m.ports.operators.Serve(conn, m, m.ports.meter(request, unlisted), request.Gone); err != nil {
 		m.replica.opening.Log.Debug("operator connection closed", "address", conn.RemoteAddr(), "why", err)
 	}
 }
 
 // answerIdle is gateway.Config.AnswerIdle.
-func (m member) answerIdle(conn *gateway.Stranger, in *bufio.Reader) (session bool, err error) {
+func (m member) answerIdle(conn *gateway.RequestConn, in *bufio.Reader) (session bool, err error) {
 	return m.ports.operators.ServeIdle(conn, in, m, m.ports.meter(conn, quota.Address), conn.Gone)
 }
 
 // meter sets the pace of a connection in this epoch, and returns the party to charge.
-func (p ports) meter(stranger *gateway.Stranger, unlisted func(net.Addr) quota.Party) quota.Party {
-	party := unlisted(stranger.RemoteAddr())
-	key, err := clientwire.PeerKey(stranger.ConnectionState())
+func (p ports) meter(request *gateway.RequestConn, unlisted func(net.Addr) quota.Party) quota.Party {
+	party := unlisted(request.RemoteAddr())
+	key, err := clientwire.PeerKey(request.ConnectionState())
 	if err == nil && p.listed[key] != unlistedKey {
 		party = quota.Key(key)
 	}
 	if err != nil || p.paced(key) {
-		stranger.Pace(p.pacer, party)
+		request.Pace(p.pacer, party)
 	} else {
-		stranger.Pace(nil, party)
+		request.Pace(nil, party)
 	}
 	return party
 }

@@ -21,19 +21,19 @@ import (
 
 // Admit implements operator.Readers.
 func (m member) Admit(conn net.Conn, config [32]byte) (operator.Admission, func(*bufio.Reader)) {
-	stranger := conn.(*gateway.Stranger)
-	key, err := clientwire.PeerKey(stranger.ConnectionState())
+	request := conn.(*gateway.RequestConn)
+	key, err := clientwire.PeerKey(request.ConnectionState())
 	if err != nil {
 		return operator.Admission{Epoch: m.cfg.Cluster.Epoch, Refused: err.Error()}, nil
 	}
-	drop, visit := func() { stranger.NetConn().Close() }, time.Duration(0)
+	drop, visit := func() { request.NetConn().Close() }, time.Duration(0)
 	if until, ok := m.trials.guest(operator.Digest(key)); ok && !m.cfg.Cluster.AdmitsReader(key) {
 		visit = m.timeUntil(until)
 	}
 	a, serve := m.readers.Admit(conn, drop, key, config, visit)
 	if serve != nil {
-		stranger.Known()
-		stranger.Pace(nil, quota.Party{}) // package reader paces its own connections
+		request.Known()
+		request.Pace(nil, quota.Party{}) // package reader paces its own connections
 	}
 	return a, serve
 }
