@@ -39,8 +39,9 @@ type member struct {
 // each replica.
 func (b *bench) start(ctx context.Context, name string, s setup, change func(*setup)) (*cluster, error) {
 	s.Program, s.Prime = b.self, b.prime
-	if name == previousName {
-		name, s.Program, s.Prime = secureName, filepath.Join(b.previous, "peers"), filepath.Join(b.previous, "prime")
+	name, commit := splitRevision(name)
+	if commit != "" {
+		s.Program, s.Prime = filepath.Join(b.built[commit], "peers"), filepath.Join(b.built[commit], "prime")
 	}
 	e, err := engineNamed(name)
 	if err != nil {

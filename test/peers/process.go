@@ -13,8 +13,7 @@ import (
 )
 
 // A replica's process and the one that measures speak in values of package gob: first a setup and its answer, then
-// orders, each with its answer, until standard input ends. Mixed clusters run the previous release of this program, so
-// fields must keep their names and types.
+// orders, each with its answer, until standard input ends.
 
 // order asks a replica for a load, or for what it has executed.
 type order struct {
@@ -33,7 +32,7 @@ type answer struct {
 
 // times of a replica's process.
 const (
-	readyLimit  = 60 * time.Second // connecting, and electing a leader
+	readyLimit  = 3 * time.Minute  // connecting up to 1,000 clients to each replica, and electing a leader
 	settleLimit = 60 * time.Second // executing what others have executed
 	heap        = 1 << 30          // about what a busy replica's heap grows to
 )

@@ -77,6 +77,16 @@ func (r *results) write(w io.Writer) error {
 	return lines.Encode(r)
 }
 
+// commits returns the other commits of Prime that have results.
+func (r *results) commits() (list []string) {
+	for _, run := range r.Runs {
+		if _, commit := splitRevision(run.Part); commit != "" && !slices.Contains(list, commit) {
+			list = append(list, commit)
+		}
+	}
+	return list
+}
+
 // of are the successful runs of a part.
 func (r *results) of(name string, attacked bool) (list []run) {
 	for _, run := range r.Runs {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -22,8 +21,8 @@ const (
 	oneReplica   condition = "one-replica" // has all clients
 	slowLeader   condition = "slow-leader"
 	killedLeader condition = "killed-leader"    // at the end of the warm-up
-	oldLeader    condition = "mixed-old-leader" // r1 and r2 run the previous release
-	newLeader    condition = "mixed-new-leader" // r3 and r4 do
+	oldLeader    condition = "mixed-old-leader" // r1 and r2 run the engine's commit, and the others this tree
+	newLeader    condition = "mixed-new-leader" // r3 and r4 run the commit
 )
 
 func (c condition) faulty() bool { return c == slowLeader || c == killedLeader }
@@ -66,29 +65,30 @@ func (s scenario) part(engine string) part {
 	return part{name: name, engine: engine, scenario: s}
 }
 
-var (
-	wanEngines = []string{primeName, secureName, previousName, smartName, smartSecureName, raftName}
-	networks   = []network{
-		{4, 10, 50 * time.Millisecond, ""}, {7, 10, 50 * time.Millisecond, ""},
-		{4, 50, 25 * time.Millisecond, ""}, {7, 50, 25 * time.Millisecond, ""},
-		{4, 1000, 0, regions.Continent}, {4, 1000, 0, regions.World},
+// wanEngines returns the engines with signing clients, and raft.
+func wanEngines(commits []string) []string {
+	names := []string{secureName}
+	for _, commit := range commits {
+		names = append(names, atRevision(secureName, commit))
 	}
-)
+	return append(names, smartSecureName, raftName)
+}
+
+var networks = []network{
+	{4, 10, 50 * time.Millisecond, ""}, {7, 10, 50 * time.Millisecond, ""},
+	{4, 1000, 0, regions.Continent}, {4, 1000, 0, regions.World},
+}
 
 // scenarios are in the order of the tables.
 func (n network) scenarios() []scenario {
 	const light = 30
 	if n.Regions != "" { // a peak would measure the machine's CPUs
-		return []scenario{{n, normal, light, 0}, {n, normal, 200, 0}, {n, normal, 800, 0},
-			{n, oldLeader, 800, 0}, {n, newLeader, 800, 0}}
+		return []scenario{{n, normal, 800, 0}, {n, oldLeader, 800, 0}, {n, newLeader, 800, 0}}
 	}
-	// A leader's uplink needs about a second for so many updates of 300 bytes at 10 Mbit/s, and 0.4 s at 50.
+	// A leader's uplink needs about a second for so many updates of 300 bytes at 10 Mbit/s.
 	busy := 100 * n.Sites
 	if n.Sites == replicas {
 		busy *= 3
-	}
-	if n.Mbit > 10 {
-		busy *= 2
 	}
 	all := []scenario{
 		{n, normal, light, 0}, {n, normal, 200, 0}, {n, normal, 0, busy}, {n, normal, 0, 3 * busy},
@@ -101,13 +101,13 @@ func (n network) scenarios() []scenario {
 }
 
 // wanParts returns the parts of --wan.
-func wanParts() (all []part) {
+func wanParts(commits []string) (all []part) {
 	for _, n := range networks {
 		for _, s := range n.scenarios() {
-			for _, e := range wanEngines {
-				switch {
+			for _, e := range wanEngines(commits) {
+				switch _, commit := splitRevision(e); {
 				case s.Condition == slowLeader && e == raftName: // its leader can delay updates without limit
-				case s.Condition.mixed() && e != primeName && e != secureName:
+				case s.Condition.mixed() && commit == "":
 				default:
 					all = append(all, s.part(e))
 				}
@@ -157,8 +157,8 @@ func (b *bench) measureWAN(ctx context.Context, p part) (_ run, err error) {
 	s, cond := setup{Durable: true, WAN: p.scenario}, p.scenario.Condition
 	c, err := b.start(ctx, p.engine, s, func(s *setup) {
 		s.Late = cond == slowLeader && s.ID == 1
-		if cond == oldLeader && s.ID <= 2 || cond == newLeader && s.ID > 2 {
-			s.Program = filepath.Join(b.previous, "peers")
+		if cond.mixed() && (s.ID > 2) == (cond == oldLeader) {
+			s.Program = b.self
 		}
 	})
 	if err != nil {
@@ -166,8 +166,8 @@ func (b *bench) measureWAN(ctx context.Context, p part) (_ run, err error) {
 	}
 	defer c.close()
 	sleepUntil(ctx, stall.Now()+int64(connectTime))
-	from := stall.Now() + int64(b.warmUp)
-	l := load{Bytes: b.payload, Least: 1, From: from, To: from + int64(b.duration), Ramp: b.warmUp / 4, Watch: true}
+	l := b.load(p)
+	l.Least, l.Ramp, l.Watch = 1, b.warmUp/4, true
 	all, uplinks, err := c.runScenario(ctx, p, l)
 	if err != nil {
 		return run{}, err

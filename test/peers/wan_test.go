@@ -17,7 +17,7 @@ import (
 
 func wanPart(t *testing.T, name string) part {
 	t.Helper()
-	all := wanParts()
+	all := wanParts(nil)
 	i := slices.IndexFunc(all, func(p part) bool { return p.name == name })
 	if i < 0 {
 		t.Fatalf("there is no part %s", name)
@@ -83,9 +83,10 @@ func TestPause(t *testing.T) {
 // TestShares checks which replicas get a scenario's load.
 func TestShares(t *testing.T) {
 	for name, want := range map[string][4]float64{
-		"outstanding-1200/prime": {300, 300, 300, 300}, "outstanding-1200/raft": {0, 0, 1200, 0},
-		"one-replica/smartbft": {0, 0, 0, 1200}, "rate-30/prime": {7.5, 7.5, 7.5, 7.5},
-		"killed-leader/prime": {0, 10, 10, 10}, "killed-leader/raft": {30, 30, 30, 30},
+		"outstanding-1200/prime-secure": {300, 300, 300, 300}, "outstanding-1200/raft": {0, 0, 1200, 0},
+		"one-replica/smartbft-secure": {0, 0, 0, 1200}, "rate-30/prime-secure": {7.5, 7.5, 7.5, 7.5},
+		"killed-leader/prime-secure": {0, 10, 10, 10},
+		"one-replica/prime-secure":   {0, 0, 0, 1200}, "killed-leader/raft": {30, 30, 30, 30},
 	} {
 		for i := range want {
 			if l := wanPart(t, "n4/10mbit/"+name).share(load{}, i+1, 3); float64(l.Slots)+l.Rate != want[i] {
@@ -110,17 +111,19 @@ func TestFaultHitsLeader(t *testing.T) {
 func TestWANTables(t *testing.T) {
 	const low, high = "n4/10mbit/outstanding-1200/", "n4/10mbit/outstanding-3600/"
 	r := results{Runs: []run{
-		{Part: low + "prime", PerS: 1000}, {Part: high + "prime", Error: "crash"},
-		{Part: high + "prime", PerS: 3000, WAN: wanFigures{Late: 0.03, LeaderChanges: 1, PauseMS: 6, DurationMS: 10}},
-		{Part: low + "smartbft", PerS: 1500}, {Part: high + "smartbft", PerS: 100},
-		{Part: "n4/10mbit/one-replica/smartbft", PerS: 2000}, {Part: high + "raft", Error: "crash"},
+		{Part: low + secureName, PerS: 1000}, {Part: high + secureName, Error: "crash"},
+		{Part: high + secureName, PerS: 3000,
+			WAN: wanFigures{Late: 0.03, LeaderChanges: 1, PauseMS: 6, DurationMS: 10}},
+		{Part: low + smartSecureName, PerS: 1500}, {Part: high + smartSecureName, PerS: 100},
+		{Part: "n4/10mbit/one-replica/smartbft-secure", PerS: 2000}, {Part: high + "raft", Error: "crash"},
+		{Part: low + "prime-secure@old", PerS: 250},
 	}}
 	var text strings.Builder
 	r.printWAN(&text)
 	for _, want := range []string{
-		"| outstanding-3600 | prime | 3,000 |", "| raft |  |  |  |  |  |  |  | failed in 1 of 1 |",
+		"| outstanding-3600 | prime-secure | 3,000 |", "| raft |  |  |  |  |  |  |  | failed in 1 of 1 |",
 		"| failed in 1 of 2; leader replaced in 1 of 2; machine too busy in 1 of 2; too short in 1 of 2 |",
-		"| n = 4, 10 Mbit/s, 50 ms | 2.00 |  |  |",
+		"| n = 4, 10 Mbit/s, 50 ms | 2.00 | 12.00 |", "| outstanding-1200 | 0.67 | 4.00 |",
 	} {
 		if !strings.Contains(text.String(), want) {
 			t.Errorf("no %q in\n%s", want, &text)
@@ -146,8 +149,8 @@ func TestWANFlags(t *testing.T) {
 		}
 	}
 	for args, want := range map[string]string{
-		"--wan --replicas 7": "n7/", "--wan --only mixed": "add --previous", "--wan --prime ./missing": "make build",
-		"--wan --only raft --previous missing": "--previous:",
+		"--wan --replicas 7": "n7/", "--wan --only mixed": "--revision", "--wan --prime ./missing": "make build",
+		"--wan --only raft --revision missing": "--revision missing:",
 	} {
 		f := parse(args)
 		if err := f.run(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
@@ -205,7 +208,8 @@ func TestWANEngines(t *testing.T) {
 	needSites(t)
 	b := newBench(t)
 	for _, name := range []string{
-		"n7/10mbit/rate-30/prime", "n4/10mbit/rate-30/prime-secure", "n4/10mbit/killed-leader/smartbft",
+		"n7/10mbit/rate-30/prime-secure", "n4/10mbit/killed-leader/smartbft-secure",
+		"n4/10mbit/one-replica/smartbft-secure",
 		"n7/10mbit/rate-30/smartbft-secure", "n4/10mbit/one-replica/raft",
 	} {
 		p := wanPart(t, name)

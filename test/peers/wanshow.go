@@ -9,22 +9,18 @@ import (
 	"github.com/primebft/prime/internal/lab/chart"
 )
 
-// maxLate is the share of late packets above which a run measures the machine rather than the links.
+// maxLate is the share of late packets or arrivals above which a run measures the machine rather than the engine.
 const maxLate = 0.02
 
-// wanRatios are the pairs of engines whose peak throughputs are compared.
-var wanRatios = [][2]string{
-	{primeName, smartName}, {primeName, raftName}, {secureName, smartSecureName}, {secureName, previousName},
-}
-
-// printWAN writes a Markdown table for each network, and one with the ratios.
+// printWAN writes Markdown tables for each network: the figures, and their ratios.
 func (r *results) printWAN(w io.Writer) {
-	fmt.Fprintf(w, "Updates of %d bytes, durable replicas on emulated links. Medians over the rounds.\n\n", r.Payload)
-	var peaks strings.Builder
+	fmt.Fprintf(w, "Updates of %d bytes, durable replicas on emulated links. Medians over the rounds, and ratios of "+
+		"throughput (and of p50).\nRaft has no clients: its updates are unsigned calls in its leader.\n\n", r.Payload)
+	commits := r.commits()
 	for _, n := range networks {
 		var rows strings.Builder
 		for _, s := range n.scenarios() {
-			for _, e := range wanEngines {
+			for _, e := range wanEngines(commits) {
 				rows.WriteString(r.wanRow(s.part(e)))
 			}
 		}
@@ -32,21 +28,13 @@ func (r *results) printWAN(w io.Writer) {
 			fmt.Fprintf(w, "| %s | engine | updates/s | p50 ms | longest ms | longest pause ms | mean uplink kbit/s "+
 				"| busiest | dropped %% | notes |\n|---|---|%s---|\n%s\n", n, strings.Repeat("--:|", 7), &rows)
 		}
-		var cells []string
-		for _, pair := range wanRatios {
-			cells = append(cells, ratio(r.peak(n, pair[0]), r.peak(n, pair[1])))
-		}
-		if strings.Join(cells, "") != "" {
-			fmt.Fprintf(&peaks, "| %s | %s |\n", n, strings.Join(cells, " | "))
-		}
+		printTable(w, n.String(), n.scenarios(), scenario.name, pairs(commits), func(s scenario, p pair) string {
+			return ratio(r.of(s.part(p[0]).name, false), r.of(s.part(p[1]).name, false))
+		})
 	}
-	if peaks.Len() > 0 {
-		fmt.Fprint(w, "| peak throughput |")
-		for _, pair := range wanRatios {
-			fmt.Fprintf(w, " %s / %s |", pair[0], pair[1])
-		}
-		fmt.Fprintf(w, "\n|---|%s\n%s", strings.Repeat("--:|", len(wanRatios)), &peaks)
-	}
+	printTable(w, "peak throughput", networks, network.String, pairs(commits), func(n network, p pair) string {
+		return ratio(r.peak(n, p[0]), r.peak(n, p[1]))
+	})
 }
 
 // peak returns an engine's runs with the number of outstanding updates that gives it the highest median throughput.
@@ -95,6 +83,8 @@ func notes(runs []run) string {
 	note("leader replaced", func(r run) bool { return r.WAN.LeaderChanges > 0 })
 	note("machine too busy", func(r run) bool { return r.WAN.Late > maxLate })
 	note("too short", func(r run) bool { return 2*r.WAN.PauseMS > r.WAN.DurationMS })
+	note("rate not reached", func(r run) bool { return r.Behind })
+	note("generator late", func(r run) bool { return r.Late > maxLate })
 	return strings.Join(list, "; ")
 }
 
