@@ -24,11 +24,14 @@ func (c *Client) runTimers(life context.Context) {
 	}
 }
 
+// reviewPeriod returns the longest time between two reviews while updates are pending.
+func (c *Client) reviewPeriod() time.Duration { return min(c.retryInterval(), c.callTimeout()) / 4 }
+
 // review looks at every pending update and says when the next is due.
 func (c *Client) review(now time.Time) (next time.Time, any bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	next = now.Add(min(c.retryInterval(), c.callTimeout()) / 4)
+	next = now.Add(c.reviewPeriod())
 	if c.numbers.SurveyExpired(now) {
 		c.endSurvey()
 	}
@@ -43,11 +46,14 @@ func (c *Client) review(now time.Time) (next time.Time, any bool) {
 			}
 		}
 	}
-	c.queue.reviewAt = next
 	if c.limiter.MayRise() {
 		c.wake()
 	}
-	return next, c.queue.first != nil || c.numbers.Surveying()
+	c.queue.reviewAt, any = next, c.queue.first != nil || c.numbers.Surveying()
+	if !any {
+		c.queue.reviewAt = time.Time{}
+	}
+	return next, any
 }
 
 // reviewUpdate acts on the timers of one update.

@@ -198,11 +198,12 @@ func (c *Client) add(p *Pending) {
 	} else {
 		c.watchEarly(p.seq, time.Now())
 	}
-	if len(c.open) == 0 {
-		signal(c.queue.due)
-	}
 	c.open[p.seq], p.began = p, time.Now()
 	c.queue.insert(p)
+	c.queue.ReviewBy(p.began.Add(c.reviewPeriod()))
+	if !p.expires.IsZero() {
+		c.queue.ReviewBy(p.expires)
+	}
 }
 
 // fits reports whether there is room for p: in memory, and for a new number in the session's window, so that no number falls
