@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -64,6 +65,7 @@ func samples() []sample {
 		{"refused", AppendRefused(nil, Refused{Seq: 0x0102030405060708, Why: Overloaded})},
 		{"ping", AppendPing(nil, KindPing, 7)},
 		{"pong", AppendPing(nil, KindPong, 7)},
+		{"defer", AppendDefer(nil, Defer{From: 7, Limit: 400 * time.Millisecond})},
 		{"query", AppendQuery(nil, &Query{Number: 7, AtLeast: 0x1122334455667788, Payload: []byte("get")})},
 		{"answer", AppendAnswer(nil, &Answer{Number: 7, Epoch: 3, Marked: true, Mark: 0x0102, AsOf: 0x0103,
 			Status: Answered, Result: []byte("done")})},
@@ -120,6 +122,9 @@ func again(frame []byte) ([]byte, error) {
 	case KindPing, KindPong:
 		n, err := ParsePing(body)
 		return AppendPing(nil, kind, n), err
+	case KindDefer:
+		d, err := ParseDefer(body)
+		return AppendDefer(nil, d), err
 	case KindQuery:
 		q, err := ParseQuery(body)
 		return AppendQuery(nil, &q), err

@@ -79,6 +79,8 @@ type outbox struct {
 	held    heldResults
 	last    []byte // the last frame, in the state outboxEnding
 	charged int    // bytes that are queued, being written, or reserved
+
+	deferred deferredResults
 }
 
 func (o *outbox) init(s *session) {
@@ -114,10 +116,12 @@ func (o *outbox) put(reserved int, fn func([]byte) []byte) bool {
 	return true
 }
 
-// queue appends a frame and charges for it. The first frame wakes the writer. The caller holds o.mu.
+// queue appends a frame and charges for it. The first frame follows the deferred results, and wakes the writer. The
+// caller holds o.mu.
 func (o *outbox) queue(fn func([]byte) []byte) {
 	if o.buf == nil {
 		o.buf = o.shared.take()
+		*o.buf, o.deferred.frames = append(*o.buf, o.deferred.frames...), o.deferred.frames[:0]
 		o.signal()
 	}
 	before := len(*o.buf)
@@ -177,6 +181,7 @@ func (o *outbox) abort() {
 func (o *outbox) drop() {
 	o.charge(-o.charged)
 	o.state, o.buf, o.results, o.held = outboxStopped, nil, resultQueue{}, heldResults{}
+	o.deferred = deferredResults{}
 	o.changed.Broadcast()
 	o.signal()
 }
@@ -231,6 +236,7 @@ func (o *outbox) finish(deadline time.Time, last []byte) {
 		return
 	}
 	o.state, o.last = outboxEnding, last
+	o.flushDeferred()
 	o.sendHeld(time.Now())
 	o.changed.Broadcast()
 	o.signal()

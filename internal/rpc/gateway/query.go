@@ -13,6 +13,7 @@ func (s *session) admit() bool {
 	s.queries = clientwire.HasQueries(protocol)
 	s.outcomes, s.digests = clientwire.HasOutcomes(protocol), clientwire.HasDigests(protocol)
 	s.failures, s.views = clientwire.HasFailures(protocol), clientwire.HasViews(protocol)
+	s.defers = protocol == clientwire.EpochALPN
 	if protocol == clientwire.BatchALPN || s.outcomes && cfg.batching() {
 		s.batches = wire.BatchLimits{Updates: min(cfg.BatchUpdates, wire.MaxBatchUpdates), UpdateBytes: cfg.UpdateBytes}
 	}

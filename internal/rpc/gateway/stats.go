@@ -12,6 +12,7 @@ type Stats struct {
 	Submitted   uint64 `json:"submitted"`    // updates that the backend took
 	Turned      uint64 `json:"turned"`       // updates refused
 	Replies     uint64 `json:"replies"`      // replies queued for clients
+	Deferred    uint64 `json:"deferred"`     // those of them that caused no write
 	Signatures  uint64 `json:"signatures"`   // made for batches of replies
 	HalfOpen    int    `json:"half_open"`    // connections without a handshake
 	Connections int    `json:"connections"`  // sessions
@@ -20,7 +21,7 @@ type Stats struct {
 }
 
 type counters struct {
-	accepted, evicted, refused, slow, malformed, submitted, turned, replies, signatures atomic.Uint64
+	accepted, evicted, refused, slow, malformed, submitted, turned, replies, deferred, signatures atomic.Uint64
 }
 
 // Stats returns the counters.
@@ -29,7 +30,8 @@ func (g *Gateway) Stats() Stats {
 	s := Stats{
 		Accepted: c.accepted.Load(), Evicted: c.evicted.Load(), Refused: c.refused.Load(), Slow: c.slow.Load(),
 		Malformed: c.malformed.Load(), Submitted: c.submitted.Load(), Turned: c.turned.Load(),
-		Replies: c.replies.Load(), Signatures: c.signatures.Load(), HalfOpen: g.waiting.Len(),
+		Replies: c.replies.Load(), Deferred: c.deferred.Load(), Signatures: c.signatures.Load(),
+		HalfOpen: g.waiting.Len(),
 	}
 	s.Connections, s.Clients = g.clients.len()
 	s.QueuedBytes = g.lanes.queued()

@@ -400,6 +400,10 @@ func (c *costs) crossingRequests() {
 	hello := clientwire.Hello{Version: clientwire.Version, Cluster: c.cfg.Cluster.ID}
 	c.exchange(conn, clientwire.AppendHello(nil, hello))
 	c.exchange(conn, nil) // Progress
+	c.measure("client Defer", func() int {
+		frames := clientwire.AppendPing(clientwire.AppendDefer(nil, clientwire.Defer{From: 1}), clientwire.KindPing, 1)
+		return len(c.exchange(conn, frames)) + len(c.exchange(conn, nil))
+	})
 	request := framed([]byte(`{"ask":"session","after":1000}`))
 	check(c.t, c.gateway.Move())
 	c.exchange(conn, nil) // Leave

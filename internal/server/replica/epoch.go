@@ -165,7 +165,7 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 		Conns: conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake, RoundTrip: t.node.RoundTrip,
 		Pacer: t.ports.pacer, Paced: t.ports.paced, Known: &r.known,
 		Log: r.opening.Log, Operator: member{t, r}.serveClientPort, Serves: r.opening.results.await,
-		Idle: r.idle, AnswerIdle: member{t, r}.answerIdle,
+		Idle: r.idle, AnswerIdle: member{t, r}.answerIdle, LatencyBound: t.node.LeastBound(),
 	}
 }
 
