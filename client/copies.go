@@ -21,13 +21,14 @@ const (
 	turnShare = 8
 )
 
-// sending is a replica's record as a source of large results.
+// sending is a replica's record as a source of results.
 type sending struct {
 	digests bool      // its connection has been asked for digests
 	heardAt time.Time // when it last sent a large result or a digest
 	kept    int       // bytes of its copies
 
-	chargedTo time.Time // concurrent waits count once
+	chargedTo time.Time        // concurrent waits count once
+	deferral  clientwire.Defer // the last one of this session; see repliers.go
 	senderRecord
 }
 
@@ -36,6 +37,8 @@ type senderRecord struct {
 	excluded bool          // it has withheld or falsified a copy
 	delays   time.Duration // for which it has kept the client waiting, beyond those of the other replicas
 	longest  time.Duration // of the waits in its latest turn as the sender
+
+	replierRecord
 }
 
 // largeResult is what a pending update has of a large result.

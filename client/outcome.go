@@ -61,7 +61,11 @@ func (c *Client) count(p *Pending, from *link, r *clientwire.Reply, digest [32]b
 	if cfg.Receipts {
 		p.keep(from.id, &r.Proof)
 	}
-	if p.update.Reply(c.group(), from.source(p), r, digest); p.update.State() != outcome.Answered {
+	p.update.Reply(c.group(), from.source(p), r, digest)
+	if p.update.Voted().Has(from.id) {
+		p.chargeReplier(from)
+	}
+	if p.update.State() != outcome.Answered {
 		c.conclude(p)
 		return
 	}
@@ -221,6 +225,7 @@ func (c *Client) end(p *Pending, r Result, err error) {
 	c.dropCopies(p)
 	delete(c.open, p.seq)
 	c.queue.remove(p)
+	c.endReplyWait(p, now)
 	p.result, p.err, p.frame = r, err, nil
 	if p.detach != nil {
 		p.detach()

@@ -39,7 +39,8 @@ func (c *Client) review(now time.Time) (next time.Time, any bool) {
 		at := p
 		p = p.next // before at is removed
 		c.reviewUpdate(at, now)
-		timers := [...]time.Time{at.verdictAt, at.expires, at.route.RetryAt(), at.route.CopyAt(), at.copies.deadline()}
+		timers := [...]time.Time{at.verdictAt, at.expires, at.route.RetryAt(), at.route.CopyAt(), at.copies.deadline(),
+			at.askAt()}
 		for _, t := range timers {
 			if t.After(now) && t.Before(next) {
 				next = t
@@ -59,6 +60,9 @@ func (c *Client) review(now time.Time) (next time.Time, any bool) {
 // reviewUpdate acts on the timers of one update.
 func (c *Client) reviewUpdate(p *Pending, now time.Time) {
 	reached := func(t time.Time) bool { return !t.IsZero() && !now.Before(t) }
+	if reached(p.askAt()) {
+		c.askAll(p)
+	}
 	switch {
 	case reached(p.verdictAt) && p.update.State() == outcome.Settling:
 		p.update.Settle(c.group())

@@ -204,6 +204,7 @@ func (c *Client) add(p *Pending) {
 	if !p.expires.IsZero() {
 		c.queue.ReviewBy(p.expires)
 	}
+	c.beginReplyWait(p)
 }
 
 // fits reports whether there is room for p: in memory, and for a new number in the session's window, so that no number falls

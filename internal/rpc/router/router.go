@@ -94,6 +94,9 @@ func (r *Router) Expect(latency time.Duration) {
 	r.ranking.Expect(latency)
 }
 
+// Usual returns the average latency, or 0 if it is unknown.
+func (r *Router) Usual() time.Duration { return r.ranking.Usual() }
+
 func (r *Router) resetRanking() {
 	r.ranking = choice.NewRanking(len(r.cfg.Links), r.cfg.Policy)
 	r.ranking.Expect(r.expected)
