@@ -305,8 +305,8 @@ etcd-kubernetes: ## Time a Kubernetes workload on etcd and on prime-etcd (SCRIPT
 	PRIME_ETCD_SCRIPT=$(abspath $(SCRIPT)) PRIME_ETCD_ATTACKS=$(ATTACKS) K8S=$(abspath $(K8S)) \
 		$(ETCDLONG) TestControlPlanes
 
-# The same updates on Prime and on other engines, in half an hour; PEERS has flags of the comparison. It prints
-# the figures for docs/reference/performance.md and draws bin/peers.svg.
+# The same updates on Prime and on other engines; PEERS has flags of the comparison. With --wan it draws
+# bin/peers.svg. test/peers/README.md has the commands for the figures of docs/reference/performance.md.
 peers: build ## Compare performance with other replication engines
 	cd test/peers && CGO_ENABLED=0 $(GO) run -trimpath . --prime ../../bin/prime --plot ../../bin/peers.svg $(PEERS)
 
