@@ -44,7 +44,7 @@ type deferral struct {
 // replierRecord is a replica's history as a replier. It outlasts a link. Each number is relative to those of the other
 // replicas, so that an absent replica saves up no credit.
 type replierRecord struct {
-	strikes int           // updates whose latency it has more than doubled
+	strikes int           // updates whose latency it has doubled, or has prolonged until their timer
 	lag     time.Duration // the total by which its replies have followed those of the first replier
 }
 
@@ -111,7 +111,8 @@ func (p *Pending) chargeReplier(l *link) {
 	took := max(1, time.Since(p.began))
 	w.first, w.awaited = cmp.Or(w.first, took), w.awaited.Without(l.id)
 	l.sending.lag += took - w.first
-	if took > 2*w.first {
+	// The timer cuts a mute replier's wait short. A pause of the cluster can end just before it, and blames no replica.
+	if took > min(2*w.first, max(w.askAfter, w.first*4/3)) {
 		w.slow = w.slow.With(l.id)
 	}
 }

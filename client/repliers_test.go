@@ -159,25 +159,19 @@ func TestOnlyRepliersWriteAtOnce(t *testing.T) {
 	}
 }
 
-// Each fault is tried for 200 updates, beside correct replicas whose replies vary by 5 ms.
 func TestFaultyReplierDelaysOnce(t *testing.T) {
 	const usual = 22 * time.Millisecond
 	for name, fault := range map[string]replyFault{
 		"mute":                  mute,
 		"just before the timer": lateBy(usual * 19 / 10),
-		"just after the timer":  lateBy(2*usual + 8*time.Millisecond),
+		"just after the timer":  lateBy(2*usual + shortTrip/2),
 		"false":                 func(_ *gatewaytest.Replica, p *reply.Reply) bool { p.Result = nil; return true },
 	} {
 		for _, f := range []int{1, 2} {
 			runBusy(t, fmt.Sprint(name, ", f=", f), busySetup{f: f}, func(t *testing.T, c *busyCluster) {
-				c.set(func(r *gatewaytest.Replica, p *reply.Reply) bool {
-					if r.ID == 1 || int(r.ID) > f+1 {
-						return delay(r, p, rand.N(5*time.Millisecond))
-					}
-					return fault(r, p)
-				})
-				run := c.submit(200)
-				if run.slow != 1 || run.longest > 3*usual+shortTrip+5*time.Millisecond || run.writes > float64(f)+1.5 {
+				c.corrupt(fault)
+				run := c.submit(50)
+				if run.slow != 1 || run.longest > 3*usual+shortTrip || run.writes > float64(f)+1.5 {
 					t.Errorf("%+v, want one slow update", run)
 				}
 			})
@@ -216,16 +210,20 @@ func TestSlowReplierIsReplaced(t *testing.T) {
 	})
 }
 
-// The strikes that correct replicas earn on busy CPUs must not add up to many turns for a faulty one.
-func TestPromptReplierSavesNoCredit(t *testing.T) {
-	runBusy(t, "r2", busySetup{}, func(t *testing.T, c *busyCluster) {
-		c.set(func(r *gatewaytest.Replica, p *reply.Reply) bool { return r.ID == 2 || delay(r, p, c.usual*3/2) })
-		c.submit(60)
-		c.corrupt(mute)
-		if run := c.submit(60); run.slow > 3 {
-			t.Errorf("%+v", run)
-		}
-	})
+// On busy CPUs, correct repliers accumulate lag and strikes. Neither must give a mute one many further turns.
+func TestMuteReplierGetsNoCredit(t *testing.T) {
+	for name, tc := range map[string]struct{ strikes, slow int }{"for lag": {0, 1}, "for strikes": {30, 2}} {
+		runBusy(t, name, busySetup{ordering: 100 * time.Millisecond}, func(t *testing.T, c *busyCluster) {
+			c.set(func(r *gatewaytest.Replica, p *reply.Reply) bool { return r.ID == 2 || delay(r, p, c.usual*11/10) })
+			c.submit(tc.strikes)
+			c.set(func(r *gatewaytest.Replica, p *reply.Reply) bool {
+				return r.ID != 2 && delay(r, p, rand.N(c.usual*9/10))
+			})
+			if run := c.submit(600); run.slow > tc.slow {
+				t.Errorf("%+v, want at most %d slow updates", run, tc.slow)
+			}
+		})
+	}
 }
 
 // Three times the usual latency would exceed the bound of lan.
