@@ -33,7 +33,7 @@ func TestCapacity(t *testing.T) {
 		{"n4", "clients=8", 3000, 3100},
 		{"n7", "n=7 clients=7", 2100, 2070},
 		{"replies-on-uplink", "clients=8 replies=true", 3000, 2300},
-		{"one-client", "clients=1", 750, 750},
+		{"one-client", "clients=1", 1024, 1700},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := measureSteadyState(t, faultFree(t, c.settings), closedLoop(c.outstanding))

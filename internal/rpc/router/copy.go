@@ -17,7 +17,7 @@ const (
 
 // mayCopy reports whether a trial copy or an early copy is allowed and could help.
 func (r *Router) mayCopy(u Update, now time.Time) bool {
-	if !r.cfg.Adaptive || u.Via != 0 {
+	if !r.cfg.Adaptive || u.Via != 0 || u.spreadTo != home {
 		return false
 	}
 	if u.Outcome.Busy().Len() > r.cfg.F || r.load.Throttled(now) || r.load.Overloaded(now) {

@@ -27,12 +27,13 @@ func (r *Router) chooseFirst(u Update, now time.Time) int {
 	if u.Urgent || u.Repeat || !r.ready(current) { // its latency would not be that of this replica
 		return current
 	}
-	eligible := func(i int) bool { return (i == home || r.mayCopy(u, now)) && r.ready(i) }
+	mayLeave := func() bool { return r.mayCopy(u, now) && !r.saturatesHome(now) }
+	eligible := func(i int) bool { return (i == home || mayLeave()) && r.ready(i) }
 	trial, due := r.ranking.Trial(r.elapsed(now), eligible)
 	switch {
 	case !due:
 		u.state = measuring
-		return current
+		return r.chooseSpread(u, current, now)
 	case trial.Replica == home || r.cfg.Policy == choice.Fastest:
 		// This replica can win without being clearly faster, so it must handle the update alone.
 		u.state, u.attempt = measuring, trial
@@ -99,6 +100,7 @@ func (r *Router) Finish(u Update, ending Ending, now time.Time) {
 		r.copyDebt = max(0, r.copyDebt-1)
 		r.creditSoleHolder(u, now)
 	}
+	r.finishSpread(u, ending, now)
 	switch {
 	case u.state == unmeasured, u.state == trialPending:
 		// There is no measurement.

@@ -30,6 +30,12 @@
 // Home is preferred under [choice.PreferHome], the usual policy. Under [choice.Fastest], home has no advantage in 1 to
 // 3, and a small but steady lead wins a trial. A client uses Fastest if it sets Quiet but not Home.
 //
+// # Spreading
+//
+// Between sites, a client that needs more than one replica's rate also sends updates to other replicas, while home
+// stays current (spread.go). Such an update is unmeasured, and gets no early copy. If it needs another replica, that is
+// home. While the client alone saturates home, no other replica gets a trial.
+//
 // # States of an update
 //
 // An update measures at most one replica. Its [Route] is in one of four states:
@@ -52,4 +58,5 @@
 //   - A replica cannot cause a copy by refusing an update that it was not sent.
 //   - Early copies that add load are limited to copyBurst, plus one for every copyCost executed updates, and two in
 //     each retry interval while new updates arrive. None is sent during an overload.
+//   - Spreading adds no copies, and no replica can make a client within the published load spread.
 package router

@@ -74,9 +74,12 @@ func (f *fixture) Routes() iter.Seq[*Route] {
 	return slices.Values(routes)
 }
 
-func (f *fixture) submit(route Route) Update {
-	u := Update{Route: &route, Outcome: new(outcome.Update), Seq: uint64(len(f.sent)), Began: f.now,
-		LastTry: f.now.Add(time.Minute), Sendable: true}
+func (f *fixture) submit(route Route) Update { return f.start(Update{Route: &route}) }
+
+// start completes the description of an update, and sends it.
+func (f *fixture) start(u Update) Update {
+	u.Outcome, u.Seq, u.Sendable = new(outcome.Update), uint64(len(f.sent)), true
+	u.Began, u.LastTry = f.now, f.now.Add(time.Minute)
 	f.updates, f.sent[u.Seq] = append(f.updates, u), nil
 	f.Send(u, f.now)
 	return u

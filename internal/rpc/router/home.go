@@ -34,14 +34,19 @@ func (r *Router) NoteOverloaded(replica group.ID, now time.Time) {
 	}
 }
 
-// homeProtected reports whether the rules of this file apply: the cluster spans sites, the client has the default retry
-// interval and prefers home, home is responsive, and the cluster is not overloaded.
+// homeProtected reports whether the rules of this file apply.
 func (r *Router) homeProtected(now time.Time) bool {
+	return r.reliesOnHome(now) && !r.load.Overloaded(now)
+}
+
+// reliesOnHome reports whether the cluster spans sites, the client has the default retry interval and prefers home, and
+// home is responsive.
+func (r *Router) reliesOnHome(now time.Time) bool {
 	if !r.cfg.Adaptive || r.cfg.Policy != choice.PreferHome || !r.ranking.Distant() {
 		return false
 	}
 	link := r.cfg.Links[home]
-	return !r.load.Overloaded(now) && link.Ready() && !link.Probe().failed(now)
+	return link.Ready() && !link.Probe().failed(now)
 }
 
 // involveHome follows the first transmission of an update. If the update went to another replica, a protected home gets

@@ -28,6 +28,7 @@ type Route struct {
 
 	state     measurement
 	homeCopy  bool           // home got a copy at the start, although another replica was chosen
+	spreadTo  uint8          // the index of the replica whose share includes the update, or home
 	last      group.ID       // the replica that was asked last; retries continue after it
 	asked     group.Set      // replicas that were sent the update on their present connections
 	everAsked group.Set      // the same, including those whose connections were lost since
@@ -77,6 +78,7 @@ type Update struct {
 	Began    time.Time // when it became pending
 	LastTry  time.Time // when it becomes too late to send it into an overload
 	Repeat   bool      // an earlier call has sent it, so its result may come from a cache
+	Ordered  bool      // it belongs to a batch that is executed in order
 	Sendable bool      // false while it is being signed, and after its number was refused
 }
 

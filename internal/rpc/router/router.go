@@ -54,6 +54,7 @@ type Config struct {
 	RoundTrip  time.Duration
 	Retry      time.Duration // the retry interval: how long one replica may hold an update
 	MaxBackoff time.Duration // the longest pause after every replica has refused an update
+	Rates      Rates
 }
 
 // Router routes the updates of one client.
@@ -67,6 +68,7 @@ type Router struct {
 	expected time.Duration   // see Expect
 	copyDebt int             // executed updates that are owed for early copies
 	home     homeHistory
+	spread   spreading
 
 	refilledAt time.Time // up to when refillCopyBudget has paid
 }
@@ -79,13 +81,18 @@ func (r *Router) Reset(cfg Config, now time.Time) {
 	r.cfg, r.origin, r.copyDebt = cfg, now, 0
 	r.home = homeHistory{refusedAt: r.home.refusedAt}
 	r.resetRanking()
+	r.resetSpreading()
 }
 
 // Configure changes the parameters and keeps the measurements. The policy, and the replica at each index, must be the
 // same as before.
 func (r *Router) Configure(cfg Config) {
+	ratesChanged := cfg.Rates != r.cfg.Rates
 	r.cfg = cfg
 	r.ranking.SetRoundTrip(cfg.RoundTrip)
+	if ratesChanged {
+		r.resetSpreading()
+	}
 }
 
 // Expect sets the latency to assume while none has been measured.

@@ -21,6 +21,7 @@ func (r *Router) Send(u Update, now time.Time) {
 	if !u.Sendable {
 		return
 	}
+	r.recall(u, now)
 	u.retryAt = now.Add(r.retryDelay(u, now))
 	first := u.everAsked == 0
 	for range max(1, r.missingUrgentCopies(u)) {
@@ -66,6 +67,7 @@ func (r *Router) Refused(u Update, by group.ID, now time.Time) {
 		return
 	}
 	r.judgeRefusal(u, by, now)
+	r.recall(u, now)
 	// A second copy for a replica that has not answered yet would leave the outcome unknown, even if it refuses.
 	next := r.nextLink(u, now)
 	if next != nil && !u.asked.Intersect(u.Outcome.Unsure()).Has(next.ID()) {
