@@ -1,6 +1,10 @@
 package file
 
-import "unsafe"
+import (
+	"unsafe"
+
+	"github.com/primebft/prime/storage"
+)
 
 // PageBytes is what disks write at once, or a multiple of that.
 const PageBytes = 4096
@@ -17,6 +21,18 @@ type tail struct {
 // mostTail is how much memory is kept for the next commit.
 const mostTail = 4 << 20
 
+// nextWrite returns how many of the records go into one write, and their encoded size. A large commit takes several
+// writes before its one sync, so that it can reuse the tail's memory.
+func nextWrite(records []storage.Record) (count, size int) {
+	for _, r := range records {
+		if count > 0 && size+recordSize+len(r.Data) > mostTail/2 {
+			break
+		}
+		count, size = count+1, size+recordSize+len(r.Data)
+	}
+	return count, size
+}
+
 // begin begins with a segment that has this content; whole says that it was made ready.
 func (t *tail) begin(content []byte, whole bool) {
 	t.whole, t.kept = whole, 0
@@ -30,7 +46,7 @@ func (t *tail) begin(content []byte, whole bool) {
 func (t *tail) room(more int) []byte {
 	need := (t.kept+more)/PageBytes*PageBytes + PageBytes
 	if have := len(t.memory); have < need || have > max(2*need, mostTail) {
-		memory := aligned(max(2*need, 64<<10))
+		memory := aligned(max(need, min(2*need, mostTail), 64<<10))
 		copy(memory, t.memory[:t.kept])
 		t.memory = memory
 	}

@@ -80,13 +80,18 @@ func (l *Log) forget() {
 	l.retired = l.retired[1:]
 }
 
-// reserve makes a segment ready, if segments are, and reports whether there is one.
-func (l *Log) reserve() bool {
+// largeCommit is the mean size of commits from which new segments are not filled with zeros. The first write to a block
+// that is only allocated makes the sync update the file's metadata, which costs about as much as writing so many zeros.
+const largeCommit = 64 << 10
+
+// reserve makes a segment ready, if segments are, and reports whether there is one. Without fill, a new file is only
+// allocated. It reads as zeros too, so recovery treats both alike.
+func (l *Log) reserve(fill bool) bool {
 	if l.opts.Prepare == nil {
 		return false
 	}
 	recycled, err := l.recycle()
-	if err == nil && !recycled {
+	if err == nil && !recycled && (fill || !l.allocate()) {
 		err = l.disk.Reserve(l.sparePath(), l.opts.SegmentBytes)
 	}
 	if err != nil {
@@ -94,6 +99,17 @@ func (l *Log) reserve() bool {
 		return false
 	}
 	return true
+}
+
+// allocate creates the next segment without writing to it, and reports whether it could.
+func (l *Log) allocate() bool {
+	f, err := l.disk.Create(l.sparePath())
+	if err != nil {
+		return false
+	}
+	large, ok := f.(LargeFile)
+	ok = ok && large.Allocate(l.opts.SegmentBytes) == nil && f.Sync() == nil
+	return f.Close() == nil && ok
 }
 
 // recycle makes the oldest retired segment the next one. It has lost its name for good before anything is written to
