@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"crypto"
 	"crypto/ed25519"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/router"
+	"github.com/primebft/prime/internal/sys/stall"
 )
 
 // batchingClient returns a client with so many pending updates, numbered from 0, and one link that has no writer.
@@ -105,7 +107,10 @@ func TestBatchesOfALink(t *testing.T) {
 			l.submit(c.open[seq])
 		}
 		var got []int
-		for rest := c.appendUpdates(nil, l.gathering.updates, l.batches); len(rest) > 0; {
+		var rest []byte
+		write := func(b []byte) error { rest = append(rest, b...); return nil }
+		_, _ = c.writeUpdates(write, nil, l.gathering.updates, l.batches)
+		for len(rest) > 0 {
 			kind, size, _ := clientwire.ParseHeader(rest, clientwire.MaxSubmit)
 			body := rest[clientwire.HeaderSize:][:size]
 			b, _ := clientwire.ParseBatch(body, c.id, l.batches)
@@ -134,5 +139,33 @@ func TestSignedRepliesAreExplicit(t *testing.T) {
 	cfg.SignedReplies = true
 	if cfg.enter(config.Cluster{Auth: config.AuthReplica}); !cfg.SignedReplies {
 		t.Error("a reconfiguration has turned SignedReplies off")
+	}
+}
+
+// A large frame is written from its own memory, and small ones are written before the buffer grows beyond two pieces.
+func TestLargeFramesAreNotCopied(t *testing.T) {
+	t.Parallel()
+	c, l := batchingClient(40)
+	var want, got []byte
+	for seq := range uint64(40) {
+		size := 20 << 10
+		if seq%20 == 0 {
+			size = largeFrame
+		}
+		p := c.open[seq]
+		p.frame, p.deferred = bytes.Repeat([]byte{byte(seq)}, size), false
+		want = append(want, p.frame...)
+		l.submit(p)
+	}
+	direct := 0
+	buf, err := c.writeUpdates(func(b []byte) error {
+		if len(b) > 0 && &b[0] == &c.open[uint64(b[0])].frame[0] {
+			direct++
+		}
+		got = append(got, b...)
+		return nil
+	}, l.buf, l.gathering.updates, l.batches)
+	if err != nil || !bytes.Equal(got, want) || direct != 2 || cap(buf) > 2*stall.Piece {
+		t.Errorf("%d of %d bytes, %d frames without a copy, a buffer of %d: %v", len(got), len(want), direct, cap(buf), err)
 	}
 }

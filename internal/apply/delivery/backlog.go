@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // behindFactor times Queues.DeliverBytes is how far the application may be behind before it has to catch up.
@@ -148,6 +149,7 @@ type turn struct {
 	batch              []app.Record     // whole ordinals of one epoch
 	version            int              // of the application in that epoch
 	shared             [][]app.Record   // the same ordinals in the stream's own memory, which is immutable
+	sums               []*wire.Digest   // of the batch's payloads, where they are known
 	dropped            []effect.Refusal // updates that take no effect in the same ordinals
 	claims             []reply.Reply    // of the same ordinals
 	results            [][]byte
@@ -160,7 +162,8 @@ type turn struct {
 func (t *turn) reset() {
 	clear(t.batch)
 	clear(t.shared)
-	*t = turn{batch: t.batch[:0], shared: t.shared[:0], dropped: t.dropped[:0], claims: t.claims[:0], memory: t.memory}
+	*t = turn{batch: t.batch[:0], shared: t.shared[:0], sums: t.sums[:0], dropped: t.dropped[:0], claims: t.claims[:0],
+		memory: t.memory}
 }
 
 // mostKept is how much memory for payloads is kept for the next turn.
@@ -210,6 +213,9 @@ func (r *Records) fill(t *turn, recordLimit func(first *app.Record) int) bool {
 	b.lastGiven = boundary{b.taken.ordinal + uint64(len(span)), span[len(span)-1].levels}
 	b.given, b.queued, t.version = r.markAt(b.taken.ordinal+uint64(len(span))), span[0].queued, span[0].version
 	for i := range span {
+		if sums := span[i].sums; sums != nil {
+			t.sums = append(append(t.sums, make([]*wire.Digest, len(t.batch)-len(t.sums))...), sums...)
+		}
 		t.batch = append(t.batch, span[i].records...)
 		t.shared = append(t.shared, span[i].records)
 		if o := span[i].omitted; o != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // batchCounter records the sizes of its batches, and returns the same result for each record.
@@ -134,17 +135,45 @@ func TestOversizedResult(t *testing.T) {
 
 func TestEvictedResultIsFreed(t *testing.T) {
 	t.Parallel()
-	s, client := newStepper(&batchCounter{}, nil), [32]byte{1}
-	var first weak.Pointer[byte]
-	s.o.Replies.Follow(client, func(r reply.Reply) {
-		if r.Seq == 0 {
-			first = weak.Make(&r.Result[0])
+	for _, size := range []int{16 << 10, 64 << 10} {
+		s, client := newStepper(&batchCounter{}, nil), [32]byte{1}
+		var first weak.Pointer[byte]
+		s.o.Replies.Follow(client, func(r reply.Reply) {
+			if r.Seq == 0 {
+				first = weak.Make(&r.Result[0])
+			}
+		})
+		s.publish(client, slices.Repeat([][]byte{make([]byte, size)}, (1280<<10)/size)...) // the store holds under 1 MiB
+		runtime.GC()
+		if first == (weak.Pointer[byte]{}) || first.Value() != nil {
+			t.Errorf("the stored results of a batch keep its evicted results of %d bytes in memory", size)
 		}
-	})
-	s.publish(client, slices.Repeat([][]byte{make([]byte, 64<<10)}, 20)...) // the store holds the last 15
-	runtime.GC()
-	if first == (weak.Pointer[byte]{}) || first.Value() != nil {
-		t.Error("the stored results of a batch keep its evicted results in memory")
+		runtime.KeepAlive(s)
 	}
-	runtime.KeepAlive(s)
+}
+
+// A payload is not hashed again if the verifier has kept its digest. The planted digests show which one a reply has.
+func TestKnownSumsAreReused(t *testing.T) {
+	t.Parallel()
+	s, want := newStepper(&batchCounter{}, nil).roomy(), map[reply.Key]wire.Digest{}
+	for ordinal := uint64(1); ordinal <= 5; ordinal++ {
+		d := delivery(ordinal, 3, 100)
+		for i := range d.Updates {
+			u := &d.Updates[i]
+			u.Seq = 10*ordinal + uint64(i)
+			sum := reply.Sum(u.Payload)
+			if ordinal%2 == 0 && i == 1 {
+				sum = wire.Digest{byte(ordinal)}
+				u.Sum = &sum
+			}
+			want[reply.Key{Client: u.Client, Seq: u.Seq}] = sum
+		}
+		s.executed = append(s.executed, *d)
+	}
+	s.settle()
+	for key, sum := range want {
+		if r, _ := s.o.Replies.Get(key); r.Payload != sum {
+			t.Errorf("update %d has the digest %x, want %x", key.Seq, r.Payload, sum)
+		}
+	}
 }

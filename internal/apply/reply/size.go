@@ -1,5 +1,7 @@
 package reply
 
+import "bytes"
+
 // MaxResult is the size in bytes of the largest result that a replica sends to a client.
 const MaxResult = 1 << 20
 
@@ -23,12 +25,23 @@ func (r *Reply) size() int {
 // BlockBytes limits the results that share one allocation, because any one of them keeps all of it in memory.
 const BlockBytes = 256 << 10
 
+// AloneBytes is the size from which a stored result has its own allocation, so that it can be retained without a copy.
+const AloneBytes = 32 << 10
+
 // CopyResults replaces the results of the replies with copies.
 func CopyResults(replies []Reply) {
 	for len(replies) > 0 {
 		count, size := 1, replies[0].size()
-		for ; count < len(replies) && size+replies[count].size() <= BlockBytes; count++ {
-			size += replies[count].size()
+		if size >= AloneBytes {
+			replies[0].Result, replies = bytes.Clone(replies[0].Result), replies[1:]
+			continue
+		}
+		for ; count < len(replies); count++ {
+			next := replies[count].size()
+			if next >= AloneBytes || size+next > BlockBytes {
+				break
+			}
+			size += next
 		}
 		block := make([]byte, 0, size)
 		for i := range count {

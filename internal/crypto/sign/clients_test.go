@@ -1,6 +1,9 @@
 package sign
 
 import (
+	"crypto/sha256"
+	"errors"
+	"slices"
 	"testing"
 
 	"github.com/primebft/prime/internal/crypto/edtable"
@@ -35,5 +38,27 @@ func TestBusyClientsGetTables(t *testing.T) {
 				t.Errorf("%s, key %d: %d tables, want %d; forged update: %v", name, seed, v.clients.Len(), tables, err)
 			}
 		}
+	}
+}
+
+// The digest of a large payload is kept for the reply. The verifier never relies on one that an update already has.
+func TestLargePayloadKeepsItsSum(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, 0, Ed25519{}, func(m *Membership) { m.ClientAuth = true })
+	v, key := c.verifier(), testKey(1000)
+	batch := wire.Batch{{Client: clientID(key), Seq: 1, Payload: make([]byte, keptSumBytes)}}
+	SignBatch(c.scheme, key, c.keyring.Cluster(), batch)
+	e := c.one(2, &wire.PreorderRequest{Seq: 1, Updates: slices.Clone(batch)})
+	if err := errors.Join(v.VerifyBatch(2, batch), v.Verify(e)); err != nil {
+		t.Fatal(err)
+	}
+	for _, u := range []wire.Update{batch[0], e.Msg.(*wire.PreorderRequest).Updates[0]} {
+		if u.Sum == nil || *u.Sum != sha256.Sum256(u.Payload) {
+			t.Errorf("the digest is %v", u.Sum)
+		}
+	}
+	batch[0].Payload[0]++
+	if err := v.VerifyBatch(2, batch); err != BadUpdate {
+		t.Errorf("a modified payload with the old digest: %v", err)
 	}
 }

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
@@ -126,7 +127,7 @@ func (w *Writer) input(s *Step) {
 		w.begin(s.Now, stepSubmit)
 		w.number(uint64(len(in.Submit)))
 		for i := range in.Submit {
-			w.buf = appendUpdate(w.buf, &in.Submit[i])
+			w.update(&in.Submit[i])
 		}
 	case in.Checkpointed != nil:
 		w.begin(s.Now, stepCheckpointed)
@@ -203,5 +204,8 @@ func (w *Writer) number(v uint64) { w.buf = binary.AppendUvarint(w.buf, v) }
 
 func (w *Writer) data(b []byte) {
 	w.number(uint64(len(b)))
+	if len(b) > cap(w.buf)-len(w.buf) { // append would grow a large buffer by a quarter at a time
+		w.buf = slices.Grow(w.buf, max(len(b), len(w.buf)))
+	}
 	w.buf = append(w.buf, b...)
 }

@@ -100,6 +100,9 @@ type Writer struct {
 // mostRecord is how large a record of inputs becomes before another begins.
 const mostRecord = 1 << 20
 
+// mostSpare is how much memory of committed records a writer keeps for the next ones.
+const mostSpare = 8 << 20
+
 // Input adds an input that the core has been given. known says that it need not be remembered; own that it is a message
 // of this replica's own that came back signed.
 func (w *Writer) Input(now clock.Instant, in core.Input, known, own bool) {
@@ -122,7 +125,7 @@ func (w *Writer) Input(now clock.Instant, in core.Input, known, own bool) {
 		w.begin(now, inputSubmit)
 		w.buf = binary.AppendUvarint(w.buf, uint64(len(in.Submit)))
 		for i := range in.Submit {
-			w.buf = appendUpdate(w.buf, &in.Submit[i])
+			w.update(&in.Submit[i])
 		}
 	case in.Checkpointed != nil:
 		w.begin(now, inputCheckpointed)
@@ -143,8 +146,7 @@ func (w *Writer) Input(now clock.Instant, in core.Input, known, own bool) {
 
 func (w *Writer) message(now clock.Instant, kind byte, env *wire.Envelope) {
 	w.begin(now, kind)
-	w.buf = binary.AppendUvarint(w.buf, uint64(len(env.Raw)))
-	w.buf = append(w.buf, env.Raw...)
+	w.data(env.Raw)
 	w.place(env)
 }
 
@@ -201,11 +203,15 @@ func (w *Writer) Take() []storage.Record {
 
 // Reuse gives back the memory of records that Take has returned, once nobody reads them any more.
 func (w *Writer) Reuse(records []storage.Record) {
+	left := mostSpare
+	for _, b := range w.spare {
+		left -= cap(b)
+	}
 	for i := range records {
 		r := &records[i]
 		ours := r.Kind == kindInputs || r.Kind == kindSteps
-		if b := r.Data; ours && len(w.spare) < 2 && cap(b) <= 2*mostRecord {
-			w.spare = append(w.spare, b)
+		if b := r.Data; ours && cap(b) <= left {
+			w.spare, left = append(w.spare, b), left-cap(b)
 		}
 	}
 }
@@ -225,12 +231,11 @@ func nameOf(j *effect.Job) wire.Digest {
 	return sha256.Sum256(b)
 }
 
-func appendUpdate(b []byte, u *wire.Update) []byte {
-	b = append(b, u.Client[:]...)
-	b = binary.LittleEndian.AppendUint64(b, u.Seq)
-	b = append(b, u.Sig[:]...)
-	b = binary.AppendUvarint(b, uint64(len(u.Payload)))
-	return append(b, u.Payload...)
+func (w *Writer) update(u *wire.Update) {
+	w.buf = append(w.buf, u.Client[:]...)
+	w.buf = binary.LittleEndian.AppendUint64(w.buf, u.Seq)
+	w.buf = append(w.buf, u.Sig[:]...)
+	w.data(u.Payload)
 }
 
 // Entry is one input as it was recorded.

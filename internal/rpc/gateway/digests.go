@@ -16,6 +16,9 @@ const (
 	allHeldShare, heldShare = 4, 8
 )
 
+// A held result must not keep other results in memory.
+const _ uint = clientwire.LargeResult - reply.AloneBytes
+
 // heldResults are the results for which a client gets digests. The replica that should send the copy may be faulty, and
 // the result cache may evict them before the client notices that. They are charged like queued results, and guarded by
 // outbox.mu.
@@ -32,7 +35,7 @@ func (o *outbox) hold(r reply.Reply) bool {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	e := queuedResult{Reply: r, size: len(r.Result), since: time.Now(), slack: max(0, reply.BlockBytes-len(r.Result))}
+	e := queuedResult{Reply: r, size: len(r.Result), since: time.Now()}
 	full := o.shared.charged.Load()+int64(e.cost()) > o.shared.limit/allHeldShare ||
 		int64(o.results.bytes+e.cost()) > o.shared.limit/heldShare
 	if !o.held.wanted || o.state != outboxOpen || full || o.held.index(r.Seq) >= 0 {

@@ -46,7 +46,6 @@ type resultQueue struct {
 type queuedResult struct {
 	reply.Reply
 	size    int // of the result
-	slack   int // the most other bytes that share its allocation
 	since   time.Time
 	retried bool // the client has asked for it again, so its caller was still waiting
 }
@@ -59,7 +58,7 @@ func (e *queuedResult) stale(now time.Time) bool {
 	return now.Sub(e.since) > staleAfter
 }
 
-func (e *queuedResult) cost() int { return entryBytes + len(e.Result) + e.slack }
+func (e *queuedResult) cost() int { return entryBytes + len(e.Result) }
 
 func (o *outbox) chargeResults(n int) {
 	o.results.bytes += n
@@ -106,8 +105,12 @@ func (o *outbox) queueResult(r reply.Reply) bool {
 		o.chargeResults(-oldest.cost())
 	}
 	e.Result, e.since = nil, time.Now()
-	if o.shared.hasSpace(q.bytes, e.size) {
+	switch {
+	case !o.shared.hasSpace(q.bytes, e.size):
+	case e.size < reply.AloneBytes:
 		e.Result = bytes.Clone(r.Result) // the original may be part of a larger allocation
+	default:
+		e.Result = r.Result
 	}
 	q.add(e)
 	o.chargeResults(e.cost())

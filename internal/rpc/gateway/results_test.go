@@ -3,6 +3,7 @@ package gateway_test
 import (
 	"bytes"
 	"fmt"
+	"runtime"
 	"testing"
 	"time"
 
@@ -192,6 +193,25 @@ func TestFullBufferSparesPromptReader(t *testing.T) {
 		}
 		if took := time.Since(began); took > time.Second {
 			t.Errorf("the results took %v", took)
+		}
+	})
+}
+
+// Large results wait for a connection in the memory of the result cache.
+func TestQueuedLargeResultsAreNotCopied(t *testing.T) {
+	vtime.TestOn(t, memnet.New(), func(t *testing.T) {
+		const count, size = 64, 64 << 10
+		c := gatewaytest.New(t, one(), nil)
+		p, result := subscribed(t, c, "alice"), make([]byte, size)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		putResults(c, p, 1, count, result)
+		runtime.ReadMemStats(&after)
+		if allocated := after.TotalAlloc - before.TotalAlloc; allocated > count*size/2 {
+			t.Errorf("queuing %d bytes of results allocated %d", count*size, allocated)
+		}
+		for range count {
+			p.reply()
 		}
 	})
 }

@@ -21,8 +21,9 @@ func TestPayloadExecutedWhileAnUpdateWaits(t *testing.T) {
 			t.Fatal(err)
 		}
 		key := reply.Key{Client: c.id, Seq: seq}
-		sum := replies.Sum(key, []byte(executed))
-		replies.Sum(reply.Key{Client: wire.ClientID{1}, Seq: seq}, w.payload) // another client's does not count
+		sum := reply.Sum([]byte(executed))
+		replies.Show(key, []byte(executed))
+		replies.Show(reply.Key{Client: wire.ClientID{1}, Seq: seq}, w.payload) // another client's does not count
 		c.resolve(reply.Reply{Key: key, Ordinal: 1, Payload: sum})
 		if !errors.Is(got, want) || w.matched != (want == nil) {
 			t.Errorf("%q was executed: got %v, want %v; matched: %v", executed, got, want, w.matched)
