@@ -36,15 +36,18 @@ type segment struct {
 	sums  atomic.Pointer[[]uint32] // of the entries; nil until the values are known to be those that the header names
 	path  string                   // of its file
 	byKey KeyIndex                 // for watches
+
+	inHeap error // why data is no mapping; nil if it is one
 }
 
 // build lays entries out.
-func build(entries []Entry) (name, []byte) {
+func build(entries []Entry) *segment {
 	size, keyBytes := headerBytes, 0
 	for i := range entries {
 		size, keyBytes = size+entries[i].Size(), keyBytes+len(entries[i].Key)
 	}
-	data := make([]byte, (size+app.PageBytes-1)/app.PageBytes*app.PageBytes)
+	s := newSegment((size + app.PageBytes - 1) / app.PageBytes)
+	data := s.data
 	little.PutUint32(data, uint32(len(entries)))
 	little.PutUint32(data[4:], uint32(keyBytes))
 	key := headerBytes + rowBytes*len(entries)
@@ -67,7 +70,8 @@ func build(entries []Entry) (name, []byte) {
 	}
 	sum := sha256.Sum256(data[values:])
 	copy(data[8:], sum[:])
-	return sha256.Sum256(data[:values]), data
+	s.name = sha256.Sum256(data[:values])
+	return s
 }
 
 // named reports whether header, rows and keys of any bytes are those of the segment's name.

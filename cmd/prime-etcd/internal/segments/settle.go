@@ -26,9 +26,22 @@ const (
 
 var errSlowDisk = fmt.Errorf("the disk has synced no file for %v", settleTime)
 
-// adopt makes a segment of bytes that are known to be right. It stays in memory if the disk fails.
-func (f *Files) adopt(id name, data []byte) *segment {
-	s := &segment{name: id, data: data, pages: make([]app.Page, len(data)/app.PageBytes), path: f.path(id, true)}
+// newSegment returns a segment of zeros in anonymous memory, or in the heap if that cannot be mapped.
+func newSegment(pages int) *segment {
+	s, size := &segment{pages: make([]app.Page, pages)}, pages*app.PageBytes
+	memory, err := syscall.Mmap(-1, 0, size, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_PRIVATE|syscall.MAP_ANON)
+	if err != nil {
+		s.data, s.inHeap = make([]byte, size), err
+	} else {
+		s.use(memory)
+	}
+	return s
+}
+
+// adopt gives a file to a new segment whose bytes are known to be right. It stays in memory if the disk fails.
+func (f *Files) adopt(s *segment) *segment {
+	id := s.name
+	s.path = f.path(id, true)
 	s.trust()
 	select {
 	case f.turns <- struct{}{}:
@@ -58,22 +71,18 @@ func (f *Files) adopt(id name, data []byte) *segment {
 	return s
 }
 
-// create writes a segment's file, and moves its bytes to anonymous memory.
+// create writes a segment's file.
 func (f *Files) create(s *segment) (*os.File, error) {
+	if s.inHeap != nil { // the file could not replace its memory
+		return nil, s.inHeap
+	}
 	file, err := vfs.OpenOS(f.path(s.name, false), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	var memory []byte
-	if _, err = file.Write(s.data); err == nil {
-		memory, err = syscall.Mmap(-1, 0, len(s.data), syscall.PROT_READ|syscall.PROT_WRITE,
-			syscall.MAP_PRIVATE|syscall.MAP_ANON)
-	}
-	if err != nil {
+	if _, err := file.Write(s.data); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	copy(memory, s.data)
-	s.use(memory)
 	return file, nil
 }
 

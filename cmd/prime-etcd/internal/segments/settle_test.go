@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"log/slog"
 	"os"
+	"runtime"
 	"syscall"
 	"testing"
 
@@ -73,4 +74,16 @@ func TestLaterDamageIsDetected(t *testing.T) {
 		}
 	}()
 	s.checkedEntry(0)
+}
+
+// A segment is built where it stays, outside the heap.
+func TestNewSegmentIsNotCopied(t *testing.T) {
+	e := Entry{Key: []byte("k"), Value: make([]byte, 900_000)}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	s := build([]Entry{e})
+	runtime.ReadMemStats(&after)
+	if bytes := after.TotalAlloc - before.TotalAlloc; bytes > uint64(len(e.Value))/2 || !s.named() {
+		t.Errorf("a segment of %d bytes took %d bytes of the heap; valid: %v", len(e.Value), bytes, s.named())
+	}
 }

@@ -162,7 +162,9 @@ func readListing(from io.Reader) ([]byte, error) {
 }
 
 func readSegment(from io.Reader, id name, count int, files *Files) (*segment, error) {
-	read := &segment{name: id, data: make([]byte, count*app.PageBytes), pages: make([]app.Page, count)}
+	read := newSegment(count)
+	defer runtime.KeepAlive(read)
+	read.name = id
 	for i := range read.pages {
 		if err := read.pages[i].Read(from, (*[app.PageBytes]byte)(read.data[i*app.PageBytes:])); err != nil {
 			return nil, err
@@ -171,7 +173,5 @@ func readSegment(from io.Reader, id name, count int, files *Files) (*segment, er
 	if !read.named() {
 		return nil, codec.ErrMalformed
 	}
-	s := files.adopt(id, read.data)
-	s.pages = read.pages
-	return s, nil
+	return files.adopt(read), nil
 }
