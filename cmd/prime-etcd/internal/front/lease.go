@@ -89,11 +89,12 @@ func (l leaseService) LeaseLeases(
 	return answer, err
 }
 
-// renewal is one that was asked for. The rest is there when done is closed.
+// renewal is one that was asked for. answer and err are set when done is closed.
 type renewal struct {
-	done   chan struct{}
-	answer *pb.LeaseKeepAliveResponse
-	err    error
+	periodic bool
+	done     chan struct{}
+	answer   *pb.LeaseKeepAliveResponse
+	err      error
 }
 
 // LeaseKeepAlive answers in the order of the requests, but submits several at once: a client renews all its leases on
@@ -106,6 +107,7 @@ func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error
 	asked := make(chan int64)
 	go receiveRenewals(ctx, end, client, asked)
 	var waiting []*renewal
+	periodic, timed := false, renewsFromTimer(ctx)
 	for asked != nil || len(waiting) > 0 {
 		var first chan struct{}
 		if len(waiting) > 0 {
@@ -121,11 +123,11 @@ func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error
 				asked = nil
 				continue
 			}
-			r := &renewal{done: make(chan struct{})}
-			waiting = append(waiting, r)
+			r := &renewal{periodic: periodic, done: make(chan struct{})}
+			waiting, periodic = append(waiting, r), timed
 			renewing.Go(func() {
 				defer close(r.done)
-				r.answer, r.err = l.renew(ctx, id)
+				r.answer, r.err = l.renew(ctx, id, r.periodic)
 			})
 		case <-first:
 			if err := waiting[0].err; err != nil {
@@ -140,6 +142,14 @@ func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error
 		}
 	}
 	return nil
+}
+
+// renewsFromTimer reports whether a stream has the metadata of KeepAlive in etcd's Go client. That method sends
+// renewals from a timer, without waiting for answers. Other clients may renew many leases one after another, so that
+// delays would add up. KeepAliveOnce can have the same metadata, but sends only one renewal per stream.
+func renewsFromTimer(ctx context.Context) bool {
+	return sent(ctx, rpctypes.MetadataClientAPIVersionKey) != "" &&
+		sent(ctx, rpctypes.MetadataRequireLeaderKey) == rpctypes.MetadataHasLeader
 }
 
 func receiveRenewals(ctx context.Context, fail func(error), client pb.Lease_LeaseKeepAliveServer, asked chan<- int64) {
@@ -160,7 +170,7 @@ func receiveRenewals(ctx context.Context, fail func(error), client pb.Lease_Leas
 	}
 }
 
-func (l leaseService) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveResponse, error) {
+func (l leaseService) renew(ctx context.Context, id int64, periodic bool) (*pb.LeaseKeepAliveResponse, error) {
 	// The header is of before: a client must not see the lease alive at a revision at which it was revoked.
 	answer := &pb.LeaseKeepAliveResponse{Header: l.s.fill(nil), ID: id}
 	user, err := l.s.writer(ctx)
@@ -172,7 +182,11 @@ func (l leaseService) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveRe
 	}
 	limited, cancel := context.WithTimeout(ctx, l.s.store.Stretch(l.s.limits.request))
 	defer cancel()
-	switch ttl, err := l.s.store.Renew(limited, user, id); {
+	renew := l.s.store.Renew
+	if periodic {
+		renew = l.s.store.RenewPeriodic
+	}
+	switch ttl, err := renew(limited, user, id); {
 	case err == nil:
 		answer.TTL = ttl
 	case !errors.Is(err, lease.ErrLeaseNotFound):

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 // One thread renews its leases in turn, each on its own connection, and then pauses for a second. If renewals waited for
@@ -72,6 +73,60 @@ func TestRenewalsShareUpdates(t *testing.T) {
 		all.Wait()
 		if updates := s.replicas[0].Status().Updates.Executed - before; updates > leases/4 {
 			t.Errorf("%d renewals took %d updates, want at most %d", leases, updates, leases/4)
+		}
+	})
+}
+
+// Clients that keep their leases alive in the background share updates, although their renewals never overlap.
+func TestPeriodicRenewalsShareUpdates(t *testing.T) {
+	const clients, ttl, measured = 60, 10, 14 * time.Second
+	betweenSites(t, time.Millisecond, func(s *site) {
+		for range clients {
+			c := s.client(s.fronts[0])
+			lease, err := c.Grant(s.ctx, ttl)
+			s.check(err)
+			_, err = c.KeepAlive(s.ctx, lease.ID)
+			s.check(err)
+			<-time.After(3500 * time.Millisecond / clients)
+		}
+		counts := func() (updates, renewals int64) {
+			return int64(s.replicas[0].Status().Updates.Executed), s.fronts[0].store.View().LeaseCounts().Renewed
+		}
+		updatesBefore, renewalsBefore := counts()
+		<-time.After(measured)
+		updates, renewals := counts()
+		updates, renewals = updates-updatesBefore, renewals-renewalsBefore
+		t.Logf("%d renewals took %d updates", renewals, updates)
+		if active := s.fronts[0].store.View().LeaseCounts().Active; active != clients || 3*updates > renewals {
+			t.Errorf("%d of %d leases are left, and want at least 3 renewals per update", active, clients)
+		}
+	})
+}
+
+// A client that waits for each answer is not delayed, even if it renews after a third of the TTL.
+func TestAwaitedRenewalsDoNotWait(t *testing.T) {
+	betweenSites(t, time.Millisecond, func(s *site) {
+		c := s.client(s.fronts[0])
+		lease, err := c.Grant(s.ctx, 9)
+		s.check(err)
+		stream, err := pb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(s.ctx)
+		s.check(err)
+		onStream := func() error {
+			s.check(stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(lease.ID)}))
+			_, err := stream.Recv()
+			return err
+		}
+		once := func() error {
+			_, err := c.KeepAliveOnce(clientv3.WithRequireLeader(s.ctx), lease.ID)
+			return err
+		}
+		for i, renew := range []func() error{onStream, onStream, once, once} {
+			<-time.After(3 * time.Second)
+			begun := time.Now()
+			s.check(renew())
+			if took := time.Since(begun); took > 200*time.Millisecond {
+				t.Errorf("renewal %d took %v", i+1, took)
+			}
 		}
 	})
 }
