@@ -166,6 +166,6 @@ func TestLargeFramesAreNotCopied(t *testing.T) {
 		return nil
 	}, l.buf, l.gathering.updates, l.batches)
 	if err != nil || !bytes.Equal(got, want) || direct != 2 || cap(buf) > 2*stall.Piece {
-		t.Errorf("%d of %d bytes, %d frames without a copy, a buffer of %d: %v", len(got), len(want), direct, cap(buf), err)
+		t.Errorf("%d of %d bytes, %d uncopied frames, a buffer of %d: %v", len(got), len(want), direct, cap(buf), err)
 	}
 }

@@ -82,7 +82,7 @@ func TestLargeCommitsAreWrittenOnce(t *testing.T) {
 			}
 		}
 		if zeroed < c.least || zeroed > c.most {
-			t.Errorf("commits of %d bytes: %d segments were filled with zeros, want %d to %d", c.bytes, zeroed, c.least, c.most)
+			t.Errorf("commits of %d bytes: %d zeroed segments, want %d to %d", c.bytes, zeroed, c.least, c.most)
 		}
 	}
 }
