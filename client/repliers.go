@@ -159,12 +159,12 @@ func (c *Client) judgeRepliers(p *Pending, agreed group.Set) {
 // the network, and waiting for particular replicas would raise it.
 func (c *Client) deferralHelps() bool {
 	cfg, d := c.config(), &c.deferral
-	if cfg.SignedReplies || cfg.Quiet || cfg.source != nil && capacity.WideArea(*cfg.source) {
+	pays := d.debt == 0 && d.limit != 0 || d.repliers != 0 && d.debt < maxAskDebt
+	if !pays || cfg.SignedReplies || cfg.Quiet {
 		return false
 	}
 	distant := choice.Distant(c.RoundTrip(), 0) && c.RoundTrip() > c.router.Usual()/10
-	pays := d.debt == 0 || d.repliers != 0 && d.debt < maxAskDebt
-	return d.limit != 0 && pays && !distant
+	return !distant && (cfg.source == nil || !capacity.WideArea(*cfg.source))
 }
 
 // chooseRepliers selects the repliers, and tells the replicas whose role changes. Results of pending updates are not
