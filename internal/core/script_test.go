@@ -104,6 +104,8 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) {
 		s.start(t, d)
 	case "submit":
 		s.submit(t, d)
+	case "signed":
+		s.submitSigned(t, d)
 	case "load":
 		s.load(t, d)
 	case "transfer-point": // rI: the application of replica I asks for a transfer point
@@ -176,7 +178,7 @@ func parseSet(t *testing.T, names []string) (set group.Set) {
 //	rules: an older protocol version
 //	without=(offers,recon): origins send no fast-path requests; missing requests are fetched whole
 //	judged, threshold: leaders are monitored; proofs are threshold signatures
-//	inflight, window, history, historybytes, retransmit: the limits and the timer of these names
+//	inflight, window, history, historybytes, updates, retransmit, floor: the limits and the timers of these names
 //	checkpoint, beat: the ordinals, and the ordered time, after which a checkpoint is due
 //	named, flood: the bytes of offers in a proposal, and in one that is flooded
 //	quiet=(…): the events that are not shown
@@ -210,7 +212,7 @@ func scriptConfig(t *testing.T, d *datadriven.TestData) core.Config {
 	for key, at := range map[string]*int{
 		"f": &cluster.F, "k": &cluster.K, "rules": &cluster.Rules, "inflight": &l.InFlight, "window": &l.OrdinalWindow,
 		"history": &l.History, "historybytes": &l.HistoryBytes, "checkpoint": &l.CheckpointOrdinals,
-		"named": &l.NamedBytes, "flood": &pacing.Flood,
+		"named": &l.NamedBytes, "flood": &pacing.Flood, "updates": &l.RequestUpdates,
 	} {
 		d.MaybeScanArgs(t, key, at)
 	}
@@ -223,6 +225,7 @@ func scriptConfig(t *testing.T, d *datadriven.TestData) core.Config {
 		timing.Suspect = core.Suspect{KLat: 2500, Delta: 10 * time.Millisecond, Floor: 4 * time.Millisecond,
 			Ping: 50 * time.Millisecond, Check: 5 * time.Millisecond, Window: 10 * time.Second, MaxStall: time.Second}
 	}
+	d.MaybeScanArgs(t, "floor", &timing.Suspect.Floor)
 	var without []string
 	d.MaybeScanArgs(t, "without", &without)
 	if slices.Contains(without, "offers") {
@@ -249,6 +252,25 @@ func (s *script) submit(t *testing.T, d *datadriven.TestData) {
 		updates = append(updates, update(a.Key))
 	}
 	s.step(id, core.Input{Submit: updates})
+}
+
+// signed rI count=N: replica I gets N updates that each have a client's signature.
+func (s *script) submitSigned(t *testing.T, d *datadriven.TestData) {
+	var count int
+	d.ScanArgs(t, "count", &count)
+	for id := range parseSet(t, []string{d.CmdArgs[0].Key}).All() {
+		s.step(id, core.Input{Submit: s.signedUpdates(count)})
+	}
+}
+
+// signedUpdates returns new updates that each have a client's signature.
+func (s *script) signedUpdates(count int) (updates []wire.Update) {
+	for range count {
+		s.loaded++
+		updates = append(updates, wire.Update{Client: wire.ClientID{'s'}, Seq: uint64(s.loaded), Payload: []byte("s"),
+			Sig: wire.Signature{1}})
+	}
+	return updates
 }
 
 // update is the update with a text: its client is the first letter, its number the rest or 1.

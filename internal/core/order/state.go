@@ -30,6 +30,7 @@ type Config struct {
 	InFlight      int              // numbers of a lane that an ordinal may have with one that it names
 	NamedBytes    int              // of the offers in one proposal; 0: the rules know none
 	OwnNamedBytes int              // of those in this replica's own proposals that are not ordered; at most NamedBytes
+	Checks        int              // client signatures in a correct leader's unordered proposals; at least 64
 	FloodBytes    int              // of the offers in a proposal that is passed on unasked; 0: see floods
 	Early         bool             // the rules let proposals and PREPAREs leave before they are durable
 	LateVotes     bool             // the rules allow a vote that is justified by a commit certificate

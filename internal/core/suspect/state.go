@@ -24,6 +24,7 @@ type Config struct {
 	Pace     time.Duration // longest pause that a correct leader usually makes between proposals
 	Overdue  time.Duration // how long a leader may owe something for longer than usual in a Window; 0: for ever
 	Rests    bool          // a replica that has nothing to order asks seldom, and reports only what matters; see idle.go
+	Warns    bool          // reports carry a warning; see warning.go
 
 	Retransmit time.Duration // between repetitions of votes
 }
@@ -64,6 +65,7 @@ type State struct {
 	overdue  time.Duration // how long it has owed something for longer, in the current window
 	excess   time.Duration // what of that is beyond Overdue
 	owed     clock.Instant // until when it is counted
+	warning  warning
 
 	reported []time.Duration // newest TAT-MEASURE of each replica
 	numbers  []uint64        // their numbers
@@ -316,10 +318,10 @@ func (s *State) Advance(now clock.Instant, out *effect.Output) {
 	}
 	tat := s.turnaround()
 	quiet := s.ignores(s.sent) && tat <= s.sent
-	if !quiet && (s.worthReporting(tat) || now >= s.sentAt.Add(s.cfg.Ping)) {
+	if !quiet && (s.worthReporting(tat) || s.warns() != s.warning.sent || now >= s.sentAt.Add(s.cfg.Ping)) {
 		s.number++
-		s.sent, s.sentAt = tat, now
-		s.broadcast(out, wire.Bounded, &wire.Turnaround{View: s.view, Number: s.number, Nanos: uint64(tat)})
+		s.sent, s.sentAt, s.warning.sent = tat, now, s.warns()
+		s.broadcast(out, wire.Bounded, &wire.Turnaround{View: s.view, Number: s.number, Nanos: s.withWarning(tat)})
 	}
 	if quiet && !s.wanted {
 		return
@@ -337,7 +339,7 @@ func (s *State) Advance(now clock.Instant, out *effect.Output) {
 func (s *State) turn(now clock.Instant) {
 	if now >= s.windowAt {
 		s.previous, s.longest, s.stalled, s.windowAt = s.longest+s.excess, 0, 0, now.Add(s.cfg.Window)
-		s.overdue, s.excess = 0, 0
+		s.warning.previous, s.overdue, s.excess = s.overdue, 0, 0
 	}
 }
 

@@ -121,6 +121,9 @@ const (
 	SQLGuarantees Feature = 9
 	// Views: replicas answer queries on the views of an app.Viewer, as of a common ordinal (docs/spec/reads.md).
 	Views Feature = 9
+	// WideFastPath: unordered proposals may have more client signatures, and replicas warn a leader that is overdue
+	// (docs/spec/ordering.md).
+	WideFastPath Feature = 9
 )
 
 // In reports whether a protocol version has the feature. Version 0 means 1 in the files of release 1, and has none.

@@ -1,6 +1,7 @@
 package experiment_test
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/ed25519"
@@ -22,6 +23,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/machine"
 	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -49,7 +51,11 @@ type load struct {
 	runs    int   // for a recorded price
 
 	wrap func(api.Conn) api.Conn // plants waste
+
+	sharing int // so many replicas share one CPU, with the preset local; 0: four replicas have one each
 }
+
+func (l load) size() int { return cmp.Or(l.sharing, replicas) }
 
 // pricedCluster is one run of a load.
 type pricedCluster struct {
@@ -60,6 +66,9 @@ type pricedCluster struct {
 	replicas   []*prime.Replica
 	counts     machine.Counts
 	otherSyncs atomic.Int64 // of files other than the write-ahead log
+
+	took     time.Duration // by the counted updates
+	ackBytes int64         // of PO-ACKs meanwhile
 }
 
 // measure returns the work per update of one new cluster. Nothing else may run in the process meanwhile.
@@ -81,7 +90,7 @@ func (l load) measure(t *testing.T) map[string]float64 {
 	return work
 }
 
-func (l load) run(t *testing.T, work map[string]float64) {
+func (l load) run(t *testing.T, work map[string]float64) *pricedCluster {
 	c, disks := &pricedCluster{load: l, network: vtime.NewNetwork()}, memfs.New("/virtual")
 	c.network.Latency, disks.SegmentBytes = 100*time.Microsecond, 0
 	disks.SetHook(func(op memfs.Op) error {
@@ -92,9 +101,12 @@ func (l load) run(t *testing.T, work map[string]float64) {
 	})
 	defer vfs.Mount("/virtual", disks)()
 	vtime.TestOn(t, c.network, func(t *testing.T) {
-		c.files = testcluster.New(t, testcluster.Options{F: 1, Dir: "/virtual/c", Configure: c.configure})
+		c.files = testcluster.New(t, testcluster.Options{F: l.size() / 3, Dir: "/virtual/c", Configure: c.configure})
 		c.replicas = testcluster.Start(c.files, func(cfg config.Config) (*prime.Replica, error) {
 			m := machine.New(speed, &c.counts)
+			if l.sharing > 0 && len(c.machines) > 0 {
+				m = c.machines[0]
+			}
 			c.machines = append(c.machines, m)
 			c.network.Host(machine.Host(cfg.Node.ID)).SetUplink(uplinkBits)
 			return prime.Open(cfg, app.Func(func(app.Record) []byte { return nil }), m.Options(c.files, cfg.Node.ID)...)
@@ -102,15 +114,19 @@ func (l load) run(t *testing.T, work map[string]float64) {
 		conns := c.connect(t)
 		c.submit(t, conns, c.updates/4)
 		c.addCounts(work, -1)
+		acks := c.counts.ToPeers[wire.KindPreorderAck].Load()
 		addMemory(work, -1)
-		if !profilesCPU() {
+		if !profilesCPU() && l.sharing == 0 {
 			runtime.MemProfileRate = 1
 		}
+		start := time.Now()
 		c.submit(t, conns, c.updates)
+		c.took, c.ackBytes = time.Since(start), c.counts.ToPeers[wire.KindPreorderAck].Load()-acks
 		runtime.MemProfileRate = 0
 		addMemory(work, 1)
 		c.addCounts(work, 1)
 	})
+	return c
 }
 
 // profilesCPU reports whether a CPU profile is being taken, which the memory profiler would distort.
@@ -119,11 +135,15 @@ func profilesCPU() bool { return flag.Lookup("test.cpuprofile").Value.String() !
 func clientKey(i int) ed25519.PrivateKey { return ed25519.NewKeyFromSeed(fmt.Appendf(nil, "%32d", i)) }
 
 func (l load) configure(shared *config.Cluster, local *config.Node) {
+	if l.sharing > 0 {
+		*local, _ = config.PresetLocal.NodeFor(l.sharing)
+		shared.Limits = config.PresetLocal.Limits(l.sharing)
+	}
 	machine.Configure(shared, local)
 	if l.clients == 0 {
 		testcluster.Unsigned(shared, local)
 	}
-	for i := range l.clients * replicas {
+	for i := range l.clients * l.size() {
 		shared.Secure(client.PublicKey(clientKey(i)))
 	}
 }
@@ -135,9 +155,9 @@ func (c *pricedCluster) connect(t *testing.T) (conns []api.Conn) {
 			conns = append(conns, r.Conn())
 		}
 	}
-	for i := range c.clients * replicas {
+	for i := range c.clients * c.size() {
 		cfg := client.FromCluster(c.files.Config, clientKey(i))
-		cfg.Home, cfg.Key = i%replicas+1, countedKey{cfg.Key, &c.counts}
+		cfg.Home, cfg.Key = i%c.size()+1, countedKey{cfg.Key, &c.counts}
 		conn, err := client.Dial(t.Context(), cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -162,14 +182,14 @@ func (k countedKey) Sign(random io.Reader, message []byte, o crypto.SignerOpts) 
 func (c *pricedCluster) submit(t *testing.T, conns []api.Conn, updates int64) {
 	var started atomic.Int64
 	var callers sync.WaitGroup
-	for i := range c.callers * replicas {
+	for i := range c.callers * c.size() {
 		conn, payload := conns[i%len(conns)], make([]byte, payloadBytes)
 		if c.wrap != nil {
 			conn = c.wrap(conn)
 		}
 		callers.Go(func() {
 			for started.Add(1) <= updates {
-				c.machines[i%replicas].Compute(callerTime)
+				c.machines[i%c.size()].Compute(callerTime)
 				if _, err := conn.Submit(context.Background(), payload); err != nil {
 					t.Error(err)
 					return
@@ -196,7 +216,7 @@ func (c *pricedCluster) addCounts(work map[string]float64, sign float64) {
 	}
 	for _, r := range c.replicas {
 		s := r.Status()
-		work["ordinals"] += sign * float64(s.Executed) / replicas
+		work["ordinals"] += sign * float64(s.Executed) / float64(c.size())
 		for _, steps := range s.Counters.Steps {
 			work["steps"] += sign * float64(steps)
 		}

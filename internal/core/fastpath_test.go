@@ -1,0 +1,54 @@
+package core_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+)
+
+// The client signatures that an origin offers follow those that a leader inlines.
+func TestSignaturesInAnOffer(t *testing.T) {
+	t.Parallel()
+	for name, x := range map[string]struct {
+		settings string
+		warners  []group.ID
+		most     int
+	}{
+		"by the timers":  {"floor=60ms", nil, 50},
+		"by the bytes":   {"floor=60ms named=49152", nil, 32},
+		"short timers":   {"floor=20ms", nil, 16},
+		"rules 8":        {"floor=60ms rules=8", nil, 16},
+		"f warnings":     {"floor=60ms", []group.ID{4}, 50},
+		"f+k+1 warnings": {"floor=60ms", []group.ID{2, 4}, 16},
+	} {
+		for _, count := range []int{x.most, x.most + 1} {
+			c := newClaim(t, "group f=1 judged updates=64 "+x.settings+quietly, "advance 10ms")
+			for _, id := range x.warners {
+				c.tell(id, &wire.Turnaround{View: 1, Number: 100, Nanos: 1})
+			}
+			c.do(fmt.Sprintf("signed r3 count=%d", count))
+			got := c.says(3, wire.KindPreorderRequest)[0].env.Msg.(*wire.PreorderRequest)
+			if got.Offered() != (count == x.most) {
+				t.Errorf("%s: %d signatures are offered: %v", name, count, got.Offered())
+			}
+		}
+	}
+}
+
+// A replica accepts twice the client signatures that a correct leader has in unordered proposals, whatever its timers.
+func TestRoomForSignatures(t *testing.T) {
+	t.Parallel()
+	for settings, most := range map[string]int{"": 512, "named=65536": 256, "named=32768": 128, "rules=8": 128} {
+		c := newClaim(t, "group f=1 "+settings, "drop")
+		for o, count := range []int{most / 2, most / 2, 1} {
+			m := c.naming(uint64(o+1), c.offer(4, uint64(o+1), c.signedUpdates(count)...))
+			m.Base[3] = c.summary(1, uint64(o)).Vector[3]
+			c.tell(1, m)
+		}
+		if c.do("advance 150ms"); len(c.prepares()) != 2 {
+			t.Errorf("%q: r3 prepares %v, want two ordinals", settings, c.prepares())
+		}
+	}
+}
