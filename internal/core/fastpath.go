@@ -39,3 +39,20 @@ func (r *Replica) leaderChecks() int {
 	}
 	return max(checks, wire.MostChecks)
 }
+
+// These are part of rules 9. Replicas accept proposals by them, so they must not follow package widearea.
+const (
+	longWindow   = 32 << 10 // bytes to which window raises a limit
+	longRate     = 100      // highest limits.proposal_rate of a cluster between sites
+	longReplicas = 4        // in a larger group, full proposals would take most of the leader's uplink
+)
+
+// window returns how many bytes of offers a correct leader has in unordered proposals, if one proposal has at most so
+// many. Between sites, several proposals are in flight at once.
+func (c *Config) window(proposal int) int {
+	betweenSites := c.Limits.ProposalRate > 0 && c.Limits.ProposalRate <= longRate
+	if !feature.LongFastPath.In(c.Rules) || !betweenSites || c.Group.N() > longReplicas {
+		return proposal
+	}
+	return max(proposal, min(4*proposal, longWindow))
+}

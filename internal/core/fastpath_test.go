@@ -2,6 +2,7 @@ package core_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/primebft/prime/internal/proto/group"
@@ -49,6 +50,49 @@ func TestRoomForSignatures(t *testing.T) {
 		}
 		if c.do("advance 150ms"); len(c.prepares()) != 2 {
 			t.Errorf("%q: r3 prepares %v, want two ordinals", settings, c.prepares())
+		}
+	}
+}
+
+// Between sites, four replicas accept five full proposals before the first is ordered. Other clusters accept two.
+func TestRoomBetweenSites(t *testing.T) {
+	t.Parallel()
+	size := len(newClaim(t, "group f=1").offer(4, 1).Raw)
+	for settings, want := range map[string]int{
+		"f=1 proposals=100": 5, "f=1 proposals=101": 2, "f=1 proposals=100 rules=8": 2, "f=1 k=1 proposals=100": 2,
+	} {
+		c := newClaim(t, fmt.Sprintf("group %s named=%d", settings, size), "drop")
+		for o := uint64(1); o <= 6; o++ {
+			m := c.naming(o, c.offer(4, o))
+			m.Base[3] = c.summary(1, o-1).Vector[3]
+			c.tell(1, m)
+		}
+		if c.do("advance 100ms"); len(c.prepares()) != want {
+			t.Errorf("%s: r3 prepares %v, want %d ordinals", settings, c.prepares(), want)
+		}
+	}
+}
+
+// The wider window holds more proposals and more offers, but no larger ones.
+func TestLeaderFillsTheWindowBetweenSites(t *testing.T) {
+	t.Parallel()
+	size := len(newClaim(t, "group f=1").offer(4, 1).Raw)
+	c := newClaim(t, fmt.Sprintf("group f=1 proposals=100 named=%d", size), "advance 10ms", "drop type=COMMIT")
+	for seq := uint64(1); seq <= 6; seq++ {
+		c.inject(4, group.SetOf(1), &wire.PreorderRequest{Seq: seq, NotBefore: 1})
+	}
+	c.do("advance 90ms")
+	var offers []int
+	for _, s := range c.says(1, wire.KindPrePrepare) {
+		offers = append(offers, len(s.env.Msg.(*wire.PrePrepare).Offers))
+	}
+	if !slices.Equal(offers, []int{1, 1, 1, 1}) {
+		t.Errorf("the unordered proposals have %v offers", offers)
+	}
+	for count, want := range map[int]bool{1: true, 10: false} {
+		c := newClaim(t, "group f=1 proposals=100 named=1600", "advance 10ms", fmt.Sprint("signed r3 count=", count))
+		if m := c.says(3, wire.KindPreorderRequest)[0].env.Msg.(*wire.PreorderRequest); m.Offered() != want {
+			t.Errorf("a request of %d bytes is offered: %v", m.MostBytes(), m.Offered())
 		}
 	}
 }

@@ -181,6 +181,7 @@ func parseSet(t *testing.T, names []string) (set group.Set) {
 //	inflight, window, history, historybytes, updates, retransmit, floor: the limits and the timers of these names
 //	checkpoint, beat: the ordinals, and the ordered time, after which a checkpoint is due
 //	named, flood: the bytes of offers in a proposal, and in one that is flooded
+//	proposals: limits.proposal_rate
 //	quiet=(…): the events that are not shown
 func (s *script) start(t *testing.T, d *datadriven.TestData) {
 	cfg := scriptConfig(t, d)
@@ -213,6 +214,7 @@ func scriptConfig(t *testing.T, d *datadriven.TestData) core.Config {
 		"f": &cluster.F, "k": &cluster.K, "rules": &cluster.Rules, "inflight": &l.InFlight, "window": &l.OrdinalWindow,
 		"history": &l.History, "historybytes": &l.HistoryBytes, "checkpoint": &l.CheckpointOrdinals,
 		"named": &l.NamedBytes, "flood": &pacing.Flood, "updates": &l.RequestUpdates,
+		"proposals": &cluster.Limits.ProposalRate,
 	} {
 		d.MaybeScanArgs(t, key, at)
 	}

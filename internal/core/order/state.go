@@ -29,7 +29,9 @@ type Config struct {
 	Transit       time.Duration    // replaces MostTransit if it is longer
 	InFlight      int              // numbers of a lane that an ordinal may have with one that it names
 	NamedBytes    int              // of the offers in one proposal; 0: the rules know none
-	OwnNamedBytes int              // of those in this replica's own proposals that are not ordered; at most NamedBytes
+	OwnNamedBytes int              // the same for this replica's own proposals; at most NamedBytes
+	Window        int              // bytes of offers in a correct leader's unordered proposals; at least NamedBytes
+	OwnWindow     int              // the same for this replica; at least OwnNamedBytes, and at most Window
 	Checks        int              // client signatures in a correct leader's unordered proposals; at least 64
 	FloodBytes    int              // of the offers in a proposal that is passed on unasked; 0: see floods
 	Early         bool             // the rules let proposals and PREPAREs leave before they are durable

@@ -124,6 +124,9 @@ const (
 	// WideFastPath: unordered proposals may have more client signatures, and replicas warn a leader that is overdue
 	// (docs/spec/ordering.md).
 	WideFastPath Feature = 9
+	// LongFastPath: between sites, the unordered proposals of up to four replicas may have more bytes of offers than one
+	// proposal (docs/spec/ordering.md).
+	LongFastPath Feature = 9
 )
 
 // In reports whether a protocol version has the feature. Version 0 means 1 in the files of release 1, and has none.

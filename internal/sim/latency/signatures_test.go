@@ -58,3 +58,15 @@ func TestInlinedSignatures(t *testing.T) {
 		})
 	}
 }
+
+// TestFullWindowBetweenSites keeps the window for offers full at n = 4, under the published loads of the preset wan.
+// A Byzantine origin makes a correct leader carry its offers, and a Byzantine leader makes a peer fetch them.
+func TestFullWindowBetweenSites(t *testing.T) {
+	simtest.NotUnderRace(t)
+	t.Parallel()
+	const full = "offer,time=20ms,count=64,size=3500 drop,kinds=PO-REQUEST,peers=2+3"
+	const withheld = full + "+4 drop,kinds=PRE-PREPARE,peers=3"
+	for seed, attack := range map[uint64]string{49: full, 61: full, 62: withheld, 50 + cycle: withheld} {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { expectBound(t, prepare(t, seed, 20*time.Second, attack)) })
+	}
+}

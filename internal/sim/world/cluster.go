@@ -83,6 +83,7 @@ func (w *world) build() error {
 	w.ledger.inFlight, w.ledger.floodBytes = uint64(p.limits.InFlight), p.floodBytes()
 	w.ledger.lateVotes = feature.LateVotes.In(p.rules)
 	w.promises = newPromises(w.ledger, w.fail)
+	w.promises.warnings = feature.WideFastPath.In(w.plan.rules)
 	w.views = w.promises.views
 	w.checkpoints = newCheckpoints(w.options.Seed, p.group.N())
 	w.promises.now = func() clock.Instant { return w.now }

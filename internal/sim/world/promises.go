@@ -23,6 +23,7 @@ type promises struct {
 	turnarounds    [][]reportedTurnaround // by replica: the longer ones of late, when they were first reported
 	lastTurnaround []reportedTurnaround
 	remembers      time.Duration // for how long a turnaround counts at least
+	warnings       bool          // the lowest bit of a reported turnaround is a warning, and no part of the time
 	pausedSince    func(group.ID, clock.Instant) time.Duration
 	now            func() clock.Instant
 }
@@ -342,6 +343,9 @@ func (p *promises) turnaround(env *wire.Envelope, m *wire.Turnaround) {
 	i := env.Sender.Index()
 	if last := &p.lastTurnaround[i]; m.Number <= last.number {
 		p.fail("%s reports turnaround %d after turnaround %d", env.Sender, m.Number, last.number)
+	}
+	if p.warnings {
+		m = &wire.Turnaround{View: m.View, Number: m.Number, Nanos: m.Nanos &^ 1}
 	}
 	now := p.now()
 	kept := p.turnarounds[i][:0]
