@@ -63,7 +63,7 @@ func (c *Client) count(p *Pending, from *link, r *clientwire.Reply, digest [32]b
 	}
 	p.update.Reply(c.group(), from.source(p), r, digest)
 	if p.update.Voted().Has(from.id) {
-		p.chargeReplier(from)
+		c.chargeReplier(p, from)
 	}
 	if p.update.State() != outcome.Answered {
 		c.conclude(p)
@@ -217,6 +217,7 @@ func (c *Client) end(p *Pending, r Result, err error) {
 	}
 	now := time.Now()
 	c.limiter.Finish(&p.call, &p.update, p.began, now)
+	c.judgeRepliers(p, now)
 	c.router.Finish(c.routed(p), c.config().ending(err), now)
 	c.callers.observe(len(c.open))
 	if err == nil && p.seq+1 == c.numbers.Next() {

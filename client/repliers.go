@@ -30,8 +30,8 @@ const (
 
 	// lagShare is the fraction of the retry interval by which a replier's total lag may exceed that of another replica.
 	lagShare = 2
-	// falseResultStrikes is the penalty for a false result.
-	falseResultStrikes = 1 << 20
+	// falseResultStrike is the length of the strike for a false result.
+	falseResultStrike = 10000 * time.Hour
 )
 
 // deferral is the client's state.
@@ -39,12 +39,13 @@ type deferral struct {
 	repliers group.Set     // empty while all replicas reply at once
 	limit    time.Duration // shortAskLimit or longAskLimit; 0 before the first result
 	debt     int
+	usualLag time.Duration // the part of the usual latency that follows the first replier's reply
 }
 
 // replierRecord is a replica's history as a replier. It outlasts a link. Each number is relative to those of the other
 // replicas, so that an absent replica saves up no credit.
 type replierRecord struct {
-	strikes int           // updates whose latency it has doubled, or has prolonged until their timer
+	strikes time.Duration // the total length of its strikes; see chargeReplier
 	lag     time.Duration // the total by which its replies have followed those of the first replier
 }
 
@@ -53,7 +54,6 @@ type replyWait struct {
 	askAfter time.Duration // when to ask all replicas; 0 if the update is not suited to deferral
 	first    time.Duration // when the first replier replied; 0 before that
 	awaited  group.Set     // the repliers at the update's start that have not replied yet
-	slow     group.Set     // those that have earned a strike
 }
 
 // beginReplyWait sets the timer of a new pending update.
@@ -102,8 +102,9 @@ func (l *link) allowDeferral(allowed clientwire.Defer) {
 	}
 }
 
-// chargeReplier ends an update's wait for one replica, if that is an awaited replier.
-func (p *Pending) chargeReplier(l *link) {
+// chargeReplier ends an update's wait for one replica, if that is an awaited replier. A long wait is a strike. Its
+// length excludes the usual latency, because a faulty leader can reply early and so make correct replicas look slow.
+func (c *Client) chargeReplier(p *Pending, l *link) {
 	w := &p.replies
 	if !w.awaited.Has(l.id) {
 		return
@@ -113,19 +114,17 @@ func (p *Pending) chargeReplier(l *link) {
 	l.sending.lag += took - w.first
 	// The timer cuts a mute replier's wait short. A pause of the cluster can end just before it, and blames no replica.
 	if took > min(2*w.first, max(w.askAfter, w.first*4/3)) {
-		w.slow = w.slow.With(l.id)
+		l.sending.strikes += max(1, took-max(w.first, c.router.Usual()))
+		l.sending.lag += c.retryInterval() / lagShare // its turn ends even if it remains a candidate
 	}
 }
 
-// endReplyWait updates the replicas' records when an update ends, and chooses the repliers for the next ones.
+// endReplyWait decides how the replicas send the results of the next updates, when one has ended.
 func (c *Client) endReplyWait(p *Pending, now time.Time) {
 	if p.claims {
 		return
 	}
 	agreed, _ := p.update.Agreed()
-	if agreed != 0 && p.replies.first != 0 {
-		c.judgeRepliers(p, agreed)
-	}
 	d := &c.deferral
 	if agreed != 0 && now.Sub(p.began) < p.replies.askAfter {
 		d.debt = max(0, d.debt-1)
@@ -141,18 +140,26 @@ func (c *Client) endReplyWait(p *Pending, now time.Time) {
 	c.chooseRepliers()
 }
 
-// judgeRepliers charges the repliers that an answered update has waited for in vain, and gives out the strikes.
-func (c *Client) judgeRepliers(p *Pending, agreed group.Set) {
-	wrong := p.update.Voted().Minus(agreed)
-	for _, l := range c.links {
-		p.chargeReplier(l)
-		if wrong.Has(l.id) {
-			l.sending.strikes = falseResultStrikes
-		} else if wrong == 0 && p.replies.slow.Has(l.id) { // a false reply can be early, and make all others look slow
-			l.sending.strikes++
-			l.sending.lag += c.retryInterval() / lagShare // its turn ends even if it remains a candidate
+// judgeRepliers charges the repliers that an answered update has waited for in vain, and the senders of false results.
+// It must run before the router counts the update.
+func (c *Client) judgeRepliers(p *Pending, now time.Time) {
+	agreed, _ := p.update.Agreed()
+	if agreed == 0 {
+		return
+	}
+	var lag time.Duration
+	if p.replies.first != 0 {
+		lag = now.Sub(p.began) - p.replies.first
+		for _, l := range c.links {
+			c.chargeReplier(p, l)
+			if p.update.Voted().Minus(agreed).Has(l.id) {
+				l.sending.strikes = falseResultStrike
+			}
 		}
 	}
+	d := &c.deferral
+	p.route.DiscountLag(lag - d.usualLag)
+	d.usualLag += (lag - d.usualLag) / time.Duration(4*len(c.open)) // as the usual latency, by a quarter per round
 }
 
 // deferralHelps reports whether the next updates should have only f+1 repliers. Between sites the latency is that of
@@ -191,22 +198,23 @@ func (c *Client) chooseRepliers() {
 	}
 }
 
-// rankRepliers returns the f+1 best replicas, or none if no others are connected. The candidates are the 2f+k+1 with
-// the fewest strikes. These include f+1 correct ones, and take turns by their lag, so a faulty replica cannot use its
-// clean record to delay every update a little. Ties go to the replicas after home, which spreads the load.
+// rankRepliers returns the f+1 best candidates, or none if no further one is connected. The candidates are the 2f+k+1
+// replicas with the shortest strikes, even if some are disconnected: that must not give a faulty one another turn.
+// They take turns by their lag, so a faulty replica cannot use its clean record to delay every update a little. Ties
+// go to the replicas after home, which spreads the load.
 func (c *Client) rankRepliers() (repliers group.Set) {
-	links, enough := make([]*link, 0, group.MaxReplicas), c.enough()
-	for _, l := range c.links {
-		if l.report.current && !l.gone {
-			links = append(links, l)
-		}
-	}
+	links, enough := append(make([]*link, 0, group.MaxReplicas), c.links...), c.enough()
+	slices.SortStableFunc(links, func(a, b *link) int { return cmp.Compare(a.sending.strikes, b.sending.strikes) })
 	if len(links) <= enough {
 		return 0
 	}
-	slices.SortStableFunc(links, func(a, b *link) int { return a.sending.strikes - b.sending.strikes })
-	links = links[:min(len(links), enough+c.config().spare())]
 	credit := replierRecord{strikes: links[enough-1].sending.strikes}
+	longest := links[min(len(links), enough+c.config().spare())-1].sending.strikes
+	links = slices.DeleteFunc(links, func(l *link) bool { return !l.report.current || l.sending.strikes > longest })
+	if len(links) <= enough {
+		return 0
+	}
+	links = links[:min(len(links), enough+c.config().spare())]
 	allowance := c.retryInterval() / lagShare
 	lag := func(l *link) time.Duration {
 		if c.deferral.repliers.Has(l.id) {

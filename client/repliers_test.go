@@ -226,6 +226,75 @@ func TestMuteReplierGetsNoCredit(t *testing.T) {
 	}
 }
 
+// r2 is a mute replier, and r7 is a standby.
+func TestFalseResultExcusesNoOtherReplica(t *testing.T) {
+	runBusy(t, "f=2", busySetup{f: 2}, func(t *testing.T, c *busyCluster) {
+		c.set(func(r *gatewaytest.Replica, p *reply.Reply) bool {
+			if r.ID == 7 {
+				p.Result = make([]byte, 2<<10) // too large to be deferred
+			}
+			return r.ID != 2
+		})
+		if run := c.submit(50); run.slow != 1 {
+			t.Errorf("%+v, want one slow update", run)
+		}
+	})
+}
+
+func TestMuteReplierDoesNotReplaceALostReplica(t *testing.T) {
+	runBusy(t, "r4", busySetup{ordering: 100 * time.Millisecond}, func(t *testing.T, c *busyCluster) {
+		c.set(func(r *gatewaytest.Replica, p *reply.Reply) bool {
+			return r.ID != 2 && delay(r, p, time.Duration(r.ID/3)*c.usual/2)
+		})
+		c.submit(1)
+		c.Replicas[3].Close()
+		if run := c.submit(200); run.slow != 0 {
+			t.Errorf("%+v, want no second slow update", run)
+		}
+	})
+}
+
+// r2 is mute. r3 knows results early, as a leader does, so correct repliers look slow although no update is late.
+func TestEarlyResultsEarnNoFurtherTurn(t *testing.T) {
+	runBusy(t, "f=2", busySetup{f: 2}, func(t *testing.T, c *busyCluster) {
+		const slower = 30 * time.Millisecond
+		c.usual += slower
+		c.set(lateBy(slower))
+		c.submit(50)
+		c.set(func(r *gatewaytest.Replica, p *reply.Reply) bool {
+			return r.ID == 3 || r.ID != 2 && delay(r, p, slower)
+		})
+		if run := c.submit(100); run.slow != 1 {
+			t.Errorf("%+v, want one slow update", run)
+		}
+	})
+}
+
+// r2 delays its results, except those of its own trials.
+func TestSlowReplierWinsNoTrial(t *testing.T) {
+	runBusy(t, "r2", busySetup{}, func(t *testing.T, c *busyCluster) {
+		var atHome, onTrial atomic.Uint64 // the last number that each has received
+		for i, last := range []*atomic.Uint64{&atHome, &onTrial} {
+			c.Replicas[i].OnSubmit = func(u wire.Update) error {
+				last.Store(u.Seq)
+				vtime.Elapse(c.usual - shortTrip)
+				return nil
+			}
+		}
+		c.corrupt(func(r *gatewaytest.Replica, p *reply.Reply) bool {
+			return p.Seq == onTrial.Load() || delay(r, p, c.usual*9/10)
+		})
+		for i := range 100 {
+			if c.submit(1); atHome.Load() < onTrial.Load() {
+				t.Fatalf("update %d went to r2 instead of home", i)
+			}
+		}
+		if onTrial.Load() == 0 {
+			t.Error("r2 had no trial")
+		}
+	})
+}
+
 // Three times the usual latency would exceed the bound of lan.
 func TestMuteReplierKeepsTheBound(t *testing.T) {
 	runBusy(t, "r2", busySetup{ordering: 180 * time.Millisecond}, func(t *testing.T, c *busyCluster) {

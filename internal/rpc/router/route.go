@@ -54,6 +54,15 @@ func (r *Route) Due(now time.Time) bool { return reached(r.retryAt, now) || reac
 // StopMeasuring keeps the update from counting for or against any replica.
 func (r *Route) StopMeasuring() { r.state = unmeasured }
 
+// DiscountLag keeps a replica that delays results from deciding a trial. excess is how much longer than usual the
+// client has waited between the update's first reply and its result. Home does not lose its trial for a longer wait,
+// and no other replica wins for a shorter one. The caller must call it before [Router.Finish].
+func (r *Route) DiscountLag(excess time.Duration) {
+	if r.attempt.Trial && (r.attempt.Replica == home) == (excess > 0) {
+		r.attempt.Began += excess
+	}
+}
+
 // Reconfigure forgets which replicas were asked, because others may have their IDs now. The update becomes urgent: if
 // it was executed, f+1 replicas must be asked to send the result again.
 func (r *Route) Reconfigure() {
