@@ -317,6 +317,40 @@ func (m *mix) checkTimeouts() {
 	atMost("the wait before a retry", m.waitForSecondCopy(client.Via(m.plan.home%len(m.apps)+1)), retry*11/10)
 }
 
+// callWhileDeferring begins each fault while replicas defer results, if the plan allows deferral.
+func (m *mix) callWhileDeferring() {
+	if m.plan.replies != plainReplies || m.roundTrip() >= 10*time.Millisecond {
+		return
+	}
+	other := m.files.Dial(m.correctID())
+	load := func() { // one large ordinal; the counter does not count queries
+		if err := other.SubmitOrdered(m.ctx, slices.Repeat([][]byte{[]byte("get")}, 24), nil); err != nil {
+			m.t.Error(err)
+		}
+	}
+	defers := func() bool {
+		load()
+		before := m.results.Load()
+		m.submit(m.begin("Submit", "add"))
+		<-time.After(m.healthyLatency())
+		return int(m.results.Load()-before) < len(m.apps)
+	}
+	for _, b := range []behaviour{noReplies, m.plan.behaviours[2]} {
+		for tries := 0; !defers(); tries++ {
+			if tries == 32 {
+				m.t.Error("no replica defers results")
+				return
+			}
+		}
+		m.misbehave(b)
+		m.submitInTurn(3)
+		load()
+		m.callEveryKind(time.Second / 4)
+		m.misbehave(correct)
+		<-time.After(5 * time.Second) // the longest pause before reconnecting
+	}
+}
+
 func timed(f func()) time.Duration {
 	began := time.Now()
 	f()

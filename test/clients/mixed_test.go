@@ -41,11 +41,12 @@ const (
 	maxCommit     = 40 * time.Millisecond  // the application's time for a batch, under constant writes
 )
 
-// TestMixedCalls makes every kind of call on one client, while one of four replicas is faulty. A run has three parts:
+// TestMixedCalls makes every kind of call on one client, while one of four replicas is faulty. A run has four parts:
 //
 //  1. All kinds of calls run at once, under two behaviours of the faulty replica.
 //  2. One kind is used to excess, beside all others.
 //  3. The faults end, and the client's timeouts must shrink to their usual values.
+//  4. Within one site, another client adds load, so that replicas defer results. The faults then return.
 //
 // Each result, answer and error is compared with the history of a correct replica, and each delay with the caller's
 // bound. A seed fixes the plan, but not the scheduling of goroutines, so repeat a failure with -count:
@@ -156,6 +157,7 @@ type mix struct {
 	paused      atomic.Pointer[chan struct{}] // the applications wait until it is closed
 	slowCommits atomic.Bool
 	aligned     atomic.Int32 // aligned queries that the client has sent to correct replicas
+	results     atomic.Int32 // Result frames that replicas have sent to the client
 	overloaded  atomic.Bool  // the replicas may refuse updates
 	faultySince time.Time    // when the behaviour began
 
@@ -189,6 +191,7 @@ func runMix(t *testing.T, seed uint64) {
 		m.misbehave(m.plan.behaviours[2])
 		m.plan.stress.run(m)
 		m.checkTimeouts()
+		m.callWhileDeferring()
 		m.settle()
 		m.judge(before)
 	})
@@ -247,6 +250,9 @@ func (m *mix) handle(c *relayed, f frame) {
 	}
 	if f.kind == clientwire.KindAlignedQuery && c.id != m.plan.faulty {
 		m.aligned.Add(1)
+	}
+	if f.kind == clientwire.KindResult {
+		m.results.Add(1)
 	}
 	observer := m.observer.Load()
 	switch {

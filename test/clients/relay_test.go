@@ -60,7 +60,7 @@ func (r *relay) start(t *testing.T, target string, replicaKey, clientKey ed25519
 	front := clientwire.ServerTLS(asReplica)
 	back := clientwire.ClientTLS(asClient, replicaKey.Public().(ed25519.PublicKey))
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(machine.Host(r.id))}}
-	front.NextProtos, back.NextProtos = []string{clientwire.ViewALPN}, []string{clientwire.ViewALPN}
+	front.NextProtos, back.NextProtos = []string{clientwire.EpochALPN}, []string{clientwire.EpochALPN}
 	go func() {
 		for outer, err := listener.Accept(); err == nil; outer, err = listener.Accept() {
 			inner, err := vnet.Dial(t.Context(), dialer, "tcp", target)
