@@ -237,6 +237,7 @@ func TestSearchFinds(t *testing.T) {
 
 func TestSearchThresholds(t *testing.T) {
 	onTimeline(t, "one address of the anchor", func(h *timeline) {
+		h.serve(3) // it lags, but with fewer than f+1 answers the search would ask no witness
 		h.change(func(c *reconfig.Change) { c.Next.Replicas[1].ClientAddress = "127.0.0.2:1" })
 		h.serve(1, 2)
 		h.wantUnconfirmed()
