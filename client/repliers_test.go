@@ -214,8 +214,10 @@ func TestSlowReplierIsReplaced(t *testing.T) {
 func TestMuteReplierGetsNoCredit(t *testing.T) {
 	for name, tc := range map[string]struct{ strikes, slow int }{"for lag": {0, 1}, "for strikes": {30, 2}} {
 		runBusy(t, name, busySetup{ordering: 100 * time.Millisecond}, func(t *testing.T, c *busyCluster) {
-			c.set(func(r *gatewaytest.Replica, p *reply.Reply) bool { return r.ID == 2 || delay(r, p, c.usual*11/10) })
-			c.submit(tc.strikes)
+			c.set(func(r *gatewaytest.Replica, p *reply.Reply) bool { // rarely, or it would be the usual latency
+				return r.ID == 2 || p.Seq%4 != 0 || delay(r, p, c.usual*3/2)
+			})
+			c.submit(4 * tc.strikes)
 			c.set(func(r *gatewaytest.Replica, p *reply.Reply) bool {
 				return r.ID != 2 && delay(r, p, rand.N(c.usual*9/10))
 			})
