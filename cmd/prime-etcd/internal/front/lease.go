@@ -89,12 +89,11 @@ func (l leaseService) LeaseLeases(
 	return answer, err
 }
 
-// renewal is one that was asked for. answer and err are set when done is closed.
+// renewal is one that was asked for. The rest is there when done is closed.
 type renewal struct {
-	periodic bool
-	done     chan struct{}
-	answer   *pb.LeaseKeepAliveResponse
-	err      error
+	done   chan struct{}
+	answer *pb.LeaseKeepAliveResponse
+	err    error
 }
 
 // LeaseKeepAlive answers in the order of the requests, but submits several at once: a client renews all its leases on
@@ -107,7 +106,6 @@ func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error
 	asked := make(chan int64)
 	go receiveRenewals(ctx, end, client, asked)
 	var waiting []*renewal
-	periodic, timed := false, renewsFromTimer(ctx)
 	for asked != nil || len(waiting) > 0 {
 		var first chan struct{}
 		if len(waiting) > 0 {
@@ -123,11 +121,11 @@ func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error
 				asked = nil
 				continue
 			}
-			r := &renewal{periodic: periodic, done: make(chan struct{})}
-			waiting, periodic = append(waiting, r), timed
+			r := &renewal{done: make(chan struct{})}
+			waiting = append(waiting, r)
 			renewing.Go(func() {
 				defer close(r.done)
-				r.answer, r.err = l.renew(ctx, id, r.periodic)
+				r.answer, r.err = l.renew(ctx, id)
 			})
 		case <-first:
 			if err := waiting[0].err; err != nil {
@@ -142,14 +140,6 @@ func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error
 		}
 	}
 	return nil
-}
-
-// renewsFromTimer reports whether a stream has the metadata of KeepAlive in etcd's Go client. That method sends
-// renewals from a timer, without waiting for answers. Other clients may renew many leases one after another, so that
-// delays would add up. KeepAliveOnce can have the same metadata, but sends only one renewal per stream.
-func renewsFromTimer(ctx context.Context) bool {
-	return sent(ctx, rpctypes.MetadataClientAPIVersionKey) != "" &&
-		sent(ctx, rpctypes.MetadataRequireLeaderKey) == rpctypes.MetadataHasLeader
 }
 
 func receiveRenewals(ctx context.Context, fail func(error), client pb.Lease_LeaseKeepAliveServer, asked chan<- int64) {
@@ -170,7 +160,7 @@ func receiveRenewals(ctx context.Context, fail func(error), client pb.Lease_Leas
 	}
 }
 
-func (l leaseService) renew(ctx context.Context, id int64, periodic bool) (*pb.LeaseKeepAliveResponse, error) {
+func (l leaseService) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveResponse, error) {
 	// The header is of before: a client must not see the lease alive at a revision at which it was revoked.
 	answer := &pb.LeaseKeepAliveResponse{Header: l.s.fill(nil), ID: id}
 	user, err := l.s.writer(ctx)
@@ -182,11 +172,7 @@ func (l leaseService) renew(ctx context.Context, id int64, periodic bool) (*pb.L
 	}
 	limited, cancel := context.WithTimeout(ctx, l.s.store.Stretch(l.s.limits.request))
 	defer cancel()
-	renew := l.s.store.Renew
-	if periodic {
-		renew = l.s.store.RenewPeriodic
-	}
-	switch ttl, err := renew(limited, user, id); {
+	switch ttl, err := l.s.store.Renew(limited, user, id); {
 	case err == nil:
 		answer.TTL = ttl
 	case !errors.Is(err, lease.ErrLeaseNotFound):

@@ -168,7 +168,7 @@ func TestFrontWithoutReplicasSaysSoAtOnce(t *testing.T) {
 	defer release()
 	<-stream.Done()
 	is(t, context.Cause(stream), rpctypes.ErrGRPCNoLeader)
-	is(t, errorOf(leaseService{s: f.Server}.renew(ctx, 1, false)), rpctypes.ErrGRPCNoLeader)
+	is(t, errorOf(leaseService{s: f.Server}.renew(ctx, 1)), rpctypes.ErrGRPCNoLeader)
 }
 
 type hangingUp struct{ net.Listener }

@@ -65,32 +65,3 @@ func TestAbandonedRenewalIsNotSentAfterAnOutage(t *testing.T) {
 		}
 	})
 }
-
-func TestWhichRenewalsMayWait(t *testing.T) {
-	for _, c := range []struct {
-		ttl, left time.Duration // in seconds
-		want      bool
-	}{{60, 40, true}, {60, 30, true}, {60, 29, false}, {60, 46, false}, {3, 2, true}, {2, 1, false}, {60, -1, false}} {
-		if got := mayGather(c.ttl*time.Second, c.left*time.Second, gatherMargin); got != c.want {
-			t.Errorf("%d of %d s are left: got %v", c.left, c.ttl, got)
-		}
-	}
-}
-
-// Later periodic renewals do not prolong the wait of the first, and any other request for a lease ends it.
-func TestPeriodicRenewalsGather(t *testing.T) {
-	for second, want := range map[way]time.Duration{periodic: renewalGather, forLeases: renewalGather / 2} {
-		synctest.Test(t, func(t *testing.T) {
-			d := &sender{calls: map[uint64]*call{}}
-			d.most.Store(64 << 10)
-			q, begun := &d.queues[0], time.Now()
-			q.news = make(chan struct{}, 1)
-			d.enqueue(&call{way: periodic})
-			time.AfterFunc(renewalGather/2, func() { d.enqueue(&call{way: second}) })
-			<-q.news
-			if taken := d.take(q); len(taken) != 2 || time.Since(begun) != want {
-				t.Errorf("%d requests after %v, want 2 after %v", len(taken), time.Since(begun), want)
-			}
-		})
-	}
-}

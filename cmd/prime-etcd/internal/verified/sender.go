@@ -28,8 +28,6 @@ const (
 	updatesAtOnce = 2
 	// maxGather is the longest that writes wait for others although another update could be sent.
 	maxGather = 25 * time.Millisecond
-	// renewalGather is the longest that a periodic renewal waits for others.
-	renewalGather = 250 * time.Millisecond
 	// queueBytes is the most that waits in one queue, each request with queueOverhead.
 	queueBytes    = 64 << 20
 	queueOverhead = 1 << 10
@@ -50,7 +48,6 @@ const (
 	ordinary  way = iota
 	urgent        // through f+1 replicas, so that a Byzantine one cannot delay it
 	forLeases     // in the queue of leases
-	periodic      // after a wait for other renewals
 )
 
 // call is a request that somebody waits for.
@@ -92,8 +89,7 @@ type queue struct {
 
 	inFlight int         // requests that were taken, and whose update has not ended
 	target   int         // see sender.release
-	periodic int         // requests that may wait for others
-	expiry   *time.Timer // of target and periodic
+	expiry   *time.Timer // of target
 }
 
 func newSender(s *Store) *sender {
@@ -174,12 +170,6 @@ func (d *sender) enqueue(c *call) bool {
 		return false
 	}
 	d.calls[c.ID], q.calls, q.bytes = c, append(q.calls, c), q.bytes+len(c.Request)+queueOverhead
-	if c.way == periodic {
-		q.periodic++
-		if q.periodic == 1 {
-			d.gatherFor(q, renewalGather)
-		}
-	}
 	if d.due(q) {
 		q.signal()
 	}
@@ -189,8 +179,7 @@ func (d *sender) enqueue(c *call) bool {
 // due reports whether the waiting requests should be sent. The caller holds d.mu.
 func (d *sender) due(q *queue) bool {
 	full := q.bytes-len(q.calls)*queueOverhead >= d.room()
-	gathered := q.inFlight == 0 || len(q.calls) >= q.target
-	return full || gathered && len(q.calls) > q.periodic
+	return full || q.inFlight == 0 || len(q.calls) >= q.target
 }
 
 // release records the end of an update with so many requests. Their callers return one by one, and the first would get
@@ -221,7 +210,7 @@ func (d *sender) gatherFor(q *queue, limit time.Duration) {
 	q.expiry = time.AfterFunc(limit, func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		q.target, q.periodic = 0, 0
+		q.target = 0
 		q.signal()
 	})
 }
@@ -235,7 +224,6 @@ func (d *sender) take(q *queue) (calls []*call) {
 	if !d.due(q) {
 		return nil
 	}
-	q.periodic = 0
 	for room := d.room(); len(q.calls) > 0; {
 		c := q.calls[0]
 		if len(calls) > 0 && len(c.Request) > room {

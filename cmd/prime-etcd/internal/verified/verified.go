@@ -187,31 +187,8 @@ func (s *Store) DoWithin(ctx context.Context, r *pb.InternalRaftRequest, timeout
 
 // Renew gives a lease its time again, and returns how many seconds of it are left.
 func (s *Store) Renew(ctx context.Context, user string, id int64) (ttl int64, err error) {
-	return s.renew(ctx, user, id, forLeases)
-}
-
-// RenewPeriodic is Renew for a client whose other renewals do not wait for this one. If the lease has enough time left,
-// the renewal waits briefly to share an update. Its TTL begins after that wait.
-func (s *Store) RenewPeriodic(ctx context.Context, user string, id int64) (ttl int64, err error) {
-	l, ok := s.View().Lease(id, false)
-	if ok && mayGather(time.Duration(l.TTL)*time.Second, s.Remaining(l), s.Stretch(gatherMargin)) {
-		return s.renew(ctx, user, id, periodic)
-	}
-	return s.Renew(ctx, user, id)
-}
-
-// gatherMargin is the least time that a lease must have left for its renewal to wait.
-const gatherMargin = 2 * time.Second
-
-// mayGather reports whether a renewal comes on the usual schedule, after a third of the TTL. An earlier one is a
-// lease's first, or comes from a loop.
-func mayGather(ttl, left, margin time.Duration) bool {
-	return left >= max(ttl/2, margin) && left <= ttl/4*3
-}
-
-func (s *Store) renew(ctx context.Context, user string, id int64, by way) (ttl int64, err error) {
 	begun := time.Now()
-	response, err := s.execute(ctx, store.Renew(user, id), by)
+	response, err := s.execute(ctx, store.Renew(user, id), forLeases)
 	if err != nil {
 		return 0, err
 	}

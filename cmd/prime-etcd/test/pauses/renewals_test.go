@@ -7,6 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sync/errgroup"
 )
 
 // One thread renews its leases in turn, each on its own connection, and then pauses for a second. If renewals waited for
@@ -77,56 +78,68 @@ func TestRenewalsShareUpdates(t *testing.T) {
 	})
 }
 
-// Clients that keep their leases alive in the background share updates, although their renewals never overlap.
-func TestPeriodicRenewalsShareUpdates(t *testing.T) {
-	const clients, ttl, measured = 60, 10, 14 * time.Second
+// One thread renews its leases in turn after a third of the long TTL. A wait for other renewals would add up, although
+// its stream has the same metadata as that of KeepAlive in etcd's Go client, which does not wait for answers.
+//
+//make:test-long
+func TestScheduledRenewalsInTurnKeepAShortLease(t *testing.T) {
+	const long, longTTL, shortTTL = 30, 30, 5
 	betweenSites(t, time.Millisecond, func(s *site) {
-		for range clients {
-			c := s.client(s.fronts[0])
-			lease, err := c.Grant(s.ctx, ttl)
-			s.check(err)
-			_, err = c.KeepAlive(s.ctx, lease.ID)
-			s.check(err)
-			<-time.After(3500 * time.Millisecond / clients)
-		}
-		counts := func() (updates, renewals int64) {
-			return int64(s.replicas[0].Status().Updates.Executed), s.fronts[0].store.View().LeaseCounts().Renewed
-		}
-		updatesBefore, renewalsBefore := counts()
-		<-time.After(measured)
-		updates, renewals := counts()
-		updates, renewals = updates-updatesBefore, renewals-renewalsBefore
-		t.Logf("%d renewals took %d updates", renewals, updates)
-		if active := s.fronts[0].store.View().LeaseCounts().Active; active != clients || 3*updates > renewals {
-			t.Errorf("%d of %d leases are left, and want at least 3 renewals per update", active, clients)
+		c := s.client(s.fronts[0])
+		stream, err := pb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(clientv3.WithRequireLeader(s.ctx))
+		s.check(err)
+		ids := s.grantLeases(c, long, longTTL)
+		<-time.After(longTTL/3*time.Second - time.Second)
+		ids = append(ids, s.grantLeases(c, 1, shortTTL)...)
+		<-time.After(time.Second)
+		begun := time.Now()
+		for _, id := range ids {
+			s.check(stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(id)}))
+			r, err := stream.Recv()
+			if s.check(err); r.TTL <= 0 {
+				t.Fatalf("a lease has expired in a round that took %v", time.Since(begun))
+			}
 		}
 	})
 }
 
-// A client that waits for each answer is not delayed, even if it renews after a third of the TTL.
-func TestAwaitedRenewalsDoNotWait(t *testing.T) {
+// KeepAlive sends all renewals on one stream, which has a limit on unanswered ones. A wait for other renewals would add
+// up once per such window, and delay the renewal of a short lease behind them.
+//
+//make:test-long
+func TestManyLeasesOfOneClientKeepAShortLease(t *testing.T) {
+	const long, short, longTTL, shortTTL = 5000, 10, 30, 3
 	betweenSites(t, time.Millisecond, func(s *site) {
 		c := s.client(s.fronts[0])
-		lease, err := c.Grant(s.ctx, 9)
-		s.check(err)
-		stream, err := pb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(s.ctx)
-		s.check(err)
-		onStream := func() error {
-			s.check(stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(lease.ID)}))
-			_, err := stream.Recv()
-			return err
-		}
-		once := func() error {
-			_, err := c.KeepAliveOnce(clientv3.WithRequireLeader(s.ctx), lease.ID)
-			return err
-		}
-		for i, renew := range []func() error{onStream, onStream, once, once} {
-			<-time.After(3 * time.Second)
-			begun := time.Now()
-			s.check(renew())
-			if took := time.Since(begun); took > 200*time.Millisecond {
-				t.Errorf("renewal %d took %v", i+1, took)
+		keepAlive := func(count int, ttl int64, duration time.Duration) {
+			for _, id := range s.grantLeases(c, count, ttl) {
+				_, err := c.KeepAlive(s.ctx, id)
+				s.check(err)
 			}
+			<-time.After(duration)
+		}
+		keepAlive(long, longTTL, 6*time.Second)
+		keepAlive(short, shortTTL, 14*time.Second) // includes the second renewal of the long leases
+		if active := s.fronts[0].store.View().LeaseCounts().Active; active != long+short {
+			t.Errorf("%d of %d leases are left", active, long+short)
 		}
 	})
+}
+
+// grantLeases grants leases concurrently.
+func (s *site) grantLeases(c *clientv3.Client, count int, ttl int64) []clientv3.LeaseID {
+	ids := make([]clientv3.LeaseID, count)
+	var all errgroup.Group
+	all.SetLimit(200)
+	for i := range ids {
+		all.Go(func() error {
+			lease, err := c.Grant(s.ctx, ttl)
+			if err == nil {
+				ids[i] = lease.ID
+			}
+			return err
+		})
+	}
+	s.check(all.Wait())
+	return ids
 }
