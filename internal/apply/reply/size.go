@@ -1,6 +1,6 @@
 package reply
 
-import "bytes"
+import "slices"
 
 // MaxResult is the size in bytes of the largest result that a replica sends to a client.
 const MaxResult = 1 << 20
@@ -33,7 +33,7 @@ func CopyResults(replies []Reply) {
 	for len(replies) > 0 {
 		count, size := 1, replies[0].size()
 		if size >= AloneBytes {
-			replies[0].Result, replies = bytes.Clone(replies[0].Result), replies[1:]
+			replies[0].Result, replies = slices.Clip(slices.Clone(replies[0].Result)), replies[1:]
 			continue
 		}
 		for ; count < len(replies); count++ {
