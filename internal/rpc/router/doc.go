@@ -34,7 +34,7 @@
 //
 // Between sites, a client that needs more than one replica's rate also sends updates to other replicas, while home
 // stays current (spread.go). Such an update is unmeasured, and gets no early copy. If it needs another replica, that is
-// home. While the client alone saturates home, no other replica gets a trial.
+// home. While the client alone saturates home and can spread, no other replica gets a trial.
 //
 // # States of an update
 //

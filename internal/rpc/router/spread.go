@@ -1,6 +1,9 @@
 package router
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Between sites, one replica's rate is a small part of the cluster's. A client that needs more than that rate spreads
 // its updates: it uses the capacity that other replicas have to spare, and yields when a queue builds up there. The
@@ -12,7 +15,8 @@ import "time"
 //
 //	state    becomes  when
 //	unused   active   it gets its first run of updates
-//	active   resting  it is slower than home at the least limit, a round takes over Retry/2, or an update is withdrawn
+//	active   resting  it is slower than home at the least limit, or the mean of a round exceeds Retry/2
+//	active   resting  an update is withdrawn, or is an outlier
 //	active   unused   the client has not been heavy for Retry
 //	resting  unused   its rest ends
 
@@ -26,6 +30,8 @@ const (
 	runsPerRetry = 64
 	// A limit grows by at most growthRuns in a round. That is also home's round, and the burst beyond half of a rate.
 	growthRuns = 4
+	// maxSpreadWork is the work of the largest update that is spread. The replica's own clients wait behind it.
+	maxSpreadWork = 250 * time.Millisecond
 	// A rest lasts for restRetries retry intervals, and doubles with each strike. maxStrikes gives 34 minutes or more.
 	restRetries, maxStrikes = 4, 8
 )
@@ -62,6 +68,8 @@ type spreading struct {
 	saturatedAt   time.Time // when it last saturated home
 	turn          int       // the index of the replica that gets the present run
 	runLeft       time.Duration
+	peak          time.Duration // home's longest recent latency; a shorter one replaces it after Retry
+	peakAt        time.Time
 }
 
 // share is the client's use of one replica. Home has only a latency and a round.
@@ -126,7 +134,7 @@ func (r *Router) chooseSpread(u Update, current int, now time.Time) int {
 	if current != home || !r.reliesOnHome(now) || r.load.Throttled(now) {
 		return current
 	}
-	if !heavy {
+	if !heavy || work > maxSpreadWork {
 		s.turn, s.runLeft = home, r.runWork()
 	}
 	if s.runLeft <= 0 || !r.available(s.turn, now) {
@@ -148,9 +156,14 @@ func (r *Router) chooseSpread(u Update, current int, now time.Time) int {
 }
 
 // saturatesHome reports whether the usual latency includes a queue that the client alone has built at home. Any idle
-// replica would then win a trial, but would be as slow with the whole load.
+// replica would then win a trial, but would be as slow with the whole load. A slow home can look the same, so this
+// applies only while the client is heavy, and can spread by the end of a rest for one strike.
 func (r *Router) saturatesHome(now time.Time) bool {
-	return now.Sub(r.spread.saturatedAt) < restRetries*r.cfg.Retry
+	s, rest := &r.spread, restRetries*r.cfg.Retry
+	if now.Sub(s.saturatedAt) >= rest || now.Sub(s.heavyAt) > r.cfg.Retry {
+		return false
+	}
+	return slices.ContainsFunc(s.shares[home+1:], func(other share) bool { return other.restUntil.Sub(now) <= 2*rest })
 }
 
 func (r *Router) available(i int, now time.Time) bool {
@@ -187,9 +200,15 @@ func (r *Router) finishSpread(u Update, ending Ending, now time.Time) {
 	case u.spreadTo == home:
 		if ending == Executed && u.state != unmeasured && u.attempt.Replica == home {
 			homeShare.record(r.cfg.Rates.work(u.Size), took, growthRuns*r.runWork())
+			if took >= r.spread.peak || now.Sub(r.spread.peakAt) > r.cfg.Retry {
+				r.spread.peak, r.spread.peakAt = took, now
+			}
 		}
 	case ending == Executed:
 		s := r.release(u)
+		if s.limit > 0 && r.isOutlier(took, now) {
+			r.rest(s, 1, now)
+		}
 		roundEnded := s.limit > 0 && s.record(r.cfg.Rates.work(u.Size), took, s.limit)
 		if roundEnded {
 			r.adjustLimit(s, now)
@@ -199,6 +218,13 @@ func (r *Router) finishSpread(u Update, ending Ending, now time.Time) {
 	default:
 		r.release(u)
 	}
+}
+
+// isOutlier reports whether a spread update was slow while home's updates were not, which excludes a pause. The mean of
+// a round would hide it, and a faulty replica could then hold a few updates in every round.
+func (r *Router) isOutlier(took time.Duration, now time.Time) bool {
+	slow, similar := took > min(2*r.spread.shares[home].latency, r.cfg.Retry/2), took*4/5
+	return slow && r.spread.peak < similar && !r.homeHoldsSince(now.Add(-similar))
 }
 
 // record adds an executed update to the round, and reports whether that has reached its length, and so has a mean.
@@ -258,8 +284,10 @@ func (r *Router) release(u Update) *share {
 // for most of the retry interval gets the longest rest, unless the cluster has paused.
 func (r *Router) withdraw(u Update, now time.Time) {
 	s := r.release(u)
-	held := u.everAsked != 0 && now.Sub(u.Began) >= r.cfg.Retry*3/4
+	held := now.Sub(u.Began) >= r.cfg.Retry*3/4
 	switch {
+	case u.everAsked == 0:
+		// The client sends it again because of a reconfiguration.
 	case held && !r.homeHoldsSince(u.Began.Add(r.cfg.Retry/4)):
 		r.rest(s, maxStrikes, now)
 	case s.limit > 0: // the other updates of a resting replica add no strikes

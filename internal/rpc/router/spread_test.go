@@ -215,11 +215,14 @@ func TestHomeCannotCauseSpreading(t *testing.T) {
 // No other replica can be used, so each would win its trial against the queue at home.
 func TestSaturatedHomeIsNotLeft(t *testing.T) {
 	m := newModel(t)
-	for i := range m.spread.shares {
-		m.spread.shares[i].restUntil = m.now.Add(time.Hour)
+	var use usage
+	for range 2 {
+		for i := range m.spread.shares {
+			m.spread.shares[i].restUntil = m.now.Add(2 * restRetries * retry)
+		}
+		use = m.closedLoop(10 * time.Second)
 	}
-	m.closedLoop(10 * time.Second)
-	if use := m.closedLoop(10 * time.Second); use.first[home] != use.total || use.copied > use.total/100 {
+	if use.first[home] != use.total || use.copied > use.total/100 {
 		t.Errorf("%+v; want all updates at home, and at most 1%% of copies", use)
 	}
 }

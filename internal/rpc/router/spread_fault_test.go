@@ -1,0 +1,75 @@
+package router
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+// The mean of a round hides a few held updates.
+func TestHoldingSingleUpdatesCounts(t *testing.T) {
+	for _, hold := range []time.Duration{retry * 6 / 10, retry - 100*ms} {
+		m, held := spreadingModel(t), map[uint64]bool{}
+		for range 40 {
+			m.closedLoop(time.Second)
+			if i := slices.IndexFunc(m.updates, func(u Update) bool { return u.spreadTo == 2 }); i >= 0 {
+				m.flights[m.updates[i].Seq].doneAt = m.updates[i].Began.Add(hold)
+				held[m.updates[i].Seq] = true
+			}
+		}
+		if len(held) == 0 || len(held) > 4 {
+			t.Errorf("r3 held %d updates for %v in 40 s; want 1 or 2 before each rest", len(held), hold)
+		}
+	}
+}
+
+// Such an update alone makes the client heavy, and would take the whole rate of another replica for a second.
+func TestLargeUpdatesStayAtHome(t *testing.T) {
+	m := newModel(t)
+	m.template.Size = m.cfg.Rates.Bytes
+	for i := range 4 {
+		if use := m.openLoop(step, 1); use.first[home] != 1 {
+			t.Errorf("update %d: %+v", i+1, use)
+		}
+		m.idle(time.Minute)
+	}
+}
+
+// The client sends its pending updates again if a replica's key changes. The addresses stay, so there is no Reset.
+func TestReconfigurationBlamesNoReplica(t *testing.T) {
+	m := spreadingModel(t)
+	for _, u := range m.updates {
+		u.Outcome.Reconfigure()
+		u.Reconfigure()
+		m.Send(u, m.now)
+	}
+	for i, s := range m.spread.shares {
+		if s.strikes > 0 || s.pending != 0 {
+			t.Errorf("r%d has %d strikes and %v of pending work", i+1, s.strikes, s.pending)
+		}
+	}
+}
+
+func TestSlowHomeIsLeftWithoutSpreading(t *testing.T) {
+	m := newModel(t)
+	m.origins[home].delay = time.Second
+	for i := range m.spread.shares[1:] {
+		m.rest(&m.spread.shares[i+1], maxStrikes, m.now)
+	}
+	m.openLoop(30*time.Second, 90)
+	if m.Current(m.now) == home {
+		t.Error("the client stays at a slow home while the other replicas have long rests")
+	}
+}
+
+func TestSlowHomeIsLeftBetweenPeaks(t *testing.T) {
+	m := newModel(t)
+	m.origins[home].delay = idleLatency * 3 / 2
+	for peaks := 0; m.Current(m.now) == home; peaks++ {
+		if peaks == 10 {
+			t.Fatal("a peak every 9 s keeps the client at a slow home")
+		}
+		m.openLoop(3*time.Second, 260)
+		m.openLoop(6*time.Second, 10)
+	}
+}
