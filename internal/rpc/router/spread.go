@@ -151,6 +151,7 @@ func (r *Router) chooseSpread(u Update, current int, now time.Time) int {
 		to.pending += work
 		to.pacedAt = now.Add(max(to.pacedAt.Sub(now), 0) + 2*work)
 		u.state, u.attempt.Replica, u.spreadTo = unmeasured, s.turn, uint8(s.turn)
+		u.retryAt = now.Add(r.cfg.Retry) // an overload must not give a faulty replica more time
 	}
 	return s.turn
 }

@@ -73,3 +73,14 @@ func TestSlowHomeIsLeftBetweenPeaks(t *testing.T) {
 		m.openLoop(6*time.Second, 10)
 	}
 }
+
+// A client's first burst can make f+1 replicas refuse updates, which doubles the wait of ordinary updates.
+func TestOverloadDoesNotExtendTheWaitOfASpreadUpdate(t *testing.T) {
+	m := spreadingModel(t)
+	m.overloaded = true
+	m.closedLoop(time.Second)
+	u := m.updates[slices.IndexFunc(m.updates, func(u Update) bool { return u.spreadTo != home })]
+	if wait := u.RetryAt().Sub(u.Began); wait != retry {
+		t.Errorf("the update goes to home after %v, want %v", wait, retry)
+	}
+}
