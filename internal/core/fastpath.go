@@ -31,8 +31,7 @@ func (c *Config) checksIn(bytes int) int {
 // leaderChecks returns how many client signatures a correct leader with this replica's settings now allows in its
 // unordered proposals. Origins compute it too, so that they make no offers that the leader would omit.
 func (r *Replica) leaderChecks() int {
-	s := &r.cfg.Timing.Suspect
-	limit := s.Floor*time.Duration(s.KLat)/1000 + s.Delta
+	limit := r.suspect.LeastLimit()
 	checks := min(r.cfg.checksIn(r.cfg.ownNamedBytes()), int(limit/checkAllowance))
 	if checks > wire.MostChecks && r.suspect.Warned() {
 		checks = min(checks, int(r.suspect.MeanOrdinal()/checkShare))

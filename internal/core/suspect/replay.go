@@ -13,6 +13,9 @@ func (s *State) Past(now clock.Instant) { s.turn(now) }
 // does any more.
 func (s *State) TurnaroundSent(now clock.Instant, m *wire.Turnaround) bool {
 	if said := duration(m.Nanos); m.View == s.view {
+		if s.cfg.Warns {
+			said &^= 1 // the warning is no part of the time
+		}
 		s.previous, s.longest, s.excess = min(s.previous, said), min(s.longest, said), 0
 		if s.previous < said {
 			s.longest = said

@@ -4,7 +4,7 @@ import "time"
 
 // Peers verify the client signatures of a proposal while they time the leader. A Byzantine origin could therefore make
 // a correct leader overdue, if that leader inlined many signatures. So replicas warn it long before they suspect it,
-// and it then inlines fewer (docs/spec/latency-bound.md). The warning is the lowest bit of a reported turnaround time.
+// and it then inlines fewer (docs/spec/ordering.md). The warning is the lowest bit of a reported turnaround time.
 
 // warning is the state of this replica's own warning. It is not logged.
 type warning struct {
@@ -12,11 +12,16 @@ type warning struct {
 	sent     bool          // the last report had the warning
 }
 
-// warns reports whether this replica warns the leader: from when that has used half of Config.Overdue, and for as
-// long as an excess would count in its reports.
+// warns reports whether this replica warns the leader. It does once the leader has used half of Config.Overdue, for as
+// long as an excess would count in its reports. It also does while those could count against the leader for any other
+// reason, such as a late PONG: an attack would then need fewer victims than Warned needs warnings.
 func (s *State) warns() bool {
-	return s.cfg.Warns && max(s.overdue, s.warning.previous) > s.cfg.Overdue/2
+	halfUsed := max(s.overdue, s.warning.previous) > s.cfg.Overdue/2
+	return s.cfg.Warns && (halfUsed || s.turnaround() > s.LeastLimit())
 }
+
+// LeastLimit returns the limit on the leader's turnaround time in an installed view if round trips are below the floor.
+func (s *State) LeastLimit() time.Duration { return scale(s.cfg.Floor, s.cfg.KLat) + s.cfg.Delta }
 
 // withWarning returns the nanoseconds that report a turnaround time.
 func (s *State) withWarning(turnaround time.Duration) uint64 {
