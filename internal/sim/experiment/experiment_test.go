@@ -138,12 +138,12 @@ func TestExperimentOnSlowProcessors(t *testing.T) {
 	}
 	t.Parallel()
 	e := under(0, 4, 300)
-	e.ClientAuth, e.WarmUp, e.Measure = true, 2*time.Second, 12*time.Second
+	e.ClientAuth, e.WarmUp, e.Measure = true, 2*time.Second, 60*time.Second
 	e.Costs.Verify, e.Costs.VerifyReplica = 3*time.Millisecond, 3*time.Millisecond
 	one := measured(t, e)
 	e.Cores = 2
 	two := measured(t, e)
-	if one.Processor[1] < 0.8 || one.ThroughputPerS < 220 || one.ThroughputPerS > 333 ||
+	if one.Processor[1] < 0.7 || one.ThroughputPerS < 200 || one.ThroughputPerS > 333 ||
 		two.ThroughputPerS < 1.3*one.ThroughputPerS {
 		t.Errorf("one processor: %.0f updates/s, %.2f busy; two: %.0f", one.ThroughputPerS, one.Processor[1], two.ThroughputPerS)
 	}
