@@ -26,6 +26,7 @@ type cli struct {
 	Init   initCmd   `cmd:"" group:"Basic commands:" help:"Create a whole cluster's keys and configuration."`
 	Run    runCmd    `cmd:"" group:"Basic commands:" help:"Run one replica."`
 	Submit submitCmd `cmd:"" group:"Basic commands:" help:"Submit updates and wait for their results."`
+	Query  queryCmd  `cmd:"" group:"Basic commands:" help:"Read the application's state."`
 	Status statusCmd `cmd:"" group:"Basic commands:" help:"Show the status of a replica or a cluster."`
 
 	Keygen    keygenCmd    `cmd:"" group:"Setup commands:" help:"Generate one replica's key on its own machine."`

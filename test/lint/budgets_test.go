@@ -38,7 +38,7 @@ var wordBudgets = map[string]int{
 	"docs/operate/rejuvenation.md":      1350,
 	"docs/operate/troubleshooting.md":   1350,
 	"docs/operate/upgrade.md":           2300,
-	"docs/reference/cli.md":             3350,
+	"docs/reference/cli.md":             3400,
 	"docs/reference/configuration.md":   2275,
 	"docs/reference/files.md":           1500,
 	"docs/reference/metrics.md":         1000,
