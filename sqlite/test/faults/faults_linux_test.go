@@ -1,10 +1,9 @@
-package main
+package faults
 
 import (
 	"context"
 	"crypto/ed25519"
 	"database/sql"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -12,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,11 +26,11 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
-	"github.com/primebft/prime/sqlite/examples/ca"
+	"github.com/primebft/prime/service"
 )
 
-// releaseVariable makes the test binary run as caserver. The release "old" lacks the migration.
-const releaseVariable = "CASERVER_TEST_RELEASE"
+// releaseVariable makes the test binary run as a replica. The release "old" lacks the migration.
+const releaseVariable = "PRIME_TEST_SQL_RELEASE"
 
 // patience only ends a test that would hang.
 const patience = proctest.Timeout
@@ -45,7 +45,7 @@ func TestMain(m *testing.M) {
 	if threshold := os.Getenv(thresholdVariable); threshold != "" {
 		addBallast(threshold)
 	}
-	main()
+	service.Main(service.Program{Open: open})
 }
 
 // TestFaults follows the manual's procedures under load, with real processes and default settings. After each one,
@@ -68,7 +68,7 @@ func TestFaults(t *testing.T) {
 	c.underLoad("the upgrade", c.upgrade)
 	c.backUpAndRestore()
 	c.underLoad("the restore", func() {
-		c.wantRevocation("2", `{"id":2}`)
+		c.wantRetirement("2", "2")
 		c.retired++
 	})
 	if mountErr != nil {
@@ -81,9 +81,9 @@ type cluster struct {
 	*proctest.Cluster
 
 	home    string               // has the keys and the backup
-	keys    []ed25519.PrivateKey // the issuer's, and then the owners'
+	keys    []ed25519.PrivateKey // the test's own, and then the owners'
 	owners  atomic.Int64         // that the load has used
-	retired int                  // certificates, by updates of the second version
+	retired int                  // names, by updates of the second version
 
 	mu   sync.Mutex
 	sent map[string]update // by name
@@ -122,7 +122,7 @@ func newCluster(t *testing.T, keys int) *cluster {
 
 // reserve switches to a new cluster directory.
 func (c *cluster) reserve() {
-	program := proctest.Program{Package: proctest.Prime.Package, Dir: "../../../.."}
+	program := proctest.Program{Package: proctest.Prime.Package, Dir: "../../.."}
 	c.Cluster = proctest.NewCluster(c.T, proctest.Build(c.T, program))
 }
 
@@ -177,21 +177,21 @@ func (c *cluster) upgrade() {
 		c.start("new", id)
 		c.progress()
 	}
-	c.wantRevocation("1", `{"error":"invalid request"}`)
+	c.wantRetirement("1", "invalid")
 	c.Change(c.Dir, "application_version=1").Must()
-	c.wantRevocation("1", `{"id":1}`)
+	c.wantRetirement("1", "1")
 	c.retired++
 }
 
-// wantRevocation submits an update that only the second version knows.
-func (c *cluster) wantRevocation(id, want string) {
+// wantRetirement submits an update that only the second version knows.
+func (c *cluster) wantRetirement(id, want string) {
 	c.Helper()
 	ctx, cancel := context.WithTimeout(c.Context(), patience)
 	defer cancel()
 	conn, err := c.dial(ctx, c.keys[0])
 	c.must(err)
 	defer conn.Close()
-	if r, err := conn.Submit(ctx, []byte("revoke "+id+" retired")); err != nil || string(r.Value) != want {
+	if r, err := conn.Submit(ctx, []byte("retire "+id)); err != nil || string(r.Value) != want {
 		c.Fatalf("got %s, %v; want %s", r.Value, err, want)
 	}
 }
@@ -263,7 +263,7 @@ func (c *cluster) underLoad(what string, action func()) {
 		c.pauses.longest.Round(time.Millisecond))
 }
 
-// own submits as many requests as one owner may have, at most 25 per second. Each execution would add a row.
+// own submits 100 requests with one key, at most 25 per second. Each execution would add a row.
 func (c *cluster) own(ctx context.Context, owner int) {
 	if owner >= len(c.keys) {
 		c.Error("the load has used all keys")
@@ -279,7 +279,7 @@ func (c *cluster) own(ctx context.Context, owner int) {
 	for i := 0; i < 100 && ctx.Err() == nil; i++ {
 		<-pace
 		name := fmt.Sprintf("n%d.o%d.test", i, owner)
-		u := c.submit(ctx, conn.Conn(), fmt.Appendf(nil, "request %x %s 86400 Y3Ny", client.PublicKey(c.keys[0]), name))
+		u := c.submit(ctx, conn.Conn(), []byte("add "+name))
 		c.mu.Lock()
 		c.sent[name] = u
 		c.mu.Unlock()
@@ -299,27 +299,27 @@ func (c *cluster) submit(ctx context.Context, conn api.Conn, payload []byte) upd
 	if err != nil {
 		return update{outcome: api.OutcomeOf(err, resume)}
 	}
-	var r ca.Reply
-	if json.Unmarshal(result.Value, &r) != nil || r.ID == 0 {
+	id, err := strconv.ParseInt(string(result.Value), 10, 64)
+	if err != nil || id == 0 {
 		c.Errorf("%s: got %q", payload, result.Value)
 	}
 	c.acks.Add(1)
 	c.pauses.acknowledged()
-	return update{api.Executed, r.ID}
+	return update{api.Executed, id}
 }
 
 // check compares a replica's database with what the clients were told.
 func (c *cluster) check(id int) error {
-	db, err := sql.Open("sqlite", "file:"+filepath.Join(c.DirOf(id), "ca.db")+"?mode=ro")
+	db, err := sql.Open("sqlite", "file:"+filepath.Join(c.DirOf(id), "names.db")+"?mode=ro")
 	c.must(err)
 	defer db.Close()
 	if c.retired > 0 { // each replica has migrated, and not only the f+1 that have answered
 		var n int
-		if err := db.QueryRow("SELECT count(*) FROM certs WHERE reason != 0").Scan(&n); err != nil || n != c.retired {
-			return fmt.Errorf("r%d has %d of %d retired certificates: %v", id, n, c.retired, err)
+		if err := db.QueryRow("SELECT count(*) FROM names WHERE retired").Scan(&n); err != nil || n != c.retired {
+			return fmt.Errorf("r%d has %d of %d retired names: %v", id, n, c.retired, err)
 		}
 	}
-	rows, err := db.Query("SELECT name, id FROM certs")
+	rows, err := db.Query("SELECT name, id FROM names")
 	if err != nil {
 		return err
 	}

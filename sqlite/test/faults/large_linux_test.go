@@ -1,4 +1,4 @@
-package main
+package faults
 
 import (
 	"flag"
@@ -20,8 +20,8 @@ import (
 var megabytes = flag.Int("megabytes", 6,
 	"the size of TestLargeDatabase's rows; below 300, the test lowers the threshold of the conversion")
 
-// thresholdVariable gives the test's caserver a table for ballast, and has the threshold of the conversion.
-const thresholdVariable = "CASERVER_TEST_THRESHOLD"
+// thresholdVariable gives the test's service a table for ballast, and has the threshold of the conversion.
+const thresholdVariable = "PRIME_TEST_SQL_THRESHOLD"
 
 // addBallast lets the update "ballast" add a thousand distinct rows of 1 KB.
 func addBallast(threshold string) {
