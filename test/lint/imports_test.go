@@ -149,7 +149,8 @@ var importRules = []struct {
 	forbids: func(from, to string) bool {
 		return within(from, examples...) && strings.Contains(to, "internal/")
 	},
-	planted: [][2]string{{"examples/app-socket", "internal/sys/ports"}, {"sqlite/examples/ca", "internal/sys/vfs"}},
+	planted: [][2]string{{"examples/app-socket", "internal/sys/ports"},
+		{"sqlite/examples/ledger", "internal/sys/vfs"}},
 }}
 
 // violations returns the chains of imports that break importRules[rule].

@@ -1,5 +1,5 @@
-// Package manual tests the user documentation: it runs the shell blocks of the README, the tutorial, "Other languages"
-// and the single-machine section of the install page, and compiles the Go blocks of those pages and docs/develop.
+// Package manual tests the user documentation: it runs the shell blocks of the README, the tutorial, "Other languages",
+// the services in SQL and the install page, and compiles the Go blocks of the README, that page and docs/develop.
 //
 // A page controls the tests with its code fences:
 //

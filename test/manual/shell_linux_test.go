@@ -123,7 +123,7 @@ func TestTutorialRuns(t *testing.T) {
 	}
 }
 
-// TestSQLServiceRuns builds and runs the SQL service of the manual, in a module outside the clone.
+// TestSQLServiceRuns builds and runs the SQL service of the manual and the ledger, in modules outside the clone.
 func TestSQLServiceRuns(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs real clusters")
@@ -131,9 +131,16 @@ func TestSQLServiceRuns(t *testing.T) {
 	t.Parallel()
 	runGo(t, root, "mod", "tidy", "-diff") // downloads the modules that the page's go mod tidy reads
 	runGo(t, filepath.Join(root, "sqlite"), "mod", "tidy", "-diff")
-	blocks := readBlocks(t, "docs/develop/application-state.md")
-	script, _ := makeScript(blocks, "", "")
-	checkOutput(t, blocks, runScript(t, script, ""))
+	for _, page := range []string{"docs/develop/application-state.md", "sqlite/examples/ledger/README.md"} {
+		t.Run(filepath.Base(page), func(t *testing.T) {
+			blocks := readBlocks(t, page)
+			script, count := makeScript(blocks, "", "")
+			if count == 0 {
+				t.Fatalf("%s has no shell block to run", page)
+			}
+			checkOutput(t, blocks, runScript(t, script, ""))
+		})
+	}
 }
 
 // marker is printed before each shell block.
