@@ -6,6 +6,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"slices"
 	"strings"
@@ -271,7 +272,19 @@ func background(ctx context.Context, run func(context.Context)) (stop func()) {
 // CheckBackup reads every block of a backup and verifies the signatures. It is prime backup check, and needs no running
 // cluster. trust is a cluster.toml of the cluster from which the backup must come, or its directory, or [TrustNone].
 func CheckBackup(ctx context.Context, file, trust string) (*Backup, error) {
-	return run(ctx, Cluster{}, func(*call) (*Backup, error) {
+	b, snapshot, err := ReadBackup(ctx, file, trust)
+	if err == nil {
+		_ = snapshot.Close() // nothing was written
+	}
+	return b, err
+}
+
+// ReadBackup verifies a backup as [CheckBackup] does, and returns the application's snapshot, which is the input of its
+// method Restore. The caller must close the reader, which fails once ctx has ended. It verifies each block again before
+// returning any of it, so if the file changes meanwhile, Read returns an error that matches [ErrBadBackup].
+func ReadBackup(ctx context.Context, file, trust string) (*Backup, io.ReadCloser, error) {
+	var snapshot io.ReadCloser
+	b, err := run(ctx, Cluster{}, func(*call) (*Backup, error) {
 		if trust == "" {
 			return nil, errNoTrust
 		}
@@ -279,9 +292,21 @@ func CheckBackup(ctx context.Context, file, trust string) (*Backup, error) {
 		if err != nil {
 			return nil, err
 		}
-		defer f.Close()
+		snapshot = backupReader{f.Application(ctx), f}
 		return describeBackup(file, f, trust != TrustNone), nil
 	})
+	return b, snapshot, err
+}
+
+type backupReader struct {
+	from io.Reader
+	io.Closer
+}
+
+// Read implements io.Reader.
+func (r backupReader) Read(b []byte) (int, error) {
+	n, err := r.from.Read(b)
+	return n, markBadBackup(err)
 }
 
 // openBackup opens a backup and checks all of it. It also returns the trusted configuration, which is zero without one.
