@@ -14,7 +14,9 @@ import (
 // FollowerHandler serves the Prometheus metrics of a follower and its process at /metrics. /healthz returns 503 with
 // the reason once the follower has stopped. docs/develop/reads.md lists the metrics. It checks the Host header as
 // [Handler] does.
-func FollowerHandler(f *follow.Follower) http.Handler {
+func FollowerHandler(f *follow.Follower) http.Handler { return checkHost(followerMux(f)) }
+
+func followerMux(f *follow.Follower) http.Handler {
 	mux := metricsMux(FollowerCollector(f))
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
@@ -24,7 +26,7 @@ func FollowerHandler(f *follow.Follower) http.Handler {
 		}
 		fmt.Fprintln(w, "ok")
 	})
-	return checkHost(mux)
+	return mux
 }
 
 // FollowerCollector returns a follower's metrics for a program that has its own registry.

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/sys/defaultlog"
 	"github.com/primebft/prime/internal/sys/preauth"
 )
@@ -30,14 +31,27 @@ type Server struct {
 // Serve begins to answer at a listener, which it closes in the end. If log is nil, warnings go to slog.Default().
 // It accepts the given host names in addition to those that [Handler] accepts.
 func Serve(l net.Listener, r Replica, log *slog.Logger, hosts ...string) *Server {
-	log = defaultlog.Or(log)
-	callers := &listener{Listener: l, callers: preauth.List{Limit: mostConns, Share: mostConns / 2}}
+	callers := newListener(l)
 	source := newSource(r)
 	source.callers = &callers.callers
+	return serve(callers, source.handler(), log, hosts)
+}
+
+// ServeFollower is [Serve] for the endpoints of [FollowerHandler].
+func ServeFollower(l net.Listener, f *follow.Follower, log *slog.Logger, hosts ...string) *Server {
+	return serve(newListener(l), followerMux(f), log, hosts)
+}
+
+func newListener(l net.Listener) *listener {
+	return &listener{Listener: l, callers: preauth.List{Limit: mostConns, Share: mostConns / 2}}
+}
+
+func serve(callers *listener, h http.Handler, log *slog.Logger, hosts []string) *Server {
+	log = defaultlog.Or(log)
 	s := &Server{served: make(chan struct{}), listener: callers, http: http.Server{
 		ReadTimeout: readTime, WriteTimeout: writeTime, IdleTimeout: idleTime, MaxHeaderBytes: mostHeader,
 		ErrorLog:  slog.NewLogLogger(log.Handler(), slog.LevelDebug), // it tells of what strangers do wrong
-		Handler:   checkHost(newTurns().limit(source.handler()), hosts...),
+		Handler:   checkHost(newTurns().limit(h), hosts...),
 		ConnState: noteState,
 	}}
 	go func() {
