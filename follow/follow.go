@@ -148,6 +148,11 @@ func Start(cfg Config, a app.Application) (*Follower, error) {
 // calls share one round trip to 2f+k+1 replicas. Only ctx limits the wait. The error is that of Err or ctx.
 func (f *Follower) Barrier(ctx context.Context) error { return f.running.Barrier(ctx) }
 
+// AwaitComparison waits until the state has been compared with a checkpoint that the follower has passed, if such a
+// comparison is pending. A program that exits after a barrier calls it first, or it could miss [ErrDiverged]. The error
+// is that of Err or ctx.
+func (f *Follower) AwaitComparison(ctx context.Context) error { return f.running.AwaitComparison(ctx) }
+
 // Submit submits an update under the follower's key, as [client.Client.Submit] does, and also waits until the local
 // application has applied it. If it returns both a result and an error, only that wait failed. The error is then an
 // [*client.OutcomeUnknownError], so that a program that ignores the result does not submit the update again.

@@ -159,6 +159,34 @@ func (f *Follower) compare(h *hashed, theirs *transfer.Outline) {
 		f.o.Log.Warn("cannot remove an old checkpoint", "error", err)
 	}
 	f.verified.Store(h.ordinal)
+	f.endComparisonWait()
+}
+
+// AwaitComparison waits until the comparisons with checkpoints that are due have ended, or one has succeeded.
+func (f *Follower) AwaitComparison(ctx context.Context) error {
+	f.mu.Lock()
+	if f.settled == nil {
+		f.settled = make(chan struct{})
+	}
+	settled := f.settled
+	f.mu.Unlock()
+	signal(f.news)
+	select {
+	case <-settled:
+	case <-f.Done():
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	return f.Err()
+}
+
+func (f *Follower) endComparisonWait() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.settled != nil {
+		close(f.settled)
+		f.settled = nil
+	}
 }
 
 // Verified is the ordinal of the last checkpoint that the application's state was found equal to; 0 if there is none.

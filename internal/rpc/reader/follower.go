@@ -57,6 +57,7 @@ type Follower struct {
 	mu      sync.Mutex
 	changed chan struct{} // closed when applied has risen; nil: nobody waits
 	sum     [32]byte      // of the stream up to applied
+	settled chan struct{} // closed when no comparison is due, or one has succeeded; nil if no call waits
 }
 
 // Follow starts a follower, and returns at once.
@@ -253,6 +254,9 @@ func (f *Follower) next() (work func() error) {
 	}
 	if c, ok := s.state.Stable(f.Applied()); ok {
 		return func() error { f.stable(c, e); return nil }
+	}
+	if f.comparer.running == nil && f.comparer.waiting == nil {
+		f.endComparisonWait()
 	}
 	if work, busy := f.nextSpooled(); busy {
 		return work
