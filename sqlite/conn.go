@@ -10,6 +10,8 @@ import (
 
 	"modernc.org/libc"
 	lib "modernc.org/sqlite/lib"
+
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // This file and stmt.go call SQLite's C interface, which modernc.org/sqlite/lib translates to Go. The module's
@@ -186,6 +188,8 @@ func (c *conn) check(rc int32) error {
 	switch rc {
 	case lib.SQLITE_CONSTRAINT:
 		e.cause = ErrConstraint
+	case lib.SQLITE_BUSY:
+		e.cause = errkind.ErrLocked
 	case lib.SQLITE_FULL:
 		e.cause = syscall.ENOSPC // the replica then waits for space
 	case lib.SQLITE_IOERR, lib.SQLITE_CANTOPEN:

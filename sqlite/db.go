@@ -94,6 +94,7 @@ type DB struct {
 	maxWAL   int32  // pages
 	trial    *trial // the last one; may be nil
 
+	restoreBytes   int64        // of a snapshot in one transaction
 	writableSchema loadedSchema // the last one that is known to have its CHECK constraints
 }
 
@@ -117,7 +118,8 @@ const (
 // is refused, or if the file is in use by another DB, or belongs to another program or to migrations that r does
 // not have, or if the program was built with an untested version of modernc.org/sqlite.
 func Open(path string, r Rules) (*DB, error) {
-	db := &DB{rules: r, maxWAL: maxWALPages, logLimit: rate.Sometimes{First: 10, Interval: 10 * time.Second}}
+	db := &DB{rules: r, maxWAL: maxWALPages, restoreBytes: restoreBytes,
+		logLimit: rate.Sometimes{First: 10, Interval: 10 * time.Second}}
 	db.rules.Migrations = slices.Clone(r.Migrations)
 	db.rules.SQLite = maps.Clone(r.SQLite)
 	db.rules.EarlierSteps, db.costLimit = maps.Clone(r.EarlierSteps), rate.Sometimes{First: 10, Interval: time.Second}

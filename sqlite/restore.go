@@ -9,11 +9,21 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"math"
 	"strings"
 )
 
-// restoreBytes is the amount of a snapshot that Restore loads in one transaction.
+// restoreBytes is the amount of a snapshot that Restore loads in one transaction, by default.
 const restoreBytes = 64 << 20
+
+// RestoreAtomically makes each later Restore one transaction, so that programs that read the file never see a part of a
+// snapshot, even after a crash. The WAL then grows to the size of the database. The command follow of package service
+// calls it.
+func (db *DB) RestoreAtomically() {
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	db.restoreBytes = math.MaxInt64
+}
 
 // Restore implements [app.Database]. It checks the snapshot's format and checksum, and applies the rules for
 // migrations to its schema. After an error, the database has no content.
@@ -231,7 +241,7 @@ func (r *restorer) insertRows(table string, columns int, insert string) error {
 }
 
 func (r *restorer) commitIfDue() error {
-	if r.source.n-r.committed < restoreBytes {
+	if r.source.n-r.committed < r.db.restoreBytes {
 		return nil
 	}
 	r.committed = r.source.n

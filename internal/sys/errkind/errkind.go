@@ -12,6 +12,9 @@ var ErrInvalid = errors.New("invalid argument or configuration")
 // ErrUnavailable is the kind of error for a cluster in which too few replicas respond or agree.
 var ErrUnavailable = errors.New("too few replicas are available")
 
+// ErrLocked is the kind of error for a database that another program has locked. Opening it again can succeed.
+var ErrLocked = errors.New("another program has locked the database")
+
 // ErrReset stops a replica whose cluster is reset. It matches the errors of kind GivenUp, but they do not match it: a
 // replica's process restarts the replica after a reset, and exits after a rollback.
 var ErrReset = Mark(errors.New("the cluster is being reset to an empty state"), GivenUp.New("reset"))
