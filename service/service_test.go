@@ -46,6 +46,7 @@ func TestMain(m *testing.M) {
 		os.Exit(proctest.Main(m))
 	}
 	failing := flag.String("fail", "", "the callback that fails")
+	kind := flag.String("kind", "", "the application; see openKind")
 	fail := func(name string) error {
 		if *failing == name {
 			return fmt.Errorf("%s has failed: %w", name, syscall.EACCES) // as a storage error, it would cause a restart
@@ -54,8 +55,11 @@ func TestMain(m *testing.M) {
 	}
 	service.Main(service.Program{
 		Check: func(prime.Config) error { return fail("Check") },
-		Open: func(prime.Config, *slog.Logger) (app.Application, error) {
+		Open: func(cfg prime.Config, _ *slog.Logger) (app.Application, error) {
 			fmt.Println("database opened")
+			if *kind != "" {
+				return openKind(*kind, cfg)
+			}
 			return app.Durable(new(database)), fail("Open")
 		},
 		Opened: func(*prime.Replica) error {

@@ -53,6 +53,9 @@ func TestMain(m *testing.M) {
 		service.Main(service.Program{Open: openFromFiles})
 		return
 	}
+	if os.Getenv(accountsService) != "" {
+		service.Main(service.Program{Open: openAccounts})
+	}
 	if dir := os.Getenv(replicaDir); dir == "" {
 		os.Exit(proctest.Main(m))
 	} else if err := runReplica(dir); err != nil {
@@ -262,6 +265,21 @@ func load(b *testing.B, c *client.Client, phase string, during func()) (count in
 	return count
 }
 
+// fillAll adds the rows that -megabytes asks for.
+func fillAll(b *testing.B, c *client.Client) {
+	var fillers sync.WaitGroup
+	for first := range 10 {
+		fillers.Go(func() {
+			for i := first; i < *megabytes; i += 10 {
+				if _, err := c.Submit(b.Context(), []byte("fill")); err != nil {
+					b.Error(err)
+				}
+			}
+		})
+	}
+	fillers.Wait()
+}
+
 // BenchmarkCluster measures replica processes before and during a checkpoint, and during an epoch change. Use
 // -benchtime=1x.
 func BenchmarkCluster(b *testing.B) {
@@ -272,17 +290,7 @@ func BenchmarkCluster(b *testing.B) {
 			b.Error(err)
 		}
 	}
-	var fillers sync.WaitGroup
-	for range 10 {
-		fillers.Go(func() {
-			for range *megabytes / 10 {
-				if _, err := c.Submit(b.Context(), []byte("fill")); err != nil {
-					b.Error(err)
-				}
-			}
-		})
-	}
-	fillers.Wait()
+	fillAll(b, c)
 	checkpoint() // of the new rows
 	collect(b, replicas)
 	count := load(b, c, "before", func() {

@@ -1,9 +1,7 @@
 package sqlite_test
 
 import (
-	"context"
 	"fmt"
-	"log"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -15,11 +13,11 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/service"
 	"github.com/primebft/prime/sqlite"
+	"github.com/primebft/prime/sqlite/internal/conversion"
 )
 
 // buildVariable makes the test binary run as a build of a service whose application version 1 changes SQLite.
@@ -30,15 +28,16 @@ type build string
 const (
 	oldBuild build = "old"
 	newBuild build = "new" // it only claims to have another SQLite
+	// convertingBuild is like oldBuild, but already converts a small database to the format of large ones.
+	convertingBuild build = "converting"
 )
 
-// run runs a replica, or a follower with the arguments "follow CLUSTER DIR".
 func (b build) run() {
 	if b == newBuild {
 		sqlite.LinkEngine("3.99.0")
 	}
-	if os.Args[1] == "follow" {
-		log.Fatal(followEngines(os.Args[2], os.Args[3]))
+	if b == convertingBuild {
+		conversion.Threshold = 200_000
 	}
 	service.Main(service.Program{Open: openEngines})
 }
@@ -72,28 +71,6 @@ func openEngines(cfg prime.Config, log *slog.Logger) (app.Application, error) {
 	return app.Durable(db), nil
 }
 
-func followEngines(clusterDir, dir string) error {
-	cluster, err := config.LoadCluster(filepath.Join(clusterDir, "cluster.toml"))
-	if err != nil {
-		return err
-	}
-	key, err := config.ReadKey(filepath.Join(clusterDir, "client.key"))
-	if err != nil {
-		return err
-	}
-	a, err := openEngines(prime.Config{Dir: dir}, slog.Default())
-	if err != nil {
-		return err
-	}
-	f, err := follow.Open(context.Background(), follow.Config{Cluster: cluster, Key: key, Dir: dir, DataDir: dir}, a)
-	if err != nil {
-		return err
-	}
-	fmt.Println("ready")
-	<-f.Done()
-	return f.Err()
-}
-
 // shellCluster is a cluster of that service, whose files the sqlite3 shell reads.
 type shellCluster struct {
 	*proctest.Cluster
@@ -122,7 +99,12 @@ func (c shellCluster) start(b build, ids ...int) {
 }
 
 func (c shellCluster) follow(b build, dir string) *proctest.Process {
-	return proctest.Start(c.t, b.command("follow", c.Dir, dir))
+	return proctest.Start(c.t, c.followCommand(b, dir))
+}
+
+func (c shellCluster) followCommand(b build, dir string, flags ...string) *exec.Cmd {
+	return b.command(append([]string{"follow", "-cluster", filepath.Join(c.Dir, config.ClusterFile), "-key",
+		c.ClientKey(), "-dir", dir}, flags...)...)
 }
 
 func (c shellCluster) submit(sql string) {
@@ -180,7 +162,7 @@ func TestVacuumStopsNoReplica(t *testing.T) {
 	c.insert("b")
 	c.submit("DELETE FROM t WHERE name = 'a' RETURNING 1") // VACUUM would give b another row ID
 	c.expectRows("2|b|old")
-	expectExit(t, c.follow(oldBuild, c.DirOf(1)), 1, "in use by another replica or follower")
+	expectExit(t, c.follow(oldBuild, c.DirOf(1)), 2, "is the data directory of a replica")
 
 	vacuumAll := func() {
 		c.Stop(c.IDs...)
@@ -237,6 +219,7 @@ func TestChangeOfSQLite(t *testing.T) {
 	c.start(oldBuild, c.IDs...)
 	followerDir := t.TempDir()
 	follower := c.follow(oldBuild, followerDir)
+	follower.WaitText(" is at ordinal ") // the shell would create the file
 	c.insert("a")
 	backup := c.backUp()
 	c.insert("b")
@@ -268,13 +251,14 @@ func TestChangeOfSQLite(t *testing.T) {
 	expectExit(t, change, 0, "")
 	c.WaitReady(1, 2, 3)
 	c.insert("d")
-	expectExit(t, follower, 1, needsNew)
+	expectExit(t, follower, 2, needsNew)
 
 	c.spawn(oldBuild, 4) // it has missed the switch
 	expectExit(t, c.Procs[4], 2, needsNew)
 	c.start(newBuild, 4)
 	newFollowerDir := t.TempDir()
-	proctest.WaitReady(c.follow(newBuild, followerDir), c.follow(newBuild, newFollowerDir))
+	c.follow(newBuild, followerDir).WaitText(" is at ordinal ")
+	c.follow(newBuild, newFollowerDir).WaitText(" is at ordinal ")
 	c.insert("e")
 	c.expectRows("1|a|old 2|b|old 3|c|old 4|d|new 5|e|new", followerDir, newFollowerDir)
 	c.backUp()
