@@ -10,14 +10,12 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/admin"
 	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/apply/database"
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/running"
 	"github.com/primebft/prime/internal/running/invocation"
-	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/chans"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
@@ -188,11 +186,11 @@ func (c *copier) follow(o *opened) (follow.Status, error) {
 // watch reports the state of the copy until the follower or the command ends.
 func (c *copier) watch(f *follow.Follower) error {
 	if c.admin != "" && c.admin != "off" {
-		l, err := address.Listen(c.admin)
+		server, err := running.ServeFollower(c.admin, f, c.on.Log)
 		if err != nil {
-			return invalid("-admin: cannot serve metrics and health at %s: %w; choose another address", c.admin, err)
+			return invalid("-admin: %w", err)
 		}
-		defer admin.ServeFollower(l, f, c.on.Log, c.admin).Close()
+		defer server.Close()
 	}
 	for {
 		begun := time.Now()

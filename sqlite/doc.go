@@ -124,8 +124,9 @@
 //
 // # Other programs
 //
-// Any program may read the file, such as the sqlite3 shell. Keep its transactions short: while one is open, the WAL
-// grows, and from 256 MiB on the replica has the health warning database-reader. Updates do not wait for it.
+// For reports and EXPLAIN, use a verified copy from the commands follow and unpack of package service
+// (docs/develop/data.md). Any program may also read a replica's file. Keep its transactions short: while one is open,
+// the WAL grows, and from 256 MiB on the replica has the health warning database-reader. Updates do not wait for it.
 //
 // The file is read-only for other programs, so VACUUM fails, and so do backup tools that need their own tables, such as
 // Litestream. Use prime backup. A copy by .backup is read-only too, and one by VACUUM INTO is not. Below rules = 9, a
