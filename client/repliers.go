@@ -156,6 +156,14 @@ func (c *Client) judgeRepliers(p *Pending, now time.Time) {
 				l.sending.strikes = falseResultStrike
 			}
 		}
+	} else if now.Sub(p.began) >= p.replies.askAfter {
+		// No replier has answered, so none can be measured against another. Their turns end, or a mute one could
+		// stay beside a slow one.
+		for _, l := range c.links {
+			if p.replies.awaited.Has(l.id) {
+				l.sending.lag += c.retryInterval() / lagShare
+			}
+		}
 	}
 	d := &c.deferral
 	p.route.DiscountLag(lag - d.usualLag)

@@ -210,6 +210,18 @@ func TestSlowReplierIsReplaced(t *testing.T) {
 	})
 }
 
+// r2 is mute, and the other replier, r1, answers only after the replicas that the timer has asked.
+func TestMuteReplierBesideASlowOneIsReplaced(t *testing.T) {
+	runBusy(t, "r2", busySetup{}, func(t *testing.T, c *busyCluster) {
+		c.set(func(r *gatewaytest.Replica, p *reply.Reply) bool {
+			return r.ID > 2 || r.ID == 1 && delay(r, p, 20*c.usual)
+		})
+		if run := c.submit(200); run.slow > 3 {
+			t.Errorf("%+v, want at most three slow updates", run)
+		}
+	})
+}
+
 // On busy CPUs, correct repliers accumulate lag and strikes. Neither must give a mute one many further turns.
 func TestMuteReplierGetsNoCredit(t *testing.T) {
 	for name, tc := range map[string]struct{ strikes, slow int }{"for lag": {0, 1}, "for strikes": {30, 2}} {
