@@ -74,15 +74,22 @@ func TestCoalescing(t *testing.T) {
 			{at: 10_100 * us, submitted: 1, sent: []int{1}},
 		}},
 	} {
-		checkEvents(t, name, c.interval, c.events)
+		checkEvents(t, name, c.interval, false, c.events)
 	}
+	checkEvents(t, "on shared CPUs, as many are gathered as are in flight", 500*time.Microsecond, true, []event{
+		{at: 10_000 * us, submitted: 3, sent: []int{3}},
+		{at: 11_000 * us, submitted: 2, due: 13_000 * us},
+		{at: 12_000 * us, submitted: 1, sent: []int{3}},
+		{at: 14_000 * us, submitted: 1, due: 16_000 * us},
+		{at: 16_000 * us, sent: []int{1}},
+	})
 }
 
-func checkEvents(t *testing.T, name string, interval time.Duration, events []event) {
+func checkEvents(t *testing.T, name string, interval time.Duration, sharedCPUs bool, events []event) {
 	t.Helper()
 	s := New(Config{Self: 1, Group: group.MustNew(1, 0), Incarnations: slices.Repeat([]uint32{1}, 4), UpdateBytes: 100,
 		RequestBytes: 1000, RequestUpdates: 100, EagerBytes: 1000, InFlight: 64, Ahead: 200, PendingBytes: 1 << 20,
-		Request: time.Hour})
+		Request: time.Hour, SharedCPUs: sharedCPUs})
 	s.Resume(0, interval, 0, 0, 0, 0, 0) // after which the intervals of this start count
 	for _, e := range events {
 		var out effect.Output
@@ -114,6 +121,7 @@ func TestAwaited(t *testing.T) {
 			UpdateBytes: 1000, RequestBytes: 1 << 16, RequestUpdates: number("updates", 1, 400), InFlight: 64,
 			EagerBytes: number("bytes", 1000, 1<<16), Ahead: 200, PendingBytes: 1 << 20, Request: time.Millisecond,
 			Certificate: func(payload []byte) bool { return len(payload) == 1000 }})
+		s.cfg.SharedCPUs = rapid.Bool().Draw(t, "shared CPUs")
 		s.flow.limit = number("window", 1<<10, 1<<20)
 		const now = clock.Instant(time.Second)
 		s.Executed(now, make(wire.Vector, 4), number("executed", 0, 100))

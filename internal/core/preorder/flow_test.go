@@ -95,6 +95,27 @@ func TestLeaderCannotShrinkWindow(t *testing.T) {
 	}
 }
 
+// A retransmission releases an inlined offer that is not executed, but not while its votes may still be on their way.
+func TestRetransmissionWaitsForTheVotesOfAnOffer(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	for longest, want := range map[time.Duration]time.Duration{20 * ms: retransmit / 2, 480 * ms: 960 * ms} {
+		s := origin(1, wire.Signature{1})
+		s.cfg.OfferBytes, s.cfg.Unfit = 4<<10, func(*wire.Update, int64) bool { return false }
+		s.Follow(1, Leader{ID: 2, Longest: longest})
+		var out effect.Output
+		s.Advance(1, &out)
+		s.OnRequest(1, &wire.Envelope{Sender: 1, Msg: out.Sends[0].Msg, Raw: []byte{1}}, &out)
+		s.Follow(2, Leader{ID: 2, Longest: longest, Accepted: 1})
+		for _, age := range []time.Duration{want - 1, want} {
+			s.Repeat(clock.Instant(1).Add(age), retransmit, 0, 0, &out)
+			if released := !s.offers.withholds(1); released != (age == want) {
+				t.Errorf("with a longest wait of %v, released after %v: %v", longest, age, released)
+			}
+		}
+	}
+}
+
 // TestSaturatedOriginBatches: updates arrive in small groups, and none is preordered meanwhile. Each group leaves at
 // once while the cluster is fast, but only the first few do while it is slow. The others leave together.
 func TestSaturatedOriginBatches(t *testing.T) {

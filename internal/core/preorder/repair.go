@@ -18,7 +18,8 @@ import (
 func (s *State) Repeat(now clock.Instant, interval time.Duration, congested, occupied group.Set,
 	out *effect.Output) {
 	self := s.cfg.Self.Index()
-	s.releaseOld(now.Add(-interval/2), out)
+	// An offer may wait Longest to be inlined, and as long for its votes.
+	s.releaseOld(now.Add(-max(interval/2, 2*s.offers.leader.Longest)), out)
 	patience := s.flow.patience(interval) + s.backlog.unread // acknowledgements may be waiting here
 	others := s.cfg.Group.Others(s.cfg.Self).Minus(congested)
 	var moving group.Set
