@@ -28,13 +28,16 @@ func (c *Client) wants(from *link, seq uint64) bool {
 			"process its own key, or run prime change rules=9", "number", seq)
 	}
 	p := c.open[seq]
-	return p != nil && p.update.Wants(from.id)
+	return p != nil && p.update.Wants(from.id) || c.collections.bySeq[seq].wants(from)
 }
 
 // reply handles a replica's reply.
 func (c *Client) reply(from *link, r *clientwire.Reply, digest [32]byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if late := c.collections.bySeq[r.Seq]; late.wants(from) {
+		late.add(from, r, digest)
+	}
 	p := c.open[r.Seq]
 	if p == nil || from.gone {
 		return
@@ -78,7 +81,7 @@ func (c *Client) count(p *Pending, from *link, r *clientwire.Reply, digest [32]b
 		result.Value = bytes.Clone(r.Result)
 	}
 	if cfg.Receipts {
-		result.Signed = c.signed(p)
+		result.Signed = c.signed(p, digest)
 	}
 	c.limiter.NoteResult(p.began, time.Now())
 	c.end(p, result, nil)

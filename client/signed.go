@@ -1,6 +1,8 @@
 package client
 
 import (
+	"cmp"
+	"context"
 	"slices"
 
 	"github.com/primebft/prime/config"
@@ -12,7 +14,7 @@ import (
 type Signed struct {
 	Cluster    [32]byte    // the cluster's id
 	Client     [32]byte    // the client's public key
-	Signatures []Signature // of f+1 replicas
+	Signatures []Signature // of f+1 replicas; see Collect
 
 	// Update is the SHA-256 of the update's payload, if all signatures cover it. It is zero if one of them is from a
 	// replica of version 1.5 or earlier.
@@ -22,6 +24,20 @@ type Signed struct {
 	// result's epoch or a later one. It is shared and must not be modified. It is nil if the Config did not come from
 	// FromCluster or Load, and the client has not followed a reconfiguration since.
 	Configuration *config.Cluster
+
+	collection *collection // may be nil
+}
+
+// Collect returns Signatures and the matching ones that other replicas have sent since, in the order of their IDs. It
+// waits for those until half a second after the result (longer above a Client.RoundTrip of 100 ms), or until ctx ends
+// or the client is closed. It does not wait for a replica that is disconnected, or that missed the previous wait.
+func (s *Signed) Collect(ctx context.Context) []Signature {
+	all := slices.Clone(s.Signatures)
+	if s.collection != nil {
+		all = append(all, s.collection.wait(ctx)...)
+	}
+	slices.SortFunc(all, func(a, b Signature) int { return cmp.Compare(a.Replica, b.Replica) })
+	return all
 }
 
 // Signature is one replica's signature on a batch of replies, with the Merkle path from one reply to the signed root
@@ -40,20 +56,24 @@ func (c *Config) ahead(r *clientwire.Reply) bool {
 	return c.Receipts && c.Epoch != 0 && r.Epoch > c.Epoch
 }
 
-// keep adds the signature of a replica's reply.
-func (p *Pending) keep(from group.ID, proof *clientwire.Proof) {
+func signatureOf(from group.ID, proof *clientwire.Proof) Signature {
 	s := Signature{Replica: int(from), Count: proof.Count, Index: proof.Index, Signature: proof.Sig}
 	for _, sibling := range proof.Path {
 		s.Path = append(s.Path, sibling)
 	}
+	return s
+}
+
+// keep adds the signature of a replica's reply.
+func (p *Pending) keep(from group.ID, proof *clientwire.Proof) {
 	if p.receipt == nil {
 		p.receipt = new(Signed)
 	}
-	p.receipt.Signatures = append(p.receipt.Signatures, s)
+	p.receipt.Signatures = append(p.receipt.Signatures, signatureOf(from, proof))
 }
 
-// signed returns the signatures of f+1 replicas that agree on an update's result.
-func (c *Client) signed(p *Pending) *Signed {
+// signed returns the signatures of f+1 replicas that agree on an update's result, whose content has the given digest.
+func (c *Client) signed(p *Pending, content [32]byte) *Signed {
 	cfg, s := c.config(), p.receipt
 	agreed, named := p.update.Agreed()
 	all := slices.DeleteFunc(s.Signatures, func(s Signature) bool { return !agreed.Has(group.ID(s.Replica)) })
@@ -62,5 +82,6 @@ func (c *Client) signed(p *Pending) *Signed {
 	if named {
 		s.Update = p.update.Payload
 	}
+	s.collection = c.beginCollection(p, content, s.Update)
 	return s
 }
