@@ -5,7 +5,8 @@ package app
 type Querier interface {
 	Application
 	// Query answers from the state after the last Deliver, deterministically and without modifying it. ok is false if
-	// the payload is not a query, for example if it is a write or malformed.
+	// the payload is not a query, for example if it is a write or malformed. ok must depend only on the payload,
+	// because a confirmed query may be ordered later, in another state, and must not become a write there.
 	//
 	// If concurrent writes keep the answers from matching, the client submits the query as an update. Deliver must
 	// therefore return the same result as Query for this payload, regardless of the client and the time, and without
