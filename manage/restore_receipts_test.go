@@ -45,6 +45,7 @@ func testReceiptsAfterRestore(t *testing.T) {
 		start := time.Now()
 		for _, ctx := range []context.Context{ctx, ended} { // only the cache can answer the second
 			verify(receipt.Get(ctx, result))
+			verify(receipt.GetFull(ctx, result))
 			verify(receipt.GetCompact(ctx, result))
 		}
 		if took := time.Since(start); took > time.Second {

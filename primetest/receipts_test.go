@@ -71,3 +71,50 @@ func testReceiptOfQuery(t *testing.T) {
 	}
 	c.Heal()
 }
+
+// TestEvidenceIsRenewed: a receipt lasts while f+1 of its signers remain, and a query then proves the payment again.
+//
+//make:test-long
+func TestEvidenceIsRenewed(t *testing.T) { vtime.Test(t, testEvidenceIsRenewed) }
+
+func testEvidenceIsRenewed(t *testing.T) {
+	long(t)
+	c := primetest.New(t, newPayments)
+	result, err := c.Client().Submit(t.Context(), []byte("p1"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	original, err := receipt.Get(t.Context(), result)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for id := 1; id <= 3; id++ {
+		c.Replace(id)
+		c.WaitConverged()
+		v, err := verifyFile(t, original, c.Dir(4))
+		if id == 3 && !errors.Is(err, receipt.ErrRetired) ||
+			id < 3 && (err != nil || v.Current != 4-id || v.Required != 2 || v.CurrentEpoch != c.Config().Epoch) {
+			t.Errorf("after %d replacements: %+v, %v", id, v, err)
+		}
+	}
+	c.Replace(4)
+	c.WaitConverged()
+
+	query := []byte("paid? p1")
+	renewed, err := receipt.Query(t.Context(), c.Client(), query)
+	if err == nil {
+		err = renewed.Attach(query)
+	}
+	if err != nil || string(renewed.Result) != "paid" {
+		t.Fatalf("%+v, %v", renewed, err)
+	}
+	operator, _ := c.Operator()
+	for _, dir := range []string{operator.Dir, c.Dir(1), c.Dir(4)} {
+		if v, err := verifyFile(t, original, dir); err == nil {
+			t.Errorf("%s accepts the original receipt: %+v", dir, v)
+		}
+		if v, err := verifyFile(t, renewed, dir); err != nil || v.Basis != receipt.Trusted || v.Current != 4 {
+			t.Errorf("%s: %+v, %v", dir, v, err)
+		}
+	}
+}

@@ -40,7 +40,7 @@ func testReceiptOfRetiredKeysIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	genuine, err := receipt.Get(t.Context(), result)
+	genuine, err := receipt.GetFull(t.Context(), result)
 	if err != nil {
 		t.Fatal(err)
 	}

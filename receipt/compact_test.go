@@ -144,7 +144,7 @@ func testCompactReceiptAfterManyEpochs(t *testing.T) {
 		}
 	}
 	first := receipt.Trust{Cluster: anchors[0]}
-	if _, err := verify(must(receipt.Get(t.Context(), namedResult(c, "x", "x"))), first); err != nil {
+	if _, err := verify(must(receipt.GetFull(t.Context(), namedResult(c, "x", "x"))), first); err != nil {
 		t.Errorf("a receipt of version 1: %v", err)
 	}
 	compact.Seq++

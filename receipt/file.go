@@ -2,6 +2,7 @@ package receipt
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -19,10 +20,12 @@ import (
 )
 
 const (
-	// Version is the file format that Encode writes, unless the receipt is compact. Read accepts both.
+	// Version is the file format of a receipt with a configuration or documents. Read accepts all formats.
 	Version = 1
-	// compactVersion is the file format of the receipts from GetCompact.
+	// compactVersion is the file format of a receipt with only rosters.
 	compactVersion = 2
+	// payloadVersion is the file format of a receipt of either kind that carries its payload.
+	payloadVersion = 3
 	// MaxSize is the size in bytes of the largest file that Read accepts: three times the reconfiguration history that
 	// a replica keeps.
 	MaxSize = 96 << 20
@@ -41,7 +44,7 @@ type heading struct {
 	Version int    `json:"version"`
 }
 
-// signedText has the signed reply, which is the same in both versions.
+// signedText has the signed reply, which is the same in all versions.
 type signedText struct {
 	heading
 	Cluster    digest          `json:"cluster"`
@@ -66,6 +69,15 @@ type compactText struct {
 	signedText
 	Update  *digest  `json:"update,omitempty"`
 	Rosters []string `json:"rosters" max:"32768"` // more than fit into succession.MaxAnnotated
+}
+
+// payloadText is a receipt of version 3. It has the history of either version 1 or version 2.
+type payloadText struct {
+	signedText
+	Payload       []byte            `json:"payload"` // base64
+	Rosters       []string          `json:"rosters,omitempty" max:"32768"`
+	Configuration string            `json:"configuration,omitempty"`
+	Changes       []json.RawMessage `json:"changes,omitempty" max:"65536"`
 }
 
 type signatureText struct {
@@ -98,6 +110,23 @@ func unhex(to, text []byte) error {
 
 // text returns the receipt as it is written.
 func (r *Receipt) text() any {
+	text := r.textWithoutPayload()
+	if r.Payload == nil {
+		return text
+	}
+	t := payloadText{Payload: r.Payload}
+	switch text := text.(type) {
+	case compactText:
+		t.signedText, t.Rosters = text.signedText, text.Rosters
+	case fullText:
+		t.signedText, t.Configuration, t.Changes = text.signedText, text.Configuration, text.Changes
+	}
+	t.Version = payloadVersion
+	return t
+}
+
+// textWithoutPayload returns a compactText or a fullText.
+func (r *Receipt) textWithoutPayload() any {
 	t := signedText{heading: heading{format, Version}, Cluster: r.Cluster, Epoch: r.Epoch, Ordinal: r.Ordinal,
 		Index: r.Index, Client: r.Client, Seq: r.Seq, Result: append([]byte{}, r.Result...), Signatures: []signatureText{}}
 	for _, s := range r.Signatures {
@@ -166,17 +195,20 @@ func parse(text []byte) (*Receipt, error) {
 	var t heading
 	err := json.Unmarshal(text, &t)
 	switch {
-	case t.Format == format && t.Version > compactVersion:
+	case t.Format == format && t.Version > payloadVersion:
 		return nil, fmt.Errorf("its version is %d, but this binary supports receipts up to version %d: use a newer "+
-			"version of Prime", t.Version, compactVersion)
+			"version of Prime", t.Version, payloadVersion)
 	case err != nil:
 		return nil, textfile.ExplainJSON(text, err)
 	case t.Format != format || t.Version < 1:
 		return nil, fmt.Errorf("it lacks \"format\": %q or a version", format)
 	}
 	var file interface{ read() (*Receipt, error) } = new(fullText)
-	if t.Version == compactVersion {
+	switch t.Version {
+	case compactVersion:
 		file = new(compactText)
+	case payloadVersion:
+		file = new(payloadText)
 	}
 	// Readers of a valid receipt would take an extra "payload" or a second "result" for signed.
 	if err := textfile.JSON(text, file); err != nil {
@@ -238,5 +270,23 @@ func (t *compactText) read() (*Receipt, error) {
 		}
 	}
 	r.compact, r.Changes = true, changesOf(e, nil)
+	return r, nil
+}
+
+func (t *payloadText) read() (r *Receipt, err error) {
+	switch full := t.Configuration != "" || t.Changes != nil; {
+	case t.Payload == nil:
+		return nil, errors.New("payload: it is missing")
+	case full && t.Rosters != nil:
+		return nil, errors.New("rosters: not allowed together with configuration or changes")
+	case full:
+		r, err = (&fullText{t.signedText, t.Configuration, t.Changes}).read()
+	default:
+		r, err = (&compactText{signedText: t.signedText, Rosters: t.Rosters}).read()
+	}
+	if err != nil {
+		return nil, err
+	}
+	r.Payload, r.Update = t.Payload, sha256.Sum256(t.Payload)
 	return r, nil
 }

@@ -109,15 +109,18 @@ func (l *lineage) add(c succession.Candidate, basis Basis) {
 	}
 }
 
-// current returns how many of an epoch's signers have their keys in the newest trusted epoch, and whether that excludes
-// a forgery with retired keys. So do signers that suffice in an epoch that is derived from the newest one.
-func (l *lineage) current(c *derived, signers []int) (count int, enough bool) {
+// current returns how many of an epoch's signers have their keys in the newest trusted epoch, and that epoch. More than
+// its f exclude a forgery with retired keys. An epoch that is derived from the newest one takes its place.
+func (l *lineage) current(c *derived, signers []int) (count int, in succession.Roster) {
+	if c.basis == Forward && l.anchor == l.newest.Epoch {
+		return len(signers), c.Roster
+	}
 	for _, id := range signers {
 		if l.newest.ID(c.Keys[id-1]) != 0 {
 			count++
 		}
 	}
-	return count, count > l.newest.F || c.basis == Forward && l.anchor == l.newest.Epoch
+	return count, l.newest
 }
 
 func untrusted(epoch uint32, why error) error {

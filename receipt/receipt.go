@@ -1,5 +1,5 @@
-// Package receipt stores the signatures of f+1 replicas on the result of an update, and verifies them offline. A
-// receipt whose keys the cluster has since retired needs Trust.AcceptRetiredKeys, or a Trust of its time.
+// Package receipt stores the replicas' signatures on the result of an update, and verifies them offline. A receipt
+// verifies while f+1 of its keys are current. [Query] proves a fact in the state again, with new keys.
 //
 // A receipt proves that the update with a given client and sequence number was executed at a position in the order,
 // with a given result. [Receipt.CheckPayload] adds the payload. A receipt does not prove the time, or that the update
@@ -11,6 +11,7 @@ package receipt
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"math"
@@ -41,14 +42,17 @@ type Receipt struct {
 	Configuration *config.Cluster // contains the signing keys; may be nil
 	Changes       []Change
 
-	// Update is the SHA-256 of the update's payload. It is zero unless the receipt is compact, and all its signers run
-	// release 1.6.0 or later.
+	// Update is the SHA-256 of the update's payload. It is zero in a file of version 1, and if a signer's release is
+	// older than 1.6.0.
 	Update [32]byte
+	// Payload is the update's payload, or nil if the receipt does not carry it. See Attach.
+	Payload []byte
 
 	compact bool
 }
 
-// New returns the receipt for a result, without Changes. It fails unless the client had Config.Receipts set.
+// New returns the receipt for a result, with f+1 signatures and without Changes. It fails unless the client had
+// Config.Receipts set. Most programs should call [Get].
 func New(r client.Result) (*Receipt, error) {
 	s := r.Signed
 	if s == nil {
@@ -56,6 +60,16 @@ func New(r client.Result) (*Receipt, error) {
 	}
 	return &Receipt{Cluster: s.Cluster, Epoch: r.Epoch, Ordinal: r.Ordinal, Index: r.Index, Client: s.Client, Seq: r.Seq,
 		Result: slices.Clone(r.Value), Signatures: slices.Clone(s.Signatures), Configuration: s.Configuration}, nil
+}
+
+// Attach makes the receipt carry its payload, so that a verifier needs only the file. The error is that of
+// [Receipt.CheckPayload]. Releases up to 1.9.0 cannot read such a receipt.
+func (r *Receipt) Attach(payload []byte) error {
+	if err := r.CheckPayload(payload); err != nil {
+		return err
+	}
+	r.Payload, r.Update = append([]byte{}, payload...), sha256.Sum256(payload)
+	return nil
 }
 
 // Change is the signed reconfiguration document that started an epoch. Its JSON form is that of the files in a

@@ -153,7 +153,8 @@ func verify(r *receipt.Receipt, t receipt.Trust) (receipt.Verdict, error) {
 func TestAlteredReceipts(t *testing.T) {
 	t.Parallel()
 	h := newHistory()
-	want := receipt.Verdict{Signers: []int{1, 2}, Epoch: 1, F: 1, Basis: receipt.Trusted}
+	want := receipt.Verdict{Signers: []int{1, 2}, Epoch: 1, F: 1, Basis: receipt.Trusted, Current: 2, Required: 2,
+		CurrentEpoch: 1}
 	if v, err := verify(h.receipt(1, 1, "r1", "r2"), h.trust(1)); err != nil || !reflect.DeepEqual(v, want) {
 		t.Fatalf("%+v, %v", v, err)
 	}
@@ -352,7 +353,7 @@ func TestWhatIsNoReceipt(t *testing.T) {
 	for says, bad := range map[string]string{
 		"end of JSON":    text[:len(text)/2],
 		`lacks "format"`: "{}",
-		"newer version":  edit(`"version": 1,`, `"version": 3, "more": 1,`),
+		"newer version":  edit(`"version": 1,`, `"version": 4, "more": 1,`),
 		"payload":        edit(`"seq"`, `"payload": "pay me", "seq"`),
 		"64 hexadecimal": edit(`"client": "07`, `"client": "7`),
 		"changes[1]":     edit(`"changes": [`, `"changes": [null,`),

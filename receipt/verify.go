@@ -45,6 +45,11 @@ type Verdict struct {
 	F       int    // f in that epoch
 	Basis   Basis  // how the signing keys were derived from the Trust
 	Undone  uint32 // epoch in which the update was rolled back; 0 if no change is proven to have done so
+
+	// Current of the signing keys are in CurrentEpoch, which requires Required. When key rotations and replacements
+	// leave fewer, the receipt is retired. CurrentEpoch is the newest trusted epoch, or Epoch if that is derived from it.
+	Current, Required int
+	CurrentEpoch      uint32
 }
 
 // Verify checks a receipt offline. It succeeds if f+1 replicas of one configuration have signed the receipt, and that
@@ -104,12 +109,14 @@ func (s *signed) verdict(l *lineage, acceptRetired bool) (v Verdict, retired err
 			continue
 		}
 		found := Verdict{Signers: signers, Epoch: c.Epoch, F: c.F, Basis: c.basis}
-		if count, current := l.current(&c, signers); current || acceptRetired {
+		count, in := l.current(&c, signers)
+		found.Current, found.Required, found.CurrentEpoch = count, in.F+1, in.Epoch
+		if count > in.F || acceptRetired {
 			v, retired = found, nil
 		} else if v.Signers == nil {
-			v, retired = found, fmt.Errorf("%w: the trusted epoch %d has %d of them, %d required; if the receipt is from "+
-				"before the keys could have been stolen, pass --accept-retired-keys (in Go, Trust.AcceptRetiredKeys)",
-				ErrRetired, l.newest.Epoch, count, l.newest.F+1)
+			v, retired = found, fmt.Errorf("%w: the trusted epoch %d has %d of them, %d required; get a new receipt with "+
+				"prime query --receipt; if this one is from before the keys could have been stolen, pass "+
+				"--accept-retired-keys (in Go, Trust.AcceptRetiredKeys)", ErrRetired, in.Epoch, count, in.F+1)
 		}
 	}
 	return v, retired
@@ -177,6 +184,9 @@ func newSigned(r *Receipt) (*signed, error) {
 			return nil, fmt.Errorf("%w: r%d appears twice", ErrSignatures, s.Replica)
 		}
 		seen = seen.With(group.ID(s.Replica))
+	}
+	if r.Payload != nil && !r.names(sha256.Sum256(r.Payload)) {
+		return nil, fmt.Errorf("%w: they do not cover the payload that it carries: the receipt was modified", ErrSignatures)
 	}
 	if r.Update != [32]byte{} && !r.names(r.Update) {
 		return nil, fmt.Errorf("%w: they do not cover the update that it names: the receipt was modified", ErrSignatures)

@@ -6,18 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/rpc/outcome"
-	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
-	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/receipt"
 )
 
@@ -67,22 +62,9 @@ func (c *submitCmd) outsider() (none client.Config, cluster config.Cluster, err 
 	cfg := client.FromCluster(cluster, key)
 	cfg.Receipts, cfg.Timeout = c.Receipt != "", c.Timeout
 	if cfg.Receipts {
-		err = c.checkReceiptFile()
+		err = c.receiptFlags.checkFile()
 	}
 	return cfg, cluster, err
-}
-
-// checkReceiptFile demands that the receipt's file can be made.
-func (c *submitCmd) checkReceiptFile() error {
-	switch err := fsutil.WriteNew(c.Receipt, nil, 0o600|vfs.KeepOwner); {
-	case errors.Is(err, fs.ErrExist):
-		return usageError(fmt.Errorf("--receipt: %s already exists, so nothing was submitted; choose another name",
-			c.Receipt))
-	case err != nil:
-		return usageError(fmt.Errorf("--receipt: %s cannot be written, and nothing was submitted: %s", c.Receipt,
-			fsutil.Reason(err)))
-	}
-	return os.Remove(c.Receipt)
 }
 
 // submitOutside submits the update. With an error, the result has the update's number, if that has one.
@@ -103,30 +85,18 @@ func (c *submitCmd) submitOutside(ctx context.Context, cl *client.Client) (_ cli
 	return result, err
 }
 
-// writeReceipt writes the file, with as many changes of the cluster as replicas tell.
+// writeReceipt writes the receipt for a result.
 func (c *submitCmd) writeReceipt(g *globals, result client.Result) error {
 	ctx, cancel := context.WithTimeout(g.ctx, c.Timeout)
 	defer cancel()
 	get := receipt.Get
-	if c.Compact {
+	if c.Full {
+		get = receipt.GetFull
+	} else if c.Compact {
 		get = receipt.GetCompact
 	}
 	r, err := get(ctx, result)
-	if r == nil {
-		return err
-	}
-	if err != nil {
-		fmt.Fprintf(g.err, "prime: %s: %v; a verifier that trusts an earlier epoch needs prime verify --changes\n",
-			c.Receipt, err)
-	}
-	if c.Compact && r.Update == [32]byte{} {
-		fmt.Fprintf(g.err, "prime: %s does not name the update, because a signer's version is too old; upgrade the "+
-			"replicas\n", c.Receipt)
-	}
-	if err := fsutil.WriteNew(c.Receipt, r.Encode(), 0o600|vfs.KeepOwner); err != nil {
-		return err
-	}
-	return fsutil.SyncFolder(filepath.Dir(c.Receipt))
+	return c.receiptFlags.write(g, r, err, []byte(c.Text))
 }
 
 // unreceipted says that an update was executed, and why it has no receipt.
@@ -153,7 +123,12 @@ func (c *submitCmd) againOutside(seq uint64) string {
 	if c.Receipt != "" {
 		flags = append(flags, "--receipt", shell.Name(c.Receipt))
 	}
-	if c.Compact {
+	if c.WithPayload {
+		flags = append(flags, "--with-payload")
+	}
+	if c.Full {
+		flags = append(flags, "--full")
+	} else if c.Compact {
 		flags = append(flags, "--compact")
 	}
 	return c.again(c.number(seq), []byte(c.Text), flags...)

@@ -18,23 +18,23 @@ import (
 
 // verifyCmd is prime verify.
 type verifyCmd struct {
-	File              string   `arg:"" help:"Receipt created by prime submit --receipt."`
+	File              string   `arg:"" help:"The receipt."`
 	Dir               string   `placeholder:"DIR" help:"Trusted configuration of any epoch: a cluster or replica directory, or your own copy of cluster.toml."`
-	Changes           []string `sep:"none" placeholder:"PATH" help:"Untrusted source of further reconfigurations: a later receipt, or a replica directory."`
+	Changes           []string `sep:"none" placeholder:"PATH" help:"Untrusted source of further reconfigurations: a replica directory, or a later --full receipt."`
 	Payload           *string  `emptyok:"" placeholder:"TEXT" help:"Also verify that the receipt answers this update. - reads its exact bytes from standard input."`
 	AcceptRetiredKeys bool     `help:"Accept signing keys that were since rotated or replaced. An attacker who has stolen such keys can forge the receipt."`
-	JSON              bool     `name:"json" help:"Print JSON, with the application's result in base64."`
+	JSON              bool     `name:"json" help:"Print JSON, with the payload and the result in base64."`
 }
 
 // Help is shown below the flags.
 func (*verifyCmd) Help() string {
 	return `Verifies, without contacting the cluster, that f+1 replicas signed the receipt. A receipt proves that a
-client's update was executed at a position in the order, with a given result. With --payload, it also proves the
-content of the update. It does not prove when the update was executed.
+client's update was executed at a position in the order, with a given result. If it carries the payload, or
+with --payload, it also proves the content of the update. It does not prove when the update was executed.
 
 The signers' keys must be derivable from files that you trust: the cluster.toml in --dir and, if present, the
 operators.toml and the epochs directory next to it. Never take these files from the party that presents the receipt.
-f+1 of the keys must be in the newest of these files, or be from a later epoch.
+f+1 of the keys must be in the newest of these files, or be from a later epoch. The output shows how many still are.
 
 Exits with 0 if the receipt is valid, with 1 if it is invalid or the cluster has discarded the update, and with 2 if
 a file is missing.
@@ -58,13 +58,22 @@ type signedView struct {
 	Cluster string `json:"cluster"` // hex
 	submitted
 	Update    string        `json:"update,omitempty"` // SHA-256 of the payload, in hex
+	Payload   []byte        `json:"payload,omitzero"` // base64; only if the signatures cover it
 	Signers   []int         `json:"signers"`
 	KeysEpoch uint32        `json:"keys_epoch"`
 	F         int           `json:"f"`
 	Basis     receipt.Basis `json:"basis"`
 	Undone    uint32        `json:"undone,omitempty"` // the epoch that began without the update
+	Current   currentKeys   `json:"current"`
 	Unless    string        `json:"unless"`
 	NotShown  string        `json:"not_shown"`
+}
+
+// currentKeys says how many of the signing keys are in the newest epoch that the verifier knows.
+type currentKeys struct {
+	Keys     int    `json:"keys"`
+	Required int    `json:"required"`
+	Epoch    uint32 `json:"epoch"`
 }
 
 const (
@@ -72,6 +81,8 @@ const (
 	notShownIfNamed = "when the update was executed, or whether it still has an effect"
 	// maxPayload is the largest value of limits.update_bytes.
 	maxPayload = 1 << 20
+	// maxPrinted is the size of the largest payload or result that is printed without --json.
+	maxPrinted = 4 << 10
 )
 
 // whyNot names for scripts why a receipt does not hold.
@@ -105,10 +116,9 @@ func (c *verifyCmd) Run(g *globals) error {
 		verdict, err = r.Verify(trust)
 	}
 	if c.Payload != nil && (verdict.Signers != nil || errors.Is(err, receipt.ErrRetired)) {
-		if mismatch := r.CheckPayload(payload); mismatch != nil {
+		if mismatch := r.Attach(payload); mismatch != nil {
 			verdict, err = receipt.Verdict{}, explainMismatch(r, payload, mismatch)
 		}
-		r.Update = sha256.Sum256(payload)
 	}
 	v := verified{Holds: err == nil}
 	for known, reason := range whyNot {
@@ -193,7 +203,8 @@ func (c *verifyCmd) moreChanges() (all []receipt.Change, err error) {
 
 func newSignedView(r *receipt.Receipt, v receipt.Verdict) *signedView {
 	s := &signedView{Cluster: hex.EncodeToString(r.Cluster[:]), Signers: v.Signers, KeysEpoch: v.Epoch, F: v.F,
-		Basis: v.Basis, Undone: v.Undone, NotShown: notShown,
+		Basis: v.Basis, Undone: v.Undone, NotShown: notShown, Payload: r.Payload,
+		Current: currentKeys{v.Current, v.Required, v.CurrentEpoch},
 		submitted: submitted{r.Epoch, r.Ordinal, r.Index, hex.EncodeToString(r.Client[:]), r.Seq,
 			append([]byte{}, r.Result...)},
 		Unless: fmt.Sprintf("more than %d of the replica keys of epoch %d were compromised, then or later",
@@ -215,6 +226,51 @@ var basisText = map[receipt.Basis]string{
 	receipt.Backward: "from which signed changes lead to your trusted epoch",
 }
 
+// text describes what was proved.
+func (s *signedView) text(cluster string) string {
+	var b strings.Builder
+	row := func(name, format string, args ...any) {
+		fmt.Fprintf(&b, "  %-10s %s\n", name, fmt.Sprintf(format, args...))
+	}
+	fmt.Fprintf(&b, "cluster %s has executed update %d of client %s\n", cluster, s.Seq, s.Client)
+	row("place", "%d.%d in epoch %d", s.Ordinal, s.Index, s.Epoch)
+	if s.Payload != nil {
+		row("payload", "%s", quoteBytes(s.Payload))
+	}
+	row("result", "%s", quoteBytes(s.Result))
+	if s.Update != "" {
+		row("update", "SHA-256 %s", s.Update)
+	}
+	signers := make([]string, len(s.Signers))
+	for i, id := range s.Signers {
+		signers[i] = fmt.Sprint("r", id)
+	}
+	row("signed by", "%s with the keys of epoch %d, %s", strings.Join(signers, ", "), s.KeysEpoch, basisText[s.Basis])
+	remark := ""
+	if s.Current.Keys < s.Current.Required {
+		remark = "; accepted only because of --accept-retired-keys"
+	} else if s.Basis == receipt.Forward {
+		remark = "; your trusted files are older, so they cannot show later changes"
+	}
+	row("current", "%d of these keys as of epoch %d, %d required%s", s.Current.Keys, s.Current.Epoch,
+		s.Current.Required, remark)
+	row("unless", "%s", s.Unless)
+	row("not shown", "%s", s.NotShown)
+	return b.String()
+}
+
+// quoteBytes returns a Go string literal, which is unambiguous and cannot control a terminal. Printable text with
+// double quotes, such as JSON, gets backquotes instead of escapes.
+func quoteBytes(b []byte) string {
+	switch {
+	case len(b) > maxPrinted:
+		return fmt.Sprintf("%d bytes with SHA-256 %x; use --json to print them", len(b), sha256.Sum256(b))
+	case bytes.ContainsRune(b, '"') && bytes.Equal(escapeControls(b), b):
+		return fmt.Sprintf("%#q", b)
+	}
+	return fmt.Sprintf("%q", b)
+}
+
 // print says the verdict, and ends the command by it.
 func (c *verifyCmd) print(g *globals, v *verified, cluster string, refusal error) error {
 	if c.JSON {
@@ -223,31 +279,18 @@ func (c *verifyCmd) print(g *globals, v *verified, cluster string, refusal error
 		}
 		return errReported
 	}
-	if s := v.Signed; s != nil {
-		signers := make([]string, len(s.Signers))
-		for i, id := range s.Signers {
-			signers[i] = fmt.Sprint("r", id)
-		}
-		result := fmt.Sprintf("%q", s.Result)
-		if len(s.Result) > mostShown {
-			result = fmt.Sprintf("%d bytes with SHA-256 %x; use --json to print them", len(s.Result), sha256.Sum256(s.Result))
-		}
-		if s.Update != "" {
-			result += "\n  update     SHA-256 " + s.Update
-		}
-		fmt.Fprintf(g.out, "cluster %s has executed update %d of client %s\n  place      %d.%d in epoch %d\n"+
-			"  result     %s\n  signed by  %s with the keys of epoch %d, %s\n  unless     %s\n  not shown  %s\n",
-			cluster, s.Seq, s.Client, s.Ordinal, s.Index, s.Epoch, result, strings.Join(signers, ", "), s.KeysEpoch,
-			basisText[s.Basis], s.Unless, s.NotShown)
+	if v.Signed != nil {
+		fmt.Fprint(g.out, v.Signed.text(cluster))
 	}
 	switch {
 	case v.Holds:
 		return nil
 	case errors.Is(refusal, receipt.ErrChain) && !errors.Is(refusal, succession.ErrUnproven):
-		return fmt.Errorf("%s is not valid: %s; use --changes to add the reconfigurations from a later receipt or a "+
-			"replica directory; for an old receipt, set --dir to a cluster.toml.epoch-N or another copy from before it, "+
-			"unless retired keys may have been stolen; after a forced change or a decrease of f by 1.5.0 or earlier, "+
-			"trust a copy from after that change", c.File, v.Error)
+		return fmt.Errorf("%s is not valid: %s; if the receipt is older than your trusted files, get a new one with prime query "+
+			"--receipt, or set --dir to a cluster.toml.epoch-N or another copy from before it, unless retired keys may "+
+			"have been stolen; use --changes to add the reconfigurations from a replica directory or a later receipt "+
+			"created with --full; after a forced change or a decrease of f by 1.5.0 or earlier, trust a copy from after "+
+			"that change", c.File, v.Error)
 	}
 	return fmt.Errorf("%s is not valid: %s", c.File, v.Error)
 }

@@ -37,7 +37,10 @@ func TestVerifyWithRetiredKeys(t *testing.T) {
 	}
 	args := []string{"verify", "--dir", c.dir, c.path("receipt.json")}
 	wantResult(t, command(args...), exitFailed, "--accept-retired-keys")
-	must(t, append(args, "--accept-retired-keys")...)
+	if out := must(t, append(args, "--accept-retired-keys")...); !strings.Contains(out,
+		"0 of these keys as of epoch 2, 2 required; accepted only because") {
+		t.Error(out)
+	}
 	for payload, reason := range map[string]string{"x": "retired", "y": "payload"} {
 		r := command(append(args, "--json", "--payload", payload)...)
 		if v := decode[verified](t, r.out); r.code != exitFailed || v.Reason != reason || v.Signed != nil {

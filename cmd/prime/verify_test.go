@@ -47,11 +47,11 @@ func TestReceipt(t *testing.T) {
 	}
 	v := decode[verified](t, must(t, "verify", "--dir", c.dir, "--json", c.path("again.json")))
 	if s := v.Signed; !v.Holds || s.Seq != said.Seq || s.Client != said.Client || string(s.Result) != "ok:x" ||
-		len(s.Signers) != 2 || s.Basis != "trusted" {
+		len(s.Signers) < 2 || s.Basis != "trusted" {
 		t.Errorf("%+v", s)
 	}
 	out := must(t, "verify", "--dir", c.path(config.ClusterFile), "--changes", c.path("again.json"), c.path("first.json"))
-	if !strings.Contains(out, `"ok:x"`) || !strings.Contains(out, notShown) {
+	if !strings.Contains(out, `"ok:x"`) || !strings.Contains(out, notShownIfNamed) {
 		t.Error(out)
 	}
 	text, err := os.ReadFile(c.path("first.json"))
@@ -88,6 +88,9 @@ func TestReceiptUsage(t *testing.T) {
 		"that client's --key":          command("submit", "--dir", keyless, "--receipt", file, "--number", "0", "x"),
 		"the key of r1":                command("submit", "--dir", c.dir, "--receipt", file, "--key", c.path("r1.key"), "x"),
 		"applies to a receipt":         command("submit", "--dir", c.dir, "--compact", "x"),
+		"--full: applies":              command("submit", "--dir", c.dir, "--full", "x"),
+		"--with-payload: applies":      command("submit", "--dir", c.dir, "--with-payload", "x"),
+		"contradicts --compact":        c.submitWithReceipt("receipt.json", "--full", "--compact", "x"),
 		"its own keys":                 command("verify", file),
 		"no such file":                 command("verify", "--dir", c.dir, file),
 		"contains no reconfigurations": command("verify", "--dir", c.dir, "--changes", c.dir, file),
@@ -142,6 +145,47 @@ func TestCompactReceipt(t *testing.T) {
 		r := command(append(args, "--payload", text)...)
 		if r.code != exitFailed || !strings.Contains(r.out+r.err, "only in line ends") {
 			t.Errorf("%s: %+v", name, r)
+		}
+	}
+}
+
+func TestReceiptWithPayload(t *testing.T) {
+	t.Parallel()
+	c := serveForReceipts(t)
+	const payload = `{"pay":100}`
+	for file, flags := range map[string][]string{"default.json": nil, "full.json": {"--full"}} {
+		wantResult(t, c.submitWithReceipt(file, append(flags, "--with-payload", payload)...), exitDone)
+		args := []string{"verify", "--dir", c.dir, c.path(file)}
+		s := decode[verified](t, must(t, append(args, "--json")...)).Signed
+		if string(s.Payload) != payload || s.Current != (currentKeys{len(s.Signers), 2, 1}) {
+			t.Errorf("%s: %+v", file, s)
+		}
+		if out := must(t, args...); !strings.Contains(out, "payload    `"+payload+"`\n") ||
+			!strings.Contains(out, fmt.Sprintf("%d of these keys as of epoch 1, 2 required\n", len(s.Signers))) {
+			t.Error(out)
+		}
+		wantResult(t, command(append(args, "--payload", "y")...), exitFailed, "do not cover this payload")
+
+		text, err := os.ReadFile(c.path(file))
+		if err != nil || bytes.Contains(text, []byte(`"configuration"`)) != (flags != nil) {
+			t.Fatalf("%s: %v", text, err)
+		}
+		text = bytes.Replace(text, []byte(`"payload": "`), []byte(`"payload": "AAAA`), 1)
+		if err := os.WriteFile(c.path(file), text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if r := command(args...); r.code != exitFailed || r.out != "" || !strings.Contains(r.err, "was modified") {
+			t.Errorf("a modified payload: %+v", r)
+		}
+	}
+}
+
+func TestQuoteBytes(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{"x": `"x"`, `{"a":1}`: "`{\"a\":1}`", "\"`": "\"\\\"`\"",
+		"\"\x1b[2J": `"\"\x1b[2J"`, "\"\u202e": `"\"\u202e"`, "\"\n": `"\"\n"`} {
+		if got := quoteBytes([]byte(text)); got != want {
+			t.Errorf("%q: got %s, want %s", text, got, want)
 		}
 	}
 }

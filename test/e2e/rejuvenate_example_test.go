@@ -71,7 +71,7 @@ func TestExampleScriptWithTPMs(t *testing.T) {
 		for r in r?; do rm -f archive/host-$r/untrusted-epochs-*-$r.tar; done; rm archive/host-r7/untrusted-*
 		for t in archive/*/untrusted-epochs-*.tar; do mkdir $t.d; tar -C $t.d -xf $t; done`)
 	recent := filepath.Join(office, "recent.json")
-	must(t, "submit", "--dir", office, "--receipt", recent, "last")
+	must(t, "submit", "--dir", office, "--receipt", recent, "--full", "last")
 	verify := []string{"verify", "--dir", filepath.Join(c.Dir, "rejuvenation"), "--accept-retired-keys", receipt}
 	histories, _ := filepath.Glob(filepath.Join(c.Dir, "archive", "*", "*.d"))
 	for _, dir := range append(histories, recent) {

@@ -67,8 +67,8 @@ func TestLatestReleaseReadsNewFiles(t *testing.T) {
 		c.rotateKey(id)
 	}
 	full, compact, backup := filepath.Join(dir, "full"), filepath.Join(dir, "compact"), filepath.Join(dir, "backup")
-	today.prime(t, "submit", "--dir", anchor, "--key", c.ClientKey(), "--receipt", full, "open")
-	today.prime(t, "submit", "--dir", anchor, "--key", c.ClientKey(), "--receipt", compact, "--compact", "open")
+	today.prime(t, "submit", "--dir", anchor, "--key", c.ClientKey(), "--receipt", full, "--full", "open")
+	today.prime(t, "submit", "--dir", anchor, "--key", c.ClientKey(), "--receipt", compact, "open")
 	today.prime(t, "backup", "--dir", anchor, "--key", c.ClientKey(), backup)
 	for _, file := range []string{full, backup} {
 		if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), "# roster ") {

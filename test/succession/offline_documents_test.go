@@ -34,7 +34,7 @@ func TestOfflineWithoutDocuments(t *testing.T) {
 // verifyOffline verifies new receipts and a new backup with the first files.
 func (d *deployment) verifyOffline() {
 	anchor, result := d.managerWith(d.first).Dir, d.signedResult(d.clusterFile("client", d.first))
-	full, err := receipt.Get(d.context(), result)
+	full, err := receipt.GetFull(d.context(), result)
 	d.must(err)
 	compact, err := receipt.GetCompact(d.context(), result)
 	d.must(err)

@@ -69,13 +69,22 @@ func TestOfflineFromFirstFile(t *testing.T) {
 
 				c.must(c.verifyReceipt(early, c.Dir(1)))
 				result := c.signedResult()
-				full, _ := receipt.Get(t.Context(), result)
+				full, _ := receipt.GetFull(t.Context(), result)
 				c.must(c.verifyReceipt(full, first))
 				compact, warning := receipt.GetCompact(t.Context(), result)
 				if err := c.verifyReceipt(compact, first); (err == nil) != (survivors > 1) || (err == nil) != (warning == nil) {
 					t.Errorf("the compact receipt: %v; warning: %v", err, warning)
 				}
-				manager, _ := c.Operator()
+				// The default receipt has the documents that bridge a gap, and none of later epochs.
+				manager, key := c.Operator()
+				_, err = manager.Reconfigure(t.Context(), settingChange("limits.sessions=20000"), key)
+				c.must(err)
+				bridged, _ := receipt.Get(t.Context(), c.signedResult())
+				c.must(c.verifyReceipt(bridged, first))
+				if last := bridged.Changes[len(bridged.Changes)-1].Epoch(); bridged.Epoch != result.Epoch+1 ||
+					last != map[int]uint32{1: result.Epoch, 2: 0}[survivors] {
+					t.Errorf("a receipt of epoch %d has documents up to epoch %d", bridged.Epoch, last)
+				}
 				_, err = manager.Backup(t.Context(), root+"/backup", manage.BackupOptions{})
 				c.must(err)
 				_, err = manage.CheckBackup(t.Context(), root+"/backup", first)

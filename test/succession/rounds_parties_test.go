@@ -28,7 +28,7 @@ type earlyEvidence struct {
 // newReceipts submits an update, and returns its full and its compact receipt.
 func (r *rounds) newReceipts() [][]byte {
 	result := r.signedResult(r.clusterFile("client", r.first))
-	full, err := receipt.Get(r.context(), result)
+	full, err := receipt.GetFull(r.context(), result)
 	r.must(err)
 	compact, err := receipt.GetCompact(r.context(), result)
 	r.must(err)
@@ -59,7 +59,7 @@ func (r *rounds) verifyEvidence(e earlyEvidence) {
 
 // archived returns the changes of a recent receipt, and of an archive to which no replica added in its own turn.
 func (r *rounds) archived() []receipt.Change {
-	recent, err := receipt.Get(r.context(), r.signedResult(r.writableFile))
+	recent, err := receipt.GetFull(r.context(), r.signedResult(r.writableFile))
 	if recent == nil { // otherwise err is a warning about the changes that only the archive has
 		r.must(err)
 	}
@@ -204,7 +204,7 @@ func TestRebuiltAfterRosterGap(t *testing.T) {
 		r.first = upgraded
 		r.startParties()
 		r.runRounds()
-		recent, warning := receipt.Get(r.context(), r.signedResult(r.writableFile))
+		recent, warning := receipt.GetFull(r.context(), r.signedResult(r.writableFile))
 		if recent == nil || warning == nil {
 			r.t.Fatalf("want a receipt with a warning about the gap, got %v", warning)
 		}

@@ -207,7 +207,7 @@ func (y *secureYear) audit() {
 
 func (y *secureYear) collectReceipts() {
 	result := y.signedResult(y.readOnlyFile)
-	full, err := receipt.Get(y.context(), result)
+	full, err := receipt.GetFull(y.context(), result)
 	y.must(err)
 	compact, err := receipt.GetCompact(y.context(), result)
 	y.must(err)
