@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/sys/shell"
+	"github.com/primebft/prime/receipt"
 )
 
 // queryCmd is prime query.
@@ -23,6 +24,7 @@ type queryCmd struct {
 	JSON    bool          `name:"json" help:"Print the result as JSON."`
 	Timeout time.Duration `default:"30s" help:"How long to wait for each result."`
 	Key     string        `placeholder:"FILE" help:"Private key of a client. Default: DIR/client.key."`
+	receiptFlags
 }
 
 // Help is shown below the flags.
@@ -31,13 +33,18 @@ func (*queryCmd) Help() string {
 Control characters are escaped if the output is a terminal. --json prints the "epoch", the "ordinal", and the "result"
 in base64. With -, each line of standard input is a query, and the first failure ends the command.
 
-The key must be a reader's, or a client's if the application answers each caller differently (QueryFrom, module sqlite).
+The key must be a reader's. If the application has QueryFrom, as the module sqlite does, a client's key suffices.
 
---after waits for a later ordinal for up to two thirds of --timeout, and then prints the current answer in either case.
-Any update ends the wait, so the answer may be unchanged. To follow changes, pass the ordinal of the previous answer.
+--after waits for a later ordinal for 20 seconds or --timeout, whichever is less, and then prints the current answer in
+either case. The wait does not count towards --timeout. Any update ends it, so the answer may be unchanged. To follow
+changes, pass the ordinal of the previous answer.
+
+--receipt orders the query, so that the replicas sign its answer with their current keys. The key must also be allowed
+to submit. Nothing is ordered unless f+1 replicas have answered the payload as a query.
 
 Example:
   prime query --dir demo '{"of": "alice"}'
+  prime query --dir demo --receipt alice.json --with-payload '{"of": "alice"}'
   n=0
   while out=$(prime query --dir demo --json --after $n '{"of": "alice"}'); do
     n=$(echo "$out" | jq .ordinal); echo "$out" | jq -r '.result | @base64d'
@@ -58,14 +65,23 @@ func (c *queryCmd) check() error {
 		return errors.New("--timeout: must be a positive duration, such as 30s")
 	case c.After != nil && c.Text == "-":
 		return errors.New("--after: applies to a single query; specify that query instead of -")
+	case c.Receipt != "" && c.Text == "-":
+		return errors.New("--receipt: applies to a single query; specify that query instead of -")
+	case c.Receipt != "" && c.After != nil:
+		return errors.New("--after: a receipt creates an ordinal, which would end the next wait; omit one of the flags")
 	}
-	return nil
+	return c.receiptFlags.check()
 }
 
 // Run prints the answers.
 func (c *queryCmd) Run(g *globals) error {
 	if err := c.check(); err != nil {
 		return usageError(err)
+	}
+	if c.Receipt != "" {
+		if err := c.checkFile(); err != nil {
+			return err
+		}
 	}
 	cl, err := c.connect(g)
 	if err != nil {
@@ -88,7 +104,7 @@ func (c *queryCmd) connect(g *globals) (*client.Client, error) {
 		return nil, err
 	}
 	cfg.ClusterFile = "" // the file may be the one that prime verify trusts, so it stays unchanged
-	cfg.Log = g.log
+	cfg.Log, cfg.Receipts = g.log, c.Receipt != ""
 	ctx, cancel := context.WithTimeout(g.ctx, c.Timeout)
 	defer cancel()
 	cl, err := client.Dial(ctx, cfg)
@@ -109,7 +125,8 @@ func (c *queryCmd) queryLines(g *globals, cl *client.Client) error {
 			if err == nil {
 				err = c.query(g, cl, line.payload)
 			} else if errors.As(err, new(*control.Failure)) {
-				err = fmt.Errorf("no cluster allows a query of more than %d bytes; make it smaller", clientwire.MaxPayload)
+				err = fmt.Errorf("no cluster allows a query of more than %d bytes; make it smaller",
+					clientwire.MaxPayload)
 			}
 			if err != nil {
 				return fmt.Errorf("line %d: %w", line.line, err)
@@ -137,12 +154,24 @@ func (c *queryCmd) query(g *globals, cl *client.Client, payload []byte) error {
 }
 
 func (c *queryCmd) ask(g *globals, cl *client.Client, payload []byte) (client.Answer, error) {
-	ctx, cancel := context.WithTimeout(g.ctx, c.Timeout)
-	defer cancel()
+	var wait time.Duration
 	if c.After != nil {
-		return longpoll.Query(ctx, cl, *c.After, longpoll.Wait(c.Timeout), payload)
+		wait = longpoll.Wait(c.Timeout)
 	}
-	return cl.Query(ctx, payload)
+	ctx, cancel := context.WithDeadline(g.ctx, time.Now().Add(wait).Add(c.Timeout))
+	defer cancel()
+	switch {
+	case c.After != nil:
+		return longpoll.Query(ctx, cl, *c.After, wait, payload)
+	case c.Receipt == "":
+		return cl.Query(ctx, payload)
+	}
+	r, err := receipt.Query(ctx, cl, payload)
+	if err := c.write(g, r, err, payload); err != nil {
+		return client.Answer{}, err
+	}
+	// As for any ordered query, the answer lacks the later updates of its own ordinal.
+	return client.Answer{Epoch: r.Epoch, Ordinal: r.Ordinal - 1, Ordered: true, Value: r.Result}, nil
 }
 
 // withRemedy adds the next step to a timeout.
@@ -150,6 +179,6 @@ func (c *queryCmd) withRemedy(err error) error {
 	if !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
-	return fmt.Errorf("no answer within %s: %w; %s shows whether the replicas and their applications run", c.Timeout, err,
-		shell.Command("prime", "status", "--dir", shell.Name(c.Dir)))
+	return fmt.Errorf("no answer within %s: %w; %s shows whether the replicas and their applications run",
+		c.Timeout, err, shell.Command("prime", "status", "--dir", shell.Name(c.Dir)))
 }

@@ -49,11 +49,15 @@ func TestQuery(t *testing.T) {
 func TestQueryUsage(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
-		"a":              "--key: there is no",
-		"--timeout=0s a": "--timeout: ",
-		"--after=1 -":    "--after: applies to a single query",
-		"--after=-1 a":   "--after",
+		"a":                       "--key: there is no",
+		"--timeout=0s a":          "--timeout: ",
+		"--after=1 -":             "--after: applies to a single query",
+		"--receipt=r -":           "--receipt: applies to a single query",
+		"--receipt=r --after=1 a": "--after: a receipt",
+		"--with-payload a":        "--with-payload: ",
+		"--after=-1 a":            "--after",
 	} {
-		wantResult(t, command(append([]string{"query", "--dir", t.TempDir()}, strings.Fields(args)...)...), exitUsage, want)
+		line := append([]string{"query", "--dir", t.TempDir()}, strings.Fields(args)...)
+		wantResult(t, command(line...), exitUsage, want)
 	}
 }

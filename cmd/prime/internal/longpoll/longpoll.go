@@ -8,8 +8,12 @@ import (
 	"github.com/primebft/prime/client"
 )
 
-// Wait returns the part of a request's timeout in which it waits for an ordinal. The rest is left for the last query.
-func Wait(timeout time.Duration) time.Duration { return timeout / 3 * 2 }
+// MaxWait is the longest wait for an ordinal. It is below the idle timeout of common load balancers.
+const MaxWait = 20 * time.Second
+
+// Wait returns the time for which a request with this timeout waits for an ordinal. Callers add it to the timeout, so
+// that a slow query has as much time as without a wait.
+func Wait(timeout time.Duration) time.Duration { return min(timeout, MaxWait) }
 
 // Query returns an answer as soon as the cluster has executed an ordinal after the given one, or else the current
 // answer when the wait has ended. That last query distinguishes an idle cluster from one that does not answer. It also
