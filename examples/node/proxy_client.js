@@ -1,9 +1,10 @@
 #!/usr/bin/env node
 // A client of prime proxy. It uses only the standard library; see docs/develop/other-languages.md.
 //
-//     proxy_client.js submit|query SOCKET...
+//     proxy_client.js submit|query|watch SOCKET...
 //
-// sends each line of its standard input, and prints the result or the error.
+// sends each line of its standard input, and prints the result or the error. watch keeps printing the answer to the
+// first line whenever that changes.
 "use strict";
 
 const fs = require("node:fs");
@@ -14,6 +15,8 @@ const { buffer } = require("node:stream/consumers");
 const { setTimeout: sleep } = require("node:timers/promises");
 
 const TEMPORARY = [429, 503, 504];
+const WATCH_INTERVAL_MS = 50; // between unchanged answers; in a busy cluster, unrelated updates end every wait
+const WAITING_QUERY = "/v1/queries?after=";
 const agent = new http.Agent({ keepAlive: true });
 const pools = new Map(); // clients with the same sockets share one queue, which keeps a burst within the proxy's limits
 const silent = new Map(); // for each socket whose last request got no response: whether a probe is in progress
@@ -28,6 +31,11 @@ class PrimeError extends Error {
     this.ticket = ticket;
   }
 }
+
+/**
+ * The body of a response, and its position in the cluster's history. A ticket has the position 0, 0.
+ * @typedef {{value: Buffer, epoch: number, ordinal: number}} Answer
+ */
 
 /** Uses the Unix sockets of one or more proxies that have the same key. */
 class Client {
@@ -47,28 +55,84 @@ class Client {
    * @param {string | Buffer} payload
    */
   async ticket(payload) {
-    return String(await this.#repeat("POST", "/v1/tickets", payload));
+    return String((await this.#repeat("POST", "/v1/tickets", payload)).value);
   }
 
   /** Executes an update once, and returns its result. @param {string | Buffer} payload */
-  async submit(payload, ticket = "") {
-    ticket ||= await this.ticket(payload);
-    return this.#repeat("PUT", `/v1/updates/${ticket}`, payload, ticket);
-  }
-
-  /** Returns a linearizable answer. @param {string | Buffer} payload */
-  query(payload) {
-    return this.#repeat("POST", "/v1/queries", payload);
+  submit(payload, ticket = "") {
+    return this.#submit(payload, ticket);
   }
 
   /**
-   * Tries the proxies in turn, until one gives a final response or the timeout has passed.
-   * @param {string} method @param {string} path @param {string | Buffer} payload
+   * Executes an update once, and returns its receipt for prime verify. The proxy needs --receipts.
+   * @param {string | Buffer} payload
    */
-  async #repeat(method, path, payload, ticket = "") {
-    if (typeof payload !== "string" && !(payload instanceof Uint8Array)) {
-      throw new TypeError("the payload must be a string or a Buffer");
+  submitReceipt(payload, { ticket = "", withPayload = false } = {}) {
+    return this.#submit(payload, ticket, receiptParameters(withPayload));
+  }
+
+  /** Returns a linearizable answer. @param {string | Buffer} payload */
+  async query(payload) {
+    return (await this.read(payload)).value;
+  }
+
+  /**
+   * Returns a receipt that proves the answer to a query. The proxy needs --receipts.
+   * @param {string | Buffer} payload
+   */
+  async queryReceipt(payload, { withPayload = false } = {}) {
+    return (await this.#repeat("POST", `/v1/queries${receiptParameters(withPayload)}`, payload)).value;
+  }
+
+  /**
+   * Returns a linearizable answer and its ordinal. With after, it first waits up to 20 seconds for a later ordinal.
+   * @param {string | Buffer} payload @param {{after?: number, signal?: AbortSignal}} options
+   */
+  read(payload, { after, signal } = {}) {
+    const path = after === undefined ? "/v1/queries" : WAITING_QUERY + encodeURIComponent(after);
+    return this.#repeat("POST", path, payload, { signal });
+  }
+
+  /**
+   * Yields the answer to a query, and then each one that differs. One answer can cover several updates.
+   *
+   * To get every event, pass a function that puts a cursor into the payload. It is called before each request. A
+   * changed payload is sent at once, because its next page may already exist. The signal ends a wait, with an error.
+   * @param {string | Buffer | (() => string | Buffer)} payload @param {{signal?: AbortSignal}} options
+   * @returns {AsyncGenerator<Answer>}
+   */
+  async *watch(payload, { signal } = {}) {
+    let asked = Buffer.alloc(0);
+    /** @type {Answer | undefined} */
+    let last;
+    for (;;) {
+      const query = Buffer.from(checkPayload(typeof payload === "function" ? payload() : payload));
+      const begun = performance.now();
+      const after = asked.equals(query) ? last?.ordinal : undefined;
+      const answer = await this.read(query, { after, signal });
+      const unchanged = last?.value.equals(answer.value);
+      [asked, last] = [query, answer];
+      if (after === undefined || !unchanged) yield answer;
+      const pause = begun + WATCH_INTERVAL_MS - performance.now();
+      if (unchanged && pause > 0) await sleep(pause, undefined, { signal });
     }
+  }
+
+  /** @param {string | Buffer} payload @param {string} ticket */
+  async #submit(payload, ticket, parameters = "") {
+    ticket ||= await this.ticket(payload);
+    return (await this.#repeat("PUT", `/v1/updates/${ticket}${parameters}`, payload, { ticket })).value;
+  }
+
+  /**
+   * Tries the proxies in turn, until one gives a final response or the timeout has passed. A query that waits for an
+   * ordinal takes no permit and is no probe, because it would hold up the other requests.
+   * @param {string} method @param {string} path @param {string | Buffer} payload
+   * @param {{ticket?: string, signal?: AbortSignal}} options @returns {Promise<Answer>}
+   */
+  async #repeat(method, path, payload, { ticket = "", signal } = {}) {
+    checkPayload(payload);
+    const waits = path.startsWith(WAITING_QUERY);
     if (/[^\w-]/.test(ticket)) throw new TypeError(`malformed ticket: ${JSON.stringify(ticket)}`);
     const deadline = performance.now() + this.timeoutMs;
     const { pool } = this;
@@ -76,16 +140,18 @@ class Client {
     let error = new PrimeError({ ...noResponse, message: "timed out while waiting for a proxy" }, ticket);
     for (;;) {
       try {
-        if (--pool.permits < 0) {
+        if (!waits && --pool.permits < 0) {
           await new Promise((resolve) => pool.queue.push(resolve));
           if (performance.now() > deadline) throw error;
         }
         for (const socketPath of pool.sockets) {
           if (silent.get(socketPath)) continue; // a frozen proxy must not take all permits again
-          const isProbe = silent.has(socketPath);
+          const isProbe = !waits && silent.has(socketPath);
           if (isProbe) silent.set(socketPath, true);
-          const response = await exchange({ socketPath, method, path }, payload).catch((cause) => {
-            if (isProbe || !silent.has(socketPath)) silent.set(socketPath, false);
+          const response = await exchange({ socketPath, method, path, signal }, payload).catch((cause) => {
+            if (isProbe) silent.set(socketPath, false);
+            signal?.throwIfAborted();
+            if (!silent.has(socketPath)) silent.set(socketPath, false);
             if (cause instanceof UnsafeSocket) {
               throw new PrimeError({ ...noResponse, error: "unsafe-socket", message: cause.message }, ticket);
             }
@@ -93,20 +159,33 @@ class Client {
           });
           if (response) {
             silent.delete(socketPath);
-            if (response.status === 200) return response.body;
-            error = new PrimeError(JSON.parse(String(response.body)), ticket);
+            if (response.status === 200) return response.answer;
+            error = new PrimeError(JSON.parse(String(response.answer.value)), ticket);
             if (!TEMPORARY.includes(response.status)) throw error;
           }
           pool.sockets = [...pool.sockets.filter((other) => other !== socketPath), socketPath]; // try it last
         }
       } finally {
-        pool.permits++;
-        pool.queue.shift()?.();
+        if (!waits) {
+          pool.permits++;
+          pool.queue.shift()?.();
+        }
       }
       if (performance.now() > deadline) throw error;
-      await sleep(200);
+      await sleep(200, undefined, { signal });
     }
   }
+}
+
+/** @param {string | Buffer} payload */
+function checkPayload(payload) {
+  if (typeof payload === "string" || payload instanceof Uint8Array) return payload;
+  throw new TypeError("the payload must be a string or a Buffer");
+}
+
+/** @param {boolean} withPayload */
+function receiptParameters(withPayload) {
+  return withPayload ? "?receipt=true&with_payload=true" : "?receipt=true";
 }
 
 /** Another user may control a socket. */
@@ -144,13 +223,13 @@ function checkPath(path) {
 /**
  * Sends one request.
  * @param {http.RequestOptions & {socketPath: string}} options @param {string | Buffer} payload
- * @returns {Promise<{status: number, body: Buffer}>}
+ * @returns {Promise<{status: number, answer: Answer}>}
  */
 async function exchange(options, payload) {
   checkPath(options.socketPath);
   const request = http.request({ ...options, agent });
-  // A working proxy responds within 30 seconds.
-  const timer = setTimeout(() => request.destroy(new Error("no response within 40 seconds")), 40_000);
+  const seconds = options.path?.startsWith(WAITING_QUERY) ? 60 : 40; // a working proxy responds 10 seconds earlier
+  const timer = setTimeout(() => request.destroy(new Error(`no response within ${seconds} seconds`)), seconds * 1000);
   try {
     const response = await new Promise((resolve, reject) => {
       request.on("response", resolve).on("error", reject).end(payload);
@@ -159,7 +238,8 @@ async function exchange(options, payload) {
     if (response.statusCode >= 500 && !body.includes('"executed":')) {
       throw new Error(`status ${response.statusCode} from a load balancer or another intermediary`);
     }
-    return { status: response.statusCode, body };
+    const [epoch, ordinal] = ["prime-epoch", "prime-ordinal"].map((name) => Number(response.headers[name] ?? 0));
+    return { status: response.statusCode, answer: { value: body, epoch, ordinal } };
   } finally {
     clearTimeout(timer);
   }
@@ -167,20 +247,25 @@ async function exchange(options, payload) {
 
 async function main() {
   const [command, ...sockets] = process.argv.slice(2);
-  if (sockets.length === 0 || (command !== "submit" && command !== "query")) {
-    console.error("usage: proxy_client.js submit|query SOCKET... < PAYLOADS");
+  if (sockets.length === 0 || !["submit", "query", "watch"].includes(command)) {
+    console.error("usage: proxy_client.js submit|query|watch SOCKET... < PAYLOADS");
     process.exit(1);
   }
   if (!sockets.some(fs.existsSync)) console.error(`waiting for a proxy at ${sockets[0]}`);
   const client = new Client(sockets);
   for await (const line of readline.createInterface({ input: process.stdin, crlfDelay: Infinity })) {
     try {
-      console.log(String(await client[command](line)));
+      if (command === "watch") {
+        for await (const answer of client.watch(line)) console.log(String(answer.value));
+      } else {
+        console.log(String(await client[command](line)));
+      }
     } catch (error) {
       if (!(error instanceof PrimeError)) throw error;
       console.error(error.message, error.ticket);
       process.exitCode = 1;
     }
+    if (command === "watch") return process.stdin.destroy();
   }
 }
 

@@ -1,10 +1,13 @@
 #!/usr/bin/env python3
 """A client of prime proxy. It uses only the standard library; see docs/develop/other-languages.md.
 
-    proxy_client.py submit|query SOCKET...
+    proxy_client.py submit|query|watch SOCKET...
 
-sends each line of its standard input, and prints the result or the error.
+sends each line of its standard input, and prints the result or the error. watch keeps printing the answer to the
+first line whenever that changes.
 """
+
+from __future__ import annotations
 
 import http.client
 import json
@@ -14,8 +17,11 @@ import socket
 import stat
 import sys
 import time
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
 
 TEMPORARY = (429, 503, 504)
+WATCH_INTERVAL = 0.05  # seconds between unchanged answers; in a busy cluster, unrelated updates end every wait
 
 
 class PrimeError(Exception):
@@ -26,6 +32,14 @@ class PrimeError(Exception):
         self.code, self.executed, self.ticket = code, executed, ticket
 
 
+class Answer(NamedTuple):
+    """The body of a response, and its position in the cluster's history. A ticket has the position 0, 0."""
+
+    value: bytes
+    epoch: int
+    ordinal: int
+
+
 class Client:
     """Uses the Unix sockets of one or more proxies that have the same key. Threads can share it."""
 
@@ -34,18 +48,51 @@ class Client:
 
     def ticket(self, payload: bytes) -> str:
         """Returns a ticket. A caller that must survive its own crash stores it with the payload, before submit."""
-        return self._repeat("POST", "/v1/tickets", payload).decode()
+        return self._repeat("POST", "/v1/tickets", payload).value.decode()
 
     def submit(self, payload: bytes, ticket: str = "") -> bytes:
         """Executes an update once, and returns its result."""
-        ticket = ticket or self.ticket(payload)
-        return self._repeat("PUT", f"/v1/updates/{ticket}", payload, ticket)
+        return self._submit(payload, ticket)
+
+    def submit_receipt(self, payload: bytes, ticket: str = "", *, with_payload: bool = False) -> bytes:
+        """Executes an update once, and returns its receipt for prime verify. The proxy needs --receipts."""
+        return self._submit(payload, ticket, receipt_parameters(with_payload))
 
     def query(self, payload: bytes) -> bytes:
         """Returns a linearizable answer."""
-        return self._repeat("POST", "/v1/queries", payload)
+        return self.read(payload).value
 
-    def _repeat(self, method: str, path: str, payload: bytes, ticket: str = "") -> bytes:
+    def query_receipt(self, payload: bytes, *, with_payload: bool = False) -> bytes:
+        """Returns a receipt that proves the answer to a query. The proxy needs --receipts."""
+        return self._repeat("POST", "/v1/queries" + receipt_parameters(with_payload), payload).value
+
+    def read(self, payload: bytes, after: int | None = None) -> Answer:
+        """Returns a linearizable answer and its ordinal. With after, it first waits up to 20 s for a later ordinal."""
+        return self._repeat("POST", "/v1/queries" + ("" if after is None else f"?after={after:d}"), payload)
+
+    def watch(self, payload: bytes | Callable[[], bytes]) -> Iterator[Answer]:
+        """Yields the answer to a query, and then each one that differs. One answer can cover several updates.
+
+        To get every event, pass a function that puts a cursor into the payload. It is called before each request. A
+        changed payload is sent at once, because its next page may already exist.
+        """
+        asked, last = b"", None
+        while True:
+            query, begun = payload() if callable(payload) else payload, time.monotonic()
+            after = last.ordinal if last and query == asked else None
+            answer = self.read(query, after)
+            unchanged = last is not None and answer.value == last.value
+            asked, last = bytes(query), answer
+            if after is None or not unchanged:
+                yield answer
+            if unchanged:
+                time.sleep(max(0, begun + WATCH_INTERVAL - time.monotonic()))
+
+    def _submit(self, payload: bytes, ticket: str, parameters: str = "") -> bytes:
+        ticket = ticket or self.ticket(payload)
+        return self._repeat("PUT", f"/v1/updates/{ticket}{parameters}", payload, ticket).value
+
+    def _repeat(self, method: str, path: str, payload: bytes, ticket: str = "") -> Answer:
         """Tries the proxies in turn, until one gives a final response or the timeout has passed."""
         if not isinstance(payload, (bytes, bytearray, memoryview)):
             raise TypeError("the payload must be bytes; encode a str first")
@@ -55,7 +102,7 @@ class Client:
         while True:
             for address in self.sockets:
                 try:
-                    status, body = exchange(address, method, path, payload)
+                    status, answer = exchange(address, method, path, payload)
                 except UnsafeSocket as cause:
                     raise PrimeError("unsafe-socket", "unknown" if ticket else "no", str(cause), ticket) from None
                 except (OSError, http.client.HTTPException) as cause:
@@ -63,14 +110,18 @@ class Client:
                     continue
                 if status == 200:
                     self.sockets = [address] + [other for other in self.sockets if other != address]
-                    return body
-                fields = json.loads(body)
+                    return answer
+                fields = json.loads(answer.value)
                 error = PrimeError(fields["error"], fields["executed"], fields["message"], ticket)
                 if status not in TEMPORARY:
                     raise error
             if time.monotonic() > deadline:
                 raise error
             time.sleep(0.2)
+
+
+def receipt_parameters(with_payload: bool) -> str:
+    return "?receipt=true&with_payload=true" if with_payload else "?receipt=true"
 
 
 class UnsafeSocket(Exception):
@@ -99,11 +150,11 @@ def check_path(path: str) -> None:
             at = step
 
 
-def exchange(address: str, method: str, path: str, payload: bytes) -> tuple[int, bytes]:
-    """Sends one request, and returns the status and the body of the response."""
+def exchange(address: str, method: str, path: str, payload: bytes) -> tuple[int, Answer]:
+    """Sends one request, and returns the status and the content of the response."""
     check_path(address)
     with socket.socket(socket.AF_UNIX) as unix:
-        unix.settimeout(40)  # a working proxy responds within 30 seconds
+        unix.settimeout(60 if "?after=" in path else 40)  # a working proxy responds 10 seconds earlier
         unix.connect(address)
         connection = http.client.HTTPConnection("localhost")
         connection.sock = unix
@@ -115,22 +166,30 @@ def exchange(address: str, method: str, path: str, payload: bytes) -> tuple[int,
             body = response.read()
             if response.status >= 500 and b'"executed":' not in body:
                 raise ConnectionError(f"status {response.status} from a load balancer or another intermediary")
-            return response.status, body
+            epoch, ordinal = (int(response.headers.get(name, 0)) for name in ("Prime-Epoch", "Prime-Ordinal"))
+            return response.status, Answer(body, epoch, ordinal)
 
 
 def main() -> int:
-    if len(sys.argv) < 3 or sys.argv[1] not in ("submit", "query"):
-        sys.exit("usage: proxy_client.py submit|query SOCKET... < PAYLOADS")
+    if len(sys.argv) < 3 or sys.argv[1] not in ("submit", "query", "watch"):
+        sys.exit("usage: proxy_client.py submit|query|watch SOCKET... < PAYLOADS")
     if not any(map(os.path.exists, sys.argv[2:])):
         print(f"waiting for a proxy at {sys.argv[2]}", file=sys.stderr)
     client, exit_code = Client(sys.argv[2:]), 0
     send = client.submit if sys.argv[1] == "submit" else client.query
     for line in sys.stdin.buffer:
+        payload = line.rstrip(b"\r\n")
         try:
-            print(send(line.rstrip(b"\r\n")).decode(errors="replace"), flush=True)
+            if sys.argv[1] == "watch":
+                for answer in client.watch(payload):
+                    print(answer.value.decode(errors="replace"), flush=True)
+            else:
+                print(send(payload).decode(errors="replace"), flush=True)
         except PrimeError as error:
             print(error, error.ticket, file=sys.stderr, flush=True)
             exit_code = 1
+        if sys.argv[1] == "watch":
+            break
     return exit_code
 
 

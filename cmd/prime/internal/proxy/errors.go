@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 
 	"github.com/primebft/prime/api"
@@ -23,10 +24,13 @@ var (
 	errRevoked    = errors.New("the cluster no longer admits the proxy's key; ask an operator to add it")
 	errStalled    = errors.New("the cluster returns no results")
 	errNoOrdering = errors.New("the replicas report that they cannot order updates; run prime status")
+	errStopping   = errors.New("the proxy is stopping; repeat the request at another proxy, or after the restart")
 	errNoReceipt  = errors.New("the update was executed, but its receipt is not available; retry with the ticket")
 
 	errRolledBack = errors.New("the cluster has rolled back updates that this proxy had acknowledged; see its log, " +
 		"tell an operator, and restart the proxy to accept the loss")
+	errManyWaiting = fmt.Errorf("%w; at most %d queries, with %d bytes of payloads, may wait for an ordinal", errBusy,
+		maxWaiting, maxWaitingBytes)
 	errReceiptsOff = errors.New("this proxy does not collect receipts; start it with --receipts")
 	errWrongTicket = errors.New("the ticket is malformed, or belongs to another payload, client key or cluster; " +
 		"send the ticket with its own payload; if the cluster was restored or the key replaced since, the update may " +

@@ -62,7 +62,7 @@ func (s *specification) checkResponse(t *testing.T, r *http.Response, body []byt
 	if r.Request.URL.Query().Get("receipt") == "true" {
 		resultType = typeJSON
 	}
-	if name == "Result" && contentType == resultType {
+	if (name == "Result" || name == "Answer") && contentType == resultType {
 		contentType = "*/*"
 	}
 	if want.Content[contentType] == nil || r.Header.Get("X-Content-Type-Options") != "nosniff" {
@@ -99,8 +99,8 @@ func TestSpecificationListsRoutesAndErrors(t *testing.T) {
 		if op.OperationID != to.operation || len(s.Paths[name]) != 1 {
 			t.Errorf("%s must have only the operation %s", name, to.operation)
 		}
-		for _, parameter := range []string{"timeout", "receipt"} {
-			_, _, err := parseParameters(parameter+"=1", to.operation)
+		for _, parameter := range []string{"timeout", "after", "receipt", "with_payload"} {
+			err := new(parameters).set(to.operation, parameter, "1")
 			listed := slices.Contains(op.Parameters, reference{"#/components/parameters/" + parameter})
 			if to.handle != nil && listed != (err == nil) {
 				t.Errorf("%s of %s: listed is %v, and the error is %v", parameter, name, listed, err)

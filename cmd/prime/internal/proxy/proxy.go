@@ -34,12 +34,15 @@ type Proxy struct {
 
 	starting context.Context // ends when Connect has succeeded, with Close, or after New's startWait
 	endStart context.CancelFunc
+	serving  context.Context // ends when a shutdown begins
+	endServe context.CancelFunc
 	life     context.Context // ends with Close
 	end      context.CancelFunc
 
 	client   atomic.Pointer[client.Client]
 	current  atomic.Pointer[epochSettings]
 	load     load
+	waiting  load // the part of it that waits for an ordinal
 	progress progress
 	ordering survey.Ordering
 	resuming keylock.Locks[uint64] // by sequence number
@@ -69,8 +72,11 @@ func New(cfg client.Config, token string, startWait time.Duration) (*Proxy, erro
 		return nil, err
 	}
 	p := &Proxy{config: cfg, token: token, tickets: tickets, open: newConnections(token != "")}
+	p.load.maxRequests, p.load.maxBytes = maxRequests, maxBodies
+	p.waiting.maxRequests, p.waiting.maxBytes = maxWaiting, maxWaitingBytes
 	p.current.Store(settingsOf(cfg))
 	p.life, p.end = context.WithCancel(context.Background())
+	p.serving, p.endServe = context.WithCancel(p.life)
 	p.starting, p.endStart = context.WithTimeout(p.life, startWait)
 	p.config.SkipEpochs = true
 	p.config.OnChange = func(next config.Cluster) { p.current.Store(settingsOf(client.FromCluster(next, nil))) }
@@ -129,10 +135,10 @@ func (p *Proxy) connections() (connected int, quorum bool) {
 
 // call is an admitted request for the cluster.
 type call struct {
+	parameters
 	client  *client.Client
 	payload []byte
 	ticket  string // from the path
-	receipt bool   // the caller wants a receipt instead of the bare result
 }
 
 func (p *Proxy) issueTicket(ctx context.Context, c call) (response, error) {
@@ -187,23 +193,27 @@ func (p *Proxy) resume(ctx context.Context, c call, number uint64) (client.Resul
 func (p *Proxy) resultResponse(ctx context.Context, c call, result client.Result) (response, error) {
 	at := outcome.Position{Epoch: result.Epoch, Ordinal: result.Ordinal}
 	out := response{contentType: typeBytes, body: result.Value, at: &at}
-	if c.receipt {
-		r, err := receipt.GetCompact(ctx, result)
-		if r == nil {
-			return out, &resumable{errors.Join(errNoReceipt, err), p.tickets.issue(result.Seq, c.payload)}
-		}
-		out.contentType, out.body, out.partial = typeJSON, r.Encode(), err != nil
+	if !c.receipt {
+		return out, nil
+	}
+	r, err := receipt.GetCompact(ctx, result)
+	if r != nil {
+		out, err = c.receiptResponse(r, err, at)
+	}
+	if err != nil {
+		return out, &resumable{errors.Join(errNoReceipt, err), p.tickets.issue(result.Seq, c.payload)}
 	}
 	return out, nil
 }
 
-func (p *Proxy) query(ctx context.Context, c call) (response, error) {
-	answer, err := c.client.Query(ctx, c.payload)
-	if err != nil {
-		return response{}, err
+// receiptResponse returns a receipt. incomplete is the error that came with it, if it lacks early reconfigurations.
+func (c call) receiptResponse(r *receipt.Receipt, incomplete error, at outcome.Position) (response, error) {
+	if c.withPayload {
+		if err := r.Attach(c.payload); err != nil {
+			return response{}, err
+		}
 	}
-	at := outcome.Position{Epoch: answer.Epoch, Ordinal: answer.Ordinal}
-	return response{contentType: typeBytes, body: answer.Value, at: &at}, nil
+	return response{contentType: typeJSON, body: r.Encode(), at: &at, partial: incomplete != nil}, nil
 }
 
 // response is the result of a call.

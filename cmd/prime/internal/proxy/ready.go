@@ -110,15 +110,16 @@ type progress struct {
 
 // backlog holds the unanswered requests of one kind.
 type backlog struct {
-	waiting     map[*time.Time]struct{} // when each request in progress began
+	waiting     map[*time.Time]struct{} // when each request in progress began, or will end its wait
 	lastResult  time.Time
 	failedSince time.Time // when the oldest request began that has failed since lastResult; zero if none has
 	lastFailure time.Time
 }
 
-// track runs a request for the cluster. It adds errStalled to an error that would wrongly blame the load.
-func (g *progress) track(op operation, request func() (response, error)) (response, error) {
-	begun, b := time.Now(), &g.updates
+// track runs a request for the cluster. It adds errStalled to an error that would wrongly blame the load. The
+// request counts as unanswered only after its wait for an ordinal.
+func (g *progress) track(op operation, wait time.Duration, request func() (response, error)) (response, error) {
+	begun, b := time.Now().Add(wait), &g.updates
 	if op == opQuery {
 		b = &g.queries
 	}
@@ -140,7 +141,8 @@ func (g *progress) track(op operation, request func() (response, error)) (respon
 			g.queries.noteResult()
 		}
 	}
-	if answered || kindOf(err).status < http.StatusServiceUnavailable {
+	stillWaiting := time.Now().Before(begun)
+	if answered || stillWaiting || kindOf(err).status < http.StatusServiceUnavailable {
 		return out, err
 	}
 	if b.lastFailure = time.Now(); b.failedSince.IsZero() || begun.Before(b.failedSince) {

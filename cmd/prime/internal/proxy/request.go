@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"strconv"
 	"strings"
 	"sync"
@@ -43,6 +42,7 @@ const (
 	opTicket         operation = "ticket"
 	opTicketedUpdate operation = "ticketed_update"
 	opQuery          operation = "query"
+	opWaitingQuery   operation = "waiting_query" // only a label, which keeps waits out of the latency of queries
 	opReady          operation = "ready"
 	opMetrics        operation = "metrics"
 	opOther          operation = "other"
@@ -105,7 +105,11 @@ func (p *Proxy) answer(w http.ResponseWriter, r *http.Request, to route,
 		respond(w, status, typeJSON, append(text, '\n'))
 		code = body.Code
 	}
-	p.metrics.observe(to.operation, code, time.Since(begun))
+	label := to.operation
+	if label == opQuery && r.URL.Query().Has("after") {
+		label = opWaitingQuery
+	}
+	p.metrics.observe(label, code, time.Since(begun))
 }
 
 // serve either responds or returns an error.
@@ -161,8 +165,8 @@ func (p *Proxy) authenticate(r *http.Request) bool {
 
 // forward admits a request for the cluster, reads its body and handles it.
 func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, to route) error {
-	timeout, wantsReceipt, err := parseParameters(r.URL.RawQuery, to.operation)
-	c := call{ticket: strings.TrimPrefix(r.URL.Path, ticketPrefix), receipt: wantsReceipt}
+	given, err := parseParameters(r.URL.RawQuery, to.operation)
+	c := call{parameters: given, ticket: strings.TrimPrefix(r.URL.Path, ticketPrefix)}
 	switch {
 	case err != nil:
 		return err
@@ -170,7 +174,7 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, to route) error 
 		return fmt.Errorf("%w: send the payload without a Content-Encoding", errBadRequest)
 	case r.ContentLength > maxBody:
 		return errLargeBody
-	case wantsReceipt && !p.config.Receipts:
+	case c.receipt && !p.config.Receipts:
 		return errReceiptsOff
 	case p.starting.Err() != nil && p.client.Load() == nil: // in this order, because Connect ends the start last
 		return errNoQuorum
@@ -182,7 +186,7 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, to route) error 
 	if c.payload, err = readBody(body); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), timeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), c.wait()+c.timeout)
 	defer cancel()
 	stop := context.AfterFunc(r.Context(), func() {
 		if hungUp(ctx) {
@@ -199,7 +203,7 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, to route) error 
 	if c.client == nil {
 		return errNoQuorum
 	}
-	out, err := p.progress.track(to.operation, func() (response, error) { return to.handle(p, ctx, c) })
+	out, err := p.progress.track(to.operation, c.wait(), func() (response, error) { return to.handle(p, ctx, c) })
 	if err == nil {
 		out.write(w) // not tracked, because it waits for the caller
 	}
@@ -239,35 +243,6 @@ func readBody(r io.Reader) ([]byte, error) {
 	return body, nil
 }
 
-// parseParameters reads the query string. It refuses unknown names, so that a misspelled one is not ignored.
-func parseParameters(query string, op operation) (timeout time.Duration, wantsReceipt bool, err error) {
-	values, err := url.ParseQuery(query)
-	if err != nil {
-		return 0, false, fmt.Errorf("%w: %v", errBadRequest, err)
-	}
-	timeout = defaultTimeout
-	for name, list := range values {
-		switch {
-		case len(list) > 1:
-			return 0, false, fmt.Errorf("%w: specify the parameter %q once", errBadRequest, name)
-		case name == "timeout":
-			seconds, err := strconv.ParseFloat(list[0], 64)
-			if valid := err == nil && seconds > 0 && seconds <= maxTimeout.Seconds(); !valid {
-				return 0, false, fmt.Errorf("%w: timeout must be a number of seconds, above 0 and at most %v",
-					errBadRequest, maxTimeout.Seconds())
-			}
-			timeout = time.Duration(seconds * float64(time.Second))
-		case name == "receipt" && (op == opUpdate || op == opTicketedUpdate):
-			if wantsReceipt, err = strconv.ParseBool(list[0]); err != nil {
-				return 0, false, fmt.Errorf("%w: receipt must be true or false", errBadRequest)
-			}
-		default:
-			return 0, false, fmt.Errorf("%w: this path has no parameter %q; omit it", errBadRequest, name)
-		}
-	}
-	return timeout, wantsReceipt, nil
-}
-
 func respond(w http.ResponseWriter, status int, contentType string, body []byte) {
 	values := []string{contentType, strconv.Itoa(len(body))} // one allocation
 	w.Header()["Content-Type"], w.Header()["Content-Length"] = values[:1:1], values[1:]
@@ -279,13 +254,15 @@ func respond(w http.ResponseWriter, status int, contentType string, body []byte)
 type load struct {
 	mu              sync.Mutex
 	requests, bytes int64
+
+	maxRequests, maxBytes int64
 }
 
 // add changes both counts, unless that would exceed a limit.
 func (l *load) add(requests, bytes int64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.requests+requests > maxRequests || l.bytes+bytes > maxBodies {
+	if l.requests+requests > l.maxRequests || l.bytes+bytes > l.maxBytes {
 		return false
 	}
 	l.requests, l.bytes = l.requests+requests, l.bytes+bytes

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/primebft/prime/cmd/prime/internal/longpoll"
 )
 
 // Limits of connections.
@@ -16,7 +18,7 @@ const (
 	newcomerShare  = 512 // connections without a token that may displace idle ones
 	maxHeader      = 8 << 10
 	readTimeout    = 10 * time.Second // for a whole request
-	writeTimeout   = readTimeout + maxTimeout + 10*time.Second
+	writeTimeout   = readTimeout + longpoll.MaxWait + maxTimeout + 10*time.Second
 	idleTimeout    = 2 * time.Minute
 	drainTime      = 5 * time.Second // for the requests in progress at a shutdown
 )
@@ -38,6 +40,7 @@ func (p *Proxy) Serve(ctx context.Context, l net.Listener, log *slog.Logger) err
 		return errors.Join(err, p.Close())
 	case <-ctx.Done():
 	}
+	p.endServe()
 	drain(server)
 	err := p.Close()
 	drain(server)
