@@ -30,6 +30,7 @@ type proxyService struct {
 	*cluster
 	language
 	sockets []string
+	flags   []string // of the proxies
 	proxies [2]*proctest.Process
 	callers []*proctest.Process
 	sent    int // by each caller
@@ -54,8 +55,8 @@ func TestProxyExamples(t *testing.T) {
 	}
 }
 
-func newProxyService(t *testing.T, l language) *proxyService {
-	s := &proxyService{cluster: newCluster(t), language: l}
+func newProxyService(t *testing.T, l language, flags ...string) *proxyService {
+	s := &proxyService{cluster: newCluster(t), language: l, flags: flags}
 	s.Set("kind", `"socket"`)
 	for id := 1; id <= 4; id++ {
 		statement := l.honest
@@ -70,9 +71,6 @@ func newProxyService(t *testing.T, l language) *proxyService {
 		s.copyFile(filepath.Join(s.Dir, "cluster.toml"), filepath.Join(dir, "cluster.toml"), "", "")
 		s.sockets = append(s.sockets, filepath.Join(dir, "s"))
 		s.startProxy(i)
-	}
-	for i := range 4 {
-		s.callers = append(s.callers, s.script(l.example("proxy_client"), "submit", s.sockets[i%2], s.sockets[1-i%2]))
 	}
 	return s
 }
@@ -103,8 +101,8 @@ func (s *proxyService) startReplicas(ids ...int) {
 }
 
 func (s *proxyService) startProxy(i int) {
-	s.proxies[i] = spawn(s.t, "prime", "proxy", "--dir", filepath.Dir(s.sockets[i]), "--socket", s.sockets[i],
-		"--key", s.ClientKey())
+	args := []string{"proxy", "--dir", filepath.Dir(s.sockets[i]), "--socket", s.sockets[i], "--key", s.ClientKey()}
+	s.proxies[i] = spawn(s.t, "prime", append(args, s.flags...)...)
 	s.proxies[i].WaitLine("ready")
 }
 
@@ -124,6 +122,9 @@ func (s *proxyService) underLoad(fault func()) {
 }
 
 func (s *proxyService) injectFaults() {
+	for i := range 4 {
+		s.callers = append(s.callers, s.script(s.example("proxy_client"), "submit", s.sockets[i%2], s.sockets[1-i%2]))
+	}
 	s.underLoad(func() { s.Procs[4].Signal(syscall.SIGSTOP) })
 	s.underLoad(func() { s.Procs[4].Signal(syscall.SIGCONT) })
 	s.underLoad(func() { s.Change(s.Dir, "limits.sessions=20000").Must() })

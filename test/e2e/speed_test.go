@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -45,6 +46,7 @@ func TestSpeed(t *testing.T) {
 	}{
 		{"unreplicated", timeUnreplicated}, {"client", timeClient}, {"embedded", timeEmbedded}, {"proxy", timeProxy},
 		{"socket", timeSocket}, {"command", timeCommand}, {"follower", timeFollower}, {"state", timeState},
+		{"query-command", timeQueryCommand}, {"query-proxy", timeQueryProxy},
 	} {
 		t.Run(part.name, func(t *testing.T) { part.run(stopwatch{t, window}) })
 	}
@@ -66,7 +68,11 @@ func (s stopwatch) check(err error) {
 func (s stopwatch) time(name string, run func() (count int)) {
 	begun := time.Now()
 	count := run()
-	fmt.Printf("Benchmark%s/%s %d %d ns/op\n", s.Name()[len("Test"):], name, count, int(time.Since(begun))/count)
+	s.print(name, count, time.Since(begun))
+}
+
+func (s stopwatch) print(name string, count int, total time.Duration) {
+	fmt.Printf("Benchmark%s/%s %d %d ns/op\n", s.Name()[len("Test"):], name, count, int(total)/count)
 }
 
 // repeat times a call that several callers repeat for the length of the window.
@@ -94,20 +100,22 @@ func (s stopwatch) repeat(name string, callers int, call func() error) {
 
 // calls times a call that must return its payload: with one caller, and with many callers and each size.
 func (s stopwatch) calls(name string, call func(payload []byte) ([]byte, error)) {
-	run := func(callers, size int) {
-		payload := bytes.Repeat([]byte("x"), size)
-		s.repeat(fmt.Sprintf("%s/callers=%d/bytes=%d", name, callers, size), callers, func() error {
-			result, err := call(payload)
-			if err == nil && !bytes.Equal(result, payload) {
-				return fmt.Errorf("wrong result %.200q", result)
-			}
-			return err
-		})
-	}
-	run(1, speedSizes[0])
+	s.echo(name, 1, speedSizes[0], call)
 	for _, size := range speedSizes {
-		run(speedCallers, size)
+		s.echo(name, speedCallers, size, call)
 	}
+}
+
+// echo is one measurement of calls.
+func (s stopwatch) echo(name string, callers, size int, call func(payload []byte) ([]byte, error)) {
+	payload := bytes.Repeat([]byte("x"), size)
+	s.repeat(fmt.Sprintf("%s/callers=%d/bytes=%d", name, callers, size), callers, func() error {
+		result, err := call(payload)
+		if err == nil && !bytes.Equal(result, payload) {
+			return fmt.Errorf("wrong result %.200q", result)
+		}
+		return err
+	})
 }
 
 // echoApp is like the built-in application echo.
@@ -186,21 +194,34 @@ func timeProxy(s stopwatch) {
 }
 
 func httpCaller(socket string) func(method, path string, body []byte) ([]byte, error) {
-	transport := &http.Transport{MaxIdleConnsPerHost: speedCallers,
-		DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket) }}
+	exchange := httpExchange(socket, speedCallers)
 	return func(method, path string, body []byte) ([]byte, error) {
+		result, _, err := exchange(method, path, body)
+		return result, err
+	}
+}
+
+// httpExchange is like httpCaller, and also returns the response's ordinal, or 0.
+func httpExchange(socket string, callers int) func(method, path string, body []byte) ([]byte, uint64, error) {
+	transport := &http.Transport{MaxIdleConnsPerHost: callers,
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket) }}
+	return func(method, path string, body []byte) ([]byte, uint64, error) {
 		request, err := http.NewRequest(method, "http://localhost"+path, bytes.NewReader(body))
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 		r, err := transport.RoundTrip(request)
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 		defer r.Body.Close()
 		result := make([]byte, r.ContentLength)
 		_, err = io.ReadFull(r.Body, result)
-		return result, err
+		if err == nil && r.StatusCode != http.StatusOK {
+			err = fmt.Errorf("status %d: %s", r.StatusCode, result)
+		}
+		ordinal, _ := strconv.ParseUint(r.Header.Get("Prime-Ordinal"), 10, 64)
+		return result, ordinal, err
 	}
 }
 
