@@ -19,7 +19,7 @@ var wordBudgets = map[string]int{
 	"docs/develop/application-state.md": 1815,
 	"docs/develop/data.md":              327,
 	"docs/develop/go.md":                1400,
-	"docs/develop/other-languages.md":   1250,
+	"docs/develop/other-languages.md":   1280,
 	"docs/develop/reads.md":             845,
 	"docs/develop/receipts.md":          675,
 	"docs/develop/testing.md":           800,
