@@ -3,6 +3,7 @@ package service_test
 import (
 	"bytes"
 	"compress/gzip"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -26,6 +27,8 @@ type named struct {
 }
 
 func (n *named) String() string { return n.name }
+
+func (*named) RestoreAtomically() { fmt.Fprintln(os.Stderr, "restores are atomic") }
 
 func (n *named) Clear() error {
 	if n.name != "own" {
@@ -131,6 +134,7 @@ func TestFollowUsesOnlyItsOwnDatabase(t *testing.T) {
 	follow, _ := prepareCommands(t)
 	follow = slices.Clip(append(follow, "-dir", "copy"))
 	expect(t, 1, "too few replicas answer", follow...)
+	expect(t, 1, "restores are atomic", follow...)
 	expect(t, 2, "opens another database", append(follow, "-kind", "used")...)
 	expect(t, 2, "-admin: cannot serve", append(follow, "-admin", "nowhere")...)
 

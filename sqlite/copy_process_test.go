@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -249,11 +250,20 @@ func TestCopyIgnoresByzantineReplica(t *testing.T) {
 	alone := c.followOnce(oldBuild, dir, "-cluster", file, "-timeout", "1s")
 	expectRefusal(t, alone, 1, "too few replicas answer")
 	expectNoDatabase(t, dir)
+	follower := proctest.Start(t, c.followCommand(oldBuild, dir, "-cluster", file))
+	follower.WaitLines("that only r4 is connected", func(lines []string) bool {
+		return slices.ContainsFunc(lines, func(line string) bool {
+			return strings.Contains(line, "too few replicas answer; r1: ") && !strings.Contains(line, "; r4: ")
+		})
+	})
+	if got := c.shell(dir, listNames); !strings.Contains(got.Err, "no such table") {
+		t.Errorf("the copy has taken the state of r4: %s", got)
+	}
 
 	c.start(oldBuild, c.IDs...)
 	c.insert("a")
-	c.followOnce(oldBuild, dir, "-cluster", file).Must() // from records
-	check(t, c.hasNames(dir, "a"))
+	wait.For(t, func() error { return c.hasNames(dir, "a") })
+	stopFollower(t, follower)
 	c.backUp()
 	c.insert("b")
 	for _, dir := range []string{dir, filepath.Join(root, "from a checkpoint")} {
@@ -291,6 +301,34 @@ func TestDivergedCopyIsErased(t *testing.T) {
 	if read(t, filepath.Join(running, "report.csv")) != "kept" {
 		t.Error("the user's file was changed")
 	}
+}
+
+// A reset discards all updates. The command saves them, and rebuilds the copy while a shell has it open.
+func TestCopyFollowsAReset(t *testing.T) {
+	c, dir := newShellCluster(t, "--storage", "ephemeral", "--reset", "automatic"), t.TempDir()
+	c.start(oldBuild, c.IDs...)
+	c.insert("a")
+	follower := c.follow(oldBuild, dir)
+	follower.WaitText(" is at ordinal ")
+	reader := hold(t, dir)
+	reader.expect("BEGIN; "+listNames, "a")
+
+	c.Kill(c.IDs...)
+	c.start(oldBuild, c.IDs...)
+	c.insert("z")
+	follower.WaitText("following it again")
+	wait.For(t, func() error { return c.hasNames(dir, "z") })
+	reader.expect(listNames, "a")
+	reader.expect("COMMIT; "+listNames, "z")
+	stopFollower(t, follower)
+
+	saved, _ := filepath.Glob(filepath.Join(dir, "database-*.gz"))
+	if len(saved) != 1 {
+		t.Fatalf("the saved copies are %v", saved)
+	}
+	out := t.TempDir()
+	c.unpack(oldBuild, manage.TrustNone, out, saved[0]).Must()
+	check(t, c.hasNames(out, "a"))
 }
 
 func TestCopyFollowsWhileItIsRead(t *testing.T) {

@@ -77,12 +77,12 @@ type shellCluster struct {
 	t *testing.T
 }
 
-func newShellCluster(t *testing.T) shellCluster {
+func newShellCluster(t *testing.T, flags ...string) shellCluster {
 	if _, err := exec.LookPath("sqlite3"); err != nil || testing.Short() {
 		t.Skip("runs a real cluster, and needs sqlite3")
 	}
 	c := proctest.NewCluster(t, proctest.Build(t, proctest.Program{Package: proctest.Prime.Package, Dir: ".."}))
-	c.Init("--app", "embedded")
+	c.Init(append(flags, "--app", "embedded")...)
 	return shellCluster{c, t}
 }
 
