@@ -252,7 +252,12 @@ func (r *Router) adjustLimit(s *share, now time.Time) {
 		}
 	}
 	slower, least := atHome > 0 && s.latency > atHome, r.runWork()/2
+	// Such a latency means an overload or an attack, in which the replica's own clients need all of its rate.
+	congested := s.latency > r.cfg.Retry/2
+	singleRun := s.limit > least && s.limit <= r.runWork()
 	switch {
+	case congested && singleRun: // one request can be that slow behind a burst at home, so the next round decides
+		s.limit, congested = least, false
 	case 4*s.latency > 5*fastest:
 		s.limit /= 2
 	case slower:
@@ -261,8 +266,6 @@ func (r *Router) adjustLimit(s *share, now time.Time) {
 		s.limit += min(s.limit, growthRuns*r.runWork())
 	}
 	s.round.limited = false
-	// Such a latency means an overload or an attack, in which the replica's own clients need all of its rate.
-	congested := s.latency > r.cfg.Retry/2
 	switch {
 	case !congested && (s.limit >= least || !slower):
 		s.limit = max(s.limit, least)

@@ -84,3 +84,28 @@ func TestOverloadDoesNotExtendTheWaitOfASpreadUpdate(t *testing.T) {
 		t.Errorf("the update goes to home after %v, want %v", wait, retry)
 	}
 }
+
+// The client's first burst can delay one request of a correct replica by as much as its updates at home.
+func TestOneSlowRunCausesNoRest(t *testing.T) {
+	m := newModel(t)
+	m.origins[2].delay = retry*6/10 - idleLatency
+	m.closedLoop(step)
+	m.origins[2].delay = 0
+	m.closedLoop(5 * time.Second)
+	if use := m.closedLoop(time.Second); use.first[2] < use.total/8 {
+		t.Errorf("%+v; want r3 to have its share", use)
+	}
+}
+
+// A faulty replica could otherwise make all others rest, and receive every update that the client spreads.
+func TestFalseRefusalsRecallNoSpreadUpdate(t *testing.T) {
+	m := spreadingModel(t)
+	for _, u := range m.updates {
+		if u.spreadTo == 1 || u.spreadTo == 2 {
+			m.refuse(u, 4)
+		}
+	}
+	if use := m.closedLoop(2 * time.Second); min(use.first[1], use.first[2]) < use.total/8 {
+		t.Errorf("%+v; want r2 and r3 to keep their shares", use)
+	}
+}
