@@ -34,6 +34,7 @@ func newCopied(t *testing.T) *copied {
 
 // restart stops all replicas, calls a function for each, and starts them.
 func (c *copied) restart(t *testing.T, between func(*resident)) {
+	awaitIdle(t, c.all)
 	for _, r := range c.all {
 		closed(t, r)
 	}

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/internal/lab/wait"
@@ -43,6 +44,20 @@ func closed(tb testing.TB, r *resident) prime.Config {
 		tb.Fatal(err)
 	}
 	return r.load(tb)
+}
+
+// awaitIdle must precede closing all replicas in turn. A client can have its result while a copy of the update is still
+// in flight at another replica, whose Close would then wait for a quorum that has gone.
+func awaitIdle[R interface{ Status() prime.Status }](tb testing.TB, all []R) {
+	tb.Helper()
+	vtime.Elapse(10 * time.Millisecond) // for copies that no replica has read yet
+	for i, r := range all {
+		wait.Until(tb, "the replica's own updates are executed", func() bool {
+			s := r.Status()
+			queued := s.Admission.Waiting + s.Admission.InFlight + s.Queues.SubmitUpdates
+			return queued == 0 && s.Lanes[i].Executed == s.Lanes[i].Held
+		})
+	}
 }
 
 // TestLogComesLate: two of four replicas are started while the disk of their logs is not there. The others cannot give
@@ -93,6 +108,7 @@ func testMostDisksAreLost(t *testing.T) {
 	skipIfShort(t)
 	_, all := startPlan(t, 1, 0, quick)
 	mustSubmit(t, all[0].Replica, "before", 5)
+	awaitIdle(t, all)
 	for _, r := range all {
 		closed(t, r)
 	}

@@ -31,6 +31,7 @@ func TestCluster(t *testing.T) {
 			all := newPlan(t, size.f, size.k, slowClose).openAll(t)
 			submitAll(t, all, each)
 			settle(t, all, each*len(all))
+			awaitIdle(t, all)
 			for _, r := range all {
 				if err := r.Close(); err != nil {
 					t.Error(err)

@@ -118,12 +118,7 @@ func applicationVersions(t *testing.T, simple bool) {
 		}
 	}
 	submit(20)
-	for i, r := range all { // during the change, the client sends copies to other replicas, which Close waits for
-		wait.Until(t, "the replica's own updates are executed", func() bool {
-			s := r.Status()
-			return s.Queues.SubmitUpdates == 0 && s.Lanes[i].Executed == s.Lanes[i].Held
-		})
-	}
+	awaitIdle(t, all)
 	var want map[string]int
 	for start := range 2 {
 		for i := range all {
