@@ -63,6 +63,7 @@ type Server struct {
 	snapshots *turns
 	calls     atomic.Int64 // that are being served
 	arriving  atomic.Int64 // calls whose message has not come
+	renewals  atomic.Int64 // of all streams, that are submitted and not answered
 	metrics   *metrics
 	upkeep    upkeep
 	refusals  refusals

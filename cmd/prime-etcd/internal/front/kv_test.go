@@ -114,7 +114,7 @@ func TestQuietWatchesAreNotified(t *testing.T) {
 }
 
 func TestLeases(t *testing.T) {
-	f, ctx := start(t, func(l *limits) { l.renewalsOfStream = 4 })
+	f, ctx := start(t, func(l *limits) { l.renewals, l.renewalsOfStream = 6, 4 })
 	c := f.client(t)
 	id := must(c.Grant(ctx, 600)).ID
 	must(c.Put(ctx, "k", "", clientv3.WithLease(id)))

@@ -97,7 +97,8 @@ type renewal struct {
 }
 
 // LeaseKeepAlive answers in the order of the requests, but submits several at once: a client renews all its leases on
-// one stream, and each renewal takes as long as a write.
+// one stream, and each renewal takes as long as a write. A renewal that is nearly due can follow thousands of others,
+// so a stream may exceed its own limit while the frontend is within the total.
 func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error {
 	var renewing sync.WaitGroup
 	defer renewing.Wait()
@@ -106,13 +107,14 @@ func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error
 	asked := make(chan int64)
 	go receiveRenewals(ctx, end, client, asked)
 	var waiting []*renewal
+	defer func() { l.s.renewals.Add(-int64(len(waiting))) }()
 	for asked != nil || len(waiting) > 0 {
 		var first chan struct{}
 		if len(waiting) > 0 {
 			first = waiting[0].done
 		}
 		more := asked
-		if len(waiting) >= l.s.limits.renewalsOfStream {
+		if len(waiting) >= l.s.limits.renewalsOfStream && l.s.renewals.Load() >= int64(l.s.limits.renewals) {
 			more = nil
 		}
 		select {
@@ -123,6 +125,7 @@ func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error
 			}
 			r := &renewal{done: make(chan struct{})}
 			waiting = append(waiting, r)
+			l.s.renewals.Add(1)
 			renewing.Go(func() {
 				defer close(r.done)
 				r.answer, r.err = l.renew(ctx, id)
@@ -135,6 +138,7 @@ func (l leaseService) LeaseKeepAlive(client pb.Lease_LeaseKeepAliveServer) error
 				return err
 			}
 			waiting = waiting[1:]
+			l.s.renewals.Add(-1)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -34,7 +34,8 @@ type limits struct {
 	connections              int
 	calls, callsOfConnection int // a stream is a call
 	watches, watchesOfStream int
-	renewalsOfStream         int // that are submitted and not answered
+	renewals                 int // that are submitted and not answered
+	renewalsOfStream         int // that a stream may have even if that limit is reached
 	hashing, waitingToHash   int // passwords
 	snapshots                int
 
@@ -51,7 +52,7 @@ func usualLimits() limits {
 		connections: 16384,
 		calls:       65536, callsOfConnection: 65536,
 		watches: 262144, watchesOfStream: 65536,
-		renewalsOfStream: 256,
+		renewals: 4096, renewalsOfStream: 256,
 		// Hashing leaves processors to the follower.
 		hashing: max(1, runtime.GOMAXPROCS(0)/2), waitingToHash: 1024,
 		snapshots: 2,

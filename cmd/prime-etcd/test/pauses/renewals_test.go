@@ -126,6 +126,33 @@ func TestManyLeasesOfOneClientKeepAShortLease(t *testing.T) {
 	})
 }
 
+// KeepAlive sends the first renewals of all new leases at once. The renewal of a short lease follows them on the same
+// stream, and must not wait for one update after another.
+//
+//make:test-long
+func TestBurstOfRenewalsKeepsAShortLease(t *testing.T) {
+	const long, longTTL, shortTTL = 3000, 300, 2
+	betweenSites(t, 50*time.Millisecond, func(s *site) {
+		c := s.client(s.fronts[0])
+		ids := s.grantLeases(c, long, longTTL)
+		short, err := c.KeepAlive(s.ctx, s.grantLeases(c, 1, shortTTL)[0])
+		s.check(err)
+		<-short
+		for _, id := range ids {
+			_, err := c.KeepAlive(s.ctx, id)
+			s.check(err)
+		}
+		for begun := time.Now(); time.Since(begun) < 3*shortTTL*time.Second; {
+			if <-short == nil {
+				t.Fatalf("the client lost the lease of %d s after %v", shortTTL, time.Since(begun))
+			}
+		}
+		if active := s.fronts[0].store.View().LeaseCounts().Active; active != long+1 {
+			t.Errorf("%d of %d leases are left", active, long+1)
+		}
+	})
+}
+
 // grantLeases grants leases concurrently.
 func (s *site) grantLeases(c *clientv3.Client, count int, ttl int64) []clientv3.LeaseID {
 	ids := make([]clientv3.LeaseID, count)
