@@ -96,3 +96,25 @@ func TestLeaderFillsTheWindowBetweenSites(t *testing.T) {
 		}
 	}
 }
+
+// A client cannot make its home offer more than that replica's part of the window. Further requests are preordered.
+func TestBurstOfAClientStaysWithinTheWindow(t *testing.T) {
+	t.Parallel()
+	const named, requests = 1000, 8
+	c := newClaim(t, fmt.Sprint("group f=1 proposals=100 named=", named), "advance 10ms", "drop")
+	for range requests {
+		c.do("signed r3 count=1")
+		c.do("advance 2ms")
+	}
+	offered, last := 0, uint64(0)
+	for _, s := range c.says(3, wire.KindPreorderRequest) {
+		m := s.env.Msg.(*wire.PreorderRequest)
+		if m.Seq > last && m.Offered() {
+			offered += m.MostBytes()
+		}
+		last = max(last, m.Seq)
+	}
+	if part := 4 * named * 3 / 8; offered <= named || offered > part {
+		t.Errorf("r3 offers %d bytes in %d requests, want over %d and at most %d", offered, last, named, part)
+	}
+}

@@ -99,6 +99,44 @@ func TestSpreadingLeavesOthersTheirShare(t *testing.T) {
 	}
 }
 
+// TestSeveralSpreadingClients has keys with full windows at other homes, which together could take the rate of r4.
+// An ordinary key needs more than half of that rate. Three saturated homes slow the whole cluster down.
+//
+//make:test-long
+func TestSeveralSpreadingClients(t *testing.T) {
+	for name, homes := range map[string][]int{"two": {2, 3}, "three": {1, 2, 3}} {
+		t.Run(name, func(t *testing.T) {
+			runSites(t, faultFree(t, "clients=1 for=8s"), func(c *sites) {
+				c.addLightClient(4)
+				c.heavy.clients = nil
+				for i, home := range homes {
+					cfg := client.FromCluster(c.files.Config, c.keys[c.n+1+i])
+					cfg.Home = home
+					c.heavy.clients = append(c.heavy.clients, testcluster.Dial(c.t, cfg))
+				}
+				from := time.Now()
+				until := from.Add(spreadingTime + c.plan.duration)
+				c.keepOutstanding(&c.light, 256, until)
+				c.keepOutstanding(&c.heavy, fullWindow*len(homes), until)
+				vtime.Elapse(spreadingTime)
+				admitted, p := c.admittedIn(c.plan.duration)
+				heavy, ordinary := c.heavy.throughput(p), c.light.throughput(p)
+				c.t.Logf("%.0f/s, and %.0f/s for the ordinary key; admitted %v", heavy, ordinary, admitted)
+				if spread := float64(admitted[3])/p.length().Seconds() - ordinary; spread > originRate/2 {
+					c.t.Errorf("the other keys take %.0f/s at r4, want at most half of its rate", spread)
+				}
+				if ordinary < originRate/4 || heavy < float64(len(homes)*originRate) {
+					c.t.Error("want a quarter of the rate for the ordinary key, and spreading by the others")
+				}
+				if float64(slices.Max(admitted)) > originRate*(p.length()+time.Second).Seconds() {
+					c.t.Error("want at most the rate, and a burst of one second, at each replica")
+				}
+				c.wantNoFailures(from)
+			})
+		})
+	}
+}
+
 // TestSpreadingBesideAFaultyReplica cuts a replica off once it has a share of the client's updates.
 //
 //make:test-long
