@@ -207,7 +207,10 @@ func (r *Router) finishSpread(u Update, ending Ending, now time.Time) {
 		}
 	case ending == Executed:
 		s := r.release(u)
-		if s.limit > 0 && r.isOutlier(took, now) {
+		switch outlier := r.isOutlier(took, now); {
+		case outlier && took >= r.cfg.Retry*3/4: // as in withdraw
+			r.rest(s, maxStrikes, now)
+		case outlier && s.limit > 0:
 			r.rest(s, 1, now)
 		}
 		roundEnded := s.limit > 0 && s.record(r.cfg.Rates.work(u.Size), took, s.limit)

@@ -291,16 +291,17 @@ func TestReplicaThatIsSlowerThanHomeLosesItsShare(t *testing.T) {
 
 func TestFaultyReplicaDelaysSpreadUpdatesOnce(t *testing.T) {
 	for name, faulty := range map[string]origin{
-		"drops":        {drops: true},
-		"refuses late": {drops: true, refuseAfter: retry - 100*ms},
-		"is very slow": {delay: retry},
+		"drops":                         {drops: true},
+		"refuses late":                  {drops: true, refuseAfter: retry - 100*ms},
+		"is very slow":                  {delay: retry},
+		"answers just before the retry": {delay: retry - idleLatency - 100*ms},
 	} {
 		m := spreadingModel(t)
 		m.origins[2] = faulty
-		from := uint64(len(m.sent))
+		from, recalled := uint64(len(m.sent)), faulty.drops || faulty.delay >= retry
 		m.closedLoop(2 * retry)
 		for seq := from; seq < uint64(len(m.sent)); seq++ {
-			if to := m.sent[seq]; to[0] == 3 && !slices.Equal(to, []group.ID{3, 1}) {
+			if to := m.sent[seq]; to[0] == 3 && recalled && !slices.Equal(to, []group.ID{3, 1}) {
 				t.Fatalf("r3 %s: an update went to %v, want r3 and then home", name, to)
 			}
 		}
@@ -336,7 +337,7 @@ func TestRestsDoubleForSmallerDelays(t *testing.T) {
 		timeout time.Duration
 	}{
 		"refuses":                         {faulty: origin{drops: true, refuseAfter: 600 * ms}},
-		"answers just before the retry":   {faulty: origin{delay: retry - idleLatency - 100*ms}},
+		"answers late":                    {faulty: origin{delay: retry*3/4 - idleLatency - 100*ms}},
 		"drops calls with short timeouts": {faulty: origin{drops: true}, timeout: 1400 * ms},
 	} {
 		m := newModel(t)
