@@ -57,8 +57,7 @@ func TestExportedFiles(t *testing.T) {
 // TestLatestReleaseReadsNewFiles: both releases verify today's receipts and backups with the first configuration, after
 // the keys of most replicas have changed.
 func TestLatestReleaseReadsNewFiles(t *testing.T) {
-	latest.program(t, "prime")
-	c := newCluster(t, today)
+	c := newCluster(t, latest) // it cannot read a cluster.toml with later rules
 	c.start(today, c.IDs...)
 	anchor, dir := t.TempDir(), t.TempDir()
 	proctest.Run(t, exec.Command("cp", filepath.Join(c.Dir, config.ClusterFile), filepath.Join(c.Dir, "operators.toml"),
