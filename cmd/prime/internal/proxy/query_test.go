@@ -35,15 +35,21 @@ func (c *caller) query(ctx context.Context, parameters, payload string) queried 
 	return queried{w.Code, w.Body.String(), ordinal, time.Since(begun).Round(time.Second)}
 }
 
+// idleState returns the counter once the cluster is idle. An update can be followed by an ordinal without updates.
+func (c *caller) idleState() queried {
+	vtime.Elapse(time.Second)
+	return c.query(c.t.Context(), "", "get")
+}
+
 func after(ordinal uint64) string { return fmt.Sprint("after=", ordinal) }
 
 func TestQueryWaitsForLaterOrdinal(t *testing.T) {
 	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
 		c := f.start()
 		c.want("1", "POST /v1/updates", "add")
-		first := c.query(t.Context(), "after=0", "get")
-		if first.body != "1" || first.took != 0 {
-			t.Fatalf("after a past ordinal: %+v", first)
+		first := c.idleState()
+		if got := c.query(t.Context(), after(first.ordinal-1), "get"); got != first || got.body != "1" {
+			t.Fatalf("after a past ordinal: %+v, want %+v", got, first)
 		}
 		var writer sync.WaitGroup
 		defer writer.Wait()
@@ -55,6 +61,7 @@ func TestQueryWaitsForLaterOrdinal(t *testing.T) {
 		if next.body != "2" || next.ordinal <= first.ordinal || next.took != 2*time.Second {
 			t.Fatalf("with an update after 2 s: %+v", next)
 		}
+		next = c.idleState()
 		// An ordinal of the future is what a caller has after a reset.
 		for _, ordinal := range []uint64{next.ordinal, math.MaxUint64} {
 			want := queried{http.StatusOK, "2", next.ordinal, time.Second}
@@ -85,7 +92,7 @@ func TestWaitIsNoSignOfStall(t *testing.T) {
 	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
 		c := f.start()
 		c.want("1", "POST /v1/updates", "add")
-		want := c.query(t.Context(), "", "get")
+		want := c.idleState()
 		want.took = 20 * time.Second
 		impatient, hangUp := context.WithTimeout(t.Context(), time.Second)
 		defer hangUp()
@@ -115,7 +122,7 @@ func TestLimitsOfWaitingQueries(t *testing.T) {
 		c.want("1", "POST /v1/updates", "add")
 		var callers sync.WaitGroup
 		fill := func(count int, payload string, status int, body string) {
-			waiting := after(c.query(t.Context(), "", "get").ordinal)
+			waiting := after(c.idleState().ordinal)
 			for range count {
 				callers.Go(func() {
 					got := c.query(t.Context(), waiting, payload)
