@@ -145,6 +145,20 @@ func TestLimitsOfWaitingQueries(t *testing.T) {
 	})
 }
 
+func TestShutdownEndsWaitAtOnce(t *testing.T) {
+	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
+		c := f.start()
+		var callers sync.WaitGroup
+		defer callers.Wait()
+		callers.Go(func() { c.fails("503 unavailable no", "POST /v1/queries?"+after(math.MaxUint64), "get") })
+		vtime.Elapse(100 * time.Millisecond)
+		begun := time.Now()
+		if c.stop(); time.Since(begun) >= drainTime {
+			t.Errorf("the shutdown took %v", time.Since(begun))
+		}
+	})
+}
+
 func TestReceiptsOfQueries(t *testing.T) {
 	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
 		f.config.Receipts = true
