@@ -34,19 +34,19 @@ func Serve(l net.Listener, r Replica, log *slog.Logger, hosts ...string) *Server
 	callers := newListener(l)
 	source := newSource(r)
 	source.callers = &callers.callers
-	return serve(callers, source.handler(), log, hosts)
+	return newServer(callers, source.handler(), log, hosts)
 }
 
 // ServeFollower is [Serve] for the endpoints of [FollowerHandler].
 func ServeFollower(l net.Listener, f *follow.Follower, log *slog.Logger, hosts ...string) *Server {
-	return serve(newListener(l), followerMux(f), log, hosts)
+	return newServer(newListener(l), followerMux(f), log, hosts)
 }
 
 func newListener(l net.Listener) *listener {
 	return &listener{Listener: l, callers: preauth.List{Limit: mostConns, Share: mostConns / 2}}
 }
 
-func serve(callers *listener, h http.Handler, log *slog.Logger, hosts []string) *Server {
+func newServer(callers *listener, h http.Handler, log *slog.Logger, hosts []string) *Server {
 	log = defaultlog.Or(log)
 	s := &Server{served: make(chan struct{}), listener: callers, http: http.Server{
 		ReadTimeout: readTime, WriteTimeout: writeTime, IdleTimeout: idleTime, MaxHeaderBytes: mostHeader,

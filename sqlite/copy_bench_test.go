@@ -29,8 +29,8 @@ func openAccounts(cfg prime.Config, _ *slog.Logger) (app.Application, error) {
 	return app.Durable(db), nil
 }
 
-// BenchmarkCopy times the commands follow and unpack as processes. Its baselines are two ways in which the sqlite3 shell
-// copies the same database without verifying anything: page by page, and through SQL as with a dump.
+// BenchmarkCopy times the commands follow and unpack as processes. Its baselines are two ways in which the sqlite3
+// shell copies the same database without verifying anything: page by page, and through SQL as with a dump.
 func BenchmarkCopy(b *testing.B) {
 	root, _, c := startCluster(b)
 	fillAll(b, c)
