@@ -81,22 +81,36 @@ func outsideReplicas(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	replica, err := replicaAround(abs)
+	switch {
+	case err != nil:
+		return "", invalid("-dir: cannot use %s: %s; choose another directory", dir, fsutil.Reason(err))
+	case replica != "":
+		return "", invalid("-dir: %s is the data directory of a replica; choose a directory outside it", replica)
+	}
+	return abs, nil
+}
+
+// replicaAround returns the data directory of a replica that contains a path, or "". Links can lead into such a
+// directory, and out of it, as to a separate disk for the WAL.
+func replicaAround(abs string) (string, error) {
 	existing, err := vfs.EvalSymlinks(abs)
 	for parent := abs; errors.Is(err, fs.ErrNotExist) && parent != filepath.Dir(parent); {
 		parent = filepath.Dir(parent)
 		existing, err = vfs.EvalSymlinks(parent)
 	}
-	for at, below := existing, ""; err == nil && at != below; at, below = filepath.Dir(at), at {
-		var isReplica bool
-		isReplica, err = isReplicaDir(at)
-		if isReplica {
-			return "", invalid("-dir: %s is the data directory of a replica; choose a directory outside it", at)
+	if err != nil {
+		return "", err
+	}
+	for _, start := range []string{existing, abs} {
+		for at, below := start, ""; at != below; at, below = filepath.Dir(at), at {
+			isReplica, err := isReplicaDir(at)
+			if isReplica || err != nil {
+				return at, err
+			}
 		}
 	}
-	if err != nil {
-		return "", invalid("-dir: cannot use %s: %s; choose another directory", dir, fsutil.Reason(err))
-	}
-	return abs, nil
+	return "", nil
 }
 
 // isReplicaDir reports whether a directory has the files of a replica, which need not have run.

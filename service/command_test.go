@@ -91,6 +91,8 @@ func expect(t *testing.T, status int, says string, args ...string) {
 func TestRefusedCommandsChangeNothing(t *testing.T) {
 	follow, unpack := prepareCommands(t)
 	must(t, os.Symlink("c/r1", "link"))
+	must(t, os.Mkdir("disk", 0o700))
+	must(t, os.Symlink("../../disk", "c/r1/journal"))
 	must(t, os.Mkdir("full", 0o700))
 	must(t, os.WriteFile("full/state.db", []byte("mine"), 0o600))
 	before := listTree(t, ".")
@@ -106,6 +108,8 @@ func TestRefusedCommandsChangeNothing(t *testing.T) {
 			{"-dir c/r1", 2, "data directory of a replica"},
 			{"-dir c/r1/reports/copy", 2, "data directory of a replica"},
 			{"-dir link/copy", 2, "data directory of a replica"},
+			{"-dir c/r1/journal", 2, "data directory of a replica"},
+			{"-dir link/journal/copy", 2, "data directory of a replica"},
 			{"-dir full", 2, "is not empty"},
 			{"-dir saved.gz", 2, "not a directory"},
 			{"-dir new -kind memory", 2, "has no database"},

@@ -45,7 +45,7 @@ type copyDir struct {
 	shown   string // as the user has named it
 	lock    *dirlock.Folder
 	marker  marker
-	created []string // the database's files, if this run has created the directory
+	created []string // the database's files, as long as a failure of this run should remove them
 }
 
 // openCopyDir opens a directory that follow has created, or creates one with an empty database. It writes nothing into

@@ -122,11 +122,17 @@ func (c *copier) session() error {
 	position, unreadable := o.db.Position()
 	stored, _ := database.PointOf(position) // zero without records
 	err = errors.Join(cmp.Or(err, unreadable), o.close())
-	if err != nil && unreadable == nil && stored.At.Ordinal == 0 {
-		return errors.Join(err, c.dir.removeCreated())
+	if last.Applied > 0 || stored.At.Ordinal > 0 || !c.once {
+		c.dir.created = nil // open connections would never see a later run's file
 	}
-	if err != nil {
+	switch {
+	case err != nil && unreadable == nil:
+		return errors.Join(err, c.dir.removeCreated())
+	case err != nil:
 		return err
+	case database.IsIncomplete(position):
+		return fmt.Errorf("%s is incomplete: it fell behind again, and had begun to load a checkpoint; repeat the command",
+			c.dir.database())
 	}
 	s := c.describe(last, stateCurrent)
 	s.Ordinal = stored.At.Ordinal
@@ -142,7 +148,12 @@ func (c *copier) prepare(o *opened) error {
 		db.RestoreAtomically()
 	}
 	position, err := o.db.Position()
-	if database.IsSuspect(position) {
+	switch {
+	case err != nil:
+		return err
+	case database.IsIncomplete(position): // the follower would leave the rest until it has a replacement
+		err = delivery.Guarded(func() error { return database.Erase(o.db) })
+	case database.IsSuspect(position):
 		c.on.Log.Warn("the copy's content may be wrong; do not use it until it is current", "file", c.dir.database())
 	}
 	c.loaded.Store(0)

@@ -14,19 +14,24 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/manage"
+	"github.com/primebft/prime/sqlite"
 )
 
 // These tests run the commands follow and unpack of package service, and read their files with the sqlite3 shell.
 
 const (
-	listNames = "SELECT group_concat(name, ' ') FROM t WHERE build IS NOT NULL"
+	listNames   = "SELECT group_concat(name, ' ') FROM t WHERE build IS NOT NULL"
+	countTables = "SELECT count(*) FROM sqlite_schema WHERE name = 't'"
 	// addFiller adds a megabyte of rows that listNames omits.
 	addFiller = `WITH RECURSIVE r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r LIMIT 1000)
 		INSERT INTO t SELECT printf('%1000d', i), NULL FROM r RETURNING 1`
@@ -287,7 +292,7 @@ func TestDivergedCopyIsErased(t *testing.T) {
 	c.insert("b")
 	c.backUp()
 	expectExit(t, follower, 1, "app.db has been erased")
-	reader.expect("SELECT count(*) FROM sqlite_schema WHERE name = 't'", "0")
+	reader.expect(countTables, "0")
 	expectRefusal(t, c.followOnce(faulty, stopped), 1, "differs from the cluster's")
 	for _, dir := range []string{running, stopped} {
 		if got := c.shell(dir, "SELECT * FROM t"); !strings.Contains(got.Err, "no such table") {
@@ -298,9 +303,63 @@ func TestDivergedCopyIsErased(t *testing.T) {
 			t.Errorf("the new copy has %q", got)
 		}
 	}
+	reader.expect(listNames, "a b")
 	if read(t, filepath.Join(running, "report.csv")) != "kept" {
 		t.Error("the user's file was changed")
 	}
+
+	expectRefusal(t, c.followOnce(overtakenBuild, running), 1, "repeat the command")
+
+	// A crash between the two writes of an erasure leaves the rows with an invalid position.
+	c.Kill(c.IDs...)
+	a, err := openEngines(prime.Config{Dir: stopped}, nil)
+	check(t, err)
+	db := app.DatabaseOf(a).(*sqlite.DB)
+	_, err = db.Apply(nil, invalidPosition())
+	check(t, errors.Join(err, db.Close()))
+	expectRefusal(t, c.followOnce(oldBuild, stopped, "-timeout", "1ms"), 1, "too few replicas answer")
+	if got := c.shell(stopped, countTables).Must(); got != "0\n" {
+		t.Error("the rows of an interrupted erasure were left")
+	}
+}
+
+func invalidPosition() []byte { return make([]byte, 9) }
+
+// overtakenDB has begun to load a checkpoint when its follower is closed.
+type overtakenDB struct {
+	*sqlite.DB
+	closing atomic.Bool
+}
+
+func (db *overtakenDB) Interrupt() { db.closing.Store(true) }
+
+func (db *overtakenDB) Position() ([]byte, error) {
+	if db.closing.Load() {
+		return invalidPosition(), nil
+	}
+	return db.DB.Position()
+}
+
+// A shell opens the copy while it is empty, and keeps it across a restart of the command. Until the first record, the
+// file is writable, so the shell can also lock it while the follower runs.
+func TestCopyIsOpenedBeforeItsFirstRecord(t *testing.T) {
+	c, dir := newShellCluster(t), t.TempDir()
+	follower := c.follow(oldBuild, dir)
+	follower.WaitText("too few replicas answer")
+	reader := hold(t, dir)
+	reader.expect(countTables, "0")
+	stopFollower(t, follower)
+
+	follower = c.follow(oldBuild, dir)
+	follower.WaitText("too few replicas answer")
+	locker := hold(t, dir)
+	locker.expect("BEGIN IMMEDIATE; "+countTables, "0")
+	c.start(oldBuild, c.IDs...)
+	c.insert("a")
+	follower.WaitText("another program has locked it")
+	locker.Kill()
+	follower.WaitText(" is at ordinal ")
+	reader.expect(listNames, "a")
 }
 
 // A reset discards all updates. The command saves them, and rebuilds the copy while a shell has it open.

@@ -30,6 +30,7 @@ const (
 	newBuild build = "new" // it only claims to have another SQLite
 	// convertingBuild is like oldBuild, but already converts a small database to the format of large ones.
 	convertingBuild build = "converting"
+	overtakenBuild  build = "overtaken" // see overtakenDB
 )
 
 func (b build) run() {
@@ -67,6 +68,9 @@ func openEngines(cfg prime.Config, log *slog.Logger) (app.Application, error) {
 	})
 	if err != nil {
 		return nil, err
+	}
+	if build(os.Getenv(buildVariable)) == overtakenBuild {
+		return app.Durable(&overtakenDB{DB: db}), nil
 	}
 	return app.Durable(db), nil
 }

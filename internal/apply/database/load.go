@@ -24,6 +24,9 @@ func Load(db app.Database, dir string, from io.Reader) error {
 // IsSuspect reports whether a stored position says that the state must be rebuilt.
 func IsSuspect(stored []byte) bool { p, _ := decode(stored); return p.Format == formatSuspect }
 
+// IsIncomplete reports whether a stored position is that of an unfinished Clear or Restore.
+func IsIncomplete(stored []byte) bool { return len(stored) > 0 && isInvalid(stored) }
+
 // Erase clears a database whose state is known to be wrong, without saving a copy.
 func Erase(db app.Database) error {
 	if _, err := db.Apply(nil, invalid()); err != nil {
