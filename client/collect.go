@@ -18,14 +18,18 @@ const (
 	// askShare is the fraction of that time after which Collect resubmits the update to the remaining replicas. They
 	// reply by themselves only if they were connected when they executed it.
 	askShare = 5
+	// longWaitInterval is how often Collect waits beyond that fraction for replicas that may all be Byzantine. These could
+	// otherwise reply just in time, and delay every receipt by collectTime.
+	longWaitInterval = 10 * time.Second
 	// maxCollecting limits the bytes of all open collections. Each counts its update and collectionCost.
 	maxCollecting, collectionCost = 16 << 20, 4 << 10
 )
 
 // collections are the open collections of a client.
 type collections struct {
-	bySeq map[uint64]*collection
-	bytes int
+	bySeq        map[uint64]*collection
+	bytes        int
+	nextLongWait time.Time
 }
 
 // collection gathers the signatures on one result that arrive after it.
@@ -100,6 +104,11 @@ func (k *collection) add(from *link, r *clientwire.Reply, content wire.Digest) {
 	} else {
 		from.missedWait = true
 	}
+	k.remove(from)
+}
+
+// remove ends the wait for a replica that has replied or refused.
+func (k *collection) remove(from *link) {
 	k.missing = slices.DeleteFunc(k.missing, func(l *link) bool { return l == from })
 	if len(k.missing) == 0 {
 		k.close()
@@ -117,15 +126,26 @@ func (l *link) awaited() bool {
 	return l.why == "" && !l.gone && !l.missedWait
 }
 
+// awaited returns the number of missing replicas that are worth a wait.
+func (k *collection) awaited() (count int) {
+	for _, l := range k.missing {
+		if l.awaited() {
+			count++
+		}
+	}
+	return count
+}
+
 // wait returns the late signatures, when no further one is expected.
 func (k *collection) wait(ctx context.Context) []Signature {
 	c := k.c
 	ask := time.NewTicker(c.stretch(collectTime) / askShare)
 	defer ask.Stop()
 	var asked []*link
+	long := false // this call has claimed the long wait
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for k.request != nil && !c.closed && ctx.Err() == nil && slices.ContainsFunc(k.missing, (*link).awaited) {
+	for k.request != nil && !c.closed && ctx.Err() == nil && k.awaited() > 0 {
 		changed, due := k.changed, false
 		c.mu.Unlock()
 		select {
@@ -135,12 +155,20 @@ func (k *collection) wait(ctx context.Context) []Signature {
 		case <-ctx.Done():
 		}
 		c.mu.Lock()
-		expired := !time.Now().Before(k.ends)
+		now := time.Now()
+		expired := !now.Before(k.ends)
+		overdue := due && !expired && k.request != nil
+		if overdue && !long && k.awaited() <= c.config().F {
+			if now.Before(c.collections.nextLongWait) {
+				break
+			}
+			long, c.collections.nextLongWait = true, now.Add(longWaitInterval)
+		}
 		for _, l := range k.missing {
 			switch {
 			case expired:
 				l.missedWait = true
-			case !due || k.request == nil || k.request.frame == nil || slices.Contains(asked, l):
+			case !overdue || k.request.frame == nil || slices.Contains(asked, l):
 			case l.submit(k.request):
 				asked = append(asked, l)
 			}

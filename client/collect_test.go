@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -50,6 +51,11 @@ func wantCollected(ctx context.Context, t *testing.T, r client.Result, wait time
 	}
 }
 
+// ignoreUpdates keeps a replica that has withheld its reply from refusing the resubmission.
+func ignoreUpdates(r *gatewaytest.Replica) {
+	r.OnSubmit = func(wire.Update) error { return gatewaytest.ErrSwallow }
+}
+
 // replyLate has a replica reply after 50 ms, with an edited reply.
 func replyLate(r *gatewaytest.Replica, edit func(*reply.Reply)) {
 	r.OnReply = func(p *reply.Reply) bool {
@@ -89,8 +95,10 @@ func TestCollectWaitsOnceForSilentReplica(t *testing.T) {
 		c := newChanging(t)
 		var silent atomic.Bool
 		c.Replicas[3].OnReply = func(*reply.Reply) bool { return !silent.Load() }
+		ignoreUpdates(c.Replicas[3])
 		conn := dialForReceipts(t, c)
 		for range 2 {
+			vtime.Elapse(10 * time.Second)
 			silent.Store(true)
 			short, cancel := context.WithTimeout(t.Context(), 30*time.Millisecond)
 			wantCollected(short, t, submitAtOnce(t, conn, nil), 30*time.Millisecond, 1, 2, 3)
@@ -105,6 +113,34 @@ func TestCollectWaitsOnceForSilentReplica(t *testing.T) {
 		c.Replicas[3].Close()
 		vtime.Elapse(time.Second)
 		wantCollected(t.Context(), t, submitAtOnce(t, conn, nil), 0, 1, 2, 3)
+	})
+}
+
+func TestCollectLimitsDelayByLateReplica(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		c := newChanging(t)
+		late := c.Replicas[3]
+		ignoreUpdates(late)
+		late.OnReply = func(p *reply.Reply) bool {
+			time.AfterFunc(490*time.Millisecond, func() { late.Replies().Put([]reply.Reply{*p}) })
+			return false
+		}
+		conn := dialForReceipts(t, c)
+		for range 2 {
+			wantCollected(t.Context(), t, submitAtOnce(t, conn, nil), 490*time.Millisecond, 1, 2, 3, 4)
+			for range 3 {
+				wantCollected(t.Context(), t, submitAtOnce(t, conn, nil), 100*time.Millisecond, 1, 2, 3)
+			}
+			vtime.Elapse(10 * time.Second)
+		}
+	})
+}
+
+func TestRefusalEndsCollect(t *testing.T) {
+	vtime.Test(t, func(t *testing.T) {
+		c := newChanging(t)
+		replyLate(c.Replicas[3], func(p *reply.Reply) { p.Refused = effect.Duplicate })
+		wantCollected(t.Context(), t, submitAtOnce(t, dialForReceipts(t, c), nil), 50*time.Millisecond, 1, 2, 3)
 	})
 }
 
@@ -139,6 +175,7 @@ func TestCollectionsAreLimited(t *testing.T) {
 		}
 		replyLate(c.Replicas[2], func(p *reply.Reply) { p.Result = nil })
 		c.Replicas[3].OnReply = func(*reply.Reply) bool { return false }
+		ignoreUpdates(c.Replicas[3])
 		const fitting = 256 // each counts 4 KiB more, and the header of its frame
 		conn, payload := dialForReceipts(t, c), make([]byte, 60<<10-200)
 		var results []client.Result

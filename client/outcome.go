@@ -91,6 +91,10 @@ func (c *Client) count(p *Pending, from *link, r *clientwire.Reply, digest [32]b
 func (c *Client) refused(by *link, f clientwire.Refused) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	// An overloaded replica refuses only to introduce the update, and still replies to it.
+	if late := c.collections.bySeq[f.Seq]; late.wants(by) && f.Why != clientwire.Overloaded {
+		late.remove(by)
+	}
 	p := c.open[f.Seq]
 	if p == nil || by.gone || !p.update.Refuse(c.group(), by.source(p), f) {
 		return

@@ -30,7 +30,8 @@ type Signed struct {
 
 // Collect returns Signatures and the matching ones that other replicas have sent since, in the order of their IDs. It
 // waits for those until half a second after the result (longer above a Client.RoundTrip of 100 ms), or until ctx ends
-// or the client is closed. It does not wait for a replica that is disconnected, or that missed the previous wait.
+// or the client is closed. It does not wait for a replica that is disconnected, or that missed the previous wait. If
+// at most f replicas are missing, only one call in ten seconds waits for more than a fifth of that time.
 func (s *Signed) Collect(ctx context.Context) []Signature {
 	all := slices.Clone(s.Signatures)
 	if s.collection != nil {
@@ -39,6 +40,9 @@ func (s *Signed) Collect(ctx context.Context) []Signature {
 	slices.SortFunc(all, func(a, b Signature) int { return cmp.Compare(a.Replica, b.Replica) })
 	return all
 }
+
+// Receipts reports whether Config.Receipts is set, so that each Result has signatures.
+func (c *Client) Receipts() bool { return c.config().Receipts }
 
 // Signature is one replica's signature on a batch of replies, with the Merkle path from one reply to the signed root
 // (docs/spec/client-protocol.md).
