@@ -10,8 +10,12 @@ import (
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
-var errOrderedDiffers = errkind.Mark(errors.New("receipt: the query has another result when it is ordered; if it "+
-	"exceeds the budget of an update, make it cheaper"), client.ErrQueryFailed)
+var (
+	errOrderedDiffers = errkind.Mark(errors.New("receipt: the query has another result when it is ordered; if it "+
+		"exceeds the budget of an update, make it cheaper"), client.ErrQueryFailed)
+	errReadOnly = errkind.Mark(errors.New("the key may read but not submit; use a client's key, or ask an operator to "+
+		"run prime change --add-client, which also lets this key send updates"), client.ErrNotAdmitted)
+)
 
 // Query returns a receipt for the answer to a query, signed with the replicas' current keys. Use it to prove a fact in
 // the application's state, also long after the update that created it. The client must have Receipts set in its Config,
@@ -24,6 +28,9 @@ var errOrderedDiffers = errkind.Mark(errors.New("receipt: the query has another 
 // The errors are those of the client's Query and Submit, and of [Get]. A query that fails only when it is ordered, for
 // example because updates have a smaller budget, gets client.ErrQueryFailed instead of a receipt for that failure.
 func Query(ctx context.Context, c *client.Client, payload []byte) (*Receipt, error) {
+	if !c.Receipts() {
+		return nil, errors.New("receipt: the client collects no signatures; set Receipts in its Config")
+	}
 	result, asAnswered, err := confirmAndOrder(ctx, c, payload)
 	if err == nil && !asAnswered {
 		// Either the state has changed in between, or the result reports a failure, which is then the same each time.
@@ -48,6 +55,9 @@ func confirmAndOrder(ctx context.Context, c *client.Client, payload []byte) (cli
 	result, err := c.Submit(ctx, payload)
 	if unknown, ok := errors.AsType[*client.OutcomeUnknownError](err); ok {
 		err = unknown.Cause
+	}
+	if errors.Is(err, client.ErrNotAdmitted) {
+		err = errReadOnly
 	}
 	if err != nil {
 		return client.Result{}, false, fmt.Errorf("receipt: cannot order the query: %w", err)

@@ -3,6 +3,7 @@ package receipt_test
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -36,11 +37,8 @@ func TestQueryOrdersOnlyConfirmedQueries(t *testing.T) {
 			ports := gatewaytest.New(t, group.MustNew(1, 0), func(_ group.ID, cfg *gateway.Config) {
 				cfg.AdmitReader = func(wire.ClientID) bool { return true }
 			})
-			c := historyAt(8).epochs[0]
-			c.ID = ports.ID
 			var last atomic.Uint64
 			for i, r := range ports.Replicas {
-				c.Replicas[i].ClientAddress = r.Address
 				r.OnReply = func(p *reply.Reply) bool {
 					last.Store(p.Ordinal)
 					p.Result = []byte(test.ordered(p.Ordinal))
@@ -53,14 +51,45 @@ func TestQueryOrdersOnlyConfirmedQueries(t *testing.T) {
 					say(a)
 				}
 			}
-			cfg := client.FromCluster(c, gatewaytest.Key("alice"))
-			cfg.Receipts = true
-			conn := must(client.Dial(t.Context(), cfg))
-			defer conn.Close()
-			r, err := receipt.Query(t.Context(), conn, []byte("q"))
+			r, err := receipt.Query(t.Context(), dialPorts(t, ports, true), []byte("q"))
 			if !errors.Is(err, test.want) || (r == nil) != (err != nil) || ports.Executed() != test.executed {
 				t.Errorf("%+v, %v; %d executed", r, err, ports.Executed())
 			}
 		})
 	}
+}
+
+func TestQueryNeedsReceiptsAndClientKey(t *testing.T) {
+	for remedy, receipts := range map[string]bool{"set Receipts": false, "--add-client": true} {
+		vtime.Run(t, remedy, func(t *testing.T) {
+			ports := gatewaytest.New(t, group.MustNew(1, 0), func(_ group.ID, cfg *gateway.Config) {
+				cfg.AdmitReader = func(wire.ClientID) bool { return true }
+				cfg.Admit = func(wire.ClientID) bool { return !receipts }
+			})
+			for _, r := range ports.Replicas {
+				r.OnQuery = func(_ clientwire.Query, a clientwire.Answer, say func(clientwire.Answer)) { say(a) }
+			}
+			conn := dialPorts(t, ports, receipts)
+			_, err := receipt.Query(t.Context(), conn, []byte("q"))
+			if !strings.Contains(fmt.Sprint(err), remedy) || errors.Is(err, client.ErrNotAdmitted) != receipts {
+				t.Errorf("got %v", err)
+			}
+			if ports.Executed() != 0 {
+				t.Error("the query was ordered")
+			}
+		})
+	}
+}
+
+func dialPorts(t *testing.T, ports *gatewaytest.Cluster, receipts bool) *client.Client {
+	c := historyAt(8).epochs[0]
+	c.ID = ports.ID
+	for i, r := range ports.Replicas {
+		c.Replicas[i].ClientAddress = r.Address
+	}
+	cfg := client.FromCluster(c, gatewaytest.Key("alice"))
+	cfg.Receipts = receipts
+	conn := must(client.Dial(t.Context(), cfg))
+	t.Cleanup(func() { conn.Close() })
+	return conn
 }
