@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/cmd/prime/internal/longpoll"
+	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/control"
@@ -67,6 +68,8 @@ func (c *queryCmd) check() error {
 		return errors.New("--after: applies to a single query; specify that query instead of -")
 	case c.Receipt != "" && c.Text == "-":
 		return errors.New("--receipt: applies to a single query; specify that query instead of -")
+	case c.Receipt != "" && host.Reserved([]byte(c.Text)):
+		return errors.New("--receipt: the replicas reserve this payload for themselves; send another")
 	case c.Receipt != "" && c.After != nil:
 		return errors.New("--after: a receipt creates an ordinal, which would end the next wait; omit one of the flags")
 	}

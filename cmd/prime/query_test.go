@@ -8,6 +8,7 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
@@ -59,5 +60,8 @@ func TestQueryUsage(t *testing.T) {
 	} {
 		line := append([]string{"query", "--dir", t.TempDir()}, strings.Fields(args)...)
 		wantResult(t, command(line...), exitUsage, want)
+	}
+	for _, payload := range []string{host.CheckpointRequest, host.Filler} {
+		wantResult(t, command("query", "--dir", t.TempDir(), "--receipt=r", payload), exitUsage, "reserve this payload")
 	}
 }

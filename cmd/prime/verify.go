@@ -248,7 +248,7 @@ func (s *signedView) text(cluster string) string {
 	row("signed by", "%s with the keys of epoch %d, %s", strings.Join(signers, ", "), s.KeysEpoch, basisText[s.Basis])
 	remark := ""
 	if s.Current.Keys < s.Current.Required {
-		remark = "; accepted only because of --accept-retired-keys"
+		remark = "; too few to exclude a forgery with retired keys"
 	} else if s.Basis == receipt.Forward {
 		remark = "; your trusted files are older, so they cannot show later changes"
 	}

@@ -38,7 +38,7 @@ func TestVerifyWithRetiredKeys(t *testing.T) {
 	args := []string{"verify", "--dir", c.dir, c.path("receipt.json")}
 	wantResult(t, command(args...), exitFailed, "--accept-retired-keys")
 	if out := must(t, append(args, "--accept-retired-keys")...); !strings.Contains(out,
-		"0 of these keys as of epoch 2, 2 required; accepted only because") {
+		"0 of these keys as of epoch 2, 2 required; too few to exclude a forgery") {
 		t.Error(out)
 	}
 	for payload, reason := range map[string]string{"x": "retired", "y": "payload"} {

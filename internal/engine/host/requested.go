@@ -12,6 +12,11 @@ import (
 // under any key. Without feature.RequestedCheckpoints it is an ordinary payload.
 const CheckpointRequest = "prime: checkpoint request, version 1"
 
+// Reserved reports whether the replicas use a payload for themselves, so that it may not reach the application.
+func Reserved(payload []byte) bool {
+	return string(payload) == CheckpointRequest || string(payload) == Filler
+}
+
 // requesters is the set of keys that can request a checkpoint; nil if the cluster has no checkpoints on request.
 type requesters map[wire.ClientID]bool
 

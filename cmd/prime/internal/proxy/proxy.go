@@ -196,7 +196,7 @@ func (p *Proxy) resultResponse(ctx context.Context, c call, result client.Result
 	if !c.receipt {
 		return out, nil
 	}
-	r, err := receipt.GetCompact(ctx, result)
+	r, err := receipt.Get(ctx, result)
 	if r != nil {
 		out, err = c.receiptResponse(r, err, at)
 	}

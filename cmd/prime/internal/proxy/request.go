@@ -237,7 +237,7 @@ func readBody(r io.Reader) ([]byte, error) {
 		return nil, fmt.Errorf("%w: send the whole body within %v: %v", errBadRequest, readTimeout, err)
 	case len(body) > maxBody:
 		return nil, errLargeBody
-	case string(body) == host.CheckpointRequest, string(body) == host.Filler: // they do not reach the application
+	case host.Reserved(body):
 		return nil, fmt.Errorf("%w: the replicas reserve this payload for themselves; send another", errBadRequest)
 	}
 	return body, nil
