@@ -1,4 +1,7 @@
-"""feed.py SOCKET AFTER prints a member's events after the number AFTER, and then waits for more."""
+"""feed.py SOCKET AFTER [TIME] prints a member's events after the number AFTER, and then waits for more.
+
+TIME is the time of that event. With it, the ledger reports a rollback that has reused the number.
+"""
 
 import json
 import sys
@@ -6,9 +9,9 @@ import sys
 from proxy_client import Client  # from Prime's examples/python
 
 
-def follow(socket: str, cursor: int) -> None:
+def follow(socket: str, after: int, time: str = "") -> None:
     def request() -> bytes:
-        return json.dumps({"events": {"after": cursor, "limit": 1000}}).encode()
+        return json.dumps({"events": {"after": after, "time": time, "limit": 1000}}).encode()
 
     for answer in Client([socket]).watch(request):
         page = json.loads(answer.value)
@@ -16,10 +19,11 @@ def follow(socket: str, cursor: int) -> None:
             sys.exit(page["error"])
         for event in page["events"]:
             print("{seq}: {payer} pays {payee} {amount} for {ref}".format(**event), flush=True)
-        cursor = page["next"]  # to process each event once, store this in the same transaction as the events' effects
+            # To process each event once, store this cursor in the same transaction as the event's effects.
+            after, time = event["seq"], event["time"]
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 3 or not sys.argv[2].isdecimal():
-        sys.exit("usage: feed.py SOCKET AFTER")
-    follow(sys.argv[1], int(sys.argv[2]))
+    if len(sys.argv) not in (3, 4) or not sys.argv[2].isdecimal():
+        sys.exit("usage: feed.py SOCKET AFTER [TIME]")
+    follow(sys.argv[1], int(sys.argv[2]), *sys.argv[3:])

@@ -126,8 +126,9 @@ func balance(tx *sqlite.Tx, member string, _ struct{}) (a account, err error) {
 }
 
 type cursor struct {
-	After int64 `json:"after"`
-	Limit int   `json:"limit"`
+	After int64  `json:"after"`
+	Time  string `json:"time"` // of the event After, if the reader has seen it
+	Limit int    `json:"limit"`
 }
 
 type event struct {
@@ -141,10 +142,27 @@ type page struct {
 	Next   int64   `json:"next"` // After for the next page
 }
 
+// checkCursor detects a rollback, after which new events get the numbers of lost ones, but a later time.
+func checkCursor(tx *sqlite.Tx, member string, c cursor) error {
+	if c.After == 0 {
+		return nil
+	}
+	var time string
+	err := tx.QueryRow("SELECT time FROM events JOIN payments ON id = payment WHERE member = ? AND seq = ?",
+		member, c.After).Scan(&time)
+	if errors.Is(err, sql.ErrNoRows) || err == nil && c.Time != "" && c.Time != time {
+		return refuse("event %d does not exist, or was rolled back; read again from 0", c.After)
+	}
+	return err
+}
+
 // events seeks by key. Unlike with OFFSET, each page costs the same, however long the history is.
 func events(tx *sqlite.Tx, member string, c cursor) (page, error) {
 	if c.Limit < 1 || c.Limit > maxPage {
 		return page{}, refuse("the limit must be from 1 to %d", maxPage)
+	}
+	if err := checkCursor(tx, member, c); err != nil {
+		return page{}, err
 	}
 	p := page{Next: c.After}
 	rows, err := tx.Query(`SELECT seq, payer, ref, payee, amount, time, balance

@@ -111,6 +111,18 @@ func TestAccess(t *testing.T) {
 	r.refuses(outsider, payJSON("a", "south", 1), "the key belongs to no member")
 }
 
+func TestCursorDetectsRollback(t *testing.T) {
+	const next = `{"events":{"after":1,"time":"1970-01-01T00:00:01Z","limit":9}}`
+	const lost = "event 1 does not exist, or was rolled back; read again from 0"
+	r := newReplica(t)
+	r.send(north, payJSON("a", "south", 100))
+	r.want(south, next, `{"events":[],"next":1}`)
+	restored := newReplica(t) // from before that payment
+	restored.refuses(south, next, lost)
+	restored.send(north, payJSON("b", "south", 1))
+	restored.refuses(south, next, lost)
+}
+
 func TestImport(t *testing.T) {
 	r := newReplica(t)
 	a, b, c := orderJSON("a", "south", 1), orderJSON("b", "south", 2), orderJSON("c", "south", 4)

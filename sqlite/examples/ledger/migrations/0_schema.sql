@@ -17,7 +17,7 @@ CREATE TABLE payments (
 	UNIQUE (payer, ref)
 ) STRICT;
 
--- Each member's events are numbered from 1 without gaps. A reader's cursor is the last number that it has processed.
+-- Each member's events are numbered from 1 without gaps. A reader's cursor is its last event's number and time.
 CREATE TABLE events (
 	member  TEXT NOT NULL REFERENCES members,
 	seq     INTEGER NOT NULL,
