@@ -111,7 +111,9 @@ func (a *attempt) query(r *request, payload []byte) (result []byte, ok bool, err
 		result, ok, err = a.db.rules.Query(tx, r.client, bytes.Clone(payload))
 		return err
 	})
-	if !ok && failure == nil {
+	// A failure ends an ordered call, which stored histories rely on. It never confirms a query to a reader, which may
+	// then order the payload: in a later state, Query could return false, and Execute would run.
+	if !ok && (failure == nil || !r.ordered()) {
 		return nil, false, err
 	}
 	return a.resultOf(result, failure), true, err

@@ -34,9 +34,9 @@ type Rules struct {
 	Migrations []string
 	// Execute executes an update, and returns its result.
 	Execute func(*Tx, app.Record) ([]byte, error)
-	// Query answers a read, and cannot write. It returns false if the payload is no query: decide that first, from the
-	// payload alone, because a failure counts as true. Every client of the cluster may call it, so check client, which is
-	// the caller's public key. A query may also arrive as an update, so each update is offered to Query first. A panic
+	// Query answers a read, and cannot write. ok says whether the payload is a query, also with an error, and must depend
+	// on the payload alone. Every client of the cluster may call it, so check client, which is the caller's public key. A
+	// query may also arrive as an update, so each update is offered to Query first, and an error rejects it. A panic
 	// fails a read with api.ErrQueryFailed, and gives an update the result Rejected. It may be nil.
 	//
 	// Under rules = 9, Query runs concurrently with itself, Execute and Advance. Protect any memory that they share,

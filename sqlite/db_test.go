@@ -63,6 +63,24 @@ func TestPanicInQuery(t *testing.T) {
 	db.expect("1,1", "?SELECT * FROM t")
 }
 
+// A confirmed query may be ordered later, so a failure before the classification must not confirm one.
+func TestFailureConfirmsNoQuery(t *testing.T) {
+	t.Parallel()
+	rules := script(oneTable)
+	rules.Query = func(_ *Tx, _ [32]byte, payload []byte) ([]byte, bool, error) {
+		return nil, string(payload) == "?", Reject([]byte("no member"))
+	}
+	const write = "INSERT INTO t VALUES (1, 1)"
+	db := open(t, rules)
+	db.expect("no member", write)
+	if result, ok := db.QueryFrom([32]byte{1}, []byte(write)); ok {
+		t.Errorf("a write is a query with the answer %q", result)
+	}
+	if result, ok := db.QueryFrom([32]byte{1}, []byte("?")); !ok || string(result) != "no member" {
+		t.Errorf("a rejected query: %q, %v", result, ok)
+	}
+}
+
 func TestQuery(t *testing.T) {
 	t.Parallel()
 	db := open(t, script(oneTable))
