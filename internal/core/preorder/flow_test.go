@@ -95,6 +95,25 @@ func TestLeaderCannotShrinkWindow(t *testing.T) {
 	}
 }
 
+// The wider window between sites is used only while the leader proposes promptly.
+func TestSlowLeaderGetsFewerOffers(t *testing.T) {
+	t.Parallel()
+	const prompt = 250 * time.Millisecond
+	for age, want := range map[time.Duration]bool{prompt: true, prompt + 1: false} {
+		s := origin(0, wire.Signature{})
+		m := wire.PreorderRequest{Seq: 1, Updates: []wire.Update{{Payload: make([]byte, 3<<10)}}}
+		s.cfg.OfferBytes, s.cfg.OpenBytes, s.cfg.Unfit = 4<<10, 12<<10, func(*wire.Update, int64) bool { return false }
+		s.Follow(1, Leader{ID: 2, Prompt: prompt})
+		second := m
+		second.Seq++
+		s.offer(1, &m)
+		s.offer(clock.Instant(1).Add(age), &second)
+		if !m.Offered() || second.Offered() != want {
+			t.Errorf("after %v: the first request is an offer: %v, and the second: %v", age, m.Offered(), second.Offered())
+		}
+	}
+}
+
 // A retransmission releases an inlined offer that is not executed, but not while its votes may still be on their way.
 func TestRetransmissionWaitsForTheVotesOfAnOffer(t *testing.T) {
 	t.Parallel()
