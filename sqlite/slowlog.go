@@ -4,8 +4,11 @@ import (
 	"encoding/hex"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
+
+	lib "modernc.org/sqlite/lib"
 )
 
 // slowCall is the duration from which a call is logged.
@@ -14,29 +17,55 @@ const slowCall = 100 * time.Millisecond
 // maxLoggedBytes limits a statement and its plan in the log.
 const maxLoggedBytes = 2000
 
-// costliest is the run of a statement that has taken the most steps of a call.
+// statementCost is the sum of a statement's executions in one call. It is only logged, and decides no result.
+type statementCost struct {
+	sql        string
+	writes     bool
+	executions int64
+	steps      int64
+	scanned    int64 // rows that full scans have advanced to
+	weight     int64
+	program    *program // nil under earlier rules
+	source     string   // the file and line that ran it
+}
+
+// costliest finds the statement that has taken the most steps of a call.
 type costliest struct {
-	sql     string
-	steps   int64
-	weight  int64
-	program *program // nil under earlier rules
-	source  string   // the file and line that ran it
+	statementCost
+	bySQL map[string]statementCost // the first maxCached statements; later ones are compared by single executions
 }
 
 // sourceSteps is the cost from which a statement is worth a look at the stack.
 const sourceSteps = 10_000
 
-// note records a run of a statement, if it is the costliest so far.
+// note records an execution of a statement.
 func (c *costliest) note(s *stmt, steps, weight int64) {
-	if steps <= c.steps {
-		return
-	}
-	*c = costliest{sql: s.sql, steps: steps, weight: weight, program: s.program}
-	if steps >= sourceSteps {
+	sum, known := c.bySQL[s.sql]
+	sum.sql, sum.writes, sum.program, sum.weight = s.sql, s.writes, s.program, max(sum.weight, weight)
+	sum.executions++
+	sum.steps += steps
+	sum.scanned += int64(uint32(lib.Xsqlite3_stmt_status(s.c.tls, s.handle, lib.SQLITE_STMTSTATUS_FULLSCAN_STEP, 1)))
+	if sum.steps >= sourceSteps && sum.source == "" {
 		const frames = 4 // note, Tx.runOne, Tx.run, and an exported method
 		_, file, line, _ := runtime.Caller(frames)
-		c.source = fmt.Sprintf("%s:%d", file, line)
+		sum.source = fmt.Sprintf("%s:%d", file, line)
 	}
+	if c.bySQL == nil {
+		c.bySQL = map[string]statementCost{}
+	}
+	if known || len(c.bySQL) < maxCached {
+		c.bySQL[s.sql] = sum
+	}
+	if sum.steps > c.steps {
+		c.statementCost = sum
+	}
+}
+
+// skipped reports whether a line of the plan is a scan that did not run. The plan of a write lists the scans of foreign
+// key checks, which run only after a violation. SQLite does not count the rows of virtual tables.
+func (c *statementCost) skipped(line string) bool {
+	tableScan := strings.HasPrefix(line, "SCAN ") && !strings.Contains(line, "VIRTUAL TABLE")
+	return tableScan && c.writes && c.scanned == 0
 }
 
 // logCost logs a call that was slow, or that exceeded the present budget or the program's. It never logs arguments.
@@ -56,11 +85,12 @@ func (a *attempt) logCost(r *request, function string, tx *Tx, took time.Duratio
 		return
 	}
 	db.costLimit.Do(func() {
-		worst := &tx.costliest
+		worst := &tx.costliest.statementCost
 		db.rules.Log.Warn("sqlite: "+what, "function", function, "client", hex.EncodeToString(r.client[:]),
 			"duration", took, "steps", used, "budget", r.budget, "statement", withoutLiterals(worst.sql),
-			"statement_steps", worst.steps, "weight", worst.weight, "largest_column", worst.program.largestColumn(),
-			"source", worst.source, "plan", a.conn.plan(worst.sql))
+			"executions", worst.executions, "statement_steps", worst.steps, "scanned_rows", worst.scanned,
+			"weight", worst.weight, "largest_column", worst.program.largestColumn(), "source", worst.source,
+			"plan", a.conn.plan(worst.sql, worst.skipped))
 	})
 }
 
@@ -101,8 +131,8 @@ func withoutLiterals(sql string) string {
 	return strings.TrimSpace(string(b))
 }
 
-// plan returns the plan of a statement on one line, or nothing after an error.
-func (c *conn) plan(sql string) string {
+// plan returns the plan of a statement on one line, without the omitted lines, or nothing after an error.
+func (c *conn) plan(sql string, omit func(line string) bool) string {
 	if !hasStatement(sql) {
 		return ""
 	}
@@ -117,6 +147,6 @@ func (c *conn) plan(sql string) string {
 		lines = append(lines, string(detail.bytes))
 		return err
 	})
-	plan := strings.Join(lines, "; ")
+	plan := strings.Join(slices.DeleteFunc(lines, omit), "; ")
 	return plan[:min(len(plan), maxLoggedBytes)]
 }

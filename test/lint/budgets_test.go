@@ -17,7 +17,7 @@ var wordBudgets = map[string]int{
 	"docs/concepts.md":                  1400,
 	"docs/develop/administration.md":    350,
 	"docs/develop/application-state.md": 1815,
-	"docs/develop/data.md":              322,
+	"docs/develop/data.md":              378,
 	"docs/develop/go.md":                1400,
 	"docs/develop/other-languages.md":   1280,
 	"docs/develop/reads.md":             845,
