@@ -13,7 +13,7 @@ CREATE TABLE payments (
 	ref    TEXT NOT NULL, -- chosen by the payer; identifies a repeated request
 	payee  TEXT NOT NULL REFERENCES members,
 	amount INTEGER NOT NULL CHECK (amount > 0),
-	time   TEXT NOT NULL DEFAULT (strftime('%FT%TZ')), -- the agreed timestamp
+	time   TEXT NOT NULL DEFAULT (strftime('%Y-%m-%dT%H:%M:%SZ')), -- the agreed timestamp
 	UNIQUE (payer, ref)
 ) STRICT;
 
