@@ -7,9 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/primebft/prime/internal/conf/succession"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/textfile"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -113,7 +115,7 @@ func (c *verifyCmd) Run(g *globals) error {
 	r, err := readReceipt(c.File)
 	if err == nil {
 		r.Changes = append(r.Changes, more...)
-		verdict, err = r.Verify(trust)
+		verdict, err = c.verify(r, trust)
 	}
 	if c.Payload != nil && (verdict.Signers != nil || errors.Is(err, receipt.ErrRetired)) {
 		if mismatch := r.Attach(payload); mismatch != nil {
@@ -133,6 +135,21 @@ func (c *verifyCmd) Run(g *globals) error {
 		v.Signed = newSignedView(r, verdict)
 	}
 	return c.print(g, &v, trust.Cluster.Name, err)
+}
+
+// verify takes missing reconfigurations from the replicas in a cluster directory. Like --changes, they are untrusted.
+func (c *verifyCmd) verify(r *receipt.Receipt, trust receipt.Trust) (receipt.Verdict, error) {
+	verdict, err := r.Verify(trust)
+	for _, replica := range clusterdir.Members(c.Dir) {
+		if !errors.Is(err, receipt.ErrChain) || errors.Is(err, succession.ErrUnproven) {
+			break
+		}
+		changes, _ := receipt.ReadChanges(replica) // another replica may be readable; otherwise err has the remedy
+		extended := *r
+		extended.Changes = slices.Concat(r.Changes, changes)
+		verdict, err = extended.Verify(trust)
+	}
+	return verdict, err
 }
 
 // readPayload returns the update that --payload names.
@@ -286,11 +303,8 @@ func (c *verifyCmd) print(g *globals, v *verified, cluster string, refusal error
 	case v.Holds:
 		return nil
 	case errors.Is(refusal, receipt.ErrChain) && !errors.Is(refusal, succession.ErrUnproven):
-		return fmt.Errorf("%s is not valid: %s; if the receipt is older than your trusted files, get a new one with prime query "+
-			"--receipt, or set --dir to a cluster.toml.epoch-N or another copy from before it, unless retired keys may "+
-			"have been stolen; use --changes to add the reconfigurations from a replica directory or a later receipt "+
-			"created with --full; after a forced change or a decrease of f by 1.5.0 or earlier, trust a copy from after "+
-			"that change", c.File, v.Error)
+		return fmt.Errorf("%s is not valid: %s; use --changes to add the reconfigurations from a replica directory or "+
+			"a later receipt created with --full", c.File, v.Error)
 	}
 	return fmt.Errorf("%s is not valid: %s", c.File, v.Error)
 }
