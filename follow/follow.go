@@ -16,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -92,6 +93,10 @@ type Config struct {
 // Load reads a cluster.toml, and a file with the reader's private key, such as one from [client.CreateKey]. The
 // follower keeps the cluster.toml current; see Config.ClusterFile.
 func Load(clusterFile, keyFile string) (cfg Config, err error) {
+	info, err := os.Stat(clusterFile)
+	if err == nil && info.IsDir() {
+		clusterFile = filepath.Join(clusterFile, config.ClusterFile)
+	}
 	if cfg.Cluster, err = config.LoadCluster(clusterFile); err == nil {
 		cfg.Key, err = config.ReadKey(keyFile)
 	}
