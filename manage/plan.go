@@ -241,7 +241,7 @@ func (p *plan) signAndWrite(file string) (_ change.Outcome, err error) {
 	var left []string
 	for _, r := range p.fresh() {
 		left = append(left, fmt.Sprintf(
-			"r%d is new: copy %s to its machine, and run prime join --running there, which prints the start command",
+			"r%d is new: copy %s to its machine, run prime join --running there, and start the replica",
 			r.ID, public))
 	}
 	p.final = p.result(OutcomeWritten, fmt.Sprintf("signed and written to %s, valid until %s; nothing has changed yet",

@@ -44,8 +44,8 @@ func (p *plan) left() []string {
 				"came between; if it keeps waiting, stop it, copy epochs/%d.json into its data directory if %d replicas have "+
 				"the same file, and start it", m.ID, m.State.Epoch, next.Epoch, max(before.F, next.F)+1))
 		default:
-			todo = append(todo, fmt.Sprintf("r%d is new: copy %s and the %s next to it to the new machine, and run prime join "+
-				"--running there, which prints the start command", m.ID, p.file, reconfig.OperatorsFile))
+			todo = append(todo, fmt.Sprintf("r%d is new: copy %s and the %s next to it to the new machine, run prime join "+
+				"--running there, and start the replica", m.ID, p.file, reconfig.OperatorsFile))
 		}
 	}
 	for _, r := range before.Replicas {

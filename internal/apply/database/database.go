@@ -258,7 +258,7 @@ func (s *Store) clear(next Point) error {
 	had, damaged := decode(s.last)
 	recordless := damaged == nil && had.At == app.Position{}
 	if len(s.last) > 0 && !recordless { // without a position, claim has found it empty
-		s.log.Warn("clearing the application's database",
+		s.log.Warn("clearing the application's database to reload it from the cluster's state",
 			"why", cmp.Or(s.why, "the records that continue its state are unavailable"))
 	}
 	s.enter(distrusted, "a Restore was interrupted")

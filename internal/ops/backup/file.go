@@ -188,8 +188,11 @@ func (f *File) read() error {
 func readChecksummed(r io.ReaderAt, prefix []byte, size int64) ([]byte, error) {
 	length := int64(binary.LittleEndian.Uint32(prefix[len(magic)+4:]))
 	end := int64(prefixSize) + length + sha256.Size
-	if length > maxDescription || end > size {
+	if length > maxDescription {
 		return nil, fmt.Errorf("%w: its description has %d bytes, of %d in all", ErrDamaged, length, size)
+	}
+	if end > size {
+		return nil, fmt.Errorf("%w: it is truncated to %d bytes, and its header alone needs %d", ErrDamaged, size, end)
 	}
 	b := make([]byte, end)
 	if _, err := r.ReadAt(b, 0); err != nil {
