@@ -16,7 +16,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -30,6 +29,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/sys/defaultlog"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Reasons why a follower stops. errors.Is also matches the errors of the same name in api, prime and client.
@@ -93,7 +93,7 @@ type Config struct {
 // Load reads a cluster.toml, and a file with the reader's private key, such as one from [client.CreateKey]. The
 // follower keeps the cluster.toml current; see Config.ClusterFile.
 func Load(clusterFile, keyFile string) (cfg Config, err error) {
-	info, err := os.Stat(clusterFile)
+	info, err := vfs.Stat(clusterFile)
 	if err == nil && info.IsDir() {
 		clusterFile = filepath.Join(clusterFile, config.ClusterFile)
 	}
