@@ -4,6 +4,7 @@ TIME is the time of that event. With it, the ledger reports a rollback that has 
 """
 
 import json
+import os
 import sys
 
 from proxy_client import Client  # from Prime's examples/python
@@ -13,6 +14,8 @@ def follow(socket: str, after: int, time: str = "") -> None:
     def request() -> bytes:
         return json.dumps({"events": {"after": after, "time": time, "limit": 1000}}).encode()
 
+    if not os.path.exists(socket):
+        print(f"{socket} does not exist; waiting for prime proxy to create it", file=sys.stderr)
     for answer in Client([socket]).watch(request):
         page = json.loads(answer.value)
         if "error" in page:
