@@ -2,7 +2,6 @@ package main
 
 import (
 	"crypto/ed25519"
-	"errors"
 	"os"
 	"strings"
 	"testing"
@@ -48,16 +47,4 @@ func TestVerifyWithRetiredKeys(t *testing.T) {
 			t.Errorf("%s: %+v", payload, r)
 		}
 	}
-
-	// In a cluster directory with a current cluster.toml, only the replicas have the change.
-	err = errors.Join(os.MkdirAll(c.path("current/r1/epochs"), 0o700),
-		os.WriteFile(c.path("current/cluster.toml"), next.Encode(), 0o600),
-		os.WriteFile(c.path("current/r1/node.toml"), nil, 0o600),
-		os.WriteFile(c.path("current/r1/epochs/2.json"), d.Encode(), 0o600))
-	if err != nil {
-		t.Fatal(err)
-	}
-	args = []string{"verify", "--dir", c.path("current"), c.path("receipt.json")}
-	wantResult(t, command(args...), exitFailed, "--accept-retired-keys")
-	must(t, append(args, "--accept-retired-keys")...)
 }

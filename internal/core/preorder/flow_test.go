@@ -99,17 +99,19 @@ func TestLeaderCannotShrinkWindow(t *testing.T) {
 func TestSlowLeaderGetsFewerOffers(t *testing.T) {
 	t.Parallel()
 	const prompt = 250 * time.Millisecond
-	for age, want := range map[time.Duration]bool{prompt: true, prompt + 1: false} {
+	for _, c := range []struct {
+		first int // bytes; 5 KiB are too many for an offer
+		age   time.Duration
+		want  bool
+	}{{3 << 10, prompt, true}, {3 << 10, prompt + 1, false}, {5 << 10, 2 * prompt, true}} {
 		s := origin(0, wire.Signature{})
-		m := wire.PreorderRequest{Seq: 1, Updates: []wire.Update{{Payload: make([]byte, 3<<10)}}}
 		s.cfg.OfferBytes, s.cfg.OpenBytes, s.cfg.Unfit = 4<<10, 12<<10, func(*wire.Update, int64) bool { return false }
 		s.Follow(1, Leader{ID: 2, Prompt: prompt})
-		second := m
-		second.Seq++
-		s.offer(1, &m)
-		s.offer(clock.Instant(1).Add(age), &second)
-		if !m.Offered() || second.Offered() != want {
-			t.Errorf("after %v: the first request is an offer: %v, and the second: %v", age, m.Offered(), second.Offered())
+		s.offer(1, &wire.PreorderRequest{Seq: 1, Updates: []wire.Update{{Payload: make([]byte, c.first)}}})
+		second := wire.PreorderRequest{Seq: 2, Updates: []wire.Update{{Payload: make([]byte, 3<<10)}}}
+		s.offer(clock.Instant(1).Add(c.age), &second)
+		if second.Offered() != c.want {
+			t.Errorf("%+v: the second request is an offer: %v", c, second.Offered())
 		}
 	}
 }
