@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/primebft/prime/internal/conf/succession"
@@ -140,16 +139,14 @@ func (c *verifyCmd) Run(g *globals) error {
 // verify takes missing reconfigurations from the replicas in a cluster directory. Like --changes, they are untrusted.
 func (c *verifyCmd) verify(r *receipt.Receipt, trust receipt.Trust) (receipt.Verdict, error) {
 	verdict, err := r.Verify(trust)
-	for _, replica := range clusterdir.Members(c.Dir) {
-		if !errors.Is(err, receipt.ErrChain) || errors.Is(err, succession.ErrUnproven) {
-			break
-		}
-		changes, _ := receipt.ReadChanges(replica) // another replica may be readable; otherwise err has the remedy
-		extended := *r
-		extended.Changes = slices.Concat(r.Changes, changes)
-		verdict, err = extended.Verify(trust)
+	if !errors.Is(err, receipt.ErrChain) || errors.Is(err, succession.ErrUnproven) {
+		return verdict, err
 	}
-	return verdict, err
+	for _, replica := range clusterdir.Members(c.Dir) { // all of them, because only one may know of a rollback
+		changes, _ := receipt.ReadChanges(replica) // another replica may be readable; otherwise Verify has the remedy
+		r.Changes = append(r.Changes, changes...)
+	}
+	return r.Verify(trust)
 }
 
 // readPayload returns the update that --payload names.

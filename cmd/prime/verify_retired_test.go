@@ -2,6 +2,7 @@ package main
 
 import (
 	"crypto/ed25519"
+	"errors"
 	"os"
 	"strings"
 	"testing"
@@ -15,6 +16,7 @@ func TestVerifyWithRetiredKeys(t *testing.T) {
 	t.Parallel()
 	c := serveForReceipts(t)
 	wantResult(t, c.submitWithReceipt("receipt.json", "x"), exitDone)
+	wantResult(t, c.submitWithReceipt("full.json", "--full", "x"), exitDone)
 	running := c.now()
 	next, err := running.Edit(config.Edits{})
 	if err != nil {
@@ -47,4 +49,20 @@ func TestVerifyWithRetiredKeys(t *testing.T) {
 			t.Errorf("%s: %+v", payload, r)
 		}
 	}
+
+	// In a cluster directory with a current cluster.toml, only the replicas have the change.
+	operator := gatewaytest.Key("operator")
+	operators := reconfig.Operators{Quorum: 1, Keys: []ed25519.PublicKey{operator.Public().(ed25519.PublicKey)}}
+	d.Sign(operator)
+	err = errors.Join(os.MkdirAll(c.path("current/r1/epochs"), 0o700),
+		os.WriteFile(c.path("current/cluster.toml"), d.Change.Next.Encode(), 0o600),
+		os.WriteFile(c.path("current/operators.toml"), operators.Encode(), 0o600),
+		os.WriteFile(c.path("current/r1/node.toml"), nil, 0o600),
+		os.WriteFile(c.path("current/r1/epochs/2.json"), d.Encode(), 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	args = []string{"verify", "--dir", c.path("current"), c.path("full.json")}
+	wantResult(t, command(args...), exitFailed, "--accept-retired-keys")
+	must(t, append(args, "--accept-retired-keys")...)
 }
