@@ -122,7 +122,8 @@ func (c *copier) session() error {
 	position, unreadable := o.db.Position()
 	stored, _ := database.PointOf(position) // zero without records
 	err = errors.Join(cmp.Or(err, unreadable), o.close())
-	if last.Applied > 0 || stored.At.Ordinal > 0 || !c.once {
+	continues := !c.once || errors.Is(err, errkind.ErrLocked)
+	if last.Applied > 0 || stored.At.Ordinal > 0 || continues {
 		c.dir.created = nil // open connections would never see a later run's file
 	}
 	switch {

@@ -13,7 +13,7 @@ import (
 )
 
 // Reject returns an error that undoes a call of Execute like any other, but gives it a result of its own instead of
-// Rules.Rejected, and is not logged. Query may return it, too.
+// Rules.Rejected, and is not logged. Query may return it too, with true.
 func Reject(result []byte) error { return &rejection{bytes.Clone(result)} }
 
 type rejection struct{ result []byte }
