@@ -221,6 +221,7 @@ func (c *Client) enterEpoch(found *succession.Found) error {
 	c.cfg.Store(&cfg)
 	c.floor.enter(before, found)
 	c.rebuildLinks()
+	c.router.ClearShares()
 	c.removed = !found.Submits(c.id)
 	again := c.reconsider(before, &cfg)
 	c.numbers.DiscardAnswers()

@@ -6,9 +6,11 @@ import (
 	"time"
 
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/manage"
 )
 
 const (
@@ -65,6 +67,25 @@ func TestSpreadingLasts(t *testing.T) {
 		others := slices.Delete(admitted, 1, 2) // r2 is home
 		if float64(slices.Max(others)) > 0.52*originRate*p.length().Seconds() {
 			c.t.Error("want at most half of the rate, and a burst, at each other replica")
+		}
+		c.wantNoFailures(from)
+	})
+}
+
+// TestSpreadingResumesInANewEpoch: all replicas end their sessions while they have spread updates.
+//
+//make:test-long
+func TestSpreadingResumesInANewEpoch(t *testing.T) {
+	runSites(t, faultFree(t, "clients=1 for=3s"), func(c *sites) {
+		from := time.Now()
+		c.keepOutstanding(&c.heavy, fullWindow, from.Add(4*spreadingTime+c.plan.duration))
+		vtime.Elapse(spreadingTime)
+		c.change(manage.Change{Edits: config.Edits{AddClients: [][32]byte{publicKey(client.NewKey())}}})
+		vtime.Elapse(spreadingTime)
+		admitted, p := c.admittedIn(c.plan.duration)
+		c.t.Logf("%.0f/s from %v on; admitted %v", c.heavy.throughput(p), p.from.Sub(from), admitted)
+		if c.heavy.throughput(p) < 2*originRate {
+			c.t.Error("want twice the rate of one replica")
 		}
 		c.wantNoFailures(from)
 	})

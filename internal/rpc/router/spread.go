@@ -100,6 +100,13 @@ func (r *Router) resetSpreading() {
 	if r.cfg.Rates.Bytes > 0 && r.cfg.Rates.Updates > 0 {
 		r.spread.shares = make([]share, len(r.cfg.Links))
 	}
+	r.ClearShares()
+}
+
+// ClearShares discards the limits, rests and strikes, and makes spread updates ordinary ones. The client calls it in
+// each new epoch, because correct replicas have ended their sessions, and LinkDown has counted that against them.
+func (r *Router) ClearShares() {
+	clear(r.spread.shares)
 	for route := range r.pending.Routes() {
 		route.spreadTo = home
 	}
@@ -293,8 +300,6 @@ func (r *Router) withdraw(u Update, now time.Time) {
 	s := r.release(u)
 	held := now.Sub(u.Began) >= r.cfg.Retry*3/4
 	switch {
-	case u.everAsked == 0:
-		// The client sends it again because of a reconfiguration.
 	case held && !r.homeHoldsSince(u.Began.Add(r.cfg.Retry/4)):
 		r.rest(s, maxStrikes, now)
 	case s.limit > 0: // the other updates of a resting replica add no strikes

@@ -35,9 +35,13 @@ func TestLargeUpdatesStayAtHome(t *testing.T) {
 	}
 }
 
-// The client sends its pending updates again if a replica's key changes. The addresses stay, so there is no Reset.
+// r2 ends its session first. The client sends its pending updates again. The addresses stay, so there is no Reset.
 func TestReconfigurationBlamesNoReplica(t *testing.T) {
 	m := spreadingModel(t)
+	for _, u := range m.updates {
+		m.LinkDown(u, 2, m.now)
+	}
+	m.ClearShares()
 	for _, u := range m.updates {
 		u.Outcome.Reconfigure()
 		u.Reconfigure()
