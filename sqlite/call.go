@@ -72,7 +72,7 @@ func (r *request) ordered() bool { return r.nextBudget > 0 }
 func (a *attempt) unorderedRequest(client [32]byte) *request {
 	budget := a.db.rules.querySteps(a.version)
 	if a.db.views.enabled() { // also for the rare query that precedes a migration, so that its answer is the same
-		budget = cmp.Or(a.db.rules.maxStepsOf(a.version), viewSteps)
+		budget = max(a.db.rules.maxStepsOf(a.version), viewSteps)
 	}
 	return &request{client: client, budget: budget}
 }

@@ -51,7 +51,7 @@ type Rules struct {
 	// Rejected is the result of an update or a query that fails. The default is "rejected". See also [Reject].
 	Rejected []byte
 	// MaxSteps is the budget of an update or a query; see Limits in the package comment. The default is one million for
-	// an update, 250 million for a query that runs beside updates, and 50 million for another query that is not ordered.
+	// an update, and 50 million for a serial query. A query that runs beside updates has at least 250 million.
 	// Advance has four times the budget of an update. That budget is stored, and a new value takes effect with the next
 	// application version.
 	MaxSteps int64

@@ -24,7 +24,7 @@
 //
 // Under rules = 9, Rules.Query runs on a read transaction of its own, beside updates and other queries, so a report
 // delays no update. Reads are linearizable. A slow query on changing data runs twice, the second time as of an ordinal
-// that all replicas share. Its budget is Rules.MaxSteps, by default 250 million steps, and its time limit is a minute.
+// that all replicas share. Its budget is 250 million steps, or a higher Rules.MaxSteps, and its time limit a minute.
 // A lack of space or memory fails only that query, at that replica.
 //
 // Query must therefore be safe for concurrent calls, also with Execute and Advance. It is if it uses only its

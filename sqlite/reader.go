@@ -17,7 +17,7 @@ import (
 
 // Queries run on views: read transactions on connections of their own. view.go is the view of a trial.
 
-// viewSteps is the default budget of a query on a view, which delays no update.
+// viewSteps is the least budget of a query on a view, which delays no update.
 const viewSteps = 250_000_000
 
 // maxIdleReaders limits the connections that are kept for later views, each with up to 16 MiB of cached pages.

@@ -108,7 +108,7 @@ func TestViewsAreOffered(t *testing.T) {
 func TestViewBudget(t *testing.T) {
 	t.Parallel()
 	for maxSteps, want := range map[int64][2]string{
-		0: {"50000000", "250000000"}, 1000: {"1000", "1000"}, 1e9: {"1000000000", "1000000000"},
+		0: {"50000000", "250000000"}, 1000: {"1000", "250000000"}, 1e9: {"1000000000", "1000000000"},
 	} {
 		rules := script("")
 		rules.MaxSteps = maxSteps
