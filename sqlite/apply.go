@@ -107,6 +107,8 @@ func (a *attempt) query(r *request, payload []byte) (result []byte, ok bool, err
 	if a.db.rules.Query == nil {
 		return nil, false, nil
 	}
+	a.conn.files.inQuery = !r.ordered()
+	defer func() { a.conn.files.inQuery = false }()
 	failure, err := a.call(r, "Query", readOnly, func(tx *Tx) (err error) {
 		result, ok, err = a.db.rules.Query(tx, r.client, bytes.Clone(payload))
 		return err
@@ -214,7 +216,8 @@ func (db *DB) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 	return results, nil
 }
 
-// QueryFrom answers a query with Rules.Query. After a local fault it returns false, and Position returns the error.
+// QueryFrom answers a query with Rules.Query. After a local fault it returns false, and Position returns the error,
+// unless the query has only lacked space for its temporary files.
 func (db *DB) QueryFrom(client [32]byte, payload []byte) (result []byte, ok bool) {
 	if db.rules.Query == nil {
 		return nil, false
@@ -231,6 +234,10 @@ func (db *DB) QueryFrom(client [32]byte, payload []byte) (result []byte, ok bool
 				return err
 			}
 			result, ok, err = a.query(a.unorderedRequest(client), payload)
+			if lacksSpace(err) {
+				db.logLimit.Do(func() { db.rules.Log.Warn("sqlite: a query lacks disk space", "error", err) })
+				result, ok, err = nil, false, nil
+			}
 			return err
 		})
 	})

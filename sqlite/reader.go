@@ -118,8 +118,8 @@ func (db *DB) openQueryView() (*queryView, error) {
 // readFailed handles a local error of a view. A lack of resources fails only the query, so that no client can stop a
 // replica by reading. Anything else may be damage, and fails the DB.
 func (db *DB) readFailed(err error) error {
-	transient := []int32{lib.SQLITE_FULL, lib.SQLITE_NOMEM, lib.SQLITE_CANTOPEN, lib.SQLITE_BUSY}
-	if e, ok := errors.AsType[*sqlError](err); ok && !slices.Contains(transient, e.code) {
+	transient := []int32{lib.SQLITE_NOMEM, lib.SQLITE_CANTOPEN, lib.SQLITE_BUSY}
+	if e, ok := errors.AsType[*sqlError](err); ok && !slices.Contains(transient, e.code) && !lacksSpace(err) {
 		return db.fail(err)
 	}
 	return fmt.Errorf("cannot query the %s: %w", db, err)

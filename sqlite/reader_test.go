@@ -6,14 +6,19 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
+	lib "modernc.org/sqlite/lib"
+
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 func (r replica) view() app.View {
@@ -118,6 +123,47 @@ func TestViewBudget(t *testing.T) {
 			t.Errorf("with MaxSteps %d and no views, a query has %s steps, want %s", maxSteps, got, want[0])
 		}
 		expectOn(t, db.view(), want[1], "?steps")
+	}
+}
+
+func TestQueryLeavesDiskSpace(t *testing.T) {
+	if testing.Short() {
+		t.Skip("sorts 18 MB")
+	}
+	t.Parallel()
+	rules := script("CREATE TABLE t (x); INSERT INTO t " + endless + "SELECT printf('%020000d', i) FROM r LIMIT 900")
+	rules.MaxSteps = 50_000_000 // so that an update uses files, too
+	db := open(t, rules)
+	db.do("SELECT 1")
+	dir, free := filepath.Dir(db.path), new(uint64)
+	defer vfs.Mount(dir, smallDisk{vfs.For(dir), free})()
+	for _, sql := range []string{
+		"SELECT count(*) FROM (SELECT 1 FROM t GROUP BY x)",                        // a sort
+		"SELECT count(DISTINCT x) + 600 FROM (SELECT x FROM t WHERE rowid <= 300)", // a transient index
+	} {
+		*free = 1 << 30
+		v := db.view()
+		expectOn(t, v, "900", "?"+sql)
+		*free = 65 << 20
+		if got, _, err := v.QueryFrom(t.Context(), [32]byte{}, []byte("?"+sql)); !errors.Is(err, syscall.ENOSPC) {
+			t.Errorf("%s on a view: got %q and the error %v", sql, got, err)
+		}
+		v.Release()
+		if got, ok := db.QueryFrom([32]byte{}, []byte("?"+sql)); ok {
+			t.Errorf("%s as a serial query: got %q", sql, got)
+		}
+		db.expect("900 | 900", sql, "?"+sql) // an ordered result does not depend on the disk
+	}
+}
+
+func TestQuotaFailsOnlyTheQuery(t *testing.T) {
+	t.Parallel()
+	for errno, stops := range map[syscall.Errno]bool{syscall.EDQUOT: false, syscall.EIO: true} {
+		db := open(t, script(""))
+		err := db.readFailed(&sqlError{code: lib.SQLITE_IOERR, cause: errno})
+		if !errors.Is(err, errno) || (db.failed() != nil) != stops {
+			t.Errorf("after %q, the database has the fault %v", errno, db.failed())
+		}
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"os"
+	"path/filepath"
 	"sync"
 	"syscall"
 	"unsafe"
@@ -17,16 +18,28 @@ import (
 // tempInfix separates the name of a database from the random name of one of its temporary files.
 const tempInfix = "-temp-"
 
+// queryReserve is the free space that a query's temporary file leaves to the replica, in addition to its own size.
+const queryReserve = 64 << 20
+
 // fileSystem is the VFS of one connection: a copy of SQLite's default VFS that creates temporary files beside the
 // database. SQLite's own setting for their directory applies to the whole process.
 type fileSystem struct {
-	handle uintptr // the sqlite3_vfs
-	name   uintptr // under which it is registered
-	base   uintptr // the default sqlite3_vfs
-	temp   uintptr // the path of temporary files, or 0 until the database is open
-	now    int64   // the agreed timestamp, which replaces the clock
+	handle  uintptr // the sqlite3_vfs
+	name    uintptr // under which it is registered
+	base    uintptr // the default sqlite3_vfs
+	temp    uintptr // the path of temporary files, or 0 until the database is open
+	now     int64   // the agreed timestamp, which replaces the clock
+	methods uintptr // the queryMethods
+	inQuery bool    // a query is running that is not ordered, and may thus fail at one replica
 	// openDatabase, unless it is nil, replaces openFile for the database itself, and may call it.
 	openDatabase opener
+}
+
+// queryMethods are the methods of a query's temporary files.
+type queryMethods struct {
+	lib.Tsqlite3_io_methods
+	write uintptr // the method that onQueryWrite replaces
+	path  uintptr
 }
 
 // opener is the method xOpen of a VFS.
@@ -46,9 +59,10 @@ func newFileSystem(tls *libc.TLS, openDatabase opener) (*fileSystem, error) {
 		handle:       libc.Xmalloc(tls, libc.Tsize_t(unsafe.Sizeof(lib.Tsqlite3_vfs{}))),
 		name:         cCopy(tls, "prime-"+rand.Text()),
 		base:         lib.Xsqlite3_vfs_find(tls, 0),
+		methods:      libc.Xmalloc(tls, libc.Tsize_t(unsafe.Sizeof(queryMethods{}))),
 		openDatabase: openDatabase,
 	}
-	if fs.handle == 0 || fs.name == 0 || fs.base == 0 {
+	if min(fs.handle, fs.name, fs.base, fs.methods) == 0 {
 		fs.free(tls)
 		return nil, errNoMemory
 	}
@@ -75,6 +89,7 @@ func (fs *fileSystem) free(tls *libc.TLS) {
 	libc.Xfree(tls, fs.handle)
 	libc.Xfree(tls, fs.name)
 	libc.Xfree(tls, fs.temp)
+	libc.Xfree(tls, fs.methods)
 }
 
 func onOpen(tls *libc.TLS, handle, path, file uintptr, flags int32, outFlags uintptr) int32 {
@@ -121,5 +136,27 @@ func (fs *fileSystem) openTemporary(tls *libc.TLS, file uintptr, flags int32, ou
 		}
 		return lib.SQLITE_CANTOPEN
 	}
-	return fs.openFile(tls, fs.temp, file, flags&^lib.SQLITE_OPEN_EXCLUSIVE, outFlags)
+	rc := fs.openFile(tls, fs.temp, file, flags&^lib.SQLITE_OPEN_EXCLUSIVE, outFlags)
+	if rc == lib.SQLITE_OK && fs.inQuery {
+		opened, m := cStruct[lib.Tsqlite3_file](file), cStruct[queryMethods](fs.methods)
+		original := cStruct[lib.Tsqlite3_io_methods](opened.FpMethods)
+		*m = queryMethods{*original, original.FxWrite, fs.temp}
+		m.FiVersion = 1 // with version 3, a sort allocates its space before it writes
+		m.FxWrite, opened.FpMethods = cFunc(onQueryWrite), fs.methods
+	}
+	return rc
+}
+
+// onQueryWrite reports a full disk early. If a query took the last block, a write of the replica could fail.
+func onQueryWrite(tls *libc.TLS, file, buffer uintptr, n int32, offset int64) int32 {
+	m := cStruct[queryMethods](cStruct[lib.Tsqlite3_file](file).FpMethods)
+	if size := offset + int64(n); size/spaceCheckBytes > offset/spaceCheckBytes {
+		space, err := vfs.Space(filepath.Dir(libc.GoString(m.path)))
+		if err == nil && space.Free < uint64(queryReserve+size) {
+			libc.AssignPtrInt32(libc.X__errno_location(tls), int32(syscall.ENOSPC)) // see conn.end
+			return lib.SQLITE_FULL
+		}
+	}
+	type xWrite = func(tls *libc.TLS, file, buffer uintptr, n int32, offset int64) int32
+	return goFunc[xWrite](m.write)(tls, file, buffer, n, offset)
 }
