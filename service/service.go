@@ -48,7 +48,8 @@ type Program struct {
 	// The commands follow and unpack use no other field of Program. They set only Config.Dir, in which Open must keep the
 	// database, and Config.Cluster, which is zero for a saved copy. unpack delivers no records, and does not call the
 	// method Version. If the database has the method RestoreAtomically(), follow calls it first, to ask that other
-	// programs never see a part of a Restore.
+	// programs never see a part of a Restore. unpack likewise calls RestoreForReading(), so that the database can omit
+	// data that only replication needs.
 	Open func(prime.Config, *slog.Logger) (app.Application, error)
 	// Opened runs on its own goroutine after each start, and may block. Its work should end with [prime.Replica.Done].
 	// An error that it returns before then stops the replica, and ends the process.

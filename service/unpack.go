@@ -186,6 +186,9 @@ func (u *unpacker) restore(dir string, snapshot io.Reader) error {
 		if err := delivery.CheckVersion(o.app, u.cluster.ApplicationVersion, true); err != nil {
 			return invalid("this program is too old: %w", err)
 		}
+		if db, ok := o.db.(interface{ RestoreForReading() }); ok {
+			db.RestoreForReading()
+		}
 		return database.Load(o.db, dir, snapshot)
 	})
 	if err = errors.Join(err, o.close()); err != nil {

@@ -107,6 +107,15 @@ func expectNoDatabase(t *testing.T, root string) {
 	}))
 }
 
+// expectOnlyLiveRows searches a file for a second copy of a row of addFiller, and for a deleted row.
+func expectOnlyLiveRows(t *testing.T, dir string) {
+	t.Helper()
+	file := read(t, filepath.Join(dir, "app.db"))
+	if copies, deleted := strings.Count(file, "     999"), strings.Contains(file, "########"); copies != 1 || deleted {
+		t.Errorf("%s has %d copies of a row; it has a deleted one: %v", dir, copies, deleted)
+	}
+}
+
 func TestCopiesInBothSnapshotFormats(t *testing.T) {
 	for format, b := range map[byte]build{2: oldBuild, 3: convertingBuild} {
 		t.Run(string(b), func(t *testing.T) {
@@ -115,6 +124,8 @@ func TestCopiesInBothSnapshotFormats(t *testing.T) {
 			c.insert("a")
 			c.submit(addFiller)
 			c.insert("b")
+			c.submit("INSERT INTO t VALUES (printf('%.9000c', '#'), NULL) RETURNING 1")
+			c.submit("DELETE FROM t WHERE name GLOB '#*' RETURNING 1")
 			backup := c.backUp()
 			c.insert("c")
 
@@ -143,6 +154,10 @@ func TestCopiesInBothSnapshotFormats(t *testing.T) {
 			}
 			check(t, c.hasNames(moved, "a b c d"))
 			c.Kill(c.IDs...)
+			const duplicate = `sqlite3 -readonly "$0"/app.db '.dump --nosys' | sqlite3 "$1"/app.db` // as in the manual
+			proctest.Run(t, exec.Command("sh", "-c", duplicate, moved, root)).Must()
+			check(t, c.hasNames(root, "a b c d"))
+			expectOnlyLiveRows(t, root)
 
 			dir = filepath.Join(root, "monday")
 			r := proctest.Decode[copyReport](t, c.unpack(b, c.Dir, dir, backup, "-json").Must())
@@ -150,6 +165,7 @@ func TestCopiesInBothSnapshotFormats(t *testing.T) {
 				t.Errorf("unpack has reported %+v", r)
 			}
 			check(t, c.hasNames(dir, "a b"))
+			expectOnlyLiveRows(t, dir)
 			expectRefusal(t, c.unpack(b, c.Dir, dir, backup), 2, "is not empty")
 			expectRefusal(t, c.followOnce(b, dir), 2, "is not empty")
 			check(t, c.hasNames(dir, "a b"))

@@ -95,6 +95,7 @@ type DB struct {
 	trial    *trial // the last one; may be nil
 
 	restoreBytes   int64        // of a snapshot in one transaction
+	omitLog        bool         // see RestoreForReading
 	writableSchema loadedSchema // the last one that is known to have its CHECK constraints
 }
 

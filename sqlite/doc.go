@@ -77,8 +77,9 @@
 //
 // From 250 MB of rows on, replicas convert the database by themselves to snapshots whose cost follows the changes. That
 // needs rules = 9, and prime status shows the progress. Allow each replica disk space for four times the rows, or seven
-// times for a queue. Deleted rows then stay in snapshots and new backups for up to a week. After ALTER TABLE, that
-// table is converted again in the background.
+// times for a queue. A hidden table then has all rows again, and deleted ones for up to a week. It is in snapshots,
+// new backups, and the files of replicas and followers, but not in the result of unpack. After ALTER TABLE, the
+// altered table is converted again in the background.
 //
 // # Migrations
 //
@@ -129,8 +130,11 @@
 // the WAL grows, and from 256 MiB on the replica has the health warning database-reader. Updates do not wait for it.
 //
 // The file is read-only for other programs, so VACUUM fails, and so do backup tools that need their own tables, such as
-// Litestream. Use prime backup. A copy by .backup is read-only too, and one by VACUUM INTO is not. Below rules = 9, a
-// write succeeds, but stops the replica, and its next start rebuilds the database from the cluster.
+// Litestream. Use prime backup. Below rules = 9, a write succeeds, but stops the replica, and its next start rebuilds
+// the database from the cluster.
+//
+// For a writable duplicate, use .dump --nosys. VACUUM INTO and .backup also copy a large database's hidden table, which
+// keeps the rows that you delete from the duplicate.
 //
 // # The version of SQLite
 //

@@ -25,6 +25,15 @@ func (db *DB) RestoreAtomically() {
 	db.restoreBytes = math.MaxInt64
 }
 
+// RestoreForReading makes each later Restore omit the hidden history of rows that a large database has, and overwrite
+// deleted rows. The database then writes other snapshots than the cluster's, so no replica or follower may use it. The
+// command unpack of package service calls it.
+func (db *DB) RestoreForReading() {
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	db.omitLog = true
+}
+
 // Restore implements [app.Database]. It checks the snapshot's format and checksum, and applies the rules for
 // migrations to its schema. After an error, the database has no content.
 func (db *DB) Restore(from io.Reader) error {
@@ -111,7 +120,7 @@ func (r *restorer) restore() error {
 		return err
 	}
 	if s.format == format3 {
-		if err := r.compareSizes(); err != nil {
+		if err := cmp.Or(r.compareSizes(), r.finishLog()); err != nil {
 			return err
 		}
 	}

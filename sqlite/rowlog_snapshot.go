@@ -116,7 +116,7 @@ var errInvalidLog = errors.New("its log of rows is invalid")
 // restoreLog is the inverse of dumpLog.
 func (r *restorer) restoreLog() error {
 	l := &r.db.conn.log
-	if err := r.logTables(); err != nil {
+	if err := cmp.Or(l.c.exec(fmt.Sprint("PRAGMA secure_delete = ", r.db.omitLog)), r.logTables()); err != nil {
 		return err
 	}
 	if !l.load(r.state.log) || !l.valid() {
@@ -144,6 +144,17 @@ func (r *restorer) restoreLog() error {
 		}
 	}
 	return nil
+}
+
+// finishLog leaves a database of format 2 if the log's chunks have not been stored.
+func (r *restorer) finishLog() error {
+	if !r.db.omitLog {
+		return nil
+	}
+	c := r.db.conn
+	c.log.logHead = logHead{}
+	return c.script("DELETE FROM sqlite_prime_pages", "DELETE FROM sqlite_prime_places",
+		"UPDATE prime_state SET log = x''")
 }
 
 // compareSizes reports tables whose rows differ from the snapshot's sizes, as they would if the log had lost some. That
@@ -290,7 +301,7 @@ func (p *logReader) Read(b []byte) (int, error) {
 		}
 		p.offset = p.next * l.limits.page
 		err := read(l)
-		if err == nil && len(p.rest) > 0 {
+		if err == nil && len(p.rest) > 0 && !p.r.db.omitLog {
 			err = l.storeChunk(p.offset, p.rest)
 		}
 		if err == nil {
