@@ -35,6 +35,8 @@ type copier struct {
 	dir       *copyDir
 	status    statusPrinter
 	reachable time.Time     // when the copy could last make progress, or the start
+	lockedAt  time.Time     // reachable at the first lock since the copy last advanced; zero if there was none
+	applied   uint64        // the highest ordinal of any session
 	loaded    atomic.Uint64 // the checkpoint from which this session has filled an empty database, or 0
 }
 
@@ -93,6 +95,9 @@ func (c *copier) run() error {
 		case errors.Is(err, follow.ErrGivenUp) && c.status.currentAt.After(before):
 			c.on.Log.Warn("the cluster may have discarded updates that the copy has; following it again", "why", err)
 		case errors.Is(err, errkind.ErrLocked):
+			// A copy that waits for the lock seems to be catching up, which must not restart the timeout.
+			c.lockedAt = cmp.Or(c.lockedAt, c.reachable)
+			c.reachable = c.lockedAt
 			if err := c.wait(copyStatus{State: stateLocked, Reason: "another program has locked it"}); err != nil {
 				return err
 			}
@@ -116,6 +121,9 @@ func (c *copier) session() error {
 		return errors.Join(err, o.close())
 	}
 	last, err := c.follow(o)
+	if last.Applied > c.applied {
+		c.applied, c.lockedAt = last.Applied, time.Time{}
+	}
 	if errors.Is(err, follow.ErrDiverged) {
 		err = c.erase(o, err)
 	}

@@ -373,9 +373,26 @@ func TestCopyIsOpenedBeforeItsFirstRecord(t *testing.T) {
 	c.start(oldBuild, c.IDs...)
 	c.insert("a")
 	follower.WaitText("another program has locked it")
+	stopFollower(t, follower)
+	expectRefusal(t, c.followOnce(oldBuild, dir, "-timeout", "5s"), 1, "within 5s: another program has locked it")
 	locker.Kill()
-	follower.WaitText(" is at ordinal ")
+	c.followOnce(oldBuild, dir).Must()
 	reader.expect(listNames, "a")
+}
+
+// A run with -once keeps the file that it has created when a lock makes it try again.
+func TestNewCopyIsLocked(t *testing.T) {
+	c, dir := newShellCluster(t), t.TempDir()
+	follower := proctest.Start(t, c.followCommand(oldBuild, dir, "-once", "-timeout", "0"))
+	follower.WaitText("too few replicas answer")
+	locker := hold(t, dir)
+	locker.expect("BEGIN IMMEDIATE; "+countTables, "0")
+	c.start(oldBuild, c.IDs...)
+	c.insert("a")
+	follower.WaitText("another program has locked it")
+	locker.expect("COMMIT; SELECT 1", "1")
+	expectExit(t, follower, 0, " is at ordinal ")
+	locker.expect(listNames, "a")
 }
 
 // A reset discards all updates. The command saves them, and rebuilds the copy while a shell has it open.
