@@ -61,7 +61,7 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 	if p.next, err = p.running.Edit(p.withoutRevoked(edits)); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(p.checkQuorum(), etcdconf.CheckForced(p.next, c.Settings)); err != nil {
+	if err := cmp.Or(p.checkQuorum(), etcdconf.CheckForced(p.next, c.Settings), p.checkUntried(left)); err != nil {
 		return nil, err
 	}
 	p.then = p.running.Operators
@@ -89,6 +89,17 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 	}
 	return p.carryOut((&forced{plan: p, own: c, lost: c.givesUp, remaining: left, appeal: appeal,
 		question: "sign this change and permanently remove the lost replicas?"}).perform)
+}
+
+// checkUntried refuses a forced change that would migrate a database, because a survivor may be unable to run a trial.
+func (p *plan) checkUntried(left []*change.Survivor) error {
+	for _, s := range left {
+		if hasSchema(s.Member) && p.next.ApplicationVersion > p.running.ApplicationVersion {
+			return errkind.Invalid(fmt.Errorf("--survivors: r%d has a database, whose migration a forced "+
+				"reconfiguration cannot try; omit application_version, and raise it afterwards", s.ID))
+		}
+	}
+	return nil
 }
 
 // releaseLeaving lets survivors of an ended epoch follow one that is already in the next. They would otherwise wait for

@@ -346,6 +346,33 @@ func TestDifferentPendingScriptsAreRefused(t *testing.T) {
 	})
 }
 
+func TestForcedChangeRunsNoMigration(t *testing.T) {
+	testMigrating(t, uniqueNames, func(c *migrating) {
+		c.submit(addName, "done")
+		c.WaitConverged()
+		for _, id := range []int{2, 3, 4} {
+			c.Kill(id)
+		}
+		vtime.Elapse(5 * time.Second)
+		operator, key := c.operator(func(string, manage.Plan) error { return nil })
+		forced := toVersion(1)
+		forced.Survivors, forced.From, forced.Settings = true, 1, append(forced.Settings, "f=0")
+		r, err := operator.Reconfigure(c.Context(), forced, key)
+		if !errors.Is(err, manage.ErrInvalid) || !strings.Contains(err.Error(), "raise it afterwards") {
+			c.Fatalf("got %v, %v", r, err)
+		}
+		forced.Settings = []string{"f=0", "application_version=0"}
+		for _, change := range []manage.Change{forced, toVersion(1)} {
+			if _, err := operator.Reconfigure(c.Context(), change, key); err != nil {
+				c.Fatal(err)
+			}
+		}
+		if schema := c.Replica(1).Status().Application.Database.Schema; schema != 1 {
+			c.Errorf("the survivor has schema %d", schema)
+		}
+	})
+}
+
 // A command of release 1.9.0, or a Byzantine replica with the signed change, requests only votes.
 func TestVoteNeedsTrial(t *testing.T) {
 	testMigrating(t, uniqueNames, func(c *migrating) {
