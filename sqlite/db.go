@@ -314,6 +314,7 @@ func (db *DB) clear() error {
 	db.views.close()
 	db.copier.wait()
 	db.stopFlusher()
+	db.resolve(warnRestore)
 	c := db.conn
 	db.trust = unchecked
 	s, err := db.beginReading(c)

@@ -25,6 +25,7 @@ const (
 	warnOldBudget  warningKind = "old-budget"  // a converted database has yet to adopt the program's budget
 	warnOverBudget warningKind = "over-budget" // the program's budget would have rejected a call
 	warnReader     warningKind = "reader"      // another program's read transaction lets the WAL grow
+	warnRestore    warningKind = "restore"     // a restored table differs from its recorded size
 )
 
 // eventShown is how long a warning about a single event lasts.

@@ -170,7 +170,11 @@ func TestRestoreReportsLostRows(t *testing.T) {
 	l := &db.conn.log
 	l.start = l.end // as after a fault in drop
 	s.(*snapshot).state.log = l.encode()
-	must(t, open(t, rules).Restore(bytes.NewReader(writeOut(t, s))))
+	restored := open(t, rules)
+	must(t, restored.Restore(bytes.NewReader(writeOut(t, s))))
+	restored.expectReport("version 0, schema 0, restore")
+	must(t, restored.Restore(bytes.NewReader(db.dump())))
+	restored.expectReport("version 0, schema 0")
 	if !strings.Contains(logged.String(), "table=t bytes=0 recorded=20800") {
 		t.Errorf("Restore has logged %q", &logged)
 	}

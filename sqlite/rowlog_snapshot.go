@@ -174,6 +174,7 @@ func (r *restorer) compareSizes() error {
 			r.db.rules.Log.Error("sqlite: a restored table differs from its recorded size, and may lack rows; compare "+
 				"it with a replica that was not restored, and report this as a bug", "table", t.name, "bytes", t.bytes,
 				"recorded", want)
+			r.db.warn(warnRestore, "a restored table differs from its recorded size, and may lack rows; see the log")
 		}
 	}
 	return nil
