@@ -149,6 +149,21 @@ func TestDeletingALargeValueRestoresThePrice(t *testing.T) {
 	}
 }
 
+func TestLargeValueThatFailsOtherCallsIsReported(t *testing.T) {
+	t.Parallel()
+	db := open(t, script(notesTable))
+	const read = "SELECT max(body) FROM notes WHERE id <= 100 AND body > ?"
+	large := strings.Repeat("0", 1_000_000)
+	if db.write(read, large) != "rejected" || db.write(endlessQuery) != "rejected" || db.write(read, "") != "done" {
+		t.Fatal("only the expensive calls must be rejected")
+	}
+	db.write("INSERT INTO notes (body) VALUES (?)", large[:300_000])
+	db.expectReport("version 0, schema 0")
+	if got := db.write(read, ""); got != "rejected" || !strings.Contains(db.warning(warnLargeValue), "notes.body") {
+		t.Errorf("got %q, and the warnings %v", got, db.Report().Warnings)
+	}
+}
+
 func TestSearchIsBoundedByMaxSteps(t *testing.T) {
 	t.Parallel()
 	db := open(t, script("CREATE TABLE notes (id INTEGER PRIMARY KEY, body TEXT NOT NULL)"))

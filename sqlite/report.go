@@ -24,6 +24,7 @@ const (
 	warnPanic      warningKind = "panic"       // a function of Rules has panicked
 	warnOldBudget  warningKind = "old-budget"  // a converted database has yet to adopt the program's budget
 	warnOverBudget warningKind = "over-budget" // the program's budget would have rejected a call
+	warnLargeValue warningKind = "large-value" // a stored value has multiplied the cost of a call that failed
 	warnReader     warningKind = "reader"      // another program's read transaction lets the WAL grow
 	warnRestore    warningKind = "restore"     // a restored table differs from its recorded size
 )

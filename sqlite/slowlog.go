@@ -14,6 +14,9 @@ import (
 // slowCall is the duration from which a call is logged.
 const slowCall = 100 * time.Millisecond
 
+// heavyColumn is the weight that a column adds to each instruction from a value of 8 KiB on.
+const heavyColumn = 64
+
 // maxLoggedBytes limits a statement and its plan in the log.
 const maxLoggedBytes = 2000
 
@@ -75,6 +78,10 @@ func (a *attempt) logCost(r *request, function string, tx *Tx, took time.Duratio
 	switch {
 	case r.steps < 0:
 		what = "a call has exceeded its budget"
+		if column, weight := tx.costliest.program.largestColumn(); weight >= heavyColumn {
+			db.warnOfEvent(warnLargeValue, "calls exceed their budget, and a large value in "+column+" multiplies "+
+				"their cost; see the log, and delete the value and limit sizes with CHECK, or raise Rules.MaxSteps")
+		}
 	case r.nextBudget > 0 && used > r.nextBudget:
 		what = "a call would exceed the budget of the next application version"
 		db.warnOfEvent(warnOverBudget, "the budget of the next application version would reject calls that succeed "+
@@ -86,20 +93,20 @@ func (a *attempt) logCost(r *request, function string, tx *Tx, took time.Duratio
 	}
 	db.costLimit.Do(func() {
 		worst := &tx.costliest.statementCost
+		column, _ := worst.program.largestColumn()
 		db.rules.Log.Warn("sqlite: "+what, "function", function, "client", hex.EncodeToString(r.client[:]),
 			"duration", took, "steps", used, "budget", r.budget, "statement", withoutLiterals(worst.sql),
 			"executions", worst.executions, "statement_steps", worst.steps, "scanned_rows", worst.scanned,
-			"weight", worst.weight, "largest_column", worst.program.largestColumn(), "source", worst.source,
+			"weight", worst.weight, "largest_column", column, "source", worst.source,
 			"plan", a.conn.plan(worst.sql, worst.skipped))
 	})
 }
 
-// largestColumn names the column that adds the most to the weight of the statement's instructions.
-func (p *program) largestColumn() (name string) {
+// largestColumn names the column that adds the most to the weight of the statement's instructions, and that weight.
+func (p *program) largestColumn() (name string, most int64) {
 	if p == nil {
-		return ""
+		return "", 0
 	}
-	var most int64
 	for _, list := range []struct {
 		columns      []*column
 		bytesPerStep int64
@@ -110,7 +117,7 @@ func (p *program) largestColumn() (name string) {
 			}
 		}
 	}
-	return name
+	return name, most
 }
 
 // withoutLiterals returns a statement on one line. Its texts and numbers are replaced, in case they are users' data.
