@@ -181,10 +181,13 @@ func (c *copier) erase(o *opened, diverged error) error {
 	return fmt.Errorf("%w; the content of %s has been erased", diverged, c.dir.database())
 }
 
-// describe is the function of that name, and counts a checkpoint that was loaded into an empty database as equal.
+// describe is the function of that name, and adds a checkpoint that was loaded into an empty database.
 func (c *copier) describe(f follow.Status, state copyState) copyStatus {
-	f.Verified = max(f.Verified, c.loaded.Load())
-	return describe(f, state)
+	s := describe(f, state)
+	if loaded := c.loaded.Load(); loaded > s.Verified {
+		s.Verified, s.onlyLoaded = loaded, true
+	}
+	return s
 }
 
 // follow runs a follower, and returns its last status. The error is nil only if -once has succeeded.

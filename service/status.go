@@ -39,6 +39,7 @@ type copyStatus struct {
 	Warnings []string `json:"warnings,omitzero"`
 
 	confirming, replicas int
+	onlyLoaded           bool // the copy need not have been compared with the checkpoint Verified
 }
 
 func describe(f follow.Status, state copyState) copyStatus {
@@ -76,6 +77,8 @@ func (s copyStatus) String() string {
 	text := fmt.Sprintf("%s is at ordinal %d, confirmed by %d of %d replicas", s.Database, s.Ordinal, s.confirming,
 		s.replicas)
 	switch {
+	case s.State == stateCurrent && s.onlyLoaded:
+		text += fmt.Sprint("; loaded from checkpoint ", s.Verified)
 	case s.State == stateCurrent && s.Verified > 0:
 		text += fmt.Sprint("; equal to checkpoint ", s.Verified)
 	case s.State == stateCurrent:

@@ -139,7 +139,7 @@ func TestCopiesInBothSnapshotFormats(t *testing.T) {
 			}
 
 			dir := filepath.Join(root, "copy")
-			line := regexp.MustCompile(`^\S+/copy/app.db is at ordinal \d+, confirmed by 2 of 4 replicas; equal to check`)
+			line := regexp.MustCompile(`^\S+/copy/app.db is at ordinal \d+, confirmed by 2 of 4 replicas; loaded from`)
 			if out := c.followOnce(b, dir).Must(); !line.MatchString(out) {
 				t.Errorf("follow has printed %q", out)
 			}
@@ -287,8 +287,10 @@ func TestCopyIgnoresByzantineReplica(t *testing.T) {
 	stopFollower(t, follower)
 	c.backUp()
 	c.insert("b")
-	for _, dir := range []string{dir, filepath.Join(root, "from a checkpoint")} {
-		c.followOnce(oldBuild, dir, "-cluster", file).Must()
+	for dir, want := range map[string]string{dir: "; equal to ", filepath.Join(root, "new"): "; loaded from "} {
+		if out := c.followOnce(oldBuild, dir, "-cluster", file).Must(); !strings.Contains(out, want) {
+			t.Errorf("follow has printed %q, want %q", out, want)
+		}
 		check(t, c.hasNames(dir, "a b"))
 	}
 }
