@@ -105,6 +105,7 @@ func (a *attempt) advance(now int64) error {
 	pause := func(steps int64) int64 { return min(steps, maxPausedSteps) * int64(pausePerStep) }
 	// A reset can turn the time back, and a new version can lower the budget.
 	if now < a.state.advanceAt && now >= a.state.advanceAt-pause(r.budget) {
+		a.db.warn(warnAdvance, advanceFails) // the failure may precede a restart or a restore
 		return nil
 	}
 	failure, err := a.call(r, "Advance", writable, func(tx *Tx) error { return a.db.rules.Advance(tx, now) })

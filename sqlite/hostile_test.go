@@ -131,6 +131,9 @@ func TestPauseOfAdvanceFollowsItsWork(t *testing.T) {
 		t.Errorf("Advance pauses for %v: %v", time.Duration(s.advanceAt), err)
 	}
 	before := calls
+	db = db.restart()
+	db.do("SELECT 1")
+	db.expectReport("version 0, schema 0, advance")
 	must(t, db.Version(1, 2))
 	if db.do("SELECT 1"); calls != before+1 {
 		t.Errorf("a new version called Advance %d times, want 1", calls-before)

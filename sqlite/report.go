@@ -112,9 +112,11 @@ func (db *DB) noteAdvance(failure error) {
 		db.resolve(warnAdvance)
 		return
 	}
-	db.warn(warnAdvance, "the application's function Advance fails and changes nothing, so its scheduled work, such as "+
-		"expiry, is not done; see the log, and correct the data with updates or the program with a new version")
+	db.warn(warnAdvance, advanceFails)
 }
+
+const advanceFails = "the application's function Advance fails and changes nothing, so its scheduled work, such as " +
+	"expiry, is not done; see the log, and correct the data with updates or the program with a new version"
 
 // size returns the bytes of the database as of the connection's last transaction. PRAGMA page_count would be compiled
 // again for each batch.
