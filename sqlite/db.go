@@ -37,7 +37,8 @@ type Rules struct {
 	// Query answers a read, and cannot write. ok says whether the payload is a query, also with an error, and must depend
 	// on the payload alone. Every client of the cluster may call it, so check client, which is the caller's public key. A
 	// query may also arrive as an update, so each update is offered to Query first, and an error rejects it. A panic
-	// fails a read with api.ErrQueryFailed, and gives an update the result Rejected. It may be nil.
+	// fails a read with api.ErrQueryFailed, and gives an update the result Rejected. After false and an error, a reader
+	// gets api.ErrNoQuery, and the error is logged. It may be nil.
 	//
 	// Under rules = 9, Query runs concurrently with itself, Execute and Advance. Protect any memory that they share,
 	// such as a reused buffer, or set SerialQueries.

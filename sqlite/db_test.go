@@ -81,6 +81,21 @@ func TestFailureConfirmsNoQuery(t *testing.T) {
 	}
 }
 
+// The reader learns only that the payload is no query, so the log must have the cause.
+func TestFailureOfUnconfirmedQueryIsLogged(t *testing.T) {
+	t.Parallel()
+	rules, log := logged(script(oneTable))
+	rules.Query = func(*Tx, [32]byte, []byte) ([]byte, bool, error) { return nil, false, errors.New("the cause") }
+	db := open(t, rules)
+	db.do("SELECT 1")
+	log.Reset()
+	_, serial := db.QueryFrom([32]byte{}, nil)
+	_, onView, err := db.view().QueryFrom(t.Context(), [32]byte{}, nil)
+	if serial || onView || err != nil || strings.Count(log.String(), `error="the cause"`) != 2 {
+		t.Errorf("got %v, %v and the error %v, with the log:\n%s", serial, onView, err, log)
+	}
+}
+
 func TestQuery(t *testing.T) {
 	t.Parallel()
 	db := open(t, script(oneTable))
