@@ -136,12 +136,8 @@ func (c *verifyCmd) Run(g *globals) error {
 	return c.print(g, &v, trust.Cluster.Name, err)
 }
 
-// verify takes missing reconfigurations from the replicas in a cluster directory. Like --changes, they are untrusted.
+// verify adds the reconfigurations of the replicas in a cluster directory. Like --changes, they are untrusted.
 func (c *verifyCmd) verify(r *receipt.Receipt, trust receipt.Trust) (receipt.Verdict, error) {
-	verdict, err := r.Verify(trust)
-	if !errors.Is(err, receipt.ErrChain) || errors.Is(err, succession.ErrUnproven) {
-		return verdict, err
-	}
 	for _, replica := range clusterdir.Members(c.Dir) { // all of them, because only one may know of a rollback
 		changes, _ := receipt.ReadChanges(replica) // another replica may be readable; otherwise Verify has the remedy
 		r.Changes = append(r.Changes, changes...)

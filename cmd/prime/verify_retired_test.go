@@ -66,3 +66,37 @@ func TestVerifyWithRetiredKeys(t *testing.T) {
 	wantResult(t, command(args...), exitFailed, "--accept-retired-keys")
 	must(t, append(args, "--accept-retired-keys")...)
 }
+
+// A forced change can keep all keys, so only the replicas' directories show that it has discarded an update.
+func TestVerifyFindsRollbackInClusterDirectory(t *testing.T) {
+	t.Parallel()
+	c := serveForReceipts(t)
+	wantResult(t, c.submitWithReceipt("kept.json", "x"), exitDone)
+	wantResult(t, c.submitWithReceipt("discarded.json", "y"), exitDone)
+	operator := gatewaytest.Key("operator")
+	operators := reconfig.Operators{Quorum: 1, Keys: []ed25519.PublicKey{operator.Public().(ed25519.PublicKey)}}
+	first, next := c.now(), c.now()
+	next.Epoch++
+	d, key, err := reconfig.NewForced(reconfig.Change{Cluster: next.ID, Epoch: next.Epoch, Before: first.Digest(),
+		Next: next, Until: reconfig.Forever, Operators: operators,
+		Survivors: &reconfig.Survivors{Ordinal: 1, Digest: [32]byte{1}, Newest: 2, Form: reconfig.FormOf(first)},
+	}, [32]byte{1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.Sign(operator)
+	err = errors.Join(os.MkdirAll(c.path("plant/r1"), 0o700),
+		os.WriteFile(c.path("plant/operators.toml"), operators.Encode(), 0o600),
+		os.WriteFile(c.path("plant/r1/node.toml"), nil, 0o600))
+	chain, opening := reconfig.OpenChain(c.path("plant/r1"))
+	if err = errors.Join(err, opening); err == nil {
+		err = chain.Begin(d.WithCompletion(key.Complete()))
+	}
+	for _, trusted := range []config.Cluster{first, d.Change.Next} {
+		if err := errors.Join(err, os.WriteFile(c.path("plant/cluster.toml"), trusted.Encode(), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		must(t, "verify", "--dir", c.path("plant"), c.path("kept.json"))
+		wantResult(t, command("verify", "--dir", c.path("plant"), c.path("discarded.json")), exitFailed, "rolled")
+	}
+}
