@@ -64,15 +64,18 @@ func (c *Client) noteRunningEpoch() {
 }
 
 // judgeEarlierFloor restores the floor of an earlier epoch, or ends it and the error after a forced, reset or unknown
-// epoch. Only the goroutine that enters epochs calls it.
-func (c *Client) judgeEarlierFloor(ctx context.Context) {
+// epoch. After an error, the judgement is still wanted. Only the goroutine that enters epochs calls it.
+func (c *Client) judgeEarlierFloor(ctx context.Context) error {
 	f := c.currentFloor()
 	if !f.earlier.wanted {
-		return
+		return nil
 	}
 	kept, since, err := f.earlier.search.Kept(ctx, f.found)
+	if err != nil {
+		return err
+	}
 	discards := func(p succession.Past) bool { return p.Kept() != math.MaxUint64 }
-	applies := err == nil && (kept == math.MaxUint64 || f.earlier.partial && !slices.ContainsFunc(since, discards))
+	applies := kept == math.MaxUint64 || f.earlier.partial && !slices.ContainsFunc(since, discards)
 	c.mu.Lock()
 	switch {
 	case c.floor.earlier.ordinal == 0: // a read has proven a rollback within this epoch meanwhile
@@ -83,6 +86,7 @@ func (c *Client) judgeEarlierFloor(ctx context.Context) {
 	}
 	c.floor.earlier = earlierFloor{}
 	c.mu.Unlock()
+	return nil
 }
 
 func (c *Client) currentFloor() floor {

@@ -88,9 +88,9 @@ func (c *Config) search() succession.Search {
 
 // advance enters a later epoch if there are signs of one, and then saves it.
 func (c *Client) advance(ctx context.Context) error {
-	c.judgeEarlierFloor(ctx)
+	floorErr := c.judgeEarlierFloor(ctx) // it may need the keys of a later epoch
 	if !c.outdated() {
-		return c.save(ctx)
+		return cmp.Or(c.save(ctx), floorErr)
 	}
 	search := c.config().search()
 	search.Dialer = c.idle.Dialer(c.config().Key, search.Anchor.F)
@@ -101,7 +101,7 @@ func (c *Client) advance(ctx context.Context) error {
 	if err == nil {
 		err = c.enterAndFetch(ctx, found)
 	}
-	return cmp.Or(err, c.save(ctx))
+	return cmp.Or(err, c.save(ctx), floorErr)
 }
 
 // save passes the entered epoch to ClusterFile and OnChange. Only these need its lists of clients and readers.

@@ -1,6 +1,7 @@
 package succession
 
 import (
+	"context"
 	"crypto"
 	"errors"
 	"fmt"
@@ -93,7 +94,7 @@ func TestClientDetectsRestoredCopies(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		reader, _ := c.dialPausable(nil)
 		watcher, _ := c.dialPausable(nil)
-		idle, _ := c.dialPausable(nil)
+		idle, idleKey := c.dialPausable(nil)
 		absent, absentKey := c.dialPausable(nil)
 		epochless, _ := c.dialPausable(func(cfg *client.Config) { cfg.Epoch = 0 })
 		var last client.Answer
@@ -122,6 +123,11 @@ func TestClientDetectsRestoredCopies(t *testing.T) {
 		c.changeSessions(30000)
 		absentKey.paused.Store(false)
 		c.wantQueryError("after ordinary epochs", reader, client.ErrGivenUp)
+		idleKey.paused.Store(true) // its sessions continue, but it cannot ask for the kinds of the epochs
+		if _, err := idle.Query(c.limit(time.Second), nil); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("while the kinds of the epochs are unavailable, Query returns %v", err)
+		}
+		idleKey.paused.Store(false)
 		c.wantQueryError("at the first read after ordinary epochs", idle, client.ErrGivenUp)
 		c.wantQueryError("after missed ordinary epochs", absent, client.ErrGivenUp)
 		c.wantQueryError("in an epoch of unknown kind", epochless, nil)
