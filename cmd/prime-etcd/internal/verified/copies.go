@@ -115,10 +115,12 @@ func (s *Store) epochsSince(ctx context.Context, epoch uint32) ([]succession.Pas
 	}
 }
 
-// discardedByOperators reports whether one of the epochs is forced and has discarded an ordinal, or is unknown. The
-// store then records whether a raise is due, and operators may have declined it.
+// discardedByOperators reports whether one of the epochs is known to have discarded an ordinal. The store then records
+// whether a raise is due, and operators may have declined it. An unknown epoch may have been checked as ordinary.
 func discardedByOperators(history []succession.Past, ordinal uint64) bool {
-	return slices.ContainsFunc(history, func(p succession.Past) bool { return p.Kept() < ordinal })
+	return slices.ContainsFunc(history, func(p succession.Past) bool {
+		return p.Kind != succession.Unknown && p.Kept() < ordinal
+	})
 }
 
 // raiseAfter raises the revision, unless another frontend has done so since the time of a discarded position.

@@ -29,7 +29,7 @@ func TestWhichEpochsExplainALostPosition(t *testing.T) {
 		{Kind: succession.Rotation}:             false,
 		{Kind: succession.Forced, Rollback: 20}: false,
 		{Kind: succession.Forced, Rollback: 19}: true,
-		{Kind: succession.Unknown}:              true,
+		{Kind: succession.Unknown}:              false,
 	} {
 		if got := discardedByOperators([]succession.Past{past}, 20); got != want {
 			t.Errorf("%+v explains the loss of ordinal 20: %t, want %t", past, got, want)
