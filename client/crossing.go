@@ -122,7 +122,7 @@ func (l *link) awaitSearch() {
 		select {
 		case <-state.finished:
 		case <-limit:
-			if !l.c.outdated() {
+			if !l.c.searching.Load() {
 				return
 			}
 			continue

@@ -6,8 +6,11 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"math"
 	"net"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -325,6 +328,35 @@ func TestCrossingWhileListsAreWithheld(t *testing.T) {
 		c.run(3, 0, 1, 2, 3)
 		if c.submit("x"); !withheld.Load() || time.Since(began) > time.Second {
 			c.t.Errorf("an update took %v; lists were withheld: %v", time.Since(began), withheld.Load())
+		}
+	})
+}
+
+// TestCrossingWhileSavingHangs: the search cannot begin, so the client continues with its old configuration.
+func TestCrossingWhileSavingHangs(t *testing.T) {
+	onCrossing(t, "two changes", func(c *crossing) {
+		var hung atomic.Bool
+		hangAtFile := func(_ []string, a slog.Attr) slog.Attr {
+			if a.Key == "file" {
+				hung.Store(true)
+				<-c.t.Context().Done()
+			}
+			return a
+		}
+		cfg := client.FromCluster(c.first(), gatewaytest.Key("bob"))
+		cfg.ClusterFile, cfg.Dial = filepath.Join(c.t.TempDir(), "missing", config.ClusterFile), time.Second
+		cfg.Log = slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: hangAtFile}))
+		bob := dial(c.t, cfg)
+		all(c.t, bob)
+		for epoch := 2; epoch <= 3; epoch++ {
+			c.decide(moreSessions)
+			c.run(epoch, 0, 1, 2, 3)
+			vtime.Elapse(cfg.Dial / 2)
+		}
+		ctx, cancel := context.WithTimeout(c.t.Context(), 2*cfg.Dial)
+		defer cancel()
+		if _, err := bob.Submit(ctx, nil); err != nil || !hung.Load() {
+			c.t.Errorf("saving hangs: %v; the update returns %v", hung.Load(), err)
 		}
 	})
 }

@@ -94,10 +94,12 @@ func (c *Client) advance(ctx context.Context) error {
 	}
 	search := c.config().search()
 	search.Dialer = c.idle.Dialer(c.config().Key, search.Anchor.F)
+	c.searching.Store(true)
 	found, err := search.Next(ctx)
 	if err == nil && c.config().Receipts { // a result carries the whole configuration
 		err = search.Complete(ctx, found)
 	}
+	c.searching.Store(false)
 	if err == nil {
 		err = c.enterAndFetch(ctx, found)
 	}
