@@ -147,7 +147,8 @@ func (c *Client) enterAndFetch(ctx context.Context, found *succession.Found) err
 	}
 	ctx, cancel := context.WithTimeout(ctx, listsTime)
 	defer cancel()
-	for ctx.Err() == nil && !c.outdated() { // one replica must not delay the search for the next epoch
+	// One replica must not delay the search for the next epoch, or a read that waits for the earlier floor.
+	for ctx.Err() == nil && !c.outdated() && !c.currentFloor().earlier.wanted {
 		select {
 		case text := <-lists:
 			_ = found.CompleteWith(text)

@@ -50,7 +50,7 @@ func onCrossing(t *testing.T, name string, test func(*crossing)) {
 			c := &crossing{t: t, saved: make(chan config.Cluster, 10), answers: func(int, string) bool { return true }}
 			c.Cluster = gatewaytest.New(t, four(), func(_ group.ID, cfg *gateway.Config) {
 				c.members = append(c.members, &teller{})
-				cfg.Idle = gateway.NewIdle(t.Context(), 8)
+				cfg.Idle, cfg.AdmitReader = gateway.NewIdle(t.Context(), 8), anybody
 			})
 			c.epochs = []config.Cluster{c.first()}
 			cfg := client.FromCluster(c.first(), gatewaytest.Key("alice"))
@@ -313,16 +313,41 @@ func TestEndlessLeave(t *testing.T) {
 	})
 }
 
-// TestCrossingWhileListsAreWithheld: the replica that should send the lists does not delay the next change.
+// withholdLists runs epoch 2, in which the first request for the lists gets no answer.
+func (c *crossing) withholdLists() (withheld *atomic.Bool) {
+	withheld = new(atomic.Bool)
+	c.answers = func(_ int, request string) bool {
+		return !strings.Contains(request, `"configuration"`) || withheld.Swap(true)
+	}
+	c.decide(listMany)
+	c.run(2, 0, 1, 2, 3)
+	vtime.Elapse(time.Second)
+	return withheld
+}
+
+// TestCrossingWhileListsAreWithheld: the replica that should send the lists delays no read, and no further change.
 func TestCrossingWhileListsAreWithheld(t *testing.T) {
-	onCrossing(t, "two changes", func(c *crossing) {
-		var withheld atomic.Bool
-		c.answers = func(_ int, request string) bool {
-			return !strings.Contains(request, `"configuration"`) || withheld.Swap(true)
+	onCrossing(t, "a read below the floor", func(c *crossing) {
+		var ordinal atomic.Uint64
+		for _, r := range c.Replicas {
+			r.OnQuery = func(_ query, a answer, say func(answer)) {
+				atOrdinal(&a, ordinal.Load())
+				say(a)
+			}
 		}
-		c.decide(listMany)
-		c.run(2, 0, 1, 2, 3)
-		vtime.Elapse(time.Second)
+		ordinal.Store(20)
+		if _, err := c.alice.Query(c.t.Context(), nil); err != nil {
+			c.t.Fatal(err)
+		}
+		ordinal.Store(8)
+		withheld, began := c.withholdLists(), time.Now()
+		_, err := c.alice.Query(c.t.Context(), nil)
+		if !errors.Is(err, client.ErrGivenUp) || !withheld.Load() || time.Since(began) > time.Second {
+			c.t.Errorf("the read took %v; lists were withheld: %v; %v", time.Since(began), withheld.Load(), err)
+		}
+	})
+	onCrossing(t, "two changes", func(c *crossing) {
+		withheld := c.withholdLists()
 		c.decide(moreSessions)
 		began := time.Now()
 		c.run(3, 0, 1, 2, 3)
