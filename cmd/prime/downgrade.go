@@ -10,8 +10,8 @@ import (
 	"github.com/primebft/prime/internal/state/snapshot"
 )
 
-// downgradeRules is the newest protocol version of release 1.9.0.
-const downgradeRules = 8
+// The newest protocol version of release 1.9.0, and the newest store version of its prime-etcd.
+const downgradeRules, downgradeStore = 8, 2
 
 // downgradeCmd is prime downgrade.
 type downgradeCmd struct {
@@ -51,16 +51,22 @@ func exportCheckpoints(dir *datadir.Dir, cfg config.Config) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	rules := cfg.Cluster.Rules
+	rules, version := cfg.Cluster.Rules, cfg.Cluster.ApplicationVersion
 	for _, d := range chain.After(cfg.Cluster.Epoch) {
-		rules = max(rules, d.Change.Next.Rules)
+		rules, version = max(rules, d.Change.Next.Rules), max(version, d.Change.Next.ApplicationVersion)
 	}
 	if rules > downgradeRules {
 		return 0, fmt.Errorf("its cluster has rules = %d, and release 1.9.0 supports at most %d; keep this release",
 			rules, downgradeRules)
 	}
+	if cfg.Node.App.Kind == config.AppEtcd && version > downgradeStore {
+		return 0, fmt.Errorf("its cluster has store version %d, and release 1.9.0 supports at most %d; keep this release",
+			version, downgradeStore)
+	}
 	converted, err := checkpoints.Export(cfg.Dir)
 	switch {
+	case err == nil: // 1.9.0 never clears the mark of a differing replay, which would discard a repaired state later
+		err = dir.Write(datadir.ResultsFile, nil)
 	case errors.Is(err, snapshot.ErrFull):
 		err = fmt.Errorf("%w; free up space, and repeat the command", err)
 	case errors.Is(err, snapshot.ErrDamaged):

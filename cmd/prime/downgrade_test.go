@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -25,11 +26,39 @@ func TestDowngradeRefusals(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	results := filepath.Join(dir, datadir.ResultsFile)
+	if err := os.WriteFile(results, []byte("mark"), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	must(t, "downgrade", "--dir", dir)
+	if left, _ := os.ReadFile(results); len(left) > 0 {
+		t.Errorf("%s still has %q", results, left)
+	}
 	running, err := datadir.Open(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer running.Close()
 	wantResult(t, command("downgrade", "--dir", dir), exitFailed, "stop it first")
+}
+
+func TestDowngradeChecksTheStoreVersion(t *testing.T) {
+	t.Parallel()
+	dir := newStoppedReplica(t)
+	cfg, err := config.Load(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	downgrade := func(kind string, version int) result {
+		cfg.Cluster.Rules, cfg.Cluster.ApplicationVersion, cfg.Node.App.Kind = 8, version, kind
+		err := errors.Join(os.WriteFile(filepath.Join(dir, config.ClusterFile), cfg.Cluster.Encode(), 0o600),
+			os.WriteFile(filepath.Join(dir, config.NodeFile), cfg.Node.Encode(), 0o600))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return command("downgrade", "--dir", dir)
+	}
+	wantResult(t, downgrade(config.AppEtcd, 3), exitFailed, "store version 3")
+	wantResult(t, downgrade(config.AppEtcd, 2), exitDone)
+	wantResult(t, downgrade(config.AppEmbedded, 3), exitDone)
 }
