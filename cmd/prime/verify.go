@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
@@ -68,6 +69,8 @@ type signedView struct {
 	Current   currentKeys   `json:"current"`
 	Unless    string        `json:"unless"`
 	NotShown  string        `json:"not_shown"`
+
+	ignored int // signatures that are not valid with the keys of KeysEpoch
 }
 
 // currentKeys says how many of the signing keys are in the newest epoch that the verifier knows.
@@ -84,6 +87,8 @@ const (
 	maxPayload = 1 << 20
 	// maxPrinted is the size of the largest payload or result that is printed without --json.
 	maxPrinted = 4 << 10
+	// backupPrefix begins the file of prime backup.
+	backupPrefix = "primebak"
 )
 
 // whyNot names for scripts why a receipt does not hold.
@@ -176,7 +181,11 @@ func readReceipt(file string) (r *receipt.Receipt, err error) {
 	f, err := os.Open(file)
 	if err == nil {
 		defer f.Close()
-		r, err = receipt.Read(f)
+		in := bufio.NewReader(f)
+		if prefix, _ := in.Peek(len(backupPrefix)); string(prefix) == backupPrefix { // Read reports I/O errors
+			return nil, fmt.Errorf("%w: it is a backup; verify it with prime backup check", receipt.ErrFormat)
+		}
+		r, err = receipt.Read(in)
 	}
 	if err != nil && !errors.Is(err, receipt.ErrFormat) {
 		err = fmt.Errorf("%s: %s; specify a file created by prime submit --receipt", file, fsutil.Reason(err))
@@ -214,6 +223,7 @@ func (c *verifyCmd) moreChanges() (all []receipt.Change, err error) {
 func newSignedView(r *receipt.Receipt, v receipt.Verdict) *signedView {
 	s := &signedView{Cluster: hex.EncodeToString(r.Cluster[:]), Signers: v.Signers, KeysEpoch: v.Epoch, F: v.F,
 		Basis: v.Basis, Undone: v.Undone, NotShown: notShown, Payload: r.Payload,
+		ignored: len(r.Signatures) - len(v.Signers),
 		Current: currentKeys{v.Current, v.Required, v.CurrentEpoch},
 		submitted: submitted{r.Epoch, r.Ordinal, r.Index, hex.EncodeToString(r.Client[:]), r.Seq,
 			append([]byte{}, r.Result...)},
@@ -256,6 +266,9 @@ func (s *signedView) text(cluster string) string {
 		signers[i] = fmt.Sprint("r", id)
 	}
 	row("signed by", "%s with the keys of epoch %d, %s", strings.Join(signers, ", "), s.KeysEpoch, basisText[s.Basis])
+	if s.ignored > 0 {
+		row("ignored", "%d of the signatures: not valid with the keys of that epoch", s.ignored)
+	}
 	remark := ""
 	if s.Current.Keys < s.Current.Required {
 		remark = "; too few to exclude a forgery with retired keys"

@@ -149,6 +149,28 @@ func TestCompactReceipt(t *testing.T) {
 	}
 }
 
+func TestVerifyExplainsItsInput(t *testing.T) {
+	t.Parallel()
+	c := serveForReceipts(t)
+	wantResult(t, c.submitWithReceipt("receipt.json", "x"), exitDone)
+	r, err := readReceipt(c.path("receipt.json"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	invalid := r.Signatures[0]
+	invalid.Replica = 5
+	r.Signatures = append(r.Signatures, invalid)
+	if err := errors.Join(os.WriteFile(c.path("altered.json"), r.Encode(), 0o600),
+		os.WriteFile(c.path("monday.backup"), []byte("primebak\x01\x00\x00\x00"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if out := must(t, "verify", "--dir", c.dir, c.path("receipt.json")); strings.Contains(out, "ignored") {
+		t.Error(out)
+	}
+	wantResult(t, command("verify", "--dir", c.dir, c.path("altered.json")), exitDone, "1 of the signatures: not valid")
+	wantResult(t, command("verify", "--dir", c.dir, c.path("monday.backup")), exitFailed, "prime backup check")
+}
+
 func TestReceiptWithPayload(t *testing.T) {
 	t.Parallel()
 	c := serveForReceipts(t)
