@@ -26,8 +26,8 @@ func (db *DB) RestoreAtomically() {
 }
 
 // RestoreForReading makes each later Restore omit the hidden history of rows that a large database has, and overwrite
-// deleted rows. The database then writes other snapshots than the cluster's, so no replica or follower may use it. The
-// command unpack of package service calls it.
+// most deleted rows. The database then writes other snapshots than the cluster's, so no replica or follower may use it.
+// The command unpack of package service calls it.
 func (db *DB) RestoreForReading() {
 	db.mu.Lock()
 	defer db.mu.Unlock()
