@@ -15,6 +15,7 @@ type Tally struct {
 	group  group.Group
 	epoch  uint32
 	marked group.Set
+	index  uint64 // see ReadIndex; valid once a quorum is marked
 	said   []said // by group.ID.Index
 }
 
@@ -49,6 +50,7 @@ func (t *Tally) Add(from group.ID, a *Answer) {
 	s := &t.said[from.Index()]
 	if a.Marked && (!t.marked.Has(from) || a.Mark < s.mark) {
 		s.mark, t.marked = a.Mark, t.marked.With(from)
+		t.updateIndex()
 	}
 	if a.Marked {
 		s.latest = a.Mark
@@ -93,11 +95,18 @@ func (t *Tally) count(matches func(*said) bool) (replicas int) {
 
 // ReadIndex is Barrier without the floor.
 func (t *Tally) ReadIndex() (ordinal uint64, ok bool) {
+	return t.index, t.marked.Len() >= t.group.Quorum()
+}
+
+func (t *Tally) updateIndex() {
+	if _, ok := t.ReadIndex(); !ok {
+		return
+	}
 	marks := make([]uint64, 0, group.MaxReplicas)
 	for id := range t.marked.All() {
 		marks = append(marks, t.said[id.Index()].mark)
 	}
-	return t.group.Barrier(marks)
+	t.index, _ = t.group.Barrier(marks)
 }
 
 // fresh is the replicas that have answered as of the barrier at least.
