@@ -31,19 +31,29 @@ func splitProposal(h *Host, s effect.Send, put func(effect.Send), deceived group
 		put(s)
 		return
 	}
-	other := withRows(s, func(rows wire.Rows) {
-		i := h.Self.Index()
-		if rows[i] == nil {
-			rows[h.Rand.IntN(len(rows))] = nil
-			return
-		}
-		own := *rows[i].Msg.(*wire.Summary)
-		own.Number++
-		rows[i] = h.Sign(&own)
-	})
-	put(effect.Send{To: s.To.Intersect(deceived), Class: s.Class, Signed: h.Sign(other.Msg)})
+	put(effect.Send{To: s.To.Intersect(deceived), Class: s.Class, Signed: h.Sign(otherProposal(h, s))})
 	s.To = s.To.Minus(deceived)
 	put(s)
+}
+
+// otherProposal returns a proposal for the same ordinal, with another row or without the last offer.
+func otherProposal(h *Host, s effect.Send) *wire.PrePrepare {
+	other := withRows(s, func(wire.Rows) {}).Msg.(*wire.PrePrepare)
+	if row := &other.Rows[h.Self.Index()]; *row != nil {
+		own := *(*row).Msg.(*wire.Summary)
+		own.Number++
+		*row = h.Sign(&own)
+		return other
+	}
+	row := &other.Rows[h.Rand.IntN(len(other.Rows))]
+	if *row == nil && len(other.Offers) > 0 {
+		other.Offers = other.Offers[:len(other.Offers)-1]
+	}
+	if len(other.Offers) == 0 {
+		other.Clocks = nil
+	}
+	*row = nil
+	return other
 }
 
 // proposeToOne shows its proposals to a single replica and leaves the rest to it.

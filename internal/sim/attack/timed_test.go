@@ -42,3 +42,16 @@ func TestTimedDelayGrowsWithinAView(t *testing.T) {
 		}
 	}
 }
+
+// On the fast path, a proposal may have no row that an equivocating leader could change.
+func TestProposalsWithOnlyOffersAreSplit(t *testing.T) {
+	t.Parallel()
+	h := &Host{Self: 1, Rand: rand.New(rand.NewPCG(1, 1))}
+	offers := []*wire.Envelope{{}, {}}
+	for count := 1; count <= len(offers); count++ {
+		m := &wire.PrePrepare{Rows: make(wire.Rows, 4), Offers: offers[:count]}
+		if other := otherProposal(h, effect.Send{Msg: m}); len(other.Offers) != count-1 || len(m.Offers) != count {
+			t.Errorf("of %d offers, the two proposals have %d and %d", count, len(m.Offers), len(other.Offers))
+		}
+	}
+}
