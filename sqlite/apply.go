@@ -216,8 +216,8 @@ func (db *DB) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 	return results, nil
 }
 
-// QueryFrom answers a query with Rules.Query. After a local fault it returns false, and Position returns the error,
-// unless the query has only lacked space for its temporary files.
+// QueryFrom answers a query with Rules.Query. After a local fault it returns false, and Position returns the error.
+// A query that lacks space for its temporary files is only rejected, like one that exceeds its budget.
 func (db *DB) QueryFrom(client [32]byte, payload []byte) (result []byte, ok bool) {
 	if db.rules.Query == nil {
 		return nil, false
@@ -236,7 +236,7 @@ func (db *DB) QueryFrom(client [32]byte, payload []byte) (result []byte, ok bool
 			result, ok, err = a.query(a.unorderedRequest(client), payload)
 			if lacksSpace(err) {
 				db.logLimit.Do(func() { db.rules.Log.Warn("sqlite: a query lacks disk space", "error", err) })
-				result, ok, err = nil, false, nil
+				result, err = a.resultOf(nil, err), nil
 			}
 			return err
 		})

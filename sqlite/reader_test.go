@@ -149,7 +149,7 @@ func TestQueryLeavesDiskSpace(t *testing.T) {
 			t.Errorf("%s on a view: got %q and the error %v", sql, got, err)
 		}
 		v.Release()
-		if got, ok := db.QueryFrom([32]byte{}, []byte("?"+sql)); ok {
+		if got, ok := db.QueryFrom([32]byte{}, []byte("?"+sql)); !ok || string(got) != "rejected" {
 			t.Errorf("%s as a serial query: got %q", sql, got)
 		}
 		db.expect("900 | 900", sql, "?"+sql) // an ordered result does not depend on the disk
