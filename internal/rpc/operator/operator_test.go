@@ -244,16 +244,16 @@ func TestStrangersChange(t *testing.T) {
 	}
 }
 
-// TestOlderProgram: a port that does not know the protocol can be told from one that is not there, or is another's.
-func TestOlderProgram(t *testing.T) {
+// TestWrongPort: a dial fails at a port that lacks the protocol, has another key, or is closed.
+func TestWrongPort(t *testing.T) {
 	t.Parallel()
 	r := serve(t, nil)
-	if _, err := dial(t, r); !errors.Is(err, operator.ErrOlder) {
+	if _, err := dial(t, r); err == nil || !strings.Contains(err.Error(), "no application protocol") {
 		t.Errorf("%v", err)
 	}
 	stranger := gatewaytest.Key("mallory").Public().(ed25519.PublicKey)
 	_, err := operator.Dial(t.Context(), serve(t, &member{}).Address, stranger, gatewaytest.Key("alice"))
-	if err == nil || errors.Is(err, operator.ErrOlder) || !strings.Contains(err.Error(), fmt.Sprintf("%x", stranger)) {
+	if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("%x", stranger)) {
 		t.Errorf("%v", err)
 	}
 	r.Close()

@@ -3,10 +3,7 @@ package operator
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
-	"net"
-	"slices"
 	"sync"
 	"time"
 
@@ -22,9 +19,6 @@ const (
 	headStart  = 250 * time.Millisecond
 	mostLately = 1024 // replicas of which it is remembered which way was the good one
 )
-
-// noProtocol is the TLS alert of a server that does not know the protocol (RFC 7301).
-const noProtocol = tls.AlertError(120)
 
 // lately has the replicas, by their address for replicas, that answered last at their port for clients.
 var lately = struct {
@@ -117,22 +111,18 @@ func (r *Address) reach(ctx context.Context, cfg *tls.Config) (*tls.Conn, error)
 			under--
 		case <-overall.Done():
 			err := fmt.Errorf("no answer at %s: %w", r.places(), overall.Err())
-			return nil, r.explain(append(failed, attempt{err: err}))
+			return nil, explain(append(failed, attempt{err: err}))
 		}
 		if len(ways) > 0 {
 			try()
 			under++
 		}
 	}
-	return nil, r.explain(failed)
+	return nil, explain(failed)
 }
 
-// explain says why a replica was not reached. That a program does not answer at its port for replicas says nothing if
-// it can be asked at the other one.
-func (r *Address) explain(failed []attempt) error {
-	if len(failed) > 1 {
-		failed = slices.DeleteFunc(failed, func(a attempt) bool { return a.address == r.links && errors.Is(a.err, ErrOlder) })
-	}
+// explain says why a replica was not reached.
+func explain(failed []attempt) error {
 	if len(failed) == 1 {
 		return failed[0].err
 	}
@@ -157,9 +147,6 @@ func (r *Address) shake(ctx context.Context, at string, cfg *tls.Config) (*tls.C
 	}
 	if err != nil {
 		raw.Close()
-		if remote, ok := errors.AsType[*net.OpError](err); ok && remote.Err.Error() == noProtocol.Error() {
-			return nil, fmt.Errorf("%s: %w", at, ErrOlder)
-		}
 		return nil, fmt.Errorf("%s: TLS handshake: %w", at, err)
 	}
 	return conn, nil

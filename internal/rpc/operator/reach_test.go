@@ -57,7 +57,7 @@ func closed(t *testing.T) string {
 // everybody else at that for clients alone.
 func TestWhereReplicasAreAsked(t *testing.T) {
 	t.Parallel()
-	answers, older := serve(t, &member{}), serve(t, nil)
+	answers, other := serve(t, &member{}), serve(t, nil)
 	silent, met := port(t)
 	ask := func(who *operator.Asker, links, clients string) error {
 		q := &memberloop.Requests{Own: gatewaytest.Key("r2"), Asker: who}
@@ -71,7 +71,7 @@ func TestWhereReplicasAreAsked(t *testing.T) {
 		"nothing gets through to the port for clients":  {answers.Address, silent},
 		"nobody listens for clients":                    {answers.Address, closed(t)},
 		"nobody listens for replicas":                   {closed(t), answers.Address},
-		"an older program at the port for replicas":     {older.Address, answers.Address},
+		"another protocol at the port for replicas":     {other.Address, answers.Address},
 		"nothing gets through to the port for replicas": {silent, answers.Address},
 	} {
 		if err := ask(peer, ports[0], ports[1]); err != nil {
@@ -95,11 +95,7 @@ func TestWhereReplicasAreAsked(t *testing.T) {
 	if err := ask(self, answers.Address, closed(t)); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("a replica has asked itself: %v", err)
 	}
-	err := ask(peer, older.Address, closed(t))
-	if !errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, operator.ErrOlder) {
+	if err := ask(peer, other.Address, closed(t)); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("it was not reached at the port for clients: %v", err)
-	}
-	if err := ask(peer, closed(t), older.Address); !errors.Is(err, operator.ErrOlder) {
-		t.Errorf("its program is older: %v", err)
 	}
 }
