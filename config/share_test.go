@@ -173,7 +173,7 @@ func TestJoinShared(t *testing.T) {
 	var dirs, files []string
 	for id := 1; id <= 4; id++ {
 		dir := filepath.Join(t.TempDir(), group.ID(id).String())
-		_, file, err := KeygenWith(dir, Addresses(id, BasePort, Host{Host: "192.0.2.1"}), dealing)
+		_, file, err := KeygenIn(nil, dir, Addresses(id, BasePort, Host{Host: "192.0.2.1"}), dealing)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -21,7 +21,6 @@ func TestWhoMaySubmit(t *testing.T) {
 		replica, key error // of a replica's update, and of one under the key own
 	}{
 		"default":            {nil, prime.ErrReplicaUpdates, client.ErrNotAdmitted},
-		"WithSecure":         {primetest.WithSecure(), prime.ErrReplicaUpdates, client.ErrNotAdmitted},
 		"WithReplicasSubmit": {primetest.WithReplicasSubmit(), nil, client.ErrNotAdmitted},
 		"any client":         {edit(func(c *config.Cluster) { c.AnyClient = true }), prime.ErrReplicaUpdates, nil},
 		"own list": {edit(func(c *config.Cluster) { c.Clients = [][32]byte{client.PublicKey(own)} }),

@@ -74,7 +74,7 @@ func run(t *testing.T, rules int, test func(*testing.T, *fixture)) {
 func runOn(t *testing.T, network vnet.Network, rules int, test func(*testing.T, *fixture)) {
 	vtime.TestOn(t, network, func(t *testing.T) {
 		key := client.NewKey()
-		c := primetest.New(t, func(int, string) (*counter, error) { return &counter{}, nil }, primetest.WithSecure(),
+		c := primetest.New(t, func(int, string) (*counter, error) { return &counter{}, nil },
 			primetest.WithConfig(func(c *config.Cluster, _ *config.Node) {
 				public := [32]byte(key.Public().(ed25519.PublicKey))
 				c.Rules, c.Clients = rules, append(c.Clients, public)
