@@ -27,14 +27,11 @@ import (
 type Replica struct {
 	Notes *scenario.Notebook
 	links links
-	n     int
 	does  byzantine.Switch
 	disk  slowDisk
 }
 
-func NewReplica(out io.Writer, n int) *Replica {
-	return &Replica{Notes: scenario.NewNotebook(out), n: n}
-}
+func NewReplica(out io.Writer) *Replica { return &Replica{Notes: scenario.NewNotebook(out)} }
 
 // options make a replica one.
 func (p *Replica) options() []prime.Option {

@@ -44,7 +44,7 @@ func (c *clockwork) Status() core.Status {
 func faulty(t *testing.T) (*Replica, *machine, *clockwork, func() []scenario.Note) {
 	t.Helper()
 	var b bytes.Buffer
-	p := NewReplica(&b, 4)
+	p := NewReplica(&b)
 	inside := &clockwork{}
 	m := newMachine(p, node.WrapContext{Self: 2, Group: group.MustNew(1, 0), Retransmit: time.Second}, inside)
 	return p, m, inside, func() (notes []scenario.Note) {

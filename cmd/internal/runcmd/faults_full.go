@@ -26,7 +26,7 @@ func (f Flags) runWithFaults(on *commandline.Invocation, p running.Program, atta
 	p.NoWait = f.Puppet
 	p.Open = func(cfg config.Config, log *slog.Logger) (running.Application, error) {
 		if f.Puppet && puppet.Load() == nil {
-			puppet.Store(inject.NewReplica(on.Out, len(cfg.Cluster.Replicas)))
+			puppet.Store(inject.NewReplica(on.Out))
 		}
 		options, err := f.Options(cfg, puppet.Load())
 		if err != nil {

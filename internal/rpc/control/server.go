@@ -60,7 +60,6 @@ const (
 type Server struct {
 	replica  Replica
 	listener *unixsock.Listener
-	log      *slog.Logger
 	ctx      context.Context
 	cancel   context.CancelFunc
 	wg       sync.WaitGroup
@@ -78,7 +77,7 @@ func Serve(folder string, replica Replica, log *slog.Logger) (*Server, error) {
 		return nil, fmt.Errorf("control socket: %w", err)
 	}
 	l.Log = log
-	s := &Server{replica: replica, listener: l, log: log, conns: make(map[*conn]struct{})}
+	s := &Server{replica: replica, listener: l, conns: make(map[*conn]struct{})}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.wg.Go(func() { s.listener.Serve("control socket", s.ctx.Done(), s.admit) })
 	return s, nil

@@ -83,13 +83,6 @@ func Announce(f Frontend) Request {
 	return Request(w)
 }
 
-// Withdraw is the request by which a frontend of release 4 removes its entry when it stops. Only version 1 accepts it.
-func Withdraw() Request {
-	w := codec.Writer{frontendKind}
-	w.Bool(false)
-	return Request(w)
-}
-
 // AnnounceReplacing is Announce for a full list. The store does not know which frontends have been revoked, so the
 // request names one. It needs store version 2.
 func AnnounceReplacing(f Frontend, revoked [32]byte) Request {

@@ -112,3 +112,10 @@ func TestFrontendsAreListedWhileTheyRun(t *testing.T) {
 		}
 	}
 }
+
+// Withdraw is the request by which a frontend of release 4 removes its entry when it stops. Only version 1 accepts it.
+func Withdraw() Request {
+	w := codec.Writer{frontendKind}
+	w.Bool(false)
+	return Request(w)
+}

@@ -212,7 +212,7 @@ func (c *Command) once(on *commandline.Invocation, sizes group.Group,
 	if !c.JSON {
 		fmt.Fprintf(on.Err, "starting %d replicas\n", sizes.N())
 	}
-	x := newTrial(sizes, events, c.Duration)
+	x := newTrial(sizes, events)
 	if x.storage = storageFor(events); c.Storage != "auto" {
 		x.storage = storage{all: config.StorageMode(c.Storage)}
 	}

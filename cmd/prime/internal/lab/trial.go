@@ -22,17 +22,16 @@ import (
 
 // trial is one run of a script: the hands that carry it out, and the eyes that note what follows.
 type trial struct {
-	sizes    group.Group
-	node     config.Node // settings of all replicas
-	events   []scenario.Event
-	duration time.Duration
-	clock    stall.Clock
-	cluster  *procs.Cluster
-	session  *bench.Session
-	say      func(format string, args ...any)
-	started  chan struct{} // closed when the window is known
-	storage  storage
-	history  int
+	sizes   group.Group
+	node    config.Node // settings of all replicas
+	events  []scenario.Event
+	clock   stall.Clock
+	cluster *procs.Cluster
+	session *bench.Session
+	say     func(format string, args ...any)
+	started chan struct{} // closed when the window is known
+	storage storage
+	history int
 	// checkpoint is how many ordinals lie between two of them, 0: the usual number; app is the application, with no kind: the usual one.
 	checkpoint int
 	app        config.App
@@ -64,9 +63,9 @@ type question struct {
 	what      string
 }
 
-func newTrial(sizes group.Group, events []scenario.Event, duration time.Duration) *trial {
+func newTrial(sizes group.Group, events []scenario.Event) *trial {
 	return &trial{
-		sizes: sizes, events: events, duration: duration, clock: stall.NewClock(), started: make(chan struct{}), view: 1,
+		sizes: sizes, events: events, clock: stall.NewClock(), started: make(chan struct{}), view: 1,
 		attacks: map[int]string{}, cut: map[int]bool{}, behind: map[int]bool{}, taken: map[int]bool{}, asked: map[int]question{},
 		absences: map[int]int{}, before: map[int]bench.Status{}, history: defaultHistory,
 	}
