@@ -251,9 +251,9 @@ func TestWrongPort(t *testing.T) {
 	if _, err := dial(t, r); err == nil || !strings.Contains(err.Error(), "no application protocol") {
 		t.Errorf("%v", err)
 	}
-	stranger := gatewaytest.Key("mallory").Public().(ed25519.PublicKey)
-	_, err := operator.Dial(t.Context(), serve(t, &member{}).Address, stranger, gatewaytest.Key("alice"))
-	if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("%x", stranger)) {
+	otherKey := gatewaytest.Key("mallory").Public().(ed25519.PublicKey)
+	_, err := operator.Dial(t.Context(), serve(t, &member{}).Address, otherKey, gatewaytest.Key("alice"))
+	if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("%x", otherKey)) {
 		t.Errorf("%v", err)
 	}
 	r.Close()
