@@ -12,7 +12,7 @@ require (
 	github.com/consensys/gnark-crypto v0.23.0
 	github.com/coreos/go-systemd/v22 v22.8.0
 	github.com/google/go-tpm v0.9.8
-	github.com/klauspost/reedsolomon v1.15.0
+	github.com/klauspost/reedsolomon v1.15.1
 	github.com/prometheus/client_golang v1.25.0
 	go.uber.org/goleak v1.3.0
 	golang.org/x/net v0.65.0
