@@ -161,6 +161,18 @@ func (n *Network) BytesSent() int64 {
 	return n.sent
 }
 
+// BytesSentFrom counts the bytes written to the open streams with this local address.
+func (n *Network) BytesSentFrom(address string) (sent int64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for s := range n.streams {
+		if s.local.String() == address {
+			sent += s.sent
+		}
+	}
+	return sent
+}
+
 // SetName makes a host name resolve to an IP address.
 func (n *Network) SetName(name, ip string) {
 	n.mu.Lock()
