@@ -80,13 +80,19 @@ func expectFailure(t *testing.T, builds *builds, m mutant, pkg, name string) {
 		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}
-	if out, err := run(m); err == nil || !strings.Contains(out, "--- FAIL: "+name) && !strings.Contains(out, "panic: ") {
+	out, err := run(m)
+	failed := strings.Contains(out, "--- FAIL: "+name)
+	switch {
+	case !failed && strings.Contains(out, "panic: test timed out"):
+		// A slow machine has the same effect, so this is no detection.
+		t.Errorf("%s: %s %s timed out; if the bug makes it hang, give its wait a limit\n%s", m.why, pkg, name, out)
+	case err == nil || !failed && !strings.Contains(out, "panic: "):
 		t.Errorf("%s: %s %s does not fail on the defective rule: %v\n%s", m.why, pkg, name, err, out)
 	}
 	if !builds.woven[m.name] {
 		return
 	}
-	err := builds.once(pkg+" "+name, func() error {
+	err = builds.once(pkg+" "+name, func() error {
 		if out, err := run(mutant{}); err != nil {
 			return fmt.Errorf("%s %s fails without a bug: %w\n%s", pkg, name, err, out)
 		}
