@@ -127,9 +127,11 @@ func (r *Records) hold(p *recovery.Plan, reach recovery.Range) {
 			b.missed += from.records - b.until.records
 		}
 		b.taken, b.given, b.missed = from, from, min(b.missed, from.records) // a condemned state can go back
-		// A checkpoint within the backlog does not excuse the application from the limit.
-		if at >= b.until.ordinal || r.total-from.bytes <= int64(r.limit) {
+		// A checkpoint does not excuse the application from the limit. Only a single ordinal may exceed it.
+		if r.total-from.bytes <= int64(r.limit) || at+1 == r.last {
 			b.until = mark{ordinal: unlimited}
+		} else if at > b.until.ordinal {
+			b.until = from
 		}
 	}
 }

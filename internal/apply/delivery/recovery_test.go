@@ -102,6 +102,22 @@ func TestCheckpointWithinTheBacklogKeepsItsLimit(t *testing.T) {
 	}
 }
 
+// A checkpoint at the end of the backlog must not start a new one that exceeds the limit.
+func TestCheckpointAfterTheBacklogKeepsItsLimit(t *testing.T) {
+	t.Parallel()
+	s := newStepper(&hooked{}, nil)
+	r := s.records
+	r.Keep(20_000, 4000)
+	for r.backlog.follows() || r.total-r.backlog.until.bytes <= int64(r.limit) {
+		r.append(delivery(r.last+1, 4, 100))
+	}
+	end := r.backlog.until.ordinal
+	r.hold(&recovery.Plan{Streams: true, After: end}, r.reach())
+	if r.backlog.taken.ordinal != end || r.backlogBytes() > r.limit {
+		t.Errorf("after a checkpoint at %d, the backlog has %d bytes: %+v", end, r.backlogBytes(), r.backlog)
+	}
+}
+
 // TestHungApplication: an application that never returns from Deliver makes the replica hold a bounded amount of memory.
 func TestHungApplication(t *testing.T) {
 	t.Parallel()
