@@ -14,9 +14,6 @@ import (
 	"github.com/primebft/prime/internal/rpc/control"
 )
 
-// Honest is the attack that ends others.
-const Honest = scenario.NoAttack
-
 // Lie makes a replica misbehave until it is told otherwise or started again. The attack is as prime lab names it, such
 // as "wrong-votes+flood". It needs Options.Puppets, as Partition and Heal do.
 func (c *Cluster) Lie(ctx context.Context, id int, attack string) error {
