@@ -31,7 +31,8 @@ func TestJoinTakesTheSettingsOfThePeers(t *testing.T) {
 	}
 	wantResult(t, command(join...), exitUsage, "--uplink-mbit: the other replicas pace")
 	r := command(append(join, "--uplink-mbit", "1000")...)
-	wantResult(t, r, exitDone, "start the replica with: the program that embeds the replica")
+	wantResult(t, r, exitDone, "start the replica with: the program that embeds the replica\n"+
+		"for a Go service, that is PROGRAM -dir "+r4)
 	got, want := loadReplica(t, r4).Node, loadReplica(t, filepath.Join(dir, "r1")).Node
 	want.ID, want.App.Kind = 4, config.AppEmbedded
 	if string(got.Encode()) != string(want.Encode()) || strings.Contains(r.out, "digest") {
