@@ -39,12 +39,17 @@ func withSchema(members []survey.Member) []survey.Member {
 	return slices.DeleteFunc(slices.Clone(members), func(m survey.Member) bool { return !hasSchema(m) })
 }
 
+// needsTrial reports whether the change may migrate or convert a database.
+func (p *plan) needsTrial() bool {
+	return p.next.ApplicationVersion > p.running.ApplicationVersion || p.next.Rules > p.running.Rules
+}
+
 // tryMigration has the voters try the change on their data, and has a long pause confirmed. The vote repeats the trial
 // unless its result is recent, so a replica that gives no result here is not exempt.
 func (p *plan) tryMigration(voters []survey.Member) error {
 	p.migrates = p.next.ApplicationVersion > p.running.ApplicationVersion
 	voters = withSchema(change.Staying(voters, p.next))
-	if len(voters) == 0 || !p.migrates && p.next.Rules <= p.running.Rules {
+	if len(voters) == 0 || !p.needsTrial() {
 		return nil
 	}
 	migration := operator.Migration{Change: p.document}

@@ -170,7 +170,8 @@ func (p *plan) show() {
 	if p.next.Rules > max(p.running.Rules, config.ReleaseRules) {
 		p.say("rules = %d cannot be undone.", p.next.Rules)
 	}
-	if feature.Views.In(p.next.Rules) && !feature.Views.In(p.running.Rules) {
+	addsViews := feature.Views.In(p.next.Rules) && !feature.Views.In(p.running.Rules)
+	if addsViews && slices.ContainsFunc(p.running.Members, hasSchema) {
 		p.say("in an SQL service, Rules.Query will run concurrently with itself, Execute and Advance. If they share " +
 			"memory without a lock, first deploy a program that sets sqlite.Rules.SerialQueries " +
 			"(docs/operate/upgrade.md).")

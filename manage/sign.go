@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"errors"
@@ -35,7 +36,7 @@ func (c Cluster) Sign(ctx context.Context, file string, keys ...crypto.Signer) (
 		if r, err := p.checkFile(file); r != nil || err != nil {
 			return r, err
 		}
-		if err := p.maySignFile(); err != nil {
+		if err := cmp.Or(p.maySignFile(), p.checkUntried()); err != nil {
 			return nil, err
 		}
 		if err := p.confirm("sign this change?"); err != nil {

@@ -61,7 +61,7 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 	if p.next, err = p.running.Edit(p.withoutRevoked(edits)); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(p.checkQuorum(), etcdconf.CheckForced(p.next, c.Settings), p.checkUntried(left)); err != nil {
+	if err := cmp.Or(p.checkQuorum(), etcdconf.CheckForced(p.next, c.Settings), p.checkUntried()); err != nil {
 		return nil, err
 	}
 	p.then = p.running.Operators
@@ -91,15 +91,16 @@ func (c *Change) surviveMake(p *plan) (*Result, error) {
 		question: "sign this change and permanently remove the lost replicas?"}).perform)
 }
 
-// checkUntried refuses a forced change that would migrate a database, because a survivor may be unable to run a trial.
-func (p *plan) checkUntried(left []*change.Survivor) error {
-	for _, s := range left {
-		if hasSchema(s.Member) && p.next.ApplicationVersion > p.running.ApplicationVersion {
-			return errkind.Invalid(fmt.Errorf("--survivors: r%d has a database, whose migration a forced "+
-				"reconfiguration cannot try; omit application_version, and raise it afterwards", s.ID))
-		}
+// checkUntried refuses a forced change that would migrate or convert a database, because a survivor may be unable to
+// run a trial. A file is checked again, because another release may have written it.
+func (p *plan) checkUntried() error {
+	databases := withSchema(change.Staying(p.running.Members, p.next))
+	if !p.survives() || !p.needsTrial() || len(databases) == 0 {
+		return nil
 	}
-	return nil
+	return errkind.Invalid(fmt.Errorf("--survivors: r%d has a database, whose migration a forced reconfiguration "+
+		"cannot try; create the change without a higher version (application_version, rules), and raise it afterwards",
+		databases[0].ID))
 }
 
 // releaseLeaving lets survivors of an ended epoch follow one that is already in the next. They would otherwise wait for

@@ -214,7 +214,7 @@ func (f *forced) checkSubmission(file string) error {
 	if slices.ContainsFunc(change.Staying(f.running.Members, f.next), f.reached) {
 		return f.checkReach()
 	}
-	return cmp.Or(f.checkReach(), f.checkQuorum())
+	return cmp.Or(f.checkReach(), f.checkQuorum(), f.checkUntried())
 }
 
 // removes reports whether the change removes or replaces a replica.

@@ -39,16 +39,6 @@ func TestChangeOfRulesWarnsOfOldBinaries(t *testing.T) {
 	}
 }
 
-func TestChangeOfRulesNamesSerialQueries(t *testing.T) {
-	t.Parallel()
-	c := serveFirstRules(t)
-	for setting, want := range map[string]bool{"rules=9": true, "rules=8": false} {
-		if r := c.change("--dry-run", setting); r.code != 0 || strings.Contains(r.err, "SerialQueries") != want {
-			t.Errorf("%s: exit %d\n%s", setting, r.code, r.err)
-		}
-	}
-}
-
 // The preset of prime join may differ between machines, so it does not select the cluster's limits.
 func TestJoinSelectsTheRates(t *testing.T) {
 	t.Parallel()
