@@ -3,7 +3,7 @@
 //
 //	if feature.Offers.In(cluster.Rules) { ... }
 //
-// Versions 1 to 8 are released, so their rows never change. A release adds at most one version, which has all of that
+// Versions 1 to 9 are released, so their rows never change. A release adds at most one version, which has all of that
 // release's new features. docs/adr/0026-rules-of-a-cluster.md gives the reasons.
 package feature
 

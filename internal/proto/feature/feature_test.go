@@ -23,7 +23,8 @@ func TestVersions(t *testing.T) {
 		7: {feature.Rates, feature.CheckpointSchedule, feature.PredecessorDigests,
 			feature.Rejoining, feature.SignedBatches},
 		8: {feature.RebasedChanges, feature.SharedKeys, feature.ProvenMembers, feature.ChargedWork},
-		9: {feature.RaiseEpoch, feature.SQLGuarantees},
+		9: {feature.RaiseEpoch, feature.SQLGuarantees, feature.Views, feature.WideFastPath,
+			feature.LongFastPath},
 	} {
 		for i, f := range features {
 			if f.Since() != since || f.In(0) || f.In(since-1) || !f.In(since) || !f.In(feature.Newest) {

@@ -36,12 +36,12 @@ import (
 var recordDigests = flag.Bool("record", false, "store inputs and digests for protocol versions that have none")
 
 // newestReleased is the newest protocol version that must have stored digests.
-const newestReleased = 8
+const newestReleased = 9
 
 // TestReleasedDigests gives a replica stored messages, and compares its stream and checkpoints with those that a
-// release computed from them. Release 4 recorded protocol versions 1 to 6, release 5 version 7, and release 6
-// version 8, which is also the newest of releases 7 to 9. The messages contain the votes of a quorum, so the result
-// does not depend on when, or whether, the replica votes.
+// release computed from them. Release 4 recorded protocol versions 1 to 6, release 5 version 7, release 6 version 8,
+// and release 10 version 9. The messages contain the votes of a quorum, so the result does not depend on when, or
+// whether, the replica votes.
 //
 // A release adds its protocol version with -record, which never replaces a file. Until then, the newest version is
 // only checked to compute the same at two speeds.
