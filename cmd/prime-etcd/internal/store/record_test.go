@@ -21,9 +21,9 @@ func init() {
 	replayed, recordedVersions = Options{Cluster: [32]byte{7}}, NewestVersion+1
 }
 
-// TestRecord records the history and the digests of a version that has not been released:
+// TestRecord records the history and the digests of a new version. Versions 0 to 3 are released, and never change.
 //
-//	PRIME_ETCD_RECORD=3 go test -run 'TestRecord$' ./internal/store
+//	PRIME_ETCD_RECORD=4 go test -run 'TestRecord$' ./internal/store
 func TestRecord(t *testing.T) {
 	version, err := strconv.Atoi(os.Getenv("PRIME_ETCD_RECORD"))
 	if err != nil {

@@ -66,6 +66,8 @@ func replay(t *testing.T, version int) (digests []string) {
 // TestRecordedHistories pins each store version. If it fails after a change of the store, of Go or of etcd's packages,
 // replicas of this build would diverge from those of earlier builds. Put the change under a new version, and never
 // record a released version again.
+//
+//make:test-slow
 func TestRecordedHistories(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
