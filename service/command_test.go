@@ -150,3 +150,14 @@ func TestFollowUsesOnlyItsOwnDatabase(t *testing.T) {
 		expect(t, 2, "copy.json is damaged", follow...)
 	}
 }
+
+// Release 1.10.0 writes this marker for the database "own", and later releases must accept it.
+func TestStoredCopyMarker(t *testing.T) {
+	const stored = `{"format":1,"file":"state.db",` +
+		`"database":"5b3975651c3cab92d044c096dc30a1c2d9525497457472de48c51ecb363d1f4a"}` + "\n"
+	follow, _ := prepareCommands(t)
+	must(t, os.Mkdir("copy", 0o700))
+	must(t, os.WriteFile("copy/copy.json", []byte(stored), 0o600))
+	must(t, os.WriteFile("copy/state.db", nil, 0o600))
+	expect(t, 1, "too few replicas answer", append(follow, "-dir", "copy")...)
+}

@@ -8,6 +8,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -84,4 +85,25 @@ func TestForgetAfterUnnoticedRotation(t *testing.T) {
 	if p := m.mustStart(); p.Role != membership.Signs {
 		t.Errorf("the replica does not return after another rotation: %+v", p)
 	}
+}
+
+// Release 1.10.0 writes this file at a survivor, and later releases must read it.
+func TestStoredSurvivor(t *testing.T) {
+	m := newMachine(t)
+	forced := m.cfg
+	forced.Cluster.Epoch = 5
+	stored := fmt.Sprintf(`{"why":"a test","since":"2027-01-01T00:00:00Z","session":"%064d","born":1,"survivor":true,`+
+		`"offered":"%x"}`, 0, forced.Cluster.Digest())
+	must(t, vfs.WriteFile(m.path("renewal.json"), []byte(stored), 0o600))
+	must(t, m.with(func(d *Dir, _ config.Config) error {
+		for _, want := range []membership.Loss{{Survivor: true}, {Epoch: 4}} {
+			l, err := d.Loss()
+			must(t, err)
+			if l.extent() != want || l.RetiresKey() {
+				t.Errorf("the loss is %+v, want %+v", l, want)
+			}
+			must(t, d.LimitLoss(forced))
+		}
+		return nil
+	}))
 }

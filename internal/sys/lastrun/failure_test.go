@@ -56,3 +56,20 @@ func TestCrashIsInherited(t *testing.T) {
 		t.Errorf("the next run inherits %+v", f)
 	}
 }
+
+// Release 1.10.0 writes this file, and later releases must read it.
+func TestStoredFailure(t *testing.T) {
+	t.Parallel()
+	const stored = `{"version":"1.10.0","started":"2027-01-01T00:00:00Z","ended":"2027-01-01T00:01:00Z","error":"e",` +
+		`"failure":{"cause":"c","epoch":2,"ordinal":7,"probation_ns":3000000000}}`
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "last-run.json"), []byte(stored), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	k := begin(t, dir)
+	defer k.End(nil)
+	want := lastrun.Failure{Cause: "c", Epoch: 2, Ordinal: 7, Probation: 3 * time.Second}
+	if f := k.Failure(); f == nil || *f != want {
+		t.Errorf("the next run inherits %+v, want %+v", f, want)
+	}
+}
