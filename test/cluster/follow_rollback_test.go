@@ -1,11 +1,15 @@
 package cluster
 
 import (
+	"bytes"
+	"compress/gzip"
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/lab/testcluster"
@@ -104,6 +108,92 @@ func TestRunningFollowerStopsAtARollback(t *testing.T) {
 		}
 		c.run(t, 21, false)
 	})
+}
+
+// ledgerDatabase is a ledger as an app.Database.
+type ledgerDatabase struct {
+	ledger
+	position []byte
+}
+
+func (d *ledgerDatabase) Position() ([]byte, error) { return d.position, nil }
+func (d *ledgerDatabase) Clear() error              { return d.Restore(strings.NewReader("{}")) }
+func (d *ledgerDatabase) Empty() (bool, error)      { return len(d.entries) == 0, nil }
+
+func (d *ledgerDatabase) Apply(batch []app.Record, position []byte) ([][]byte, error) {
+	d.position = bytes.Clone(position)
+	return d.Deliver(batch), nil
+}
+
+// follow runs a follower on a database until it is current, or has failed.
+func (c *copied) follow(t *testing.T, db *ledgerDatabase) error {
+	f, err := follow.Open(within(t), c.cfg, app.Durable(db))
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
+// wantSaved checks that the data directory has exactly one saved copy, with a number of updates.
+func (c *copied) wantSaved(t *testing.T, updates int) {
+	t.Helper()
+	files, _ := filepath.Glob(filepath.Join(c.cfg.DataDir, "database-*.gz"))
+	if len(files) != 1 {
+		t.Fatalf("the saved copies are %q, want one", files)
+	}
+	packed, err := os.ReadFile(files[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	var saved ledger
+	content, err := gzip.NewReader(bytes.NewReader(packed))
+	if err != nil || saved.Restore(content) != nil || len(saved.entries) != updates {
+		t.Errorf("the saved copy has %v, want %d updates: %v", saved.entries, updates, err)
+	}
+}
+
+// TestFollowerSavesRolledBackDatabase starts a follower whose database has the only copy of three updates, after a
+// checkpoint of the restored cluster has passed its position.
+//
+//make:test-long
+//make:test-virtual after_a_refusal
+func TestFollowerSavesRolledBackDatabase(t *testing.T) {
+	for name, before := range map[string]func(*testing.T, *copied, *ledgerDatabase){
+		"first start": func(*testing.T, *copied, *ledgerDatabase) {},
+		"after a refusal": func(t *testing.T, c *copied, db *ledgerDatabase) {
+			if submitRounds(t, c.all[0], "early", 1); c.follow(t, db) == nil {
+				t.Fatal("the follower has resumed a database of another history")
+			}
+		},
+		"without a position file":  func(t *testing.T, c *copied, _ *ledgerDatabase) { c.cfg.DataDir = t.TempDir() },
+		"without a data directory": func(_ *testing.T, c *copied, _ *ledgerDatabase) { c.cfg.DataDir = "" },
+	} {
+		vtime.Run(t, name, func(t *testing.T) {
+			c, db := newCopied(t), &ledgerDatabase{}
+			if err := c.follow(t, db); err != nil {
+				t.Fatal(err)
+			}
+			c.rollBack(t)
+			before(t, c, db)
+			submitRounds(t, c.all[0], "new", 20)
+			err := c.follow(t, db)
+			if c.cfg.DataDir == "" {
+				if db.has(t, 4); err == nil || !strings.Contains(err.Error(), "DataDir") {
+					t.Errorf("got %v, want the advice to set DataDir", err)
+				}
+				return
+			}
+			if err != nil || len(db.entries) < 21 {
+				t.Fatalf("the database has %d updates: %v", len(db.entries), err)
+			}
+			c.wantSaved(t, 4)
+			submitRounds(t, c.all[0], "later", 20)
+			if err := c.follow(t, db); err != nil {
+				t.Fatal(err)
+			}
+			c.wantSaved(t, 4)
+		})
+	}
 }
 
 // TestFollowerReportsNoFalseRollback restarts a follower after events that discard nothing.

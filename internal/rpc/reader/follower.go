@@ -67,8 +67,7 @@ func Follow(o FollowerOptions) (*Follower, error) {
 	f.past = reconfig.ReadPastVersions(o.ClusterFile, o.Cluster.ID)
 	news := make(chan struct{}, 1)
 	var err error
-	calls := delivery.Options{Cluster: o.Cluster.ID, Dir: o.DataDir, Log: o.Log,
-		ForcedSince: func(epoch uint32) bool { return f.forcedSince(epoch) }}
+	calls := delivery.Options{Cluster: o.Cluster.ID, Dir: o.DataDir, Log: o.Log, ForcedSince: f.mayHoldDiscarded}
 	f.adapter, err = delivery.NewFollowerAdapter(o.App, calls, func() {
 		f.restarted.Store(true)
 		signal(news)
@@ -89,6 +88,9 @@ func Follow(o FollowerOptions) (*Follower, error) {
 		o.Wants = f.adapter.Wants(o.Cluster.ApplicationVersion)
 	}
 	if !o.Stateless && o.Wants != follower.FromBeginning {
+		if stored := f.adapter.Stored(); stored.Sum != [32]byte{} {
+			o.expected = Position{stored.Epoch, stored.At.Ordinal, stored.Sum, time.Now()}
+		}
 		if f.dir, err = openDirectory(&o); err != nil {
 			return nil, err
 		}
@@ -404,6 +406,9 @@ func (f *Follower) jump(e *epoch, c follower.Checkpoint, here *snapshot.Checkpoi
 
 // has lets reads go on that wait for an ordinal.
 func (f *Follower) has(ordinal uint64, sum [32]byte) {
+	if !f.o.HoldRollback && !f.adapter.Unconfirmed() { // the state of the previous run is confirmed or replaced
+		f.AcknowledgeRollback()
+	}
 	f.mu.Lock()
 	f.applied.Store(ordinal)
 	f.sum = sum

@@ -63,7 +63,7 @@ type positionStage uint8
 
 const (
 	positionUnchecked positionStage = iota // the replicas have yet to confirm the saved one
-	positionHeld                           // the saved one was discarded, and stays until the owner acknowledges that
+	positionHeld                           // the saved one was discarded, and stays until it is released
 	positionCurrent                        // each higher one replaces it
 )
 
@@ -73,7 +73,6 @@ const (
 type positionFile struct {
 	path    string
 	log     *slog.Logger
-	hold    bool           // see FollowerOptions.HoldRollback
 	initial positionRecord // as the previous run left it; its ordinal is 0 if there is none
 
 	mu      iolock.Mutex
@@ -85,7 +84,8 @@ type positionFile struct {
 	closed  bool
 }
 
-// openPosition reads the position file. A damaged one, or one of another cluster, counts as absent.
+// openPosition reads the position file. A damaged one, or one of another cluster, counts as absent. The position of the
+// application's database, which is o.expected, replaces an absent one.
 func openPosition(path string, o *FollowerOptions) (*positionFile, error) {
 	r, err := readPosition(path)
 	if hostFault(err) {
@@ -100,7 +100,16 @@ func openPosition(path string, o *FollowerOptions) (*positionFile, error) {
 	if err != nil || r.Cluster != o.Cluster.ID {
 		r = none
 	}
-	return &positionFile{path: path, log: o.Log, hold: o.HoldRollback, initial: r, saved: r, latest: none}, nil
+	p := &positionFile{path: path, log: o.Log, initial: r, saved: r, latest: none}
+	if r.Ordinal == 0 && o.expected.Ordinal != 0 {
+		p.initial.set(o.expected)
+		p.saved = p.initial
+	}
+	return p, nil
+}
+
+func (r *positionRecord) set(at Position) {
+	r.Epoch, r.Ordinal, r.Digest, r.Time = at.Epoch, at.Ordinal, at.Digest, at.Time.UnixNano()
 }
 
 // settle acts on the first verdict on the saved position.
@@ -116,10 +125,6 @@ func (p *positionFile) settle(verdict follower.History) {
 	}
 	p.log.Warn("the cluster has rolled back updates that this follower applied in an earlier run; continuing with the "+
 		"cluster's history", "epoch", p.initial.Epoch, "ordinal", p.initial.Ordinal)
-	if !p.hold {
-		p.write(p.latest)
-		return
-	}
 	p.stage = positionHeld
 	p.writeDiscarded() // the replicas may be unable to tell at the next start
 }
@@ -128,8 +133,7 @@ func (p *positionFile) settle(verdict follower.History) {
 func (p *positionFile) advance(at Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.latest.Epoch, p.latest.Ordinal, p.latest.Digest = at.Epoch, at.Ordinal, at.Digest
-	p.latest.Time = at.Time.UnixNano()
+	p.latest.set(at)
 	if p.stage == positionCurrent && !p.saved.Discarded && at.Ordinal > p.saved.Ordinal {
 		p.write(p.latest)
 	}
@@ -232,6 +236,13 @@ func (f *Follower) Rollback() *Position {
 		return nil
 	}
 	return &Position{r.Epoch, r.Ordinal, r.Digest, time.Unix(0, r.Time)}
+}
+
+// mayHoldDiscarded reports whether the application's state, which is of an epoch, may have updates that the cluster has
+// discarded: in a forced reconfiguration, or in a rollback before this run.
+func (f *Follower) mayHoldDiscarded(epoch uint32) bool {
+	rolledBack := f.Rollback() != nil || f.history() == follower.HistoryDiscarded // the latter without a data directory
+	return rolledBack && f.Applied() == 0 || f.forcedSince(epoch)
 }
 
 // AcknowledgeRollback lets the follower replace the position of Rollback.
