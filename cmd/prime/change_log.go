@@ -47,6 +47,8 @@ type loggedChange struct {
 	Ordinal   uint64              `json:"ordinal,omitempty"` // after which survivors went on
 	Changed   []config.Difference `json:"changed"`
 	Known     bool                `json:"known"` // false: what was before is not known here, and so not what it changed
+
+	restored bool // it began this cluster with a backup
 }
 
 // Run shows the changes.
@@ -104,6 +106,9 @@ func (c *changeLogCmd) Run(g *globals) error {
 func checkEpochs(log []loggedChange, current uint32) error {
 	var missing []string
 	next := uint32(2)
+	if len(log) > 0 && log[0].restored { // the earlier epochs are those of the backup's cluster
+		next = log[0].Epoch
+	}
 	for _, l := range append(slices.Clip(log), loggedChange{Epoch: current + 1}) {
 		if l.Epoch == next+1 {
 			missing = append(missing, fmt.Sprint("epoch ", next))
@@ -174,7 +179,7 @@ func logged(d *reconfig.Document) loggedChange {
 	case c.Renewal != nil:
 		l.Kind, l.Replica = "renewal", c.Renewal.Replica
 	case c.Survivors != nil:
-		l.Kind, l.Ordinal = "survivors", c.Survivors.Ordinal
+		l.Kind, l.Ordinal, l.restored = "survivors", c.Survivors.Ordinal, d.Restored() != nil
 	case c.Reset != nil:
 		l.Kind = "reset"
 	}
@@ -190,12 +195,14 @@ func (l *loggedChange) title() string {
 	case l.Until != nil:
 		text += ", committed before " + l.Until.Local().Format(time.DateTime)
 	}
-	switch l.Kind {
-	case "renewal":
+	switch {
+	case l.restored:
+		text += fmt.Sprintf(": restored from a backup of ordinal %d", l.Ordinal)
+	case l.Kind == "renewal":
 		text += fmt.Sprintf(": r%d rotated its session key", l.Replica)
-	case "survivors":
+	case l.Kind == "survivors":
 		text += fmt.Sprintf(": forced reconfiguration after ordinal %d", l.Ordinal)
-	case "reset":
+	case l.Kind == "reset":
 		text += ": the cluster was reset and its state discarded"
 	}
 	if len(l.Operators) == 0 {

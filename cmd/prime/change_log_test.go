@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/proto/group"
 )
 
@@ -29,6 +30,18 @@ func TestChangeLogNamesMissingEpochs(t *testing.T) {
 	gaps := checkEpochs([]loggedChange{{Epoch: 2}, {Epoch: 4}}, 7)
 	if !strings.Contains(fmt.Sprint(gaps), "of epoch 3, epochs 5 to 7 are missing") || checkEpochs(nil, 1) != nil {
 		t.Error(gaps)
+	}
+}
+
+func TestChangeLogBeginsWithARestore(t *testing.T) {
+	t.Parallel()
+	survivors := &reconfig.Survivors{Ordinal: 9, Backup: &reconfig.Backup{}}
+	first := logged(&reconfig.Document{Change: reconfig.Change{Epoch: 3, Survivors: survivors}})
+	if err := checkEpochs([]loggedChange{first}, 3); err != nil || !strings.Contains(first.title(), "from a backup") {
+		t.Errorf("%s: %v", first.title(), err)
+	}
+	if err := checkEpochs([]loggedChange{first}, 4); !strings.Contains(fmt.Sprint(err), "of epoch 4 are missing") {
+		t.Error(err)
 	}
 }
 
