@@ -309,8 +309,8 @@ func (c *verifyCmd) print(g *globals, v *verified, cluster string, refusal error
 	case v.Holds:
 		return nil
 	case errors.Is(refusal, receipt.ErrChain) && !errors.Is(refusal, succession.ErrUnproven):
-		return fmt.Errorf("%s is not valid: %s; use --changes to add the reconfigurations from a replica directory or "+
-			"a later receipt created with --full", c.File, v.Error)
+		return fmt.Errorf("%s is not valid: %s; use --changes to add the reconfigurations from a replica that took "+
+			"part in them, or from a later receipt created with --full", c.File, v.Error)
 	}
 	return fmt.Errorf("%s is not valid: %s", c.File, v.Error)
 }
