@@ -80,6 +80,29 @@ func TestTicks(t *testing.T) {
 	}
 }
 
+// slowTimeline needs three seconds for each ordinal, as a database may that does background work in its ticks.
+type slowTimeline struct{ timeline }
+
+func (l *slowTimeline) Deliver(batch []app.Record) [][]byte {
+	vtime.Elapse(3 * time.Second * time.Duration(batch[len(batch)-1].Ordinal-batch[0].Ordinal+1))
+	return l.timeline.Deliver(batch)
+}
+
+func TestTicksWaitForASlowApplication(t *testing.T) {
+	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
+		newApp := func(int, string) (*slowTimeline, error) { return new(slowTimeline), nil }
+		c := primetest.New(t, newApp, primetest.WithSize(0, 0), primetest.WithReplicaOptions(prime.WithTick(time.Second)))
+		vtime.Elapse(time.Minute)
+		got := c.App(1).all()
+		if len(got) < 10 {
+			t.Fatalf("%d ticks in a minute", len(got))
+		}
+		if age := time.Since(time.Unix(0, got[len(got)-1].Time)); age > 10*time.Second {
+			t.Errorf("the application is %s behind, although it gets only ticks", age)
+		}
+	})
+}
+
 func TestNoTicksByDefault(t *testing.T) { vtime.TestOn(t, vtime.NewNetwork(), testNoTicksByDefault) }
 
 func testNoTicksByDefault(t *testing.T) {

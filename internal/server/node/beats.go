@@ -13,6 +13,9 @@ import (
 // quorumPoll is the least time between two counts of the connections while a heartbeat waits for a quorum.
 const quorumPoll = 20 * time.Millisecond
 
+// backlogPoll is the time between two checks while a tick waits for the application to finish earlier records.
+const backlogPoll = 250 * time.Millisecond
+
 // beats schedules the heartbeat requests that give the application a no-op. The loop sets no timer for them: it runs
 // at least once a second, and whenever a peer sends a message.
 type beats struct {
@@ -61,6 +64,8 @@ func (l *loop) beat(now clock.Instant) {
 		b.due = now.Add(time.Second)
 	case !needed && age < interval:
 		b.due = now.Add(interval - age)
+	case !needed && l.app.records.Waiting() > 0: // ticks that are slower than their interval would crowd out all updates
+		b.due = now.Add(backlogPoll)
 	case connected(l.queues.net.Peers()) < l.shared.Group().Quorum(): // Drain would wait for the request
 		b.due = now.Add(quorumPoll)
 	default:
