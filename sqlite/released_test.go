@@ -187,3 +187,11 @@ func TestReleasedLimits(t *testing.T) {
 		}
 	}
 }
+
+// TestReleasedName pins DB.String. The command follow stores its hash in copy.json, and refuses any other database.
+func TestReleasedName(t *testing.T) {
+	t.Parallel()
+	if got := (&DB{path: "/state.db"}).String(); got != "SQLite database /state.db" {
+		t.Errorf("the name is %q", got)
+	}
+}
