@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
 // Reject returns an error that undoes a call of Execute like any other, but gives it a result of its own instead of
@@ -234,7 +235,7 @@ func (db *DB) QueryFrom(client [32]byte, payload []byte) (result []byte, ok bool
 				return err
 			}
 			result, ok, err = a.query(a.unorderedRequest(client), payload)
-			if lacksSpace(err) {
+			if fsutil.LacksSpace(err) {
 				db.logLimit.Do(func() { db.rules.Log.Warn("sqlite: a query lacks disk space", "error", err) })
 				result, err = a.resultOf(nil, err), nil
 			}

@@ -43,11 +43,6 @@ func local(err error) bool {
 	return true
 }
 
-// lacksSpace reports a full disk, or an exhausted quota, which is an I/O error to SQLite.
-func lacksSpace(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
-}
-
 var errNoMemory = &sqlError{code: lib.SQLITE_NOMEM, text: "out of memory"}
 
 // conn is a connection. One goroutine uses it at a time.

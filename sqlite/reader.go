@@ -13,6 +13,7 @@ import (
 	lib "modernc.org/sqlite/lib"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
 // Queries run on views: read transactions on connections of their own. view.go is the view of a trial.
@@ -119,7 +120,7 @@ func (db *DB) openQueryView() (*queryView, error) {
 // replica by reading. Anything else may be damage, and fails the DB.
 func (db *DB) readFailed(err error) error {
 	transient := []int32{lib.SQLITE_NOMEM, lib.SQLITE_CANTOPEN, lib.SQLITE_BUSY}
-	if e, ok := errors.AsType[*sqlError](err); ok && !slices.Contains(transient, e.code) && !lacksSpace(err) {
+	if e, ok := errors.AsType[*sqlError](err); ok && !slices.Contains(transient, e.code) && !fsutil.LacksSpace(err) {
 		return db.fail(err)
 	}
 	return fmt.Errorf("cannot query the %s: %w", db, err)

@@ -10,9 +10,9 @@ import (
 	"io"
 	"io/fs"
 	"sync/atomic"
-	"syscall"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/iolock"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/file"
@@ -256,7 +256,7 @@ func explain(path string, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+	case fsutil.LacksSpace(err):
 		return fmt.Errorf("%w: no space left on the disk of %s: %w", storage.ErrFull, path, err)
 	}
 	return fmt.Errorf("history: %s cannot be used: %w", path, err)

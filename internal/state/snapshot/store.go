@@ -10,10 +10,10 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/state/merkle"
+	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/iolock"
 	"github.com/primebft/prime/storage/file"
 )
@@ -346,7 +346,7 @@ func (s *Store) name(from, path string) error {
 
 // explain names a full disk.
 func explain(err error) error {
-	if full := errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT); full && !errors.Is(err, ErrFull) {
+	if fsutil.LacksSpace(err) && !errors.Is(err, ErrFull) {
 		return fmt.Errorf("%w: %w", ErrFull, err)
 	}
 	return err

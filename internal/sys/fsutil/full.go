@@ -10,10 +10,15 @@ import (
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
+// LacksSpace reports whether an error is that of a full disk or an exhausted quota.
+func LacksSpace(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
+
 // DescribeFull returns the text of an error. If that reports a lack of space, the text begins with the file system of
 // the error's path, or with that of dir if the error has no path.
 func DescribeFull(err error, dir string) string {
-	if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
+	if !LacksSpace(err) {
 		return err.Error()
 	}
 	verdict := "may be full"
