@@ -3,6 +3,7 @@ package sqlite
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"log/slog"
 	"time"
 
@@ -218,7 +219,8 @@ func (db *DB) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 }
 
 // QueryFrom answers a query with Rules.Query. After a local fault it returns false, and Position returns the error.
-// A query that lacks space for its temporary files is only rejected, like one that exceeds its budget.
+// If the query only lacks space for its temporary files, Position returns the error once, and the DB stays usable.
+// Prime calls Position after each query, and gives no answer after an error.
 func (db *DB) QueryFrom(client [32]byte, payload []byte) (result []byte, ok bool) {
 	if db.rules.Query == nil {
 		return nil, false
@@ -237,7 +239,7 @@ func (db *DB) QueryFrom(client [32]byte, payload []byte) (result []byte, ok bool
 			result, ok, err = a.query(a.unorderedRequest(client), payload)
 			if fsutil.LacksSpace(err) {
 				db.logLimit.Do(func() { db.rules.Log.Warn("sqlite: a query lacks disk space", "error", err) })
-				result, err = a.resultOf(nil, err), nil
+				db.queryFault, ok, err = fmt.Errorf("cannot query the %s: %w", db, err), false, nil
 			}
 			return err
 		})

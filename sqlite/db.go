@@ -97,6 +97,7 @@ type DB struct {
 
 	restoreBytes   int64        // of a snapshot in one transaction
 	omitLog        bool         // see RestoreForReading
+	queryFault     error        // for the next call of Position; see QueryFrom
 	writableSchema loadedSchema // the last one that is known to have its CHECK constraints
 }
 
@@ -289,11 +290,13 @@ func (db *DB) rollback() {
 
 // Position implements [app.Database]. It need not read the file, whose commits are lost only with the process.
 func (db *DB) Position() (position []byte, err error) {
+	var queryFault error
 	err = db.use(func(*conn) error {
 		position = slices.Clone(db.position)
+		queryFault, db.queryFault = db.queryFault, nil
 		return nil
 	})
-	return position, err
+	return position, cmp.Or(err, queryFault)
 }
 
 // Empty reports whether the database has no schema.

@@ -149,9 +149,12 @@ func TestQueryLeavesDiskSpace(t *testing.T) {
 			t.Errorf("%s on a view: got %q and the error %v", sql, got, err)
 		}
 		v.Release()
-		if got, ok := db.QueryFrom([32]byte{}, []byte("?"+sql)); !ok || string(got) != "rejected" {
-			t.Errorf("%s as a serial query: got %q", sql, got)
+		got, ok := db.QueryFrom([32]byte{}, []byte("?"+sql))
+		if _, err := db.Position(); ok || !errors.Is(err, syscall.ENOSPC) { // the replica then gives no answer
+			t.Errorf("%s as a serial query: got %q, and the error %v from Position", sql, got, err)
 		}
+		_, err := db.Position()
+		must(t, err)
 		db.expect("900 | 900", sql, "?"+sql) // an ordered result does not depend on the disk
 	}
 }
