@@ -89,10 +89,11 @@ func (c saved) repeatedBy(batch []app.Record) bool {
 // supersededBy reports whether a checkpoint has all of the copy's records. A later epoch may have discarded some.
 func (c saved) supersededBy(p Point) bool { return c.resumed && p.Epoch == c.Epoch && !p.At.Less(c.At) }
 
-// dropCopy removes the saved copy, if there is one.
+// dropCopy removes the saved copy, if there is one. It logs at the level at which preserve has named the file.
 func (s *Store) dropCopy() {
-	if s.copy.path != "" {
-		_ = vfs.Remove(s.copy.path) // it only takes space
-		s.copy = saved{}
+	if s.copy.path != "" && vfs.Remove(s.copy.path) == nil { // otherwise it only takes space
+		s.log.Warn("removed the saved snapshot, because the application's database has all its records again",
+			"file", s.copy.path)
 	}
+	s.copy = saved{}
 }

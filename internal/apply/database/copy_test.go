@@ -166,3 +166,15 @@ func TestCopyStaysUntilACheckpointSupersedesIt(t *testing.T) {
 		}
 	}
 }
+
+func TestRemovalOfACopyIsLogged(t *testing.T) {
+	s, _ := distrustedAt7(t)
+	var log strings.Builder
+	s.log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	err := errors.Join(s.Install(point(6, 2, 60), fromNothing), s.Install(point(8, 2, 80), fromNothing))
+	files, _ := os.ReadDir(s.Dir)
+	_, removal, _ := strings.Cut(log.String(), "removed the saved snapshot")
+	if err != nil || len(files) > 0 || !strings.Contains(removal, "database-01000000-7-46.gz") {
+		t.Errorf("got %v, the files %v, and the log:\n%s", err, files, &log)
+	}
+}
