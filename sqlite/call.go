@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"runtime/debug"
 	"time"
 
 	"github.com/primebft/prime/app"
@@ -162,7 +161,7 @@ func (a *attempt) call(r *request, name string, access access, f func(*Tx) error
 	r.steps = tx.steps
 	a.logCost(r, name, tx, time.Since(start))
 	if _, intended := errors.AsType[*rejection](failure); failure != nil && !intended {
-		db.logLimit.Do(func() { db.rules.Log.Warn("sqlite: "+name+" failed, and changed nothing", "error", failure) })
+		db.logFailure(name, tx, failure)
 	}
 	return failure, nil
 }
@@ -176,7 +175,7 @@ func (a *attempt) recoverPanic(name string, failure *error) {
 	if p == nil {
 		return
 	}
-	*failure = fmt.Errorf("panic: %v\n\n%s", p, debug.Stack())
+	*failure = panicError(p)
 	a.db.warnOfEvent(warnPanic, "the application's function "+name+" has panicked, and the call was rejected; see "+
 		"the log, and correct the program with a new application version")
 }

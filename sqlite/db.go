@@ -63,7 +63,8 @@ type Rules struct {
 	// of later versions. Before the first entry, that is 3.54.1. A program with another SQLite stops at such a record.
 	// Add an entry only to change SQLite, as docs/operate/upgrade.md describes, and never edit one that is in effect.
 	SQLite map[int]string
-	// Log receives the errors of the functions and of migrations. The default is [slog.Default].
+	// Log receives the errors of the functions and of migrations. The default is [slog.Default]. An error's own text can
+	// quote data, so only level debug has it. Other levels have the SQL error or the panic's stack, without values.
 	Log *slog.Logger
 
 	logLimits *logLimits

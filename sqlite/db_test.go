@@ -84,7 +84,8 @@ func TestFailureConfirmsNoQuery(t *testing.T) {
 // The reader learns only that the payload is no query, so the log must have the cause.
 func TestFailureOfUnconfirmedQueryIsLogged(t *testing.T) {
 	t.Parallel()
-	rules, log := logged(script(oneTable))
+	rules, log := script(oneTable), new(bytes.Buffer)
+	rules.Log = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	rules.Query = func(*Tx, [32]byte, []byte) ([]byte, bool, error) { return nil, false, errors.New("the cause") }
 	db := open(t, rules)
 	db.do("SELECT 1")

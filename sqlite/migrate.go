@@ -31,6 +31,7 @@ func (a *attempt) migrate() error {
 			return err
 		}
 		if failure != nil {
+			failure = migrationError(failure)
 			log.Error("sqlite: a migration failed, and changed nothing; correct the data with updates, and raise the "+
 				"application version to try again", "duration", time.Since(begun), "error", failure)
 			a.migrationFailure = failure

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"runtime/debug"
 	"sync"
 	"time"
 
@@ -34,7 +33,8 @@ type Tx struct {
 	read      int   // bytes of rows so far
 	failure   error // fails all further statements, and the call
 	open      []func()
-	scanPanic any // of a Scanner, which is raised again when the function returns
+	lastSQL   string // for the log
+	scanPanic error  // of a Scanner, which is raised again when the function returns
 	meter
 	costliest costliest
 }
@@ -110,6 +110,7 @@ func (tx *Tx) run(query string, args []any, into *rowSet) (changed int64, err er
 	}
 	for query != "" && tx.failure == nil {
 		var s *stmt
+		tx.lastSQL = query
 		s, err = tx.conn.prepare(executing, query)
 		if s == nil {
 			break
@@ -138,7 +139,8 @@ func (tx *Tx) runOne(s *stmt, args []any, into *rowSet) (changed int64, err erro
 	c := tx.conn
 	switch {
 	case s.params > len(args) || s.rest == "" && s.params < len(args):
-		return 0, fmt.Errorf("cannot run SQL: it has %d parameters, but %d arguments", s.params, len(args))
+		err = fmt.Errorf("cannot run SQL: it has %d parameters, but %d arguments", s.params, len(args))
+		return 0, &describedError{err, err.Error()}
 	case s.writes && tx.access == readOnly:
 		return 0, refuse("a write in Rules.Query", "would change only the replicas that are asked",
 			"return false from Query, and write in Execute")
@@ -206,7 +208,8 @@ func convert(args []any) ([]any, error) {
 		}
 		v, err := driver.DefaultParameterConverter.ConvertValue(arg)
 		if err != nil {
-			return nil, fmt.Errorf("cannot run SQL: argument %d: %w", i+1, err)
+			return nil, &describedError{fmt.Errorf("cannot run SQL: argument %d: %w", i+1, err),
+				fmt.Sprintf("cannot run SQL: cannot convert argument %d of type %T", i+1, arg)}
 		}
 		switch typed := v.(type) {
 		case time.Time:
@@ -253,10 +256,14 @@ var errScanner = errors.New("a Scanner has panicked")
 func (r *rowSet) ScanColumn(scan driver.ScanContext, index int, to any) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			r.tx.scanPanic, err = fmt.Sprintf("%v\n\n%s", p, debug.Stack()), errScanner
+			r.tx.scanPanic, err = panicError(p), errScanner
 		}
 	}()
-	return sql.ConvertAssign(scan, to, r.current[index])
+	if err := sql.ConvertAssign(scan, to, r.current[index]); err != nil {
+		return &describedError{err, fmt.Sprintf("cannot scan column %s from %T into %T", withoutLiterals(r.columns[index]),
+			r.current[index], to)}
+	}
+	return nil
 }
 
 // scanDriver is a database/sql driver that returns the rowSet which it gets as an argument. Only a driver can create
