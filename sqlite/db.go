@@ -147,7 +147,7 @@ func Open(path string, r Rules) (*DB, error) {
 	}
 	err := db.open(path)
 	if err == nil {
-		err = cmp.Or(db.publishStored(), db.logRefusals())
+		err = cmp.Or(db.publishStored(), db.checkIncomplete(), db.logRefusals())
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot open the SQLite database: %w", errors.Join(err, db.closeFiles()))
@@ -319,7 +319,6 @@ func (db *DB) clear() error {
 	db.views.close()
 	db.copier.wait()
 	db.stopFlusher()
-	db.resolve(warnRestore)
 	c := db.conn
 	db.trust = unchecked
 	s, err := db.beginReading(c)
@@ -339,7 +338,7 @@ func (db *DB) clear() error {
 	if err != nil {
 		return err
 	}
-	return db.publishStored()
+	return cmp.Or(db.unmarkIncomplete(), db.publishStored())
 }
 
 // NewestVersion returns the index of the last migration. See [app.Versioned].

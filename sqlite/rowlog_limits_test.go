@@ -173,8 +173,11 @@ func TestRestoreReportsLostRows(t *testing.T) {
 	restored := open(t, rules)
 	must(t, restored.Restore(bytes.NewReader(writeOut(t, s))))
 	restored.expectReport("version 0, schema 0, restore")
+	restored = restored.restart()
+	restored.expectReport("version 0, schema 0, restore")
 	must(t, restored.Restore(bytes.NewReader(db.dump())))
 	restored.expectReport("version 0, schema 0")
+	restored.restart().expectReport("version 0, schema 0")
 	if !strings.Contains(logged.String(), "table=t bytes=0 recorded=20800") {
 		t.Errorf("Restore has logged %q", &logged)
 	}

@@ -7,9 +7,13 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"io/fs"
 	"slices"
 
+	lib "modernc.org/sqlite/lib"
+
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // dumpLog writes what follows the header in format 3, up to the objects that are no tables.
@@ -174,8 +178,38 @@ func (r *restorer) compareSizes() error {
 			r.db.rules.Log.Error("sqlite: a restored table differs from its recorded size, and may lack rows; compare "+
 				"it with a replica that was not restored, and report this as a bug", "table", t.name, "bytes", t.bytes,
 				"recorded", want)
-			r.db.warn(warnRestore, "a restored table differs from its recorded size, and may lack rows; see the log")
+			if err := r.db.markIncomplete(); err != nil {
+				return &sqlError{lib.SQLITE_IOERR, err.Error(), err}
+			}
 		}
+	}
+	return nil
+}
+
+// incompleteSuffix names the empty file that keeps warnRestore across restarts. Measuring all tables again would delay
+// each start.
+const incompleteSuffix = "-incomplete"
+
+func (db *DB) markIncomplete() error {
+	return cmp.Or(vfs.WriteDurably(db.path+incompleteSuffix, func(io.Writer) error { return nil }), db.checkIncomplete())
+}
+
+// checkIncomplete raises warnRestore if the database is marked.
+func (db *DB) checkIncomplete() error {
+	marked, err := vfs.Exists(db.path + incompleteSuffix)
+	if marked {
+		db.warn(warnRestore, "a restored table differs from its recorded size, and may lack rows; see the log, and "+
+			"compare it with a replica that was not restored; if they are equal, remove the file *"+incompleteSuffix+
+			" beside the database, and restart")
+	}
+	return err
+}
+
+// unmarkIncomplete follows the removal of all rows.
+func (db *DB) unmarkIncomplete() error {
+	db.resolve(warnRestore)
+	if err := vfs.Remove(db.path + incompleteSuffix); !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	return nil
 }
