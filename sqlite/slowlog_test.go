@@ -49,7 +49,7 @@ func TestFailuresAreLoggedWithoutValues(t *testing.T) {
 	} {
 		rules, log := logged(script(schema))
 		open(t, rules).inUpdate(f)
-		if text := log.String(); !strings.Contains(text, want) || regexp.MustCompile("secret|4711471|0x").MatchString(text) {
+		if !strings.Contains(log.String(), want) || regexp.MustCompile("secret|4711471|0x").Match(log.Bytes()) {
 			t.Errorf("the log must have %q, and no value:\n%s", want, log)
 		}
 	}

@@ -260,8 +260,8 @@ func (r *rowSet) ScanColumn(scan driver.ScanContext, index int, to any) (err err
 		}
 	}()
 	if err := sql.ConvertAssign(scan, to, r.current[index]); err != nil {
-		return &describedError{err, fmt.Sprintf("cannot scan column %s from %T into %T", withoutLiterals(r.columns[index]),
-			r.current[index], to)}
+		return &describedError{err, fmt.Sprintf("cannot scan column %s from %T into %T",
+			withoutLiterals(r.columns[index]), r.current[index], to)}
 	}
 	return nil
 }
