@@ -125,10 +125,15 @@ func TestFaultySenderCostsOneTimeout(t *testing.T) {
 			<-time.After(2 * copyTimeout)
 			faulty := c.network.BytesSentFrom(c.Replicas[0].Address)
 			again, copies := c.submit(30)
-			// A false digest that arrives first is fetched, because the client cannot yet tell which replica is right.
-			// That costs only the faulty replica, so its copies do not count.
-			faulty = c.network.BytesSentFrom(c.Replicas[0].Address) - faulty
-			copies -= float64(faulty) / float64(30*len(largeResult))
+			if name == "falsifies" {
+				// A false digest that arrives first is fetched, because the client cannot yet tell which replica is
+				// right. That costs only the faulty replica. As the sender, it would send a copy of every result.
+				faulty = c.network.BytesSentFrom(c.Replicas[0].Address) - faulty
+				falseCopies := float64(faulty) / float64(30*len(largeResult))
+				if copies -= falseCopies; falseCopies >= 1 {
+					t.Errorf("%.2f false copies for each update", falseCopies)
+				}
+			}
 			if took > usual+tc.cost+10*time.Millisecond || again > usual+10*time.Millisecond || copies > 1.5 {
 				t.Errorf("%s without the fault, %s with it, and then %s for %.2f copies", usual, took, again, copies)
 			}
