@@ -64,7 +64,7 @@ func (l *loop) beat(now clock.Instant) {
 		b.due = now.Add(time.Second)
 	case !needed && age < interval:
 		b.due = now.Add(interval - age)
-	case !needed && l.app.records.Waiting() > 0: // ticks that are slower than their interval would crowd out all updates
+	case !needed && !l.app.records.Idle(): // ticks that are slower than their interval would crowd out all updates
 		b.due = now.Add(backlogPoll)
 	case connected(l.queues.net.Peers()) < l.shared.Group().Quorum(): // Drain would wait for the request
 		b.due = now.Add(quorumPoll)
