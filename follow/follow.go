@@ -63,7 +63,8 @@ type Config struct {
 	// One follower at a time may use it. It has no effect on an application without snapshots, or with Stateless.
 	DataDir string
 	// HoldRollback keeps Status.Rollback in DataDir until [Follower.AcknowledgeRollback], so that a program that
-	// crashes before it has handled a rollback is told again. Otherwise, only one run reports it.
+	// crashes before it has handled a rollback is told again. Until then, each run saves a database before it clears
+	// it. Otherwise, the report ends when the application has a state of the cluster's history.
 	HoldRollback bool
 	// Stateless is for applications that only observe the stream. They start after the newest stable checkpoint, and
 	// receive no state. Other applications without snapshots start at ordinal 1.

@@ -165,6 +165,10 @@ func TestFollowerSavesRolledBackDatabase(t *testing.T) {
 				t.Fatal("the follower has resumed a database of another history")
 			}
 		},
+		"with an old position file": func(t *testing.T, c *copied, _ *ledgerDatabase) {
+			c.cfg.DataDir = t.TempDir()
+			c.run(t, 1, false)
+		},
 		"without a position file":  func(t *testing.T, c *copied, _ *ledgerDatabase) { c.cfg.DataDir = t.TempDir() },
 		"without a data directory": func(_ *testing.T, c *copied, _ *ledgerDatabase) { c.cfg.DataDir = "" },
 	} {

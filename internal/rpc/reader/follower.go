@@ -41,6 +41,7 @@ type Follower struct {
 	applied   atomic.Uint64
 	restarted atomic.Bool // the application has started again without a state
 	begun     atomic.Bool // it has applied a record or passed a barrier, so a later checkpoint leaves a gap
+	confirmed atomic.Bool // the state from the previous run has been confirmed or replaced
 	ended     chan struct{}
 	closing   sync.Once
 	past      reconfig.PastVersions // of the epochs before the first configuration
@@ -406,8 +407,11 @@ func (f *Follower) jump(e *epoch, c follower.Checkpoint, here *snapshot.Checkpoi
 
 // has lets reads go on that wait for an ordinal.
 func (f *Follower) has(ordinal uint64, sum [32]byte) {
-	if !f.o.HoldRollback && !f.adapter.Unconfirmed() { // the state of the previous run is confirmed or replaced
-		f.AcknowledgeRollback()
+	if !f.confirmed.Load() && !f.adapter.Unconfirmed() {
+		f.confirmed.Store(true)
+		if !f.o.HoldRollback {
+			f.AcknowledgeRollback()
+		}
 	}
 	f.mu.Lock()
 	f.applied.Store(ordinal)

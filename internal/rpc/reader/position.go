@@ -85,7 +85,7 @@ type positionFile struct {
 }
 
 // openPosition reads the position file. A damaged one, or one of another cluster, counts as absent. The position of the
-// application's database, which is o.expected, replaces an absent one.
+// application's database, which is o.expected, is used if it is later: the file is not synced.
 func openPosition(path string, o *FollowerOptions) (*positionFile, error) {
 	r, err := readPosition(path)
 	if hostFault(err) {
@@ -101,7 +101,7 @@ func openPosition(path string, o *FollowerOptions) (*positionFile, error) {
 		r = none
 	}
 	p := &positionFile{path: path, log: o.Log, initial: r, saved: r, latest: none}
-	if r.Ordinal == 0 && o.expected.Ordinal != 0 {
+	if !r.Discarded && o.expected.Ordinal > r.Ordinal {
 		p.initial.set(o.expected)
 		p.saved = p.initial
 	}
@@ -242,7 +242,7 @@ func (f *Follower) Rollback() *Position {
 // discarded: in a forced reconfiguration, or in a rollback before this run.
 func (f *Follower) mayHoldDiscarded(epoch uint32) bool {
 	rolledBack := f.Rollback() != nil || f.history() == follower.HistoryDiscarded // the latter without a data directory
-	return rolledBack && f.Applied() == 0 || f.forcedSince(epoch)
+	return rolledBack && !f.confirmed.Load() || f.forcedSince(epoch)
 }
 
 // AcknowledgeRollback lets the follower replace the position of Rollback.
