@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -81,19 +82,22 @@ func outsideReplicas(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	replica, err := replicaAround(abs)
+	replica, err := findAround(abs, isReplicaDir)
+	wal, _ := findAround(abs, hasWAL) // it fails only with the same error
 	switch {
 	case err != nil:
 		return "", invalid("-dir: cannot use %s: %s; choose another directory", dir, fsutil.Reason(err))
 	case replica != "":
 		return "", invalid("-dir: %s is the data directory of a replica; choose a directory outside it", replica)
+	case wal != "":
+		return "", invalid("-dir: %s has the write-ahead log of a replica; choose a directory outside it", wal)
 	}
 	return abs, nil
 }
 
-// replicaAround returns the data directory of a replica that contains a path, or "". Links can lead into such a
-// directory, and out of it, as to a separate disk for the WAL.
-func replicaAround(abs string) (string, error) {
+// findAround returns a matching directory that contains a path, or "". Links can lead into such a directory, and out of
+// it, as to a separate disk for the WAL.
+func findAround(abs string, matches func(dir string) (bool, error)) (string, error) {
 	existing, err := vfs.EvalSymlinks(abs)
 	for parent := abs; errors.Is(err, fs.ErrNotExist) && parent != filepath.Dir(parent); {
 		parent = filepath.Dir(parent)
@@ -104,8 +108,8 @@ func replicaAround(abs string) (string, error) {
 	}
 	for _, start := range []string{existing, abs} {
 		for at, below := start, ""; at != below; at, below = filepath.Dir(at), at {
-			isReplica, err := isReplicaDir(at)
-			if isReplica || err != nil {
+			found, err := matches(at)
+			if found || err != nil {
 				return at, err
 			}
 		}
@@ -125,6 +129,19 @@ func isReplicaDir(dir string) (bool, error) {
 		}
 	}
 	return false, nil
+}
+
+var walSegment, laterWAL = regexp.MustCompile(`^\d{20}\.log$`), regexp.MustCompile(`^journal-\d+$`)
+
+// hasWAL recognizes a replica's separate disk by its segments, which later epochs keep in subdirectories.
+func hasWAL(dir string) (bool, error) {
+	entries, _ := vfs.ReadDir(dir) // a parent need not be readable
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) (found bool) {
+		if e.IsDir() && laterWAL.MatchString(e.Name()) {
+			found, _ = hasWAL(filepath.Join(dir, e.Name()))
+		}
+		return found || walSegment.MatchString(e.Name())
+	}), nil
 }
 
 // createDir is fsutil.NewFolder with the errors of a command. shown is the directory as the user has named it.

@@ -93,6 +93,11 @@ func TestRefusedCommandsChangeNothing(t *testing.T) {
 	must(t, os.Symlink("c/r1", "link"))
 	must(t, os.Mkdir("disk", 0o700))
 	must(t, os.Symlink("../../disk", "c/r1/journal"))
+	for _, wal := range []string{"disk1", "disk2/journal-7"} { // in the first epoch, and in a later one
+		must(t, os.MkdirAll(wal, 0o700))
+		must(t, os.WriteFile(wal+"/00000000000000000001.log", nil, 0o600))
+	}
+	must(t, os.Mkdir("journal-2027", 0o700)) // not a replica's
 	must(t, os.Mkdir("full", 0o700))
 	must(t, os.WriteFile("full/state.db", []byte("mine"), 0o600))
 	before := listTree(t, ".")
@@ -110,6 +115,8 @@ func TestRefusedCommandsChangeNothing(t *testing.T) {
 			{"-dir link/copy", 2, "data directory of a replica"},
 			{"-dir c/r1/journal", 2, "data directory of a replica"},
 			{"-dir link/journal/copy", 2, "data directory of a replica"},
+			{"-dir disk1/copy", 2, "write-ahead log of a replica"},
+			{"-dir disk2/reports/copy", 2, "write-ahead log of a replica"},
 			{"-dir full", 2, "is not empty"},
 			{"-dir saved.gz", 2, "not a directory"},
 			{"-dir new -kind memory", 2, "has no database"},
