@@ -133,8 +133,9 @@
 // Litestream. Use prime backup. Below rules = 9, a write succeeds, but stops the replica, and its next start rebuilds
 // the database from the cluster.
 //
-// For a writable duplicate, use .dump --nosys. VACUUM INTO and .backup also copy a large database's hidden table, which
-// keeps the rows that you delete from the duplicate.
+// To share data, use unpack: the files of replicas and followers contain deleted rows. For a writable duplicate, use
+// .dump --nosys. VACUUM INTO and .backup also copy a large database's hidden table, which keeps the rows that you
+// delete from the duplicate.
 //
 // # The version of SQLite
 //

@@ -25,9 +25,9 @@ func (db *DB) RestoreAtomically() {
 	db.restoreBytes = math.MaxInt64
 }
 
-// RestoreForReading makes each later Restore omit the hidden history of rows that a large database has, and overwrite
-// most deleted rows. The database then writes other snapshots than the cluster's, so no replica or follower may use it.
-// The command unpack of package service calls it.
+// RestoreForReading makes each later Restore omit the hidden history of rows that a large database has, and leave no
+// bytes of deleted rows in the file. The database then writes other snapshots than the cluster's, so no replica or
+// follower may use it. The command unpack of package service calls it.
 func (db *DB) RestoreForReading() {
 	db.mu.Lock()
 	defer db.mu.Unlock()
@@ -54,9 +54,12 @@ func (db *DB) Restore(from io.Reader) error {
 		if local(invalid) {
 			return invalid
 		}
-		if invalid != nil {
+		switch {
+		case invalid != nil:
 			db.rollback()
 			err = db.clear()
+		case db.omitLog && r.state.format == format3:
+			err = db.dropDeletedRows()
 		}
 		return cmp.Or(err, c.script("PRAGMA foreign_keys = ON", "PRAGMA ignore_check_constraints = OFF",
 			"PRAGMA writable_schema = RESET"), db.publishStored())

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"log/slog"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -181,4 +182,38 @@ func TestRestoreReportsLostRows(t *testing.T) {
 	if !strings.Contains(logged.String(), "table=t bytes=0 recorded=20800") {
 		t.Errorf("Restore has logged %q", &logged)
 	}
+}
+
+// Rows of varying size move between pages, which leaves copies that secure_delete does not overwrite.
+func TestRestoreForReadingLeavesNoDeletedRows(t *testing.T) {
+	t.Parallel()
+	rules := withLog("CREATE TABLE t (x); CREATE TABLE u (x UNIQUE, y AS (length(x)) STORED CHECK (y > 0))")
+	rules.MaxSteps = 1 << 30
+	db := open(t, rules)
+	db.at(0, "INSERT INTO t VALUES (1)")
+	db.convert(0)
+	rules.logLimits.step, rules.logLimits.notes = 1<<30, 1<<30 // the log keeps all entries
+	for call := range 60 {
+		db.at(0, fmt.Sprintf("INSERT INTO %c (rowid, x) "+endless+"SELECT 1000 + 30 * i + %d, (i * 7919 %% 601) || "+
+			"iif(i %% 10, 'secret', 'kept') || printf('%%.*c', (i * 37 + %[2]d * 61) %% 200, '.') || %[2]d "+
+			"FROM r LIMIT 100", "tu"[call/30], call%30))
+	}
+	db.at(0, "DELETE FROM t WHERE x GLOB '*secret*'; DELETE FROM u WHERE x GLOB '*secret*'")
+	snapshot := db.dump()
+	if !bytes.Contains(snapshot, []byte("secret")) {
+		t.Fatal("the snapshot has no deleted rows")
+	}
+	restored := open(t, rules)
+	restored.RestoreForReading()
+	must(t, restored.Restore(bytes.NewReader(snapshot)))
+	restored = restored.restart()
+	file, err := os.ReadFile(restored.path)
+	must(t, err)
+	if n := bytes.Count(file, []byte("secret")); n > 0 || file[atWriteVersion] != readOnlyVersion {
+		t.Errorf("the file has %d deleted rows, and the write version %d", n, file[atWriteVersion])
+	}
+	const rows = "?SELECT rowid, * FROM t\nSELECT rowid, * FROM u"
+	want, _ := db.QueryFrom([32]byte{}, []byte(rows))
+	restored.expect(string(want), rows)
+	restored.dump()
 }

@@ -120,7 +120,7 @@ var errInvalidLog = errors.New("its log of rows is invalid")
 // restoreLog is the inverse of dumpLog.
 func (r *restorer) restoreLog() error {
 	l := &r.db.conn.log
-	if err := cmp.Or(l.c.exec(fmt.Sprint("PRAGMA secure_delete = ", r.db.omitLog)), r.logTables()); err != nil {
+	if err := r.logTables(); err != nil {
 		return err
 	}
 	if !l.load(r.state.log) || !l.valid() {
@@ -159,6 +159,25 @@ func (r *restorer) finishLog() error {
 	c.log.logHead = logHead{}
 	return c.script("DELETE FROM sqlite_prime_pages", "DELETE FROM sqlite_prime_places",
 		"UPDATE prime_state SET log = x''")
+}
+
+// dropDeletedRows rewrites the file after a restore that has replayed deleted rows. PRAGMA secure_delete would miss the
+// copies that SQLite leaves when it moves rows between pages.
+func (db *DB) dropDeletedRows() error {
+	c := db.conn
+	if err := db.adopt(false); err != nil {
+		return err
+	}
+	c.setCatalog(nil) // the root pages change
+	// With this flag, VACUUM keeps all row IDs, as VACUUM INTO does.
+	flags := &cStruct[lib.Tsqlite3](c.db).FmDbFlags
+	*flags |= lib.DBFLAG_VacuumInto
+	err := c.exec("VACUUM")
+	*flags &^= lib.DBFLAG_VacuumInto
+	if err != nil {
+		return err
+	}
+	return cmp.Or(c.script(createSequence...), db.adopt(true), c.checkpoint())
 }
 
 // compareSizes reports tables whose rows differ from the snapshot's sizes, as they would if the log had lost some. That

@@ -264,6 +264,10 @@ func (db *DB) schemaOf(s state) ([]object, error) {
 	return c.objects()
 }
 
+// createSequence creates sqlite_sequence, which a snapshot needs, and which VACUUM drops if no table uses it.
+var createSequence = []string{`CREATE TABLE "prime_state counter" (id INTEGER PRIMARY KEY AUTOINCREMENT)`,
+	`DROP TABLE "prime_state counter"`}
+
 // distrust invalidates the position, and leaves the rows. Prime clears the database only once it has a replacement, and
 // first saves its snapshot if that may be the only copy of any record.
 func (db *DB) distrust() error {
@@ -274,9 +278,9 @@ func (db *DB) distrust() error {
 		return err
 	}
 	s.position = database.Suspect(s.position)
-	// A snapshot needs sqlite_sequence, and Restore refuses statistics.
-	err = c.script(`CREATE TABLE "prime_state counter" (id INTEGER PRIMARY KEY AUTOINCREMENT)`,
-		`DROP TABLE "prime_state counter"`, "DROP TABLE IF EXISTS sqlite_stat1", "DROP TABLE IF EXISTS sqlite_stat4")
+	// Restore refuses statistics.
+	err = cmp.Or(c.script(createSequence...),
+		c.script("DROP TABLE IF EXISTS sqlite_stat1", "DROP TABLE IF EXISTS sqlite_stat4"))
 	if err == nil {
 		err = c.storePosition(s)
 	}
