@@ -245,7 +245,8 @@ func (a *Applier) NoteLogged(ordinal uint64) { a.logged.Store(ordinal) }
 
 // awaitsCheck reports whether the application has yet to execute ordinals of the log. The caller holds the lock.
 func (a *Applier) awaitsCheck() bool {
-	return a.plan.Phase == recovery.Following && a.records.backlog.taken.ordinal < a.logged.Load()
+	executes := a.plan.Phase == recovery.Following || a.plan.Phase == recovery.Skipping // one batch can do both
+	return executes && a.records.backlog.taken.ordinal < a.logged.Load()
 }
 
 // EndComparison ends the comparison of a replay up to an ordinal with the peers: a quorum has confirmed the replica's

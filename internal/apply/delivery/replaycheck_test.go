@@ -172,3 +172,32 @@ func TestReplicaIsBusyUntilTheLogIsReplayed(t *testing.T) {
 		t.Error("the replica waits for a new ordinal")
 	}
 }
+
+// watchedLedger is a ledger that calls a function before it applies records.
+type watchedLedger struct {
+	*ledger
+	applies func()
+}
+
+func (l *watchedLedger) Apply(batch []app.Record, position []byte) ([][]byte, error) {
+	l.applies()
+	return l.ledger.Apply(batch, position)
+}
+
+// One batch has both the records that a database skips, and the rest of the log.
+func TestReplicaIsBusyWhileADatabaseFinishesTheLog(t *testing.T) {
+	db := &watchedLedger{ledger: ledgerUpTo(1)}
+	r, calls := startRun(db, nil), 0
+	db.applies = func() {
+		if calls++; !r.Standing().Comparing && !r.Standing().Restoring {
+			t.Errorf("the replica looks ready: %+v", r.Standing())
+		}
+	}
+	r.NoteLogged(3)
+	for ordinal := uint64(1); ordinal <= 3; ordinal++ {
+		r.executed = append(r.executed, *delivery(ordinal, 1, 10))
+	}
+	if r.settle(); calls == 0 || len(db.state) != 3 {
+		t.Errorf("%d calls have applied %v", calls, db.state)
+	}
+}
