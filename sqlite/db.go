@@ -335,6 +335,9 @@ func (db *DB) clear() error {
 	if err == nil {
 		err = db.create(s.position, readOnly)
 	}
+	if err == nil { // only this truncates the file, whose space a Restore may need
+		err = c.checkpoint()
+	}
 	if err != nil {
 		return err
 	}

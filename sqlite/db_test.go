@@ -42,6 +42,26 @@ func TestFailedUpdateChangesNothing(t *testing.T) {
 	db.expect("2,2 | 2", "SELECT * FROM t", "SELECT * FROM child")
 }
 
+// The restore that follows Clear needs the space of the old content.
+func TestClearReleasesTheSpace(t *testing.T) {
+	t.Parallel()
+	db := open(t, script("CREATE TABLE t (v)"))
+	for range 20 {
+		db.expect("1", "exec INSERT INTO t VALUES (zeroblob(50000))")
+	}
+	must(t, db.use((*conn).checkpoint))
+	size := func() int64 {
+		info, err := os.Stat(db.path)
+		must(t, err)
+		return info.Size()
+	}
+	before := size()
+	must(t, db.Clear())
+	if after := size(); before < 1e6 || after > before/10 {
+		t.Errorf("the file had %d bytes, and has %d", before, after)
+	}
+}
+
 // A panic of Query reaches the replica in a read, which reports the failure. In an update, it is a result.
 func TestPanicInQuery(t *testing.T) {
 	t.Parallel()
