@@ -169,8 +169,9 @@ func (o *overview) quorumAdvice() string {
 		return "a replica that has lost its data is renewing or has another key, and needs a quorum to rejoin; start any " +
 			"stopped replicas, or, if too few still have their data, " + reconfig.QuorumLossRemedy
 	case o.quorumUnreachable() && o.config.Survivors != [32]byte{}:
-		return "too few replicas are reachable for a quorum; a forced reconfiguration began this epoch, so join and start " +
-			"its new replicas, and check the network (see docs/operate/recover-cluster.md)"
+		return "too few replicas are reachable for a quorum; a forced reconfiguration or a restore began this epoch, " +
+			"so join and start all its replicas, and check the network; if they have lost their data, see " +
+			"docs/operate/recover-cluster.md"
 	case o.quorumUnreachable():
 		return "too few replicas are reachable for a quorum; check the network and start the others, or, if their data is " +
 			"lost for good, " + reconfig.QuorumLossRemedy

@@ -303,6 +303,9 @@ func (c *verifyCmd) print(g *globals, v *verified, cluster string, refusal error
 		return errReported
 	}
 	if v.Signed != nil {
+		if !v.Holds {
+			fmt.Fprintln(g.out, "NOT VALID; the receipt only claims that")
+		}
 		fmt.Fprint(g.out, v.Signed.text(cluster))
 	}
 	switch {

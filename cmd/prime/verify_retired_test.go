@@ -10,7 +10,20 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/receipt"
 )
+
+func TestVerifyMarksTheOutputOfAnUndoneReceipt(t *testing.T) {
+	t.Parallel()
+	for refusal, want := range map[error]string{nil: "cluster demo has executed", receipt.ErrUndone: "NOT VALID"} {
+		var out strings.Builder
+		v := &verified{Holds: refusal == nil, Signed: &signedView{}}
+		err := new(verifyCmd).print(&globals{out: &out}, v, "demo", refusal)
+		if !strings.HasPrefix(out.String(), want) || (err == nil) != v.Holds {
+			t.Errorf("%v: got %v, and:\n%s", refusal, err, &out)
+		}
+	}
+}
 
 func TestVerifyWithRetiredKeys(t *testing.T) {
 	t.Parallel()
