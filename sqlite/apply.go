@@ -220,7 +220,8 @@ func (db *DB) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 
 // QueryFrom answers a query with Rules.Query. After a local fault it returns false, and Position returns the error.
 // If the query only lacks space for its temporary files, Position returns the error once, and the DB stays usable.
-// Prime calls Position after each query, and gives no answer after an error.
+// Prime calls Position after each query, and gives no answer after an error. So only Prime may call this method on a
+// database that a replica or follower uses.
 func (db *DB) QueryFrom(client [32]byte, payload []byte) (result []byte, ok bool) {
 	if db.rules.Query == nil {
 		return nil, false

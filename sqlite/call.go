@@ -143,7 +143,7 @@ func (a *attempt) call(r *request, name string, access access, f func(*Tx) error
 		}
 		failure = f(tx)
 		if tx.scanPanic != nil {
-			panic(tx.scanPanic)
+			panic(scannerPanic{tx.scanPanic})
 		}
 		return false, failure
 	})

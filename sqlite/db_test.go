@@ -2,6 +2,7 @@ package sqlite
 
 import (
 	"bytes"
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"io"
@@ -40,6 +41,22 @@ func TestFailedUpdateChangesNothing(t *testing.T) {
 		t.Errorf("a panic has the result %q", result)
 	}
 	db.expect("2,2 | 2", "SELECT * FROM t", "SELECT * FROM child")
+}
+
+// rejectingValuer is an argument whose conversion rejects the update.
+type rejectingValuer struct{}
+
+func (rejectingValuer) Value() (driver.Value, error) { return nil, Reject([]byte("invalid")) }
+
+func TestPanicWithARejectionHasTheDefaultResult(t *testing.T) {
+	t.Parallel()
+	result := open(t, script(oneTable)).inUpdate(func(tx *Tx) error {
+		_, err := tx.Exec("SELECT ?", rejectingValuer{})
+		panic(err)
+	})
+	if result != "rejected" {
+		t.Errorf("got %q", result)
+	}
 }
 
 // The restore that follows Clear needs the space of the old content.

@@ -40,12 +40,15 @@ func (e *sqlError) withoutValues() string {
 	return quotedText.ReplaceAllString(e.text, "?")
 }
 
+// scannerPanic is the panic of a Scanner when it is raised again. It already has its description.
+type scannerPanic struct{ error }
+
 // panicError describes a recovered value. The deferred function calls it, so that the stack is that of the panic.
 func panicError(p any) error {
 	stack, what := debug.Stack(), fmt.Sprintf("a value of type %T", p)
 	switch p := p.(type) {
-	case *describedError: // the panic of a Scanner
-		return p
+	case scannerPanic:
+		return p.error
 	case runtime.Error:
 		what = digits.ReplaceAllString(p.Error(), "?")
 	}
