@@ -130,8 +130,12 @@ func (d *durableCallerQuerier) QueryFrom(client [32]byte, payload []byte) ([]byt
 
 // checked withholds the answer of a database that has lost a batch.
 func (d *durable) checked(result []byte, ok bool) ([]byte, bool) {
-	result = bytes.Clone(result)          // the next call may reuse its memory
-	return result, d.check() == nil && ok // a database may report the failure of a query only once
+	result = bytes.Clone(result) // the next call may reuse its memory
+	err := d.check()
+	if d.last != nil && len(d.last) == 0 { // Position may report the failure of this query, which must not stop a batch
+		_, err = d.db.Position()
+	}
+	return result, err == nil && ok
 }
 
 // durable adapts a Database. Replicas and followers call the database directly. Deliver and Restore serve callers that

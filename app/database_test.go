@@ -133,3 +133,32 @@ func TestDurableForwardsQueryFrom(t *testing.T) {
 		t.Error("a database with only Query would be open to clients")
 	}
 }
+
+// strained is a tally whose queries fail for a local reason, which the next call of Position reports.
+type strained struct {
+	tally
+	fault error
+}
+
+func (s *strained) Query([]byte) ([]byte, bool) {
+	s.fault = io.ErrShortWrite
+	return nil, false
+}
+
+func (s *strained) Position() (position []byte, err error) {
+	err, s.fault = s.fault, nil
+	return s.position, err
+}
+
+func TestFailedQueryDoesNotStopAWrappedDatabase(t *testing.T) {
+	t.Parallel()
+	a := app.Durable(new(strained))
+	if err := a.Restore(strings.NewReader("40")); err != nil {
+		t.Fatal(err)
+	}
+	a.(app.Querier).Query(nil)
+	a.Deliver(update)
+	if got := a.Deliver(update); string(got[0]) != "42" {
+		t.Errorf("got %q", got)
+	}
+}
