@@ -68,8 +68,8 @@ const (
 )
 
 // positionFile has the last position that a follower has given to its application, so that the next run can detect a
-// rollback of the cluster. It is overwritten in place and never synced: an older position is still true, and a torn one
-// fails its checksum.
+// rollback of the cluster. It is overwritten in place, and synced only for a rollback: an older position is still true,
+// and a torn one fails its checksum.
 type positionFile struct {
 	path    string
 	log     *slog.Logger
@@ -160,6 +160,9 @@ func (p *positionFile) writeDiscarded() {
 	r := p.saved
 	r.Discarded = r.Ordinal != 0
 	p.write(r)
+	if p.out != nil && !p.closed { // a rebuilt database would hide the rollback from the next start
+		_ = p.out.Sync() // the file is then no worse than an unsynced one
+	}
 }
 
 // write replaces the record. The caller holds the lock.
