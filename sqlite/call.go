@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/primebft/prime/app"
@@ -138,9 +139,7 @@ func (a *attempt) call(r *request, name string, access access, f func(*Tx) error
 				failure = tx.failure
 			}
 		}()
-		if r.ordered() { // the replica reports the panic of any other query to its client
-			defer a.recoverPanic(name, &failure)
-		}
+		defer a.recoverPanic(r, name, &failure)
 		failure = f(tx)
 		if tx.scanPanic != nil {
 			panic(scannerPanic{tx.scanPanic})
@@ -166,8 +165,9 @@ func (a *attempt) call(r *request, name string, access access, f func(*Tx) error
 	return failure, nil
 }
 
-// recoverPanic turns the panic of a function of Rules into its failure. The caller must defer it.
-func (a *attempt) recoverPanic(name string, failure *error) {
+// recoverPanic turns the panic of a function of Rules into its failure. That of an unordered query continues without its
+// value, so that the replica reports it to the client. The caller must defer it.
+func (a *attempt) recoverPanic(r *request, name string, failure *error) {
 	if a.conn.running != nil { // a panic within SQLite is not the rule's, and leaves the connection unusable
 		return
 	}
@@ -176,6 +176,11 @@ func (a *attempt) recoverPanic(name string, failure *error) {
 		return
 	}
 	*failure = panicError(p)
+	if !r.ordered() {
+		a.db.rules.Log.Debug("sqlite: the whole panic, which may quote data", "function", name, "error", *failure)
+		what, _, _ := strings.Cut(describeFailure(*failure), "\n") // the replica logs the stack
+		panic(strings.TrimPrefix(what, "panic: "))
+	}
 	a.db.warnOfEvent(warnPanic, "the application's function "+name+" has panicked, and the call was rejected; see "+
 		"the log, and correct the program with a new application version")
 }

@@ -86,14 +86,18 @@ func TestPanicInQuery(t *testing.T) {
 	query := rules.Query
 	rules.Query = func(tx *Tx, client [32]byte, payload []byte) ([]byte, bool, error) {
 		if string(payload) == "?panic" {
-			panic(tx.QueryRow("SELECT * FROM t"))
+			panic(fmt.Sprint("secret", tx.QueryRow("SELECT * FROM t")))
 		}
 		return query(tx, client, payload)
 	}
 	db := open(t, rules)
 	db.expect("1 | rejected | 1,1", "exec INSERT INTO t VALUES (1, 1)", "?panic", "SELECT * FROM t")
 	func() {
-		defer func() { _ = recover() }()
+		defer func() {
+			if p := recover(); p != "a value of type string" { // the replica logs it
+				t.Errorf("the replica gets the panic %v", p)
+			}
+		}()
 		db.QueryFrom([32]byte{1}, []byte("?panic"))
 		t.Error("the panic has not reached the replica")
 	}()

@@ -228,7 +228,7 @@ func TestViewSurvivesPanic(t *testing.T) {
 	db.do("INSERT INTO t VALUES (1)")
 	v := db.view()
 	defer func() {
-		if p := recover(); p != "of the function" {
+		if p := recover(); p != "a value of type string" {
 			t.Errorf("got the panic %v", p)
 		}
 		expectOn(t, v, "1", "?SELECT x FROM t")
