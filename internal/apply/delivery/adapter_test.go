@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/recovery"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -134,6 +135,27 @@ func TestAges(t *testing.T) {
 	before := ages(s.Standing())
 	if s.settle(); before != "0s 4s 3s" || ages(during) != "Deliver3s 7s 3s" || ages(s.Standing()) != "0s 0s 0s" {
 		t.Errorf("before: %s; during: %s; after: %s", before, ages(during), ages(s.Standing()))
+	}
+}
+
+// Records that have waited for a restore make the replica busy, but say nothing about the application's pace.
+func TestBacklogAgeAfterARestore(t *testing.T) {
+	t.Parallel()
+	a := &hooked{}
+	s, calls := newStepper(a, nil).roomy(), 0
+	a.restored = func(uint64) { s.clock.Advance(s.clock.Now() + time.Minute) }
+	a.delivers = func([]app.Record) {
+		calls++
+		pace, _ := s.Pace()
+		if age := s.Standing().BacklogAge; age != time.Minute || pace != 0 {
+			t.Errorf("the backlog is %s old, and %s for the pace", age, pace)
+		}
+	}
+	s.execute(1, 3)
+	s.Judge((*recovery.Trust).Condemn)
+	s.Fetched(gaugeAt(1))
+	if s.settle(); calls == 0 {
+		t.Error("no record was delivered")
 	}
 }
 

@@ -130,14 +130,15 @@ func (a *Applier) BusyFor() time.Duration {
 	return max(0, work)
 }
 
-// Pace returns Standing.BacklogAge, and the lowest recent estimate of the time for one update. Under a light load, only
-// the incomplete sample shows that a pause has ended.
+// Pace returns the part of Standing.BacklogAge since the last restore, and the lowest recent estimate of the time for
+// one update. Under a light load, only the incomplete sample shows that a pause has ended.
 func (a *Applier) Pace() (backlog, perUpdate time.Duration) {
 	r, now := a.records, a.epoch.Load().Clock.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if a.executes() && r.backlog.taken.ordinal < r.last {
-		backlog, _ = r.measureBacklog(now)
+		age, _ := r.measureBacklog(now)
+		backlog = min(age, max(0, now-r.backlog.restored))
 	}
 	s := &r.speed
 	if s.open.calls == 0 {
