@@ -162,7 +162,9 @@ func (a *absence) missForcedChange() (steps script) {
 	steps = append(steps, func() { a.stop(absent...) }, func() { a.force(survivors, members) })
 	steps = append(steps, a.drawChanges(a.Rand.IntN(3), survivors)...)
 	return append(steps, func() {
-		if a.Rand.IntN(3) > 0 {
+		// A start waits for evidence only if the histories are pruned and a download is slow, so favor that case.
+		slow := a.Rand.IntN(3) > 0 || a.pruned && a.Rand.IntN(2) == 0
+		if slow {
 			a.slowUntil = a.Now.Add(500 * time.Millisecond)
 		}
 		if !a.pruned { // one survivor can show the completion, but cannot confirm the epoch alone
