@@ -113,8 +113,8 @@ func (c *Running) MissingQuorum(once bool) error {
 	if able > c.F && (!once || responding >= quorum) {
 		return nil
 	}
-	return errkind.Mark(fmt.Errorf("the cluster has no working quorum: %d of %d replicas respond, and %d that can order "+
-		"updates are needed", responding, len(c.Members), quorum), ErrUnavailable)
+	return errkind.Mark(fmt.Errorf("the cluster has no working quorum: %d of %d replicas respond, %d of them are "+
+		"available, and %d are needed", responding, len(c.Members), able, quorum), ErrUnavailable)
 }
 
 // countStall reads the replicas' conditions, of which empty ones are unknown. f+1 replicas that can order include a
