@@ -91,7 +91,8 @@ func (l *slowTimeline) Deliver(batch []app.Record) [][]byte {
 func TestTicksWaitForASlowApplication(t *testing.T) {
 	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
 		newApp := func(int, string) (*slowTimeline, error) { return new(slowTimeline), nil }
-		c := primetest.New(t, newApp, primetest.WithSize(0, 0), primetest.WithReplicaOptions(prime.WithTick(time.Second)))
+		ticks := primetest.WithReplicaOptions(prime.WithTick(time.Second))
+		c := primetest.New(t, newApp, primetest.WithSize(0, 0), ticks)
 		vtime.Elapse(time.Minute)
 		got := c.App(1).all()
 		if len(got) < 10 {

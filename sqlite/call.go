@@ -165,8 +165,8 @@ func (a *attempt) call(r *request, name string, access access, f func(*Tx) error
 	return failure, nil
 }
 
-// recoverPanic turns the panic of a function of Rules into its failure. That of an unordered query continues without its
-// value, so that the replica reports it to the client. The caller must defer it.
+// recoverPanic turns the panic of a function of Rules into its failure. That of an unordered query continues without
+// its value, so that the replica reports it to the client. The caller must defer it.
 func (a *attempt) recoverPanic(r *request, name string, failure *error) {
 	if a.conn.running != nil { // a panic within SQLite is not the rule's, and leaves the connection unusable
 		return
