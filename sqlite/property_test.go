@@ -209,7 +209,11 @@ func follow(r *rand.Rand, db replica, records []app.Record, want [][]byte) repli
 			before, _ := db.QueryFrom([32]byte{2}, query)
 			if r.IntN(4) == 0 {
 				checkViews()
+				usesViews := db.views.enabled()
 				db = db.restart()
+				if usesViews { // such a replica asks for a view before any query, which selects the budget of views
+					db.holdView("?SELECT 1")()
+				}
 			}
 			if after, _ := db.QueryFrom([32]byte{2}, query); !bytes.Equal(before, after) {
 				t.Fatalf("the answers to %q differ:\n%q\n%q", query, before, after)
