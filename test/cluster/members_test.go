@@ -169,13 +169,12 @@ func membersChange(t *testing.T, simple bool) {
 	reachAll(t, all, 2)
 
 	running = p.change(t, running, config.Edits{Settings: []string{"f=1", "k=1"}, Remove: []int{3}}) // r7 becomes r3
-	first := all[2]
+	removed := []*resident{all[2]}
 	all = append(all[:2:2], all[6], all[3], all[4], all[5])
 	reachAll(t, all, 3)
-	wantEnded(t, first.Replica, prime.ErrRemoved) // it waits for r5 and r6, which the next change removes
 
 	p.change(t, running, config.Edits{Settings: []string{"k=0"}, Remove: []int{5, 6}})
-	removed := all[4:]
+	removed = append(removed, all[4:]...)
 	all = all[:4]
 	reachAll(t, all, 4)
 	want := updates.end(t)

@@ -96,7 +96,16 @@ func (m *Member) isSpared(e host.Ended, next *config.Cluster) bool {
 			count++
 		}
 	}
-	return count >= enough
+	return count >= enough || !m.cfg.IsMember(next) && m.hasEnded(next, e)
+}
+
+// hasEnded reports whether a correct member of the next epoch has the state in an even later one. The next epoch then
+// needs no source, and a member that has not answered yet may have been removed too.
+func (m *Member) hasEnded(next *config.Cluster, e host.Ended) bool {
+	return m.attested(next, func(p Peer) bool {
+		r := m.report(p)
+		return r != nil && r.Epoch > next.Epoch && e.Replaces(standingOf(r))
+	})
 }
 
 // enteredNext applies the condition of isSpared to a peer that has left first, and answers only under its new key or at

@@ -25,6 +25,7 @@ func TestLeavesWhenSpared(t *testing.T) {
 	removed := change(t, running, "alice", func(c *reconfig.Change) { c.Next.Replicas[3].PublicKey = public("r5") })
 	has, lacks := membership.Report{Epoch: 1, Newest: 9}, membership.Report{Epoch: 1, Newest: 7}
 	gone, there := membership.Report{Epoch: 2}, membership.Report{Epoch: 2, Newest: 9}
+	later, joins := membership.Report{Epoch: 3, Newest: 12}, membership.Report{Epoch: 3}
 	for name, x := range map[string]struct {
 		d      *reconfig.Document
 		others said
@@ -38,6 +39,9 @@ func TestLeavesWhenSpared(t *testing.T) {
 		"removed, and one does not answer":  {removed, said{"r1": there, "r2": there, "r3": there}, false},
 		"removed, and the new one lacks it": {removed, said{"r1": there, "r2": there, "r3": there, "r5": gone}, false},
 		"removed, and all have the state":   {removed, said{"r1": there, "r2": there, "r3": there, "r5": there}, true},
+		"removed, and one is further":       {removed, said{"r1": later, "r2": there, "r3": there}, false},
+		"removed, and two lack the state":   {removed, said{"r1": joins, "r2": joins, "r3": there}, false},
+		"removed, and two are further":      {removed, said{"r1": later, "r2": later}, true},
 	} {
 		s := newSubject(t, running, nil)
 		s.answers = reports(x.others)
