@@ -245,8 +245,8 @@ func (a *Applier) NoteLogged(ordinal uint64) { a.logged.Store(ordinal) }
 
 // awaitsCheck reports whether the application has yet to execute ordinals of the log. The caller holds the lock.
 func (a *Applier) awaitsCheck() bool {
-	// A batch that begins in another phase can continue with such ordinals.
-	executes := a.plan.Phase == recovery.Following || a.plan.Call.Kind == recovery.Apply
+	// A batch that begins in another phase can continue with such ordinals. A plan made during it names no call.
+	executes := a.plan.Phase == recovery.Following || a.plan.Call.Kind == recovery.Apply || a.records.backlog.open() > 0
 	return executes && a.records.backlog.taken.ordinal < a.logged.Load()
 }
 

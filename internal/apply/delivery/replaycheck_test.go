@@ -189,6 +189,7 @@ func TestReplicaIsBusyWhileADatabaseFinishesTheLog(t *testing.T) {
 	db := &watchedLedger{ledger: ledgerUpTo(1)}
 	r, calls := startRun(db, nil), 0
 	db.applies = func() {
+		r.Unanswered(false) // any event makes a new plan during the call
 		if calls++; !r.Standing().Comparing && !r.Standing().Restoring {
 			t.Errorf("the replica looks ready: %+v", r.Standing())
 		}
