@@ -104,10 +104,13 @@ func (s *stmt) nesting() int64 {
 	return int64(s.machine().FnFrame)
 }
 
-func (c *conn) pager() *lib.TPager {
-	tree := cStruct[lib.TBtree](cStruct[lib.TDb](cStruct[lib.Tsqlite3](c.db).FaDb).FpBt)
-	return cStruct[lib.TPager](cStruct[lib.TBtShared](tree.FpBt).FpPager)
+// sharedTree returns the b-tree of the database.
+func (c *conn) sharedTree() *lib.TBtShared {
+	main := cStruct[lib.TDb](cStruct[lib.Tsqlite3](c.db).FaDb)
+	return cStruct[lib.TBtShared](cStruct[lib.TBtree](main.FpBt).FpBt)
 }
+
+func (c *conn) pager() *lib.TPager { return cStruct[lib.TPager](c.sharedTree().FpPager) }
 
 // memoryJournalMethods returns the methods of SQLite's journals in memory, or 0 after an error.
 var memoryJournalMethods = sync.OnceValue(func() uintptr {

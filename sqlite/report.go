@@ -7,10 +7,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-	"unsafe"
-
-	"modernc.org/libc"
-	lib "modernc.org/sqlite/lib"
 
 	"github.com/primebft/prime/app"
 )
@@ -121,11 +117,8 @@ const advanceFails = "the application's function Advance fails and changes nothi
 // size returns the bytes of the database as of the connection's last transaction. PRAGMA page_count would be compiled
 // again for each batch.
 func (c *conn) size() int64 {
-	main := libc.AtomicLoadNUintptr(c.db+unsafe.Offsetof(lib.Tsqlite3{}.FaDb), 0)
-	tree := libc.AtomicLoadNUintptr(main+unsafe.Offsetof(lib.TDb{}.FpBt), 0)
-	shared := libc.AtomicLoadNUintptr(tree+unsafe.Offsetof(lib.TBtree{}.FpBt), 0)
-	return int64(libc.AtomicLoadNUint32(shared+unsafe.Offsetof(lib.TBtShared{}.FnPage), 0)) *
-		int64(libc.AtomicLoadNUint32(shared+unsafe.Offsetof(lib.TBtShared{}.FpageSize), 0))
+	tree := c.sharedTree()
+	return int64(tree.FnPage) * int64(tree.FpageSize)
 }
 
 // Report implements [app.Reporter].

@@ -61,8 +61,7 @@ func (h *header) sealed(pages uint32, readOnly bool) header {
 
 // tree returns the b-tree of the database, and its header in SQLite's cache. A transaction must have read from it.
 func (c *conn) tree() (*lib.TBtShared, *header) {
-	main := cStruct[lib.TDb](cStruct[lib.Tsqlite3](c.db).FaDb)
-	tree := cStruct[lib.TBtShared](cStruct[lib.TBtree](main.FpBt).FpBt)
+	tree := c.sharedTree()
 	return tree, cStruct[header](cStruct[lib.TMemPage](tree.FpPage1).FaData)
 }
 

@@ -179,16 +179,8 @@ func (s *snapshot) dump(e *encoder, sum *summingWriter) error {
 	}
 	_, _ = e.WriteString(snapshotMagic) // Flush returns the error
 	_ = e.WriteByte(byte(s.state.format))
-	for _, field := range s.state.values() {
-		switch v := field.(type) {
-		case int64:
-			_ = e.value(value{kind: tagInteger, integer: v})
-		case string:
-			_ = e.value(value{kind: tagText, bytes: []byte(v)})
-		case []byte:
-			_ = e.value(value{kind: tagBlob, bytes: v})
-		}
-	}
+	fields := appendList(nil, s.state.values()...)
+	_, _ = e.Write(fields[:len(fields)-1]) // the header has no tagEnd
 	if s.state.format == format3 {
 		tables := slices.DeleteFunc(slices.Clone(objects), func(o object) bool { return o.kind != "table" })
 		if err := s.dumpLog(e, sum, tables); err != nil {

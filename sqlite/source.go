@@ -97,11 +97,7 @@ type lineError struct {
 func (e *lineError) Error() string { return fmt.Sprintf("line %d: %v", e.line, e.cause) }
 func (e *lineError) Unwrap() error { return e.cause }
 
-// errorAt returns nil if cause is nil.
 func errorAt(script string, offset int, cause error) error {
-	if cause == nil {
-		return nil
-	}
 	return &lineError{1 + strings.Count(script[:offset], "\n"), cause}
 }
 

@@ -125,8 +125,7 @@ func onViewRead(_ *libc.TLS, file, buffer uintptr, n int32, offset int64) int32 
 
 // written returns the bytes of the pages in the view's WAL, including those of an open transaction.
 func (v *view) written() int64 {
-	tree := cStruct[lib.TBtree](cStruct[lib.TDb](cStruct[lib.Tsqlite3](v.db).FaDb).FpBt)
-	wal := cStruct[lib.TPager](cStruct[lib.TBtShared](tree.FpBt).FpPager).FpWal
+	wal := v.pager().FpWal
 	if wal == 0 {
 		return 0
 	}

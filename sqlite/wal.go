@@ -5,7 +5,6 @@ import (
 	"math/bits"
 	"sync/atomic"
 	"time"
-	"unsafe"
 
 	"modernc.org/libc"
 	lib "modernc.org/sqlite/lib"
@@ -187,10 +186,9 @@ func (c *conn) sync(which int32) error {
 	if err := c.check(lib.Xsqlite3_file_control(c.tls, c.db, 0, which, out)); err != nil {
 		return err
 	}
-	file := libc.AtomicLoadNUintptr(out, 0)
-	methods := libc.AtomicLoadNUintptr(file+unsafe.Offsetof(lib.Tsqlite3_file{}.FpMethods), 0)
-	method := libc.AtomicLoadNUintptr(methods+unsafe.Offsetof(lib.Tsqlite3_io_methods{}.FxSync), 0)
-	sync := *(*func(*libc.TLS, uintptr, int32) int32)(unsafe.Pointer(&method))
+	file := *cStruct[uintptr](out)
+	methods := cStruct[lib.Tsqlite3_io_methods](cStruct[lib.Tsqlite3_file](file).FpMethods)
+	sync := goFunc[func(*libc.TLS, uintptr, int32) int32](methods.FxSync)
 	if sync(c.tls, file, lib.SQLITE_SYNC_NORMAL) != lib.SQLITE_OK {
 		return &sqlError{code: lib.SQLITE_IOERR, text: "cannot sync the file", cause: c.errno()}
 	}

@@ -24,8 +24,7 @@ const flushInterval = 100 * time.Millisecond
 // would truncate all of it. A file that is larger than the free space is truncated at once. SQLite never truncates
 // pages that are in use.
 func (c *conn) shrinkWAL() {
-	tree, _ := c.tree()
-	wal := cStruct[lib.TWal](cStruct[lib.TPager](tree.FpPager).FpWal)
+	wal := cStruct[lib.TWal](c.pager().FpWal)
 	path := libc.GoString(wal.FzWalName)
 	info, err := vfs.Stat(path)
 	if err != nil || info.Size() <= keptWALBytes {

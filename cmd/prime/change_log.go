@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/hex"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -78,7 +77,7 @@ func (c *changeLogCmd) Run(g *globals) error {
 		}
 	}
 	incomplete := checkEpochs(all, current)
-	if c.JSON && incomplete != nil && c.readsReplica() { // a replica that was added never has the earlier changes
+	if c.JSON && incomplete != nil && exists(c.Dir, config.NodeFile) { // an added replica lacks the earlier changes
 		fmt.Fprintln(g.err, "prime:", incomplete)
 		incomplete = nil
 	}
@@ -124,15 +123,9 @@ func checkEpochs(log []loggedChange, current uint32) error {
 		"run the command in the directory of an older replica, if one is left", strings.Join(missing, ", "))
 }
 
-// readsReplica reports whether the directory is a replica's.
-func (c *changeLogCmd) readsReplica() bool {
-	_, err := os.Stat(filepath.Join(c.Dir, config.NodeFile))
-	return err == nil
-}
-
 // chain returns the changes that are known, the oldest first, and the current epoch.
 func (c *changeLogCmd) chain(g *globals) ([]*reconfig.Document, uint32, error) {
-	if c.readsReplica() {
+	if exists(c.Dir, config.NodeFile) {
 		known, err := reconfig.OpenChain(c.Dir)
 		if err != nil {
 			return nil, 0, err

@@ -13,11 +13,14 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/engine/bound"
+	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/lab/bench"
 	"github.com/primebft/prime/internal/lab/bench/stall"
 	"github.com/primebft/prime/internal/lab/procs"
 	"github.com/primebft/prime/internal/lab/scenario"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/chans"
 )
 
 // trial is one run of a script: the hands that carry it out, and the eyes that note what follows.
@@ -231,11 +234,7 @@ func (x *trial) play(ctx context.Context) {
 		x.network.before = x.network.look(ctx)
 	}
 	for i := range x.events {
-		timer := time.NewTimer(time.Until(x.clock.At(x.log.Window.From + int64(x.events[i].At))))
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+		if chans.Sleep(ctx, time.Until(x.clock.At(x.log.Window.From+int64(x.events[i].At)))) != nil {
 			return
 		}
 		x.happen(&x.events[i])
@@ -479,5 +478,10 @@ func (x *trial) report(ctx context.Context, r *scenario.Report) error {
 		}
 	}
 	slices.SortFunc(x.log.Samples, func(a, b scenario.Sample) int { return cmp.Compare(a.To, b.To) })
-	return x.fill(r)
+	shared, err := host.NewShared(x.cluster.Config)
+	if err != nil {
+		return err
+	}
+	r.Fill(&x.log, bound.SettingsOf(shared.CoreConfig(host.LocalOf(x.node, x.cluster.Config))))
+	return nil
 }
