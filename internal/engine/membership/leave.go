@@ -85,6 +85,7 @@ func (m *Member) isSpared(e host.Ended, next *config.Cluster) bool {
 	peers, enough, there := m.others, m.group.Quorum()-1, e.Releases
 	if !m.cfg.IsMember(next) {
 		peers, enough, there = PeersOf(next), len(next.Replicas), e.Replaces
+		m.checkLaterEpoch(next, there)
 	}
 	count := 0
 	for _, p := range peers {
@@ -96,16 +97,7 @@ func (m *Member) isSpared(e host.Ended, next *config.Cluster) bool {
 			count++
 		}
 	}
-	return count >= enough || !m.cfg.IsMember(next) && m.hasEnded(next, e)
-}
-
-// hasEnded reports whether a correct member of the next epoch has the state in an even later one. The next epoch then
-// needs no source, and a member that has not answered yet may have been removed too.
-func (m *Member) hasEnded(next *config.Cluster, e host.Ended) bool {
-	return m.attested(next, func(p Peer) bool {
-		r := m.report(p)
-		return r != nil && r.Epoch > next.Epoch && e.Replaces(standingOf(r))
-	})
+	return count >= enough
 }
 
 // enteredNext applies the condition of isSpared to a peer that has left first, and answers only under its new key or at
@@ -126,4 +118,47 @@ func (m *Member) enteredNext(p Peer, next *config.Cluster, there func(host.Stand
 		}
 	}
 	return false
+}
+
+// checkLaterEpoch applies the condition of isSpared to the members of next that may never answer under that
+// configuration, because a later change has removed them, moved them or rotated their keys.
+func (m *Member) checkLaterEpoch(next *config.Cluster, there func(host.Standing) bool) {
+	later := m.laterEpoch(next)
+	if later == nil {
+		return
+	}
+	for _, was := range next.Replicas {
+		p := peerOf(&was)
+		i := slices.IndexFunc(later.Replicas, func(r config.Replica) bool {
+			return bytes.Equal(r.Permanent(), was.Permanent())
+		})
+		if i < 0 {
+			m.arrived[p] = true
+		} else if !m.arrived[p] {
+			r := m.report(peerOf(&later.Replicas[i]))
+			m.arrived[p] = r != nil && there(standingOf(r))
+		}
+	}
+}
+
+// laterEpoch returns a configuration after next in which a correct member of next has the state, or nil. More than f
+// members must report its digest, so any peer can supply the text.
+func (m *Member) laterEpoch(next *config.Cluster) *config.Cluster {
+	digest, ok := agree(m.observer, next, func(p Peer) (Digest, bool) {
+		r := m.report(p)
+		if r == nil {
+			return Digest{}, false
+		}
+		return r.Config, r.Epoch > next.Epoch && r.Newest > 0
+	})
+	if !ok {
+		return nil
+	}
+	for _, p := range PeersOf(next) {
+		_, chain := m.chainOf(p)
+		if chain != nil && Digest(chain.target.Digest()) == digest {
+			return chain.target
+		}
+	}
+	return nil
 }

@@ -25,7 +25,6 @@ func TestLeavesWhenSpared(t *testing.T) {
 	removed := change(t, running, "alice", func(c *reconfig.Change) { c.Next.Replicas[3].PublicKey = public("r5") })
 	has, lacks := membership.Report{Epoch: 1, Newest: 9}, membership.Report{Epoch: 1, Newest: 7}
 	gone, there := membership.Report{Epoch: 2}, membership.Report{Epoch: 2, Newest: 9}
-	later, joins := membership.Report{Epoch: 3, Newest: 12}, membership.Report{Epoch: 3}
 	for name, x := range map[string]struct {
 		d      *reconfig.Document
 		others said
@@ -39,9 +38,6 @@ func TestLeavesWhenSpared(t *testing.T) {
 		"removed, and one does not answer":  {removed, said{"r1": there, "r2": there, "r3": there}, false},
 		"removed, and the new one lacks it": {removed, said{"r1": there, "r2": there, "r3": there, "r5": gone}, false},
 		"removed, and all have the state":   {removed, said{"r1": there, "r2": there, "r3": there, "r5": there}, true},
-		"removed, and one is further":       {removed, said{"r1": later, "r2": there, "r3": there}, false},
-		"removed, and two lack the state":   {removed, said{"r1": joins, "r2": joins, "r3": there}, false},
-		"removed, and two are further":      {removed, said{"r1": later, "r2": later}, true},
 	} {
 		s := newSubject(t, running, nil)
 		s.answers = reports(x.others)
@@ -51,6 +47,46 @@ func TestLeavesWhenSpared(t *testing.T) {
 		out := s.settle(over(x.d))
 		if (out.Follow != nil) != x.leaves || out.State != membership.Leaving {
 			t.Errorf("%s: it is %s and follows %+v", name, out.State, out.Follow)
+		}
+	}
+}
+
+// TestRemovedReplicaSeesLaterChanges: r3 has not answered in the next epoch when that ends. The removed replica waits
+// for it only while it is a member.
+func TestRemovedReplicaSeesLaterChanges(t *testing.T) {
+	t.Parallel()
+	running := cluster(t, 1, 0)
+	d := change(t, running, "alice", func(c *reconfig.Change) { c.Next.Replicas[3].PublicKey = public("r5") })
+	removal := change(t, d.Change.Next, "alice", func(c *reconfig.Change) { c.Next.Replicas[2].PublicKey = public("r6") })
+	other, rotation := change(t, d.Change.Next, "alice", nil), renewal(t, d.Change.Next, 3, "r3 renewed")
+	for name, x := range map[string]struct {
+		begun, shown *reconfig.Document
+		further      []string
+		leaves       bool
+	}{
+		"it is removed":             {removal, removal, []string{"r1", "r2"}, true},
+		"only one reports that":     {removal, removal, []string{"r1"}, false},
+		"the removal was abandoned": {other, removal, []string{"r1", "r2"}, false},
+		"it is still a member":      {other, other, []string{"r1", "r2"}, false},
+		"its new key is silent":     {rotation, rotation, []string{"r1", "r2"}, false},
+		"its new key has the state": {rotation, rotation, []string{"r1", "r2", "r3 renewed"}, true},
+	} {
+		s, there := newSubject(t, running, nil), membership.Report{Epoch: 2, Newest: 9}
+		if err := s.changes.Keep(d); err != nil {
+			t.Fatal(err)
+		}
+		others := said{"r1": there, "r2": there, "r5": there}
+		for _, by := range x.further {
+			others[by] = membership.Report{Epoch: 3, Newest: 12, Config: x.begun.Change.Next.Digest()}
+		}
+		s.answers = func(by string, r *membership.Request) *membership.Answer {
+			if r.Topic == membership.AskChain {
+				return &membership.Answer{Changes: []*reconfig.Document{d, x.shown}}
+			}
+			return reports(others)(by, r)
+		}
+		if out := s.settle(over(d)); (out.Follow != nil) != x.leaves {
+			t.Errorf("%s: the replica follows %+v", name, out.Follow)
 		}
 	}
 }
