@@ -154,10 +154,14 @@ func (m *Member) laterEpoch(next *config.Cluster) *config.Cluster {
 	if !ok {
 		return nil
 	}
+	if m.later != nil && Digest(m.later.Digest()) == digest {
+		return m.later
+	}
 	for _, p := range PeersOf(next) {
 		_, chain := m.chainOf(p)
 		if chain != nil && Digest(chain.target.Digest()) == digest {
-			return chain.target
+			m.later = chain.target
+			return m.later
 		}
 	}
 	return nil

@@ -79,14 +79,22 @@ func TestRemovedReplicaSeesLaterChanges(t *testing.T) {
 		for _, by := range x.further {
 			others[by] = membership.Report{Epoch: 3, Newest: 12, Config: x.begun.Change.Next.Digest()}
 		}
+		chains := 0
 		s.answers = func(by string, r *membership.Request) *membership.Answer {
 			if r.Topic == membership.AskChain {
+				chains++
 				return &membership.Answer{Changes: []*reconfig.Document{d, x.shown}}
 			}
 			return reports(others)(by, r)
 		}
 		if out := s.settle(over(d)); (out.Follow != nil) != x.leaves {
 			t.Errorf("%s: the replica follows %+v", name, out.Follow)
+		}
+		if fetched := chains; !x.leaves && x.begun == x.shown {
+			s.looks(minute, over(d))
+			if chains != fetched {
+				t.Errorf("%s: the replica fetches the changes %d more times", name, chains-fetched)
+			}
 		}
 	}
 }

@@ -147,6 +147,7 @@ type Member struct {
 	arrived  map[Peer]bool // who needs this replica no more in its epoch
 	rekeying
 	pledge reconfig.Pledge
+	later  *config.Cluster // the last result of laterEpoch, which is kept because chains can be large
 }
 
 // New is a replica that begins an epoch, or is started in it.
