@@ -17,8 +17,8 @@ import (
 // after a handshake that stalled, connections to that machine use packets that pass everywhere.
 
 const (
-	// smallSegment is what TCP puts into a packet of 1,280 bytes, which every way of IPv6 takes (RFC 8200).
-	smallSegment = 1220
+	// smallSegment fits into a packet of 1,100 bytes, as in nested tunnels. It is the default of Linux's tcp_base_mss.
+	smallSegment = 1024
 	narrowFor    = 10 * time.Minute // before packets of the usual size are tried again
 	mostNarrow   = 1024             // machines that are remembered
 )

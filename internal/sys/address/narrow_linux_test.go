@@ -27,9 +27,10 @@ func TestSmallPackets(t *testing.T) {
 	late, cancel := context.WithDeadline(t.Context(), time.Now())
 	defer cancel()
 	GiveUp(late, dial())
+	const most = 1100 - 40 - 32 // the documented MTU, less the headers of IPv6 and TCP
 	conn := dial()
-	if got := segment(t, conn); got > smallSegment {
-		t.Errorf("segments of %d bytes after a handshake that stalled, want %d at most", got, smallSegment)
+	if got := segment(t, conn); got > most {
+		t.Errorf("segments of %d bytes after a handshake that stalled, want %d at most", got, most)
 	}
 	if Narrow(conn) {
 		t.Error("the way is blamed")
