@@ -76,6 +76,7 @@ type standing struct {
 	Health monitor.Condition `json:"health,omitempty"` // empty if it does not respond
 
 	database *monitor.Database // may be nil; a replica on another machine does not report Bytes
+	target   uint64            // the ordinal that its peers are known to have executed; 0 on another machine
 
 	otherKey bool     // another key answers at its address
 	notes    []string // what else is wrong, for people
@@ -372,8 +373,9 @@ func (s *standing) read(text json.RawMessage) (*prime.Status, error) {
 		s.Version = build.Info{Version: said.Version, Revision: said.Revision}.String()
 	}
 	s.Leader, s.Ordinal, s.Connected = said.Leader, said.Executed, said.Connected
-	if target := said.CatchUp.Target; target > said.Executed+uint64(said.Ages.BehindOrdinals) {
-		s.Behind = target - said.Executed
+	s.target = said.CatchUp.Target
+	if s.target > said.Executed+uint64(said.Ages.BehindOrdinals) {
+		s.Behind = s.target - said.Executed
 	}
 	s.PerS, s.MeanMS, s.CallMS = &said.Updates.PerS, said.Updates.MeanMS, said.Updates.Calls.MeanMS
 	s.database = said.Application.Database

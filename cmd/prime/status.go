@@ -44,10 +44,11 @@ Given a cluster directory, shows all replicas in one table, with the reason why 
 directories are on other machines are queried at their client addresses. prime top shows the same table
 continuously.
 
-Exits with 0 only if the replica is healthy: it has the health ok, and has caught up. In a cluster, every replica must
+Exits with 0 only if the replica is healthy: it has the health ok, and is not behind. In a cluster, every replica must
 be healthy, connected to all others, and in the epoch and cluster of cluster.toml. Of the health warnings, only
-states-differ and checkpoint-overdue count. Otherwise the command shows the status, and exits with 1. For one
-replica, --json without --wait only reads the status, which includes the health, and exits with 0 if it responds.
+states-differ and checkpoint-overdue count. Otherwise the command shows the status, and exits with 1. --wait also waits
+for the ordinals that others have executed. For one replica, --json without --wait only reads the status, and exits
+with 0 if it responds.
 
 Example:
   prime status --dir demo --wait

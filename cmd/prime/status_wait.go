@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,7 +35,7 @@ func (c *statusCmd) wait(g *globals) error {
 		_, remedy := c.show(g)
 		return cmp.Or(remedy, err)
 	}
-	probe := c.replicaProblems
+	probe := c.replicaProblems()
 	if isCluster(c.Dir) {
 		probe = c.clusterProblems()
 	}
@@ -69,10 +70,37 @@ func awaitHealth(ctx context.Context, timeout time.Duration, probe healthProbe) 
 	}
 }
 
-// replicaProblems is the probe of a replica directory.
-func (c *statusCmd) replicaProblems(ctx context.Context) ([]string, error) {
-	s := (&place{dir: c.Dir}).ask(ctx, statusTimeout)
-	return s.problems(), nil
+// catchUpGoal is the highest ordinal that was known to be executed when the replicas became healthy. A healthy replica
+// can lack a window of ordinals, which takes long to fetch on a slow link. The goal stays fixed, so load does not
+// prolong the wait.
+type catchUpGoal uint64
+
+// check returns the given problems, or, if there are none, the replicas that have not reached the goal.
+func (g *catchUpGoal) check(problems []string, replicas ...standing) []string {
+	if len(problems) > 0 {
+		*g = 0
+		return problems
+	}
+	if *g == 0 {
+		for _, s := range replicas {
+			*g = max(*g, catchUpGoal(s.Ordinal), catchUpGoal(s.target))
+		}
+	}
+	for _, s := range replicas {
+		if s.Ordinal < uint64(*g) {
+			problems = append(problems, fmt.Sprintf("%s is at ordinal %d of %d", s.name(), s.Ordinal, *g))
+		}
+	}
+	return problems
+}
+
+// replicaProblems returns the probe of a replica directory.
+func (c *statusCmd) replicaProblems() healthProbe {
+	var goal catchUpGoal
+	return func(ctx context.Context) ([]string, error) {
+		s := (&place{dir: c.Dir}).ask(ctx, statusTimeout)
+		return goal.check(s.problems(), s), nil
+	}
 }
 
 // problems is problem for a replica that is shown alone.
@@ -85,14 +113,15 @@ func (s *standing) problems() []string {
 
 // clusterProblems returns the probe of a cluster directory.
 func (c *statusCmd) clusterProblems() healthProbe {
-	last := new(overview)
+	last, goal := new(overview), catchUpGoal(0)
 	return func(ctx context.Context) ([]string, error) {
 		o, err := last.refresh(ctx, c.Dir, statusTimeout)
 		if err != nil {
 			return nil, err
 		}
 		last = o
-		return o.problems(), nil
+		members := slices.DeleteFunc(slices.Clone(o.Replicas), func(s standing) bool { return s.Replica == 0 })
+		return goal.check(o.problems(), members...), nil
 	}
 }
 

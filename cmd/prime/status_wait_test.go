@@ -122,6 +122,28 @@ func TestClusterProblems(t *testing.T) {
 	}
 }
 
+func TestWaitEndsAtTheGoal(t *testing.T) {
+	t.Parallel()
+	var goal catchUpGoal
+	for i, step := range []struct {
+		problems       []string
+		r1, r2, target uint64 // target is what r2 knows of its peers
+		want           string
+	}{
+		{nil, 17, 4, 0, "r2 is at ordinal 4 of 17"},
+		{nil, 30, 16, 30, "r2 is at ordinal 16 of 17"},
+		{[]string{"r2 is busy"}, 40, 20, 40, "r2 is busy"},
+		{nil, 50, 20, 52, "r1 is at ordinal 50 of 52, r2 is at ordinal 20 of 52"},
+		{nil, 60, 52, 60, ""},
+	} {
+		got := goal.check(step.problems, standing{Replica: 1, Ordinal: step.r1},
+			standing{Replica: 2, Ordinal: step.r2, target: step.target})
+		if strings.Join(got, ", ") != step.want {
+			t.Errorf("step %d: %q, want %q", i, got, step.want)
+		}
+	}
+}
+
 // TestQuorumLossWithUnreachableMachines: the remedy appears only if starting local replicas cannot restore the quorum.
 func TestQuorumLossWithUnreachableMachines(t *testing.T) {
 	t.Parallel()
