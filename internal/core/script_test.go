@@ -405,7 +405,7 @@ func (s *script) send(from group.ID, send effect.Send) {
 
 // advance lets time pass: packets arrive when due, in the order sent, and machines are ticked at their deadlines.
 func (s *script) advance(until clock.Instant) {
-	for {
+	for turns := 0; ; turns++ {
 		next := clock.Never
 		for _, p := range s.queue {
 			next = min(next, p.due)
@@ -417,7 +417,11 @@ func (s *script) advance(until clock.Instant) {
 			s.now = until
 			return
 		}
-		s.now = max(s.now, next)
+		if next > s.now {
+			s.now, turns = next, 0
+		} else if turns > 100_000 {
+			panic("a machine's deadline does not advance")
+		}
 		for i := 0; i < len(s.queue); {
 			if p := s.queue[i]; p.due <= s.now {
 				s.queue = slices.Delete(s.queue, i, i+1)

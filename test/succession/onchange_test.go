@@ -1,6 +1,7 @@
 package succession
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -38,7 +39,9 @@ func TestOnChangeGetsEveryEpoch(t *testing.T) {
 			return conn
 		}
 		open := func(epochs *[]uint32, skip bool) *follow.Follower {
-			f, err := follow.Open(c.limit(time.Minute), follow.Config{Cluster: first, Key: c.ClientKey(), Dir: root,
+			ctx := c.limit(time.Minute)
+			defer context.AfterFunc(ctx, release)() // a failed Open waits for the callback
+			f, err := follow.Open(ctx, follow.Config{Cluster: first, Key: c.ClientKey(), Dir: root,
 				OnChange: record(epochs), SkipEpochs: skip}, new(counter))
 			c.must(err)
 			t.Cleanup(func() { f.Close() })

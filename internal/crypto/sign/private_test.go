@@ -3,6 +3,7 @@ package sign
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -80,7 +81,9 @@ func TestLongPrivateMessage(t *testing.T) {
 		}
 		return c.one(3, m)
 	}
-	p := c.pool(t, 1, 1<<20)
-	p.Offer(2, wire.Bounded, c.one(2, &wire.Evidence{First: request(1), Second: request(1000)}).Raw)
-	collect(t, p, 1)
+	synctest.Test(t, func(t *testing.T) { // the wait fails as soon as the pool is idle
+		p := c.pool(t, 1, 1<<20)
+		p.Offer(2, wire.Bounded, c.one(2, &wire.Evidence{First: request(1), Second: request(1000)}).Raw)
+		collect(t, p, 1)
+	})
 }
