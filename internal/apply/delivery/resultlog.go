@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"sync"
 
 	"github.com/primebft/prime/internal/sys/vfs"
 )
@@ -54,7 +55,9 @@ type resultLog struct {
 	path string
 	log  *slog.Logger
 
-	file     vfs.File // nil until the first write
+	mu   sync.Mutex // guards file
+	file vfs.File   // nil until the first write
+
 	content  []byte
 	from, to int  // the part of content that is not written yet
 	failing  bool // the last write has failed
@@ -111,7 +114,7 @@ func (l *resultLog) setMark(ordinal uint64) {
 	l.set(markSlot, slot{ordinal: ordinal})
 	l.flush()
 	if !l.failing {
-		l.report(l.file.Sync())
+		l.report(l.withFile(vfs.File.Sync))
 	}
 }
 
@@ -129,12 +132,20 @@ func (l *resultLog) erase() {
 // flush writes the changed slots without a sync, so they survive the end of the process, but not a power failure.
 func (l *resultLog) flush() {
 	if l.from < l.to {
-		l.report(l.write())
+		l.report(l.withFile(l.write))
 	}
 	l.from, l.to = 0, 0
 }
 
-func (l *resultLog) write() error {
+func (l *resultLog) write(file vfs.File) error {
+	_, err := file.WriteAt(l.content[l.from:l.to], int64(l.from))
+	return err
+}
+
+// withFile calls use with the file, which it opens if necessary.
+func (l *resultLog) withFile(use func(vfs.File) error) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	if l.file == nil {
 		file, err := vfs.OpenWith(l.path, os.O_WRONLY|os.O_CREATE, 0o600)
 		if err != nil {
@@ -142,8 +153,7 @@ func (l *resultLog) write() error {
 		}
 		l.file = file
 	}
-	_, err := l.file.WriteAt(l.content[l.from:l.to], int64(l.from))
-	return err
+	return use(l.file)
 }
 
 func (l *resultLog) report(err error) {
@@ -154,7 +164,13 @@ func (l *resultLog) report(err error) {
 	l.failing = err != nil
 }
 
+// close may be called by any goroutine. It does not wait for a write, whose goroutine closes the file when it ends.
 func (l *resultLog) close() {
+	locked := l.mu.TryLock()
+	if !locked {
+		return
+	}
+	defer l.mu.Unlock()
 	if l.file != nil {
 		_ = l.file.Close() // nothing depends on the last writes
 		l.file = nil
