@@ -143,13 +143,14 @@ func TestSeveralSpreadingClients(t *testing.T) {
 				admitted, p := c.admittedIn(c.plan.duration)
 				heavy, ordinary := c.heavy.throughput(p), c.light.throughput(p)
 				c.t.Logf("%.0f/s, and %.0f/s for the ordinary key; admitted %v", heavy, ordinary, admitted)
-				if spread := float64(admitted[3])/p.length().Seconds() - ordinary; spread > originRate/2 {
-					c.t.Errorf("the other keys take %.0f/s at r4, want at most half of its rate", spread)
+				most := originRate * (p.length() + time.Second).Seconds() // with a replica's burst
+				if spread := float64(admitted[3]) - ordinary*p.length().Seconds(); spread > most/2 {
+					c.t.Errorf("the other keys take %.0f updates at r4, want at most half of %.0f", spread, most)
 				}
 				if ordinary < originRate/4 || heavy < float64(len(homes)*originRate) {
 					c.t.Error("want a quarter of the rate for the ordinary key, and spreading by the others")
 				}
-				if float64(slices.Max(admitted)) > originRate*(p.length()+time.Second).Seconds() {
+				if float64(slices.Max(admitted)) > most {
 					c.t.Error("want at most the rate, and a burst of one second, at each replica")
 				}
 				c.wantNoFailures(from)
