@@ -34,7 +34,8 @@ func TestCopyRestoredInPlace(t *testing.T) {
 			if reachAll(t, all, 1); epoch == 2 {
 				p.reconfigure(t, config.Edits{Settings: []string{"limits.sessions=20000"}})
 			}
-			if err := errors.Join(submitMany(within(t), r.Replica, "since", 10), r.Close()); err != nil {
+			submitRounds(t, r, "since", 10) // the peers count its summaries, and a single round may need none
+			if err := r.Close(); err != nil {
 				t.Fatal(err)
 			}
 			r.restore(t, old)
