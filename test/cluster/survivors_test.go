@@ -314,9 +314,13 @@ func (r *resident) keepLog(tb testing.TB) (back func()) {
 // each log is missing. None can get a new key from the others. Operators go on with the newest state that one has.
 //
 //make:test-long
-func TestLogsWithoutTheirEnds(t *testing.T) { vtime.Test(t, testLogsWithoutTheirEnds) }
+func TestLogsWithoutTheirEnds(t *testing.T) {
+	for name, second := range map[string]int{"short": 3, "a checkpoint after the end of one log": 110} {
+		vtime.Run(t, name, func(t *testing.T) { testLogsWithoutTheirEnds(t, second) })
+	}
+}
 
-func testLogsWithoutTheirEnds(t *testing.T) {
+func testLogsWithoutTheirEnds(t *testing.T, second int) {
 	often(t)
 	p, all := startPlan(t, 1, 0, durableReplicas)
 	running := p.current()
@@ -325,8 +329,8 @@ func testLogsWithoutTheirEnds(t *testing.T) {
 	lose(t, all...)
 	back := []func(){all[0].keepLog(t)}
 	p.residents(t)
-	submitRounds(t, all[0], "second", 3)
-	wantExecuted(t, 6, all...)
+	submitRounds(t, all[0], "second", second)
+	wantExecuted(t, 3+second, all...)
 	lose(t, all...)
 	for _, r := range all[1:] {
 		back = append(back, r.keepLog(t))
@@ -356,7 +360,7 @@ func testLogsWithoutTheirEnds(t *testing.T) {
 	}
 	reachAll(t, all, 2)
 	submitRounds(t, all[0], "after", 1)
-	wantExecuted(t, 7, all...)
+	wantExecuted(t, 3+second+1, all...)
 }
 
 // TestLogWithoutItsEnd: one replica lacks the end of its log, and gets a new key from the others.

@@ -79,10 +79,10 @@ func (l *loop) seal() (r sealResult) {
 			return sealResult{target: t}
 		}
 	}
-	// A crash can lose the end of the log but keep a checkpoint of it, and the store then accepts no older one. Before
-	// phase running, the store may still have checkpoints of another epoch or of a discarded history.
-	t := l.checkpoints.Beyond(executed)
-	if t.Ordinal != 0 && l.state.phase() == running && l.host.Ending().Decided == 0 {
+	// A crash can lose the end of the log but keep a checkpoint of it, and the store then accepts no older one. Until
+	// the replica has once run in this epoch, the store may have checkpoints of another epoch or of a discarded history.
+	t, hasRun := l.checkpoints.Beyond(executed), l.state.phase() == running || executed != 0
+	if t.Ordinal != 0 && hasRun && l.host.Ending().Decided == 0 {
 		return sealResult{target: t}
 	}
 	r.err = l.app.deliver.Seal(executed, true)
