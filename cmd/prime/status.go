@@ -30,7 +30,7 @@ const statusTimeout = 5 * time.Second
 type statusCmd struct {
 	Dir  string `required:"" placeholder:"DIR" help:"Replica or cluster directory."`
 	JSON bool   `name:"json" help:"Print the full status as JSON."`
-	Wait bool   `help:"First wait until the replica or the whole cluster is healthy and has caught up."`
+	Wait bool   `help:"Wait until the replica or cluster is healthy and has caught up."`
 
 	Timeout *time.Duration `placeholder:"2m" help:"How long --wait waits."`
 }
