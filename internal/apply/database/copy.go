@@ -1,6 +1,7 @@
 package database
 
 import (
+	"cmp"
 	"compress/gzip"
 	"errors"
 	"fmt"
@@ -52,7 +53,7 @@ func (s *Store) preserve(next Point) error {
 			"set follow.Config.DataDir, or %s", had.At, moveAside)
 	}
 	if err == nil {
-		err = save(taken, path, prefix)
+		err = s.save(taken, path, prefix)
 	}
 	if err != nil {
 		return failure("it may have the only copy of the records up to %s, and cannot be saved in %s: %w; correct that, "+
@@ -65,9 +66,9 @@ func (s *Store) preserve(next Point) error {
 }
 
 // save writes a compressed snapshot, unless its directory has too many other files with the prefix.
-func save(taken app.Snapshot, path, prefix string) error {
+func (s *Store) save(taken app.Snapshot, path, prefix string) error {
 	entries, err := vfs.ReadDir(filepath.Dir(path))
-	if err != nil {
+	if err := cmp.Or(err, s.checkAttached()); err != nil {
 		return err
 	}
 	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return !strings.HasPrefix(e.Name(), prefix) })
@@ -77,7 +78,7 @@ func save(taken app.Snapshot, path, prefix string) error {
 	return vfs.WriteDurably(path, func(to io.Writer) error {
 		packer, _ := gzip.NewWriterLevel(to, gzip.BestSpeed) // the level is valid
 		_, err := taken.WriteTo(packer)
-		return errors.Join(err, packer.Close())
+		return errors.Join(err, packer.Close(), s.checkAttached())
 	})
 }
 
@@ -91,6 +92,9 @@ func (c saved) supersededBy(p Point) bool { return c.resumed && p.Epoch == c.Epo
 
 // dropCopy removes the saved copy, if there is one. It logs at the level at which preserve has named the file.
 func (s *Store) dropCopy() {
+	if s.detached.Load() {
+		return
+	}
 	if s.copy.path != "" && vfs.Remove(s.copy.path) == nil { // otherwise it only takes space
 		s.log.Warn("removed the saved snapshot, because the application's database has all its records again",
 			"file", s.copy.path)

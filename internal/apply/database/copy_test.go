@@ -178,3 +178,66 @@ func TestRemovalOfACopyIsLogged(t *testing.T) {
 		t.Errorf("got %v, the files %v, and the log:\n%s", err, files, &log)
 	}
 }
+
+// blocking is a database whose replica stops during one of its calls. It lists the changes that begin afterwards.
+type blocking struct {
+	precious
+	store     *Store
+	remaining int // calls until the one that blocks
+	late      []string
+}
+
+func (b *blocking) call(change string) {
+	if b.remaining < 0 && change != "" {
+		b.late = append(b.late, change)
+	}
+	b.remaining--
+	if b.remaining < 0 {
+		b.store.Detach()
+	}
+}
+
+func (b *blocking) Position() ([]byte, error)       { b.call(""); return b.precious.Position() }
+func (b *blocking) Snapshot() (app.Snapshot, error) { b.call(""); return b, nil }
+func (b *blocking) Release()                        {}
+func (b *blocking) Clear() error                    { b.call("Clear"); return nil }
+
+func (b *blocking) Restore(from io.Reader) error {
+	b.call("Restore")
+	_, err := io.Copy(io.Discard, from)
+	return err
+}
+
+func (b *blocking) WriteTo(to io.Writer) (int64, error) {
+	b.call("")
+	return strings.NewReader("state").WriteTo(to)
+}
+
+func (b *blocking) Apply(batch []app.Record, position []byte) ([][]byte, error) {
+	b.call("Apply")
+	b.position = position
+	return make([][]byte, len(batch)), nil
+}
+
+func TestDetachedStoreChangesNothing(t *testing.T) {
+	const callsUntilSaved = 3 // Position, Snapshot and WriteTo
+	for before := 0; ; before++ {
+		s, distrusted := distrustedAt7(t)
+		db := &blocking{precious: *distrusted, store: s, remaining: before}
+		s.db = db
+		err := s.Install(point(6, 2, 60), fromNothing)
+		if err == nil {
+			_, err = s.Apply([]app.Record{{Ordinal: 7, Index: 1, Epoch: 2, Time: 70}})
+		}
+		files, _ := os.ReadDir(s.Dir)
+		if db.remaining >= 0 {
+			if err != nil || len(files) != 0 {
+				t.Errorf("without a blocked call: %d files, %v", len(files), err)
+			}
+			return
+		}
+		if isSaved := len(files) > 0; len(db.late) > 0 || isSaved != (before >= callsUntilSaved) {
+			t.Errorf("blocked in call %d: later changes %v, %d files, %v", before+1, db.late, len(files), err)
+		}
+	}
+}

@@ -57,7 +57,7 @@ const (
 	current
 )
 
-// Store is a database with its position. One goroutine uses it, but any may call Ahead.
+// Store is a database with its position. One goroutine uses it, but any may call Ahead and Detach.
 type Store struct {
 	Guard    guard.Guard // of the database's Snapshot and Restore
 	Dir      string      // for a copy of content that may exist nowhere else; may be empty
@@ -78,6 +78,8 @@ type Store struct {
 	checked bool      // the position of a batch has been read back
 	last    []byte    // the position that the database must have
 	copy    saved
+
+	detached atomic.Bool
 }
 
 // New returns the store of a database. Call Open next.
@@ -234,6 +236,9 @@ func (s *Store) Settle(p Point) error {
 
 // claim returns an error if the database has content that Prime has not written. It may clear an empty database.
 func (s *Store) claim() (cleared bool, err error) {
+	if err := s.checkAttached(); err != nil {
+		return false, err
+	}
 	cleared, err = app.Durable(s.db).(interface {
 		Claim(string) (bool, error)
 	}).Claim(s.Dir)
@@ -262,7 +267,7 @@ func (s *Store) clear(next Point) error {
 			"why", cmp.Or(s.why, "the records that continue its state are unavailable"))
 	}
 	s.enter(distrusted, "a Restore was interrupted")
-	if err := s.store(invalid()); err != nil || cleared {
+	if err := cmp.Or(s.store(invalid()), s.checkAttached()); err != nil || cleared {
 		return err
 	}
 	if err := s.db.Clear(); err != nil {
@@ -343,7 +348,7 @@ func (s *Store) Install(c Point, restore func(load func(io.Reader) error) error)
 
 func (s *Store) load(c Point, from io.Reader) error {
 	before := s.last
-	if err := s.clear(c); err != nil {
+	if err := cmp.Or(s.clear(c), s.checkAttached()); err != nil {
 		return err
 	}
 	if err := s.Guard.Restore(s.db, from); err != nil {
@@ -431,6 +436,9 @@ func (s *Store) store(position []byte) error {
 
 // commit calls the database's Apply. With check, it verifies that the position was stored.
 func (s *Store) commit(batch []app.Record, position []byte, check bool) (results [][]byte, err error) {
+	if err := s.checkAttached(); err != nil {
+		return nil, err
+	}
 	results, err = s.db.Apply(slices.Clone(batch), bytes.Clone(position)) // it may modify both
 	if err != nil {
 		if lost := s.Check(); errors.Is(lost, ErrPositionLost) { // its transaction may have found another position
