@@ -110,14 +110,26 @@ func (s *Service) StoredInitial() transfer.Target {
 	return transfer.Target{}
 }
 
-// Beyond returns the newest checkpoint if it is after an ordinal and the epoch's start, and not known to be wrong.
+// Beyond returns the newest checkpoint if it is after an ordinal and the epoch's start, is not known to be wrong, and
+// does not begin an epoch. A damaged log may not tell that the epoch has ended, so Beyond reads the checkpoint's head.
 func (s *Service) Beyond(ordinal uint64) transfer.Target {
-	if all := s.store.List(); len(all) > 0 {
-		if last := all[len(all)-1].Ordinal; last > max(ordinal, s.o.Began) && !s.o.Applier.Trust().Wrong(last) {
-			return s.At(last)
-		}
+	all := s.store.List()
+	if len(all) == 0 {
+		return transfer.Target{}
 	}
-	return transfer.Target{}
+	last := all[len(all)-1].Ordinal
+	if last <= max(ordinal, s.o.Began) || s.o.Applier.Trust().Wrong(last) {
+		return transfer.Target{}
+	}
+	c, err := Lease(s.store, s.At(last).Digest)
+	if err != nil {
+		return transfer.Target{}
+	}
+	defer c.Lease.Release()
+	if c.Due.State.Begins != 0 {
+		return transfer.Target{}
+	}
+	return c.Target
 }
 
 func (s *Service) stable() transfer.Target {

@@ -79,9 +79,10 @@ func (l *loop) seal() (r sealResult) {
 			return sealResult{target: t}
 		}
 	}
-	// A crash can lose the end of the log but keep a checkpoint of it, and the store then accepts no older one.
-	t := l.checkpoints.Beyond(executed)
-	if t.Ordinal != 0 && l.storesOnlyThisEpoch() {
+	// A crash can lose the end of the log but keep a checkpoint of it, and the store then accepts no older one. Until
+	// the replica has once run in this epoch, the store may have checkpoints of a discarded history.
+	t, hasRun := l.checkpoints.Beyond(executed), l.state.phase() == running || executed != 0
+	if t.Ordinal != 0 && hasRun && l.host.Ending().Decided == 0 {
 		return sealResult{target: t}
 	}
 	r.err = l.app.deliver.Seal(executed, true)
@@ -103,20 +104,6 @@ func (l *loop) seal() (r sealResult) {
 		r.err = ErrEpochOver
 	}
 	return r
-}
-
-// storesOnlyThisEpoch reports whether all checkpoints after the executed ordinal are states of the present epoch. Until
-// the replica has once run in it, they may be of a discarded history. Its last one has the next epoch's form.
-func (l *loop) storesOnlyThisEpoch() bool {
-	if l.host.Ending().Decided != 0 {
-		return false
-	}
-	if l.state.phase() == running {
-		return true
-	}
-	ended, err := l.dir.Ending() // a damaged log may not reach the recorded end
-	ends := ended.Epoch == l.cfg.Cluster.Epoch && ended.Decided != 0
-	return l.executedOrdinal() != 0 && err == nil && !ends
 }
 
 // SaveRolledBack saves the updates after an ordinal, which a forced reconfiguration rolls back, and reports

@@ -67,6 +67,10 @@ func testNoSealAtTheEnd(t *testing.T) {
 	if made, err := n.Seal(t.Context()); !errors.Is(err, ErrEpochOver) {
 		t.Errorf("survivors could go on after ordinal %d: %v", made.Ordinal, err)
 	}
+	wait.Until(t, "the last checkpoint is stored", n.HasLast)
+	if offered := n.Checkpoints().Beyond(0); offered.Ordinal != 0 {
+		t.Errorf("a survivor whose log has lost the decision would offer the checkpoint of ordinal %d", offered.Ordinal)
+	}
 }
 
 // TestEndingIsDurableFirst: while the end of the epoch is being written, the node reports its status. If the write
