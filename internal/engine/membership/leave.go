@@ -108,16 +108,24 @@ func (m *Member) enteredNext(p Peer, next *config.Cluster, there func(host.Stand
 		return false
 	}
 	was, _ := m.cfg.Cluster.Replica(p.ID)
-	for _, member := range next.Replicas {
-		if bytes.Equal(member.Permanent(), was.Permanent()) {
-			p.Key = string(member.PublicKey)
-			return slices.ContainsFunc([]Peer{p, peerOf(&member)}, func(at Peer) bool {
-				r := m.report(at)
-				return r != nil && there(standingOf(r))
-			})
-		}
+	member := sameMember(next, was)
+	if member == nil {
+		return false
 	}
-	return false
+	p.Key = string(member.PublicKey)
+	return slices.ContainsFunc([]Peer{p, peerOf(member)}, func(at Peer) bool {
+		r := m.report(at)
+		return r != nil && there(standingOf(r))
+	})
+}
+
+// sameMember returns the member of c that has the identity key of was, or nil.
+func sameMember(c *config.Cluster, was config.Replica) *config.Replica {
+	i := slices.IndexFunc(c.Replicas, func(r config.Replica) bool { return bytes.Equal(r.Permanent(), was.Permanent()) })
+	if i < 0 {
+		return nil
+	}
+	return &c.Replicas[i]
 }
 
 // checkLaterEpoch applies the condition of isSpared to the members of next that may never answer under that
@@ -128,14 +136,11 @@ func (m *Member) checkLaterEpoch(next *config.Cluster, there func(host.Standing)
 		return
 	}
 	for _, was := range next.Replicas {
-		p := peerOf(&was)
-		i := slices.IndexFunc(later.Replicas, func(r config.Replica) bool {
-			return bytes.Equal(r.Permanent(), was.Permanent())
-		})
-		if i < 0 {
+		p, member := peerOf(&was), sameMember(later, was)
+		if member == nil {
 			m.arrived[p] = true
 		} else if !m.arrived[p] {
-			r := m.report(peerOf(&later.Replicas[i]))
+			r := m.report(peerOf(member))
 			m.arrived[p] = r != nil && there(standingOf(r))
 		}
 	}
