@@ -2,11 +2,11 @@ package remote
 
 import (
 	"fmt"
-	"runtime/debug"
 	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sys/stack"
 )
 
 // answer has the application answer a frame of one query or of several.
@@ -44,7 +44,7 @@ func (s *session) query(a app.Querier, payload []byte) (answer appsocket.Answer)
 		if p := recover(); p != nil && !s.panicked {
 			s.panicked = true
 			s.options.Log.Error("the application panicked in a query, whose caller gets an error; this is logged once",
-				"error", p, "stack", string(debug.Stack()))
+				"error", p, "stack", string(stack.Trace()))
 		}
 	}()
 	result, ok := a.Query(payload)

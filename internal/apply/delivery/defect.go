@@ -3,10 +3,10 @@ package delivery
 import (
 	"bytes"
 	"fmt"
-	"regexp"
 	"runtime"
-	"runtime/debug"
 	"strings"
+
+	"github.com/primebft/prime/internal/sys/stack"
 )
 
 // Defect is a violation of the contract by the application, whose state is unknown afterwards.
@@ -41,16 +41,11 @@ func firstLine(err error) string {
 func Guarded(f func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = &Defect{What: fmt.Sprintf("the application panicked: %v", p), Stack: withoutArguments(debug.Stack())}
+			err = &Defect{What: fmt.Sprintf("the application panicked: %v", p), Stack: stack.Trace()}
 		}
 	}()
 	return f()
 }
-
-// arguments matches a call in a stack trace. Its arguments can contain keys.
-var arguments = regexp.MustCompile(`(?m)^(\S.*)\([^()]*\)$`)
-
-func withoutArguments(stack []byte) []byte { return arguments.ReplaceAll(stack, []byte("$1(...)")) }
 
 // maxStacks limits the memory for the stacks of all goroutines.
 const maxStacks = 16 << 20
@@ -67,12 +62,12 @@ func GoroutineID() (id uint64) {
 func (a *Adapter) Stack() string {
 	all := make([]byte, maxStacks)
 	var found [][]byte
-	for stack := range bytes.SplitSeq(all[:runtime.Stack(all, true)], []byte("\n\n")) {
+	for trace := range bytes.SplitSeq(all[:runtime.Stack(all, true)], []byte("\n\n")) {
 		for _, id := range [...]uint64{a.caller.Load(), a.writer.Load()} {
-			if bytes.HasPrefix(stack, fmt.Appendf(nil, "goroutine %d ", id)) {
-				found = append(found, stack)
+			if bytes.HasPrefix(trace, fmt.Appendf(nil, "goroutine %d ", id)) {
+				found = append(found, trace)
 			}
 		}
 	}
-	return string(withoutArguments(bytes.Join(found, []byte("\n\n"))))
+	return string(stack.WithoutArguments(bytes.Join(found, []byte("\n\n"))))
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"time"
 
 	"github.com/primebft/prime/internal/apply/recovery"
@@ -17,6 +16,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/stack"
 )
 
 // progressInterval is the time between two log lines about a replay.
@@ -270,7 +270,7 @@ func (l *loop) finish(panicked any, clean bool) {
 		what := fmt.Sprint(panicked)
 		l.state.fail(crash(what), "internal error: this replica is stopping; please report this bug",
 			"what", what, "last_input", describeInput(l.current),
-			"events", l.monitor.RecentEvents(), "stack", string(debug.Stack()))
+			"events", l.monitor.RecentEvents(), "stack", string(stack.Trace()))
 	}
 	l.published.readIndex.Store(0)
 	func() {

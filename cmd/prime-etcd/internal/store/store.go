@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
+	"github.com/primebft/prime/internal/sys/stack"
 	"github.com/primebft/prime/internal/sys/throttle"
 )
 
@@ -203,7 +203,7 @@ func (s *Store) guarded(change func()) (done bool) {
 			panic(p)
 		}
 		s.o.Log.Error("a request caused a panic in the etcd store and was rolled back; please report this", "panic", p,
-			"stack", string(debug.Stack()))
+			"stack", string(stack.Trace()))
 		s.replace(s.newView(segments.NewBackend(before, s.files), v.leases.grants()))
 	}()
 	change()
