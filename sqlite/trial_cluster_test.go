@@ -362,6 +362,9 @@ func TestForcedChangeRunsNoMigration(t *testing.T) {
 			c.Fatalf("got %v, %v", r, err)
 		}
 		forced.Settings = []string{"f=0", "application_version=0"}
+		if err := c.offerMigration(forced); !strings.Contains(fmt.Sprint(err), "raise it afterwards") {
+			c.Fatalf("the survivor answers the offer with %v", err)
+		}
 		for _, change := range []manage.Change{forced, toVersion(1)} {
 			if _, err := operator.Reconfigure(c.Context(), change, key); err != nil {
 				c.Fatal(err)
@@ -371,6 +374,28 @@ func TestForcedChangeRunsNoMigration(t *testing.T) {
 			c.Errorf("the survivor has schema %d", schema)
 		}
 	})
+}
+
+// offerMigration offers r1 a forced change with a higher application version, as a command of release 1.9.0 would.
+func (c *migrating) offerMigration(forced manage.Change) error {
+	cluster, key := c.operator(func(string, manage.Plan) error { return nil })
+	forced.Out = filepath.Join(c.TempDir(), "forced.json")
+	if _, err := cluster.Reconfigure(c.Context(), forced, key); err != nil {
+		c.Fatal(err)
+	}
+	written, _, err := clusterdir.ReadChangeWithKey(forced.Out)
+	if err != nil {
+		c.Fatal(err)
+	}
+	written.Change.Next.ApplicationVersion++
+	d, err := reconfig.NewDocument(written.Change)
+	if err != nil {
+		c.Fatal(err)
+	}
+	d.Sign(key)
+	_, err = survey.Ask(c.Context(), c.Config().Replicas[0], time.Minute,
+		func(o *operator.Conn, ctx context.Context) ([32]byte, error) { return o.Offer(ctx, d) })
+	return err
 }
 
 // A command of release 1.9.0, or a Byzantine replica with the signed change, requests only votes.
