@@ -40,13 +40,14 @@ func undecided(cause error) error {
 
 // Claim precedes Clear, and returns an error if the database has content that Prime has not written. It reports whether
 // it has cleared the database itself. dir is the place for a copy of the content; if it is empty, a database that needs
-// a copy is refused. Package internal/apply/database calls Claim.
-func (d *durable) Claim(dir string) (cleared bool, err error) {
+// a copy is refused. Once attached returns an error, Claim changes nothing more, as if the process had crashed. Package
+// internal/apply/database calls Claim.
+func (d *durable) Claim(dir string, attached func() error) (cleared bool, err error) {
 	position, err := d.db.Position()
 	if err != nil {
 		return false, fmt.Errorf("Position: %w", err)
 	}
-	c := &claim{db: d.db, dir: dir}
+	c := &claim{db: d.db, dir: dir, attached: attached}
 	n := min(len(position), len(copyInline))
 	switch kind, rest := string(position[:n]), bytes.Clone(position[n:]); kind {
 	case "", hasContent:
@@ -64,10 +65,11 @@ func (d *durable) Claim(dir string) (cleared bool, err error) {
 
 // claim is one check of a database.
 type claim struct {
-	db      Database
-	dir     string
-	file    string // of the copy; empty if that is in the position
-	cleared bool
+	db       Database
+	dir      string
+	attached func() error // must run between any call of db and the next change
+	file     string       // of the copy; empty if that is in the position
+	cleared  bool
 }
 
 // examine returns nil if the database is empty. refused names the content that an earlier check has found, if any.
@@ -134,12 +136,18 @@ func (c *claim) resume(kind string, packed []byte) (err error) {
 
 // compare clears the database, and restores the saved content unless the initial state has it.
 func (c *claim) compare(content *image) error {
+	if err := c.attached(); err != nil {
+		return err
+	}
 	err := c.db.Clear()
 	if err == nil {
 		initial, failure := imageOf(c.db)
 		c.cleared = failure == nil && content.partOf(initial)
 		if c.cleared {
 			return nil
+		}
+		if err := c.attached(); err != nil {
+			return err
 		}
 		err = content.restore(c.db)
 	}
@@ -155,6 +163,9 @@ func (c *claim) compare(content *image) error {
 
 // store sets the position.
 func (c *claim) store(position []byte) error {
+	if err := c.attached(); err != nil {
+		return err
+	}
 	if _, err := c.db.Apply(nil, bytes.Clone(position)); err != nil {
 		return fmt.Errorf("its method Apply failed: %w", err)
 	}
@@ -172,7 +183,7 @@ func (c *claim) store(position []byte) error {
 // finish sets a position that needs no copy. The file stays unless the database was empty: a database may lose its last
 // transactions in a power failure.
 func (c *claim) finish(position []byte) error {
-	err := c.store(position)
+	err := cmp.Or(c.store(position), c.attached())
 	if err == nil && c.file != "" && c.cleared {
 		_ = vfs.Remove(c.file) // it has only the initial state
 	} else if err == nil && c.file != "" {
@@ -190,6 +201,9 @@ func (c *claim) save(content *image) (path string, err error) {
 	if c.dir == "" {
 		return "", errors.New("cannot save a copy without a data directory (set follow.Config.DataDir, and do not " +
 			"wrap the result of app.Durable)")
+	}
+	if err := c.attached(); err != nil {
+		return "", err
 	}
 	path = copyPath(c.dir, content.name())
 	err = vfs.WriteDurably(path, func(to io.Writer) error {

@@ -67,7 +67,7 @@ func (b *blob) Restore(from io.Reader) error {
 }
 
 func claimOf(db Database, dir string) error {
-	_, err := (&durable{db: db}).Claim(dir)
+	_, err := (&durable{db: db}).Claim(dir, func() error { return nil })
 	return err
 }
 

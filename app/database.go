@@ -150,7 +150,7 @@ type durable struct {
 func noPosition() []byte { return binary.LittleEndian.AppendUint64([]byte{0}, rand.Uint64()) }
 
 func (d *durable) clear() error {
-	cleared, err := d.Claim("")
+	cleared, err := d.Claim("", func() error { return nil })
 	if err != nil {
 		return err
 	}

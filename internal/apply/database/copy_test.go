@@ -200,16 +200,20 @@ func (b *blocking) call(change string) {
 func (b *blocking) Position() ([]byte, error)       { b.call(""); return b.precious.Position() }
 func (b *blocking) Snapshot() (app.Snapshot, error) { b.call(""); return b, nil }
 func (b *blocking) Release()                        {}
-func (b *blocking) Clear() error                    { b.call("Clear"); return nil }
+func (b *blocking) Clear() error                    { b.call("Clear"); b.cleared = true; return nil }
 
 func (b *blocking) Restore(from io.Reader) error {
 	b.call("Restore")
+	b.cleared = false
 	_, err := io.Copy(io.Discard, from)
 	return err
 }
 
 func (b *blocking) WriteTo(to io.Writer) (int64, error) {
 	b.call("")
+	if b.cleared {
+		return 0, nil
+	}
 	return strings.NewReader("state").WriteTo(to)
 }
 
@@ -238,6 +242,23 @@ func TestDetachedStoreChangesNothing(t *testing.T) {
 		}
 		if isSaved := len(files) > 0; len(db.late) > 0 || isSaved != (before >= callsUntilSaved) {
 			t.Errorf("blocked in call %d: later changes %v, %d files, %v", before+1, db.late, len(files), err)
+		}
+	}
+}
+
+func TestDetachedStoreClaimsNothing(t *testing.T) {
+	for before := 0; ; before++ {
+		db := &blocking{remaining: before}
+		db.store = New(db)
+		err := errors.Join(db.store.Open([32]byte{1}, slog.New(slog.DiscardHandler)), db.store.Begin())
+		if db.remaining >= 0 {
+			if !strings.Contains(fmt.Sprint(err), "content that Prime has not written") {
+				t.Errorf("without a blocked call: %v", err)
+			}
+			return
+		}
+		if len(db.late) > 0 {
+			t.Errorf("blocked in call %d: later changes %v, %v", before+1, db.late, err)
 		}
 	}
 }

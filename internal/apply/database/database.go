@@ -236,12 +236,9 @@ func (s *Store) Settle(p Point) error {
 
 // claim returns an error if the database has content that Prime has not written. It may clear an empty database.
 func (s *Store) claim() (cleared bool, err error) {
-	if err := s.checkAttached(); err != nil {
-		return false, err
-	}
 	cleared, err = app.Durable(s.db).(interface {
-		Claim(string) (bool, error)
-	}).Claim(s.Dir)
+		Claim(string, func() error) (bool, error)
+	}).Claim(s.Dir, s.checkAttached)
 	if err != nil {
 		return false, &Error{err}
 	}
