@@ -119,7 +119,7 @@ func (c *verifyCmd) Run(g *globals) error {
 	r, err := readReceipt(c.File)
 	if err == nil {
 		r.Changes = append(r.Changes, more...)
-		verdict, err = c.verify(r, trust)
+		verdict, err = c.verify(g, r, trust)
 	}
 	if c.Payload != nil && (verdict.Signers != nil || errors.Is(err, receipt.ErrRetired)) {
 		if mismatch := r.Attach(payload); mismatch != nil {
@@ -142,9 +142,12 @@ func (c *verifyCmd) Run(g *globals) error {
 }
 
 // verify adds the reconfigurations of the replicas in a cluster directory. Like --changes, they are untrusted.
-func (c *verifyCmd) verify(r *receipt.Receipt, trust receipt.Trust) (receipt.Verdict, error) {
+func (c *verifyCmd) verify(g *globals, r *receipt.Receipt, trust receipt.Trust) (receipt.Verdict, error) {
 	for _, replica := range clusterdir.Members(c.Dir) { // all of them, because only one may know of a rollback
-		changes, _ := receipt.ReadChanges(replica) // another replica may be readable; otherwise Verify has the remedy
+		changes, err := receipt.ReadChanges(replica)
+		if err != nil { // another replica may be readable; otherwise Verify has the remedy
+			fmt.Fprintf(g.err, "warning: a rollback that only %s has recorded is not detected: %v\n", replica, err)
+		}
 		r.Changes = append(r.Changes, changes...)
 	}
 	return r.Verify(trust)

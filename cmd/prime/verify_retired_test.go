@@ -112,4 +112,10 @@ func TestVerifyFindsRollbackInClusterDirectory(t *testing.T) {
 		must(t, "verify", "--dir", c.path("plant"), c.path("kept.json"))
 		wantResult(t, command("verify", "--dir", c.path("plant"), c.path("discarded.json")), exitFailed, "rolled")
 	}
+	err = errors.Join(os.MkdirAll(c.path("plant/r2"), 0o700), os.WriteFile(c.path("plant/r2/node.toml"), nil, 0o600),
+		os.WriteFile(c.path("plant/r2/epochs"), nil, 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantResult(t, command("verify", "--dir", c.path("plant"), c.path("kept.json")), exitDone, "r2 has recorded")
 }
