@@ -13,7 +13,7 @@ import (
 // below it, and the longest match counts. Directories in one string form one group. docs/internals/architecture.md
 // describes the groups. Commands, examples, tests, the simulator and the lab have no layer.
 var layers = [][]string{
-	{"internal/sys/vfs"},
+	{"internal/sys/vfs", "internal/sys/stack"},
 	{"app", "storage", "threshold"},
 	{"internal/sys", "internal/proto"},
 	{"api", "config", "transport"},
