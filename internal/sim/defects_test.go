@@ -75,7 +75,7 @@ func expectFailure(t *testing.T, builds *builds, m mutant, pkg, name string) {
 	t.Helper()
 	binary := builds.program(t, m, pkg)
 	run := func(m mutant) (string, error) {
-		cmd := m.command(t.Context(), binary, "-test.run", exactly(name), "-test.timeout", "2m", "-test.failfast")
+		cmd := m.command(t.Context(), binary, "-test.run", exactly(name), "-test.timeout", "15m", "-test.failfast")
 		cmd.Dir = withTestdata(t, builds.root, filepath.FromSlash(pkg))
 		out, err := cmd.CombinedOutput()
 		return string(out), err
