@@ -311,7 +311,8 @@ func (in *injector) damage(m *machine) {
 	in.fired, in.damaged, in.hit[m] = time.Now(), d, true
 }
 
-func recovers(f datadir.File) bool { return strings.Contains(f.Remedy, "prime recover") }
+// recovers reports whether a file's remedy is prime recover without flags, which rotates the session key.
+func recovers(f datadir.File) bool { return strings.HasSuffix(f.Remedy, "prime recover") }
 
 // repair applies the manual's remedy for the damaged file.
 func (in *injector) repair(m *machine) {
@@ -321,6 +322,8 @@ func (in *injector) repair(m *machine) {
 	switch d, f := in.damaged, describe(m.pattern(in.damaged.path)); {
 	case recovers(f):
 		m.command = m.forget
+	case strings.Contains(f.Remedy, "prime recover --application"):
+		m.command = m.recoverApplication
 	case strings.HasPrefix(f.Remedy, "remove"):
 		m.command = func() error { return errors.Join(vfs.Remove(d.path), fsutil.SyncFolder(m.dir)) }
 	default:

@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
 )
@@ -210,6 +211,19 @@ func (m *machine) forget() error {
 		return err
 	}
 	return prime.Forget(cfg, "the sweep rotates the key")
+}
+
+// recoverApplication is prime recover --application.
+func (m *machine) recoverApplication() error {
+	cfg, err := prime.LoadConfig(m.dir)
+	if err != nil {
+		return err
+	}
+	dir, err := datadir.Open(cfg.Dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.CondemnApplication(cfg), dir.Close())
 }
 
 func lostDisk(c *cluster) {
