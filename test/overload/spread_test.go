@@ -78,10 +78,10 @@ func TestSpreadingLasts(t *testing.T) {
 func TestSpreadingResumesInANewEpoch(t *testing.T) {
 	runSites(t, faultFree(t, "clients=1 for=3s"), func(c *sites) {
 		from := time.Now()
-		c.keepOutstanding(&c.heavy, fullWindow, from.Add(4*spreadingTime+c.plan.duration))
+		c.keepOutstanding(&c.heavy, fullWindow, from.Add(5*spreadingTime+c.plan.duration))
 		vtime.Elapse(spreadingTime)
 		c.change(manage.Change{Edits: config.Edits{AddClients: [][32]byte{publicKey(client.NewKey())}}})
-		vtime.Elapse(spreadingTime)
+		vtime.Elapse(2 * spreadingTime) // after a second pause, the client needs 3 s to become heavy again
 		admitted, p := c.admittedIn(c.plan.duration)
 		c.t.Logf("%.0f/s from %v on; admitted %v", c.heavy.throughput(p), p.from.Sub(from), admitted)
 		if c.heavy.throughput(p) < 2*originRate {

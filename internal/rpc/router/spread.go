@@ -48,10 +48,14 @@ func (r Rates) work(size int) time.Duration {
 // workload is a leaky bucket that drains at heavyShare of one replica's rate.
 type workload struct {
 	drainedAt time.Time
+	emptyAt   time.Time // when it last got work after it had drained
 	lightAt   time.Time // when it last got work without being heavy
 }
 
 func (w *workload) add(work time.Duration, now time.Time) {
+	if !w.drainedAt.After(now) {
+		w.emptyAt = now
+	}
 	if !w.heavy(now) {
 		w.lightAt = now
 	}
@@ -59,6 +63,11 @@ func (w *workload) add(work time.Duration, now time.Time) {
 }
 
 func (w *workload) heavy(now time.Time) bool { return w.drainedAt.Sub(now) > heavyBurst }
+
+// sustained reports whether the work has kept up with heavyShare for heavyBurst, which a single burst cannot.
+func (w *workload) sustained(now time.Time) bool {
+	return w.drainedAt.After(now) && now.Sub(w.emptyAt) >= heavyBurst
+}
 
 // spreading is the state of a client that may spread its updates.
 type spreading struct {
@@ -124,6 +133,9 @@ func (r *Router) chargeLoad(work time.Duration, now time.Time) bool {
 	if now.Sub(s.heavyAt) > r.cfg.Retry { // other clients may have taken the spare capacity
 		for i := range s.shares {
 			s.shares[i].deactivate()
+		}
+		if s.atHome.sustained(now) { // as after a pause: the queue at home is full already, and spreading will shorten it
+			s.saturatedAt = now
 		}
 	}
 	s.heavyAt = now
