@@ -227,6 +227,19 @@ func TestSaturatedHomeIsNotLeft(t *testing.T) {
 	}
 }
 
+// Spreading begins as soon as such a client is heavy, so it is never heavy at home alone for a second.
+func TestGradualLoadSaturatesHome(t *testing.T) {
+	m := newModel(t)
+	m.openLoop(time.Second, 125)
+	if m.saturatesHome(m.now) {
+		t.Fatal("trials are suspended before the client is heavy")
+	}
+	use := m.openLoop(time.Second, 125)
+	if use.first[home] == use.total || !m.saturatesHome(m.now) {
+		t.Errorf("%+v; want spreading, and no trials against the queue at home", use)
+	}
+}
+
 func TestHeavyClientLeavesASlowHome(t *testing.T) {
 	m := newModel(t)
 	m.origins[home].delay = time.Second
