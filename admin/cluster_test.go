@@ -50,6 +50,7 @@ func readyStatus(tb testing.TB) prime.Status {
 		}
 		return nil
 	})
+	s.Work.RoundTripS = 0 // a busy machine inflates it, and with it the time after which a replica is stalled
 	return s
 }
 
