@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -125,10 +126,20 @@ func TestRequestsTimeOut(t *testing.T) {
 }
 
 func TestWithoutAQuorumThereIsNoLeader(t *testing.T) {
-	// No barrier passes in the time that the probe gives it, as when the replicas are silent.
-	f, ctx := start(t, func(l *limits) { l.quorum, l.probe = 1, 10*time.Millisecond })
+	t.Parallel()
+	var silent atomic.Bool
+	store := must(verified.Start(verifiedtest.Replicas(t, 1, func() net.Listener {
+		return silencing{verifiedtest.Listen(t), &silent}
+	})[0]))
+	t.Cleanup(func() { store.Close() })
+	ctx := patient(t)
+	is(t, store.Barrier(ctx), nil)
+	f := serve(t, Options{Store: store}, func(l *limits) { l.quorum, l.probe = 1, 10*time.Millisecond })
 	c, strict := f.client(t), clientv3.WithRequireLeader(ctx)
 	must(c.Put(strict, "k", ""))
+	must(c.Get(ctx, "k"))
+	silent.Store(true)
+	defer silent.Store(false)
 	renewals := must(pb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(strict))
 	r := <-c.Watch(strict, "none", clientv3.WithRev(1))
 	is(t, r.Err(), rpctypes.ErrNoLeader)
@@ -169,6 +180,32 @@ func TestFrontWithoutReplicasSaysSoAtOnce(t *testing.T) {
 	<-stream.Done()
 	is(t, context.Cause(stream), rpctypes.ErrGRPCNoLeader)
 	is(t, errorOf(leaseService{s: f.Server}.renew(ctx, 1)), rpctypes.ErrGRPCNoLeader)
+}
+
+// silencing is a listener whose connections stay open, but discard their output while silent is set.
+type silencing struct {
+	net.Listener
+	silent *atomic.Bool
+}
+
+func (l silencing) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return silenced{c, l.silent}, nil
+}
+
+type silenced struct {
+	net.Conn
+	silent *atomic.Bool
+}
+
+func (c silenced) Write(b []byte) (int, error) {
+	if c.silent.Load() {
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
 }
 
 type hangingUp struct{ net.Listener }
